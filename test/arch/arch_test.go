@@ -49,6 +49,7 @@ var arrows = map[string]string{
 	"internal/token":          "",
 	"internal/topics":         "internal/data internal/recordbatch internal/token internal/topology",
 	"internal/topology":       "internal/token",
+	"internal/units":          "",
 	"internal/upkeep":         "internal/token internal/topology",
 	"test/arch":               "",
 	"test/client":             "",
@@ -67,6 +68,7 @@ var arrows = map[string]string{
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in cmd/broker.
 var layers = [][]string{
+	{"internal/units"},
 	{"internal/token", "internal/socket", "client"},
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/cli/api"},
@@ -157,7 +159,9 @@ func TestArrowsAreThoseOfTheTable(t *testing.T) {
 		name := strings.TrimPrefix(p.ImportPath, module+"/")
 		seen[name] = true
 		want, known := arrows[name]
-		if got := strings.Join(within(p.Imports), " "); !known || got != want {
+		// Any package may import internal/units, so the table omits it.
+		imports := slices.DeleteFunc(within(p.Imports), func(to string) bool { return to == "internal/units" })
+		if got := strings.Join(imports, " "); !known || got != want {
 			t.Errorf("the table and the code differ; the code says\n\t%q: %q,\nthe table says\n\t%q: %q,", name, got, name, want)
 		}
 	}

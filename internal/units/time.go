@@ -1,0 +1,89 @@
+package units
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const timeForms = "RFC 3339 (2026-03-01T08:00:00Z), a date (2026-03-01) or milliseconds since the epoch"
+
+// ParseTime parses an absolute time: RFC 3339 (the seconds and the zone are optional, and a space
+// may replace the T), a date, or milliseconds since the epoch with an optional @ prefix. A time
+// without a zone is in loc.
+func ParseTime(s string, loc *time.Location) (time.Time, error) {
+	text := strings.ToUpper(strings.TrimSpace(s))
+	if ms, err := strconv.ParseInt(strings.TrimPrefix(text, "@"), 10, 64); err == nil {
+		return time.UnixMilli(ms).In(loc), nil
+	}
+	if n := len(time.DateOnly); len(text) == n {
+		text += "T00:00"
+	} else if len(text) > n && text[n] == ' ' {
+		text = text[:n] + "T" + text[n+1:]
+	}
+	for _, clock := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
+		for _, zone := range []string{"Z07:00", "", "Z0700", "Z07", " Z07:00", " Z0700"} {
+			if t, err := time.ParseInLocation(clock+zone, text, loc); err == nil {
+				return t, nil
+			}
+		}
+	}
+	return time.Time{}, fmt.Errorf("invalid time %.100q: use %s", s, timeForms)
+}
+
+// ParseTimeOrAgo is like ParseTime, but also accepts a duration before now, written as 15m or -15m.
+func ParseTimeOrAgo(s string, loc *time.Location, now time.Time) (time.Time, error) {
+	if t, err := ParseTime(s, loc); err == nil {
+		return t, nil
+	}
+	if d, err := ParseDuration(s); err == nil && !strings.Contains(s, "+") {
+		return now.Add(-d.Abs()), nil
+	}
+	return time.Time{}, fmt.Errorf("invalid time %.100q: use a duration before now (15m), %s", s, timeForms)
+}
+
+// The plausible range in seconds since the epoch: the years 1990 to 2199. It spans less than a
+// factor of 1000, so a number is plausible in at most one unit.
+const plausibleFrom, plausibleTo = 631152000, 7258118400
+
+var epochUnits = map[time.Duration]string{
+	time.Second: "seconds", time.Millisecond: "milliseconds", time.Microsecond: "microseconds", time.Nanosecond: "nanoseconds",
+}
+
+// PlausibleEpoch reports whether n units since the epoch is a time in the years 1990 to 2199. The
+// unit is time.Second, Millisecond, Microsecond or Nanosecond.
+func PlausibleEpoch(n int64, unit time.Duration) bool {
+	seconds := n / int64(time.Second/unit)
+	return plausibleFrom <= seconds && seconds < plausibleTo
+}
+
+// EpochWarning explains why n units since the epoch is probably not the time that the user meant.
+// It returns "" for a plausible time and for 0, which is the same in every unit.
+func EpochWarning(n int64, unit time.Duration) string {
+	if n == 0 || PlausibleEpoch(n, unit) {
+		return ""
+	}
+	format := func(unit time.Duration) string {
+		return time.Unix(n/int64(time.Second/unit), 0).UTC().Format(time.RFC3339)
+	}
+	warning := fmt.Sprintf("%d is read as %s since the epoch, which is %s", n, epochUnits[unit], format(unit))
+	for other, name := range epochUnits {
+		if PlausibleEpoch(n, other) {
+			return fmt.Sprintf("%s; it looks like %s (%s)", warning, name, format(other))
+		}
+	}
+	if date, err := time.Parse("20060102", strconv.FormatInt(n, 10)); err == nil {
+		return fmt.Sprintf("%s; write a date as %s", warning, date.Format(time.DateOnly))
+	}
+	return warning
+}
+
+// TimeWarning is EpochWarning for an argument of ParseTime. It returns "" unless s is a number.
+func TimeWarning(s string) string {
+	ms, err := strconv.ParseInt(strings.TrimPrefix(strings.TrimSpace(s), "@"), 10, 64)
+	if err != nil {
+		return ""
+	}
+	return EpochWarning(ms, time.Millisecond)
+}
