@@ -19,7 +19,8 @@ The variable is ` + "`SKEIN_`" + ` and the flag in capitals, with ` + "`_`" + ` 
 of such names for services (a service ` + "`skein-producer`" + ` makes ` + "`SKEIN_PRODUCER_PORT`" + ` a ` + "`tcp://`" + ` URL); these are passed over. At the
 start the broker logs the settings that were given, and variables that begin with ` + "`SKEIN_`" + ` and are none.
 
-Durations are written as ` + "`500us`, `50ms`, `24h`, `7d` or `1d12h`" + `, sizes as ` + "`64MiB`, `1GiB`" + ` or ` + "`1048576`" + ` (` + "`KiB`" + ` to ` + "`TiB`" + `, powers of 1024).
+Durations (` + "`50ms`, `1.5d`, `2w`" + `), sizes (` + "`64MiB`, `1Gi`, `10MB`" + `) and keywords use the same
+[value syntax](cli.md#value-syntax) as the command line.
 `
 
 // Markdown is the documentation of all settings: docs/configuration.md.

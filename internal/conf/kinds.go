@@ -1,18 +1,23 @@
 package conf
 
 import (
+	"errors"
 	"fmt"
-	"slices"
+	"math"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // The functions of this file make rows of the table. Each takes the name, the default and what is allowed, the help, and
 // where in Settings the value goes.
+
+// errNotAllowed reports a value outside a setting's Allowed range.
+var errNotAllowed = errors.New("not allowed")
 
 // section gives rows their section and scope.
 func section(name, scope string, rows ...Setting) []Setting {
@@ -97,13 +102,13 @@ func partitions(name, def, help string, at func(*Settings) *int) Setting {
 }
 
 func size[T ~int | ~int64](name, def string, low, high T, help string, at func(*Settings) *T) Setting {
-	allowed := fmt.Sprintf("%s to %s", FormatBytes(int64(low)), FormatBytes(int64(high)))
-	if int64(high) == maxBytes {
-		allowed = "from " + FormatBytes(int64(low))
+	allowed := fmt.Sprintf("%s to %s", units.FormatSize(int64(low)), units.FormatSize(int64(high)))
+	if int64(high) == math.MaxInt64 {
+		allowed = "from " + units.FormatSize(int64(low))
 	}
 	return Setting{Name: name, Default: def, Kind: Bytes, Allowed: allowed, Help: help,
 		set: func(s *Settings, v string) error {
-			n, err := ParseBytes(v)
+			n, err := units.ParseSize(v)
 			if err != nil || n < int64(low) || n > int64(high) {
 				return errNotAllowed
 			}
@@ -114,9 +119,9 @@ func size[T ~int | ~int64](name, def string, low, high T, help string, at func(*
 
 func duration(name, def string, low, high time.Duration, help string, at func(*Settings) *time.Duration) Setting {
 	return Setting{Name: name, Default: def, Kind: Duration, Help: help,
-		Allowed: fmt.Sprintf("%s to %s", FormatDuration(low), FormatDuration(high)),
+		Allowed: fmt.Sprintf("%s to %s", units.FormatDuration(low), units.FormatDuration(high)),
 		set: func(s *Settings, v string) error {
-			d, err := ParseDuration(v)
+			d, err := units.ParseDuration(v)
 			if err != nil || d < low || d > high {
 				return errNotAllowed
 			}
@@ -128,7 +133,7 @@ func duration(name, def string, low, high time.Duration, help string, at func(*S
 func onOff(name, def, help string, at func(*Settings) *bool) Setting {
 	return Setting{Name: name, Default: def, Kind: Switch, Allowed: "true or false", Help: help,
 		set: func(s *Settings, v string) error {
-			on, err := strconv.ParseBool(v)
+			on, err := units.ParseBool(v)
 			if err != nil {
 				return errNotAllowed
 			}
@@ -140,20 +145,21 @@ func onOff(name, def, help string, at func(*Settings) *bool) Setting {
 func choice(name, def string, words []string, help string, take func(*Settings, string)) Setting {
 	allowed := strings.Join(words[:len(words)-1], ", ") + " or " + words[len(words)-1]
 	return Setting{Name: name, Default: def, Kind: Choice, Allowed: allowed, Help: help, set: func(s *Settings, v string) error {
-		if !slices.Contains(words, v) {
+		word, err := units.ParseEnum(v, words...)
+		if err != nil {
 			return errNotAllowed
 		}
-		take(s, v)
+		take(s, word)
 		return nil
 	}}
 }
 
-// unbounded lets row take -1 too, for no bound.
+// unbounded makes row also accept -1, "none" and their synonyms, which turn the limit off.
 func unbounded[T any](none T, row Setting, at func(*Settings) *T) Setting {
 	row.Allowed += "; -1 for no bound"
 	bounded := row.set
 	row.set = func(s *Settings, v string) error {
-		if v == "-1" {
+		if units.IsUnlimited(v) {
 			*at(s) = none
 			return nil
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/pflag"
 )
 
@@ -264,7 +265,7 @@ const (
 func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	if s.MaxRecordBytes > s.MaxRequestBytes {
 		return refuse("max-record-bytes", given["max-record-bytes"],
-			"it is above max-request-bytes, which is "+FormatBytes(int64(s.MaxRequestBytes)))
+			"it is above max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
 	}
 	limit := sys.memoryLimit()
 	if limit <= 0 {
@@ -278,7 +279,7 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	}
 	if s.MemoryBudget < int64(s.MaxRequestBytes) {
 		return refuse("memory-budget", given["memory-budget"],
-			"it is below max-request-bytes, which is "+FormatBytes(int64(s.MaxRequestBytes)))
+			"it is below max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
 	}
 	if s.FailureTimeout < 2*s.HeartbeatInterval {
 		return refuse("failure-timeout", given["failure-timeout"], "it is below twice heartbeat-interval, which is "+s.HeartbeatInterval.String())

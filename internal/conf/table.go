@@ -30,8 +30,8 @@ type Kind string
 const (
 	Text     Kind = "text"
 	Number   Kind = "number"   // whole, decimal
-	Bytes    Kind = "bytes"    // ParseBytes
-	Duration Kind = "duration" // ParseDuration
+	Bytes    Kind = "bytes"    // units.ParseSize
+	Duration Kind = "duration" // units.ParseDuration
 	Switch   Kind = "switch"   // true or false
 	Choice   Kind = "choice"   // one of some words
 	List     Kind = "list"     // texts with commas between

@@ -2,40 +2,36 @@ package httpd
 
 import (
 	"fmt"
-	"math"
-	"strconv"
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
-// ParseWait reads a duration of a query parameter: with a unit ("500ms", "10s", "1m30s"), or whole milliseconds
-// ("500"). Negative ones and what is longer than time.Duration holds are refused with topology.ErrInvalid.
+// ParseWait parses a non-negative duration in a request. A number without a unit is in
+// milliseconds. Errors match topology.ErrInvalid.
 func ParseWait(s string) (time.Duration, error) {
-	const allowed = `allowed are whole milliseconds ("500") or a number with a unit ("500ms", "10s", "1m")`
-	if ms, err := strconv.ParseInt(s, 10, 64); err == nil {
-		if ms < 0 || ms > math.MaxInt64/int64(time.Millisecond) {
-			return 0, fmt.Errorf("%w duration %q: it is out of range; %s", topology.ErrInvalid, s, allowed)
-		}
-		return time.Duration(ms) * time.Millisecond, nil
+	d, err := units.ParseDurationOrMillis(s)
+	if err != nil {
+		return 0, invalidValue{err}
 	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%w duration %q; %s", topology.ErrInvalid, s, allowed)
+	if d < 0 {
+		return 0, fmt.Errorf("%w duration %.100q: must not be negative", topology.ErrInvalid, s)
 	}
 	return d, nil
 }
 
-// ParseTime reads a point in time: RFC 3339 ("2026-01-31T12:00:00Z", with or without a fraction), or whole milliseconds
-// since the epoch. Others are refused with topology.ErrInvalid. The result is in UTC.
+// ParseTime parses an absolute or relative time in a request. A time without a zone is in UTC, as
+// is the result. Errors match topology.ErrInvalid.
 func ParseTime(s string) (time.Time, error) {
-	if ms, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return time.UnixMilli(ms).UTC(), nil
-	}
-	t, err := time.Parse(time.RFC3339Nano, s)
+	t, err := units.ParseTimeOrAgo(s, time.UTC, time.Now())
 	if err != nil {
-		return time.Time{}, fmt.Errorf("%w time %q; allowed are RFC 3339 (\"2026-01-31T12:00:00Z\") or milliseconds since the epoch",
-			topology.ErrInvalid, s)
+		return time.Time{}, invalidValue{err}
 	}
 	return t.UTC(), nil
 }
+
+// invalidValue marks a parse error as topology.ErrInvalid without changing its text.
+type invalidValue struct{ error }
+
+func (invalidValue) Is(target error) bool { return target == topology.ErrInvalid }

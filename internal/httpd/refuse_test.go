@@ -101,13 +101,13 @@ func TestWriteJSON(t *testing.T) {
 }
 
 func TestParseWait(t *testing.T) {
-	for s, want := range map[string]time.Duration{"0": 0, "500": 500 * time.Millisecond, "10s": 10 * time.Second, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond} {
+	for s, want := range map[string]time.Duration{"0": 0, "1d": 24 * time.Hour, "500": 500 * time.Millisecond, "10s": 10 * time.Second, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond} {
 		if got, err := httpd.ParseWait(s); err != nil || got != want {
 			t.Errorf("ParseWait(%q) = %s, %v", s, got, err)
 		}
 	}
-	for _, s := range []string{"", "-1", "-1s", "x", "9223372036854775807", "1d", "1.5", "99999999999h"} {
-		if _, err := httpd.ParseWait(s); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "allowed") {
+	for _, s := range []string{"", "-1", "-1s", "x", "9223372036854775807", "1x", "1.5", "99999999999h"} {
+		if _, err := httpd.ParseWait(s); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "invalid duration "+strconv.Quote(s)) {
 			t.Errorf("ParseWait(%q): %v", s, err)
 		}
 	}
@@ -115,12 +115,12 @@ func TestParseWait(t *testing.T) {
 
 func TestParseTime(t *testing.T) {
 	want := time.Date(2026, 1, 31, 12, 0, 0, 500e6, time.UTC)
-	for _, s := range []string{"2026-01-31T12:00:00.5Z", "2026-01-31T13:00:00.500+01:00", strconv.FormatInt(want.UnixMilli(), 10)} {
+	for _, s := range []string{"2026-01-31T12:00:00.5Z", "2026-01-31 12:00:00.5", "2026-01-31T13:00:00.500+01:00", strconv.FormatInt(want.UnixMilli(), 10)} {
 		if got, err := httpd.ParseTime(s); err != nil || !got.Equal(want) {
 			t.Errorf("ParseTime(%q) = %s, %v", s, got, err)
 		}
 	}
-	for _, s := range []string{"", "yesterday", "2026-01-31", "1e9"} {
+	for _, s := range []string{"", "yesterday", "2026-01-32", "1e9"} {
 		if _, err := httpd.ParseTime(s); !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("ParseTime(%q): %v", s, err)
 		}
