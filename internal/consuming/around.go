@@ -166,18 +166,27 @@ func (s *Service) pollLocal(w http.ResponseWriter, r *http.Request, ses *session
 	s.respond(w, r, ses, &p, err)
 }
 
-// settleAround commits the last answer of ses or gives it back, as ack says, whichever broker gave it.
+// settleAround applies the ack of a poll across all brokers. Afterwards no earlier response that is
+// still unacknowledged can be committed implicitly (supersede.go).
 func (s *Service) settleAround(ctx context.Context, ses *session, q ack) (ackResult, error) {
 	switch {
 	case q.kind == ackLast:
-		itself, err := s.settlePeers(ctx, ses, settleRequest{}) // what could not be settled comes again
+		itself, err := s.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
 		if errors.Is(err, errAlone) {
 			ses.beginAnew()
 		}
 		s.noteApart(ses, itself)
-	case q.kind == ackNone && len(q.ahead) == 0: // else a commit after this poll would take what others gave before it for dealt with
-		_, _ = s.settlePeers(ctx, ses, settleRequest{Back: true}) // who does not hear of it is asked again by that commit
+		return s.routeAck(ctx, ses, q)
+	case q.kind == ackNone && len(q.ahead) == 0:
+		return "", s.releaseEverywhere(ctx, ses)
 	}
+	acked, err := s.routeAck(ctx, ses, q)
+	s.supersedeEverywhere(ctx, ses, acked)
+	return acked, err
+}
+
+// routeAck commits the response that q refers to at the broker that produced it.
+func (s *Service) routeAck(ctx context.Context, ses *session, q ack) (ackResult, error) {
 	id, peer, remote, err := s.answerOf(ctx, ses, q, true)
 	switch {
 	case err != nil:
@@ -298,7 +307,7 @@ func (s *Service) leadersFor(ses *session) (peers []topology.Ordinal, missing bo
 // handOn writes the answer of another broker, and remembers whether that came to its end.
 func (s *Service) handOn(w http.ResponseWriter, r *http.Request, ses *session, from *relayed) {
 	g := ses.group
-	a := &answer{id: from.id, conn: httpd.ConnOf(r.Context()), done: make(chan struct{})}
+	a := &answer{id: from.id, conn: httpd.ConnOf(r.Context()), done: make(chan struct{}), stale: ses.explicit.Load()}
 	g.mu.Lock()
 	ses.handed = a
 	g.mu.Unlock()
@@ -330,7 +339,14 @@ func (s *Service) handOn(w http.ResponseWriter, r *http.Request, ses *session, f
 // The session keeps what it has handed on until all of that is committed: a commit of a part, or one that failed, is followed
 // by another one, which must not find that nothing is open.
 func (s *Service) commitAround(ctx context.Context, ses *session, q ack, p partial, body []byte) (refused []string, err error) {
-	if q.kind == ackLast && p.isWhole() {
+	switch {
+	case q.kind == ackNone:
+		if err := s.releaseEverywhere(ctx, ses); err != nil {
+			return nil, err
+		}
+	case ses.lacksAck(q) && !p.isWhole():
+		return nil, s.commitOffsets(ctx, ses, p)
+	case q.kind == ackLast && p.isWhole():
 		if _, err := s.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
 		}
@@ -371,12 +387,12 @@ func (s *Service) commitAnswer(ctx context.Context, ses *session, q ack, p parti
 // does not have that yet.
 var errNotReached = fmt.Errorf("commit: the last answer is not known to be with the client yet; ack names it: %w", topology.ErrUnavailable)
 
-// opensOwn tells whether this broker has delivered what is open at ses, to the consumer itself: where another broker handed it
-// on, that one knows whether the client has it.
+// opensOwn reports whether this broker's latest open response went directly to the consumer. For a
+// proxied response, only the proxying broker knows whether it arrived.
 func (ses *session) opensOwn() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return slices.ContainsFunc(ses.answersOpen(), func(a *answer) bool { return !a.relayed })
+	return ses.open != nil && !ses.open.relayed
 }
 
 // handedBefore tells whether the last answer of another broker that this one handed on was for who had the consumer id before.
@@ -384,15 +400,6 @@ func (ses *session) handedBefore() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	return ses.handed != nil && ses.handed.stale
-}
-
-// forgetBefore forgets that answer: who has the id now has polled through another broker.
-func (ses *session) forgetBefore() {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	if ses.handed != nil && ses.handed.stale {
-		ses.handed = nil
-	}
 }
 
 // forgetHanded forgets the answer of another broker under that id, if it is the last one.

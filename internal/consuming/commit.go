@@ -57,7 +57,7 @@ func (p *partial) isWhole() bool { return len(p.Positions) == 0 && len(p.Records
 func (s *Service) commit(ctx context.Context, ses *session, ack ack, part partial) (refused []delivery, err error) {
 	g := ses.group
 	g.mu.Lock()
-	if ack.kind == ackLast {
+	if ack.kind == ackLast && !ses.explicit.Load() {
 		if err := ses.awaitOpen(ctx); err != nil {
 			g.mu.Unlock()
 			return nil, err
@@ -100,6 +100,14 @@ func (s *Service) commitNow(ses *session, conn *httpd.Conn, ack ack, part partia
 	case ack.kind == ackNone:
 		ses.giveBack()
 		return nil, nil
+	case ses.lacksAck(ack) && part.isWhole():
+		return nil, errBareCommit
+	case ses.lacksAck(ack):
+		open := ses.answersOpen()
+		if len(open) == 0 {
+			return nil, errNothingOpen
+		}
+		return nil, s.commitPart(ses, open[len(open)-1], part)
 	case ack.kind == ackID && a == nil:
 		switch n := ses.numberOf(ack.id); {
 		case n > 0 && (n == ses.committed || n == ses.empty):
@@ -233,10 +241,12 @@ func (o *openAt) bounds() (from, to topology.Offset) {
 	return from, to
 }
 
-// goodbye ends a session, whatever comes of the commit. With commit what it has open is committed first, as by a poll, and
-// waited for. done is ackUnknown where another broker does not say that it has: the records are delivered again then.
+// goodbye ends a session, even if its commit fails. With commit set, it first durably commits the
+// response that ack refers to; in explicit mode that requires a poll id. done is ackUnknown if a
+// peer did not confirm the commit, in which case the records may be redelivered.
 func (s *Service) goodbye(ctx context.Context, ses *session, commit bool, ack ack) (done ackResult, err error) {
 	switch {
+	case ses.lacksAck(ack):
 	case commit && s.around(ctx, ses):
 		if failed := s.commitLast(ctx, ses, ack); failed != nil {
 			s.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("a consumer left, and what it had is delivered again")
@@ -258,6 +268,9 @@ func (s *Service) commitLast(ctx context.Context, ses *session, ack ack) error {
 		soon, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
 		_, unsettled = s.settlePeers(soon, ses, settleRequest{Durable: true})
 		cancel()
+		if errors.Is(unsettled, errAlone) {
+			return unsettled // this broker's last response may have been superseded
+		}
 	}
 	_, err := s.commitAnswer(ctx, ses, ack, partial{}, nil)
 	return errors.Join(unsettled, ignoreConflict(err))

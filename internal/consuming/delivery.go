@@ -41,7 +41,9 @@ type answer struct {
 	// Under group.mu.
 	state answerState
 	done  chan struct{} // closed when the state is not writing any more
-	stale bool          // the consumer has registered again since: it may have begun anew, and not know of this answer
+	stale bool          // only an ack can commit it: it belongs to an earlier session.life, or to explicit mode
+
+	overtaken bool // the consumer has since polled another broker
 }
 
 type answerState uint8

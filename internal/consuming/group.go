@@ -37,6 +37,7 @@ type session struct {
 	group      *group
 	member     *member
 	conn       *httpd.Conn // nil for a consumer that names its id in each request
+	client     string      // with conn: the client that a proxy reported at registration, or ""
 	topics     []string    // in the order of the registration
 	policy     policy
 	registered time.Time       // the first one, whichever broker it came to; under group.mu
@@ -45,8 +46,10 @@ type session struct {
 	gate       chan struct{}   // holds one element while a poll chooses and reads, or waits
 	wake       chan struct{}   // gets an element when something may have come
 	offClose   func()          // under group.mu: takes the callback of conn back
+	explicit   atomic.Bool     // ackMode=explicit; never reset (ack_mode.go)
+	soleEntry  atomic.Bool     // no peer has reported a request since this broker last superseded their responses
 
-	life      int64                      // names its last registration that is known here: ms since the epoch, and above the one before
+	life      int64                      // Unix ms, strictly increasing; advanced by a registration or a superseding poll
 	idle      time.Duration              // it leaves after so long without a request; 0: as the configuration says
 	lastSeen  time.Time                  // its last request, to any broker as far as this one knows
 	direct    time.Time                  // its last request that came to this broker itself; zero when there was none

@@ -1,8 +1,7 @@
 package consuming
 
 import (
-	"context"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -35,78 +34,10 @@ func (s *Service) Register(r *httpd.Router) {
 	r.HandleFunc("POST /v1/consumer/poll", s.handlePoll)
 	r.HandleFunc("POST /v1/consumer/commit", s.handleCommit)
 	r.HandleFunc("POST /v1/consumer/nack", s.handleNack)
+	r.HandleFunc("POST /v1/consumer/heartbeat", s.handleHeartbeat)
 	r.HandleFunc("POST /v1/consumer/goodbye", s.handleGoodbye)
 	r.HandleFunc("GET /v1/topic/{topic}/partitions/{partition}/records", s.handleRead)
 	r.HandleFunc("GET /v1/topic/{topic}/stream", s.handleStream)
-}
-
-func (s *Service) handleRegister(w http.ResponseWriter, r *http.Request) {
-	reg, err := readRegistration(w, r)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	known, err := s.register(r.Context(), reg)
-	switch {
-	case err != nil:
-		refuse(w, err)
-	case known && reg.conn == nil:
-		writeText(w, "Already registered")
-	default:
-		writeText(w, "OK")
-	}
-}
-
-// readRegistration reads both forms of a registration: the query of a consumer that names its id in each request, and
-// the JSON body of one that its connection stands for.
-func readRegistration(w http.ResponseWriter, r *http.Request) (registration, error) {
-	q, err := parseQuery(r)
-	if err != nil {
-		return registration{}, err
-	}
-	body, release, err := httpd.ReadBody(w, r, registerLimit)
-	if err != nil {
-		return registration{}, err
-	}
-	defer release()
-	if id := consumerID(q); id != "" || len(body) == 0 && (q.Has("topic") || q.Has("group")) {
-		p, err := parsePolicy(q.Get("onNewGroup"))
-		if err != nil {
-			return registration{}, errPolicy
-		}
-		reg := registration{id: id, group: q.Get("group"), topics: q["topic"], policy: p}
-		if v := q.Get("idleTimeout"); v != "" {
-			if reg.idle, err = httpd.ParseWait(v); err != nil {
-				return registration{}, err
-			}
-		}
-		return reg, nil
-	}
-	return parseRegistration(body, r.Context())
-}
-
-func parseRegistration(body []byte, ctx context.Context) (registration, error) {
-	var info struct {
-		ID         string                      `json:"id"`
-		Group      string                      `json:"group"`
-		Topics     []string                    `json:"topics"`
-		OnNewGroup *topology.OffsetResetPolicy `json:"onNewGroup"`
-	}
-	if err := json.Unmarshal(body, &info); err != nil {
-		return registration{}, errPayload
-	}
-	reg := registration{id: info.ID, group: info.Group, topics: info.Topics, conn: httpd.ConnOf(ctx)}
-	if info.OnNewGroup != nil {
-		p, ok := policyOf(*info.OnNewGroup)
-		if !ok {
-			return registration{}, errPolicy
-		}
-		reg.policy = p
-	}
-	if reg.conn == nil {
-		return registration{}, errors.New("a request without a connection cannot register its connection")
-	}
-	return reg, nil
 }
 
 // session finds the consumer of a request and keeps it from expiring until leave is called. One that lapsed is registered
@@ -116,6 +47,8 @@ func (s *Service) session(r *http.Request, q url.Values) (ses *session, leave fu
 	for recalled := false; ; {
 		ses, err = s.find(id, conn)
 		switch {
+		case err == nil && ses.conn != nil && ses.client != forwardedClient(r):
+			return nil, nil, unknownConsumer("") // a proxy reused the connection for another client
 		case err == nil:
 			if leave, ok := s.enter(r.Context(), ses); ok {
 				return ses, leave, nil
@@ -126,7 +59,7 @@ func (s *Service) session(r *http.Request, q url.Values) (ses *session, leave fu
 				return nil, nil, err
 			}
 		case id != "" || conn == nil:
-			return nil, nil, err
+			return nil, nil, unknownConsumer(id)
 		default:
 			if err := s.revive(r.Context(), conn); err != nil {
 				return nil, nil, err
@@ -174,6 +107,9 @@ func (s *Service) serveCommit(w http.ResponseWriter, r *http.Request) ([]string,
 		if p, err = parsePartial(body); err != nil {
 			return nil, err
 		}
+	}
+	if ses.lacksAck(ack) && p.isWhole() {
+		return nil, errBareCommit
 	}
 	if s.around(r.Context(), ses) {
 		return s.commitAround(r.Context(), ses, ack, p, body)
@@ -235,16 +171,26 @@ func refuse(w http.ResponseWriter, err error) {
 		w.Header().Set(httpd.ReasonHeader, string(superseded))
 		httpd.Refuse(w, http.StatusConflict, err.Error())
 	case errors.Is(err, errNotRegistered), errors.Is(err, errOtherOrigin), errors.Is(err, errUnknownAnswer):
-		httpd.Refuse(w, http.StatusConflict, err.Error())
+		refuseWithHint(w, http.StatusConflict, err)
 	case errors.As(err, new(*peerRefusal)):
 		var e *peerRefusal
 		errors.As(err, &e)
 		httpd.Refuse(w, e.status, e.detail)
 	case errors.As(err, new(wireError)):
-		httpd.Refuse(w, http.StatusBadRequest, err.Error())
+		refuseWithHint(w, http.StatusBadRequest, err)
 	default:
 		httpd.RefuseError(w, err)
 	}
+}
+
+// refuseWithHint writes err as a problem, with a hint field if err has one.
+func refuseWithHint(w http.ResponseWriter, status int, err error) {
+	var hinted hintedError
+	if errors.As(err, &hinted) {
+		httpd.RefuseWith(w, status, err.Error(), map[string]any{"hint": hinted.hint})
+		return
+	}
+	httpd.Refuse(w, status, err.Error())
 }
 
 func writeText(w http.ResponseWriter, text string) {
@@ -269,6 +215,15 @@ func (s *Service) handlePoll(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer leave()
+	if !fromPeer(r.Context()) {
+		warnAboutPoll(w, r, ses, pq.ack)
+		if ses.explicit.Load() { // only implicit-mode clients expect one record batch per partition
+			pq.chunks = cmp.Or(pq.chunks, chunksAll)
+		}
+	}
+	if ses.lacksAck(pq.ack) {
+		pq.ack.kind = ackNone
+	}
 	if fromPeer(r.Context()) {
 		r = withTurn(r, q)
 		ses.standing.end() // another broker asks for the consumer now, wherever it likes

@@ -19,7 +19,7 @@ type lapsed struct {
 // lapseOf is what is kept of ses, which is about to leave. The caller holds group.mu.
 func lapseOf(ses *session) *lapsed {
 	l := &lapsed{
-		registration: registration{id: ses.id, group: ses.group.name, topics: ses.topics, policy: ses.policy, conn: ses.conn},
+		registration: registration{id: ses.id, group: ses.group.name, topics: ses.topics, policy: ses.policy, conn: ses.conn, client: ses.client},
 		open:         len(ses.answersOpen()) > 0 || ses.lost,
 	}
 	for _, sub := range ses.subs {
@@ -90,7 +90,7 @@ func (s *Service) revive(ctx context.Context, conn *httpd.Conn) error {
 		return nil
 	}
 	if l == nil {
-		return errNotRegistered
+		return unknownConsumer("")
 	}
 	r := l.registration
 	r.lapsed = l

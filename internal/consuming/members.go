@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/httpd"
@@ -21,7 +22,10 @@ type registration struct {
 	policy policy
 	idle   time.Duration // it leaves after so long without a request; 0, and more than Config.IdleTimeout: after that
 	conn   *httpd.Conn   // nil for a consumer that names its id in each request
+	client string        // with conn: see session.client
 	lapsed *lapsed       // not nil when the broker registers it again by itself
+
+	explicit bool // ackMode=explicit; implies conn == nil
 
 	// What another broker tells of a member.
 	told       bool
@@ -31,25 +35,6 @@ type registration struct {
 	seen       time.Time // its last request that any broker knows of
 	alive      time.Time // its last request to the broker that tells; zero when there was none
 }
-
-// wireError is a refusal with a text of docs/wire.md, section 5.
-type wireError string
-
-// Error implements error.
-func (e wireError) Error() string { return string(e) }
-
-const (
-	errNotRegistered wireError = "Consumer not registered"
-	errOther         wireError = "Consumer already registered with different parameters"
-	errIncomplete    wireError = "Consumer id and topics can not be empty"
-	errPayload       wireError = "Invalid ConsumerInfo payload"
-	errPolicy        wireError = "Invalid offset reset policy value"
-	// errOtherOrigin means that another origin or member reads now what a commit is about.
-	errOtherOrigin wireError = "Manual commit ignored: another origin reading"
-)
-
-// errTooMany means that no further consumer fits. HTTP 429.
-var errTooMany = fmt.Errorf("too many consumers are registered: %w", topology.ErrBusy)
 
 // leastIdle is the shortest time without a request that a consumer may ask to leave after: brokers tell each other every few seconds
 // who was heard of.
@@ -63,7 +48,7 @@ func (r *registration) check(maxTopics int) error {
 		r.group = defaultGroup
 	}
 	if r.id == "" || len(r.topics) == 0 {
-		return errIncomplete
+		return errIncomplete.withHint("%s", registerUsage)
 	}
 	if r.idle < 0 || r.idle > 0 && r.idle < leastIdle {
 		return fmt.Errorf("%w idleTimeout: %v; allowed are those from %v", topology.ErrInvalid, r.idle, leastIdle)
@@ -151,6 +136,7 @@ func (ses *session) beginAnew() {
 	if ses.handed != nil {
 		ses.handed.stale = true
 	}
+	ses.soleEntry.Store(false)
 	ses.polled = time.Time{} // it may ask another broker now
 }
 
@@ -243,7 +229,10 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 		return nil, nil, nil
 	}
 	if old != nil {
-		alike := old.id == r.id && old.group.name == r.group && slices.Equal(old.topics, r.topics)
+		alike := old.id == r.id && old.client == r.client && old.group.name == r.group && slices.Equal(old.topics, r.topics)
+		if alike && r.explicit {
+			old.requireExplicitAcks()
+		}
 		switch {
 		case alike && r.told:
 			old.merge(&r)
@@ -252,6 +241,8 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 				old.beginAnew()
 			}
 			return nil, nil, nil
+		case alike && !r.explicit && old.explicit.Load():
+			return nil, nil, errOther.withHint("consumer %q uses ackMode=explicit: pass that again, or send goodbye first to change the mode", r.id)
 		case alike:
 			old.touch(now)
 			old.setIdle(r.idle)
@@ -259,10 +250,11 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 		case r.told && !r.registered.After(old.registered): // the last one counts, wherever it came to
 			return nil, nil, nil
 		case r.conn == nil && !r.told:
-			return nil, nil, errOther
+			return nil, nil, errOther.withHint("consumer %q is in group %q with topics %.500s. Consumer ids are unique across all groups: "+
+				"choose another id, or send goodbye for this one first", r.id, old.group.name, strings.Join(old.topics, ", "))
 		}
 	} else if len(s.stateless)+len(s.conns) >= s.cfg.MaxConsumers {
-		return nil, nil, errTooMany
+		return nil, nil, consumerLimitError(s.cfg.MaxConsumers)
 	}
 	g := s.groups[r.group]
 	if g == nil {
@@ -270,9 +262,10 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 		s.groups[r.group] = g
 	}
 	ses = &session{
-		id: r.id, group: g, conn: r.conn, topics: slices.Clone(r.topics), policy: r.policy, registered: registered, idle: r.idle,
+		id: r.id, group: g, conn: r.conn, client: r.client, topics: slices.Clone(r.topics), policy: r.policy, registered: registered, idle: r.idle,
 		nonce: s.newNonce(), gate: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
+	ses.explicit.Store(r.explicit)
 	g.mu.Lock()
 	s.unbound.Add(int64(g.add(ses, now)))
 	s.back(ses)

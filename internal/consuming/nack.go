@@ -138,6 +138,12 @@ func (s *Service) serveNack(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer leave()
+	if n.Ack == "" {
+		n.Ack = q.Get("ack")
+	}
+	if n.Ack == "" && len(n.Records) == 0 && ses.explicit.Load() {
+		return errBareNack
+	}
 	if s.around(r.Context(), ses) {
 		return s.nackAround(r.Context(), ses, n)
 	}

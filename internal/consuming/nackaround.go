@@ -32,10 +32,11 @@ func (s *Service) nackByID(ctx context.Context, ses *session, n nackRequest) err
 	return s.nackAt(ctx, peer, ses, n)
 }
 
-// nackLast is for a nack of all of the last answer, which may have been given or handed on by any broker.
+// nackLast nacks the consumer's last response, whichever broker delivered it. If this broker holds
+// an earlier response, the client may mean either one. Both are nacked, so that neither is skipped.
 func (s *Service) nackLast(ctx context.Context, ses *session, n nackRequest) error {
 	done, err := s.nackHere(ctx, ses, n)
-	if done || err != nil {
+	if err != nil || done && !ses.isOvertaken() {
 		return err
 	}
 	body, err := json.Marshal(settleRequest{ID: ses.id, Nack: &n})
@@ -45,6 +46,9 @@ func (s *Service) nackLast(ctx context.Context, ses *session, n nackRequest) err
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.AppendTimeout)
 	defer cancel()
 	failed := error(errUnknownAnswer)
+	if done {
+		failed = nil
+	}
 	for _, peer := range s.cfg.Cluster.Peers.Live() {
 		answer, err := s.cfg.Cluster.Peers.Call(ctx, peer, callSettle, body)
 		switch {

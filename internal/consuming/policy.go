@@ -1,10 +1,9 @@
 package consuming
 
 import (
-	"fmt"
-
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // policy says where a group begins on a partition that it has no position on, or whose position is above the end of the log.
@@ -16,17 +15,22 @@ const (
 	policyEarliest               // all there is
 )
 
-// parsePolicy reads the words of the query form (docs/wire.md, 5.1).
-func parsePolicy(word string) (policy, error) {
-	switch word {
-	case "":
+// parsePolicy parses the name of a policy, ignoring case.
+func parsePolicy(name string) (policy, error) {
+	if name == "" {
 		return policyUnnamed, nil
-	case "startFromLatest":
-		return policyLatest, nil
-	case "startFromEarliest":
+	}
+	switch v, err := units.ParseEnum(name, units.Earliest, units.Latest); {
+	case err != nil:
+		return 0, invalidPolicy(name)
+	case v == units.Earliest:
 		return policyEarliest, nil
 	}
-	return 0, fmt.Errorf("%w onNewGroup: %q; allowed are startFromLatest and startFromEarliest", topology.ErrInvalid, word)
+	return policyLatest, nil
+}
+
+func invalidPolicy(value string) error {
+	return errPolicy.withHint("onNewGroup (or from) is %.64q: must be earliest or latest; to start at an offset or a time, seek the group", value)
 }
 
 // policyOf is the policy of the number in the JSON form.

@@ -261,6 +261,7 @@ func (s *Service) gather(ctx context.Context, ses *session, number uint64, q *po
 	body := newBody()
 	c := newCollector(s, ses, number, body, q)
 	c.answer.conn, c.answer.relayed, c.answer.by, c.answer.given = httpd.ConnOf(ctx), fromPeer(ctx), peerOf(ctx), s.cfg.Now()
+	c.answer.stale = ses.explicit.Load()
 	defer c.release()
 	defer func() {
 		if p.answer != nil {

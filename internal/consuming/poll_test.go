@@ -271,7 +271,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 			t.Errorf("partition %d is committed at %d, want %d", p, at, want)
 		}
 	}
-	if r := w.do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId=b&commit=False", "", ""); r.status != 400 {
+	if r := w.do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId=b&commit=perhaps", "", ""); r.status != 400 {
 		t.Fatalf("a goodbye that does not say clearly whether it commits: %d %s", r.status, r.body)
 	}
 	// b leaves without a commit: a gets its partitions from the committed position.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // pollQuery is what a poll asks for.
@@ -113,18 +114,17 @@ func parsePoll(q url.Values, cfg *Config) (p pollQuery, err error) {
 	return p, err
 }
 
-// parseBool reads true or false; unsaid when it is not given.
-func parseBool(q url.Values, name string, unsaid bool) (bool, error) {
-	switch v := q.Get(name); v {
-	case "":
-		return unsaid, nil
-	case "false":
-		return false, nil
-	case "true":
-		return true, nil
-	default:
-		return false, fmt.Errorf("%w %s: %q; allowed are true and false", topology.ErrInvalid, name, v)
+// parseBool parses a boolean parameter, or returns fallback if it is absent.
+func parseBool(q url.Values, name string, fallback bool) (bool, error) {
+	v := q.Get(name)
+	if v == "" {
+		return fallback, nil
 	}
+	b, err := units.ParseBool(v)
+	if err != nil {
+		return false, fmt.Errorf("%w %s %q: must be true or false", topology.ErrInvalid, name, v)
+	}
+	return b, nil
 }
 
 func parseWait(q url.Values, limit time.Duration) (time.Duration, error) {

@@ -1,8 +1,10 @@
 package consuming
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -36,7 +38,7 @@ func TestRegistrations(t *testing.T) {
 		"JSON":                   {"POST", "", `{"id":"c","group":"g","topics":["a"],"onNewGroup":0,"extra":1}`, 200, "OK"},
 		"JSON by PUT":            {"PUT", "", `{"id":"c","topics":["a"]}`, 200, "OK"},
 		"JSON, null policy":      {"PUT", "", `{"id":"c","topics":["a"],"onNewGroup":null}`, 200, "OK"},
-		"JSON, policy as a word": {"POST", "", `{"id":"c","topics":["a"],"onNewGroup":"startFromLatest"}`, 400, "Invalid ConsumerInfo payload"},
+		"JSON, policy as a word": {"POST", "", `{"id":"c","topics":["a"],"onNewGroup":"startFromLatest"}`, 200, "OK"},
 		"JSON, unknown policy":   {"POST", "", `{"id":"c","topics":["a"],"onNewGroup":2}`, 400, "Invalid offset reset policy value"},
 		"JSON, wrong type":       {"POST", "", `{"id":1,"topics":["a"]}`, 400, "Invalid ConsumerInfo payload"},
 		"JSON, no topics":        {"POST", "", `{"id":"c","topics":[]}`, 400, "Consumer id and topics can not be empty"},
@@ -301,7 +303,7 @@ func FuzzParseRegistration(f *testing.F) {
 	ctx, closed := (&world{}).conn()
 	f.Cleanup(closed)
 	f.Fuzz(func(t *testing.T, body []byte) {
-		r, err := parseRegistration(body, ctx)
+		r, err := readRegistration(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "PUT", "/", bytes.NewReader(body)))
 		if err != nil {
 			return
 		}

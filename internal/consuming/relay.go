@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -145,9 +146,12 @@ func (s *Service) ackAt(ctx context.Context, peer topology.Ordinal, ses *session
 	return a.ack
 }
 
-// commitAt is commit at the broker that gave the answer with that id.
+// commitAt forwards a commit to peer. The poll id may be empty if body names offsets.
 func (s *Service) commitAt(ctx context.Context, peer topology.Ordinal, ses *session, id string, body []byte) (refused []string, err error) {
-	v := url.Values{"consumerId": {ses.id}, "ack": {id}}
+	v := url.Values{"consumerId": {ses.id}}
+	if id != "" {
+		v.Set("ack", id)
+	}
 	a, err := s.send(ctx, peer, http.MethodPost, "/v1/consumer/commit", v, "", body, s.cfg.AppendTimeout)
 	switch {
 	case err != nil:
@@ -199,6 +203,8 @@ type settleRequest struct {
 type settled struct {
 	Itself bool  `json:"itself,omitempty"` // the consumer asks this broker itself at the same time
 	Life   int64 `json:"life,omitempty"`   // its last registration that this broker knows of
+
+	Explicit *memberInfo `json:"explicit,omitempty"` // the member, if it is in explicit mode; nothing was committed
 }
 
 // errAlone means that too few brokers have answered to know whether a consumer has registered again since.
@@ -215,6 +221,7 @@ func (s *Service) settlePeers(ctx context.Context, ses *session, r settleRequest
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var answered []topology.Ordinal
+	var explicit *memberInfo
 	life := r.Life
 	s.each(ctx, callSettle, r, func(peer topology.Ordinal, answer []byte, err error) {
 		var a settled
@@ -226,11 +233,15 @@ func (s *Service) settlePeers(ctx context.Context, ses *session, r settleRequest
 			return
 		}
 		answered, life = append(answered, peer), max(life, a.Life)
+		explicit = cmp.Or(explicit, a.Explicit)
 		if a.Itself {
 			itself = append(itself, peer)
 		}
 	})
 	ses.hears(life)
+	if explicit != nil {
+		failed = errors.Join(failed, s.adopt(ctx, *explicit))
+	}
 	switch {
 	case s.areMost(answered):
 		return itself, failed
@@ -278,12 +289,18 @@ func (s *Service) handleSettle(ctx context.Context, from topology.Ordinal, body 
 		s.takeBackDropped(ses, r.Dropped)
 		return nil, nil
 	}
+	ses.soleEntry.Store(false)
 	if r.Back {
-		ses.forgetBefore()
-		_, err := s.settle(ctx, ses, ack{kind: ackNone})
-		return nil, err
+		return nil, s.release(ctx, ses)
+	}
+	if ses.explicit.Load() { // the sender missed the change of mode
+		info := s.infoOf(ses)
+		return json.Marshal(settled{Life: info.Life, Explicit: &info})
 	}
 	if r.Nack != nil {
+		if ses.isOvertaken() {
+			return []byte("false"), nil
+		}
 		done, err := s.nackHere(ctx, ses, *r.Nack)
 		return strconv.AppendBool(nil, done), err
 	}
@@ -291,10 +308,13 @@ func (s *Service) handleSettle(ctx context.Context, from topology.Ordinal, body 
 		return s.settlePartHere(ctx, ses, r.Part)
 	}
 	itself := !r.Durable && s.asksBoth(ses) // a commit may well go elsewhere while a poll waits here
+	if !r.Durable && !itself {
+		ses.markOvertaken()
+	}
 	if err := s.settleHere(ctx, ses, r.Durable); err != nil {
 		return nil, err
 	}
-	return json.Marshal(settled{itself, ses.lastLife()})
+	return json.Marshal(settled{Itself: itself, Life: ses.lastLife()})
 }
 
 // settlePartHere commits a part of the last answer that this broker handed to ses. It answers false when there is none.

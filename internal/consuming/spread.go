@@ -23,6 +23,8 @@ const (
 	callDigest   = "consumers/digest"   // digest of all members that a broker knows → whether those known here have the same
 	callMember   = "consumers/member"   // id → member, or null
 	callSettle   = "consumers/settle"   // settleRequest → settled; of a part and a nack, whether it was here
+
+	callSupersede = "consumers/supersede" // supersedeRequest → nothing
 )
 
 // memberInfo is what brokers tell each other of a consumer that names its id in each request. One that its connection
@@ -32,12 +34,13 @@ type memberInfo struct {
 	Group      string   `json:"group"`
 	Topics     []string `json:"topics"`
 	Policy     policy   `json:"policy"`
-	Registered int64    `json:"registered"`       // its first registration, ms since the epoch; names it, since each later one is higher
-	SeenMS     int64    `json:"seenMs"`           // ms since the sender has had a request of it; -1 when it never had one
-	AgeMS      int64    `json:"ageMs"`            // ms since any broker had, as far as the sender knows
-	IdleMS     int64    `json:"idleMs,omitempty"` // ms without a request after which it leaves; 0: as each broker's configuration says
-	Life       int64    `json:"life,omitempty"`   // names its last registration, see session.hears
-	Anew       bool     `json:"anew,omitempty"`   // it has just registered with the sender, see session.beginAnew
+	Registered int64    `json:"registered"`         // its first registration, ms since the epoch; names it, since each later one is higher
+	SeenMS     int64    `json:"seenMs"`             // ms since the sender has had a request of it; -1 when it never had one
+	AgeMS      int64    `json:"ageMs"`              // ms since any broker had, as far as the sender knows
+	IdleMS     int64    `json:"idleMs,omitempty"`   // ms without a request after which it leaves; 0: as each broker's configuration says
+	Life       int64    `json:"life,omitempty"`     // names its last registration, see session.hears
+	Anew       bool     `json:"anew,omitempty"`     // it has just registered with the sender, see session.beginAnew
+	Explicit   bool     `json:"explicit,omitempty"` // ackMode=explicit
 }
 
 func (m *memberInfo) check(maxTopics int) error {
@@ -60,7 +63,7 @@ func (s *Service) Calls() map[string]Handler {
 	return map[string]Handler{
 		callRegister: s.handleTold, callGoodbye: s.handleGone, callMembers: s.handleMembers, callMember: s.handleMember, callDigest: s.handleDigest, callSettle: s.handleSettle,
 		callPositions: s.handlePositions, callSeek: s.handleSeek, callDeleteGroup: s.handleDeleteGroup,
-		callEnds: s.handleEnds, callBefore: s.handleBefore,
+		callEnds: s.handleEnds, callBefore: s.handleBefore, callSupersede: s.handleSupersede,
 		callSettings: s.handleSettings, callKnownSettings: s.handleKnownSettings, callRedeliver: s.handleRedeliver,
 	}
 }
@@ -98,7 +101,7 @@ func (s *Service) infoOf(ses *session) memberInfo {
 	defer ses.group.mu.Unlock()
 	m := memberInfo{
 		ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Registered: ses.registered.UnixMilli(), SeenMS: -1, Life: ses.life,
-		IdleMS: ses.idle.Milliseconds(),
+		IdleMS: ses.idle.Milliseconds(), Explicit: ses.explicit.Load(),
 	}
 	ses.seenNow(now)
 	m.AgeMS = max(0, now.Sub(ses.lastSeen).Milliseconds())
@@ -211,13 +214,16 @@ func (s *Service) exchange(ctx context.Context, peer topology.Ordinal) {
 	}
 }
 
-// digest stands for all members that are known here, and since when each is one.
+// digest hashes the id, registration time and ack mode of every member known here.
 func (s *Service) digest() string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	sum := uint64(0) // in whatever order
 	for id, ses := range s.stateless {
 		sum += scramble(uint64(token.OfString(id)) ^ scramble(uint64(ses.registeredMS())))
+		if ses.explicit.Load() {
+			sum += scramble(uint64(token.OfString(id)))
+		}
 	}
 	return strconv.FormatUint(sum, 16)
 }
@@ -302,7 +308,7 @@ func (s *Service) adopt(ctx context.Context, m memberInfo) error {
 	}
 	now := s.cfg.Now()
 	r := registration{
-		id: m.ID, group: m.Group, topics: m.Topics, policy: m.Policy, idle: m.idle(),
+		id: m.ID, group: m.Group, topics: m.Topics, policy: m.Policy, idle: m.idle(), explicit: m.Explicit,
 		told: true, anew: m.Anew, life: m.Life, registered: time.UnixMilli(m.Registered), seen: now.Add(-time.Duration(m.AgeMS) * time.Millisecond),
 	}
 	if m.SeenMS >= 0 {

@@ -353,7 +353,7 @@ func testRegister(t *testing.T, b *harness.Broker) {
 	reg("PUT", "?consumerId=%ff&group=g&topic=a", "").refused(t, 400, "")
 	reg("PUT", "?consumerId=c4&group=%00&topic=a", "").refused(t, 400, "")
 	reg("PUT", "?consumerId="+strings.Repeat("c", 256)+"&group=g&topic=a", "").refused(t, 400, "")
-	for _, body := range []string{"", "{", `[]`, `{"id":1}`, `{"id":"x","group":"g","topics":"a"}`, `{"id":"x","topics":["a"],"onNewGroup":"startFromLatest"}`} {
+	for _, body := range []string{"", "{", `[]`, `{"id":1}`, `{"id":"x","group":"g","topics":"a"}`, `{"id":"x","topics":["a"],"onNewGroup":true}`} {
 		reg("POST", "", body).refused(t, 400, "Invalid ConsumerInfo payload")
 	}
 	reg("POST", "", `{"group":"g","topics":["a"]}`).refused(t, 400, "Consumer id and topics can not be empty")

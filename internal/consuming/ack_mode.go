@@ -1,0 +1,52 @@
+package consuming
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// A consumer chooses its ack mode when it registers. In implicit mode, a request without an ack
+// acknowledges the previous response if the connection appears to have delivered it. In explicit
+// mode, only a request that names a poll id or offsets commits.
+//
+// A membership can change from implicit to explicit but never back, so brokers merge the mode with
+// a logical OR and need no ordering between registrations:
+//
+//  1. A registration succeeds once a majority of brokers knows it, including its mode.
+//  2. A restarted broker fetches the member, with its mode, before serving it (recall).
+//  3. A broker that missed the change learns of it from the majority that it consults before an
+//     implicit commit (settlePeers), or from the periodic member digest.
+
+// Values of the ackMode parameter.
+const (
+	implicitMode = "implicit"
+	explicitMode = "explicit"
+)
+
+var (
+	errBareCommit = fmt.Errorf("%w commit: with ackMode=explicit, pass ack=<Skein-Poll-Id> or a body with positions", topology.ErrInvalid)
+	errBareNack   = fmt.Errorf("%w nack: with ackMode=explicit, pass ack=<Skein-Poll-Id> or a body with records", topology.ErrInvalid)
+)
+
+// parseAckMode reports whether an ackMode value selects explicit mode. The default is implicit.
+func parseAckMode(v string) (explicit bool, err error) {
+	mode, err := units.ParseEnum(cmp.Or(v, implicitMode), explicitMode, implicitMode)
+	if err != nil {
+		return false, fmt.Errorf("%w ackMode %.64q: must be explicit or implicit", topology.ErrInvalid, v)
+	}
+	return mode == explicitMode, nil
+}
+
+// requireExplicitAcks switches ses to explicit mode. Responses that are already open can then be
+// committed only by name. The caller does not hold group.mu.
+func (ses *session) requireExplicitAcks() {
+	if !ses.explicit.Swap(true) {
+		ses.beginAnew()
+	}
+}
+
+// lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow.
+func (ses *session) lacksAck(a ack) bool { return a.kind == ackLast && ses.explicit.Load() }
