@@ -19,7 +19,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/cli"
 	"github.com/skeinmq/skein/internal/conf"
-	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/node"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -193,21 +193,17 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 		own := cfg
 		own.Ordinal, own.Bind, own.Hosts, own.DataDir = topology.Ordinal(i), host, hosts, devDir(dir, i, len(hosts))
 		own.DefaultPartitions = max(own.DefaultPartitions, topology.DefaultPartitions(len(hosts)))
-		members, err := discovery.NewStatic(own.Ordinal, hosts)
-		if err != nil {
-			return err
-		}
 		done := sync.OnceFunc(busy.Done)
 		g.Go(func() error {
-			defer done() // also when it does not come to serve
-			return runNode(ctx, own, members, log, func(n *node) {
-				n.together = func() {
-					done()
-					busy.Wait()
-				}
-				if int(opened.Add(1)) == len(hosts) {
-					greet(out, cfg, hosts, dir)
-				}
+			defer done() // also if the broker fails to start
+			return node.Run(ctx, node.Config{
+				Settings: own, Version: buildInfo().Version, Logger: log,
+				StopBarrier: func() { done(); busy.Wait() },
+				Opened: func() {
+					if int(opened.Add(1)) == len(hosts) {
+						greet(out, cfg, hosts, dir)
+					}
+				},
 			})
 		})
 	}

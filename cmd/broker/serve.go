@@ -1,15 +1,13 @@
 package main
 
 import (
-	"context"
 	"io"
 	"os"
-	"runtime"
 
 	"github.com/mattn/go-isatty"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
-	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/node"
 	"github.com/spf13/cobra"
 )
 
@@ -35,18 +33,7 @@ Each setting is a flag or an environment variable; the flag wins. The variable o
 		for _, name := range conf.UnknownVariables(os.Environ(), "SKEIN_BROKER") {
 			log.Warn().Str("variable", name).Msg("this environment variable is no setting; is it misspelt?")
 		}
-		source, err := sourceOf(&cfg, log)
-		if err != nil {
-			return err
-		}
-		if source != nil {
-			return runMember(cmd.Context(), cfg, source, log)
-		}
-		members, err := discovery.NewStatic(cfg.Ordinal, cfg.Hosts)
-		if err != nil {
-			return err
-		}
-		return runNode(cmd.Context(), cfg, members, log, nil)
+		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log})
 	}
 	return cmd
 }
@@ -63,27 +50,4 @@ func newLogger(cfg conf.Settings, file *os.File) zerolog.Logger {
 	}
 	zerolog.TimeFieldFormat = "2006-01-02T15:04:05.000Z07:00"
 	return zerolog.New(w).Level(level).With().Timestamp().Logger()
-}
-
-// runNode opens a broker, calls opened (unless nil) once its ports are bound, serves until ctx ends, and closes it.
-func runNode(ctx context.Context, cfg conf.Settings, members discovery.Discoverer, log zerolog.Logger, opened func(*node)) error {
-	limit := conf.LimitMemory()
-	n, err := openNode(cfg, members, log)
-	if err != nil {
-		return err
-	}
-	n.log.Info().Str("version", buildInfo().Version).Str("dir", cfg.DataDir).Str("flush", n.flush().String()).
-		Stringer("disk", n.db.Identity().Disk).Stringer("run", n.run).
-		Int64("memoryLimit", limit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
-	if opened != nil {
-		opened(n)
-	}
-	if err = n.serve(ctx); err == nil {
-		err = n.undrained
-	}
-	if closeErr := n.close(); err == nil {
-		err = closeErr
-	}
-	n.log.Info().Err(err).Msg("broker has stopped")
-	return err
 }

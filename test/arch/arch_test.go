@@ -19,7 +19,8 @@ const module = "github.com/skeinmq/skein"
 var arrows = map[string]string{
 	"api":                     "",
 	"client":                  "",
-	"cmd/broker":              "api internal/admin internal/cli internal/conf internal/consuming internal/data internal/discovery internal/discovery/kube internal/httpd internal/interbroker internal/lag internal/lag/kafka internal/lag/monitor internal/lag/native internal/lag/web internal/lag/zookeeper internal/localdb internal/ownership internal/producing internal/recordbatch internal/replication internal/token internal/topics internal/topology",
+	"cmd/broker":              "internal/cli internal/conf internal/lag internal/lag/kafka internal/lag/monitor internal/lag/zookeeper internal/node internal/topology",
+	"internal/node":           "api internal/admin internal/conf internal/consuming internal/data internal/discovery internal/discovery/kube internal/httpd internal/interbroker internal/lag internal/lag/native internal/lag/web internal/localdb internal/ownership internal/producing internal/recordbatch internal/replication internal/token internal/topics internal/topology",
 	"internal/admin":          "internal/data internal/discovery internal/httpd internal/token internal/topology",
 	"internal/cli/api":        "internal/token internal/topology",
 	"internal/cli/bench":      "client internal/cli/api",
@@ -67,7 +68,7 @@ var arrows = map[string]string{
 }
 
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
-// other: siblings meet only in cmd/broker.
+// other: siblings meet only in internal/node.
 var layers = [][]string{
 	{"internal/units"},
 	{"internal/token", "internal/socket", "client"},
@@ -75,7 +76,7 @@ var layers = [][]string{
 	{"internal/recordbatch", "internal/cli/api"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/cli/bench", "internal/upkeep"},
 	{"internal/admin", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
-	{"internal/lag/monitor"},
+	{"internal/lag/monitor", "internal/node"},
 	{"cmd/broker"},
 }
 

@@ -48,8 +48,8 @@ func (d *Disturbances) Note(group, what string, after, lasts time.Duration) {
 // ownChanges are the messages with which a broker tells that a range has another leader, or one that may not serve groups for now: what
 // was delivered before and not committed comes again then. A machine that stands still for a second is enough.
 var ownChanges = map[string]string{
-	"generation committed": "another leader",
-	"the lease of a range has ended: groups are not served from it": "a lease that ended",
+	"generation committed":                             "another leader",
+	"range lease expired; not serving consumer groups": "a lease that ended",
 }
 
 // NoteChanges notes what the brokers of c have changed by themselves, as their logs tell.

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -10,17 +10,15 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
-	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/pflag"
 )
 
-// A broker that is told to stop while it starts has stopped as one that ran: without an error, so its process ends with status 0.
+// A broker that is reported to stop while it starts has stopped as one that ran: without an error, so its process ends with status 0.
 func TestStopWhileStarting(t *testing.T) {
 	host := fmt.Sprintf("127.91.%d.%d", os.Getpid()>>8&0xff, os.Getpid()&0xff|1)
 	if err := runStopped(t, t.TempDir(), host); err != nil {
@@ -45,7 +43,7 @@ func TestLostDatabaseInACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 { // it says so each time
-		if err := runStopped(t, dir, "127.91.0.1,127.91.0.2,127.91.0.3"); err == nil || !strings.Contains(err.Error(), "empty data folder") {
+		if err := runStopped(t, dir, "127.91.0.1,127.91.0.2,127.91.0.3"); err == nil || !strings.Contains(err.Error(), "empty data directory") {
 			t.Errorf("%v", err)
 		}
 	}
@@ -61,10 +59,6 @@ func runStopped(t *testing.T, dir, hosts string) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	members, err := discovery.NewStatic(cfg.Ordinal, cfg.Hosts)
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, stop := context.WithCancel(t.Context())
-	return runNode(ctx, cfg, members, zerolog.Nop(), func(*node) { stop() })
+	return Run(ctx, Config{Settings: cfg, Opened: stop})
 }

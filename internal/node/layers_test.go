@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -25,7 +25,7 @@ func TestLayersStopFromTheTop(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
-		go func() { done <- layered(ctx, layer("disk"), layer("writer"), layer("consumers"), layer("doors")) }()
+		go func() { done <- layered(ctx, layer("disk"), layer("writer"), layer("consumers"), layer("listeners")) }()
 		synctest.Wait()
 		if len(stopped) > 0 {
 			t.Fatalf("%v stopped before the end", stopped)
@@ -34,7 +34,7 @@ func TestLayersStopFromTheTop(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if want := []string{"doors", "consumers", "writer", "disk"}; !slices.Equal(stopped, want) {
+		if want := []string{"listeners", "consumers", "writer", "disk"}; !slices.Equal(stopped, want) {
 			t.Fatalf("stopped in order %v, want %v", stopped, want)
 		}
 	})

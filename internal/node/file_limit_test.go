@@ -1,16 +1,16 @@
-package main
+package node
 
 import "testing"
 
 func TestShareFiles(t *testing.T) {
 	t.Parallel()
-	if _, err := shareFiles(leastFiles - 1); err == nil {
+	if _, err := shareFiles(minFiles - 1); err == nil {
 		t.Error("a process that may open almost nothing starts")
 	}
 	if f, err := shareFiles(0); err != nil || f.clients != nil || f.segments != 0 {
 		t.Errorf("without a limit: %+v, %v", f, err)
 	}
-	for _, limit := range []int64{leastFiles, 1024, 4096, 1 << 20} {
+	for _, limit := range []int64{minFiles, 1024, 4096, 1 << 20} {
 		f, err := shareFiles(limit)
 		if err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// P9: of a log of which this broker is no replica any more it keeps what its leader has, and no more. What is copied here is told by the
+// P9: of a log of which this broker is no replica any more it keeps what its leader has, and no more. What is copied here is reported by the
 // leader of its generation, and where nobody tells anything all stays.
 func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 	fs := memfs.New(1, 1<<30)
@@ -34,7 +34,7 @@ func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 			}
 		}
 	}
-	copies := oldCopies{
+	copies := formerReplicas{
 		store:  store,
 		topics: func() []topology.Topic { return []topology.Topic{topic} },
 		old:    func(start token.Token) bool { return topic.PartitionOf(start) != copied },

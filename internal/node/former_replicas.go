@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -10,32 +10,32 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// trimCopiesEvery is how long what retention has removed elsewhere may stay in an old copy.
-const trimCopiesEvery = 5 * time.Minute
+// trimInterval bounds how long a former replica keeps records that retention has removed.
+const trimInterval = 5 * time.Minute
 
-// oldCopies are the logs of this broker of which it is no replica any more: since the cluster has grown, or since it stood in for
-// another. Others may still fetch them (P6), so they stay; but no leader tells it where they begin (P9), so it has to ask.
-type oldCopies struct {
+// formerReplicas applies retention to logs that this broker no longer replicates. They are kept
+// because peers may still repair from them (P6), but no leader pushes their start offset (P9).
+type formerReplicas struct {
 	store interface {
 		Info(log topology.LogID) data.LogInfo
 		SetStart(log topology.LogID, start topology.Offset) error
 	}
 	topics func() []topology.Topic
-	old    func(start token.Token) bool // whether others alone are replicas
+	old    func(start token.Token) bool // reports whether this broker is no longer a replica
 	ends   func(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo
 	log    zerolog.Logger
 }
 
-func (n *node) trimCopies(ctx context.Context) error {
+func (n *node) trimFormerReplicas(ctx context.Context) error {
 	c := cluster{n}
-	copies := oldCopies{
+	copies := formerReplicas{
 		store: n.store, topics: n.catalogue.List, ends: n.consumers.Ends, log: n.log,
 		old: func(start token.Token) bool {
 			_, err := c.Leader(start)
 			return err == nil && !c.Copies(start)
 		},
 	}
-	tick := time.NewTicker(trimCopiesEvery)
+	tick := time.NewTicker(trimInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -47,8 +47,9 @@ func (n *node) trimCopies(ctx context.Context) error {
 	}
 }
 
-// trim removes from old copies what lies below where their leaders have the logs begin. Whom nobody answers for waits for the next time.
-func (c *oldCopies) trim(ctx context.Context) {
+// trim advances each log to its leader's start offset. Partitions with an unreachable leader are
+// retried on the next pass.
+func (c *formerReplicas) trim(ctx context.Context) {
 	for _, t := range c.topics() {
 		var old []topology.Partition
 		for p := range topology.Partition(t.Partitions) {
@@ -66,7 +67,7 @@ func (c *oldCopies) trim(ctx context.Context) {
 				continue
 			}
 			if err := c.store.SetStart(log, start); err != nil {
-				c.log.Warn().Err(err).Stringer("topic", t.ID).Int32("partition", int32(p)).Msg("the start of an old copy cannot be moved")
+				c.log.Warn().Err(err).Stringer("topic", t.ID).Int32("partition", int32(p)).Msg("failed to trim a former replica")
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"bytes"
@@ -13,11 +13,11 @@ import (
 // What lasts two looks is logged once, with its end, also over a change of generations; what does not is not.
 func TestStepsAreLogged(t *testing.T) {
 	var out bytes.Buffer
-	s := newSteps(zerolog.New(&out))
+	s := newHealthLog(zerolog.New(&out))
 	version := topology.Version(1)
 	look := func(inStep, lease bool) {
 		g := topology.Generation{Version: version}
-		s.look([]replication.RangeStatus{
+		s.observe([]replication.RangeStatus{
 			{Generation: g, Role: "leader", Lease: lease, Followers: []replication.FollowerStatus{{Ordinal: 2, Connected: true, InStep: inStep, Lag: 7}}},
 			{Generation: topology.Generation{Version: 9}, Role: "follower"},
 		})
@@ -31,7 +31,7 @@ func TestStepsAreLogged(t *testing.T) {
 		}
 		out.Reset()
 	}
-	const behind, again, ended, holds = "follower is not in step", "in step again", "lease of a range has ended", "holds again"
+	const behind, again, ended, holds = "follower is out of sync", "in sync again", "lease expired", "lease restored"
 	look(true, false)
 	look(true, true)
 	look(false, true)

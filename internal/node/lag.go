@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// makeLag makes the monitor of the broker's own groups.
+// makeLag creates the lag monitor for this cluster's consumer groups.
 func (n *node) makeLag() error {
 	if n.cfg.LagRefresh == 0 {
 		return nil
@@ -29,7 +29,7 @@ func (n *node) makeLag() error {
 		File: filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
 		State: lag.Config{Cluster: n.cfg.LagCluster, Limits: lag.Limits{StopAfterLeast: n.cfg.LagStopLeast, StopAfterMost: n.cfg.LagStopMost}},
 	}
-	if !n.alone() {
+	if !n.isSingleNode() {
 		cfg.Peers = cluster{n}
 	}
 	var err error
@@ -51,7 +51,7 @@ func (n *node) runLag(ctx context.Context) error {
 	return n.lag.Run(ctx)
 }
 
-// registerLag adds what the monitor answers to a door.
+// registerLag adds the monitor's routes to r.
 func (n *node) registerLag(r *httpd.Router) {
 	if n.lag == nil {
 		return
@@ -66,16 +66,17 @@ func (n *node) registerLag(r *httpd.Router) {
 	web.RegisterGroup(r, view)
 }
 
-// standings are where groups stand on what this broker leads, with what waits for them; only one group, unless it is empty.
+// standings returns committed offsets and backlogs on the partitions led here. An empty group
+// selects all groups.
 func (n *node) standings(ctx context.Context, group string) ([]native.Standing, error) {
-	now := time.Now().UnixMilli() // first, so that no commit that this misses is older
+	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	list, err := n.consumers.Progress(ctx, group)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]native.Standing, 0, len(list))
 	for _, p := range list {
-		// What a majority has counts, also where this broker has not written it yet and nobody can read it for a moment.
+		// Records on a quorum count even if this broker has not written them yet.
 		end := max(p.End, n.store.HighWatermark(p.Topic.Log(p.Partition)))
 		s := native.Standing{
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
@@ -84,7 +85,7 @@ func (n *node) standings(ctx context.Context, group string) ([]native.Standing, 
 		}
 		if p.Offset < end {
 			bytes, since, err := n.store.Backlog(p.Topic.Log(p.Partition), p.Offset)
-			if err == nil && !since.IsZero() { // else its age is estimated
+			if err == nil && !since.IsZero() { // otherwise the monitor estimates the age
 				s.Bytes, s.Since = bytes, since.UnixMilli()
 			}
 		}
@@ -93,7 +94,7 @@ func (n *node) standings(ctx context.Context, group string) ([]native.Standing, 
 	return out, nil
 }
 
-// allLed tells whether each range has a leader that is up, so that all positions are told of.
+// allLed reports whether every range has a live leader, so that every committed offset is reported.
 func (n *node) allLed() bool {
 	return !slices.ContainsFunc(n.owner.Routes(), func(r ownership.Route) bool {
 		leader := r.Generation.Leader
@@ -101,7 +102,7 @@ func (n *node) allLed() bool {
 	})
 }
 
-// lagView shows the groups of all brokers.
+// lagView implements web.Cluster across all brokers.
 type lagView struct{ n *node }
 
 func (v lagView) Topics(context.Context) []string {
@@ -117,11 +118,11 @@ func (v lagView) TopicEnds(ctx context.Context, name string) ([]int64, bool) {
 	if !ok {
 		return nil, false
 	}
-	told := v.n.consumers.Ends(ctx, t)
+	reported := v.n.consumers.Ends(ctx, t)
 	ends := make([]int64, t.Partitions)
 	for p := range ends {
 		of := topology.Partition(p)
-		ends[p] = int64(max(told[of].HighWatermark, v.n.store.Info(t.Log(of)).HighWatermark))
+		ends[p] = int64(max(reported[of].HighWatermark, v.n.store.Info(t.Log(of)).HighWatermark))
 	}
 	return ends, true
 }

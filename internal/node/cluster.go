@@ -1,0 +1,117 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topics"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// cluster adapts ownership, replication and the gossiper to the interfaces that services declare.
+type cluster struct{ n *node }
+
+var (
+	_ producing.Router           = cluster{}
+	_ topics.Peers               = cluster{}
+	_ topics.Leadership          = cluster{}
+	_ consuming.Lease            = cluster{}
+	_ consuming.Leaders          = cluster{}
+	_ consuming.Begins           = cluster{}
+	_ consuming.Remote           = cluster{}
+	_ consuming.RequestForwarder = cluster{}
+)
+
+// Route implements producing.Router.
+func (c cluster) Route(start token.Token) (producing.Route, bool) {
+	r, ok := c.n.owner.Route(start)
+	return producing.Route{Generation: r.Generation, Here: r.Here, Sealed: r.Sealed}, ok
+}
+
+// Changed implements producing.Router.
+func (c cluster) Changed() <-chan struct{} { return c.n.owner.Changed() }
+
+// Lead returns the version under which this broker leads the range that contains start.
+func (c cluster) Lead(start token.Token) (topology.Version, error) { return c.n.owner.Lead(start) }
+
+// Serve is like Lead but also requires a valid lease (P8).
+func (c cluster) Serve(start token.Token) (topology.Version, error) {
+	v, err := c.n.owner.Lead(start)
+	if err == nil && !c.n.replica.Lease(start) {
+		err = fmt.Errorf("%w: no recent response from a quorum, or the previous leader's lease has not expired", topology.ErrUnavailable)
+	}
+	return v, err
+}
+
+// Leader returns the leader of the range that contains start.
+func (c cluster) Leader(start token.Token) (topology.Ordinal, error) {
+	r, ok := c.n.owner.Route(start)
+	if !ok || r.Sealed {
+		return 0, fmt.Errorf("%w: the range has no leader", topology.ErrUnavailable)
+	}
+	return r.Generation.Leader, nil
+}
+
+// Replicas returns the brokers that replicate at least one range, sorted.
+func (c cluster) Replicas() []topology.Ordinal {
+	var list []topology.Ordinal
+	for _, r := range c.n.owner.Routes() {
+		for _, p := range r.Generation.Replicas {
+			list = append(list, p.Ordinal)
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// Copies reports whether this broker's current disk is a replica of the range that contains start.
+func (c cluster) Copies(start token.Token) bool {
+	r, ok := c.n.owner.Route(start)
+	if !ok {
+		return false
+	}
+	self, ok := r.Generation.Replica(c.n.members.Self())
+	return ok && self.Disk == c.n.db.Identity().Disk
+}
+
+// Begin returns the first offset of log in the generation that this broker leads, and whether the
+// earlier records are present locally.
+func (c cluster) Begin(log topology.LogID, start token.Token) (topology.Offset, bool) {
+	n := c.n.partitions(log.Topic)
+	if n == 0 {
+		return 0, false
+	}
+	begin, ok := c.n.replica.Begin(log, n)
+	if end := c.n.store.Info(log).HighWatermark; end < begin {
+		if to, lost := c.n.replica.Lost(log, end); lost && to >= begin {
+			begin = end // the offsets in between are lost for good (P4)
+		}
+	}
+	return begin, ok && c.n.replica.Whole(start)
+}
+
+// Live returns the peers that are up, including those being decommissioned.
+func (c cluster) Live() []topology.Ordinal {
+	var live []topology.Ordinal
+	for i := range c.n.members.Cluster().Known() {
+		if o := topology.Ordinal(i); o != c.n.members.Self() && c.n.gossip.IsHostUp(o) {
+			live = append(live, o)
+		}
+	}
+	return live
+}
+
+// Call invokes a named handler on a peer.
+func (c cluster) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
+	return c.n.gossip.Call(ctx, to, name, body)
+}
+
+// Forward proxies a client request to a peer.
+func (c cluster) Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
+	return c.n.gossip.Forward(ctx, to, r)
+}

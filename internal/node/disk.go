@@ -1,0 +1,91 @@
+package node
+
+import (
+	"context"
+	"path/filepath"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// openDisk opens the reserve file, the local database and the log store. The latter two can release
+// the reserve, so a broker can start on a full disk.
+func (n *node) openDisk() error {
+	dir := filepath.Join(n.cfg.DataDir, "data")
+	reserve, err := data.OpenReserve(data.ReserveConfig{Dir: dir, Bytes: n.cfg.ReserveBytes, Logger: n.log})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if n.store == nil {
+			_ = reserve.Close()
+		}
+	}()
+	n.db, err = localdb.Open(localdb.Config{
+		Dir:        filepath.Join(n.cfg.DataDir, "db"),
+		Ordinal:    n.members.Self(),
+		EnsureRoom: reserve.EnsureLast,
+		Logger:     n.component("localdb"), Registerer: n.registry,
+	})
+	if err != nil {
+		return err
+	}
+	n.store, err = data.Open(data.Config{
+		Dir:           dir,
+		KV:            n.db,
+		Flush:         n.flush(),
+		FlushInterval: n.cfg.FlushInterval,
+		SegmentBytes:  n.cfg.SegmentBytes,
+		SegmentAge:    n.cfg.SegmentAge,
+		Reserve:       reserve,
+		MaxOpenFiles:  n.files.segments,
+		Policy:        n.policy,
+		Replicated:    true,
+		Retains:       func(log topology.LogID) bool { return n.replica.Leads(log) },
+		Logger:        n.log, Registerer: n.registry,
+	})
+	if err != nil || !n.store.UncleanReboot() {
+		return err
+	}
+	disk, err := n.db.RenewDisk()
+	if err != nil {
+		return err
+	}
+	if err := n.store.ForgetReboot(); err != nil { // last, so that a crash before it renews the id again
+		return err
+	}
+	n.log.Warn().Stringer("disk", disk).
+		Msg("unclean reboot with flush=interval; unflushed records are lost and the disk counts as new")
+	return nil
+}
+
+func (n *node) flush() data.FlushPolicy {
+	if n.cfg.FlushAlways {
+		return data.FlushAlways
+	}
+	return data.FlushInterval
+}
+
+// policy returns a topic's retention policy. It returns none until the catalogue is loaded, so
+// retention cannot act on defaults.
+func (n *node) policy(topic uuid.UUID) (data.Policy, bool) {
+	select {
+	case <-n.loaded:
+		return n.catalogue.Policy(topic)
+	default:
+		return data.Policy{}, false
+	}
+}
+
+// watchDatabase stops the broker when its database can no longer be written. Recovery at the next
+// start determines which writes reached the disk.
+func (n *node) watchDatabase(ctx context.Context) error {
+	select {
+	case <-n.db.Failed():
+		return n.db.Err()
+	case <-ctx.Done():
+		return nil
+	}
+}

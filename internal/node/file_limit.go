@@ -1,0 +1,38 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/httpd"
+)
+
+// files divides the process's file descriptor limit. Without it, client connections could take the
+// last descriptor, and the broker would stop because it cannot write its database.
+type files struct {
+	segments int         // open segments, two files each; 0 means the store's default
+	clients  *httpd.Room // shared by the client listeners; nil means no shared limit
+	metrics  *httpd.Room // separate, so that clients cannot lock out monitoring
+}
+
+const (
+	minFiles       = 256 // a broker does not start with a lower limit
+	maxSegments    = 512
+	spareFiles     = 128 // minimum for the database, journal, listeners, peers and busy segments
+	metricsReaders = 32
+)
+
+// shareFiles divides limit, where 0 means unlimited.
+func shareFiles(limit int64) (files, error) {
+	if limit == 0 {
+		return files{}, nil
+	}
+	if limit < minFiles {
+		return files{}, fmt.Errorf("this process may open %d files; a broker needs at least %d, plus one per client connection: raise the limit (ulimit -n, LimitNOFILE of systemd)",
+			limit, minFiles)
+	}
+	segments := min(limit/8, maxSegments)
+	spare := max(spareFiles, limit/8)
+	return files{
+		segments: int(segments), clients: httpd.NewRoom(limit - 2*segments - spare), metrics: httpd.NewRoom(metricsReaders),
+	}, nil
+}

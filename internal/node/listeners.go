@@ -1,0 +1,154 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// listeners are the client-facing servers of a broker.
+type listeners struct {
+	client, producer, consumer, metrics *httpd.Server
+	binary                              *producing.BinaryServer
+	fast                                *producing.FastPath // serves plain produce requests ahead of client and producer
+}
+
+func (n *node) openListeners() error {
+	adminAPI, err := n.makeAdmin()
+	if err != nil {
+		return err
+	}
+	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
+	for _, r := range []*httpd.Router{client, produce} {
+		n.producer.Register(r)
+	}
+	for _, r := range []*httpd.Router{client, consume} {
+		n.consumers.Register(r)
+	}
+	adminAPI.Register(client)
+	adminAPI.RegisterMetrics(metrics)
+	n.registerLag(client)
+	n.gossip.HandleForward(fromPeers(client))
+	n.gossip.HandleCall(statusCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
+		return json.Marshal(adminAPI.Status())
+	})
+	for name, h := range n.catalogue.Calls() {
+		n.gossip.HandleCall(name, h)
+	}
+	for name, h := range n.consumers.Calls() {
+		n.gossip.HandleCall(name, h)
+	}
+	n.gossip.RegisterConsumerInfoListener(n.consumers)
+	client.Handle("GET /v1/brokers", discovery.Handler(n.members, n.discoveryPorts()))
+	client.Handle("GET /status", admin.Status(admin.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
+	produce.Handle("GET /status", admin.Status(admin.StatusProducer, n.cfg.ProducerPort, nil))
+	status := admin.Status(admin.StatusConsumer, n.cfg.ConsumerPort, nil)
+	consume.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
+		n.consumers.Touch(r.Context())
+		status.ServeHTTP(w, r)
+	})
+
+	n.listeners.fast, err = producing.NewFastPath(producing.FastConfig{
+		Producer: n.producer, DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
+	})
+	if err != nil {
+		return err
+	}
+	for _, l := range []struct {
+		server *(*httpd.Server)
+		name   string
+		port   int
+		router *httpd.Router
+		wrap   func(net.Listener) net.Listener
+		room   *httpd.Room
+	}{
+		{&n.listeners.client, "client", n.cfg.ClientPort, client, n.listeners.fast.Wrap, n.files.clients},
+		{&n.listeners.producer, "produce", n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
+		{&n.listeners.consumer, "consume", n.cfg.ConsumerPort, consume, nil, n.files.clients},
+		{&n.listeners.metrics, "metrics", n.cfg.MetricsPort, metrics, nil, n.files.metrics},
+	} {
+		s, err := httpd.New(httpd.Config{
+			Name: l.name, Addr: n.cfg.Addr(l.port), Handler: l.router, Wrap: l.wrap,
+			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
+			// A connection-scoped consumer must keep its connection until its session expires.
+			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
+			Logger:      n.log, Registerer: n.registry,
+		})
+		if err != nil {
+			return err
+		}
+		*l.server = s
+		if err := s.Listen(); err != nil {
+			return err
+		}
+	}
+	return n.openBinary()
+}
+
+func (n *node) openBinary() error {
+	var err error
+	n.listeners.binary, err = producing.NewBinaryServer(producing.BinaryConfig{
+		Addr:      n.cfg.Addr(n.cfg.ProducerBinaryPort),
+		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
+		Logger: n.log, Registerer: n.registry,
+	})
+	if err != nil {
+		return err
+	}
+	return n.listeners.binary.Listen()
+}
+
+func (n *node) discoveryPorts() discovery.Ports {
+	return discovery.Ports{
+		Producer: n.cfg.ProducerPort, ProducerBinary: n.cfg.ProducerBinaryPort, Consumer: n.cfg.ConsumerPort, Client: n.cfg.ClientPort,
+	}
+}
+
+// fromPeers serves requests that peers proxy to this broker with the client router.
+func fromPeers(router http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if from, ok := interbroker.ForwardedBy(r); ok {
+			r.Header.Del(interbroker.ForwardedHeader)
+			r = r.WithContext(consuming.WithPeer(r.Context(), from))
+		}
+		router.ServeHTTP(w, r)
+	})
+}
+
+// runListeners serves until ctx ends or the broker is decommissioned. It then waits for the
+// shutdown delay, so that load balancers can react, and drains connections. The metrics port closes
+// last.
+func (n *node) runListeners(ctx context.Context) error {
+	n.awaitLead(ctx)
+	delayed, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	go func() {
+		left := n.awaitRemoval(ctx)
+		n.stopping.Store(true)
+		n.log.Info().Dur("delay", n.cfg.ShutdownDelay).Msg("broker is shutting down")
+		var asked sync.WaitGroup
+		if !left {
+			asked.Go(func() { n.refreshMembers(delayed) })
+		}
+		n.handOver(delayed)
+		asked.Wait()
+		n.awaitShutdownDelay(delayed, left)
+		stop()
+	}()
+	return layered(delayed,
+		n.listeners.metrics.Run,
+		parallel(n.listeners.client.Run, n.listeners.producer.Run, n.listeners.consumer.Run, n.listeners.binary.Run, n.listeners.fast.Run),
+	)
+}

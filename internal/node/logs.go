@@ -1,0 +1,125 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ledLogs extends the store with the offsets that a new leader may still be missing (P2).
+type ledLogs struct {
+	*data.Store
+	n *node
+}
+
+// Begin returns the first offset of log in the generation that this broker leads.
+func (l ledLogs) Begin(log topology.LogID) (topology.Offset, bool) {
+	partitions := l.n.partitions(log.Topic)
+	if partitions == 0 {
+		return 0, false
+	}
+	return l.n.replica.Begin(log, partitions)
+}
+
+// Lost returns the end of the permanently lost offset range that starts at the given offset.
+func (l ledLogs) Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool) {
+	return l.n.replica.Lost(log, at)
+}
+
+// consumedLogs is the consumers' view of the logs. A new leader may lack the tail that its
+// predecessor wrote (P2). Until the next append, the store takes its local end for the end of the
+// log. consumedLogs reports that tail as missing, so that readers fetch it from a replica.
+type consumedLogs struct{ ledLogs }
+
+// Info implements consuming.Logs.
+func (l consumedLogs) Info(log topology.LogID) data.LogInfo {
+	info := l.Store.Info(log)
+	if begin, ok := l.Begin(log); ok {
+		info.End, info.HighWatermark = max(info.End, begin), max(info.HighWatermark, begin)
+	}
+	return info
+}
+
+// Read implements consuming.Logs.
+func (l consumedLogs) Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	r, buf, err := l.Store.Read(log, from, maxBytes, buf)
+	var out *data.OutOfRange
+	if atEnd := err == nil && r.Next == from && len(r.Chunks) == 0; !atEnd && (!errors.As(err, &out) || from < out.End) {
+		return r, buf, err
+	}
+	if begin, ok := l.Begin(log); ok && from < begin {
+		return data.ReadResult{Next: begin, Missing: []data.OffsetRange{{From: from, To: begin}}}, buf, nil
+	}
+	return r, buf, err
+}
+
+// OffsetForTime implements consuming.Logs. If a gap precedes the match, it returns the start of the
+// gap, whose records may match too.
+func (l consumedLogs) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {
+	at, err := l.Store.OffsetForTime(log, t)
+	if err != nil {
+		return at, err
+	}
+	for _, gap := range l.Gaps(log, at) {
+		if gap.From < at && at <= gap.To {
+			return gap.From, nil
+		}
+	}
+	return at, nil
+}
+
+// holders returns the peers that may store records of the token: current replicas, then former
+// ones. After rapid growth only former replicas have the old records until repair finishes (P6).
+func (c cluster) holders(start token.Token) []topology.Ordinal {
+	var list []topology.Ordinal
+	if r, ok := c.n.owner.Route(start); ok {
+		for _, p := range r.Generation.Replicas {
+			list = append(list, p.Ordinal)
+		}
+	}
+	for _, o := range c.n.owner.Holders(token.Range{Start: start, End: start + 1}) {
+		if !slices.Contains(list, o) {
+			list = append(list, o)
+		}
+	}
+	return slices.DeleteFunc(list, func(o topology.Ordinal) bool { return o == c.n.members.Self() })
+}
+
+// ReadRemote reads committed, contiguous batches from a live peer. Offsets that no broker stores
+// any more are reported as damaged (P4).
+func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, partitions int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	peers := slices.DeleteFunc(c.holders(token.At(partitions, int(log.Partition))), func(o topology.Ordinal) bool { return !c.n.gossip.IsHostUp(o) })
+	res := data.ReadResult{Next: from}
+	if end, lost := c.n.replica.Lost(log, from); lost {
+		end = min(end, to)
+		return data.ReadResult{Next: end, Damaged: []data.OffsetRange{{From: from, To: end}}}, buf, nil
+	}
+	if len(peers) == 0 {
+		return res, buf, nil
+	}
+	s, buf, err := c.n.gossip.StreamFile(ctx, peers, &topology.TopicDataID{Log: log, Partitions: partitions}, from, to, maxBytes, buf)
+	if err != nil {
+		return res, buf, err
+	}
+	for _, b := range s.Chunks {
+		h, err := recordbatch.Check(b)
+		if err != nil {
+			return data.ReadResult{Next: from}, buf, fmt.Errorf("read %s from broker %d: %w", log, s.Peer, err)
+		}
+		if h.BaseOffset > res.Next {
+			break // the peer has a gap before this batch
+		}
+		if h.Next() <= s.HighWatermark {
+			res.Chunks = append(res.Chunks, data.Chunk{Header: h, Bytes: b})
+			res.Next = h.Next()
+		}
+	}
+	return res, buf, nil
+}

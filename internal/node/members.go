@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/discovery/kube"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// sourceOf returns the source of the broker list, or nil if the list is static.
+func sourceOf(cfg *conf.Settings, log zerolog.Logger) (discovery.Source, error) {
+	switch {
+	case cfg.BrokersFile != "":
+		return &discovery.File{Path: cfg.BrokersFile, Logger: log}, nil
+	case cfg.StatefulSet != "":
+		return kube.New(kube.Config{StatefulSet: cfg.StatefulSet, Logger: log})
+	}
+	return nil, nil
+}
+
+// size returns the broker count of the highest known epoch, which may come from a peer if the local
+// list is stale (R4).
+func (n *node) size() int {
+	c := n.members.Cluster()
+	if reported := n.owner.Self(); n.dynamic != nil && reported.Epoch > c.Epoch {
+		return reported.Size
+	}
+	return c.Size()
+}
+
+// isSingleNode reports whether this is the only broker of a static list.
+func (n *node) isSingleNode() bool { return n.dynamic == nil && n.members.Cluster().Size() == 1 }
+
+// watchMembers passes changes of the broker count to ownership (R4) and the write pipeline.
+func (n *node) watchMembers(ctx context.Context) error {
+	if n.dynamic == nil {
+		<-ctx.Done()
+		return nil
+	}
+	epoch, size := int64(-1), 0
+	for {
+		listChanged, ringChanged, c := n.dynamic.Changed(), n.owner.Changed(), n.members.Cluster()
+		if c.Epoch != epoch {
+			epoch = c.Epoch
+			n.owner.Resize(c.Size(), epoch)
+		}
+		if now := n.size(); now != size {
+			size = now
+			n.coalescer.Resize(size)
+		}
+		select {
+		case <-listChanged:
+		case <-ringChanged:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// defaultPartitions returns the partition count for a new topic that does not specify one.
+func (n *node) defaultPartitions() int {
+	if n.cfg.DefaultPartitions > 0 {
+		return n.cfg.DefaultPartitions
+	}
+	return topology.DefaultPartitions(n.members.Cluster().Size())
+}
+
+func (n *node) registerMemberMetrics() {
+	n.registry.MustRegister(
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "skein_cluster_brokers", Help: "Brokers of the cluster, as the list says that this broker goes by.",
+		}, func() float64 { return float64(n.members.Cluster().Size()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "skein_cluster_leaving", Help: "1 while this broker leaves the cluster, as the list does not name it any more.",
+		}, func() float64 {
+			if n.isRemoved() {
+				return 1
+			}
+			return 0
+		}),
+	)
+}
+
+const refreshTimeout = 3 * time.Second
+
+// refreshMembers rereads the broker list at shutdown. On a scale-down, Kubernetes may send SIGTERM
+// before the watch delivers the new replica count.
+func (n *node) refreshMembers(ctx context.Context) {
+	if n.dynamic == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	if err := n.dynamic.Refresh(ctx); err != nil && !errors.Is(err, topology.ErrInvalid) { // zero replicas is a full stop, not a removal
+		n.log.Warn().Err(err).Msg("cannot refresh the broker list; using the last known list")
+	}
+}

@@ -1,0 +1,154 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/lag/native"
+	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/topics"
+)
+
+// node holds the components of one broker. Call openNode, serve once, then close.
+type node struct {
+	cfg      conf.Settings
+	version  string
+	log      zerolog.Logger
+	registry *prometheus.Registry
+	started  time.Time
+	run      uuid.UUID        // incarnation: unique to this process start (O15)
+	now      func() time.Time // a clock that also advances during suspend (P8)
+
+	db         *localdb.DB
+	store      *data.Store
+	gossip     interbroker.Gossiper
+	forward    *interbroker.Exchange
+	replica    *replication.Runner
+	owner      *ownership.Runner
+	members    discovery.Discoverer
+	dynamic    *discovery.Members // same as members; nil if the broker list is static
+	coalescer  *producing.Coalescer
+	producer   *producing.Producer
+	catalogue  *topics.Catalogue
+	consumers  *consuming.Service
+	lag        *native.Monitor // nil if disabled
+	listeners  listeners
+	loaded     chan struct{} // closed once the catalogue is loaded
+	stopping   atomic.Bool   // shutdown was requested, so readiness fails
+	files      files
+	rejections rejections
+	waits      atomic.Pointer[string] // why decommissioning has not finished
+	drainErr   error                  // set before the listeners close if decommissioning timed out
+	broken     chan struct{}          // closed when a component below the listeners has stopped
+	brokenOnce sync.Once              // closes broken
+
+	stopBarrier func() // Config.StopBarrier
+}
+
+// openNode recovers the data directory and binds all ports, without serving. On failure it closes
+// everything that it opened.
+func openNode(cfg Config, members discovery.Discoverer) (_ *node, err error) {
+	n := &node{
+		cfg: cfg.Settings, version: cfg.Version, stopBarrier: cfg.StopBarrier,
+		log: cfg.Logger.With().Int("broker", int(members.Self())).Logger(), members: members,
+		registry: prometheus.NewRegistry(), started: time.Now(), run: uuid.New(), now: replication.BootClock(),
+		loaded: make(chan struct{}), broken: make(chan struct{}),
+	}
+	n.dynamic, _ = members.(*discovery.Members)
+	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	n.registerMemberMetrics()
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, n.close())
+		}
+	}()
+	if n.files, err = shareFiles(conf.FileLimit()); err != nil {
+		return nil, err
+	}
+	for _, step := range []func() error{
+		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
+		n.makeServices, n.makeLag, n.openListeners, n.openGossip,
+	} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	return n, nil
+}
+
+func (n *node) component(name string) zerolog.Logger {
+	return n.log.With().Str("component", name).Logger()
+}
+
+// serve runs the broker until ctx ends or a component fails. Components stop in reverse order: the
+// broker hands over leadership and drains its listeners, consumers flush their offsets, and then
+// the write pipeline, the peer connections and the store stop.
+func (n *node) serve(ctx context.Context) error {
+	if err := n.catalogue.Load(ctx); ctx.Err() != nil {
+		return nil // stopped during startup
+	} else if err != nil {
+		return err
+	}
+	close(n.loaded)
+	return layered(ctx,
+		n.essential(parallel(n.store.Run, n.watchDatabase)),
+		n.essential(n.replica.Run),
+		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.watchMembers)),
+		n.awaitStopBarrier,
+		n.essential(n.coalescer.Run),
+		n.essential(parallel(n.catalogue.Run, n.consumers.Run, n.runLag, n.trimFormerReplicas)),
+		n.essential(n.producer.Run),
+		n.runListeners,
+	)
+}
+
+// essential wraps a layer that the listeners depend on, so that its end aborts decommissioning.
+func (n *node) essential(run func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		defer n.brokenOnce.Do(func() { close(n.broken) })
+		return run(ctx)
+	}
+}
+
+// awaitStopBarrier keeps the lower layers running until Config.StopBarrier returns.
+func (n *node) awaitStopBarrier(ctx context.Context) error {
+	<-ctx.Done()
+	if n.stopBarrier != nil {
+		n.stopBarrier()
+	}
+	return nil
+}
+
+// close releases the peer ports and the data directory. serve must have returned.
+func (n *node) close() error {
+	var errs []error
+	if n.gossip != nil {
+		n.gossip.Close()
+	}
+	if n.store != nil {
+		errs = append(errs, n.store.Close())
+	}
+	if n.db != nil {
+		errs = append(errs, n.db.Close())
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("close broker %d: %w", n.members.Self(), err)
+	}
+	return nil
+}

@@ -1,0 +1,172 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func (n *node) makeOwnership() error {
+	state, err := ownership.Load(n.db)
+	if err != nil {
+		return err
+	}
+	id, members := n.db.Identity(), n.members.Cluster()
+	if len(state.Decisions)+len(state.Disks) == 0 && n.store.HighestVersion() > 0 { // the database is lost, the logs are not
+		if members.Size() > 1 {
+			return fmt.Errorf("%s holds records, but its database has no cluster metadata: start this broker with an empty data directory to restore it from its replicas", n.cfg.DataDir)
+		}
+		n.adoptTopics()
+	}
+	host, _ := members.Host(n.members.Self())
+	n.owner, err = ownership.New(ownership.RunnerConfig{
+		Machine: ownership.Config{
+			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
+			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
+			Version: n.version, ReadyFrom: n.started.UnixMilli(),
+			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
+		},
+		State: state, Ledger: n.db, Peers: n.gossip, Replication: n.replica, Now: n.now,
+		Refuse: n.gossip.Refuse,
+		Logger: n.component("ownership"), Registerer: n.registry,
+	})
+	if err != nil {
+		return err
+	}
+	if members.Size() == 2 {
+		n.log.Warn().Msg("a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
+	}
+	n.gossip.SetSelf(n.owner.Self)
+	n.gossip.SetAdmission(n.owner.Admit)
+	n.gossip.SetDigest(n.owner.Digest)
+	n.gossip.SetGenerations(n.owner.Generations)
+	n.gossip.HandleOwnership(n.owner.Handle)
+	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
+		n.rejections.record(by, reason, detail)
+		if reason == interbroker.ReasonAdmission {
+			n.owner.Refused(by, ownership.RefusalError(detail))
+		}
+	})
+	return nil
+}
+
+// adoptTopics makes the topic log readable before any range opens. A single broker that lost its
+// database finds its logs by their files. A log whose topic was still unknown would restart at
+// offset 0 and be truncated when the generation closes.
+func (n *node) adoptTopics() {
+	for p := range topology.TopicsTopic.Partitions {
+		log := topology.LogID{Topic: topology.TopicsTopic.ID, Partition: topology.Partition(p)}
+		n.store.SetHighWatermark(log, n.store.Info(log).End) // its disk is the majority
+	}
+}
+
+// Intervals of watchRoutes, with and without a range that is led here but cannot be served yet.
+const (
+	watchUnsettled = 20 * time.Millisecond
+	watchSettled   = 500 * time.Millisecond
+)
+
+// watchRoutes notifies the catalogue and the consumer groups when leadership changes, and when a
+// range led here has gained its lease and all of its internal logs (P2, P8).
+func (n *node) watchRoutes(ctx context.Context) error {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var last []serving
+	health, sampled := newHealthLog(n.component("replication")), time.Time{}
+	for {
+		changed := n.owner.Changed()
+		if now := n.serving(); !slices.Equal(now, last) {
+			last = now
+			n.catalogue.LeadershipChanged()
+			n.consumers.LeadershipChanged()
+		}
+		if time.Since(sampled) >= watchSettled {
+			sampled = time.Now()
+			health.observe(n.replica.Status())
+		}
+		if slices.ContainsFunc(last, serving.unsettled) {
+			timer.Reset(watchUnsettled)
+		} else {
+			timer.Reset(watchSettled)
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// serving is the leadership state of one range as this broker sees it.
+type serving struct {
+	id           topology.GenerationID
+	here, sealed bool
+	leader       topology.Ordinal
+	lease, whole bool
+}
+
+// unsettled reports whether the range is led here but cannot serve groups yet.
+func (s serving) unsettled() bool { return s.here && !(s.lease && s.whole) }
+
+func (n *node) serving() []serving {
+	var list []serving
+	for _, r := range n.owner.Routes() {
+		g := &r.Generation
+		s := serving{id: g.ID(), here: r.Here, sealed: r.Sealed, leader: g.Leader}
+		if r.Here {
+			s.lease, s.whole = n.replica.Lease(g.Start), n.replica.Whole(g.Start)
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+const firstLeadTimeout = 10 * time.Second
+
+// awaitLead delays the listeners of a single-node cluster until the broker leads, which takes two
+// database writes. Larger clusters do not wait, because an election can take arbitrarily long.
+func (n *node) awaitLead(ctx context.Context) {
+	if n.size() > 1 || n.isRemoved() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstLeadTimeout)
+	defer cancel()
+	tick := time.NewTicker(2 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.Whole(token.Min) {
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+const handOverTimeout = 5 * time.Second
+
+// handOver announces the shutdown and waits for other brokers to lead this broker's ranges (O8).
+func (n *node) handOver(ctx context.Context) {
+	if n.stopBarrier != nil || n.size() == 1 && !n.isRemoved() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	n.gossip.SendGoodbye(ctx)
+	if err := n.owner.Leave(ctx); err != nil {
+		n.log.Warn().Err(err).Msg("leadership handover incomplete; followers will take over after shutdown")
+		return
+	}
+	n.log.Info().Msg("leadership handed over")
+}

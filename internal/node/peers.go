@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Send queue limits per peer connection, in bytes. Replication is also limited by its window.
+const (
+	replicationSlack = 64 << 20
+	forwardingQueue  = 64 << 20
+)
+
+func (n *node) makeGossip() error {
+	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
+		Logger: n.log, Registerer: n.registry,
+	})
+	n.forward = interbroker.NewExchange(n.gossip, interbroker.Forwarding, forwardingQueue, n.receive)
+	return n.gossip.Init()
+}
+
+// openGossip binds the peer ports.
+func (n *node) openGossip() error {
+	n.gossip.RegisterHostUpDownListener(peerWatcher{n})
+	return n.gossip.AcceptConnections()
+}
+
+// runGossip keeps connections to the other brokers until ctx ends.
+func (n *node) runGossip(ctx context.Context) error {
+	n.gossip.OpenConnections()
+	<-ctx.Done()
+	n.gossip.Close()
+	return nil
+}
+
+// receive accepts records that a peer forwarded to this broker as their leader.
+func (n *node) receive(from topology.Ordinal, frame []byte, answer interbroker.Answer) {
+	err := n.coalescer.Receive(frame, func(reply []byte) { answer([][]byte{reply}, nil) })
+	if err != nil {
+		n.log.Warn().Err(err).Int("peer", int(from)).Msg("dropped a malformed forwarded frame")
+	}
+}
+
+// forwarder implements producing.Forwarder on the peer data connections.
+type forwarder struct{ e *interbroker.Exchange }
+
+func (f forwarder) Forward(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
+	answer, err := f.e.Forward(ctx, to, frame, release)
+	if errors.Is(err, interbroker.ErrNotSent) {
+		err = fmt.Errorf("%w: %w", producing.ErrNotSent, err)
+	}
+	return answer, err
+}
+
+// peerWatcher passes peer liveness to ownership, the catalogue and the consumer groups.
+type peerWatcher struct{ n *node }
+
+func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
+	w.n.owner.PeerSeen(b)
+	w.n.catalogue.PeerUp()
+	w.n.consumers.PeerUp()
+}
+
+func (w peerWatcher) OnHostDown(b topology.BrokerInfo) { w.n.owner.PeerDown(b.Ordinal) }
+
+func (w peerWatcher) OnHostShuttingDown(b topology.BrokerInfo) { w.n.owner.Goodbye(b) }

@@ -1,0 +1,57 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// rejections tracks peers that reject this broker's hello. Without it, cluster status would show
+// them as down although they are running.
+type rejections struct {
+	mu sync.Mutex
+	by map[topology.Ordinal]rejection
+}
+
+type rejection struct {
+	at             time.Time // most recent; brokers redial every few seconds
+	reason, detail string
+}
+
+// rejectionTTL is how long a rejection is reported unless it is repeated.
+const rejectionTTL = 10 * time.Second
+
+func (r *rejections) record(by topology.Ordinal, reason, detail string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.by == nil {
+		r.by = map[topology.Ordinal]rejection{}
+	}
+	r.by[by] = rejection{time.Now(), reason, detail}
+}
+
+// troubles returns the current rejections, sorted by ordinal.
+func (r *rejections) troubles() []topology.Trouble {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var list []topology.Trouble
+	for by, no := range r.by {
+		if time.Since(no.at) > rejectionTTL {
+			delete(r.by, by)
+			continue
+		}
+		do := "Give all brokers the same list of hosts, and each an ordinal, an address and a data directory of its own."
+		switch no.reason {
+		case "cluster":
+			do = "Correct the misplaced broker's host list, or give it a data directory of this cluster."
+		case "version":
+			do = "Upgrade the older broker."
+		}
+		list = append(list, topology.Trouble{Peer: &by, What: fmt.Sprintf("broker %d refuses it: %s", by, no.detail), Do: do})
+	}
+	slices.SortFunc(list, func(a, b topology.Trouble) int { return int(*a.Peer - *b.Peer) })
+	return list
+}

@@ -1,0 +1,26 @@
+package node
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRefusalsAreToldWhileTheyLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r rejections
+		r.record(2, "ordinal", "the lists differ")
+		r.record(0, "cluster", "another cluster")
+		list := r.troubles()
+		if len(list) != 2 || *list[0].Peer != 0 || !strings.Contains(list[1].What, "broker 2 refuses it: the lists differ") || !strings.Contains(list[0].Do, "data directory") || list[1].Do == list[0].Do {
+			t.Errorf("%+v", list)
+		}
+		time.Sleep(rejectionTTL / 2)
+		r.record(2, "ordinal", "the lists differ")
+		time.Sleep(rejectionTTL/2 + 1)
+		if list := r.troubles(); len(list) != 1 || *list[0].Peer != 2 {
+			t.Errorf("later %+v", list)
+		}
+	})
+}

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topics"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func (n *node) makeReplication() error {
+	var err error
+	n.replica, err = replication.New(replication.Config{
+		Self: n.members.Self(), Disk: n.db.Identity().Disk, Run: n.run,
+		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
+		Holders: func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
+		GivenUp: func(o topology.Ordinal) bool { return n.owner.GivenUp(o) },
+		Window:  n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
+		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
+		Release:    func(batch []byte) { n.coalescer.Release(batch) },
+		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
+		OnCut:      func(log topology.LogID, end topology.Offset) { n.coalescer.OnCut(log, end) },
+		Logger:     n.log, Registerer: n.registry,
+	})
+	n.gossip.HandleData(interbroker.Replication, 2*n.cfg.ReplicationWindow+replicationSlack, frames{n.replica})
+	return err
+}
+
+// knownTopics adapts the catalogue for replication. It includes internal topics.
+type knownTopics struct{ n *node }
+
+func (k knownTopics) Known(topic uuid.UUID) replication.Knowledge {
+	switch k.n.catalogue.Known(topic) {
+	case topics.Known:
+		return replication.TopicKnown
+	case topics.Deleted:
+		return replication.TopicDeleted
+	}
+	return replication.TopicUnknown
+}
+
+func (k knownTopics) Partitions(topic uuid.UUID) int { return k.n.partitions(topic) }
+
+func (k knownTopics) Learn(topic uuid.UUID) { k.n.catalogue.Learn(topic) }
+
+// partitions returns the partition count of a topic or its offsets log, or 0 if the id is unknown.
+func (n *node) partitions(topic uuid.UUID) int { return n.catalogue.Partitions(topic) }
+
+// owner passes replication events to ownership, which is constructed after replication.
+type owner struct{ n *node }
+
+func (o owner) Sealed(s replication.Sealed) {
+	o.n.owner.Sealed(ownership.Sealed{
+		Gen: s.Gen, Ballot: s.Ballot, States: s.States, LeaseLeft: s.LeaseLeft, WasLeader: s.WasLeader, Err: s.Err,
+	})
+}
+
+func (o owner) Fetched(gen topology.GenerationID, b topology.Ballot, err error) {
+	o.n.owner.Fetched(gen, b, err)
+}
+
+func (o owner) LeaderSilent(gen topology.GenerationID, silent bool) {
+	o.n.owner.LeaderSilent(gen, silent)
+}
+
+func (o owner) LostMajority(gen topology.GenerationID) { o.n.owner.LostMajority(gen) }
+
+func (o owner) CannotWrite(gen topology.GenerationID, why string) { o.n.owner.CannotWrite(gen, why) }
+
+func (o owner) Behind(peer topology.Ordinal, gen topology.GenerationID) {
+	o.n.owner.Behind(peer, gen)
+}
+
+func (o owner) LogsCut(decisions []uuid.UUID) { o.n.owner.LogsCut(decisions) }
+
+// streams reads logs of other brokers for replication.
+type streams struct{ g interbroker.Gossiper }
+
+func (s streams) Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (replication.Streamed, []byte, error) {
+	res, buf, err := s.g.StreamFile(ctx, []topology.Ordinal{peer}, &log, from, to, maxBytes, buf)
+	return replication.Streamed{Chunks: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from}, buf, err
+}
+
+// frames passes peer data connections to replication.
+type frames struct{ r *replication.Runner }
+
+func (f frames) Connected(c interbroker.Conn) { f.r.Connected(c) }
+
+func (f frames) Disconnected(c interbroker.Conn) { f.r.Disconnected(c) }
+
+func (f frames) Frame(c interbroker.Conn, kind byte, payload []byte) {
+	f.r.Frame(c, kind, payload)
+}

@@ -1,0 +1,88 @@
+// Package node assembles a broker from its components and runs it. It is the only package that
+// imports all of them, and it owns the order in which they start and stop.
+package node
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"runtime"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/discovery"
+	"golang.org/x/sync/errgroup"
+)
+
+// Config describes one broker.
+type Config struct {
+	Settings conf.Settings
+	Version  string // release, reported to peers and by the admin API
+	Logger   zerolog.Logger
+
+	// Opened, if set, is called once all ports are bound.
+	Opened func()
+
+	// StopBarrier is set if all brokers of the cluster run in one process and stop together. Such a
+	// broker does not hand over leadership. It calls StopBarrier after its last write and keeps
+	// replicating until the call returns.
+	StopBarrier func()
+}
+
+// Run runs a broker until ctx ends, the broker is decommissioned, or a component fails. With a
+// dynamic broker list, it first waits for the list to include this broker.
+func Run(ctx context.Context, cfg Config) error {
+	settings := &cfg.Settings
+	source, err := sourceOf(settings, cfg.Logger)
+	if err != nil {
+		return err
+	}
+	if source == nil {
+		members, err := discovery.NewStatic(settings.Ordinal, settings.Hosts)
+		if err != nil {
+			return err
+		}
+		return run(ctx, cfg, members)
+	}
+
+	members, err := discovery.NewMembers(discovery.MembersConfig{
+		Self: settings.Ordinal, Source: source, Path: filepath.Join(settings.DataDir, "brokers.json"), Logger: cfg.Logger,
+	})
+	if err != nil {
+		return err
+	}
+	// The list is also watched during shutdown, which may turn out to be a scale-down.
+	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var g errgroup.Group
+	g.Go(func() error { return members.Run(watching) })
+	g.Go(func() error {
+		defer stop()
+		if members.Await(ctx) != nil {
+			return nil // stopped before it was listed
+		}
+		host, _ := members.Cluster().Host(settings.Ordinal)
+		settings.Bind = cmp.Or(settings.Bind, discovery.BindHost(host))
+		return run(ctx, cfg, members)
+	})
+	return g.Wait()
+}
+
+func run(ctx context.Context, cfg Config, members discovery.Discoverer) error {
+	memoryLimit := conf.LimitMemory()
+	n, err := openNode(cfg, members)
+	if err != nil {
+		return err
+	}
+	n.log.Info().Str("version", n.version).Str("dir", n.cfg.DataDir).Str("flush", n.flush().String()).
+		Stringer("disk", n.db.Identity().Disk).Stringer("run", n.run).
+		Int64("memoryLimit", memoryLimit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
+	if cfg.Opened != nil {
+		cfg.Opened()
+	}
+	if err = n.serve(ctx); err == nil {
+		err = n.drainErr
+	}
+	err = cmp.Or(err, n.close())
+	n.log.Info().Err(err).Msg("broker has stopped")
+	return err
+}

@@ -1,0 +1,160 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/api"
+	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// statusCall names the peer call that returns a topology.BrokerStatus.
+const statusCall = "cluster/status"
+
+// peerStatuses queries all live peers concurrently and omits those that fail.
+func (c cluster) peerStatuses(ctx context.Context) []topology.BrokerStatus {
+	var (
+		mu   sync.Mutex
+		list []topology.BrokerStatus
+		all  sync.WaitGroup
+	)
+	for _, to := range c.Live() {
+		all.Go(func() {
+			body, err := c.Call(ctx, to, statusCall, nil)
+			var s topology.BrokerStatus
+			if err != nil || json.Unmarshal(body, &s) != nil || s.Ordinal != to {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			list = append(list, s)
+		})
+	}
+	all.Wait()
+	slices.SortFunc(list, func(a, b topology.BrokerStatus) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
+	return list
+}
+
+// ranges returns the status of every range. It lists all replicas of a range led here, and only
+// this broker for a range followed here.
+func (c cluster) ranges() []topology.RangeStatus {
+	now := time.Now()
+	led, followed := map[topology.GenerationID]replication.RangeStatus{}, map[topology.GenerationID]replication.RangeStatus{}
+	for _, s := range c.n.replica.Status() {
+		switch s.Role {
+		case "leader":
+			led[s.Generation.ID()] = s
+		case "follower":
+			followed[s.Generation.ID()] = s
+		}
+	}
+	var list []topology.RangeStatus
+	for _, r := range c.n.owner.Ranges() {
+		g := r.Generation
+		out := topology.RangeStatus{Generation: g, State: topology.RangeOpen, Waits: r.Waits}
+		switch {
+		case r.Waits != "":
+			out.State = topology.RangeWaiting
+		case r.Sealed:
+			out.State = topology.RangeBetween
+		}
+		if s, ok := led[g.ID()]; ok {
+			out.Replicas = replicaStatus(&g, &s, now)
+		} else if s, ok := followed[g.ID()]; ok {
+			self, _ := g.Replica(c.n.members.Self())
+			out.Replicas = []topology.ReplicaStatus{{Ordinal: self.Ordinal, Disk: self.Disk, Role: "follower", Missing: s.Missing}}
+		}
+		list = append(list, out)
+	}
+	return list
+}
+
+// replicaStatus returns the leader's view of the replicas of g.
+func replicaStatus(g *topology.Generation, s *replication.RangeStatus, now time.Time) []topology.ReplicaStatus {
+	list := make([]topology.ReplicaStatus, 0, len(g.Replicas))
+	for _, r := range g.Replicas {
+		out := topology.ReplicaStatus{Ordinal: r.Ordinal, Disk: r.Disk, Role: "follower", Missing: -1} // reported by the follower itself
+		if r.Ordinal == g.Leader {
+			out.Role, out.Connected, out.InStep, out.Missing = "leader", true, true, s.Missing
+		}
+		for _, f := range s.Followers {
+			if f.Ordinal != r.Ordinal {
+				continue
+			}
+			out.Connected, out.InStep, out.LagRecords, out.LagBytes = f.Connected, f.InStep, f.Lag, f.LagBytes
+			if f.Heard >= 0 {
+				out.LastHeard = now.Add(-f.Heard).UTC()
+			}
+		}
+		list = append(list, out)
+	}
+	return list
+}
+
+// leaderOf returns the open generation that contains start.
+func (n *node) leaderOf(start token.Token) (topology.Generation, bool) {
+	r, ok := n.owner.Route(start)
+	return r.Generation, ok && !r.Sealed
+}
+
+// history adapts ownership for the admin API.
+type history struct{ n *node }
+
+func (h history) ClusterID() uuid.UUID { return h.n.owner.ClusterID() }
+
+func (h history) Generations() []topology.Generation { return h.n.owner.Generations() }
+
+func (h history) Leader(start token.Token) (topology.Generation, bool) {
+	return h.n.leaderOf(start)
+}
+
+func (n *node) makeAdmin() (*admin.Admin, error) {
+	return admin.New(admin.Config{
+		Topics: n.catalogue, Logs: n.store, Groups: n.consumers, Ownership: history{n}, Members: n.members,
+		Broker: admin.Broker{
+			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
+			Ports: admin.Ports{
+				Client: n.cfg.ClientPort, Producer: n.cfg.ProducerPort, Consumer: n.cfg.ConsumerPort,
+				Metrics: n.cfg.MetricsPort, ProducerBinary: n.cfg.ProducerBinaryPort,
+			},
+			Dir: n.cfg.DataDir, Flush: n.flush().String(),
+		},
+		Checks:      []admin.Check{{Name: "topics", Ready: n.topicsReady}, {Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving}},
+		StoredBytes: n.store.Bytes,
+		Founding:    n.owner.Founding,
+		Ranges:      cluster{n}.ranges,
+		Others:      cluster{n}.peerStatuses,
+		Troubles:    n.rejections.troubles,
+		Ends:        n.consumers.Ends,
+		Forward:     n.gossip.Forward,
+		Recover:     n.owner.Recover,
+		OpenAPI:     api.OpenAPI,
+		Gatherer:    n.registry, Pprof: n.cfg.Pprof,
+		Logger: n.log,
+	})
+}
+
+func (n *node) topicsReady() error {
+	select {
+	case <-n.loaded:
+		return nil
+	default:
+		return errors.New("loading the topic catalogue")
+	}
+}
+
+func (n *node) notStopping() error {
+	if n.stopping.Load() {
+		return topology.ErrShuttingDown
+	}
+	return nil
+}
