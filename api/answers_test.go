@@ -318,7 +318,7 @@ func (s *session) consume() {
 		{post, "", []string{"Content-Type", asJSON}, `{"id":1}`, 400, "Invalid ConsumerInfo payload"},
 		{poll, "/v1/consumer/poll" + me + "&maxRecords=2&wait=2s", html, "", 200, `"values":[`},
 		{poll, "/v1/consumer/poll" + me + "&ack=none", records, "", 200, `"records":[`},
-		{poll, "/v1/consumer/poll" + me + "&wait=forever", html, "", 400, "allowed are"},
+		{poll, "/v1/consumer/poll" + me + "&wait=forever", html, "", 400, "use a number and a unit"},
 	} {
 		s.do(e)
 	}
@@ -439,6 +439,7 @@ func (s *session) upkeep() {
 		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "allowed are 5 to"},
 		{sum, topics + "/x/sum", nil, "", 400, "whole numbers"},
 		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "allowed is a UUID"},
+		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":2`},
 		{recover, "", json, `{"lost":[]}`, 400, "no disk is named"},
 		{recover, "", json, `{"lost":[{"ordinal":1,"disk":"11111111-1111-4111-8111-111111111111"}]}`, 200, `"gone":[{"start":"0","version":1}]`},
 	} {

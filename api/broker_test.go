@@ -72,6 +72,11 @@ func startBroker(t *testing.T) *broker {
 		Topics: catalogue, Logs: store, Groups: consumers, Ownership: owner, Members: members,
 		Broker: admin.Broker{Version: "test", Disk: db.Identity().Disk, Run: run, Started: started, Dir: dir, Flush: "always"},
 		Ranges: owner.ranges,
+		Levels: func() topology.FeatureLevels { return db.Identity().Levels() },
+		Upgrade: func(context.Context) error {
+			_, err := db.RaiseLevels(topology.FeatureLevels{Active: 2, Required: 2})
+			return err
+		},
 		Recover: func(context.Context, topology.Recover) (topology.Recovered, error) {
 			return topology.Recovered{Gone: []topology.GenerationID{{Version: 1}}}, nil
 		},

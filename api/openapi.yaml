@@ -1087,6 +1087,30 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/Cluster" } }
 
+  /v1/cluster/upgrade:
+    post:
+      operationId: upgradeCluster
+      tags: [cluster]
+      summary: Raise the cluster to the latest feature level.
+      description: |
+        Enables features that older releases cannot read. Afterwards those releases can neither open a data directory nor join the
+        cluster. Returns 409 and changes nothing if a broker is down or runs an older release. Safe to repeat.
+      responses:
+        "200":
+          description: All brokers are at the latest level.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/FeatureLevels" }
+        "409":
+          description: A broker is down or runs an older release.
+          content:
+            application/problem+json:
+              schema: { $ref: "#/components/schemas/Problem" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/cluster/recover:
     post:
       operationId: recoverCluster
@@ -2015,6 +2039,15 @@ components:
           type: array
           items: { $ref: "#/components/schemas/Generation" }
         storage: { $ref: "#/components/schemas/Storage" }
+        featureLevels: { $ref: "#/components/schemas/FeatureLevels" }
+      additionalProperties: false
+    FeatureLevels:
+      type: object
+      required: [active, required, supported]
+      properties:
+        active: { type: integer, description: Features up to this level may be used. }
+        required: { type: integer, description: Releases below this level are locked out. }
+        supported: { type: integer, description: The highest level of the running release. }
       additionalProperties: false
     Broker:
       description: What is not known of another broker is left out.

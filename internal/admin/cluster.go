@@ -22,14 +22,15 @@ const maxGenerations = 100
 
 // clusterView is what this broker knows of the cluster.
 type clusterView struct {
-	ClusterID   uuid.UUID               `json:"clusterId"`
-	Size        int                     `json:"size"`
-	Epoch       int64                   `json:"epoch"`
-	Brokers     []topology.BrokerStatus `json:"brokers"`         // by ordinal
-	Waits       string                  `json:"waits,omitempty"` // for whom, until the cluster has begun (O11)
-	Ranges      []topology.RangeStatus  `json:"ranges"`          // by start
-	Generations []topology.Generation   `json:"generations"`     // the latest ones, oldest first
-	Storage     storageView             `json:"storage"`         // of the broker that answers
+	FeatureLevels topology.FeatureLevels  `json:"featureLevels,omitzero"`
+	ClusterID     uuid.UUID               `json:"clusterId"`
+	Size          int                     `json:"size"`
+	Epoch         int64                   `json:"epoch"`
+	Brokers       []topology.BrokerStatus `json:"brokers"`         // by ordinal
+	Waits         string                  `json:"waits,omitempty"` // for whom, until the cluster has begun (O11)
+	Ranges        []topology.RangeStatus  `json:"ranges"`          // by start
+	Generations   []topology.Generation   `json:"generations"`     // the latest ones, oldest first
+	Storage       storageView             `json:"storage"`         // of the broker that answers
 }
 
 type storageView struct {
@@ -54,10 +55,26 @@ func (a *Admin) cluster(w http.ResponseWriter, r *http.Request) {
 	if a.cfg.Founding != nil {
 		waits = a.cfg.Founding()
 	}
+	var levels topology.FeatureLevels
+	if a.cfg.Levels != nil {
+		levels = a.cfg.Levels()
+	}
 	httpd.WriteJSON(w, http.StatusOK, clusterView{
-		Waits: waits, ClusterID: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch,
+		FeatureLevels: levels,
+		Waits:         waits, ClusterID: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch,
 		Brokers: brokers, Ranges: a.ranges(brokers), Generations: latest(a.cfg.Ownership.Generations()), Storage: a.storage(),
 	})
+}
+
+func (a *Admin) upgrade(w http.ResponseWriter, r *http.Request) error {
+	if a.cfg.Upgrade == nil {
+		return fmt.Errorf("%w: this broker has no feature level", topology.ErrConflict)
+	}
+	if err := a.cfg.Upgrade(r.Context()); err != nil {
+		return err
+	}
+	httpd.WriteJSON(w, http.StatusOK, a.cfg.Levels())
+	return nil
 }
 
 // latest is the end of a history, never nil.

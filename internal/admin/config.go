@@ -120,6 +120,9 @@ type Config struct {
 	Forward func(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error)
 	// Recover declares disks lost for good (O17); nil: nobody can.
 	Recover func(ctx context.Context, r topology.Recover) (topology.Recovered, error)
+	// Levels returns this broker's feature levels, and Upgrade raises those of the cluster.
+	Levels  func() topology.FeatureLevels
+	Upgrade func(ctx context.Context) error
 	OpenAPI []byte // the document, YAML; nil: not served
 
 	Gatherer prometheus.Gatherer // nil: /metrics is empty
@@ -169,6 +172,7 @@ func (a *Admin) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/brokers/{ordinal}/logs", a.at(a.holdings))
 	r.HandleFunc("GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum", a.at(a.sum))
 	r.HandleFunc("POST /v1/cluster/recover", answer(a.recover))
+	r.HandleFunc("POST /v1/cluster/upgrade", answer(a.upgrade))
 	if a.cfg.OpenAPI != nil {
 		r.HandleFunc("GET /v1/openapi.yaml", a.openAPI)
 	}

@@ -23,7 +23,7 @@ var errNotReady = errors.New("not every broker is ready")
 func (a *app) clusterCommand() *cobra.Command {
 	return Group("cluster", "Look at the cluster, and after it", `The cluster as the broker sees it that is asked, and as the others tell it.`,
 		a.clusterStatusCommand(), a.clusterRingCommand(), a.clusterGenerationsCommand(), a.clusterVerifyCommand(), a.clusterPlanCommand(),
-		a.clusterRecoverCommand())
+		a.clusterRecoverCommand(), a.clusterUpgradeCommand())
 }
 
 func (a *app) clusterStatusCommand() *cobra.Command {
@@ -193,6 +193,9 @@ func (a *app) describeCluster(cluster api.Cluster) error {
 	about := [][2]string{
 		{"Cluster", cluster.ID}, {"Brokers", strconv.Itoa(cluster.Size)}, {"Epoch", strconv.FormatInt(cluster.Epoch, 10)},
 		{"Data", fmt.Sprintf("%s in %s, flush %s", formatBytes(s.Bytes), s.Dir, s.Flush)}, {"Disk", disk},
+	}
+	if l := cluster.FeatureLevels; l.Active < l.Supported && cluster.Waits == "" {
+		about = append(about, [2]string{"Upgrade", fmt.Sprintf(`feature level %d of %d; run "broker cluster upgrade" once all brokers are updated`, l.Active, l.Supported)})
 	}
 	if cluster.Waits != "" {
 		about[0] = [2]string{"Cluster", "not begun yet, it waits for " + cluster.Waits}

@@ -84,10 +84,19 @@ func (r *refusal) Error() string {
 	return "refused (" + r.reason + "): " + r.detail
 }
 
+// lowestVersion returns the oldest protocol version that this broker accepts. It rises with the
+// required feature level, which locks out older releases even if their disk is empty.
+func (g *gossiper) lowestVersion(self topology.BrokerInfo) int {
+	if required := self.Levels.Required; required > topology.Level1 {
+		return int(required) + 1
+	}
+	return g.opt.LowestVersion
+}
+
 // greet is the hello of this broker to a peer.
 func (g *gossiper) greet(to topology.Ordinal) hello {
 	self := g.self()
-	return hello{Cluster: self.Cluster, Lowest: g.opt.LowestVersion, Highest: g.opt.HighestVersion, Broker: self, To: to}
+	return hello{Cluster: self.Cluster, Lowest: g.lowestVersion(self), Highest: g.opt.HighestVersion, Broker: self, To: to}
 }
 
 // greetWithDigest adds what is known of generations, for peers that may speak version 2.
@@ -109,9 +118,9 @@ func (g *gossiper) check(h hello, want topology.Ordinal) (version int, no *refus
 	case h.Cluster != uuid.Nil && self.Cluster != uuid.Nil && h.Cluster != self.Cluster:
 		return 0, &refusal{reason: reasonCluster, detail: fmt.Sprintf("broker %d at %s belongs to cluster %s, broker %d to cluster %s",
 			h.Broker.Ordinal, h.Broker.Host, h.Cluster, self.Ordinal, self.Cluster)}
-	case version < max(h.Lowest, g.opt.LowestVersion):
+	case version < max(h.Lowest, g.lowestVersion(self)):
 		return 0, &refusal{reason: reasonVersion, detail: fmt.Sprintf("broker %d speaks versions %d to %d of the protocol between brokers, broker %d speaks %d to %d",
-			h.Broker.Ordinal, h.Lowest, h.Highest, self.Ordinal, g.opt.LowestVersion, g.opt.HighestVersion)}
+			h.Broker.Ordinal, h.Lowest, h.Highest, self.Ordinal, g.lowestVersion(self), g.opt.HighestVersion)}
 	case want >= 0 && h.Broker.Ordinal != want, h.To != self.Ordinal, h.Broker.Ordinal == self.Ordinal:
 		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s speaks to broker %d, but this is broker %d; every broker needs the same list of hosts",
 			h.Broker.Ordinal, h.Broker.Host, h.To, self.Ordinal)}

@@ -7,12 +7,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Versions of the protocol between brokers. A broker speaks the current one and the one before it (docs/design.md, 9).
+// Versions of the peer protocol. Version 2 added a digest to the hello (O13). From then on, a release
+// that supports feature level L speaks version L+1.
 const (
 	lowestVersion  = 1
-	highestVersion = 2 // a hello carries a digest of the generations that are known (O13)
+	highestVersion = int(topology.LatestLevel) + 1
 )
 
 // Options tune a Gossiper. A zero field means its default.
@@ -24,7 +26,7 @@ type Options struct {
 	ForwardTimeout time.Duration // of a forwarded request; default 2m
 	MaxFrameBytes  int           // of the payload of a frame; default 64 MiB
 
-	LowestVersion, HighestVersion int // of the protocol; default 1 and 2
+	LowestVersion, HighestVersion int // of the protocol; default lowestVersion and highestVersion
 
 	// Dial and Listen are how connections are made, here and in all of the package. TLS goes in here.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)

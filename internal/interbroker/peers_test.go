@@ -213,7 +213,7 @@ func TestRefusals(t *testing.T) {
 		},
 		{
 			"no common version",
-			setup{options: Options{LowestVersion: 3, HighestVersion: 4}}, setup{},
+			setup{options: Options{LowestVersion: highestVersion + 1, HighestVersion: highestVersion + 2}}, setup{},
 			reasonVersion, "speaks versions",
 		},
 		{

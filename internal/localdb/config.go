@@ -33,7 +33,9 @@ type Identity struct {
 	Disk    uuid.UUID        `json:"disk"`    // of the folder: made with it, or by RenewDisk (P5)
 	Start   uint64           `json:"start"`   // starts so far, this one included: grows by one at each Open, durably
 	Ordinal topology.Ordinal `json:"ordinal"` // of the broker that the folder belongs to
-	Schema  int              `json:"schema"`  // version of the layout of the folder
+	Schema  int              `json:"schema"`  // required feature level; repeated in the SCHEMA file
+
+	Level topology.FeatureLevel `json:"level,omitempty"` // active feature level; 0 means Level1
 }
 
 // Client is what callers that take the database as a whole need of it. DB implements it; packages inside declare the few

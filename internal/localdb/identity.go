@@ -12,7 +12,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// schema is the version of the layout of the folder. A layout that older versions cannot read takes the next number.
+// schema is the format version of a new directory. RaiseLevels raises it to the required feature
+// level, which older releases refuse to open.
 const schema = 1
 
 const schemaFormat = "skein local database, schema %d\n"
@@ -31,8 +32,8 @@ func checkSchema(dir string) error {
 	if _, err := fmt.Sscanf(string(text), schemaFormat, &found); err != nil {
 		return fmt.Errorf("%w: %s holds %q", ErrDamaged, path, text[:min(len(text), 60)])
 	}
-	if found > schema {
-		return fmt.Errorf("%w: %s has schema %d, this version reads up to %d; start the newer version", ErrNewer, dir, found, schema)
+	if found > int(topology.LatestLevel) {
+		return fmt.Errorf("%w: %s has schema %d, this version reads up to %d; start the newer version", ErrNewer, dir, found, topology.LatestLevel)
 	}
 	return nil
 }
@@ -68,6 +69,9 @@ func (db *DB) begin(ordinal topology.Ordinal) error {
 	if id.Ordinal != ordinal {
 		return fmt.Errorf("%w: %s is of ordinal %d, this broker is %d; give it its own folder", ErrOtherOrdinal, db.dir, id.Ordinal, ordinal)
 	}
+	if err := db.raiseSchema(id.Schema); err != nil { // in case the file was lost
+		return err
+	}
 	id.Start++
 	return db.setIdentity(id)
 }
@@ -82,6 +86,8 @@ func (db *DB) RenewDisk() (uuid.UUID, error) {
 		return uuid.Nil, err
 	}
 	defer db.leave()
+	db.identityMu.Lock()
+	defer db.identityMu.Unlock()
 	id := db.Identity()
 	id.Disk = uuid.New()
 	if err := db.setIdentity(id); err != nil {

@@ -122,7 +122,7 @@ func TestOpenRefuses(t *testing.T) {
 	})
 	t.Run("a newer schema", func(t *testing.T) {
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, "SCHEMA"), fmt.Appendf(nil, schemaFormat, schema+1), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "SCHEMA"), fmt.Appendf(nil, schemaFormat, topology.LatestLevel+1), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		_, err := Open(Config{Dir: dir})

@@ -27,6 +27,7 @@ type DB struct {
 	badger     *badger.DB
 	lock       *os.File
 	identity   atomic.Pointer[Identity]
+	identityMu sync.Mutex // serializes changes of identity
 
 	life   sync.Mutex
 	closed bool

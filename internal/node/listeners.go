@@ -132,6 +132,11 @@ func fromPeers(router http.Handler) http.Handler {
 // last.
 func (n *node) runListeners(ctx context.Context) error {
 	n.awaitLead(ctx)
+	if n.startedEmpty && n.size() == 1 && !n.isRemoved() {
+		if err := n.levelNewCluster(); err != nil {
+			return err
+		}
+	}
 	delayed, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	go func() {

@@ -58,7 +58,8 @@ type node struct {
 	broken     chan struct{}          // closed when a component below the listeners has stopped
 	brokenOnce sync.Once              // closes broken
 
-	stopBarrier func() // Config.StopBarrier
+	startedEmpty bool   // the data directory was new at this start
+	stopBarrier  func() // Config.StopBarrier
 }
 
 // openNode recovers the data directory and binds all ports, without serving. On failure it closes

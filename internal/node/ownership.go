@@ -34,7 +34,7 @@ func (n *node) makeOwnership() error {
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
 		},
-		State: state, Ledger: n.db, Peers: n.gossip, Replication: n.replica, Now: n.now,
+		State: state, Ledger: n.db, Peers: levelPeers{n.gossip, n}, Replication: n.replica, Now: n.now,
 		Refuse: n.gossip.Refuse,
 		Logger: n.component("ownership"), Registerer: n.registry,
 	})
@@ -44,11 +44,10 @@ func (n *node) makeOwnership() error {
 	if members.Size() == 2 {
 		n.log.Warn().Msg("a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
 	}
-	n.gossip.SetSelf(n.owner.Self)
-	n.gossip.SetAdmission(n.owner.Admit)
+	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
+	n.connectOwnership()
 	n.gossip.SetDigest(n.owner.Digest)
 	n.gossip.SetGenerations(n.owner.Generations)
-	n.gossip.HandleOwnership(n.owner.Handle)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
 		n.rejections.record(by, reason, detail)
 		if reason == interbroker.ReasonAdmission {

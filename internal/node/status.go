@@ -137,6 +137,8 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Ends:        n.consumers.Ends,
 		Forward:     n.gossip.Forward,
 		Recover:     n.owner.Recover,
+		Levels:      n.levels,
+		Upgrade:     n.upgrade,
 		OpenAPI:     api.OpenAPI,
 		Gatherer:    n.registry, Pprof: n.cfg.Pprof,
 		Logger: n.log,

@@ -15,6 +15,8 @@ type BrokerInfo struct {
 	New       bool      `json:"new"`       // its database never promised, accepted or heard anything (O11)
 	Version   string    `json:"version"`   // of the program
 	ReadyFrom int64     `json:"readyFrom"` // when the process started, ms since the epoch
+
+	Levels FeatureLevels `json:"levels,omitzero"`
 }
 
 // TopologyInfo is the ring of a cluster of N brokers (R2).

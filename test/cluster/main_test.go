@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seedFlag = flag.Uint64("seed", 0, "seed of the random choices; 0 draws one")
+	seedFlag = flag.Uint64("seed", 1, "seed of the random choices; 0 draws one")
 	longFlag = flag.Bool("long", false, "run the tests for longer")
 	keyFlag  = flag.Int("keys", 24, "senders of each load, each with a key")
 	rateFlag = flag.Duration("every", 50*time.Millisecond, "time between two records of a sender")

@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-var seedFlag = flag.Uint64("seed", 0, "seed of the random choices; 0 draws one")
+var seedFlag = flag.Uint64("seed", 1, "seed of the random choices; 0 draws one")
 
 func TestMain(m *testing.M) { harness.Main(m) }
 

@@ -33,6 +33,7 @@ const (
 
 // Options say how a broker is started. The zero value is `broker serve` with a data folder of its own.
 type Options struct {
+	Binary  string            // executable; default: the broker under test
 	Args    []string          // default: serve
 	Dir     string            // data folder, also of dev; default: a temporary one of the test
 	Env     map[string]string // settings, such as SKEIN_FLUSH
@@ -63,6 +64,9 @@ func Start(t testing.TB, o Options) *Broker {
 	binary, err := Binary()
 	if err != nil {
 		t.Fatal(err)
+	}
+	if o.Binary != "" {
+		binary = o.Binary
 	}
 	if o.Host == "" {
 		o.Host = FreeHost(t)

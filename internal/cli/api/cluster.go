@@ -3,7 +3,10 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 	"net/url"
+
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Cluster is the state of the cluster as one broker sees it.
@@ -16,6 +19,8 @@ type Cluster struct {
 	Ranges      []Range           `json:"ranges"`
 	Generations []json.RawMessage `json:"generations"`
 	Storage     Storage           `json:"storage"`
+
+	FeatureLevels topology.FeatureLevels `json:"featureLevels"`
 }
 
 // Broker is one broker of a Cluster.
@@ -131,4 +136,10 @@ type Discovery struct {
 func (c *Client) Discover(ctx context.Context) (Discovery, error) {
 	var d Discovery
 	return d, c.getJSON(ctx, "/v1/brokers", &d)
+}
+
+// Upgrade raises the cluster to the latest feature level.
+func (c *Client) Upgrade(ctx context.Context) (levels topology.FeatureLevels, _ error) {
+	_, err := c.sendJSON(ctx, http.MethodPost, "/v1/cluster/upgrade", struct{}{}, &levels)
+	return levels, err
 }
