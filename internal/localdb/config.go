@@ -16,6 +16,15 @@ type Config struct {
 	Dir     string           // folder of the database alone; made when missing
 	Ordinal topology.Ordinal // of this broker; the folder of another one is refused
 
+	// Lock is the lock of Dir, if the caller already holds it. The caller still closes it; the
+	// directory stays locked until the DB is closed too. If nil, Open takes the lock.
+	Lock *DirLock
+
+	// Witness is the path of the file that records the last durable transaction. Keep it with the
+	// data that the database describes, so that replacing Dir with an older copy is detected. Its
+	// directory must exist. The default is a file in Dir.
+	Witness string
+
 	// EnsureRoom is asked before each write whether n more bytes may be taken from the disk; it may free room first. An
 	// error refuses the write. n is 0 for a write that goes to room taken before. nil asks the file system only.
 	//
@@ -59,9 +68,8 @@ var (
 	ErrNewer = errors.New("the folder is of a newer version")
 	// ErrOtherOrdinal means that the folder belongs to a broker of another ordinal.
 	ErrOtherOrdinal = errors.New("the folder belongs to another broker")
-	// ErrDamaged means that a table, or the log of badger, does not hold what was written to it; the text names the file, and
-	// in a log the position. Nothing is served from the rest, since the broker would not know what it had promised: treat the
-	// folder as a lost disk. A log whose end alone cannot be read is no damage: the process or machine stopped in a write.
+	// ErrDamaged means that a file is corrupt or that durable transactions are missing. The rest of
+	// the database is not served, because the broker would have forgotten its promises (O5).
 	ErrDamaged = errors.New("the folder is damaged")
 )
 
@@ -105,8 +113,8 @@ func badgerOptions(dir string, log badgerLog) badger.Options {
 	opt.Compression = options.None
 	opt.BlockCacheSize = 0
 	opt.IndexCacheSize = 0
-	opt.ChecksumVerificationMode = options.OnTableRead // at Open: an error of a later read is a key not found to badger
-	opt.DetectConflicts = false                        // DB commits one transaction at a time
+	opt.ChecksumVerificationMode = options.NoVerification // DB.checkTables has verified them
+	opt.DetectConflicts = false                           // DB commits one transaction at a time
 	opt.MetricsEnabled = false
 	opt.BypassLockGuard = true // DB has a lock of its own, which tells who holds it
 	return opt

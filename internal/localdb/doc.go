@@ -15,12 +15,9 @@
 //
 // # Damage
 //
-// Badger takes the first record of its write-ahead log that it cannot read for the end, and drops what follows: a flipped
-// bit would take back synced updates without a word. So Open reads the log first. A good record behind one that cannot be
-// read is damage, unless a stop of the machine explains it: among updates that were not synced, some sectors can be on disk
-// and some before them not. Sectors that were never written are zero at their end, and each record tells how many
-// transactions before it were not known to be durable when it was written, so the two can be kept apart. What cannot be
-// told from a write cut short is damage to the last records of a log, with nothing readable behind it.
+// Open returns ErrDamaged if a table is corrupt, or if any transaction that was synced is missing.
+// integrity.go describes the check. Losing only the newest unsynced transactions is not damage: a
+// power loss does the same, and callers recover from it.
 //
 // # Full disks
 //

@@ -248,8 +248,8 @@ func TestManyWriters(t *testing.T) {
 	if got := len(dump(t, again)); got != writers*each {
 		t.Errorf("%d keys after a crash, want %d", got, writers*each)
 	}
-	if db.synced.Load() > db.seq {
-		t.Errorf("%d updates are called durable, there are %d", db.synced.Load(), db.seq)
+	if db.synced > db.summary.Seq {
+		t.Errorf("%d updates are called durable, there are %d", db.synced, db.summary.Seq)
 	}
 }
 

@@ -7,11 +7,20 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// lockFolder takes the lock of the folder for this process. The lock is that of the open file, so it ends with the
-// process, however that ends; the text in the file only tells who holds it.
-func lockFolder(dir string) (*os.File, error) {
+// DirLock is the exclusive lock of a database directory. The operating system releases it when the
+// process ends.
+type DirLock struct{ file *os.File }
+
+// Lock creates dir if necessary and locks it. If the lock is held, Lock changes nothing and returns
+// an ErrLocked that names the holder.
+func Lock(dir string) (*DirLock, error) {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return nil, err
+	}
 	path := filepath.Join(dir, "LOCK")
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {
@@ -25,11 +34,22 @@ func lockFolder(dir string) (*os.File, error) {
 		return nil, fmt.Errorf("%w: %s is open in %s; stop it, or give this broker a folder of its own", ErrLocked, dir, lockHolder(path))
 	}
 	host, _ := os.Hostname()
-	// The width is fixed, so that on a full disk the bytes of the last holder are written over. Should it fail all the same,
-	// the lock holds nevertheless.
+	// The text is informational. Its fixed width lets it be overwritten on a full disk.
 	_, _ = f.WriteAt(fmt.Appendf(nil, "%-80s\n", fmt.Sprintf("process %d on host %s", os.Getpid(), host)), 0)
-	return f, nil
+	return &DirLock{f}, nil
 }
+
+// share returns a second handle. The lock is held until both are closed.
+func (l *DirLock) share() (*DirLock, error) {
+	fd, err := unix.FcntlInt(l.file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("duplicate %s: %w", l.file.Name(), err)
+	}
+	return &DirLock{os.NewFile(uintptr(fd), l.file.Name())}, nil
+}
+
+// Close releases the lock.
+func (l *DirLock) Close() error { return l.file.Close() }
 
 // lockHolder is what the holder of the lock wrote about itself.
 func lockHolder(path string) string {

@@ -12,7 +12,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain looks for goroutines left behind. Badger leaves two when it fails to open; the broker ends then.
+// TestMain looks for goroutines left behind. It ignores those that a failed badger.Open leaks; an
+// unclosed database is still caught by its writer goroutine.
 //
 // A step of TestModel opens and copies files, so by default it draws fewer cases than rapid would.
 func TestMain(m *testing.M) {
@@ -23,6 +24,8 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("rapid.checks", "25")
 	}
 	goleak.VerifyTestMain(m,
+		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4.(*DB).updateSize"),
+		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4/y.(*WaterMark).process"),
 		goleak.IgnoreTopFunction("github.com/dgraph-io/badger/v4.(*DB).monitorCache"),
 		goleak.IgnoreTopFunction("github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators"))
 }
@@ -48,7 +51,13 @@ func mustClose(t testing.TB, db *DB) {
 // put stores one value.
 func put(t testing.TB, db *DB, key, value string) {
 	t.Helper()
-	if err := db.Update(false, func(put func(k, v []byte), _ func(k []byte)) { put([]byte(key), []byte(value)) }); err != nil {
+	promise(t, db, false, key, value)
+}
+
+// promise stores one value, durably if sync is set.
+func promise(t testing.TB, db *DB, sync bool, key, value string) {
+	t.Helper()
+	if err := db.Update(sync, func(put func(k, v []byte), _ func(k []byte)) { put([]byte(key), []byte(value)) }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -71,7 +80,7 @@ func dump(t testing.TB, db *DB) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	if err := db.Scan(nil, func(key, value []byte) error {
-		if string(key) != string(identityKey) {
+		if string(key) != string(identityKey) && string(key) != string(summaryKey) {
 			all[string(key)] = string(value)
 		}
 		return nil

@@ -1,11 +1,13 @@
 package localdb
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +27,7 @@ type DB struct {
 	ensureRoom func(int64) error
 	metrics    *metrics
 	badger     *badger.DB
-	lock       *os.File
+	lock       *DirLock
 	identity   atomic.Pointer[Identity]
 	identityMu sync.Mutex // serializes changes of identity
 
@@ -35,12 +37,13 @@ type DB struct {
 
 	failure failure // of a write or sync: nothing is written any more
 
-	mu  sync.Mutex // one transaction at a time
-	wal wal
-	seq uint64 // transactions committed
+	mu      sync.Mutex // one transaction at a time
+	wal     wal
+	summary summary // of the last committed transaction
 
-	syncing sync.Mutex    // one sync at a time
-	synced  atomic.Uint64 // transactions known durable; <= seq
+	syncing sync.Mutex // one sync at a time
+	synced  uint64     // last transaction that this process made durable; <= summary.Seq
+	witness witness
 
 	compacting atomic.Bool
 	background sync.WaitGroup // the compaction
@@ -57,18 +60,21 @@ func Open(cfg Config) (*DB, error) {
 }
 
 func open(cfg Config) (_ *DB, err error) {
-	if err := os.MkdirAll(cfg.Dir, 0o750); err != nil {
-		return nil, err
-	}
 	db := &DB{
 		dir:        cfg.Dir,
 		kv:         filepath.Join(cfg.Dir, "kv"),
 		log:        cfg.Logger,
 		ensureRoom: cfg.EnsureRoom,
 		metrics:    newMetrics(cfg.Registerer),
+		witness:    witness{path: cmp.Or(cfg.Witness, filepath.Join(cfg.Dir, "witness"))},
 		failure:    failure{set: make(chan struct{})},
 	}
-	if db.lock, err = lockFolder(cfg.Dir); err != nil {
+	if cfg.Lock != nil {
+		db.lock, err = cfg.Lock.share()
+	} else {
+		db.lock, err = Lock(cfg.Dir)
+	}
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -76,6 +82,12 @@ func open(cfg Config) (_ *DB, err error) {
 			_ = db.shut()
 		}
 	}()
+	if isMissing(db.kv) && isMissing(filepath.Join(cfg.Dir, "SCHEMA")) {
+		// Removing the whole directory is how an operator asks for a new database.
+		if err := db.witness.clear(); err != nil {
+			return nil, err
+		}
+	}
 	if err := checkSchema(cfg.Dir); err != nil {
 		return nil, err
 	}
@@ -83,8 +95,7 @@ func open(cfg Config) (_ *DB, err error) {
 	if err != nil {
 		return nil, err
 	}
-	trouble := func(err error) { _ = db.fail(err) }
-	if db.badger, err = openBadger(db.kv, badgerLog{cfg.Logger, trouble}); err != nil {
+	if err := db.openBadger(); err != nil {
 		return nil, err
 	}
 	if err := db.awaitTables(logs); err != nil {
@@ -97,37 +108,64 @@ func open(cfg Config) (_ *DB, err error) {
 	return db, nil
 }
 
-// openBadger opens badger in dir. Badger hands its errors on as text, so that is what tells damage from other trouble.
-func openBadger(dir string, log badgerLog) (*badger.DB, error) {
-	b, err := badger.Open(badgerOptions(dir, log))
-	switch {
-	case err == nil:
-		return b, nil
-	case strings.Contains(err.Error(), "checksum"), strings.Contains(err.Error(), "file does not exist for table"):
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
-	case strings.Contains(err.Error(), syscall.ENOSPC.Error()):
-		return nil, fmt.Errorf("%w: %s: %w", topology.ErrDiskFull, dir, err)
-	default:
-		return nil, fmt.Errorf("open %s: %w", dir, err)
+// openBadger opens badger. Badger flattens its errors to text, so an error counts as damage unless
+// it contains the text of an operating system error that says nothing about the files' contents.
+func (db *DB) openBadger() (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = db.damaged("replay write-ahead log: %v", cause)
+		}
+	}()
+	b, err := badger.Open(badgerOptions(db.kv, badgerLog{db.log, func(err error) { _ = db.fail(err) }}))
+	if err == nil {
+		db.badger = b
+		return nil
 	}
+	for _, errno := range []syscall.Errno{
+		syscall.ENOSPC, syscall.EDQUOT, syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.EMFILE,
+		syscall.ENFILE, syscall.ENOMEM, syscall.ENODEV, syscall.EINVAL, syscall.EFBIG, syscall.EIO,
+	} {
+		switch {
+		case !strings.Contains(err.Error(), errno.Error()):
+		case isFull(errno):
+			return fmt.Errorf("%w: %s: %w", topology.ErrDiskFull, db.kv, err)
+		default:
+			return fmt.Errorf("open %s: %w", db.kv, err)
+		}
+	}
+	if errors.Is(err, badger.ErrEncryptionKeyMismatch) { // the database is never encrypted
+		return db.damaged("%s is corrupt", badger.KeyRegistryFileName)
+	}
+	return db.damaged("%w", err)
 }
 
-// prepare brings the folder into the state that badger can open without meeting a full disk or anything it trusts without
-// reason. It returns the logs that badger will flush to tables.
-func (db *DB) prepare() ([]checkedLog, error) {
+// prepare checks the tables and frees the space that badger needs to open. It returns the paths of
+// the write-ahead logs that badger will flush to tables.
+func (db *DB) prepare() ([]string, error) {
 	if err := os.MkdirAll(db.kv, 0o750); err != nil {
+		return nil, err
+	}
+	// The directories must be durable before the witness refers to their contents.
+	if err := errors.Join(syncDir(db.dir), syncDir(filepath.Dir(db.dir))); err != nil {
+		return nil, err
+	}
+	if err := db.checkTables(); err != nil {
 		return nil, err
 	}
 	if err := removeUnusedLogs(db.kv); err != nil {
 		return nil, err
 	}
-	logs, err := checkLogs(db.kv)
+	logs, err := listFiles(db.kv, ".mem")
 	if err != nil {
 		return nil, err
 	}
-	tables, err := cutLogs(logs, db.log)
-	if err != nil {
-		return nil, err
+	var tables int64
+	for _, path := range logs {
+		size, err := shrinkWAL(path)
+		if err != nil {
+			return nil, err
+		}
+		tables += tableBound(size)
 	}
 	// Each log left by a process that did not close is flushed to a table, and a new log begins.
 	if err := db.makeRoom(tables + walRoom + 64<<10); err != nil {
@@ -138,21 +176,18 @@ func (db *DB) prepare() ([]checkedLog, error) {
 
 // awaitTables waits until badger, which does so in the background, has flushed the logs that it found: it removes each
 // then. The room that these tables need is so not given to anything else.
-func (db *DB) awaitTables(logs []checkedLog) error {
+func (db *DB) awaitTables(logs []string) error {
 	deadline := time.NewTimer(time.Minute)
 	defer deadline.Stop()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for _, log := range logs {
-		for {
-			if _, err := os.Stat(log.path); errors.Is(err, fs.ErrNotExist) {
-				break
-			}
+		for !isMissing(log) {
 			select {
 			case <-db.failure.set:
 				return db.failure.err
 			case <-deadline.C:
-				return fmt.Errorf("log %s was not made a table within a minute", log.path)
+				return fmt.Errorf("log %s was not made a table within a minute", log)
 			case <-tick.C:
 			}
 		}
@@ -160,9 +195,13 @@ func (db *DB) awaitTables(logs []checkedLog) error {
 	return nil
 }
 
-// settle completes the opening: room for what is written next, what a crash left undone, who we are.
+// settle preallocates the log, verifies the database, finishes an interrupted update and counts the
+// start.
 func (db *DB) settle(ordinal topology.Ordinal) error {
 	if err := db.openWAL(); err != nil {
+		return err
+	}
+	if err := db.verify(); err != nil {
 		return err
 	}
 	if err := db.finishIntents(); err != nil {
@@ -190,7 +229,11 @@ func (db *DB) Close() error {
 	db.background.Wait()
 	db.metrics.unregister()
 
-	if err := db.shut(); err != nil {
+	var err error
+	if db.failure.get() == nil {
+		err = db.syncTo(db.summary.Seq) // so that the witness covers unsynced updates too
+	}
+	if err := errors.Join(err, db.shut()); err != nil {
 		return fmt.Errorf("close local database: %w", err)
 	}
 	return nil
@@ -215,6 +258,7 @@ func (db *DB) shut() (err error) {
 	if db.wal.file != nil {
 		_ = db.wal.file.Close()
 	}
+	db.witness.close()
 	return errors.Join(err, db.lock.Close())
 }
 
@@ -234,12 +278,11 @@ func (db *DB) leave() { db.ops.Done() }
 // removeUnusedLogs removes the logs that were made and never written, ahead or by a process that was killed then: they have no
 // bytes, which badger takes for an error.
 func removeUnusedLogs(dir string) error {
-	logs, err := filepath.Glob(filepath.Join(dir, "*.mem"))
-	values, other := filepath.Glob(filepath.Join(dir, "*.vlog"))
-	if err := errors.Join(err, other); err != nil {
+	logs, err := listFiles(dir, ".mem", ".vlog")
+	if err != nil {
 		return err
 	}
-	for _, path := range append(logs, values...) {
+	for _, path := range logs {
 		info, err := os.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -271,6 +314,23 @@ func allocateDiscard(dir string) error {
 		err = f.Truncate(size)
 	}
 	return err
+}
+
+// listFiles returns the paths of the files in dir that have one of the extensions.
+func listFiles(dir string, extensions ...string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	var paths []string
+	for _, e := range entries {
+		if slices.Contains(extensions, filepath.Ext(e.Name())) {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths, err
+}
+
+func isMissing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // syncDir makes the names in dir durable.

@@ -117,15 +117,15 @@ func (db *DB) write(b *batch) (uint64, error) {
 	} else {
 		err = db.commitLarge(b)
 	}
-	return db.seq, err
+	return db.summary.Seq, err
 }
 
-// commit writes ops in one transaction of badger. The caller holds mu.
+// commit writes ops and the new summary in one badger transaction. The caller holds mu.
 func (db *DB) commit(ops []op) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	bound := entryBound(nil, nil) // the mark that ends the transaction
+	bound := entryBound(summaryKey, db.summary.encode()) + entryBound(nil, nil) // and the commit marker
 	for _, o := range ops {
 		bound += entryBound(o.key, o.value)
 	}
@@ -134,51 +134,54 @@ func (db *DB) commit(ops []op) error {
 	}
 	txn := db.badger.NewTransaction(true)
 	defer txn.Discard()
-	doubt := db.doubt()
+	next := db.summary
+	next.Seq++
 	for _, o := range ops {
-		var err error
-		if o.del {
-			err = txn.Delete(o.key)
-		} else {
-			err = txn.SetEntry(badger.NewEntry(o.key, o.value).WithMeta(doubt))
-		}
-		if err != nil {
+		if err := next.apply(txn, o); err != nil {
 			return fmt.Errorf("key %q: %w", o.key, err)
 		}
+	}
+	if err := txn.Set(summaryKey, next.encode()); err != nil {
+		return fmt.Errorf("key %q: %w", summaryKey, err)
 	}
 	if err := txn.Commit(); err != nil {
 		return db.fail(err)
 	}
-	db.seq++
+	db.summary = next
 	if err := db.wrote(bound); err != nil {
 		return db.fail(err)
 	}
 	return nil
 }
 
-// syncTo makes the transactions up to seq durable, unless another call has done so while this one waited.
+// syncTo makes the transactions up to seq durable and records that in the witness. Concurrent
+// callers share one sync.
 func (db *DB) syncTo(seq uint64) error {
 	db.syncing.Lock()
 	defer db.syncing.Unlock()
-	if db.synced.Load() >= seq {
+	if db.synced >= seq {
 		return nil
 	}
 	db.mu.Lock()
-	upTo := db.seq
+	point := syncPoint{Database: db.summary.Database, Disk: db.storedDisk(), Seq: db.summary.Seq}
 	db.mu.Unlock()
 	began := time.Now()
-	err := db.badger.Sync()
-	db.metrics.synced(time.Since(began))
-	// Should badger have gone on to the next log meanwhile, the sync was of that one, and the full one is synced by the
-	// transaction that went on, under this lock.
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	if err != nil {
+	defer func() { db.metrics.synced(time.Since(began)) }()
+	if err := db.badger.Sync(); err != nil {
 		return db.fail(err)
 	}
-	if err := db.failure.get(); err != nil {
+	// If badger switched logs meanwhile, Sync covered only the new one. The transaction that caused
+	// the switch syncs the old log while it holds mu, so wait for its outcome.
+	db.mu.Lock()
+	err := db.failure.get()
+	db.mu.Unlock()
+	if err != nil {
 		return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 	}
-	db.synced.Store(max(db.synced.Load(), upTo))
+	// A full copy-on-write file system can reject the overwrite. A stale witness is safe.
+	if err := db.witness.write(point); err != nil && !isFull(err) {
+		return db.fail(err)
+	}
+	db.synced = point.Seq
 	return nil
 }

@@ -1,6 +1,7 @@
 package localdb
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -26,7 +27,7 @@ func (db *DB) walPath(id int) string { return filepath.Join(db.kv, fmt.Sprintf("
 
 // openWAL finds the log that badger has begun, takes its room and makes the next one.
 func (db *DB) openWAL() error {
-	logs, err := filepath.Glob(filepath.Join(db.kv, "*.mem"))
+	logs, err := listFiles(db.kv, ".mem")
 	if err != nil {
 		return err
 	}
@@ -55,6 +56,18 @@ func (db *DB) openWAL() error {
 		db.log.Warn().Err(err).Msg("no room for the next log of the local database yet")
 	}
 	return nil
+}
+
+// shrinkWAL releases the preallocated, unwritten tail of a log that a crash left behind, so that
+// recovery can use the space. It returns the remaining size.
+func shrinkWAL(path string) (int64, error) {
+	const slack = 4 << 10 // the last transaction may itself end in a few zero bytes
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	size := int64(min(len(b), len(bytes.TrimRight(b, "\x00"))+slack))
+	return size, os.Truncate(path, size)
 }
 
 // nextWAL makes the log that badger will go on with. Its name is durable before anything is written to it.
@@ -134,7 +147,6 @@ func (db *DB) wrote(n int64) error {
 	if err != nil {
 		return fmt.Errorf("sync the full log: %w", err)
 	}
-	db.synced.Store(max(db.synced.Load(), db.seq-1)) // the last transaction is in the new log
 	if err := db.nextWAL(); err != nil {
 		db.log.Warn().Err(err).Msg("no room for the next log of the local database yet")
 	}
