@@ -119,7 +119,7 @@ func (s *Store) flushAll(list []*flushing) {
 	for _, f := range list {
 		segments += len(f.segs)
 	}
-	all := segments > manySegments
+	all := segments > manySegments && s.fs.CanSyncAll()
 	workers := 1
 	if segments > fewSegments && !all {
 		workers = s.cfg.workers

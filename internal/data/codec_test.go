@@ -217,6 +217,7 @@ func (memFile) Truncate(int64) error            { return errClosed }
 func (memFile) Allocate(int64) error            { return errClosed }
 func (f memFile) Size() (int64, error)          { return int64(len(f.byteReader)), nil }
 func (memFile) DontNeed(int64, int64)           {}
+func (memFile) DiscardPrefix(int64) error       { return nil }
 
 // FuzzWalk reads anything as a segment: no panic, no endless loop, and what is served is in its place.
 func FuzzWalk(f *testing.F) {

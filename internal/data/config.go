@@ -42,7 +42,7 @@ type KV interface {
 // store's default for segments.
 type Policy struct {
 	RetentionAge   time.Duration // chunks appended longer ago go
-	RetentionBytes int64         // oldest segments go while the rest has at least this many bytes
+	RetentionBytes int64         // the oldest batches are removed while at least this many bytes remain
 	SegmentBytes   int64         // a segment rolls before it grows past this
 	SegmentAge     time.Duration // and when its first chunk is older than this
 	FreesRoom      bool          // room is freed after its records, as they delete topics: they have the last of the reserve
@@ -68,6 +68,10 @@ type Config struct {
 	Policy        func(uuid.UUID) (Policy, bool) // settings of a topic; false leaves its logs alone. Default: no retention
 	Logger        zerolog.Logger                 // the zero Logger discards
 	Registerer    prometheus.Registerer          // nil: no metrics
+
+	// BeforeRetain, if set, is called with no lock held before retention moves the start of a log. It
+	// may read the store, and may return a lower start to keep records for now.
+	BeforeRetain func(log topology.LogID, start topology.Offset) topology.Offset
 
 	workers int // segments flushed at the same time; default 4. Tests that replay from a seed set 1
 }

@@ -59,7 +59,8 @@ func newSim(t *testing.T, seed uint64, flush data.FlushPolicy) *sim {
 		MaxOpenFiles: 1 + s.rng.IntN(6),
 		Policy: func(id uuid.UUID) (data.Policy, bool) {
 			if id[15]%3 == 0 {
-				return data.Policy{RetentionBytes: 8000, RetentionAge: time.Hour}, true
+				// Some seeds have a limit below the segment size, so that segments are trimmed.
+				return data.Policy{RetentionBytes: []int64{8000, 8000, 500}[seed%3], RetentionAge: time.Hour}, true
 			}
 			return data.Policy{}, false
 		},

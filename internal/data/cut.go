@@ -450,6 +450,7 @@ func (s *Store) forgetTopic(topic uuid.UUID) {
 		s.metrics.retired.Add(float64(l.bytes))
 		l.grow(-l.bytes)
 		l.start, l.segs, l.loaded, l.last, l.gaps = l.end, nil, true, tail{}, gaps{}
+		l.countHole()
 		l.mu.Unlock()
 		for _, seg := range segs {
 			s.files.drop(seg)

@@ -22,6 +22,9 @@ type FS interface {
 	SyncDir(name string) error
 	// SyncAll makes everything durable that was written to the file system that name lies on (syncfs).
 	SyncAll(name string) error
+	// CanSyncAll reports whether SyncAll can replace syncing each file: it is a single operation and
+	// reports write errors.
+	CanSyncAll() bool
 	// Space returns size and free bytes of the file system that name lies on.
 	Space(name string) (Space, error)
 	// BootID names the run of the machine: it changes when unflushed bytes may have been lost.
@@ -45,6 +48,9 @@ type File interface {
 	Truncate(size int64) error
 	// Allocate reserves room on disk for the bytes up to size and grows the file to it.
 	Allocate(size int64) error
+	// DiscardPrefix frees the disk space of the first n bytes, which then read as zeros. The size is
+	// unchanged. The error wraps errors.ErrUnsupported if the file system cannot punch holes.
+	DiscardPrefix(n int64) error
 	Size() (int64, error)
 	// DontNeed tells the platform that n bytes from off will not be read soon. A hint.
 	DontNeed(off, n int64)

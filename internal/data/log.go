@@ -29,10 +29,12 @@ type log struct {
 	end       topology.Offset
 	gaps      gaps // what was never here, within [start, end); a segment begins where a gap ends
 	stretches stretches
-	oldest    int64         // append time of the first chunk kept, ms; noTime when not known
-	newest    int64         // append time of the last chunk, ms
-	bytes     int64         // of all segments; see grow
-	total     *atomic.Int64 // bytes of all logs
+	oldest    int64           // append time of the first chunk kept, ms; noTime when not known
+	newest    int64           // append time of the last chunk, ms
+	bytes     int64           // of all segments; see grow
+	total     *atomic.Int64   // bytes of all logs
+	hole      int64           // deallocated part of bytes, which total excludes; see trim.go
+	reclaimed topology.Offset // start for which Store.reclaim has nothing left to do
 	segCount  int32
 	last      tail // of the last segment
 	loaded    bool
@@ -76,6 +78,7 @@ type segment struct {
 	first  int64 // append time of the first chunk, ms; noTime when not known
 	max    int64 // no chunk was appended later, ms; noTime when not known
 	synced int64 // bytes that are durable in the file
+	hole   int64 // leading bytes that this process has deallocated
 	fresh  bool  // the directory entry is not durable yet
 	handle *handle
 	drops  int // how often its file was given up; with handle under files.mu
@@ -227,8 +230,9 @@ func (l *log) attach(seg *segment) {
 	l.noteLast()
 }
 
-// noteLast keeps last in step with the last segment. The caller holds mu.
+// noteLast updates the fields derived from segs. The caller holds mu.
 func (l *log) noteLast() {
+	l.countHole()
 	l.last = tail{}
 	if n := len(l.segs); n > 0 {
 		seg := l.segs[n-1]
@@ -250,7 +254,7 @@ type LogInfo struct {
 
 // info describes l. The caller holds mu.
 func (s *Store) info(l *log) LogInfo {
-	info := LogInfo{Start: l.start, End: l.end, HighWatermark: s.readable(l), Bytes: l.bytes, Segments: int(l.segCount), Version: l.stretches.last()}
+	info := LogInfo{Start: l.start, End: l.end, HighWatermark: s.readable(l), Bytes: l.bytes - l.hole, Segments: int(l.segCount), Version: l.stretches.last()}
 	if l.end > l.start {
 		if l.oldest != noTime {
 			info.Oldest = time.UnixMilli(l.oldest)

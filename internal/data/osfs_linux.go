@@ -35,6 +35,20 @@ func (OS) SyncAll(name string) error {
 	return nil
 }
 
+// CanSyncAll implements FS.
+func (OS) CanSyncAll() bool {
+	var name unix.Utsname
+	return unix.Uname(&name) == nil && syncfsReportsErrors(unix.ByteSliceToString(name.Release[:]))
+}
+
+// syncfsReportsErrors reports whether a kernel release is at least 5.8. On older kernels syncfs
+// succeeds even if writeback failed.
+func syncfsReportsErrors(release string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	return err == nil && (major > 5 || major == 5 && minor >= 8)
+}
+
 // Space implements FS.
 func (OS) Space(name string) (Space, error) {
 	var st unix.Statfs_t
@@ -103,6 +117,18 @@ func (o *osFile) Allocate(size int64) error {
 		return fmt.Errorf("fallocate %s: %w", o.f.Name(), err)
 	}
 	return nil
+}
+
+func (o *osFile) DiscardPrefix(n int64) error {
+	for {
+		err := unix.Fallocate(int(o.f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, n)
+		if err == nil {
+			return nil
+		}
+		if err != unix.EINTR {
+			return fmt.Errorf("punch hole in %s: %w", o.f.Name(), err)
+		}
+	}
 }
 
 func (o *osFile) DontNeed(off, n int64) {

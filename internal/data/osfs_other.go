@@ -3,14 +3,15 @@
 package data
 
 import (
+	"errors"
 	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
 )
 
-// BootID implements FS. Without a boot id each start looks like one of the same machine run.
-func (OS) BootID() (string, error) { return "unknown", nil }
+// CanSyncAll implements FS.
+func (OS) CanSyncAll() bool { return false }
 
 // SyncAll implements FS. Without syncfs it goes through all files below name.
 func (OS) SyncAll(name string) error {
@@ -45,5 +46,7 @@ func (o *osFile) WriteV(bufs [][]byte, off int64) error {
 }
 
 func (o *osFile) Allocate(size int64) error { return o.fill(size) }
+
+func (o *osFile) DiscardPrefix(int64) error { return errors.ErrUnsupported }
 
 func (o *osFile) DontNeed(int64, int64) {}

@@ -48,6 +48,11 @@ func (w *walk) resync(entries []indexEntry) (damage, error) {
 			pos, next = at, h.BaseOffset
 		}
 	}
+	if size == 0 {
+		if pos, next, err = w.afterHole(); err != nil {
+			return damage{}, err
+		}
+	}
 	if pos < 0 {
 		if pos, next, err = w.search(entries, after); err != nil {
 			return damage{}, err
@@ -91,6 +96,35 @@ func (w *walk) hints(pos int64) (size int64, count int32, err error) {
 
 // searchWindow is how many bytes a search looks through at a time.
 const searchWindow = 256 << 10
+
+// afterHole returns the batch that directly follows the zeros at the beginning of the file, or -1
+// if there is none beyond w.pos. Retention ends a hole at a batch boundary, so unlike search this
+// needs neither an index nor an intact tail.
+func (w *walk) afterHole() (int64, topology.Offset, error) {
+	window := make([]byte, min(searchWindow, w.size))
+	var zeros int64
+	for zeros < w.size {
+		n, err := w.file.ReadAt(window, zeros)
+		if ignoreEOF(err) != nil {
+			return -1, 0, err
+		}
+		leading := n - len(bytes.TrimLeft(window[:n], "\x00"))
+		if zeros += int64(leading); leading < len(window) {
+			break
+		}
+	}
+	// A batch begins with its 8-byte base offset, whose first 7 bytes may be zero.
+	for pos := max(w.pos+1, zeros-7); pos <= zeros; pos++ {
+		h, _, err := w.check(pos, w.next+1, true, true)
+		if err == nil {
+			return pos, h.BaseOffset, nil
+		}
+		if !errors.Is(err, errDamaged) {
+			return -1, 0, ignoreEOF(err)
+		}
+	}
+	return -1, 0, nil
+}
 
 // search tries every position behind w.pos for a chunk that begins at offset after or later. -1 if there is none.
 func (w *walk) search(entries []indexEntry, after topology.Offset) (int64, topology.Offset, error) {

@@ -8,27 +8,51 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Retain removes segments that the policies of their topics no longer keep, by age of their newest chunk and by bytes. It
-// returns the logs whose start has moved.
+// Retain applies the topics' age and size limits and returns the logs whose start has moved. It
+// removes whole segments first, then trims oversized ones (see trim.go).
 func (s *Store) Retain() []topology.LogID {
+	var limited, led []*log
+	for _, l := range s.allLogs() {
+		if p, ok := s.cfg.Policy(l.id.Topic); !ok || p.RetentionAge <= 0 && p.RetentionBytes <= 0 {
+			continue
+		}
+		limited = append(limited, l)
+		if s.cfg.Retains == nil || s.cfg.Retains(l.id) {
+			led = append(led, l)
+		}
+	}
+	moved := append(s.advanceStarts(led, s.retained), s.advanceStarts(led, s.trimmedStart)...)
+	if err := s.reclaim(limited); err != nil {
+		s.logger.Warn().Err(err).Msg("retention could not free the space of a partly expired segment")
+	}
+	slices.SortFunc(moved, compareLogs)
+	return slices.Compact(moved)
+}
+
+// advanceStarts moves each log's start up to the offset that startOf returns, and returns the logs
+// that moved.
+func (s *Store) advanceStarts(candidates []*log, startOf func(*log, Policy, time.Time) (topology.Offset, error)) []topology.LogID {
 	now := s.cfg.Now()
 	var logs []*log
 	var starts []topology.Offset
-	for _, l := range s.allLogs() {
+	for _, l := range candidates {
 		p, ok := s.cfg.Policy(l.id.Topic)
-		if !ok || p.RetentionAge <= 0 && p.RetentionBytes <= 0 || s.cfg.Retains != nil && !s.cfg.Retains(l.id) {
+		if !ok {
 			continue
 		}
-		start, err := s.retained(l, p, now)
+		start, err := startOf(l, p, now)
 		if err != nil {
 			s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("retention cannot look at a log")
 			continue
 		}
 		l.mu.Lock()
-		start = min(start, s.readable(l)) // what is not on a majority may be needed yet
-		moves := start > l.start
+		start = min(start, s.readable(l)) // records above the high watermark may still be needed
+		current := l.start
 		l.mu.Unlock()
-		if moves {
+		if start > current && s.cfg.BeforeRetain != nil {
+			start = min(start, s.cfg.BeforeRetain(l.id, start))
+		}
+		if start > current {
 			logs, starts = append(logs, l), append(starts, start)
 		}
 	}
@@ -51,7 +75,6 @@ func (s *Store) Retain() []topology.LogID {
 	for i, l := range logs {
 		ids[i] = l.id
 	}
-	slices.SortFunc(ids, compareLogs)
 	return ids
 }
 

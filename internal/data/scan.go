@@ -193,7 +193,7 @@ func (s *Store) timeInSegment(l *log, v view, from topology.Offset, ms int64) (t
 	if highest != noTime && highest < ms {
 		return -1, nil
 	}
-	c, err := s.indexed(l, v, func(entries []indexEntry) int { return byTime(entries, ms) })
+	c, err := s.indexed(l, v, func(entries []indexEntry) int { return max(byTime(entries, ms), byOffset(entries, from)) })
 	if err != nil {
 		return -1, err
 	}

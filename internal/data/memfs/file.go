@@ -171,6 +171,18 @@ func (f *file) Allocate(size int64) error {
 	return nil
 }
 
+// DiscardPrefix implements data.File. It models the contents, of which a power cut may restore any
+// part, but not the freed space.
+func (f *file) DiscardPrefix(n int64) error {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if _, err := f.enter(OpDiscard, 0, n); err != nil {
+		return err
+	}
+	f.set(make([]byte, min(n, int64(len(f.n.data)))), 0)
+	return nil
+}
+
 // Size implements data.File.
 func (f *file) Size() (int64, error) {
 	f.fs.mu.Lock()

@@ -30,6 +30,7 @@ const (
 	OpSync     Kind = "sync"
 	OpTruncate Kind = "truncate"
 	OpAllocate Kind = "allocate"
+	OpDiscard  Kind = "discard"
 	OpRemove   Kind = "remove"
 	OpRename   Kind = "rename"
 	OpMkdir    Kind = "mkdir"
@@ -553,6 +554,9 @@ func (f *FS) Space(string) (data.Space, error) {
 	}
 	return data.Space{Total: f.capacity, Free: max(0, f.capacity-f.foreign-f.used)}, nil
 }
+
+// CanSyncAll implements data.FS.
+func (f *FS) CanSyncAll() bool { return true }
 
 // BootID implements data.FS.
 func (f *FS) BootID() (string, error) {

@@ -1,0 +1,6 @@
+package data
+
+import "syscall"
+
+// BootID implements FS.
+func (OS) BootID() (string, error) { return syscall.Sysctl("kern.bootsessionuuid") }
