@@ -306,6 +306,7 @@ func (s *Service) leadersFor(ses *session) (peers []topology.Ordinal, missing bo
 
 // handOn writes the answer of another broker, and remembers whether that came to its end.
 func (s *Service) handOn(w http.ResponseWriter, r *http.Request, ses *session, from *relayed) {
+	defer from.release()
 	g := ses.group
 	a := &answer{id: from.id, conn: httpd.ConnOf(r.Context()), done: make(chan struct{}), stale: ses.explicit.Load()}
 	g.mu.Lock()

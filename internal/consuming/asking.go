@@ -169,6 +169,7 @@ func (a *asking) ask(ctx context.Context, peers []topology.Ordinal, turn int, wa
 		}
 		q.wait = until.Sub(a.s.cfg.Now()) - askAgain
 		passing := errors.Is(b.err, topology.ErrUnavailable) || b.err == nil && b.remote.reason == string(notLeading)
+		passing = passing || errors.Is(b.err, errNoMemory) || b.remote.status == http.StatusTooManyRequests
 		if !passing || q.wait <= 0 || !pause(ctx, askAgain) {
 			return b
 		}
@@ -194,6 +195,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 // drop gives back what a branch has that is not delivered.
 func (a *asking) drop(b *branch) {
 	if !b.local {
+		b.remote.release()
 		a.s.tellDropped(a.ses, b.remote.id)
 	} else {
 		a.s.answered(a.ses, b.polled.answer, false)

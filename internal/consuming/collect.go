@@ -24,7 +24,6 @@ type collector struct {
 	bytes   int // of records that still fit
 	records int // that still fit
 	chunks  chunks
-	far     bool // the last answer was large, so this one will be
 	turn    farTurn
 	average int // bytes of a record as it is stored, by the chunk read last; 0: none yet
 	full    bool
@@ -61,15 +60,15 @@ type claim struct {
 	after     place
 }
 
-func newCollector(s *Service, ses *session, number uint64, body form, q *pollQuery) *collector {
+func newCollector(s *Service, ses *session, number uint64, body form, q *pollQuery, mem *reservation) *collector {
 	c := &collector{
-		s: s, ses: ses, number: number, body: body, work: getScratch(),
-		bytes: s.grant(q.maxBytes), records: q.maxRecords, chunks: q.chunks,
+		s: s, ses: ses, number: number, body: body, work: body.begin(mem),
+		bytes: s.memory.responseBytes(q.maxBytes), records: q.maxRecords, chunks: q.chunks,
 	}
 	ses.group.mu.Lock()
 	c.scan.start = ses.place
 	c.scan.next = ses.place.partition
-	c.far, c.turn.of = ses.far, s.turnsFar
+	c.work.catchUp, c.turn.of = ses.far && s.memory.responseBytes(farBytes) == farBytes, s.turnsFar
 	c.answer = &answer{id: ses.pollID(number), number: number, done: make(chan struct{})}
 	ses.group.mu.Unlock()
 	return c
@@ -144,6 +143,10 @@ func (c *collector) claim() (claim, bool) {
 
 // unable notes why a partition cannot be read. What passes by itself in a cluster is no failure: the client asks again.
 func (c *collector) unable(err error) {
+	if errors.Is(err, errNoMemory) {
+		c.full = true
+		return
+	}
 	if c.s.cfg.Cluster != nil && (errors.Is(err, topology.ErrNotLeader) || errors.Is(err, errStale) || errors.Is(err, errNotWhole) || errors.Is(err, errGap) || errors.Is(err, errUndecided)) {
 		c.notLed = err
 		return
@@ -246,12 +249,15 @@ func (c *collector) fill(ctx context.Context, cl *claim, log topology.LogID, t *
 
 // fillPiece reads once. It tells whether there may be more for this answer.
 func (c *collector) fillPiece(ctx context.Context, cl *claim, log topology.LogID, t *taken) (more bool, _ error) {
-	if err := c.turn.begin(ctx, c.far || c.body.mark().bytes >= farBytes); err != nil {
+	// The pooled buffers stay pinned during the wait for a turn.
+	if c.work.catchUp && !c.work.reserve(0, max(pieceBytes, c.bytes)) {
+		return false, errNoMemory
+	}
+	if err := c.turn.begin(ctx, c.work.catchUp || c.body.mark().bytes >= farBytes); err != nil {
 		return false, err
 	}
 	defer c.turn.end()
-	r, buf, err := c.s.readLog(ctx, &cl.topic, cl.partition, t.next, c.readBytes(t.many), c.work.read, &c.turn)
-	c.work.read = buf
+	r, err := c.s.readInto(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t.many), &c.turn)
 	var out *data.OutOfRange
 	if errors.As(err, &out) {
 		c.reset(cl, t, out)
@@ -313,7 +319,11 @@ func (c *collector) takeAll(cl *claim, chunks []data.Chunk, t *taken) bool {
 		return c.takeStored(f, cl, chunks, t)
 	}
 	for i := range chunks {
-		records, err := c.work.decoder.Decode(chunks[i].Bytes)
+		records, err := c.work.decode(&chunks[i])
+		if errors.Is(err, errNoMemory) {
+			c.full = true
+			return false
+		}
 		h := chunks[i].Header
 		if err != nil { // its checksum holds, so it was stored like this
 			c.noteDamage(cl, []data.OffsetRange{{From: max(t.next, h.BaseOffset), To: h.Next()}})
@@ -367,7 +377,7 @@ func (c *collector) takeStored(f storedForm, cl *claim, chunks []data.Chunk, t *
 		if n <= 0 {
 			continue
 		}
-		if c.records <= 0 || size > c.bytes && !c.nothingYet() {
+		if c.records <= 0 || size > c.bytes && !c.nothingYet() || !c.work.reserve(size, size+maxRecordEnvelope) {
 			c.full = true
 			return false
 		}
@@ -399,20 +409,23 @@ func (c *collector) takeStored(f storedForm, cl *claim, chunks []data.Chunk, t *
 // nothingYet tells whether the answer holds no record, so that the next one goes in whatever its size.
 func (c *collector) nothingYet() bool { return len(c.answer.deliveries) == 0 && c.body.empty() }
 
-// fitting is how many of records go into the answer, and their bytes. A chunk is cut where the records asked for are
-// reached. It is cut for its bytes only where nothing else is in the answer; otherwise it waits whole for the next poll.
+// fitting returns how many of records go into the response, and their cost, and reserves their
+// memory. Unless many is set, the byte limit splits only the first batch of a response.
 func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost int) {
 	first := c.nothingYet()
 	for n < len(records) && n < c.records {
 		b := c.body.cost(&records[n])
 		if cost+b > c.bytes && (n > 0 || !first) {
 			if first || many {
-				return n, cost
+				break
 			}
 			return 0, 0
 		}
 		cost += b
 		n++
+	}
+	if !c.work.reserveRecords(records[:n]) {
+		return 0, 0
 	}
 	return n, cost
 }

@@ -1,8 +1,6 @@
 package consuming
 
 import (
-	"sync"
-
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -20,6 +18,8 @@ type form interface {
 	// mark is the present end; cut takes back what was appended after it.
 	mark() mark
 	cut(m mark)
+	// begin charges the response to mem, until release.
+	begin(mem *reservation) *scratch
 	finisher
 	release()
 }
@@ -44,50 +44,4 @@ type run struct {
 type mark struct {
 	bytes int
 	items int
-}
-
-// scratch are the buffers of one poll or read that are not part of the answer.
-type scratch struct {
-	read    []byte
-	decoder recordbatch.Decoder
-}
-
-// Buffers larger than this are not kept.
-const (
-	keepRead   = 1 << 20
-	keepAnswer = 4 << 20
-)
-
-var scratches = sync.Pool{New: func() any { return new(scratch) }}
-
-func getScratch() *scratch { return scratches.Get().(*scratch) }
-
-func putScratch(w *scratch) {
-	if w.small() {
-		scratches.Put(w)
-	}
-}
-
-func (w *scratch) small() bool { return cap(w.read) <= keepRead && w.decoder.Held() <= keepRead }
-
-// answers holds buffers of answers.
-var answers = sync.Pool{New: func() any { return new(buffer) }}
-
-// buffer is what forms build an answer in.
-type buffer struct {
-	b     []byte
-	raw   []byte // of one chunk, before it is compressed
-	heads []int  // where items begin in b
-}
-
-func getBuffer() *buffer {
-	b := answers.Get().(*buffer)
-	b.b, b.raw, b.heads = b.b[:0], b.raw[:0], b.heads[:0]
-	return b
-}
-
-func putBuffer(b *buffer) {
-	if cap(b.b) <= keepAnswer && cap(b.raw) <= keepRead && cap(b.heads) <= keepRead/8 {
-		answers.Put(b)
-	}
 }

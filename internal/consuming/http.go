@@ -365,14 +365,12 @@ func (s *Service) writeAnswer(w http.ResponseWriter, r *http.Request, body finis
 	for _, p := range parts {
 		length += len(p)
 	}
-	s.answerBytes.Add(int64(length))
-	defer s.answerBytes.Add(-int64(length))
 	h := w.Header()
 	h.Set("Content-Type", contentType)
 	h.Set("Content-Length", strconv.Itoa(length))
-	rc := http.NewResponseController(w)
-	_ = rc.SetWriteDeadline(time.Now().Add(s.cfg.AnswerTimeout)) // where there is no connection, there is nothing to bound
-	defer func() { _ = rc.SetWriteDeadline(time.Time{}) }()
+	out := s.newResponseWriter(w)
+	_ = out.rc.SetWriteDeadline(time.Now().Add(s.cfg.AnswerTimeout)) // where there is no connection, there is nothing to bound
+	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	w.WriteHeader(http.StatusOK)
 	var held []byte
 	if last := len(parts) - 1; r.ProtoMajor >= 2 && last >= 0 && len(parts[last]) > 0 {
@@ -380,11 +378,11 @@ func (s *Service) writeAnswer(w http.ResponseWriter, r *http.Request, body finis
 		parts[last], held = parts[last][:end], parts[last][end:]
 	}
 	for _, p := range parts {
-		if _, err := w.Write(p); err != nil {
+		if err := out.write(p); err != nil {
 			return err
 		}
 	}
-	if err := rc.Flush(); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := out.flush(); err != nil {
 		return err
 	}
 	if len(held) > 0 {

@@ -3,6 +3,7 @@ package consuming
 import (
 	"bytes"
 	"encoding/base64"
+	"slices"
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -65,6 +66,15 @@ func isWrapped(value []byte) bool {
 // appendString appends p, which is UTF-8, as a JSON string.
 func appendString(b, p []byte) []byte {
 	const hex = "0123456789abcdef"
+	if len(p) > smallResponse { // growing escape by escape would leave several copies as garbage
+		size := len(p) + maxRecordEnvelope
+		for _, c := range p {
+			if c < ' ' {
+				size += maxExpansion - 1
+			}
+		}
+		b = slices.Grow(b, size)
+	}
 	b = append(b, '"')
 	start := 0
 	for i, c := range p {

@@ -96,6 +96,7 @@ func TestWhatIsNotHandedOnIsThereAtOnce(t *testing.T) {
 		if err != nil || taken.status != http.StatusOK {
 			t.Fatalf("%d %v", taken.status, err)
 		}
+		taken.release()
 		r.brokers[1].s.tellDropped(ses, taken.id)
 		synctest.Wait()
 		began := time.Now()

@@ -93,7 +93,8 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 			return float64(n)
 		}),
 		gauge("streams", "Streams that are open.", func() float64 { return float64(s.streams.Load()) }),
-		gauge("answers_in_flight_bytes", "Bytes of answers that are being written now.", func() float64 { return float64(s.answerBytes.Load()) }),
+		gauge("answers_in_flight_bytes", "Bytes reserved for responses that are being built or written.", func() float64 { return float64(s.reservedMemory()) }),
+		gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.", func() float64 { return float64(s.queuedForMemory()) }),
 	)
 	return m
 }

@@ -356,7 +356,7 @@ func TestMembersAtTheSameTime(t *testing.T) {
 	close(done)
 	wg.Wait()
 	stop()
-	if n := w.s.answerBytes.Load(); n != 0 {
+	if n := w.s.reservedMemory(); n != 0 {
 		t.Errorf("%d bytes of answers are still counted", n)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
@@ -258,12 +259,21 @@ func (s *Service) gather(ctx context.Context, ses *session, number uint64, q *po
 			return nothingNew, err
 		}
 	}
-	body := newBody()
-	c := newCollector(s, ses, number, body, q)
+	var err error
+	queueErr := s.memory.run(ctx, func(mem *reservation) bool {
+		p.outcome, err = s.gatherInto(ctx, ses, number, q, newBody(), mem, p)
+		return err != nil || mem.lacked == 0 || p.outcome == gotRecords || p.outcome == superseded
+	})
+	return p.outcome, errors.Join(err, queueErr)
+}
+
+// gatherInto is one attempt of gather. It releases body and mem unless it finds records.
+func (s *Service) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body form, mem *reservation, p *polled) (outcome, error) {
+	c := newCollector(s, ses, number, body, q, mem)
 	c.answer.conn, c.answer.relayed, c.answer.by, c.answer.given = httpd.ConnOf(ctx), fromPeer(ctx), peerOf(ctx), s.cfg.Now()
 	c.answer.stale = ses.explicit.Load()
-	defer c.release()
 	defer func() {
+		c.release()
 		if p.answer != nil {
 			p.body = body
 		} else {
@@ -271,7 +281,7 @@ func (s *Service) gather(ctx context.Context, ses *session, number uint64, q *po
 		}
 	}()
 	c.collect(ctx)
-	p.damaged = append(p.damaged, c.damaged...)
+	p.damaged = slices.Compact(append(p.damaged, c.damaged...))
 	var err error
 	p.answer, p.outcome, err = c.end(ctx)
 	return p.outcome, err
@@ -283,13 +293,6 @@ func (s *Service) bindIfNew(ctx context.Context, sub *subscription) error {
 		return nil
 	}
 	return s.bind(ctx, sub)
-}
-
-// grant is how many bytes of records an answer may have: what is asked for, but ever less the more memory the answers
-// hold that are being written. So many slow readers get small answers, and one chunk each in the end.
-func (s *Service) grant(asked int) int {
-	room := s.cfg.AnswerMemory - s.answerBytes.Load()
-	return max(1, min(asked, int(room/8)))
 }
 
 // answered notes whether an answer was written to its end. If not, its records are given back.

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -73,21 +73,18 @@ func (s *Service) serveRead(w http.ResponseWriter, r *http.Request) error {
 			return fmt.Errorf("%w: %q was deleted while the read waited; there is another of that name now", topology.ErrUnknownTopic, t.Name)
 		}
 	}
-	page := page{buffer: getBuffer(), topic: &t, partition: p, next: from}
+	page, err := s.readPage(r.Context(), &t, p, from, &q, firstType(r.Header.Get("Accept")))
+	if err != nil {
+		return fmt.Errorf("read %s/%d at %d: %w", t.Name, p, from, err)
+	}
 	defer putBuffer(page.buffer)
-	if firstType(r.Header.Get("Accept")) == batchType {
-		page.contentType = batchType
-	}
-	if err := s.readPage(r.Context(), &page, log, &q); err != nil {
-		return fmt.Errorf("read %s/%d at %d: %w", t.Name, p, page.next, err)
-	}
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
 	for _, d := range page.damaged {
 		h.Add(damagedHeader, fmt.Sprintf("%s/%d:%d-%d", t.Name, p, d.From, d.To))
 	}
 	h.Set(nextHeader, strconv.FormatInt(int64(page.next), 10))
-	_ = s.writeAnswer(w, r, &page) // a client that is gone is no error of ours
+	_ = s.writeAnswer(w, r, page) // a client that is gone is no error of ours
 	return nil
 }
 
@@ -107,10 +104,11 @@ func (s *Service) readElsewhere(w http.ResponseWriter, r *http.Request, t *topol
 	if err != nil || leader == c.Self || !slices.Contains(c.Peers.Live(), leader) {
 		return false, nil
 	}
-	a, err := s.send(r.Context(), leader, http.MethodGet, r.URL.Path, r.URL.Query(), r.Header.Get("Accept"), nil, q.wait)
+	a, err := s.fetch(r.Context(), leader, http.MethodGet, r.URL.Path, r.URL.Query(), r.Header.Get("Accept"), q.maxBytes, q.wait)
 	if err != nil {
 		return false, fmt.Errorf("read %s/%d: %w", t.Name, p, err)
 	}
+	defer a.release()
 	h := w.Header()
 	for _, name := range []string{"Cache-Control", nextHeader, damagedHeader, "Retry-After", httpd.ReasonHeader} {
 		if v := a.header.Values(name); len(v) > 0 {
@@ -178,11 +176,26 @@ func (s *Service) place(log topology.LogID, q *readQuery) (topology.Offset, erro
 	return info.Start, nil
 }
 
-// readPage fills p from p.next on until the bounds of q or the high watermark.
-func (s *Service) readPage(ctx context.Context, p *page, log topology.LogID, q *readQuery) error {
-	work := getScratch()
+// readPage reads from an offset up to the limits of q or the high watermark. The caller must release
+// the buffer of the page.
+func (s *Service) readPage(ctx context.Context, t *topology.Topic, partition topology.Partition, from topology.Offset, q *readQuery, contentType string) (p *page, err error) {
+	queueErr := s.memory.run(ctx, func(mem *reservation) bool {
+		p = &page{buffer: getBuffer(), contentType: contentType, topic: t, partition: partition, next: from}
+		err = s.fillPage(ctx, p, q, mem)
+		starved := mem.lacked > 0 && p.count == 0
+		if starved || err != nil {
+			putBuffer(p.buffer)
+		}
+		return !starved
+	})
+	return p, cmp.Or(queueErr, err)
+}
+
+func (s *Service) fillPage(ctx context.Context, p *page, q *readQuery, mem *reservation) error {
+	work := p.begin(mem)
 	defer putScratch(work)
-	bytes, records := s.grant(q.maxBytes), q.maxRecords
+	log := p.topic.Log(p.partition)
+	bytes, records := s.memory.responseBytes(q.maxBytes), q.maxRecords
 	p.info = s.cfg.Logs.Info(log)
 	for records > 0 && bytes > 0 && p.next < p.info.HighWatermark {
 		before := p.next
@@ -203,9 +216,8 @@ func (s *Service) readPiece(ctx context.Context, p *page, log topology.LogID, wo
 		return err
 	}
 	defer turn.end()
-	r, buf, err := s.readLog(ctx, p.topic, p.partition, p.next, min(*bytes, pieceBytes), work.read, &turn)
-	work.read = buf
-	if errors.Is(err, errGap) && p.count > 0 {
+	r, err := s.readInto(ctx, work, p.topic, p.partition, p.next, min(*bytes, pieceBytes), &turn)
+	if (errors.Is(err, errGap) || errors.Is(err, errNoMemory)) && p.count > 0 {
 		p.full = true // the next read tells
 		return nil
 	}
@@ -214,7 +226,7 @@ func (s *Service) readPiece(ctx context.Context, p *page, log topology.LogID, wo
 	}
 	p.damaged = append(p.damaged, r.Damaged...)
 	for i := range r.Chunks {
-		if p.full = !p.take(&r.Chunks[i], &work.decoder, bytes, records); p.full {
+		if p.full = !p.take(&r.Chunks[i], work, bytes, records); p.full {
 			if r.remote {
 				s.positions.reader.kept.keep(log, p.next, r.Chunks[i:])
 			}
@@ -228,7 +240,7 @@ func (s *Service) readPiece(ctx context.Context, p *page, log topology.LogID, wo
 // page is the answer to a read: a form for writeAnswer.
 type page struct {
 	*buffer
-	contentType string // batchType, or "" for JSON
+	contentType string // batchType; anything else means JSON
 	topic       *topology.Topic
 	partition   topology.Partition
 	info        data.LogInfo
@@ -238,10 +250,11 @@ type page struct {
 	full        bool
 }
 
-// take adds the records of a chunk from p.next on, and tells whether all of them fit. At least one record fits.
-func (p *page) take(c *data.Chunk, d *recordbatch.Decoder, bytes, records *int) bool {
+// take adds the records of a batch from p.next on and reports whether all of them fit. The first
+// record of a page is limited only by memory.
+func (p *page) take(c *data.Chunk, work *scratch, bytes, records *int) bool {
 	if p.contentType == batchType {
-		if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) {
+		if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.reserve(len(c.Bytes), len(c.Bytes)) {
 			return false
 		}
 		p.b = append(p.b, c.Bytes...)
@@ -251,7 +264,10 @@ func (p *page) take(c *data.Chunk, d *recordbatch.Decoder, bytes, records *int) 
 		p.next = c.Header.Next()
 		return true
 	}
-	list, err := d.Decode(c.Bytes)
+	list, err := work.decode(c)
+	if errors.Is(err, errNoMemory) {
+		return false
+	}
 	if err != nil {
 		p.damaged = append(p.damaged, data.OffsetRange{From: max(p.next, c.Header.BaseOffset), To: c.Header.Next()})
 		p.next = c.Header.Next()
@@ -263,7 +279,7 @@ func (p *page) take(c *data.Chunk, d *recordbatch.Decoder, bytes, records *int) 
 			continue
 		}
 		cost := r.Bytes() + recordOverhead
-		if p.count > 0 && (*records <= 0 || cost > *bytes) {
+		if p.count > 0 && (*records <= 0 || cost > *bytes) || !work.reserveRecords(list[i:i+1]) {
 			return false
 		}
 		if p.count > 0 {

@@ -20,8 +20,7 @@ type again struct {
 
 // chunkAt reads the chunk that holds the record at an offset. errNoRecord when that is lost for good; errGap and others pass.
 func (s *Service) chunkAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *scratch) (data.Chunk, error) {
-	r, buf, err := s.readLog(ctx, t, p, at, 1, work.read, &farTurn{})
-	work.read = buf
+	r, err := s.readInto(ctx, work, t, p, at, 1, &farTurn{})
 	var out *data.OutOfRange
 	beyond := errors.As(err, &out) && at >= out.End
 	switch {
@@ -118,7 +117,7 @@ func (c *collector) takeRetry(ctx context.Context, cl *claim, t *taken, r *retry
 			return err
 		}
 		cost, version = len(chunk.Bytes), chunk.Header.Version
-		if cost > c.bytes && !c.nothingYet() || !f.appendStored(&storedRun{
+		if cost > c.bytes && !c.nothingYet() || !c.work.reserve(cost, cost+maxRecordEnvelope) || !f.appendStored(&storedRun{
 			topic: &cl.topic, partition: cl.partition, version: version, first: r.offset, next: r.offset + 1, deliveries: r.number(), chunk: chunk.Bytes,
 		}) {
 			c.full, t.more = true, true

@@ -28,6 +28,7 @@ type relayed struct {
 	ack         ackResult // what became of the ack of the request
 	reason      string    // why there is nothing
 	damaged     []string
+	mem         *reservation // covers body; set by fetch
 }
 
 func (a *relayed) finish() (string, [][]byte) {
@@ -43,8 +44,9 @@ const relayLimit = 256 << 20
 // forwardGrace is how long an answer of another broker may take beyond the wait that was asked for.
 const forwardGrace = 2 * time.Second
 
-// send sends a request to another broker and reads its answer to the end.
-func (s *Service) send(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, accept string, body []byte, wait time.Duration) (relayed, error) {
+// roundTrip sends a request to another broker and reads the whole response. Unless mem is nil, the
+// body of a successful response is first charged to it, which can fail with errNoMemory.
+func (s *Service) roundTrip(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, accept string, body []byte, wait time.Duration, mem *reservation) (relayed, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait+forwardGrace)
 	defer cancel()
 	target := (&url.URL{Path: path, RawQuery: q.Encode()}).String()
@@ -60,6 +62,9 @@ func (s *Service) send(ctx context.Context, peer topology.Ordinal, method, path 
 		return relayed{}, fmt.Errorf("ask broker %d: %w: %w", peer, topology.ErrUnavailable, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if size := int(resp.ContentLength); mem != nil && resp.StatusCode == http.StatusOK && !mem.grow(size, size > smallResponse) {
+		return relayed{}, errNoMemory
+	}
 	b, err := readRelayed(resp)
 	switch {
 	case err != nil:
@@ -93,7 +98,7 @@ const named = "named"
 // pollAt polls another broker for ses. What that has open is given back first.
 func (s *Service) pollAt(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery, accept string) (relayed, error) {
 	v := url.Values{
-		"consumerId": {ses.id}, "ack": {"none"}, "maxBytes": {strconv.Itoa(q.maxBytes)}, "maxRecords": {strconv.Itoa(q.maxRecords)},
+		"consumerId": {ses.id}, "ack": {"none"}, "maxRecords": {strconv.Itoa(q.maxRecords)},
 	}
 	if ahead := q.ack.aheadOf(peer); ahead != nil {
 		v["ahead"] = ahead
@@ -108,11 +113,11 @@ func (s *Service) pollAt(ctx context.Context, peer topology.Ordinal, ses *sessio
 		v.Set("chunks", string(q.chunks))
 	}
 	v.Set(turnParam, s.nextTurn())
-	a, err := s.send(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, accept, nil, q.wait)
+	a, err := s.fetch(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, accept, q.maxBytes, q.wait)
 	if err == nil && a.status == http.StatusConflict {
 		s.introduce(ctx, peer, ses)
 		v.Set(turnParam, s.nextTurn())
-		a, err = s.send(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, accept, nil, q.wait)
+		a, err = s.fetch(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, accept, q.maxBytes, q.wait)
 	}
 	if err == nil && a.status != http.StatusOK && a.status != http.StatusNoContent {
 		return a, a.refusal()

@@ -356,7 +356,10 @@ func (s *Service) recordAt(ctx context.Context, t *topology.Topic, p topology.Pa
 	if err != nil {
 		return nil, 0, err
 	}
-	records, err := work.decoder.Decode(chunk.Bytes)
+	records, err := work.decode(&chunk)
+	if errors.Is(err, errNoMemory) {
+		return nil, 0, err
+	}
 	if err != nil { // its checksum holds, so it was stored like this
 		return nil, 0, errNoRecord
 	}

@@ -107,6 +107,9 @@ func newRing(t testing.TB, change ...func(*Config)) *ring {
 		for _, m := range r.brokers {
 			m.s.endStanding()
 		}
+		for _, m := range r.brokers {
+			m.wantMemoryReleased()
+		}
 	})
 	return r
 }

@@ -245,7 +245,7 @@ func TestAClientThatDoesNotRead(t *testing.T) {
 	if status := poll("quick"); status != 200 {
 		t.Errorf("another member: %d", status)
 	}
-	for w.s.answerBytes.Load() > 0 {
+	for w.s.reservedMemory() > 0 {
 		time.Sleep(5 * time.Millisecond) // until the deadline
 	}
 	if at := w.committed("g", topic, 0); at > 0 {

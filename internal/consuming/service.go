@@ -38,7 +38,8 @@ type Config struct {
 	CommitInterval time.Duration    // how long commits of polls are gathered before they are written; default 200ms
 	Compression    string           // of binary polls: "none" (the default) or "zstd"
 	AnswerTimeout  time.Duration    // a client that has not read an answer after this is cut off; default 2m
-	AnswerMemory   int64            // bytes of answers that are being written, above which new ones get smaller; default 64 MiB
+	AnswerMemory   int64            // budget for responses, and half as much again for proxied ones; default 64 MiB
+	MaxRecordBytes int              // of topics without their own limit; default 1 MiB
 	MaxConsumers   int              // registrations at one time; default 20,000
 	MaxTopics      int              // topics of one registration; default 10,000
 	AppendTimeout  time.Duration    // a commit that is not durable by then has an unknown outcome; default 10s
@@ -77,6 +78,7 @@ func (c *Config) fill() error {
 	setDefault(&c.CommitInterval, 200*time.Millisecond)
 	setDefault(&c.AnswerTimeout, 2*time.Minute)
 	setDefault(&c.AnswerMemory, 64<<20)
+	setDefault(&c.MaxRecordBytes, 1<<20)
 	setDefault(&c.MaxConsumers, 20_000)
 	setDefault(&c.MaxTopics, 10_000)
 	setDefault(&c.AppendTimeout, 10*time.Second)
@@ -123,7 +125,8 @@ type Service struct {
 	progressLooks atomic.Int32 // that Progress still takes at all that is led here
 
 	unbound     atomic.Int64  // subscriptions that are not bound
-	answerBytes atomic.Int64  // of answers that are being written
+	memory      memoryBudget  // for responses built here
+	proxyMemory memoryBudget  // for responses of peers; separate, so that brokers never wait for each other in a cycle
 	turnsFar    farTurns      // of those that read much
 	rebind      chan struct{} // one element when a topic may have come to exist
 	peerUp      chan struct{} // one element when another broker has come up
@@ -161,6 +164,7 @@ func New(cfg Config) (*Service, error) {
 		away:       map[*session]time.Time{},
 		tombs:      map[string]tomb{},
 	}
+	s.memory.limit, s.proxyMemory.limit = cfg.AnswerMemory, cfg.AnswerMemory/2
 	s.progressLooks.Store(1)
 	s.metrics = newMetrics(cfg.Registerer, s)
 	s.positions = newPositions(&s.cfg, s.metrics)

@@ -60,6 +60,7 @@ func (s *Service) awaitPeer(ctx context.Context, peer topology.Ordinal, ses *ses
 	case <-ctx.Done():
 	}
 	if ended := ses.standing.leave(peer, p); ended && p.err == nil && p.answer.status == http.StatusOK {
+		p.answer.release()
 		s.tellDropped(ses, p.answer.id)
 	}
 	return relayed{status: http.StatusNoContent}, old, ctx.Err()
@@ -92,6 +93,9 @@ func (s *Service) standFor(peer topology.Ordinal, ses *session, q *pollQuery, ac
 		p.answer, p.err = s.pollAt(ctx, peer, ses, &ask, accept)
 		st.mu.Lock()
 		p.ended = true
+		if !p.waited {
+			p.answer.release()
+		}
 		lost := p.over != nil // nobody waits for it
 		if lost {
 			p.over.Stop()

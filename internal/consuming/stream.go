@@ -75,8 +75,7 @@ type streamQuery struct {
 // stream is one that is open. Its handler is the only one to write.
 type stream struct {
 	s         *Service
-	w         http.ResponseWriter
-	rc        *http.ResponseController
+	out       *responseWriter
 	conn      *httpd.Conn // nil outside requests of a server
 	topic     topology.Topic
 	heartbeat time.Duration
@@ -180,7 +179,7 @@ func (s *Service) serveStream(w http.ResponseWriter, r *http.Request) error {
 	free := sync.OnceFunc(func() { s.streams.Add(-1) })
 	defer free()
 	st := &stream{
-		free: free, s: s, w: w, rc: http.NewResponseController(w), conn: httpd.ConnOf(r.Context()), topic: t, heartbeat: q.heartbeat,
+		free: free, s: s, out: s.newResponseWriter(w), conn: httpd.ConnOf(r.Context()), topic: t, heartbeat: q.heartbeat,
 		batches: make(chan batchOfStream), end: make(chan string, 1),
 	}
 	if q.group != "" {
@@ -327,18 +326,18 @@ func parsePartitions(list []string, t *topology.Topic) ([]topology.Partition, er
 // run writes what loops hand over, until the client goes, the broker stops or a loop ends the stream. loops is called
 // once the head of the answer is written, with a context that ends with the stream, and must return soon after that.
 func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why string) {
-	h := st.w.Header()
+	h := st.out.w.Header()
 	h.Set("Content-Type", streamType)
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no") // proxies that gather answers let this one through
-	_ = st.rc.SetReadDeadline(time.Time{})
-	defer func() { _ = st.rc.SetWriteDeadline(time.Time{}) }()
+	_ = st.out.rc.SetReadDeadline(time.Time{})
+	defer func() { _ = st.out.rc.SetWriteDeadline(time.Time{}) }()
 	st.frame = append(st.frame[:0], "retry: "+streamRetry+"\n"...)
 	if !st.resumed {
 		st.frame = append(st.place.appendID(append(st.frame, "id: "...)), '\n')
 	}
 	st.frame = append(st.frame, '\n')
-	st.w.WriteHeader(http.StatusOK)
+	st.out.w.WriteHeader(http.StatusOK)
 	if st.flush() != nil {
 		return endClient
 	}
@@ -390,8 +389,9 @@ func (st *stream) comment(text string) {
 	_ = st.flush() // the last word of the stream
 }
 
-// frameBytes is how much of a batch is framed and written at a time.
-const streamFrame = 64 << 10
+// streamFrame is how many bytes of events are buffered between writes. The buffer is outside the
+// memory budget, so larger records are written without a copy.
+const streamFrame = 16 << 10
 
 // write writes the items of a batch. Each part of it has the time of an answer.
 func (st *stream) write(body []byte) error {
@@ -411,7 +411,12 @@ func (st *stream) write(body []byte) error {
 			records++
 			st.frame = append(st.frame, "id: "...)
 			st.frame = append(st.place.appendID(st.frame), "\ndata: "...)
-			st.frame = append(append(st.frame, it.data...), "\n\n"...)
+			if len(it.data) < streamFrame {
+				st.frame = append(st.frame, it.data...)
+			} else if err := st.put(it.data); err != nil {
+				return err
+			}
+			st.frame = append(st.frame, "\n\n"...)
 		case itemMoved:
 			st.place.moved(it.partition, it.offset)
 		case itemSkipped:
@@ -422,7 +427,7 @@ func (st *stream) write(body []byte) error {
 			st.frame = fmt.Appendf(st.frame, `{"topic":%q,"partition":%d,"from":%d,"to":%d,"reason":%q}`+"\n\n", st.topic.Name, it.partition, from, it.offset, reason)
 		}
 		if len(st.frame) >= streamFrame {
-			if err := st.put(); err != nil {
+			if err := st.put(nil); err != nil {
 				return err
 			}
 		}
@@ -431,33 +436,28 @@ func (st *stream) write(body []byte) error {
 	return st.flush()
 }
 
-// put writes what is framed.
-func (st *stream) put() error {
-	_ = st.rc.SetWriteDeadline(time.Now().Add(st.s.cfg.AnswerTimeout)) // where there is no connection, there is nothing to bound
-	_, err := st.w.Write(st.frame)
-	st.s.metrics.streamedBytes(len(st.frame))
-	if st.frame = st.frame[:0]; cap(st.frame) > 4*streamFrame {
-		st.frame = nil
+// put writes the buffered events, followed by tail.
+func (st *stream) put(tail []byte) error {
+	_ = st.out.rc.SetWriteDeadline(time.Now().Add(st.s.cfg.AnswerTimeout)) // fails only without a connection
+	frame := st.frame
+	st.frame = st.frame[:0]
+	st.s.metrics.streamedBytes(len(frame) + len(tail))
+	if err := st.out.write(frame); err != nil {
+		return err
 	}
-	return err
+	return st.out.write(tail)
 }
 
-// flush writes what is framed and sends it off.
+// flush sends the buffered events to the client.
 func (st *stream) flush() error {
-	if err := st.put(); err != nil {
+	if err := st.put(nil); err != nil {
 		return err
 	}
-	if err := st.rc.Flush(); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return err
-	}
-	return nil
+	return st.out.flush()
 }
 
-// deliver hands items to the handler and waits until they are written. It tells whether they were. Meanwhile they count as
-// part of an answer that is being written, also while the client does not take what another broker had before.
+// deliver passes items to the handler, waits, and reports whether they were written.
 func (st *stream) deliver(ctx context.Context, body []byte) bool {
-	st.s.answerBytes.Add(int64(len(body)))
-	defer st.s.answerBytes.Add(-int64(len(body)))
 	done := make(chan bool, 1)
 	select {
 	case st.batches <- batchOfStream{body, done}:

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -403,7 +402,7 @@ func TestStreamToOneThatDoesNotRead(t *testing.T) {
 	for range 256 {
 		r.next()
 	}
-	if held := w.s.answerBytes.Load(); held > 2*streamBatch+256<<10 {
+	if held := w.s.reservedMemory(); held > 2*streamBatch+256<<10 {
 		t.Errorf("streams hold %d bytes", held)
 	}
 	deadline := time.Now().Add(10 * time.Second)
@@ -429,25 +428,5 @@ func TestStreamOrigins(t *testing.T) {
 		if got := rep.header.Get("Access-Control-Allow-Origin"); got != want || rep.header.Get("Vary") != "Origin" {
 			t.Errorf("origin %q is told %q, Vary %q", origin, got, rep.header.Get("Vary"))
 		}
-	}
-}
-
-// What waits to be written counts as memory of answers, also behind what another broker had before, so that answers get smaller
-// where many clients do not read.
-func TestStreamCountsWhatWaits(t *testing.T) {
-	w := newWorld(t)
-	st := &stream{s: w.s, batches: make(chan batchOfStream)}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan bool)
-	go func() { done <- st.deliver(ctx, make([]byte, 1000)) }()
-	for w.s.answerBytes.Load() != 1000 {
-		runtime.Gosched()
-	}
-	cancel()
-	if <-done {
-		t.Error("nobody took it, and it counts as written")
-	}
-	if n := w.s.answerBytes.Load(); n != 0 {
-		t.Errorf("%d bytes are still held", n)
 	}
 }

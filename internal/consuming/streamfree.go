@@ -267,13 +267,12 @@ func (f *freeStream) askHere(ctx context.Context, l *sourceLoop, turn int) error
 	for {
 		part := f.part(s.self())
 		b, err := s.readPart(ctx, t, part.places, streamBatch, turn)
-		if len(b.b) > 0 {
+		if b != nil {
 			f.st.deliver(ctx, b.b)
+			putBuffer(b)
 		}
-		empty := len(b.b) == 0
-		putBuffer(b)
 		f.reached()
-		if !empty {
+		if b != nil {
 			return nil
 		}
 		if err != nil {
@@ -310,12 +309,13 @@ func (f *freeStream) askPeer(ctx context.Context, o topology.Ordinal, l *sourceL
 	defer cancel()
 	got := make(chan error, 1)
 	var a relayed
+	defer a.release()
 	go func() {
 		var err error
 		v := url.Values{
-			partAt: {part.String()}, "wait": {strconv.FormatInt(streamWait.Milliseconds(), 10)}, "maxBytes": {strconv.Itoa(s.grant(streamBatch))},
+			partAt: {part.String()}, "wait": {strconv.FormatInt(streamWait.Milliseconds(), 10)},
 		}
-		a, err = s.send(asked, o, http.MethodGet, streamPath(&f.st.topic), v, "", nil, streamWait)
+		a, err = s.fetch(asked, o, http.MethodGet, streamPath(&f.st.topic), v, "", streamBatch, streamWait)
 		got <- err
 	}()
 	select {

@@ -390,7 +390,7 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 	s := g.st.s
 	v := url.Values{
 		"consumerId": {g.reg.id}, turnParam: {s.nextTurn()}, streamBegan: {strconv.FormatInt(g.began, 10)},
-		"maxBytes": {strconv.Itoa(s.grant(q.maxBytes))}, "wait": {strconv.FormatInt(q.wait.Milliseconds(), 10)},
+		"maxRecords": {strconv.Itoa(q.maxRecords)}, "wait": {strconv.FormatInt(q.wait.Milliseconds(), 10)},
 	}
 	if v.Set("ack", "none"); q.ack.kind == ackID {
 		v.Set("ack", q.ack.id)
@@ -398,7 +398,7 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 	if len(q.ack.ahead) > 0 {
 		v["ahead"] = q.ack.ahead
 	}
-	a, err := s.send(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, eventsType, nil, q.wait)
+	a, err := s.fetch(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, eventsType, q.maxBytes, q.wait)
 	if err == nil && a.status == http.StatusConflict {
 		s.introduce(ctx, peer, g.session())
 		return pollResult{}, a.refusal()
@@ -412,9 +412,10 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 		return pollResult{}, a.refusal()
 	}
 	if err := checkItems(a.body); err != nil || a.contentType != eventsType {
+		a.release()
 		return pollResult{}, fmt.Errorf("answer of broker %d: %w", peer, errItems)
 	}
-	return pollResult{id: a.id, body: a.body, reason: gotRecords, answered: func(bool) {}}, nil
+	return pollResult{id: a.id, body: a.body, reason: gotRecords, answered: func(bool) { a.release() }}, nil
 }
 
 // wrote notes that a batch of a broker is about to be written.

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,12 +67,11 @@ func (s *Service) answerPart(w http.ResponseWriter, r *http.Request, t *topology
 	defer over.Stop()
 	for {
 		b, err := s.readPart(r.Context(), t, id.places, maxBytes, int(s.turns.Add(1)))
-		if len(b.b) > 0 {
+		if b != nil {
 			defer putBuffer(b)
 			_ = s.writeAnswer(w, r, &eventItems{b}) // a broker that is gone is no error of ours
 			return nil
 		}
-		putBuffer(b)
 		if err != nil {
 			return fmt.Errorf("stream of %s: %w", t.Name, err)
 		}
@@ -95,10 +95,9 @@ func (e *eventItems) finish() (string, [][]byte) { return eventsType, [][]byte{e
 // leastShare is what a partition may have of a batch at least, so that many of them do not make each a read of one chunk.
 const leastShare = 32 << 10
 
-// readPart reads items of the partitions behind places, which are not moved, of up to about maxBytes. It begins with
-// another one each turn, and shares the room where several have something. The result may hold items where err is not nil.
-func (s *Service) readPart(ctx context.Context, t *topology.Topic, places []streamPlace, maxBytes, turn int) (*buffer, error) {
-	b := getBuffer()
+// readPart reads about maxBytes of items from places, starting with a different partition each turn.
+// The buffer is nil if there are no items; otherwise the caller must release it, even after an error.
+func (s *Service) readPart(ctx context.Context, t *topology.Topic, places []streamPlace, maxBytes, turn int) (b *buffer, err error) {
 	var ready []streamPlace
 	for i := range places {
 		p := places[(i+turn)%len(places)]
@@ -108,18 +107,28 @@ func (s *Service) readPart(ctx context.Context, t *topology.Topic, places []stre
 		}
 	}
 	if len(ready) == 0 {
-		return b, nil
+		return nil, nil
 	}
+	queueErr := s.memory.run(ctx, func(mem *reservation) bool {
+		b, err = s.fillPart(ctx, t, ready, maxBytes, mem)
+		return b != nil || mem.lacked == 0
+	})
+	return b, cmp.Or(queueErr, err)
+}
+
+// fillPart is one attempt of readPart. It releases mem unless it returns a buffer.
+func (s *Service) fillPart(ctx context.Context, t *topology.Topic, ready []streamPlace, maxBytes int, mem *reservation) (*buffer, error) {
 	select {
 	case s.reading <- struct{}{}:
 		defer func() { <-s.reading }()
 	case <-ctx.Done():
-		return b, ctx.Err()
+		mem.release()
+		return nil, ctx.Err()
 	}
-	room := s.grant(maxBytes)
+	room := s.memory.responseBytes(maxBytes)
 	share := max(min(room, leastShare), room/len(ready))
-	work := getScratch()
-	defer putScratch(work)
+	b := getBuffer()
+	work := b.begin(mem)
 	var failed error
 	for _, p := range ready {
 		if len(b.b) >= room || ctx.Err() != nil {
@@ -129,10 +138,12 @@ func (s *Service) readPart(ctx context.Context, t *topology.Topic, places []stre
 			failed = err
 		}
 	}
-	if ctx.Err() != nil {
-		failed = ctx.Err()
+	putScratch(work)
+	if len(b.b) == 0 {
+		putBuffer(b)
+		b = nil
 	}
-	return b, failed
+	return b, cmp.Or(ctx.Err(), failed)
 }
 
 // holdsLease tells whether what this broker knows of p is all there is.
@@ -145,8 +156,7 @@ func (s *Service) holdsLease(t *topology.Topic, p topology.Partition) bool {
 func (s *Service) readPlace(ctx context.Context, t *topology.Topic, p streamPlace, room int, work *scratch, b *buffer) error {
 	log := t.Log(p.partition)
 	for end := len(b.b) + room; len(b.b) < end; {
-		r, buf, err := s.readLog(ctx, t, p.partition, p.next, min(room, 128<<10), work.read, &farTurn{})
-		work.read = buf
+		r, err := s.readInto(ctx, work, t, p.partition, p.next, min(room, 128<<10), &farTurn{})
 		var out *data.OutOfRange
 		if errors.As(err, &out) {
 			to, why := out.Start, skipRemoved
@@ -189,7 +199,10 @@ func takeItems(t *topology.Topic, p *streamPlace, r *data.ReadResult, end int, w
 	for i := range r.Chunks {
 		h := &r.Chunks[i].Header
 		skipTo(h.BaseOffset)
-		list, err := work.decoder.Decode(r.Chunks[i].Bytes)
+		list, err := work.decode(&r.Chunks[i])
+		if errors.Is(err, errNoMemory) {
+			return false
+		}
 		if err != nil { // its checksum holds, so it was stored like this
 			b.b = appendSkipped(b.b, p.partition, max(p.next, h.BaseOffset), h.Next(), skipDamaged)
 			p.next = h.Next()
@@ -199,7 +212,7 @@ func takeItems(t *topology.Topic, p *streamPlace, r *data.ReadResult, end int, w
 			if list[j].Offset < p.next {
 				continue
 			}
-			if len(b.b) >= end {
+			if len(b.b) >= end || !work.reserveRecords(list[j:j+1]) {
 				return false
 			}
 			b.b = appendRecordItem(b.b, t.Name, p.partition, h.Version, 0, &list[j])

@@ -329,7 +329,7 @@ func TestASlowReader(t *testing.T) {
 		}
 		close(slow.release)
 		<-done
-		if n := w.s.answerBytes.Load(); n != 0 {
+		if n := w.s.reservedMemory(); n != 0 {
 			t.Errorf("%d bytes of answers are still counted", n)
 		}
 	})
@@ -358,14 +358,15 @@ func TestTheNextPollWaitsForTheLastWrite(t *testing.T) {
 // The more memory slow readers hold, the smaller are the answers that others get; all get some.
 func TestManySlowReaders(t *testing.T) {
 	w := newWorld(t, func(c *Config) { c.AnswerMemory = 64 << 10 })
-	w.s.answerBytes.Store(60 << 10)
-	if n := w.s.grant(1 << 20); n != 512 {
-		t.Errorf("grant of %d bytes, want an eighth of what is left", n)
+	slow := &reservation{budget: &w.s.memory}
+	slow.resize(44 << 10)
+	if n := w.s.memory.responseBytes(1 << 20); n != 512 {
+		t.Errorf("response of %d bytes, want an eighth of what is left for large responses", n)
 	}
-	w.s.answerBytes.Store(1 << 20)
+	slow.resize(48 << 10)
 	topic := w.topics.create("t", 3)
 	for p := range topology.Partition(3) {
-		w.produce(topic, p, `1`, `2`)
+		w.produce(topic, p, `"longer than half of 32 bytes"`, `"longer than half of 32 bytes"`)
 	}
 	w.register("c", "g", earliest, "t")
 	for range 6 {

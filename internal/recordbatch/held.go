@@ -1,6 +1,24 @@
 package recordbatch
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// DecodedSize estimates the memory that Decode needs for batch, whose header is h, without
+// decompressing it. Record headers are not included.
+func DecodedSize(h Header, batch []byte) int {
+	size := int(h.Records) * int(unsafe.Sizeof(Record{}))
+	if !h.Compressed() {
+		return size
+	}
+	var frame zstd.Header
+	if err := frame.Decode(batch[HeaderSize:]); err != nil || !frame.HasFCS {
+		return size + MaxUncompressed
+	}
+	return size + int(min(frame.FrameContentSize, MaxUncompressed))
+}
 
 // Held is about how many bytes of buffers d keeps between calls, for those who keep decoders: one large batch shall not
 // hold memory for good.
