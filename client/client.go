@@ -60,8 +60,17 @@ type Config struct {
 	// none, whatever the environment says.
 	Proxy func(*http.Request) (*url.URL, error)
 
-	// Logger hears of what the client mends by itself; nil discards.
+	// Logger receives retries and warnings. If it is nil they are discarded, except that a
+	// re-created topic is reported to slog.Default.
 	Logger *slog.Logger
+
+	// ClusterID is the UUID of the only cluster that the client may use; see ErrClusterMismatch.
+	// By default the client pins the cluster of the first server that responds.
+	ClusterID string
+	// PinTopics makes producers and consumers fail with ErrTopicChanged when a topic that this
+	// client has used is deleted and re-created. By default they log a warning and continue with the
+	// new topic. A Read in progress always fails, because its offset belongs to the old topic.
+	PinTopics bool
 }
 
 // Client is the connection of a process to a cluster. Make one and share it: producers and consumers made of it use its
@@ -72,6 +81,7 @@ type Client struct {
 	transport *http.Transport
 	meta      metadata
 	links     links
+	identity  identity
 	tasks     tasks
 	callers   callers
 
@@ -92,6 +102,9 @@ func New(cfg Config) (*Client, error) {
 	if err := checkName("ClientID", cfg.ClientID, 200); err != nil {
 		return nil, err
 	}
+	if cfg.ClusterID = strings.ToLower(cfg.ClusterID); cfg.ClusterID != "" && !uuidPattern.MatchString(cfg.ClusterID) {
+		return nil, invalid("ClusterID %q: must be a UUID", cfg.ClusterID)
+	}
 	if cfg.Via != Direct && cfg.Via != Through {
 		return nil, invalid("Via: %d; allowed are Direct and Through", cfg.Via)
 	}
@@ -111,6 +124,7 @@ func New(cfg Config) (*Client, error) {
 	c.transport = newTransport(cfg)
 	c.tasks.init()
 	c.meta.init()
+	c.identity = identity{cluster: cfg.ClusterID, foreign: map[string]string{}, topics: map[string]string{}}
 	c.links.init(seeds, mathrand.IntN(len(seeds)))
 	return c, nil
 }

@@ -148,9 +148,10 @@ func (k *Consumer) tell(f func([]TopicPartition), list []TopicPartition) {
 	f(list)
 }
 
-// isFatal tells whether err does not pass by itself.
+// isFatal reports whether retrying after err is pointless.
 func (k *Consumer) isFatal(err error) bool {
-	return errors.Is(err, ErrInvalid) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrClosed) || isStatus(err, http.StatusConflict)
+	return errors.Is(err, ErrInvalid) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrClosed) || isStatus(err, http.StatusConflict) ||
+		errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrTopicChanged)
 }
 
 // register makes this a member of its group, at that broker, which tells the others. It changes nothing for one that is known.
@@ -263,6 +264,22 @@ func (k *Consumer) lookUpTopics(ctx context.Context, wait bool) {
 			k.looking.Store(false)
 		})
 	}
+}
+
+// verifyTopics checks for re-created topics: in the background, or with Config.PinTopics at the
+// given broker before it returns.
+func (k *Consumer) verifyTopics(ctx context.Context, at target) error {
+	if !k.c.cfg.PinTopics {
+		k.lookUpTopics(ctx, false)
+		k.c.refresh()
+		return nil
+	}
+	for _, name := range k.cfg.Topics {
+		if _, err := k.c.askTopic(ctx, at, name); err != nil && !isStatus(err, http.StatusNotFound) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (k *Consumer) startSource(ctx context.Context, to target) {

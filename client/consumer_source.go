@@ -25,11 +25,12 @@ type source struct {
 	done   chan struct{} // closed when it has ended
 	// answers are those that are to be handed on.
 	answers chan arrived
+	// assignment is the last verified assignment hash. Only run uses it.
+	assignment string
 
 	// Under Consumer.mu.
-	givers     map[string]*giver // by broker
-	assignment string            // as the last answer tells
-	dry        bool              // reading ahead brought nothing
+	givers map[string]*giver // by broker
+	dry    bool              // reading ahead brought nothing
 }
 
 // giver is a broker that gives answers. Its fields are under Consumer.mu.
@@ -294,7 +295,9 @@ func (s *source) poll(ctx context.Context, r *request) error {
 	if r.ack != nil {
 		s.acked(r.ack, a.header.Get("Skein-Ack"))
 	}
-	s.noteAssignment(a.header.Get("Skein-Assignment"), to)
+	if err := s.noteAssignment(ctx, a.header.Get("Skein-Assignment"), to); err != nil {
+		return err
+	}
 	for _, d := range a.header.Values("Skein-Damaged") {
 		k.log.Warn("records are lost and left out", "range", d)
 	}
@@ -390,19 +393,19 @@ func (s *source) startOver(ctx context.Context) {
 	s.forget()
 }
 
-// noteAssignment has the assignment looked at when it is another one.
-func (s *source) noteAssignment(hash string, to target) {
-	k := s.k
-	k.mu.Lock()
-	changed := hash != "" && s.assignment != hash
-	if changed {
-		s.assignment = hash
+// noteAssignment handles the assignment hash of a poll response. The hash changes on a rebalance
+// and when a topic is re-created. After an error the response must be discarded.
+func (s *source) noteAssignment(ctx context.Context, hash string, to target) error {
+	if hash == "" || hash == s.assignment {
+		return nil
 	}
-	k.mu.Unlock()
-	if changed {
-		select {
-		case k.rebalance <- to:
-		default:
-		}
+	if err := s.k.verifyTopics(ctx, to); err != nil {
+		return err
 	}
+	s.assignment = hash
+	select {
+	case s.k.rebalance <- to:
+	default:
+	}
+	return nil
 }

@@ -23,6 +23,12 @@ var (
 	ErrUnavailable = errors.New("unavailable")
 	// ErrInvalid: what was asked for cannot be, however often; the error names what is allowed.
 	ErrInvalid = errors.New("invalid")
+	// ErrClusterMismatch means that every configured server belongs to a cluster other than the one
+	// the client is pinned to. Create a new Client to use that cluster.
+	ErrClusterMismatch = errors.New("cluster mismatch")
+	// ErrTopicChanged means that the topic's name now belongs to a new topic. Such an error also
+	// matches ErrUnknownTopic. See Config.PinTopics.
+	ErrTopicChanged = errors.New("the topic was deleted and re-created")
 )
 
 func invalid(format string, args ...any) error {

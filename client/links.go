@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// links remember which addresses of brokers can be reached from here. A broker's address is used once something at it has
-// answered GET /v1/brokers as the broker that it should be, with the same brokers: behind port mappings an address may be
-// another broker's, or another cluster's.
+// links tracks which advertised broker addresses are usable. Behind a port mapping an address may
+// lead to another broker or cluster, so it is used only after a probe has found the expected
+// cluster id, ordinal and broker list there.
 type links struct {
 	seeds []string
 
@@ -168,12 +168,12 @@ func (c *Client) startProbe(key linkKey, k *link) chan struct{} {
 	return probing
 }
 
-// probe asks the broker at an address who it is. A way that is open already is closed only where somebody else answers: requests
-// notice for themselves when nobody does, and brokers that come or go change the names for some and not yet for others.
+// probe verifies the broker at an address. It closes an open link only if a different broker
+// responds: requests detect outages themselves, and broker lists differ briefly during a resize.
 func (c *Client) probe(ctx context.Context, key linkKey, k *link) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	a, err := c.exchange(ctx, key.addr, &call{method: http.MethodGet, path: "/v1/brokers"})
+	a, err := c.exchangeVerified(ctx, key.addr, &call{method: http.MethodGet, path: brokersPath})
 	var d discovery
 	if err == nil {
 		err = json.Unmarshal(a.body, &d)
@@ -189,6 +189,9 @@ func (c *Client) probe(ctx context.Context, key linkKey, k *link) {
 	switch {
 	case itself:
 		k.open, k.ever, k.failures = true, true, 0
+	case errors.Is(err, ErrClusterMismatch):
+		c.log.Info("advertised address belongs to another cluster; not using it", "broker", key.ordinal, "address", key.addr)
+		k.close()
 	case !k.open:
 		k.close()
 	case err == nil && !(named && slices.ContainsFunc(d.Names, func(name string) bool { return slices.Contains(set.names, name) })):

@@ -246,7 +246,7 @@ func (m *metadata) clock() time.Duration {
 func (c *Client) askBrokers(ctx context.Context) (*brokerSet, error) {
 	var first error
 	for range c.candidates() {
-		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: "/v1/brokers", within: lookTime})
+		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, within: lookTime})
 		if err == nil {
 			c.meta.noteClock(a.header.Get("Date"), time.Now())
 			return parseBrokers(a.body)
@@ -306,7 +306,7 @@ func (c *Client) lookUpTopic(name string) *flight {
 	}
 	f := &flight{done: make(chan struct{})}
 	started := c.tasks.start(func(ctx context.Context) {
-		info, err := c.askTopic(ctx, name)
+		info, err := c.askTopic(ctx, anySeed, name)
 		m.mu.Lock()
 		switch {
 		case err == nil:
@@ -328,12 +328,16 @@ func (c *Client) lookUpTopic(name string) *flight {
 	return f
 }
 
-func (c *Client) askTopic(ctx context.Context, name string) (*topicInfo, error) {
-	a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: "/v1/topics/" + url.PathEscape(name), within: lookTime})
+func (c *Client) askTopic(ctx context.Context, to target, name string) (*topicInfo, error) {
+	a, err := c.send(ctx, to, &call{method: http.MethodGet, path: "/v1/topics/" + url.PathEscape(name), within: lookTime})
 	if err != nil {
 		return nil, err
 	}
-	return parseTopic(name, a.body)
+	info, err := parseTopic(name, a.body)
+	if err != nil {
+		return nil, err
+	}
+	return info, c.observeTopic(name, info.id)
 }
 
 // parseTopic reads the description of a topic.

@@ -158,6 +158,8 @@ func (f *produceFake) answer(broker int, w http.ResponseWriter, r *http.Request)
 	switch {
 	case path == "GET /status":
 		fmt.Fprintln(w, "serves")
+	case strings.HasPrefix(path, "GET /v1/brokers/"):
+		writeJSON(w, map[string]any{"clusterId": "fake"})
 	case path == "GET /v1/brokers":
 		var ordinals []int
 		for i := range f.hosts {

@@ -127,6 +127,14 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 			p.c.log.Warn("sequence of a partition begins again", "topic", l.topic.name, "partition", l.partition, "reason", reason)
 			l.renew()
 			l.sign(body, batches)
+		case reason == reasonTopicChanged:
+			// Either the client's metadata or the broker's is stale. Refresh ours and retry.
+			if err := p.c.lookUpTopic(l.topic.name).wait(ctx); errors.Is(err, ErrTopicChanged) {
+				return nil, fail(err)
+			}
+			if l.isAnother() {
+				return nil, fail(errMadeAgain)
+			}
 		case errors.Is(err, ErrOutcomeUnknown):
 			unknown = true
 		case isStatus(err, http.StatusNotFound) && l.isMade(ctx):
@@ -203,7 +211,10 @@ func (l *lane) sign(body []byte, batches []*batch) {
 // attempt is one request. It is given up early when another broker leads the partition.
 func (l *lane) attempt(ctx context.Context, body []byte, batches []*batch) ([]Receipt, error) {
 	c := l.p.c
-	ordinal, _ := c.leader(l.topic.name, l.partition)
+	ordinal, topic := c.leader(l.topic.name, l.partition)
+	if topic == nil || l.placed.differs(topic) {
+		topic = l.placed // the broker must reject records that were partitioned for another topic
+	}
 	to := c.route(ctx, ordinal)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -214,17 +225,13 @@ func (l *lane) attempt(ctx context.Context, body []byte, batches []*batch) ([]Re
 	a, err := c.send(ctx, to, &call{
 		method: http.MethodPost,
 		path:   "/v1/topic/" + url.PathEscape(l.topic.name) + "/messages",
-		query:  url.Values{"partition": {strconv.Itoa(int(l.partition))}},
+		query:  url.Values{"partition": {strconv.Itoa(int(l.partition))}, "topicId": {topic.id}},
 		header: produceHeader, body: body, within: attemptTime,
 	})
+	l.noteLeader(responseHeader(a, err))
 	if err != nil {
-		var e *Error
-		if errors.As(err, &e) {
-			l.noteLeader(e.header)
-		}
 		return nil, err
 	}
-	l.noteLeader(a.header)
 	return l.receipts(a.body, batches)
 }
 

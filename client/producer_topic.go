@@ -123,7 +123,7 @@ func (t *producerTopic) resolve() {
 			return
 		}
 		var failed []parkedRecord
-		final := errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || p.life.Err() != nil
+		final := errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrClusterMismatch) || p.life.Err() != nil
 		p.mu.Lock()
 		t.trouble = err
 		n := len(t.parked)
@@ -180,10 +180,10 @@ func (r *parkedRecord) fail(p *Producer, err error) {
 	}
 }
 
-// ensureTopic is the topic, made as by a first produce where there is none. It makes one attempt.
+// ensureTopic looks up a topic once, and auto-creates it if it is missing and was not pinned.
 func (c *Client) ensureTopic(ctx context.Context, name string) (*topicInfo, error) {
 	info, err := c.topic(ctx, name)
-	if !errors.Is(err, ErrUnknownTopic) {
+	if !errors.Is(err, ErrUnknownTopic) || c.pinnedTopic(name) != "" {
 		return info, err
 	}
 	if _, err := c.send(ctx, anySeed, &call{method: http.MethodPut, path: "/v1/topics/" + url.PathEscape(name)}); err != nil {
@@ -234,7 +234,6 @@ func (t *producerTopic) adopt(info *topicInfo) {
 	}
 	if again {
 		t.sticky = nil
-		t.p.c.log.Info("topic was made again", "topic", t.name, "partitions", info.partitions)
 	}
 	if moved {
 		t.order = nil

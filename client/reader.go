@@ -57,11 +57,11 @@ func (f ReadFrom) MaxBytes(n int) ReadFrom {
 	return f
 }
 
-// Read iterates over the records of a partition, without a group and without moving a position. It follows the end of the
-// partition until ctx ends, and yields the error of that; with ToEnd it stops there. Brokers that cannot be reached are tried
-// again, leaders that move are followed; records that are lost or that retention has removed are passed, which is logged. A
-// refusal that does not pass by itself is yielded and ends it, as ErrUnknownTopic does once the topic is deleted, also where
-// another has its name by then.
+// Read iterates over the records of a partition without a consumer group. It follows the partition
+// until ctx ends and then yields the context's error; with ToEnd it stops at the current end. It
+// retries unreachable brokers, follows leader changes, and logs and skips records that are lost or
+// expired. A permanent error is yielded and ends the iteration: ErrUnknownTopic if the topic is
+// deleted, which also matches ErrTopicChanged if a new topic has taken its name.
 //
 // For what records share see Consumer.Records.
 func (c *Client) Read(ctx context.Context, topic string, partition int32, from ReadFrom) iter.Seq2[*Record, error] {
@@ -123,7 +123,8 @@ type reader struct {
 	topic     string
 	partition int32
 	from      ReadFrom
-	id        string // of the topic, as it was known at first
+	id        string // of the topic that next belongs to; "" until a broker reports it
+	cachedID  string // from metadata, which may be stale; for brokers that report no id
 	next      int64  // the offset to go on at; -1 while it is not known
 	sure      bool   // next was told by a broker
 	end       int64  // where to stop; -1: nowhere
@@ -237,11 +238,13 @@ func (r *reader) try(ctx context.Context) ([][]Record, error) {
 	return r.decode(a.body, next)
 }
 
-// ask sends one read, to the leader where that is known.
+// ask sends one read, to the leader if it is known. The first response pins the topic id.
 func (r *reader) ask(ctx context.Context, q url.Values, wait time.Duration) (*answer, error) {
 	to := anySeed
-	if t, err := r.c.topic(ctx, r.topic); err == nil && int(r.partition) < t.partitions {
-		r.id = cmp.Or(r.id, t.id)
+	if t, err := r.c.topic(ctx, r.topic); errors.Is(err, ErrTopicChanged) {
+		return nil, err
+	} else if err == nil && int(r.partition) < t.partitions {
+		r.cachedID = cmp.Or(r.cachedID, t.id)
 		to = r.c.route(ctx, t.leaders[r.partition])
 	}
 	if wait > 0 {
@@ -251,10 +254,18 @@ func (r *reader) ask(ctx context.Context, q url.Values, wait time.Duration) (*an
 	if r.from.bytes > 0 {
 		q.Set("maxBytes", strconv.Itoa(r.from.bytes))
 	}
-	return r.c.send(ctx, to, &call{
+	if r.id = cmp.Or(r.id, r.c.pinnedTopic(r.topic)); r.id != "" {
+		q.Set("topicId", r.id)
+	}
+	a, err := r.c.send(ctx, to, &call{
 		method: http.MethodGet, path: "/v1/topic/" + url.PathEscape(r.topic) + "/partitions/" + strconv.Itoa(int(r.partition)) + "/records",
 		query: q, header: http.Header{"Accept": {itemsMedia}}, wait: wait,
 	})
+	if reasonOf(err) == reasonTopicChanged {
+		return nil, topicChanged(r.topic)
+	}
+	r.id = cmp.Or(r.id, responseHeader(a, err).Get(headerTopicID))
+	return a, err
 }
 
 // beyondAll is above the end of any partition.
@@ -296,8 +307,8 @@ func (r *reader) outside(ctx context.Context, refused error) error {
 		r.next, r.from.kind = -1, readStart
 		return errRemoved
 	case r.sure:
-		if t, err := r.c.topic(ctx, r.topic); err == nil && t.id != r.id {
-			return fmt.Errorf("client: %w %q: it was deleted while it was read; there is another of that name now", ErrUnknownTopic, r.topic)
+		if t, err := r.c.topic(ctx, r.topic); err == nil && r.id == "" && t.id != r.cachedID {
+			return topicChanged(r.topic)
 		}
 		return fmt.Errorf("client: the partition ends at %d, and was read up to %d: %w", end, r.next, ErrUnavailable)
 	}

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -28,11 +30,13 @@ type call struct {
 	method string
 	path   string // escaped
 	query  url.Values
-	header http.Header // taken over
+	header http.Header // not modified
 	body   []byte
 	wait   time.Duration // how much longer than RequestTimeout the answer may take
 	within time.Duration // instead of RequestTimeout, where that is longer; 0: RequestTimeout
 }
+
+func (r *call) String() string { return r.method + " " + r.path }
 
 // time is how long the exchange may take.
 func (r *call) time(cfg *Config) time.Duration {
@@ -47,6 +51,17 @@ type answer struct {
 	status int
 	header http.Header
 	body   []byte
+}
+
+// responseHeader returns the headers of a response or rejection, or nil if there was neither.
+func responseHeader(a *answer, err error) http.Header {
+	if err == nil {
+		return a.header
+	}
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.header
+	}
+	return nil
 }
 
 func newTransport(cfg Config) *http.Transport {
@@ -73,26 +88,35 @@ func http1() *http.Protocols {
 	return &p
 }
 
-// send is one exchange. To anySeed it tries the next address where one cannot be connected to; beyond that it tries nothing
-// twice. Errors: *Error for a refusal, *lostError, ErrClosed.
+// send performs one request. For anySeed it moves on to the next address if one is unreachable or
+// in another cluster; it never retries otherwise. It returns *Error for a rejection, *lostError,
+// ErrClosed, or ErrClusterMismatch if every configured server is in another cluster.
 func (c *Client) send(ctx context.Context, to target, r *call) (*answer, error) {
 	if to != anySeed {
 		addr, ok := c.meta.addr(int32(to))
 		if !ok {
-			return nil, &lostError{what: r.method + " " + r.path, err: fmt.Errorf("there is no broker %d", to)}
+			return nil, &lostError{what: r.String(), err: fmt.Errorf("there is no broker %d", to)}
 		}
-		a, err := c.exchange(ctx, addr, r)
+		a, err := c.exchangeVerified(ctx, addr, r)
+		err = retryable(r, err)
 		if c.links.failed(int32(to), addr, err) {
 			c.refresh()
 		}
 		return a, err
 	}
-	var first error
+	var first, mismatch error
+	foreignSeeds := 0
 	for _, addr := range c.candidates() {
-		a, err := c.exchange(ctx, addr, r)
+		a, err := c.exchangeVerified(ctx, addr, r)
 		if err == nil {
 			return a, nil
 		}
+		if errors.Is(err, ErrClusterMismatch) && slices.Contains(c.links.seeds, addr) {
+			c.log.Debug("server belongs to another cluster", "address", addr)
+			mismatch = err
+			foreignSeeds++
+		}
+		err = retryable(r, err)
 		if first == nil {
 			first = err
 		}
@@ -106,12 +130,15 @@ func (c *Client) send(ctx context.Context, to target, r *call) (*answer, error) 
 			return nil, err
 		}
 	}
+	if foreignSeeds == len(c.links.seeds) {
+		return nil, mismatch
+	}
 	return nil, first
 }
 
 // exchange sends r to addr and reads the answer. It ends with ctx, with the client, or when the time is over.
 func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, error) {
-	what := r.method + " " + r.path
+	what := r.String()
 	if c.tasks.ended() {
 		return nil, fmt.Errorf("client: %s: %w", what, ErrClosed)
 	}
@@ -133,12 +160,13 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 		Method:        r.method,
 		URL:           &url.URL{Scheme: scheme, Host: host, Path: path, RawPath: r.path, RawQuery: r.query.Encode()},
 		Host:          host,
-		Header:        r.header,
+		Header:        make(http.Header, len(r.header)+1),
 		ContentLength: int64(len(r.body)),
 		Proto:         "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}).WithContext(ctx)
-	if req.Header == nil {
-		req.Header = http.Header{}
+	maps.Copy(req.Header, r.header)
+	if id := c.ClusterID(); id != "" {
+		req.Header.Set(headerClusterID, id)
 	}
 	if len(r.body) > 0 {
 		req.Body = io.NopCloser(bytes.NewReader(r.body))
@@ -149,6 +177,9 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 		return nil, c.lost(ctx, what, addr, connected && !dialing(err), err)
 	}
 	defer resp.Body.Close()
+	for _, warning := range resp.Header.Values("Skein-Warning") {
+		c.log.Warn("broker warning", "warning", warning)
+	}
 	body, err := readBounded(resp, c.cfg.MaxAnswerBytes)
 	switch {
 	case errors.Is(err, ErrTooLarge):

@@ -36,7 +36,7 @@ func (s *Service) assignmentOf(ses *session) uint64 {
 			continue
 		}
 		_, _ = sum.Write([]byte(sub.name)) // never fails, here and below
-		_, _ = sum.Write([]byte{0})
+		_, _ = sum.Write(sub.topic.ID[:])  // lets clients notice a re-created topic
 		for _, w := range mask {
 			binary.BigEndian.PutUint64(word[:], w)
 			_, _ = sum.Write(word[:])

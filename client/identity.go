@@ -1,0 +1,163 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+)
+
+const (
+	headerClusterID = "Skein-Cluster-Id"
+	headerTopicID   = "Skein-Topic-Id"
+
+	reasonClusterMismatch = "cluster-mismatch"
+	reasonTopicChanged    = "topic-changed"
+
+	brokersPath = "/v1/brokers"
+	noClusterID = "00000000-0000-0000-0000-000000000000" // of a broker that has not joined a cluster
+)
+
+var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// identity records which cluster and topics the client's addresses and names stand for.
+//
+//  1. The cluster id is pinned from Config.ClusterID or the first configured server that reports
+//     one. An advertised address never pins it: behind a port forward it may lead elsewhere.
+//  2. Every later request carries the id, and a broker of another cluster rejects it unprocessed.
+//     Checking once per connection would miss a backend that changes behind a proxy.
+//  3. Brokers that predate the header are asked for their id on each probe and metadata refresh.
+//     An address that fails this check gets no other requests until it passes.
+type identity struct {
+	mu      sync.Mutex
+	cluster string            // "" until pinned; never changes afterwards
+	foreign map[string]string // address -> the other cluster that step 3 found there
+	topics  map[string]string // name -> latest id, or the first id with Config.PinTopics
+}
+
+// ClusterID returns the id of the cluster that the client is pinned to, or "" if it is not known yet.
+func (c *Client) ClusterID() string {
+	c.identity.mu.Lock()
+	defer c.identity.mu.Unlock()
+	return c.identity.cluster
+}
+
+// mismatchError reports that a request was not processed because addr is in another cluster.
+type mismatchError struct{ addr, got, want string }
+
+func (e *mismatchError) Error() string {
+	return fmt.Sprintf("client: %v: %s belongs to cluster %s, not %s", ErrClusterMismatch, e.addr, e.got, e.want)
+}
+
+func (e *mismatchError) Is(target error) bool {
+	return target == ErrClusterMismatch || target == ErrNotWritten
+}
+
+// retryable turns a cluster mismatch at one address into an unreachable broker, for use when the
+// pinned cluster may still be reachable at another. Other errors are returned unchanged.
+func retryable(r *call, err error) error {
+	var m *mismatchError
+	if !errors.As(err, &m) {
+		return err
+	}
+	return &lostError{what: r.String(), addr: m.addr, err: fmt.Errorf("the address belongs to cluster %s, not %s", m.got, m.want)}
+}
+
+// exchangeVerified is exchange with the checks described at identity.
+func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*answer, error) {
+	id := &c.identity
+	discovering := r.path == brokersPath
+	id.mu.Lock()
+	pinned, other := id.cluster, id.foreign[addr]
+	id.mu.Unlock()
+	if other != "" && !discovering {
+		return nil, &mismatchError{addr, other, pinned}
+	}
+
+	a, err := c.exchange(ctx, addr, r)
+	got := responseHeader(a, err).Get(headerClusterID)
+	if reasonOf(err) == reasonClusterMismatch {
+		return nil, &mismatchError{addr, got, c.ClusterID()}
+	}
+	discovered := discovering && err == nil
+	if discovered && got == "" {
+		got = c.askClusterID(ctx, addr, a)
+	}
+
+	configured := slices.Contains(c.links.seeds, addr)
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if configured {
+		id.cluster = cmp.Or(id.cluster, got)
+	}
+	switch {
+	case got == id.cluster:
+		delete(id.foreign, addr)
+	case got == "" || id.cluster == "":
+		if discovered && !configured {
+			return nil, &lostError{what: r.String(), addr: addr, err: errors.New("cannot verify the broker's cluster")}
+		}
+	case discovering:
+		id.foreign[addr] = got
+		return nil, &mismatchError{addr, got, id.cluster}
+	default:
+		// The request left before a concurrent one pinned another cluster.
+		return nil, &lostError{what: r.String(), addr: addr, sent: true, err: fmt.Errorf("the response is from cluster %s, not %s", got, id.cluster)}
+	}
+	return a, err
+}
+
+// askClusterID fetches the cluster id of a broker whose discovery response has no id header. It
+// returns "" if the id is not available.
+func (c *Client) askClusterID(ctx context.Context, addr string, discovered *answer) string {
+	var d discovery
+	if json.Unmarshal(discovered.body, &d) != nil || d.Self == nil {
+		return ""
+	}
+	a, err := c.exchange(ctx, addr, &call{method: http.MethodGet, path: brokersPath + "/" + strconv.Itoa(int(*d.Self)), within: probeTimeout})
+	var broker struct{ ClusterID string }
+	if err != nil || json.Unmarshal(a.body, &broker) != nil || broker.ClusterID == noClusterID {
+		return ""
+	}
+	return broker.ClusterID
+}
+
+// observeTopic records a topic's id. A changed id is an error with Config.PinTopics, and otherwise a
+// warning that is logged even without Config.Logger.
+func (c *Client) observeTopic(name, id string) error {
+	c.identity.mu.Lock()
+	old := c.identity.topics[name]
+	if old == "" || !c.cfg.PinTopics {
+		c.identity.topics[name] = id
+	}
+	c.identity.mu.Unlock()
+	switch {
+	case old == "" || old == id:
+		return nil
+	case c.cfg.PinTopics:
+		return topicChanged(name)
+	}
+	cmp.Or(c.cfg.Logger, slog.Default()).Warn("topic was deleted and re-created", "topic", name, "oldId", old, "newId", id)
+	return nil
+}
+
+// pinnedTopic returns the id that Config.PinTopics has pinned for a topic, or "".
+func (c *Client) pinnedTopic(name string) string {
+	if !c.cfg.PinTopics {
+		return ""
+	}
+	c.identity.mu.Lock()
+	defer c.identity.mu.Unlock()
+	return c.identity.topics[name]
+}
+
+func topicChanged(name string) error {
+	return fmt.Errorf("client: %w %q: %w", ErrUnknownTopic, name, ErrTopicChanged)
+}
