@@ -42,9 +42,9 @@ func TestTopicErrors(t *testing.T) {
 		"create with others":        {[]string{"topics", "create", "orders", "--partitions", "6"}, 1, "change settings with 'broker topics config orders'"},
 		"a wrong partition count":   {[]string{"topics", "create", "x", "--partitions", "5"}, 2, "allowed are 1 and 3·2^k"},
 		"a wrong name":              {[]string{"topics", "create", ".."}, 2, "is not allowed as a name"},
-		"a wrong retention":         {[]string{"topics", "config", "orders", "--retention", "long"}, 2, "--retention: \"long\" is no duration"},
-		"a limit that cannot go":    {[]string{"topics", "config", "orders", "--segment-bytes", "none"}, 2, "it always has a value"},
-		"a size of nothing":         {[]string{"topics", "config", "orders", "--segment-bytes", "0"}, 2, "give more than nothing"},
+		"a wrong retention":         {[]string{"topics", "config", "orders", "--retention", "long"}, 2, "--retention: invalid duration \"long\""},
+		"a limit that cannot go":    {[]string{"topics", "config", "orders", "--segment-bytes", "none"}, 2, "cannot be unlimited"},
+		"a size of nothing":         {[]string{"topics", "config", "orders", "--segment-bytes", "0"}, 2, "must be greater than 0"},
 		"an unknown command":        {[]string{"topics", "lst"}, 2, `unknown command "lst" for "broker topics"; did you mean "list"?`},
 		"an unknown command at all": {[]string{"topic", "zzz"}, 2, `unknown command "zzz"`},
 		"arguments too many":        {[]string{"topics", "list", "x"}, 2, "See 'broker topics list --help'."},
@@ -88,18 +88,18 @@ func TestTopicsApply(t *testing.T) {
 func TestTopicsApplyRefuses(t *testing.T) {
 	b := stocked(t)
 	for name, c := range map[string]struct{ file, want string }{
-		"nothing":              {"", "it is empty"},
-		"no topics":            {"[1, 2]", "it does not describe topics"},
-		"an unknown field":     {"topics: [{name: a, replicas: 3}]", "line 1: field replicas not found\n"},
-		"an unknown setting":   {"topics: [{name: a, config: {cleanup: compact}}]", "topic a: config: cleanup: no such setting; known are maxRecordBytes"},
+		"nothing":              {"", "topics file is empty"},
+		"no topics":            {"[1, 2]", "invalid topics file"},
+		"an unknown field":     {"topics: [{name: a, replicas: 3}]", "line 1: field replicas not found; expected name, partitions or config\n"},
+		"an unknown setting":   {"topics: [{name: a, config: {cleanup: compact}}]", "topic a: config: cleanup: unknown setting; expected one of maxRecordBytes"},
 		"a wrong value":        {"topics: [{name: a, config: {retention: long}}]", "topic a: config: retention"},
-		"a list for a value":   {"topics: [{name: a, config: {retention: [1]}}]", "it is no single value"},
-		"a setting twice":      {"topics: [{name: a, config: {retention: 1d, retentionMs: 5}}]", "it is set twice"},
-		"a topic twice":        {"topics: [{name: a}, {name: a}]", "topic a is described twice"},
+		"a list for a value":   {"topics: [{name: a, config: {retention: [1]}}]", "must be a single value"},
+		"a setting twice":      {"topics: [{name: a, config: {retention: 1d, retentionMs: 5}}]", "retentionMs: set twice"},
+		"a topic twice":        {"topics: [{name: a}, {name: a}]", "topic a is defined twice"},
 		"a wrong name":         {"topics: [{name: a/b}]", "topic 1: invalid topic"},
 		"no name":              {"topics: [{partitions: 3}]", "the name is empty"},
 		"a partition count":    {"topics: [{name: a, partitions: 7}]", "allowed are 1 and"},
-		"partitions that move": {"topics: [{name: orders, partitions: 6}]", "topic orders has 3 partitions, the file says 6"},
+		"partitions that move": {"topics: [{name: orders, partitions: 6}]", "topic orders has 3 partitions, but the file specifies 6"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, b, c.file, "topics", "apply", "-f", "-")
@@ -108,7 +108,7 @@ func TestTopicsApplyRefuses(t *testing.T) {
 			}
 		})
 	}
-	if r := run(t, b, "", "topics", "apply"); r.code != 2 || !strings.Contains(r.err, "-f names the file") {
+	if r := run(t, b, "", "topics", "apply"); r.code != 2 || !strings.Contains(r.err, "--file is required") {
 		t.Errorf("without a file: exit code %d, %q", r.code, r.err)
 	}
 }
@@ -209,7 +209,7 @@ func TestGroupErrors(t *testing.T) {
 		"seek no topic":           {[]string{"groups", "seek", "g", "--to", "latest"}, 2, "--topic names the topic"},
 		"seek to rubbish":         {[]string{"groups", "seek", "g", "--topic", "orders", "--to", "there"}, 2, "is not earliest, latest, an offset or a time"},
 		"seek below nothing":      {[]string{"groups", "seek", "g", "--topic", "orders", "--to", "-1"}, 2, "offsets begin at 0"},
-		"seek two groups":         {[]string{"groups", "seek", "g", "h"}, 2, "\"h\" is too much"},
+		"seek two groups":         {[]string{"groups", "seek", "g", "h"}, 2, "unexpected argument \"h\""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, b, "", c.args...)
@@ -250,7 +250,7 @@ func TestClusterRingAndGenerations(t *testing.T) {
 	for text, args := range map[string][]string{
 		"allowed is a whole number": {"cluster", "generations", "--token", "x"},
 		"none of the others can be": {"cluster", "generations", "--token", "1", "--key", "k"},
-		"allowed are 100ms":         {"cluster", "ring", "--watch", "--interval", "1ms"},
+		"must be at least 100ms":    {"cluster", "ring", "--watch", "--interval", "1ms"},
 	} {
 		if r := run(t, b, "", args...); r.code == 0 || !strings.Contains(r.err, text) {
 			t.Errorf("%v: exit code %d, %q, want %q", args, r.code, r.err, text)

@@ -14,18 +14,18 @@ import (
 	"github.com/skeinmq/skein/internal/cli/api"
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
 
 // errCheckFailed makes a bench fail whose check found something.
-var errCheckFailed = errors.New("the check failed: records are missing, doubled or out of order")
+var errCheckFailed = errors.New("check failed: records are missing, duplicated or out of order")
 
 func (a *app) benchCommand() *cobra.Command {
-	return Group("bench", "Load a broker and measure it",
-		`Load a broker and measure throughput and latency from the client's side. Records
-are JSON with a run, a key and a number, all different, that zstd makes about
-half as large. The load and the broker share the machine when both run on it:
---pid tells what the broker spent.`,
+	return Group("bench", "Benchmark a cluster",
+		`Generate load and measure throughput and latency at the client. Each record is a
+unique JSON document with a run name, a key and a sequence number, and compresses
+to about half its size. Use --pid to measure brokers on the same machine.`,
 		a.benchProduceCommand(), a.benchConsumeCommand(), a.benchEndToEndCommand())
 }
 
@@ -56,34 +56,34 @@ type benchFlags struct {
 
 func (f *benchFlags) registerCommon(c *cobra.Command) {
 	fs := c.Flags()
-	fs.StringVarP(&f.topic, "topic", "t", "bench", "topic to use; it is created when it does not exist")
+	fs.StringVarP(&f.topic, "topic", "t", "bench", "topic to use; created if missing")
 	fs.BoolVar(&f.json, "json", false, "print the result as JSON")
-	fs.IntSliceVar(&f.pids, "pid", nil, "processes of the broker on this machine, to measure their CPU and what they read from disk (Linux)")
+	fs.IntSliceVar(&f.pids, "pid", nil, "ids of local broker processes whose CPU, memory and disk reads to measure (Linux)")
 }
 
 func (f *benchFlags) registerProduce(c *cobra.Command, protocol string, records int64, rate float64) {
 	fs := c.Flags()
-	fs.IntVar(&f.partitions, "partitions", 0, "partitions of the topic when it is created (default: the broker's)")
-	fs.StringVar(&f.protocol, "protocol", protocol, "how to produce: client (the Go library), binary, http (a record in each request) or ndjson")
-	fs.StringVar(&f.addr, "addr", "", "`HOST:PORT` of the produce port (default: as the broker says; of client --broker)")
-	fs.Var(newBytesFlag(&f.size, 1024), "size", "size of a record")
-	fs.IntVar(&f.keys, "keys", 0, "how many distinct keys to draw from (default: no key)")
-	fs.Int64VarP(&f.records, "records", "n", records, "how many records to send")
-	fs.Var(newDurationFlag(&f.duration, 0), "duration", "send for this long instead")
-	fs.Float64Var(&f.rate, "rate", rate, "records a second, sent when they are due (0: as fast as acknowledgements come)")
-	fs.IntVar(&f.connections, "connections", 0, "connections, or producers of the library (default: 2 binary, 1 client, 64 http, 8 ndjson)")
-	fs.IntVar(&f.inFlight, "in-flight", 0, "records without an acknowledgement, over all connections (default: 1024 binary, 32768 client)")
-	fs.IntVar(&f.batch, "batch", 0, "records in a request (default: 16 binary without keys, 100 ndjson; 1 with --rate)")
-	fs.StringVar(&f.run, "run", "", "name of this run, in each record (default: a fresh one)")
+	fs.IntVar(&f.partitions, "partitions", 0, "partition count if the topic is created (default: the broker's setting)")
+	fs.StringVar(&f.protocol, "protocol", protocol, "produce protocol: client (Go library), binary, http (one record per request) or ndjson")
+	fs.StringVar(&f.addr, "addr", "", "`HOST:PORT` of the produce listener (default: discovered through --broker)")
+	fs.Var(newBytesFlag(&f.size, 1024), "size", "record size")
+	fs.IntVar(&f.keys, "keys", 0, "number of distinct keys (default: no key)")
+	fs.Int64VarP(&f.records, "records", "n", records, "number of records to send")
+	fs.Var(newDurationFlag(&f.duration, 0), "duration", "send for this long instead of a fixed number of records")
+	fs.Float64Var(&f.rate, "rate", rate, "target records per second (0: unlimited)")
+	fs.IntVar(&f.connections, "connections", 0, "number of connections or library producers (default: 2 binary, 1 client, 64 http, 8 ndjson)")
+	fs.IntVar(&f.inFlight, "in-flight", 0, "maximum unacknowledged records in total (default: 1024 binary, 32768 client)")
+	fs.IntVar(&f.batch, "batch", 0, "records per request (default: 16 binary without keys, 100 ndjson; 1 with --rate)")
+	fs.StringVar(&f.run, "run", "", "run name, stored in each record (default: generated)")
 	completeFlag(c, "protocol", words(bench.Library, bench.Binary, bench.HTTP, bench.NDJSON))
 }
 
 func (f *benchFlags) registerConsume(c *cobra.Command, format string, members int) {
 	fs := c.Flags()
-	fs.StringVarP(&f.group, "group", "g", "", "consumer group (default: a fresh one)")
-	fs.IntVar(&f.members, "members", members, "members of the group")
-	fs.StringVar(&f.format, "format", format, "how to consume: client (the Go library), or polls through --broker for binary or records (JSON)")
-	fs.Var(newBytesFlag(&f.maxBytes, 0), "max-bytes", "most bytes of one poll (default: the broker's)")
+	fs.StringVarP(&f.group, "group", "g", "", "consumer group (default: generated)")
+	fs.IntVar(&f.members, "members", members, "number of group members")
+	fs.StringVar(&f.format, "format", format, "consume protocol: client (Go library), or polls through --broker as binary or records (JSON)")
+	fs.Var(newBytesFlag(&f.maxBytes, 0), "max-bytes", "maximum bytes per poll (default: the broker's setting)")
 	completeFlag(c, "format", words(bench.Library, bench.PollBinary, bench.PollRecords))
 }
 
@@ -91,8 +91,9 @@ func (f *benchFlags) registerConsume(c *cobra.Command, format string, members in
 func (f *benchFlags) produceConfig(c *cobra.Command) (bench.ProduceConfig, error) {
 	connections := map[string]int{bench.Binary: 2, bench.Library: 1, bench.HTTP: 64, bench.NDJSON: 8}
 	batch := map[string]int{bench.Binary: 16, bench.Library: 1, bench.HTTP: 1, bench.NDJSON: 100}
-	if _, known := connections[f.protocol]; !known {
-		return bench.ProduceConfig{}, fmt.Errorf("--protocol is %q; allowed are client, binary, http, ndjson", f.protocol)
+	var err error
+	if f.protocol, err = units.ParseEnum(f.protocol, bench.Library, bench.Binary, bench.HTTP, bench.NDJSON); err != nil {
+		return bench.ProduceConfig{}, fmt.Errorf("--protocol: %w", err)
 	}
 	if f.connections == 0 {
 		f.connections = connections[f.protocol]
@@ -115,19 +116,19 @@ func (f *benchFlags) produceConfig(c *cobra.Command) (bench.ProduceConfig, error
 	}
 	switch {
 	case f.size < bench.MinSize || f.size > maxInput:
-		return bench.ProduceConfig{}, fmt.Errorf("--size is %d; allowed are %d to %d bytes", f.size, bench.MinSize, maxInput)
+		return bench.ProduceConfig{}, fmt.Errorf("invalid --size %d: must be between %d and %d bytes", f.size, bench.MinSize, maxInput)
 	case f.records < 0 || f.duration < 0 || f.rate < 0 || f.keys < 0:
-		return bench.ProduceConfig{}, errors.New("--records, --duration, --rate and --keys are not negative")
+		return bench.ProduceConfig{}, errors.New("--records, --duration, --rate and --keys must not be negative")
 	case f.records == 0 && f.duration == 0:
-		return bench.ProduceConfig{}, errors.New("--records or --duration says how much to send")
+		return bench.ProduceConfig{}, errors.New("--records or --duration must be greater than 0")
 	case f.connections < 1 || f.connections > 10_000 || f.inFlight < 1 || f.batch < 1 || f.batch > 100_000:
-		return bench.ProduceConfig{}, errors.New("--connections, --in-flight and --batch are 1 or more (connections up to 10000, batch up to 100000)")
+		return bench.ProduceConfig{}, errors.New("--connections must be 1 to 10000, --batch 1 to 100000, and --in-flight at least 1")
 	case f.protocol == bench.HTTP && f.batch != 1:
-		return bench.ProduceConfig{}, errors.New("--protocol http has one record in each request; --protocol ndjson takes --batch")
+		return bench.ProduceConfig{}, errors.New("--protocol http does not support --batch; use --protocol ndjson")
 	case f.protocol == bench.Library && f.batch != 1:
-		return bench.ProduceConfig{}, errors.New("--protocol client batches by itself; --protocol ndjson takes --batch")
+		return bench.ProduceConfig{}, errors.New("--protocol client batches automatically and does not support --batch")
 	case len(f.run) > 16 || strings.ContainsAny(f.run, `"\`):
-		return bench.ProduceConfig{}, fmt.Errorf("--run is %q; give 1 to 16 letters or digits", f.run)
+		return bench.ProduceConfig{}, fmt.Errorf("invalid --run %q: must be 1 to 16 letters or digits", f.run)
 	}
 	return bench.ProduceConfig{
 		Protocol: f.protocol, Topic: f.topic, Run: f.run, Size: int(f.size), Keys: f.keys, Records: f.records, Duration: f.duration,
@@ -143,11 +144,12 @@ func (a *app) consumeConfig(c *cobra.Command, f *benchFlags) (bench.ConsumeConfi
 	if err := topology.CheckName("group", f.group); err != nil {
 		return bench.ConsumeConfig{}, err
 	}
-	switch {
-	case f.members < 1 || f.members > 1000:
-		return bench.ConsumeConfig{}, fmt.Errorf("--members is %d; allowed are 1 to 1000", f.members)
-	case f.format != bench.Library && f.format != bench.PollBinary && f.format != bench.PollRecords:
-		return bench.ConsumeConfig{}, fmt.Errorf("--format is %q; allowed are client, binary, records", f.format)
+	if f.members < 1 || f.members > 1000 {
+		return bench.ConsumeConfig{}, fmt.Errorf("invalid --members %d: must be between 1 and 1000", f.members)
+	}
+	var err error
+	if f.format, err = units.ParseEnum(f.format, bench.Library, bench.PollBinary, bench.PollRecords); err != nil {
+		return bench.ConsumeConfig{}, fmt.Errorf("--format: %w", err)
 	}
 	config := bench.ConsumeConfig{Topic: f.topic, Group: f.group, Format: f.format, MaxByte: int(f.maxBytes), Servers: servers(a.broker)}
 	for range f.members {
@@ -244,7 +246,7 @@ func (a *app) measure(ctx context.Context, f *benchFlags, l load) error {
 	case ctx.Err() != nil:
 		return errInterrupted
 	case report.Stopped != "":
-		return errors.New("the load ended early: " + report.Stopped)
+		return errors.New("the benchmark stopped early: " + report.Stopped)
 	case report.Check != nil && !report.Check.OK:
 		return errCheckFailed
 	}

@@ -11,18 +11,17 @@ import (
 func (a *app) benchProduceCommand() *cobra.Command {
 	f := &benchFlags{}
 	c := &cobra.Command{
-		Use: "produce", Short: "Measure how fast records are acknowledged",
-		Long: `Send records and measure throughput and the latency of acknowledgements. Without
---rate each connection sends as soon as there is room in flight; with it records
-are sent when they are due, and latency counts from then.
+		Use: "produce", Short: "Measure produce throughput and latency",
+		Long: `Send records and measure throughput and acknowledgement latency. Without --rate,
+only --in-flight limits sending. With --rate, records are sent on a schedule and
+latency is measured from the scheduled time.
 
-Records go the way of programs with the Go client library, in batches straight to
-the leaders; --protocol binary is that of the published PolarStreams clients,
-http one record in each request, and ndjson --batch of them. Only the library
-sends what failed again.
+The default protocol is the Go client library, which sends batches directly to
+the leaders and is the only one that retries. "binary" is the protocol of the
+PolarStreams clients, "http" sends one record per request, and "ndjson" sends
+--batch records per request.
 
-Each key has one connection, so its records are stored in order; what a bench
-consume --check then finds.`,
+Each key uses one connection, so 'bench consume --check' can verify its order.`,
 		Example: `  broker bench produce --records 1000000 --size 1KiB --keys 100000
   broker bench produce --protocol binary --keys 100000
   broker bench produce --protocol http --size 100 --duration 10s
@@ -60,15 +59,13 @@ consume --check then finds.`,
 func (a *app) benchConsumeCommand() *cobra.Command {
 	f := &benchFlags{}
 	c := &cobra.Command{
-		Use: "consume", Short: "Measure how fast a group drains a topic, and check what it receives",
-		Long: `Drain a topic as a group and measure throughput; time runs from the first
-records to the last. With --records it ends after that many, and fails when they
-do not come; else at the end of the topic. Members are consumers of the Go client
-library, which fetch from each leader and commit by themselves; with --format
-binary or records they poll one broker, which asks the others.
+		Use: "consume", Short: "Measure consumer group throughput and verify records",
+		Long: `Consume a topic as a group and measure throughput from the first record to the
+last. The command stops at the end of the topic, or after --records records, and
+fails if fewer arrive. By default, members use the Go client library and fetch
+from each leader. With --format binary or records they poll a single broker.
 
---check holds each record against its key and number: every one exactly once,
-none out of order within its key.`,
+--check verifies that each record arrives exactly once and in order per key.`,
 		Example: `  broker bench consume --members 3
   broker bench produce -n 1000000 --keys 100000 --run r1 && broker bench consume --members 3 -n 1000000 --run r1 --check`,
 		Args: cobra.NoArgs,
@@ -78,13 +75,13 @@ none out of order within its key.`,
 			if err != nil {
 				return Usage(c, err)
 			}
-			from, err := parseStart(f.from, a.Now())
-			if err != nil || from.time != nil {
-				return usagef(c, "--from is %q; allowed are earliest, latest", f.from)
+			from, known := parseEnd(f.from)
+			if !known {
+				return usagef(c, "invalid --from %q: must be earliest or latest", f.from)
 			}
 			config.Records, config.Latest = f.records, from.latest
 			if f.run != "" && !f.check {
-				return usagef(c, "--run is for --check")
+				return usagef(c, "--run requires --check")
 			}
 			if f.check {
 				config.Checker = bench.NewChecker(f.run)
@@ -102,7 +99,7 @@ none out of order within its key.`,
 				return fmt.Sprintf("%.0f s  %s", s, rate.text("received", consumer.Records()))
 			}})
 			if err == nil && f.records > 0 && consumer.Records() < f.records && ctx.Err() == nil {
-				return fmt.Errorf("%d of %d records came", consumer.Records(), f.records)
+				return fmt.Errorf("received only %d of %d records", consumer.Records(), f.records)
 			}
 			return err
 		},
@@ -110,9 +107,9 @@ none out of order within its key.`,
 	f.registerCommon(c)
 	f.registerConsume(c, bench.Library, 1)
 	fs := c.Flags()
-	fs.Int64VarP(&f.records, "records", "n", 0, "end after this many records (default: at the end of the topic)")
+	fs.Int64VarP(&f.records, "records", "n", 0, "stop after this many records (default: at the end of the topic)")
 	fs.StringVar(&f.from, "from", "earliest", "where a new group starts: earliest or latest")
-	fs.BoolVar(&f.check, "check", false, "check that each record is there exactly once, in order per key")
+	fs.BoolVar(&f.check, "check", false, "verify that each record arrives exactly once and in order per key")
 	fs.StringVar(&f.run, "run", "", "check only records of this run")
 	completeFlag(c, "topic", a.completeTopics(0))
 	completeFlag(c, "group", a.completeGroups(0))
@@ -122,22 +119,20 @@ none out of order within its key.`,
 func (a *app) benchEndToEndCommand() *cobra.Command {
 	f := &benchFlags{}
 	c := &cobra.Command{
-		Use: "end-to-end", Aliases: []string{"e2e"}, Short: "Measure the way from produce to consume",
-		Long: `Send records at a rate, receive them as a group by long polls, and measure how
-long each takes from when it was due: to its acknowledgement, and to its
-consumer. It also checks that each acknowledged record is received exactly once.
+		Use: "end-to-end", Aliases: []string{"e2e"}, Short: "Measure end-to-end latency",
+		Long: `Send records at a fixed rate and consume them as a group with long polls. Measure
+the latency from each record's scheduled time to its acknowledgement and to its
+delivery, and verify that each acknowledged record arrives exactly once.
 
-As it stands a record is a request of the binary protocol, and a member polls one
-broker: what clients of other languages see. --protocol client --format client
-measures programs with the Go library, which goes to the leaders; at a low rate
-it has one record in each request too.`,
+By default each record is one binary-protocol request and members poll a single
+broker. Use --protocol client --format client to measure the Go client library.`,
 		Example: `  broker bench end-to-end --rate 500 --duration 10s
   broker bench end-to-end --protocol client --format client
   broker bench end-to-end --protocol http --rate 200 --records 2000 --size 100 --keys 50`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if f.rate <= 0 {
-				return usagef(c, "--rate says how many records a second to send")
+				return usagef(c, "--rate must be greater than 0")
 			}
 			produce, err := f.produceConfig(c)
 			if err != nil {

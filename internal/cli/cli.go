@@ -74,6 +74,7 @@ type app struct {
 	broker   string
 	timeout  time.Duration
 	patience time.Duration // how long what fails is tried again; 0 is for ever
+	warned   sync.Map      // keys of the warnings already printed
 	errMu    sync.Mutex    // guards writes to Err, and:
 	passing  bool          // the last line on it is one of status
 }
@@ -86,8 +87,9 @@ func (a *app) share(top *cobra.Command) {
 		broker = api.DefaultBroker
 	}
 	f := top.PersistentFlags()
-	f.StringVar(&a.broker, "broker", broker, "broker to talk to, `HOST:PORT` or URL, several with commas (SKEIN_BROKER)")
-	f.Var(newDurationFlag(&a.timeout, 15*time.Second), "timeout", "how long one request to the broker may take")
+	top.SetGlobalNormalizationFunc(flagAliases)
+	f.StringVarP(&a.broker, "broker", "b", broker, "comma-separated `HOST:PORT` addresses or URLs (alias --brokers, env SKEIN_BROKER)")
+	f.Var(newDurationFlag(&a.timeout, 15*time.Second), "timeout", "timeout for each request")
 }
 
 // endWithPipe makes a write to a closed pipe fail instead of ending the process, so that a member can leave its group, and takes
@@ -113,7 +115,7 @@ func endWithPipe(c *cobra.Command) {
 
 // client makes the client that the flags ask for.
 func (a *app) client(c *cobra.Command) (*api.Client, error) {
-	client, err := api.New(api.Config{Brokers: a.broker, Timeout: a.timeout})
+	client, err := api.New(api.Config{Brokers: a.broker, Timeout: a.timeout, Warn: a.warn})
 	if err != nil {
 		return nil, usagef(c, "--broker: %w", err)
 	}
@@ -137,6 +139,32 @@ func (a *app) note(format string, args ...any) {
 	defer a.errMu.Unlock()
 	a.clear()
 	fmt.Fprintf(a.Err, format+"\n", args...)
+}
+
+// warn prints a warning to stderr, unless the same text has been printed before.
+func (a *app) warn(text string) { a.warnOnce(text, text) }
+
+// warnOnce prints only the first warning with a given key.
+func (a *app) warnOnce(key, text string) {
+	if _, repeated := a.warned.LoadOrStore(key, true); !repeated {
+		a.note("Warning: %s", text)
+	}
+}
+
+// open opens an input file; "-" is stdin.
+func (a *app) open(name string) (io.ReadCloser, error) {
+	if name == "-" {
+		return io.NopCloser(a.In), nil
+	}
+	return os.Open(name)
+}
+
+// inputName is the name of an input file in messages.
+func inputName(name string) string {
+	if name == "-" {
+		return "stdin"
+	}
+	return name
 }
 
 // status shows a line on a terminal that the next one takes the place of; "" takes it away.

@@ -21,7 +21,7 @@ import (
 var errNotReady = errors.New("not every broker is ready")
 
 func (a *app) clusterCommand() *cobra.Command {
-	return Group("cluster", "Look at the cluster, and after it", `The cluster as the broker sees it that is asked, and as the others tell it.`,
+	return Group("cluster", "Inspect and manage the cluster", `Inspect and manage the cluster. State is reported by the contacted broker.`,
 		a.clusterStatusCommand(), a.clusterRingCommand(), a.clusterGenerationsCommand(), a.clusterVerifyCommand(), a.clusterPlanCommand(),
 		a.clusterRecoverCommand(), a.clusterUpgradeCommand())
 }
@@ -29,11 +29,10 @@ func (a *app) clusterCommand() *cobra.Command {
 func (a *app) clusterStatusCommand() *cobra.Command {
 	var v view
 	c := &cobra.Command{
-		Use: "status", Short: "Show the brokers, who leads what, and how the replicas stand",
-		Long: `Show the brokers of the cluster, whether each is ready and why not, who leads
-each range of the ring, which replicas are in step and by how much the others lag,
-and the disk of the broker that is asked. The command fails when the broker does
-not answer or one is not ready, so it can serve as a health check.`,
+		Use: "status", Short: "Show brokers, leaders and replica state",
+		Long: `Show each broker's readiness, each range's leader and replica lag, and the disk
+usage of the contacted broker. The exit code is 1 if that broker is unreachable
+or any broker is not ready.`,
 		Example: `  broker cluster status
   broker cluster status --watch
   broker cluster status --json | jq .storage.free`,
@@ -63,10 +62,10 @@ not answer or one is not ready, so it can serve as a health check.`,
 func (a *app) clusterRingCommand() *cobra.Command {
 	var v view
 	c := &cobra.Command{
-		Use: "ring", Short: "Show the ranges of the ring: who leads each, since when and why",
-		Long: `Show the ranges of the ring, in order: the tokens that each begins and ends with,
-its leader and followers, the version of the generation, since when it is led so, and
-why the generation began (genesis, failover, return, restart, goodbye, new disk).`,
+		Use: "ring", Short: "Show the ring's ranges and their leaders",
+		Long: `Show each range in ring order: its tokens, leader and followers, and the version,
+age and cause of its current generation (genesis, failover, return, restart,
+goodbye or new disk).`,
 		Example: `  broker cluster ring
   broker cluster ring --watch --json`,
 		Args: cobra.NoArgs,
@@ -96,10 +95,10 @@ func (a *app) clusterGenerationsCommand() *cobra.Command {
 		token, key string
 	)
 	c := &cobra.Command{
-		Use: "generations", Short: "Show who led a token or key before, and why that changed",
-		Long: `Show the generations that covered a token or a partition key, oldest first: their
-parents, leader and followers, when and by whom they were decided, and why. Without
-a token or key, those of the whole ring.`,
+		Use: "generations", Short: "Show the leadership history of a token or key",
+		Long: `Show the generations that covered a token or partition key, oldest first, with
+their parents, leader, followers, time, deciding broker and cause. Without --token
+or --key, show the generations of the whole ring.`,
 		Example: `  broker cluster generations --key customer-17
   broker cluster generations --token -3074457345618258603 --json`,
 		Args: cobra.NoArgs,
@@ -113,8 +112,8 @@ a token or key, those of the whole ring.`,
 			})
 		}),
 	}
-	c.Flags().StringVar(&token, "token", "", "a place on the ring")
-	c.Flags().StringVar(&key, "key", "", "a partition key")
+	c.Flags().StringVar(&token, "token", "", "show only generations that cover this token")
+	c.Flags().StringVar(&key, "key", "", "show only generations that cover this partition key")
 	c.MarkFlagsMutuallyExclusive("token", "key")
 	v.flags(c, time.Second)
 	return c
@@ -166,14 +165,14 @@ func replicasText(r api.Range) string {
 		case p.Role == "leader":
 			text += " leads"
 		case !p.Connected:
-			text += " is away"
+			text += " disconnected"
 		case p.InStep:
-			text += " in step"
+			text += " in sync"
 		default:
 			text += fmt.Sprintf(" lags %d records, %s", p.LagRecords, formatBytes(p.LagBytes))
 		}
 		if p.Missing > 0 {
-			text += fmt.Sprintf(" (fetches %d older ones)", p.Missing)
+			text += fmt.Sprintf(" (repairing %d older records)", p.Missing)
 		}
 		texts = append(texts, text)
 	}
@@ -186,9 +185,9 @@ func replicasText(r api.Range) string {
 func (a *app) describeCluster(cluster api.Cluster) error {
 	out := bufio.NewWriter(a.Out)
 	s := cluster.Storage
-	disk := fmt.Sprintf("%s free, of which %s are kept back from produce", formatBytes(s.Free), formatBytes(s.Reserve))
+	disk := fmt.Sprintf("%s free, including %s reserved", formatBytes(s.Free), formatBytes(s.Reserve))
 	if s.Full {
-		disk += "; FULL: produce is refused until there is room"
+		disk += "; FULL: writes are rejected until space is freed"
 	}
 	about := [][2]string{
 		{"Cluster", cluster.ID}, {"Brokers", strconv.Itoa(cluster.Size)}, {"Epoch", strconv.FormatInt(cluster.Epoch, 10)},
@@ -198,7 +197,7 @@ func (a *app) describeCluster(cluster api.Cluster) error {
 		about = append(about, [2]string{"Upgrade", fmt.Sprintf(`feature level %d of %d; run "broker cluster upgrade" once all brokers are updated`, l.Active, l.Supported)})
 	}
 	if cluster.Waits != "" {
-		about[0] = [2]string{"Cluster", "not begun yet, it waits for " + cluster.Waits}
+		about[0] = [2]string{"Cluster", "not formed yet; waiting for " + cluster.Waits}
 	}
 	if err := fields(out, about...); err != nil {
 		return err

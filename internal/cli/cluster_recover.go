@@ -22,14 +22,14 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		asJSON bool
 	)
 	c := &cobra.Command{
-		Use: "recover", Short: "Go on without disks that are lost for good, where a majority is gone",
-		Long: `Ranges that have lost the majority of their replicas take no writes until these are
-back. When their disks are lost for good, this command lets the replicas that are left
-go on without them. Records that only the lost disks held are lost.
+		Use: "recover", Short: "Recover ranges that have permanently lost their quorum",
+		Long: `A range that has lost a majority of its replicas rejects writes until they return.
+If their disks are permanently lost, this command resumes the range on the
+surviving replicas. Records stored only on the lost disks are lost.
 
-Without --lost it changes nothing: it shows which replicas are away, what would be lost,
-and the command that confirms it, which names ordinal and disk of each. Those disks can
-never take part again; start their brokers with empty data folders.`,
+Without --lost it changes nothing: it shows the unavailable replicas, the expected
+data loss and the command to confirm. A disk declared lost can never rejoin;
+restart its broker with an empty data directory.`,
 		Example: `  broker cluster recover
   broker cluster recover --lost 1=5f0c6e5e-0f0b-4f39-9d0e-6f9d2f6a1c11 --lost 2=0b7f3a52-77a1-4b8e-8f37-52a3c6de90aa`,
 		Args: cobra.NoArgs,
@@ -39,7 +39,7 @@ never take part again; start their brokers with empty data folders.`,
 				return Usage(c, err)
 			}
 			if margin < 0 {
-				return usagef(c, "--margin %d; allowed are 0 and more", margin)
+				return usagef(c, "invalid --margin %d: must not be negative", margin)
 			}
 			client, err := a.client(c)
 			if err != nil {
@@ -63,7 +63,7 @@ never take part again; start their brokers with empty data folders.`,
 			if err := describeLosses(a.Err, losses); err != nil {
 				return err
 			}
-			if err := a.confirm(ctx, yes, "Give these disks up for good?"); err != nil {
+			if err := a.confirm(ctx, yes, "Declare these disks permanently lost?"); err != nil {
 				return err
 			}
 			done, err := client.Recover(ctx, replicas, margin)
@@ -73,14 +73,14 @@ never take part again; start their brokers with empty data folders.`,
 			if asJSON {
 				return a.printJSON(done)
 			}
-			_, err = fmt.Fprintf(a.Out, "%d ranges are being closed and go on with the replicas that are left; 'broker cluster status' shows them.\n"+
-				"Start the brokers of the lost disks with empty data folders, then check with 'broker cluster verify'.\n", len(done.Ranges))
+			_, err = fmt.Fprintf(a.Out, "Recovering %d ranges on the surviving replicas; check progress with 'broker cluster status'.\n"+
+				"Restart the affected brokers with empty data directories, then run 'broker cluster verify'.\n", len(done.Ranges))
 			return err
 		},
 	}
-	c.Flags().StringSliceVar(&lost, "lost", nil, "`ORDINAL=DISK` of a replica whose disk is lost for good; once for each")
-	c.Flags().Int64Var(&margin, "margin", 0, "offsets to leave out in each log above all that is known, so that none is given twice; 0: 1,000,000")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	c.Flags().StringSliceVar(&lost, "lost", nil, "`ORDINAL=DISK` of a permanently lost replica (repeatable)")
+	c.Flags().Int64Var(&margin, "margin", 0, "offset gap that prevents offset reuse (default 1000000)")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }
@@ -92,7 +92,7 @@ func parseLost(texts []string) ([]topology.Replica, error) {
 		n, err := strconv.ParseUint(ordinal, 10, 31)
 		id, idErr := uuid.Parse(disk)
 		if err != nil || idErr != nil {
-			return nil, fmt.Errorf("--lost %q; allowed is ORDINAL=DISK, as 'broker cluster recover' shows it", text)
+			return nil, fmt.Errorf("invalid --lost %q: expected ORDINAL=DISK, as printed by 'broker cluster recover'", text)
 		}
 		list = append(list, topology.Replica{Ordinal: topology.Ordinal(n), Disk: id})
 	}
@@ -104,7 +104,7 @@ func (a *app) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) err
 	if len(losses) == 0 {
 		text := "Every range has a majority of its replicas: there is nothing to recover."
 		if len(away) > 0 {
-			text += "\nA broker that lost its disk is started with an empty data folder; the others make it whole again."
+			text += "\nRestart a broker that lost its disk with an empty data directory; it is repaired from the other replicas."
 		}
 		_, err := fmt.Fprintln(a.Out, text)
 		return err
@@ -113,7 +113,7 @@ func (a *app) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) err
 	if err := describeLosses(out, losses); err != nil {
 		return err
 	}
-	fmt.Fprint(out, "\nNothing was changed. If any of these disks can come back, start its broker instead. If they are lost for good:\n\n  broker cluster recover")
+	fmt.Fprint(out, "\nNothing was changed. If any of these disks can be restored, start its broker instead. If they are permanently lost, run:\n\n  broker cluster recover")
 	if a.broker != a.Getenv("SKEIN_BROKER") && a.broker != api.DefaultBroker {
 		fmt.Fprint(out, " --broker ", a.broker)
 	}
@@ -126,15 +126,15 @@ func (a *app) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) err
 
 func describeLosses(out io.Writer, losses []upkeep.Loss) error {
 	if len(losses) == 0 {
-		_, err := fmt.Fprintln(out, "No range loses its majority by this; the disks are only shut out.")
+		_, err := fmt.Fprintln(out, "No range loses its quorum; the disks are only barred from rejoining.")
 		return err
 	}
 	t := newTable("RANGE", "LEFT", ">LOGS", ">KNOWN TO BE LOST", "THEN")
 	for _, l := range losses {
-		then := "goes on"
+		then := "resumes"
 		switch {
 		case len(l.Left) == 0:
-			then = "nothing can be done: no replica is left"
+			then = "unrecoverable: no surviving replica"
 		case len(l.Absent) > 0:
 			then = "waits for " + ordinalsOf(l.Absent)
 		}
@@ -143,7 +143,7 @@ func describeLosses(out io.Writer, losses []upkeep.Loss) error {
 	if err := t.write(out); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(out, "Records that nobody left has heard of are lost too: those that were acknowledged last.")
+	_, err := fmt.Fprintln(out, "Recently acknowledged records that no surviving replica knows about are also lost.")
 	return err
 }
 

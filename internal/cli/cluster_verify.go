@@ -11,7 +11,7 @@ import (
 )
 
 // errFindings makes cluster verify fail when something is wrong.
-var errFindings = errors.New("the cluster is not whole")
+var errFindings = errors.New("cluster verification failed")
 
 func (a *app) clusterVerifyCommand() *cobra.Command {
 	var (
@@ -21,19 +21,18 @@ func (a *app) clusterVerifyCommand() *cobra.Command {
 		wait   time.Duration
 	)
 	c := &cobra.Command{
-		Use: "verify", Short: "Check that the cluster is whole: ring, generations, and every copy of every record",
-		Long: `Check a cluster that works: that its brokers agree, that the ranges cover the ring
-and are open at a majority of their replicas, and that every record that is kept is on
-all of them, the same everywhere. For that the brokers read their logs, one piece at a
-time and not faster than --rate; no record is moved. What is wrong is printed with what
-to do about it, and the exit status is 1.`,
+		Use: "verify", Short: "Verify the ring, generations and replica consistency",
+		Long: `Verify that the brokers agree, that the ranges cover the ring and have a quorum,
+and that all replicas hold identical copies of every retained record. Brokers
+checksum their logs at no more than --rate; no records are transferred. Each
+problem is printed with a remedy, and the exit code is 1 if there are any.`,
 		Example: `  broker cluster verify
   broker cluster verify --quick
   broker cluster verify --rate 200MiB --json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if rate < 1<<10 {
-				return usagef(c, "--rate %s is too low; allowed are 1KiB and more", formatBytes(rate))
+				return usagef(c, "invalid --rate %s: must be at least 1KiB", formatBytes(rate))
 			}
 			client, err := a.client(c)
 			if err != nil {
@@ -64,9 +63,9 @@ to do about it, and the exit status is 1.`,
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	c.Flags().BoolVar(&quick, "quick", false, "check brokers, ring and generations only, and read no records")
-	c.Flags().Var(newBytesFlag(&rate, 64<<20), "rate", "bytes a second that the brokers read for it, all together")
-	c.Flags().Var(newDurationFlag(&wait, 5*time.Second), "wait", "how long to look again at what may pass by itself, as a change of leaders")
+	c.Flags().BoolVar(&quick, "quick", false, "check only brokers, ring and generations; do not read records")
+	c.Flags().Var(newBytesFlag(&rate, 64<<20), "rate", "total read rate of all brokers, in bytes per second")
+	c.Flags().Var(newDurationFlag(&wait, 5*time.Second), "wait", "how long to retry transient failures, such as a leader change")
 	return c
 }
 
@@ -87,11 +86,11 @@ func (a *app) describeReport(r *upkeep.Report, quick bool) error {
 	}
 	switch n := len(r.Findings); n {
 	case 0:
-		fmt.Fprint(out, ". All is well.\n")
+		fmt.Fprint(out, ". No problems found.\n")
 	case 1:
-		fmt.Fprint(out, ". 1 thing is wrong.\n")
+		fmt.Fprint(out, ". 1 problem found.\n")
 	default:
-		fmt.Fprintf(out, ". %d things are wrong.\n", n)
+		fmt.Fprintf(out, ". %d problems found.\n", n)
 	}
 	return out.Flush()
 }

@@ -3,7 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -37,53 +36,11 @@ func usagef(c *cobra.Command, format string, args ...any) error {
 func Finish(root *cobra.Command) {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return Usage(c, flagError(err)) })
-	root.SetUsageFunc(usage)
+	root.SetUsageTemplate(strings.NewReplacer(
+		".FlagUsages", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth),
+		"{{if .Runnable}}", "{{if not .HasAvailableSubCommands}}", // a Group runs only to show its help
+	).Replace(root.UsageTemplate()))
 	finishArgs(root)
-}
-
-// usage writes how c is used. It is no template of cobra's: with one in the program the linker keeps each method there is, a fifth of its size.
-func usage(c *cobra.Command) error {
-	var b strings.Builder
-	part := func(title, text string) {
-		if text = strings.TrimRight(text, "\n "); text != "" {
-			fmt.Fprintf(&b, "\n%s\n%s\n", title, text)
-		}
-	}
-	if line := "Usage:\n  "; c.HasAvailableSubCommands() { // a Group runs only to show its help
-		fmt.Fprintf(&b, "%s%s [command]\n", line, c.CommandPath())
-	} else {
-		fmt.Fprintf(&b, "%s%s\n", line, c.UseLine())
-	}
-	if len(c.Aliases) > 0 {
-		part("Aliases:", "  "+c.NameAndAliases())
-	}
-	part("Examples:", c.Example)
-	for _, g := range c.Groups() {
-		part(g.Title, subcommands(c, g.ID))
-	}
-	title := "Available Commands:"
-	if len(c.Groups()) > 0 {
-		title = "Additional Commands:"
-	}
-	part(title, subcommands(c, ""))
-	part("Flags:", c.LocalFlags().FlagUsagesWrapped(helpWidth))
-	part("Global Flags:", c.InheritedFlags().FlagUsagesWrapped(helpWidth))
-	if c.HasAvailableSubCommands() {
-		fmt.Fprintf(&b, "\nUse \"%s [command] --help\" for more information about a command.\n", c.CommandPath())
-	}
-	_, err := io.WriteString(c.OutOrStderr(), b.String())
-	return err
-}
-
-// subcommands lists those of a group of c, a line each.
-func subcommands(c *cobra.Command, group string) string {
-	var b strings.Builder
-	for _, sub := range c.Commands() {
-		if sub.GroupID == group && (sub.IsAvailableCommand() || sub.Name() == "help") {
-			fmt.Fprintf(&b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
-		}
-	}
-	return b.String()
 }
 
 func finishArgs(c *cobra.Command) {
@@ -111,11 +68,11 @@ func flagError(err error) error {
 	case !errors.As(cause, &number):
 		return fmt.Errorf("--%s: %w", wrong.GetFlag().Name, cause)
 	case number.Func == "ParseBool":
-		return fmt.Errorf("--%s is %q; allowed are true and false", wrong.GetFlag().Name, wrong.GetValue())
+		return fmt.Errorf("invalid --%s %q: must be true or false", wrong.GetFlag().Name, wrong.GetValue())
 	case errors.Is(cause, strconv.ErrRange):
-		return fmt.Errorf("--%s is %s, which is too large", wrong.GetFlag().Name, wrong.GetValue())
+		return fmt.Errorf("invalid --%s %s: out of range", wrong.GetFlag().Name, wrong.GetValue())
 	}
-	return fmt.Errorf("--%s is %q, which is no number", wrong.GetFlag().Name, wrong.GetValue())
+	return fmt.Errorf("invalid --%s %q: not a valid number", wrong.GetFlag().Name, wrong.GetValue())
 }
 
 // argsError says which arguments c takes, as its usage line names them.
@@ -123,11 +80,11 @@ func argsError(c *cobra.Command, args []string) error {
 	_, takes, _ := strings.Cut(c.Use, " ")
 	switch {
 	case takes == "" || strings.HasPrefix(takes, "-"):
-		return fmt.Errorf("%q is too much: '%s' takes flags only", args[0], c.CommandPath())
+		return fmt.Errorf("unexpected argument %q: '%s' takes only flags", args[0], c.CommandPath())
 	case len(args) == 0:
-		return fmt.Errorf("%s is missing: '%s %s'", strings.Trim(strings.Fields(takes)[0], "."), c.CommandPath(), takes)
+		return fmt.Errorf("missing argument %s; usage: %s %s", strings.Trim(strings.Fields(takes)[0], "."), c.CommandPath(), takes)
 	}
-	return fmt.Errorf("%q is too much: '%s %s'", args[len(args)-1], c.CommandPath(), takes)
+	return fmt.Errorf("unexpected argument %q; usage: %s %s", args[len(args)-1], c.CommandPath(), takes)
 }
 
 // Group makes a command that only holds others: alone it shows its help, with anything unknown it fails.

@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/cli/api"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
 
@@ -23,6 +24,7 @@ type consumeFlags struct {
 	group      string
 	id         string
 	from       string
+	beginning  bool
 	offset     string
 	partitions []int
 	number     int64
@@ -36,40 +38,37 @@ func (a *app) consumeCommand() *cobra.Command {
 	var f consumeFlags
 	c := &cobra.Command{
 		Use:   "consume TOPIC...",
-		Short: "Read records, as a member of a group or by offset",
-		Long: `Read records of topics and print them, one a line.
+		Short: "Consume records in a consumer group or by offset",
+		Long: `Print the records of one or more topics, one per line.
 
-With --group the command is a member of a consumer group: the members share the
-partitions, and the group goes on where it stopped. What is printed is
-committed soon after, not before, so nothing is skipped; after a crash of this
-command or of a broker some records may be printed again. --from says where a
-group starts that has no position yet.
+With --group, the command joins a consumer group and resumes from its committed
+offsets; --from applies only where there are none. Offsets are committed after
+records are printed, so a crash can repeat records but does not skip them.
 
-Without --group it reads the partitions directly and leaves no trace. --from, or
---offset, says where to start; what is stored already comes in the order of its
-timestamps, and records of one partition always in order.
+Without --group, it reads the partitions directly from --from or --offset and
+commits nothing. Existing records are merged by timestamp, and each partition
+stays in order.
 
-The command ends at the end of the topics, or after -n records; with --follow it
-waits for more. Ctrl-C commits what was printed, and leaves the group. Brokers
-that are away are waited for; stderr says so.
+The command exits at the end of the topics or after -n records; --follow waits
+for new records. Ctrl-C commits the printed records and leaves the group.
 
-In --format stand
+Format placeholders:
 
-  %v %s  value               %K %S  length of key, value (-1: null)
-  %k     key                 %R     length of value, 4 bytes big-endian
-  %t     topic               %T     timestamp, ms since the epoch
-  %p     partition           %h     headers, a=b,c=d
-  %o     offset              %% \n \t \xNN  these characters`,
-		Example: `  # All that is there
+  %v %s  value               %K %S  key length, value length (-1 for null)
+  %k     key                 %R     value length as 4 big-endian bytes
+  %t     topic               %T     timestamp in epoch milliseconds
+  %p     partition           %h     headers, as a=b,c=d
+  %o     offset              %% \n \t \xNN  literal characters`,
+		Example: `  # Print all records
   broker consume orders
 
-  # As a group: go on where it stopped, and wait for more
+  # Resume a consumer group and wait for new records
   broker consume orders --group billing --follow
 
-  # The last ten records of partition 3, and what comes
+  # Tail partition 3, starting with its last ten records
   broker consume orders -p 3 --offset -10 --follow
 
-  # The last quarter of an hour, as JSON lines
+  # The last 15 minutes, as JSON lines
   broker consume orders --from 15m --json | jq .value.total
 
   # Five records with key, partition and offset
@@ -84,16 +83,17 @@ In --format stand
 		ValidArgsFunction: a.completeTopics(0),
 	}
 	fs := c.Flags()
-	fs.StringVarP(&f.group, "group", "g", "", "consumer group to be a member of")
-	fs.StringVar(&f.id, "consumer-id", "", "name of this member (default: one of its own)")
-	fs.StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, a time (RFC 3339, or ms since the epoch), or a duration ago (15m)")
-	fs.StringVarP(&f.offset, "offset", "o", "", "offset to start at in each partition, earliest or latest; -N is N before its end (without --group)")
+	fs.StringVarP(&f.group, "group", "g", "", "consumer group to join")
+	fs.StringVar(&f.id, "consumer-id", "", "consumer id within the group (default: generated)")
+	fs.StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, a time (RFC 3339, a date, epoch milliseconds) or a duration before now (15m)")
+	fs.BoolVar(&f.beginning, "from-beginning", false, "same as --from earliest")
+	fs.StringVarP(&f.offset, "offset", "o", "", "start offset in each partition: N, -N (from the end), earliest or latest (without --group)")
 	fs.IntSliceVarP(&f.partitions, "partition", "p", nil, "read only these partitions (without --group)")
-	fs.Int64VarP(&f.number, "num", "n", 0, "end after this many records (default: no limit)")
-	fs.BoolVar(&f.follow, "follow", false, "wait for more at the end")
+	fs.Int64VarP(&f.number, "num", "n", 0, "exit after this many records (default: no limit)")
+	fs.BoolVar(&f.follow, "follow", false, "keep waiting for new records")
 	fs.BoolVar(&f.json, "json", false, "print each record as a JSON object on one line")
-	fs.StringVarP(&f.format, "format", "f", "", `print each record in this form, see above`)
-	fs.IntVar(&f.maxRecords, "max-records", 1000, "with a group: most records printed before they are committed")
+	fs.StringVarP(&f.format, "format", "f", "", `format string for each record (see the placeholders above)`)
+	fs.IntVar(&f.maxRecords, "max-records", 1000, "maximum records per poll and commit (with --group)")
 	completeFlag(c, "group", a.completeGroups(0))
 	completeFlag(c, "from", words("earliest", "latest"))
 	completeFlag(c, "offset", words("earliest", "latest"))
@@ -119,15 +119,10 @@ func (s start) String() string {
 	return "earliest"
 }
 
-// parseEnd reads the words for the two ends of a topic.
+// parseEnd parses earliest, latest and their synonyms.
 func parseEnd(s string) (_ start, known bool) {
-	switch strings.ToLower(s) {
-	case "earliest", "start", "beginning":
-		return start{}, true
-	case "latest", "end":
-		return start{latest: true}, true
-	}
-	return start{}, false
+	end, err := units.ParseEnum(s, units.Earliest, units.Latest)
+	return start{latest: end == units.Latest}, err == nil
 }
 
 // parseOffset reads --offset.
@@ -137,19 +132,19 @@ func parseOffset(s string) (start, error) {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		return start{}, fmt.Errorf("%q is no offset: give a number, -N for N before the end, earliest or latest; --from takes times", s)
+		return start{}, fmt.Errorf("invalid offset %q: use N, -N (from the end), earliest or latest; use --from for times", s)
 	}
 	return start{offset: &n}, nil
 }
 
-// parseStart reads --from.
-func parseStart(s string, now time.Time) (start, error) {
+// parseStart parses --from.
+func (a *app) parseStart(s string) (start, error) {
 	if end, known := parseEnd(s); known {
 		return end, nil
 	}
-	t, err := parseTimestamp(s, now)
+	t, err := a.timeFlag("from", s)
 	if err != nil {
-		return start{}, fmt.Errorf("%q is not earliest, latest or a time: give for example 2026-03-01T08:00:00Z, 1772352000000 (ms since the epoch) or 15m (that long ago)", s)
+		return start{}, fmt.Errorf("%w; earliest and latest are also accepted", err)
 	}
 	return start{time: &t}, nil
 }
@@ -183,10 +178,6 @@ func (a *app) consume(c *cobra.Command, f consumeFlags, topics []string) error {
 		return err
 	}
 	defer r.client.Close()
-	if r.lib, err = a.library(c); err != nil {
-		return err
-	}
-	defer r.lib.Close()
 	ctx := c.Context()
 
 	if f.group != "" {
@@ -214,7 +205,7 @@ func (a *app) consume(c *cobra.Command, f consumeFlags, topics []string) error {
 		return explain(err, what)
 	}
 	if f.number > 0 && r.seen < f.number && ctx.Err() == nil {
-		a.note("The end is reached after %d of %d records; --follow waits for more.", r.seen, f.number)
+		a.note("Reached the end after %d of %d records; use --follow to wait for more.", r.seen, f.number)
 	}
 	return nil
 }
@@ -236,15 +227,15 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 	}
 	switch {
 	case f.group != "" && (f.offset != "" || len(f.partitions) > 0):
-		return nil, errors.New("--offset and --partition read without a group; move a group with 'broker groups seek'")
+		return nil, errors.New("--offset and --partition cannot be used with --group; use 'broker groups seek'")
 	case f.group == "" && f.id != "":
-		return nil, errors.New("--consumer-id names a member of a group; give --group too")
+		return nil, errors.New("--consumer-id requires --group")
 	case f.json && f.format != "":
-		return nil, errors.New("--json and --format exclude each other")
+		return nil, errors.New("--json and --format are mutually exclusive")
 	case f.number < 0:
-		return nil, fmt.Errorf("-n is %d; give 1 or more, or leave it out for no limit", f.number)
+		return nil, fmt.Errorf("invalid --num %d: must not be negative", f.number)
 	case f.maxRecords < 1:
-		return nil, fmt.Errorf("--max-records is %d; give 1 or more", f.maxRecords)
+		return nil, fmt.Errorf("invalid --max-records %d: must be at least 1", f.maxRecords)
 	}
 	if f.group != "" {
 		if err := topology.CheckName("group", f.group); err != nil {
@@ -258,13 +249,16 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 	}
 	r := &consumer{app: a, flags: f, topics: topics, form: appendLine, out: bufio.NewWriterSize(a.Out, 64<<10)}
 	var err error
-	if r.start, err = parseStart(f.from, a.Now()); err != nil {
-		return nil, fmt.Errorf("--from: %w", err)
+	if r.start, err = a.parseStart(f.from); err != nil {
+		return nil, err
 	}
 	if f.offset != "" {
 		if r.start, err = parseOffset(f.offset); err != nil {
 			return nil, fmt.Errorf("--offset: %w", err)
 		}
+	}
+	if f.beginning && r.start != (start{}) {
+		return nil, errors.New("--from-beginning conflicts with the given --from or --offset")
 	}
 	if f.json {
 		r.form = appendJSON

@@ -87,10 +87,10 @@ func (c *committer) run() {
 			switch {
 			case err == nil, errors.Is(err, client.ErrClosed):
 			case errors.Is(err, client.ErrNotWritten) && !errors.Is(err, client.ErrUnavailable):
-				c.app.note("Some records that were printed come again: %s", firstLine(plain(err)))
+				c.app.note("Some printed records will be redelivered: %s", firstLine(plain(err)))
 			default:
 				c.putBack(list) // for the next commit, with what is printed until then
-				c.app.note("What was printed is not committed yet: %s", firstLine(plain(err)))
+				c.app.note("Printed records are not committed yet: %s", firstLine(plain(err)))
 			}
 			if err != nil {
 				break

@@ -48,8 +48,13 @@ func (r *consumer) readDirect(ctx context.Context) error {
 		return err
 	}
 	if r.flags.follow && len(readers) > maxFollowed {
-		return fmt.Errorf("--follow takes at most %d partitions without a group, these are %d; name some with --partition, or give --group", maxFollowed, len(readers))
+		return fmt.Errorf("--follow without a group is limited to %d partitions, got %d; use --partition or --group", maxFollowed, len(readers))
 	}
+	// A partition is read by several calls of Read, whose offsets must all refer to one topic.
+	if r.lib, err = r.library(client.Config{ClusterID: r.client.ClusterID(), PinTopics: true}); err != nil {
+		return err
+	}
+	defer r.lib.Close()
 	if err := r.merge(ctx, readers); err != nil {
 		return err
 	}
@@ -70,7 +75,7 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 		wanted := map[int]bool{}
 		for _, p := range r.flags.partitions {
 			if p < 0 || p >= info.Partitions {
-				return nil, fmt.Errorf("topic %s has no partition %d; it has 0 to %d", topic, p, info.Partitions-1)
+				return nil, fmt.Errorf("topic %s has no partition %d; valid partitions are 0 to %d", topic, p, info.Partitions-1)
 			}
 			wanted[p] = true
 		}
@@ -108,7 +113,7 @@ func (p *partitionReader) begin(ctx context.Context, log api.LogInfo) error {
 		}
 		offset := min(max(*s.offset, log.Start), log.HighWatermark)
 		if offset != *s.offset {
-			p.r.note("Partition %d of %s %s; reading begins at %d.", log.Partition, p.topic, extent(log), offset)
+			p.r.note("Partition %d of %s %s; starting at offset %d.", log.Partition, p.topic, extent(log), offset)
 		}
 		p.from = client.FromOffset(offset)
 	}
@@ -133,9 +138,9 @@ func (p *partitionReader) bounds(ctx context.Context, log *api.LogInfo, offset i
 // extent says which offsets a log has.
 func extent(log api.LogInfo) string {
 	if log.Start == log.HighWatermark {
-		return fmt.Sprintf("has no records, the next is %d", log.HighWatermark)
+		return fmt.Sprintf("is empty (next offset %d)", log.HighWatermark)
 	}
-	return fmt.Sprintf("has the offsets %d to %d", log.Start, log.HighWatermark-1)
+	return fmt.Sprintf("has offsets %d to %d", log.Start, log.HighWatermark-1)
 }
 
 // open begins to read what is stored already, unless that is nothing.

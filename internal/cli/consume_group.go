@@ -43,6 +43,10 @@ func (r *consumer) readGroup(ctx context.Context) (err error) {
 	if r.flags.follow {
 		config.MaxWait = followWait
 	}
+	if r.lib, err = r.library(client.Config{ClusterID: r.client.ClusterID()}); err != nil {
+		return err
+	}
+	defer r.lib.Close()
 	k, err := r.lib.Consumer(config)
 	if err != nil {
 		return err
@@ -71,7 +75,7 @@ func (r *consumer) checkTopics(ctx context.Context) error {
 		_, _, err := r.client.Topic(ctx, topic)
 		switch {
 		case err != nil && api.StatusOf(err) == http.StatusNotFound && r.flags.follow:
-			r.note("Topic %s does not exist yet; its records come once it does.", topic)
+			r.note("Topic %s does not exist yet; waiting for it.", topic)
 		case err != nil && api.StatusOf(err) == http.StatusNotFound:
 			return &noTopic{topic, err}
 		case err != nil:
@@ -154,14 +158,14 @@ func (r *consumer) atEnd(ctx context.Context, dry time.Time) (bool, error) {
 	}
 	switch {
 	case own == 0 && others > 0:
-		r.note("Nothing to read: the other members of the group have all partitions; see 'broker groups describe %s'.", r.flags.group)
+		r.note("Nothing to read: all partitions are assigned to other members; see 'broker groups describe %s'.", r.flags.group)
 	case behind > 0 && time.Since(dry) < endPatience:
 		return false, nil
 	case behind > 0:
-		return true, fmt.Errorf("%d records are there and did not come within %s; see 'broker groups describe %s' and 'broker cluster status'",
+		return true, fmt.Errorf("%d pending records were not delivered within %s; see 'broker groups describe %s' and 'broker cluster status'",
 			behind, formatDuration(endPatience), r.flags.group)
 	case retries > 0:
-		r.note("%d records that were refused wait to be delivered again; --follow waits for them.", retries)
+		r.note("%d nacked records await redelivery; use --follow to wait for them.", retries)
 	}
 	return true, nil
 }
@@ -172,10 +176,10 @@ func (r *consumer) leave(ctx context.Context, k *client.Consumer, commits *commi
 	defer cancel()
 	var failed error
 	if err := commits.close(ctx); err != nil {
-		failed = fmt.Errorf("the last records printed are not committed, and will come again: %w", plain(err))
+		failed = fmt.Errorf("the last printed records were not committed and will be redelivered: %w", plain(err))
 	}
 	if err := k.Close(ctx); err != nil && failed == nil {
-		r.note("Leaving the group failed, the brokers will notice after a while: %s", firstLine(plain(err)))
+		r.note("Could not leave the group; the session will time out: %s", firstLine(plain(err)))
 	}
 	return failed
 }
@@ -197,7 +201,7 @@ func (r *consumer) startGroup(ctx context.Context) error {
 	}
 	for _, topic := range r.topics {
 		if placed[topic] {
-			r.note("Group %s has positions on %s already and goes on there; --from is for a new group. Move it with 'broker groups seek'.", r.flags.group, topic)
+			r.note("Group %s has committed offsets on %s, so --from is ignored. Use 'broker groups seek' to reset them.", r.flags.group, topic)
 			continue
 		}
 		seek := topology.SeekRequest{Topic: topic, To: topology.SeekTime, Time: r.start.time.UTC().Format(time.RFC3339Nano)}

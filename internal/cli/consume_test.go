@@ -106,19 +106,19 @@ func TestConsumeErrors(t *testing.T) {
 	}{
 		"unknown topic":          {[]string{"consume", "nope"}, 1, "topic nope: unknown topic: nope (status 404)\nSee 'broker topics list', or create it with 'broker topics create nope'"},
 		"unknown topic, group":   {[]string{"consume", "orders", "nope", "-g", "g"}, 1, "broker: topic nope: unknown topic: nope (status 404)\nSee 'broker topics list', or create it with 'broker topics create nope'"},
-		"unknown partition":      {[]string{"consume", "orders", "-p", "3"}, 1, "topic orders has no partition 3; it has 0 to 2"},
-		"out of range":           {[]string{"consume", "orders", "-p", "0", "-o", "7"}, 0, "Partition 0 of orders has the offsets 0 to 1; reading begins at 2."},
-		"group with an offset":   {[]string{"consume", "orders", "-g", "g", "-o", "1"}, 2, "move a group with 'broker groups seek'"},
-		"no offset":              {[]string{"consume", "orders", "-o", "1h"}, 2, "--offset: \"1h\" is no offset"},
-		"an empty group":         {[]string{"consume", "orders", "-g", ""}, 2, "--group is empty"},
-		"two forms":              {[]string{"consume", "orders", "--json", "-f", "%v"}, 2, "exclude each other"},
-		"unknown token":          {[]string{"consume", "orders", "-f", "%z"}, 2, "unknown token %z; known are"},
+		"unknown partition":      {[]string{"consume", "orders", "-p", "3"}, 1, "topic orders has no partition 3; valid partitions are 0 to 2"},
+		"out of range":           {[]string{"consume", "orders", "-p", "0", "-o", "7"}, 0, "Partition 0 of orders has offsets 0 to 1; starting at offset 2."},
+		"group with an offset":   {[]string{"consume", "orders", "-g", "g", "-o", "1"}, 2, "use 'broker groups seek'"},
+		"no offset":              {[]string{"consume", "orders", "-o", "1h"}, 2, "--offset: invalid offset \"1h\""},
+		"an empty group":         {[]string{"consume", "orders", "-g", ""}, 2, "--group must not be empty"},
+		"two forms":              {[]string{"consume", "orders", "--json", "-f", "%v"}, 2, "mutually exclusive"},
+		"unknown token":          {[]string{"consume", "orders", "-f", "%z"}, 2, "unknown placeholder %z; use"},
 		"lone percent":           {[]string{"consume", "orders", "-f", "%"}, 2, "write %% for a percent sign"},
-		"a wrong start":          {[]string{"consume", "orders", "--from", "monday"}, 2, `--from: "monday" is not earliest, latest or a time`},
-		"an id without a group":  {[]string{"consume", "orders", "--consumer-id", "c"}, 2, "give --group too"},
-		"a negative number":      {[]string{"consume", "orders", "-n", "-1"}, 2, "give 1 or more"},
+		"a wrong start":          {[]string{"consume", "orders", "--from", "monday"}, 2, `--from: invalid time "monday"`},
+		"an id without a group":  {[]string{"consume", "orders", "--consumer-id", "c"}, 2, "requires --group"},
+		"a negative number":      {[]string{"consume", "orders", "-n", "-1"}, 2, "must not be negative"},
 		"a group with no name":   {[]string{"consume", "orders", "-g", "\x01"}, 2, "control character"},
-		"no topic":               {[]string{"consume"}, 2, "TOPIC is missing"},
+		"no topic":               {[]string{"consume"}, 2, "missing argument TOPIC"},
 		"an internal topic read": {[]string{"consume", "__topics"}, 1, "unknown topic"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -163,7 +163,7 @@ func TestConsumeGroupStarts(t *testing.T) {
 		t.Errorf("a new group from a time printed %q, %q", r.out, r.err)
 	}
 	r = run(t, b, "", "consume", "orders", "-g", "timed", "--from", "2026-03-01T08:00:00Z", "-f", "%p/%o ")
-	if r.out != "" || !strings.Contains(r.err, "Group timed has positions on orders already and goes on there") {
+	if r.out != "" || !strings.Contains(r.err, "Group timed has committed offsets on orders, so --from is ignored") {
 		t.Errorf("a group with positions printed %q, %q", r.out, r.err)
 	}
 }
@@ -199,8 +199,8 @@ func TestConsumeGroupThatCannotCommit(t *testing.T) {
 		return true
 	})
 	r := run(t, b, "", "consume", "orders", "-g", "g", "-n", "2", "-f", "%p/%o ")
-	atLast := r.code == 1 && strings.Contains(r.err, "the last records printed are not committed, and will come again: offset was not delivered (status 400)")
-	before := r.code == 0 && strings.Contains(r.err, "Some records that were printed come again: offset was not delivered (status 400)")
+	atLast := r.code == 1 && strings.Contains(r.err, "the last printed records were not committed and will be redelivered: offset was not delivered (status 400)")
+	before := r.code == 0 && strings.Contains(r.err, "Some printed records will be redelivered: offset was not delivered (status 400)")
 	if r.out != "0/0 0/1 " || !atLast && !before {
 		t.Errorf("exit code %d, stdout %q, stderr %q", r.code, r.out, r.err)
 	}
@@ -230,7 +230,7 @@ func TestConsumeGroupWithoutPartitions(t *testing.T) {
 		b.Join("g", id, "orders")
 	}
 	r := run(t, b, "", "consume", "orders", "-g", "g", "--consumer-id", "d")
-	if r.code != 0 || r.out != "" || !strings.Contains(r.err, "Nothing to read: the other members of the group have all partitions") {
+	if r.code != 0 || r.out != "" || !strings.Contains(r.err, "Nothing to read: all partitions are assigned to other members") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", r.code, r.out, r.err)
 	}
 }
@@ -255,7 +255,7 @@ func TestConsumeFollowsUntilASignal(t *testing.T) {
 		sees string // a request that is waiting when new records come
 	}{
 		"group":  {[]string{"-g", "g"}, "POST /v1/consumer/poll?ack="},
-		"direct": {nil, "GET /v1/topic/orders/partitions/0/records?maxRecords=100000&offset=2&wait="},
+		"direct": {nil, "GET /v1/topic/orders/partitions/0/records?maxRecords=100000&offset=2&topicId="},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := stocked(t)
@@ -340,7 +340,7 @@ func TestConsumeGroupRegistersAgain(t *testing.T) {
 			t.Errorf("exit code %d, printed %q without %s", r.code, r.out, want)
 		}
 	}
-	if !strings.Contains(r.err, "the consumer was not registered; trying again") {
+	if !strings.Contains(r.err, "the consumer was not registered; retrying") {
 		t.Errorf("stderr %q", r.err)
 	}
 }

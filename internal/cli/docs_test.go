@@ -32,7 +32,7 @@ func sections(t *testing.T) map[string]string {
 // flag that its command does not have.
 func TestEveryCommandAndFlagIsDocumented(t *testing.T) {
 	docs := sections(t)
-	common := docs["What all commands share"]
+	common := docs["Common flags"]
 	mentioned := regexp.MustCompile("`?(--[a-z][a-z-]*)")
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {

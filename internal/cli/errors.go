@@ -38,7 +38,7 @@ func explain(err error, what string) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &conn) && !conn.Sent:
-		return fmt.Errorf("%w\nStart one with 'broker dev', or name another with --broker HOST:PORT or SKEIN_BROKER", err)
+		return fmt.Errorf("%w\nStart a broker with 'broker dev', or set its address with --broker HOST:PORT or SKEIN_BROKER", err)
 	case errors.Is(err, context.Canceled):
 		return errInterrupted
 	case errors.As(err, &refused):
@@ -64,15 +64,15 @@ func hintFor(e *api.Error, what string) string {
 			return "See 'broker groups list'"
 		}
 	case http.StatusUnprocessableEntity:
-		return "Under an idempotency key only the same lines can be repeated, with the same flags; take another key for these"
+		return "The idempotency key was used with different input or flags; use a new key"
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		return "Try again in a moment, and see 'broker cluster status'"
+		return "Retry shortly, and check 'broker cluster status'"
 	case http.StatusInsufficientStorage:
-		return "The disk of the broker is full: free space, shorten the retention of a topic ('broker topics config'), or delete one; see 'broker cluster status'"
+		return "The broker's disk is full: free space, lower a topic's retention ('broker topics config') or delete a topic; see 'broker cluster status'"
 	case http.StatusMisdirectedRequest:
-		return "Another broker leads here: name it too with --broker HOST:PORT,HOST:PORT"
+		return "Another broker is the leader: add it with --broker HOST:PORT,HOST:PORT"
 	case http.StatusInternalServerError:
-		return "This is a fault of the broker: its log says more"
+		return "Internal broker error: see the broker's log"
 	}
 	return ""
 }

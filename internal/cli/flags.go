@@ -1,10 +1,11 @@
 package cli
 
 import (
-	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // refuseEmpty refuses flags that are given without a value, as by a variable of a script that is not set: what happens without
@@ -12,7 +13,7 @@ import (
 func refuseEmpty(c *cobra.Command, names ...string) error {
 	for _, name := range names {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
-			return usagef(c, "--%s is empty; give it a value, or leave it out", name)
+			return usagef(c, "--%s must not be empty", name)
 		}
 	}
 	return nil
@@ -34,7 +35,7 @@ func (f durationFlag) String() string {
 }
 
 func (f durationFlag) Set(s string) (err error) {
-	*f.d, err = parseDuration(s)
+	*f.d, err = units.ParseDuration(s)
 	return err
 }
 
@@ -52,25 +53,20 @@ func (f bytesFlag) String() string {
 	if f.n == nil {
 		return ""
 	}
-	return formatBytesFlag(*f.n)
+	return units.FormatSize(*f.n)
 }
 
 func (f bytesFlag) Set(s string) (err error) {
-	*f.n, err = parseBytes(s)
+	*f.n, err = units.ParseSize(s)
 	return err
 }
 
 func (f bytesFlag) Type() string { return "size" }
 
-// formatBytesFlag writes a size so that parseBytes reads the same number.
-func formatBytesFlag(n int64) string {
-	for _, unit := range []struct {
-		size int64
-		name string
-	}{{1 << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
-		if n >= unit.size && n%unit.size == 0 {
-			return strconv.FormatInt(n/unit.size, 10) + unit.name
-		}
+// flagAliases accepts the names that Kafka tools use for --broker.
+func flagAliases(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+	if name == "brokers" || name == "bootstrap-server" {
+		return "broker"
 	}
-	return strconv.FormatInt(n, 10)
+	return pflag.NormalizedName(name)
 }

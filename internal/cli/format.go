@@ -29,7 +29,7 @@ func parseFormat(format string) (appender, error) {
 		}
 		part, known := formatTokens[format[i]]
 		if !known {
-			return nil, fmt.Errorf("format %q has the unknown token %%%c; known are %%t %%p %%o %%k %%K %%v %%s %%S %%R %%T %%h %%%%", format, format[i])
+			return nil, fmt.Errorf("format %q has unknown placeholder %%%c; use %%t %%p %%o %%k %%K %%v %%s %%S %%R %%T %%h or %%%%", format, format[i])
 		}
 		parts = append(parts, literalPart(literal), part)
 		literal = nil

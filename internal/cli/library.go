@@ -15,16 +15,15 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/cli/api"
-	"github.com/spf13/cobra"
 )
 
-// library makes the client that moves records: it goes straight to the brokers that lead, where they can be reached.
-func (a *app) library(c *cobra.Command) (*client.Client, error) {
-	lib, err := client.New(client.Config{
-		Servers: servers(a.broker), RequestTimeout: a.timeout, Proxy: http.ProxyFromEnvironment, Logger: slog.New(&notes{app: a, told: &toldNotes{at: map[string]time.Time{}}}),
-	})
+// library creates the client that produces and consumes records, from cfg and the common flags.
+func (a *app) library(cfg client.Config) (*client.Client, error) {
+	cfg.Servers, cfg.RequestTimeout, cfg.Proxy = servers(a.broker), a.timeout, http.ProxyFromEnvironment
+	cfg.Logger = slog.New(&notes{app: a, told: &toldNotes{at: map[string]time.Time{}}})
+	lib, err := client.New(cfg)
 	if err != nil {
-		return nil, usagef(c, "--broker: %w", plain(err))
+		return nil, fmt.Errorf("--broker: %w", plain(err))
 	}
 	return lib, nil
 }
@@ -93,7 +92,7 @@ func (n *notes) WithAttrs(attrs []slog.Attr) slog.Handler {
 func (n *notes) Handle(_ context.Context, r slog.Record) error {
 	var failure error
 	rest := ""
-	damaged := ""
+	damaged, warning := "", ""
 	triedAgain := false
 	r.Attrs(func(a slog.Attr) bool {
 		switch err, isError := a.Value.Any().(error); {
@@ -101,6 +100,8 @@ func (n *notes) Handle(_ context.Context, r slog.Record) error {
 			failure = err
 		case a.Key == "range":
 			damaged = a.Value.String()
+		case a.Key == "warning":
+			warning = a.Value.String()
 		case a.Key == "failures":
 			triedAgain = true
 		default:
@@ -109,8 +110,10 @@ func (n *notes) Handle(_ context.Context, r slog.Record) error {
 		return true
 	})
 	switch {
+	case warning != "":
+		n.app.warn(warning)
 	case damaged != "":
-		n.app.note("Records %s are damaged on disk and left out.", damaged)
+		n.app.note("Records %s are damaged on disk and were skipped.", damaged)
 	case triedAgain && r.Level >= slog.LevelWarn: // it lasts
 		n.again(firstLine(plain(failure)) + "; see 'broker cluster status'")
 	case r.Level >= slog.LevelWarn && failure != nil:
@@ -141,7 +144,7 @@ func (n *notes) again(text string) {
 	if n.app.patience > 0 {
 		patience = " for up to " + formatDuration(n.app.patience)
 	}
-	n.app.note("%s; trying again%s", text, patience)
+	n.app.note("%s; retrying%s", text, patience)
 }
 
 func capital(s string) string {

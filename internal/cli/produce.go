@@ -2,12 +2,13 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"math"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -15,7 +16,9 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/cli/api"
 	"github.com/skeinmq/skein/internal/cli/bench"
+	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
 
@@ -40,6 +43,9 @@ type produceFlags struct {
 	ndjson         bool
 	records        bool
 	whole          bool
+	raw            bool
+	partition      int32
+	partitionSet   bool
 	nullEmpty      bool
 	timestamp      string
 	receipts       bool
@@ -56,44 +62,42 @@ func (a *app) produceCommand() *cobra.Command {
 	var f produceFlags
 	c := &cobra.Command{
 		Use:   "produce TOPIC [FILE...]",
-		Short: "Store records, one for each line of stdin or of files",
-		Long: `Store records in a topic: one for each line of the files, or of stdin when there
-are none ("-" is stdin too).
+		Short: "Produce records from stdin or files",
+		Long: `Produce one record per line of each FILE, or of stdin if there is none or FILE
+is "-". Lines end with LF or CRLF. A leading byte order mark is removed, and
+UTF-16 with a byte order mark is converted to UTF-8.
 
-Lines are sent as they come, in batches, to all partitions at a time; those of
-one key in order. The command returns once all of them are acknowledged, that is
-durable on a majority of the brokers (with their default, flush=always). What
-brokers cannot take now, or what a broken connection leaves unknown, is sent
-again with the same sequence numbers, so each line is stored once. It ends at
-the first line that cannot be stored, and names that and others that are not.
+Records are batched, and records with the same key stay in order. The command
+exits when all records are acknowledged. Transient failures are retried without
+creating duplicates. On a permanent failure the command stops reading and
+reports which lines were not stored.
 
-With --idempotency-key the whole command can be run again: lines that are stored
-already are not stored twice. It sends requests one after the other then.
+With --idempotency-key, rerunning the command does not store records twice.
 
-The topic is created at the first record, unless the broker forbids it.`,
+A missing topic is created, unless auto-creation is disabled.`,
 		Example: `  # Three records without a key
   printf 'one\ntwo\nthree\n' | broker produce greetings
 
-  # Key and value on each line, separated by a tab; a header for all
+  # Tab-separated keys and values, with a header on every record
   broker produce orders -K '\t' -H source=import orders.tsv
 
-  # JSON documents, checked before they are sent, under one key
+  # Validated JSON documents with the same key
   jq -c '.orders[]' dump.json | broker produce orders --ndjson --key customer-7
 
   # Copy a topic with keys, headers and timestamps
   broker consume orders --json | broker produce orders-copy --records
 
-  # Run it twice, stored once
+  # An import that is safe to rerun
   broker produce orders --idempotency-key import-2026-03-01 orders.txt
 
-  # A file of any bytes as one record, and where it went
+  # A binary file as one record; print its partition and offset
   broker produce images --whole --key cat --receipts cat.png`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := refuseEmpty(c, "key", "key-delimiter", "idempotency-key"); err != nil {
 				return err
 			}
-			f.batchSet = c.Flags().Changed("batch")
+			f.batchSet, f.partitionSet = c.Flags().Changed("batch"), c.Flags().Changed("partition")
 			return a.produce(c, f, args[0], args[1:])
 		},
 		ValidArgsFunction: func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
@@ -104,21 +108,23 @@ The topic is created at the first record, unless the broker forbids it.`,
 		},
 	}
 	fs := c.Flags()
-	fs.StringVarP(&f.key, "key", "k", "", "key of all records: the same key, the same partition, in order")
-	fs.StringVarP(&f.delimiter, "key-delimiter", "K", "", `each line is KEY, this text, VALUE; knows \t and \xNN`)
-	fs.StringArrayVarP(&f.headers, "header", "H", nil, "header of all records, `NAME=VALUE`; may be repeated")
-	fs.BoolVar(&f.ndjson, "ndjson", false, "each line is a JSON document: check it, leave blank lines out")
-	fs.BoolVar(&f.records, "records", false, "each line is a record as consume --json prints it: key, value, headers, timestamp")
-	fs.BoolVar(&f.whole, "whole", false, "each file is one record, whatever its bytes")
+	fs.StringVarP(&f.key, "key", "k", "", "key for all records")
+	fs.StringVarP(&f.delimiter, "key-delimiter", "K", "", `split each line into key and value at this delimiter; accepts \t and \xNN`)
+	fs.StringArrayVarP(&f.headers, "header", "H", nil, "add a `NAME=VALUE` header to all records (repeatable)")
+	fs.BoolVar(&f.ndjson, "ndjson", false, "validate each line as JSON and skip blank lines")
+	fs.BoolVar(&f.records, "records", false, "read JSON records with key, value, headers and timestamp, as consume --json prints them")
+	fs.BoolVar(&f.whole, "whole", false, "send each file unchanged as one record")
+	fs.BoolVar(&f.raw, "raw", false, "treat lines as binary: keep a byte order mark and do not convert UTF-16")
+	fs.Int32VarP(&f.partition, "partition", "p", 0, "send all records to partition `N` (default: chosen by key)")
 	fs.BoolVarP(&f.nullEmpty, "null-empty", "Z", false, "send empty values as null")
-	fs.StringVar(&f.timestamp, "timestamp", "", "time of all records: RFC 3339, or ms since the epoch (default: now)")
-	fs.BoolVar(&f.receipts, "receipts", false, "print where each record is stored")
-	fs.BoolVar(&f.json, "json", false, "print receipts as JSON, one a line")
-	fs.StringVar(&f.idempotencyKey, "idempotency-key", "", "name this input: a repetition with the same lines within the broker's window stores nothing")
-	fs.StringVarP(&f.compression, "compression", "z", "zstd", "compress batches: zstd or none; with --idempotency-key also gzip")
-	fs.IntVar(&f.batch, "batch", 0, "most records that are under way at a time (default 100000); with --idempotency-key in one request (default 1000)")
-	fs.Int64VarP(&f.number, "num", "n", 0, "end after this many lines (default: all)")
-	fs.Var(newDurationFlag(&f.retryFor, time.Minute), "retry-for", "give up on a record that could not be stored for this long; 0s tries once")
+	fs.StringVar(&f.timestamp, "timestamp", "", "timestamp for all records: RFC 3339, a date or epoch milliseconds (default: now)")
+	fs.BoolVar(&f.receipts, "receipts", false, "print the partition and offset of each record")
+	fs.BoolVar(&f.json, "json", false, "print receipts as JSON lines")
+	fs.StringVar(&f.idempotencyKey, "idempotency-key", "", "deduplicate reruns of the same input within the broker's idempotency window")
+	fs.StringVarP(&f.compression, "compression", "z", "zstd", "batch compression: zstd or none; gzip only with --idempotency-key")
+	fs.IntVar(&f.batch, "batch", 0, "maximum records in flight (default 100000), or per request with --idempotency-key (default 1000)")
+	fs.Int64VarP(&f.number, "num", "n", 0, "stop after this many lines or records (default: no limit)")
+	fs.Var(newDurationFlag(&f.retryFor, time.Minute), "retry-for", "how long to retry a record; 0s disables retries")
 	completeFlag(c, "compression", words("zstd", "none", "gzip"))
 	return c
 }
@@ -132,8 +138,8 @@ func (a *app) produce(c *cobra.Command, f produceFlags, topic string, files []st
 		return err
 	}
 	defer p.client.Close()
-	if p.lib, err = a.library(c); err != nil {
-		return err
+	if p.lib, err = a.library(client.Config{}); err != nil {
+		return Usage(c, err)
 	}
 	defer p.lib.Close()
 	ctx := c.Context()
@@ -142,7 +148,7 @@ func (a *app) produce(c *cobra.Command, f produceFlags, topic string, files []st
 	err = p.run(ctx, files)
 	var lines *failedLines
 	if err == nil && ctx.Err() != nil && !p.interactive {
-		err = fmt.Errorf("%w: the rest of the input is not stored", errInterrupted)
+		err = fmt.Errorf("%w: the remaining input was not stored", errInterrupted)
 	}
 	if errors.As(err, &lines) && errors.Is(err, errInterrupted) { // for explain, which goes by what one error is
 		return fmt.Errorf("%w\n%s", err, p.summary())
@@ -166,6 +172,8 @@ type producer struct {
 	out         *bufio.Writer  // of receipts
 	headers     []client.Header
 	delimiter   []byte
+	decoder     recordjson.Decoder // used only by the goroutine that reads the input
+	topicID     string             // of the topic that sendRequests writes to; "" until known
 	timestamp   time.Time
 	interactive bool // a person types the lines: a signal is the normal end
 	stored      atomic.Int64
@@ -190,21 +198,21 @@ func (a *app) newProducer(f produceFlags, topic string) (*producer, error) {
 	}
 	switch {
 	case forms > 1:
-		return nil, errors.New("--ndjson, --records and --whole exclude each other: they say what a line is")
+		return nil, errors.New("--ndjson, --records and --whole are mutually exclusive")
 	case f.key != "" && f.delimiter != "":
-		return nil, errors.New("--key and --key-delimiter exclude each other")
+		return nil, errors.New("--key and --key-delimiter are mutually exclusive")
 	case f.records && (f.key != "" || f.delimiter != ""):
-		return nil, errors.New("--records has a key on each line; leave --key and --key-delimiter out")
+		return nil, errors.New("--records cannot be used with --key or --key-delimiter")
 	case f.whole && f.delimiter != "":
-		return nil, errors.New("--whole has no lines for --key-delimiter; use --key")
+		return nil, errors.New("--whole cannot be used with --key-delimiter; use --key")
 	case f.batch < 1 || f.batch > 1_000_000:
-		return nil, fmt.Errorf("--batch is %d; allowed are 1 to 1000000", f.batch)
-	case f.compression != "none" && f.compression != "gzip" && f.compression != "zstd":
-		return nil, fmt.Errorf("--compression is %q; allowed are zstd, none, gzip", f.compression)
+		return nil, fmt.Errorf("invalid --batch %d: must be between 1 and 1000000", f.batch)
+	case f.partition < 0:
+		return nil, fmt.Errorf("invalid --partition %d: must not be negative", f.partition)
 	case f.number < 0:
-		return nil, fmt.Errorf("-n is %d; give 1 or more, or leave it out for all lines", f.number)
+		return nil, fmt.Errorf("invalid --num %d: must not be negative", f.number)
 	case f.retryFor < 0 || f.retryFor > maxRetry:
-		return nil, fmt.Errorf("--retry-for is %s; allowed are 0s to %s", formatDuration(f.retryFor), formatDuration(maxRetry))
+		return nil, fmt.Errorf("invalid --retry-for %s: must be between 0s and %s", formatDuration(f.retryFor), formatDuration(maxRetry))
 	}
 	if f.key != "" {
 		if err := topology.CheckName("key", f.key); err != nil {
@@ -222,11 +230,15 @@ func (a *app) newProducer(f produceFlags, topic string) (*producer, error) {
 		}
 	}
 	if f.timestamp != "" {
-		t, err := parseTimestamp(f.timestamp, a.Now())
-		if err != nil {
-			return nil, fmt.Errorf("--timestamp: %w", err)
+		if p.timestamp, err = a.timeFlag("timestamp", f.timestamp); err != nil {
+			return nil, err
 		}
-		p.timestamp = t
+		if ms := p.timestamp.UnixMilli(); ms < 0 || ms > recordjson.MaxTimestamp {
+			return nil, fmt.Errorf("invalid --timestamp %q: out of range", f.timestamp)
+		}
+	}
+	if p.flags.compression, err = units.ParseEnum(f.compression, "zstd", "none", "gzip"); err != nil {
+		return nil, fmt.Errorf("--compression: %w", err)
 	}
 	if p.keys, err = idempotencyKeys(f.idempotencyKey); err != nil {
 		return nil, err
@@ -240,7 +252,7 @@ func (p *producer) summary() string {
 		text = fmt.Sprintf("1 record stored in %s", p.topic)
 	}
 	if p.duplicates > 0 {
-		text += fmt.Sprintf(", %s of them before, under the same idempotency key", bench.Thousands(p.duplicates))
+		text += fmt.Sprintf(", %s of them previously under the same idempotency key", bench.Thousands(p.duplicates))
 	}
 	return text + "."
 }
@@ -252,14 +264,14 @@ func (p *producer) run(ctx context.Context, files []string) error {
 		p.interactive = p.Terminal(p.In)
 	}
 	if p.interactive {
-		p.note("Type records, one a line; Ctrl-D ends.")
+		p.note("Enter one record per line; press Ctrl-D to finish.")
 	}
-	in := &input{open: p.open, files: files, whole: p.flags.whole, limit: maxInput, most: p.flags.number}
 	readCtx, stopReading := context.WithCancel(ctx)
 	defer stopReading()
-	lines := make(chan []inputLine, 16)
+	lines := make(chan []inputRecord, 16)
+	in := &input{p: p, out: lines, left: cmp.Or(p.flags.number, math.MaxInt64)}
 	done := make(chan error, 1)
-	go func() { done <- in.read(readCtx, lines) }()
+	go func() { done <- in.read(readCtx, files) }()
 
 	// A read of stdin cannot be interrupted: when the signal comes the reader may stay behind in it, and ends with the
 	// process.
@@ -275,16 +287,9 @@ func (p *producer) run(ctx context.Context, files []string) error {
 	return <-done
 }
 
-func (p *producer) open(name string) (io.ReadCloser, error) {
-	if name == "-" {
-		return io.NopCloser(p.In), nil
-	}
-	return os.Open(name)
-}
-
 // sendAll sends lines the way that the flags ask for. Sequence numbers hold for one run: to repeat a run as a whole, or to try a
 // record just once, takes requests.
-func (p *producer) sendAll(ctx context.Context, lines <-chan []inputLine) error {
+func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) error {
 	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 {
 		return p.sendRequests(ctx, lines)
 	}
@@ -292,14 +297,10 @@ func (p *producer) sendAll(ctx context.Context, lines <-chan []inputLine) error 
 }
 
 // sendRequests batches lines and sends the batches one after the other, which keeps the order of a key through retries.
-func (p *producer) sendRequests(ctx context.Context, lines <-chan []inputLine) error {
-	b := newBatch(p)
+func (p *producer) sendRequests(ctx context.Context, lines <-chan []inputRecord) error {
+	b := &batch{p: p}
 	for {
-		more, err := b.fill(ctx, lines)
-		if err != nil {
-			// What came before the wrong line is stored, so that the message names where to go on.
-			return errors.Join(p.send(ctx, b), err)
-		}
+		more := b.fill(ctx, lines)
 		if err := p.send(ctx, b); err != nil {
 			return err
 		}
@@ -317,7 +318,7 @@ type receiptOutput struct{ io.Writer }
 func (o receiptOutput) Write(b []byte) (int, error) {
 	n, err := o.Writer.Write(b)
 	if err != nil {
-		err = fmt.Errorf("the receipts cannot be printed, and the rest of the input is not sent: %v", err) // not %w: it is no quiet end
+		err = fmt.Errorf("cannot print receipts; the remaining input was not sent: %v", err) // not %w: it is no quiet end
 	}
 	return n, err
 }

@@ -9,107 +9,59 @@ import (
 	"github.com/skeinmq/skein/internal/cli/api"
 )
 
-// batch is one request in the making: the records of lines first..last.
+// batch is a request being built from the records of lines first to last.
 type batch struct {
 	p           *producer
 	body        []byte
 	count       int
 	first, last inputLine
-	pending     []inputLine // taken from the channel, not in a batch yet
-	timer       *time.Timer
+	pending     []inputRecord // received, but not yet in a batch
 }
 
-func newBatch(p *producer) *batch {
-	timer := time.NewTimer(time.Hour)
-	timer.Stop()
-	return &batch{p: p, timer: timer}
-}
-
-// fill starts the batch anew and takes lines until it is full, no more come for a moment, the input has ended or ctx
-// has. more tells whether there may be further ones. With an idempotency key of the user's only the lines themselves
-// close a batch, so that a repetition makes the same ones.
-func (b *batch) fill(ctx context.Context, lines <-chan []inputLine) (more bool, err error) {
+// fill starts a new batch and adds records until it is full, the input pauses or ends, or ctx ends
+// and all records already read are added. It reports whether more may follow. With
+// --idempotency-key a pause does not close the batch, so that a rerun builds the same batches.
+func (b *batch) fill(ctx context.Context, lines <-chan []inputRecord) (more bool) {
 	b.body, b.count = b.body[:0], 0
 	var pause <-chan time.Time
-	for {
-		if err := b.take(); err != nil {
-			return false, err
+	for open := true; open; {
+		for ; len(b.pending) > 0 && !b.full(); b.pending = b.pending[1:] {
+			b.add(&b.pending[0])
 		}
 		if b.full() {
-			return true, nil
+			return true
 		}
 		if pause == nil && b.count > 0 && b.p.flags.idempotencyKey == "" {
-			b.timer.Reset(produceLinger)
-			pause = b.timer.C
+			pause = time.After(produceLinger)
 		}
 		select {
-		case run, ok := <-lines:
-			if !ok {
-				return false, nil
-			}
-			b.pending = run
+		case b.pending, open = <-lines:
 		case <-pause:
-			return true, nil
+			return true
 		case <-ctx.Done():
-			return b.drain(lines)
+			if open = len(lines) > 0; open {
+				b.pending = <-lines
+			}
 		}
 	}
-}
-
-// drain takes the lines that are read already, after a signal.
-func (b *batch) drain(lines <-chan []inputLine) (more bool, err error) {
-	for {
-		select {
-		case run, ok := <-lines:
-			if !ok {
-				return false, nil
-			}
-			b.pending = run
-			if err := b.take(); err != nil {
-				return false, err
-			}
-			if b.full() {
-				return true, nil
-			}
-		default:
-			return false, nil
-		}
-	}
-}
-
-// take moves pending lines into the batch until it is full.
-func (b *batch) take() error {
-	for len(b.pending) > 0 && !b.full() {
-		line := b.pending[0]
-		b.pending = b.pending[1:]
-		if err := b.add(line); err != nil {
-			return lineError(line, err)
-		}
-	}
-	return nil
+	return false
 }
 
 func (b *batch) full() bool {
 	return b.count >= b.p.flags.batch || len(b.body) >= maxBatchBytes || (b.count > 0 && b.p.flags.whole)
 }
 
-// add appends the record of a line.
-func (b *batch) add(line inputLine) error {
-	r, ok, err := b.p.record(line.data)
-	if err != nil || !ok {
-		return err
-	}
+func (b *batch) add(in *inputRecord) {
 	if b.p.flags.whole {
-		b.body = append(b.body, line.data...)
+		b.body = append(b.body, in.record.Value...)
 	} else {
-		b.encode(&r)
+		b.encode(&in.record)
 	}
 	if b.count == 0 {
-		b.first = line
+		b.first = in.line
 	}
-	b.last = line
+	b.last = in.line
 	b.count++
-	return nil
 }
 
 // encode appends one line of the records shape.
@@ -152,6 +104,9 @@ func (b *batch) request(idempotencyKey string) api.ProduceRequest {
 	}
 	if f.compression != "none" {
 		r.Compression = f.compression
+	}
+	if f.partitionSet {
+		r.Partition = new(int(f.partition))
 	}
 	if f.whole {
 		r.ContentType, r.Key = api.TypeOpaque, f.key

@@ -7,13 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/units"
 )
 
-// inputLine is one unit of input with where it stands, for messages. Data does not alias the reader.
+// inputLine is a location in the input, for messages.
 type inputLine struct {
-	data   []byte
-	file   string // "stdin" or the name
-	number int    // from 1; 0 a whole file
+	file   string // "stdin" or the file name
+	number int    // from 1; 0 for a whole file
 }
 
 func (l inputLine) where() string {
@@ -23,110 +26,157 @@ func (l inputLine) where() string {
 	return fmt.Sprintf("%s line %d", l.file, l.number)
 }
 
-// lineError says of a line what is wrong with it.
-func lineError(line inputLine, err error) error { return fmt.Errorf("%s: %w", line.where(), err) }
-
-// input reads files one after the other.
-type input struct {
-	open  func(name string) (io.ReadCloser, error)
-	files []string
-	whole bool
-	limit int   // bytes of a line or whole file
-	most  int64 // lines or files; 0: all
-	count int64 // of them so far
+// inputRecord is a record and the line on which its input starts.
+type inputRecord struct {
+	line   inputLine
+	record client.Record
 }
 
-// Bounds of the lines that are handed on together.
+// input reads the files of a produce command in order and turns them into records.
+type input struct {
+	p    *producer
+	out  chan<- []inputRecord
+	left int64 // records still allowed by --num; a skipped blank line counts as one
+}
+
+// Limits of a slice of records that is sent on input.out.
 const (
 	inputRun      = 256
 	inputRunBytes = 64 << 10
 )
 
-// read sends all lines, in runs of what could be read without waiting, and closes the channel. It stops early when ctx
-// ends.
-func (in *input) read(ctx context.Context, lines chan<- []inputLine) error {
-	defer close(lines)
-	for _, name := range in.files {
-		if in.isEnough() {
+var errTooLong = fmt.Errorf("input exceeds the limit of %s per record or JSON value", units.FormatSize(maxInput))
+
+// read sends the records of files on in.out and closes it. It stops when ctx ends, or at the first
+// invalid line after sending the records before it.
+func (in *input) read(ctx context.Context, files []string) error {
+	defer close(in.out)
+	for _, name := range files {
+		if in.left <= 0 {
 			break
 		}
-		if err := in.readFile(ctx, name, lines); err != nil {
+		if err := in.readFile(ctx, name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (in *input) isEnough() bool { return in.most > 0 && in.count >= in.most }
-
-func (in *input) readFile(ctx context.Context, name string, lines chan<- []inputLine) error {
-	f, err := in.open(name)
+func (in *input) readFile(ctx context.Context, name string) error {
+	f, err := in.p.open(name)
 	if err != nil {
-		return fmt.Errorf("read the input: %w", err)
+		return fmt.Errorf("read input: %w", err)
 	}
 	defer f.Close()
-	if name == "-" {
-		name = "stdin"
-	}
-	if in.whole {
-		data, err := io.ReadAll(io.LimitReader(f, int64(in.limit)+1))
+	line := inputLine{file: inputName(name)}
+	switch {
+	case in.p.flags.whole:
+		data, err := io.ReadAll(io.LimitReader(f, maxInput+1))
+		if len(data) > maxInput {
+			err = errTooLong
+		}
 		if err != nil {
-			return fmt.Errorf("read %s: %w", name, err)
+			return fmt.Errorf("read %s: %w", line.where(), err)
 		}
-		if len(data) > in.limit {
-			return fmt.Errorf("%s is larger than %s, the most that one record may have", name, formatBytes(int64(in.limit)))
-		}
-		in.count++
-		emit(ctx, lines, []inputLine{{data: data, file: name}})
-		return nil
+		run, err := in.parse(nil, line, data)
+		in.emit(ctx, run)
+		return err
+	case in.p.flags.raw:
+		return in.readLines(ctx, f, line)
 	}
-	return in.readLines(ctx, f, name, lines)
+	return in.readLines(ctx, units.NewTextReader(f), line)
 }
 
-func (in *input) readLines(ctx context.Context, f io.Reader, name string, lines chan<- []inputLine) error {
+// readLines sends records as soon as no more input is buffered, so a slow pipe adds no latency.
+func (in *input) readLines(ctx context.Context, f io.Reader, line inputLine) error {
 	r := bufio.NewReaderSize(f, 256<<10)
-	var run []inputLine
+	var run []inputRecord
+	defer func() { in.emit(ctx, run) }()
 	size := 0
-	for number := 1; ; number++ {
-		data, err := in.readLine(r)
-		if err == nil {
-			run = append(run, inputLine{data: data, file: name, number: number})
-			size += len(data)
-			in.count++
-		}
-		if err != nil || in.isEnough() || len(run) >= inputRun || size >= inputRunBytes || r.Buffered() == 0 {
-			if len(run) > 0 && !emit(ctx, lines, run) {
-				return nil
-			}
-			run, size = nil, 0
-		}
-		if err == io.EOF || err == nil && in.isEnough() {
+	for line.number = 1; in.left > 0; {
+		data, err := readLine(r)
+		if err == io.EOF {
 			return nil
 		}
-		if err != nil {
-			return fmt.Errorf("read %s line %d: %w", name, number, err)
+		if line.number == 1 && !in.p.flags.raw {
+			in.checkFirstLine(line, data)
 		}
+		if err == nil && in.p.flags.records {
+			data, err = completeJSON(r, data)
+		}
+		if err != nil {
+			return fmt.Errorf("read %s: %w", line.where(), err)
+		}
+		if run, err = in.parse(run, line, data); err != nil {
+			return err
+		}
+		line.number += 1 + bytes.Count(data, []byte("\n"))
+		if size += len(data); len(run) >= inputRun || size >= inputRunBytes || r.Buffered() == 0 {
+			sent := in.emit(ctx, run)
+			if run, size = nil, 0; !sent {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// checkFirstLine warns about text that will not be split as intended. It is not an error, because
+// lines may hold binary data.
+func (in *input) checkFirstLine(line inputLine, data []byte) {
+	if _, err := units.TrimBOM(data); err != nil {
+		in.p.warn(line.file + " looks like UTF-16 without a byte order mark; convert it to UTF-8, or use --raw for binary data")
+	} else if !in.p.flags.records && bytes.IndexByte(data, '\r') >= 0 {
+		in.p.warn(line.where() + " contains a carriage return; only LF and CRLF end a line")
 	}
 }
 
-// emit hands run on; false when ctx ended first.
-func emit(ctx context.Context, lines chan<- []inputLine, run []inputLine) bool {
+// parse appends the records in data to run, up to the limit of --num.
+func (in *input) parse(run []inputRecord, line inputLine, data []byte) ([]inputRecord, error) {
+	all, err := in.p.parse(run, line, data)
+	n := min(int64(len(all)-len(run)), in.left)
+	in.left -= max(n, 1)
+	return all[:len(run)+int(n)], err
+}
+
+// emit sends run unless it is empty. It reports false if ctx ended first.
+func (in *input) emit(ctx context.Context, run []inputRecord) bool {
+	if len(run) == 0 {
+		return true
+	}
 	select {
-	case lines <- run:
+	case in.out <- run:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// readLine reads up to a newline, which it drops, with a carriage return before it. The last line may lack it; io.EOF
-// comes when there is nothing left.
-func (in *input) readLine(r *bufio.Reader) ([]byte, error) {
+// completeJSON appends lines to data until its brackets are balanced or the input ends.
+func completeJSON(r *bufio.Reader, data []byte) ([]byte, error) {
+	for depth := recordjson.Depth(data); depth > 0; {
+		next, err := readLine(r)
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		if data = append(append(data, '\n'), next...); len(data) > maxInput {
+			return nil, fmt.Errorf("%w; check for an unclosed bracket", errTooLong)
+		}
+		depth += recordjson.Depth(next)
+	}
+	return data, nil
+}
+
+// readLine returns a copy of the next line without its LF or CRLF, which the last line may lack.
+func readLine(r *bufio.Reader) ([]byte, error) {
 	var line []byte
 	for {
 		part, err := r.ReadSlice('\n')
-		if len(line)+len(part) > in.limit+2 {
-			return nil, errTooLong(in.limit)
+		if len(line)+len(part) > maxInput+2 {
+			return nil, errTooLong
 		}
 		line = append(line, part...)
 		switch {
@@ -135,15 +185,11 @@ func (in *input) readLine(r *bufio.Reader) ([]byte, error) {
 		case err == io.EOF && len(line) > 0, err == nil:
 			line = bytes.TrimSuffix(line, []byte("\n"))
 			line = bytes.TrimSuffix(line, []byte("\r"))
-			if len(line) > in.limit {
-				return nil, errTooLong(in.limit)
+			if len(line) > maxInput {
+				return nil, errTooLong
 			}
 			return line, nil
 		}
 		return nil, err
 	}
-}
-
-func errTooLong(limit int) error {
-	return fmt.Errorf("it is longer than %s, the most that one record may have", formatBytes(int64(limit)))
 }

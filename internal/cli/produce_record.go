@@ -5,95 +5,97 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/units"
 )
 
-// record makes the record of a line, or of a whole file. ok is false for what is left out.
-func (p *producer) record(data []byte) (r client.Record, ok bool, err error) {
-	f := &p.flags
-	switch {
-	case f.records:
-		r, err = p.parseRecord(data)
-	case f.ndjson && len(bytes.TrimSpace(data)) == 0:
-		return r, false, nil
-	default:
-		r, err = p.ofLine(data)
-	}
-	if f.nullEmpty && len(r.Value) == 0 {
-		r.Value = nil
-	}
-	r.Topic = p.topic
-	return r, err == nil, err
-}
-
-// ofLine is a value, with its key in front where there is a delimiter.
-func (p *producer) ofLine(value []byte) (r client.Record, err error) {
-	f := &p.flags
-	r.Headers, r.Timestamp = p.headers, p.timestamp
-	if f.key != "" {
-		r.Key = []byte(f.key)
-	}
-	if len(p.delimiter) > 0 {
-		var found bool
-		if r.Key, value, found = bytes.Cut(value, p.delimiter); !found {
-			return r, fmt.Errorf("it has no key: the delimiter %q does not occur", f.delimiter)
+// parse appends the records in data, which is a line, a JSON document that starts at line, or a
+// whole file. The records alias data. On an error nothing is appended.
+func (p *producer) parse(dst []inputRecord, line inputLine, data []byte) ([]inputRecord, error) {
+	out := dst
+	add := func(r client.Record) {
+		r.Topic, r.Partition = p.topic, p.flags.partition
+		r.Headers = append(r.Headers, p.headers...)
+		if !p.timestamp.IsZero() {
+			r.Timestamp = p.timestamp
 		}
 		if len(r.Key) == 0 {
 			r.Key = nil
 		}
-	}
-	if f.ndjson {
-		if value = bytes.TrimSpace(value); !json.Valid(value) {
-			return r, errors.New("it is not valid JSON")
+		if p.flags.nullEmpty && len(r.Value) == 0 {
+			r.Value = nil
 		}
+		out = append(out, inputRecord{line, r})
 	}
-	if r.Value = value; value == nil {
-		r.Value = []byte{}
+	var err error
+	if p.flags.records {
+		err = p.parseRecords(line, data, add)
+	} else {
+		err = p.parseLine(line, data, add)
 	}
-	return r, nil
+	if err != nil {
+		return dst, fmt.Errorf("%s: %w", line.where(), err)
+	}
+	return out, nil
 }
 
-// parseRecord reads a line of consume --json, less where it was stored.
-func (p *producer) parseRecord(line []byte) (r client.Record, err error) {
-	if len(bytes.TrimSpace(line)) == 0 {
-		return r, errors.New("it is empty; --records wants a JSON object on each line")
+// parseLine parses a value, preceded by its key if there is a delimiter. A blank line is skipped
+// if it cannot be a record.
+func (p *producer) parseLine(line inputLine, value []byte, add func(client.Record)) error {
+	key, found := []byte(p.flags.key), true
+	blank := len(bytes.TrimSpace(value)) == 0
+	if len(p.delimiter) > 0 {
+		key, value, found = bytes.Cut(value, p.delimiter)
 	}
-	var shown struct {
-		Key       api.Value          `json:"key"`
-		Value     api.Value          `json:"value"`
-		Text      bool               `json:"text"`
-		Headers   []api.RecordHeader `json:"headers"`
-		Timestamp int64              `json:"timestamp"`
-	}
-	if err := json.Unmarshal(line, &shown); err != nil {
-		return r, fmt.Errorf("it is no record as consume --json prints it: %w", err)
-	}
-	if shown.Value == nil {
-		return r, errors.New(`it is no record as consume --json prints it: it has no "value"; null makes a record without one`)
-	}
-	if r.Key, err = shown.Key.Bytes(); err != nil {
-		return r, fmt.Errorf("key: %w", err)
-	}
-	if len(r.Key) == 0 {
-		r.Key = nil
-	}
-	if r.Value, err = shown.Value.Document(shown.Text); err != nil {
-		return r, fmt.Errorf("value: %w", err)
-	}
-	for _, h := range shown.Headers {
-		value, err := h.Value.Bytes()
-		if err != nil {
-			return r, fmt.Errorf("header %q: %w", h.Key, err)
+	switch {
+	case blank && (p.flags.ndjson || !found):
+		return nil
+	case !found:
+		return fmt.Errorf("key delimiter %q not found", p.delimiter)
+	case p.flags.ndjson:
+		if value = bytes.TrimSpace(value); !json.Valid(value) {
+			return fmt.Errorf("invalid JSON: %w", json.Unmarshal(value, new(json.RawMessage)))
 		}
-		r.Headers = append(r.Headers, client.Header{Name: h.Key, Value: value})
+		if !utf8.Valid(value) {
+			p.warnOnce("encoding", line.where()+" is not UTF-8; JSON consumers will receive such records as $base64")
+		}
+	case value == nil:
+		value = []byte{}
 	}
-	r.Headers = append(slices.Clip(r.Headers), p.headers...)
-	if r.Timestamp = p.timestamp; r.Timestamp.IsZero() && shown.Timestamp != 0 {
-		r.Timestamp = time.UnixMilli(shown.Timestamp)
+	add(client.Record{Key: key, Value: value})
+	return nil
+}
+
+// parseRecords parses the JSON record format that the HTTP API accepts and consume --json prints.
+func (p *producer) parseRecords(line inputLine, data []byte, add func(client.Record)) error {
+	err := p.decoder.Decode(data, recordbatch.Record{}, func(in recordbatch.Record) error {
+		r := client.Record{Key: in.Key, Value: in.Value}
+		for _, h := range in.Headers {
+			r.Headers = append(r.Headers, client.Header{Name: h.Key, Value: h.Value})
+		}
+		if in.Timestamp != 0 && p.timestamp.IsZero() {
+			r.Timestamp = time.UnixMilli(in.Timestamp)
+			if warning := units.EpochWarning(in.Timestamp, time.Millisecond); warning != "" {
+				p.warnOnce("timestamp", line.where()+": timestamp "+warning)
+			}
+		}
+		add(r)
+		return nil
+	})
+	if p.decoder.IgnoredDestination {
+		p.warnOnce("destination", line.where()+`: the fields "topic" and "partition" are ignored; use the TOPIC argument and --partition`)
 	}
-	return r, nil
+	var at *recordjson.Error
+	switch {
+	case !errors.As(err, &at):
+		return err
+	case at.Line > 1:
+		return fmt.Errorf("the JSON value that starts here is invalid on line %d: %w", line.number+at.Line-1, at.Err)
+	}
+	return fmt.Errorf("invalid record: %w", at.Err)
 }

@@ -24,7 +24,7 @@ func idempotencyKeys(own string) (func(int) string, error) {
 	} else if err := topology.CheckName("idempotency key", own); err != nil {
 		return nil, err
 	} else if len(own) > 240 {
-		return nil, fmt.Errorf("--idempotency-key has %d bytes; allowed are 1 to 240", len(own))
+		return nil, fmt.Errorf("--idempotency-key is %d bytes long; the limit is 240", len(own))
 	}
 	return func(batch int) string {
 		if batch == 0 {
@@ -62,7 +62,7 @@ func (p *producer) retry(ctx context.Context, request api.ProduceRequest) (api.P
 	deadline := p.Now().Add(p.flags.retryFor)
 	pause := backoff{first: 100 * time.Millisecond, most: 5 * time.Second}
 	for {
-		result, err := p.client.Produce(ctx, request)
+		result, err := p.attempt(ctx, request)
 		outcome := api.OutcomeOf(err)
 		if outcome == api.Stored || outcome == api.Refused || ctx.Err() != nil {
 			return result, err
@@ -77,13 +77,35 @@ func (p *producer) retry(ctx context.Context, request api.ProduceRequest) (api.P
 		if api.StatusOf(err) == http.StatusMisdirectedRequest {
 			p.client.Rotate()
 		}
-		p.note("%s; trying again in %s", firstLine(err), wait.Round(time.Millisecond))
+		p.note("%s; retrying in %s", firstLine(err), wait.Round(time.Millisecond))
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
 			return result, err
 		}
 	}
+}
+
+// attempt sends a request to the topic that earlier batches went to. If that topic is gone, it
+// warns and sends the request by name, as the client library does.
+func (p *producer) attempt(ctx context.Context, request api.ProduceRequest) (api.ProduceResult, error) {
+	request.TopicID = p.topicID
+	result, err := p.client.Produce(ctx, request)
+	if p.topicID != "" && api.IsTopicGone(err) {
+		request.TopicID = ""
+		result, err = p.client.Produce(ctx, request)
+	}
+	if err != nil || request.TopicID != "" {
+		return result, err
+	}
+	// The lookup also pins the cluster. If it fails, the next batch repeats it.
+	if topic, _, err := p.client.Topic(ctx, p.topic); err == nil {
+		if p.topicID != "" && p.topicID != topic.ID.String() {
+			p.note("Topic was deleted and re-created: topic=%s oldId=%s newId=%s", p.topic, p.topicID, topic.ID)
+		}
+		p.topicID = topic.ID.String()
+	}
+	return result, nil
 }
 
 func retryAfter(err error) time.Duration {
@@ -100,7 +122,7 @@ func (p *producer) sendError(b *batch, err error) error {
 	if api.OutcomeOf(err) == api.Unknown {
 		state = perhapsStored
 		if p.flags.idempotencyKey != "" {
-			state += " (run again with the same --idempotency-key to be sure)"
+			state += " (rerun with the same --idempotency-key to retry safely)"
 		}
 	} else if b.count > 1 && api.OutcomeOf(err) == api.Refused {
 		// All or nothing per partition (docs/http-api.md): others may have been stored.

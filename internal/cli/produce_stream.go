@@ -17,12 +17,12 @@ const (
 
 // stream sends lines as they come, to several partitions at a time, in the order of each key. It ends at the first line that
 // fails: those that are on their way then may be stored.
-func (p *producer) stream(ctx context.Context, lines <-chan []inputLine) error {
+func (p *producer) stream(ctx context.Context, lines <-chan []inputRecord) error {
 	compression := client.Zstd
 	if p.flags.compression == "none" {
 		compression = client.None
 	}
-	send, err := p.lib.Producer(client.ProducerConfig{Compression: compression, MaxBuffered: maxBuffered, Timeout: p.flags.retryFor})
+	send, err := p.lib.Producer(client.ProducerConfig{Compression: compression, MaxBuffered: maxBuffered, Timeout: p.flags.retryFor, Manual: p.flags.partitionSet})
 	if err != nil {
 		return err
 	}
@@ -38,11 +38,11 @@ func (p *producer) stream(ctx context.Context, lines <-chan []inputLine) error {
 	}
 	s := &sending{p: p, send: send, window: newWindow(most), broken: make(chan struct{}), done: make(chan struct{})}
 	go s.collect()
-	wrong := s.sendLines(ctx, sendCtx, lines)
+	s.sendLines(ctx, sendCtx, lines)
 	_ = send.Close(sendCtx) // what it could not send is answered so
 	s.window.end()
 	<-s.done
-	return errors.Join(s.failures.err(), s.output, wrong)
+	return errors.Join(s.failures.err(), s.output)
 }
 
 // sending is one run of stream.
@@ -58,38 +58,25 @@ type sending struct {
 	output   error
 }
 
-// sendLines sends until the lines end, ctx does, or something fails. Its error is of a line that is no record.
-func (s *sending) sendLines(ctx, sendCtx context.Context, lines <-chan []inputLine) error {
-	interrupted := ctx.Done()
-	for {
-		var run []inputLine
-		var ok bool
+// sendLines sends records until the input ends or one fails. After ctx ends it sends only those
+// that have already been read.
+func (s *sending) sendLines(ctx, sendCtx context.Context, lines <-chan []inputRecord) {
+	for open := true; open; {
+		var run []inputRecord
 		select {
-		case run, ok = <-lines:
+		case run, open = <-lines:
 		case <-s.broken:
-			return nil
-		case <-interrupted:
-			interrupted = nil
-		}
-		if run == nil && !ok {
-			if interrupted != nil {
-				return nil // the end
-			}
-			select {
-			case run, ok = <-lines: // what was read before the signal
-			default:
-			}
-			if !ok {
-				return nil
+			return
+		case <-ctx.Done():
+			if open = len(lines) > 0; open {
+				run = <-lines
 			}
 		}
-		for _, line := range run {
+		for _, in := range run {
 			if s.isBroken() {
-				return nil
+				return
 			}
-			if err := s.sendLine(sendCtx, line); err != nil {
-				return err
-			}
+			s.sendRecord(sendCtx, in.line, in.record)
 		}
 	}
 }
@@ -103,23 +90,15 @@ func (s *sending) isBroken() bool {
 	}
 }
 
-func (s *sending) sendLine(ctx context.Context, line inputLine) error {
-	r, ok, err := s.p.record(line.data)
-	if err != nil {
-		return lineError(line, err)
-	}
-	if !ok {
-		return nil
-	}
+func (s *sending) sendRecord(ctx context.Context, line inputLine, r client.Record) {
 	if r.Timestamp.IsZero() {
 		r.Timestamp = s.p.Now() // here, so that the receipt can tell
 	}
 	n := s.window.add(line, r.Timestamp.UnixMilli())
-	err = s.send.SendAsync(ctx, r, func(receipt client.Receipt, err error) { s.window.answer(n, receipt, err) })
+	err := s.send.SendAsync(ctx, r, func(receipt client.Receipt, err error) { s.window.answer(n, receipt, err) })
 	if err != nil {
 		s.window.answer(n, client.Receipt{}, err)
 	}
-	return nil
 }
 
 // collect takes the answers in the order of the lines: it counts them, and prints receipts.

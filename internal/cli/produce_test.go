@@ -69,7 +69,7 @@ func TestProduceLines(t *testing.T) {
 		"each tried once":                  {[]string{"--retry-for", "0s", "-z", "gzip"}, "1\n2\n", []string{"1", "2"}},
 		"compressed with zstd":             {[]string{"-z", "zstd"}, "one\ntwo\n", []string{"one", "two"}},
 		"the whole of stdin":               {[]string{"--whole"}, "one\ntwo\n", []string{"one\ntwo\n"}},
-		"records as consume prints them":   {[]string{"--records"}, `{"topic":"x","partition":3,"offset":9,"timestamp":5,"key":"k","value":{"a":1}}` + "\n", []string{`{"a":1}`}},
+		"records as consume prints them":   {[]string{"--records"}, `{"topic":"x","partition":3,"offset":9,"timestamp":1700000000123,"key":"k","value":{"a":1}}` + "\n", []string{`{"a":1}`}},
 		"records with text and with bytes": {[]string{"--records"}, `{"value":"text","text":true}` + "\n" + `{"value":"text"}` + "\n" + `{"value":{"$base64":"/w=="}}` + "\n" + `{"value":null}` + "\n", []string{"text", `"text"`, "\xff", "<null>"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -226,14 +226,14 @@ func TestStretchesOfLinesThatFailed(t *testing.T) {
 		}
 	}
 	f.add(line("b", 1), notStored, errors.New("x"))
-	want := "a lines 1 to 3: not stored: x\na lines 5 to 6: perhaps stored: x\na line 9 to b line 1: not stored: x"
+	want := "a lines 1 to 3: not stored: x\na lines 5 to 6: outcome unknown: x\na line 9 to b line 1: not stored: x"
 	if got := f.err().Error(); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	for i := range 50 {
 		f.add(line("c", i+1), notStored, fmt.Errorf("%d", i))
 	}
-	if got := f.err().Error(); !strings.HasSuffix(got, "\nand 43 more lines are not known to be stored") || strings.Count(got, "\n") != maxFailures {
+	if got := f.err().Error(); !strings.HasSuffix(got, "\nand 43 more lines were not acknowledged") || strings.Count(got, "\n") != maxFailures {
 		t.Errorf("%q", got)
 	}
 }
@@ -283,13 +283,13 @@ func TestProduceNamesTheWrongLine(t *testing.T) {
 		args        []string
 		stdin, want string
 	}{
-		"no delimiter":  {[]string{"-K", "="}, "a=1\nb\n", `stdin line 2: it has no key: the delimiter "=" does not occur`},
-		"no JSON":       {[]string{"--ndjson"}, "{}\n{]\n", "stdin line 2: it is not valid JSON"},
-		"no record":     {[]string{"--records"}, "{\"value\":1}\n[]\n", "stdin line 2: it is no record as consume --json prints it"},
-		"no value":      {[]string{"--records"}, "{\"value\":null}\n{\"key\":\"k\",\"payload\":2}\n", `stdin line 2: it is no record as consume --json prints it: it has no "value"`},
-		"empty record":  {[]string{"--records"}, "{\"value\":1}\n\n", "stdin line 2: it is empty"},
-		"bad base64":    {[]string{"--records"}, "{\"value\":1}\n{\"value\":{\"$base64\":\"?\"}}\n", "stdin line 2: value: decode a $base64 value"},
-		"line too long": {nil, "1\n" + strings.Repeat("x", maxInput+1) + "\n", "read stdin line 2: it is longer than 16.0 MiB"},
+		"no delimiter":  {[]string{"-K", "="}, "a=1\nb\n", `stdin line 2: key delimiter "=" not found`},
+		"no JSON":       {[]string{"--ndjson"}, "{}\n{]\n", "stdin line 2: invalid JSON"},
+		"no record":     {[]string{"--records"}, "{\"value\":1}\n[1]\n", "stdin line 2: invalid record"},
+		"no value":      {[]string{"--records"}, "{\"value\":null}\n{\"key\":\"k\",\"payload\":2}\n", `stdin line 2: invalid record: unknown field "payload"`},
+		"empty record":  {[]string{"--records"}, "{\"value\":1}\n{}\n", "stdin line 2: invalid record"},
+		"bad base64":    {[]string{"--records"}, "{\"value\":1}\n{\"value\":{\"$base64\":\"?\"}}\n", "stdin line 2: invalid record: value: \"$base64\" must be"},
+		"line too long": {nil, "1\n" + strings.Repeat("x", maxInput+1) + "\n", "read stdin line 2: input exceeds the limit of 16MiB"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := one(clitest.New(t), "t")
@@ -322,7 +322,7 @@ func TestProduceTriesAgain(t *testing.T) {
 			b := one(clitest.New(t), "t")
 			b.Inject(failing(2, status, 0))
 			r := run(t, b, "1\n2\n", "produce", "t")
-			if r.code != 0 || !strings.Contains(r.err, fmt.Sprintf("not now (status %d); trying again for up to 1m\n", status)) {
+			if r.code != 0 || !strings.Contains(r.err, fmt.Sprintf("not now (status %d); retrying for up to 1m\n", status)) {
 				t.Errorf("exit code %d, stderr %q", r.code, r.err)
 			}
 			equal(t, "stored", values(b, "t"), []string{"1", "2"})
@@ -341,14 +341,14 @@ func TestProduceGivesUp(t *testing.T) {
 	b = one(clitest.New(t), "t")
 	b.Inject(failing(100, 504, 0))
 	r = run(t, b, "1\n", "produce", "t", "--retry-for", "0s")
-	if r.code != 1 || !strings.Contains(r.err, "stdin line 1: perhaps stored: not now (status 504)") {
+	if r.code != 1 || !strings.Contains(r.err, "stdin line 1: outcome unknown: not now (status 504)") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
 	}
 
 	b = one(clitest.New(t), "t")
 	b.Inject(failing(100, 400, -1))
 	r = run(t, b, "1\n", "produce", "t")
-	if r.code != 1 || strings.Contains(r.err, "trying again") || !strings.Contains(r.err, "not stored: not now (status 400)") {
+	if r.code != 1 || strings.Contains(r.err, "retrying") || !strings.Contains(r.err, "not stored: not now (status 400)") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
 	}
 }
@@ -410,7 +410,7 @@ func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
 	})
 	// The batch on its way when the signal comes is finished, and the command says what it did not do.
 	r := runCtx(ctx, t, b, strings.Repeat("x\n", 100_000), "produce", "t", "--batch", "10")
-	if r.code != 130 || !strings.Contains(r.err, "interrupted: the rest of the input is not stored") {
+	if r.code != 130 || !strings.Contains(r.err, "interrupted: the remaining input was not stored") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
 	}
 	if n := b.Count("t"); n < 10 || n == 100_000 || !strings.Contains(r.err, fmt.Sprintf("%d records", n)) && !strings.Contains(r.err, ",") {
@@ -441,26 +441,26 @@ func TestProduceUsage(t *testing.T) {
 		args []string
 		want string
 	}{
-		"no topic":              {[]string{"produce"}, "TOPIC is missing"},
+		"no topic":              {[]string{"produce"}, "missing argument TOPIC"},
 		"a wrong topic":         {[]string{"produce", "a/b"}, "has a character outside"},
 		"a reserved topic":      {[]string{"produce", "__topics"}, "reserved"},
-		"two keys":              {[]string{"produce", "t", "--key", "a", "-K", "b"}, "exclude each other"},
-		"two forms":             {[]string{"produce", "t", "--ndjson", "--whole"}, "exclude each other"},
-		"a header without =":    {[]string{"produce", "t", "-H", "x"}, "is not NAME=VALUE"},
-		"a hidden header":       {[]string{"produce", "t", "-H", "__skein.idem=x"}, "keeps for itself"},
-		"a wrong time":          {[]string{"produce", "t", "--timestamp", "soon"}, "is no time"},
+		"two keys":              {[]string{"produce", "t", "--key", "a", "-K", "b"}, "mutually exclusive"},
+		"two forms":             {[]string{"produce", "t", "--ndjson", "--whole"}, "mutually exclusive"},
+		"a header without =":    {[]string{"produce", "t", "-H", "x"}, "expected NAME=VALUE"},
+		"a hidden header":       {[]string{"produce", "t", "-H", "__skein.idem=x"}, "is reserved"},
+		"a wrong time":          {[]string{"produce", "t", "--timestamp", "soon"}, "invalid time"},
 		"an unknown flag":       {[]string{"produce", "t", "--nonsense"}, "unknown flag: --nonsense"},
-		"a wrong broker":        {[]string{"produce", "t", "--broker", "ftp://x"}, "is not HOST:PORT"},
-		"a wrong duration":      {[]string{"produce", "t", "--retry-for", "soon"}, "is no duration"},
-		"a negative number":     {[]string{"produce", "t", "-n", "-1"}, "give 1 or more"},
-		"years of retries":      {[]string{"produce", "t", "--retry-for", "52w"}, "allowed are 0s to 12h"},
-		"a wrong compression":   {[]string{"produce", "t", "-z", "lz4"}, "allowed are zstd, none, gzip"},
+		"a wrong broker":        {[]string{"produce", "t", "--broker", "ftp://x"}, "expected HOST:PORT"},
+		"a wrong duration":      {[]string{"produce", "t", "--retry-for", "soon"}, "invalid duration"},
+		"a negative number":     {[]string{"produce", "t", "-n", "-1"}, "must not be negative"},
+		"years of retries":      {[]string{"produce", "t", "--retry-for", "52w"}, "between 0s and 12h"},
+		"a wrong compression":   {[]string{"produce", "t", "-z", "lz4"}, "must be one of zstd, none, gzip"},
 		"a key that is no text": {[]string{"produce", "t", "--key", "a\x01"}, "control character"},
-		"an empty key":          {[]string{"produce", "t", "-k", ""}, "--key is empty"},
-		"an empty name":         {[]string{"produce", "t", "--idempotency-key="}, "--idempotency-key is empty"},
-		"no number":             {[]string{"produce", "t", "-n", "many"}, "--num is \"many\", which is no number"},
-		"a number too large":    {[]string{"produce", "t", "-n", "99999999999999999999"}, "--num is 99999999999999999999, which is too large"},
-		"a switch and a word":   {[]string{"produce", "t", "--json=yes"}, "--json is \"yes\"; allowed are true and false"},
+		"an empty key":          {[]string{"produce", "t", "-k", ""}, "--key must not be empty"},
+		"an empty name":         {[]string{"produce", "t", "--idempotency-key="}, "--idempotency-key must not be empty"},
+		"no number":             {[]string{"produce", "t", "-n", "many"}, "invalid --num \"many\": not a valid number"},
+		"a number too large":    {[]string{"produce", "t", "-n", "99999999999999999999"}, "invalid --num 99999999999999999999: out of range"},
+		"a switch and a word":   {[]string{"produce", "t", "--json=yes"}, "invalid --json \"yes\": must be true or false"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, nil, "", c.args...)
@@ -510,21 +510,18 @@ func TestRecordsRoundTrip(t *testing.T) {
 func TestProduceSlowInput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &producer{app: &app{Options: Options{}.withDefaults()}, topic: "t", flags: produceFlags{batch: 100}}
-		batch := newBatch(p)
-		lines := make(chan []inputLine)
+		batch := &batch{p: p}
+		lines := make(chan []inputRecord)
 		go func() {
 			for i := range 3 {
-				lines <- []inputLine{{data: []byte(fmt.Sprint(i)), file: "stdin", number: i + 1}}
+				lines <- []inputRecord{{line: inputLine{"stdin", i + 1}}}
 				time.Sleep(3 * produceLinger)
 			}
 			close(lines)
 		}()
 		var counts []int
 		for more := true; more; {
-			var err error
-			if more, err = batch.fill(context.Background(), lines); err != nil {
-				t.Fatal(err)
-			}
+			more = batch.fill(context.Background(), lines)
 			counts = append(counts, batch.count)
 		}
 		if fmt.Sprint(counts) != "[1 1 1 0]" {
@@ -540,7 +537,7 @@ func TestProduceWithoutReaderOfReceipts(t *testing.T) {
 		In: strings.NewReader("a\nb\n"), Out: brokenPipe{}, Err: io.Discard, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false },
 	})
 	c.SetArgs([]string{"produce", "t", "--receipts"})
-	if err := c.ExecuteContext(t.Context()); ExitCode(err) != 1 || !strings.Contains(err.Error(), "the rest of the input is not sent") {
+	if err := c.ExecuteContext(t.Context()); ExitCode(err) != 1 || !strings.Contains(err.Error(), "the remaining input was not sent") {
 		t.Errorf("%v", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // What is known of lines that failed.
 const (
 	notStored     = "not stored"
-	perhapsStored = "perhaps stored"
+	perhapsStored = "outcome unknown"
 )
 
 // window holds the lines that are sent, in their order, until they and all before them are answered.
@@ -30,8 +30,8 @@ type window struct {
 
 // slot is a line that was sent.
 type slot struct {
-	line      inputLine // without its bytes
-	timestamp int64     // ms since the epoch
+	line      inputLine
+	timestamp int64 // ms since the epoch
 	answered  bool
 	receipt   client.Receipt
 	err       error
@@ -45,7 +45,6 @@ func newWindow(most int) *window {
 
 // add takes a line in once there is room, and gives its number.
 func (w *window) add(line inputLine, timestamp int64) int {
-	line.data = nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for len(w.slots) >= w.most {
@@ -157,7 +156,7 @@ func (e *failedLines) Error() string {
 		lines = append(lines, fmt.Sprintf("%s: %s: %v", stretch(f.first, f.last), f.state, f.err))
 	}
 	if e.more > 0 {
-		lines = append(lines, fmt.Sprintf("and %d more lines are not known to be stored", e.more))
+		lines = append(lines, fmt.Sprintf("and %d more lines were not acknowledged", e.more))
 	}
 	return strings.Join(lines, "\n")
 }

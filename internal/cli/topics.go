@@ -16,9 +16,9 @@ import (
 )
 
 func (a *app) topicsCommand() *cobra.Command {
-	c := Group("topics", "List, describe, create, change and delete topics",
-		`Topics: named logs of records, cut into partitions. A topic is created by the
-first record that is stored in it, or here.`,
+	c := Group("topics", "Manage topics",
+		`Manage topics. A topic is a named, partitioned log of records. Create one here,
+or let the broker create it on the first produce request.`,
 		a.topicsListCommand(), a.topicsDescribeCommand(), a.topicsCreateCommand(), a.topicsDeleteCommand(),
 		a.topicsConfigCommand(), a.topicsApplyCommand())
 	c.Aliases = []string{"topic"}
@@ -28,7 +28,7 @@ first record that is stored in it, or here.`,
 func (a *app) topicsListCommand() *cobra.Command {
 	var asJSON, internal bool
 	c := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "List the topics",
+		Use: "list", Aliases: []string{"ls"}, Short: "List topics",
 		Example: `  broker topics list
   broker topics list --json | jq -r '.topics[].name'`,
 		Args: cobra.NoArgs,
@@ -50,7 +50,7 @@ func (a *app) topicsListCommand() *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	c.Flags().BoolVar(&internal, "internal", false, "also topics of the broker itself, which begin with __")
+	c.Flags().BoolVar(&internal, "internal", false, "include internal topics (names that start with __)")
 	return c
 }
 
@@ -122,7 +122,7 @@ func (a *app) describeTopic(topic api.TopicInfo) error {
 	}
 	for _, l := range topic.Logs {
 		for _, d := range l.Damaged {
-			fmt.Fprintf(out, "Partition %d: the records %d to %d are damaged on disk and left out.\n", l.Partition, d.From, d.To-1)
+			fmt.Fprintf(out, "Partition %d: records %d to %d are damaged on disk and are skipped.\n", l.Partition, d.From, d.To-1)
 		}
 	}
 	return out.Flush()
@@ -142,12 +142,11 @@ func (a *app) topicsCreateCommand() *cobra.Command {
 	var settings settingFlags
 	c := &cobra.Command{
 		Use: "create TOPIC...", Short: "Create topics",
-		Long: `Create topics. A topic that exists with the same settings is left alone; with
-others the command fails.
+		Long: `Create topics. An existing topic is an error only if its settings differ.
 
-The number of partitions is 1, or 3 times a power of two (3, 6, 12, 24, ...). It
-is fixed: it bounds how many members of a group can share the topic, and decides
-which partition a key is in.`,
+The partition count is 1, or 3 times a power of two (3, 6, 12, 24, ...), and
+cannot be changed later. It determines each key's partition and limits how many
+group members can consume in parallel.`,
 		Example: `  broker topics create orders
   broker topics create events --partitions 24 --retention 3d --retention-bytes 10GiB
   broker topics create audit --retention none`,
@@ -177,7 +176,7 @@ which partition a key is in.`,
 			return nil
 		},
 	}
-	c.Flags().IntVar(&partitions, "partitions", 0, "how many partitions: 1, 3, 6, 12, 24, ... (default: the broker's)")
+	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count: 1, 3, 6, 12, 24, ... (default: the broker's setting)")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topics as JSON")
 	settings.register(c, false)
 	return c
@@ -224,9 +223,9 @@ func (a *app) reportTopic(topic api.TopicInfo, what string, asJSON bool) error {
 func (a *app) topicsDeleteCommand() *cobra.Command {
 	var yes, ifExists bool
 	c := &cobra.Command{
-		Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics with their records and positions",
-		Long: `Delete topics, with all their records and the positions of all groups on them.
-It cannot be undone. On a terminal the command asks first.`,
+		Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics, their records and committed offsets",
+		Long: `Delete topics, including their records and every group's committed offsets on
+them. This cannot be undone. On a terminal the command asks for confirmation.`,
 		Example: `  broker topics delete orders --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTopics(0),
 		RunE: a.ask(func(ctx context.Context, client *api.Client, names []string) error {
@@ -247,8 +246,8 @@ It cannot be undone. On a terminal the command asks first.`,
 			return failed
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	c.Flags().BoolVar(&ifExists, "if-exists", false, "a topic that does not exist is no error")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&ifExists, "if-exists", false, "ignore topics that do not exist")
 	return c
 }
 
@@ -266,7 +265,7 @@ func (a *app) confirm(ctx context.Context, yes bool, question string) error {
 	select {
 	case <-ctx.Done():
 		fmt.Fprintln(a.Err)
-		return fmt.Errorf("%w: nothing was done", errInterrupted)
+		return fmt.Errorf("%w: no changes were made", errInterrupted)
 	case answer := <-answers:
 		if word := strings.ToLower(strings.TrimSpace(answer)); word == "y" || word == "yes" {
 			return nil
@@ -274,7 +273,7 @@ func (a *app) confirm(ctx context.Context, yes bool, question string) error {
 		if !strings.HasSuffix(answer, "\n") {
 			fmt.Fprintln(a.Err)
 		}
-		return errors.New("nothing was done; answer y, or give --yes")
+		return errors.New("canceled; enter y or pass --yes to confirm")
 	}
 }
 
@@ -282,9 +281,9 @@ func (a *app) topicsConfigCommand() *cobra.Command {
 	var asJSON bool
 	var settings settingFlags
 	c := &cobra.Command{
-		Use: "config TOPIC...", Short: "Show or change the settings of topics",
-		Long: `Show the settings of topics, or change those that flags name. The value
-"default" goes back to the broker's default, "none" takes a limit away.`,
+		Use: "config TOPIC...", Short: "Show or change topic settings",
+		Long: `Show topic settings, after applying any given as flags. The value "default"
+restores the broker's default, and "none" removes a limit.`,
 		Example: `  broker topics config orders
   broker topics config orders --retention 3d --retention-bytes none
   broker topics config orders payments --max-record-bytes default`,
@@ -316,7 +315,7 @@ func (a *app) topicsConfigCommand() *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON: name, what the topic sets, what holds")
+	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
 	settings.register(c, true)
 	return c
 }

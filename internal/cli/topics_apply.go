@@ -1,34 +1,26 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
-	"os"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/cli/api"
-	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
 )
 
 func (a *app) topicsApplyCommand() *cobra.Command {
 	var file string
 	var dryRun, asJSON bool
 	c := &cobra.Command{
-		Use: "apply -f FILE", Short: "Create and change topics so that they are as a file says",
-		Long: `Create the topics of a YAML or JSON file that are missing, and change the
-settings of the others to what the file says. Settings that the file does not
-name stay as they are; "default" goes back to the broker's default. Topics that
-the file does not name stay too. Running it again changes nothing.
+		Use: "apply -f FILE", Short: "Create and update topics from a YAML or JSON file",
+		Long: `Create the topics in a YAML or JSON file and update the settings of those that
+exist. Topics and settings that the file omits are unchanged; "default" restores
+the broker's default. A YAML file may hold several documents separated by "---".
 
   topics:
     - name: orders
@@ -47,7 +39,7 @@ the file does not name stay too. Running it again changes nothing.
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if file == "" {
-				return usagef(c, "-f names the file that describes the topics; - is stdin")
+				return usagef(c, "--file is required; use - for stdin")
 			}
 			wanted, err := a.readTopicsFile(file)
 			if err != nil {
@@ -62,128 +54,9 @@ the file does not name stay too. Running it again changes nothing.
 		},
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file; - is stdin")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
-	c.Flags().BoolVar(&asJSON, "json", false, "print what was done as JSON")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
+	c.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
 	return c
-}
-
-// wantedTopic is a topic as a file describes it. Config has the fields of the API; nil is the broker's default.
-type wantedTopic struct {
-	name       string
-	partitions int
-	config     map[string]any
-}
-
-func (a *app) readTopicsFile(name string) ([]wantedTopic, error) {
-	var text []byte
-	var err error
-	if name == "-" {
-		text, err = io.ReadAll(io.LimitReader(a.In, maxInput))
-	} else {
-		text, err = os.ReadFile(name)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the topics: %w", err)
-	}
-	topics, err := parseTopics(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return topics, nil
-}
-
-// goType is how the YAML library names a structure that has no name of its own.
-var goType = regexp.MustCompile(` in type struct \{.*`)
-
-// plainYAML is err without the words of the library.
-func plainYAML(err error) error {
-	var wrong *yaml.TypeError
-	if !errors.As(err, &wrong) {
-		return err
-	}
-	lines := make([]string, len(wrong.Errors))
-	for i, line := range wrong.Errors {
-		lines[i] = goType.ReplaceAllString(line, "")
-	}
-	return errors.New(strings.Join(lines, "; "))
-}
-
-// parseTopics reads {topics: [...]}. JSON is YAML.
-func parseTopics(text []byte) ([]wantedTopic, error) {
-	var file struct {
-		Topics []struct {
-			Name       string               `yaml:"name"`
-			Partitions int                  `yaml:"partitions"`
-			Config     map[string]yaml.Node `yaml:"config"`
-		} `yaml:"topics"`
-	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&file); err != nil {
-		if errors.Is(err, io.EOF) {
-			err = errors.New("it is empty")
-		}
-		return nil, fmt.Errorf("it does not describe topics (see 'broker topics apply --help'): %w", plainYAML(err))
-	}
-	var topics []wantedTopic
-	seen := map[string]bool{}
-	for i, t := range file.Topics {
-		if err := topology.CheckTopicName(t.Name, false); err != nil {
-			return nil, fmt.Errorf("topic %d: %w", i+1, err)
-		}
-		if seen[t.Name] {
-			return nil, fmt.Errorf("topic %s is described twice", t.Name)
-		}
-		seen[t.Name] = true
-		if t.Partitions != 0 {
-			if err := topology.CheckPartitions(t.Partitions); err != nil {
-				return nil, fmt.Errorf("topic %s: %w", t.Name, err)
-			}
-		}
-		w := wantedTopic{name: t.Name, partitions: t.Partitions, config: map[string]any{}}
-		for field, node := range t.Config {
-			if err := w.set(field, node); err != nil {
-				return nil, fmt.Errorf("topic %s: config: %s: %w", t.Name, field, err)
-			}
-		}
-		topics = append(topics, w)
-	}
-	return topics, nil
-}
-
-// set takes one line of a config in a file.
-func (w *wantedTopic) set(field string, node yaml.Node) error {
-	for _, s := range topicSettings {
-		if field != s.field && field != s.plain && field != s.flag {
-			continue
-		}
-		if _, twice := w.config[s.field]; twice {
-			return errors.New("it is set twice")
-		}
-		if node.Kind != yaml.ScalarNode {
-			return errors.New("it is no single value")
-		}
-		var value any
-		var err error
-		switch n, bad := strconv.ParseInt(node.Value, 10, 64); {
-		case node.Tag == "!!null":
-		case bad == nil && field == s.field && !s.bytes && n > 0:
-			value = n // milliseconds, as in the API
-		default:
-			value, err = s.parse(node.Value)
-		}
-		w.config[s.field] = value
-		return err
-	}
-	var known []string
-	for _, s := range topicSettings {
-		known = append(known, s.field)
-		if s.plain != "" {
-			known = append(known, s.plain)
-		}
-	}
-	slices.Sort(known)
-	return fmt.Errorf("no such setting; known are %s", strings.Join(known, ", "))
 }
 
 // topicChange is what apply did, or would do.
@@ -228,7 +101,7 @@ func applyTopic(ctx context.Context, client *api.Client, w wantedTopic, dryRun b
 		return change, err
 	}
 	if w.partitions != 0 && w.partitions != current.Partitions {
-		return change, fmt.Errorf("topic %s has %d partitions, the file says %d: the number is fixed; correct the file, or create another topic", w.name, current.Partitions, w.partitions)
+		return change, fmt.Errorf("topic %s has %d partitions, but the file specifies %d; the partition count cannot be changed", w.name, current.Partitions, w.partitions)
 	}
 	if change.Config = difference(w.config, configValues(current.Config)); len(change.Config) == 0 {
 		return change, nil

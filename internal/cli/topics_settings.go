@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
 
@@ -21,11 +22,11 @@ type setting struct {
 }
 
 var topicSettings = []setting{
-	{flag: "retention", field: "retentionMs", plain: "retention", limits: true, help: "drop records older than this: 12h, 7d, none"},
-	{flag: "retention-bytes", field: "retentionBytes", bytes: true, limits: true, help: "keep at most this much in each partition: 10GiB, none"},
-	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "largest record, key and headers included: 1MiB"},
-	{flag: "segment-bytes", field: "segmentBytes", bytes: true, help: "begin a new file at this size: 128MiB"},
-	{flag: "segment-age", field: "segmentMs", plain: "segmentAge", help: "begin a new file after this time: 24h"},
+	{flag: "retention", field: "retentionMs", plain: "retention", limits: true, help: "delete records older than this: 12h, 7d, none"},
+	{flag: "retention-bytes", field: "retentionBytes", bytes: true, limits: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
+	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
+	{flag: "segment-bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
+	{flag: "segment-age", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
 }
 
 func settingByName(flag string) setting {
@@ -39,31 +40,31 @@ func settingByName(flag string) setting {
 
 // parse reads a value. nil is the broker's default.
 func (s setting) parse(text string) (any, error) {
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "default":
+	switch {
+	case strings.EqualFold(strings.TrimSpace(text), "default"):
 		return nil, nil
-	case "none", "-1", "unlimited":
+	case units.IsUnlimited(text):
 		if s.limits {
 			return int64(-1), nil
 		}
-		return nil, fmt.Errorf("%q is not allowed: it always has a value; give one, or default", text)
+		return nil, fmt.Errorf("invalid value %q: this setting cannot be unlimited", text)
 	}
 	var n int64
 	if s.bytes {
-		size, err := parseBytes(text)
+		size, err := units.ParseSize(text)
 		if err != nil {
 			return nil, err
 		}
 		n = size
 	} else {
-		d, err := parseDuration(text)
+		d, err := units.ParseDuration(text)
 		if err != nil {
 			return nil, err
 		}
 		n = d.Milliseconds()
 	}
 	if n < 1 {
-		return nil, fmt.Errorf("%q is not allowed: give more than nothing", text)
+		return nil, fmt.Errorf("invalid value %q: must be greater than 0", text)
 	}
 	return n, nil
 }
@@ -74,7 +75,7 @@ func (s setting) show(n int64) string {
 	case n < 0:
 		return "none"
 	case s.bytes:
-		return formatBytesFlag(n)
+		return units.FormatSize(n)
 	}
 	return formatDuration(time.Duration(n) * time.Millisecond)
 }

@@ -20,9 +20,9 @@ type view struct {
 }
 
 func (v *view) flags(c *cobra.Command, every time.Duration) {
-	c.Flags().BoolVar(&v.json, "json", false, "print JSON; with --watch one line for each change")
-	c.Flags().BoolVarP(&v.watch, "watch", "w", false, "go on: keep it up to date on a terminal, else print it again when it has changed")
-	c.Flags().Var(newDurationFlag(&v.every, every), "interval", "how often --watch looks")
+	c.Flags().BoolVar(&v.json, "json", false, "print JSON; with --watch, one line per change")
+	c.Flags().BoolVarP(&v.watch, "watch", "w", false, "refresh continuously; if output is not a terminal, print each change")
+	c.Flags().Var(newDurationFlag(&v.every, every), "interval", "refresh interval for --watch")
 }
 
 // leastInterval is the shortest between two looks.
@@ -38,7 +38,7 @@ type sight struct {
 // look shows what ask sees, once or until ctx ends. When the first look fails that is the error; later ones are tried again.
 func (a *app) look(ctx context.Context, v view, ask func() (sight, error)) error {
 	if v.every < leastInterval {
-		return fmt.Errorf("--interval %s is too short; allowed are %s and more", formatDuration(v.every), formatDuration(leastInterval))
+		return fmt.Errorf("invalid --interval %s: must be at least %s", formatDuration(v.every), formatDuration(leastInterval))
 	}
 	if !v.watch {
 		s, err := ask()

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,13 +22,16 @@ const DefaultBroker = "127.0.0.1:9250"
 // DefaultPort is the port of a broker named without one.
 const DefaultPort = "9250"
 
+const clusterIDHeader = "Skein-Cluster-Id"
+
 // maxAnswer bounds what is read of one answer, in bytes.
 const maxAnswer = 256 << 20
 
 // Config says which brokers a Client talks to.
 type Config struct {
-	Brokers string        // HOST[:PORT] or http(s)://HOST[:PORT], several with commas; default DefaultBroker
-	Timeout time.Duration // for one request, beyond the time it asks the broker to wait; default 15s
+	Brokers string            // HOST[:PORT] or http(s)://HOST[:PORT], several with commas; default DefaultBroker
+	Timeout time.Duration     // for one request, beyond the time it asks the broker to wait; default 15s
+	Warn    func(text string) // called for each Skein-Warning header, possibly concurrently; may be nil
 }
 
 // Client sends requests to brokers. Calls may overlap.
@@ -36,6 +40,8 @@ type Client struct {
 	current atomic.Int64 // index of the broker that answered last
 	http    *http.Client
 	timeout time.Duration
+	warn    func(string)
+	cluster atomic.Value // string: the first cluster id seen, which all later requests require
 }
 
 // New checks cfg. It opens no connection.
@@ -44,7 +50,7 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{bases: bases, timeout: cfg.Timeout}
+	c := &Client{bases: bases, timeout: cfg.Timeout, warn: cfg.Warn}
 	if c.timeout <= 0 {
 		c.timeout = 15 * time.Second
 	}
@@ -64,6 +70,13 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Host is the host name, without port, of the broker that answered last.
 func (c *Client) Host() string { return c.base(0).Hostname() }
+
+// ClusterID returns the id of the cluster that the client is pinned to, or "" if no broker has
+// reported one.
+func (c *Client) ClusterID() string {
+	id, _ := c.cluster.Load().(string)
+	return id
+}
 
 func (c *Client) base(i int) *url.URL {
 	return c.bases[(int(c.current.Load())+i)%len(c.bases)]
@@ -86,7 +99,7 @@ func parseBrokers(list string) ([]*url.URL, error) {
 		bases = append(bases, u)
 	}
 	if len(bases) == 0 {
-		return nil, fmt.Errorf("broker address %q names no broker; give HOST:PORT", list)
+		return nil, fmt.Errorf("invalid broker list %q: expected HOST:PORT", list)
 	}
 	return bases, nil
 }
@@ -98,7 +111,7 @@ func parseBroker(s string) (*url.URL, error) {
 	}
 	u, err := url.Parse(raw)
 	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, fmt.Errorf("broker address %q is not HOST:PORT or http://HOST:PORT", s)
+		return nil, fmt.Errorf("invalid broker address %q: expected HOST:PORT or http://HOST:PORT", s)
 	}
 	if u.Port() == "" {
 		port := DefaultPort
@@ -141,6 +154,10 @@ func (c *Client) do(ctx context.Context, r request) (*answer, error) {
 			c.current.CompareAndSwap(c.current.Load(), (c.current.Load()+int64(i))%int64(len(c.bases)))
 			return a, nil
 		}
+		if StatusOf(err) == http.StatusPreconditionFailed { // this address is in another cluster
+			last = cmp.Or(last, err)
+			continue
+		}
 		var conn *ConnError
 		if !errors.As(err, &conn) || ctx.Err() != nil {
 			return nil, err
@@ -168,6 +185,14 @@ func (c *Client) send(parent context.Context, base *url.URL, r request) (*answer
 		return nil, connError(parent, base, err, c.timeout+r.wait)
 	}
 	defer resp.Body.Close()
+	if id := resp.Header.Get(clusterIDHeader); id != "" {
+		c.cluster.CompareAndSwap(nil, id)
+	}
+	if c.warn != nil {
+		for _, text := range resp.Header.Values("Skein-Warning") {
+			c.warn(text)
+		}
+	}
 	body, err := readAnswer(resp)
 	if errors.Is(err, errAnswerTooLong) {
 		return nil, fmt.Errorf("%s %s: %w", r.method, r.path, err)
@@ -181,7 +206,7 @@ func (c *Client) send(parent context.Context, base *url.URL, r request) (*answer
 	return &answer{status: resp.StatusCode, header: resp.Header, body: body}, nil
 }
 
-var errAnswerTooLong = fmt.Errorf("the answer is longer than %d bytes", maxAnswer)
+var errAnswerTooLong = fmt.Errorf("response exceeds %d bytes", maxAnswer)
 
 // readAnswer reads a body whole, into a buffer of its length where that is announced.
 func readAnswer(resp *http.Response) ([]byte, error) {
@@ -214,6 +239,9 @@ func (c *Client) build(ctx context.Context, base *url.URL, r request) (*http.Req
 	}
 	if r.accept != "" {
 		req.Header.Set("Accept", r.accept)
+	}
+	if id := c.ClusterID(); id != "" {
+		req.Header.Set(clusterIDHeader, id)
 	}
 	req.Header.Set("User-Agent", "skein-cli")
 	return req, nil
@@ -251,7 +279,7 @@ func (c *Client) sendJSON(ctx context.Context, method, path string, v, out any) 
 
 func decode(path string, body []byte, v any) error {
 	if err := json.Unmarshal(body, v); err != nil {
-		return fmt.Errorf("the answer of %s is not what this version of the command line knows: %w; is it a Skein broker, of about the same version?", path, err)
+		return fmt.Errorf("unexpected response from %s: %w; check that the address is a Skein broker of a compatible version", path, err)
 	}
 	return nil
 }

@@ -42,9 +42,9 @@ type ConnError struct {
 
 func (e *ConnError) Error() string {
 	if e.Sent {
-		return fmt.Sprintf("the connection to %s broke before the answer came: %v", e.Broker, e.Err)
+		return fmt.Sprintf("connection to %s failed before a response arrived: %v", e.Broker, e.Err)
 	}
-	return fmt.Sprintf("no broker answers at %s: %v", e.Broker, e.Err)
+	return fmt.Sprintf("cannot connect to a broker at %s: %v", e.Broker, e.Err)
 }
 
 func (e *ConnError) Unwrap() error { return e.Err }
@@ -94,6 +94,13 @@ func StatusOf(err error) int {
 	return 0
 }
 
+// IsTopicGone reports whether a request for a topic id failed because the topic is missing or has
+// been re-created.
+func IsTopicGone(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && (e.Status == http.StatusNotFound || e.Reason == "topic-changed")
+}
+
 // connError tells a connection that could not be made from one that broke. The caller's own end of ctx passes through.
 func connError(parent context.Context, base *url.URL, err error, timeout time.Duration) error {
 	if parent.Err() != nil {
@@ -106,7 +113,7 @@ func connError(parent context.Context, base *url.URL, err error, timeout time.Du
 		err = ue.Err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer within %s", timeout)
+		err = fmt.Errorf("no response within %s", timeout)
 	} else if op != nil && op.Op == "dial" {
 		err = op.Err
 	}

@@ -25,7 +25,8 @@ type Header struct{ Key, Value string }
 // ProduceRequest is one request to store records.
 type ProduceRequest struct {
 	Topic          string
-	Partition      *int // that the records go to, whatever their keys; nil: the keys say
+	TopicID        string // if set, the request fails unless the topic has this id; see IsTopicGone
+	Partition      *int   // that the records go to, whatever their keys; nil: the keys say
 	ContentType    string
 	Body           []byte
 	Key            string   // partition key of all records; "" none
@@ -57,6 +58,9 @@ func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, 
 	q := url.Values{}
 	if r.Key != "" {
 		q.Set("partitionKey", r.Key)
+	}
+	if r.TopicID != "" {
+		q.Set("topicId", r.TopicID)
 	}
 	if r.Partition != nil {
 		q.Set("partition", strconv.Itoa(*r.Partition))
