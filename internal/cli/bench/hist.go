@@ -1,80 +1,59 @@
 package bench
 
 import (
-	"math/bits"
+	"math"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// subBits sets the resolution of a Histogram: 2^subBits buckets for each doubling, so a value is off by at most 1/64.
-const subBits = 6
+// maxLatency is the highest quantile that a Histogram can report. The maximum and mean are exact.
+const maxLatency = 365 * 24 * time.Hour
 
-const buckets = (64 - subBits + 1) << subBits
-
-// Histogram counts durations in buckets whose width grows with the value. The zero value is empty. It is not safe for
-// concurrent use: keep one for each goroutine and Merge them.
+// Histogram records durations to two significant digits. The zero value is empty. It is not safe
+// for concurrent use: keep one per goroutine and Merge them.
 type Histogram struct {
-	counts [buckets]uint64
-	n      uint64
-	sum    float64
-	max    time.Duration
+	hdr *hdrhistogram.Histogram
+	sum float64
+	max time.Duration
 }
 
-// bucketOf is the bucket of v nanoseconds: exact below 2^(subBits+1), else by the highest subBits+1 bits.
-func bucketOf(v uint64) int {
-	shift := bits.Len64(v) - subBits - 1
-	if shift <= 0 {
-		return int(v)
+func (h *Histogram) counts() *hdrhistogram.Histogram {
+	if h.hdr == nil {
+		h.hdr = hdrhistogram.New(1, int64(maxLatency), 2)
 	}
-	return shift<<subBits + int(v>>shift)
+	return h.hdr
 }
 
-// upperOf is the highest value of a bucket.
-func upperOf(bucket int) uint64 {
-	shift := bucket>>subBits - 1
-	if shift <= 0 {
-		return uint64(bucket)
-	}
-	return uint64(bucket-shift<<subBits+1)<<shift - 1
-}
-
-// Add counts d; a negative one as 0.
+// Add records d. A negative duration counts as 0.
 func (h *Histogram) Add(d time.Duration) { h.AddN(d, 1) }
 
-// AddN counts d n times.
+// AddN records d n times.
 func (h *Histogram) AddN(d time.Duration, n uint64) {
 	d = max(d, 0)
-	h.counts[bucketOf(uint64(d))] += n
-	h.n += n
+	_ = h.counts().RecordValues(int64(min(d, maxLatency)), int64(n)) // fails only out of range
 	h.sum += float64(d) * float64(n)
 	h.max = max(h.max, d)
 }
 
-// Merge adds what o counted.
+// Merge adds the durations recorded by o.
 func (h *Histogram) Merge(o *Histogram) {
-	for i, c := range o.counts {
-		h.counts[i] += c
-	}
-	h.n += o.n
+	h.counts().Merge(o.counts())
 	h.sum += o.sum
 	h.max = max(h.max, o.max)
 }
 
-// Count is how many durations were counted.
-func (h *Histogram) Count() uint64 { return h.n }
+// Count returns the number of recorded durations.
+func (h *Histogram) Count() uint64 { return uint64(h.counts().TotalCount()) }
 
-// Quantile is the duration that the part q of all (0 to 1) does not exceed, at most 1/64 too high; 0 when empty.
+// Quantile returns the q-quantile (0 to 1), at most 1% too high, or 0 if h is empty.
 func (h *Histogram) Quantile(q float64) time.Duration {
-	if h.n == 0 {
+	n := float64(h.Count())
+	if n == 0 {
 		return 0
 	}
-	rank := min(uint64(q*float64(h.n))+1, h.n)
-	var seen uint64
-	for i, c := range h.counts {
-		if seen += c; seen >= rank {
-			return min(time.Duration(upperOf(i)), h.max)
-		}
-	}
-	return h.max
+	rank := min(math.Floor(q*n)+1, n) // round up, so that small samples do not understate the tail
+	return min(time.Duration(h.hdr.ValueAtPercentile(100*rank/n)), h.max)
 }
 
 // Latency is a summary of a Histogram, in milliseconds.
@@ -88,9 +67,9 @@ type Latency struct {
 
 // Summary is nil for an empty histogram.
 func (h *Histogram) Summary() *Latency {
-	if h.n == 0 {
+	if h.Count() == 0 {
 		return nil
 	}
 	ms := func(d time.Duration) float64 { return round3(float64(d) / 1e6) }
-	return &Latency{ms(h.Quantile(0.5)), ms(h.Quantile(0.99)), ms(h.Quantile(0.999)), ms(h.max), round3(h.sum / float64(h.n) / 1e6)}
+	return &Latency{ms(h.Quantile(0.5)), ms(h.Quantile(0.99)), ms(h.Quantile(0.999)), ms(h.max), round3(h.sum / float64(h.Count()) / 1e6)}
 }

@@ -8,23 +8,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestBucketsCoverAllValues(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		v := rapid.Uint64Range(0, 1<<63-1).Draw(t, "v")
-		b := bucketOf(v)
-		if b < 0 || b >= buckets {
-			t.Fatalf("%d is in bucket %d of %d", v, b, buckets)
-		}
-		upper := upperOf(b)
-		if upper < v || float64(upper-v) > float64(v)/64 {
-			t.Fatalf("bucket of %d ends at %d", v, upper)
-		}
-		if bucketOf(upper) != b || (upper < 1<<63-1 && bucketOf(upper+1) != b+1) {
-			t.Fatalf("bucket %d of %d does not end at %d", b, v, upper)
-		}
-	})
-}
-
 // The histogram gives the quantiles that sorting gives, at most 1/64 too high; merged parts give what one would have.
 func TestQuantilesAreThoseOfSorting(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"os"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -302,21 +304,18 @@ stopped      interrupted
 	}
 }
 
-func TestProcStat(t *testing.T) {
-	if n, err := statTicks([]byte("12 (a b) c) S 1 2 3 4 5 6 7 8 9 10 100 23 0 0")); err != nil || n != 123 {
-		t.Errorf("ticks %d, %v, want 123", n, err)
+func TestMeter(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
 	}
-	if _, err := statTicks([]byte("12 (x) S")); err == nil {
-		t.Error("a short stat is accepted")
+	before := processCPU()
+	cpu, peak, err := (&Meter{pids: []int{os.Getpid()}}).spent()
+	const rounding = 30 * time.Millisecond // /proc counts user and system time in 10 ms ticks
+	if after := processCPU(); err != nil || cpu < before-rounding || cpu > after+rounding || peak < 1<<20 {
+		t.Errorf("CPU %v (want %v to %v), peak %d bytes, error %v", cpu, before, after, peak, err)
 	}
-	if n := statusPeak("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n"); n != 2<<20 {
-		t.Errorf("peak %d, want 2 MiB", n)
-	}
-	if n := ioReads("rchar: 9\nread_bytes: 4096\nwrite_bytes: 1\n"); n != 4096 {
-		t.Errorf("%d bytes of the disk, want 4096", n)
-	}
-	if n := ioReads("rchar: 9\n"); n != 0 {
-		t.Errorf("%d bytes of the disk, want 0 where it is not told", n)
+	if _, err := StartMeter([]int{-1}); err == nil {
+		t.Error("a missing process was accepted")
 	}
 }
 
