@@ -2,10 +2,13 @@ package notify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -33,18 +36,21 @@ func (h *HTTP) Send(ctx context.Context, m *Message, over bool) error {
 	if over {
 		call = h.Over
 	}
-	data := m.data()
-	url, err := call.URL.Execute(data)
+	target, err := call.URL.render(m)
 	if err != nil {
-		return err
+		return Redact(err)
 	}
-	body, err := call.Body.Execute(data)
+	header := http.Header{"Content-Type": {"application/json"}}
+	for k, v := range h.Header {
+		header.Set(k, v)
+	}
+	body, err := call.Body.render(m)
 	if err != nil {
 		return err
 	}
 	attempts, pause := max(1, h.Attempts), h.Pause
 	for n := 1; ; n++ {
-		again, err := h.try(ctx, call.Method, strings.TrimSpace(url), body)
+		again, err := h.try(ctx, call.Method, target.url(), header, body.body(header.Get("Content-Type")))
 		if err == nil || !again || n == attempts {
 			return err
 		}
@@ -59,28 +65,40 @@ func (h *HTTP) Send(ctx context.Context, m *Message, over bool) error {
 	}
 }
 
-// try makes one request. again tells that another one may succeed.
-func (h *HTTP) try(ctx context.Context, method, url, body string) (again bool, err error) {
-	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+// try sends one request and reports whether a failure is worth retrying. Webhook URLs carry tokens
+// in the user, path or query, so errors name only the scheme and host. They also omit the response
+// body, which often echoes the URL.
+func (h *HTTP) try(ctx context.Context, method, target string, header http.Header, body string) (retry bool, err error) {
+	r, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(body))
 	if err != nil {
-		return false, err
+		return false, fmt.Errorf("invalid webhook request: %w", Redact(err))
 	}
-	r.Header.Set("Content-Type", "application/json")
-	for k, v := range h.Header {
-		r.Header.Set(k, v)
-	}
+	r.Header = header.Clone()
 	if h.Username != "" {
 		r.SetBasicAuth(h.Username, h.Password)
 	}
+	origin := r.URL.Scheme + "://" + r.URL.Host
 	resp, err := h.Client.Do(r)
 	if err != nil {
-		return true, err
+		return true, fmt.Errorf("%s %s: %w", method, origin, Redact(err))
 	}
 	defer resp.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, 300))
-	if resp.StatusCode/100 == 2 {
+	_, _ = io.CopyN(io.Discard, resp.Body, 4<<10) // lets the connection be reused
+	code := resp.StatusCode
+	if code/100 == 2 {
 		return false, nil
 	}
-	again = resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusRequestTimeout
-	return again, fmt.Errorf("%s %s answers %s: %s", method, r.URL.Redacted(), resp.Status, strings.TrimSpace(string(text)))
+	retry = code >= 500 || code == http.StatusTooManyRequests || code == http.StatusRequestTimeout
+	return retry, fmt.Errorf("%s %s returned %d %s", method, origin, code, http.StatusText(code))
+}
+
+var quotedString = regexp.MustCompile(`"(\\.|[^"\\])*"` + "|`[^`]*`")
+
+// Redact makes an error about a webhook URL safe to log. net/url, net/http and text/template quote
+// the input that they cite, so it removes all quoted strings.
+func Redact(err error) error {
+	if wrapper, ok := errors.AsType[*url.Error](err); ok {
+		err = wrapper.Err
+	}
+	return errors.New(quotedString.ReplaceAllString(err.Error(), `"..."`))
 }

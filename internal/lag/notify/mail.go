@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"mime"
@@ -12,6 +13,7 @@ import (
 	"net/mail"
 	"net/smtp"
 	"net/textproto"
+	"slices"
 	"strings"
 	"time"
 )
@@ -34,7 +36,7 @@ func (s *Mail) Send(ctx context.Context, m *Message, over bool) error {
 	if over {
 		t = s.Over
 	}
-	text, err := t.Execute(m.data())
+	text, err := t.render(m)
 	if err != nil {
 		return err
 	}
@@ -45,20 +47,21 @@ func (s *Mail) Send(ctx context.Context, m *Message, over bool) error {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	if err := s.deliver(ctx, letter); err != nil {
-		return fmt.Errorf("mail by %s: %w", s.Server, err)
+		return fmt.Errorf("send mail via %s: %w", s.Server, err)
 	}
 	return nil
 }
 
 // ErrNoSubject means that a template does not make a mail.
-var ErrNoSubject = errors.New("the text of a mail begins with a line \"Subject: \"")
+var ErrNoSubject = errors.New("a mail template must begin with \"Subject: \"")
 
 // ErrNotToAll means that a message is on its way, but that the server refused some of its recipients for good.
-var ErrNotToAll = errors.New("some recipients are refused")
+var ErrNotToAll = errors.New("some recipients were rejected")
 
-// letter makes a message for SMTP of what a template gave.
-func (s *Mail) letter(text string, now time.Time) ([]byte, error) {
-	subject, body, _ := strings.Cut(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
+// letter builds the SMTP message. Headers are parsed while names are still marked, so that a name
+// can neither end a header nor start one.
+func (s *Mail) letter(text marked, now time.Time) ([]byte, error) {
+	subject, body, _ := strings.Cut(strings.ReplaceAll(string(text), "\r\n", "\n"), "\n")
 	subject, ok := strings.CutPrefix(subject, "Subject: ")
 	if !ok {
 		return nil, ErrNoSubject
@@ -75,7 +78,6 @@ func (s *Mail) letter(text string, now time.Time) ([]byte, error) {
 			break
 		}
 	}
-	clean := strings.NewReplacer("\r", " ", "\n", " ")
 	to := make([]string, len(s.To))
 	for i := range to {
 		_, to[i] = address(s.To[i])
@@ -83,10 +85,27 @@ func (s *Mail) letter(text string, now time.Time) ([]byte, error) {
 	_, from := address(s.From)
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "From: %s\r\nTo: %s\r\nSubject: %s\r\nDate: %s\r\nMIME-Version: 1.0\r\nContent-Type: %s\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n",
-		from, strings.Join(to, ", "), mime.QEncoding.Encode("utf-8", clean.Replace(subject)), now.Format(time.RFC1123Z), clean.Replace(kind))
+		from, strings.Join(to, ", "), encodeSubject(marked(subject)), now.Format(time.RFC1123Z), marked(kind).header())
 	w := quotedprintable.NewWriter(&b)
-	_, err := w.Write([]byte(strings.TrimPrefix(body, "\n")))
-	return b.Bytes(), errors.Join(err, w.Close())
+	_, err := w.Write([]byte(marked(strings.TrimPrefix(body, "\n")).body(kind)))
+	err = errors.Join(err, w.Close()) // flushes the last line
+	return b.Bytes(), err
+}
+
+// encodeSubject applies RFC 2047. It adds two cases to package mime: a subject that would exceed
+// SMTP's line limit, and ASCII text that a mail client would mistake for an encoded word.
+func encodeSubject(subject marked) string {
+	const maxLine, runesPerWord = 900, 10
+	encoded := mime.QEncoding.Encode("utf-8", subject.header())
+	nameLooksEncoded := strings.Count(subject.plain(), "=?") > strings.Count(string(subject), "=?")
+	if len(encoded) <= maxLine && !nameLooksEncoded {
+		return encoded
+	}
+	var words []string
+	for word := range slices.Chunk([]rune(subject.header()), runesPerWord) {
+		words = append(words, "=?utf-8?b?"+base64.StdEncoding.EncodeToString([]byte(string(word)))+"?=")
+	}
+	return strings.Join(words, "\r\n ")
 }
 
 // address takes "Somebody <a@example.org>" or "a@example.org" apart, for the server and for the letter. Anything else, such as the name of a local user,

@@ -38,7 +38,7 @@ func (r *Router) recall(ctx context.Context, memo lag.Memo) error {
 	var list []remembered
 	if len(b) > 0 {
 		if err := json.Unmarshal(b, &list); err != nil {
-			r.cfg.Logger.Warn().Err(err).Msg("what was told before cannot be read: open incidents are told anew")
+			r.cfg.Logger.Warn().Err(err).Msg("invalid incident state; open alerts will be resent")
 		}
 	}
 	clear(r.incidents)
@@ -73,7 +73,7 @@ func (r *Router) note(ctx context.Context, memo lag.Memo) {
 		err = memo.Write(ctx, b)
 	}
 	if err != nil {
-		r.cfg.Logger.Warn().Err(err).Msg("what was told is not written down: another monitor may tell it again")
+		r.cfg.Logger.Warn().Err(err).Msg("cannot save incident state; another monitor may resend alerts")
 		return
 	}
 	r.noted = b
@@ -110,7 +110,7 @@ func (a *Alone) Write(_ context.Context, b []byte) error {
 		return nil
 	}
 	if err := lag.WriteFile(a.File, b); err != nil {
-		return fmt.Errorf("incidents that were told: %w", err)
+		return fmt.Errorf("save incident state: %w", err)
 	}
 	return nil
 }

@@ -131,7 +131,7 @@ const leaseAgain = 10 * time.Second
 func (r *Router) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := r.cfg.Lease.Hold(ctx, r.watch); err != nil && ctx.Err() == nil {
-			r.cfg.Logger.Warn().Err(err).Msg("it is not known who notifies; trying again")
+			r.cfg.Logger.Warn().Err(err).Msg("cannot acquire notifier lease; retrying")
 			wait := time.NewTimer(leaseAgain)
 			select {
 			case <-wait.C:
@@ -150,7 +150,7 @@ func (r *Router) watch(held context.Context, memo lag.Memo) {
 		if !known {
 			err := r.recall(held, memo)
 			if known = err == nil; !known && held.Err() == nil {
-				r.cfg.Logger.Warn().Err(err).Msg("what was told before is not known; nobody is notified until it is")
+				r.cfg.Logger.Warn().Err(err).Msg("cannot load incident state; alerts are paused")
 			}
 		}
 		select {
@@ -284,7 +284,7 @@ func (r *Router) sendAll(ctx context.Context, list []*message) {
 			return
 		}
 		if n > 0 && r.cfg.Now().Sub(begun) >= r.cfg.Every {
-			r.cfg.Logger.Warn().Str("notifier", m.route.Name).Int("messages", len(list)-n).Msg("a notifier is slow, or does not answer: messages wait for the next look")
+			r.cfg.Logger.Warn().Str("notifier", m.route.Name).Int("messages", len(list)-n).Msg("notifier is slow; deferring alerts to the next evaluation")
 			return
 		}
 		m.tried, m.sent = true, r.send(ctx, m)
@@ -295,13 +295,13 @@ func (r *Router) sendAll(ctx context.Context, list []*message) {
 func (r *Router) send(ctx context.Context, m *message) bool {
 	err := m.route.Sender.Send(ctx, &m.Message, m.over)
 	if errors.Is(err, ErrNotToAll) {
-		r.cfg.Logger.Warn().Err(err).Str("notifier", m.route.Name).Str("incident", m.Incident).Msg("not everybody was notified")
+		r.cfg.Logger.Warn().Err(err).Str("notifier", m.route.Name).Str("incident", m.Incident).Msg("alert did not reach all recipients")
 		return true
 	}
 	if err != nil {
 		r.cfg.Logger.Error().Err(err).Str("notifier", m.route.Name).Str("cluster", m.Group.Cluster).Str("group", m.Group.Group).
 			Stringer("status", m.Group.Status).Str("cause", m.Group.Cause).Str("incident", m.Incident).Bool("over", m.over).
-			Msg("nobody was notified; trying again with the next look")
+			Msg("cannot send alert; retrying at the next evaluation")
 	}
 	return err == nil
 }

@@ -40,65 +40,84 @@ func TestMessages(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		if got, err := tmpl.Execute(sample().data()); err != nil || got != want {
+		if got, err := execute(tmpl); err != nil || got != want {
 			t.Errorf("%s\ngives %q, %v\nwant  %q", text, got, err, want)
 		}
 	}
-	for _, text := range []string{`{{.Nothing}}`, `{{divide 1 0}}`, `{{range 3.5}}{{end}}`, `{{lt "a" 1}}`, `{{.Start.Format}}`, `{{print .Start.Format}}`, `{{.Group 1}}`} {
+	for _, text := range []string{`{{.Nothing}}`, `{{divide 1 0}}`, `{{range 3.5}}{{end}}`, `{{lt "a" 1}}`, `{{.Start.Format}}`, `{{print .Start.Format}}`, `{{.Group 1}}`, `{{range 2000}}{{printf "%1000d" .}}{{end}}`} {
 		tmpl, err := ParseTemplate("x", text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := tmpl.Execute(sample().data()); err == nil {
+		if got, err := execute(tmpl); err == nil {
 			t.Errorf("%s gives %q", text, got)
 		}
 	}
-	for _, text := range []string{`{{`, `{{nothing 1}}`, `{{define "a"}}b{{end}}`} {
+	for _, text := range []string{`{{`, `{{nothing 1}}`} {
 		if _, err := ParseTemplate("x", text); err == nil {
 			t.Errorf("%s is taken", text)
 		}
 	}
 	var partitions []map[string]any
 	tmpl, _ := ParseTemplate("x", `{{jsonencoder .Result.Partitions}}`)
-	text, err := tmpl.Execute(sample().data())
+	text, err := execute(tmpl)
 	if err != nil || json.Unmarshal([]byte(text), &partitions) != nil || partitions[0]["current_lag"] != 50.0 {
 		t.Errorf("%s, %v", text, err)
 	}
 }
 
-// TestLikeTheStandardLibrary holds the interpreter against text/template.
+func execute(t *Template) (string, error) {
+	out, err := t.render(sample())
+	return out.plain(), err
+}
+
+// The overridden built-in functions agree with text/template on plain Go values, which Burrow uses.
 func TestLikeTheStandardLibrary(t *testing.T) {
-	data := map[string]any{"a": int64(3), "b": "x y", "c": []any{int64(1), int64(2)}, "d": map[string]any{"k": true}}
+	m := messageFor(`a <b> "c"`)
+	data := map[string]any{"Group": m.Group.Group, "Start": m.Start, "Extras": m.Extras}
 	for _, text := range []string{
-		"{{.a}} {{- .b -}} {{.d.k}}", "{{if and .a .b}}1{{else if .a}}2{{end}}", "{{range .c}}{{.}},{{else}}none{{end}}", "{{range $i, $e := .c}}{{$i}}{{$e}}{{$.a}}{{end}}",
-		"{{$x := 1}}{{if true}}{{$x = 2}}{{end}}{{$x}}", "{{with .none}}a{{else}}b{{end}}", `{{printf "%03d|%v" .a .b | len}}`, "{{not .a}}{{ne .a 3}}{{gt .a 2}}{{le .a 2}}",
-		`{{eq .b "z" "x y"}}`, "{{index .c 1}}{{index .d \"k\"}}", "{{(index .c 0) | print}}", "{{/* no */}}{{range .c}}{{if eq . 1}}{{continue}}{{end}}{{.}}{{end}}",
-		"{{urlquery .b}}", "{{println .a}}", "{{.none}}", "{{or .none .b}}", "{{1.5}}{{nil | print | len}}",
-		"{{and}}", "{{.a | or}}", "{{print or}}", "{{eq and .a}}", "{{print print}}", "{{len not}}",
+		`{{html .Group}} {{js .Group}} {{urlquery .Group 1 "&"}} {{slice .Group 1 4}} {{len .Group}}`,
+		`{{define "a"}}{{.Group}}{{end}}{{template "a" .}}{{block "b" 1}}{{.}}{{end}}{{range 3}}{{.}}{{end}}`,
+		`{{.Start.UnixNano}} {{.Start.Weekday}} {{.Start.Add 1000000000}} {{printf "%02d %.1f" .Start.Month 2.0}}`,
+		`{{index .Extras "none"}} {{eq (index .Extras "none") ""}} {{index .Extras "team" 1}} {{.Extras.none}}`,
+		`{{printf "%-12s|%.3s|%q|%x" .Group .Group .Group .Group}} {{print .Group 1 2}}`,
+		`{{eq .Group "z" .Group}} {{ne 1 2}} {{lt .Group "b"}} {{ge 2 2}} {{eq true false}}`,
 	} {
-		std, err := template.New("x").Parse(text)
 		var want strings.Builder
-		if err == nil {
-			err = std.Execute(&want, data)
+		if err := template.Must(template.New("x").Parse(text)).Execute(&want, data); err != nil {
+			t.Fatal(err)
 		}
-		ours, err2 := ParseTemplate("x", text)
-		got := ""
-		if err2 == nil {
-			got, err2 = ours.Execute(data)
-		}
-		if (err == nil) != (err2 == nil) || err == nil && got != want.String() {
-			t.Errorf("%s\ngives %q, %v\nwant  %q, %v", text, got, err2, want.String(), err)
+		if got, err := parsed(t, text).render(m); err != nil || got.plain() != want.String() {
+			t.Errorf("%s\ngot  %q, %v\nwant %q", text, got, err, want.String())
 		}
 	}
 }
 
+// text/template's own functions would reject these.
+func TestLenientFunctions(t *testing.T) {
+	for text, want := range map[string]string{
+		`{{lt .Result.Complete 1}} {{gt .Result.TotalLag 0.5}} {{divide .Result.Seconds 60}}`: "true true 0",
+		`{{eq .Result.Status "ERR"}} {{ne "ERR" .Result.Status}} {{eq .Result.Status "OK"}}`:  "true false false",
+		`{{with index .Result.Partitions 9}}x{{end}}{{(index .Result.Partitions 9).Topic}}`:   "<no value>",
+		`{{len (topicsbystatus .Result.Partitions).STALL}} {{maxlag nil}} {{eq .Id 1}}`:       "0 0 false",
+		`{{.Result.Maxlag.End}}`: `{"Lag":null,"ObservedTimestamp":0,"Offset":2,"Timestamp":0}`,
+	} {
+		if got, err := execute(parsed(t, text)); err != nil || got != want {
+			t.Errorf("%s\ngot  %q, %v\nwant %q", text, got, err, want)
+		}
+	}
+}
+
+// FuzzTemplate checks that no group name changes the structure of a JSON body.
 func FuzzTemplate(f *testing.F) {
-	f.Add(`{{range $i, $p := .Result.Partitions}}{{$p.Topic | printf "%s" | len}}{{end}}`)
-	f.Add(`{{.Start.Format "2006" | .Start.Format}}`)
-	f.Add(`{{if and (eq .Result.Status 2) .Extras.team}}{{jsonencoder .}}{{end}}`)
-	f.Fuzz(func(_ *testing.T, text string) {
-		if tmpl, err := ParseTemplate("x", text); err == nil {
-			_, _ = tmpl.Execute(sample().data())
+	for _, name := range awkwardNames {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		out, err := parsed(t, `["{{.Group}}",{{jsonencoder .Group}}]`).render(messageFor(name))
+		var got []string
+		if body := out.body(""); err == nil && (json.Unmarshal([]byte(body), &got) != nil || len(got) != 2) {
+			t.Errorf("%q produced %s", name, body)
 		}
 	})
 }
