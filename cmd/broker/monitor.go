@@ -34,20 +34,21 @@ func monitorCommand() *cobra.Command {
 	var check, show bool
 	cmd := &cobra.Command{
 		Use:   "monitor --config FILE",
-		Short: "Watch the consumer groups of other clusters",
-		Long: `Watches the consumer groups of the clusters that a settings file names, and tells
-whether they keep up: over HTTP, as metrics, and by notifications. It listens on
-127.0.0.1:8000 unless the file says otherwise. docs/lag.md describes the file, which
-is read again on SIGHUP.
+		Short: "Monitor consumer lag in Kafka and Skein clusters",
+		Long: `Monitor the consumer groups of Kafka and Skein clusters. Group status and lag are
+available through a Burrow-compatible HTTP API, Prometheus metrics, webhooks and email.
 
-The groups of a Skein broker are watched by the broker itself ("broker groups lag").`,
+The monitor listens on 127.0.0.1:8000 by default and reloads its configuration on
+SIGHUP. See docs/lag.md for all settings.
+
+Skein brokers also monitor their own groups; see "broker groups lag".`,
 		Example: `  broker monitor --config monitor.yaml
   broker monitor --config monitor.yaml --check
   broker monitor --burrow-config burrow.toml --print > monitor.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (config == "") == (burrow == "") {
-				return cli.Usage(cmd, errors.New("one of --config and --burrow-config names the settings"))
+				return cli.Usage(cmd, errors.New("exactly one of --config and --burrow-config is required"))
 			}
 			text, name, err := monitorSettings(config, burrow, cmd.ErrOrStderr())
 			if err != nil {
@@ -76,10 +77,10 @@ The groups of a Skein broker are watched by the broker itself ("broker groups la
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&config, "config", "", "settings `FILE` (YAML)")
-	f.StringVar(&burrow, "burrow-config", "", "a burrow.toml instead; keys that mean nothing here are named")
-	f.BoolVar(&check, "check", false, "tell all mistakes of the file with their lines, and end")
-	f.BoolVar(&show, "print", false, "print the settings as YAML, and end")
+	f.StringVar(&config, "config", "", "configuration `FILE` (YAML)")
+	f.StringVar(&burrow, "burrow-config", "", "Burrow configuration `FILE` (TOML, YAML or JSON) to use instead of --config")
+	f.BoolVar(&check, "check", false, "validate the configuration and exit")
+	f.BoolVar(&show, "print", false, "print the configuration as YAML, including secrets, and exit")
 	return cmd
 }
 
@@ -100,7 +101,7 @@ func makeMonitor(text []byte, name string, out io.Writer) (*monitor.Monitor, err
 		for _, m := range mistakes {
 			fmt.Fprintf(out, "%s: %v\n", name, m)
 		}
-		return nil, fmt.Errorf("%s: %d mistakes", name, len(mistakes))
+		return nil, fmt.Errorf("%s: %d configuration error(s)", name, len(mistakes))
 	}
 	return m, err
 }
@@ -111,12 +112,12 @@ func monitorSettings(config, burrow string, notes io.Writer) (text []byte, name 
 	if text, err = os.ReadFile(name); err != nil || config != "" {
 		return text, name, err
 	}
-	text, left, err := monitor.ImportBurrow(text)
+	text, left, err := monitor.ImportBurrow(name, text)
 	if err != nil {
 		return nil, name, fmt.Errorf("%s: %w", name, err)
 	}
 	for _, key := range left {
-		fmt.Fprintf(notes, "%s: %s means nothing here\n", name, key)
+		fmt.Fprintf(notes, "%s: ignoring unsupported setting %s\n", name, key)
 	}
 	return text, name + ", as --print shows it", nil // which is where the lines and keys of mistakes are found
 }

@@ -16,7 +16,7 @@ func TestMistakesOfABurrowFile(t *testing.T) {
 	}
 	var notes, mistakes strings.Builder
 	text, name, err := monitorSettings("", path, &notes)
-	if err != nil || notes.String() != path+": general.pidfile means nothing here\n" {
+	if err != nil || notes.String() != path+": ignoring unsupported setting general.pidfile\n" {
 		t.Fatalf("%q, %v", notes.String(), err)
 	}
 	if _, err := makeMonitor(text, name, &mistakes); err == nil {

@@ -16,7 +16,7 @@ const (
 	Warn            // commits, but falls behind
 	Err             // a partition is in one of the states below
 	Stop            // has stopped to commit
-	Stall           // commits the same offset again and again
+	Stall           // the consumer is alive, but its offset does not advance
 	Rewind          // has gone back
 )
 
@@ -107,7 +107,7 @@ func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 	}
 	if waited, stopped := hasStopped(w, limits, now); stopped {
 		j.Status = Stop
-		j.Cause = fmt.Sprintf("no commit for %s, with %d records to read", waited.Round(time.Second), w.Lag)
+		j.Cause = fmt.Sprintf("no commit for %s; lag is %d", waited.Round(time.Second), w.Lag)
 		return j
 	}
 	if j.Complete < limits.MinimumComplete || len(w.Commits) < 2 {
@@ -116,7 +116,7 @@ func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 	last := w.Commits[len(w.Commits)-1]
 	if high := highest(w.Commits); last.Offset < high {
 		j.Status = Rewind
-		j.Cause = fmt.Sprintf("went back from offset %d to %d", high, last.Offset)
+		j.Cause = fmt.Sprintf("offset moved back from %d to %d", high, last.Offset)
 		return j
 	}
 	if hadLagAtMost(w.Commits, limits.AllowedLag) || w.CaughtUp >= w.Commits[0].Time {
@@ -128,11 +128,12 @@ func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 	}
 	switch known, falling := lagFalls(w.Commits); {
 	case isStalled(w.Commits):
+		// Sources also sample the offset of a live member, so the window does not prove any commit.
 		j.Status = Stall
-		j.Cause = fmt.Sprintf("commits offset %d again and again for %s, with %d records to read", last.Offset, span.Round(time.Second), w.Lag)
+		j.Cause = fmt.Sprintf("offset has not advanced from %d for %s; lag is %d", last.Offset, span.Round(time.Second), w.Lag)
 	case known >= 2 && !falling:
 		j.Status = Warn
-		j.Cause = fmt.Sprintf("has not come closer to the end for %s, with %d records to read", span.Round(time.Second), w.Lag)
+		j.Cause = fmt.Sprintf("lag has not decreased for %s; lag is %d", span.Round(time.Second), w.Lag)
 	}
 	return j
 }
@@ -207,12 +208,12 @@ func evaluateStrict(w *Window, limits *Limits, now time.Time) Judgement {
 	case now.Unix()*1000-last.Time > last.Time-first.Time && !wasAt(w.Ends, last.Offset):
 		j.Status, j.Cause = Stop, "no commit for longer than the window spans"
 	case wentBack(w.Commits):
-		j.Status, j.Cause = Rewind, "went back to an earlier offset"
+		j.Status, j.Cause = Rewind, "offset moved back"
 	case hadLagAtMost(w.Commits, limits.AllowedLag):
 	case isStalled(w.Commits):
-		j.Status, j.Cause = Stall, "commits the same offset again and again"
+		j.Status, j.Cause = Stall, "offset has not advanced"
 	case !falls:
-		j.Status, j.Cause = Warn, "does not come closer to the end"
+		j.Status, j.Cause = Warn, "lag has not decreased"
 	}
 	return j
 }

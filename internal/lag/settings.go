@@ -32,11 +32,12 @@ type KafkaSettings struct {
 
 // TLSSettings describe a client's side of TLS. An empty value means the certificates of the system.
 type TLSSettings struct {
-	CAFile     string `yaml:"ca-file"`     // certificates to trust instead of the system's
-	CertFile   string `yaml:"cert-file"`   // a certificate of our own; together with KeyFile
-	KeyFile    string `yaml:"key-file"`    // its key
-	ServerName string `yaml:"server-name"` // name to check instead of the host
-	NoVerify   bool   `yaml:"no-verify"`   // do not check the server's certificate
+	CAFile      string `yaml:"ca-file"`       // certificates to trust instead of the system's
+	ExtraCAFile string `yaml:"extra-ca-file"` // certificates to trust in addition
+	CertFile    string `yaml:"cert-file"`     // a certificate of our own; together with KeyFile
+	KeyFile     string `yaml:"key-file"`      // its key
+	ServerName  string `yaml:"server-name"`   // name to check instead of the host
+	NoVerify    bool   `yaml:"no-verify"`     // do not check the server's certificate
 }
 
 // SASLSettings describe how to log in to a Kafka cluster.

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrSnapshot means bytes that are no snapshot of a version known here, or a damaged one. The monitor can do without: windows fill again.
-var ErrSnapshot = errors.New("not a snapshot of lag windows")
+var ErrSnapshot = errors.New("invalid lag snapshot")
 
 // snapshotHead begins a snapshot: a line with the format and the CRC-32C of what follows, which is JSON.
 const snapshotHead = "skein-lag 1 "
@@ -107,7 +107,7 @@ func (s *State) Restore(b []byte) error {
 		return fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
 	if snap.Cluster != s.cfg.Cluster {
-		return fmt.Errorf("%w: it is of cluster %q", ErrSnapshot, snap.Cluster)
+		return fmt.Errorf("%w: belongs to cluster %q", ErrSnapshot, snap.Cluster)
 	}
 	s.mu.Lock()
 	for _, r := range snap.Readings {

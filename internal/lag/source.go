@@ -36,6 +36,8 @@ type Sink interface {
 	// Readings returns the last [Reading] of each partition that a snapshot of an earlier run held, so that a source can go on from there. It is
 	// empty when there is none.
 	Readings() []Reading
+	// Unscanned lists the backlogs for which a [Gap] is wanted, most urgent first.
+	Unscanned() []Span
 }
 
 // Observation is one of the types below.
@@ -141,6 +143,7 @@ type Reading struct {
 	Partition int32
 	Next      int64 // the record to go on with
 	End       int64 // the end of the partition, as far as known
+	Replay    int64 `json:",omitempty"` // a restart reads from Next-Replay to recover open transactions
 }
 
 // Owners say who reads some partitions of a group now. Others of the group stay as they were.

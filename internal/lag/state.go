@@ -88,6 +88,7 @@ type partition struct {
 	member          string
 	listed          bool
 	waits           waits
+	scan            *scan // of its backlog; nil if there was none
 }
 
 // waits is what is known of the records behind a position.
@@ -100,14 +101,14 @@ type waits struct {
 // NewState checks cfg.
 func NewState(cfg Config) (*State, error) {
 	if cfg.Cluster == "" {
-		return nil, errors.New("lag: a cluster needs a name")
+		return nil, errors.New("lag: cluster name is required")
 	}
 	if m := cfg.Limits.MinimumComplete; m < 0 || m > 1 {
-		return nil, fmt.Errorf("lag: minimum-complete is %g; allowed: 0 to 1", m)
+		return nil, fmt.Errorf("lag: minimum-complete must be between 0 and 1, got %g", m)
 	}
 	cfg.Limits = cfg.Limits.WithDefaults()
 	if l := cfg.Limits; l.StopAfterLeast > l.StopAfterMost {
-		return nil, fmt.Errorf("lag: stop-after-least is %v, above stop-after-most, which is %v", l.StopAfterLeast, l.StopAfterMost)
+		return nil, fmt.Errorf("lag: stop-after-least (%v) exceeds stop-after-most (%v)", l.StopAfterLeast, l.StopAfterMost)
 	}
 	cfg.ExpireGroup = cmp.Or(cfg.ExpireGroup, 7*24*time.Hour)
 	cfg.ExpireTopic = cmp.Or(cfg.ExpireTopic, 24*time.Hour)
@@ -165,6 +166,8 @@ func (s *State) Observe(seen ...Observation) {
 			s.changes++
 		case Skipped:
 			s.skipped[o.Reason] += int64(o.Count)
+		case Gap:
+			s.takeGap(o, now)
 		case Backlogs:
 			for i := range o.Backlogs {
 				s.takeBacklog(&o.Backlogs[i])
@@ -316,7 +319,7 @@ func (s *State) compare(p *partition, e *ends, at int64) {
 		}
 	}
 	end, _ := e.newest()
-	if end-p.commits[len(p.commits)-1].Offset <= s.cfg.Limits.AllowedLag {
+	if end-p.commits[len(p.commits)-1].Offset-p.emptyOffsets(e) <= s.cfg.Limits.AllowedLag {
 		p.caughtUp = at
 	}
 }
@@ -476,7 +479,7 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 		if lag != Unknown && lag <= s.cfg.Limits.AllowedLag {
 			p.caughtUp = max(p.caughtUp, at)
 		}
-		if known && end-c.Offset <= s.cfg.Limits.AllowedLag { // by our own clock, that of the cluster may be behind
+		if known && end-c.Offset-p.emptyOffsets(e) <= s.cfg.Limits.AllowedLag { // by our own clock, that of the cluster may be behind
 			p.caughtUp = max(p.caughtUp, at, e.list[len(e.list)-1].at)
 		}
 	}

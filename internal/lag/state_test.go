@@ -72,7 +72,7 @@ func TestVerdicts(t *testing.T) {
 	w.pass(3, 10, none)
 	w.expect(OK, "records came just now")
 	w.pass(20, 10, none)
-	if g := w.expect(Stop, "no commit for minutes"); g.Lag != 230 || g.Seconds < 220 || g.Seconds > 240 || !strings.Contains(g.Cause, "nobody holds") {
+	if g := w.expect(Stop, "no commit for minutes"); g.Lag != 230 || g.Seconds < 220 || g.Seconds > 240 || !strings.Contains(g.Cause, "(unassigned)") {
 		t.Errorf("%+v", g)
 	}
 	at := w.end - 230
@@ -222,7 +222,8 @@ func TestMembers(t *testing.T) {
 		t.Errorf("members without a commit: %+v", g)
 	}
 	w.pass(12, 10, func() int64 { return 1 })
-	if g := w.expect(Stall, "stuck"); !strings.HasPrefix(g.Cause, "member c-3 holds the partition: commits offset 1") || g.Members != 1 {
+	if g := w.expect(Stall, "stuck"); !strings.HasPrefix(g.Cause, "offset has not advanced from 1") ||
+		!strings.HasSuffix(g.Cause, "(assigned to member c-3)") || g.Members != 1 {
 		t.Errorf("%+v", g)
 	}
 	w.Observe(Members{"g", []Member{{ID: "c-4", Partitions: []TopicPartitions{{"t", []int32{1}}}}}})

@@ -246,9 +246,9 @@ func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionSt
 			out.Lost = max(0, e.start-last.Offset)
 			w.Lag = max(0, end-last.Offset)
 			if !s.cfg.Limits.Strict {
-				w.Lag = max(0, end-max(last.Offset, e.start))
+				w.Lag = max(0, end-p.nextOffset(e)-p.emptyOffsets(e))
 			}
-			if stored := end - e.start; stored > 0 {
+			if stored := end - e.start; stored > 0 && w.Lag > 0 {
 				out.Retention = min(1, float64(end-last.Offset)/float64(stored))
 			}
 		}
@@ -270,16 +270,15 @@ func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionSt
 	return out
 }
 
-// cause says who is concerned.
+// cause appends the partition's owner to the explanation of its status.
 func cause(p *PartitionStatus) string {
-	who := "nobody"
 	switch {
 	case p.Member != "":
-		who = "member " + p.Member
+		return p.Cause + " (assigned to member " + p.Member + ")"
 	case p.ClientID != "":
-		who = "client " + p.ClientID
+		return p.Cause + " (assigned to client " + p.ClientID + ")"
 	}
-	return who + " holds the partition: " + p.Cause
+	return p.Cause + " (unassigned)"
 }
 
 // age finds how long the first record behind last has waited.
@@ -290,7 +289,8 @@ func (s *State) age(out *PartitionStatus, p *partition, e *ends, last Slot, now 
 		since, out.Method = p.waits.since, "exact"
 	}
 	if since == 0 {
-		since, out.Method = e.written(last.Offset)
+		// Assume that empty offsets come first, as the marker of the last consumed transaction does.
+		since, out.Method = e.written(last.Offset + p.emptyOffsets(e))
 		if out.Method == "at-least" && s.cfg.Limits.AllowedLag == 0 && p.caughtUp >= last.Time {
 			since, out.Method = p.caughtUp, "estimated" // it came soon after
 		}

@@ -19,6 +19,7 @@ import (
 type health chan lag.Health
 
 func (health) Readings() []lag.Reading { return nil }
+func (health) Unscanned() []lag.Span   { return nil }
 
 func (h health) Observe(seen ...lag.Observation) {
 	for _, o := range seen {

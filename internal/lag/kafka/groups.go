@@ -79,7 +79,7 @@ func (w *watch) lookAtGroups(ctx context.Context) (sure bool) {
 	if err != nil {
 		if ctx.Err() == nil && !partly(err) {
 			w.out.Observe(lag.Skipped{Reason: "groups", Count: 1})
-			w.log.Debug().Err(err).Msg("no list of groups")
+			w.log.Debug().Err(err).Msg("cannot list groups")
 			return false
 		}
 	} else {
@@ -139,7 +139,7 @@ func (w *watch) describe(ctx context.Context, list kadm.ListedGroups) {
 	if len(classic) > 0 {
 		described, err := w.admin.DescribeGroups(ctx, classic...)
 		if err != nil {
-			w.log.Debug().Err(err).Msg("not all groups were described")
+			w.log.Debug().Err(err).Msg("cannot describe some classic groups")
 		}
 		for name, d := range described {
 			if d.Err != nil {
@@ -161,7 +161,7 @@ func (w *watch) describe(ctx context.Context, list kadm.ListedGroups) {
 	if len(consumer) > 0 {
 		described, err := w.admin.DescribeConsumerGroups(ctx, consumer...)
 		if err != nil {
-			w.log.Debug().Err(err).Msg("not all groups of the new protocol were described")
+			w.log.Debug().Err(err).Msg("cannot describe some KIP-848 groups")
 		}
 		for name, d := range described {
 			if d.Err != nil {
@@ -276,7 +276,7 @@ func (w *watch) poll(ctx context.Context, list kadm.ListedGroups) {
 		w.out.Observe(lag.Skipped{Reason: "positions", Count: failed})
 	}
 	if failed == 0 || failed < len(names) {
-		w.ready()
+		w.ready(ctx)
 	}
 }
 

@@ -61,6 +61,7 @@ func certificate(t *testing.T) (cert, key string) {
 type healthSink chan lag.Observation
 
 func (healthSink) Readings() []lag.Reading { return nil }
+func (healthSink) Unscanned() []lag.Span   { return nil }
 
 func (s healthSink) Observe(seen ...lag.Observation) {
 	for _, o := range seen {

@@ -21,9 +21,9 @@ type reading struct {
 }
 
 var (
-	errOutOfReach = errors.New("the offsets topic is out of reach")
-	errNoTopic    = errors.New("there is no offsets topic yet")
-	errStuck      = errors.New("a partition of the offsets topic does not move though it has more")
+	errOutOfReach = errors.New("the offsets topic is not readable")
+	errNoTopic    = errors.New("the offsets topic does not exist yet")
+	errStuck      = errors.New("no progress reading a partition of the offsets topic")
 )
 
 const (
@@ -53,14 +53,14 @@ func (w *watch) readCommits(ctx context.Context) {
 			err = w.withoutTopic(ctx)
 		}
 		if errors.Is(err, errOutOfReach) && w.Mode == modeAuto {
-			w.log.Info().Err(err).Msg("asking for the positions of all groups instead of reading their commits")
+			w.log.Info().Err(err).Msg("falling back to admin mode")
 			w.polling.Store(true)
 			w.lookNow()
 			return
 		}
 		if err != nil && ctx.Err() == nil && w.state().Up {
 			w.out.Observe(lag.Skipped{Reason: "reading", Count: 1})
-			w.log.Warn().Err(err).Msg("reading commits again from where we were")
+			w.log.Warn().Err(err).Msg("cannot read the offsets topic; retrying")
 		}
 		if !sleep(ctx, w.OffsetRefresh) {
 			return
@@ -77,7 +77,7 @@ func (w *watch) withoutTopic(ctx context.Context) error {
 	case err != nil && len(list) == 0: // some brokers may have told of groups, which is enough
 		return err
 	case len(list) == 0:
-		w.ready()
+		w.ready(ctx)
 		return nil
 	}
 	// The first group makes the topic, perhaps since we looked last.
@@ -92,17 +92,18 @@ func (w *watch) withoutTopic(ctx context.Context) error {
 	return nil
 }
 
-// from is where to begin with each partition of the offsets topic, and where each ended when we looked last.
-func (w *watch) from() (begin map[int32]kgo.Offset, ends map[int32]int64) {
+// from returns, for each partition of the offsets topic, the offset to fetch first, the last known
+// end offset and an empty transaction state.
+func (w *watch) from() (begin map[int32]kgo.Offset, ends map[int32]int64, txns map[int32]*transactions) {
 	w.topics.mu.Lock()
 	defer w.topics.mu.Unlock()
 	w.reading.mu.Lock()
 	defer w.reading.mu.Unlock()
 	t := w.topics.named[w.OffsetsTopic]
 	if t == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
-	begin, ends = map[int32]kgo.Offset{}, map[int32]int64{}
+	begin, ends, txns = map[int32]kgo.Offset{}, map[int32]int64{}, map[int32]*transactions{}
 	for i, end := range t.ends {
 		p := int32(i)
 		r, known := w.reading.at[p]
@@ -115,14 +116,15 @@ func (w *watch) from() (begin map[int32]kgo.Offset, ends map[int32]int64) {
 		}
 		r.Partition, r.End = p, max(end, r.Next)
 		w.reading.at[p], w.reading.moved[p] = r, time.Now()
-		begin[p], ends[p] = kgo.NewOffset().At(r.Next), r.End
+		begin[p], ends[p] = kgo.NewOffset().At(max(r.Next-r.Replay, t.starts[i])), r.End
+		txns[p] = &transactions{next: r.Next, open: map[int64]map[string]*kgo.Record{}}
 	}
-	return begin, ends
+	return begin, ends, txns
 }
 
 // readTopic reads the offsets topic with connections of its own. It ends with ctx, or with the reason to begin anew.
 func (w *watch) readTopic(ctx context.Context) error {
-	begin, ends := w.from()
+	begin, ends, txns := w.from()
 	if len(begin) == 0 {
 		return errNoTopic
 	}
@@ -155,9 +157,10 @@ func (w *watch) readTopic(ctx context.Context) error {
 				return
 			}
 			last = time.Now()
-			next := p.Records[len(p.Records)-1].Offset + 1
-			out := w.translator.translate(p.Partition, p.Records, p.Records[0].Offset >= ends[p.Partition])
-			w.take(p.Partition, next, max(p.HighWatermark, next), out)
+			txn := txns[p.Partition]
+			out := w.translator.translate(p.Partition, txn.resolve(p.Records), p.Records[0].Offset >= ends[p.Partition])
+			resume := txn.oldest(p.Records[len(p.Records)-1].Offset + 1)
+			w.take(lag.Reading{Partition: p.Partition, Next: txn.next, End: max(p.HighWatermark, txn.next), Replay: txn.next - resume}, out)
 			if unknown += out.skipped[ErrValueVersion]; out.commits > 0 {
 				unknown = 0
 			}
@@ -167,30 +170,29 @@ func (w *watch) readTopic(ctx context.Context) error {
 		}
 		state := w.state()
 		if !state.Ready && (w.caughtUp(ends) || time.Since(last) >= quiet && state.Up) {
-			w.ready()
+			w.ready(ctx)
 		}
 		if p, stuck := w.stuck(); stuck && state.Up {
-			w.log.Warn().Int32("partition", p).Err(errStuck).Msg("reading it with new connections")
+			w.log.Warn().Int32("partition", p).Err(errStuck).Msg("reconnecting the offsets topic reader")
 			return errStuck
 		}
 	}
 }
 
-// take tells what was read together with the new position, so that a snapshot never has one without the other.
-func (w *watch) take(partition int32, next, end int64, read translation) {
+// take reports observations and the read position together, so that snapshots are consistent.
+func (w *watch) take(r lag.Reading, read translation) {
 	for reason, n := range read.skipped {
 		read.seen = append(read.seen, lag.Skipped{Reason: reason.Error(), Count: n})
 	}
 	w.groups.told(read.groups)
 	w.reading.mu.Lock()
 	defer w.reading.mu.Unlock()
-	r := lag.Reading{Partition: partition, Next: next, End: end}
-	w.reading.at[partition], w.reading.moved[partition] = r, time.Now()
+	w.reading.at[r.Partition], w.reading.moved[r.Partition] = r, time.Now()
 	w.out.Observe(append(read.seen, r)...)
 }
 
-// caughtUp tells whether all partitions have been read up to ends. One that does not move is not waited for: a transaction that nobody ends may keep what
-// follows from readers.
+// caughtUp reports whether all partitions have been read up to ends. It does not wait for a stuck
+// partition, whose leader may be unreachable.
 func (w *watch) caughtUp(ends map[int32]int64) bool {
 	w.reading.mu.Lock()
 	defer w.reading.mu.Unlock()

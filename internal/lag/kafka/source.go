@@ -89,6 +89,7 @@ func (s *Source) Run(ctx context.Context, out lag.Sink) error {
 	g.Go(func() error { w.watchEnds(ctx); return nil })
 	g.Go(func() error { w.watchGroups(ctx); return nil })
 	g.Go(func() error { w.readCommits(ctx); return nil })
+	g.Go(func() error { w.watchBacklogs(ctx); return nil })
 	return g.Wait()
 }
 
@@ -126,14 +127,17 @@ func (w *watch) up(ctx context.Context, err error) {
 	w.told = true
 	w.out.Observe(w.health)
 	if err != nil {
-		w.log.Warn().Err(err).Msg("the Kafka cluster does not answer; trying on")
+		w.log.Warn().Err(err).Msg("Kafka cluster is unreachable; retrying")
 	} else {
-		w.log.Info().Msg("the Kafka cluster answers")
+		w.log.Info().Msg("connected to Kafka cluster")
 	}
 }
 
-// ready tells that all that was there before the start is known.
-func (w *watch) ready() {
+// ready reports that the initial load is complete. That enables alerts, so gaps are scanned first.
+func (w *watch) ready(ctx context.Context) {
+	if !w.state().Ready {
+		w.scanBacklogs(ctx)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.health.Ready {

@@ -312,7 +312,7 @@ func TestVersionsOfKafka(t *testing.T) {
 	}
 }
 
-// A transaction that nobody ends keeps what follows in its partition from readers. What was there before the start counts as read all the same.
+// An open transaction in the offsets topic does not block readiness.
 func TestAnOpenTransactionIsNotWaitedFor(t *testing.T) {
 	inBubble(t, true, func(f *fake) {
 		defer f.consume("g", func(_ int, end int64) int64 { return end })()

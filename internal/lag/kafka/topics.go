@@ -21,8 +21,9 @@ type topics struct {
 
 type topic struct {
 	lag.Topic
-	missed  bool    // the last list lacked it
-	leaders []int32 // by partition; -1 for none
+	missed  bool      // the last list lacked it
+	denied  time.Time // when a fetch was last rejected for lack of permission
+	leaders []int32   // by partition; -1 for none
 	starts  []int64
 	ends    []int64 // -1 for not known
 }
@@ -80,6 +81,7 @@ func (w *watch) takeTopics(answer []kmsg.MetadataResponseTopic, asked time.Time)
 			now.leaders[i], now.ends[i] = -1, -1
 		}
 		if same {
+			now.denied = old.denied
 			copy(now.starts, old.starts)
 			copy(now.ends, old.ends)
 		}

@@ -63,9 +63,6 @@ func (t *translator) translate(partition int32, records []*kgo.Record, live bool
 	gone := map[string]int{} // places of GroupGone
 	changed := map[string]bool{}
 	for _, record := range records {
-		if record.Attrs.IsControl() {
-			continue
-		}
 		r, err := Decode(record.Key, record.Value)
 		if err != nil {
 			out.skipped[err]++

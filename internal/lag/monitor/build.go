@@ -1,14 +1,13 @@
 package monitor
 
 import (
+	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/smtp"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/notify"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // Makers make what needs a client of its own. One that is nil is not there in this program.
@@ -29,12 +29,17 @@ type Makers struct {
 	Lease     func(lag.ZooKeeperSettings, zerolog.Logger) (lag.Lease, error)
 }
 
-var errAbsent = errors.New("this program is built without it")
+var errAbsent = errors.New("not supported by this build")
 
 // watched is a cluster with what watches it.
 type watched struct {
 	state   *lag.State
-	sources []lag.Source
+	sources []source
+}
+
+type source struct {
+	lag.Source
+	filter groupFilter
 }
 
 // builder makes a Monitor of a settings file, and gathers all that is wrong with it.
@@ -55,7 +60,11 @@ func Read(text []byte) (*Settings, error) {
 func parse(text []byte) (*Settings, *builder) {
 	s, b := &Settings{}, &builder{reader: reader{lines: map[string]int{}}}
 	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil {
+	text, err := units.DecodeText(text)
+	if err == nil {
+		err = yaml.Unmarshal(text, &doc)
+	}
+	if err != nil {
 		b.wrong(0, "", "%s", strings.TrimPrefix(err.Error(), "yaml: "))
 		return s, b
 	}
@@ -81,29 +90,26 @@ func present(list ...*regexp.Regexp) []*regexp.Regexp {
 	return slices.DeleteFunc(list, func(re *regexp.Regexp) bool { return re == nil })
 }
 
-// secret is a value of the file itself, or of one that it names.
+// secret returns the inline value text, or the contents of file.
 func (b *builder) secret(key, text, file string) string {
 	if file == "" {
 		return text
 	}
 	if text != "" {
-		b.report(key+"-file", fmt.Errorf("%s is set too; allowed is one of them", key))
+		b.report(key+"-file", fmt.Errorf("cannot be combined with %s", key))
 	}
-	read, err := os.ReadFile(file)
-	if err != nil {
-		b.report(key+"-file", err)
-	}
-	return strings.TrimRight(string(read), "\r\n")
+	text, err := lag.ReadText(file)
+	b.report(key+"-file", err)
+	return text
 }
 
 func (b *builder) choice(key, text, def string, allowed ...string) string {
 	if text == "" {
 		return def
 	}
-	if !slices.Contains(allowed, text) {
-		b.report(key, fmt.Errorf("%q is not allowed; allowed are %s", text, strings.Join(allowed, ", ")))
-	}
-	return text
+	value, err := units.ParseEnum(text, allowed...)
+	b.report(key, err)
+	return cmp.Or(value, def)
 }
 
 func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watched {
@@ -122,9 +128,10 @@ func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watche
 	b.report(key, err)
 	w := &watched{state: state}
 	log := b.log.With().Str("cluster", name).Logger()
+	rules := map[string][]Names{"kafka": c.KafkaGroups, "zookeeper": c.ZooKeeperGroups}
 	add := func(kind string, s lag.Source, err error) {
 		b.report(key+"."+kind, err)
-		w.sources = append(w.sources, s)
+		w.sources = append(w.sources, source{s, b.filter(key+"."+kind+"-groups", rules[kind])})
 	}
 	if c.Kafka != nil {
 		add(made("kafka", b.makers.Kafka, *c.Kafka, log))
@@ -137,9 +144,9 @@ func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watche
 		add("skein", s, err)
 	}
 	if c.Kafka == nil && c.Skein == nil {
-		b.report(key, errors.New("it says not how to watch it; allowed are kafka and skein"))
+		b.report(key, errors.New("either kafka or skein is required"))
 	} else if c.Kafka != nil && c.Skein != nil {
-		b.report(key, errors.New("kafka and skein do not go together: they are two clusters"))
+		b.report(key, errors.New("kafka and skein cannot be combined; define two clusters"))
 	}
 	return w
 }
@@ -168,10 +175,11 @@ func (b *builder) route(name string, n *Notify) *notify.Route {
 	if n.Close != nil {
 		r.Close = *n.Close
 	}
-	_ = r.Threshold.UnmarshalText([]byte(b.choice(key+".threshold", n.Threshold, "WARN", "OK", "WARN", "ERR"))) // choice reports what is wrong
+	n.Threshold = b.choice(key+".threshold", n.Threshold, "WARN", "OK", "WARN", "ERR")
+	_ = r.Threshold.UnmarshalText([]byte(n.Threshold)) // choice returns a valid name
 	switch {
 	case (n.HTTP == nil) == (n.Mail == nil):
-		b.report(key, errors.New("allowed is one of http and mail"))
+		b.report(key, errors.New("exactly one of http and mail is required"))
 	case n.HTTP != nil:
 		r.Sender = b.http(key, n)
 	default:
@@ -180,7 +188,8 @@ func (b *builder) route(name string, n *Notify) *notify.Route {
 	return r
 }
 
-// template reads a template of the file itself or of one that it names, and tries it. n is whose it is, over that it tells of an end.
+// template parses an inline template or a template file of notifier n, and renders a sample. over
+// selects the sample of a resolved incident.
 func (b *builder) template(n *Notify, over bool, key, text, file, def string) *notify.Template {
 	if text = b.secret(key, text, file); text == "" {
 		text = def
@@ -195,6 +204,9 @@ func (b *builder) template(n *Notify, over bool, key, text, file, def string) *n
 			err = notify.ErrNoSubject
 		}
 	}
+	if err != nil && strings.HasSuffix(key, "url") {
+		err = notify.Redact(err)
+	}
 	b.report(key, err)
 	return t
 }
@@ -202,16 +214,16 @@ func (b *builder) template(n *Notify, over bool, key, text, file, def string) *n
 func (b *builder) http(key string, n *Notify) notify.Sender {
 	h := n.HTTP
 	if h.URL == "" {
-		b.report(key+".http", errors.New("url is missing"))
+		b.report(key+".http", errors.New("url is required"))
 	}
 	at := key + ".http."
 	return &notify.HTTP{
-		Open: notify.Call{Method: or(h.Method, http.MethodPost), URL: b.template(n, false, at+"url", h.URL, "", ""), Body: b.template(n, false, key+".open", n.Open, n.OpenFile, httpOpen)},
+		Open: notify.Call{Method: cmp.Or(h.Method, http.MethodPost), URL: b.template(n, false, at+"url", h.URL, "", ""), Body: b.template(n, false, key+".open", n.Open, n.OpenFile, httpOpen)},
 		Over: notify.Call{
-			Method: or(h.OverMethod, http.MethodPost), URL: b.template(n, true, at+"over-url", h.OverURL, "", h.URL), Body: b.template(n, true, key+".over", n.Over, n.OverFile, httpOver),
+			Method: cmp.Or(h.OverMethod, http.MethodPost), URL: b.template(n, true, at+"over-url", h.OverURL, "", h.URL), Body: b.template(n, true, key+".over", n.Over, n.OverFile, httpOver),
 		},
-		Header: h.Headers, Username: h.Username, Password: b.secret(at+"password", h.Password, h.PasswordFile), Attempts: or(h.Attempts, 4), Pause: time.Second,
-		Client: &http.Client{Timeout: or(h.Timeout, 5*time.Second), Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: b.tls(at+"tls", h.TLS)}},
+		Header: h.Headers, Username: h.Username, Password: b.secret(at+"password", h.Password, h.PasswordFile), Attempts: cmp.Or(h.Attempts, 4), Pause: time.Second,
+		Client: &http.Client{Timeout: cmp.Or(h.Timeout, 5*time.Second), Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: b.tls(at+"tls", h.TLS)}},
 	}
 }
 
@@ -219,13 +231,13 @@ func (b *builder) mail(key string, n *Notify) notify.Sender {
 	m, at := n.Mail, key+".mail."
 	host, port, err := net.SplitHostPort(m.Server)
 	if err != nil {
-		b.report(at+"server", fmt.Errorf("%q is not allowed; allowed is HOST:PORT", m.Server))
+		b.report(at+"server", fmt.Errorf("invalid address %q: expected HOST:PORT", m.Server))
 	}
 	if m.From == "" || len(m.To) == 0 {
 		b.report(key+".mail", errors.New("from and to are required"))
 	}
 	s := &notify.Mail{
-		Server: m.Server, From: m.From, To: m.To, Timeout: or(m.Timeout, 30*time.Second), TLS: b.tls(at+"tls", m.TLS), TLSFirst: port == "465",
+		Server: m.Server, From: m.From, To: m.To, Timeout: cmp.Or(m.Timeout, 30*time.Second), TLS: b.tls(at+"tls", m.TLS), TLSFirst: port == "465",
 		Open: b.template(n, false, key+".open", n.Open, n.OpenFile, mailOpen), Over: b.template(n, true, key+".over", n.Over, n.OverFile, mailOver),
 	}
 	password := b.secret(at+"password", m.Password, m.PasswordFile)
@@ -239,32 +251,19 @@ func (b *builder) mail(key string, n *Notify) notify.Sender {
 }
 
 func (b *builder) tls(key string, s *lag.TLSSettings) *tls.Config {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
-	if s == nil {
-		return cfg
-	}
-	cfg.ServerName, cfg.InsecureSkipVerify = s.ServerName, s.NoVerify
-	if s.CAFile != "" {
-		pem, err := os.ReadFile(s.CAFile)
-		cfg.RootCAs = x509.NewCertPool()
-		if err == nil && !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			err = fmt.Errorf("%s holds no certificate", s.CAFile)
-		}
-		b.report(key+".ca-file", err)
-	}
-	if s.CertFile != "" || s.KeyFile != "" {
-		cert, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile)
-		b.report(key+".cert-file", err)
-		cfg.Certificates = []tls.Certificate{cert}
-	}
-	return cfg
+	return s.Config(func(name string, err error) { b.report(key+"."+name, err) })
 }
 
-// or is v, or def where v is zero.
-func or[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
+// listenerTLS returns the wrapper that makes a listener serve HTTPS, or nil for plain HTTP.
+func (b *builder) listenerTLS(s *ListenerTLS) func(net.Listener) net.Listener {
+	if s == nil {
+		return nil
 	}
-	return v
+	cert, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile)
+	if s.CertFile == "" || s.KeyFile == "" {
+		err = errors.New("cert-file and key-file are required")
+	}
+	b.report("tls", err)
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{cert}}
+	return func(ln net.Listener) net.Listener { return tls.NewListener(ln, cfg) }
 }

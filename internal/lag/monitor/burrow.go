@@ -2,25 +2,42 @@ package monitor
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/BurntSushi/toml"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/skeinmq/skein/internal/units"
 )
 
-// table is a part of a burrow.toml. What is taken out of it is understood; what is left at the end is not.
+// table is a section of a Burrow configuration. Keys are case-insensitive, as in Burrow. Importing
+// a key removes it, so the keys that remain are the ignored ones.
 type table map[string]any
 
-func (t table) sub(key string) table {
+func (t table) get(key string) any {
 	for k, v := range t {
-		if m, ok := v.(map[string]any); ok && strings.EqualFold(k, key) {
-			return m
+		if strings.EqualFold(k, key) {
+			return v
 		}
 	}
 	return nil
+}
+
+func (t table) sub(key string) table {
+	m, _ := t.get(key).(map[string]any)
+	return m
+}
+
+func (t table) text(key string) string {
+	s, _ := t.get(key).(string)
+	return s
 }
 
 func (t table) take(key string) any {
@@ -59,24 +76,25 @@ func (t table) seconds(to map[string]any, keys ...string) {
 	}
 }
 
-// names takes over which groups are meant, also by the names that these keys had until 2020. Where two modules say so of one cluster, either
-// expression counts.
-func (t table) names(to map[string]any) {
-	groups, _ := to["groups"].(map[string]any)
+// filter imports a module's group filter, including the key names that Burrow used until 2020.
+func (t table) filter() map[string]any {
+	groups := map[string]any{}
 	for _, key := range []string{"allowlist=allow", "whitelist=allow", "denylist=deny", "blacklist=deny"} {
-		from, k, _ := strings.Cut(key, "=")
-		text, _ := t.take("group-" + from).(string)
-		if text == "" {
-			continue
+		from, to, _ := strings.Cut(key, "=")
+		if pattern, _ := t.take("group-" + from).(string); pattern != "" {
+			if other, ok := groups[to].(string); ok {
+				pattern = other + "|" + pattern
+			}
+			groups[to] = pattern
 		}
-		if groups == nil {
-			groups = map[string]any{}
-			to["groups"] = groups
-		}
-		if other, ok := groups[k].(string); ok && other != text {
-			text = other + "|" + text // an alternative binds weakest
-		}
-		groups[k] = text
+	}
+	return groups
+}
+
+// names imports a module's group filter as the setting "groups".
+func (t table) names(to map[string]any) {
+	if groups := t.filter(); len(groups) > 0 {
+		to["groups"] = groups
 	}
 }
 
@@ -93,10 +111,48 @@ func (t table) left(path string) (keys []string) {
 	return keys
 }
 
-// ImportBurrow makes a settings file of a burrow.toml. left are the keys that mean nothing here; the file names them too.
-func ImportBurrow(text []byte) (settings []byte, left []string, err error) {
-	t := table{}
-	if err := toml.Unmarshal(text, (*map[string]any)(&t)); err != nil {
+// parseBurrow parses YAML or JSON if the file name says so, and TOML otherwise.
+func parseBurrow(name string, text []byte) (table, error) {
+	text, err := units.DecodeText(text)
+	if err != nil {
+		return nil, err
+	}
+	var root map[string]any
+	switch strings.ToLower(filepath.Ext(name)) {
+	case ".yaml", ".yml", ".json":
+		err = yaml.Unmarshal(text, &root)
+	default:
+		err = toml.Unmarshal(text, &root)
+	}
+	return root, err
+}
+
+// checkSecurity rejects settings whose omission would silently drop encryption or authentication.
+func (t table) checkSecurity() error {
+	var errs []error
+	for _, name := range slices.Sorted(maps.Keys(t.sub("cluster"))) {
+		profile := t.sub("cluster").sub(name).text("client-profile")
+		switch p := t.sub("client-profile").sub(profile); {
+		case profile != "" && p == nil:
+			errs = append(errs, fmt.Errorf("cluster.%s: client-profile.%s is not defined", name, profile))
+		case p.text("iam") != "":
+			errs = append(errs, fmt.Errorf("client-profile.%s.iam: AWS MSK IAM authentication is not supported; use SCRAM or a client certificate", profile))
+		}
+	}
+	if t.sub("zookeeper").text("tls") != "" && len(t.sub("notifier")) > 0 {
+		errs = append(errs, errors.New("zookeeper.tls: TLS to ZooKeeper is not supported; a single monitor needs no zookeeper section"))
+	}
+	return errors.Join(errs...)
+}
+
+// ImportBurrow converts the contents of a Burrow configuration file to monitor settings in YAML.
+// The extension of file selects the format. left lists the ignored keys.
+func ImportBurrow(file string, text []byte) (settings []byte, left []string, err error) {
+	t, err := parseBurrow(file, text)
+	if err == nil {
+		err = t.checkSecurity()
+	}
+	if err != nil {
 		return nil, nil, err
 	}
 	out := map[string]any{}
@@ -104,12 +160,17 @@ func ImportBurrow(text []byte) (settings []byte, left []string, err error) {
 	log := map[string]any{}
 	if level, ok := t.sub("logging").take("level").(string); ok {
 		level = strings.ToLower(level)
-		log["level"] = or(map[string]string{"trace": "debug", "warning": "warn", "panic": "error", "fatal": "error"}[level], level)
+		log["level"] = cmp.Or(map[string]string{"trace": "debug", "warning": "warn", "panic": "error", "fatal": "error"}[level], level)
 		out["log"] = log
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.sub("httpserver"))) {
 		if s := t.sub("httpserver").sub(name); out["listen"] == nil {
 			s.move(out, "address=listen")
+			if profile, _ := s.take("tls").(string); profile != "" {
+				tls := map[string]any{}
+				maps.Clone(t.sub("tls").sub(profile)).move(tls, "certfile=cert-file", "keyfile=key-file")
+				out["tls"] = tls
+			}
 		}
 	}
 	judge := map[string]any{}
@@ -141,9 +202,9 @@ func ImportBurrow(text []byte) (settings []byte, left []string, err error) {
 	}
 	left = t.left("")
 	var b bytes.Buffer
-	b.WriteString("# Made of a burrow.toml.\n")
+	b.WriteString("# Converted from a Burrow configuration.\n")
 	for _, k := range left {
-		fmt.Fprintf(&b, "# Not taken over: %s\n", k)
+		fmt.Fprintf(&b, "# Ignored: %s\n", k)
 	}
 	e := yaml.NewEncoder(&b)
 	e.SetIndent(2)
@@ -162,12 +223,12 @@ func (t table) profile(module table, to map[string]any) {
 	}
 	p.move(to, "client-id")
 	p.seconds(to, "dial-timeout")
-	if name, ok := p["tls"].(string); ok {
+	if name, ok := p.get("tls").(string); ok {
 		tls := map[string]any{}
 		maps.Clone(t.sub("tls").sub(name)).move(tls, "certfile=cert-file", "keyfile=key-file", "cafile=ca-file", "noverify=no-verify")
 		to["tls"] = tls
 	}
-	if name, ok := p["sasl"].(string); ok {
+	if name, ok := p.get("sasl").(string); ok {
 		sasl := map[string]any{"mechanism": "PLAIN"}
 		maps.Clone(t.sub("sasl").sub(name)).move(sasl, "mechanism", "username", "password")
 		to["sasl"] = sasl
@@ -176,42 +237,49 @@ func (t table) profile(module table, to map[string]any) {
 
 func (t table) clusters() map[string]any {
 	out := map[string]any{}
+	profiles := map[string]string{}
 	kafkas, all := map[string]map[string]any{}, map[string]map[string]any{}
 	for _, name := range slices.Sorted(maps.Keys(t.sub("cluster"))) {
 		c, kafka := t.sub("cluster").sub(name), map[string]any{}
 		c.take("class-name")
 		c.move(kafka, "servers")
 		c.seconds(kafka, "offset-refresh", "topic-refresh")
-		if n, ok := c["groups-reaper-refresh"].(int64); ok && n > 0 {
+		if n, _ := strconv.Atoi(fmt.Sprint(c.get("groups-reaper-refresh"))); n > 0 {
 			c.seconds(kafka, "groups-reaper-refresh=group-refresh")
 		}
+		profiles[strings.ToLower(name)] = c.text("client-profile")
 		t.profile(c, kafka)
 		cluster := map[string]any{"kafka": kafka}
 		out[name], kafkas[strings.ToLower(name)], all[strings.ToLower(name)] = cluster, kafka, cluster
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.sub("consumer"))) {
 		c := t.sub("consumer").sub(name)
-		of, _ := c["cluster"].(string)
+		of, _ := c.get("cluster").(string)
 		cluster := all[strings.ToLower(of)] // Burrow lowers names of tables, but not values
 		if cluster == nil {
 			continue
 		}
 		c.take("cluster")
+		filters := "kafka-groups"
 		if c.take("class-name") == "kafka_zk" {
+			filters = "zookeeper-groups"
 			zookeeper := map[string]any{}
 			c.move(zookeeper, "servers", "zookeeper-path=path")
 			c.seconds(zookeeper, "zookeeper-timeout=timeout")
 			cluster["zookeeper"] = zookeeper
 		} else {
 			c.take("servers") // those of the cluster
-			c.take("client-profile")
-			if c["start-latest"] == true && c["backfill-earliest"] == true { // it reads the old commits after all
+			if strings.EqualFold(c.text("client-profile"), profiles[strings.ToLower(of)]) {
+				c.take("client-profile") // a different profile is reported as ignored
+			}
+			if c.get("start-latest") == true && c.get("backfill-earliest") == true { // it reads the old commits after all
 				c.take("start-latest")
 				c.take("backfill-earliest")
 			}
 			c.move(kafkas[strings.ToLower(of)], "offsets-topic", "start-latest")
 		}
-		c.names(cluster)
+		rules, _ := cluster[filters].([]map[string]any)
+		cluster[filters] = append(rules, c.filter())
 	}
 	for name := range t.sub("client-profile") {
 		p := t.sub("client-profile").sub(name)
@@ -234,13 +302,13 @@ func (t table) notifiers() map[string]any {
 	out := map[string]any{}
 	for _, name := range slices.Sorted(maps.Keys(t.sub("notifier"))) {
 		n := t.sub("notifier").sub(name)
-		class, _ := n["class-name"].(string)
+		class, _ := n.get("class-name").(string)
 		if class != "http" && class != "email" {
 			continue
 		}
 		n.take("class-name")
 		to, how := map[string]any{"once": false, "close": false}, map[string]any{}
-		interval := n["interval"]
+		interval := n.get("interval")
 		n.seconds(to, "interval=every", "send-interval=remind")
 		if to["remind"] == nil {
 			to["remind"] = "60s"
@@ -250,12 +318,12 @@ func (t table) notifiers() map[string]any {
 		}
 		if v := n.take("threshold"); v != nil {
 			number := fmt.Sprint(v)
-			to["threshold"] = or(map[string]string{"1": "OK", "2": "WARN", "3": "ERR"}[number], number)
+			to["threshold"] = cmp.Or(map[string]string{"0": "OK", "1": "OK", "2": "WARN", "3": "ERR"}[number], number)
 		}
 		n.move(to, "send-once=once", "send-close=close", "template-open=open-file", "template-close=over-file", "extras")
 		n.names(to)
 		tls := map[string]any{}
-		if n.move(tls, "extra-ca=ca-file", "noverify=no-verify"); len(tls) > 0 {
+		if n.move(tls, "extra-ca=extra-ca-file", "noverify=no-verify"); len(tls) > 0 {
 			how["tls"] = tls
 		}
 		if class == "http" {
@@ -265,9 +333,6 @@ func (t table) notifiers() map[string]any {
 		} else {
 			how["server"] = fmt.Sprintf("%v:%v", n.take("server"), n.take("port"))
 			n.move(how, "from", "username", "password", "auth-type=auth")
-			if how["auth"] == "crammd5" {
-				how["auth"] = "cram-md5"
-			}
 			list, _ := n.take("to").(string)
 			var all []string
 			for a := range strings.SplitSeq(list, ",") {

@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // Mistake is something wrong in a settings file.
@@ -59,7 +59,7 @@ func (r *reader) settle() error {
 	if len(r.mistakes) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(r.mistakes, func(a, b Mistake) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(r.mistakes, func(a, b Mistake) int { return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Key, b.Key)) })
 	return r.mistakes
 }
 
@@ -92,120 +92,101 @@ func (r *reader) line(key string) int {
 	return 1
 }
 
-// read fills to from a node.
+// read decodes n into to. The yaml package resolves aliases, merge keys and duplicates. Its
+// KnownFields mode cannot replace this walk: it rejects 7d for a time.Duration and "10" for an int,
+// and its errors quote values, which may be secrets, instead of naming the setting.
 func (r *reader) read(n *yaml.Node, key string, to reflect.Value) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
-	if n.Tag == "!!null" {
+	if n = cmp.Or(n.Alias, n); n.Tag == "!!null" {
 		return
-	}
-	switch {
-	case to.Kind() == reflect.Pointer:
-		to.Set(reflect.New(to.Type().Elem()))
-		r.read(n, key, to.Elem())
-	case to.Kind() == reflect.Struct:
-		r.mapping(n, key, func(name string, line int, value *yaml.Node) {
-			for i := range to.NumField() {
-				if to.Type().Field(i).Tag.Get("yaml") == name {
-					r.read(value, join(key, name), to.Field(i))
-					return
-				}
-			}
-			r.wrong(line, join(key, name), "there is no such setting; allowed are %s", strings.Join(names(to.Type()), ", "))
-		})
-	case to.Kind() == reflect.Map:
-		to.Set(reflect.MakeMap(to.Type()))
-		r.mapping(n, key, func(name string, _ int, value *yaml.Node) {
-			v := reflect.New(to.Type().Elem()).Elem()
-			r.read(value, join(key, name), v)
-			to.SetMapIndex(reflect.ValueOf(name), v)
-		})
-	case to.Kind() == reflect.Slice:
-		if n.Kind != yaml.SequenceNode {
-			r.wrong(n.Line, key, "allowed is a list")
-			return
-		}
-		list := reflect.MakeSlice(to.Type(), len(n.Content), len(n.Content))
-		for i, e := range n.Content {
-			at := fmt.Sprintf("%s[%d]", key, i)
-			r.lines[at] = e.Line
-			r.read(e, at, list.Index(i))
-		}
-		to.Set(list)
-	case n.Kind != yaml.ScalarNode:
-		r.wrong(n.Line, key, "allowed is a single value")
-	default:
-		if allowed := scalar(n.Value, to); allowed != "" {
-			r.wrong(n.Line, key, "%q is not allowed; allowed is %s", n.Value, allowed)
-		}
-	}
-}
-
-func join(key, name string) string {
-	if key == "" {
-		return name
-	}
-	return key + "." + name
-}
-
-func names(t reflect.Type) (list []string) {
-	for i := range t.NumField() {
-		list = append(list, t.Field(i).Tag.Get("yaml"))
-	}
-	return list
-}
-
-func (r *reader) mapping(n *yaml.Node, key string, each func(name string, line int, value *yaml.Node)) {
-	if n.Kind != yaml.MappingNode {
-		r.wrong(n.Line, key, "allowed are settings with names")
-		return
-	}
-	seen := map[string]bool{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		name, line := n.Content[i].Value, n.Content[i].Line
-		if seen[name] {
-			r.wrong(line, join(key, name), "it is there twice")
-		}
-		seen[name] = true
-		r.lines[join(key, name)] = line
-		each(name, line, n.Content[i+1])
-	}
-}
-
-// scalar sets a plain value, or says what is allowed.
-func scalar(text string, to reflect.Value) (allowed string) {
-	if to.Type() == reflect.TypeFor[time.Duration]() {
-		d, err := conf.ParseDuration(text)
-		if err != nil || d < 0 {
-			return "a duration such as 500ms, 10s or 7d"
-		}
-		to.SetInt(int64(d))
-		return ""
 	}
 	switch to.Kind() {
-	case reflect.String:
-		to.SetString(text)
-	case reflect.Bool:
-		on, err := strconv.ParseBool(text)
-		if err != nil {
-			return "true or false"
+	case reflect.Pointer:
+		to.Set(reflect.New(to.Type().Elem()))
+		r.read(n, key, to.Elem())
+	case reflect.Struct:
+		entries := r.mapping(n, key)
+		var known []string
+		for field, value := range to.Fields() {
+			name := field.Tag.Get("yaml")
+			if entry, ok := entries[name]; ok {
+				r.read(&entry, join(key, name), value)
+			}
+			known = append(known, name)
+			delete(entries, name)
 		}
-		to.SetBool(on)
-	case reflect.Int, reflect.Int64:
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || n < 0 {
-			return "a whole number from 0"
+		for name := range entries {
+			r.report(join(key, name), fmt.Errorf("unknown setting; expected one of %s", strings.Join(known, ", ")))
 		}
-		to.SetInt(n)
-	case reflect.Float64:
-		f, err := strconv.ParseFloat(text, 64)
-		if err != nil {
-			return "a number"
+	case reflect.Map:
+		to.Set(reflect.MakeMap(to.Type()))
+		for name, entry := range r.mapping(n, key) {
+			value := reflect.New(to.Type().Elem()).Elem()
+			r.read(&entry, join(key, name), value)
+			to.SetMapIndex(reflect.ValueOf(name), value)
 		}
-		to.SetFloat(f)
+	case reflect.Slice:
+		items := n.Content
+		if n.Kind != yaml.SequenceNode {
+			items = []*yaml.Node{n} // a single value is a list of one
+		}
+		to.Set(reflect.MakeSlice(to.Type(), len(items), len(items)))
+		for i, item := range items {
+			at := fmt.Sprintf("%s[%d]", key, i)
+			r.lines[at] = item.Line
+			r.read(item, at, to.Index(i))
+		}
 	default:
-		panic("monitor: a setting of type " + to.Type().String())
+		r.report(key, decodeScalar(n, to))
 	}
-	return ""
+}
+
+func join(key, name string) string { return strings.TrimPrefix(key+"."+name, ".") }
+
+// mapping returns the entries of n and records the lines of their keys.
+func (r *reader) mapping(n *yaml.Node, key string) (entries map[string]yaml.Node) {
+	if n.Kind != yaml.MappingNode {
+		r.report(key, errors.New("expected a mapping of names to values"))
+		return nil
+	}
+	for pair := range slices.Chunk(n.Content, 2) {
+		r.lines[join(key, pair[0].Value)] = pair[0].Line
+		if pair[0].Tag == "!!null" {
+			pair[0].Tag = "!!str" // a notifier or cluster may be named null
+		}
+	}
+	err := n.Decode(&entries)
+	if list, ok := errors.AsType[*yaml.TypeError](err); ok {
+		err = errors.New(strings.Join(list.Errors, "; "))
+	}
+	r.report(key, err)
+	return entries
+}
+
+func decodeScalar(n *yaml.Node, to reflect.Value) (err error) {
+	if n.Kind != yaml.ScalarNode {
+		return errors.New("expected a single value")
+	}
+	switch p := to.Addr().Interface().(type) {
+	case *string:
+		*p = n.Value
+	case *time.Duration:
+		*p, err = units.ParseDuration(n.Value)
+	case *bool:
+		*p, err = units.ParseBool(n.Value)
+	case *float64:
+		if *p, err = strconv.ParseFloat(n.Value, 64); err != nil {
+			return fmt.Errorf("invalid number %q", n.Value)
+		}
+	default:
+		i, err := strconv.ParseInt(n.Value, 10, 64)
+		if err != nil {
+			return fmt.Errorf("invalid integer %q", n.Value)
+		}
+		to.SetInt(i)
+	}
+	if to.CanInt() && to.Int() < 0 {
+		to.SetZero()
+		return fmt.Errorf("invalid value %q: must not be negative", n.Value)
+	}
+	return err
 }

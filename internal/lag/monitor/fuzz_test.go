@@ -22,7 +22,7 @@ func FuzzImportBurrow(f *testing.F) {
 	f.Add(text)
 	f.Add([]byte("[notifier.a]\nclass-name=\"email\"\nto=[1]\nport=\"x\"\n[cluster]\na=1\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		out, _, err := ImportBurrow(text)
+		out, _, err := ImportBurrow("", text)
 		if err != nil {
 			return
 		}

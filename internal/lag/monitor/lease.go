@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,13 +34,13 @@ type skeinLease struct {
 
 func newSkeinLease(s SkeinLeaseSettings, log zerolog.Logger) (*skeinLease, error) {
 	brokers, err := newSkein(SkeinSettings{Brokers: s.Brokers})
-	l := &skeinLease{skein: brokers, topic: or(s.Topic, "monitor-lease"), timeout: or(s.Timeout, 15*time.Second), log: log.With().Str("component", "lag-lease").Logger()}
+	l := &skeinLease{skein: brokers, topic: cmp.Or(s.Topic, "monitor-lease"), timeout: cmp.Or(s.Timeout, 15*time.Second), log: log.With().Str("component", "lag-lease").Logger()}
 	errs := []error{err}
 	if err := topology.CheckTopicName(l.topic, false); err != nil {
 		errs = append(errs, &lag.SettingError{Key: "topic", Err: err})
 	}
 	if l.timeout < time.Second {
-		errs = append(errs, &lag.SettingError{Key: "timeout", Err: fmt.Errorf("%v is not allowed; allowed is 1s or more", l.timeout)})
+		errs = append(errs, &lag.SettingError{Key: "timeout", Err: fmt.Errorf("must be at least 1s, got %v", l.timeout)})
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -61,13 +62,13 @@ func (l *skeinLease) Hold(ctx context.Context, work func(held context.Context, m
 			until, err = t.claim(ctx, false)
 		}
 		if err != nil && ctx.Err() == nil && !failing {
-			l.log.Warn().Err(err).Msg("no lease from the Skein cluster; trying on")
+			l.log.Warn().Err(err).Msg("cannot acquire notifier lease from Skein; retrying")
 		}
 		if failing = err != nil; failing && !sleep(ctx, l.step) {
 			return ctx.Err()
 		}
 	}
-	l.log.Info().Msg("this monitor notifies")
+	l.log.Info().Msg("notifier lease acquired")
 	held, lose := context.WithCancel(ctx)
 	defer lose()
 	expiry := time.AfterFunc(time.Until(until), lose)
@@ -104,7 +105,7 @@ func (l *skeinLease) Hold(ctx context.Context, work func(held context.Context, m
 		}
 	}
 	t.giveBack(ctx)
-	l.log.Info().Msg("this monitor does not notify any more")
+	l.log.Info().Msg("notifier lease released")
 	return nil
 }
 
@@ -227,7 +228,7 @@ func (t *tenure) memo(ctx context.Context) (json.RawMessage, error) {
 		}
 	}
 	if err == nil && p.Next <= t.noted {
-		err = errors.New("what the last holder has left cannot be read yet")
+		err = errors.New("the previous lease holder's incident state is not readable yet")
 	}
 	return nil, err
 }

@@ -278,7 +278,7 @@ skein-lease:
   timeout: 10ms
 `), Makers{}, quiet)
 	for _, want := range []string{
-		"line 3: skein-lease: zookeeper-lease is set too", "line 4: skein-lease.brokers[1]", "line 5: skein-lease.topic", "line 6: skein-lease.timeout: 10ms is not allowed",
+		"line 3: skein-lease: cannot be combined with zookeeper-lease", "line 4: skein-lease.brokers[1]", "line 5: skein-lease.topic", "line 6: skein-lease.timeout: must be at least 1s",
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

@@ -1,10 +1,12 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -38,16 +40,16 @@ type Monitor struct {
 // New makes all that a settings file asks for. It connects to nothing. log makes the logger once its level and format are known. Errors: [Mistakes].
 func New(text []byte, makers Makers, log func(LogSettings) zerolog.Logger) (*Monitor, error) {
 	s, b := parse(text)
-	s.Listen = or(s.Listen, "127.0.0.1:8000")
+	s.Listen = cmp.Or(s.Listen, "127.0.0.1:8000")
 	s.Log.Level = b.choice("log.level", s.Log.Level, "info", "debug", "info", "warn", "error")
 	s.Log.Format = b.choice("log.format", s.Log.Format, "json", "json", "console")
 	b.log, b.makers = log(s.Log), makers
 	m := &Monitor{settings: s, log: b.log, clusters: map[string]*watched{}, saved: map[string]int64{}}
 	if len(s.Clusters) == 0 {
-		b.wrong(b.lines["clusters"], "", "clusters names no cluster to watch")
+		b.wrong(b.lines["clusters"], "", "no clusters configured")
 	}
 	if s.Judge.MinimumComplete > 1 || s.Judge.MinimumComplete < 0 {
-		b.report("judge.minimum-complete", fmt.Errorf("%g is not allowed; allowed is a number from 0 to 1", s.Judge.MinimumComplete))
+		b.report("judge.minimum-complete", fmt.Errorf("must be between 0 and 1, got %g", s.Judge.MinimumComplete))
 		s.Judge.MinimumComplete = 0
 	}
 	b.allow, b.deny = b.pattern("judge.groups.allow", s.Judge.Groups.Allow), b.pattern("judge.groups.deny", s.Judge.Groups.Deny)
@@ -68,7 +70,7 @@ func New(text []byte, makers Makers, log func(LogSettings) zerolog.Logger) (*Mon
 	}
 	if s.SkeinLease != nil {
 		if s.Lease != nil {
-			b.report("skein-lease", errors.New("zookeeper-lease is set too; allowed is one of them"))
+			b.report("skein-lease", errors.New("cannot be combined with zookeeper-lease"))
 		}
 		var err error
 		lease, err = newSkeinLease(*s.SkeinLease, b.log)
@@ -85,10 +87,11 @@ func New(text []byte, makers Makers, log func(LogSettings) zerolog.Logger) (*Mon
 		m.router = notify.New(notify.Config{Routes: routes, Look: m.all, Unread: m.unread, Every: shortest(s.Notify), Lease: lease, Logger: b.log})
 	}
 	token := b.secret("token", s.Token, s.TokenFile)
+	wrap := b.listenerTLS(s.TLS)
 	if err := b.settle(); err != nil {
 		return nil, err
 	}
-	return m, m.open(token)
+	return m, m.open(token, wrap)
 }
 
 // shortest is the time between two looks that suits all notifiers; 0 without any.
@@ -97,7 +100,7 @@ func shortest(notifiers map[string]*Notify) (every time.Duration) {
 		if n == nil {
 			continue // which is a mistake
 		}
-		if own := or(n.Every, time.Minute); every == 0 || own < every {
+		if own := cmp.Or(n.Every, time.Minute); every == 0 || own < every {
 			every = own
 		}
 	}
@@ -105,7 +108,7 @@ func shortest(notifiers map[string]*Notify) (every time.Duration) {
 }
 
 // open makes the server.
-func (m *Monitor) open(token string) error {
+func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	views := map[string]web.Cluster{}
@@ -128,7 +131,7 @@ func (m *Monitor) open(token string) error {
 		Metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: 4}),
 	})
 	var err error
-	m.server, err = httpd.New(httpd.Config{Name: "monitor", Addr: m.settings.Listen, Handler: api.Handler(), Logger: m.log, Registerer: registry})
+	m.server, err = httpd.New(httpd.Config{Name: "monitor", Addr: m.settings.Listen, Handler: api.Handler(), Wrap: wrap, Logger: m.log, Registerer: registry})
 	return err
 }
 
@@ -159,11 +162,6 @@ func (m *Monitor) Listen() (addr string, err error) {
 	return m.server.Addr(), err
 }
 
-// besider is a source that knows groups of which the cluster itself does not know, and keeps the other source from calling them gone.
-type besider interface {
-	Beside(out lag.Sink) lag.Sink
-}
-
 // Run watches until ctx ends. Answers begin first and notifiers end first.
 func (m *Monitor) Run(ctx context.Context) error {
 	if err := m.server.Listen(); err != nil {
@@ -177,15 +175,9 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 	var watching sync.WaitGroup
 	for name, c := range m.clusters {
-		var sink lag.Sink = c.state
 		for _, s := range c.sources {
-			if b, ok := s.(besider); ok {
-				sink = b.Beside(sink)
-			}
-		}
-		for _, s := range c.sources {
-			watching.Go(func() { m.watch(ctx, name, s, sink) })
-			if d, ok := s.(lag.Dater); ok {
+			watching.Go(func() { m.watch(ctx, name, s, c.sinkFor(s)) })
+			if d, ok := s.Source.(lag.Dater); ok {
 				watching.Go(func() { m.date(ctx, d, c.state) })
 			}
 		}
@@ -221,7 +213,7 @@ func (m *Monitor) watch(ctx context.Context, cluster string, s lag.Source, out l
 			return
 		}
 		out.Observe(lag.Health{Err: err})
-		m.log.Error().Err(err).Str("cluster", cluster).Dur("pause", pause).Msg("a cluster is not watched now; trying again")
+		m.log.Error().Err(err).Str("cluster", cluster).Dur("pause", pause).Msg("cluster monitoring failed; retrying")
 		wait := time.NewTimer(pause)
 		select {
 		case <-wait.C:
@@ -253,7 +245,7 @@ func (m *Monitor) date(ctx context.Context, d lag.Dater, state *lag.State) {
 			}
 			times, err := d.Written(ctx, places)
 			if err != nil || len(times) != len(places) {
-				m.log.Debug().Err(err).Str("cluster", state.Cluster()).Msg("the age of records is estimated: they cannot be read")
+				m.log.Debug().Err(err).Str("cluster", state.Cluster()).Msg("cannot read record timestamps; estimating time lag")
 				break
 			}
 			for i := range times {
@@ -293,7 +285,7 @@ func (m *Monitor) restore() {
 			err = c.state.Restore(b)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			m.log.Warn().Err(err).Str("cluster", name).Msg("windows are not taken over from the last run; they fill again")
+			m.log.Warn().Err(err).Str("cluster", name).Msg("cannot restore lag snapshot; starting with empty windows")
 		}
 	}
 }
@@ -313,7 +305,7 @@ func (m *Monitor) save() {
 			err = lag.WriteFile(m.file(name), b)
 		}
 		if err != nil {
-			m.log.Error().Err(err).Str("cluster", name).Msg("windows are not saved")
+			m.log.Error().Err(err).Str("cluster", name).Msg("cannot save lag snapshot")
 			continue
 		}
 		m.saved[name] = changes
@@ -326,15 +318,19 @@ func (m *Monitor) modules() map[string]map[string]any {
 	for name, c := range m.settings.Clusters {
 		view := map[string]any{"class-name": "skein"}
 		if c.Skein != nil {
-			view["servers"] = c.Skein.Brokers
+			var servers []string
+			for _, broker := range c.Skein.Brokers {
+				servers = append(servers, withoutUserinfo(broker))
+			}
+			view["servers"] = servers
 		}
 		if k := c.Kafka; k != nil {
 			view = map[string]any{
-				"class-name": "kafka", "servers": k.Servers, "offset-refresh": int(or(k.OffsetRefresh, 10*time.Second).Seconds()),
-				"topic-refresh":  int(or(k.TopicRefresh, time.Minute).Seconds()),
-				"client-profile": map[string]any{"name": "", "client-id": or(k.ClientID, "skein-monitor"), "kafka-version": "", "tls": nil, "sasl": nil},
+				"class-name": "kafka", "servers": k.Servers, "offset-refresh": int(cmp.Or(k.OffsetRefresh, 10*time.Second).Seconds()),
+				"topic-refresh":  int(cmp.Or(k.TopicRefresh, time.Minute).Seconds()),
+				"client-profile": map[string]any{"name": "", "client-id": cmp.Or(k.ClientID, "skein-monitor"), "kafka-version": "", "tls": nil, "sasl": nil},
 			}
-			consumers[name] = map[string]any{"class-name": "kafka", "cluster": name, "servers": k.Servers, "offsets-topic": or(k.OffsetsTopic, "__consumer_offsets"), "start-latest": k.StartLatest}
+			consumers[name] = map[string]any{"class-name": "kafka", "cluster": name, "servers": k.Servers, "offsets-topic": cmp.Or(k.OffsetsTopic, "__consumer_offsets"), "start-latest": k.StartLatest}
 		}
 		clusters[name] = view
 	}
@@ -343,14 +339,14 @@ func (m *Monitor) modules() map[string]map[string]any {
 		if n.Mail != nil {
 			class = "email"
 		}
-		notifiers[name] = map[string]any{"class-name": class, "group-allowlist": n.Groups.Allow, "interval": int(or(n.Every, time.Minute).Seconds()), "threshold": or(n.Threshold, "WARN")}
+		notifiers[name] = map[string]any{"class-name": class, "group-allowlist": n.Groups.Allow, "interval": int(cmp.Or(n.Every, time.Minute).Seconds()), "threshold": n.Threshold}
 	}
 	j := &m.settings.Judge
 	return map[string]map[string]any{
 		"cluster": clusters, "consumer": consumers, "notifier": notifiers,
 		"storage": {"default": map[string]any{
-			"class-name": "inmemory", "intervals": or(j.Intervals, 10), "min-distance": int(j.MinDistance.Seconds()), "group-allowlist": j.Groups.Allow,
-			"expire-group": int(or(j.ExpireGroup, 7*24*time.Hour).Seconds()),
+			"class-name": "inmemory", "intervals": cmp.Or(j.Intervals, 10), "min-distance": int(j.MinDistance.Seconds()), "group-allowlist": j.Groups.Allow,
+			"expire-group": int(cmp.Or(j.ExpireGroup, 7*24*time.Hour).Seconds()),
 		}},
 		"evaluator": {"default": map[string]any{"class-name": "caching", "expire-cache": 0}},
 	}

@@ -81,7 +81,7 @@ notify:
 	if t.Failed() {
 		t.Log(err)
 	}
-	for text, want := range map[string]string{"a: [": "did not find", "": "no cluster", "- 1": "allowed are settings", "clusters: {}\nclusters: {}": "twice"} {
+	for text, want := range map[string]string{"a: [": "did not find", "": "no cluster", "- 1": "expected a mapping", "clusters: {}\nclusters: {}": "already defined"} {
 		if _, err := New([]byte(text), Makers{}, quiet); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
@@ -172,7 +172,7 @@ notify:
 	go func() { done <- m.Run(ctx) }()
 
 	var message struct{ Group, Status, Cause string }
-	if err := json.Unmarshal([]byte(<-told), &message); err != nil || message.Group != "g" || message.Status != "ERR" || !strings.Contains(message.Cause, "records to read") {
+	if err := json.Unmarshal([]byte(<-told), &message); err != nil || message.Group != "g" || message.Status != "ERR" || !strings.Contains(message.Cause, "lag is 70") {
 		t.Errorf("%+v, %v", message, err)
 	}
 	if status, body := get(t, "http://"+addr+"/v3/kafka/lab/consumer/g/lag"); status != 200 || !strings.Contains(body, `"status":"STOP"`) {
@@ -298,7 +298,7 @@ func TestSkeinSource(t *testing.T) {
 }
 
 func TestImportBurrow(t *testing.T) {
-	text, left, err := ImportBurrow([]byte(`
+	text, left, err := ImportBurrow("", []byte(`
 [general]
 pidfile="burrow.pid"
 [logging]
@@ -374,7 +374,7 @@ template-open="open.tmpl"
 	}
 	c := s.Clusters["Prod"]
 	if c == nil || c.Kafka.TLS == nil || !c.Kafka.TLS.NoVerify || c.Kafka.SASL.Mechanism != "PLAIN" || c.Kafka.TopicRefresh != 2*time.Minute ||
-		c.Kafka.OffsetsTopic != "__offsets" || c.ZooKeeper.Path != "/kafka" || c.Groups.Deny != "^test-|^console-" {
+		c.Kafka.OffsetsTopic != "__offsets" || c.ZooKeeper.Path != "/kafka" || c.KafkaGroups[0].Deny != "^console-" || c.ZooKeeperGroups[0].Deny != "^test-" {
 		t.Errorf("cluster %+v\n%s", c, text)
 	}
 	if n := s.Notify["team"]; n.Threshold != "ERR" || n.Every != 30*time.Second || n.Remind != 30*time.Second || !*n.Close || *n.Once || n.Extras["a"] != "b" {
@@ -398,7 +398,7 @@ func TestImportBurrowForms(t *testing.T) {
 		"old names of filters": {
 			"[storage.s]\ngroup-whitelist=\"^a\"\ngroup-blacklist=\"tmp\"\n[consumer.c]\nclass-name=\"kafka\"\ncluster=\"c\"\ngroup-blacklist=\"^console-\"\n",
 			func(s *Settings) bool {
-				return s.Judge.Groups == Names{"^a", "tmp"} && s.Clusters["c"].Groups.Deny == "^console-"
+				return s.Judge.Groups == Names{"^a", "tmp"} && s.Clusters["c"].KafkaGroups[0].Deny == "^console-"
 			},
 		},
 		"old commits come later": {
@@ -411,7 +411,7 @@ func TestImportBurrowForms(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			text, left, err := ImportBurrow([]byte(cluster + c.toml))
+			text, left, err := ImportBurrow("", []byte(cluster+c.toml))
 			if err != nil || len(left) > 0 {
 				t.Fatalf("%v, left %q", err, left)
 			}

@@ -18,11 +18,11 @@ func Serve(ctx context.Context, m *Monitor, again <-chan os.Signal, load func() 
 			return err
 		}
 		if err := <-ended; err != nil {
-			m.log.Warn().Err(err).Msg("the monitor with the old settings did not end well")
+			m.log.Warn().Err(err).Msg("error stopping the monitor for reload")
 		}
 		next.takeOver(ctx, m)
 		m = next
-		m.log.Info().Msg("the settings were read again")
+		m.log.Info().Msg("configuration reloaded")
 	}
 }
 
@@ -41,7 +41,7 @@ func (m *Monitor) successor(again <-chan os.Signal, load func() (*Monitor, error
 		if err == nil {
 			return next, nil
 		}
-		m.log.Error().Err(err).Msg("the new settings cannot be used; going on with those from before")
+		m.log.Error().Err(err).Msg("reload failed; keeping the previous configuration")
 	}
 }
 
@@ -57,7 +57,7 @@ func (m *Monitor) takeOver(ctx context.Context, from *Monitor) {
 			err = c.state.Restore(b)
 		}
 		if err != nil {
-			m.log.Warn().Err(err).Str("cluster", name).Msg("windows are not taken over from the old settings; they fill again")
+			m.log.Warn().Err(err).Str("cluster", name).Msg("cannot keep lag windows across reload; starting with empty windows")
 		}
 	}
 	if m.alone == nil || from.alone == nil {
@@ -68,6 +68,6 @@ func (m *Monitor) takeOver(ctx context.Context, from *Monitor) {
 		err = m.alone.Write(ctx, told)
 	}
 	if err != nil {
-		m.log.Warn().Err(err).Msg("what was told before is not known; open incidents are told anew")
+		m.log.Warn().Err(err).Msg("cannot keep incident state across reload; open alerts will be resent")
 	}
 }

@@ -9,6 +9,7 @@ import (
 // Settings are what a settings file holds. docs/lag.md describes them.
 type Settings struct {
 	Listen      string              `yaml:"listen"`       // of API and metrics; default 127.0.0.1:8000
+	TLS         *ListenerTLS        `yaml:"tls"`          // serve HTTPS instead of HTTP
 	Token       string              `yaml:"token"`        // that writes have to bring
 	TokenFile   string              `yaml:"token-file"`   // file that holds it instead
 	AllowOrigin string              `yaml:"allow-origin"` // Access-Control-Allow-Origin
@@ -20,6 +21,12 @@ type Settings struct {
 
 	Lease      *lag.ZooKeeperSettings `yaml:"zookeeper-lease"` // one of several monitors notifies
 	SkeinLease *SkeinLeaseSettings    `yaml:"skein-lease"`     // the same through a Skein cluster
+}
+
+// ListenerTLS is the certificate of the monitor's own listener.
+type ListenerTLS struct {
+	CertFile string `yaml:"cert-file"`
+	KeyFile  string `yaml:"key-file"`
 }
 
 // LogSettings say what is logged.
@@ -56,6 +63,10 @@ type Cluster struct {
 	Skein     *SkeinSettings         `yaml:"skein"`
 	ZooKeeper *lag.ZooKeeperSettings `yaml:"zookeeper"`
 	Groups    Names                  `yaml:"groups"` // besides those of judge
+
+	// Filters for a single source. A group must match one of the entries, if there are any.
+	KafkaGroups     []Names `yaml:"kafka-groups"`
+	ZooKeeperGroups []Names `yaml:"zookeeper-groups"`
 }
 
 // SkeinSettings describe a Skein cluster.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -28,7 +29,7 @@ var _ lag.Dater = (*skein)(nil)
 
 func newSkein(s SkeinSettings) (*skein, error) {
 	if len(s.Brokers) == 0 {
-		return nil, &lag.SettingError{Key: "brokers", Err: errors.New("it names no broker; allowed are HOST, HOST:PORT or a URL")}
+		return nil, &lag.SettingError{Key: "brokers", Err: errors.New("at least one HOST, HOST:PORT or URL is required")}
 	}
 	source := &skein{refresh: s.Refresh, http: &http.Client{Timeout: 10 * time.Second}}
 	if source.refresh == 0 {
@@ -41,7 +42,7 @@ func newSkein(s SkeinSettings) (*skein, error) {
 		}
 		u, err := url.Parse(b)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			errs = append(errs, &lag.SettingError{Key: fmt.Sprintf("brokers[%d]", i), Err: fmt.Errorf("%q is no broker; allowed are HOST, HOST:PORT or a URL", s.Brokers[i])})
+			errs = append(errs, &lag.SettingError{Key: fmt.Sprintf("brokers[%d]", i), Err: fmt.Errorf("invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(s.Brokers[i]))})
 			continue
 		}
 		if u.Port() == "" && u.Scheme == "http" {
@@ -51,6 +52,11 @@ func newSkein(s SkeinSettings) (*skein, error) {
 	}
 	return source, errors.Join(errs...)
 }
+
+var userinfo = regexp.MustCompile(`^(\w+://)?[^/]*@`)
+
+// withoutUserinfo removes credentials from a broker address, which need not be a valid URL.
+func withoutUserinfo(address string) string { return userinfo.ReplaceAllString(address, "$1") }
 
 // Run implements lag.Source.
 func (s *skein) Run(ctx context.Context, out lag.Sink) error {
@@ -170,7 +176,7 @@ func (s *skein) askOne(ctx context.Context, method, target, body string, v any) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated {
-		return &refusal{method + " " + target, resp.StatusCode}
+		return &refusal{method + " " + withoutUserinfo(target), resp.StatusCode}
 	}
 	return json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(v)
 }

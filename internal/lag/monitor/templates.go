@@ -11,12 +11,12 @@ const (
 
 {{.Result.Cause}}
 
-Records to read: {{.Result.TotalLag}}
+Total lag: {{.Result.TotalLag}}
 {{range .Result.Partitions}}
 {{.Status}}  {{.Topic}}/{{.Partition}}  {{.CurrentLag}} records  {{.Cause}}{{end}}
 `
 	mailOver = `Subject: [OK] group {{.Group}} on {{.Cluster}}
 
-The group keeps up again.
+The group has recovered.
 `
 )

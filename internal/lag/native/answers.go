@@ -20,7 +20,7 @@ func (m *Monitor) Calls() map[string]Handler {
 		return func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 			var group string
 			if err := json.Unmarshal(body, &group); err != nil {
-				return nil, fmt.Errorf("%w name of a group: %w", topology.ErrInvalid, err)
+				return nil, fmt.Errorf("%w group name: %w", topology.ErrInvalid, err)
 			}
 			return json.Marshal(answer(ctx, group))
 		}
@@ -29,7 +29,7 @@ func (m *Monitor) Calls() map[string]Handler {
 		callStandings: func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 			var list []Standing
 			if err := json.Unmarshal(body, &list); err != nil {
-				return nil, fmt.Errorf("%w standings of groups: %w", topology.ErrInvalid, err)
+				return nil, fmt.Errorf("%w group offsets: %w", topology.ErrInvalid, err)
 			}
 			m.take(ctx, list)
 			return nil, nil
@@ -44,7 +44,7 @@ func (m *Monitor) Calls() map[string]Handler {
 		callStands: func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 			var group string
 			if err := json.Unmarshal(body, &group); err != nil || group == "" {
-				return nil, fmt.Errorf("%w name of a group: %.250q", topology.ErrInvalid, body)
+				return nil, fmt.Errorf("%w group name: %.250q", topology.ErrInvalid, body)
 			}
 			list, err := m.cfg.Look(ctx, group)
 			if err != nil {
@@ -119,7 +119,7 @@ func (m *Monitor) standsNow(ctx context.Context, group string) []Standing {
 	)
 	add := func(part []Standing, err error) {
 		if err != nil {
-			m.cfg.Logger.Debug().Err(err).Str("group", group).Msg("a broker does not say where the group stands now")
+			m.cfg.Logger.Debug().Err(err).Str("group", group).Msg("cannot fetch group offsets from a broker")
 		}
 		mu.Lock()
 		defer mu.Unlock()

@@ -114,7 +114,7 @@ func New(cfg Config) (*Monitor, error) {
 			err = state.Restore(b)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			cfg.Logger.Warn().Err(err).Msg("windows of groups are not taken over from the last run; they fill again")
+			cfg.Logger.Warn().Err(err).Msg("cannot restore lag snapshot; starting with empty windows")
 		}
 	}
 	for _, g := range state.Groups() {
@@ -139,7 +139,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 			m.save()
 		case <-look.C:
 			if err := m.look(ctx); err != nil && ctx.Err() == nil {
-				m.cfg.Logger.Warn().Err(err).Msg("where groups stand is not known now; trying again")
+				m.cfg.Logger.Warn().Err(err).Msg("cannot sample group offsets; retrying")
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func (m *Monitor) save() {
 		err = lag.WriteFile(m.cfg.File, b)
 	}
 	if err != nil {
-		m.cfg.Logger.Warn().Err(err).Msg("windows of groups are not saved")
+		m.cfg.Logger.Warn().Err(err).Msg("cannot save lag snapshot")
 		return
 	}
 	m.saved = changes
@@ -219,7 +219,7 @@ func (m *Monitor) look(ctx context.Context) error {
 		}
 		wg.Go(func() {
 			if _, err := m.call(ctx, to, callStandings, body); err != nil {
-				m.cfg.Logger.Debug().Err(err).Int("peer", int(to)).Msg("a broker does not hear where groups stand")
+				m.cfg.Logger.Debug().Err(err).Int("peer", int(to)).Msg("cannot send group offsets to peer")
 			}
 		})
 	}

@@ -98,7 +98,7 @@ func RegisterGroup(r *httpd.Router, c Cluster) {
 		}
 		g, ok := c.Group(r.Context(), name)
 		if !ok {
-			httpd.RefuseError(w, fmt.Errorf("%w: %q has no positions", topology.ErrUnknownGroup, name))
+			httpd.RefuseError(w, fmt.Errorf("%w: %q has no committed offsets", topology.ErrUnknownGroup, name))
 			return
 		}
 		httpd.WriteJSON(w, http.StatusOK, g)
@@ -214,7 +214,7 @@ func (a *API) guarded(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), want) != 1 {
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			a.refuse(w, r, http.StatusUnauthorized, "this request needs the token of the monitor: Authorization: Bearer TOKEN")
+			a.refuse(w, r, http.StatusUnauthorized, "missing or invalid token; send Authorization: Bearer TOKEN")
 			return
 		}
 		h(w, r)

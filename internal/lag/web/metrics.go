@@ -33,30 +33,30 @@ var (
 	ourGroup        = []string{"cluster", "group"}
 	ourPartition    = []string{"cluster", "group", "topic", "partition"}
 
-	burrowLag       = desc("burrow_kafka_consumer_lag_total", "Records that wait for a group.", groupLabels...)
+	burrowLag       = desc("burrow_kafka_consumer_lag_total", "Total lag of a consumer group, in records.", groupLabels...)
 	burrowStatus    = desc("burrow_kafka_consumer_status", "Status of a group: 1 OK, 2 WARN, 3 ERR.", groupLabels...)
-	burrowPartition = desc("burrow_kafka_consumer_partition_lag", "Records that wait for a group on a partition.", partitionLabels...)
-	burrowOffset    = desc("burrow_kafka_consumer_current_offset", "Newest commit of a group, once its window is full.", partitionLabels...)
+	burrowPartition = desc("burrow_kafka_consumer_partition_lag", "Lag of a consumer group on a partition, in records.", partitionLabels...)
+	burrowOffset    = desc("burrow_kafka_consumer_current_offset", "Latest committed offset, reported once the window is full.", partitionLabels...)
 	burrowVerdict   = desc("burrow_kafka_topic_partition_status",
 		"Status of a partition, once its window is full: 1 OK, 2 WARN, 4 STOP, 5 STALL, 6 REWIND.", partitionLabels...)
-	burrowEnd = desc("burrow_kafka_topic_partition_offset", "Newest end of a partition.", "cluster", "topic", "partition")
+	burrowEnd = desc("burrow_kafka_topic_partition_offset", "Log end offset of a partition.", "cluster", "topic", "partition")
 
-	groupRecords = desc("skein_lag_records", "Records that wait for a group.", ourGroup...)
-	groupBytes   = desc("skein_lag_bytes", "Stored bytes that wait for a group, where that is known.", ourGroup...)
-	groupSeconds = desc("skein_lag_seconds", "Age of the oldest record that waits for a group; 0 when none does.", ourGroup...)
+	groupRecords = desc("skein_lag_records", "Total lag of a consumer group, in records.", ourGroup...)
+	groupBytes   = desc("skein_lag_bytes", "Total lag of a consumer group in stored bytes, where known.", ourGroup...)
+	groupSeconds = desc("skein_lag_seconds", "Age of a group's oldest unconsumed record; 0 without lag.", ourGroup...)
 	groupVerdict = desc("skein_lag_status", "Status of a group: 1 OK, 2 WARN, 3 ERR.", ourGroup...)
-	desired      = desc("skein_lag_desired_consumers", "Members that would keep up with the producers, at the pace of the present ones; 0 when not known.", ourGroup...)
+	desired      = desc("skein_lag_desired_consumers", "Consumers needed to match the produce rate at the current rate per consumer; 0 if unknown.", ourGroup...)
 	retention    = desc("skein_lag_retention_ratio",
-		"Share of the stored records of a partition that wait for a group: near 1 they may be deleted unread.", ourPartition...)
+		"Unconsumed fraction of a partition's retained offsets; near 1, retention may delete unread records.", ourPartition...)
 	lost = desc("skein_lag_lost_records", "Records that were deleted before a group read them.", ourPartition...)
 
-	sourceUp = desc("skein_lag_source_up", "Whether the cluster answers the monitor.", "cluster")
-	age      = desc("skein_lag_ends_timestamp_seconds", "When the ends of partitions were looked at last.", "cluster")
-	windows  = desc("skein_lag_windows", "Partitions of groups that are watched.", "cluster")
-	evicted  = desc("skein_lag_evicted_groups_total", "Groups that were forgotten because there were too many.", "cluster")
+	sourceUp = desc("skein_lag_source_up", "Whether the monitor can reach the cluster.", "cluster")
+	age      = desc("skein_lag_ends_timestamp_seconds", "Unix time of the last refresh of log end offsets.", "cluster")
+	windows  = desc("skein_lag_windows", "Number of monitored group-partition pairs.", "cluster")
+	evicted  = desc("skein_lag_evicted_groups_total", "Groups evicted because the limit on monitored partitions was reached.", "cluster")
 	behind   = desc("skein_lag_reader_behind_records",
-		"Records of a partition of the offsets topic that the monitor has not read.", "cluster", "partition")
-	skipped = desc("skein_lag_skipped_total", "Records and answers that the monitor could not use, by why.", "cluster", "reason")
+		"The monitor's own lag on a partition of the offsets topic.", "cluster", "partition")
+	skipped = desc("skein_lag_skipped_total", "Records and responses that the monitor skipped, by reason.", "cluster", "reason")
 )
 
 // Describe implements prometheus.Collector. It names none: what there is changes with the groups.

@@ -39,7 +39,7 @@ func (l *Lease) Hold(ctx context.Context, work func(held context.Context, memo l
 		case errors.Is(err, zk.ErrNoAuth), errors.Is(err, zk.ErrAuthFailed), errors.Is(err, zk.ErrInvalidACL):
 			return err
 		}
-		l.log.Warn().Err(err).Msg("no lease from ZooKeeper; trying on")
+		l.log.Warn().Err(err).Msg("cannot acquire notifier lease from ZooKeeper; retrying")
 		if !sleep(ctx, l.settings.Timeout) {
 			return ctx.Err()
 		}
@@ -78,7 +78,7 @@ func (l *Lease) once(ctx context.Context, work func(held context.Context, memo l
 	if s.State() != zk.StateHasSession {
 		return false, zk.ErrConnectionClosed
 	}
-	l.log.Info().Msg("this monitor notifies")
+	l.log.Info().Msg("notifier lease acquired")
 	work(held, &memo{s: s, path: l.settings.Path + "/incidents", version: absent})
 	return true, nil
 }
@@ -122,7 +122,7 @@ func (m *memo) Read(ctx context.Context) ([]byte, error) {
 // Write implements [lag.Memo].
 func (m *memo) Write(ctx context.Context, b []byte) error {
 	if len(b) > maxMemo {
-		return fmt.Errorf("%d bytes do not fit into a node of ZooKeeper; allowed are %d", len(b), maxMemo)
+		return fmt.Errorf("incident state of %d bytes exceeds the ZooKeeper node limit of %d", len(b), maxMemo)
 	}
 	before := m.version
 	version, err := within(ctx, func() (int32, error) {

@@ -38,13 +38,16 @@ func NewOffsets(settings lag.ZooKeeperSettings, log zerolog.Logger) (*Offsets, e
 	return &Offsets{settings: settings, log: log.With().Str("component", "lag-zookeeper").Logger(), groups: map[string]map[place]bool{}}, nil
 }
 
-// Beside is the sink for the source that watches the Kafka cluster: the cluster does not know the groups that are in ZooKeeper, so they are added
-// wherever it lists all.
-func (o *Offsets) Beside(out lag.Sink) lag.Sink { return &beside{out, o} }
+// Beside wraps the sink of the Kafka source. Kafka does not know the groups in ZooKeeper, so the
+// wrapper adds those that accept selects to every list of groups.
+func (o *Offsets) Beside(out lag.Sink, accept func(group string) bool) lag.Sink {
+	return &beside{out, o, accept}
+}
 
 type beside struct {
 	lag.Sink
 	offsets *Offsets
+	accept  func(group string) bool
 }
 
 func (b *beside) Observe(seen ...lag.Observation) {
@@ -53,7 +56,9 @@ func (b *beside) Observe(seen ...lag.Observation) {
 			b.offsets.mu.Lock()
 			names := append([]string(nil), all.Groups...)
 			for name := range b.offsets.groups {
-				names = append(names, name)
+				if b.accept(name) {
+					names = append(names, name)
+				}
 			}
 			b.offsets.mu.Unlock()
 			seen = append([]lag.Observation(nil), seen...)
@@ -72,7 +77,7 @@ func (o *Offsets) Run(ctx context.Context, out lag.Sink) error {
 			s.end()
 			return nil
 		}
-		o.log.Warn().Err(err).Msg("ZooKeeper cannot be found; trying on") // its names do not resolve
+		o.log.Warn().Err(err).Msg("cannot resolve ZooKeeper servers; retrying") // its names do not resolve
 		sleep(ctx, o.settings.Refresh)
 	}
 	return nil
@@ -92,7 +97,7 @@ func (o *Offsets) watch(ctx context.Context, s *session, out lag.Sink) {
 		}
 		if was := reached; was != (err == nil) {
 			reached = err == nil
-			o.log.Warn().Err(err).Bool("reached", reached).Msg("the connection to ZooKeeper has changed")
+			o.log.Warn().Err(err).Bool("reached", reached).Msg("ZooKeeper connection state changed")
 		}
 		if !sleep(ctx, o.settings.Refresh) {
 			return

@@ -21,24 +21,24 @@ func check(s *lag.ZooKeeperSettings, path string) error {
 		wrong = append(wrong, &lag.SettingError{Key: key, Err: fmt.Errorf(format, args...)})
 	}
 	if len(s.Servers) == 0 {
-		refuse("servers", "is missing; host:port of the ensemble is needed")
+		refuse("servers", "at least one HOST:PORT is required")
 	}
 	for i, server := range s.Servers {
 		if host, port, err := net.SplitHostPort(server); err != nil || host == "" || port == "" {
-			refuse(fmt.Sprintf("servers[%d]", i), "is %q; allowed: host:port", server)
+			refuse(fmt.Sprintf("servers[%d]", i), "invalid address %q: expected HOST:PORT", server)
 		}
 	}
 	s.Timeout = cmp.Or(s.Timeout, 6*time.Second)
 	if s.Timeout < time.Second {
-		refuse("timeout", "is %v; allowed: 1s or more", s.Timeout)
+		refuse("timeout", "must be at least 1s, got %v", s.Timeout)
 	}
 	s.Refresh = cmp.Or(s.Refresh, time.Minute)
 	if s.Refresh < time.Second {
-		refuse("refresh", "is %v; allowed: 1s or more", s.Refresh)
+		refuse("refresh", "must be at least 1s, got %v", s.Refresh)
 	}
 	s.Path = strings.TrimSuffix(cmp.Or(s.Path, path), "/")
 	if s.Path != "" && (!strings.HasPrefix(s.Path, "/") || strings.Contains(s.Path, "//")) {
-		refuse("path", "is %q; allowed: a path from the root, such as /kafka", s.Path)
+		refuse("path", "invalid path %q: expected an absolute path such as /kafka", s.Path)
 	}
 	return errors.Join(wrong...)
 }

@@ -30,6 +30,7 @@ type observed []lag.Observation
 
 func (o *observed) Observe(seen ...lag.Observation) { *o = append(*o, seen...) }
 func (o *observed) Readings() []lag.Reading         { return nil }
+func (o *observed) Unscanned() []lag.Span           { return nil }
 
 func TestGroupsInZooKeeperAreNotGoneForKafka(t *testing.T) {
 	o, err := NewOffsets(lag.ZooKeeperSettings{Servers: []string{"zk:2181"}}, zerolog.Nop())
@@ -38,7 +39,7 @@ func TestGroupsInZooKeeperAreNotGoneForKafka(t *testing.T) {
 	}
 	o.groups["old"] = map[place]bool{{"orders", 0}: true}
 	var seen observed
-	o.Beside(&seen).Observe(lag.TopicGone{Topic: "t"}, lag.Groups{Groups: []string{"new"}})
+	o.Beside(&seen, func(string) bool { return true }).Observe(lag.TopicGone{Topic: "t"}, lag.Groups{Groups: []string{"new"}})
 	if got := seen[1].(lag.Groups).Groups; !slices.Equal(got, []string{"new", "old"}) {
 		t.Errorf("groups %v, want new and old", got)
 	}
