@@ -15,7 +15,7 @@ import (
 func (s *Store) prepare(p *part) error {
 	l := p.l
 	if l.failed != nil {
-		return fmt.Errorf("append to %s: %w: being repaired: %w", l.id, topology.ErrUnavailable, l.failed)
+		return fmt.Errorf("append to %s: %w: log is being repaired: %w", l.id, topology.ErrUnavailable, l.failed)
 	}
 	if err := s.choose(p); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (s *Store) choose(p *part) error {
 	}
 	for _, a := range p.appends {
 		if last := max(l.stretches.last(), l.filling); a.Version != version || version < last {
-			return fmt.Errorf("append to %s: %w: at version %d, the log is at %d", l.id, topology.ErrUnavailable, a.Version, last)
+			return fmt.Errorf("append to %s: %w: batch has version %d, log has version %d", l.id, topology.ErrUnavailable, a.Version, last)
 		}
 	}
 	base, err := l.place(p, s.cfg.Replicated)
@@ -174,7 +174,7 @@ func (s *Store) fail(l *log, err error) {
 	if l.failed == nil {
 		s.failing = append(s.failing, l)
 		s.logger.Error().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).
-			Msg("log failed: it takes no appends until it is repaired")
+			Msg("log failed; rejecting appends until it is repaired")
 	}
 	l.failed = err
 	s.markDirty(l)

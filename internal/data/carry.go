@@ -78,7 +78,7 @@ func (s *Store) carryOver(lsn uint64) (*journalFile, bool) {
 	}
 	f, err := s.carry(lsn, failed)
 	if err != nil {
-		s.logger.Error().Err(err).Msg("chunks of failed logs cannot be carried over: the commit journal stays full")
+		s.logger.Error().Err(err).Msg("cannot copy the batches of failed logs out of the commit journal; journal remains full")
 		return nil, false
 	}
 	return f, true
@@ -148,7 +148,7 @@ func (s *Store) newCarried(size int64) (*journalFile, error) {
 		j.carried = append(j.carried, f)
 		return f, nil
 	}
-	return nil, errors.New("the files of carried records are in use")
+	return nil, errors.New("all journal carry-over files are in use")
 }
 
 // dropLast removes the newest file, which could not be finished.

@@ -218,7 +218,7 @@ func (s *Store) flushSegment(l *log, fs flushSegment, flush bool) error {
 		}
 	}
 	if err := s.saveIndex(l, h, fs); err != nil && !full(err) {
-		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("index is not saved")
+		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("failed to save index")
 	}
 	keep := max(1<<20, keepCached/int64(max(1, s.logCount())))
 	if cold := fs.size - keep; cold > 0 && fs.seg.synced < cold {
@@ -323,7 +323,7 @@ func (s *Store) writeNotes(list []*flushing, lsn uint64, all bool, carried *jour
 			}
 		})
 		if err != nil {
-			return fmt.Errorf("write notes: %w", err)
+			return fmt.Errorf("write checkpoints: %w", err)
 		}
 		for _, id := range batch {
 			delete(s.unnoted, id)
@@ -371,7 +371,7 @@ func (s *Store) markRun(clean bool) error {
 		put([]byte(keyRun), s.mark(s.journal.released.Load(), clean))
 	})
 	if err != nil {
-		return fmt.Errorf("mark the run: %w", err)
+		return fmt.Errorf("write run marker: %w", err)
 	}
 	return nil
 }

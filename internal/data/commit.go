@@ -131,7 +131,7 @@ func (s *Store) ready(round []*Append) error {
 			n = recordHeaderSize + entries*entrySize // only places go into the journal
 		}
 		if n > s.journal.smallest()-journalFileStart {
-			return fmt.Errorf("%w: a round of %d chunks does not fit into the commit journal", topology.ErrUnavailable, len(round))
+			return fmt.Errorf("%w: group commit of %d batches exceeds the commit journal size", topology.ErrUnavailable, len(round))
 		}
 		active := s.journal.active
 		if s.journal.room(n) {
@@ -159,7 +159,7 @@ func (s *Store) gather(round []*Append) {
 		}
 		h, err := recordbatch.Check(a.Batch)
 		if err == nil && h.Size() != len(a.Batch) {
-			err = fmt.Errorf("%w: %d bytes given, the header says %d", recordbatch.ErrCorrupt, len(a.Batch), h.Size())
+			err = fmt.Errorf("%w: batch has %d bytes, but its header declares %d", recordbatch.ErrCorrupt, len(a.Batch), h.Size())
 		}
 		if err != nil {
 			a.Err = fmt.Errorf("append to %s: %w", a.Log, err)
@@ -303,7 +303,7 @@ func (s *Store) flushPart(p *part) error {
 // has cut the round off and made the journal anew.
 func (s *Store) breakDown(err error) {
 	s.metrics.failures.Inc()
-	s.logger.Error().Err(err).Msg("commit journal failed: appends are refused until the store has checked itself")
+	s.logger.Error().Err(err).Msg("commit journal failed; rejecting appends until it is repaired")
 	s.broken = err
 	for i := range s.parts {
 		p := &s.parts[i]

@@ -91,7 +91,7 @@ const (
 // withDefaults fills cfg and refuses what cannot work. space is that of Dir.
 func (cfg Config) withDefaults(space Space) (Config, error) {
 	if cfg.KV == nil {
-		return cfg, errors.New("data: no KV given")
+		return cfg, errors.New("data: Config.KV is required")
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -104,10 +104,10 @@ func (cfg Config) withDefaults(space Space) (Config, error) {
 	setDefault(&cfg.workers, flushWorkers)
 	setDefault(&cfg.JournalBytes, max(minJournalBytes, min(defaultJournalBytes, space.Total/32)))
 	if cfg.JournalBytes < minJournalBytes {
-		return cfg, fmt.Errorf("data: journal of %d bytes; allowed are %d and more", cfg.JournalBytes, minJournalBytes)
+		return cfg, fmt.Errorf("data: invalid journal size %d: must be at least %d bytes", cfg.JournalBytes, minJournalBytes)
 	}
 	if cfg.SegmentBytes > maxSegmentBytes {
-		return cfg, fmt.Errorf("data: segments of %d bytes; allowed are up to %d", cfg.SegmentBytes, int64(maxSegmentBytes))
+		return cfg, fmt.Errorf("data: invalid segment size %d: must be at most %d bytes", cfg.SegmentBytes, int64(maxSegmentBytes))
 	}
 	if cfg.Policy == nil {
 		cfg.Policy = func(uuid.UUID) (Policy, bool) { return Policy{}, false }

@@ -51,7 +51,7 @@ func (s *Store) setStarts(logs []*log, starts []topology.Offset) error {
 		first := l.start
 		l.mu.Unlock()
 		if l.cutting {
-			return fmt.Errorf("set the start of %s to %d: %w: a cut is not finished", l.id, starts[i], topology.ErrUnavailable)
+			return fmt.Errorf("set the start of %s to %d: %w: truncation in progress", l.id, starts[i], topology.ErrUnavailable)
 		}
 		if starts[i] > end && !s.cfg.Replicated || starts[i] > maxOffset {
 			return fmt.Errorf("set the start of %s to %d: %w", l.id, starts[i], &OutOfRange{Start: first, End: end})
@@ -158,12 +158,12 @@ func (s *Store) Truncate(id topology.LogID, end topology.Offset) error {
 	case l.gone || end >= was:
 		return nil
 	case end < first:
-		return fmt.Errorf("cut %s at %d: %w", id, end, &OutOfRange{Start: first, End: was})
+		return fmt.Errorf("truncate %s at %d: %w", id, end, &OutOfRange{Start: first, End: was})
 	case s.cfg.Replicated && end < hw:
-		return fmt.Errorf("cut %s at %d: %w, which is %d", id, end, ErrBelowHighWatermark, hw)
+		return fmt.Errorf("truncate %s at %d: %w (%d)", id, end, ErrBelowHighWatermark, hw)
 	}
 	if err := s.truncate(l, end); err != nil {
-		return fmt.Errorf("cut %s at %d: %w", id, end, err)
+		return fmt.Errorf("truncate %s at %d: %w", id, end, err)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (s *Store) Truncate(id topology.LogID, end topology.Offset) error {
 // fails it takes no appends until Repair has finished the cut.
 func (s *Store) truncate(l *log, end topology.Offset) error {
 	if l.failed != nil {
-		return fmt.Errorf("%w: being repaired: %w", topology.ErrUnavailable, l.failed)
+		return fmt.Errorf("%w: log is being repaired: %w", topology.ErrUnavailable, l.failed)
 	}
 	pos, ragged, err := s.boundary(l, end)
 	if err != nil {
@@ -280,7 +280,7 @@ func (s *Store) boundary(l *log, end topology.Offset) (pos int64, ragged bool, e
 		}
 	}
 	if w.next != end {
-		return 0, false, fmt.Errorf("%w: no chunk begins there", topology.ErrInvalid)
+		return 0, false, fmt.Errorf("%w: offset is not a batch boundary", topology.ErrInvalid)
 	}
 	return w.pos, false, nil
 }

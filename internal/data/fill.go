@@ -26,7 +26,7 @@ func (s *Store) fillJournal(after int64) {
 	defer s.commitMu.Unlock()
 	f.raw, f.filling = false, false
 	if err != nil {
-		s.logger.Warn().Err(err).Str("file", f.name).Msg("journal file could not be filled")
+		s.logger.Warn().Err(err).Str("file", f.name).Msg("failed to preallocate journal file")
 		return
 	}
 	s.journal.eager = s.journal.files[s.journal.active].raw

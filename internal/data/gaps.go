@@ -11,7 +11,7 @@ import (
 
 // ErrMisplaced means that a placed chunk does not go where the caller says: below the end of the log, or apart from the chunk
 // before it in its round. Nothing was written.
-var ErrMisplaced = errors.New("chunk is misplaced")
+var ErrMisplaced = errors.New("record batch is misplaced")
 
 // place is where the first chunk of a part goes. It notes the gap that is left there, if any. The caller holds mu.
 func (l *log) place(p *part, replicated bool) (topology.Offset, error) {
@@ -30,7 +30,7 @@ func (l *log) place(p *part, replicated bool) (topology.Offset, error) {
 	next := base
 	for i, a := range p.appends {
 		if a.Placed && a.Base != next {
-			return 0, fmt.Errorf("append to %s at %d: %w: the chunk before ends at %d", l.id, a.Base, ErrMisplaced, next)
+			return 0, fmt.Errorf("append to %s at %d: %w: the previous batch ends at %d", l.id, a.Base, ErrMisplaced, next)
 		}
 		next += topology.Offset(p.heads[i].Records)
 	}
@@ -154,7 +154,7 @@ func (s *Store) checkTail(l *log) {
 		short = false
 	}
 	if err != nil {
-		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("log cannot be looked at")
+		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("failed to inspect log")
 		return
 	}
 	l.mu.Lock()

@@ -277,7 +277,7 @@ func (j *journal) prepare(f *journalFile, size int64) error {
 			continue
 		}
 		if v := binary.BigEndian.Uint32(head[4:]); v != journalVersion {
-			return fmt.Errorf("it has version %d, this program knows version %d", v, journalVersion)
+			return fmt.Errorf("unsupported version %d (supported: %d)", v, journalVersion)
 		}
 		f.size, f.salt = have, binary.BigEndian.Uint32(head[8:])
 		if have < size && f.Allocate(size) == nil {

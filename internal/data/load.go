@@ -30,7 +30,7 @@ func (s *Store) load(l *log) error {
 	for i, base := range bases {
 		if _, stray := l.gaps.at(base); stray && l.last.ok && base <= l.last.base {
 			if mayCut {
-				if err := s.discard(l, base, "it is of a fill that was not finished"); err != nil {
+				if err := s.discard(l, base, "left by an interrupted repair"); err != nil {
 					return err
 				}
 				discarded = true
@@ -39,7 +39,7 @@ func (s *Store) load(l *log) error {
 		}
 		if !l.last.ok || base > l.last.base {
 			if mayCut {
-				if err := s.discard(l, base, "it lies beyond the end of the log"); err != nil {
+				if err := s.discard(l, base, "beyond the log end"); err != nil {
 					return err
 				}
 				discarded = true
@@ -47,7 +47,7 @@ func (s *Store) load(l *log) error {
 			continue
 		}
 		if g, ok := l.gaps.after(base); ok && g.From <= l.start || i+1 < len(bases) && bases[i+1] <= min(l.start, l.last.base) {
-			if err := s.discard(l, base, "it lies below the start of the log"); err != nil {
+			if err := s.discard(l, base, "below the log start"); err != nil {
 				return err
 			}
 			continue
@@ -124,7 +124,7 @@ func (s *Store) fitLast(l *log, seg *segment, mayCut bool) error {
 		seg.size, seg.synced = l.last.size, l.last.size
 	case seg.size < l.last.size:
 		s.logger.Error().Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Int64("segment", int64(seg.base)).
-			Int64("bytes", seg.size).Int64("noted", l.last.size).Msg("segment is shorter than noted")
+			Int64("bytes", seg.size).Int64("noted", l.last.size).Msg("segment is shorter than its checkpoint")
 		l.roll, l.short = true, true
 	}
 	return nil
@@ -157,10 +157,10 @@ func (s *Store) cutFile(l *log, seg *segment, size int64) error {
 	}
 	defer s.files.release(h)
 	if err := h.Truncate(size); err != nil {
-		return fmt.Errorf("cut segment %d of %s: %w", seg.base, l.id, err)
+		return fmt.Errorf("truncate segment %d of %s: %w", seg.base, l.id, err)
 	}
 	if err := h.Sync(); err != nil {
-		return fmt.Errorf("cut segment %d of %s: %w", seg.base, l.id, err)
+		return fmt.Errorf("truncate segment %d of %s: %w", seg.base, l.id, err)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (s *Store) cutIndex(l *log, seg *segment, size int64) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cut index %d of %s: %w", seg.base, l.id, err)
+		return fmt.Errorf("truncate index %d of %s: %w", seg.base, l.id, err)
 	}
 	defer f.Close()
 	b, err := readAll(f)
@@ -185,7 +185,7 @@ func (s *Store) cutIndex(l *log, seg *segment, size int64) error {
 		err = f.Sync()
 	}
 	if err != nil {
-		return fmt.Errorf("cut index %d of %s: %w", seg.base, l.id, err)
+		return fmt.Errorf("truncate index %d of %s: %w", seg.base, l.id, err)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func checkFill(batches [][]byte) ([]filling, int64, error) {
 	for _, b := range batches {
 		h, err := recordbatch.Check(b)
 		if err == nil && h.Size() != len(b) {
-			err = fmt.Errorf("%w: %d bytes given, the header says %d", recordbatch.ErrCorrupt, len(b), h.Size())
+			err = fmt.Errorf("%w: batch has %d bytes, but its header declares %d", recordbatch.ErrCorrupt, len(b), h.Size())
 		}
 		if errors.Is(err, recordbatch.ErrShort) {
 			err = fmt.Errorf("%w: %w", recordbatch.ErrCorrupt, err)
@@ -85,7 +85,7 @@ func checkFill(batches [][]byte) ([]filling, int64, error) {
 			return nil, 0, err
 		}
 		if h.BaseOffset < next || h.BaseOffset > maxOffset {
-			return nil, 0, fmt.Errorf("%w: chunk at %d behind one that ends at %d", ErrMisplaced, h.BaseOffset, next)
+			return nil, 0, fmt.Errorf("%w: batch at %d follows a batch that ends at %d", ErrMisplaced, h.BaseOffset, next)
 		}
 		chunks = append(chunks, filling{h, b})
 		next = h.Next()
@@ -179,7 +179,7 @@ func (s *Store) planFill(l *log, chunks []filling) (*fillPlan, []filling, error)
 	case l.gone:
 		return nil, nil, topology.ErrUnknownTopic
 	case l.failed != nil:
-		return nil, nil, fmt.Errorf("%w: being repaired: %w", topology.ErrUnavailable, l.failed)
+		return nil, nil, fmt.Errorf("%w: log is being repaired: %w", topology.ErrUnavailable, l.failed)
 	}
 	plan := &fillPlan{}
 	tail, err := s.sortFill(l, chunks, plan)
@@ -229,7 +229,7 @@ func (s *Store) sortFill(l *log, chunks []filling, plan *fillPlan) (tail []filli
 				held = maxOffset
 			}
 			if !table.insert(c.Version, c.BaseOffset, c.Next(), held) {
-				return nil, fmt.Errorf("%w: version %d at %d is not between those of its neighbours", ErrMisplaced, c.Version, c.BaseOffset)
+				return nil, fmt.Errorf("%w: version %d at %d is out of order with the adjacent batches", ErrMisplaced, c.Version, c.BaseOffset)
 			}
 			plan.addToRun(l, c, largest)
 		default:
@@ -306,20 +306,20 @@ func (m mending) place() (int64, error) {
 	case first > d.from && next == d.to && size < room && d.end < m.seg.size: // else the file may end too early
 		return d.end - size, nil
 	default:
-		return 0, fmt.Errorf("%w: [%d,%d) of %d bytes in place of the damaged [%d,%d) of %d bytes", ErrMisplaced, first, next, size, d.from, d.to, room)
+		return 0, fmt.Errorf("%w: [%d,%d) of %d bytes cannot replace damaged range [%d,%d) of %d bytes", ErrMisplaced, first, next, size, d.from, d.to, room)
 	}
 }
 
 // planMend plans for a chunk that lies where the log has, or had, something. The caller holds mu.
 func (l *log) planMend(c filling, holes gaps, plan *fillPlan) error {
 	if g, ok := holes.after(c.BaseOffset); ok && g.From < c.Next() || l.end < c.Next() {
-		return fmt.Errorf("%w: [%d,%d) is held in part", ErrMisplaced, c.BaseOffset, c.Next())
+		return fmt.Errorf("%w: [%d,%d) partly overlaps stored records", ErrMisplaced, c.BaseOffset, c.Next())
 	}
 	if _, ok := holes.at(c.BaseOffset); ok {
-		return fmt.Errorf("%w: [%d,%d) is held in part", ErrMisplaced, c.BaseOffset, c.Next())
+		return fmt.Errorf("%w: [%d,%d) partly overlaps stored records", ErrMisplaced, c.BaseOffset, c.Next())
 	}
 	if v := l.stretches.at(c.BaseOffset); v != c.Version {
-		return fmt.Errorf("%w: version %d at %d, the log is at %d there", ErrMisplaced, c.Version, c.BaseOffset, v)
+		return fmt.Errorf("%w: batch has version %d at offset %d, log has version %d", ErrMisplaced, c.Version, c.BaseOffset, v)
 	}
 	i := slices.IndexFunc(l.damaged, func(d damage) bool { return d.from < c.Next() && c.BaseOffset < d.to })
 	if i < 0 {
@@ -327,12 +327,12 @@ func (l *log) planMend(c filling, holes gaps, plan *fillPlan) error {
 	}
 	d := l.damaged[i]
 	if c.BaseOffset < d.from || c.Next() > d.to {
-		return fmt.Errorf("%w: [%d,%d) is held in part", ErrMisplaced, c.BaseOffset, c.Next())
+		return fmt.Errorf("%w: [%d,%d) partly overlaps stored records", ErrMisplaced, c.BaseOffset, c.Next())
 	}
 	if n := len(plan.mended); n > 0 && plan.mended[n-1].damage == d {
 		run := &plan.mended[n-1].chunks
 		if (*run)[len(*run)-1].Next() != c.BaseOffset {
-			return fmt.Errorf("%w: chunk at %d apart from others for the damaged [%d,%d)", ErrMisplaced, c.BaseOffset, d.from, d.to)
+			return fmt.Errorf("%w: batch at %d is not contiguous with the others for damaged range [%d,%d)", ErrMisplaced, c.BaseOffset, d.from, d.to)
 		}
 		*run = append(*run, c)
 		return nil

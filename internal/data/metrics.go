@@ -23,26 +23,26 @@ func newMetrics(s *Store) *metrics {
 	}
 	return &metrics{
 		records:      counter("skein_log_appended_records_total", "Records appended to logs."),
-		bytes:        counter("skein_log_appended_bytes_total", "Bytes of chunks appended to logs, as stored."),
-		failures:     counter("skein_log_failures_total", "Writes and flushes of logs or of the commit journal that failed."),
-		damaged:      counter("skein_log_damaged_records_total", "Offsets found damaged since the start: they are not served."),
-		cut:          counter("skein_log_cut_bytes_total", "Bytes cut from tails at recovery: never acknowledged, or not flushed."),
-		retired:      counter("skein_log_retired_bytes_total", "Bytes of segments removed by retention, by a new log start or with their topic."),
-		journalWaits: counter("skein_journal_waits_total", "Rounds that had to wait for a checkpoint because the journal was full."),
+		bytes:        counter("skein_log_appended_bytes_total", "Stored bytes of record batches appended to logs."),
+		failures:     counter("skein_log_failures_total", "Failed writes and flushes of logs or the commit journal."),
+		damaged:      counter("skein_log_damaged_records_total", "Damaged records found since the broker started. Reads skip them."),
+		cut:          counter("skein_log_cut_bytes_total", "Unacknowledged or unflushed bytes truncated from logs during recovery."),
+		retired:      counter("skein_log_retired_bytes_total", "Bytes of segments removed by retention, log start changes or topic deletion."),
+		journalWaits: counter("skein_journal_waits_total", "Group commits that waited for a checkpoint because the journal was full."),
 		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_log_commit_seconds", Help: "Time to make a round durable by the flush policy.", Buckets: times,
+			Name: "skein_log_commit_seconds", Help: "Duration of a group commit, including any flush that the flush policy requires.", Buckets: times,
 		}),
 		checkpoints: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_log_checkpoint_seconds", Help: "Time to flush the segments and write the notes.", Buckets: times,
+			Name: "skein_log_checkpoint_seconds", Help: "Duration of a checkpoint, including segment flushes.", Buckets: times,
 		}),
 		gauges: []prometheus.Collector{
-			gauge("skein_disk_free_bytes", "Free bytes of the file system of the data folder.", func() float64 { return float64(s.room.Room().Free) }),
-			gauge("skein_disk_total_bytes", "Size of the file system of the data folder.", func() float64 { return float64(s.room.Room().Total) }),
-			gauge("skein_disk_reserve_bytes", "Bytes that the reserve file holds.", func() float64 { return float64(s.room.Room().Reserve) }),
-			gauge("skein_disk_full", "1 while produce is refused for lack of room.", func() float64 { return boolGauge(s.room.Room().Full) }),
-			gauge("skein_log_failed", "Logs that refuse appends until repaired.", func() float64 { return float64(s.failedLogs()) }),
-			gauge("skein_logs", "Logs that were ever written and not dropped.", func() float64 { return float64(s.logCount()) }),
-			gauge("skein_log_open_files", "Segment files that are open.", func() float64 { return float64(s.files.count()) }),
+			gauge("skein_disk_free_bytes", "Free space on the data directory's file system.", func() float64 { return float64(s.room.Room().Free) }),
+			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.room.Room().Total) }),
+			gauge("skein_disk_reserve_bytes", "Size of the reserve file.", func() float64 { return float64(s.room.Room().Reserve) }),
+			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return boolGauge(s.room.Room().Full) }),
+			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.failedLogs()) }),
+			gauge("skein_logs", "Partition logs stored on this broker.", func() float64 { return float64(s.logCount()) }),
+			gauge("skein_log_open_files", "Open segment files.", func() float64 { return float64(s.files.count()) }),
 		},
 	}
 }
@@ -61,7 +61,7 @@ func (m *metrics) register(reg prometheus.Registerer) error {
 	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.cut, m.retired, m.journalWaits, m.commits, m.checkpoints}, m.gauges...)
 	for _, c := range all {
 		if err := reg.Register(c); err != nil {
-			return fmt.Errorf("register the metrics of data: %w", err)
+			return fmt.Errorf("register storage metrics: %w", err)
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func parseLogKey(prefix string, k []byte) (topology.LogID, bool) {
 
 func dropKey(topic uuid.UUID) []byte { return append([]byte(keyDrop), topic[:]...) }
 
-var errNote = errors.New("note is damaged or of a newer version")
+var errNote = errors.New("checkpoint is corrupt or was written by a newer version")
 
 const noteVersion = 1
 
@@ -197,7 +197,7 @@ func (m runMark) encode() []byte {
 
 func decodeRunMark(b []byte) (runMark, error) {
 	if len(b) < runMarkSize || b[0] != runVersion {
-		return runMark{}, fmt.Errorf("mark of the last run: %w", errNote)
+		return runMark{}, fmt.Errorf("previous run marker: %w", errNote)
 	}
 	return runMark{
 		flush: FlushPolicy(b[1]), clean: b[2] == 1, lsn: binary.BigEndian.Uint64(b[3:]), skip: binary.BigEndian.Uint64(b[11:]), boot: string(b[19:]),

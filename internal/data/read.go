@@ -29,7 +29,7 @@ type OutOfRange struct{ Start, End topology.Offset }
 
 // Error implements error.
 func (e *OutOfRange) Error() string {
-	return fmt.Sprintf("offset is out of range: the log has %d up to %d", e.Start, e.End)
+	return fmt.Sprintf("offset is out of range: the log starts at %d and ends at %d", e.Start, e.End)
 }
 
 // Read returns whole chunks from offset from on, below the high watermark: as many as fit into maxBytes, and at least
@@ -222,7 +222,7 @@ func (s *Store) unreadable(l *log, err error) bool {
 	if l.ioErrors < maxReadErrors {
 		if l.ioErrors++; l.ioErrors == maxReadErrors {
 			s.logger.Error().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).
-				Msg("disk fails to read a log: what it cannot read counts as damaged from now on")
+				Msg("repeated read errors; treating unreadable blocks as damaged")
 			return true
 		}
 	}
@@ -318,7 +318,7 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 }
 
 // errCut means that a log was cut while it was read: what does not fit may be new and good.
-var errCut = fmt.Errorf("%w: the log is cut at this moment", topology.ErrUnavailable)
+var errCut = fmt.Errorf("%w: the log is being truncated", topology.ErrUnavailable)
 
 // pass moves w over the damage it stands at, or over what is missing at the end of its segment (cause is io.EOF), and
 // reports it.

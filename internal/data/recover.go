@@ -117,7 +117,7 @@ func (s *Store) openFiles() error {
 func (s *Store) readNotes() (mark runMark, found bool, err error) {
 	b, err := s.kv.Get([]byte(keyRun))
 	if err != nil {
-		return mark, false, fmt.Errorf("read notes: %w", err)
+		return mark, false, fmt.Errorf("read checkpoints: %w", err)
 	}
 	if b != nil {
 		if mark, err = decodeRunMark(b); err != nil {
@@ -131,7 +131,7 @@ func (s *Store) readNotes() (mark runMark, found bool, err error) {
 		}
 		n, err := decodeNote(value)
 		if err != nil {
-			return fmt.Errorf("note of %s: %w", id, err)
+			return fmt.Errorf("checkpoint of %s: %w", id, err)
 		}
 		s.addLog(s.logFromNote(id, n))
 		return nil
@@ -151,7 +151,7 @@ func (s *Store) readNotes() (mark runMark, found bool, err error) {
 		})
 	}
 	if err != nil {
-		return mark, false, fmt.Errorf("read notes: %w", err)
+		return mark, false, fmt.Errorf("read checkpoints: %w", err)
 	}
 	return mark, b != nil, nil
 }
@@ -226,7 +226,7 @@ func (s *Store) recoverLogs(mark runMark) error {
 	}
 	if s.journal.lost() {
 		s.report.JournalDamaged++
-		s.logger.Error().Msg("a file of the commit journal has no readable header: what it held is looked for in the segments")
+		s.logger.Error().Msg("commit journal header is unreadable; recovering from segments")
 	}
 	// Without a journal, or where it is damaged or the notes are lost, whole chunks beyond the noted ends are kept.
 	keep := s.salvage || mark.flush == FlushInterval || s.journal.lost() || s.damagedJournal(list, mark.lsn)
@@ -237,7 +237,7 @@ func (s *Store) recoverLogs(mark runMark) error {
 		need += int64(r.length)
 	}
 	if err := s.room.Ensure(need); err != nil {
-		s.logger.Warn().Err(err).Msg("little room to recover in")
+		s.logger.Warn().Err(err).Msg("low disk space for recovery")
 	}
 	if err := s.surveyLogs(keep, true); err != nil {
 		return err
@@ -364,7 +364,7 @@ func (s *Store) tidy(l *log) error {
 	for _, base := range slices.Backward(bases) { // the last first: a crash in between must not leave one that seems to follow
 		i := l.segmentFor(base)
 		if i < 0 || l.segs[i].base != base {
-			if err := s.discard(l, base, "it is not part of the log"); err != nil {
+			if err := s.discard(l, base, "not part of the log"); err != nil {
 				return err
 			}
 			removed = true
@@ -395,5 +395,5 @@ func (s *Store) logReport() {
 		event = s.logger.Error()
 	}
 	event.Bool("clean", r.Clean).Int("logs", r.Logs).Int("rounds", r.JournalRecords).Int64("bytes", r.JournalBytes).
-		Int64("cut", r.CutBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.NotesLost).Dur("took", r.Took).Msg("data folder opened")
+		Int64("cut", r.CutBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.NotesLost).Dur("took", r.Took).Msg("data directory opened")
 }

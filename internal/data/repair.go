@@ -35,7 +35,7 @@ func (s *Store) Repair() bool {
 		s.skip = lsn
 		if err := s.markRun(false); err != nil {
 			s.skip = 0
-			s.logger.Error().Err(err).Msg("failed round cannot be cut off")
+			s.logger.Error().Err(err).Msg("cannot discard failed group commit")
 			return false
 		}
 	}
@@ -50,7 +50,7 @@ func (s *Store) Repair() bool {
 			l.mu.Lock()
 			l.suspect = false
 			l.mu.Unlock()
-			s.logger.Info().Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("log is repaired")
+			s.logger.Info().Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("log repaired")
 		} else {
 			l.failed = err
 			l.attempts++
@@ -70,13 +70,13 @@ func (s *Store) Repair() bool {
 		return len(still) == 0
 	}
 	if err := s.renewJournal(); err != nil {
-		s.logger.Error().Err(err).Msg("commit journal cannot be made anew")
+		s.logger.Error().Err(err).Msg("failed to recreate commit journal")
 		return false
 	}
 	return len(still) == 0
 }
 
-var errSuspect = errors.New("bytes that were not flushed yet do not pass their checksums")
+var errSuspect = errors.New("checksum mismatch in unflushed data")
 
 // distrust says that unflushed bytes of a log cannot be trusted until Repair has written them again. The caller holds l.mu.
 func (s *Store) distrust(l *log) {
@@ -103,7 +103,7 @@ func (s *Store) renewJournal() error {
 		return err
 	}
 	s.broken = nil
-	s.logger.Info().Msg("commit journal is made anew: appends go on")
+	s.logger.Info().Msg("commit journal recreated; accepting appends")
 	return nil
 }
 
@@ -177,7 +177,7 @@ func (s *Store) rewrite(l *log, seg *segment, until topology.Offset, stretches s
 		return err
 	}
 	s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Int64("segment", int64(seg.base)).
-		Msg("segment cannot be written: its last bytes go to another file")
+		Msg("segment is unwritable; moving its tail to a new file")
 	return s.moveAway(l, seg, b)
 }
 
@@ -205,7 +205,7 @@ func (s *Store) unflushed(l *log, seg *segment, until topology.Offset, stretches
 	}
 	if !s.verify(b, seg, until, stretches) {
 		s.logger.Error().Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Int64("segment", int64(seg.base)).
-			Msg("bytes were lost by a failed flush and are nowhere else")
+			Msg("data lost in a failed flush cannot be recovered locally")
 	}
 	return b, nil
 }

@@ -281,7 +281,7 @@ func (s *Store) wholeChunks(e journalEntry, end topology.Offset) ([]byte, error)
 
 func (s *Store) rotten(lsn uint64) {
 	s.report.JournalDamaged++
-	s.logger.Error().Uint64("lsn", lsn).Msg("a record of the commit journal is damaged")
+	s.logger.Error().Uint64("lsn", lsn).Msg("commit journal record is damaged")
 }
 
 // move says that what the journal holds for a segment, from some position on, goes to another segment.
@@ -310,7 +310,7 @@ func (s *Store) replayEntry(lsn uint64, e journalEntry, b []byte) error {
 	if b, err = replayBytes(h, e, b); err != nil && !full(err) {
 		// The blocks of the file are bad: what was meant for it from here on goes to a file of its own.
 		s.logger.Warn().Err(err).Stringer("topic", e.log.Topic).Int32("partition", int32(e.log.Partition)).Int64("segment", int64(e.segment)).
-			Msg("segment cannot be written: what the journal holds for it goes to another file")
+			Msg("segment is unwritable; replaying the journal into a new file")
 		s.files.release(h)
 		s.files.drop(seg)
 		if e.pos > 0 {

@@ -42,7 +42,7 @@ func (s *Store) advanceStarts(candidates []*log, startOf func(*log, Policy, time
 		}
 		start, err := startOf(l, p, now)
 		if err != nil {
-			s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("retention cannot look at a log")
+			s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("retention failed to inspect log")
 			continue
 		}
 		l.mu.Lock()
@@ -68,7 +68,7 @@ func (s *Store) advanceStarts(candidates []*log, startOf func(*log, Policy, time
 	err := s.setStarts(logs, starts)
 	s.flushMu.Unlock()
 	if err != nil {
-		s.logger.Warn().Err(err).Msg("retention could not remove all it should")
+		s.logger.Warn().Err(err).Msg("retention failed to remove some segments")
 	}
 	s.room.watch()
 	ids := make([]topology.LogID, len(logs))

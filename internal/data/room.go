@@ -131,7 +131,7 @@ func (r *Reserve) look(n int64) {
 		if r.full {
 			event = r.logger.Warn()
 		}
-		event.Int64("free", space.Free).Int64("reserve", r.held).Bool("full", r.full).Msg("room on disk changed")
+		event.Int64("free", space.Free).Int64("reserve", r.held).Bool("full", r.full).Msg("disk full state changed")
 	}
 }
 
@@ -146,7 +146,7 @@ func (r *Reserve) admit(n int64) error {
 	if !r.full {
 		return nil
 	}
-	return fmt.Errorf("%w: %d bytes are free, %d are kept back", topology.ErrDiskFull, r.last.Free, r.floor)
+	return fmt.Errorf("%w: %d bytes free, %d reserved", topology.ErrDiskFull, r.last.Free, r.floor)
 }
 
 // Ensure makes sure that n bytes can be written beside produce, giving up as much of the reserve as that takes, but for its last
@@ -176,7 +176,7 @@ func (r *Reserve) EnsureLast(n int64) error {
 func (r *Reserve) ensure(n int64) error {
 	space, err := r.fs.Space(r.dir)
 	if err != nil {
-		return fmt.Errorf("look at the disk: %w", err)
+		return fmt.Errorf("check free space: %w", err)
 	}
 	r.seen(space)
 	if space.Free >= n+r.slack {
@@ -193,14 +193,14 @@ func (r *Reserve) ensure(n int64) error {
 // give cuts the reserve file by n bytes. The caller holds mu.
 func (r *Reserve) give(n int64) error {
 	if err := r.file.Truncate(r.held - n); err != nil {
-		return errors.Join(fmt.Errorf("%w: the reserve cannot be given up", topology.ErrDiskFull), err)
+		return errors.Join(fmt.Errorf("%w: cannot shrink the reserve file", topology.ErrDiskFull), err)
 	}
 	r.held -= n
 	r.full = true
-	r.logger.Warn().Int64("bytes", n).Int64("reserve", r.held).Msg("a part of the reserve is given up: the disk is full")
+	r.logger.Warn().Int64("bytes", n).Int64("reserve", r.held).Msg("disk full; released part of the reserve")
 	space, err := r.fs.Space(r.dir)
 	if err != nil {
-		return fmt.Errorf("look at the disk: %w", err)
+		return fmt.Errorf("check free space: %w", err)
 	}
 	r.seen(space)
 	return nil
@@ -209,7 +209,7 @@ func (r *Reserve) give(n int64) error {
 // enough refuses n bytes where they were not free when the disk was last seen. The caller holds mu.
 func (r *Reserve) enough(n int64) error {
 	if r.last.Free < n {
-		return fmt.Errorf("%w: %d bytes are free, the reserve is used up", topology.ErrDiskFull, r.last.Free)
+		return fmt.Errorf("%w: %d bytes free and the reserve is exhausted", topology.ErrDiskFull, r.last.Free)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func (s *Store) entries(l *log, v view) ([]indexEntry, error) {
 	entries, err := readIndex(s.fs, name, v.base, v.size, v.until)
 	if err != nil {
 		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Int64("segment", int64(v.base)).
-			Msg("index cannot be read and is made again")
+			Msg("index is unreadable; rebuilding")
 	}
 	x.saved = len(entries)
 	if entries, err = s.extend(v, entries); err != nil {
@@ -108,7 +108,7 @@ func (s *Store) extend(v view, entries []indexEntry) ([]indexEntry, error) {
 // reindex throws the index of a segment away and makes it again.
 func (s *Store) reindex(l *log, v view) ([]indexEntry, error) {
 	s.logger.Warn().Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Int64("segment", int64(v.base)).
-		Msg("index does not fit its segment and is made again")
+		Msg("index does not match its segment; rebuilding")
 	x := &v.handle.idx
 	x.build.Lock()
 	defer x.build.Unlock()
@@ -130,7 +130,7 @@ func (s *Store) appendTime(l *log, offset topology.Offset) (int64, error) {
 		return 0, err
 	}
 	if len(res.Chunks) == 0 {
-		return noTime, fmt.Errorf("no chunk of %s at %d", l.id, offset)
+		return noTime, fmt.Errorf("no batch in %s at offset %d", l.id, offset)
 	}
 	return res.Chunks[0].Header.AppendTime(), nil
 }
@@ -175,7 +175,7 @@ func (s *Store) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, 
 			continue // look again
 		}
 		if err != nil {
-			return 0, fmt.Errorf("look for a time in %s: %w", id, err)
+			return 0, fmt.Errorf("find offset by time in %s: %w", id, err)
 		}
 		if found >= 0 {
 			return min(max(found, from), end), nil

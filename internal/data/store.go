@@ -95,11 +95,11 @@ func Open(cfg Config) (*Store, error) {
 		mend:    make(chan struct{}, 1),
 	}
 	if err := s.makeDirs(cfg.Dir); err != nil {
-		return nil, fmt.Errorf("open data folder %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("open data directory %s: %w", cfg.Dir, err)
 	}
 	space, err := s.fs.Space(cfg.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("open data folder %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("open data directory %s: %w", cfg.Dir, err)
 	}
 	if s.cfg, err = cfg.withDefaults(space); err != nil {
 		return nil, err
@@ -110,12 +110,12 @@ func Open(cfg Config) (*Store, error) {
 	if s.room = cfg.Reserve; s.room == nil {
 		s.room, err = OpenReserve(ReserveConfig{Dir: cfg.Dir, FS: s.fs, Bytes: cfg.ReserveBytes, Logger: cfg.Logger})
 		if err != nil {
-			return nil, fmt.Errorf("open data folder %s: %w", cfg.Dir, err)
+			return nil, fmt.Errorf("open data directory %s: %w", cfg.Dir, err)
 		}
 	}
 	if err := s.recover(); err != nil {
 		_ = s.shut()
-		return nil, fmt.Errorf("recover data folder %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("recover data directory %s: %w", cfg.Dir, err)
 	}
 	if err := s.metrics.register(s.cfg.Registerer); err != nil {
 		return nil, err
@@ -284,7 +284,7 @@ func (s *Store) UncleanReboot() bool { return s.unclean }
 func (s *Store) ForgetReboot() error {
 	err := s.kv.Update(true, func(_ func(key, value []byte), del func(key []byte)) { del([]byte(keyReboot)) })
 	if err != nil {
-		return fmt.Errorf("note that the disk has a new id: %w", err)
+		return fmt.Errorf("clear the unclean reboot marker: %w", err)
 	}
 	s.unclean = false
 	return nil
@@ -404,7 +404,7 @@ func (s *Store) Close() error {
 	s.flushMu.Unlock()
 	err = errors.Join(err, s.shut())
 	if err != nil {
-		return fmt.Errorf("close data folder %s: %w", s.paths.root, err)
+		return fmt.Errorf("close data directory %s: %w", s.paths.root, err)
 	}
 	return nil
 }

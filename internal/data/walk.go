@@ -10,7 +10,7 @@ import (
 )
 
 // errDamaged means that the bytes at a place of a segment are not the chunk that must be there.
-var errDamaged = errors.New("damaged chunk")
+var errDamaged = errors.New("damaged record batch")
 
 // walk reads the chunks of one segment one after the other. The segment holds [.., size) bytes and the offsets up to
 // until, none beyond; what does not fit is errDamaged.

@@ -18,7 +18,7 @@ type badgerLog struct {
 func (l badgerLog) Errorf(format string, args ...any) {
 	l.line(l.log.Warn(), format, args)
 	if l.trouble != nil && strings.HasPrefix(format, "error flushing memtable") {
-		l.trouble(fmt.Errorf("a table cannot be written: %s", strings.TrimSpace(fmt.Sprintf(format, args...))))
+		l.trouble(fmt.Errorf("write table: %s", strings.TrimSpace(fmt.Sprintf(format, args...))))
 	}
 }
 

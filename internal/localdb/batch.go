@@ -50,11 +50,11 @@ func (b *batch) check() error {
 	for _, o := range b.ops {
 		switch {
 		case len(o.key) == 0:
-			return fmt.Errorf("%w key: it is empty", topology.ErrInvalid)
+			return fmt.Errorf("%w key: must not be empty", topology.ErrInvalid)
 		case len(o.key) > MaxKeyBytes:
-			return fmt.Errorf("%w: key of %d bytes, %q...; at most %d", topology.ErrTooLarge, len(o.key), o.key[:40], MaxKeyBytes)
+			return fmt.Errorf("%w: key of %d bytes, %q...; the limit is %d", topology.ErrTooLarge, len(o.key), o.key[:40], MaxKeyBytes)
 		case len(o.value) > MaxValueBytes:
-			return fmt.Errorf("%w: value of %d bytes for key %q; at most %d", topology.ErrTooLarge, len(o.value), o.key, MaxValueBytes)
+			return fmt.Errorf("%w: value of %d bytes for key %q; the limit is %d", topology.ErrTooLarge, len(o.value), o.key, MaxValueBytes)
 		}
 	}
 	return nil
@@ -95,7 +95,7 @@ func encodeOps(dst []byte, ops []op) []byte {
 	return dst
 }
 
-var errOps = errors.New("stored update cannot be read")
+var errOps = errors.New("stored update is corrupt")
 
 // decodeOps reads what encodeOps wrote. The result aliases b.
 func decodeOps(b []byte) ([]op, error) {

@@ -43,7 +43,7 @@ func (db *DB) compact() {
 		need += compactMargin
 	}
 	if db.checkFree(need) != nil { // the owner of the disk is not asked: a compaction is no reason to give up a reserve
-		db.log.Debug().Int64("bytes", need).Msg("no room to compact the local database")
+		db.log.Debug().Int64("bytes", need).Msg("not enough free space to compact the local database")
 		return
 	}
 	began := time.Now()

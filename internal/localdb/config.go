@@ -63,14 +63,14 @@ var _ Client = (*DB)(nil)
 // Refusals of Open. The text of the error that wraps them tells what to do.
 var (
 	// ErrLocked means that another process has the folder open.
-	ErrLocked = errors.New("the folder is in use")
+	ErrLocked = errors.New("the directory is in use")
 	// ErrNewer means that a newer version of Skein wrote the folder.
-	ErrNewer = errors.New("the folder is of a newer version")
+	ErrNewer = errors.New("the directory was written by a newer version")
 	// ErrOtherOrdinal means that the folder belongs to a broker of another ordinal.
-	ErrOtherOrdinal = errors.New("the folder belongs to another broker")
+	ErrOtherOrdinal = errors.New("the directory belongs to another broker")
 	// ErrDamaged means that a file is corrupt or that durable transactions are missing. The rest of
 	// the database is not served, because the broker would have forgotten its promises (O5).
-	ErrDamaged = errors.New("the folder is damaged")
+	ErrDamaged = errors.New("the directory is damaged")
 )
 
 // ErrClosed is the answer of a database that was closed.

@@ -34,7 +34,7 @@ func (db *DB) Err() error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("local database in %s cannot be written any more, see to its disk and start the broker again: %w: %w",
+	return fmt.Errorf("local database in %s is no longer writable; check the disk and restart the broker: %w: %w",
 		db.dir, topology.ErrUnavailable, err)
 }
 
@@ -43,7 +43,7 @@ func (db *DB) fail(err error) error {
 	db.failure.once.Do(func() {
 		db.failure.err = err
 		close(db.failure.set)
-		db.log.Error().Err(err).Str("dir", db.dir).Msg("local database takes no more writes")
+		db.log.Error().Err(err).Str("dir", db.dir).Msg("local database failed; rejecting writes")
 	})
 	return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 }

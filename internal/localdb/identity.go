@@ -30,10 +30,11 @@ func checkSchema(dir string) error {
 	}
 	var found int
 	if _, err := fmt.Sscanf(string(text), schemaFormat, &found); err != nil {
-		return fmt.Errorf("%w: %s holds %q", ErrDamaged, path, text[:min(len(text), 60)])
+		return fmt.Errorf("%w: %s has invalid content %q", ErrDamaged, path, text[:min(len(text), 60)])
 	}
 	if found > int(topology.LatestLevel) {
-		return fmt.Errorf("%w: %s has schema %d, this version reads up to %d; start the newer version", ErrNewer, dir, found, topology.LatestLevel)
+		return fmt.Errorf("%w: %s has schema %d, but this version supports up to %d; start the newer version, "+
+			"or delete that file if no newer version has used this directory", ErrNewer, path, found, topology.LatestLevel)
 	}
 	return nil
 }
@@ -66,8 +67,11 @@ func (db *DB) begin(ordinal topology.Ordinal) error {
 	} else if err := json.Unmarshal(text, &id); err != nil {
 		return fmt.Errorf("%w: identity %q: %w", ErrDamaged, text, err)
 	}
+	if id.Schema > int(topology.LatestLevel) { // the SCHEMA file was deleted
+		return fmt.Errorf("%w: %s has schema %d; start the newer version", ErrNewer, db.dir, id.Schema)
+	}
 	if id.Ordinal != ordinal {
-		return fmt.Errorf("%w: %s is of ordinal %d, this broker is %d; give it its own folder", ErrOtherOrdinal, db.dir, id.Ordinal, ordinal)
+		return fmt.Errorf("%w: %s belongs to ordinal %d, but this broker is %d; use a separate data directory", ErrOtherOrdinal, db.dir, id.Ordinal, ordinal)
 	}
 	if err := db.raiseSchema(id.Schema); err != nil { // in case the file was lost
 		return err

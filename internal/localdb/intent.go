@@ -64,7 +64,7 @@ func (db *DB) applyIntents(n int) error {
 		}
 		ops, err := decodeOps(value)
 		if err != nil || len(ops) == 0 {
-			return fmt.Errorf("%w: part %d of %d of an update", ErrDamaged, i, n)
+			return fmt.Errorf("%w: part %d of %d of a pending update is unreadable", ErrDamaged, i, n)
 		}
 		if err := db.commit(ops); err != nil {
 			return err

@@ -113,7 +113,7 @@ func TestOpenRefuses(t *testing.T) {
 		dir := t.TempDir()
 		mustClose(t, openDB(t, dir))
 		_, err := Open(Config{Dir: dir, Ordinal: 3})
-		if !errors.Is(err, ErrOtherOrdinal) || !strings.Contains(fmt.Sprint(err), "is of ordinal 0, this broker is 3") {
+		if !errors.Is(err, ErrOtherOrdinal) || !strings.Contains(fmt.Sprint(err), "belongs to ordinal 0, but this broker is 3") {
 			t.Errorf("got %v", err)
 		}
 		if id := openDB(t, dir).Identity(); id.Start != 2 {

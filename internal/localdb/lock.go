@@ -31,7 +31,7 @@ func Lock(dir string) (*DirLock, error) {
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("lock %s: %w", path, err)
 		}
-		return nil, fmt.Errorf("%w: %s is open in %s; stop it, or give this broker a folder of its own", ErrLocked, dir, lockHolder(path))
+		return nil, fmt.Errorf("%w: %s is locked by %s; stop that process or use another data directory", ErrLocked, dir, lockHolder(path))
 	}
 	host, _ := os.Hostname()
 	// The text is informational. Its fixed width lets it be overwritten on a full disk.

@@ -23,19 +23,19 @@ func newMetrics(to prometheus.Registerer) *metrics {
 	return &metrics{
 		to: to,
 		updates: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_localdb_updates_total", Help: "Updates of the local database, by whether they waited for the disk.",
+			Name: "skein_localdb_updates_total", Help: "Local database updates, by whether they were synced.",
 		}, []string{"sync"}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "skein_localdb_update_failures_total", Help: "Updates of the local database that were refused or failed.",
+			Name: "skein_localdb_update_failures_total", Help: "Rejected or failed local database updates.",
 		}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "skein_localdb_update_seconds", Help: "Time of an update of the local database.", Buckets: buckets,
+			Name: "skein_localdb_update_seconds", Help: "Duration of a local database update.", Buckets: buckets,
 		}, []string{"sync"}),
 		syncs: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_localdb_sync_seconds", Help: "Time of a sync of the log of the local database.", Buckets: buckets,
+			Name: "skein_localdb_sync_seconds", Help: "Duration of a local database sync.", Buckets: buckets,
 		}),
 		compactions: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_localdb_compaction_seconds", Help: "Time of a compaction of the local database.",
+			Name: "skein_localdb_compaction_seconds", Help: "Duration of a local database compaction.",
 			Buckets: prometheus.ExponentialBuckets(0.01, 4, 6),
 		}),
 	}
@@ -49,10 +49,10 @@ func (m *metrics) register(db *DB) {
 	all := []prometheus.Collector{
 		m.updates, m.failures, m.seconds, m.syncs, m.compactions,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_localdb_bytes", Help: "Size of the tables of the local database.",
+			Name: "skein_localdb_bytes", Help: "Total size of the local database's tables.",
 		}, func() float64 { bytes, _ := db.tables(); return float64(bytes) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_localdb_tables", Help: "Tables of the local database.",
+			Name: "skein_localdb_tables", Help: "Number of tables in the local database.",
 		}, func() float64 { _, count := db.tables(); return float64(count) }),
 	}
 	for _, c := range all {

@@ -187,7 +187,7 @@ func (db *DB) awaitTables(logs []string) error {
 			case <-db.failure.set:
 				return db.failure.err
 			case <-deadline.C:
-				return fmt.Errorf("log %s was not made a table within a minute", log)
+				return fmt.Errorf("write-ahead log %s was not flushed within a minute", log)
 			case <-tick.C:
 			}
 		}
@@ -248,7 +248,7 @@ func (db *DB) shut() (err error) {
 	}
 	if db.badger != nil {
 		if err = db.makeRoom(tableBound(db.wal.used)); err != nil {
-			db.log.Warn().Err(err).Msg("no room to flush the local database, its log is kept")
+			db.log.Warn().Err(err).Msg("not enough free space to flush the local database; keeping its write-ahead log")
 			err = db.badger.Sync()
 		} else {
 			err = db.badger.Close()

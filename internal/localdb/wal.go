@@ -34,12 +34,12 @@ func (db *DB) openWAL() error {
 	for _, path := range logs {
 		id, err := strconv.Atoi(strings.TrimSuffix(filepath.Base(path), ".mem"))
 		if err != nil {
-			return fmt.Errorf("number of log %s: %w", path, err)
+			return fmt.Errorf("parse write-ahead log name %s: %w", path, err)
 		}
 		db.wal.id = max(db.wal.id, id)
 	}
 	if db.wal.file, err = os.OpenFile(db.walPath(db.wal.id), os.O_RDWR, 0); err != nil {
-		return fmt.Errorf("log in use: %w", err)
+		return fmt.Errorf("open write-ahead log: %w", err)
 	}
 	if err := syncDir(db.kv); err != nil {
 		return err
@@ -47,13 +47,13 @@ func (db *DB) openWAL() error {
 	db.wal.used = entryBound(nil, nil) // heads
 	done, err := allocate(db.wal.file, walRoom, false)
 	if err != nil {
-		return diskFull(err, "room for the log")
+		return diskFull(err, "preallocate write-ahead log")
 	}
 	if !done {
-		db.log.Warn().Str("dir", db.kv).Msg("the file system cannot preallocate: a full disk may end the broker")
+		db.log.Warn().Str("dir", db.kv).Msg("file system does not support preallocation; a full disk may crash the broker")
 	}
 	if err := db.nextWAL(); err != nil {
-		db.log.Warn().Err(err).Msg("no room for the next log of the local database yet")
+		db.log.Warn().Err(err).Msg("cannot preallocate the local database's next write-ahead log; will retry")
 	}
 	return nil
 }
@@ -83,11 +83,11 @@ func (db *DB) nextWAL() error {
 	defer f.Close()
 	if _, err := allocate(f, walRoom, true); err != nil {
 		_ = os.Remove(path)
-		return diskFull(err, "room for the next log")
+		return diskFull(err, "preallocate next write-ahead log")
 	}
 	if err := errors.Join(f.Sync(), syncDir(db.kv), db.allocateManifest()); err != nil {
 		_ = os.Remove(path)
-		return fmt.Errorf("make the next log: %w", err)
+		return fmt.Errorf("create next write-ahead log: %w", err)
 	}
 	db.wal.ready = true
 	return nil
@@ -133,7 +133,7 @@ func (db *DB) wrote(n int64) error {
 	}
 	next, err := os.OpenFile(db.walPath(db.wal.id+1), os.O_RDWR, 0)
 	if err != nil {
-		return fmt.Errorf("next log: %w", err)
+		return fmt.Errorf("open next write-ahead log: %w", err)
 	}
 	info, err := next.Stat()
 	if err != nil || info.Size() == 0 {
@@ -145,10 +145,10 @@ func (db *DB) wrote(n int64) error {
 	err = full.Sync()
 	_ = full.Close()
 	if err != nil {
-		return fmt.Errorf("sync the full log: %w", err)
+		return fmt.Errorf("sync previous write-ahead log: %w", err)
 	}
 	if err := db.nextWAL(); err != nil {
-		db.log.Warn().Err(err).Msg("no room for the next log of the local database yet")
+		db.log.Warn().Err(err).Msg("cannot preallocate the local database's next write-ahead log; will retry")
 	}
 	db.compactSoon()
 	return nil
@@ -172,10 +172,10 @@ func (db *DB) askRoom(n int64) error {
 func (db *DB) checkFree(n int64) error {
 	free, err := freeBytes(db.kv)
 	if err != nil {
-		return fmt.Errorf("free bytes of %s: %w", db.kv, err)
+		return fmt.Errorf("check free space in %s: %w", db.kv, err)
 	}
 	if free < n {
-		return fmt.Errorf("%w: %d bytes are free in %s, %d are needed", topology.ErrDiskFull, free, db.kv, n)
+		return fmt.Errorf("%w: %d bytes free in %s, %d needed", topology.ErrDiskFull, free, db.kv, n)
 	}
 	return nil
 }
@@ -207,7 +207,7 @@ func (db *DB) makeRoom(n int64) error {
 	if err := db.giveBallast(n); err != nil {
 		return errors.Join(free, asked, err)
 	}
-	db.log.Warn().Str("dir", db.dir).Int64("bytes", n).Msg("the disk is full, ballast of the local database is given up")
+	db.log.Warn().Str("dir", db.dir).Int64("bytes", n).Msg("disk full; released part of the local database's ballast file")
 	return db.checkFree(n)
 }
 
