@@ -1,5 +1,5 @@
-# A cluster of three brokers. Take this folder as a base, and say what differs: namespace, images, replicas, patches.
-# A namespace holds one such cluster; the chart in deploy/helm makes any number.
+# A three-broker cluster. Use it as a base, and set the namespace, image and replicas in an overlay.
+# For several clusters in one namespace, use the Helm chart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# The ports between brokers are for brokers only. The others are open to whoever reaches the pods.
+# Restricts the inter-broker ports to broker pods. Client and metrics ports stay open.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

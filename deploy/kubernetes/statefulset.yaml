@@ -6,13 +6,15 @@ metadata:
     app.kubernetes.io/name: skein
     app.kubernetes.io/instance: skein
 spec:
+  # Scale here or in an overlay. Applying this file reverts `kubectl scale`, and removing the
+  # field resets the count to 1.
   replicas: 3
   serviceName: skein-brokers
-  # A new cluster begins once all of its brokers are there, so none waits for the one before it.
+  # Bootstrap needs every broker, so pods must start together.
   podManagementPolicy: Parallel
-  # A rolling update goes on once a broker has caught up and leads its range again.
+  # Gives a restarted broker time to take back leadership before the next one stops.
   minReadySeconds: 15
-  # What a broker holds stays when it leaves, and is there when it comes back.
+  # Volumes survive scaling down and uninstalling.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -29,8 +31,8 @@ spec:
       serviceAccountName: skein
       automountServiceAccountToken: true
       enableServiceLinks: false
-      # A broker that leaves the cluster ends once the others hold all that it holds: drain-timeout, and a minute to stop.
-      # Any other one ends within seconds.
+      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
+      # A restart in a healthy cluster takes seconds.
       terminationGracePeriodSeconds: 660
       securityContext:
         runAsNonRoot: true
@@ -66,12 +68,12 @@ spec:
               value: /data
             - name: SKEIN_DRAIN_TIMEOUT
               value: 600s
-            # So long a broker that stops still serves those who have not heard of it.
+            # Keep serving until load balancers have removed the pod.
             - name: SKEIN_SHUTDOWN_DELAY
               value: 3s
-            # Four fifths of the memory limit below.
-            - name: GOMEMLIMIT
-              value: 410MiB
+            # Postpone a stop while another replica is down or catching up.
+            - name: SKEIN_SHUTDOWN_QUORUM_TIMEOUT
+              value: 600s
           ports:
             - name: client
               containerPort: 9250
@@ -87,26 +89,27 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
-          # No probe asks for other brokers: each of them may start, and start again, while the others are away. The first one
-          # gives a broker ten minutes to read its disk after a crash.
+          # Probes use the metrics port, which responds even when clients exhaust the connection
+          # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A restarted broker becomes ready once it has caught up, which paces rolling updates.
           readinessProbe:
             httpGet:
-              path: /healthz/ready
-              port: client
+              path: /healthz/ready?caughtUp=true
+              port: metrics
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -133,7 +136,7 @@ spec:
           requests:
             storage: 20Gi
 ---
-# Nodes are drained one broker at a time.
+# Node drains evict one broker at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

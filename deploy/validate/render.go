@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 
+	helmchart "helm.sh/helm/v3/pkg/chart"
 	"helm.sh/helm/v3/pkg/chart/loader"
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/engine"
@@ -25,6 +26,19 @@ import (
 // Chart renders the chart in dir as `helm template release dir --namespace namespace` does, with values over its own. Errors are those
 // of the schema of the values and of the templates.
 func Chart(dir, release, namespace string, values map[string]any) ([]byte, error) {
+	return renderChart(dir, release, namespace, values, engine.Render)
+}
+
+// ChartInCluster renders the chart as `helm install` and `helm upgrade` do: lookups query cluster.
+func ChartInCluster(dir, release, namespace string, values map[string]any, cluster engine.ClientProvider) ([]byte, error) {
+	return renderChart(dir, release, namespace, values, func(c *helmchart.Chart, v chartutil.Values) (map[string]string, error) {
+		return engine.RenderWithClientProvider(c, v, cluster)
+	})
+}
+
+type renderFunc func(*helmchart.Chart, chartutil.Values) (map[string]string, error)
+
+func renderChart(dir, release, namespace string, values map[string]any, render renderFunc) ([]byte, error) {
 	chart, err := loader.Load(dir)
 	if err != nil {
 		return nil, err
@@ -33,7 +47,7 @@ func Chart(dir, release, namespace string, values map[string]any) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	files, err := engine.Render(chart, with)
+	files, err := render(chart, with)
 	if err != nil {
 		return nil, err
 	}

@@ -112,6 +112,9 @@ func TestChartAndKustomizationAgree(t *testing.T) {
 			maps.DeleteFunc(labels, func(name string, _ any) bool {
 				return name != "app.kubernetes.io/name" && name != "app.kubernetes.io/instance"
 			})
+			if o.Kind == "StatefulSet" {
+				delete(o.Fields["metadata"].(map[string]any), "annotations") // only the chart records its replica count
+			}
 			list[o.Kind+" "+o.Name] = o.Fields
 		}
 		return list
@@ -132,7 +135,9 @@ func TestChartAndKustomizationAgree(t *testing.T) {
 // A wrong value is refused with its name before anything is changed.
 func TestWrongValuesAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		"replicas: 0":                             "replicas",
+		"image: {digest: abc}":                    "digest",
+		"drainSeconds: null":                      "drainSeconds",
+		"replicas: -1":                            "replicas",
 		"replicas: three":                         "replicas",
 		"replica: 3":                              "replica",
 		"image: {tags: a}":                        "tags",

@@ -1,7 +1,7 @@
 apiVersion: v2
 name: skein
-description: A clustered message broker without a controller, with plain HTTP in and out
+description: A peer-to-peer clustered message broker with an HTTP API
 type: application
-version: 0.1.0
+version: 0.2.0
 appVersion: dev
 kubeVersion: ">=1.27.0-0"

@@ -1,27 +1,32 @@
-# Number of brokers. Three or more do without any one of them. Change it here to grow and shrink the cluster; with null the
-# chart leaves it to `kubectl scale` or an autoscaler.
-replicas: 3
+# Number of brokers. Three or more tolerate the loss of one. See docs/deploying.md.
+#   auto  3 on install; an upgrade keeps the current count, including after `kubectl scale`
+#   N     scale to N brokers
+#   0     stop all brokers without changing the cluster's size, for example for a backup
+#   null  like auto, but `helm template` omits the field instead of rendering 3
+replicas: auto
 
-# Name of the StatefulSet and all else. Empty: that of the release.
+# Base name of all objects. Defaults to the release name.
 name: ""
 
 image:
   repository: skein
-  # Empty: the version of the chart's application.
+  # Defaults to the chart's appVersion.
   tag: ""
+  # Pins the image, as in sha256:4f5c...
+  digest: ""
   pullPolicy: IfNotPresent
-  # Names of secrets.
+  # Names of image pull secrets.
   pullSecrets: []
 
-# Settings of the brokers by the names of docs/configuration.md, without those of ports and of who the brokers are:
+# Broker settings from docs/configuration.md, except ports and membership. For example:
 #   settings: {retention-age: 3d, flush: interval}
 settings: {}
 
-# Further variables, as in a container.
+# Additional container environment variables.
 env: []
 
 storage:
-  # Room of each broker, and the class of its volume; empty: the default class. Neither can change later.
+  # Volume size per broker and storage class (empty for the default). Both are immutable.
   size: 20Gi
   class: ""
 
@@ -31,26 +36,27 @@ resources:
     memory: 512Mi
   limits:
     memory: 512Mi
-# Memory that the process aims to stay below: four fifths of its limit.
-memoryTarget: 410MiB
+# Sets GOMEMLIMIT, as in 410MiB. If empty, the broker uses 80% of the container's memory limit.
+memoryTarget: ""
 
-# How long a broker that leaves the cluster may take until the others hold all that it holds. It is ended after that.
+# How long a terminating pod may wait: for its data to be copied when scaling down, or for other
+# replicas to catch up when restarting. `broker cluster plan scale N` estimates the copy time.
 drainSeconds: 600
 
-# How long a rolling update waits after each broker, for it to catch up and to lead again.
+# Pause in a rolling update after each broker becomes ready.
 minReadySeconds: 15
 
 service:
   type: ClusterIP
   annotations: {}
 
-# Keeps all but the brokers from the ports between them.
+# Restrict the inter-broker ports to broker pods.
 networkPolicy: true
 
-# Nodes are drained one broker at a time.
+# Let node drains evict only one broker at a time.
 disruptionBudget: true
 
-# Whether pods are spread over zones and nodes as well as can be (ScheduleAnyway), or wait for a place that is even (DoNotSchedule).
+# Spread pods over zones and nodes: best effort (ScheduleAnyway) or required (DoNotSchedule).
 spread:
   zones: ScheduleAnyway
   nodes: ScheduleAnyway
@@ -62,13 +68,13 @@ priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
 
-# For the Prometheus operator.
+# A ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
 
-# A dashboard for Grafana, as a ConfigMap that its sidecar finds by the labels.
+# A Grafana dashboard, in a ConfigMap labeled for the Grafana sidecar.
 dashboard:
   enabled: false
   labels:

@@ -1,5 +1,5 @@
 ---
-# Brokers read how many there are from their own StatefulSet, and may do nothing else.
+# Brokers read the cluster size from their StatefulSet and need no other permission.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -57,7 +57,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
     release: prometheus
 spec:
   selector:
@@ -77,7 +77,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
     grafana_dashboard: "1"
 data:
   skein.json: |-
@@ -259,7 +259,7 @@ data:
       },
       {
        "id": 4,
-       "title": "Time until durable, p99",
+       "title": "Durable write latency, p99",
        "description": "",
        "type": "timeseries",
        "datasource": {
@@ -300,7 +300,7 @@ data:
       },
       {
        "id": 5,
-       "title": "Time of a replicated round, p99",
+       "title": "Replication latency, p99",
        "description": "",
        "type": "timeseries",
        "datasource": {
@@ -341,8 +341,8 @@ data:
       },
       {
        "id": 6,
-       "title": "Time of HTTP requests, p99",
-       "description": "Waiting of long polls included.",
+       "title": "HTTP request latency, p99",
+       "description": "Includes long-poll wait time.",
        "type": "timeseries",
        "datasource": {
         "type": "prometheus",
@@ -423,7 +423,7 @@ data:
       },
       {
        "id": 8,
-       "title": "Followers out of step",
+       "title": "Out-of-sync followers",
        "description": "",
        "type": "timeseries",
        "datasource": {
@@ -465,7 +465,7 @@ data:
       {
        "id": 9,
        "title": "Records to repair",
-       "description": "A broker that is to be replaced, or a second one that may fail, waits until this is 0.",
+       "description": "Wait for 0 before restarting or replacing another broker.",
        "type": "timeseries",
        "datasource": {
         "type": "prometheus",
@@ -546,7 +546,7 @@ data:
       },
       {
        "id": 11,
-       "title": "Memory of the process",
+       "title": "Process memory",
        "description": "",
        "type": "timeseries",
        "datasource": {
@@ -587,8 +587,8 @@ data:
       },
       {
        "id": 12,
-       "title": "Damage and failures of disks",
-       "description": "Anything above 0 wants a look at the log of that broker.",
+       "title": "Disk errors and corruption",
+       "description": "If above 0, check that broker's log.",
        "type": "timeseries",
        "datasource": {
         "type": "prometheus",
@@ -637,7 +637,7 @@ data:
 
 ---
 
-# The ports between brokers are for brokers only. The others are open to whoever reaches the pods.
+# Restricts the inter-broker ports to broker pods. Client and metrics ports stay open.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -647,7 +647,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -671,7 +671,7 @@ spec:
         - port: gossip-data
 
 ---
-# Clients begin here; any broker takes any request, and tells the hosts of the others.
+# The entry point for clients. Any broker can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -681,7 +681,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
   annotations:
     example.com/internal: "true"
 spec:
@@ -703,7 +703,7 @@ spec:
       port: 9254
       targetPort: binary
 ---
-# Gives each broker its host name, skein-0.skein-brokers. They find each other before they are ready, and while they stop.
+# Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
 kind: Service
 metadata:
@@ -713,7 +713,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -753,14 +753,16 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
+  annotations:
+    skein/chart-replicas: ""
 spec:
   serviceName: orders-skein-brokers
-  # A new cluster begins once all of its brokers are there, so none waits for the one before it.
+  # Bootstrap needs every broker, so pods must start together.
   podManagementPolicy: Parallel
-  # A rolling update goes on once a broker has caught up and leads its range again.
+  # Gives a restarted broker time to take back leadership before the next one stops.
   minReadySeconds: 15
-  # What a broker holds stays when it leaves, and is there when it comes back.
+  # Volumes survive scaling down and uninstalling.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -795,8 +797,8 @@ spec:
             - matchExpressions:
               - key: arch
                 operator: Exists
-      # A broker that leaves the cluster ends once the others hold all that it holds: drain-timeout, and a minute to stop.
-      # Any other one ends within seconds.
+      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
+      # A restart in a healthy cluster takes seconds.
       terminationGracePeriodSeconds: 3660
       securityContext:
         runAsNonRoot: true
@@ -838,10 +840,12 @@ spec:
               value: "134217728"
             - name: SKEIN_SHUTDOWN_DELAY
               value: "10s"
+            - name: SKEIN_SHUTDOWN_QUORUM_TIMEOUT
+              value: "3600s"
             - name: SKEIN_TOPIC_AUTO_CREATE
               value: "false"
             - name: GOMEMLIMIT
-              value: 1640MiB
+              value: "1640MiB"
             - name: TZ
               value: UTC
           ports:
@@ -859,26 +863,27 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
-          # No probe asks for other brokers: each of them may start, and start again, while the others are away. The first one
-          # gives a broker ten minutes to read its disk after a crash.
+          # Probes use the metrics port, which responds even when clients exhaust the connection
+          # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A restarted broker becomes ready once it has caught up, which paces rolling updates.
           readinessProbe:
             httpGet:
-              path: /healthz/ready
-              port: client
+              path: /healthz/ready?caughtUp=true
+              port: metrics
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -906,7 +911,7 @@ spec:
           requests:
             storage: 1Ti
 ---
-# Nodes are drained one broker at a time.
+# Node drains evict one broker at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -916,7 +921,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   selector:
     matchLabels:

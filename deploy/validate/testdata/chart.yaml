@@ -1,5 +1,5 @@
 ---
-# Brokers read how many there are from their own StatefulSet, and may do nothing else.
+# Brokers read the cluster size from their StatefulSet and need no other permission.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -48,7 +48,7 @@ subjects:
 
 ---
 
-# The ports between brokers are for brokers only. The others are open to whoever reaches the pods.
+# Restricts the inter-broker ports to broker pods. Client and metrics ports stay open.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -58,7 +58,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -82,7 +82,7 @@ spec:
         - port: gossip-data
 
 ---
-# Clients begin here; any broker takes any request, and tells the hosts of the others.
+# The entry point for clients. Any broker can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -92,7 +92,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   type: ClusterIP
   selector:
@@ -112,7 +112,7 @@ spec:
       port: 9254
       targetPort: binary
 ---
-# Gives each broker its host name, skein-0.skein-brokers. They find each other before they are ready, and while they stop.
+# Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
 kind: Service
 metadata:
@@ -122,7 +122,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -162,15 +162,17 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
+  annotations:
+    skein/chart-replicas: "3"
 spec:
   replicas: 3
   serviceName: skein-brokers
-  # A new cluster begins once all of its brokers are there, so none waits for the one before it.
+  # Bootstrap needs every broker, so pods must start together.
   podManagementPolicy: Parallel
-  # A rolling update goes on once a broker has caught up and leads its range again.
+  # Gives a restarted broker time to take back leadership before the next one stops.
   minReadySeconds: 15
-  # What a broker holds stays when it leaves, and is there when it comes back.
+  # Volumes survive scaling down and uninstalling.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -187,8 +189,8 @@ spec:
       serviceAccountName: skein
       automountServiceAccountToken: true
       enableServiceLinks: false
-      # A broker that leaves the cluster ends once the others hold all that it holds: drain-timeout, and a minute to stop.
-      # Any other one ends within seconds.
+      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
+      # A restart in a healthy cluster takes seconds.
       terminationGracePeriodSeconds: 660
       securityContext:
         runAsNonRoot: true
@@ -226,8 +228,8 @@ spec:
               value: "600s"
             - name: SKEIN_SHUTDOWN_DELAY
               value: "3s"
-            - name: GOMEMLIMIT
-              value: 410MiB
+            - name: SKEIN_SHUTDOWN_QUORUM_TIMEOUT
+              value: "600s"
           ports:
             - name: client
               containerPort: 9250
@@ -243,26 +245,27 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
-          # No probe asks for other brokers: each of them may start, and start again, while the others are away. The first one
-          # gives a broker ten minutes to read its disk after a crash.
+          # Probes use the metrics port, which responds even when clients exhaust the connection
+          # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A restarted broker becomes ready once it has caught up, which paces rolling updates.
           readinessProbe:
             httpGet:
-              path: /healthz/ready
-              port: client
+              path: /healthz/ready?caughtUp=true
+              port: metrics
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -289,7 +292,7 @@ spec:
           requests:
             storage: 20Gi
 ---
-# Nodes are drained one broker at a time.
+# Node drains evict one broker at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -299,7 +302,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.1.0
+    helm.sh/chart: skein-0.2.0
 spec:
   selector:
     matchLabels:

@@ -168,15 +168,15 @@ spec:
           value: 600s
         - name: SKEIN_SHUTDOWN_DELAY
           value: 3s
-        - name: GOMEMLIMIT
-          value: 410MiB
+        - name: SKEIN_SHUTDOWN_QUORUM_TIMEOUT
+          value: 600s
         image: skein:dev
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
           httpGet:
             path: /healthz/live
-            port: client
+            port: metrics
           periodSeconds: 10
           timeoutSeconds: 5
         name: broker
@@ -198,8 +198,8 @@ spec:
         readinessProbe:
           failureThreshold: 2
           httpGet:
-            path: /healthz/ready
-            port: client
+            path: /healthz/ready?caughtUp=true
+            port: metrics
           periodSeconds: 2
           timeoutSeconds: 3
         resources:
@@ -218,7 +218,7 @@ spec:
           failureThreshold: 600
           httpGet:
             path: /healthz/live
-            port: client
+            port: metrics
           periodSeconds: 1
           timeoutSeconds: 3
         volumeMounts:

@@ -1,4 +1,4 @@
-{{/* The name of all objects: that of the release, with "skein" in it. */}}
+{{/* The base name of all objects: the release name, with "-skein" appended unless present. */}}
 {{- define "skein.name" -}}
 {{- $name := .Values.name | default (ternary .Release.Name (printf "%s-skein" .Release.Name) (contains "skein" .Release.Name)) -}}
 {{- $name | trunc 45 | trimSuffix "-" -}}
@@ -11,12 +11,19 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "skein.labels" -}}
 {{ include "skein.selector" . }}
-app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | splitList "@" | first | trunc 63 | trimAll "-_." | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end }}
 
-{{/* A setting as text: numbers of values are floating, which would make 1048576 1.048576e+06. */}}
+{{/* The image reference. image.digest replaces a digest that is part of image.tag. */}}
+{{- define "skein.image" -}}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{- with .Values.image.digest }}{{ $tag = printf "%s@%s" (splitList "@" $tag | first) . }}{{ end -}}
+{{ .Values.image.repository }}:{{ $tag }}
+{{- end }}
+
+{{/* A setting as text. Helm reads numbers as floats and would print 1048576 as 1.048576e+06. */}}
 {{- define "skein.text" -}}
-{{- if kindIs "float64" . }}{{ int64 . }}{{ else }}{{ . }}{{ end }}
+{{- if kindIs "float64" . }}{{ toJson . }}{{ else }}{{ . }}{{ end }}
 {{- end }}

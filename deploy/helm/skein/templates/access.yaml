@@ -1,4 +1,4 @@
-# Brokers read how many there are from their own StatefulSet, and may do nothing else.
+# Brokers read the cluster size from their StatefulSet and need no other permission.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,4 +1,4 @@
-# Clients begin here; any broker takes any request, and tells the hosts of the others.
+# The entry point for clients. Any broker can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,7 +27,7 @@ spec:
       port: 9254
       targetPort: binary
 ---
-# Gives each broker its host name, skein-0.skein-brokers. They find each other before they are ready, and while they stop.
+# Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
 kind: Service
 metadata:

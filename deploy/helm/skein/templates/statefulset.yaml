@@ -1,19 +1,22 @@
+{{- $replicas := include "skein.replicas" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "skein.name" . }}
   labels:
     {{- include "skein.labels" . | nindent 4 }}
+  annotations:
+    skein/chart-replicas: {{ quote $replicas }}
 spec:
-  {{- with .Values.replicas }}
+  {{- with $replicas }}
   replicas: {{ . }}
   {{- end }}
   serviceName: {{ include "skein.name" . }}-brokers
-  # A new cluster begins once all of its brokers are there, so none waits for the one before it.
+  # Bootstrap needs every broker, so pods must start together.
   podManagementPolicy: Parallel
-  # A rolling update goes on once a broker has caught up and leads its range again.
+  # Gives a restarted broker time to take back leadership before the next one stops.
   minReadySeconds: {{ .Values.minReadySeconds }}
-  # What a broker holds stays when it leaves, and is there when it comes back.
+  # Volumes survive scaling down and uninstalling.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -56,8 +59,8 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      # A broker that leaves the cluster ends once the others hold all that it holds: drain-timeout, and a minute to stop.
-      # Any other one ends within seconds.
+      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
+      # A restart in a healthy cluster takes seconds.
       terminationGracePeriodSeconds: {{ add .Values.drainSeconds 60 }}
       securityContext:
         runAsNonRoot: true
@@ -82,20 +85,26 @@ spec:
               {{- include "skein.selector" . | nindent 14 }}
       containers:
         - name: broker
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "skein.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           env:
             - name: SKEIN_STATEFUL_SET
               value: {{ include "skein.name" . }}
             - name: SKEIN_DATA_DIR
               value: /data
-            {{- $settings := merge (dict) .Values.settings (dict "drain-timeout" (printf "%ds" (int .Values.drainSeconds)) "shutdown-delay" "3s") }}
+            {{- $grace := printf "%ds" (int .Values.drainSeconds) }}
+            {{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" }}
+            {{- range $name, $value := .Values.settings }}
+            {{- $_ := set $settings $name $value }}
+            {{- end }}
             {{- range $name, $value := $settings }}
             - name: SKEIN_{{ $name | replace "-" "_" | upper }}
               value: {{ include "skein.text" $value | quote }}
             {{- end }}
+            {{- with .Values.memoryTarget }}
             - name: GOMEMLIMIT
-              value: {{ .Values.memoryTarget }}
+              value: {{ quote . }}
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -114,26 +123,27 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
-          # No probe asks for other brokers: each of them may start, and start again, while the others are away. The first one
-          # gives a broker ten minutes to read its disk after a crash.
+          # Probes use the metrics port, which responds even when clients exhaust the connection
+          # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /healthz/live
-              port: client
+              port: metrics
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A restarted broker becomes ready once it has caught up, which paces rolling updates.
           readinessProbe:
             httpGet:
-              path: /healthz/ready
-              port: client
+              path: /healthz/ready?caughtUp=true
+              port: metrics
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -160,7 +170,7 @@ spec:
             storage: {{ .Values.storage.size }}
 {{- if .Values.disruptionBudget }}
 ---
-# Nodes are drained one broker at a time.
+# Node drains evict one broker at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
