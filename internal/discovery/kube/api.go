@@ -65,15 +65,18 @@ func (a *api) get(ctx context.Context) (*statefulSet, error) {
 	return &s, nil
 }
 
-// watch calls begun once the API server has taken the watch, and see with each state after version. It returns nil when the API server ends
-// the watch, as it does each few minutes.
-func (a *api) watch(ctx context.Context, version string, begun func(), see func(*statefulSet)) error {
+// watch calls begun once the API server accepts the watch, then see with a cached state and every
+// later one. It returns nil when the server ends the watch, as it does every few minutes.
+//
+// The watch starts at resource version 0 ("any"). The object's own version is not a valid start:
+// after an API server restart it predates the watch cache, and every attempt fails with 410.
+func (a *api) watch(ctx context.Context, begun func(), see func(*statefulSet)) error {
 	during := watchFor + rand.N(watchFor)
 	ctx, cancel := context.WithTimeout(ctx, during+watchLinger)
 	defer cancel()
 	// A Role that names one object allows to watch it only by this selector.
 	resp, err := a.request(ctx, "", url.Values{
-		"watch": {"true"}, "fieldSelector": {"metadata.name=" + a.name}, "resourceVersion": {version},
+		"watch": {"true"}, "fieldSelector": {"metadata.name=" + a.name}, "resourceVersion": {"0"},
 		"timeoutSeconds": {strconv.Itoa(int(during.Seconds()))},
 	})
 	if err != nil {

@@ -45,8 +45,8 @@ func New(cfg Config) (*Source, error) {
 	if cfg.Server == "" {
 		host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
 		if host == "" || port == "" {
-			return nil, fmt.Errorf("%w stateful-set: this is no pod of Kubernetes, whose environment has KUBERNETES_SERVICE_HOST and "+
-				"KUBERNETES_SERVICE_PORT; elsewhere brokers are told by a list", topology.ErrInvalid)
+			return nil, fmt.Errorf("%w stateful-set: not running in a Kubernetes pod (KUBERNETES_SERVICE_HOST or "+
+				"KUBERNETES_SERVICE_PORT is unset); use brokers or brokers-file instead", topology.ErrInvalid)
 		}
 		cfg.Server = "https://" + net.JoinHostPort(host, port)
 	}
@@ -55,7 +55,7 @@ func New(cfg Config) (*Source, error) {
 	}
 	namespace, err := os.ReadFile(filepath.Join(cfg.Account, "namespace"))
 	if err != nil {
-		return nil, fmt.Errorf("%w stateful-set: the pod has no service account to ask with (automountServiceAccountToken): %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w stateful-set: no service account is mounted (check automountServiceAccountToken): %w", topology.ErrInvalid, err)
 	}
 	return &Source{
 		api:    api{server: cfg.Server, account: cfg.Account, namespace: strings.TrimSpace(string(namespace)), name: cfg.StatefulSet},
@@ -64,8 +64,9 @@ func New(cfg Config) (*Source, error) {
 	}, nil
 }
 
-// Run calls set with each list that the StatefulSet makes, until ctx ends. It reads the StatefulSet, watches it from there, and
-// begins anew when the watch ends for whatever reason, so that nothing is missed.
+// Run calls set with each broker list until ctx ends. Whenever a watch ends, it reads the
+// StatefulSet again and starts a new one. Only a watch that lasted resets the backoff, because the
+// API server reports some failures after responding 200.
 func (s *Source) Run(ctx context.Context, set func(discovery.Cluster)) {
 	defer s.api.close()
 	var wait backoff
@@ -95,20 +96,33 @@ func (s *Source) Ask(ctx context.Context) (discovery.Cluster, error) {
 	return state.cluster(once.namespace)
 }
 
-// follow reads the StatefulSet and watches it until the watch ends; nil when it ended as watches do.
+// follow reads the StatefulSet and watches it until the watch ends. A normal end returns nil.
 func (s *Source) follow(ctx context.Context, set func(discovery.Cluster), wait *backoff) error {
 	state, err := s.api.get(ctx)
 	if err != nil {
 		return err
 	}
 	s.tell(state, set)
-	return s.api.watch(ctx, state.Metadata.ResourceVersion, func() {
-		wait.reset()
+	var accepted time.Time
+	err = s.api.watch(ctx, func() {
+		accepted = time.Now()
 		if len(s.logged) > 0 {
 			clear(s.logged)
-			s.log.Info().Msg("the StatefulSet is followed again")
+			s.log.Info().Msg("StatefulSet watch resumed")
 		}
-	}, func(state *statefulSet) { s.tell(state, set) })
+	}, func(next *statefulSet) {
+		if next.epoch() >= state.epoch() { // the watch cache may lag behind the read
+			s.tell(next, set)
+		}
+	})
+	switch {
+	case accepted.IsZero() || ctx.Err() != nil:
+	case time.Since(accepted) >= backoffMax:
+		wait.reset()
+	case wait.next == backoffMax:
+		s.log.Warn().Err(err).Msg("StatefulSet watch keeps ending early; retrying with backoff")
+	}
+	return err
 }
 
 // tell hands on the list that state makes. Why it makes none is logged once.
@@ -117,7 +131,7 @@ func (s *Source) tell(state *statefulSet, set func(discovery.Cluster)) {
 	if err != nil {
 		if s.warned != err.Error() {
 			s.warned = err.Error()
-			s.log.Warn().Err(err).Msg("the StatefulSet tells no number of brokers; the last known one stays")
+			s.log.Warn().Err(err).Msg("StatefulSet defines no usable broker list; keeping the last cluster size")
 		}
 		return
 	}
@@ -134,17 +148,17 @@ func (s *Source) trouble(err error) {
 	var answer *statusError
 	switch {
 	case !errors.As(err, &answer):
-		s.once("away", s.log.Warn().Err(err), "the Kubernetes API cannot be reached; the last known number of brokers stays")
+		s.once("away", s.log.Warn().Err(err), "the Kubernetes API cannot be reached; keeping the last cluster size")
 	case answer.code == 403:
-		s.once("forbidden", s.log.Error().Err(err), "the service account of this pod may not get and watch the StatefulSet: its Role must allow both; "+
-			"the last known number of brokers stays")
+		s.once("forbidden", s.log.Error().Err(err), "access denied: the pod's Role must allow get and watch on the StatefulSet; "+
+			"keeping the last cluster size")
 	case answer.code == 401:
-		s.once("unauthorized", s.log.Error().Err(err), "the Kubernetes API does not take the token of this pod; the last known number of brokers stays")
+		s.once("unauthorized", s.log.Error().Err(err), "the Kubernetes API rejected the service account token; keeping the last cluster size")
 	case answer.code == 404:
-		s.once("missing", s.log.Error().Err(err), "there is no such StatefulSet: stateful-set must name that of this pod; the last known number of brokers stays")
+		s.once("missing", s.log.Error().Err(err), "StatefulSet not found: check the stateful-set setting; keeping the last cluster size")
 	case answer.code == 410: // what was to be watched from is too old: it is read again
 	default:
-		s.once("refused", s.log.Warn().Err(err), "the Kubernetes API refuses to answer; the last known number of brokers stays")
+		s.once("refused", s.log.Warn().Err(err), "the Kubernetes API returned an error; keeping the last cluster size")
 	}
 }
 

@@ -236,7 +236,7 @@ func TestWatchesAgain(t *testing.T) {
 	s.events <- event("MODIFIED", object(4, 301, 6))
 	expect(t, told, 6, created+4)
 	s.with(func() {
-		if want := []string{"100", "200", "300"}; !slices.Equal(s.watches, want) {
+		if want := []string{"0", "0", "0"}; !slices.Equal(s.watches, want) {
 			t.Errorf("watched from %v, want %v", s.watches, want)
 		}
 	})
@@ -252,11 +252,11 @@ func TestTroubleIsLoggedOnce(t *testing.T) {
 		begin, mend func(*testing.T, *server)
 		line        string
 	}{
-		{"missing rights", func(_ *testing.T, s *server) { s.refuse = 403 }, func(_ *testing.T, s *server) { s.refuse = 0 }, "may not get and watch the StatefulSet"},
-		{"not found", func(_ *testing.T, s *server) { s.object = "" }, func(_ *testing.T, s *server) { s.object = object(1, 1, 3) }, "there is no such StatefulSet"},
-		{"overloaded", func(_ *testing.T, s *server) { s.refuse = 429 }, func(_ *testing.T, s *server) { s.refuse = 0 }, "refuses to answer"},
+		{"missing rights", func(_ *testing.T, s *server) { s.refuse = 403 }, func(_ *testing.T, s *server) { s.refuse = 0 }, "must allow get and watch"},
+		{"not found", func(_ *testing.T, s *server) { s.object = "" }, func(_ *testing.T, s *server) { s.object = object(1, 1, 3) }, "StatefulSet not found"},
+		{"overloaded", func(_ *testing.T, s *server) { s.refuse = 429 }, func(_ *testing.T, s *server) { s.refuse = 0 }, "returned an error"},
 		{"rubbish", func(_ *testing.T, s *server) { s.object = "<html>" }, func(_ *testing.T, s *server) { s.object = object(1, 1, 3) }, "cannot be reached"},
-		{"a token that has run out", func(_ *testing.T, s *server) { s.token = "second" }, func(t *testing.T, s *server) { s.write(t, "token", "second") }, "does not take the token"},
+		{"a token that has run out", func(_ *testing.T, s *server) { s.token = "second" }, func(t *testing.T, s *server) { s.write(t, "token", "second") }, "rejected the service account token"},
 		{"no authority", func(t *testing.T, s *server) { s.write(t, "ca.crt", "") },
 			func(t *testing.T, s *server) {
 				s.write(t, "ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})))
@@ -269,7 +269,7 @@ func TestTroubleIsLoggedOnce(t *testing.T) {
 			lines.wait(t, tc.line)
 			s.with(func() { tc.mend(t, s) })
 			expect(t, told, 3, created+1)
-			lines.wait(t, "followed again")
+			lines.wait(t, "watch resumed")
 			if n := lines.count(tc.line); n != 1 {
 				t.Errorf("logged %d times:\n%s", n, &lines.text)
 			}
@@ -283,7 +283,7 @@ func TestWithoutTheRightToWatch(t *testing.T) {
 	s.with(func() { s.noWatch = true })
 	told, lines := run(t, s)
 	expect(t, told, 3, created+1)
-	lines.wait(t, "may not get and watch the StatefulSet")
+	lines.wait(t, "must allow get and watch")
 	s.with(func() { s.object = object(2, 2, 4) })
 	expect(t, told, 4, created+2)
 }
@@ -305,7 +305,7 @@ func TestStatefulSetsThatMakeNoList(t *testing.T) {
 		"no replicas":       {`{"replicas":0,"serviceName":"s"}`, "spec.replicas: 0; a cluster has 1 to 12288 brokers"},
 		"too many":          {`{"replicas":2000000000,"serviceName":"s"}`, "spec.replicas: 2000000000"},
 		"another first pod": {`{"replicas":3,"serviceName":"s","ordinals":{"start":1}}`, "spec.ordinals.start: 1; the first broker must be 0"},
-		"no service":        {`{"replicas":3}`, "spec.serviceName: it is empty"},
+		"no service":        {`{"replicas":3}`, "spec.serviceName: must name"},
 	} {
 		var s statefulSet
 		if err := json.Unmarshal([]byte(`{"spec":`+tc.spec+`}`), &s); err != nil {
@@ -319,7 +319,7 @@ func TestStatefulSetsThatMakeNoList(t *testing.T) {
 
 func TestOutsideOfAPod(t *testing.T) {
 	t.Setenv("KUBERNETES_SERVICE_HOST", "")
-	if _, err := New(Config{StatefulSet: "skein"}); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "this is no pod") {
+	if _, err := New(Config{StatefulSet: "skein"}); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), "not running in a Kubernetes pod") {
 		t.Errorf("no pod: %v", err)
 	}
 	t.Setenv("KUBERNETES_SERVICE_HOST", "10.0.0.1")
@@ -346,4 +346,21 @@ func FuzzEvents(f *testing.F) {
 			t.Errorf("%d objects in %q", seen, stream)
 		}
 	})
+}
+
+func TestFailedWatchKeepsBackoff(t *testing.T) {
+	s := newServer(t, object(2, 100, 6))
+	source, err := New(Config{StatefulSet: "skein", Server: s.URL, Account: s.account})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.api.close()
+	s.events <- event("ADDED", object(1, 90, 3)) // from a stale cache
+	s.events <- event("ERROR", `{"code":410,"message":"too old resource version"}`)
+	var sizes []int
+	wait := backoff{next: backoffMax}
+	err = source.follow(t.Context(), func(c discovery.Cluster) { sizes = append(sizes, c.Size()) }, &wait)
+	if err == nil || wait.next != backoffMax || !slices.Equal(sizes, []int{6}) {
+		t.Errorf("error %v, backoff %v, sizes %v; want 410, %v, [6]", err, wait.next, sizes, backoffMax)
+	}
 }

@@ -14,7 +14,6 @@ import (
 type statefulSet struct {
 	Metadata struct {
 		Name              string    `json:"name"`
-		ResourceVersion   string    `json:"resourceVersion"`
 		Generation        int64     `json:"generation"`
 		CreationTimestamp time.Time `json:"creationTimestamp"`
 	} `json:"metadata"`
@@ -49,7 +48,7 @@ func (s *statefulSet) cluster(namespace string) (discovery.Cluster, error) {
 	case s.Spec.Ordinals.Start != 0:
 		return discovery.Cluster{}, fmt.Errorf("%w spec.ordinals.start: %d; the first broker must be 0", topology.ErrInvalid, s.Spec.Ordinals.Start)
 	case s.Spec.ServiceName == "":
-		return discovery.Cluster{}, fmt.Errorf("%w spec.serviceName: it is empty; brokers find each other by a headless service", topology.ErrInvalid)
+		return discovery.Cluster{}, fmt.Errorf("%w spec.serviceName: must name the headless Service of the brokers", topology.ErrInvalid)
 	}
 	hosts := make([]string, replicas)
 	for i := range hosts {
