@@ -1,13 +1,13 @@
 package discovery
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -16,12 +16,14 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
-// File is a Source: a file with one host a line, in ordinal order. Empty lines and what follows a '#' are left out. Its epoch
-// (R4) is N of a line "# epoch N", else when it was changed last, in ms. Whoever changes it should put another one in its place, so
-// that nobody reads half of it. Half a list would have brokers leave the cluster, so it is not relied on: a file counts once it was the
-// same at two looks, and one that takes hosts away only if its last line has an end.
+// File is a Source that reads one host per line, in ordinal order. Blank lines and '#' comments are
+// ignored. The epoch (R4) comes from a "# epoch N" line, or else from the modification time.
+//
+// A partly written list would decommission brokers. A file is therefore used only after two polls
+// found it unchanged, and a file that removes hosts must end with a line break.
 type File struct {
 	Path   string
 	Every  time.Duration  // between two looks; default 250ms
@@ -65,7 +67,7 @@ func (f *File) Run(ctx context.Context, set func(Cluster)) {
 			said = ""
 		case err.Error() != said:
 			said = err.Error()
-			log.Error().Err(err).Msg("the file of brokers cannot be used; the last list stays")
+			log.Error().Err(err).Msg("cannot use the brokers file; keeping the previous list")
 		}
 		select {
 		case <-tick.C:
@@ -104,44 +106,70 @@ func (f *File) read() (Cluster, os.FileInfo, error) {
 	if err != nil {
 		return Cluster{}, nil, err
 	}
-	c, err := ParseFile(b, info.ModTime())
-	if err == nil && b[len(b)-1] != '\n' && len(c.Hosts) < int(f.hosts.Load()) {
-		err = fmt.Errorf("%w file of brokers: it has fewer than before, and its last line has no end, as if only a part had been written; "+
-			"put a line break there if they shall leave", topology.ErrInvalid)
+	c, terminated, err := parseFile(b, info.ModTime())
+	if err == nil && !terminated && len(c.Hosts) < int(f.hosts.Load()) {
+		err = invalidFile("it may be truncated: a file that removes hosts must end with a line break")
 	}
 	return c, info, err
 }
 
-// ParseFile reads the text of a File that was changed at a time. Errors wrap topology.ErrInvalid and name the line.
-func ParseFile(b []byte, changed time.Time) (Cluster, error) {
+// ParseFile parses a brokers file in UTF-8, or in UTF-16 with a byte order mark. Errors wrap
+// topology.ErrInvalid and name the line.
+func ParseFile(b []byte, modified time.Time) (Cluster, error) {
+	c, _, err := parseFile(b, modified)
+	return c, err
+}
+
+var (
+	lineBreaks = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+	// epochComment matches comments that declare an epoch: any spelling followed by a number, and
+	// the canonical spelling followed by anything, so that a mistyped number is reported.
+	epochComment = regexp.MustCompile(`^(?:(?i:epoch)[ :=]*[-+]?\d|epoch(?: |$))`)
+)
+
+// parseFile is ParseFile, and also reports whether the text ends with a line break.
+func parseFile(b []byte, modified time.Time) (c Cluster, terminated bool, err error) {
 	if len(b) > maxFile {
-		return Cluster{}, fmt.Errorf("%w file of brokers: it has more than %d bytes", topology.ErrInvalid, maxFile)
+		return Cluster{}, false, invalidFile("larger than %d bytes", maxFile)
 	}
-	c := Cluster{Epoch: changed.UnixMilli()}
-	lines := bufio.NewScanner(bytes.NewReader(b))
-	for n := 1; lines.Scan(); n++ {
-		host, comment, _ := strings.Cut(lines.Text(), "#")
-		if host = strings.TrimSpace(host); host != "" {
-			if err := checkHost(host); err != nil {
-				return Cluster{}, fmt.Errorf("%w file of brokers: line %d: %w", topology.ErrInvalid, n, err)
-			}
-			c.Hosts = append(c.Hosts, host)
-			continue
-		}
-		words := strings.Fields(comment)
-		if len(words) == 0 || words[0] != "epoch" {
-			continue
-		}
-		epoch, err := strconv.ParseInt(strings.Join(words[1:], " "), 10, 64)
-		if err != nil || epoch < 1 {
-			return Cluster{}, fmt.Errorf("%w file of brokers: line %d: the epoch is a whole number from 1 on, as in \"# epoch 7\"", topology.ErrInvalid, n)
-		}
-		c.Epoch = epoch
+	if b, err = units.DecodeText(b); err != nil {
+		return Cluster{}, false, invalidFile("%w", err)
 	}
-	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-		return Cluster{}, fmt.Errorf("%w file of brokers: a line has more than %d bytes", topology.ErrInvalid, bufio.MaxScanTokenSize)
-	} else if err != nil {
-		return Cluster{}, err
+	text, n := lineBreaks.Replace(string(b)), 0
+	for line := range strings.Lines(text) {
+		n++
+		if err := c.parseLine(line); err != nil {
+			return Cluster{}, false, invalidFile("line %d: %w", n, err)
+		}
 	}
-	return c, checkHosts(c.Hosts)
+	c.modified = modified.UnixMilli()
+	c.Epoch = cmp.Or(c.declared, c.modified)
+	return c, strings.HasSuffix(text, "\n"), checkHosts(c.Hosts)
+}
+
+func (c *Cluster) parseLine(line string) error {
+	const maxLine = 64 << 10
+	if len(line) > maxLine {
+		return fmt.Errorf("longer than %d bytes", maxLine)
+	}
+	host, comment, _ := strings.Cut(line, "#")
+	if host = strings.TrimSpace(host); host != "" {
+		c.Hosts = append(c.Hosts, host)
+		return checkHost(host)
+	}
+	comment = strings.Join(strings.Fields(comment), " ")
+	if !epochComment.MatchString(comment) {
+		return nil
+	}
+	epoch, err := strconv.ParseInt(strings.TrimLeft(comment[len("epoch"):], " :="), 10, 64)
+	if err != nil || epoch < 1 {
+		return errors.New(`the epoch must be a positive integer, as in "# epoch 7"`)
+	}
+	c.declared = epoch
+	return nil
+}
+
+func invalidFile(format string, args ...any) error {
+	return fmt.Errorf("%w brokers file: %w", topology.ErrInvalid, fmt.Errorf(format, args...))
 }

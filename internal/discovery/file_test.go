@@ -28,6 +28,14 @@ func TestParseFile(t *testing.T) {
 		{"a comment that begins alike", "a\n# epochs are fine\n", 1234, []string{"a"}, ""},
 		{"an epoch that is none", "a\n# epoch last\n", 0, nil, "line 2: the epoch"},
 		{"a negative epoch", "# epoch -1\na\n", 0, nil, "line 1: the epoch"},
+		{"capitalized epoch", "# Epoch 7\na\n", 7, []string{"a"}, ""},
+		{"epoch with colon", "# epoch: 7\na\n", 7, []string{"a"}, ""},
+		{"epoch with equals sign", "# EPOCH=7\na\n", 7, []string{"a"}, ""},
+		{"prose about the epoch", "# Epoch is the file time\na\n", 1234, []string{"a"}, ""},
+		{"byte order mark", "\xef\xbb\xbf# epoch 7\na\n", 7, []string{"a"}, ""},
+		{"CR line breaks", "a # first\rb\r", 1234, []string{"a", "b"}, ""},
+		{"UTF-16", "\xff\xfea\x00\r\x00\n\x00b\x00", 1234, []string{"a", "b"}, ""},
+		{"UTF-16 without byte order mark", "a\x00\n\x00", 0, nil, "UTF-16"},
 		{"a port", "a\nb:9250\n", 0, nil, `line 2: "b:9250" has a port`},
 		{"two in a line", "a b\n", 0, nil, "line 1"},
 		{"a last line without end", "a\nb", 1234, []string{"a", "b"}, ""},
@@ -35,7 +43,7 @@ func TestParseFile(t *testing.T) {
 		{"an address with a mistake", "10.0.0.1\n10.0.0.256\n", 0, nil, `line 2: "10.0.0.256" is neither`},
 		{"nothing", "# nobody\n", 0, nil, "the list is empty"},
 		{"one twice", "a\nb\na\n", 0, nil, "a is both entry 0 and entry 2"},
-		{"a long line", strings.Repeat("a", 1<<17) + "\n", 0, nil, "a line has more than"},
+		{"a long line", strings.Repeat("a", 1<<17) + "\n", 0, nil, "line 1: longer than"},
 	} {
 		c, err := discovery.ParseFile([]byte(tc.text), changed)
 		switch {
@@ -121,10 +129,12 @@ func TestHalfAFileDoesNotCount(t *testing.T) {
 		time.Sleep(time.Second)
 		write("# epoch 3\na\nb\n")
 		time.Sleep(time.Second)
+		write("\xff\xfea\x00\n\x00") // the last byte of UTF-16 text is not the line break
+		time.Sleep(time.Second)
 		stop()
 		synctest.Wait()
-		if !slices.Equal(sizes, []int{3, 4, 2}) {
-			t.Errorf("the lists told had %v brokers, want 3, 4 and 2", sizes)
+		if !slices.Equal(sizes, []int{3, 4, 2, 1}) {
+			t.Errorf("the lists told had %v brokers, want 3, 4, 2 and 1", sizes)
 		}
 	})
 }

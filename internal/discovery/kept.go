@@ -16,6 +16,8 @@ type kept struct {
 	Hosts []string `json:"hosts"`          // by ordinal
 	Left  []string `json:"left,omitempty"` // of the ordinals after those
 	Gone  bool     `json:"gone,omitempty"` // this broker has left
+
+	Declared int64 `json:"declared,omitempty"` // see Cluster.declared
 }
 
 // recall reads what was kept.
@@ -28,16 +30,16 @@ func (m *Members) recall() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read the last list of brokers: %w", err)
+		return fmt.Errorf("read the saved broker list: %w", err)
 	}
 	var k kept
 	if err := json.Unmarshal(b, &k); err != nil {
-		return fmt.Errorf("read the last list of brokers from %s: %w", m.cfg.Path, err)
+		return fmt.Errorf("read the saved broker list from %s: %w", m.cfg.Path, err)
 	}
 	if err := checkHosts(k.Hosts); err != nil {
-		return fmt.Errorf("read the last list of brokers from %s: %w", m.cfg.Path, err)
+		return fmt.Errorf("read the saved broker list from %s: %w", m.cfg.Path, err)
 	}
-	m.cluster, m.gone = Cluster{Epoch: k.Epoch, Hosts: k.Hosts, left: k.Left}, k.Gone
+	m.cluster, m.gone = Cluster{Epoch: k.Epoch, Hosts: k.Hosts, left: k.Left, declared: k.Declared}, k.Gone
 	return nil
 }
 
@@ -46,19 +48,19 @@ func (m *Members) keep(c Cluster, gone bool) error {
 	if m.cfg.Path == "" {
 		return nil
 	}
-	b, err := json.Marshal(kept{c.Epoch, c.Hosts, c.left, gone})
+	b, err := json.Marshal(kept{c.Epoch, c.Hosts, c.left, gone, c.declared})
 	if err != nil {
 		panic("discovery: strings and numbers do not marshal: " + err.Error())
 	}
 	if err := os.MkdirAll(filepath.Dir(m.cfg.Path), 0o755); err != nil {
-		return fmt.Errorf("keep the list of brokers: %w", err)
+		return fmt.Errorf("save the broker list: %w", err)
 	}
 	next := m.cfg.Path + ".next"
 	if err = writeSynced(next, append(b, '\n')); err == nil {
 		err = os.Rename(next, m.cfg.Path)
 	}
 	if err != nil {
-		return fmt.Errorf("keep the list of brokers: %w", err)
+		return fmt.Errorf("save the broker list: %w", err)
 	}
 	return nil
 }

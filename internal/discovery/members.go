@@ -65,7 +65,7 @@ func (m *Members) Run(ctx context.Context) error {
 func (m *Members) Refresh(ctx context.Context) error {
 	c, err := m.cfg.Source.Ask(ctx)
 	if err != nil {
-		return fmt.Errorf("ask for the list of brokers: %w", err)
+		return fmt.Errorf("fetch the broker list: %w", err)
 	}
 	m.set(c)
 	return nil
@@ -111,14 +111,14 @@ func (m *Members) Await(ctx context.Context) error {
 			return nil
 		case !told:
 			told = true
-			m.log.Info().Int("brokers", c.Size()).Int64("epoch", c.Epoch).Msg("the list of brokers does not name this one yet: it waits for its turn")
+			m.log.Info().Int("brokers", c.Size()).Int64("epoch", c.Epoch).Msg("waiting to be added to the broker list")
 		}
 		select {
 		case <-changed:
 		case <-patience.C:
 			late = true
 			if c.Size() == 0 {
-				m.log.Warn().Msg("there is no list of brokers yet: this one waits for it")
+				m.log.Warn().Msg("waiting for a broker list")
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -140,13 +140,13 @@ func (m *Members) Left() error {
 	return m.keep(c, true)
 }
 
-// set takes a list over, unless it cannot be or is older than the last one (R4).
+// set adopts a list unless it is invalid or older than the current one (R4).
 func (m *Members) set(c Cluster) {
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	m.mu.Lock()
 	was, first, gone := m.cluster, !m.heard, m.gone
-	err := m.check(c)
+	c, err := successor(was, c)
 	told := err != nil && err.Error() == m.refused
 	m.refused = ""
 	if err != nil {
@@ -155,7 +155,7 @@ func (m *Members) set(c Cluster) {
 	m.mu.Unlock()
 	if err != nil {
 		if !told {
-			m.log.Error().Err(err).Int("brokers", was.Size()).Int64("epoch", was.Epoch).Msg("the list of brokers is refused; the last one stays")
+			m.log.Error().Err(err).Int("brokers", was.Size()).Int64("epoch", was.Epoch).Msg("broker list rejected; keeping the previous list")
 		}
 		return
 	}
@@ -164,14 +164,18 @@ func (m *Members) set(c Cluster) {
 		return
 	}
 	if c.Size() != was.Size() {
-		m.log.Info().Int("before", was.Size()).Int("brokers", c.Size()).Int64("epoch", c.Epoch).Msg("the list of brokers has changed")
+		m.log.Info().Int("before", was.Size()).Int("brokers", c.Size()).Int64("epoch", c.Epoch).Msg("broker list changed")
 	}
 	now := was
 	if !same {
-		now = Cluster{Epoch: c.Epoch, Hosts: slices.Clone(c.Hosts), left: left(was, c)}
+		now = Cluster{Epoch: c.Epoch, Hosts: slices.Clone(c.Hosts), left: left(was, c), declared: max(c.declared, was.declared)}
+		if c.declared != 0 && c.declared != c.Epoch {
+			m.log.Warn().Int64("declared", c.declared).Int64("epoch", c.Epoch).
+				Msg("an earlier brokers file had no epoch line; the modification time remains the cluster's epoch")
+		}
 		gone = gone && int(m.cfg.Self) >= c.Size()
 		if err := m.keep(now, gone); err != nil {
-			m.log.Error().Err(err).Msg("the list of brokers is not kept for the next start")
+			m.log.Error().Err(err).Msg("failed to save the broker list")
 		}
 	}
 	m.mu.Lock()
@@ -187,17 +191,37 @@ func left(was, c Cluster) []string {
 	return all[min(len(all), c.Size()):]
 }
 
-// check tells why c cannot follow the list that is known. m.mu is held.
-func (m *Members) check(c Cluster) error {
-	if err := checkHosts(c.Hosts); err != nil {
-		return err
+// minTimestampEpoch separates hand-written epochs from modification times (2001, in milliseconds).
+const minTimestampEpoch = 1e12
+
+// successor returns next with its effective epoch, or an error if it cannot replace last.
+//
+// A cluster's epoch never decreases, so once it is a modification time, a file that declares a
+// small epoch could never apply. Such a file is checked against the last declared epoch instead,
+// and takes effect under its own modification time.
+func successor(last, next Cluster) (Cluster, error) {
+	if err := checkHosts(next.Hosts); err != nil {
+		return next, err
 	}
+	if 0 < next.declared && next.declared < minTimestampEpoch && last.Epoch >= minTimestampEpoch {
+		if err := checkEpoch(last.declared, last.Size(), next); err != nil {
+			return next, err
+		}
+		next.Epoch = next.modified
+		if next.declared == last.declared {
+			next.Epoch = last.Epoch // touching a file must not make it the newest in the cluster
+		}
+	}
+	return next, checkEpoch(last.Epoch, last.Size(), next)
+}
+
+// checkEpoch rejects a list that is older than epoch, or changes the size without a new epoch.
+func checkEpoch(epoch int64, size int, next Cluster) error {
 	switch {
-	case c.Epoch < m.cluster.Epoch:
-		return fmt.Errorf("%w epoch of the list of brokers: %d; the last list had %d, and a new one must have a higher one", topology.ErrInvalid, c.Epoch, m.cluster.Epoch)
-	case c.Epoch == m.cluster.Epoch && m.cluster.Size() > 0 && c.Size() != m.cluster.Size():
-		return fmt.Errorf("%w list of brokers: %d hosts where the last list of the same epoch %d had %d; a change needs a higher epoch",
-			topology.ErrInvalid, c.Size(), c.Epoch, m.cluster.Size())
+	case next.Epoch < epoch:
+		return fmt.Errorf("%w broker list: epoch %d is stale; use an epoch above %d", topology.ErrInvalid, next.Epoch, epoch)
+	case next.Epoch == epoch && size > 0 && next.Size() != size:
+		return fmt.Errorf("%w broker list: changing from %d to %d hosts needs an epoch above %d", topology.ErrInvalid, size, next.Size(), epoch)
 	}
 	return nil
 }
@@ -205,10 +229,10 @@ func (m *Members) check(c Cluster) error {
 // checkHosts refuses a list that names no broker, too many, one that cannot be or one twice.
 func checkHosts(hosts []string) error {
 	if len(hosts) == 0 {
-		return fmt.Errorf("%w brokers: the list is empty; it names each host in ordinal order", topology.ErrInvalid)
+		return fmt.Errorf("%w brokers: the list is empty; specify every host in ordinal order", topology.ErrInvalid)
 	}
 	if len(hosts) > token.MaxSize {
-		return fmt.Errorf("%w brokers: the list has %d hosts; allowed are 1 to %d", topology.ErrInvalid, len(hosts), token.MaxSize)
+		return fmt.Errorf("%w brokers: the list has %d hosts; the maximum is %d", topology.ErrInvalid, len(hosts), token.MaxSize)
 	}
 	seen := map[string]int{}
 	for i, h := range hosts {

@@ -94,7 +94,7 @@ func TestMembersFollowTheEpoch(t *testing.T) {
 				t.Errorf("after %v of epoch %d: taken %v, %d brokers, beyond %v", step.hosts, step.epoch, taken, m.Cluster().Size(), m.Beyond())
 			}
 		}
-		if refused := strings.Count(log.String(), "is refused"); refused != 4 {
+		if refused := strings.Count(log.String(), "list rejected"); refused != 4 {
 			t.Errorf("%d refusals are logged, want one for each reason:\n%s", refused, log.String())
 		}
 	})
@@ -195,5 +195,36 @@ func TestRefresh(t *testing.T) {
 	cancel()
 	if err := m.Refresh(ctx); err == nil || m.Cluster().Size() != 2 {
 		t.Errorf("a source that does not answer: %v, %d brokers", err, m.Cluster().Size())
+	}
+}
+
+// Every step restarts the broker, so the declared epoch must be persisted too.
+func TestEpochLineAfterFileWithoutOne(t *testing.T) {
+	const start = 1_800_000_000_000
+	path, source := filepath.Join(t.TempDir(), "brokers.json"), make(lists, 1)
+	for i, step := range []struct {
+		text  string
+		size  int
+		epoch int64
+	}{
+		{"a\n", 1, start},
+		{"# epoch 7\na\nb\nc\n", 3, start + 1},
+		{"# epoch 7\na\nb\nc\n", 3, start + 1},
+		{"# epoch 7\na\n", 3, start + 1},
+		{"# epoch 6\na\n", 3, start + 1},
+		{"# epoch 8\na\nb\n", 2, start + 5},
+	} {
+		m, err := discovery.NewMembers(discovery.MembersConfig{Source: source, Path: path})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := discovery.ParseFile([]byte(step.text), time.UnixMilli(start+int64(i)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		source <- c
+		if err := m.Refresh(t.Context()); err != nil || m.Cluster().Size() != step.size || m.Cluster().Epoch != step.epoch {
+			t.Errorf("step %d: got %+v, %v; want %d brokers at epoch %d", i, m.Cluster(), err, step.size, step.epoch)
+		}
 	}
 }

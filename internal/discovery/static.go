@@ -16,6 +16,9 @@ type Cluster struct {
 	Epoch int64    // grows with each change of Hosts (R4)
 	Hosts []string // by ordinal; never empty
 	left  []string // of the ordinals from len(Hosts) on that earlier lists had
+
+	declared int64 // N of the latest "# epoch N" line of a brokers file, or 0
+	modified int64 // modification time of the brokers file in Unix milliseconds, or 0
 }
 
 // Host is where the broker o is, also one that has left the list; false when no list had it.
@@ -75,7 +78,7 @@ func checkHost(h string) error {
 		return nil
 	}
 	if _, _, err := net.SplitHostPort(h); err == nil {
-		return fmt.Errorf("%q has a port; ports are settings of their own, the same on every broker", h)
+		return fmt.Errorf("%q has a port; list only the host, and configure ports with the port settings", h)
 	}
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 	if h == "" || len(h) > 253 || strings.Trim(h, allowed) != "" {
@@ -83,7 +86,7 @@ func checkHost(h string) error {
 	}
 	labels := strings.Split(strings.TrimSuffix(h, "."), ".")
 	if last := labels[len(labels)-1]; strings.Trim(last, "0123456789") == "" { // no domain at the top is a number (RFC 3696)
-		return fmt.Errorf("%q is neither a host name nor an address: a part of an address, or one with a mistake", h)
+		return fmt.Errorf("%q is neither a host name nor an address: incomplete or mistyped IP address", h)
 	}
 	return nil
 }
