@@ -1,12 +1,12 @@
-# Three brokers on one machine, each with a volume of its own:
+# Three brokers on one machine, each with its own volume:
 #
 #   docker compose up --build -d
 #   curl -d 'hello' 'http://127.0.0.1:9250/v1/topic/greetings/messages'
 #   docker compose exec skein-0 /broker cluster status
-#   docker compose kill skein-1       # the others take its range over
-#   docker compose start skein-1      # it comes back and takes it again
+#   docker compose kill skein-1       # its range fails over
+#   docker compose start skein-1      # it catches up and leads again
 #
-# The ports of broker 0 are those of the host, 9250 to 9254; through them the whole cluster is reached.
+# Broker 0 publishes ports 9250-9254 on the host and forwards requests to the other brokers.
 
 name: skein
 

@@ -48,7 +48,7 @@ In containers, "broker serve" takes all settings from the environment.`)
 		return help(cmd, args)
 	}
 	cmd.AddGroup(&cobra.Group{ID: "server", Title: "Run a broker:"}, &cobra.Group{ID: "client", Title: "Use a broker:"})
-	for _, c := range []*cobra.Command{devCommand(), serveCommand(), monitorCommand()} {
+	for _, c := range []*cobra.Command{devCommand(), serveCommand(), healthCommand(), monitorCommand()} {
 		c.GroupID = "server"
 		cmd.AddCommand(c)
 	}

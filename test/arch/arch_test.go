@@ -19,8 +19,8 @@ const module = "github.com/skeinmq/skein"
 var arrows = map[string]string{
 	"api":                     "",
 	"client":                  "",
-	"cmd/broker":              "internal/cli internal/conf internal/lag internal/lag/kafka internal/lag/monitor internal/lag/zookeeper internal/node internal/topology",
-	"internal/node":           "api internal/admin internal/conf internal/consuming internal/data internal/discovery internal/discovery/kube internal/httpd internal/interbroker internal/lag internal/lag/native internal/lag/web internal/localdb internal/ownership internal/producing internal/recordbatch internal/replication internal/token internal/topics internal/topology",
+	"cmd/broker":              "internal/cli internal/cli/api internal/conf internal/discovery internal/lag internal/lag/kafka internal/lag/monitor internal/lag/zookeeper internal/node internal/topology",
+	"internal/node":           "api internal/admin internal/conf internal/consuming internal/data internal/discovery internal/discovery/kube internal/httpd internal/interbroker internal/lag internal/lag/native internal/lag/web internal/localdb internal/ownership internal/producing internal/recordbatch internal/replication internal/token internal/topics internal/topology internal/upkeep",
 	"internal/admin":          "internal/data internal/discovery internal/httpd internal/token internal/topology",
 	"internal/cli/api":        "internal/token internal/topology",
 	"internal/cli/bench":      "client internal/cli/api",

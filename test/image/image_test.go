@@ -4,6 +4,7 @@ package image
 
 import (
 	"bytes"
+	"crypto/x509"
 	"io"
 	"net/http"
 	"os"
@@ -21,7 +22,7 @@ import (
 
 // dockerfile is what the test reads out of the Dockerfile.
 type dockerfile struct {
-	build       string   // the command that builds the binary
+	build       string   // the commands that populate the root file system
 	uid         int      // USER
 	entrypoint  []string // with CMD
 	healthcheck []string
@@ -57,7 +58,7 @@ func parse(t *testing.T) dockerfile {
 		t.Fatalf("USER %d: %v", uid, err)
 	}
 	return dockerfile{
-		build:       one(`^RUN (CGO_ENABLED=0 go build .*)$`),
+		build:       one(`^RUN (CGO_ENABLED=0 go build .*)$`) + " && " + one(`^RUN (install .*)$`),
 		uid:         uid,
 		entrypoint:  append(words(one(`^ENTRYPOINT \[(.*)\]$`)), words(one(`^CMD \[(.*)\]$`))...),
 		healthcheck: words(one(`^HEALTHCHECK .*CMD \[(.*)\]$`)),
@@ -86,6 +87,12 @@ func TestImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("the binary has %.1f MiB", float64(info.Size())/(1<<20))
+	if tmp, err := os.Stat(filepath.Join(root, "tmp")); err != nil || tmp.Mode() != os.ModeDir|os.ModeSticky|0o777 {
+		t.Errorf("/tmp is not a world-writable sticky directory: %v, %v", tmp, err)
+	}
+	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); !x509.NewCertPool().AppendCertsFromPEM(roots) {
+		t.Errorf("the image has no CA roots: %v", err)
+	}
 	volume := t.TempDir()
 	if err := os.Chown(volume, d.uid, d.uid); err != nil {
 		t.Fatal(err)
@@ -138,7 +145,7 @@ func TestImage(t *testing.T) {
 		t.Fatalf("produce: %s %s", r.Status, body)
 	}
 	r.Body.Close()
-	if out, err := inside(d.healthcheck, "SKEIN_BROKER="+host+":9250").CombinedOutput(); err != nil {
+	if out, err := inside(d.healthcheck, "SKEIN_BROKERS="+host).CombinedOutput(); err != nil {
 		t.Errorf("the health check of a healthy broker: %v\n%s", err, out)
 	}
 	if out, err := inside([]string{"/broker", "version"}).CombinedOutput(); err != nil || !strings.Contains(string(out), "image-test") {
