@@ -1287,7 +1287,15 @@ paths:
       operationId: ready
       tags: [cluster]
       summary: Whether the broker takes requests, and if not, why. On 9250 and 9253.
+      parameters:
+        - name: caughtUp
+          in: query
+          description: >-
+            Also require that the broker has caught up with the other replicas since it started.
+            From ten seconds after the start, this is waived while no other broker has caught up.
+          schema: { type: boolean, default: false }
       responses:
+        "400": { $ref: "#/components/responses/BadRequest" }
         "200":
           description: It is ready.
           headers:
@@ -2058,6 +2066,7 @@ components:
         host: { type: string }
         ready: { type: boolean }
         reasons: { type: array, items: { type: string } }
+        stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         leaving: { type: boolean, description: "It is no part of the cluster any more, and hands over what it has. `reasons` tell what it waits for." }
         troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "What somebody should see to, also where it is ready. Absent when there is nothing." }
         version: { type: string }
@@ -2108,6 +2117,9 @@ components:
         clusterId: { $ref: "#/components/schemas/UUID" }
         size: { type: integer, minimum: 1 }
         epoch: { type: integer, minimum: 0 }
+        stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
+        drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
+        drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
       additionalProperties: false
     Holding:
       description: What a broker holds of a log.

@@ -121,6 +121,7 @@ func (a *Admin) Status() topology.BrokerStatus {
 		Ordinal: a.cfg.Members.Self(), Ready: len(reasons) == 0, Reasons: reasons,
 		Version: b.Version, Disk: &b.Disk, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports.named(),
 	}
+	s.StopRequested = a.cfg.StopRequested != nil && a.cfg.StopRequested()
 	if a.cfg.Ranges != nil {
 		s.Ranges = a.cfg.Ranges()
 	}

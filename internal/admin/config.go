@@ -70,6 +70,9 @@ type Broker struct {
 	Ports   Ports
 	Dir     string // data folder
 	Flush   string // flush policy: "always", "interval"
+
+	DrainRate    int64 // bytes per second
+	DrainTimeout time.Duration
 }
 
 // Ports are where its doors are; 0 is a door that is closed.
@@ -105,6 +108,11 @@ type Config struct {
 	Checks      []Check      // ready means that all are; in the order that is told
 	// Founding tells what the first decision of the cluster waits for, "" once there is one; nil: nothing.
 	Founding func() string
+
+	// CaughtUp is the additional check of /healthz/ready?caughtUp=true. Optional.
+	CaughtUp func(context.Context) error
+	// StopRequested reports whether the broker has received a stop signal. Optional.
+	StopRequested func() bool
 
 	// Troubles is what else an operator should know of this broker; nil: nothing.
 	Troubles func() []topology.Trouble

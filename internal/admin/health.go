@@ -1,11 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // readiness is the answer of /healthz/ready.
@@ -31,8 +34,18 @@ func (a *Admin) live(w http.ResponseWriter, _ *http.Request) {
 	httpd.WriteText(w, http.StatusOK, "", "ok\n")
 }
 
-func (a *Admin) ready(w http.ResponseWriter, _ *http.Request) {
+func (a *Admin) ready(w http.ResponseWriter, r *http.Request) {
+	caughtUp, err := units.ParseBool(cmp.Or(r.URL.Query().Get("caughtUp"), "false"))
+	if err != nil {
+		httpd.RefuseError(w, fmt.Errorf("%w caughtUp: %w", topology.ErrInvalid, err))
+		return
+	}
 	reasons := a.reasons()
+	if caughtUp && len(reasons) == 0 && a.cfg.CaughtUp != nil {
+		if err := a.cfg.CaughtUp(r.Context()); err != nil {
+			reasons = append(reasons, "catch-up: "+err.Error())
+		}
+	}
 	status := http.StatusOK
 	if len(reasons) > 0 {
 		status = http.StatusServiceUnavailable

@@ -27,7 +27,7 @@ func (a *Admin) at(here func(http.ResponseWriter, *http.Request) error) http.Han
 		n, err := strconv.Atoi(text)
 		switch {
 		case err != nil || n < 0 || n >= size:
-			return fmt.Errorf("%w broker: %.20q; allowed are 0 to %d", topology.ErrInvalid, text, size-1)
+			return fmt.Errorf("%w broker: %.20q; must be from 0 to %d", topology.ErrInvalid, text, size-1)
 		case topology.Ordinal(n) == a.cfg.Members.Self():
 			return here(w, r)
 		}
@@ -54,11 +54,11 @@ func (a *Admin) passOn(w http.ResponseWriter, r *http.Request, to topology.Ordin
 
 func (a *Admin) ask(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
 	if a.cfg.Forward == nil {
-		return nil, fmt.Errorf("%w: broker %d cannot be asked from here", topology.ErrUnavailable, to)
+		return nil, fmt.Errorf("%w: broker %d is not reachable from this broker", topology.ErrUnavailable, to)
 	}
 	resp, err := a.cfg.Forward(ctx, to, r)
 	if err != nil {
-		return nil, fmt.Errorf("%w: broker %d does not answer this broker: %w", topology.ErrUnavailable, to, err)
+		return nil, fmt.Errorf("%w: broker %d is not responding: %w", topology.ErrUnavailable, to, err)
 	}
 	return resp, nil
 }
@@ -67,6 +67,7 @@ func (a *Admin) survey(w http.ResponseWriter, _ *http.Request) error {
 	members := a.cfg.Members.Cluster()
 	s := topology.Survey{BrokerStatus: a.Status(), Cluster: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch}
 	s.Host = members.Hosts[s.Ordinal]
+	s.DrainRate, s.DrainTimeoutMS = a.cfg.Broker.DrainRate, a.cfg.Broker.DrainTimeout.Milliseconds()
 	if s.Ranges == nil {
 		s.Ranges = []topology.RangeStatus{}
 	}
@@ -138,7 +139,7 @@ func logAfter(text string) (log topology.LogID, any bool, _ error) {
 	topic, partition, _ := strings.Cut(text, "/")
 	log, err := logOf(topic, partition)
 	if err != nil {
-		return log, false, fmt.Errorf("%w after: %.80q; allowed is the id of a topic, / and a partition, as the page before ended", topology.ErrInvalid, text)
+		return log, false, fmt.Errorf("%w after: %.80q; must be TOPIC_ID/PARTITION of the last log on the previous page", topology.ErrInvalid, text)
 	}
 	return log, false, nil
 }
@@ -146,11 +147,11 @@ func logAfter(text string) (log topology.LogID, any bool, _ error) {
 func logOf(topic, partition string) (topology.LogID, error) {
 	id, err := uuid.Parse(topic)
 	if err != nil {
-		return topology.LogID{}, fmt.Errorf("%w id of a topic: %.80q; allowed is a UUID, as GET /v1/topics tells it", topology.ErrInvalid, topic)
+		return topology.LogID{}, fmt.Errorf("%w topic ID: %.80q; must be a UUID from GET /v1/topics", topology.ErrInvalid, topic)
 	}
 	p, err := strconv.ParseInt(partition, 10, 32)
 	if err != nil || p < 0 {
-		return topology.LogID{}, fmt.Errorf("%w partition: %.20q; allowed are whole numbers from 0 on", topology.ErrInvalid, partition)
+		return topology.LogID{}, fmt.Errorf("%w partition: %.20q; must be a non-negative integer", topology.ErrInvalid, partition)
 	}
 	return topology.LogID{Topic: id, Partition: topology.Partition(p)}, nil
 }
@@ -163,7 +164,7 @@ func number(q url.Values, name string, missing, lowest, highest int64) (int64, e
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < lowest || n > highest {
-		return 0, fmt.Errorf("%w %s: %.40q; allowed are %d to %d", topology.ErrInvalid, name, text, lowest, highest)
+		return 0, fmt.Errorf("%w %s: %.40q; must be from %d to %d", topology.ErrInvalid, name, text, lowest, highest)
 	}
 	return n, nil
 }

@@ -81,11 +81,11 @@ func TestOtherBrokersAreAsked(t *testing.T) {
 	if _, v := call(t, r, "GET /v1/brokers/1", ""); v["ordinal"] != 1.0 || v["size"] != 2.0 || v["host"] != "b" {
 		t.Errorf("the other broker: %v", v)
 	}
-	if rec, v := call(t, r, "GET /v1/brokers/1/logs?limit=0", ""); rec.Code != 400 || !strings.Contains(v["detail"].(string), "allowed are 1 to 10000") {
+	if rec, v := call(t, r, "GET /v1/brokers/1/logs?limit=0", ""); rec.Code != 400 || !strings.Contains(v["detail"].(string), "must be from 1 to 10000") {
 		t.Errorf("a refusal of the other broker: %d %v", rec.Code, v)
 	}
 	refused = errors.New("no connection")
-	if rec, v := call(t, r, "GET /v1/brokers/1", ""); rec.Code != 503 || !strings.Contains(v["detail"].(string), "broker 1 does not answer this broker") {
+	if rec, v := call(t, r, "GET /v1/brokers/1", ""); rec.Code != 503 || !strings.Contains(v["detail"].(string), "broker 1 is not responding") {
 		t.Errorf("one that is away: %d %v", rec.Code, v)
 	}
 }

@@ -13,18 +13,34 @@ import (
 )
 
 func (a *app) clusterPlanCommand() *cobra.Command {
-	return Group("plan", "Tell what a change would do, without doing it", `What a change of the cluster would do: which ranges move, which come near to losing their
-majority, how much is copied, and which consumer groups wait a moment. Nothing is changed.`,
+	var copyRate int64
+	scale := a.planCommand(planned{
+		use: "scale N", short: "Preview scaling to N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --copy-rate 250MiB --json",
+		long: `Preview scaling to N brokers: which ranges get new leaders and replicas, and how
+much data is copied. When scaling down, estimate the drain time and warn if it
+exceeds the brokers' drain-timeout.`,
+		plan: func(v upkeep.View, n int) (upkeep.Plan, error) {
+			p, err := upkeep.PlanScale(v, n)
+			if err == nil {
+				p.EstimateDrain(v, n, copyRate)
+			}
+			return p, err
+		},
+	})
+	scale.Flags().Var(newBytesFlag(&copyRate, 64<<20), "copy-rate", "bytes per second that one broker can copy, for the drain estimate")
+	scale.PreRunE = func(c *cobra.Command, _ []string) error {
+		if copyRate <= 0 {
+			return usagef(c, "invalid --copy-rate: must be greater than 0")
+		}
+		return nil
+	}
+	return Group("plan", "Preview a cluster change", `Preview a cluster change without applying it: which ranges move or risk losing
+quorum, how much data is copied, and which consumer groups pause.`,
+		scale,
 		a.planCommand(planned{
-			use: "scale N", short: "Tell what it would do to have N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --json",
-			long: `Tell what it would do to have N brokers: which parts of the ring get other leaders
-and replicas, what repair copies afterwards, and what to see to before.`,
-			plan: upkeep.PlanScale,
-		}),
-		a.planCommand(planned{
-			use: "restart ORDINAL", short: "Tell what it would do to restart a broker", example: "  broker cluster plan restart 2",
-			long: `Tell what it would do to restart a broker with its disk: who leads its ranges
-meanwhile, and whether they go on taking writes.`,
+			use: "restart ORDINAL", short: "Preview restarting a broker", example: "  broker cluster plan restart 2",
+			long: `Preview restarting a broker: which brokers take over its ranges, and whether
+those ranges keep accepting writes.`,
 			plan: func(v upkeep.View, n int) (upkeep.Plan, error) { return upkeep.PlanRestart(v, topology.Ordinal(n)) },
 		}))
 }
@@ -42,7 +58,7 @@ func (a *app) planCommand(p planned) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := strconv.Atoi(args[0])
 			if err != nil {
-				return usagef(c, "%q is no whole number", args[0])
+				return usagef(c, "invalid argument %q: must be an integer", args[0])
 			}
 			client, err := a.client(c)
 			if err != nil {
@@ -74,14 +90,14 @@ func (a *app) describePlan(p *upkeep.Plan) error {
 		return err
 	}
 	for _, r := range p.Risks {
-		mark := "See to this before"
+		mark := "Warning"
 		if r.Stops {
 			mark = "WRITES STOP"
 		}
 		fmt.Fprintf(out, "%s: %s: %s\n", mark, r.Where, r.What)
 	}
 	if len(p.Risks) == 0 {
-		fmt.Fprintln(out, "Every range keeps its majority.")
+		fmt.Fprintln(out, "Every range keeps its quorum.")
 	}
 	fmt.Fprintf(out, "Copied before the first write: %s. Copied afterwards, by repair: %s", formatBytes(p.CopyBefore), formatBytes(p.CopyAfter))
 	texts := make([]string, len(p.Copies))
@@ -92,11 +108,14 @@ func (a *app) describePlan(p *upkeep.Plan) error {
 		fmt.Fprintf(out, " (%s)", strings.Join(texts, ", "))
 	}
 	fmt.Fprintln(out, ".")
+	if d := p.Drain; d != nil {
+		fmt.Fprintf(out, "Estimated drain time: %ds (drain-timeout is %ds).\n", d.Seconds, d.TimeoutSeconds)
+	}
 	for _, g := range p.Groups {
-		fmt.Fprintf(out, "Group %s waits a moment on %d of its %d partitions.\n", g.Group, g.Partitions, g.Of)
+		fmt.Fprintf(out, "Group %s pauses briefly on %d of its %d partitions.\n", g.Group, g.Partitions, g.Of)
 	}
 	if len(p.Groups) == 0 {
-		fmt.Fprintln(out, "No consumer group notices.")
+		fmt.Fprintln(out, "No consumer group is affected.")
 	}
 	return out.Flush()
 }

@@ -62,9 +62,10 @@ func TestClusterPlan(t *testing.T) {
 		t.Errorf("--json: %+v %v", plan, err)
 	}
 	for text, args := range map[string][]string{
-		"no whole number":          {"scale", "x"},
-		"allowed are 1 to":         {"scale", "0"},
-		"allowed are 0 to 2":       {"restart", "3"},
+		"must be an integer":       {"scale", "x"},
+		"greater than 0":           {"scale", "2", "--copy-rate", "0"},
+		"must be from 1 to":        {"scale", "0"},
+		"must be from 0 to 2":      {"restart", "3"},
 		"missing argument ORDINAL": {"restart"},
 		"unknown command \"g":      {"grow"},
 	} {
@@ -99,10 +100,10 @@ func TestClusterRecover(t *testing.T) {
 		t.Errorf("exit code %d, recovered %v", r.code, c.Recovered)
 	}
 	for text, args := range map[string][]string{
-		"expected ORDINAL=DISK":  {"--lost", "1"},
-		"is there with its disk": {"--lost", "0=" + c.Members[0].Disk.String()},
-		"no range names disk":    {"--lost", "1=" + disks[2]},
-		"--margin -1":            {"--margin", "-1"},
+		"expected ORDINAL=DISK": {"--lost", "1"},
+		"is running with disk":  {"--lost", "0=" + c.Members[0].Disk.String()},
+		"no range uses disk":    {"--lost", "1=" + disks[2]},
+		"--margin -1":           {"--margin", "-1"},
 	} {
 		if r := run(t, b, "", append([]string{"cluster", "recover"}, args...)...); r.code == 0 || !strings.Contains(r.err, text) {
 			t.Errorf("%v: exit code %d, %q, want %q", args, r.code, r.err, text)

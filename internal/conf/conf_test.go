@@ -44,7 +44,7 @@ func TestDefaults(t *testing.T) {
 	want := Settings{
 		Ordinal: 0, Hosts: []string{"box"}, DrainTimeout: 10 * time.Minute,
 		HeartbeatInterval: 100 * time.Millisecond, FailureTimeout: time.Second, Lease: time.Second, ReturnDelay: 3 * time.Second,
-		ReplicationWindow: 16 << 20, RepairRate: 32 << 20, ProduceTimeout: 4 * time.Second,
+		ReplicationWindow: 16 << 20, RepairRate: 32 << 20, DrainRate: 1 << 30, ProduceTimeout: 4 * time.Second,
 		ClientPort: 9250, ProducerPort: 9251, ConsumerPort: 9252, MetricsPort: 9253, ProducerBinaryPort: 9254, GossipPort: 9255,
 		GossipDataPort: 9256, MaxConnections: 10_000,
 		DataDir: "data", FlushAlways: true, FlushInterval: 200 * time.Millisecond, SegmentBytes: 128 << 20, SegmentAge: 24 * time.Hour,

@@ -27,6 +27,7 @@ type Settings struct {
 	Lease             time.Duration // a leader that a majority did not answer for this long serves no group (P8)
 	ReturnDelay       time.Duration // a natural leader that is back takes over after this long
 	ReplicationWindow int64         // bytes in flight to a follower, above which it is served from disk
+	DrainRate         int64         // repair bytes per second while a broker is decommissioning
 	RepairRate        int64         // bytes a second that a replica fetches to be whole again
 
 	// Where it listens. Port 0 takes a free one.
@@ -93,6 +94,8 @@ type Settings struct {
 	Pprof           bool          // profiles on MetricsPort
 	ShutdownDelay   time.Duration // serving goes on for this long after the signal to stop
 	ShutdownTimeout time.Duration // the end of a drain
+
+	ShutdownQuorumTimeout time.Duration // longest wait for other replicas before a shutdown; 0 disables it
 
 	changed []string
 }

@@ -111,6 +111,8 @@ var table = slices.Concat(
 			func(s *Settings) *int64 { return &s.ReplicationWindow })),
 		size("repair-rate", "32MiB", 1<<10, 1<<40, "Bytes a second that a broker fetches from others to hold all that it should, after it "+
 			"was away or lost its disk.", func(s *Settings) *int64 { return &s.RepairRate }),
+		size("drain-rate", "1GiB", 1<<10, 1<<40, "Bytes per second that a broker fetches while another broker is decommissioning. "+
+			"The higher of this and `repair-rate` applies.", func(s *Settings) *int64 { return &s.DrainRate }),
 	),
 	section(network, everyone,
 		text("bind", "", "an address", "Address to listen on. Without it, the broker's own entry of `brokers` when that is an address, "+
@@ -217,6 +219,8 @@ var table = slices.Concat(
 			func(s *Settings, word string) { s.LogFormat = word }),
 		onOff("pprof", "false", "Whether `metrics-port` serves profiles, under `/debug/pprof/`.",
 			func(s *Settings) *bool { return &s.Pprof }),
+		duration("shutdown-quorum-timeout", "0", 0, 7*day, "How long a broker postpones its shutdown while another replica of its "+
+			"ranges is down or catching up. 0 disables the wait.", func(s *Settings) *time.Duration { return &s.ShutdownQuorumTimeout }),
 		duration("shutdown-delay", "0", 0, 10*time.Minute, "How long the broker goes on serving, but not ready, after the signal to stop, so "+
 			"that load balancers notice.", func(s *Settings) *time.Duration { return &s.ShutdownDelay }),
 		duration("shutdown-timeout", "25s", time.Second, time.Hour, "How long requests in flight may take to end after that.",

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
@@ -12,6 +14,25 @@ import (
 
 // isRemoved reports whether this broker was removed from the cluster (O10).
 func (n *node) isRemoved() bool { return n.dynamic != nil && int(n.members.Self()) >= n.size() }
+
+// wasEverReplica distinguishes a removed broker from a new one that the cluster has yet to list.
+func (n *node) wasEverReplica() bool {
+	disk := n.db.Identity().Disk
+	return n.store.HighestVersion() > 0 || slices.ContainsFunc(n.owner.Generations(), func(g topology.Generation) bool {
+		r, ok := g.Replica(n.members.Self())
+		return ok && r.Disk == disk
+	})
+}
+
+// drainRate returns drain-rate while a decommissioning peer is running, and 0 otherwise.
+func (n *node) drainRate() int64 {
+	for o := n.size(); o < n.members.Cluster().Known(); o++ {
+		if n.gossip.IsHostUp(topology.Ordinal(o)) {
+			return n.cfg.DrainRate
+		}
+	}
+	return 0
+}
 
 // notLeaving is a readiness check.
 func (n *node) notLeaving() error {
@@ -30,9 +51,17 @@ func (n *node) awaitRemoval(ctx context.Context) (left bool) {
 		<-ctx.Done()
 		return false
 	}
+	logWaiting := sync.OnceFunc(func() {
+		n.log.Warn().Int64("epoch", n.members.Cluster().Epoch).Int64("clusterEpoch", n.owner.Self().Epoch).
+			Msg("waiting to join: the cluster's broker list has a higher epoch and omits this broker; update it on the other brokers")
+	})
 	for {
 		listChanged, ringChanged := n.dynamic.Changed(), n.owner.Changed()
-		if n.isRemoved() && n.drain() {
+		switch {
+		case !n.isRemoved():
+		case !n.dynamic.Beyond() && !n.wasEverReplica():
+			logWaiting()
+		case n.drain():
 			return true
 		}
 		select {

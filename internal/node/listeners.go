@@ -25,10 +25,12 @@ type listeners struct {
 }
 
 func (n *node) openListeners() error {
+	n.rollout = &rolloutGate{n: n}
 	adminAPI, err := n.makeAdmin()
 	if err != nil {
 		return err
 	}
+	n.rollout.localStatus = adminAPI.Status
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
 	for _, r := range []*httpd.Router{client, produce} {
 		n.producer.Register(r)
@@ -141,6 +143,7 @@ func (n *node) runListeners(ctx context.Context) error {
 	defer stop()
 	go func() {
 		left := n.awaitRemoval(ctx)
+		n.rollout.awaitSafeStop(delayed)
 		n.stopping.Store(true)
 		n.log.Info().Dur("delay", n.cfg.ShutdownDelay).Msg("broker is shutting down")
 		var asked sync.WaitGroup

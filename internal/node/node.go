@@ -50,7 +50,8 @@ type node struct {
 	lag        *native.Monitor // nil if disabled
 	listeners  listeners
 	loaded     chan struct{} // closed once the catalogue is loaded
-	stopping   atomic.Bool   // shutdown was requested, so readiness fails
+	rollout    *rolloutGate
+	stopping   atomic.Bool // shutdown has begun, so readiness fails
 	files      files
 	rejections rejections
 	waits      atomic.Pointer[string] // why decommissioning has not finished

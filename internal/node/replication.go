@@ -22,6 +22,7 @@ func (n *node) makeReplication() error {
 		GivenUp: func(o topology.Ordinal) bool { return n.owner.GivenUp(o) },
 		Window:  n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
+		DrainRate:  n.drainRate,
 		Release:    func(batch []byte) { n.coalescer.Release(batch) },
 		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
 		OnCut:      func(log topology.LogID, end topology.Offset) { n.coalescer.OnCut(log, end) },

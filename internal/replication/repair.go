@@ -302,7 +302,7 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 	return lost
 }
 
-// repairFrom fetches a piece at the pace of repair; an internal log, which is small, at once.
+// repairFrom fetches a piece from one source. Internal logs are small and are not throttled.
 func (r *Runner) repairFrom(ctx context.Context, p topology.Piece) error {
 	callCtx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -312,9 +312,23 @@ func (r *Runner) repairFrom(ctx context.Context, p topology.Piece) error {
 		if internal(p.Log) {
 			return nil
 		}
-		return pause(ctx, time.Duration(float64(bytes)/float64(r.cfg.RepairRate)*float64(time.Second)))
+		return r.throttle(ctx, int64(bytes))
 	})
 	return err
+}
+
+// throttle waits for the time that fetching so many bytes may take. It rereads the rate every
+// second, so that a drain does not wait out a long pause that began at the background rate.
+func (r *Runner) throttle(ctx context.Context, bytes int64) error {
+	for bytes > 0 {
+		rate := max(r.cfg.RepairRate, r.cfg.DrainRate())
+		step := min(bytes, rate)
+		if err := pause(ctx, time.Duration(float64(step)/float64(rate)*float64(time.Second))); err != nil {
+			return err
+		}
+		bytes -= step
+	}
+	return nil
 }
 
 // refresh tells the Core what is held now, should the piece belong to an open stretch.

@@ -46,6 +46,10 @@ type Config struct {
 	RepairRate     int64         // bytes a second that repair fetches (P6); default 32 MiB
 	FlushOnSeal    bool          // the store acknowledges from the page cache (P5)
 
+	// DrainRate returns the repair rate, in bytes per second, while a decommissioning broker waits
+	// for repair, and 0 otherwise. It never lowers RepairRate. Optional.
+	DrainRate func() int64
+
 	// Release gives back a batch that Append took, once; nil: nobody wants it back.
 	Release func(batch []byte)
 	// OnAppended is called for each chunk of a log, in order: on the leader when its offset is given, on a follower when it
@@ -63,6 +67,9 @@ func (cfg *Config) setDefaults() {
 	}
 	if cfg.RepairRate <= 0 {
 		cfg.RepairRate = 32 << 20
+	}
+	if cfg.DrainRate == nil {
+		cfg.DrainRate = func() int64 { return 0 }
 	}
 	if cfg.Release == nil {
 		cfg.Release = func([]byte) {}

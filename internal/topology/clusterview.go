@@ -20,6 +20,9 @@ type BrokerStatus struct {
 	Started  time.Time      `json:"started,omitzero"`
 	Ports    map[string]int `json:"ports,omitempty"`
 	Ranges   []RangeStatus  `json:"ranges,omitempty"` // of the ring, as this broker knows them
+
+	// StopRequested is set from the stop signal on. A broker that postpones its shutdown stays ready.
+	StopRequested bool `json:"stopRequested,omitempty"`
 }
 
 // Trouble is what somebody should see to, also where the broker is ready.

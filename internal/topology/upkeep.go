@@ -17,6 +17,9 @@ type Survey struct {
 	Cluster uuid.UUID `json:"clusterId"`
 	Size    int       `json:"size"` // N and its epoch (R4)
 	Epoch   int64     `json:"epoch"`
+
+	DrainRate      int64 `json:"drainRate,omitempty"` // bytes per second
+	DrainTimeoutMS int64 `json:"drainTimeoutMs,omitempty"`
 }
 
 // Holding is what one broker holds of a log.

@@ -77,15 +77,15 @@ func (c *comparison) run(ctx context.Context, v *View) error {
 	if err := c.tell(ctx); err != nil {
 		return err
 	}
-	do := "Wait: it fetches them from the others at repair-rate, and 'broker cluster status' shows how many are left. Take no other broker away before."
+	do := "Wait for repair before stopping another broker. It runs at repair-rate; 'broker cluster status' shows progress."
 	if slices.ContainsFunc(c.report.Findings, func(f Finding) bool { return f.Kind == kindGeneration }) {
-		do = "See to the ranges that take no writes first; then it fetches them from the others. Take no other broker away before."
+		do = "Restore the ranges that reject writes, then wait for repair before stopping another broker."
 	}
 	for _, o := range slices.Sorted(maps.Keys(c.lacks)) {
 		l := c.lacks[o]
 		c.report.Findings = append(c.report.Findings, Finding{
 			Kind: kindReplica, Where: fmt.Sprintf("broker %d", o), Records: l.records, Logs: l.logs,
-			What: fmt.Sprintf("it lacks %s of %s: %s", count(l.records, "record", "records"), count(int64(len(l.logs)), "log", "logs"), few(l.logs)),
+			What: fmt.Sprintf("missing %s of %s: %s", count(l.records, "record", "records"), count(int64(len(l.logs)), "log", "logs"), few(l.logs)),
 			Do:   do,
 		})
 	}
@@ -98,7 +98,7 @@ func (c *comparison) lost(o topology.Ordinal, err error) {
 	}
 	c.away[o] = true
 	c.report.Findings = append(c.report.Findings, Finding{
-		Kind: kindBroker, Where: fmt.Sprintf("broker %d", o), What: "it could not be compared to the end: " + err.Error(), Do: "Verify again once it answers.",
+		Kind: kindBroker, Where: fmt.Sprintf("broker %d", o), What: "comparison failed: " + err.Error(), Do: "Verify again when the broker responds.",
 	})
 }
 
@@ -208,8 +208,8 @@ func (c *comparison) judge(ctx context.Context, s *subject, differ, nowhere []to
 	if len(differ) > 0 {
 		c.report.Findings = append(c.report.Findings, Finding{
 			Kind: kindRecords, Where: s.name, Logs: []string{s.name}, Records: total(differ),
-			What: fmt.Sprintf("its copies on %s differ between the offsets %s", brokers(s.replicas), spans(differ)),
-			Do:   "Keep the data folders of these brokers and report this: it must not happen.",
+			What: fmt.Sprintf("replicas on %s differ at offsets %s", brokers(s.replicas), spans(differ)),
+			Do:   "This is a bug. Keep the data directories of these brokers and report it.",
 		})
 	}
 	missing := total(nowhere)
@@ -224,7 +224,7 @@ func (c *comparison) judge(ctx context.Context, s *subject, differ, nowhere []to
 			c.report.Findings = append(c.report.Findings, Finding{
 				Kind: kindRecords, Where: s.name, Logs: []string{s.name}, Records: missing,
 				What: fmt.Sprintf("no replica holds the offsets %s", spans(nowhere)),
-				Do:   "Start brokers that are away, also such that have left the cluster: one may hold them. Consumers skip what is on no disk any more.",
+				Do:   "Start any stopped or decommissioned brokers, which may hold these records. Consumers skip lost records.",
 			})
 		}
 	}

@@ -38,9 +38,9 @@ func Losses(v View, lost []topology.Replica) (away []topology.Replica, losses []
 	for _, r := range lost {
 		switch {
 		case !known[r]:
-			return away, nil, fmt.Errorf("%w disk: no range names disk %s of broker %d", topology.ErrInvalid, r.Disk, r.Ordinal)
+			return away, nil, fmt.Errorf("%w disk: no range uses disk %s of broker %d", topology.ErrInvalid, r.Disk, r.Ordinal)
 		case v.serves(r):
-			return away, nil, fmt.Errorf("%w disk: broker %d is there with its disk %s", topology.ErrInvalid, r.Ordinal, r.Disk)
+			return away, nil, fmt.Errorf("%w disk: broker %d is running with disk %s", topology.ErrInvalid, r.Ordinal, r.Disk)
 		}
 	}
 	if len(lost) == 0 {

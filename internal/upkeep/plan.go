@@ -18,6 +18,8 @@ type Plan struct {
 	CopyAfter  int64   `json:"copyAfter"`  // bytes that repair copies in the background afterwards (P6)
 	Copies     []Copy  `json:"copies"`     // of them, by the broker that fetches
 	Groups     []Pause `json:"groups"`     // whose consumers wait a moment
+
+	Drain *Drain `json:"drain,omitempty"` // set by EstimateDrain
 }
 
 // Move is a part of the ring whose leader or replicas change.
@@ -53,7 +55,7 @@ type Pause struct {
 // PlanScale tells what it would do to have n brokers. Errors wrap topology.ErrInvalid.
 func PlanScale(v View, n int) (Plan, error) {
 	if n < 1 || n > token.MaxSize {
-		return Plan{}, fmt.Errorf("%w number of brokers: %d; allowed are 1 to %d", topology.ErrInvalid, n, token.MaxSize)
+		return Plan{}, fmt.Errorf("%w number of brokers: %d; must be from 1 to %d", topology.ErrInvalid, n, token.MaxSize)
 	}
 	open, err := v.begun()
 	if err != nil {
@@ -80,8 +82,8 @@ func PlanScale(v View, n int) (Plan, error) {
 	for i := range open {
 		p.Risks = append(p.Risks, v.scaleRisks(all, &open[i], n)...)
 	}
-	if n < 3 && n < v.Size {
-		p.Risks = append(p.Risks, Risk{Where: "cluster", What: "three brokers are the fewest that go on taking writes while one is away"})
+	if n < replicationFactor && n < v.Size {
+		p.Risks = append(p.Risks, Risk{Where: "cluster", What: "with fewer than three brokers, writes stop whenever one is down"})
 	}
 	p.copies(fetches)
 	p.pauses(&v, func(at token.Token) bool {
@@ -90,10 +92,10 @@ func PlanScale(v View, n int) (Plan, error) {
 	return p, nil
 }
 
-// PlanRestart tells what it would do to restart one broker, with its disk. Errors wrap topology.ErrInvalid.
+// PlanRestart predicts the effects of restarting one broker. Errors wrap topology.ErrInvalid.
 func PlanRestart(v View, o topology.Ordinal) (Plan, error) {
 	if o < 0 || int(o) >= v.Size {
-		return Plan{}, fmt.Errorf("%w broker: %d; allowed are 0 to %d", topology.ErrInvalid, o, v.Size-1)
+		return Plan{}, fmt.Errorf("%w broker: %d; must be from 0 to %d", topology.ErrInvalid, o, v.Size-1)
 	}
 	open, err := v.begun()
 	if err != nil {
@@ -120,10 +122,26 @@ func PlanRestart(v View, o topology.Ordinal) (Plan, error) {
 			p.Risks = append(p.Risks, risk)
 		}
 	}
+	p.Risks = append(p.Risks, v.catchUpRisks(o)...)
 	p.pauses(&v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.Contains(at) })
 	})
 	return p, nil
+}
+
+// catchUpRisks lists the replicas that share a range with broker o and are still catching up.
+func (v *View) catchUpRisks(o topology.Ordinal) (list []Risk) {
+	for _, r := range v.Ranges {
+		if _, ok := r.Generation.Replica(o); !ok {
+			continue
+		}
+		for _, p := range r.Replicas {
+			if p.Ordinal != o && (p.Missing > 0 || p.Connected && !p.InStep) {
+				list = append(list, Risk{Where: rangeName(r.Generation.Range), What: fmt.Sprintf("broker %d is still catching up", p.Ordinal)})
+			}
+		}
+	}
+	return list
 }
 
 func newPlan(change string) Plan {
@@ -134,7 +152,7 @@ func newPlan(change string) Plan {
 func (v *View) begun() ([]topology.Generation, error) {
 	open := v.open()
 	if v.Waits != "" || len(open) == 0 {
-		return nil, fmt.Errorf("%w: the cluster has not begun, so nothing would move", topology.ErrConflict)
+		return nil, fmt.Errorf("%w: the cluster has not bootstrapped yet", topology.ErrConflict)
 	}
 	if bad := checkTiles(open); len(bad) > 0 {
 		return nil, fmt.Errorf("%w: %s: %s; see 'broker cluster verify'", topology.ErrConflict, bad[0].Where, bad[0].What)
@@ -146,7 +164,7 @@ func (v *View) begun() ([]topology.Generation, error) {
 func natural(at token.Token, n int) []topology.Ordinal {
 	ring := token.Ring(n)
 	i := slices.IndexFunc(token.Ranges(n), func(r token.Range) bool { return r.Contains(at) })
-	list := make([]topology.Ordinal, min(3, n))
+	list := make([]topology.Ordinal, min(replicationFactor, n))
 	for k := range list {
 		list[k] = topology.Ordinal(ring[(i+k)%n])
 	}
@@ -240,11 +258,11 @@ func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, b
 	case left >= need && len(missing) == 0:
 		return risk, false
 	case left >= need:
-		risk.What = fmt.Sprintf("%s is away already: %d of %d replicas are left, the least that takes writes", brokers(missing), left, len(g.Replicas))
+		risk.What = fmt.Sprintf("%s already down; %d of %d replicas remain, the minimum for a quorum", brokers(missing), left, len(g.Replicas))
 	case len(missing) == 0:
-		risk.What = fmt.Sprintf("%d of %d replicas are left: it takes no writes meanwhile", left, len(g.Replicas))
+		risk.What = fmt.Sprintf("%d of %d replicas remain, which is not a quorum", left, len(g.Replicas))
 	default:
-		risk.What = fmt.Sprintf("%s is away already: %d of %d replicas are left, it takes no writes", brokers(missing), left, len(g.Replicas))
+		risk.What = fmt.Sprintf("%s already down; %d of %d replicas remain, which is not a quorum", brokers(missing), left, len(g.Replicas))
 	}
 	return risk, true
 }
@@ -267,7 +285,7 @@ func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Ri
 			return list
 		}
 		list = append(list, Risk{Where: rangeName(g.Range), What: fmt.Sprintf(
-			"%s hold the majority of its copies: let them run, and keep their disks, until repair has copied what they hold", brokers(leavers))})
+			"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leavers))})
 	}
 	return list
 }

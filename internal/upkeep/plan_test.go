@@ -156,8 +156,8 @@ func TestLosses(t *testing.T) {
 	}
 	delete(v.Surveys, 1)
 	for why, r := range map[string]topology.Replica{
-		"no range names": {Ordinal: 1, Disk: uuid.Max},
-		"is there with":  {Ordinal: 0, Disk: c.Members[0].Disk},
+		"no range uses":   {Ordinal: 1, Disk: uuid.Max},
+		"is running with": {Ordinal: 0, Disk: c.Members[0].Disk},
 	} {
 		if _, _, err := Losses(v, []topology.Replica{r}); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s: %v", why, err)

@@ -31,7 +31,7 @@ const (
 // checkRing tells what is wrong with brokers, ring and generations.
 func checkRing(v *View) []Finding {
 	if v.Waits != "" {
-		return []Finding{{Kind: kindCluster, Where: "cluster", What: "it has not begun: it waits for " + v.Waits, Do: "Start all brokers with the same list and empty data folders."}}
+		return []Finding{{Kind: kindCluster, Where: "cluster", What: "not bootstrapped; waiting for " + v.Waits, Do: "Start all brokers with the same list and empty data directories."}}
 	}
 	list := checkBrokers(v)
 	open := v.open()
@@ -62,17 +62,17 @@ func checkBrokers(v *View) (list []Finding) {
 		}
 		if !ok {
 			list = append(list, Finding{
-				Kind: kindBroker, Where: where, What: "it does not answer",
-				Do: "Start it. If its disk is lost, start it with an empty data folder: the others make it whole again.",
+				Kind: kindBroker, Where: where, What: "not responding",
+				Do: "Start the broker. If its disk is lost, use an empty data directory; repair restores the data.",
 			})
 			continue
 		}
 		if !s.Ready {
-			list = append(list, Finding{Kind: kindBroker, Where: where, What: "it is not ready: " + strings.Join(s.Reasons, "; "), Do: "Wait a moment; if it stays so, read its log."})
+			list = append(list, Finding{Kind: kindBroker, Where: where, What: "not ready: " + strings.Join(s.Reasons, "; "), Do: "If this persists, check the broker's log."})
 		}
-		if s.Size != v.Size || s.Epoch != v.Epoch {
+		if s.Size != v.Size { // epochs taken from file modification times differ between hosts
 			list = append(list, Finding{
-				Kind: kindCluster, Where: where, What: fmt.Sprintf("it counts %d brokers (epoch %d), the one that was asked %d (epoch %d)", s.Size, s.Epoch, v.Size, v.Epoch),
+				Kind: kindCluster, Where: where, What: fmt.Sprintf("reports %d brokers (epoch %d), but the contacted broker reports %d (epoch %d)", s.Size, s.Epoch, v.Size, v.Epoch),
 				Do: "Give all brokers the same list.",
 			})
 		}
@@ -90,8 +90,8 @@ func checkBrokers(v *View) (list []Finding) {
 		}
 		slices.Sort(texts)
 		list = append(list, Finding{
-			Kind: kindCluster, Where: "cluster", What: "its brokers belong to different clusters: " + strings.Join(texts, "; "),
-			Do: "Correct the list of those that do not belong here.",
+			Kind: kindCluster, Where: "cluster", What: "brokers belong to different clusters: " + strings.Join(texts, "; "),
+			Do: "Correct the broker list on the misconfigured brokers.",
 		})
 	}
 	return list
@@ -100,7 +100,7 @@ func checkBrokers(v *View) (list []Finding) {
 // checkTiles finds holes between the open generations, and two that cover the same tokens.
 func checkTiles(open []topology.Generation) (list []Finding) {
 	if len(open) == 0 {
-		return []Finding{{Kind: kindRing, Where: "ring", What: "no range of it is known", Do: "Start the brokers, and read their logs."}}
+		return []Finding{{Kind: kindRing, Where: "ring", What: "no ranges are known", Do: "Start the brokers, and read their logs."}}
 	}
 	for i, g := range open {
 		next := open[(i+1)%len(open)]
@@ -108,13 +108,13 @@ func checkTiles(open []topology.Generation) (list []Finding) {
 		case g.End == next.Start && (len(open) == 1 || g.Start != next.Start):
 		case len(open) > 1 && overlap(g.Range, next.Range):
 			list = append(list, Finding{
-				Kind: kindRing, Where: rangeName(g.Range), What: fmt.Sprintf("it overlaps %s: %s and %d lead the same keys", rangeName(next.Range), brokers([]topology.Ordinal{g.Leader}), next.Leader),
-				Do: "Stop producing, keep the data folders of all brokers, and report this: it must not happen.",
+				Kind: kindRing, Where: rangeName(g.Range), What: fmt.Sprintf("overlaps %s: %s and %d lead the same keys", rangeName(next.Range), brokers([]topology.Ordinal{g.Leader}), next.Leader),
+				Do: "This is a bug. Stop producing, keep all data directories, and report it.",
 			})
 		default:
 			list = append(list, Finding{
-				Kind: kindRing, Where: rangeName(g.Range), What: fmt.Sprintf("nobody leads the tokens from %d to %d", g.End, next.Start),
-				Do: "Start the brokers that do not answer: one of them knows who does.",
+				Kind: kindRing, Where: rangeName(g.Range), What: fmt.Sprintf("no leader for tokens from %d to %d", g.End, next.Start),
+				Do: "Start the brokers that are not responding.",
 			})
 		}
 	}
@@ -136,8 +136,8 @@ func (v *View) checkGeneration(g *topology.Generation) (list []Finding) {
 		}
 		if s.Disk != nil && *s.Disk != r.Disk {
 			replaced = append(replaced, r.Ordinal)
-			add(kindReplica, "Wait: its leader names the new disk in the next generation. If it stays so, read the log of the leader.",
-				"broker %d is there with another disk than the generation names", r.Ordinal)
+			add(kindReplica, "The leader adds the new disk in the next generation. If this persists, check the leader's log.",
+				"broker %d has a new disk that is not yet a replica", r.Ordinal)
 			continue
 		}
 		i := slices.IndexFunc(s.Ranges, func(known topology.RangeStatus) bool { return known.Generation.ID() == g.ID() })
@@ -153,24 +153,24 @@ func (v *View) checkGeneration(g *topology.Generation) (list []Finding) {
 	}
 	if len(replaced) >= topology.Majority(len(g.Replicas)) { // nothing of what else is wrong passes before that is seen to
 		list = nil
-		add(kindGeneration, "Waiting does not help. 'broker cluster recover' shows what is lost, and how to go on without it.",
-			"the disks of %s were replaced, and the majority of its copies was there: it takes no writes", brokers(replaced))
+		add(kindGeneration, "Run 'broker cluster recover' to see what was lost and how to resume.",
+			"the disks of %s were replaced; quorum lost, rejecting writes", brokers(replaced))
 		return list
 	}
 	switch n := len(g.Replicas); {
 	case here < topology.Majority(n):
-		add(kindGeneration, "Start the brokers that are away. If their disks are lost, see 'broker cluster recover'.",
-			"version %d is open at %d of %d replicas: it takes no writes", g.Version, here, n)
+		add(kindGeneration, "Start the brokers that are down. If their disks are lost, see 'broker cluster recover'.",
+			"version %d is open at %d of %d replicas; rejecting writes", g.Version, here, n)
 	case waits != "":
-		add(kindGeneration, "Start the brokers that it waits for. If their disks are lost, see 'broker cluster recover'.", "it takes no writes and waits for %s", waits)
+		add(kindGeneration, "Start those brokers. If their disks are lost, see 'broker cluster recover'.", "rejecting writes; waiting for %s", waits)
 	case between:
-		add(kindGeneration, "Wait a moment: a new leader is being decided.", "it takes no writes just now")
+		add(kindGeneration, "Wait for the leader election to finish.", "writes are paused")
 	}
 	if s, ok := v.Surveys[g.Leader]; ok && s.Run != nil && *s.Run != g.Run {
-		add(kindGeneration, "Wait a moment: it closes the generation and opens the next.", "broker %d has restarted since it began to lead", g.Leader)
+		add(kindGeneration, "Wait for the broker to open a new generation.", "broker %d has restarted since it became leader", g.Leader)
 	}
 	if want := min(3, v.Size); len(g.Replicas) < want {
-		add(kindReplica, "Start the brokers that are missing: they are taken in by themselves.", "it has %d of %d replicas", len(g.Replicas), want)
+		add(kindReplica, "Start the missing brokers; they join automatically.", "has %d of %d replicas", len(g.Replicas), want)
 	}
 	var leavers []topology.Ordinal
 	for _, r := range g.Replicas {
@@ -179,7 +179,7 @@ func (v *View) checkGeneration(g *topology.Generation) (list []Finding) {
 		}
 	}
 	if len(leavers) > 0 {
-		add(kindReplica, "Let them run until no range names them.", "%s, beyond the size of the cluster, still has a copy", brokers(leavers))
+		add(kindReplica, "Keep decommissioning brokers running until they have drained.", "still replicated on decommissioning %s", brokers(leavers))
 	}
 	return list
 }

@@ -33,8 +33,8 @@ func TestVerifyFinds(t *testing.T) {
 		{"nothing, with one broker", 1, func(*clitest.Cluster) {}, nil},
 		{"nothing, with three", 3, func(*clitest.Cluster) {}, nil},
 		{"nothing, with seven", 7, func(*clitest.Cluster) {}, nil},
-		{"a broker that is away", 3, func(c *clitest.Cluster) { c.Lose(1) }, []string{"broker broker 1: it does not answer"}},
-		{"one that is not ready", 3, func(c *clitest.Cluster) { c.Members[2].Reasons = []string{"topics: being read"} }, []string{"broker broker 2: it is not ready: topics"}},
+		{"a broker that is away", 3, func(c *clitest.Cluster) { c.Lose(1) }, []string{"broker broker 1: not responding"}},
+		{"one that is not ready", 3, func(c *clitest.Cluster) { c.Members[2].Reasons = []string{"topics: being read"} }, []string{"broker broker 2: not ready: topics"}},
 		{"a full disk", 3, func(c *clitest.Cluster) {
 			c.Members[2].Troubles = []topology.Trouble{{What: "its disk is full", Do: "Make room."}}
 		}, []string{"broker broker 2: its disk is full"}},
@@ -51,29 +51,29 @@ func TestVerifyFinds(t *testing.T) {
 			}
 		}, []string{"generation range -3074457345618259968: version 1 is open at 0 of 3 replicas"}},
 		{"a hole", 6, func(c *clitest.Cluster) { c.Generations = append(c.Generations[:2], c.Generations[3:]...) }, []string{
-			"ring range -6148914691236517888: nobody leads the tokens from -3074457345618259968 to -2048",
+			"ring range -6148914691236517888: no leader for tokens from -3074457345618259968 to -2048",
 		}},
-		{"an overlap", 3, func(c *clitest.Cluster) { c.Generations[0].End++ }, []string{"ring range -9223372036854775808: it overlaps range -3074457345618259968: broker 0 and 1 lead"}},
+		{"an overlap", 3, func(c *clitest.Cluster) { c.Generations[0].End++ }, []string{"ring range -9223372036854775808: overlaps range -3074457345618259968: broker 0 and 1 lead"}},
 		{"another disk", 3, func(c *clitest.Cluster) { c.Members[1].Disk = uuid.Max }, []string{
-			"replica range -9223372036854775808: broker 1 is there with another disk", "replica range -3074457345618259968: broker 1", "replica range 3074457345618255872: broker 1",
+			"replica range -9223372036854775808: broker 1 has a new disk", "replica range -3074457345618259968: broker 1", "replica range 3074457345618255872: broker 1",
 		}},
 		{"a majority of other disks", 3, func(c *clitest.Cluster) { c.Members[1].Disk, c.Members[2].Disk = uuid.Max, uuid.Max }, []string{
 			"generation range -9223372036854775808: the disks of brokers 1 and 2 were replaced", "generation range -3074457345618259968: the disks", "generation range 3074457345618255872: the disks",
 		}},
 		{"another run", 3, func(c *clitest.Cluster) { c.Members[1].Run = uuid.Max }, []string{"generation range -3074457345618259968: broker 1 has restarted"}},
-		{"few replicas", 3, func(c *clitest.Cluster) { c.Generations[0].Replicas = c.Generations[0].Replicas[:2] }, []string{"replica range -9223372036854775808: it has 2 of 3"}},
+		{"few replicas", 3, func(c *clitest.Cluster) { c.Generations[0].Replicas = c.Generations[0].Replicas[:2] }, []string{"replica range -9223372036854775808: has 2 of 3"}},
 		{"a leaver with a copy", 4, func(c *clitest.Cluster) { c.Size = 3 }, []string{
-			"replica range -9223372036854775808: broker 3, beyond", "replica range -6148914691236517888: broker 3", "replica range 3074457345618255872: broker 3",
+			"replica range -9223372036854775808: still replicated on decommissioning broker 3", "replica range -6148914691236517888: still replicated on decommissioning broker 3", "replica range 3074457345618255872: still replicated on decommissioning broker 3",
 		}},
 		{"missing records", 3, func(c *clitest.Cluster) {
 			for at := range topology.Offset(40) {
 				c.Members[1].Copies["orders/5"].Lacks[at] = true
 			}
-		}, []string{"replica broker 1: it lacks 40 records of 1 log: orders/5"}},
-		{"a missing copy", 3, func(c *clitest.Cluster) { delete(c.Members[2].Copies, "orders/0") }, []string{"replica broker 2: it lacks 100 records of 1 log: orders/0"}},
-		{"a follower that ends early", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].End = 90 }, []string{"replica broker 1: it lacks 10 records"}},
-		{"a leader that ends early", 3, func(c *clitest.Cluster) { c.Members[0].Copies["orders/0"].End = 90 }, []string{"replica broker 0: it lacks 10 records"}},
-		{"copies that differ", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].Wrong[7] = true }, []string{"records orders/0: its copies on brokers 0, 1 and 2 differ between the offsets 0 to 99"}},
+		}, []string{"replica broker 1: missing 40 records of 1 log: orders/5"}},
+		{"a missing copy", 3, func(c *clitest.Cluster) { delete(c.Members[2].Copies, "orders/0") }, []string{"replica broker 2: missing 100 records of 1 log: orders/0"}},
+		{"a follower that ends early", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].End = 90 }, []string{"replica broker 1: missing 10 records"}},
+		{"a leader that ends early", 3, func(c *clitest.Cluster) { c.Members[0].Copies["orders/0"].End = 90 }, []string{"replica broker 0: missing 10 records"}},
+		{"copies that differ", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].Wrong[7] = true }, []string{"records orders/0: replicas on brokers 0, 1 and 2 differ at offsets 0 to 99"}},
 		{"records that nobody holds", 3, func(c *clitest.Cluster) {
 			for o, m := range c.Members {
 				m.Copies["orders/0"].Lacks[7], m.Copies["orders/0"].Lacks[8] = true, o == 1
@@ -81,7 +81,7 @@ func TestVerifyFinds(t *testing.T) {
 			for _, o := range []topology.Ordinal{0, 2} {
 				delete(c.Members[o].Copies["orders/0"].Lacks, 8)
 			}
-		}, []string{"replica broker 1: it lacks 1 record", "records orders/0: no replica holds the offsets 7 to 7"}},
+		}, []string{"replica broker 1: missing 1 record", "records orders/0: no replica holds the offsets 7 to 7"}},
 		{"a log that starts later at one", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].Start = 50 }, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

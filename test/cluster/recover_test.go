@@ -53,7 +53,7 @@ func TestRecover(t *testing.T) {
 	c.Wipe(t, 2)
 	harness.Eventually(t, 20*time.Second, "it is seen that the majority is gone", func() bool {
 		out, ok := command(t, b, "cluster", "verify", "--quick", "--wait", "0")
-		return !ok && strings.Contains(out, "it takes no writes")
+		return !ok && strings.Contains(out, "rejecting writes")
 	})
 	shown, ok := command(t, b, "cluster", "recover")
 	lines := strings.Split(strings.TrimSpace(shown), "\n")

@@ -41,7 +41,8 @@ type pod struct {
 			Env  []struct{ Name, Value string }
 
 			ReadinessProbe struct {
-				HTTPGet struct{ Path, Port string }
+				HTTPGet        struct{ Path, Port string }
+				TimeoutSeconds int
 			}
 			Ports []struct {
 				Name          string
@@ -198,7 +199,7 @@ func isReady(p *pod, host string) bool {
 		if port.Name != c.ReadinessProbe.HTTPGet.Port {
 			continue
 		}
-		client := http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+		client := http.Client{Timeout: time.Duration(c.ReadinessProbe.TimeoutSeconds) * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 		resp, err := client.Get(fmt.Sprintf("http://%s:%d%s", host, port.ContainerPort, c.ReadinessProbe.HTTPGet.Path))
 		if err != nil {
 			return false
