@@ -342,7 +342,7 @@ func TestWideMessages(t *testing.T) {
 		"objects": `{"closing":[` + strings.Repeat("{},", 200000) + `{}]}`,
 		"nulls":   `{"closing":[` + strings.Repeat("null,", 200000) + `null]}`,
 	} {
-		if _, _, err := decodePropose([]byte(body)); !errors.Is(err, errMessage) {
+		if _, err := decodePropose([]byte(body)); !errors.Is(err, errMessage) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -354,7 +354,7 @@ func TestWideMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := decodePropose(body); err != nil {
+	if _, err := decodePropose(body); err != nil {
 		t.Errorf("a decision about 50000 logs, %d bytes: %v", len(body), err)
 	}
 	for _, n := range []int{0, 1, 511, 512, 70000, 1 << 20} {

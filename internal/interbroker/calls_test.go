@@ -8,9 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,7 +44,7 @@ func TestStepsOfOwnership(t *testing.T) {
 		req = r
 		return resp, nil
 	}
-	nodes := w.startAll(setup{before: func(g *gossiper) { g.HandleOwnership(handler) }})
+	nodes := w.startAll(setup{before: func(g *gossiper) { g.RegisterGenListener(handler) }})
 	ctx := t.Context()
 	a := nodes[0]
 	for _, to := range []topology.Ordinal{1, 0} { // a broker may ask itself
@@ -72,21 +70,21 @@ func TestStepsOfOwnership(t *testing.T) {
 				var err error
 				switch m := tc.send.(type) {
 				case topology.Propose:
-					got, err = a.Propose(ctx, to, m)
+					got, err = a.SetGenerationAsProposed(ctx, to, m)
 				case topology.Accept:
-					got, err = a.Accept(ctx, to, m)
+					got, err = a.SetGenerationAsAccepted(ctx, to, m)
 				case topology.Copy:
 					got, err = a.Copy(ctx, to, m)
 				case topology.Commit:
-					got, err = a.Commit(ctx, to, m)
+					got, err = a.SetAsCommitted(ctx, to, m)
 				case topology.FetchDecisions:
-					got, err = a.FetchDecisions(ctx, to, m)
+					got, err = a.GetGenerations(ctx, to, m)
 				case topology.Digest:
 					got, err = a.Digest(ctx, to, m)
 				case topology.StepDown:
 					got, err = topology.Acknowledged{}, a.StepDown(ctx, to, m)
 				case topology.SplitStart:
-					got, err = topology.Acknowledged{}, a.SplitStart(ctx, to, m)
+					got, err = topology.Acknowledged{}, a.RangeSplitStart(ctx, to, m)
 				}
 				if err != nil || !reflect.DeepEqual(got, tc.want) {
 					t.Errorf("answer %+v, %v\nwant   %+v", got, err, tc.want)
@@ -104,11 +102,8 @@ func TestPublishedFields(t *testing.T) {
 	g, tx := someGeneration(2), uuid.New()
 	tok := token.Token(5)
 	for want, v := range map[string]any{
-		"gen gen2 tx":                GenerationProposeMessage{Generation: &g, ExpectedTx: &tx},
-		"tx token1 token2 origin":    GenerationCommitMessage{Token2: &tok},
-		"groups origin":              ConsumerGroupInfoMessage{},
-		"id group topics onNewGroup": ConsumerRegisterMessage{},
-		"fileNames":                  TopicFileStructureMessage{},
+		"gen gen2 tx":             GenerationProposeMessage{Generation: &g, ExpectedTx: &tx},
+		"tx token1 token2 origin": GenerationCommitMessage{Token2: &tok},
 	} {
 		b, err := json.Marshal(v)
 		if err != nil {
@@ -156,7 +151,7 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 	if _, err := nodes[0].Call(t.Context(), 1, "no spaces", nil); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("a wrong name: %v", err)
 	}
-	if _, err := nodes[0].Propose(t.Context(), 1, topology.Propose{Closing: make([]topology.Generation, 1)}); !errors.Is(err, topology.ErrUnavailable) {
+	if _, err := nodes[0].SetGenerationAsProposed(t.Context(), 1, topology.Propose{Closing: make([]topology.Generation, 1)}); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("without an owner: %v", err)
 	}
 }
@@ -236,17 +231,6 @@ func TestForward(t *testing.T) {
 	if got.Header.Get(ForwardedHeader) != "0" || got.Header.Get("Idempotency-Key") != "7" || got.Header.Get("Connection") != "" || got.Header.Get(timeoutHeader) != "" {
 		t.Errorf("headers %v", got.Header)
 	}
-	// SendToLeader is that door for produce.
-	info := topology.ReplicationInfo{Generation: topology.Generation{Leader: 1}}
-	resp, err = nodes[0].SendToLeader(t.Context(), info, "a b", url.Values{"key": {"k"}}, 2, "text/plain", strings.NewReader("xy"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = resp.Body.Close()
-	got = <-seen
-	if got.Method != "POST" || got.RequestURI != "/v1/topic/a%20b/messages?key=k" || got.Header.Get("Content-Type") != "text/plain" || got.ContentLength != 2 {
-		t.Errorf("rerouted %s %s %v", got.Method, got.RequestURI, got.Header)
-	}
 	nodes[1].stop()
 	eventually(t, "down", func() bool { return !nodes[0].IsHostUp(1) })
 	if _, err := nodes[0].Forward(t.Context(), 1, r); !errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrOutcomeUnknown) {
@@ -271,156 +255,5 @@ func TestForwardToAPeerThatGoes(t *testing.T) {
 	_, err := nodes[0].Forward(t.Context(), 1, httptest.NewRequest("POST", "/v1/x", strings.NewReader("body")))
 	if !errors.Is(err, topology.ErrOutcomeUnknown) {
 		t.Errorf("outcome %v", err)
-	}
-}
-
-type rerouted struct{ got chan string }
-
-func (r rerouted) OnReroutedMessage(topic string, q url.Values, length int64, contentType string, body io.ReadCloser) error {
-	b, err := io.ReadAll(body)
-	r.got <- fmt.Sprint(topic, q, length, contentType, string(b))
-	if topic == "full" {
-		return topology.ErrDiskFull
-	}
-	return err
-}
-
-func TestReroutingListener(t *testing.T) {
-	w := newWorld(t, 2)
-	l := rerouted{make(chan string, 1)}
-	nodes := w.startAll(setup{before: func(g *gossiper) { g.RegisterReroutedMessageListener(l) }})
-	info := topology.ReplicationInfo{Generation: topology.Generation{Leader: 1}}
-	for topic, status := range map[string]int{"t": 200, "full": 507} {
-		resp, err := nodes[0].SendToLeader(t.Context(), info, topic, url.Values{"key": {"k"}}, 2, "text/plain", strings.NewReader("xy"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = resp.Body.Close()
-		if got := <-l.got; got != topic+"map[key:[k]] 2text/plainxy" || resp.StatusCode != status {
-			t.Errorf("%q with status %d", got, resp.StatusCode)
-		}
-	}
-}
-
-type consumers struct{ heard []string }
-
-func (c *consumers) note(what ...any) { c.heard = append(c.heard, fmt.Sprint(what...)) }
-func (c *consumers) OnConsumerInfoFromPeer(o topology.Ordinal, g []topology.ConsumerGroup) {
-	c.note("info ", o, g)
-}
-func (c *consumers) OnOffsetFromPeer(kv *topology.OffsetStoreKeyValue) {
-	c.note("offset ", kv.Group, kv.Offset)
-}
-func (c *consumers) OnRegisterFromPeer(id, group string, topics []string, p topology.OffsetResetPolicy) error {
-	c.note("register ", id, group, topics, p)
-	return nil
-}
-func (c *consumers) OnCommitFromPeer(id string) error {
-	c.note("commit ", id)
-	return topology.ErrConflict
-}
-func (c *consumers) OnUnregisterFromPeer(id string) error {
-	c.note("unregister ", id)
-	return nil
-}
-
-func TestConsumerMessages(t *testing.T) {
-	w := newWorld(t, 2)
-	nodes := w.startAll(setup{})
-	a, ctx := nodes[0], t.Context()
-	if err := a.SendConsumerCommit(ctx, 1, "c"); !errors.Is(err, topology.ErrUnavailable) {
-		t.Errorf("without a listener: %v", err)
-	}
-	c := &consumers{}
-	nodes[1].RegisterConsumerInfoListener(c)
-	err := errors.Join(
-		a.SendConsumerGroups(ctx, 1, []topology.ConsumerGroup{{Name: "g", Members: []topology.ConsumerGroupMember{{ID: "c", Topics: []string{"t"}}}}}),
-		a.SendConsumerRegister(ctx, 1, "c", "g", []string{"t", "u"}, topology.StartFromEarliest),
-		a.SendConsumerUnregister(ctx, 1, "c"),
-		a.SendCommittedOffset(ctx, 1, &topology.OffsetStoreKeyValue{Group: "g", Offset: 9}),
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := a.SendConsumerCommit(ctx, 1, "c"); !errors.Is(err, topology.ErrConflict) {
-		t.Errorf("a commit that is refused: %v", err)
-	}
-	want := []string{"info 0 [{g [{c [t]}]}]", "register cg[t u]1", "unregister c", "offset g9", "commit c"}
-	for i := range c.heard {
-		c.heard[i] = strings.ReplaceAll(c.heard[i], "info 0[", "info 0 [")
-		c.heard[i] = strings.ReplaceAll(c.heard[i], "cg [", "cg[")
-		c.heard[i] = strings.ReplaceAll(c.heard[i], "] 1", "]1")
-		c.heard[i] = strings.ReplaceAll(c.heard[i], "g 9", "g9")
-	}
-	if !slices.Equal(c.heard, want) {
-		t.Errorf("heard %q\nwant  %q", c.heard, want)
-	}
-	if err := a.SendConsumerRegister(ctx, 1, "", "g", nil, 0); !errors.Is(err, topology.ErrInvalid) {
-		t.Errorf("without an id: %v", err)
-	}
-}
-
-type gens struct{ heard []string }
-
-func (g *gens) OnRemoteSetAsProposed(a, b *topology.Generation, tx *uuid.UUID) error {
-	g.heard = append(g.heard, fmt.Sprintf("proposed %d %v %v", a.Version, b == nil, tx))
-	return nil
-}
-
-func (g *gens) OnRemoteSetAsCommitted(a token.Token, b *token.Token, _ uuid.UUID, o topology.Ordinal) error {
-	g.heard = append(g.heard, fmt.Sprintf("committed %d %v by %d", a, b == nil, o))
-	return nil
-}
-
-func (g *gens) OnRemoteRangeSplitStart(o topology.Ordinal) error {
-	g.heard = append(g.heard, fmt.Sprintf("split for %d", o))
-	return topology.ErrConflict
-}
-
-func (g *gens) OnJoinRange(_, _ *topology.TopologyInfo) {}
-
-func TestGenerationMessages(t *testing.T) {
-	w := newWorld(t, 2)
-	one, two, other := someGeneration(1), someGeneration(2), someGeneration(1)
-	other.Range = token.Range{Start: 9, End: -7}
-	one.Status, two.Status, other.Status = topology.StatusCommitted, topology.StatusCommitted, topology.StatusCommitted
-	accepted := someGeneration(3)
-	l := &gens{}
-	nodes := w.startAll(setup{before: func(g *gossiper) {
-		g.SetGenerations(func() []topology.Generation { return []topology.Generation{one, two, accepted, other} })
-		g.RegisterGenListener(l)
-	}})
-	a, ctx := nodes[0], t.Context()
-	res := a.GetGenerations(ctx, 1, -7)
-	// Version 3 names version 2 as its parent but is not committed yet: version 2 is active.
-	if res.Error != nil || res.Proposed == nil || res.Proposed.Version != 3 || res.Committed == nil || res.Committed.Version != 2 {
-		t.Errorf("generations %+v", res)
-	}
-	if covered, err := a.IsTokenRangeCovered(ctx, 1, 20); !covered || err != nil {
-		t.Errorf("20 is covered: %v, %v", covered, err)
-	}
-	if covered, err := a.IsTokenRangeCovered(ctx, 1, 9); covered || err != nil {
-		t.Errorf("9 starts a range, covered: %v, %v", covered, err)
-	}
-	if has, err := a.HasTokenHistoryForToken(ctx, 1, -7, 3); !has || err != nil {
-		t.Errorf("history of -7: %v, %v", has, err)
-	}
-	if has, err := a.HasTokenHistoryForToken(ctx, 1, -7, 5); has || err != nil {
-		t.Errorf("history of -7 with 5 brokers: %v, %v", has, err)
-	}
-	if g, err := a.ReadTokenHistory(ctx, 1, 9, 0); err != nil || g == nil || g.Tx != other.Tx {
-		t.Errorf("history of 9: %+v, %v", g, err)
-	}
-	if err := a.SetGenerationAsProposed(ctx, 1, &two, nil, nil); err != nil {
-		t.Error(err)
-	}
-	if err := a.SetAsCommitted(ctx, 1, -7, nil, two.Tx); err != nil {
-		t.Error(err)
-	}
-	if err := a.RangeSplitStart(ctx, 1); !errors.Is(err, topology.ErrConflict) {
-		t.Error(err)
-	}
-	if want := []string{"proposed 2 true <nil>", "committed -7 true by 0", "split for 0"}; !slices.Equal(l.heard, want) {
-		t.Errorf("heard %q", l.heard)
 	}
 }

@@ -38,19 +38,11 @@ func (c *changing) set(hosts []string) {
 	c.hosts = hosts
 }
 
-type joins struct {
-	gens
-	joined chan int
-}
-
-func (j *joins) OnJoinRange(was, is *topology.TopologyInfo) { j.joined <- was.Size*10 + is.Size }
-
 // A broker that joins the list is dialed. One that leaves it is spoken to as long as it is there (O10), and then forgotten.
 func TestTheListOfBrokersChanges(t *testing.T) {
 	w := newWorld(t, 3)
 	d := &changing{hosts: w.hosts[:2]}
-	j := &joins{joined: make(chan int, 10)}
-	a := w.start(0, setup{disc: d, before: func(g *gossiper) { g.RegisterGenListener(j) }})
+	a := w.start(0, setup{disc: d})
 	b := w.start(1, setup{})
 	w.together(a)
 	c := w.start(2, setup{})
@@ -58,20 +50,11 @@ func TestTheListOfBrokersChanges(t *testing.T) {
 	eventually(t, "the new broker", func() bool { return a.IsHostUp(2) })
 	w.together(a, b, c)
 	d.set(w.hosts[:2])
-	select {
-	case got := <-j.joined:
-		if got != 32 {
-			t.Errorf("join from and to %d", got)
-		}
-	case <-time.After(patience):
-		t.Fatal("nobody was told to join ranges")
-	}
+	a.follow()
 	if !a.IsHostUp(2) {
 		t.Error("the leaver is down while it is there")
 	}
-	if err := a.WaitForPeersUp(t.Context()); err != nil {
-		t.Error(err)
-	}
+	w.together(a)
 	c.stop()
 	eventually(t, "the end of the link", func() bool { return a.link(2) == nil })
 }

@@ -2,7 +2,7 @@
 // nothing.
 //
 // Two ports. The gossip port speaks cleartext HTTP/2: the steps of ownership (docs/design.md, section 3), small calls of
-// other packages by name, messages about consumers, and whole client requests that are sent on to another broker. The data
+// other packages by name, and whole client requests that are sent on to another broker. The data
 // port carries binary frames: replication, forwarded batches and parts of logs, one connection per purpose, so that none
 // holds up another.
 //

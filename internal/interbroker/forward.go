@@ -27,10 +27,7 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 	if raw := r.URL.RawPath; raw != "" {
 		u.RawPath = pathForward + raw
 	}
-	return g.sendOn(ctx, to, "forward", r, u)
-}
-
-func (g *gossiper) sendOn(ctx context.Context, to topology.Ordinal, name string, r *http.Request, u *url.URL) (*http.Response, error) {
+	const name = "forward"
 	ctx, cancel := context.WithTimeout(ctx, g.opt.ForwardTimeout)
 	began := time.Now()
 	fail := func(result string, err error) (*http.Response, error) {
@@ -91,17 +88,13 @@ func (g *gossiper) serveForward(w http.ResponseWriter, r *http.Request) {
 	u := *r.URL
 	u.Path = strings.TrimPrefix(u.Path, pathForward)
 	u.RawPath = strings.TrimPrefix(u.RawPath, pathForward)
-	g.serveFor(w, r, &u)
-}
-
-func (g *gossiper) serveFor(w http.ResponseWriter, r *http.Request, u *url.URL) {
 	in, ok := r.Context().Value(inboundKey{}).(*inbound)
 	if !ok {
 		panic("interbroker: a request without its connection")
 	}
 	from, _ := in.from()
 	out := r.Clone(r.Context())
-	out.URL = u
+	out.URL = &u
 	out.RequestURI = u.RequestURI()
 	out.Header.Del(timeoutHeader)
 	out.Header.Set(ForwardedHeader, strconv.Itoa(int(from.Ordinal)))
@@ -128,47 +121,6 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Flush sends what is written so far.
 func (w *statusWriter) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
-
-// SendToLeader sends a produce request to the leader of a generation.
-func (g *gossiper) SendToLeader(ctx context.Context, to topology.ReplicationInfo, topic string, query url.Values,
-	contentLength int64, contentType string, body io.Reader,
-) (*http.Response, error) {
-	u := &url.URL{Scheme: "http", Host: "peer", Path: pathReroute + topic, RawPath: pathReroute + url.PathEscape(topic), RawQuery: query.Encode()}
-	r := &http.Request{Method: http.MethodPost, Header: http.Header{}, ContentLength: contentLength}
-	if contentType != "" {
-		r.Header.Set("Content-Type", contentType)
-	}
-	if body != nil {
-		r.Body = io.NopCloser(body)
-	}
-	return g.sendOn(ctx, to.Generation.Leader, "reroute", r, u)
-}
-
-// serveReroute answers SendToLeader: by the handler of forwards, as a produce request, or else by the listeners.
-func (g *gossiper) serveReroute(w http.ResponseWriter, r *http.Request) {
-	topic := strings.TrimPrefix(r.URL.Path, pathReroute)
-	if g.forward != nil {
-		u := *r.URL
-		u.Path = "/v1/topic/" + topic + "/messages"
-		u.RawPath = "/v1/topic/" + url.PathEscape(topic) + "/messages"
-		g.serveFor(w, r, &u)
-		return
-	}
-	listeners := listenersOf(g, &g.reroutes)
-	if len(listeners) == 0 {
-		g.metrics.request("reroute", http.StatusServiceUnavailable)
-		writeError(w, fmt.Errorf("nobody takes records here yet: %w", topology.ErrUnavailable))
-		return
-	}
-	if err := listeners[0].OnReroutedMessage(topic, r.URL.Query(), r.ContentLength, r.Header.Get("Content-Type"), r.Body); err != nil {
-		_, status := codeOf(err)
-		g.metrics.request("reroute", status)
-		writeError(w, err)
-		return
-	}
-	g.metrics.request("reroute", http.StatusOK)
-	w.WriteHeader(http.StatusOK)
-}
 
 // ForwardedBy tells which broker sent a request on.
 func ForwardedBy(r *http.Request) (topology.Ordinal, bool) {

@@ -2,6 +2,7 @@ package interbroker
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -126,16 +127,12 @@ func FuzzPropose(f *testing.F) {
 	}
 	f.Add([]byte(`{"gen2":{},"ballot":{},"closing":[{}]}`))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		req, m, err := decodePropose(in)
+		req, err := decodePropose(in)
 		if err != nil {
 			return
 		}
+		var m GenerationProposeMessage
 		switch r := req.(type) {
-		case nil:
-			if m.Generation == nil {
-				t.Fatal("listeners would be given no generation")
-			}
-			return
 		case topology.Propose:
 			m, err = proposeMessage(r)
 		case topology.Accept:
@@ -148,7 +145,7 @@ func FuzzPropose(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, _, err := decodePropose(b)
+		again, err := decodePropose(b)
 		if err != nil || reflect.TypeOf(again) != reflect.TypeOf(req) {
 			t.Fatalf("%+v is decoded again as %+v, %v", req, again, err)
 		}
@@ -164,14 +161,12 @@ func FuzzMessages(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	w := &gossiper{consumers: []ConsumerInfoListener{&consumers{}}, gens: []GenListener{&gens{}}}
+	w := &gossiper{ownership: func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil }}
 	w.self = func() topology.BrokerInfo { return topology.BrokerInfo{} }
-	w.generations = func() []topology.Generation { return []topology.Generation{someGeneration(1)} }
 	f.Fuzz(func(t *testing.T, in []byte) {
-		w.consumers[0], w.gens[0] = &consumers{}, &gens{}
 		for _, fn := range []answerer{
-			w.serveCommit, w.serveGroups, w.serveRegister, w.serveConsumerCommit, w.serveUnregister, w.serveOffset, w.serveUp,
-			w.serveGenerations, step[topology.Copy](w), step[topology.FetchDecisions](w), step[topology.Digest](w), step[topology.StepDown](w), step[topology.SplitStart](w),
+			w.serveCommit, w.serveUp,
+			step[topology.Copy](w), step[topology.FetchDecisions](w), step[topology.Digest](w), step[topology.StepDown](w), step[topology.SplitStart](w),
 		} {
 			answer, err := fn(t.Context(), topology.BrokerInfo{Ordinal: 1}, in)
 			if err != nil {

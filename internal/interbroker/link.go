@@ -197,7 +197,7 @@ func (l *link) serve(s *session) (next *session) {
 	l.set(s)
 	l.g.cutOthers(s.info)
 	l.g.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
-	for _, x := range listenersOf(l.g, &l.g.states) {
+	for _, x := range l.g.stateListeners() {
 		x.OnHostUp(s.info)
 	}
 	run := s.info // another session may take the place of s before a dialer has begun
@@ -232,7 +232,7 @@ func (l *link) serve(s *session) (next *session) {
 	if l.g.ctx.Err() == nil {
 		l.g.metrics.down(reason)
 		l.g.log.Warn().Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")
-		for _, x := range listenersOf(l.g, &l.g.states) {
+		for _, x := range l.g.stateListeners() {
 			x.OnHostDown(info)
 		}
 	}
@@ -249,7 +249,6 @@ func (l *link) set(s *session) {
 	}
 	l.mu.Unlock()
 	l.g.metrics.peer(l.to, s != nil)
-	l.g.noteChange()
 }
 
 // watch pings until the peer is down, and tells why.

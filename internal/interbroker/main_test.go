@@ -160,13 +160,12 @@ func (w *world) startAll(s setup) []*node {
 	return nodes
 }
 
+// together waits until each node sees all brokers of its list as up.
 func (w *world) together(nodes ...*node) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
 	for _, n := range nodes {
-		if err := n.WaitForPeersUp(ctx); err != nil {
-			w.t.Fatal(err)
+		for o := range topology.Ordinal(n.disc.Cluster().Size()) {
+			eventually(w.t, "a peer to come up", func() bool { return n.IsHostUp(o) })
 		}
 	}
 }

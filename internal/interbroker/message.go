@@ -9,38 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ConsumerGroupInfoMessage is the snapshot of the consumers of one broker.
-type ConsumerGroupInfoMessage struct {
-	Groups []topology.ConsumerGroup `json:"groups"`
-	Origin topology.Ordinal         `json:"origin"` // the ordinal of the sender
-}
-
-// ConsumerRegisterMessage registers a consumer.
-type ConsumerRegisterMessage struct {
-	Id         string                     `json:"id"` //nolint:revive // the published name
-	Group      string                     `json:"group"`
-	Topics     []string                   `json:"topics"`
-	OnNewGroup topology.OffsetResetPolicy `json:"onNewGroup"`
-}
-
-// consumerMessage commits for, or unregisters, a consumer.
-type consumerMessage struct {
-	ID string `json:"id"`
-}
-
-// GenReadResult is what a peer knows of the generations of a token.
-type GenReadResult struct {
-	Committed *topology.Generation
-	Proposed  *topology.Generation
-	Error     error
-}
-
-// genReadMessage is GenReadResult on the wire.
-type genReadMessage struct {
-	Committed *topology.Generation `json:"committed,omitempty"`
-	Proposed  *topology.Generation `json:"proposed,omitempty"`
-}
-
 // GenerationProposeMessage carries both steps of a proposer: a Propose where the generations have the status proposed (O1),
 // an Accept with a decision where they are accepted (O2). It is possible to set two generations in one transaction.
 type GenerationProposeMessage struct {
@@ -48,8 +16,8 @@ type GenerationProposeMessage struct {
 	Generation2 *topology.Generation `json:"gen2"`
 	ExpectedTx  *uuid.UUID           `json:"tx,omitempty"`
 
-	More     []topology.Generation `json:"more,omitempty"`    // further ones: genesis sets all of the ring (O11)
-	Closing  []topology.Generation `json:"closing,omitempty"` // empty: for GenListeners only
+	More     []topology.Generation `json:"more,omitempty"` // further ones: genesis sets all of the ring (O11)
+	Closing  []topology.Generation `json:"closing,omitempty"`
 	Ballot   *topology.Ballot      `json:"ballot,omitempty"`
 	Size     int                   `json:"size,omitempty"`
 	Epoch    int64                 `json:"epoch,omitempty"`
@@ -63,18 +31,7 @@ type GenerationCommitMessage struct {
 	Token2 *token.Token     `json:"token2,omitempty"`
 	Origin topology.Ordinal `json:"origin"` // the ordinal of the originator of the transaction
 
-	Decision *topology.Decision `json:"decision,omitempty"` // absent: for GenListeners only
-}
-
-// TopicFileStructureMessage tells what a broker holds of a log: its contiguous parts, each named by its first offset as
-// segment files are, and the same in numbers.
-type TopicFileStructureMessage struct {
-	FileNames []string `json:"fileNames"`
-
-	Start         topology.Offset `json:"start"`
-	End           topology.Offset `json:"end"`
-	HighWatermark topology.Offset `json:"highWatermark"`
-	Held          []HeldRange     `json:"held,omitempty"` // ascending
+	Decision *topology.Decision `json:"decision,omitempty"`
 }
 
 // HeldRange are the records [From, To) of a log.

@@ -36,16 +36,15 @@ type gossiper struct {
 
 	// Set before connections are accepted or opened, and not changed after.
 
-	self        func() topology.BrokerInfo
-	admit       func(topology.BrokerInfo) error
-	digest      func() topology.Digest
-	generations func() []topology.Generation
-	ownership   OwnershipHandler
-	calls       map[string]CallHandler
-	forward     http.Handler
-	goodbye     func(topology.BrokerInfo)
-	onRefused   func(by topology.Ordinal, reason, detail string)
-	doors       [purposes + 1]dataDoor
+	self      func() topology.BrokerInfo
+	admit     func(topology.BrokerInfo) error
+	digest    func() topology.Digest
+	ownership GenListener
+	calls     map[string]CallHandler
+	forward   http.Handler
+	rerouter  *rerouter
+	onRefused func(by topology.Ordinal, reason, detail string)
+	doors     [purposes + 1]dataDoor
 
 	ctx    context.Context // of all that is started; ends with Close
 	cancel context.CancelFunc
@@ -65,13 +64,9 @@ type gossiper struct {
 	inbound     map[*inbound]struct{}      // under mu: accepted on the gossip port
 	accepted    map[acceptedKey]*dataConn  // under mu: accepted on the data port
 	refusals    map[refusalKey]time.Time   // under mu: when logged last
-	changed     chan struct{}              // under mu: closed and replaced when a peer comes up or goes down
 	lastInbound uint64                     // under mu
 	size        int                        // under mu: of the cluster when last looked at
 	states      []PeerStateListener        // under mu
-	gens        []GenListener              // under mu
-	consumers   []ConsumerInfoListener     // under mu
-	reroutes    []ReroutingListener        // under mu
 }
 
 // NewGossiper makes a Gossiper for the broker that discoverer says this is. It binds and starts nothing. datalog may be nil
@@ -97,7 +92,7 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 		log:   opt.Logger.With().Str("component", "interbroker").Logger(),
 		calls: map[string]CallHandler{}, links: map[topology.Ordinal]*link{}, conns: map[net.Conn]struct{}{},
 		inbound: map[*inbound]struct{}{}, accepted: map[acceptedKey]*dataConn{}, refusals: map[refusalKey]time.Time{},
-		changed: make(chan struct{}), large: make(chan struct{}, maxLarge),
+		large: make(chan struct{}, maxLarge),
 	}
 	g.metrics = newMetrics(opt.Registerer)
 	g.self = defaultSelf(discoverer, localDb)
@@ -139,12 +134,8 @@ func (g *gossiper) Init() error {
 func (g *gossiper) SetSelf(self func() topology.BrokerInfo)            { g.self = self }
 func (g *gossiper) SetAdmission(admit func(topology.BrokerInfo) error) { g.admit = admit }
 func (g *gossiper) SetDigest(digest func() topology.Digest)            { g.digest = digest }
-func (g *gossiper) SetGenerations(generations func() []topology.Generation) {
-	g.generations = generations
-}
-func (g *gossiper) HandleOwnership(h OwnershipHandler)         { g.ownership = h }
-func (g *gossiper) HandleForward(h http.Handler)               { g.forward = h }
-func (g *gossiper) HandleGoodbye(fn func(topology.BrokerInfo)) { g.goodbye = fn }
+func (g *gossiper) RegisterGenListener(h GenListener)                  { g.ownership = h }
+func (g *gossiper) HandleForward(h http.Handler)                       { g.forward = h }
 
 // HandleRefused sets who is told when a peer refuses this broker.
 func (g *gossiper) HandleRefused(fn func(by topology.Ordinal, reason, detail string)) {
@@ -182,29 +173,10 @@ func (g *gossiper) RegisterHostUpDownListener(l PeerStateListener) {
 	g.states = append(g.states, l)
 }
 
-func (g *gossiper) RegisterGenListener(l GenListener) {
+func (g *gossiper) stateListeners() []PeerStateListener {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.gens = append(g.gens, l)
-}
-
-func (g *gossiper) RegisterConsumerInfoListener(l ConsumerInfoListener) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.consumers = append(g.consumers, l)
-}
-
-func (g *gossiper) RegisterReroutedMessageListener(l ReroutingListener) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.reroutes = append(g.reroutes, l)
-}
-
-// listenersOf copies a list of listeners.
-func listenersOf[T any](g *gossiper, list *[]T) []T {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.Clone(*list)
+	return slices.Clone(g.states)
 }
 
 // followInterval is how often the list of brokers is looked at.
@@ -247,15 +219,7 @@ func (g *gossiper) follow() {
 	for o := range topology.Ordinal(most) {
 		g.begin(o)
 	}
-	gens := slices.Clone(g.gens)
 	g.mu.Unlock()
-	if c.Size() < before {
-		was := &topology.TopologyInfo{Size: before, Self: g.me}
-		is := &topology.TopologyInfo{Size: c.Size(), Epoch: c.Epoch, Self: g.me}
-		for _, l := range gens {
-			l.OnJoinRange(was, is)
-		}
-	}
 }
 
 // begin starts the link to a broker, unless there is one. g.mu is held.
@@ -307,39 +271,6 @@ func (g *gossiper) peersUp() []topology.Ordinal {
 	}
 	slices.Sort(up)
 	return up
-}
-
-// WaitForPeersUp waits until all brokers of the list are up.
-func (g *gossiper) WaitForPeersUp(ctx context.Context) error {
-	for {
-		g.mu.Lock()
-		changed := g.changed
-		g.mu.Unlock()
-		missing := 0
-		for i := range g.disc.Cluster().Hosts {
-			if !g.IsHostUp(topology.Ordinal(i)) {
-				missing++
-			}
-		}
-		if missing == 0 {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for peers: %d are not up: %w", missing, ctx.Err())
-		case <-g.ctx.Done():
-			return fmt.Errorf("wait for peers: %w", topology.ErrShuttingDown)
-		}
-	}
-}
-
-// noteChange wakes those who wait for peers.
-func (g *gossiper) noteChange() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	close(g.changed)
-	g.changed = make(chan struct{})
 }
 
 // Close cuts all connections and waits until everything that was started has ended.

@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 
-	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -47,7 +44,7 @@ func (g *gossiper) owner(ctx context.Context, from topology.Ordinal, req any) (a
 	return g.ownership(ctx, from, req)
 }
 
-func (g *gossiper) Propose(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error) {
+func (g *gossiper) SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error) {
 	m, err := proposeMessage(p)
 	if err != nil {
 		return topology.Promise{}, err
@@ -55,7 +52,7 @@ func (g *gossiper) Propose(ctx context.Context, to topology.Ordinal, p topology.
 	return ask[topology.Promise](ctx, g, to, "propose", p, m)
 }
 
-func (g *gossiper) Accept(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error) {
+func (g *gossiper) SetGenerationAsAccepted(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error) {
 	return ask[topology.Accepted](ctx, g, to, "propose", a, acceptMessage(a))
 }
 
@@ -63,11 +60,11 @@ func (g *gossiper) Copy(ctx context.Context, to topology.Ordinal, c topology.Cop
 	return ask[topology.Copied](ctx, g, to, "copy", c, c)
 }
 
-func (g *gossiper) Commit(ctx context.Context, to topology.Ordinal, c topology.Commit) (topology.Committed, error) {
+func (g *gossiper) SetAsCommitted(ctx context.Context, to topology.Ordinal, c topology.Commit) (topology.Committed, error) {
 	return ask[topology.Committed](ctx, g, to, "commit", c, commitMessage(c, g.me))
 }
 
-func (g *gossiper) FetchDecisions(ctx context.Context, to topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error) {
+func (g *gossiper) GetGenerations(ctx context.Context, to topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error) {
 	return ask[topology.Decisions](ctx, g, to, "fetch-decisions", f, f)
 }
 
@@ -76,7 +73,7 @@ func (g *gossiper) StepDown(ctx context.Context, to topology.Ordinal, s topology
 	return err
 }
 
-func (g *gossiper) SplitStart(ctx context.Context, to topology.Ordinal, s topology.SplitStart) error {
+func (g *gossiper) RangeSplitStart(ctx context.Context, to topology.Ordinal, s topology.SplitStart) error {
 	_, err := ask[topology.Acknowledged](ctx, g, to, "split-start", s, s)
 	return err
 }
@@ -107,99 +104,41 @@ func decode(body []byte, v any) error {
 	return nil
 }
 
-// servePropose answers both steps of a proposer, and proposals for listeners.
+// servePropose handles both phases of a proposal, which share one route.
 func (g *gossiper) servePropose(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
-	req, m, err := decodePropose(body)
+	req, err := decodePropose(body)
 	if err != nil {
 		return nil, err
-	}
-	if req == nil {
-		var errs []error
-		for _, l := range listenersOf(g, &g.gens) {
-			errs = append(errs, l.OnRemoteSetAsProposed(m.Generation, m.Generation2, m.ExpectedTx))
-		}
-		return struct{}{}, errors.Join(errs...)
 	}
 	return g.owner(ctx, from.Ordinal, req)
 }
 
-// decodePropose reads the message of a proposer: req is a topology.Propose, an Accept, or nil when it is for listeners.
-func decodePropose(body []byte) (req any, m GenerationProposeMessage, err error) {
+// decodePropose returns a topology.Propose or a topology.Accept.
+func decodePropose(body []byte) (any, error) {
+	var m GenerationProposeMessage
 	if err := decode(body, &m); err != nil {
-		return nil, m, err
+		return nil, err
 	}
-	switch {
-	case m.Decision != nil:
-		req, err = m.accept()
-	case m.Ballot != nil || len(m.Closing) > 0:
-		req, err = m.propose()
-	case m.Generation == nil:
-		err = fmt.Errorf("%w: a proposal without a generation", errMessage)
+	if m.Decision != nil {
+		return m.accept()
 	}
-	if err != nil {
-		return nil, m, err
-	}
-	return req, m, nil
+	return m.propose()
 }
 
-// serveCommit answers Commit and SetAsCommitted.
 func (g *gossiper) serveCommit(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 	var m GenerationCommitMessage
 	if err := decode(body, &m); err != nil {
 		return nil, err
 	}
-	var answer any = struct{}{}
-	if m.Decision != nil {
-		var err error
-		if answer, err = g.owner(ctx, from.Ordinal, topology.Commit{Decision: *m.Decision}); err != nil {
-			return nil, err
-		}
+	if m.Decision == nil {
+		return nil, fmt.Errorf("%w: commit without a decision", errMessage)
 	}
-	var errs []error
-	for _, l := range listenersOf(g, &g.gens) {
-		errs = append(errs, l.OnRemoteSetAsCommitted(m.Token1, m.Token2, m.Tx, m.Origin))
-	}
-	return answer, errors.Join(errs...)
-}
-
-func (g *gossiper) SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, newGen, newGen2 *topology.Generation, expectedTx *uuid.UUID) error {
-	body, err := json.Marshal(GenerationProposeMessage{Generation: newGen, Generation2: newGen2, ExpectedTx: expectedTx})
-	if err != nil {
-		return err
-	}
-	_, err = g.post(ctx, to, "propose", pathOwnership+"propose", body, maxDecision)
-	return err
-}
-
-func (g *gossiper) SetAsCommitted(ctx context.Context, to topology.Ordinal, token1 token.Token, token2 *token.Token, tx uuid.UUID) error {
-	body, err := json.Marshal(GenerationCommitMessage{Tx: tx, Token1: token1, Token2: token2, Origin: g.me})
-	if err != nil {
-		return err
-	}
-	_, err = g.post(ctx, to, "commit", pathOwnership+"commit", body, maxDecision)
-	return err
+	return g.owner(ctx, from.Ordinal, topology.Commit{Decision: *m.Decision})
 }
 
 // originMessage says who asks.
 type originMessage struct {
 	Origin topology.Ordinal `json:"origin"`
-}
-
-func (g *gossiper) RangeSplitStart(ctx context.Context, to topology.Ordinal) error {
-	_, err := send[struct{}](ctx, g, to, "split", pathSplit, originMessage{g.me})
-	return err
-}
-
-func (g *gossiper) serveSplit(_ context.Context, from topology.BrokerInfo, _ []byte) (any, error) {
-	listeners := listenersOf(g, &g.gens)
-	if len(listeners) == 0 {
-		return nil, fmt.Errorf("nobody splits ranges here: %w", topology.ErrUnavailable)
-	}
-	var errs []error
-	for _, l := range listeners {
-		errs = append(errs, l.OnRemoteRangeSplitStart(from.Ordinal))
-	}
-	return struct{}{}, errors.Join(errs...)
 }
 
 // send is a call with JSON in both directions.

@@ -27,13 +27,12 @@ func TestThePage(t *testing.T) {
 			}
 		}
 	}
-	for _, path := range []string{pathUp, pathGoodbye, pathHistory, pathSplit, pathOwnership + "propose", pathOwnership + "copy", pathOwnership + "commit",
-		pathOwnership + "fetch-decisions", pathOwnership + "step-down", pathOwnership + "split-start", pathOwnership + "digest", pathConsumers + "groups", pathConsumers + "register",
-		pathConsumers + "commit", pathConsumers + "unregister", pathConsumers + "offset"} {
+	for _, path := range []string{pathUp, pathGoodbye, pathOwnership + "propose", pathOwnership + "copy", pathOwnership + "commit",
+		pathOwnership + "fetch-decisions", pathOwnership + "step-down", pathOwnership + "split-start", pathOwnership + "digest"} {
 		want("path", strings.TrimPrefix(path, pathPrefix))
 	}
 	want("path", strings.TrimPrefix(pathCall, pathPrefix)+"<name>", strings.TrimPrefix(pathForward, pathPrefix)+"/<path of the client>",
-		strings.TrimPrefix(pathReroute, pathPrefix)+"<topic>", "POST "+pathHello)
+		"POST "+pathHello)
 	want("reason", reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonCrowd)
 	want("header", timeoutHeader, ForwardedHeader)
 	want("magic", dataMagic)
@@ -49,8 +48,8 @@ func TestThePage(t *testing.T) {
 	}
 	for _, v := range []any{hello{}, GenerationProposeMessage{}, GenerationCommitMessage{}, topology.Promise{}, topology.Accepted{}, topology.Copy{},
 		topology.Copied{}, topology.Committed{}, topology.FetchDecisions{}, topology.Decisions{}, topology.StepDown{}, topology.SplitStart{}, topology.Digest{}, upMessage{},
-		originMessage{}, historyRequest{}, historyAnswer{}, ConsumerGroupInfoMessage{}, ConsumerRegisterMessage{}, consumerMessage{},
-		topology.OffsetStoreKeyValue{}, topology.LogState{}, topology.Piece{}, streamRequest{}, streamHead{}, TopicFileStructureMessage{}, HeldRange{}} {
+		originMessage{},
+		topology.LogState{}, topology.Piece{}, streamRequest{}, streamHead{}, HeldRange{}} {
 		want("field of "+reflect.TypeOf(v).String(), fields(reflect.TypeOf(v))...)
 	}
 	for _, number := range []string{fmt.Sprintf("at most %d MiB", maxHello>>20), fmt.Sprintf("at most %d KiB", maxDataHello>>10),

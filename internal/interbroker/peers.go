@@ -40,11 +40,6 @@ func (g *gossiper) ReadBrokerIsUp(ctx context.Context, to, about topology.Ordina
 	return a.Up, err
 }
 
-// AskUp is ReadBrokerIsUp.
-func (g *gossiper) AskUp(ctx context.Context, to, about topology.Ordinal) (bool, error) {
-	return g.ReadBrokerIsUp(ctx, to, about)
-}
-
 func (g *gossiper) serveUp(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 	var q upMessage
 	if err := decode(body, &q); err != nil {
@@ -76,10 +71,7 @@ func (g *gossiper) SendGoodbye(ctx context.Context) {
 
 func (g *gossiper) serveGoodbye(_ context.Context, from topology.BrokerInfo, _ []byte) (any, error) {
 	g.log.Info().Int("peer", int(from.Ordinal)).Stringer("run", from.Run).Msg("peer shuts down")
-	if g.goodbye != nil {
-		g.goodbye(from)
-	}
-	for _, l := range listenersOf(g, &g.states) {
+	for _, l := range g.stateListeners() {
 		l.OnHostShuttingDown(from)
 	}
 	return struct{}{}, nil

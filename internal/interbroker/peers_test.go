@@ -37,7 +37,7 @@ func TestPeersComeUpAndTellEachOther(t *testing.T) {
 	}
 	nodes[2].stop()
 	eventually(t, "down at both", func() bool { return !nodes[0].IsHostUp(2) && !nodes[1].IsHostUp(2) })
-	if up, err := nodes[0].AskUp(t.Context(), 1, 2); up || err != nil { // O8
+	if up, err := nodes[0].ReadBrokerIsUp(t.Context(), 1, 2); up || err != nil { // O8
 		t.Errorf("broker 1 sees broker 2 up: %v, %v", up, err)
 	}
 	eventually(t, "the callback", func() bool { return nodes[0].events.has("down", nodes[2]) })
@@ -307,7 +307,7 @@ func TestAnOlderVersionInteroperates(t *testing.T) {
 			got := make(chan topology.Digest, 100)
 			before := func(g *gossiper) {
 				g.SetDigest(func() topology.Digest { return topology.Digest{Open: []topology.GenerationID{{Start: 7, Version: 3}}} })
-				g.HandleOwnership(func(_ context.Context, _ topology.Ordinal, req any) (any, error) {
+				g.RegisterGenListener(func(_ context.Context, _ topology.Ordinal, req any) (any, error) {
 					if d, ok := req.(topology.Digest); ok {
 						got <- d
 						return d, nil
@@ -318,7 +318,7 @@ func TestAnOlderVersionInteroperates(t *testing.T) {
 			a := w.start(0, setup{before: before})
 			b := w.start(1, setup{before: before, options: Options{HighestVersion: tc.version}})
 			w.together(a, b)
-			p, err := b.Propose(t.Context(), 0, topology.Propose{Closing: make([]topology.Generation, 1)})
+			p, err := b.SetGenerationAsProposed(t.Context(), 0, topology.Propose{Closing: make([]topology.Generation, 1)})
 			if err != nil || p.Outcome != topology.OutcomePromised {
 				t.Fatalf("a proposal across versions: %+v, %v", p, err)
 			}
@@ -363,16 +363,6 @@ func TestNothingIsAnsweredBeforeTheHello(t *testing.T) {
 	status, body, err = (&clientConn{cc: cc, nc: c}).exchange(t.Context(), "POST", pathHello, []byte("{"), 1<<20)
 	if err != nil || status != 400 || !strings.Contains(string(body), reasonMalformed) {
 		t.Errorf("a malformed hello: %d %s %v", status, body, err)
-	}
-}
-
-func TestWaitForPeersUpEndsWithItsContext(t *testing.T) {
-	w := newWorld(t, 2)
-	a := w.start(0, setup{})
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := a.WaitForPeersUp(ctx); !errors.Is(err, context.Canceled) {
-		t.Error(err)
 	}
 }
 

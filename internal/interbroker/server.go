@@ -29,12 +29,8 @@ const (
 	pathOwnership = pathPrefix + "ownership/"
 	pathCall      = pathPrefix + "call/"
 	pathForward   = pathPrefix + "forward"
-	pathReroute   = pathPrefix + "reroute/"
 	pathUp        = pathPrefix + "up"
 	pathGoodbye   = pathPrefix + "goodbye"
-	pathConsumers = pathPrefix + "consumers/"
-	pathHistory   = pathPrefix + "generations"
-	pathSplit     = pathPrefix + "split"
 )
 
 // inbound is an accepted connection of the gossip port.
@@ -287,17 +283,8 @@ func (g *gossiper) routes() http.Handler {
 	} {
 		m.Handle(pathOwnership+name, g.serve(name, maxDecision, fn))
 	}
-	for name, fn := range map[string]answerer{
-		"groups": g.serveGroups, "register": g.serveRegister, "commit": g.serveConsumerCommit,
-		"unregister": g.serveUnregister, "offset": g.serveOffset,
-	} {
-		m.Handle(pathConsumers+name, g.serve("consumer-"+name, maxCall, fn))
-	}
 	m.Handle(pathUp, g.serve("up", 1<<10, g.serveUp))
 	m.Handle(pathGoodbye, g.serve("goodbye", 1<<10, g.serveGoodbye))
-	m.Handle(pathHistory, g.serve("generations", 1<<10, g.serveGenerations))
-	m.Handle(pathSplit, g.serve("split", 1<<10, g.serveSplit))
-	m.HandleFunc(pathReroute, g.serveReroute)
 	call := http.HandlerFunc(g.serveCall)
 	forward := http.HandlerFunc(g.serveForward)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

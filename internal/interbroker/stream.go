@@ -41,28 +41,26 @@ type StreamResult struct {
 	HighWatermark topology.Offset
 }
 
-// streamRequest asks for records, or only for what is held.
+// streamRequest asks for records.
 type streamRequest struct {
 	Topic    topology.TopicDataID `json:"topic"`
 	From     topology.Offset      `json:"from"`
 	To       topology.Offset      `json:"to"`
 	MaxBytes int                  `json:"maxBytes"`
-	Files    bool                 `json:"files,omitempty"`
 }
 
 // streamHead tells what comes with it.
 type streamHead struct {
-	Sizes         []int                      `json:"sizes,omitempty"` // of the chunks
-	Next          topology.Offset            `json:"next"`
-	Missing       []HeldRange                `json:"missing,omitempty"`
-	Damaged       []HeldRange                `json:"damaged,omitempty"`
-	Start         topology.Offset            `json:"start"`
-	End           topology.Offset            `json:"end"`
-	HighWatermark topology.Offset            `json:"highWatermark"`
-	Files         *TopicFileStructureMessage `json:"files,omitempty"`
-	OutOfRange    bool                       `json:"outOfRange,omitempty"`
-	Code          string                     `json:"code,omitempty"`
-	Error         string                     `json:"error,omitempty"`
+	Sizes         []int           `json:"sizes,omitempty"` // of the chunks
+	Next          topology.Offset `json:"next"`
+	Missing       []HeldRange     `json:"missing,omitempty"`
+	Damaged       []HeldRange     `json:"damaged,omitempty"`
+	Start         topology.Offset `json:"start"`
+	End           topology.Offset `json:"end"`
+	HighWatermark topology.Offset `json:"highWatermark"`
+	OutOfRange    bool            `json:"outOfRange,omitempty"`
+	Code          string          `json:"code,omitempty"`
+	Error         string          `json:"error,omitempty"`
 }
 
 // streams is the DataHandler of streaming connections: it asks on those that were dialed and answers on the others.
@@ -192,10 +190,6 @@ func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, erro
 	}
 	info := d.Info(q.Topic.Log)
 	head := streamHead{Next: q.From, Start: info.Start, End: info.End, HighWatermark: info.HighWatermark}
-	if q.Files {
-		head.Files = filesOf(d, q.Topic.Log)
-		return head, nil, nil
-	}
 	to := q.To
 	if q.Topic.Generation.Version == 0 {
 		// Who names no generation wants what is decided. Above the high watermark there may be a tail that was decided away

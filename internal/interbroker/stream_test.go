@@ -156,17 +156,6 @@ func TestStreamFile(t *testing.T) {
 	if _, _, err = a.StreamFile(ctx, []topology.Ordinal{1, 2}, topic, 5000, 6000, 1<<20, nil); !errors.As(err, &out) || out.End != 1000 {
 		t.Errorf("past the end: %v", err)
 	}
-	if end, err := a.ReadProducerOffset(ctx, 1, topic); end != 1000 || err != nil {
-		t.Errorf("end %d, %v", end, err)
-	}
-
-	pieces, err := a.MergeTopicFiles(ctx, []topology.Ordinal{1, 2}, topic, 55)
-	piece := func(from, to topology.Offset, source topology.Ordinal) topology.Piece {
-		return topology.Piece{Log: id, Partitions: 12, From: from, To: to, Source: source}
-	}
-	if want := []topology.Piece{piece(55, 60, 1), piece(120, 130, 1), piece(200, 1000, 1)}; err != nil || !reflect.DeepEqual(pieces, want) {
-		t.Errorf("pieces %+v, %v", pieces, err)
-	}
 
 	whole.mu.Lock()
 	whole.err = fmt.Errorf("bytes are written again: %w", topology.ErrUnavailable)

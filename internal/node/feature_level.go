@@ -108,7 +108,7 @@ func (n *node) connectOwnership() {
 		}
 		return n.adoptLevels(peer)
 	})
-	n.gossip.HandleOwnership(func(ctx context.Context, from topology.Ordinal, req any) (any, error) {
+	n.gossip.RegisterGenListener(func(ctx context.Context, from topology.Ordinal, req any) (any, error) {
 		if d, ok := req.(topology.Digest); ok {
 			if err := n.adoptLevels(d.Broker); err != nil {
 				return nil, err

@@ -51,7 +51,6 @@ func (n *node) openListeners() error {
 	for name, h := range n.consumers.Calls() {
 		n.gossip.HandleCall(name, h)
 	}
-	n.gossip.RegisterConsumerInfoListener(n.consumers)
 	client.Handle("GET /v1/brokers", discovery.Handler(n.members, n.discoveryPorts()))
 	client.Handle("GET /status", admin.Status(admin.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
 	produce.Handle("GET /status", admin.Status(admin.StatusProducer, n.cfg.ProducerPort, nil))

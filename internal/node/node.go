@@ -38,7 +38,6 @@ type node struct {
 	db         *localdb.DB
 	store      *data.Store
 	gossip     interbroker.Gossiper
-	forward    *interbroker.Exchange
 	replica    *replication.Runner
 	owner      *ownership.Runner
 	members    discovery.Discoverer

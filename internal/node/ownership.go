@@ -47,7 +47,6 @@ func (n *node) makeOwnership() error {
 	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
 	n.connectOwnership()
 	n.gossip.SetDigest(n.owner.Digest)
-	n.gossip.SetGenerations(n.owner.Generations)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
 		n.rejections.record(by, reason, detail)
 		if reason == interbroker.ReasonAdmission {

@@ -20,7 +20,7 @@ func (n *node) makeGossip() error {
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
 		Logger: n.log, Registerer: n.registry,
 	})
-	n.forward = interbroker.NewExchange(n.gossip, interbroker.Forwarding, forwardingQueue, n.receive)
+	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.receive)
 	return n.gossip.Init()
 }
 
@@ -39,7 +39,7 @@ func (n *node) runGossip(ctx context.Context) error {
 }
 
 // receive accepts records that a peer forwarded to this broker as their leader.
-func (n *node) receive(from topology.Ordinal, frame []byte, answer interbroker.Answer) {
+func (n *node) receive(from topology.Ordinal, frame []byte, answer interbroker.Reply) {
 	err := n.coalescer.Receive(frame, func(reply []byte) { answer([][]byte{reply}, nil) })
 	if err != nil {
 		n.log.Warn().Err(err).Int("peer", int(from)).Msg("dropped a malformed forwarded frame")
@@ -47,10 +47,10 @@ func (n *node) receive(from topology.Ordinal, frame []byte, answer interbroker.A
 }
 
 // forwarder implements producing.Forwarder on the peer data connections.
-type forwarder struct{ e *interbroker.Exchange }
+type forwarder struct{ g interbroker.Gossiper }
 
 func (f forwarder) Forward(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
-	answer, err := f.e.Forward(ctx, to, frame, release)
+	answer, err := f.g.SendToLeader(ctx, to, frame, release)
 	if errors.Is(err, interbroker.ErrNotSent) {
 		err = fmt.Errorf("%w: %w", producing.ErrNotSent, err)
 	}

@@ -20,7 +20,7 @@ func (n *node) makeWriter() error {
 	n.coalescer, err = producing.NewCoalescer(producing.CoalescerConfig{
 		Replicator: n.replica,
 		Router:     cluster{n},
-		Forwarder:  forwarder{n.forward},
+		Forwarder:  forwarder{n.gossip},
 		Self:       n.members.Self(),
 		Size:       n.members.Cluster().Size(),
 		Grows:      n.dynamic != nil,

@@ -149,7 +149,7 @@ func TestO14TwoOfThreeStart(t *testing.T) {
 // silence is a peer that takes calls and never answers.
 type silence struct{ line }
 
-func (silence) AskUp(ctx context.Context, _, _ topology.Ordinal) (bool, error) {
+func (silence) ReadBrokerIsUp(ctx context.Context, _, _ topology.Ordinal) (bool, error) {
 	<-ctx.Done()
 	return false, ctx.Err()
 }

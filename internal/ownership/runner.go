@@ -17,15 +17,15 @@ import (
 
 // Peers asks other brokers. A call ends when the other has answered, ctx has ended, or the other is known to be down.
 type Peers interface {
-	Propose(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error)
-	Accept(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error)
+	SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error)
+	SetGenerationAsAccepted(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error)
 	Copy(ctx context.Context, to topology.Ordinal, c topology.Copy) (topology.Copied, error)
-	Commit(ctx context.Context, to topology.Ordinal, c topology.Commit) (topology.Committed, error)
-	FetchDecisions(ctx context.Context, to topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error)
+	SetAsCommitted(ctx context.Context, to topology.Ordinal, c topology.Commit) (topology.Committed, error)
+	GetGenerations(ctx context.Context, to topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error)
 	StepDown(ctx context.Context, to topology.Ordinal, s topology.StepDown) error
-	SplitStart(ctx context.Context, to topology.Ordinal, s topology.SplitStart) error
+	RangeSplitStart(ctx context.Context, to topology.Ordinal, s topology.SplitStart) error
 	Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error)
-	AskUp(ctx context.Context, to, about topology.Ordinal) (bool, error)
+	ReadBrokerIsUp(ctx context.Context, to, about topology.Ordinal) (bool, error)
 }
 
 // Replication does what a decision means for the logs. The calls queue what they ask for, in order, and do not wait; Seal
@@ -259,23 +259,23 @@ func (r *Runner) ask(ctx context.Context, c Call) (any, error) {
 	peers := r.cfg.Peers
 	switch req := c.Req.(type) {
 	case topology.Propose:
-		return peers.Propose(ctx, c.To, req)
+		return peers.SetGenerationAsProposed(ctx, c.To, req)
 	case topology.Accept:
-		return peers.Accept(ctx, c.To, req)
+		return peers.SetGenerationAsAccepted(ctx, c.To, req)
 	case topology.Copy:
 		return peers.Copy(ctx, c.To, req)
 	case topology.Commit:
-		return peers.Commit(ctx, c.To, req)
+		return peers.SetAsCommitted(ctx, c.To, req)
 	case topology.FetchDecisions:
-		return peers.FetchDecisions(ctx, c.To, req)
+		return peers.GetGenerations(ctx, c.To, req)
 	case topology.StepDown:
 		return topology.Acknowledged{}, peers.StepDown(ctx, c.To, req)
 	case topology.SplitStart:
-		return topology.Acknowledged{}, peers.SplitStart(ctx, c.To, req)
+		return topology.Acknowledged{}, peers.RangeSplitStart(ctx, c.To, req)
 	case topology.Digest:
 		return peers.Digest(ctx, c.To, req)
 	case topology.AskUp:
-		up, err := peers.AskUp(ctx, c.To, req.About)
+		up, err := peers.ReadBrokerIsUp(ctx, c.To, req.About)
 		return topology.Up{Up: up}, err
 	}
 	panic(fmt.Sprintf("ownership: a call of type %T", c.Req))

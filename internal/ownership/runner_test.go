@@ -157,33 +157,33 @@ func through[Resp any](ctx context.Context, l line, to topology.Ordinal, req any
 	return wire(answer).(Resp), nil
 }
 
-func (l line) Propose(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error) {
+func (l line) SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error) {
 	return through[topology.Promise](ctx, l, to, p)
 }
-func (l line) Accept(ctx context.Context, to topology.Ordinal, p topology.Accept) (topology.Accepted, error) {
+func (l line) SetGenerationAsAccepted(ctx context.Context, to topology.Ordinal, p topology.Accept) (topology.Accepted, error) {
 	return through[topology.Accepted](ctx, l, to, p)
 }
 func (l line) Copy(ctx context.Context, to topology.Ordinal, p topology.Copy) (topology.Copied, error) {
 	return through[topology.Copied](ctx, l, to, p)
 }
-func (l line) Commit(ctx context.Context, to topology.Ordinal, p topology.Commit) (topology.Committed, error) {
+func (l line) SetAsCommitted(ctx context.Context, to topology.Ordinal, p topology.Commit) (topology.Committed, error) {
 	return through[topology.Committed](ctx, l, to, p)
 }
-func (l line) FetchDecisions(ctx context.Context, to topology.Ordinal, p topology.FetchDecisions) (topology.Decisions, error) {
+func (l line) GetGenerations(ctx context.Context, to topology.Ordinal, p topology.FetchDecisions) (topology.Decisions, error) {
 	return through[topology.Decisions](ctx, l, to, p)
 }
 func (l line) StepDown(ctx context.Context, to topology.Ordinal, p topology.StepDown) error {
 	_, err := through[topology.Acknowledged](ctx, l, to, p)
 	return err
 }
-func (l line) SplitStart(ctx context.Context, to topology.Ordinal, p topology.SplitStart) error {
+func (l line) RangeSplitStart(ctx context.Context, to topology.Ordinal, p topology.SplitStart) error {
 	_, err := through[topology.Acknowledged](ctx, l, to, p)
 	return err
 }
 func (l line) Digest(ctx context.Context, to topology.Ordinal, p topology.Digest) (topology.Digest, error) {
 	return through[topology.Digest](ctx, l, to, p)
 }
-func (l line) AskUp(ctx context.Context, to, about topology.Ordinal) (bool, error) {
+func (l line) ReadBrokerIsUp(ctx context.Context, to, about topology.Ordinal) (bool, error) {
 	up, err := through[topology.Up](ctx, l, to, topology.AskUp{About: about})
 	return up.Up, err
 }

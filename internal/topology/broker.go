@@ -19,23 +19,9 @@ type BrokerInfo struct {
 	Levels FeatureLevels `json:"levels,omitzero"`
 }
 
-// TopologyInfo is the ring of a cluster of N brokers (R2).
-type TopologyInfo struct {
-	Size    int          `json:"size"`
-	Epoch   int64        `json:"epoch"`
-	Self    Ordinal      `json:"self"`
-	Brokers []BrokerInfo `json:"brokers"` // by ordinal
-}
-
 // TopicDataID names the stretch of a log: who asks for records or ends says of which generation.
 type TopicDataID struct {
 	Log        LogID        `json:"log"`
 	Partitions int          `json:"partitions"`
 	Generation GenerationID `json:"generation"`
-}
-
-// ReplicationInfo is where a write goes: the generation that takes it.
-type ReplicationInfo struct {
-	Generation Generation `json:"generation"`
-	Partition  Partition  `json:"partition"`
 }

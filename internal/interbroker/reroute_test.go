@@ -12,26 +12,20 @@ import (
 func TestAnAnswerThatCannotBeSent(t *testing.T) {
 	w := newWorld(t, 2)
 	w.cfg.FailureTimeout = patience
-	start := func(o int) (*node, *Exchange) {
-		var e *Exchange
-		n := w.start(o, setup{options: Options{MaxFrameBytes: 1 << 16}, before: func(g *gossiper) {
-			e = NewExchange(g, Forwarding, 1<<20, func(_ topology.Ordinal, _ []byte, answer Answer) {
-				answer([][]byte{make([]byte, 1<<17)}, nil)
-			})
-		}})
-		return n, e
-	}
-	a, e := start(0)
-	start(1)
+	a := w.startAll(setup{options: Options{MaxFrameBytes: 1 << 16}, before: func(g *gossiper) {
+		g.RegisterReroutedMessageListener(1<<20, func(_ topology.Ordinal, _ []byte, reply Reply) {
+			reply([][]byte{make([]byte, 1<<17)}, nil)
+		})
+	}})[0]
 	dialed(t, a, 1, Forwarding)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var err error
 	eventually(t, "a question that is sent", func() bool {
-		_, err = e.Forward(ctx, 1, [][]byte{[]byte("question")}, nil)
+		_, err = a.SendToLeader(ctx, 1, [][]byte{[]byte("question")}, nil)
 		return !errors.Is(err, ErrNotSent) // the connection may be announced in a moment
 	})
-	if !errors.Is(err, errLostAnswer) {
+	if !errors.Is(err, errLostReply) {
 		t.Errorf("%v", err)
 	}
 }
