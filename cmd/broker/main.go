@@ -29,7 +29,7 @@ func main() {
 }
 
 func root() *cobra.Command {
-	cmd := cli.Group("broker", "Skein, a durable ordered log without anything to operate", `Skein is a message broker: a durable, ordered log, written over HTTP and read by
+	cmd := cli.Group("broker", "Skein, a clustered message broker", `Skein is a message broker: a durable, ordered log, written over HTTP and read by
 consumer groups or by offset.
 
 Start one for development, then produce and consume:

@@ -29,6 +29,7 @@ func TestProduceInput(t *testing.T) {
 		"UTF-16 without a BOM": {"--ndjson", "{\x00}\x00", "", "UTF-16", 1},
 		"Latin-1":              {"--ndjson", "\"\xe9\"", "=\"\xe9\"[]", "not UTF-8", 0},
 		"CR line ends":         {"", "a\rb\r", "=a\rb[]", "carriage return", 0},
+		"CSV quotes":           {"-K,", `"k","x"`, `"k"="x"[]`, "does not parse CSV", 0},
 		"raw":                  {"--raw", "\xff\xfea\n", "=\xff\xfea[]", "", 0},
 		"whole":                {"--whole", "\ufeffa", "=\ufeffa[]", "", 0},
 		"blank keyed lines":    {"-K:", "k:x\n\n \r\n", "k=x[]", "", 0},
@@ -63,6 +64,9 @@ func TestTopicsFile(t *testing.T) {
 	const two = "topics:\n- name: a\n---\n---\ntopics:\n- name: b\n"
 	for text, want := range map[string]string{
 		two:                                      "[{a 0 map[]} {b 0 map[]}] <nil>",
+		"topics:\n\t- name: a":                   "line 2 is indented with a tab",
+		"topics:\u00a0[]":                        "line 1 contains a non-breaking space",
+		"```yaml\n" + two:                        "line 1 is a Markdown code fence",
 		powerShell(two):                          "[{a 0 map[]} {b 0 map[]}] <nil>",
 		two + "---\n" + two:                      "topic a is defined twice",
 		two + "---\nname: c":                     `line 8: field name not found; expected "topics"`,

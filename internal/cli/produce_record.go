@@ -51,6 +51,9 @@ func (p *producer) parseLine(line inputLine, value []byte, add func(client.Recor
 	blank := len(bytes.TrimSpace(value)) == 0
 	if len(p.delimiter) > 0 {
 		key, value, found = bytes.Cut(value, p.delimiter)
+		if line.number == 1 && bytes.HasPrefix(key, []byte(`"`)) {
+			p.warn(line.where() + ": the key starts with a quote, which is kept; --key-delimiter does not parse CSV")
+		}
 	}
 	switch {
 	case blank && (p.flags.ndjson || !found):

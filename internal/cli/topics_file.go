@@ -94,7 +94,7 @@ func parseTopics(text []byte) ([]wantedTopic, error) {
 		case err == io.EOF:
 			return topics, nil
 		case err != nil:
-			return nil, fmt.Errorf("invalid topics file (see 'broker topics apply --help'): %s", yamlTerms.Replace(err.Error()))
+			return nil, fmt.Errorf("invalid topics file (see 'broker topics apply --help'): %s%s", yamlTerms.Replace(err.Error()), pasteHint(text))
 		}
 		for _, entry := range doc.Topics {
 			if err := topology.CheckTopicName(entry.Name, false); err != nil {
@@ -111,6 +111,22 @@ func parseTopics(text []byte) ([]wantedTopic, error) {
 			topics = append(topics, w)
 		}
 	}
+}
+
+// pasteHint names the first artifact of copying and pasting in text. The YAML library's syntax
+// errors do not say which character is at fault.
+func pasteHint(text []byte) string {
+	for i, line := range strings.Split(string(text), "\n") {
+		switch line = strings.TrimLeft(line, " "); {
+		case strings.HasPrefix(line, "\t"):
+			return fmt.Sprintf("; line %d is indented with a tab", i+1)
+		case strings.HasPrefix(line, "```"):
+			return fmt.Sprintf("; line %d is a Markdown code fence", i+1)
+		case strings.Contains(line, "\u00a0"):
+			return fmt.Sprintf("; line %d contains a non-breaking space", i+1)
+		}
+	}
+	return ""
 }
 
 func (e topicEntry) validate() (wantedTopic, error) {

@@ -25,7 +25,7 @@ var arrows = map[string]string{
 	"internal/cli/api":        "internal/token internal/topology",
 	"internal/cli/bench":      "client internal/cli/api",
 	"internal/cli/clitest":    "internal/recordbatch internal/token internal/topology",
-	"internal/cli":            "client internal/cli/api internal/cli/bench internal/topology internal/upkeep",
+	"internal/cli":            "client internal/cli/api internal/cli/bench internal/recordbatch internal/recordjson internal/topology internal/upkeep",
 	"internal/conf":           "internal/token internal/topology",
 	"internal/consuming":      "internal/data internal/httpd internal/recordbatch internal/token internal/topology",
 	"internal/data/memfs":     "internal/data",
