@@ -27,8 +27,8 @@ const (
 )
 
 var (
-	errBareCommit = fmt.Errorf("%w commit: with ackMode=explicit, pass ack=<Skein-Poll-Id> or a body with positions", topology.ErrInvalid)
-	errBareNack   = fmt.Errorf("%w nack: with ackMode=explicit, pass ack=<Skein-Poll-Id> or a body with records", topology.ErrInvalid)
+	errBareCommit = fmt.Errorf("%w commit: with ackMode=explicit, pass the Skein-Poll-Id as ack, or a body with positions", topology.ErrInvalid)
+	errBareNack   = fmt.Errorf("%w nack: with ackMode=explicit, pass the Skein-Poll-Id as ack, or a body with records", topology.ErrInvalid)
 )
 
 // parseAckMode reports whether an ackMode value selects explicit mode. The default is implicit.

@@ -56,6 +56,7 @@ var arrows = map[string]string{
 	"test/arch":               "",
 	"test/client":             "",
 	"test/cluster":            "",
+	"test/delivery":           "",
 	"test/docs":               "",
 	"test/faults":             "",
 	"test/harness":            "",
