@@ -169,7 +169,7 @@ func (a *asking) ask(ctx context.Context, peers []topology.Ordinal, turn int, wa
 		}
 		q.wait = until.Sub(a.s.cfg.Now()) - askAgain
 		passing := errors.Is(b.err, topology.ErrUnavailable) || b.err == nil && b.remote.reason == string(notLeading)
-		passing = passing || errors.Is(b.err, errNoMemory) || b.remote.status == http.StatusTooManyRequests
+		passing = passing || errors.Is(b.err, topology.ErrBusy)
 		if !passing || q.wait <= 0 || !pause(ctx, askAgain) {
 			return b
 		}

@@ -55,6 +55,9 @@ func (p *partial) isWhole() bool { return len(p.Positions) == 0 && len(p.Records
 //
 // Errors: also errNotRegistered, errUnknownAnswer, topology.ErrInvalid, and those of the Appender.
 func (s *Service) commit(ctx context.Context, ses *session, ack ack, part partial) (refused []delivery, err error) {
+	if isEventID(ack.id) {
+		return nil, s.ackEvent(ctx, ses, ack.id, part)
+	}
 	g := ses.group
 	g.mu.Lock()
 	if ack.kind == ackLast && !ses.explicit.Load() {

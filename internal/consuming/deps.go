@@ -28,6 +28,8 @@ type TopicFinder interface {
 // Logs is the store of records. Reads see what lies below the high watermark. A log never written has a zero LogInfo.
 type Logs interface {
 	Info(log topology.LogID) data.LogInfo
+	// HighWatermark is the highest one known. It exceeds that of Info while the local write lags the quorum.
+	HighWatermark(log topology.LogID) topology.Offset
 	// Read returns whole chunks, the first of which holds from, up to maxBytes but at least one, and nothing at the end.
 	// buf is grown as needed and handed back. A from outside the log gives *data.OutOfRange.
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)

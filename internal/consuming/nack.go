@@ -155,6 +155,9 @@ func (s *Service) serveNack(w http.ResponseWriter, r *http.Request) error {
 // Errors: errNotRegistered, errUnknownAnswer, errOtherOrigin, topology.ErrInvalid for a record that is not in the answer,
 // topology.ErrBusy when too many wait, and those of leadership and Appender.
 func (s *Service) nack(ctx context.Context, ses *session, n nackRequest) error {
+	if isEventID(n.Ack) {
+		return s.nackEvent(ctx, ses, n)
+	}
 	g := ses.group
 	g.mu.Lock()
 	logs, err := s.nackNow(ctx, ses, n)

@@ -24,25 +24,28 @@ const batchType = "application/vnd.skein.recordbatch"
 // handleRead serves reads of a partition without a group. They need no lease: what was read once stays (P8).
 func (s *Service) handleRead(w http.ResponseWriter, r *http.Request) {
 	err := s.serveRead(w, r)
-	var out *data.OutOfRange
 	switch {
 	case err == nil:
 	case r.Context().Err() != nil:
 		httpd.Refuse(w, http.StatusServiceUnavailable, "the client is gone") // nobody reads it
-	case errors.As(err, &out):
-		httpd.RefuseWith(w, http.StatusRequestedRangeNotSatisfiable, err.Error(),
-			map[string]any{"start": out.Start, "highWatermark": out.End})
 	default:
-		refuse(w, err)
+		rejectReader(w, err)
 	}
 }
 
 func (s *Service) serveRead(w http.ResponseWriter, r *http.Request) error {
-	t, p, err := s.partition(r.Context(), r.PathValue("topic"), r.PathValue("partition"))
+	t, err := s.findTopic(r.Context(), r.PathValue("topic"))
 	if err != nil {
 		return err
 	}
 	values, err := parseQuery(r)
+	if err != nil {
+		return err
+	}
+	if err := identifyTopic(w.Header(), values, &t); err != nil {
+		return err
+	}
+	p, err := parsePartition(r.PathValue("partition"), &t)
 	if err != nil {
 		return err
 	}
@@ -54,7 +57,7 @@ func (s *Service) serveRead(w http.ResponseWriter, r *http.Request) error {
 	if sent, err := s.readElsewhere(w, r, &t, p, &q); sent || err != nil {
 		return err
 	}
-	from, err := s.place(log, &q)
+	from, err := s.place(r.Context(), log, &q)
 	var out *data.OutOfRange
 	if errors.As(err, &out) && q.offset > out.End && !s.leads(t, p) {
 		// Whoever leads may have more; that is the only one to know that there is none.
@@ -88,29 +91,48 @@ func (s *Service) serveRead(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// readElsewhere has the leader serve a read that this broker cannot: it is no replica (any more, and what it has ends where it
-// ceased to be one), it has nothing of the log, or not as much as is asked for. It tells whether it did. While nobody leads, this
-// broker serves what it has.
+// followerLag is more than a healthy follower needs to learn of a new high watermark.
+const followerLag = time.Second
+
+// needsLeader reports whether a follower could miss an acknowledged record at the start of a read.
+func needsLeader(info data.LogInfo, q *readQuery) bool {
+	switch {
+	case info.HighWatermark <= info.Start, q.from == fromLast, q.from == fromTime:
+		return true
+	case q.from == fromOffset:
+		return q.offset > info.HighWatermark || q.offset == info.HighWatermark && q.wait < followerLag
+	}
+	return false
+}
+
+// readElsewhere proxies a read to the leader if this broker is not a replica or may be behind, and
+// reports whether it did. Without a live leader, this broker serves what it has.
 func (s *Service) readElsewhere(w http.ResponseWriter, r *http.Request, t *topology.Topic, p topology.Partition, q *readQuery) (sent bool, _ error) {
 	c := s.cfg.Cluster
 	if c == nil || fromPeer(r.Context()) {
 		return false, nil
 	}
 	info := s.cfg.Logs.Info(t.Log(p))
-	if info.End > 0 && (q.from != fromOffset || q.offset <= info.HighWatermark) && c.Leaders.Copies(t.PartitionToken(p)) {
+	replica := c.Leaders.Copies(t.PartitionToken(p))
+	if replica && !needsLeader(info, q) {
 		return false, nil
 	}
 	leader, err := c.Leaders.Leader(t.PartitionToken(p))
 	if err != nil || leader == c.Self || !slices.Contains(c.Peers.Live(), leader) {
 		return false, nil
 	}
-	a, err := s.fetch(r.Context(), leader, http.MethodGet, r.URL.Path, r.URL.Query(), r.Header.Get("Accept"), q.maxBytes, q.wait)
+	query := r.URL.Query()
+	query.Set(topicIDParam, t.ID.String()) // the leader may know a newer topic of this name
+	a, err := s.fetch(r.Context(), leader, http.MethodGet, r.URL.Path, query, r.Header.Get("Accept"), q.maxBytes, q.wait)
+	if errors.Is(err, topology.ErrUnavailable) && replica && info.End > 0 && q.from != fromOffset {
+		return false, nil
+	}
 	if err != nil {
 		return false, fmt.Errorf("read %s/%d: %w", t.Name, p, err)
 	}
 	defer a.release()
 	h := w.Header()
-	for _, name := range []string{"Cache-Control", nextHeader, damagedHeader, "Retry-After", httpd.ReasonHeader} {
+	for _, name := range []string{"Cache-Control", nextHeader, topicIDHeader, damagedHeader, "Retry-After", httpd.ReasonHeader} {
 		if v := a.header.Values(name); len(v) > 0 {
 			h[http.CanonicalHeaderKey(name)] = v
 		}
@@ -145,22 +167,38 @@ func (s *Service) findTopic(ctx context.Context, topic string) (topology.Topic, 
 	return t, nil
 }
 
-// partition finds a partition by the segments of a path.
-func (s *Service) partition(ctx context.Context, topic, partition string) (topology.Topic, topology.Partition, error) {
-	t, err := s.findTopic(ctx, topic)
-	if err != nil {
-		return topology.Topic{}, 0, err
-	}
-	n, err := strconv.ParseUint(partition, 10, 31)
+// parsePartition parses the number of a partition of t.
+func parsePartition(text string, t *topology.Topic) (topology.Partition, error) {
+	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil || int(n) >= t.Partitions {
-		return topology.Topic{}, 0, fmt.Errorf("%w partition: %q; topic %q has 0 to %d", topology.ErrInvalid, partition, topic, t.Partitions-1)
+		return 0, fmt.Errorf("%w partition: %q; topic %q has 0 to %d", topology.ErrInvalid, text, t.Name, t.Partitions-1)
 	}
-	return t, topology.Partition(n), nil
+	return topology.Partition(n), nil
 }
 
-// place is the offset where a read begins. An offset outside the log is *data.OutOfRange; the end is inside.
-func (s *Service) place(log topology.LogID, q *readQuery) (topology.Offset, error) {
+// localWriteWait is how long a read waits for this broker to store an acknowledged record.
+const localWriteWait = forwardGrace / 2
+
+// place returns the offset at which a read begins, or *data.OutOfRange. The end of the log is in range.
+//
+// Two followers form a quorum, so a producer can have its receipt before the leader's own write
+// finishes. place waits for that write if the read may begin in it.
+func (s *Service) place(ctx context.Context, log topology.LogID, q *readQuery) (topology.Offset, error) {
+	acked := s.cfg.Logs.HighWatermark(log)
+	needed := acked
+	switch q.from {
+	case fromOffset:
+		needed = min(acked-1, q.offset) + 1
+	case fromStart:
+		needed = min(acked, 1)
+	}
+	if err := s.waitFor(ctx, log, needed-1, localWriteWait); err != nil {
+		return 0, err
+	}
 	info := s.cfg.Logs.Info(log)
+	if q.from == fromOffset && info.HighWatermark < needed && q.offset <= acked {
+		return 0, fmt.Errorf("%w: this broker has not stored offset %d yet", topology.ErrUnavailable, needed-1)
+	}
 	switch q.from {
 	case fromOffset:
 		if q.offset < info.Start || q.offset > info.HighWatermark {

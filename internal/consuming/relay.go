@@ -178,6 +178,12 @@ type peerRefusal struct {
 // Error implements error.
 func (e *peerRefusal) Error() string { return e.detail }
 
+// Is maps the status back to the error that the peer reported.
+func (e *peerRefusal) Is(target error) bool {
+	return e.status == http.StatusBadRequest && target == topology.ErrInvalid ||
+		e.status == http.StatusTooManyRequests && target == topology.ErrBusy
+}
+
 // maxDetail bounds the text of a refusal that is handed on.
 const maxDetail = 4096
 

@@ -8,11 +8,9 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -60,18 +58,6 @@ const (
 	maxHeartbeat = 10 * time.Minute
 )
 
-// streamQuery is what a stream asks for.
-type streamQuery struct {
-	group      string // "" without one
-	consumer   string // with a group; made up when it is not named
-	made       bool   // it was made up
-	policy     policy
-	from       readQuery // without a group, for partitions that last does not place
-	partitions []topology.Partition
-	last       *streamID // where a stream before this one has stood
-	heartbeat  time.Duration
-}
-
 // stream is one that is open. Its handler is the only one to write.
 type stream struct {
 	s         *Service
@@ -95,8 +81,8 @@ type batchOfStream struct {
 
 // streamPlacer knows where a stream stands. Calls may overlap.
 type streamPlacer interface {
-	// take tells whether to show the record at offset, and notes that it is shown or was before.
-	take(p topology.Partition, offset topology.Offset) bool
+	// take advances past a record and reports whether to send it.
+	take(it streamItem) bool
 	// moved notes that nothing below next is to come.
 	moved(p topology.Partition, next topology.Offset)
 	// appendID appends the id of an event that is shown now.
@@ -122,13 +108,12 @@ func (s *Service) handleStream(w http.ResponseWriter, r *http.Request) {
 		s.allowOrigin(w, r)
 		err = s.serveStream(w, r)
 	}
-	var out *data.OutOfRange
 	switch {
 	case err == nil:
-	case errors.As(err, &out):
-		httpd.RefuseWith(w, http.StatusRequestedRangeNotSatisfiable, err.Error(), map[string]any{"start": out.Start, "highWatermark": out.End})
+	case isEventSource(r) && isTransient(err):
+		writeUnavailable(w, r, err)
 	default:
-		refuse(w, err)
+		rejectReader(w, err)
 	}
 }
 
@@ -168,6 +153,9 @@ func (s *Service) serveStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := identifyTopic(w.Header(), values, &t); err != nil {
+		return err
+	}
 	q, err := parseStream(values, r.Header.Get("Last-Event-ID"), &t, &s.cfg)
 	if err != nil {
 		return err
@@ -186,141 +174,6 @@ func (s *Service) serveStream(w http.ResponseWriter, r *http.Request) error {
 		return s.streamGroup(st, r, &q)
 	}
 	return s.streamFree(st, r, &q)
-}
-
-// acceptsEvents tells whether a client takes events. One that does not say takes all.
-func acceptsEvents(accept []string) bool {
-	list := strings.Join(accept, ",")
-	if list == "" {
-		return true
-	}
-	for part := range strings.SplitSeq(list, ",") {
-		switch firstType(part) {
-		case streamType, "text/*", "*/*":
-			return true
-		}
-	}
-	return false
-}
-
-// parseStream reads the query of a stream of t.
-func parseStream(q url.Values, last string, t *topology.Topic, cfg *Config) (sq streamQuery, err error) {
-	sq.heartbeat = cfg.Streams.Heartbeat
-	if v := q.Get("heartbeat"); v != "" {
-		if sq.heartbeat, err = httpd.ParseWait(v); err != nil {
-			return sq, fmt.Errorf("heartbeat: %w", err)
-		}
-		if sq.heartbeat < minHeartbeat || sq.heartbeat > maxHeartbeat {
-			return sq, fmt.Errorf("%w heartbeat: %q; allowed are %s to %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
-		}
-	}
-	if last == "" {
-		last = q.Get("lastEventId")
-	}
-	if last != "" {
-		id, err := parseStreamID(last)
-		if err != nil {
-			return sq, err
-		}
-		if id.topic != topicMark(t.ID) {
-			return sq, fmt.Errorf("%w Last-Event-ID: it is of another topic, or of one of this name that was deleted; connect without it", topology.ErrInvalid)
-		}
-		sq.last = &id
-	}
-	if q.Has("group") || consumerID(q) != "" {
-		return sq, sq.parseGroup(q)
-	}
-	if sq.last != nil && sq.last.group {
-		return sq, fmt.Errorf("%w Last-Event-ID: it is of a stream with a group; name the group, or connect without it", topology.ErrInvalid)
-	}
-	if sq.partitions, err = parsePartitions(q["partition"], t); err != nil {
-		return sq, err
-	}
-	if len(sq.partitions) > cfg.Streams.Partitions {
-		return sq, fmt.Errorf("%w stream: topic %q has %d partitions, and a stream has %d at most (stream-partitions): name those to read, partition=0&partition=1…",
-			topology.ErrInvalid, t.Name, len(sq.partitions), cfg.Streams.Partitions)
-	}
-	return sq, sq.parseFrom(q)
-}
-
-func (sq *streamQuery) parseGroup(q url.Values) error {
-	for _, name := range []string{"offset", "time", "partition"} {
-		if q.Has(name) {
-			return fmt.Errorf("%w stream: %s and group; a group goes on where it stands, from=earliest or from=latest says where a new one begins", topology.ErrInvalid, name)
-		}
-	}
-	switch from := q.Get("from"); from {
-	case "":
-	case "earliest":
-		sq.policy = policyEarliest
-	case "latest":
-		sq.policy = policyLatest
-	default:
-		return errFrom(from)
-	}
-	if sq.last != nil && !sq.last.group {
-		return fmt.Errorf("%w Last-Event-ID: it is of a stream without a group; connect without it", topology.ErrInvalid)
-	}
-	sq.group, sq.consumer = q.Get("group"), consumerID(q)
-	if sq.group == "" {
-		sq.group = defaultGroup
-	}
-	if err := topology.CheckName("group", sq.group); err != nil {
-		return err
-	}
-	if sq.consumer != "" {
-		return topology.CheckName("consumer id", sq.consumer)
-	}
-	sq.made = true
-	return nil
-}
-
-func errFrom(from string) error {
-	return fmt.Errorf("%w from: %q; allowed are earliest and latest", topology.ErrInvalid, from)
-}
-
-// parseFrom reads where a stream without a group begins: at the end, unless it says.
-func (sq *streamQuery) parseFrom(q url.Values) error {
-	given := slices.DeleteFunc([]string{"offset", "time", "from"}, func(name string) bool { return !q.Has(name) })
-	if len(given) > 1 {
-		return fmt.Errorf("%w stream: %s; allowed is one of offset, time and from", topology.ErrInvalid, strings.Join(given, " and "))
-	}
-	sq.from = readQuery{from: fromLast}
-	if len(given) == 0 {
-		return nil
-	}
-	switch name, v := given[0], q.Get(given[0]); {
-	case name == "from" && v == "earliest":
-		sq.from.from = fromStart
-	case name == "from" && v == "latest":
-	case name == "from":
-		return errFrom(v)
-	case name == "offset" && len(sq.partitions) != 1:
-		return fmt.Errorf("%w offset: it needs the one partition that it is of, partition=0", topology.ErrInvalid)
-	default:
-		return sq.from.parseFrom(name, v)
-	}
-	return nil
-}
-
-// parsePartitions reads a list of partitions: all of t when there is none. The result is ascending.
-func parsePartitions(list []string, t *topology.Topic) ([]topology.Partition, error) {
-	var out []topology.Partition
-	for _, text := range list {
-		n, err := strconv.ParseUint(text, 10, 31)
-		if err != nil || int(n) >= t.Partitions {
-			return nil, fmt.Errorf("%w partition: %q; topic %q has 0 to %d", topology.ErrInvalid, text, t.Name, t.Partitions-1)
-		}
-		out = append(out, topology.Partition(n))
-	}
-	if len(out) == 0 {
-		for p := range topology.Partition(t.Partitions) {
-			out = append(out, p)
-		}
-		return out, nil
-	}
-	slices.Sort(out)
-	return slices.Compact(out), nil
 }
 
 // run writes what loops hand over, until the client goes, the broker stops or a loop ends the stream. loops is called
@@ -405,7 +258,7 @@ func (st *stream) write(body []byte) error {
 		body = rest
 		switch it.kind {
 		case itemRecord, itemAgain:
-			if it.kind == itemRecord && !st.place.take(it.partition, it.offset) {
+			if !st.place.take(it) {
 				continue
 			}
 			records++

@@ -106,7 +106,7 @@ func (s *Service) resolvePlaces(ctx context.Context, t *topology.Topic, list []t
 			continue
 		}
 		for _, p := range part {
-			at, err := s.place(t.Log(p), from)
+			at, err := s.place(ctx, t.Log(p), from)
 			if err != nil {
 				return nil, fmt.Errorf("partition %d: %w", p, err)
 			}
@@ -358,14 +358,14 @@ func checkItems(b []byte) error {
 }
 
 // take implements streamPlacer.
-func (f *freeStream) take(p topology.Partition, offset topology.Offset) bool {
+func (f *freeStream) take(it streamItem) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i, ok := f.id.place(p)
-	if !ok || offset < f.id.places[i].next {
+	i, ok := f.id.place(it.partition)
+	if !ok || it.offset < f.id.places[i].next {
 		return false
 	}
-	f.id.places[i].next = offset + 1
+	f.id.places[i].next = it.offset + 1
 	return true
 }
 

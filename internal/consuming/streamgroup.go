@@ -17,9 +17,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// A stream with a group is a member of it, which polls each broker that is up for what that leads. It reads ahead (ahead.go):
-// what was written is committed by a later poll, once the machine of the client has confirmed all of it (httpd.Conn) and the client has
-// had time to read it: one that dies before that cuts the connection, so that what it had not read is delivered again.
+// A group stream is a group member that polls every live broker and reads ahead (ahead.go). In
+// implicit mode, a later poll commits what the TCP peer has acknowledged, whether or not the client
+// has processed it. Explicit mode is described in stream_ack.go.
 
 // groupStream is a stream with a group.
 type groupStream struct {
@@ -29,6 +29,7 @@ type groupStream struct {
 	taken    chan struct{} // closed when one has
 	began    int64         // ns since the epoch: the newest stream of a consumer is the one that counts
 	renewing sync.Mutex
+	window   *ackWindow // nil in implicit mode
 
 	mu      sync.Mutex
 	ses     *session                                             // under mu
@@ -76,13 +77,19 @@ func (s *Service) streamGroup(st *stream, r *http.Request, q *streamQuery) error
 	g.over = cancel
 	g.began = s.cfg.Now().UnixNano()
 	g.taken = make(chan struct{})
+	if st.place = g; q.explicit {
+		g.window = newAckWindow(s.self(), q.maxUnacked)
+		st.place = g.window
+	}
 	s.takeOver(q.group, consumer, g)
 	defer s.letGo(q.group, consumer, g)
-	g.reg = registration{id: consumer, group: q.group, topics: []string{st.topic.Name}, policy: q.policy}
+	g.reg = registration{id: consumer, group: q.group, topics: []string{st.topic.Name}, policy: q.policy, explicit: q.explicit}
 	if err := g.join(ctx); err != nil {
 		return err
 	}
-	st.place = g
+	if q.explicit {
+		st.out.w.Header().Set(ackModeHeader, explicitMode)
+	}
 	why := st.run(ctx, g.loops)
 	select {
 	case <-g.taken:
@@ -126,9 +133,11 @@ func madeUp() string {
 	return "stream-" + hex.EncodeToString(b[:])
 }
 
+func streamKey(group, consumer string) string { return group + "\x00" + consumer }
+
 // takeOver makes g the stream of its consumer at this broker, and ends the one before.
 func (s *Service) takeOver(group, consumer string, g *groupStream) {
-	key := group + "\x00" + consumer
+	key := streamKey(group, consumer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.groupStreams == nil {
@@ -142,7 +151,7 @@ func (s *Service) takeOver(group, consumer string, g *groupStream) {
 }
 
 func (s *Service) letGo(group, consumer string, g *groupStream) {
-	key := group + "\x00" + consumer
+	key := streamKey(group, consumer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.groupStreams[key] == g {
@@ -219,6 +228,12 @@ func (g *groupStream) loops(ctx context.Context) {
 			if !g.st.topicIs() {
 				g.st.finish(endTopic)
 			}
+			if g.window != nil {
+				if !g.session().counts(g.began) { // with a full window, no poll would notice
+					g.st.finish(endSuperseded)
+				}
+				_ = g.commitAcked(ctx) // retries acks that failed; the client has had the error
+			}
 		case <-ctx.Done():
 			return
 		}
@@ -247,8 +262,15 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			wait: min(streamWait, s.cfg.MaxWait), maxBytes: min(streamBatch, s.cfg.MaxBytes), maxRecords: s.cfg.MaxRecords, chunks: chunksAll,
 			ack: ack{kind: ackNone},
 		}
+		if g.window != nil {
+			free := g.window.awaitCapacity(ctx, o)
+			if free == 0 {
+				return
+			}
+			q.maxRecords = min(q.maxRecords, free)
+		}
 		acks := false
-		if open != "" && g.confirmed(ctx, since) {
+		if g.window == nil && open != "" && g.confirmed(ctx, since) {
 			if sure == "" {
 				sure, had = open, s.cfg.Now()
 			}
@@ -258,7 +280,9 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			q.ack = ack{kind: ackID, id: sure}
 		}
 		if open != "" && !(acks && sure == open) {
-			q.ack.ahead, q.wait = []string{open}, min(q.wait, ackWait)
+			if q.ack.ahead = []string{open}; g.window == nil {
+				q.wait = min(q.wait, ackWait)
+			}
 		}
 		asked := s.cfg.Now()
 		p, err := ask(ctx, &q)
@@ -289,8 +313,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			g.over() // no further poll may come in the way of the one that counts
 			return
 		case p.answered != nil:
-			g.wrote(o, p.body)
-			ok := g.st.deliver(ctx, p.body)
+			ok := g.deliver(ctx, o, &p)
 			p.answered(ok)
 			if !ok {
 				return
@@ -303,6 +326,18 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			pause(ctx, streamPause)
 		}
 	}
+}
+
+// deliver records a response of source as uncommitted, writes it, and reports whether that succeeded.
+func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *pollResult) bool {
+	if g.window == nil {
+		g.wrote(source, p.body)
+		return g.st.deliver(ctx, p.body)
+	}
+	g.window.writing.Lock()
+	defer g.window.writing.Unlock()
+	g.window.add(source, p.id, p.body)
+	return ctx.Err() == nil && g.st.deliver(ctx, p.body) // a dropped batch must not be followed by another
 }
 
 // isUp tells whether a broker is this one, or up.
@@ -395,6 +430,9 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 	if v.Set("ack", "none"); q.ack.kind == ackID {
 		v.Set("ack", q.ack.id)
 	}
+	if g.window != nil {
+		v.Set(named, "true") // a peer that does not know the ack mode must not commit implicitly
+	}
 	if len(q.ack.ahead) > 0 {
 		v["ahead"] = q.ack.ahead
 	}
@@ -448,7 +486,11 @@ func (g *groupStream) committed(o topology.Ordinal) {
 }
 
 // take implements streamPlacer. What the client says that it has got is left out once, where the group goes on inside of it.
-func (g *groupStream) take(p topology.Partition, offset topology.Offset) bool {
+func (g *groupStream) take(it streamItem) bool {
+	if it.kind == itemAgain {
+		return true
+	}
+	p, offset := it.partition, it.offset
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	show := true

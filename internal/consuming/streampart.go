@@ -28,12 +28,15 @@ func (s *Service) servePart(w http.ResponseWriter, r *http.Request) error {
 		if sq.partitions, err = parsePartitions(q["partition"], &t); err != nil {
 			return err
 		}
+		if sq.policy, err = parsePolicy(q.Get("from")); err != nil {
+			return err
+		}
 		if err := sq.parseFrom(q); err != nil {
 			return err
 		}
 		id := streamID{topic: topicMark(t.ID)}
 		for _, p := range sq.partitions {
-			at, err := s.place(t.Log(p), &sq.from)
+			at, err := s.place(r.Context(), t.Log(p), &sq.from)
 			if err != nil {
 				return fmt.Errorf("stream of %s/%d: %w", t.Name, p, err)
 			}
