@@ -65,7 +65,7 @@ func parse(text []byte) (*Settings, *builder) {
 		err = yaml.Unmarshal(text, &doc)
 	}
 	if err != nil {
-		b.wrong(0, "", "%s", strings.TrimPrefix(err.Error(), "yaml: "))
+		b.wrong(0, "", "invalid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 		return s, b
 	}
 	if len(doc.Content) > 0 {

@@ -3,6 +3,7 @@ package monitor
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -119,7 +120,11 @@ func parseBurrow(name string, text []byte) (table, error) {
 	}
 	var root map[string]any
 	switch strings.ToLower(filepath.Ext(name)) {
-	case ".yaml", ".yml", ".json":
+	case ".json":
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.UseNumber() // a float64 would print as 1.2096e+06
+		err = decoder.Decode(&root)
+	case ".yaml", ".yml":
 		err = yaml.Unmarshal(text, &root)
 	default:
 		err = toml.Unmarshal(text, &root)

@@ -66,7 +66,8 @@ func TestBurrowFormats(t *testing.T) {
 	for name, config := range map[string]string{
 		"burrow.conf": "\ufeff" + burrowCluster + "[notifier.n]\nClass-Name='email'\nserver='m'\nport=25\nfrom='a'\nto='b'\nauth-type='PLAIN'\nthreshold=0",
 		"burrow.yaml": "cluster: {c: {servers: ['k:9092']}}\nnotifier: {n: {class-name: email, server: m, port: 25, from: a, to: b, auth-type: CRAMMD5, threshold: 0}}",
-		"burrow.json": `{"cluster":{"c":{"servers":["k:9092"]}},"notifier":{"n":{"class-name":"email","server":"m","port":25,"from":"a","to":"b","threshold":0}}}`,
+		"burrow.json": `{"storage":{"s":{"expire-group":1209600,"group-denylist":"\ud83d\ude00"}},` +
+			`"cluster":{"c":{"servers":["k:9092"]}},"notifier":{"n":{"class-name":"email","server":"m","port":25,"from":"a","to":"b","threshold":0}}}`,
 	} {
 		if n := fromBurrow(t, name, config).settings.Notify["n"]; n.Threshold != "OK" || n.Mail.Server != "m:25" {
 			t.Errorf("%s: %+v", name, n)
