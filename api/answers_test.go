@@ -329,7 +329,7 @@ func (s *session) consume() {
 	}
 	for _, e := range []exchange{
 		{commit, "/v1/consumer/commit" + me, []string{"Content-Type", asJSON}, `{"positions":[]}`, 400, "names no positions"},
-		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"records":[{"topic":"orders","partition":0,"offset":9999}]}`, 400, "not in the open answer"},
+		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"records":[{"topic":"orders","partition":0,"offset":9999}]}`, 400, "not among this consumer's unacknowledged records"},
 		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"ack":"nothing"}`, 409, "ack"},
 		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"delay":"0","reason":"not now"}`, 204, ""},
 		{nack, "/v1/consumer/nack?consumerId=nobody", nil, "", 409, "not registered"},

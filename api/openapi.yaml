@@ -1027,6 +1027,10 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupSettings" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "409":
+          description: The cluster's feature level is too low for countTimeouts.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -1932,6 +1936,8 @@ components:
         end: { $ref: "#/components/schemas/Offset" }
         lag: { type: integer, format: int64, minimum: 0 }
         retries: { type: integer, minimum: 0, description: Records that wait to be delivered again. }
+        stuckDeadLetters: { type: integer, minimum: 1, description: Dead letters that could not be written yet. They are included in retries. }
+        deadLetterError: { type: string, description: Why the last attempt to write a stuck dead letter failed. }
         owner: { type: string, description: Member that is given this partition; empty when none is. }
         updated:
           description: When the position was stored.
@@ -1958,12 +1964,13 @@ components:
         reason: { type: string, description: A dead letter has the last one., maxLength: 1024 }
     GroupSettings:
       type: object
-      required: [maxDeliveries, retryDelay, retryDelayMax, deadLetterTopic]
+      required: [maxDeliveries, retryDelay, retryDelayMax, deadLetterTopic, countTimeouts]
       properties:
         maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: A record that was refused so often becomes a dead letter; 0 is never. }
         retryDelay: { type: string, description: Before the second delivery; it doubles with each further one. }
         retryDelayMax: { type: string, description: The longest delay. }
-        deadLetterTopic: { type: string }
+        deadLetterTopic: { type: string, description: Created on first use. A dead letter that would return to a topic it came from goes to `dlq-cycles` instead. }
+        countTimeouts: { type: boolean, description: Whether a delivery that ends in a session timeout or consumer crash counts toward maxDeliveries. }
       additionalProperties: false
     GroupSettingsPatch:
       type: object
@@ -1972,6 +1979,7 @@ components:
         retryDelay: { type: [string, "null"] }
         retryDelayMax: { type: [string, "null"] }
         deadLetterTopic: { type: [string, "null"] }
+        countTimeouts: { type: [boolean, "null"], description: Enabling it requires cluster feature level 2. }
       additionalProperties: false
     Redeliver:
       type: object
@@ -1987,10 +1995,12 @@ components:
       properties:
         topic: { type: string }
         partition: { type: integer, minimum: 0, description: Default all. }
-        to: { type: string, enum: [earliest, latest, offset, time] }
+        to: { type: string, enum: [earliest, latest, offset, shift, time] }
         offset: { $ref: "#/components/schemas/Offset", description: Goes with "to" as "offset". }
-        time: { type: string, description: 'Goes with "to" as "time": RFC 3339, or ms since the epoch.' }
-        force: { type: boolean, description: Also while members are live. }
+        time: { type: string, description: 'Goes with "to" as "time": RFC 3339, a date (UTC), or ms since the epoch.' }
+        force: { type: boolean, description: Seek even if the group has live members. }
+        shift: { type: integer, description: 'With "to":"shift", the number of records to move each committed offset by. Negative values rewind. Not idempotent.' }
+        dryRun: { type: boolean, description: Report the changes without making them. Allowed while members are live. }
       additionalProperties: false
     PositionChange:
       type: object
@@ -2000,6 +2010,7 @@ components:
         partition: { type: integer, minimum: 0 }
         from: { type: [integer, "null"], minimum: 0 }
         to: { $ref: "#/components/schemas/Offset" }
+        requested: { type: integer, description: "The target, if it was outside the log and had to be clamped. The response then has a Skein-Warning header." }
       additionalProperties: false
 
     Brokers:

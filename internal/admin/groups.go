@@ -6,6 +6,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 func (a *Admin) listGroups(w http.ResponseWriter, r *http.Request) {
@@ -40,6 +41,11 @@ func (a *Admin) seekGroup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	for param := range r.URL.Query() { // ignoring it would execute the seek
+		if _, err := units.ParseEnum(param, "dryRun"); err == nil {
+			return fmt.Errorf(`%w query parameter %q: set "dryRun": true in the body`, topology.ErrInvalid, param)
+		}
+	}
 	var body topology.SeekRequest
 	if err := readJSON(w, r, &body); err != nil {
 		return err
@@ -47,6 +53,9 @@ func (a *Admin) seekGroup(w http.ResponseWriter, r *http.Request) error {
 	changes, err := a.cfg.Groups.Seek(r.Context(), name, body)
 	if err != nil {
 		return err
+	}
+	for _, warning := range body.Warnings(changes) {
+		httpd.Warn(w, warning)
 	}
 	if changes == nil {
 		changes = []topology.PositionChange{}

@@ -128,6 +128,8 @@ func TestDeadLetters(t *testing.T) {
 	try(0, "config", "billing")
 	try(0, "config", "billing", "--max-deliveries", "0", "--retry-delay", "90s", "--retry-delay-max", "1d")
 	try(0, "config", "billing", "--max-deliveries", "default", "--json")
+	try(0, "config", "billing", "--count-timeouts")
+	try(0, "config", "billing", "--count-timeouts=false")
 	try(2, "config", "billing", "--max-deliveries", "-1")
 	try(2, "config", "billing", "--retry-delay", "soon")
 	try(0, "dlq", "billing")
@@ -203,12 +205,12 @@ func TestGroupErrors(t *testing.T) {
 	}{
 		"describe an unknown one": {[]string{"groups", "describe", "nope"}, 1, "See 'broker groups list'"},
 		"delete a live one":       {[]string{"groups", "delete", "live"}, 1, "Stop its members first"},
-		"seek a live one":         {[]string{"groups", "seek", "live", "--topic", "orders", "--to", "latest"}, 1, "--force moves it under them"},
+		"seek a live one":         {[]string{"groups", "seek", "live", "--topic", "orders", "--to", "latest"}, 1, "or use --force"},
 		"seek an unknown topic":   {[]string{"groups", "seek", "g", "--topic", "nope", "--to", "latest"}, 1, "See 'broker topics list'"},
-		"seek nowhere":            {[]string{"groups", "seek", "g", "--topic", "orders"}, 2, "--to says where"},
-		"seek no topic":           {[]string{"groups", "seek", "g", "--to", "latest"}, 2, "--topic names the topic"},
-		"seek to rubbish":         {[]string{"groups", "seek", "g", "--topic", "orders", "--to", "there"}, 2, "is not earliest, latest, an offset or a time"},
-		"seek below nothing":      {[]string{"groups", "seek", "g", "--topic", "orders", "--to", "-1"}, 2, "offsets begin at 0"},
+		"seek nowhere":            {[]string{"groups", "seek", "g", "--topic", "orders"}, 2, "--to is required"},
+		"seek no topic":           {[]string{"groups", "seek", "g", "--to", "latest"}, 2, "--topic is required"},
+		"seek to rubbish":         {[]string{"groups", "seek", "g", "--topic", "orders", "--to", "there"}, 2, "must be earliest, latest, an offset, +N, -N or a time"},
+		"seek to a timestamp":     {[]string{"groups", "seek", "g", "--topic", "orders", "--to", "1767225600000"}, 1, "looks like a timestamp or date"},
 		"seek two groups":         {[]string{"groups", "seek", "g", "h"}, 2, "unexpected argument \"h\""},
 	} {
 		t.Run(name, func(t *testing.T) {

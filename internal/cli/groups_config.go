@@ -7,21 +7,25 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
 
 func (a *app) groupsConfigCommand() *cobra.Command {
-	var maxDeliveries, retryDelay, retryDelayMax, topic string
+	var maxDeliveries, retryDelay, retryDelayMax, topic, countTimeouts string
 	var asJSON bool
 	c := &cobra.Command{
-		Use: "config GROUP", Short: "Show or set what happens to records that a group refuses",
-		Long: `Show how a group deals with records that its consumers refuse (nack), or change
-that: how often one is delivered before it becomes a dead letter, how long it
-waits in between, and the topic of dead letters. "default" goes back to the
-default of a setting.`,
+		Use: "config GROUP", Short: "Show or change a group's retry and dead-letter settings",
+		Long: `Show or change how a group handles nacked records: the delivery limit, the retry
+backoff and the dead-letter topic. The value "default" resets a setting.
+
+With --count-timeouts, a session timeout or consumer crash also counts as a failed
+delivery. The unacknowledged records are redelivered in smaller batches until the
+one that causes the failure is isolated, and only that one is dead-lettered.`,
 		Example: `  broker groups config billing
   broker groups config billing --max-deliveries 3 --retry-delay 10s --retry-delay-max 10m
-  broker groups config billing --max-deliveries 0     # never a dead letter
+  broker groups config billing --max-deliveries 0     # retry forever
+  broker groups config billing --count-timeouts
   broker groups config billing --dead-letter-topic default`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeGroups(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -31,7 +35,7 @@ default of a setting.`,
 			} else if v != "" {
 				n, err := strconv.Atoi(v)
 				if err != nil || n < 0 {
-					return usagef(c, "--max-deliveries is %q; allowed are whole numbers from 0 (never a dead letter), and default", v)
+					return usagef(c, "invalid --max-deliveries %q: must be a positive integer, 0 (unlimited) or default", v)
 				}
 				patch["maxDeliveries"] = n
 			}
@@ -39,9 +43,9 @@ default of a setting.`,
 				if v == "default" {
 					patch[name] = nil
 				} else if v != "" {
-					d, err := parseDuration(v)
+					d, err := units.ParseDuration(v)
 					if err == nil && d < 0 {
-						err = fmt.Errorf("%q is less than 0", v)
+						err = fmt.Errorf("invalid duration %q: must not be negative", v)
 					}
 					if err != nil {
 						return Usage(c, fmt.Errorf("%s: %w", map[string]string{"retryDelay": "--retry-delay", "retryDelayMax": "--retry-delay-max"}[name], err))
@@ -53,6 +57,15 @@ default of a setting.`,
 				patch["deadLetterTopic"] = nil
 			} else if topic != "" {
 				patch["deadLetterTopic"] = topic
+			}
+			if countTimeouts == "default" {
+				patch["countTimeouts"] = nil
+			} else if countTimeouts != "" {
+				on, err := units.ParseBool(countTimeouts)
+				if err != nil {
+					return Usage(c, fmt.Errorf("--count-timeouts: %w", err))
+				}
+				patch["countTimeouts"] = on
 			}
 			client, err := a.client(c)
 			if err != nil {
@@ -75,10 +88,12 @@ default of a setting.`,
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&maxDeliveries, "max-deliveries", "", "a record that was refused `N` times becomes a dead letter; 0 is never")
-	f.StringVar(&retryDelay, "retry-delay", "", "how long a record waits before its second delivery, a `DURATION`; it doubles with each further one")
-	f.StringVar(&retryDelayMax, "retry-delay-max", "", "the longest `DURATION` that it waits")
-	f.StringVar(&topic, "dead-letter-topic", "", "`TOPIC` where dead letters go")
+	f.StringVar(&maxDeliveries, "max-deliveries", "", "dead-letter a record after `N` failed deliveries; 0 is unlimited")
+	f.StringVar(&retryDelay, "retry-delay", "", "`DURATION` before the first redelivery; doubles after each nack")
+	f.StringVar(&retryDelayMax, "retry-delay-max", "", "maximum `DURATION` between redeliveries")
+	f.StringVar(&topic, "dead-letter-topic", "", "`TOPIC` that receives dead letters")
+	f.StringVar(&countTimeouts, "count-timeouts", "", "count timeouts and crashes as failed deliveries; `VALUE` is true, false or default")
+	f.Lookup("count-timeouts").NoOptDefVal = "true"
 	f.BoolVar(&asJSON, "json", false, "print JSON")
 	completeFlag(c, "dead-letter-topic", a.completeTopics(0))
 	return c
@@ -87,12 +102,13 @@ default of a setting.`,
 func (a *app) printSettings(raw json.RawMessage) error {
 	var s topology.GroupSettings
 	if err := json.Unmarshal(raw, &s); err != nil {
-		return fmt.Errorf("settings of a group: %w", err)
+		return fmt.Errorf("decode group settings: %w", err)
 	}
 	most := strconv.Itoa(s.MaxDeliveries)
 	if s.MaxDeliveries == 0 {
-		most = "0 (never a dead letter)"
+		most = "0 (unlimited)"
 	}
 	return fields(a.Out, [2]string{"Max deliveries", most}, [2]string{"Retry delay", formatDuration(time.Duration(s.RetryDelay))},
-		[2]string{"Retry delay max", formatDuration(time.Duration(s.RetryDelayMax))}, [2]string{"Dead letter topic", s.DeadLetterTopic})
+		[2]string{"Retry delay max", formatDuration(time.Duration(s.RetryDelayMax))}, [2]string{"Dead letter topic", s.DeadLetterTopic},
+		[2]string{"Count timeouts", strconv.FormatBool(s.CountTimeouts)})
 }

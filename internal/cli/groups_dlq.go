@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,8 @@ const (
 	dlqOffset     = dlqPrefix + "offset"
 	dlqDeliveries = dlqPrefix + "deliveries"
 	dlqReason     = dlqPrefix + "reason"
+	dlqTopicID    = dlqPrefix + "topic-id"
+	dlqOmitted    = dlqPrefix + "omitted"
 	dlqSentBack   = dlqPrefix + "sent-back"
 )
 
@@ -40,7 +43,9 @@ type letter struct {
 	Key        api.Value    `json:"key"`
 	SentBack   bool         `json:"sentBack"`
 
-	record api.Record
+	record  api.Record
+	topicID string // of the source topic
+	omitted bool   // the record was too large to copy
 }
 
 type letterOrigin struct {
@@ -56,18 +61,16 @@ func (l *letter) at() string {
 func (o letterOrigin) String() string { return fmt.Sprintf("%s/%d@%d", o.Topic, o.Partition, o.Offset) }
 
 func (a *app) groupsDLQCommand() *cobra.Command {
-	var d dlq
+	d := dlq{topicIDs: map[string]string{}}
 	c := &cobra.Command{
-		Use: "dlq GROUP", Short: "List the dead letters of a group, or send them back",
-		Long: `List the dead letters of a group: records that its consumers refused so often
-that they were put aside. A letter is named by its partition and offset in the
-topic of dead letters.
+		Use: "dlq GROUP", Short: "List or redeliver a group's dead letters",
+		Long: `List a group's dead letters: records that reached its delivery limit. Each is
+identified by its PARTITION:OFFSET in the dead-letter topic.
 
-With --redeliver they are sent back: the group gets the record once more, from
-where it was, and its deliveries are counted from the beginning. A mark in the
-topic of dead letters tells which ones were, so that the same command once more
-sends nothing twice. Where retention has removed the record --produce puts it
-into its topic again, as a new record.`,
+--redeliver delivers the original record to the group again and resets its
+delivery count. It leaves a marker in the dead-letter topic, so repeating the
+command skips that letter. If the original record no longer exists, --produce
+appends a copy to the source topic, where every group will receive it.`,
 		Example: `  broker groups dlq billing
   broker groups dlq billing --json | jq -r '.[] | select(.sentBack | not) | .reason'
   broker groups dlq billing --redeliver --offset 3:17 --offset 4:2
@@ -77,11 +80,11 @@ into its topic again, as a new record.`,
 			d.group = args[0]
 			switch {
 			case d.redeliver && !d.all && len(d.offsets) == 0:
-				return usagef(c, "--redeliver needs --all, or --offset with the letters to send back")
+				return usagef(c, "--redeliver requires --all or --offset")
 			case d.all && len(d.offsets) > 0:
-				return usagef(c, "--all and --offset do not go together")
+				return usagef(c, "--all and --offset are mutually exclusive")
 			case !d.redeliver && (d.all || len(d.offsets) > 0 || d.produce):
-				return usagef(c, "--all, --offset and --produce go with --redeliver")
+				return usagef(c, "--all, --offset and --produce require --redeliver")
 			}
 			if err := d.parseOffsets(); err != nil {
 				return Usage(c, err)
@@ -96,6 +99,7 @@ into its topic again, as a new record.`,
 			if err != nil {
 				return err
 			}
+			defer a.warnOtherLetters(ctx, d)
 			if d.redeliver {
 				return a.sendBack(ctx, &d, letters)
 			}
@@ -103,14 +107,32 @@ into its topic again, as a new record.`,
 		},
 	}
 	f := c.Flags()
-	f.StringVarP(&d.topic, "topic", "t", "", "topic of dead letters (default: that of the group's settings)")
-	f.BoolVar(&d.redeliver, "redeliver", false, "send letters back to the group")
-	f.StringArrayVar(&d.offsets, "offset", nil, "P:O, a letter to send back; may be repeated")
-	f.BoolVar(&d.all, "all", false, "send all back that were not yet")
-	f.BoolVar(&d.produce, "produce", false, "put a record that is gone into its topic again")
-	f.BoolVar(&d.asJSON, "json", false, "print JSON, those sent back included")
+	f.StringVarP(&d.topic, "topic", "t", "", "dead-letter topic (default: the group's setting)")
+	f.BoolVar(&d.redeliver, "redeliver", false, "redeliver dead letters to the group")
+	f.StringArrayVar(&d.offsets, "offset", nil, "`PARTITION:OFFSET` of a dead letter to redeliver; may be repeated")
+	f.BoolVar(&d.all, "all", false, "select all dead letters not yet redelivered")
+	f.BoolVar(&d.produce, "produce", false, "produce a copy if the original record no longer exists")
+	f.BoolVar(&d.asJSON, "json", false, "print JSON, including redelivered letters")
 	completeFlag(c, "topic", a.completeTopics(0))
 	return c
+}
+
+// warnOtherLetters reports the group's dead letters that are not in the listed topic.
+func (a *app) warnOtherLetters(ctx context.Context, d dlq) {
+	group, _, err := d.client.Group(ctx, d.group)
+	if err != nil && api.StatusOf(err) != 404 {
+		a.note("Warning: could not check for unwritten dead letters: %v", err)
+	}
+	a.warnStuckLetters(group)
+	if d.topic == topology.DeadLetterCycleTopic {
+		return
+	}
+	d.topic = topology.DeadLetterCycleTopic
+	if letters, err := d.letters(ctx); err != nil {
+		a.note("Warning: could not check topic %s: %v", d.topic, err)
+	} else if slices.ContainsFunc(letters, func(l letter) bool { return !l.SentBack }) {
+		a.note("Warning: some dead letters were diverted to break a cycle; list them with --topic %s.", d.topic)
+	}
 }
 
 // dlq is one run of the command.
@@ -119,7 +141,8 @@ type dlq struct {
 	group     string
 	topic     string
 	offsets   []string
-	wanted    map[string]bool // P:O
+	wanted    map[string]bool   // P:O
+	topicIDs  map[string]string // of source topics, by name
 	redeliver bool
 	all       bool
 	produce   bool
@@ -133,7 +156,7 @@ func (d *dlq) parseOffsets() error {
 		partition, err := strconv.ParseUint(p, 10, 31)
 		offset, err2 := strconv.ParseUint(o, 10, 63)
 		if !ok || err != nil || err2 != nil {
-			return fmt.Errorf("--offset is %q; allowed is PARTITION:OFFSET of a letter, as the list shows it", text)
+			return fmt.Errorf("invalid --offset %q: must be PARTITION:OFFSET, as in the LETTER column", text)
 		}
 		d.wanted[fmt.Sprintf("%d:%d", partition, offset)] = true
 	}
@@ -182,7 +205,7 @@ func (d *dlq) partition(ctx context.Context, p int) ([]letter, error) {
 			return nil, err
 		}
 		if page.Next == next {
-			return nil, fmt.Errorf("the broker that is asked has not got all of partition %d yet; try again", p)
+			return nil, fmt.Errorf("the broker is still replicating partition %d; try again", p)
 		}
 		next = page.Next
 		for i := range page.Records {
@@ -213,7 +236,7 @@ func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 		return *refused.HighWatermark, nil
 	}
 	if err == nil {
-		err = fmt.Errorf("a read of partition %d at %d found something", p, beyond)
+		err = fmt.Errorf("cannot find the end of partition %d: a read at offset %d unexpectedly succeeded", p, beyond)
 	}
 	return 0, err
 }
@@ -237,7 +260,7 @@ func (d *dlq) read(p int, r *api.Record) (_ *letter, sentBack int64) {
 		return nil, n
 	}
 	l := &letter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[dlqReason], Key: r.Key, record: *r}
-	l.Origin.Topic = h[dlqTopic]
+	l.Origin.Topic, l.topicID, l.omitted = h[dlqTopic], h[dlqTopicID], h[dlqOmitted] != ""
 	var err1, err2 error
 	l.Origin.Partition, err1 = strconv.Atoi(h[dlqPartition])
 	l.Origin.Offset, err2 = strconv.ParseInt(h[dlqOffset], 10, 64)
@@ -269,13 +292,13 @@ func (a *app) printLetters(d *dlq, letters []letter) error {
 	case len(letters) == 0:
 		a.note("Group %s has no dead letters in topic %s.", d.group, d.topic)
 	case open == 0:
-		a.note("All %d dead letters of group %s in topic %s were sent back.", len(letters), d.group, d.topic)
+		a.note("All %d dead letters of group %s in topic %s have been redelivered.", len(letters), d.group, d.topic)
 	}
 	if err := t.write(a.Out); err != nil {
 		return err
 	}
 	if open > 0 && a.Terminal(a.Err) {
-		a.note("Send them back with 'broker groups dlq %s --redeliver --all', or some with --offset.", d.group)
+		a.note("Redeliver them with 'broker groups dlq %s --redeliver --all', or select some with --offset.", d.group)
 	}
 	return nil
 }
@@ -301,7 +324,7 @@ type sent struct {
 	Result string       `json:"result"`
 }
 
-// What becomes of letters.
+// Results of a redelivery. Scripts match on them in the JSON output.
 const (
 	resultSent     = "sent back"
 	resultBefore   = "was sent back before"
@@ -322,7 +345,10 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 		found[l.at()] = true
 		result, err := d.sendOne(ctx, l)
 		if err != nil {
-			failed = explain(err, "group "+d.group)
+			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.at(), explain(err, "group "+d.group)))
+			if api.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) {
+				continue // the other letters may still succeed
+			}
 			break
 		}
 		gone = gone || result == resultGone
@@ -333,7 +359,7 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 	case d.asJSON:
 		err = a.printJSON(results)
 	case len(results) == 0 && failed == nil && d.all:
-		a.note("Group %s has no dead letters in topic %s that were not sent back.", d.group, d.topic)
+		a.note("Group %s has no dead letters in topic %s left to redeliver.", d.group, d.topic)
 	case len(results) > 0:
 		t := newTable("LETTER", "ORIGIN", "RESULT")
 		for _, r := range results {
@@ -345,7 +371,7 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 		err = failed
 	}
 	if err == nil && gone {
-		err = errors.New("records of some letters are gone; --produce puts them into their topics again")
+		err = errors.New("some original records no longer exist; use --produce to append copies to their topics")
 	}
 	var unknown []string
 	for at := range d.wanted {
@@ -355,21 +381,46 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 	}
 	if err == nil && len(unknown) > 0 {
 		slices.Sort(unknown)
-		err = fmt.Errorf("no dead letter of group %s in topic %s: %s", d.group, d.topic, strings.Join(unknown, ", "))
+		err = fmt.Errorf("group %s has no dead letter in topic %s at %s", d.group, d.topic, strings.Join(unknown, ", "))
 	}
 	return err
 }
 
-// sendOne sends a letter back, and marks it then: a crash in between sends it twice rather than never.
+// originExists reports whether the source topic of l exists. In a topic that was deleted and
+// recreated, the same offset holds an unrelated record.
+func (d *dlq) originExists(ctx context.Context, l *letter) (bool, error) {
+	if l.topicID == "" {
+		return true, nil // written by an older broker
+	}
+	id, known := d.topicIDs[l.Origin.Topic]
+	if !known {
+		topic, _, err := d.client.Topic(ctx, l.Origin.Topic)
+		if err != nil && api.StatusOf(err) != 404 {
+			return false, err
+		}
+		id = topic.ID.String()
+		d.topicIDs[l.Origin.Topic] = id
+	}
+	return id == l.topicID, nil
+}
+
+// sendOne redelivers a letter and then marks it, so a crash in between duplicates it instead of
+// losing it.
 func (d *dlq) sendOne(ctx context.Context, l *letter) (string, error) {
 	if l.SentBack {
 		return resultBefore, nil
 	}
 	result := resultSent
-	err := d.client.Redeliver(ctx, d.group, topology.RedeliverRequest{
-		Topic: l.Origin.Topic, Partition: topology.Partition(l.Origin.Partition), Offset: topology.Offset(l.Origin.Offset),
-	})
-	if status := api.StatusOf(err); status == 410 || status == 404 {
+	exists, err := d.originExists(ctx, l)
+	if err != nil {
+		return "", err
+	}
+	if exists {
+		err = d.client.Redeliver(ctx, d.group, topology.RedeliverRequest{
+			Topic: l.Origin.Topic, Partition: topology.Partition(l.Origin.Partition), Offset: topology.Offset(l.Origin.Offset),
+		})
+	}
+	if status := api.StatusOf(err); !exists || status == 410 || status == 404 {
 		if !d.produce {
 			return resultGone, nil
 		}
@@ -389,8 +440,13 @@ func wrapped(b []byte) any {
 	return map[string]string{"$base64": base64.StdEncoding.EncodeToString(b)}
 }
 
-// produceAgain stores the record of a letter in its topic, without what made it a letter.
+var errOmitted = errors.New("the record was too large to copy into the dead letter, and the original no longer exists")
+
+// produceAgain appends the record of a letter to its source topic, without the dead-letter headers.
 func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
+	if l.omitted {
+		return errOmitted
+	}
 	key, err := l.record.Key.Bytes()
 	if err != nil {
 		return err
@@ -426,7 +482,8 @@ func (d *dlq) store(ctx context.Context, l *letter, what string, r api.ProduceRe
 		return err
 	}
 	r.ContentType, r.Body = api.TypeRecords, body
-	r.IdempotencyKey = fmt.Sprintf("dlq-%s:%s:%d:%d", what, d.topic, l.Partition, l.Offset)
+	// Hashing keeps a long topic name within the key limit. The timestamp tells recreated topics apart.
+	r.IdempotencyKey = fmt.Sprintf("dlq-%s:%x:%s:%d", what, sha256.Sum256([]byte(d.topic)), l.at(), l.Timestamp)
 	_, err = d.client.Produce(ctx, r)
 	return err
 }

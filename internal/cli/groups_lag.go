@@ -15,15 +15,15 @@ import (
 func (a *app) groupsLagCommand() *cobra.Command {
 	var v view
 	c := &cobra.Command{
-		Use: "lag [GROUP]", Short: "Show whether groups keep up, and what waits for them",
-		Long: `Show the verdict of the lag monitor on all groups, or on one with its partitions:
+		Use: "lag [GROUP]", Short: "Show consumer lag and status",
+		Long: `Show the lag status of all groups, or of one group and its partitions:
 
-  OK      keeps up, or catches up
-  WARN    commits, but falls behind
-  ERR     a partition is in one of these states:
-  STOP    nothing was committed for a while, though there is something to read
-  STALL   the same position again and again
-  REWIND  went back`,
+  OK      keeping up or catching up
+  WARN    committing, but lag is growing
+  ERR     at least one partition has one of the following statuses
+  STOP    no recent commits although there is lag
+  STALL   committing the same offset repeatedly
+  REWIND  the committed offset moved backward`,
 		Example: `  broker groups lag
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
@@ -52,7 +52,7 @@ func (a *app) lagOfAll(ctx context.Context, client *api.Client) (sight, error) {
 		verdict, raw, err := client.GroupLag(ctx, g.Name)
 		switch {
 		case api.StatusOf(err) == 404:
-			t.row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "has no positions yet")
+			t.row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "no committed offsets yet")
 			continue
 		case err != nil:
 			return sight{}, explain(err, "group "+g.Name)
@@ -74,7 +74,7 @@ func (a *app) lagOf(ctx context.Context, client *api.Client, name string) (sight
 func (a *app) describeLag(g api.GroupLag) error {
 	rows := [][2]string{{"Name", g.Group}, {"Status", g.Status}, {"Lag", bench.Thousands(g.Lag)}, {"Seconds", seconds(g.Seconds)}, {"Members", strconv.Itoa(g.Members)}}
 	if g.Desired > 0 {
-		rows = append(rows, [2]string{"Enough members", strconv.Itoa(g.Desired)})
+		rows = append(rows, [2]string{"Desired members", strconv.Itoa(g.Desired)})
 	}
 	if g.Cause != "" {
 		rows = append(rows, [2]string{"Cause", g.Cause})

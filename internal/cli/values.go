@@ -33,8 +33,6 @@ func decimals(v float64) int {
 	return 0
 }
 
-func parseDuration(s string) (time.Duration, error) { return units.ParseDuration(s) }
-
 // formatDuration writes a duration for people: days where it has some, no zero units.
 func formatDuration(d time.Duration) string {
 	sign := ""
@@ -57,10 +55,6 @@ func formatDuration(d time.Duration) string {
 		s = strings.TrimSuffix(s, "0m")
 	}
 	return sign + out + s
-}
-
-func parseTime(s string, now time.Time) (time.Time, error) {
-	return units.ParseTimeOrAgo(s, time.Local, now)
 }
 
 // timeFlag parses the value of a time flag, and warns if it is an implausible number.

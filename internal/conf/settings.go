@@ -76,6 +76,7 @@ type Settings struct {
 	MaxPollWait         time.Duration // longest wait of a poll for data
 	MaxPollBytes        int           // of an answer to a poll, unless one record is larger
 	CommitInterval      time.Duration // commits by polls are written at most this often
+	GroupRetention      time.Duration // a group without members is deleted after this long; 0: never
 	MaxRetries          int           // records of a group and partition that wait to be delivered again
 	PollCompression     string        // of binary polls: none or zstd
 	LagRefresh          time.Duration // between two looks at where groups stand; 0: never

@@ -190,6 +190,9 @@ var table = slices.Concat(
 			func(s *Settings) *int { return &s.MaxPollBytes }),
 		duration("commit-interval", "200ms", time.Millisecond, time.Minute, "Positions that polls commit are written at most this often. "+
 			"A commit that is asked for is written at once.", func(s *Settings) *time.Duration { return &s.CommitInterval }),
+		automatic("0 to keep groups forever", duration("group-retention", "0", time.Second, 3650*day,
+			"How long a consumer group without members keeps its committed offsets and settings. Time counts only while all brokers are up.",
+			func(s *Settings) *time.Duration { return &s.GroupRetention })),
 		number("max-retries", "1000", 1, 10_000, "How many refused records of a group may wait on a partition to be delivered again. Further ones are "+
 			"refused with 429.", func(s *Settings) *int { return &s.MaxRetries }),
 		choice("poll-compression", "none", []string{"none", "zstd"}, "Compression of binary polls.",

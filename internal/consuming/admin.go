@@ -20,7 +20,7 @@ import (
 func (s *Service) Groups(ctx context.Context) []topology.GroupSummary {
 	stored, err := s.storedPositions(ctx, "")
 	if err != nil {
-		s.log.Error().Err(err).Msg("the list of groups lacks those without members")
+		s.log.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
 	}
 	type seen struct {
 		topics  map[string]bool
@@ -81,12 +81,11 @@ func (e ends) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
 func (s *Service) Group(ctx context.Context, name string) (_ topology.GroupDetail, ok bool) {
 	stored, err := s.storedPositions(ctx, name)
 	if err != nil && ctx.Err() == nil { // else nobody waits for it any more
-		s.log.Error().Err(err).Str("group", name).Msg("the description of a group lacks its positions")
+		s.log.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
 	}
-	v := groupView{s: s, at: map[topology.LogID]position{}, retries: map[topology.LogID]int{}, topics: map[string]topology.Topic{}, positioned: map[string]bool{}}
+	v := groupView{s: s, at: map[topology.LogID]storedPosition{}, topics: map[string]topology.Topic{}, positioned: map[string]bool{}}
 	for _, p := range stored {
-		v.at[p.topic.Log(p.partition)] = p.position
-		v.retries[p.topic.Log(p.partition)] = p.retries
+		v.at[p.topic.Log(p.partition)] = p
 		v.topics[p.topic.Name] = p.topic
 		v.positioned[p.topic.Name] = true
 	}
@@ -108,8 +107,7 @@ func (s *Service) Group(ctx context.Context, name string) (_ topology.GroupDetai
 // groupView gathers what Group shows.
 type groupView struct {
 	s          *Service
-	at         map[topology.LogID]position // stored positions
-	retries    map[topology.LogID]int
+	at         map[topology.LogID]storedPosition
 	topics     map[string]topology.Topic
 	positioned map[string]bool // topics with a stored position: the others of their partitions are at the beginning
 	owners     map[topology.LogID]string
@@ -163,7 +161,7 @@ func (v *groupView) partitions() []topology.GroupPartition {
 			info := v.ends.info(log)
 			view := topology.GroupPartition{
 				Topic: name, Partition: p, Token: t.PartitionToken(p), Start: info.Start, End: info.HighWatermark, Owner: v.owners[log],
-				Retries: v.retries[log],
+				Retries: v.at[log].retries, DeadLetterStatus: v.at[log].letters,
 			}
 			pos, stored := v.at[log]
 			if stored || v.positioned[name] {
@@ -252,7 +250,8 @@ type storedPosition struct {
 	topic     topology.Topic
 	partition topology.Partition
 	position
-	retries int // that wait
+	retries int // records that await redelivery
+	letters topology.DeadLetterStatus
 }
 
 // storedPositions lists the positions of a group, of all groups if name is empty, on topics that exist. It takes the
@@ -301,13 +300,13 @@ func (s *Service) storedHere(ctx context.Context, name string) ([]storedPosition
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list positions: %w", err)
+		return nil, fmt.Errorf("list committed offsets: %w", err)
 	}
 	s.overlay(&list, name)
 	return list, s.countRetries(list)
 }
 
-// countRetries fills in how many records wait to be delivered again.
+// countRetries fills in the pending retries and stuck dead letters of each entry.
 func (s *Service) countRetries(list []storedPosition) error {
 	stored := map[string]int{} // by key of the view of the position beside
 	err := s.cfg.KV.Scan([]byte(keptPrefix), func(key, value []byte) error {
@@ -323,12 +322,12 @@ func (s *Service) countRetries(list []storedPosition) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("list positions: %w", err)
+		return fmt.Errorf("list committed offsets: %w", err)
 	}
 	for i := range list {
 		p := &list[i]
 		if l := s.positions.loaded(p.topic.Log(p.partition)); l != nil {
-			p.retries = l.waiting(p.group)
+			p.retries, p.letters = l.waiting(p.group), l.stuckLetters(p.group)
 		} else {
 			p.retries = stored[string(viewKey(p.topic.Log(p.partition), p.group))]
 		}
@@ -401,7 +400,7 @@ func (s *Service) recoverViews(ctx context.Context) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("list positions: %w", err)
+		return fmt.Errorf("list committed offsets: %w", err)
 	}
 	for _, t := range s.cfg.Topics.List() {
 		if ctx.Err() != nil {

@@ -104,7 +104,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 						return nil
 					}
 				})
-			}, nil, errors.New("8 partitions are moved and 4 are not, seek again"), 8,
+			}, nil, errors.New("moved 8 partitions, but partitions [4 5 6 7] may not have moved"), 8,
 		},
 		"only one leader knows of a live member": {
 			func(r *ring) {

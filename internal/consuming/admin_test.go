@@ -150,15 +150,15 @@ func TestWrongSeeks(t *testing.T) {
 	}{
 		"unknown topic":      {topology.SeekRequest{Topic: "u", To: "latest"}, topology.ErrUnknownTopic, `unknown topic`},
 		"no topic":           {topology.SeekRequest{To: "latest"}, topology.ErrInvalid, `the name is empty`},
-		"unknown place":      {topology.SeekRequest{Topic: "t", To: "middle"}, topology.ErrInvalid, `allowed are "earliest", "latest", "offset", "time"`},
-		"offset is missing":  {topology.SeekRequest{Topic: "t", To: "offset"}, topology.ErrInvalid, `needs an "offset"`},
-		"offset is negative": {topology.SeekRequest{Topic: "t", To: "offset", Offset: &minus}, topology.ErrInvalid, `0 or more`},
-		"offset is outside":  {topology.SeekRequest{Topic: "t", To: "offset", Offset: &one, Partition: &zero, Force: true}, topology.ErrInvalid, `the log has 0 to 0`},
-		"time is missing":    {topology.SeekRequest{Topic: "t", To: "time"}, topology.ErrInvalid, `allowed are RFC 3339`},
-		"no such partition":  {topology.SeekRequest{Topic: "t", To: "latest", Partition: &three}, topology.ErrInvalid, `has 0 to 2`},
-		"partition below":    {topology.SeekRequest{Topic: "t", To: "latest", Partition: &below}, topology.ErrInvalid, `has 0 to 2`},
+		"unknown place":      {topology.SeekRequest{Topic: "t", To: "middle"}, topology.ErrInvalid, `must be one of earliest, latest, offset, shift, time`},
+		"offset is missing":  {topology.SeekRequest{Topic: "t", To: "offset"}, topology.ErrInvalid, `"offset" must be`},
+		"offset is negative": {topology.SeekRequest{Topic: "t", To: "offset", Offset: &minus}, topology.ErrInvalid, `0 or greater`},
+		"offset is outside":  {topology.SeekRequest{Topic: "t", To: "offset", Offset: &one, Partition: &zero, Force: true}, topology.ErrInvalid, `must be between 0 and 0`},
+		"time is missing":    {topology.SeekRequest{Topic: "t", To: "time"}, topology.ErrInvalid, `use RFC 3339`},
+		"no such partition":  {topology.SeekRequest{Topic: "t", To: "latest", Partition: &three}, topology.ErrInvalid, `has partitions 0 to 2`},
+		"partition below":    {topology.SeekRequest{Topic: "t", To: "latest", Partition: &below}, topology.ErrInvalid, `has partitions 0 to 2`},
 		"internal topic":     {topology.SeekRequest{Topic: "__topics", To: "latest"}, topology.ErrInvalid, `reserved`},
-		"time in words":      {topology.SeekRequest{Topic: "t", To: "time", Time: "noon"}, topology.ErrInvalid, `allowed are RFC 3339`},
+		"time in words":      {topology.SeekRequest{Topic: "t", To: "time", Time: "noon"}, topology.ErrInvalid, `use RFC 3339`},
 		"live members":       {topology.SeekRequest{Topic: "t", To: "latest"}, topology.ErrConflict, `live members`},
 	} {
 		if _, err := w.s.Seek(t.Context(), "g", c.r); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {

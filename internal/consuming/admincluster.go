@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,10 +17,11 @@ import (
 
 // The calls between brokers about positions. Bodies are JSON.
 const (
-	callPositions   = "consumers/positions" // name of a group, or "" for all → []positionInfo on what is led there
-	callSeek        = "consumers/seek"      // seekCall → []topology.PositionChange
-	callDeleteGroup = "consumers/delete"    // name of a group → nothing; topology.ErrUnknownGroup where it has no positions
-	callRedeliver   = "consumers/redeliver" // redeliverCall → nothing
+	callPositions   = "consumers/positions"    // name of a group, or "" for all → []positionInfo on what is led there
+	callSeek        = "consumers/seek"         // seekCall → []topology.PositionChange
+	callPreviewSeek = "consumers/preview-seek" // callSeek for a dry run, which an older broker would execute
+	callDeleteGroup = "consumers/delete"       // name of a group → nothing; topology.ErrUnknownGroup where it has no positions
+	callRedeliver   = "consumers/redeliver"    // redeliverCall → nothing
 
 	callSettings      = "consumers/settings"       // settingsCall → topology.GroupSettingsChange, of a group whose settings lie here
 	callKnownSettings = "consumers/known-settings" // []toldSettings → nothing; null → []toldSettings
@@ -34,6 +36,7 @@ type positionInfo struct {
 	Version   topology.Version   `json:"version"`
 	Timestamp int64              `json:"timestamp"`
 	Retries   int                `json:"retries,omitempty"`
+	topology.DeadLetterStatus
 }
 
 // seekCall is a seek on partitions that the receiver leads.
@@ -41,6 +44,8 @@ type seekCall struct {
 	Group      string               `json:"group"`
 	Partitions []topology.Partition `json:"partitions"`
 	Request    topology.SeekRequest `json:"request"`
+	// Shifted holds the targets of a relative seek, resolved beforehand so that a retry is idempotent.
+	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
 }
 
 // leads tells whether this broker leads a partition, and so knows the positions on it.
@@ -52,9 +57,9 @@ func (s *Service) leads(t topology.Topic, p topology.Partition) bool {
 	return err == nil
 }
 
-// coverLed loads the positions on all partitions that this broker leads and that anything was committed on. What cannot be
-// loaded yet is left out, or is an error where all of them count.
-func (s *Service) coverLed(ctx context.Context, all bool) error {
+// coverLed loads the committed offsets of all partitions that this broker leads. It continues past a
+// partition that fails to load, and returns that error only if all is set.
+func (s *Service) coverLed(ctx context.Context, all bool) (failed error) {
 	for _, t := range s.cfg.Topics.List() {
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -63,14 +68,14 @@ func (s *Service) coverLed(ctx context.Context, all bool) error {
 		for p := range topology.Partition(t.Partitions) {
 			if s.leads(t, p) && s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark > 0 {
 				if _, err := s.positions.ensure(s.positions.of(t), p); err != nil && all {
-					return err
+					failed = err
 				} else if err != nil {
-					s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("positions are left out of a list")
+					s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
 				}
 			}
 		}
 	}
-	return nil
+	return failed
 }
 
 // each calls all brokers that are up, and hands their answers to take, one at a time.
@@ -105,7 +110,7 @@ func (s *Service) storedElsewhere(client context.Context, name string) []storedP
 			err = json.Unmarshal(answer, &infos)
 		}
 		if err != nil && client.Err() == nil { // else nobody waits for it any more
-			s.log.Warn().Err(err).Int("peer", int(peer)).Msg("a list of groups lacks the positions on what a broker leads")
+			s.log.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}
 		for _, i := range infos {
 			t, ok := s.cfg.Topics.ByID(i.Topic)
@@ -114,7 +119,7 @@ func (s *Service) storedElsewhere(client context.Context, name string) []storedP
 			}
 			list = append(list, storedPosition{
 				group: i.Group, topic: t, partition: i.Partition, position: position{offset: i.Offset, version: i.Version, timestamp: i.Timestamp},
-				retries: i.Retries,
+				retries: i.Retries, letters: i.DeadLetterStatus,
 			})
 		}
 	})
@@ -128,7 +133,7 @@ func (s *Service) storedElsewhere(client context.Context, name string) []storedP
 func (s *Service) handlePositions(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 	var name string
 	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, fmt.Errorf("%w name of a group: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w group name: %w", topology.ErrInvalid, err)
 	}
 	list, err := s.storedHere(ctx, name)
 	if err != nil {
@@ -136,25 +141,41 @@ func (s *Service) handlePositions(ctx context.Context, _ topology.Ordinal, body 
 	}
 	infos := make([]positionInfo, 0, len(list))
 	for _, p := range list {
-		infos = append(infos, positionInfo{Group: p.group, Topic: p.topic.ID, Partition: p.partition, Offset: p.offset, Version: p.version, Timestamp: p.timestamp, Retries: p.retries})
+		infos = append(infos, positionInfo{
+			Group: p.group, Topic: p.topic.ID, Partition: p.partition, Offset: p.offset, Version: p.version, Timestamp: p.timestamp,
+			Retries: p.retries, DeadLetterStatus: p.letters,
+		})
 	}
 	return json.Marshal(infos)
 }
 
-// seekAround has each partition's leader carry out a seek. While one of them cannot, as between two leaders, it waits for
-// up to HoldTimeout. A seek that fails may have moved some partitions; it can be repeated as it is.
+// seekAround runs a seek on each partition's leader, waiting up to HoldTimeout for elections. A seek
+// that fails may have moved some partitions. Unless it is relative, it is safe to repeat.
 func (s *Service) seekAround(ctx context.Context, group string, t topology.Topic, partitions []topology.Partition, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	if err := s.refuseLive(group, r.Force); err != nil {
+	if err := s.refuseLive(group, r.Force || r.DryRun); err != nil {
 		return nil, err
+	}
+	call := seekCall{Group: group, Partitions: partitions, Request: r}
+	if r.To == topology.SeekShift && !r.DryRun {
+		preview := r
+		preview.DryRun = true
+		plan, err := s.seekAround(ctx, group, t, partitions, preview)
+		if err != nil {
+			return nil, err
+		}
+		call.Shifted = map[topology.Partition]topology.Offset{}
+		for _, c := range plan {
+			call.Shifted[c.Partition] = *cmp.Or(c.Requested, &c.To)
+		}
 	}
 	changes := make([]topology.PositionChange, 0, len(partitions))
 	err := s.hold(ctx, func() error {
-		done, rest, err := s.seekEach(ctx, group, t, partitions, r)
-		changes, partitions = append(changes, done...), rest
+		done, rest, err := s.seekEach(ctx, t, call)
+		changes, call.Partitions = append(changes, done...), rest
 		return err
 	})
-	if err != nil && len(changes) > 0 {
-		err = fmt.Errorf("%d partitions are moved and %d are not, seek again: %w", len(changes), len(partitions), err)
+	if err != nil && len(changes) > 0 && !r.DryRun {
+		err = fmt.Errorf("moved %d partitions, but partitions %v may not have moved: %w", len(changes), call.Partitions, err)
 	}
 	if err != nil {
 		return nil, err
@@ -165,9 +186,9 @@ func (s *Service) seekAround(ctx context.Context, group string, t topology.Topic
 
 // seekEach asks the leaders of partitions once, all at the same time. rest are those that are not moved for certain; then
 // there is an error.
-func (s *Service) seekEach(ctx context.Context, group string, t topology.Topic, partitions []topology.Partition, r topology.SeekRequest) (done []topology.PositionChange, rest []topology.Partition, err error) {
+func (s *Service) seekEach(ctx context.Context, t topology.Topic, call seekCall) (done []topology.PositionChange, rest []topology.Partition, err error) {
 	byLeader := map[topology.Ordinal][]topology.Partition{}
-	for _, p := range partitions {
+	for _, p := range call.Partitions {
 		leader := s.cfg.Cluster.Self
 		if !s.leads(t, p) {
 			var unknown error
@@ -184,7 +205,9 @@ func (s *Service) seekEach(ctx context.Context, group string, t topology.Topic, 
 	)
 	for leader, list := range byLeader {
 		wg.Go(func() {
-			part, failed := s.seekAt(ctx, leader, seekCall{Group: group, Partitions: list, Request: r}, t)
+			call := call
+			call.Partitions = list
+			part, failed := s.seekAt(ctx, leader, call, t)
 			mu.Lock()
 			defer mu.Unlock()
 			if failed == nil {
@@ -235,13 +258,17 @@ func (s *Service) refuseLive(group string, force bool) error {
 
 func (s *Service) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall, t topology.Topic) ([]topology.PositionChange, error) {
 	if leader == s.cfg.Cluster.Self {
-		return s.seekHere(ctx, c.Group, t, c.Partitions, c.Request)
+		return s.seekHere(ctx, t, c)
 	}
 	body, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.cfg.Cluster.Peers.Call(ctx, leader, callSeek, body)
+	name := callSeek
+	if c.Request.DryRun {
+		name = callPreviewSeek
+	}
+	answer, err := s.cfg.Cluster.Peers.Call(ctx, leader, name, body)
 	if err != nil && !passes(err) {
 		return nil, err
 	}
@@ -251,6 +278,11 @@ func (s *Service) seekAt(ctx context.Context, leader topology.Ordinal, c seekCal
 	var changes []topology.PositionChange
 	if err := json.Unmarshal(answer, &changes); err != nil {
 		return nil, fmt.Errorf("seek on %s at broker %d: %w: %w", t.Name, leader, topology.ErrOutcomeUnknown, err)
+	}
+	for i := range changes { // an older broker does not report clamping
+		if c.Request.To == topology.SeekOffset && changes[i].To != *c.Request.Offset {
+			changes[i].Requested = c.Request.Offset
+		}
 	}
 	return changes, nil
 }
@@ -269,7 +301,7 @@ func (s *Service) handleSeek(ctx context.Context, _ topology.Ordinal, body []byt
 			return nil, fmt.Errorf("%w partition: %d of topic %q", topology.ErrInvalid, p, t.Name)
 		}
 	}
-	changes, err := s.seekHere(ctx, c.Group, t, c.Partitions, c.Request)
+	changes, err := s.seekHere(ctx, t, c)
 	if err != nil {
 		return nil, err
 	}
@@ -322,10 +354,10 @@ func (s *Service) allAnswer() error {
 		for p := range topology.Partition(t.Partitions) {
 			leader, err := s.cfg.Cluster.Leaders.Leader(t.PartitionToken(p))
 			if err == nil && leader != s.cfg.Cluster.Self && !slices.Contains(live, leader) {
-				err = fmt.Errorf("broker %d, which leads it, is down: %w", leader, topology.ErrUnavailable)
+				err = fmt.Errorf("leader (broker %d) is down: %w", leader, topology.ErrUnavailable)
 			}
 			if err != nil {
-				return fmt.Errorf("positions on %s/%d: %w", t.Name, p, err)
+				return fmt.Errorf("committed offsets for %s/%d: %w", t.Name, p, err)
 			}
 		}
 	}
@@ -335,7 +367,7 @@ func (s *Service) allAnswer() error {
 func (s *Service) handleDeleteGroup(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 	var name string
 	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, fmt.Errorf("%w name of a group: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w group name: %w", topology.ErrInvalid, err)
 	}
 	if err := topology.CheckName("group", name); err != nil {
 		return nil, err

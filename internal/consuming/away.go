@@ -13,6 +13,7 @@ import (
 
 // depart lets ses go whose connection has closed, now or after the grace.
 func (s *Service) depart(ses *session) {
+	s.sessionFailed(ses)
 	s.mu.Lock()
 	if s.cfg.RejoinGrace <= 0 || len(s.away) >= s.cfg.MaxConsumers {
 		gone, off := s.detach(ses)
@@ -89,6 +90,7 @@ func (s *Service) dismiss(which func(ses *session, until time.Time) bool) {
 func (s *Service) dropEmpty(g *group) {
 	if len(g.members) == 0 && s.groups[g.name] == g {
 		delete(s.groups, g.name)
+		s.touchGroup(g.name)
 	}
 }
 

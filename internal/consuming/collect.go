@@ -28,6 +28,9 @@ type collector struct {
 	average int // bytes of a record as it is stored, by the chunk read last; 0: none yet
 	full    bool
 
+	isolating bool   // the group counts timeouts, so suspects are delivered only in probes
+	probe     *probe // nil for a normal response
+
 	answer  *answer
 	damaged []damage
 	owns    bool  // the member owns some partition
@@ -77,6 +80,8 @@ func newCollector(s *Service, ses *session, number uint64, body form, q *pollQue
 func (c *collector) release() { putScratch(c.work) }
 
 func (c *collector) collect(ctx context.Context) {
+	done := c.isolate(ctx)
+	defer done()
 	var loaded place // that was loaded just now
 	for !c.full && ctx.Err() == nil {
 		cl, ok := c.claim()
@@ -172,6 +177,9 @@ func (sub *subscription) nextCandidate(mask []uint64, p int) int {
 // claimPartition claims p for the session: what another origin has open there is given back, and the session reads from
 // the committed position. The caller holds group.mu.
 func (c *collector) claimPartition(sub *subscription, p topology.Partition) (claim, bool) {
+	if c.probe != nil && (c.probe.sub != sub || c.probe.partition != p) {
+		return claim{}, false
+	}
 	version, err := c.s.serve(sub.topic.PartitionToken(p))
 	if err != nil {
 		if c.s.cfg.Cluster != nil && errors.Is(err, topology.ErrNotLeader) {

@@ -19,7 +19,7 @@
 //   - Answers in JSON are valid JSON whatever bytes were produced. Binary answers are exactly those of docs/wire.md, 5.2.1.
 //   - A record that a consumer refuses (nack) is a record of the positions log beside the position: a retry. The group reads past
 //     it until it is due; then it is delivered by itself. It ends when it is dealt with, or is on a majority in the topic of
-//     dead letters. See retry.go, nack.go, redeliver.go, retrywatch.go.
+//     dead letters. See retry.go, nack.go, redeliver.go, retrywatch.go, deadletter.go, timeouts.go.
 //   - One that reads its answer slowly slows nobody else: while an answer is written no lock is held, its time is
 //     bounded, and the memory of all answers is bounded by handing out smaller ones.
 //   - A partition costs a few bytes before it is delivered or has a position. A long poll that waits costs a goroutine and

@@ -11,8 +11,9 @@ import (
 
 // goodbye ends all registrations of an id up to At.
 type goodbye struct {
-	ID string `json:"id"`
-	At int64  `json:"at"` // ms since the epoch
+	ID     string `json:"id"`
+	At     int64  `json:"at"`               // ms since the epoch
+	Failed bool   `json:"failed,omitempty"` // the consumer did not leave in order; see sessionFailed
 }
 
 // tomb is a goodbye that is remembered, so that no broker that did not hear of it brings the member back.
@@ -70,6 +71,9 @@ func (g *goodbye) check() error {
 func (s *Service) takeLeave(g goodbye) {
 	s.buried(g)
 	if ses, err := s.find(g.ID, nil); err == nil && ses.registeredMS() <= g.At {
+		if g.Failed {
+			s.sessionFailed(ses)
+		}
 		s.leave(ses, "goodbye through another broker")
 	}
 }
@@ -101,7 +105,7 @@ func (s *Service) sayGoodbye(ctx context.Context, ses *session) {
 	if s.cfg.Cluster == nil || ses.conn != nil {
 		return
 	}
-	g := goodbye{ID: ses.id, At: max(s.cfg.Now().UnixMilli(), ses.registeredMS())}
+	g := goodbye{ID: ses.id, At: max(s.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
 	s.buried(g)
 	s.tellAll(ctx, callGoodbye, g, nil)
 }

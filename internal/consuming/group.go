@@ -79,6 +79,7 @@ type session struct {
 	committed uint64                     // number of the last answer that was committed
 	empty     uint64                     // number of the last answer, if it had no records
 	touched   map[*positionLog]struct{}  // commits of polls that may not be written yet
+	isolation isolation                  // see timeouts.go
 	place     place                      // where the next poll begins to look
 }
 

@@ -239,12 +239,14 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 			old.hears(r.life)
 			if r.anew {
 				old.beginAnew()
+				old.registeredAgain()
 			}
 			return nil, nil, nil
 		case alike && !r.explicit && old.explicit.Load():
 			return nil, nil, errOther.withHint("consumer %q uses ackMode=explicit: pass that again, or send goodbye first to change the mode", r.id)
 		case alike:
 			old.touch(now)
+			old.registeredAgain()
 			old.setIdle(r.idle)
 			return nil, nil, nil
 		case r.told && !r.registered.After(old.registered): // the last one counts, wherever it came to
@@ -395,6 +397,7 @@ func (s *Service) lapse(ses *session, now time.Time) {
 		ses.group.mu.Unlock()
 		s.keep(l)
 	}
+	s.sessionFailed(ses)
 	gone, off := s.detach(ses)
 	s.mu.Unlock()
 	s.left(ses, "idle", gone, off)

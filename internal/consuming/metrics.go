@@ -28,6 +28,8 @@ type metrics struct {
 	nacks      prometheus.Counter
 	dead       prometheus.Counter
 	dropped    prometheus.Counter
+	cycles     prometheus.Counter
+	timeouts   prometheus.Counter
 }
 
 func newMetrics(r prometheus.Registerer, s *Service) *metrics {
@@ -65,15 +67,20 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 	plain := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "skein", Name: name, Help: help})
 	}
-	m.nacks = plain("nacks_total", "Records that consumers refused (nack).")
-	m.dead = plain("dead_letters_total", "Records stored in topics of dead letters.")
-	m.dropped = plain("retries_dropped_total", "Records that waited to be delivered again and are gone: the log begins behind them, they are damaged, or no form can show them.")
+	m.nacks = plain("nacks_total", "Records nacked by consumers.")
+	m.dead = plain("dead_letters_total", "Records written to dead-letter topics.")
+	m.cycles = plain("dead_letter_cycles_total", "Dead letters diverted to the topic dlq-cycles because they would have returned to a topic they came from.")
+	m.timeouts = plain("delivery_timeouts_total", "Deliveries counted as failed because of a session timeout or consumer crash (countTimeouts).")
+	m.dropped = plain("retries_dropped_total", "Pending retries dropped because the record was removed, is damaged, or cannot be represented in the poll's encoding.")
 	if r == nil {
 		return m
 	}
-	r.MustRegister(m.nacks, m.dead, m.dropped, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "skein", Name: "group_retries", Help: "Records of groups that wait to be delivered again, on partitions led here.",
-	}, func() float64 { return float64(s.positions.allWaiting()) }))
+	r.MustRegister(m.nacks, m.dead, m.dropped, m.cycles, m.timeouts, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "skein", Name: "group_retries", Help: "Records awaiting redelivery on the partitions that this broker leads.",
+	}, func() float64 { return float64(s.positions.sumRetries((*retries).waiting)) }))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "skein", Name: "dead_letters_stuck", Help: "Dead letters whose last write attempt failed, on the partitions that this broker leads.",
+	}, func() float64 { return float64(s.positions.sumRetries(func(rs *retries) int { return len(rs.stuck) })) }))
 	r.MustRegister(m.polls, m.wait, m.records, m.bytes, m.answers, m.cut, m.commits, m.refused, m.writes, m.shots, m.resets, m.lost, m.rebalances, m.moved, m.events, m.eventBytes, m.ended,
 		gauge("groups", "Groups with live members.", func() float64 {
 			s.mu.RLock()

@@ -30,7 +30,7 @@ type nackRecord struct {
 	Reason    string             `json:"reason,omitempty"` // likewise
 }
 
-const nackForm = `allowed is {"ack":"<Skein-Poll-Id>","records":[{"topic":"t","partition":0,"offset":1}],"delay":"5s","reason":"why"}`
+const nackForm = `expected {"ack":"<Skein-Poll-Id>","records":[{"topic":"t","partition":0,"offset":1}],"delay":"5s","reason":"why"}`
 
 // parseNack reads the body of a nack. A list of records that is there and empty is refused: a program that has found nothing to
 // refuse would refuse all of the answer. So is a record that does not say where it is.
@@ -49,7 +49,7 @@ func parseNack(body []byte) (n nackRequest, err error) {
 	}
 	n = nackRequest{Ack: parts.Ack, Delay: parts.Delay, Reason: parts.Reason}
 	if len(n.Ack) > maxPollID {
-		return n, fmt.Errorf("%w nack: ack has %d bytes; allowed is the Skein-Poll-Id of an answer", topology.ErrInvalid, len(n.Ack))
+		return n, fmt.Errorf("%w nack: ack is %d bytes long; expected the Skein-Poll-Id of a poll response", topology.ErrInvalid, len(n.Ack))
 	}
 	if err := checkNack(n.Delay, n.Reason); err != nil {
 		return n, err
@@ -64,20 +64,20 @@ func parseNack(body []byte) (n nackRequest, err error) {
 func parseNackRecords(body []byte) ([]nackRecord, error) {
 	var list []json.RawMessage
 	if err := httpd.DecodeJSON(body, &list); err != nil {
-		return nil, fmt.Errorf("records of a nack: %w; %s", err, nackForm)
+		return nil, fmt.Errorf("nack records: %w; %s", err, nackForm)
 	}
 	if len(list) == 0 {
-		return nil, fmt.Errorf("%w nack: records is empty; name some, or leave it out to refuse all of the answer", topology.ErrInvalid)
+		return nil, fmt.Errorf("%w nack: records is empty; list at least one record, or omit the field to nack the whole response", topology.ErrInvalid)
 	}
 	records := make([]nackRecord, len(list))
 	for i := range list {
 		r := &records[i]
 		r.Partition, r.Offset = -1, -1
 		if err := httpd.DecodeJSON(list[i], r); err != nil {
-			return nil, fmt.Errorf("record %d of a nack: %w; %s", i, err, nackForm)
+			return nil, fmt.Errorf("nack record %d: %w; %s", i, err, nackForm)
 		}
 		if r.Topic == "" || r.Partition < 0 || r.Offset < 0 {
-			return nil, fmt.Errorf("%w nack: record %d needs topic, partition and offset, the latter two from 0", topology.ErrInvalid, i)
+			return nil, fmt.Errorf("%w nack: record %d requires a topic and a non-negative partition and offset", topology.ErrInvalid, i)
 		}
 		if err := checkNack(r.Delay, r.Reason); err != nil {
 			return nil, err
@@ -91,7 +91,7 @@ func checkNack(delay, reason string) error {
 		return err
 	}
 	if len(reason) > maxReason || !utf8.ValidString(reason) {
-		return fmt.Errorf("%w nack: the reason has %d bytes; allowed are up to %d of UTF-8", topology.ErrInvalid, len(reason), maxReason)
+		return fmt.Errorf("%w nack: reason is %d bytes long; must be valid UTF-8 of at most %d bytes", topology.ErrInvalid, len(reason), maxReason)
 	}
 	return nil
 }
@@ -102,10 +102,10 @@ func nackDelay(v string) (d time.Duration, given bool, err error) {
 		return 0, false, nil
 	}
 	if d, err = httpd.ParseWait(v); err != nil {
-		return 0, false, fmt.Errorf("delay of a nack: %w", err)
+		return 0, false, fmt.Errorf("nack delay: %w", err)
 	}
 	if d > time.Duration(topology.MaxRetryDelay) {
-		return 0, false, fmt.Errorf("%w delay of a nack: %s; allowed are up to %s", topology.ErrInvalid, v, topology.MaxRetryDelay)
+		return 0, false, fmt.Errorf("%w nack delay %q: must be at most %s", topology.ErrInvalid, v, topology.MaxRetryDelay)
 	}
 	return d, true, nil
 }
@@ -228,7 +228,7 @@ func (s *Service) refusals(ses *session, answers []*answer, n nackRequest) ([]re
 	for _, r := range n.Records {
 		d := holding(answers, r.Topic, r.Partition, r.Offset)
 		if d == nil {
-			return nil, fmt.Errorf("%w nack: the record at %d of %s/%d is not in the open answer of this consumer", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
+			return nil, fmt.Errorf("%w nack: offset %d of %s/%d is not among this consumer's unacknowledged records", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
 		}
 		if err := s.holds(d, ses); err != nil {
 			return nil, err
@@ -311,7 +311,7 @@ func (d *delivery) has(offset topology.Offset) bool {
 
 // tooMany says that no more records may wait.
 func (s *Service) tooMany(group string, d *delivery, n int) error {
-	return fmt.Errorf("nack: %d records of group %q would wait on %s/%d; allowed are %d (max-retries): %w: commit and go on, or wait until some are delivered",
+	return fmt.Errorf("nack: %d records of group %q would await redelivery on %s/%d and the limit is %d (max-retries): %w; commit, or wait for redeliveries",
 		n, group, d.sub.name, d.partition, s.cfg.MaxRetries, errBound)
 }
 
@@ -321,7 +321,7 @@ var errBound error = boundError{}
 type boundError struct{}
 
 // Error implements error.
-func (boundError) Error() string { return "too many wait" }
+func (boundError) Error() string { return "too many pending retries" }
 
 // Is makes it a topology.ErrBusy, HTTP 429.
 func (boundError) Is(target error) bool { return target == topology.ErrBusy }
@@ -352,7 +352,7 @@ func (l *positionLog) kepts(group string) int {
 	return 0
 }
 
-// refuseRecord makes a record wait. The caller holds group.mu.
+// refuseRecord schedules the redelivery of a nacked record. The caller holds group.mu.
 func (s *Service) refuseRecord(ses *session, f *refusal) *positionLog {
 	d, group := f.d, ses.group.name
 	l := d.sub.positions.log(d.partition)
@@ -361,8 +361,10 @@ func (s *Service) refuseRecord(ses *session, f *refusal) *positionLog {
 	old := l.retry(group, f.offset)
 	_, before := d.nacked[f.offset]
 	switch {
-	case before && old != nil:
-		r.deliveries, r.since = old.deliveries, old.since // the same once more
+	case before && (old == nil || old.done):
+		return l // a repeated nack must not revive a record that was dead-lettered meanwhile
+	case before:
+		r.deliveries, r.since = old.deliveries, old.since // a repeated nack counts once
 	case old != nil && !old.done:
 		r.deliveries = min(old.deliveries+1, maxDeliveries)
 	default:
@@ -385,16 +387,22 @@ func (s *Service) refuseRecord(ses *session, f *refusal) *positionLog {
 		delete(d.cursor.out, f.offset)
 		d.sub.moveTo(d.partition, d.cursor, d.cursor.next)
 	}
-	if !d.cursor.stored { // so that each retry has a position of its group beside it
-		d.cursor.stored = true
-		s.positions.set(d.sub.positions, d.partition, group, change{position: position{
-			offset: d.cursor.committed, timestamp: now, reason: byRegister, epoch: ses.group.epoch,
-		}})
-	}
+	s.storeCursor(d.sub, d.partition, d.cursor)
 	s.positions.setRetry(l, group, f.offset, r)
 	if r.due <= now {
 		d.sub.feed.set(d.partition)
 	}
 	ses.toWrite(l)
 	return l
+}
+
+// storeCursor stores the committed offset of c if the group has none on p, because every retry needs
+// one beside it. The caller holds group.mu.
+func (s *Service) storeCursor(sub *subscription, p topology.Partition, c *cursor) {
+	if !c.stored {
+		c.stored = true
+		s.positions.set(sub.positions, p, sub.group.name, change{position: position{
+			offset: c.committed, timestamp: s.cfg.Now().UnixMilli(), reason: byRegister, epoch: sub.group.epoch,
+		}})
+	}
 }

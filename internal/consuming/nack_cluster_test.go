@@ -176,7 +176,7 @@ func TestSettingsOfGroups(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		check()
 		for body, want := range map[string]string{
-			`{"maxDeliveries":-1}`: "allowed are 0", `{"retryDelay":"10m"}`: "allowed are retryDelay", `{"deadLetterTopic":"__x"}`: "reserved", `{"x":1}`: "there are maxDeliveries",
+			`{"maxDeliveries":-1}`: "must be between 0", `{"retryDelay":"10m"}`: "must be between retryDelay", `{"deadLetterTopic":"__x"}`: "reserved", `{"x":1}`: "one of maxDeliveries",
 		} {
 			if _, err := r.brokers[0].s.PatchGroup(t.Context(), "a", []byte(body)); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", body, err)

@@ -198,7 +198,7 @@ func TestNackIsRefused(t *testing.T) {
 	w.produce(topic, 1, "5")
 	_, id := w.pollRecords("c", "none", "maxRecords=4")
 	for _, records := range [][]string{{"t/0@4"}, {"t/0@1", "t/0@9"}, {"t/1@0"}, {"u/0@0"}, {"t/7@0"}} {
-		if r := w.nack("c", id, "", records...); r.status != 400 || !strings.Contains(r.detail(), "not in the open answer") {
+		if r := w.nack("c", id, "", records...); r.status != 400 || !strings.Contains(r.detail(), "not among this consumer's unacknowledged records") {
 			t.Errorf("nack of %v: %d %s", records, r.status, r.body)
 		}
 	}
@@ -212,7 +212,7 @@ func TestNackIsRefused(t *testing.T) {
 	} {
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/nack?consumerId=c", "", body), 400)
 	}
-	if r := w.nack("c", id, ""); r.status != 429 || !strings.Contains(r.detail(), "allowed are 3") { // all four
+	if r := w.nack("c", id, ""); r.status != 429 || !strings.Contains(r.detail(), "the limit is 3") { // all four
 		t.Errorf("nack of all: %d %s", r.status, r.body)
 	}
 	if n := w.s.positions.of(topic).log(0).waiting("g"); n != 0 {
@@ -481,6 +481,7 @@ func TestDeadLetters(t *testing.T) {
 		w.wantRecords(got)
 		want := map[string]string{
 			"a": "b", dlqGroup: "g", dlqTopic: "t", dlqPartition: "0", dlqOffset: "0", dlqTimestamp: "77", dlqDeliveries: "2", dlqReason: "because",
+			dlqTopicID: topic.ID.String(), dlqPath: "t,dlq.g",
 		}
 		letter := yard.letters[0]
 		if string(letter.Key) != "k" || string(letter.Value) != "v" || yard.topics[0] != "dlq.g" || len(letter.Headers) != len(want) {

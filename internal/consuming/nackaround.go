@@ -90,7 +90,7 @@ func (s *Service) nackByLeader(ctx context.Context, ses *session, n nackRequest)
 	for _, r := range n.Records {
 		t, ok := s.cfg.Topics.Lookup(r.Topic)
 		if !ok || r.Partition < 0 || int(r.Partition) >= t.Partitions {
-			return fmt.Errorf("%w nack: the record at %d of %.250s/%d is not in the open answer of this consumer", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
+			return fmt.Errorf("%w nack: offset %d of %.250s/%d is not among this consumer's unacknowledged records", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
 		}
 		leader := s.cfg.Cluster.Self
 		if !s.leads(t, r.Partition) {

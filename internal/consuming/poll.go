@@ -163,6 +163,7 @@ func (s *Service) settle(ctx context.Context, ses *session, ack ack) (ackResult,
 		a = ses.openAnswer(ack.id)
 	}
 	defer ses.keepAhead(ack.ahead)
+	defer s.countRestart(ses, ack)
 	switch {
 	case ack.kind == ackID && a != nil, ack.kind == ackLast && a != nil && a.reached(httpd.ConnOf(ctx)):
 		s.noteAck(ctx, ses)

@@ -37,7 +37,7 @@ const (
 )
 
 // errPosition means bytes that are no position of a version known here.
-var errPosition = errors.New("corrupt position")
+var errPosition = errors.New("corrupt committed offset")
 
 // positionFormat is the version of the encoding, its first byte.
 const positionFormat = 1
@@ -62,7 +62,7 @@ func appendPosition(b []byte, p position) []byte {
 // for anything else. The result does not alias b.
 func decodePosition(b []byte) (position, error) {
 	if len(b) < 2 || b[0] != positionFormat {
-		return position{}, fmt.Errorf("%w: it does not begin with format %d", errPosition, positionFormat)
+		return position{}, fmt.Errorf("%w: expected format %d", errPosition, positionFormat)
 	}
 	d := varints{b: b[2:]}
 	p := position{
@@ -74,7 +74,7 @@ func decodePosition(b []byte) (position, error) {
 	}
 	n := d.next(maxMemberName)
 	if d.bad || n != uint64(len(d.b)) || !utf8.Valid(d.b) {
-		return position{}, fmt.Errorf("%w: a field is wrong or bytes are missing", errPosition)
+		return position{}, fmt.Errorf("%w: invalid or truncated field", errPosition)
 	}
 	p.member = string(d.b)
 	return p, nil

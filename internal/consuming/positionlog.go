@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
@@ -35,7 +36,10 @@ type positionLog struct {
 	unsaved map[string]struct{} // keys whose entry in the local database is older than view and kept
 	saved   topology.Offset     // applied as the local database has it; -1 when it has nothing
 	retries map[string]*retries // by group: kept with all that is newer; nil when there are none
-	burying map[string]struct{} // keys of retries that are on their way to a topic of dead letters
+
+	suspects      map[string]suspectRange // by group; not stored
+	expiringBelow atomic.Int64            // retention is waiting to remove the records below this offset
+	expiringAt    atomic.Int64            // when it last asked, ms since the epoch
 }
 
 // change is a new position of a group, or its end; or the same of a retry or of settings, as the key says (retry.go).
@@ -85,7 +89,10 @@ type attempt struct {
 
 func newPositionLog(t topology.Topic, p topology.Partition, under topology.Version) *positionLog {
 	of := t.Log(p)
-	return &positionLog{id: of.Positions(), of: of, size: t.Partitions, start: t.PartitionToken(p), under: under, view: map[string]position{}, kept: map[string]change{}, saved: -1}
+	return &positionLog{
+		id: of.Positions(), of: of, size: t.Partitions, start: t.PartitionToken(p), under: under, saved: -1,
+		view: map[string]position{}, kept: map[string]change{}, suspects: map[string]suspectRange{},
+	}
 }
 
 func (l *positionLog) position(group string) (position, bool) {
@@ -215,7 +222,7 @@ func (s *positions) write(ctx context.Context, l *positionLog, whole bool) error
 		select {
 		case <-a.done:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: commit of positions: %w", topology.ErrOutcomeUnknown, ctx.Err())
+			return fmt.Errorf("%w: commit offsets: %w", topology.ErrOutcomeUnknown, ctx.Err())
 		}
 		if a.upto >= mine && !whole {
 			return a.err
@@ -314,11 +321,11 @@ func (s *positions) append(ctx context.Context, l *positionLog, a *attempt) (top
 		return l.applied, nil
 	}
 	if t, ok := s.topics.ByID(l.of.Topic); !ok || t.State == topology.TopicDeleted {
-		return 0, fmt.Errorf("commit positions on %s/%d: %w", l.of.Topic, l.of.Partition, topology.ErrUnknownTopic)
+		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.of.Topic, l.of.Partition, topology.ErrUnknownTopic)
 	}
 	v, err := s.leadership.Lead(l.start)
 	if err != nil {
-		return 0, fmt.Errorf("commit positions on %s/%d: %w", l.of.Topic, l.of.Partition, err)
+		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.of.Topic, l.of.Partition, err)
 	}
 	if v != l.under {
 		return 0, errStale
@@ -337,9 +344,9 @@ func (s *positions) append(ctx context.Context, l *positionLog, a *attempt) (top
 	defer cancel()
 	base, err := s.appender.Append(ctx, l.id, l.start, records)
 	if err != nil {
-		return 0, fmt.Errorf("commit positions on %s/%d: %w", l.of.Topic, l.of.Partition, err)
+		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.of.Topic, l.of.Partition, err)
 	}
-	if v, err := s.leadership.Lead(l.start); err != nil || v != l.under {
+	if !s.isLed(l) {
 		// It is in the log, but perhaps behind what another leader wrote, which this view lacks.
 		return 0, errStale
 	}
@@ -433,24 +440,24 @@ func (s *positions) replay(l *positionLog, upto topology.Offset) error {
 		r, b, err := s.reader.read(ctx, l.id, l.size, l.applied, replayBytes, buf, &farTurn{})
 		buf = b
 		if err != nil {
-			return fmt.Errorf("read positions log %s/%d at %d: %w", l.id.Topic, l.id.Partition, l.applied, err)
+			return fmt.Errorf("read offsets log %s/%d at %d: %w", l.id.Topic, l.id.Partition, l.applied, err)
 		}
 		for _, d := range slices.Concat(r.Damaged, r.Missing) {
 			s.log.Error().Stringer("topic", l.of.Topic).Int32("partition", int32(l.of.Partition)).
 				Int64("from", int64(d.From)).Int64("to", int64(d.To)).
-				Msg("positions are lost: groups that committed there continue from an earlier position")
+				Msg("committed offsets were lost; affected groups resume from an earlier offset")
 		}
 		for _, c := range r.Chunks {
 			records, err := decoder.Decode(c.Bytes)
 			if err != nil {
-				return fmt.Errorf("positions log %s/%d at %d: %w", l.id.Topic, l.id.Partition, c.Header.BaseOffset, err)
+				return fmt.Errorf("offsets log %s/%d at %d: %w", l.id.Topic, l.id.Partition, c.Header.BaseOffset, err)
 			}
 			l.mu.Lock()
 			s.applyRecords(l, records, upto)
 			l.mu.Unlock()
 		}
 		if r.Next <= l.applied && len(r.Chunks) == 0 {
-			return fmt.Errorf("positions log %s/%d ends at %d, before %d", l.id.Topic, l.id.Partition, l.applied, upto)
+			return fmt.Errorf("offsets log %s/%d ends at %d, before %d", l.id.Topic, l.id.Partition, l.applied, upto)
 		}
 		l.mu.Lock()
 		l.applied = min(max(l.applied, r.Next), upto)
@@ -474,7 +481,7 @@ func (s *positions) applyRecords(l *positionLog, records []recordbatch.Record, u
 		if err != nil {
 			// Written by a later version of the broker, or not by a broker: what is known of the group stays.
 			s.log.Error().Err(err).Stringer("topic", l.of.Topic).Int32("partition", int32(l.of.Partition)).
-				Str("group", string(r.Key)).Int64("offset", int64(r.Offset)).Msg("a stored position cannot be read")
+				Str("group", string(r.Key)).Int64("offset", int64(r.Offset)).Msg("skipping unreadable offsets log entry")
 			continue
 		}
 		l.apply(string(r.Key), c)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,10 +57,10 @@ type topicPositions struct {
 }
 
 // errStale means that this broker has lost the partition, or the topic is gone, since its positions were loaded.
-var errStale = fmt.Errorf("the positions of the partition moved: %w", topology.ErrUnavailable)
+var errStale = fmt.Errorf("partition leadership changed: %w", topology.ErrUnavailable)
 
 // errNotWhole means that this broker leads a partition and has not all of its positions log yet.
-var errNotWhole = fmt.Errorf("the positions of the partition are not all on this broker yet: %w", topology.ErrUnavailable)
+var errNotWhole = fmt.Errorf("the partition's committed offsets are still being replicated to this broker: %w", topology.ErrUnavailable)
 
 func newPositions(cfg *Config, m *metrics) *positions {
 	var begins Begins
@@ -110,7 +112,7 @@ func (s *positions) of(t topology.Topic) *topicPositions {
 func (s *positions) ensure(tp *topicPositions, p topology.Partition) (topology.Version, error) {
 	v, err := s.leadership.Lead(tp.topic.PartitionToken(p))
 	if err != nil {
-		return 0, fmt.Errorf("positions on %s/%d: %w", tp.topic.Name, p, err)
+		return 0, fmt.Errorf("committed offsets for %s/%d: %w", tp.topic.Name, p, err)
 	}
 	if tp.covered[p].Load() == uint32(v) {
 		return v, nil
@@ -125,7 +127,7 @@ func (s *positions) ensure(tp *topicPositions, p topology.Partition) (topology.V
 	}
 	l, err := s.load(tp, p)
 	if err != nil {
-		return 0, fmt.Errorf("load the positions on %s/%d: %w: %w", tp.topic.Name, p, topology.ErrUnavailable, err)
+		return 0, fmt.Errorf("load committed offsets for %s/%d: %w: %w", tp.topic.Name, p, topology.ErrUnavailable, err)
 	}
 	tp.mu.Lock()
 	if l != nil {
@@ -338,14 +340,24 @@ func isGone(err error) bool {
 	return errors.Is(err, errStale) || errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrNotLeader)
 }
 
-// allWaiting counts the records that wait to be delivered again, on what is loaded.
-func (s *positions) allWaiting() (n int) {
+// isLed reports whether this broker still leads the generation in which l was loaded.
+func (s *positions) isLed(l *positionLog) bool {
+	v, err := s.leadership.Lead(l.start)
+	return err == nil && v == l.under
+}
+
+// sumRetries adds up count over the retries of all groups on the partitions that this broker leads.
+func (s *positions) sumRetries(count func(*retries) int) (n int) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for l := range s.retrying {
+	logs := slices.Collect(maps.Keys(s.retrying))
+	s.mu.Unlock()
+	for _, l := range logs {
+		if !s.isLed(l) {
+			continue
+		}
 		l.mu.Lock()
 		for _, rs := range l.retries {
-			n += rs.waiting()
+			n += count(rs)
 		}
 		l.mu.Unlock()
 	}

@@ -70,7 +70,7 @@ func parseApplied(value []byte) (at topology.Offset, whole, ok bool) {
 	return topology.Offset(v &^ withKept), v&withKept != 0, true
 }
 
-var errView = errors.New("corrupt view of positions in the local database")
+var errView = errors.New("corrupt offset cache in the local database")
 
 // load builds the view of partition p from the local database and the rest of the log. It is nil when there is no
 // positions log. A view that reaches beyond the log or ends before the log begins is not used: the log alone says it
@@ -193,7 +193,7 @@ func (s *positions) save() error {
 	for _, l := range logs {
 		s.unsaved[l] = struct{}{}
 	}
-	return fmt.Errorf("save the views of positions: %w", t.err)
+	return fmt.Errorf("save offset cache: %w", t.err)
 }
 
 // Bounds of one transaction, well below what the local database takes at once.
@@ -343,7 +343,7 @@ func (s *positions) deleteView(prefix []byte) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("find the positions of a deleted topic: %w", err)
+		return fmt.Errorf("scan keys with prefix %q: %w", prefix, err)
 	}
 	for part := range slices.Chunk(keys, 1000) {
 		err := s.kv.Update(false, func(_ func(key, value []byte), del func(key []byte)) {
@@ -352,7 +352,7 @@ func (s *positions) deleteView(prefix []byte) error {
 			}
 		})
 		if err != nil {
-			return fmt.Errorf("remove the positions of a deleted topic: %w", err)
+			return fmt.Errorf("delete keys with prefix %q: %w", prefix, err)
 		}
 	}
 	return nil
@@ -373,7 +373,7 @@ func (s *positions) snapshots(ctx context.Context) {
 			return
 		}
 		if err := s.write(ctx, l, true); err != nil && !isGone(err) {
-			s.log.Warn().Err(err).Msg("no snapshot of positions now; the next commits will ask again")
+			s.log.Warn().Err(err).Msg("failed to snapshot offsets log; will retry after the next commit")
 		}
 	}
 }
@@ -381,7 +381,7 @@ func (s *positions) snapshots(ctx context.Context) {
 // moveStart lets the positions log begin at its snapshot, which is committed (P9).
 func (s *positions) moveStart(l *positionLog, base topology.Offset) {
 	if err := s.logs.SetStart(l.id, base); err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
-		s.log.Warn().Err(err).Stringer("topic", l.of.Topic).Int32("partition", int32(l.of.Partition)).Msg("the start of a positions log stays where it is")
+		s.log.Warn().Err(err).Stringer("topic", l.of.Topic).Int32("partition", int32(l.of.Partition)).Msg("failed to truncate offsets log")
 		return
 	}
 	s.metrics.snapshot()

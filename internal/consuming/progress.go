@@ -30,7 +30,7 @@ const progressLooks = 3
 func (s *Service) Progress(ctx context.Context, only string) ([]Progress, error) {
 	if left := s.progressLooks.Load(); left > 0 {
 		if err := s.loadAll(ctx); err != nil {
-			return nil, fmt.Errorf("where groups stand: %w", err)
+			return nil, fmt.Errorf("load committed offsets: %w", err)
 		}
 		if only == "" { // somebody may ask for one group often, all at once
 			s.progressLooks.CompareAndSwap(left, left-1)

@@ -41,7 +41,8 @@ func (s *Service) chunkAt(ctx context.Context, t *topology.Topic, p topology.Par
 	return data.Chunk{}, errNoRecord
 }
 
-// claimRetries finds what is delivered again under cl, and what the group reads past. The caller holds group.mu.
+// claimRetries selects the retries to deliver under cl and the offsets that normal reading skips.
+// The caller holds group.mu.
 func (c *collector) claimRetries(cl *claim) {
 	l := cl.positions.get(cl.partition)
 	if l == nil {
@@ -51,8 +52,14 @@ func (c *collector) claimRetries(cl *claim) {
 	cl.due, cl.excluded = l.due(group, c.s.cfg.Now().UnixMilli())
 	cl.due = slices.DeleteFunc(cl.due, func(r *retry) bool {
 		_, out := cl.cursor.out[r.offset]
-		dead, waits := c.s.isDead(group, r)
-		return out || dead || waits
+		if dead, undecided := c.s.isDead(waitingRetries{l, group}, r); out || dead || undecided {
+			return true
+		}
+		if c.withholds(r) {
+			cl.feed.set(cl.partition)
+			return true
+		}
+		return false
 	})
 }
 

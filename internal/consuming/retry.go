@@ -63,7 +63,7 @@ func appendRetry(b []byte, r *retry) []byte {
 // errRetry for anything else. The result does not alias b.
 func decodeRetry(b []byte) (retry, error) {
 	if len(b) < 2 || b[0] != retryFormat || b[1] > 1 {
-		return retry{}, fmt.Errorf("%w: it does not begin with format %d and known flags", errRetry, retryFormat)
+		return retry{}, fmt.Errorf("%w: expected format %d and known flags", errRetry, retryFormat)
 	}
 	d := varints{b: b[2:]}
 	r := retry{
@@ -74,7 +74,7 @@ func decodeRetry(b []byte) (retry, error) {
 	}
 	n := d.next(maxReason)
 	if d.bad || n != uint64(len(d.b)) || !utf8.Valid(d.b) {
-		return retry{}, fmt.Errorf("%w: a field is wrong or bytes are missing", errRetry)
+		return retry{}, fmt.Errorf("%w: invalid or truncated field", errRetry)
 	}
 	r.reason = string(d.b)
 	return r, nil
@@ -108,10 +108,11 @@ func isGroupKey(key string) bool { return !strings.ContainsAny(key, retryMark+se
 
 // retries are those of one group on one partition, by what was written or is about to be. Under positionLog.mu.
 type retries struct {
-	byOffset map[topology.Offset]*retry // which do not change: another one takes their place
-	done     int                        // that only stay to be read past
-	next     int64                      // ms since the epoch: nobody has been told yet of those due from then on; noRetry when there are none
-	offsets  []topology.Offset          // all of them, ascending, and never changed; nil when it is to be made anew
+	byOffset map[topology.Offset]*retry      // which do not change: another one takes their place
+	stuck    map[topology.Offset]stuckLetter // dead letters that could not be written; not stored
+	done     int                             // that only stay to be read past
+	next     int64                           // ms since the epoch: nobody has been told yet of those due from then on; noRetry when there are none
+	offsets  []topology.Offset               // all of them, ascending, and never changed; nil when it is to be made anew
 }
 
 // noRetry is later than all retries are due.
@@ -134,6 +135,7 @@ func (rs *retries) remove(offset topology.Offset) {
 		return
 	}
 	delete(rs.byOffset, offset)
+	delete(rs.stuck, offset)
 	rs.offsets = nil
 	if old.done {
 		rs.done--
@@ -234,7 +236,7 @@ func (l *positionLog) takeRetry(group string, offset topology.Offset, r *retry) 
 		if l.retries == nil {
 			l.retries = map[string]*retries{}
 		}
-		rs = &retries{byOffset: map[topology.Offset]*retry{}, next: noRetry}
+		rs = &retries{byOffset: map[topology.Offset]*retry{}, stuck: map[topology.Offset]stuckLetter{}, next: noRetry}
 		l.retries[group] = rs
 		fallthrough
 	case r != nil:
@@ -246,11 +248,14 @@ func (l *positionLog) takeRetry(group string, offset topology.Offset, r *retry) 
 	}
 }
 
-// passed drops what a change of the position of group makes needless: those dealt with that the position has passed, and all
-// of them when the group is gone or begins anew. The caller holds mu.
+// passed drops the settled retries and the suspects that a new committed offset has passed. A seek
+// or the group's deletion drops all of them. The caller holds mu.
 func (l *positionLog) passed(group string, c *change) {
 	rs := l.retries[group]
 	all := c.gone || c.reason == bySeek
+	if all || c.offset >= l.suspects[group].end {
+		delete(l.suspects, group)
+	}
 	if rs == nil || !all && rs.done == 0 {
 		return
 	}

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -14,31 +11,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// DeadLetters stores records in a topic that anybody may lead, and returns once they are on a majority. Records with the same
-// key are stored once, within the bounds of idempotency keys. It makes the topic where that is allowed.
-type DeadLetters interface {
-	Write(ctx context.Context, topic, key string, record recordbatch.Record) error
-}
-
-// Headers of dead letters: where the record was, and why it is there.
-const (
-	dlqGroup      = "skein-dlq-group"
-	dlqTopic      = "skein-dlq-topic"
-	dlqPartition  = "skein-dlq-partition"
-	dlqOffset     = "skein-dlq-offset"
-	dlqTimestamp  = "skein-dlq-timestamp"  // of the record, ms since the epoch
-	dlqDeliveries = "skein-dlq-deliveries" // that ended with a refusal
-	dlqReason     = "skein-dlq-reason"     // of the last one
-)
-
-// Bounds of what is done about retries at one time.
-const (
-	retryGather       = 5 * time.Millisecond // retries that are due together are told of together
-	deadLetterWidth   = 8                    // dead letters on their way
-	deadLetterTimeout = 10 * time.Second
-	deadLetterAgain   = 2 * time.Second        // after one that could not be stored
-	deadLetterBusy    = 100 * time.Millisecond // while there are as many as may be
-)
+// retryGather batches notifications for retries that become due at about the same time.
+const retryGather = 5 * time.Millisecond
 
 // waitingRetries are the retries of one group on one partition.
 type waitingRetries struct {
@@ -114,10 +88,11 @@ func (s *positions) again(w waitingRetries, at int64) {
 	}
 }
 
-// watchRetries tells those who deliver when retries are due, and has dead letters stored, until ctx ends.
+// watchRetries wakes polls when retries become due and starts dead-letter passes, until ctx ends.
 func (s *Service) watchRetries(ctx context.Context) {
 	var (
 		storing sync.WaitGroup
+		passes  sync.Map // the waitingRetries with a dead-letter pass in progress
 		slots   = make(chan struct{}, deadLetterWidth)
 	)
 	defer storing.Wait()
@@ -140,17 +115,20 @@ func (s *Service) watchRetries(ctx context.Context) {
 		due, next := s.positions.takeDue(now)
 		for _, w := range due {
 			s.tellDue(w)
-			select {
-			case slots <- struct{}{}:
-				storing.Go(func() {
-					defer func() { <-slots }()
-					if dead := s.deadOf(w, now); len(dead) > 0 {
-						s.bury(ctx, w, dead)
-					}
-				})
-			default:
-				s.positions.again(w, now+int64(deadLetterBusy/time.Millisecond))
+			if _, running := passes.Load(w); running || len(slots) == cap(slots) {
+				s.positions.again(w, now+deadLetterBusy.Milliseconds())
+				continue
 			}
+			slots <- struct{}{}
+			passes.Store(w, nil)
+			storing.Go(func() {
+				delay := s.writeDeadLetters(ctx, w)
+				passes.Delete(w)
+				<-slots
+				if delay > 0 {
+					s.positions.again(w, s.cfg.Now().Add(delay).UnixMilli())
+				}
+			})
 		}
 		timer.Reset(max(retryGather, time.Duration(min(next-now, int64(time.Hour/time.Millisecond)))*time.Millisecond))
 	}
@@ -160,16 +138,17 @@ func (s *Service) watchRetries(ctx context.Context) {
 // before.
 const findPause = 5 * time.Second
 
-// findRetries loads the positions on what this broker leads, so that dead letters go where they belong also when a group has no
-// members, until ctx ends.
+// findRetries loads the retries of the partitions that this broker leads, until ctx ends, so that
+// the dead letters of groups without members are also written.
 func (s *Service) findRetries(ctx context.Context) {
 	for pause(ctx, findPause) {
 		find := s.keptViews
 		if s.cfg.Cluster != nil {
-			find = func(ctx context.Context) error { return s.coverLed(ctx, false) }
+			find = func(ctx context.Context) error { return s.coverLed(ctx, true) }
 		}
 		if err := find(ctx); err != nil && ctx.Err() == nil {
-			s.log.Warn().Err(err).Msg("records that wait to be delivered again may not be found until their group is polled")
+			s.log.Warn().Err(err).Msg("failed to load pending retries; will retry")
+			continue
 		}
 		select {
 		case <-s.ledChanged:
@@ -215,138 +194,6 @@ func (s *Service) tellDue(w waitingRetries) {
 	}
 }
 
-// isDead tells whether r is a dead letter rather than to be delivered again. While it is not known how often the group wants
-// its records, r waits for that where it may be one.
-func (s *Service) isDead(group string, r *retry) (dead, waits bool) {
-	set, known := s.settingsOf(group)
-	dead = set.MaxDeliveries > 0 && r.deliveries >= set.MaxDeliveries
-	return dead && known, dead && !known
-}
-
-// deadOf lists the retries of w that are due and dead letters, unless they are on their way already.
-func (s *Service) deadOf(w waitingRetries, now int64) (dead []*retry) {
-	due, _ := w.log.due(w.group, now)
-	for _, r := range due {
-		is, waits := s.isDead(w.group, r)
-		if waits {
-			s.positions.again(w, now+int64(settingsSoon/time.Millisecond))
-		}
-		if is && w.log.beginBury(w.group, r.offset) {
-			dead = append(dead, r)
-		}
-	}
-	return dead
-}
-
-// beginBury claims the dead letter at offset for one that stores it, until endBury.
-func (l *positionLog) beginBury(group string, offset topology.Offset) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	key := retryKey(group, offset)
-	if _, ok := l.burying[key]; ok {
-		return false
-	}
-	if l.burying == nil {
-		l.burying = map[string]struct{}{}
-	}
-	l.burying[key] = struct{}{}
-	return true
-}
-
-func (l *positionLog) endBury(group string, offset topology.Offset) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.burying, retryKey(group, offset))
-}
-
-// bury moves dead letters to their topic: each is on a majority there before its retry goes.
-func (s *Service) bury(ctx context.Context, w waitingRetries, dead []*retry) {
-	var failed error
-	stale := false // this broker does not lead, or its lease is over, which may hold again
-	for _, r := range dead {
-		if failed == nil && !stale && ctx.Err() == nil {
-			err := s.buryOne(ctx, w, r)
-			if stale = errors.Is(err, errStale); !stale {
-				failed = err
-			}
-		}
-		w.log.endBury(w.group, r.offset)
-	}
-	if err := s.positions.flush(ctx, []*positionLog{w.log}); err != nil && !isGone(err) && failed == nil {
-		failed = err
-	}
-	if failed != nil && ctx.Err() == nil {
-		s.log.Warn().Err(failed).Str("group", w.group).Stringer("topic", w.log.of.Topic).Int32("partition", int32(w.log.of.Partition)).
-			Msg("dead letters are not stored yet; trying again")
-	}
-	if failed != nil || stale {
-		s.positions.again(w, s.cfg.Now().Add(deadLetterAgain).UnixMilli())
-	}
-}
-
-func (s *Service) buryOne(ctx context.Context, w waitingRetries, r *retry) error {
-	t, ok := s.cfg.Topics.ByID(w.log.of.Topic)
-	if !ok {
-		return nil // and its retries with it
-	}
-	if s.cfg.DeadLetters == nil {
-		return fmt.Errorf("dead letter of %s/%d: this broker has no way to store it: %w", t.Name, w.log.of.Partition, topology.ErrUnavailable)
-	}
-	if v, err := s.cfg.Leadership.Lead(w.log.start); err != nil || v != w.log.under {
-		return errStale // whoever leads now does it
-	}
-	if w.log.retry(w.group, r.offset) != r {
-		return nil // it has changed, or went
-	}
-	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
-	defer cancel()
-	work := getScratch()
-	defer putScratch(work)
-	record, _, err := s.recordAt(ctx, &t, w.log.of.Partition, r.offset, work)
-	if errors.Is(err, errNoRecord) {
-		s.dropRetry(w.log, w.group, &t, r)
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("dead letter of %s/%d at %d: %w", t.Name, w.log.of.Partition, r.offset, err)
-	}
-	set, _ := s.settingsOf(w.group)
-	// The key names the refusal: a record that was sent back and is refused again is another dead letter.
-	key := fmt.Sprintf("dlq:%s:%d:%d:%d:%s", t.ID, w.log.of.Partition, r.offset, r.since, deadLetterGroup(w.group))
-	if err := s.cfg.DeadLetters.Write(ctx, set.DeadLetterTopic, key, deadLetter(w.group, &t, w.log.of.Partition, record, r)); err != nil {
-		return fmt.Errorf("dead letter of %s/%d at %d to topic %q: %w", t.Name, w.log.of.Partition, r.offset, set.DeadLetterTopic, err)
-	}
-	s.metrics.deadLetter()
-	if w.log.retry(w.group, r.offset) == r {
-		s.settleRetry(w.log, w.group, r)
-	}
-	return nil
-}
-
-// deadLetterGroup keeps the key of a dead letter within the bounds of idempotency keys.
-func deadLetterGroup(group string) string { return strconv.FormatUint(hashOf(group), 16) }
-
-// deadLetter is record as it goes to the topic of dead letters. It shares no memory with it.
-func deadLetter(group string, t *topology.Topic, p topology.Partition, record *recordbatch.Record, r *retry) recordbatch.Record {
-	out := recordbatch.Record{Key: slices.Clone(record.Key), Value: slices.Clone(record.Value)}
-	for h := range record.VisibleHeaders() {
-		if !slices.Contains([]string{dlqGroup, dlqTopic, dlqPartition, dlqOffset, dlqTimestamp, dlqDeliveries, dlqReason}, h.Key) {
-			out.Headers = append(out.Headers, recordbatch.RecordHeader{Key: strings.Clone(h.Key), Value: slices.Clone(h.Value)})
-		}
-	}
-	add := func(name, value string) {
-		out.Headers = append(out.Headers, recordbatch.RecordHeader{Key: name, Value: []byte(value)})
-	}
-	add(dlqGroup, group)
-	add(dlqTopic, t.Name)
-	add(dlqPartition, strconv.Itoa(int(p)))
-	add(dlqOffset, strconv.FormatInt(int64(record.Offset), 10))
-	add(dlqTimestamp, strconv.FormatInt(record.Timestamp, 10))
-	add(dlqDeliveries, strconv.Itoa(r.deliveries))
-	add(dlqReason, r.reason)
-	return out
-}
-
 // errNoRecord means that a record is lost for good: the log begins behind it, it is damaged everywhere, or was never there.
 var errNoRecord = topology.ErrGone
 
@@ -375,7 +222,7 @@ func (s *Service) recordAt(ctx context.Context, t *topology.Topic, p topology.Pa
 func (s *Service) dropRetry(l *positionLog, group string, t *topology.Topic, r *retry) {
 	s.metrics.retryDropped()
 	s.log.Warn().Str("group", group).Str("topic", t.Name).Int32("partition", int32(l.of.Partition)).Int64("offset", int64(r.offset)).
-		Msg("a record that waited to be delivered again is gone: it is not delivered")
+		Msg("dropped pending retry: the record is no longer readable")
 	if r.offset >= s.cfg.Logs.Info(l.of).HighWatermark { // the log has lost its end: what comes there is another record
 		s.positions.setRetry(l, group, r.offset, nil)
 		return

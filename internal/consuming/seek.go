@@ -2,15 +2,20 @@ package consuming
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
+	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
-// Seek moves the positions of a group on a topic, and returns once that is committed. What waits there to be delivered again is
-// dropped: the group goes on at the new position and with nothing else.
+// Seek moves a group's committed offsets on a topic, discards its pending retries there, and returns
+// once that is durable. A dry run only reports the changes, and is allowed while members are live.
 //
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict while the group has live members and the
 // request does not force it, and those of the Appender.
@@ -22,11 +27,12 @@ func (s *Service) Seek(ctx context.Context, group string, r topology.SeekRequest
 	if s.cfg.Cluster != nil {
 		return s.seekAround(ctx, group, t, partitions, r)
 	}
-	return s.seekHere(ctx, group, t, partitions, r)
+	return s.seekHere(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r})
 }
 
 // seekHere is Seek on partitions that this broker leads.
-func (s *Service) seekHere(ctx context.Context, group string, t topology.Topic, partitions []topology.Partition, r topology.SeekRequest) ([]topology.PositionChange, error) {
+func (s *Service) seekHere(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
+	group, partitions, r := call.Group, call.Partitions, call.Request
 	tp := s.positions.of(t)
 	list, err := s.coverAll(tp)
 	if err != nil {
@@ -36,22 +42,34 @@ func (s *Service) seekHere(ctx context.Context, group string, t topology.Topic, 
 	for _, p := range list {
 		led[p] = true
 	}
-	if r.Partition != nil && !slices.ContainsFunc(list, func(p topology.Partition) bool {
+	if (r.Partition != nil || r.To == topology.SeekShift) && !slices.ContainsFunc(list, func(p topology.Partition) bool {
 		_, ok := s.positions.position(tp, p, group)
 		return ok
 	}) {
-		return nil, fmt.Errorf("%w seek: group %q has no positions on topic %q yet; allowed is a seek on all partitions", topology.ErrInvalid, group, t.Name)
+		return nil, fmt.Errorf("%w seek: group %q has no committed offsets on topic %q; seek all partitions to an absolute target first", topology.ErrInvalid, group, t.Name)
 	}
 	changes := make([]topology.PositionChange, 0, len(partitions))
 	for _, p := range partitions {
 		if !led[p] {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
 		}
-		to, err := s.seekTarget(t.Log(p), &r)
+		info := s.cfg.Logs.Info(t.Log(p))
+		from, stored := s.positions.position(tp, p, group)
+		to, err := s.seekTarget(t.Log(p), info, from.offset, &call)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}
-		changes = append(changes, topology.PositionChange{Topic: t.Name, Partition: p, To: to})
+		c := topology.PositionChange{Topic: t.Name, Partition: p, To: min(max(to, info.Start), info.HighWatermark)}
+		if stored {
+			c.From = &from.offset
+		}
+		if c.To != to {
+			c.Requested = &to
+		}
+		changes = append(changes, c)
+	}
+	if r.DryRun {
+		return changes, nil
 	}
 	if err := s.moveAll(ctx, group, tp, changes, r.Force); err != nil {
 		return nil, err
@@ -59,7 +77,27 @@ func (s *Service) seekHere(ctx context.Context, group string, t topology.Topic, 
 	return changes, nil
 }
 
-// checkSeek checks all of a request that the logs do not have to say, and lists the partitions it is about.
+// normalizeSeek validates the target of r and rewrites it in the spelling that all brokers accept.
+func normalizeSeek(r *topology.SeekRequest) (err error) {
+	r.To, err = units.ParseEnum(r.To, topology.SeekEarliest, topology.SeekLatest, topology.SeekOffset, topology.SeekShift, topology.SeekTime)
+	switch {
+	case err != nil:
+		return fmt.Errorf(`"to": %w`, err)
+	case r.To == topology.SeekOffset && (r.Offset == nil || *r.Offset < 0):
+		return errors.New(`"offset" must be 0 or greater; use {"to":"shift","shift":-5} for a relative seek`)
+	case (r.To == topology.SeekShift) != (r.Shift != nil):
+		return errors.New(`"to":"shift" and "shift" must be used together`)
+	case r.To == topology.SeekTime:
+		when, err := units.ParseTime(r.Time, time.UTC)
+		if err != nil {
+			return err
+		}
+		r.Time = strconv.FormatInt(when.UnixMilli(), 10)
+	}
+	return nil
+}
+
+// checkSeek validates and normalizes r, and returns the partitions that it applies to.
 func (s *Service) checkSeek(group string, r *topology.SeekRequest) (topology.Topic, []topology.Partition, error) {
 	if err := topology.CheckName("group", group); err != nil {
 		return topology.Topic{}, nil, err
@@ -67,18 +105,8 @@ func (s *Service) checkSeek(group string, r *topology.SeekRequest) (topology.Top
 	if err := topology.CheckTopicName(r.Topic, false); err != nil {
 		return topology.Topic{}, nil, err
 	}
-	switch r.To {
-	case topology.SeekEarliest, topology.SeekLatest:
-	case topology.SeekOffset:
-		if r.Offset == nil || *r.Offset < 0 {
-			return topology.Topic{}, nil, fmt.Errorf(`%w seek: to "offset" needs an "offset" of 0 or more`, topology.ErrInvalid)
-		}
-	case topology.SeekTime:
-		if _, err := httpd.ParseTime(r.Time); err != nil {
-			return topology.Topic{}, nil, fmt.Errorf(`seek to "time": %w`, err)
-		}
-	default:
-		return topology.Topic{}, nil, fmt.Errorf(`%w seek: "to" is %q; allowed are "earliest", "latest", "offset", "time"`, topology.ErrInvalid, r.To)
+	if err := normalizeSeek(r); err != nil {
+		return topology.Topic{}, nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
 	}
 	t, ok := s.cfg.Topics.Lookup(r.Topic)
 	if !ok {
@@ -92,34 +120,35 @@ func (s *Service) checkSeek(group string, r *topology.SeekRequest) (topology.Top
 		return t, all, nil
 	}
 	if *r.Partition < 0 || int(*r.Partition) >= t.Partitions {
-		return t, nil, fmt.Errorf("%w partition: %d; topic %q has 0 to %d", topology.ErrInvalid, *r.Partition, r.Topic, t.Partitions-1)
+		return t, nil, fmt.Errorf("%w partition %d: topic %q has partitions 0 to %d", topology.ErrInvalid, *r.Partition, r.Topic, t.Partitions-1)
 	}
 	return t, []topology.Partition{*r.Partition}, nil
 }
 
-// seekTarget is where a seek goes on a log. An offset is kept within the log, unless the seek names the partition: then
-// one outside is refused.
-func (s *Service) seekTarget(log topology.LogID, r *topology.SeekRequest) (topology.Offset, error) {
-	info := s.cfg.Logs.Info(log)
-	switch r.To {
+// seekTarget returns the offset that c asks for on log, which may lie outside it. from is the
+// group's committed offset.
+func (s *Service) seekTarget(log topology.LogID, info data.LogInfo, from topology.Offset, c *seekCall) (topology.Offset, error) {
+	switch r := &c.Request; r.To {
 	case topology.SeekLatest:
 		return info.HighWatermark, nil
 	case topology.SeekOffset:
-		at := min(max(*r.Offset, info.Start), info.HighWatermark)
-		if at != *r.Offset && r.Partition != nil {
-			return 0, fmt.Errorf("%w offset: %d; the log has %d to %d", topology.ErrInvalid, *r.Offset, info.Start, info.HighWatermark)
+		if r.Partition != nil && (*r.Offset < info.Start || *r.Offset > info.HighWatermark) {
+			return 0, fmt.Errorf("%w offset %d: must be between %d and %d", topology.ErrInvalid, *r.Offset, info.Start, info.HighWatermark)
 		}
-		return at, nil
+		return *r.Offset, nil
+	case topology.SeekShift:
+		if target, ok := c.Shifted[log.Partition]; ok {
+			return target, nil
+		}
+		from = max(from, info.Start)
+		return from + min(topology.Offset(*r.Shift), math.MaxInt64-from), nil
 	case topology.SeekTime:
-		when, err := httpd.ParseTime(r.Time)
-		if err != nil {
+		when, err := units.ParseTime(r.Time, time.UTC)
+		if err != nil || info.HighWatermark == 0 {
 			return 0, err
 		}
-		if info.HighWatermark == 0 {
-			return 0, nil
-		}
 		at, err := s.cfg.Logs.OffsetForTime(log, when)
-		return min(at, info.HighWatermark), err
+		return min(max(at, info.Start), info.HighWatermark), err
 	}
 	return info.Start, nil
 }
@@ -162,7 +191,7 @@ func (s *Service) moveLive(g *group, tp *topicPositions, changes []topology.Posi
 
 // errLive refuses to move positions under members: one that has read from the old position would commit over the new one.
 func errLive(group string, members int) error {
-	return fmt.Errorf(`%w: group %q has live members (%d); stop them, or allow it with "force": true`, topology.ErrConflict, group, members)
+	return fmt.Errorf(`%w: group %q has live members (%d); stop them or set "force": true`, topology.ErrConflict, group, members)
 }
 
 func (s *Service) moveEach(name string, tp *topicPositions, changes []topology.PositionChange, sub *subscription) []*positionLog {

@@ -25,10 +25,10 @@ func (s *Service) Redeliver(ctx context.Context, group string, r topology.Redeli
 		return fmt.Errorf("redeliver: %w: %q", topology.ErrUnknownTopic, r.Topic)
 	}
 	if r.Partition < 0 || int(r.Partition) >= t.Partitions {
-		return fmt.Errorf("%w partition: %d; topic %q has 0 to %d", topology.ErrInvalid, r.Partition, r.Topic, t.Partitions-1)
+		return fmt.Errorf("%w partition %d: topic %q has partitions 0 to %d", topology.ErrInvalid, r.Partition, r.Topic, t.Partitions-1)
 	}
 	if r.Offset < 0 {
-		return fmt.Errorf("%w offset: %d; a record that is delivered again has an offset of 0 or more", topology.ErrInvalid, r.Offset)
+		return fmt.Errorf("%w offset %d: must be 0 or greater", topology.ErrInvalid, r.Offset)
 	}
 	if s.cfg.Cluster == nil || s.leads(t, r.Partition) {
 		return s.redeliverHere(ctx, group, t, r)
@@ -75,7 +75,7 @@ func (s *Service) redeliverHere(ctx context.Context, group string, t topology.To
 	}
 	info := s.cfg.Logs.Info(t.Log(r.Partition))
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
-		return fmt.Errorf("redeliver %s/%d at %d: %w; offsets from %d to below %d are stored", t.Name, r.Partition, r.Offset, errNoRecord, info.Start, info.HighWatermark)
+		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, errNoRecord, info.Start, info.HighWatermark)
 	}
 	l := tp.log(r.Partition)
 	if _, ok := l.position(group); !ok {
@@ -85,8 +85,9 @@ func (s *Service) redeliverHere(ctx context.Context, group string, t topology.To
 		s.positions.set(tp, r.Partition, group, change{position: position{offset: info.Start, timestamp: s.cfg.Now().UnixMilli(), reason: byRegister}})
 	}
 	if l.retry(group, r.Offset) == nil && l.kepts(group) >= s.cfg.MaxRetries {
-		return fmt.Errorf("redeliver: %d records of group %q wait on %s/%d; allowed are %d (max-retries): %w", l.kepts(group), group, t.Name, r.Partition, s.cfg.MaxRetries, errBound)
+		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.kepts(group), group, t.Name, r.Partition, s.cfg.MaxRetries, errBound)
 	}
+	s.touchGroup(group)
 	now := s.cfg.Now().UnixMilli()
 	s.positions.setRetry(l, group, r.Offset, &retry{offset: r.Offset, due: now, since: now})
 	if err := s.positions.flush(ctx, []*positionLog{l}); err != nil {

@@ -24,11 +24,15 @@ type Config struct {
 	Topics     Topics
 	Logs       Logs
 	Appender   Appender
-	KV         KV // keys begin with p/
+	KV         KV // keys begin with p/, r/ or a/
 	Leadership Leadership
 	Cluster    *Cluster
 	// DeadLetters takes what is refused too often; nil: it waits.
 	DeadLetters DeadLetters
+	// GroupRetention is how long a group without members is kept; 0 means forever.
+	GroupRetention time.Duration
+	// FeatureLevel returns the cluster's feature level; nil means the latest.
+	FeatureLevel func() topology.FeatureLevel
 
 	IdleTimeout    time.Duration    // a consumer without a request for this long leaves; default 2m
 	RejoinGrace    time.Duration    // how long the partitions of a consumer wait for it whose connection closed; default: not at all
@@ -89,6 +93,9 @@ func (c *Config) fill() error {
 	setDefault(&c.AckGrace, 500*time.Millisecond)
 	c.Streams.fill()
 	setDefault(&c.MaxRetries, 1000)
+	if c.FeatureLevel == nil {
+		c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -120,6 +127,7 @@ type Service struct {
 
 	ledChanged chan struct{} // one element when this broker may lead what it did not
 	settings   knownSettings
+	activity   groupActivity
 	settingsMu sync.Mutex // held while settings of a group are changed, until that is written
 
 	progressLooks atomic.Int32 // that Progress still takes at all that is led here
@@ -165,6 +173,7 @@ func New(cfg Config) (*Service, error) {
 		tombs:      map[string]tomb{},
 	}
 	s.memory.limit, s.proxyMemory.limit = cfg.AnswerMemory, cfg.AnswerMemory/2
+	s.activity.touched = map[string]struct{}{}
 	s.progressLooks.Store(1)
 	s.metrics = newMetrics(cfg.Registerer, s)
 	s.positions = newPositions(&s.cfg, s.metrics)
@@ -189,6 +198,7 @@ func (s *Service) Run(ctx context.Context) error {
 	spreading.Go(func() { s.spreadSettings(ctx) })
 	spreading.Go(func() { s.watchRetries(ctx) })
 	spreading.Go(func() { s.findRetries(ctx) })
+	spreading.Go(func() { s.expireGroups(ctx) })
 	defer spreading.Wait()
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()

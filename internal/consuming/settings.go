@@ -26,7 +26,7 @@ const settingsFormat = 3
 const maxSettings = 4 << 10
 
 // errSettings means bytes that are no settings of a version known here.
-var errSettings = errors.New("corrupt settings of a group")
+var errSettings = errors.New("corrupt group settings")
 
 func encodeSettings(c *topology.GroupSettingsChange) []byte {
 	b, err := json.Marshal(c)
@@ -38,7 +38,7 @@ func encodeSettings(c *topology.GroupSettingsChange) []byte {
 
 func decodeSettings(b []byte) (c topology.GroupSettingsChange, err error) {
 	if len(b) < 1 || len(b) > maxSettings || b[0] != settingsFormat {
-		return c, fmt.Errorf("%w: %d bytes, or not of format %d", errSettings, len(b), settingsFormat)
+		return c, fmt.Errorf("%w: invalid length %d, or format is not %d", errSettings, len(b), settingsFormat)
 	}
 	if err := json.Unmarshal(b[1:], &c); err != nil {
 		return c, fmt.Errorf("%w: %w", errSettings, err)
@@ -89,17 +89,23 @@ func (s *Service) GroupSettings(ctx context.Context, group string) (topology.Gro
 	return topology.GroupSettings{}, fmt.Errorf("settings of group %q: %w", group, err)
 }
 
-// PatchGroup changes settings of a group by a JSON object, and returns what holds then, once that is on a majority.
+// PatchGroup applies a JSON patch to a group's settings and returns them once they are on a quorum.
 //
 // Errors: topology.ErrInvalid, and those of Leadership and Appender.
 func (s *Service) PatchGroup(ctx context.Context, group string, body []byte) (topology.GroupSettings, error) {
 	if err := topology.CheckName("group", group); err != nil {
 		return topology.GroupSettings{}, err
 	}
-	var probe topology.GroupSettingsChange
-	if err := probe.Patch(body); err != nil {
+	var requested topology.GroupSettingsChange
+	if err := requested.Patch(body); err != nil {
 		return topology.GroupSettings{}, err
 	}
+	if requested.CountTimeouts != nil && *requested.CountTimeouts {
+		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level2, "countTimeouts"); err != nil {
+			return topology.GroupSettings{}, err
+		}
+	}
+	s.touchGroup(group)
 	c, err := s.changeSettings(ctx, group, body)
 	if err != nil {
 		return topology.GroupSettings{}, fmt.Errorf("settings of group %q: %w", group, err)
@@ -145,7 +151,7 @@ func (s *Service) changeSettings(ctx context.Context, group string, patch []byte
 func (s *Service) handleSettings(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 	var call settingsCall
 	if err := json.Unmarshal(body, &call); err != nil {
-		return nil, fmt.Errorf("%w settings of a group: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w group settings: %w", topology.ErrInvalid, err)
 	}
 	if err := topology.CheckName("group", call.Group); err != nil {
 		return nil, err
@@ -247,7 +253,7 @@ func (s *Service) ledSettings(partitions []topology.Partition) []toldSettings {
 		}
 		v, err := s.positions.ensure(tp, p)
 		if err != nil {
-			s.log.Debug().Err(err).Int32("partition", int32(p)).Msg("settings of groups are not known yet")
+			s.log.Debug().Err(err).Int32("partition", int32(p)).Msg("group settings are not loaded yet")
 			continue
 		}
 		told := toldSettings{Partition: p, Groups: map[string]topology.GroupSettingsChange{}, Version: v, Look: s.settings.looks.Add(1)}
@@ -312,7 +318,7 @@ func (k *knownSettings) take(list []toldSettings) (news bool) {
 func (s *Service) handleKnownSettings(_ context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
 	var list []toldSettings
 	if err := json.Unmarshal(body, &list); err != nil {
-		return nil, fmt.Errorf("%w settings of groups: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w group settings: %w", topology.ErrInvalid, err)
 	}
 	if list == nil { // a question
 		return json.Marshal(s.ledSettings(allSettings()))
@@ -321,7 +327,7 @@ func (s *Service) handleKnownSettings(_ context.Context, from topology.Ordinal, 
 		for group, c := range t.Groups {
 			set := c.Over(topology.DefaultGroupSettings(group))
 			if err := errors.Join(topology.CheckName("group", group), set.Check()); err != nil {
-				return nil, fmt.Errorf("%w settings of groups: %w", topology.ErrInvalid, err)
+				return nil, fmt.Errorf("%w group settings: %w", topology.ErrInvalid, err)
 			}
 		}
 	}

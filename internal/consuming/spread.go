@@ -65,6 +65,7 @@ func (s *Service) Calls() map[string]Handler {
 		callPositions: s.handlePositions, callSeek: s.handleSeek, callDeleteGroup: s.handleDeleteGroup,
 		callEnds: s.handleEnds, callBefore: s.handleBefore, callSupersede: s.handleSupersede,
 		callSettings: s.handleSettings, callKnownSettings: s.handleKnownSettings, callRedeliver: s.handleRedeliver,
+		callPreviewSeek: s.handleSeek, callExpire: s.handleExpire, callProbe: s.handleProbe,
 	}
 }
 

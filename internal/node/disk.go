@@ -44,7 +44,10 @@ func (n *node) openDisk() error {
 		Policy:        n.policy,
 		Replicated:    true,
 		Retains:       func(log topology.LogID) bool { return n.replica.Leads(log) },
-		Logger:        n.log, Registerer: n.registry,
+		BeforeRetain: func(log topology.LogID, start topology.Offset) topology.Offset {
+			return n.consumers.BeforeRetain(log, start)
+		},
+		Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil || !n.store.UncleanReboot() {
 		return err

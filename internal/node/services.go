@@ -103,7 +103,8 @@ func (n *node) makeServices() error {
 		Streams: consuming.StreamConfig{
 			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat, Origins: n.cfg.StreamOrigins,
 		},
-		MaxRetries: n.cfg.MaxRetries, DeadLetters: n.producer,
+		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n.producer, n.catalogue},
+		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel,
 		Logger: n.component("consuming"), Registerer: n.registry,
 	})
 	return err

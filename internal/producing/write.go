@@ -2,18 +2,21 @@ package producing
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// writeSlack is how much larger than others a record may be that this program adds headers to.
-const writeSlack = 16 << 10
+// maxWriteBytes is the largest record that Write accepts. It leaves room for the encoding of a batch
+// and of a frame between brokers.
+const maxWriteBytes = recordbatch.MaxSize - 1<<20
 
-// Write stores a record that this program makes, wherever its partition is led, and returns once it is on a majority. The
-// idempotency key is as in requests: a record with the same one is stored once. The topic is made where that is allowed.
-// The record must not be changed while the outcome is unknown. Errors are those of produce requests.
+// Write stores a record that the broker itself generates, and returns once it is on a quorum. The
+// topic's record size limit does not apply. The first record written under an idempotency key wins,
+// even if a repetition differs from it. The record must not be modified while the outcome is unknown.
+// Errors are those of produce requests.
 func (p *Producer) Write(ctx context.Context, topic, key string, record recordbatch.Record) error {
 	if err := topology.CheckTopicName(topic, false); err != nil {
 		return err
@@ -21,12 +24,15 @@ func (p *Producer) Write(ctx context.Context, topic, key string, record recordba
 	if err := topology.CheckName("idempotency key", key); err != nil {
 		return err
 	}
+	if size := record.Bytes(); size > maxWriteBytes {
+		return tooLarge(size, maxWriteBytes)
+	}
 	req := newRequest()
 	defer req.free()
 	req.topicName, req.kind, req.key, req.body, req.idempotencyKey = topic, bodyOpaque, record.Key, record.Value, key
 	req.headers = append(req.headers[:0], record.Headers...)
-	req.slack = writeSlack
-	if err := p.run(ctx, req); err != nil {
+	req.slack = maxWriteBytes
+	if err := p.run(ctx, req); err != nil && !errors.Is(err, ErrKeyReused) {
 		return fmt.Errorf("write to topic %q: %w", topic, err)
 	}
 	return nil

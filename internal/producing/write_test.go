@@ -18,12 +18,15 @@ func TestWrite(t *testing.T) {
 	d := idemDoor(t, store, clock, nil)
 	d.topics.limit = 100
 	record := recordbatch.Record{
-		Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 99), Headers: []recordbatch.RecordHeader{{Key: "why", Value: []byte(strings.Repeat("w", 500))}},
+		Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000), Headers: []recordbatch.RecordHeader{{Key: "why", Value: []byte(strings.Repeat("w", 500))}},
 	}
 	for range 2 {
 		if err := d.producer.Write(t.Context(), "a", "dlq:1", record); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if err := d.producer.Write(t.Context(), "a", "dlq:1", recordbatch.Record{Key: record.Key}); err != nil {
+		t.Fatalf("a repetition that differs: %v", err)
 	}
 	null := recordbatch.Record{Headers: record.Headers}
 	if err := d.producer.Write(t.Context(), "a", "dlq:2", null); err != nil {
@@ -58,7 +61,7 @@ func TestWrite(t *testing.T) {
 			t.Errorf("to %q under %q: %v", topic, key, err)
 		}
 	}
-	if err := d.producer.Write(t.Context(), "a", "dlq:3", recordbatch.Record{Value: make([]byte, 100+writeSlack+1)}); !errors.Is(err, topology.ErrTooLarge) {
+	if err := d.producer.Write(t.Context(), "a", "dlq:3", recordbatch.Record{Value: make([]byte, maxWriteBytes+1)}); !errors.Is(err, topology.ErrTooLarge) {
 		t.Errorf("far too large: %v", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // GroupSettings say how a group deals with records that its consumers refuse (nack).
@@ -16,7 +18,11 @@ type GroupSettings struct {
 	RetryDelay      Duration `json:"retryDelay"`    // before the second delivery; doubles with each further one
 	RetryDelayMax   Duration `json:"retryDelayMax"` // and is never longer than this
 	DeadLetterTopic string   `json:"deadLetterTopic"`
+	CountTimeouts   bool     `json:"countTimeouts"` // a session timeout or crash counts toward MaxDeliveries
 }
+
+// DeadLetterCycleTopic receives the dead letters that would otherwise return to a topic they came from.
+const DeadLetterCycleTopic = "dlq-cycles"
 
 // Bounds of GroupSettings.
 const (
@@ -51,11 +57,11 @@ func deadLetterTopic(group string) string {
 func (g *GroupSettings) Check() error {
 	switch {
 	case g.MaxDeliveries < 0 || g.MaxDeliveries > MaxDeliveries:
-		return fmt.Errorf("%w maxDeliveries: %d; allowed are 0 (never a dead letter) to %d", ErrInvalid, g.MaxDeliveries, MaxDeliveries)
+		return fmt.Errorf("%w maxDeliveries %d: must be between 0 (unlimited) and %d", ErrInvalid, g.MaxDeliveries, MaxDeliveries)
 	case g.RetryDelay < 0 || g.RetryDelay > MaxRetryDelay:
-		return fmt.Errorf("%w retryDelay: %s; allowed are 0s to %s", ErrInvalid, g.RetryDelay, MaxRetryDelay)
+		return fmt.Errorf("%w retryDelay %s: must be between 0s and %s", ErrInvalid, g.RetryDelay, MaxRetryDelay)
 	case g.RetryDelayMax < g.RetryDelay || g.RetryDelayMax > MaxRetryDelay:
-		return fmt.Errorf("%w retryDelayMax: %s; allowed are retryDelay, %s, to %s", ErrInvalid, g.RetryDelayMax, g.RetryDelay, MaxRetryDelay)
+		return fmt.Errorf("%w retryDelayMax %s: must be between retryDelay (%s) and %s", ErrInvalid, g.RetryDelayMax, g.RetryDelay, MaxRetryDelay)
 	}
 	if err := CheckTopicName(g.DeadLetterTopic, false); err != nil {
 		return fmt.Errorf("deadLetterTopic: %w", err)
@@ -81,6 +87,7 @@ type GroupSettingsChange struct {
 	RetryDelay      *Duration `json:"retryDelay,omitempty"`
 	RetryDelayMax   *Duration `json:"retryDelayMax,omitempty"`
 	DeadLetterTopic *string   `json:"deadLetterTopic,omitempty"`
+	CountTimeouts   *bool     `json:"countTimeouts,omitempty"`
 }
 
 // Over is the settings of a group that has set c.
@@ -97,6 +104,9 @@ func (c *GroupSettingsChange) Over(g GroupSettings) GroupSettings {
 	if c.DeadLetterTopic != nil {
 		g.DeadLetterTopic = *c.DeadLetterTopic
 	}
+	if c.CountTimeouts != nil {
+		g.CountTimeouts = *c.CountTimeouts
+	}
 	return g
 }
 
@@ -105,25 +115,27 @@ func (c *GroupSettingsChange) Over(g GroupSettings) GroupSettings {
 func (c *GroupSettingsChange) Patch(body []byte) error {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(body, &fields); err != nil || fields == nil {
-		return fmt.Errorf(`%w settings of a group: %.100q; allowed is an object such as {"maxDeliveries":5}`, ErrInvalid, body)
+		return fmt.Errorf(`%w group settings %.100q: expected a JSON object such as {"maxDeliveries":5}`, ErrInvalid, body)
 	}
 	for name, value := range fields {
 		var err error
 		var allowed string
 		switch name {
 		case "maxDeliveries":
-			err, allowed = patch(&c.MaxDeliveries, value), "a whole number"
+			err, allowed = patch(&c.MaxDeliveries, value), "an integer"
 		case "retryDelay":
-			err, allowed = patch(&c.RetryDelay, value), `a number with a unit: "500ms", "10s", "5m"`
+			err, allowed = patch(&c.RetryDelay, value), `a duration such as "500ms", "5m" or "1d"`
 		case "retryDelayMax":
-			err, allowed = patch(&c.RetryDelayMax, value), `a number with a unit: "500ms", "10s", "5m"`
+			err, allowed = patch(&c.RetryDelayMax, value), `a duration such as "500ms", "5m" or "1d"`
 		case "deadLetterTopic":
-			err, allowed = patch(&c.DeadLetterTopic, value), "the name of a topic"
+			err, allowed = patch(&c.DeadLetterTopic, value), "a topic name"
+		case "countTimeouts":
+			err, allowed = patch(&c.CountTimeouts, value), "true or false"
 		default:
-			return fmt.Errorf("%w setting of a group: %.100q; there are maxDeliveries, retryDelay, retryDelayMax and deadLetterTopic", ErrInvalid, name)
+			return fmt.Errorf("%w group setting %.100q: must be one of maxDeliveries, retryDelay, retryDelayMax, deadLetterTopic, countTimeouts", ErrInvalid, name)
 		}
 		if err != nil {
-			return fmt.Errorf("%w %s: %.100s; allowed is %s", ErrInvalid, name, value, allowed)
+			return fmt.Errorf("%w %s %.100s: must be %s", ErrInvalid, name, value, allowed)
 		}
 	}
 	return nil
@@ -162,9 +174,9 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(b []byte) error {
-	v, err := time.ParseDuration(string(b))
+	v, err := units.ParseDuration(string(b))
 	if err != nil {
-		return fmt.Errorf(`%w duration %.100q; allowed are a number with a unit: "500ms", "10s", "5m"`, ErrInvalid, b)
+		return fmt.Errorf(`%w duration %.100q: use a value such as "500ms", "5m" or "1d"`, ErrInvalid, b)
 	}
 	*d = Duration(v)
 	return nil

@@ -47,30 +47,11 @@ type GroupPartition struct {
 	Retries   int         `json:"retries"`   // records that wait to be delivered again
 	Owner     string      `json:"owner"`     // id of the member that is given this partition; "" when there is none
 	Updated   *time.Time  `json:"updated"`   // when Committed was stored
+	DeadLetterStatus
 }
 
-// Where a seek goes.
-const (
-	SeekEarliest = "earliest" // the start of the log
-	SeekLatest   = "latest"   // its high watermark
-	SeekOffset   = "offset"   // the offset named
-	SeekTime     = "time"     // the first record appended at that time or later
-)
-
-// SeekRequest moves the committed positions of a group on one topic.
-type SeekRequest struct {
-	Topic     string     `json:"topic"`
-	Partition *Partition `json:"partition,omitempty"` // nil means all
-	To        string     `json:"to"`                  // one of the Seek constants
-	Offset    *Offset    `json:"offset,omitempty"`    // for SeekOffset
-	Time      string     `json:"time,omitempty"`      // for SeekTime: RFC 3339, or ms since the epoch
-	Force     bool       `json:"force,omitempty"`     // also while members are live
-}
-
-// PositionChange is what a seek did to one position.
-type PositionChange struct {
-	Topic     string    `json:"topic"`
-	Partition Partition `json:"partition"`
-	From      *Offset   `json:"from"` // nil when there was no position
-	To        Offset    `json:"to"`
+// DeadLetterStatus reports the dead letters of a group on one partition that could not be written.
+type DeadLetterStatus struct {
+	StuckDeadLetters int    `json:"stuckDeadLetters,omitempty"`
+	DeadLetterError  string `json:"deadLetterError,omitempty"` // of the most recent attempt
 }

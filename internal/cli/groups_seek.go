@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+	"github.com/spf13/cobra"
+)
+
+func (a *app) groupsSeekCommand() *cobra.Command {
+	var topics []string
+	var partition int
+	var to string
+	var force, dryRun, asJSON bool
+	c := &cobra.Command{
+		Use: "seek GROUP --topic TOPIC --to TARGET", Short: "Reset the committed offsets of a group",
+		Long: `Reset a group's committed offsets on a topic and discard its pending retries
+there. TARGET is one of:
+
+  earliest    the oldest retained record
+  latest      the end of the log, skipping all existing records
+  N           offset N
+  +N, -N      N records after or before the committed offset of each partition
+  TIME        the first record stored at or after that time: RFC 3339, a date
+              (2026-03-01), @ and epoch milliseconds, or a duration ago (2h)
+
+A target outside the log is clamped, with a warning. An offset outside the log
+is rejected instead if it looks like a timestamp or --partition is given.
+
+The command fails while the group has live members. With --force, they continue
+from the new offsets on their next poll.`,
+		Example: `  broker groups seek billing --topic orders --to earliest
+  broker groups seek billing --topic orders --to 2026-03-01T08:00:00Z
+  broker groups seek billing --topic orders --to 2h --dry-run
+  broker groups seek billing --topic orders --partition 3 --to 1200
+  broker groups seek billing --topic orders --partition 3 --to +1`,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeGroups(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			request, err := a.seekRequest(strings.TrimSpace(to))
+			if err != nil {
+				return Usage(c, err)
+			}
+			if len(topics) == 0 {
+				return usagef(c, "--topic is required")
+			}
+			if c.Flags().Changed("partition") {
+				if partition < 0 || partition > math.MaxInt32 {
+					return usagef(c, "invalid --partition %d: out of range", partition)
+				}
+				request.Partition = new(topology.Partition(partition))
+			}
+			request.Force, request.DryRun = force, dryRun
+			client, err := a.client(c)
+			if err != nil {
+				return err
+			}
+			changes, err := a.seek(c.Context(), client, args[0], topics, request)
+			if err == nil || len(changes) > 0 {
+				err = errors.Join(err, a.printChanges(changes, asJSON))
+			}
+			if err == nil && dryRun {
+				a.note("Dry run: no offsets were changed.")
+			}
+			return err
+		},
+	}
+	f := c.Flags()
+	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
+	f.IntVarP(&partition, "partition", "p", 0, "seek only this partition (default: all)")
+	f.StringVar(&to, "to", "", "`TARGET`: earliest, latest, an offset, +N, -N or a time")
+	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
+	f.BoolVar(&force, "force", false, "seek even if the group has live members")
+	f.BoolVar(&asJSON, "json", false, "print JSON")
+	completeFlag(c, "topic", a.completeTopics(0))
+	completeFlag(c, "to", words("earliest", "latest"))
+	return c
+}
+
+// seekRequest parses --to.
+func (a *app) seekRequest(to string) (topology.SeekRequest, error) {
+	if to == "" {
+		return topology.SeekRequest{}, errors.New("--to is required: earliest, latest, an offset, +N, -N or a time")
+	}
+	if end, err := units.ParseEnum(to, topology.SeekEarliest, topology.SeekLatest); err == nil {
+		return topology.SeekRequest{To: end}, nil
+	}
+	if n, err := strconv.ParseInt(to, 10, 64); err == nil {
+		if to[0] == '+' || to[0] == '-' {
+			return topology.SeekRequest{To: topology.SeekShift, Shift: &n}, nil
+		}
+		return topology.SeekRequest{To: topology.SeekOffset, Offset: new(topology.Offset(n))}, nil
+	}
+	t, err := units.ParseTimeOrAgo(to, time.Local, a.Now())
+	if err != nil {
+		return topology.SeekRequest{}, fmt.Errorf("invalid --to %q: must be earliest, latest, an offset, +N, -N or a time (2026-03-01T08:00:00Z, @1772352000000, 15m)", to)
+	}
+	if warning := units.TimeWarning(to); warning != "" {
+		a.warn(warning)
+	} else if t.After(a.Now()) {
+		a.note("Warning: %s is in the future, so the target is the end of the log", formatTime(t))
+	}
+	return topology.SeekRequest{To: topology.SeekTime, Time: t.UTC().Format(time.RFC3339Nano)}, nil
+}
+
+// seek applies request once to each topic. With an error it returns the changes already made.
+func (a *app) seek(ctx context.Context, client *api.Client, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
+	if request.Offset != nil && request.Offset.LooksLikeTime() {
+		if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
+			return nil, err
+		}
+	}
+	changes := []topology.PositionChange{}
+	for i, topic := range topics {
+		if slices.Contains(topics[:i], topic) {
+			continue
+		}
+		request.Topic = topic
+		moved, err := client.Seek(ctx, group, request)
+		if api.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field") {
+			return changes, fmt.Errorf("the broker is too old for --dry-run and relative seeks: %w", err)
+		}
+		if err != nil {
+			return changes, explain(liveHint(err, "or use --force"), "group "+group)
+		}
+		for _, warning := range request.Warnings(moved) {
+			a.warn(warning)
+		}
+		changes = append(changes, moved...)
+	}
+	return changes, nil
+}
+
+// checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.
+func (a *app) checkAmbiguousOffset(ctx context.Context, client *api.Client, topics []string, n int64) error {
+	const hint = "write a time as @MILLISECONDS or 2026-03-01"
+	for _, name := range topics {
+		topic, _, err := client.Topic(ctx, name)
+		if err != nil {
+			return explain(err, "topic "+name)
+		}
+		if !slices.ContainsFunc(topic.Logs, func(l api.LogInfo) bool { return l.Start <= n && n <= l.HighWatermark }) {
+			return fmt.Errorf("--to %d looks like a timestamp or date, and topic %s has no such offset; %s", n, name, hint)
+		}
+	}
+	a.note("Using %d as an offset; %s.", n, hint)
+	return nil
+}
+
+func (a *app) printChanges(changes []topology.PositionChange, asJSON bool) error {
+	if asJSON {
+		return a.printJSON(changes)
+	}
+	t := newTable("TOPIC", ">PARTITION", ">FROM", ">TO")
+	for _, p := range changes {
+		t.row(p.Topic, strconv.Itoa(int(p.Partition)), offsetText(p.From), strconv.FormatInt(int64(p.To), 10))
+	}
+	return t.write(a.Out)
+}

@@ -1,0 +1,312 @@
+package consuming
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// A partition's leader moves a record to the dead-letter topic in three steps:
+//
+//  1. Flush the retry entry, so that any later leader derives the same idempotency key from it.
+//  2. Write the dead letter under that key.
+//  3. Settle the retry entry.
+//
+// After a failover between steps 2 and 3 the new leader repeats the write, and the key suppresses
+// the duplicate. A letter that cannot be written is "stuck": it keeps its retry entry, is reported
+// in the group's description and in metrics, and is tried again behind all others.
+
+// DeadLetters writes to dead-letter topics.
+type DeadLetters interface {
+	// Write returns once record is on a quorum. It creates the topic if necessary, ignores the
+	// topic's record size limit, and stores one record per key within the idempotency window.
+	// topology.ErrTooLarge means that no topic could hold the record.
+	Write(ctx context.Context, topic, key string, record recordbatch.Record) error
+}
+
+// Headers that the broker adds to a dead letter.
+const (
+	dlqPrefix     = "skein-dlq-"
+	dlqGroup      = dlqPrefix + "group"
+	dlqTopic      = dlqPrefix + "topic"
+	dlqTopicID    = dlqPrefix + "topic-id"
+	dlqPartition  = dlqPrefix + "partition"
+	dlqOffset     = dlqPrefix + "offset"
+	dlqTimestamp  = dlqPrefix + "timestamp"  // of the record, ms since the epoch
+	dlqDeliveries = dlqPrefix + "deliveries" // number of failed deliveries
+	dlqReason     = dlqPrefix + "reason"     // of the last failure
+	dlqPath       = dlqPrefix + "path"       // comma-separated topics, from the first source to this one
+	dlqOmitted    = dlqPrefix + "omitted"    // size of a record that was too large to copy
+)
+
+const (
+	deadLetterWidth    = 8                      // concurrent passes
+	deadLetterTimeout  = 10 * time.Second       // for one write; a pass starts no write after this long
+	deadLetterFailures = 16                     // failed writes that end a pass
+	deadLetterAgain    = 2 * time.Second        // between attempts to write a stuck letter
+	deadLetterBusy     = 100 * time.Millisecond // until the next pass, when work is left over
+	maxDeadLetterPath  = 16                     // a longer chain of topics is treated as a cycle
+	maxRetentionHold   = 24 * time.Hour         // how long a stuck letter may delay retention
+)
+
+// stuckLetter describes the failed attempts to write one dead letter.
+type stuckLetter struct {
+	first, last time.Time
+	err         error
+}
+
+// isDead reports whether r must be dead-lettered instead of redelivered. undecided means that this
+// depends on group settings that the broker has not received yet.
+func (s *Service) isDead(w waitingRetries, r *retry) (dead, undecided bool) {
+	set, known := s.settingsOf(w.group)
+	dead = set.MaxDeliveries > 0 && (r.deliveries >= set.MaxDeliveries || w.log.isExpiring(r))
+	return dead && known, dead && !known
+}
+
+// isExpiring reports whether retention is waiting to remove the record of r. A newer retry is exempt,
+// because the limit may have been raised since.
+func (l *positionLog) isExpiring(r *retry) bool {
+	return int64(r.offset) < l.expiringBelow.Load() && r.since <= l.expiringAt.Load()
+}
+
+// pendingLetter is a dead letter that has not been written yet.
+type pendingLetter struct {
+	*retry
+	stuckLetter // zero before the first failure
+}
+
+// pendingLetters returns the unwritten dead letters of w, least recently attempted first.
+func (s *Service) pendingLetters(w waitingRetries) (letters []pendingLetter, undecided bool) {
+	now := s.cfg.Now().UnixMilli()
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	rs := w.log.retries[w.group]
+	if rs == nil {
+		return nil, false
+	}
+	for offset, r := range rs.byOffset {
+		if r.done || r.due > now && !w.log.isExpiring(r) {
+			continue
+		}
+		dead, unknown := s.isDead(w, r)
+		if dead {
+			letters = append(letters, pendingLetter{r, rs.stuck[offset]})
+		} else {
+			delete(rs.stuck, offset) // maxDeliveries was raised
+		}
+		undecided = undecided || unknown
+	}
+	slices.SortFunc(letters, func(a, b pendingLetter) int {
+		return cmp.Or(a.last.Compare(b.last), cmp.Compare(a.offset, b.offset))
+	})
+	return letters, undecided
+}
+
+// writeDeadLetters makes one bounded pass over the dead letters of w. It returns the delay until
+// the next pass, or 0 if none is needed. Passes over the same w must not overlap.
+func (s *Service) writeDeadLetters(ctx context.Context, w waitingRetries) (next time.Duration) {
+	letters, undecided := s.pendingLetters(w)
+	if undecided {
+		return settingsSoon
+	}
+	if len(letters) == 0 {
+		return 0
+	}
+	flushErr := s.positions.write(ctx, w.log, false)
+	deadline, failures := s.cfg.Now().Add(deadLetterTimeout), 0
+	for _, letter := range letters {
+		switch now := s.cfg.Now(); {
+		case ctx.Err() != nil, !s.positions.isLed(w.log), now.Sub(letter.last) < deadLetterAgain:
+			return deadLetterAgain
+		case failures == deadLetterFailures && letter.err != nil:
+			return deadLetterAgain
+		case failures == deadLetterFailures, now.After(deadline):
+			return deadLetterBusy
+		}
+		err := flushErr
+		if err == nil {
+			err = s.writeDeadLetter(ctx, w, letter.retry)
+		}
+		if err == nil || ctx.Err() != nil {
+			continue
+		}
+		w.markStuck(letter.retry, s.cfg.Now(), err)
+		if failures++; failures == 1 {
+			s.log.Warn().Err(err).Str("group", w.group).Stringer("topic", w.log.of.Topic).
+				Int32("partition", int32(w.log.of.Partition)).Int64("offset", int64(letter.offset)).
+				Msg("failed to write dead letter; will retry")
+		}
+		next = deadLetterAgain
+	}
+	return next
+}
+
+// writeDeadLetter copies the record of r to its dead-letter topic and settles r.
+func (s *Service) writeDeadLetter(ctx context.Context, w waitingRetries, r *retry) error {
+	t, ok := s.cfg.Topics.ByID(w.log.of.Topic)
+	if !ok || w.log.retry(w.group, r.offset) != r {
+		return nil // the topic was deleted, or the entry changed since the pass began
+	}
+	if s.cfg.DeadLetters == nil {
+		return fmt.Errorf("no dead-letter writer is configured: %w", topology.ErrUnavailable)
+	}
+	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
+	defer cancel()
+	work := getScratch()
+	defer putScratch(work)
+	p := w.log.of.Partition
+	record, _, err := s.recordAt(ctx, &t, p, r.offset, work)
+	if errors.Is(err, errNoRecord) {
+		s.dropRetry(w.log, w.group, &t, r)
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read %s/%d at offset %d: %w", t.Name, p, r.offset, err)
+	}
+
+	set, _ := s.settingsOf(w.group)
+	path, target := deadLetterPath(t.Name, record), set.DeadLetterTopic
+	if slices.Contains(path, target) || len(path) >= maxDeadLetterPath {
+		target = topology.DeadLetterCycleTopic
+	}
+	if target != t.Name { // otherwise the record is already where cycles end
+		reason := r.reason
+		if r.deliveries < set.MaxDeliveries {
+			reason = "retention expired before redelivery; last failure: " + cmp.Or(reason, "no reason given")
+		}
+		origin := []recordbatch.RecordHeader{
+			dlqHeader(dlqGroup, w.group), dlqHeader(dlqTopic, t.Name), dlqHeader(dlqPartition, int(p)),
+			dlqHeader(dlqOffset, int64(r.offset)), dlqHeader(dlqTimestamp, record.Timestamp),
+			dlqHeader(dlqDeliveries, r.deliveries), dlqHeader(dlqReason, reason),
+			dlqHeader(dlqTopicID, t.ID), dlqHeader(dlqPath, strings.Join(append(path, target), ",")),
+		}
+		// The key includes the time of the failure: a record that is redelivered on request and
+		// fails again is a new dead letter.
+		key := fmt.Sprintf("dlq:%s:%d:%d:%d:%x", t.ID, p, r.offset, r.since, hashOf(w.group))
+		err := s.cfg.DeadLetters.Write(ctx, target, key, deadLetter(record, origin))
+		if errors.Is(err, topology.ErrTooLarge) {
+			reference := recordbatch.Record{Headers: append(origin, dlqHeader(dlqOmitted, record.Bytes()))}
+			err = s.cfg.DeadLetters.Write(ctx, target, key, reference)
+		}
+		if err != nil {
+			return err
+		}
+		s.metrics.deadLetter()
+	}
+	if target != set.DeadLetterTopic {
+		s.metrics.cycles.Inc()
+	}
+	if w.log.retry(w.group, r.offset) == r {
+		s.settleRetry(w.log, w.group, r)
+	}
+	return nil
+}
+
+func dlqHeader(key string, value any) recordbatch.RecordHeader {
+	return recordbatch.RecordHeader{Key: key, Value: []byte(fmt.Sprint(value))}
+}
+
+// deadLetterPath returns the topics that dead-lettering has moved record through, ending in source.
+// A path that ends elsewhere was copied by an application that replayed the letter, and is ignored.
+func deadLetterPath(source string, record *recordbatch.Record) []string {
+	for h := range record.VisibleHeaders() {
+		if h.Key != dlqPath {
+			continue
+		}
+		path := strings.SplitN(string(h.Value), ",", maxDeadLetterPath+1)
+		invalid := func(name string) bool { return topology.CheckTopicName(name, false) != nil }
+		if path[len(path)-1] == source && !slices.ContainsFunc(path, invalid) {
+			return path
+		}
+	}
+	return []string{source}
+}
+
+// deadLetter returns a deep copy of record in which origin replaces any dead-letter headers.
+func deadLetter(record *recordbatch.Record, origin []recordbatch.RecordHeader) recordbatch.Record {
+	out := recordbatch.Record{Key: slices.Clone(record.Key), Value: slices.Clone(record.Value)}
+	for h := range record.VisibleHeaders() {
+		if !strings.HasPrefix(h.Key, dlqPrefix) {
+			out.Headers = append(out.Headers, recordbatch.RecordHeader{Key: strings.Clone(h.Key), Value: slices.Clone(h.Value)})
+		}
+	}
+	out.Headers = append(out.Headers, origin...)
+	return out
+}
+
+// markStuck records a failed attempt to dead-letter r.
+func (w waitingRetries) markStuck(r *retry, now time.Time, err error) {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	if rs := w.log.retries[w.group]; rs != nil && rs.byOffset[r.offset] == r {
+		rs.stuck[r.offset] = stuckLetter{first: cmp.Or(rs.stuck[r.offset].first, now), last: now, err: err}
+	}
+}
+
+// stuckLetters returns the number of stuck dead letters of group and the most recent error.
+func (l *positionLog) stuckLetters(group string) (status topology.DeadLetterStatus) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if rs := l.retries[group]; rs != nil {
+		var latest time.Time
+		for _, letter := range rs.stuck {
+			if letter.last.After(latest) {
+				latest, status.DeadLetterError = letter.last, letter.err.Error()
+			}
+		}
+		status.StuckDeadLetters = len(rs.stuck)
+	}
+	return status
+}
+
+// BeforeRetain is called before retention moves the start of log, and returns how far it may move
+// now. Records below start that await redelivery are dead-lettered first. Keeping them until they
+// are redelivered instead would let an abandoned group disable retention.
+//
+// A stuck letter stops delaying retention after maxRetentionHold, or at once if the disk is full,
+// because only retention can free the space.
+func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	t, ok := s.cfg.Topics.ByID(log.Topic)
+	if !ok || int(log.Partition) >= t.Partitions {
+		return start
+	}
+	tp := s.positions.of(t)
+	if _, err := s.positions.ensure(tp, log.Partition); err != nil {
+		s.log.Warn().Err(err).Msg("retention postponed: pending retries could not be loaded")
+		return 0
+	}
+	l := tp.get(log.Partition)
+	if l == nil {
+		return start
+	}
+	allowed, now := start, s.cfg.Now()
+	var groups []string
+	l.mu.Lock()
+	l.expiringBelow.Store(max(l.expiringBelow.Load(), int64(start)))
+	l.expiringAt.Store(now.UnixMilli())
+	for group, rs := range l.retries {
+		if set, _ := s.settingsOf(group); set.MaxDeliveries == 0 {
+			continue
+		}
+		groups = append(groups, group)
+		for offset, r := range rs.byOffset {
+			letter, stuck := rs.stuck[offset]
+			hopeless := stuck && (errors.Is(letter.err, topology.ErrDiskFull) || now.Sub(letter.first) > maxRetentionHold)
+			if !r.done && !hopeless {
+				allowed = min(allowed, offset)
+			}
+		}
+	}
+	l.mu.Unlock()
+	for _, group := range groups {
+		s.positions.again(waitingRetries{l, group}, now.UnixMilli())
+	}
+	return allowed
+}
