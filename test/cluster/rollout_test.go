@@ -171,3 +171,21 @@ func TestGrowAfterAddingEpochLine(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+// Each broker is terminated as soon as the previous one starts, without waiting for readiness.
+func TestUnpacedRollingRestartUnderLoad(t *testing.T) {
+	t.Parallel()
+	c := start(t, harness.ClusterOptions{Size: 4, Env: map[string]string{"SKEIN_SHUTDOWN_QUORUM_TIMEOUT": "10m"}})
+	l := startLoads(t, c)
+	for i := c.Size() - 1; i >= 0; i-- {
+		b := c.Broker(i)
+		terminate(t, b)
+		awaitExit(t, b)
+		l.writesGoOn(t, 20*time.Second)
+		c.Start(t, i)
+	}
+	for _, b := range c.Live() {
+		awaitProbe(t, b, http.StatusOK, "")
+	}
+	l.stop(t)
+}
