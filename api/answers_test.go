@@ -417,6 +417,7 @@ func (s *session) cluster() {
 	s.do(exchange{"GET /metrics", "", nil, "", 200, ""})
 	s.do(exchange{"GET /healthz/live", "", nil, "", 200, "ok"})
 	s.do(exchange{"GET /healthz/ready", "", nil, "", 200, "true"})
+	s.do(exchange{"GET /healthz/ready", "/healthz/ready?caughtUp=maybe", nil, "", 400, "caughtUp"})
 	s.do(exchange{"GET /status", "", nil, "", 200, "Client discovery server listening on 9250\n"})
 	s.b.unready, s.b.closed = errors.New("not yet"), true
 	s.do(exchange{"GET /healthz/ready", "", nil, "", 503, "test: not yet"})
@@ -430,15 +431,15 @@ func (s *session) upkeep() {
 	topics := "/v1/brokers/0/logs/" + topology.TopicsTopic.ID.String()
 	for _, e := range []exchange{
 		{one, "/v1/brokers/0", nil, "", 200, `"size":1`},
-		{one, "/v1/brokers/1", nil, "", 400, "allowed are 0 to 0"},
+		{one, "/v1/brokers/1", nil, "", 400, "must be from 0 to 0"},
 		{logs, "/v1/brokers/0/logs?limit=2", nil, "", 200, `"more":true`},
 		{logs, "/v1/brokers/0/logs?after=" + topology.TopicsTopic.ID.String() + "/3", nil, "", 200, `"logs":[`},
-		{logs, "/v1/brokers/0/logs?after=x", nil, "", 400, "as the page before ended"},
-		{logs, "/v1/brokers/x/logs", nil, "", 400, "allowed are"},
+		{logs, "/v1/brokers/0/logs?after=x", nil, "", 400, "on the previous page"},
+		{logs, "/v1/brokers/x/logs", nil, "", 400, "must be from"},
 		{sum, topics + "/0/sum?from=0&to=5&maxBytes=100", nil, "", 200, `"sum":"`},
-		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "allowed are 5 to"},
-		{sum, topics + "/x/sum", nil, "", 400, "whole numbers"},
-		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "allowed is a UUID"},
+		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "must be from 5 to"},
+		{sum, topics + "/x/sum", nil, "", 400, "non-negative integer"},
+		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "must be a UUID"},
 		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":2`},
 		{recover, "", json, `{"lost":[]}`, 400, "no disk is named"},
 		{recover, "", json, `{"lost":[{"ordinal":1,"disk":"11111111-1111-4111-8111-111111111111"}]}`, 200, `"gone":[{"start":"0","version":1}]`},
