@@ -223,6 +223,7 @@ func (s *Service) readPage(ctx context.Context, t *topology.Topic, partition top
 		starved := mem.lacked > 0 && p.count == 0
 		if starved || err != nil {
 			putBuffer(p.buffer)
+			p = nil // or a queued read would keep the buffer alive
 		}
 		return !starved
 	})
