@@ -336,6 +336,8 @@ func (s *session) consume() {
 		{commit, "/v1/consumer/commit" + me, nil, "", 204, ""},
 		{commit, "/v1/consumer/commit" + me + "&ack=nothing", nil, "", 409, "ack"},
 		{commit, "/v1/consumer/commit?consumerId=nobody", nil, "", 409, "not registered"},
+		{"POST /v1/consumer/heartbeat", "/v1/consumer/heartbeat" + me, nil, "", 204, ""},
+		{"POST /v1/consumer/heartbeat", "/v1/consumer/heartbeat?consumerId=nobody", nil, "", 409, "not registered"},
 		{goodbye, "/v1/consumer/goodbye?consumerId=nobody", nil, "", 409, "not registered"},
 	} {
 		s.do(e)

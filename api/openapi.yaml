@@ -168,7 +168,8 @@ paths:
       description: |
         By query: the consumer names its id in each request, over any connection, and leaves when it is silent for
         consumer-idle-timeout (2 minutes). By JSON body: the connection stands for the consumer, and it leaves when the
-        connection closes. Registering again alike changes nothing.
+        connection closes. With `ackMode=explicit`, both forms identify the consumer by id, never by connection.
+        Consumer ids are unique across all groups. Repeating a registration is safe.
 
         `onNewGroup` says where a group starts on partitions where it has no position: at their end (latest) or start
         (earliest). It is resolved when the group first meets a topic, and stored.
@@ -178,10 +179,17 @@ paths:
         - $ref: "#/components/parameters/RegisterTopic"
         - $ref: "#/components/parameters/OnNewGroup"
         - $ref: "#/components/parameters/IdleTimeout"
+        - $ref: "#/components/parameters/RegisterAckMode"
+        - $ref: "#/components/parameters/RegisterFrom"
+        - $ref: "#/components/parameters/RegisterGroupID"
       requestBody: { $ref: "#/components/requestBodies/ConsumerInfo" }
       responses:
         "200": { $ref: "#/components/responses/Registered" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "409":
+          description: The cluster's feature level is too low for `ackMode=explicit`.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "429": { $ref: "#/components/responses/Busy" }
@@ -199,10 +207,18 @@ paths:
         - $ref: "#/components/parameters/RegisterGroup"
         - $ref: "#/components/parameters/RegisterTopic"
         - $ref: "#/components/parameters/OnNewGroup"
+        - $ref: "#/components/parameters/IdleTimeout"
+        - $ref: "#/components/parameters/RegisterAckMode"
+        - $ref: "#/components/parameters/RegisterFrom"
+        - $ref: "#/components/parameters/RegisterGroupID"
       requestBody: { $ref: "#/components/requestBodies/ConsumerInfo" }
       responses:
         "200": { $ref: "#/components/responses/Registered" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "409":
+          description: The cluster's feature level is too low for `ackMode=explicit`.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "429": { $ref: "#/components/responses/Busy" }
@@ -217,7 +233,7 @@ paths:
       tags: [consume]
       summary: Get the next records.
       description: |
-        Without `ack` a poll also commits the answer before it, if that was written to its end. With `ack` it commits
+        Without `ack`, a poll commits the previous response in implicit mode and nothing in explicit mode. With `ack` it commits
         exactly the answer named, or nothing (`none`, and what is open is delivered again).
 
         The form is chosen by the first media type of `Accept`; anything but those listed gets the binary form.
@@ -325,6 +341,10 @@ paths:
         `maxDeliveries` refusals a record goes to the topic of dead letters instead.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
+        - name: ack
+          in: query
+          description: The poll id of the response, if the body has no `ack`.
+          schema: { type: string }
       requestBody:
         required: false
         content:
@@ -350,6 +370,29 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/consumer/heartbeat:
+    post:
+      operationId: heartbeat
+      tags: [consume]
+      summary: Stay in the group during long work.
+      description: |
+        Resets the consumer's idle timer without committing or releasing records. A consumer that is identified by id
+        may send it to any broker. Send it at least three times per idle timeout.
+      parameters:
+        - $ref: "#/components/parameters/ConsumerID"
+      responses:
+        "204":
+          description: The consumer is still a member.
+          headers:
+            Skein-Assignment: { $ref: "#/components/headers/Assignment" }
+            Cache-Control: { $ref: "#/components/headers/NoStore" }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "409": { $ref: "#/components/responses/NotRegistered" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
 
   /v1/consumer/goodbye:
     post:
@@ -1425,7 +1468,21 @@ components:
     OnNewGroup:
       name: onNewGroup
       in: query
-      schema: { type: string, enum: [startFromLatest, startFromEarliest] }
+      schema: { $ref: "#/components/schemas/StartPolicy" }
+    RegisterFrom:
+      name: from
+      in: query
+      description: Alias of `onNewGroup`.
+      schema: { $ref: "#/components/schemas/StartPolicy" }
+    RegisterGroupID:
+      name: groupId
+      in: query
+      description: Alias of `group`.
+      schema: { type: string }
+    RegisterAckMode:
+      name: ackMode
+      in: query
+      schema: { $ref: "#/components/schemas/AckMode" }
     IdleTimeout:
       name: idleTimeout
       in: query
@@ -1468,6 +1525,10 @@ components:
   responses:
     Registered:
       description: Registered.
+      headers:
+        Skein-Ack-Mode:
+          description: Confirms the ack mode. Brokers that predate `ackMode` omit it.
+          schema: { $ref: "#/components/schemas/AckMode" }
       content:
         text/html:
           schema: { type: string, enum: [OK, Already registered] }
@@ -1542,6 +1603,7 @@ components:
         title: { type: string }
         status: { type: integer, minimum: 400, maximum: 599 }
         detail: { type: string, description: What was wrong and what is allowed. For people. }
+        hint: { type: string, description: The cause and the remedy of an error whose detail is a fixed string. }
     Offset: { type: integer, format: int64, minimum: 0 }
     Token:
       description: A position on the ring, -2^63 to 2^63-1. A string, since not every JSON reader holds it as a number.
@@ -1687,7 +1749,22 @@ components:
           type: array
           minItems: 1
           items: { type: string }
-        onNewGroup: { type: integer, enum: [0, 1], description: "0 latest, 1 earliest." }
+        onNewGroup:
+          oneOf:
+            - { $ref: "#/components/schemas/StartPolicy" }
+            - { type: integer, enum: [0, 1], description: "0 latest, 1 earliest." }
+        ackMode: { $ref: "#/components/schemas/AckMode" }
+      description: "`consumerId`, `groupId` and `from` are aliases of `id`, `group` and `onNewGroup`."
+    StartPolicy: { type: string, enum: [latest, earliest, startFromLatest, startFromEarliest] }
+    AckMode:
+      description: >-
+        In explicit mode, only a request that names a poll id or offsets commits. A poll without `ack` redelivers, a
+        goodbye without `ack` commits nothing, and a commit or nack that names nothing gets 400. In implicit mode, a
+        request without `ack` acknowledges the last response, which can skip records behind a proxy. A consumer must
+        leave its group before it can return to implicit mode. Explicit mode requires feature level 2.
+      type: string
+      enum: [implicit, explicit]
+      default: implicit
     PartialCommit:
       type: object
       minProperties: 1

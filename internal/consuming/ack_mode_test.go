@@ -103,6 +103,14 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 	}
 }
 
+func TestExplicitModeRequiresFeatureLevel(t *testing.T) {
+	w := newWorld(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
+	if detail := w.mustCall(409, "register", explicitQuery, "").detail(); !strings.Contains(detail, "cluster upgrade") {
+		t.Errorf("the error gives no remedy: %s", detail)
+	}
+	w.mustCall(409, "poll", "", "")
+}
+
 func TestExplicitRegistrationForms(t *testing.T) {
 	for _, c := range []struct{ query, body string }{
 		{"consumerId=c&groupId=g&topic=t&onNewGroup=EARLIEST&ackMode=Explicit", ""},

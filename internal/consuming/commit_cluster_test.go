@@ -186,3 +186,14 @@ func TestNackOfTheLastAnswer(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedCommitFailsAgain(t *testing.T) {
+	r := newRing(t)
+	topic, b := r.topics.create("t", 1), r.brokers[0]
+	b.register("c", "g", earliest, "t")
+	b.produce(topic, 0, "1")
+	id := b.poll("c").header.Get(pollIDHeader)
+	r.lead(0, 1)
+	b.mustCall(409, "commit", "ack="+id, "")
+	b.mustCall(409, "commit", "ack="+id, "")
+}

@@ -137,8 +137,9 @@ func (d *delivery) isCurrent() bool {
 	return d.sub.bound && d.sub.cursors[d.partition] == d.cursor && d.cursor.turn == d.turn
 }
 
-// commitOpen commits what ses has open up to the answer a, in memory, and ends that. What does not hold any more is refused;
-// err is why, for one of them, when none holds. The caller holds group.mu and has called reassignOpen.
+// commitOpen commits the open responses of ses up to a, in memory, and closes them. It returns the
+// deliveries that ses no longer holds, and an error if that is all of them. The caller holds
+// group.mu and has called reassignOpen.
 func (s *Service) commitOpen(ses *session, a *answer, why reason) (refused []delivery, err error) {
 	list := ses.answersOpen()
 	n := slices.Index(list, a) + 1
@@ -164,11 +165,11 @@ func (s *Service) commitOpen(ses *session, a *answer, why reason) (refused []del
 			done++
 		}
 	}
-	ses.committed = a.number
 	s.metrics.committed(why, done, len(refused))
 	if done == 0 {
 		return refused, last
 	}
+	ses.committed = a.number
 	return refused, nil
 }
 

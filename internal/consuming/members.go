@@ -76,6 +76,11 @@ func (s *Service) register(ctx context.Context, r registration) (known bool, err
 	if err := r.check(s.cfg.MaxTopics); err != nil {
 		return false, err
 	}
+	if r.explicit && !r.told { // a Level1 broker would drop the mode and commit implicitly
+		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level2, "ackMode=explicit"); err != nil {
+			return false, err
+		}
+	}
 	ses, old, err := s.admit(r)
 	if err != nil {
 		return false, err
