@@ -104,14 +104,14 @@ func TestReadBodyRefusals(t *testing.T) {
 		want           error
 		text           string
 	}{
-		{"announced too large", "", "", 1 << 40, topology.ErrTooLarge, "allowed are 1048576"},
+		{"announced too large", "", "", 1 << 40, topology.ErrTooLarge, "the limit is 1048576"},
 		{"chunked too large", "", strings.Repeat("x", 1<<20+1), -1, topology.ErrTooLarge, "more than 1048576 bytes"},
 		{"zstd bomb", "zstd", string(bomb), int64(len(bomb)), topology.ErrTooLarge, "decoded"},
-		{"ends early", "", "abc", 10, topology.ErrInvalid, "ends before"},
+		{"ends early", "", "abc", 10, topology.ErrInvalid, "shorter than"},
 		{"no gzip", "gzip", "abc", 3, topology.ErrInvalid, "not valid gzip"},
 		{"no zstd", "zstd", "abcdefgh", 8, topology.ErrInvalid, "not valid zstd"},
 		{"gzip cut short", "gzip", string(encode(t, "gzip", []byte("hello hello"))[:15]), 15, topology.ErrInvalid, "not valid gzip"},
-		{"unknown encoding", "br", "abc", 3, httpd.ErrEncoding, "allowed are gzip, zstd, identity"},
+		{"unknown encoding", "br", "abc", 3, httpd.ErrEncoding, "gzip, zstd, deflate, snappy, identity"},
 		{"two encodings", "gzip, zstd", "abc", 3, httpd.ErrEncoding, "gzip, zstd"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

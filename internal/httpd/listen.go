@@ -1,13 +1,11 @@
 package httpd
 
 import (
-	"io"
 	"log"
 	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/socket"
@@ -16,12 +14,14 @@ import (
 // limitListener counts connections and turns away those above the limits. It stands right above the socket.
 type limitListener struct {
 	net.Listener
-	s *Server
+	s        *Server
+	overflow overflow
 }
 
-// tooMany is sent, before anything is read, to a connection above the limit.
-const tooMany = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nSkein-Reason: " + ReasonBusy +
-	"\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
+func (l *limitListener) Close() error {
+	defer l.overflow.close()
+	return l.Listener.Close()
+}
 
 func (l *limitListener) Accept() (net.Conn, error) {
 	for {
@@ -31,9 +31,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		}
 		if !l.s.enter() {
 			l.s.metrics.refused()
-			_ = c.SetWriteDeadline(time.Now().Add(10 * time.Millisecond)) // an empty socket buffer takes it at once
-			_, _ = io.WriteString(c, tooMany)
-			_ = c.Close()
+			l.overflow.serve(c)
 			continue
 		}
 		// Embedding the TCP connection keeps its way of sending files without a copy.

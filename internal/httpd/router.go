@@ -22,9 +22,7 @@ type Router struct {
 // NewRouter makes an empty router.
 func NewRouter() *Router {
 	r := &Router{mux: http.NewServeMux(), routes: map[string]*route{}}
-	r.mux.HandleFunc("/", func(w http.ResponseWriter, req *http.Request) {
-		Refuse(w, http.StatusNotFound, fmt.Sprintf("404 page not found: this port has no %.200q; GET /v1/openapi.yaml of the client port (9250) lists what there is", req.URL.Path))
-	})
+	r.mux.HandleFunc("/", r.serveAlias)
 	return r
 }
 
@@ -78,18 +76,29 @@ func (r *Router) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	escaped := req.URL.EscapedPath()
 	if cleaned := cleanPath(escaped); cleaned != escaped {
-		unescaped, err := url.PathUnescape(cleaned)
-		if err != nil {
-			Refuse(w, http.StatusBadRequest, fmt.Sprintf("the path %q is wrongly escaped", escaped))
-			return
-		}
-		u := *req.URL
-		u.Path, u.RawPath = unescaped, cleaned
-		req2 := *req
-		req2.URL = &u
-		req = &req2
+		r.serveAs(w, req, cleaned)
+		return
 	}
 	r.mux.ServeHTTP(w, req)
+}
+
+// serveAs dispatches req as if it had the given escaped path.
+func (r *Router) serveAs(w http.ResponseWriter, req *http.Request, escaped string) {
+	unescaped, err := url.PathUnescape(escaped)
+	if err != nil {
+		Refuse(w, http.StatusBadRequest, fmt.Sprintf("invalid escape in path %.200q", escaped))
+		return
+	}
+	u := *req.URL
+	u.Path, u.RawPath = unescaped, escaped
+	r.mux.ServeHTTP(w, withURL(req, &u))
+}
+
+// withURL returns a shallow copy of r with another URL.
+func withURL(r *http.Request, u *url.URL) *http.Request {
+	c := *r
+	c.URL = u
+	return &c
 }
 
 // cleanPath drops empty segments, among them a last one, from an escaped path, and escapes the dots of the segments "."
@@ -150,11 +159,7 @@ func (t *route) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if rw, ok := w.(*response); ok {
 		rw.route = t.path
 	}
-	h := t.methods[req.Method]
-	if h == nil && req.Method == http.MethodHead {
-		h = t.methods[http.MethodGet]
-	}
-	switch {
+	switch h := t.handler(req.Method); {
 	case h != nil:
 		h.ServeHTTP(w, req)
 	case req.Method == http.MethodOptions:
@@ -179,4 +184,12 @@ func (t *route) allowed() string {
 	}
 	slices.Sort(all)
 	return strings.Join(all, ", ")
+}
+
+// handler returns the handler for a method, or nil.
+func (t *route) handler(method string) http.Handler {
+	if h := t.methods[method]; h != nil || method != http.MethodHead {
+		return h
+	}
+	return t.methods[http.MethodGet]
 }

@@ -44,7 +44,7 @@ func TestRouter(t *testing.T) {
 		{"escaped slash", "POST", "/v1/topic/a%2Fb/messages", 200, "topic a/b ", ""},
 		{"escaped and doubled", "POST", "//v1/topic/%20%C3%B1//messages", 200, "topic  ñ ", ""},
 		{"HEAD goes to GET", "HEAD", "/status", 200, "HEAD", ""},
-		{"unknown path", "GET", "/v1/nothing", 404, `404 page not found: this port has no "/v1/nothing"`, ""},
+		{"unknown path", "GET", "/v1/nothing", 404, `404 page not found: this port does not serve "/v1/nothing"`, ""},
 		{"empty segment matches no name", "POST", "/v1/topic//messages", 404, "404 page not found", ""},
 		{"wrong method", "GET", "/v1/topic/t/messages", 405, "method GET is not allowed", "OPTIONS, POST"},
 		{"wrong method of an unclean path", "DELETE", "//v1/consumer/register", 405, "allowed are OPTIONS, POST, PUT", "OPTIONS, POST, PUT"},

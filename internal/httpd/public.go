@@ -1,0 +1,61 @@
+package httpd
+
+import (
+	"net/http"
+	"slices"
+)
+
+// Policy is what a listener for clients applies to requests before their handlers run.
+type Policy struct {
+	// Parameters lists the query parameters of each route, "METHOD /path". The queries of routes that
+	// are not listed are left alone.
+	Parameters map[string][]string
+	// Origins may use every route from a browser.
+	Origins Origins
+	// StreamOrigins may use only the event stream.
+	StreamOrigins Origins
+}
+
+const streamPath = "/v1/topic/{topic}/stream"
+
+// Public returns a router for clients that serves the routes registered so far under p. Requests
+// forwarded by peers must use r itself: they were checked on arrival and carry internal parameters.
+func (r *Router) Public(p Policy) *Router {
+	public := NewRouter()
+	for path, t := range r.routes {
+		origins := p.Origins
+		if path == streamPath {
+			origins = slices.Concat(origins, p.StreamOrigins)
+		}
+		for method, h := range t.methods {
+			pattern := method + " " + path
+			names, checked := p.Parameters[pattern]
+			public.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
+				if checked {
+					req = resolveQuery(w, req, names)
+				}
+				if !origins.share(w, req) && writes(path, req) && p.Origins.rejectWrite(w, req) {
+					return
+				}
+				h.ServeHTTP(w, req)
+			})
+		}
+		if t.methods[http.MethodOptions] == nil {
+			public.HandleFunc("OPTIONS "+path, func(w http.ResponseWriter, req *http.Request) {
+				origins.preflight(w, req)
+				t.ServeHTTP(w, req)
+			})
+		}
+	}
+	return public
+}
+
+// writes reports whether a request changes state. A group stream is a GET, but it joins a group and
+// commits offsets.
+func writes(path string, req *http.Request) bool {
+	if path == streamPath {
+		q := req.URL.Query()
+		return q.Has("group") || q.Has("consumerId")
+	}
+	return req.Method != http.MethodGet && req.Method != http.MethodHead && req.Method != http.MethodOptions
+}
