@@ -2,11 +2,13 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
@@ -53,9 +55,9 @@ func (a *Admin) listTopics(w http.ResponseWriter, _ *http.Request) {
 
 // newTopic is the body of a creation.
 type newTopic struct {
-	Name       string               `json:"name"`
-	Partitions *int                 `json:"partitions"`
-	Config     topology.TopicConfig `json:"config"`
+	Name       string           `json:"name"`
+	Partitions *json.RawMessage `json:"partitions"`
+	Config     topicSettings    `json:"config"`
 }
 
 func (a *Admin) createTopic(w http.ResponseWriter, r *http.Request) error {
@@ -65,12 +67,20 @@ func (a *Admin) createTopic(w http.ResponseWriter, r *http.Request) error {
 	}
 	partitions := 0
 	if body.Partitions != nil {
-		if err := topology.CheckPartitions(*body.Partitions); err != nil {
+		n, err := wholeNumber(strings.Trim(string(*body.Partitions), `"`))
+		if err != nil {
+			return fmt.Errorf("%w body: partitions: %w", topology.ErrInvalid, err)
+		}
+		partitions = int(n)
+		if err := topology.CheckPartitions(partitions); err != nil {
 			return err
 		}
-		partitions = *body.Partitions
 	}
-	t, created, err := a.cfg.Topics.Create(r.Context(), body.Name, partitions, body.Config)
+	var config topology.TopicConfig
+	if err := body.Config.decode(&config); err != nil {
+		return err
+	}
+	t, created, err := a.cfg.Topics.Create(r.Context(), body.Name, partitions, config)
 	if err != nil {
 		return err
 	}
@@ -105,7 +115,7 @@ func (a *Admin) ensureTopic(w http.ResponseWriter, r *http.Request) error {
 	}
 	release()
 	if len(body) > 0 { // settings that would not hold
-		return fmt.Errorf("%w body: it has %d bytes; allowed is none: POST /v1/topics makes a topic with settings", topology.ErrInvalid, len(body))
+		return fmt.Errorf("%w body: expected none, got %d bytes; POST /v1/topics creates a topic with settings", topology.ErrInvalid, len(body))
 	}
 	t, err := a.cfg.Topics.Ensure(r.Context(), r.PathValue("topic"))
 	if err != nil {
@@ -182,19 +192,23 @@ func utc(t time.Time) time.Time {
 func (a *Admin) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("topic")
 	var body struct {
-		Config *topology.TopicPatch `json:"config"`
+		Config topicSettings `json:"config"`
 	}
 	err := topology.CheckTopicName(name, false)
 	if err == nil {
 		err = readJSON(w, r, &body)
 	}
 	if err == nil && body.Config == nil {
-		err = fmt.Errorf(`%w body: it has no "config"; what cannot be changed is the name and the partitions`, topology.ErrInvalid)
+		err = fmt.Errorf(`%w body: missing field "config"; the name and partitions of a topic cannot be changed`, topology.ErrInvalid)
 	}
 	if err != nil {
 		return err
 	}
-	t, err := a.cfg.Topics.Update(r.Context(), name, *body.Config)
+	var patch topology.TopicPatch
+	if err := body.Config.decode(&patch); err != nil {
+		return err
+	}
+	t, err := a.cfg.Topics.Update(r.Context(), name, patch)
 	if err != nil {
 		return err
 	}

@@ -142,7 +142,7 @@ func TestDrainNamesHandlersThatStay(t *testing.T) {
 	<-entered
 	s.stop()
 	<-p
-	if err := <-s.done; err == nil || !strings.Contains(err.Error(), "1 handlers still run") {
+	if err := <-s.done; err == nil || !strings.Contains(err.Error(), "1 handlers are still running") {
 		t.Errorf("Run: %v", err)
 	}
 }

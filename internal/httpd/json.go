@@ -22,7 +22,7 @@ func DecodeJSON(body []byte, v any) error {
 		return fmt.Errorf("%w body: %s", topology.ErrInvalid, explainJSON(err, v))
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return fmt.Errorf("%w body: something follows the JSON value", topology.ErrInvalid)
+		return fmt.Errorf("%w body: unexpected data after the JSON value", topology.ErrInvalid)
 	}
 	return nil
 }
@@ -36,17 +36,17 @@ func explainJSON(err error, v any) string {
 		if field == "" {
 			field = "the body"
 		}
-		return fmt.Sprintf("%s is a JSON %s; allowed is %s", field, wrong.Value, jsonType(wrong.Type.String()))
+		return fmt.Sprintf("%s is a JSON %s; expected %s", field, wrong.Value, jsonType(wrong.Type.String()))
 	case errors.As(err, &syntax):
-		return fmt.Sprintf("it is no JSON at byte %d: %v", syntax.Offset, syntax)
+		return fmt.Sprintf("malformed JSON at byte %d: %v", syntax.Offset, syntax)
 	case errors.Is(err, io.EOF):
-		return "it is empty; allowed is a JSON object"
+		return "empty; expected a JSON object"
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return "it ends in the middle of the JSON object"
+		return "unexpected end of JSON input"
 	default:
 		text := strings.TrimPrefix(err.Error(), "json: ")
 		if strings.HasPrefix(text, "unknown field ") {
-			text += "; there are " + strings.Join(members(reflect.TypeOf(v)), ", ")
+			text += "; known fields: " + strings.Join(members(reflect.TypeOf(v)), ", ")
 		}
 		return text
 	}

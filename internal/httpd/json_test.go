@@ -25,16 +25,16 @@ func TestDecodeJSON(t *testing.T) {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	for body, want := range map[string]string{
-		``:                `it is empty`,
-		`x`:               `no JSON at byte 1`,
-		`{"name":"a"`:     `ends in the middle`,
-		`{"name":"a"} 1`:  `something follows`,
-		`[]`:              `the body is a JSON array; allowed is a JSON object`,
-		`{"name":1}`:      `name is a JSON number; allowed is a string`,
-		`{"offset":1.5}`:  `offset is a JSON number 1.5; allowed is a whole number`,
-		`{"force":"yes"}`: `force is a JSON string; allowed is true or false`,
-		`{"list":{}}`:     `list is a JSON object; allowed is a JSON array`,
-		`{"nmae":"a"}`:    `unknown field "nmae"; there are name, offset, list, force, config, age`,
+		``:                `empty; expected`,
+		`x`:               `malformed JSON at byte 1`,
+		`{"name":"a"`:     `unexpected end`,
+		`{"name":"a"} 1`:  `data after the JSON value`,
+		`[]`:              `the body is a JSON array; expected a JSON object`,
+		`{"name":1}`:      `name is a JSON number; expected a string`,
+		`{"offset":1.5}`:  `offset is a JSON number 1.5; expected a whole number`,
+		`{"force":"yes"}`: `force is a JSON string; expected true or false`,
+		`{"list":{}}`:     `list is a JSON object; expected a JSON array`,
+		`{"nmae":"a"}`:    `unknown field "nmae"; known fields: name, offset, list, force, config, age`,
 	} {
 		err := httpd.DecodeJSON([]byte(body), &v)
 		if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {

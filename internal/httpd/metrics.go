@@ -35,26 +35,26 @@ func newMetrics(reg prometheus.Registerer, door string, open, running func() flo
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "skein_http_requests_total",
-			Help: "HTTP requests answered, by door, route, method and status. Status 0: the connection was cut.",
+			Help: "HTTP requests by listener (door), route, method and status. Status 0 means the response was aborted.",
 		}, []string{"route", "method", "code"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "skein_http_request_seconds",
-			Help:    "Time from the end of the request headers to the end of the handler, waiting of long polls included.",
+			Help:    "Time from the end of the request headers to the end of the handler, including the wait of long polls.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 5, 30},
 		}, []string{"route", "method"}),
 		turned: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "skein_http_connections_refused_total",
-			Help: "Connections turned away because the door had as many as it may.",
+			Help: "Connections closed because the listener was at its connection limit.",
 		}),
 	}
 	reg.MustRegister(m.requests, m.seconds, m.turned,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "skein_http_connections",
-			Help: "Open client connections, by door.",
+			Help: "Open client connections, by listener (door).",
 		}, open),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "skein_http_requests_running",
-			Help: "Requests whose handler runs, by door.",
+			Help: "Requests in progress, by listener (door).",
 		}, running))
 	return m
 }

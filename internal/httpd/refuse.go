@@ -43,7 +43,7 @@ type problem struct {
 func Refuse(w http.ResponseWriter, status int, detail string) {
 	body, err := json.Marshal(problem{"about:blank", http.StatusText(status), status, detail})
 	if err != nil {
-		panic("httpd: a problem of strings and numbers does not marshal: " + err.Error())
+		panic("httpd: cannot marshal a problem: " + err.Error())
 	}
 	writeProblem(w, status, body)
 }
@@ -135,7 +135,7 @@ func RefuseError(w http.ResponseWriter, err error) {
 	case errors.Is(err, topology.ErrUnavailable):
 		RefuseRetry(w, http.StatusServiceUnavailable, detail, time.Second, ReasonUnavailable)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		Refuse(w, http.StatusGatewayTimeout, topology.ErrOutcomeUnknown.Error()+": the request was given up before it was done")
+		Refuse(w, http.StatusGatewayTimeout, topology.ErrOutcomeUnknown.Error()+": the request was canceled before it completed")
 	default:
 		noteError(w, err)
 		Refuse(w, http.StatusInternalServerError, "internal error")

@@ -71,7 +71,7 @@ func (r *Router) Routes() []string {
 // ServeHTTP implements http.Handler.
 func (r *Router) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if req.Method == http.MethodConnect {
-		Refuse(w, http.StatusMethodNotAllowed, "CONNECT is not allowed: this is no proxy")
+		Refuse(w, http.StatusMethodNotAllowed, "CONNECT is not allowed: this server is not a proxy")
 		return
 	}
 	escaped := req.URL.EscapedPath()
@@ -168,7 +168,7 @@ func (t *route) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		w.WriteHeader(http.StatusOK)
 	default:
 		w.Header().Set("Allow", t.allow)
-		Refuse(w, http.StatusMethodNotAllowed, fmt.Sprintf("method %s is not allowed on %s; allowed are %s", req.Method, t.path, t.allow))
+		Refuse(w, http.StatusMethodNotAllowed, fmt.Sprintf("method %s is not allowed on %s; allowed methods: %s", req.Method, t.path, t.allow))
 	}
 }
 

@@ -47,7 +47,7 @@ func TestRouter(t *testing.T) {
 		{"unknown path", "GET", "/v1/nothing", 404, `404 page not found: this port does not serve "/v1/nothing"`, ""},
 		{"empty segment matches no name", "POST", "/v1/topic//messages", 404, "404 page not found", ""},
 		{"wrong method", "GET", "/v1/topic/t/messages", 405, "method GET is not allowed", "OPTIONS, POST"},
-		{"wrong method of an unclean path", "DELETE", "//v1/consumer/register", 405, "allowed are OPTIONS, POST, PUT", "OPTIONS, POST, PUT"},
+		{"wrong method of an unclean path", "DELETE", "//v1/consumer/register", 405, "allowed methods: OPTIONS, POST, PUT", "OPTIONS, POST, PUT"},
 		{"odd method", "BREW", "/status", 405, "BREW", "GET, HEAD, OPTIONS"},
 		{"OPTIONS", "OPTIONS", "/v1/topic/t/messages", 200, "", "OPTIONS, POST"},
 		{"OPTIONS of an unknown path", "OPTIONS", "/v1/nothing", 404, "404 page not found", ""},

@@ -129,7 +129,7 @@ func (s *Server) Listen() error {
 	}
 	ln, err := net.Listen("tcp", s.cfg.Addr)
 	if err != nil {
-		return fmt.Errorf("bind %s of door %s: %w", s.cfg.Addr, s.cfg.Name, err)
+		return fmt.Errorf("cannot bind %s for the %s listener: %w", s.cfg.Addr, s.cfg.Name, err)
 	}
 	s.ln = &limitListener{Listener: ln, s: s}
 	return nil
@@ -159,12 +159,12 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	served := make(chan error, 1)
 	go func() { served <- s.http.Serve(ln) }()
-	s.log.Info().Str("address", s.Addr()).Msg("door is open")
+	s.log.Info().Str("address", s.Addr()).Msg("listening")
 
 	var err error
 	select {
 	case err = <-served:
-		err = fmt.Errorf("serve door %s on %s: %w", s.cfg.Name, s.Addr(), err)
+		err = fmt.Errorf("serve the %s listener on %s: %w", s.cfg.Name, s.Addr(), err)
 		close(s.drain)
 		_ = s.shutDown(cancel)
 	case <-ctx.Done():
@@ -172,7 +172,7 @@ func (s *Server) Run(ctx context.Context) error {
 		err = s.shutDown(cancel)
 		<-served // Shutdown and Close end it
 	}
-	s.log.Info().Str("address", s.Addr()).Msg("door is closed")
+	s.log.Info().Str("address", s.Addr()).Msg("listener closed")
 	return err
 }
 
@@ -181,7 +181,7 @@ func (s *Server) shutDown(cancelRequests func()) error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.DrainTimeout)
 	defer cancel()
 	if err := s.http.Shutdown(ctx); err != nil && ctx.Err() != nil {
-		s.log.Warn().Int64("requests", s.running.Load()).Dur("after", s.cfg.DrainTimeout).Msg("drain time is over, closing connections")
+		s.log.Warn().Int64("requests", s.running.Load()).Dur("after", s.cfg.DrainTimeout).Msg("drain timeout expired; closing connections")
 	}
 	// Connections first: a handler that returns because its context ended must not be taken for an empty answer.
 	_ = s.http.Close()
@@ -195,7 +195,7 @@ func (s *Server) shutDown(cancelRequests func()) error {
 		case <-s.quiet:
 		case <-tick.C:
 		case <-deadline.C:
-			return fmt.Errorf("door %s: %d handlers still run %s after their requests were cancelled", s.cfg.Name, s.running.Load(), closeTimeout)
+			return fmt.Errorf("%s listener: %d handlers are still running %s after their requests were cancelled", s.cfg.Name, s.running.Load(), closeTimeout)
 		}
 	}
 	return nil

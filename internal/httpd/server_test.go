@@ -324,7 +324,7 @@ func TestMetrics(t *testing.T) {
 		resp.Body.Close()
 	}
 	want := `
-		# HELP skein_http_requests_total HTTP requests answered, by door, route, method and status. Status 0: the connection was cut.
+		# HELP skein_http_requests_total HTTP requests by listener (door), route, method and status. Status 0 means the response was aborted.
 		# TYPE skein_http_requests_total counter
 		skein_http_requests_total{code="0",door="produce",method="POST",route="/abort"} 1
 		skein_http_requests_total{code="200",door="produce",method="GET",route="/status"} 2

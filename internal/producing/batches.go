@@ -25,10 +25,10 @@ const (
 
 // ErrStaleSequence means that a batch of a producer comes before one that is stored, and is not known to be stored
 // itself. HTTP 409.
-var ErrStaleSequence = fmt.Errorf("%w: the sequence is before what is remembered of the producer", topology.ErrConflict)
+var ErrStaleSequence = fmt.Errorf("%w: the sequence number is older than the producer's deduplication window", topology.ErrConflict)
 
 // ErrSequenceGap means that batches of the producer are missing before the first of a request. HTTP 503.
-var ErrSequenceGap = fmt.Errorf("%w: batches before it are missing", topology.ErrUnavailable)
+var ErrSequenceGap = fmt.Errorf("%w: earlier batches are missing", topology.ErrUnavailable)
 
 // Reasons of refusals, of the header Skein-Reason.
 const (
@@ -53,12 +53,12 @@ type batch struct {
 var inspectors = sync.Pool{New: func() any { return new(recordbatch.Decoder) }}
 
 // parseBatches checks the body of req, batch by batch. limit is the largest record.
-func (p *Producer) parseBatches(req *request, limit int) error {
+func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) error {
 	switch {
 	case req.partition == anyPartition:
-		return invalid("query: a body of %s needs partition, the one that all batches are for", typeBatches)
+		return invalid("query: %s requires the partition parameter", typeBatches)
 	case req.key != nil || req.timestamp != untimed || len(req.headers) > 0:
-		return invalid("request: a body of %s has key, timestamp and headers in each record; partitionKey, timestamp and Skein-Header are not allowed", typeBatches)
+		return invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp and Skein-Header are not allowed", typeBatches)
 	}
 	d := inspectors.Get().(*recordbatch.Decoder)
 	defer func() {
@@ -67,11 +67,13 @@ func (p *Producer) parseBatches(req *request, limit int) error {
 		}
 	}()
 	limits := recordbatch.Limits{Unpacked: int(min(p.cfg.MaxRequestBytes, recordbatch.MaxUncompressed)), Record: limit,
-		Headers: maxRecordHeaders, HeaderName: maxHeaderNameBytes}
+		Headers: maxRecordHeaders, HeaderName: maxHeaderNameBytes,
+		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
+	defer req.release()
 	for at := 0; at < len(req.body); {
 		n := len(req.batches)
 		if n == maxBatches {
-			return invalid("body: it has more than %d batches", maxBatches)
+			return invalid("body: more than %d batches", maxBatches)
 		}
 		h, size, err := d.Inspect(req.body[at:], limits)
 		if err == nil {
@@ -81,10 +83,10 @@ func (p *Producer) parseBatches(req *request, limit int) error {
 			err = checkTimes(h)
 		}
 		switch {
-		case errors.Is(err, topology.ErrTooLarge):
+		case errors.Is(err, topology.ErrTooLarge), errors.Is(err, topology.ErrBusy):
 			return fmt.Errorf("batch %d of the body: %w", n, err)
 		case errors.Is(err, recordbatch.ErrShort):
-			return invalid("batch %d of the body: it is cut short, at byte %d of %d", n, len(req.body)-at, len(req.body))
+			return invalid("batch %d of the body: truncated at byte %d of %d", n, len(req.body)-at, len(req.body))
 		case err != nil:
 			return invalid("batch %d of the body: %w", n, err)
 		}
@@ -99,17 +101,17 @@ func checkProducer(h recordbatch.Header, req *request) error {
 	switch {
 	case h.ProducerID == noProducer:
 	case h.ProducerID < 1 || h.ProducerID > maxProducerID:
-		return fmt.Errorf("producer id %d; allowed are -1 (none) and 1 to %d", h.ProducerID, int64(maxProducerID))
+		return fmt.Errorf("producer id %d: must be -1 (none) or 1 to %d", h.ProducerID, int64(maxProducerID))
 	case req.idempotencyKey != "":
-		return fmt.Errorf("producer id %d; with an Idempotency-Key allowed is -1", h.ProducerID)
+		return fmt.Errorf("producer id %d: must be -1 with an Idempotency-Key", h.ProducerID)
 	case h.ProducerEpoch < 0 || h.BaseSequence < 0:
-		return fmt.Errorf("producer epoch %d and base sequence %d; with a producer id allowed are 0 and more", h.ProducerEpoch, h.BaseSequence)
+		return fmt.Errorf("producer epoch %d and base sequence %d: must not be negative with a producer id", h.ProducerEpoch, h.BaseSequence)
 	}
 	if len(req.batches) == 0 {
 		return nil
 	}
 	if first := &req.batches[0].head; h.ProducerID != first.ProducerID || h.ProducerEpoch != first.ProducerEpoch {
-		return fmt.Errorf("producer %d, epoch %d; the first batch has %d, epoch %d, and all of a request have the same", h.ProducerID, h.ProducerEpoch, first.ProducerID, first.ProducerEpoch)
+		return fmt.Errorf("producer %d, epoch %d; the first batch has %d, epoch %d, and all batches of a request must match", h.ProducerID, h.ProducerEpoch, first.ProducerID, first.ProducerEpoch)
 	}
 	return nil
 }
@@ -120,7 +122,7 @@ func checkTimes(h recordbatch.Header) error {
 	if h.BaseTimestamp >= 0 && max(h.BaseTimestamp, h.MaxTimestamp) <= maxTimestamp {
 		return nil
 	}
-	return fmt.Errorf("base timestamp %d and highest timestamp %d; allowed are 0 to %d", h.BaseTimestamp, h.MaxTimestamp, int64(maxTimestamp))
+	return fmt.Errorf("base timestamp %d and highest timestamp %d: must be 0 to %d", h.BaseTimestamp, h.MaxTimestamp, int64(maxTimestamp))
 }
 
 // storeBatches has the batches of req stored by the leader of their partition, whoever that is in the end: until the time
@@ -298,7 +300,7 @@ func (c *Coalescer) sendBatches(req *request, chunks []*chunk, route Route) ([]c
 	var results []chunkResult
 	if err == nil {
 		if results, err = decodeAnswer(answer); err == nil && len(results) != len(chunks) {
-			err = fmt.Errorf("%w: it is about %d chunks, sent were %d", errFrame, len(results), len(chunks))
+			err = fmt.Errorf("%w: %d results for %d batches", errFrame, len(results), len(chunks))
 		}
 	}
 	if err == nil {
@@ -360,7 +362,7 @@ func (r *request) batchesFailed(err error) error {
 	for i := range r.batches {
 		b := &r.batches[i]
 		if b.doubt && !b.stored {
-			return fmt.Errorf("%w: an attempt to write the records was not answered, then: %w", topology.ErrOutcomeUnknown, err)
+			return fmt.Errorf("%w: a write attempt got no response, and the retry failed: %w", topology.ErrOutcomeUnknown, err)
 		}
 		written = written || b.stored
 	}

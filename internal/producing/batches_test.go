@@ -191,11 +191,11 @@ func TestBatchesThatAreRefused(t *testing.T) {
 		status      int
 		detail      string
 	}{
-		{"no partition", "", good, nil, 400, "needs partition"},
-		{"partition that is no number", "?partition=x", good, nil, 400, "allowed is the number of a partition"},
-		{"partition that the topic has not", "?partition=12", good, nil, 400, "allowed are 0 to 11"},
+		{"no partition", "", good, nil, 400, "requires the partition"},
+		{"partition that is no number", "?partition=x", good, nil, 400, "must be a partition number"},
+		{"partition that the topic has not", "?partition=12", good, nil, 400, "numbered 0 to 11"},
 		{"no body", "?partition=0", nil, nil, 400, "empty"},
-		{"cut short", "?partition=0", good[:len(good)-1], nil, 400, "cut short"},
+		{"cut short", "?partition=0", good[:len(good)-1], nil, 400, "truncated"},
 		{"something behind", "?partition=0", append(slices.Clone(good), 0), nil, 400, "batch 1 of the body"},
 		{"checksum", "?partition=0", flipped, nil, 400, "CRC"},
 		{"rubbish", "?partition=0", bytes.Repeat([]byte("rubbish"), 20), nil, 400, "magic"},
@@ -209,15 +209,15 @@ func TestBatchesThatAreRefused(t *testing.T) {
 				b.Append(&recordbatch.Record{Value: make([]byte, 1000)})
 			}
 		}), nil, 413, "unpacked"},
-		{"base timestamp before the epoch", "?partition=0", sealBatch(-1, 0, 0, 0, "x"), nil, 400, "allowed are 0 to 9223372036854775"},
-		{"base timestamp beyond that of records", "?partition=0", sealBatch(maxTimestamp+1, 0, 0, 0, "x"), nil, 400, "allowed are 0 to 9223372036854775"},
-		{"timestamp beyond that of records", "?partition=0", one(recordbatch.Record{Timestamp: maxTimestamp + 1}), nil, 400, "allowed are 0 to 9223372036854775"},
+		{"base timestamp before the epoch", "?partition=0", sealBatch(-1, 0, 0, 0, "x"), nil, 400, "must be 0 to 9223372036854775"},
+		{"base timestamp beyond that of records", "?partition=0", sealBatch(maxTimestamp+1, 0, 0, 0, "x"), nil, 400, "must be 0 to 9223372036854775"},
+		{"timestamp beyond that of records", "?partition=0", one(recordbatch.Record{Timestamp: maxTimestamp + 1}), nil, 400, "must be 0 to 9223372036854775"},
 		{"a stamp", "?partition=0", stamped, nil, 400, "attributes 0x2000"},
 		{"producer of a broker", "?partition=0", sealBatch(batchMade, producerOfLane|5, 0, 0, "x"), nil, 400, "producer id"},
 		{"producer of a key", "?partition=0", sealBatch(batchMade, producerOfKey|5, 0, 0, "x"), nil, 400, "producer id"},
 		{"negative epoch", "?partition=0", sealBatch(batchMade, 5, -1, 0, "x"), nil, 400, "epoch"},
 		{"negative sequence", "?partition=0", sealBatch(batchMade, 5, 0, -1, "x"), nil, 400, "sequence"},
-		{"two producers", "?partition=0", slices.Concat([]byte(aBatch(5, "x")), []byte(aBatch(6, "x"))), nil, 400, "all of a request have the same"},
+		{"two producers", "?partition=0", slices.Concat([]byte(aBatch(5, "x")), []byte(aBatch(6, "x"))), nil, 400, "must match"},
 		{"producer and key", "?partition=0", []byte(aBatch(5, "x")), []string{"Idempotency-Key: k"}, 400, "Idempotency-Key"},
 		{"partitionKey", "?partition=0&partitionKey=k", good, nil, 400, "partitionKey"},
 		{"Skein-Header", "?partition=0", good, []string{"Skein-Header: a=b"}, 400, "Skein-Header"},

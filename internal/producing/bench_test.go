@@ -299,32 +299,26 @@ func pumpHTTP(b *testing.B, addr string, values [][]byte, lines int, keyed bool,
 }
 
 func BenchmarkParse(b *testing.B) {
-	values := payloads(1 << 10)
-	lines := bytes.Join(values[:100], []byte("\n"))
-	var records []recordbatch.Record
-	var err error
-	b.Run("ndjson", func(b *testing.B) {
-		b.SetBytes(int64(len(lines)))
-		b.ReportAllocs()
-		for b.Loop() {
-			if records, err = appendLines(records[:0], lines, recordbatch.Record{}, 1<<20); err != nil {
-				b.Fatal(err)
+	values := payloads(1 << 10)[:100]
+	var records []byte
+	for i, v := range values {
+		records = fmt.Appendf(records, `{"key":"k%d","value":%s,"headers":{"a":"b"},"timestamp":1767225600000}`+"\n", i, v)
+	}
+	run := func(name string, kind bodyKind, body []byte) {
+		b.Run(name, func(b *testing.B) {
+			workspace := &budget{limit: minWorkspace}
+			b.SetBytes(int64(len(body)))
+			b.ReportAllocs()
+			for b.Loop() {
+				req := newRequest()
+				req.kind, req.body, req.workspace = kind, body, workspace
+				if err := req.parse(b.Context(), 1<<20); err != nil {
+					b.Fatal(err)
+				}
+				req.free()
 			}
-		}
-	})
-	b.Run("records+json", func(b *testing.B) {
-		var body []byte
-		for i, v := range values[:100] {
-			body = fmt.Appendf(body, "{\"key\":\"k%d\",\"value\":%s,\"headers\":{\"a\":\"b\"},\"timestamp\":17}\n", i, v)
-		}
-		var d recordsDecoder
-		b.SetBytes(int64(len(body)))
-		b.ReportAllocs()
-		for b.Loop() {
-			d.reset()
-			if records, err = d.decode(records[:0], body, recordbatch.Record{}, 1<<20); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
+		})
+	}
+	run("ndjson", bodyLines, bytes.Join(values, []byte("\n")))
+	run("records+json", bodyRecords, records)
 }

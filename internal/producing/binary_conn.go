@@ -34,7 +34,7 @@ type binaryConn struct {
 	frameSince time.Time // when the deadline was set
 	name       string    // of the last topic, so that it is not made a string for each frame
 	topic      topology.Topic
-	records    []recordbatch.Record
+	list       recordList
 	w          write
 	lists      []laneAcks // by lane: of the round that got its last frame
 
@@ -58,7 +58,8 @@ func newBinaryConn(ctx context.Context, s *BinaryServer, nc net.Conn) *binaryCon
 		room: make(chan struct{}, 1),
 		work: make(chan struct{}, 1),
 	}
-	c.w.conn, c.w.requests = c, 1
+	c.w.conn, c.w.requests, c.w.source = c, 1, &c.list
+	c.list.workspace = &s.cfg.Coalescer.workspace
 	return c
 }
 
@@ -156,7 +157,7 @@ func (c *binaryConn) readFrames() error {
 			c.at += frameHeaderSize
 			c.answerDirect(h.stream, opReady, 0, "")
 		case h.op == opStartup && h.version != frameVersion:
-			err = c.refuseAndEnd(h.stream, fmt.Sprintf("Unsupported protocol version %d; allowed is %d", h.version, frameVersion))
+			err = c.refuseAndEnd(h.stream, fmt.Sprintf("Unsupported protocol version %d; expected %d", h.version, frameVersion))
 		default:
 			err = c.refuseAndEnd(h.stream, "Invalid first message")
 		}
@@ -181,7 +182,7 @@ func (c *binaryConn) frame(h frameHeader) error {
 	limit := c.s.cfg.MaxRequestBytes
 	switch {
 	case h.version != frameVersion:
-		c.refuse(h.stream, codeServer, fmt.Sprintf("Unsupported protocol version %d; allowed is %d", h.version, frameVersion), outcomeInvalid)
+		c.refuse(h.stream, codeServer, fmt.Sprintf("Unsupported protocol version %d; expected %d", h.version, frameVersion), outcomeInvalid)
 		return c.skip(h)
 	case h.op == opHeartbeat:
 		c.answerDirect(h.stream, opReady, 0, "")
@@ -190,7 +191,7 @@ func (c *binaryConn) frame(h frameHeader) error {
 		c.refuse(h.stream, codeServer, "Only producer operations are supported", outcomeInvalid)
 		return c.skip(h)
 	case uint64(h.length) > uint64(limit):
-		c.refuse(h.stream, codeServer, fmt.Sprintf("The frame has %d bytes, allowed are %d", h.length, limit), outcomeInvalid)
+		c.refuse(h.stream, codeServer, fmt.Sprintf("The frame has %d bytes; the limit is %d", h.length, limit), outcomeInvalid)
 		return c.skip(h)
 	}
 	size := frameHeaderSize + int(h.length)
@@ -231,24 +232,27 @@ func (c *binaryConn) produce(h frameHeader, body []byte) error {
 	if p.timed {
 		like.Timestamp = p.timestamp
 	}
-	c.records, err = appendMessages(c.records[:0], p.messages, like, cfg.Topics.EffectiveMaxRecordBytes(c.topic), "frame")
+	defer func() {
+		w.records = nil
+		c.list.release()
+	}()
+	limit := cfg.Topics.EffectiveMaxRecordBytes(c.topic)
+	err = c.list.fill(c.ctx, 0, func() error { return c.list.addMessages(p.messages, like, limit, "frame") })
 	if err != nil {
 		return err
 	}
 	if err := create(c.ctx, cfg.Topics, &c.topic); err != nil {
 		return err
 	}
-	w.records = c.records
-	w.bytes = int64(len(p.messages) + len(c.records)*(len(p.key)+recordOverhead))
+	w.records = c.list.records
+	w.bytes = int64(len(p.messages) + len(c.list.records)*(len(p.key)+recordOverhead))
+	w.held = min(w.bytes, int64(len(body))+unreservedCost) // the workspace covers the rest
 	return c.put(h.stream)
 }
 
 // put reserves memory for the records in c.w and hands them to the Coalescer.
 func (c *binaryConn) put(stream uint16) error {
 	w, co := &c.w, c.s.cfg.Coalescer
-	if cap(c.records) > keepRecords {
-		c.records = nil // the write has them still
-	}
 	key := w.records[0].Key
 	if key != nil {
 		tok := token.Of(key)
@@ -258,10 +262,10 @@ func (c *binaryConn) put(stream uint16) error {
 			return errNoLeader(err, int64(tok))
 		}
 	}
-	if err := co.budget.wait(c.ctx, w.bytes, c.s.cfg.BusyTimeout); err != nil {
+	if err := co.budget.wait(c.ctx, w.held, c.s.cfg.BusyTimeout); err != nil {
 		return err
 	}
-	w.held, w.stream = w.bytes, stream
+	w.stream = stream
 	c.pending.Add(1)
 	var err error
 	if key != nil {

@@ -14,7 +14,6 @@ const (
 	minReadBuffer = 4 << 10
 	maxReadBuffer = 128 << 10
 	idleBuffer    = 2 * time.Second // pause after which a large buffer is given back
-	keepRecords   = 1 << 10         // parsed records kept for the next frame
 )
 
 // deadline says what the read deadline of a connection is for.

@@ -81,7 +81,7 @@ func NewBinaryServer(cfg BinaryConfig) (*BinaryServer, error) {
 	}
 	s.refused = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "skein_produce_binary_refused_connections_total",
-		Help: "Connections of the binary produce protocol closed because there were too many.",
+		Help: "Binary protocol connections closed because of the connection limit.",
 	})
 	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_produce_binary_connections", Help: "Open connections of the binary produce protocol.",
@@ -123,7 +123,7 @@ func (s *BinaryServer) Run(ctx context.Context) error {
 	if err := s.Listen(); err != nil {
 		return err
 	}
-	s.log.Info().Str("address", s.Addr()).Msg("door is open")
+	s.log.Info().Str("address", s.Addr()).Msg("listening")
 	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	failed := make(chan error, 1)
@@ -141,7 +141,7 @@ func (s *BinaryServer) Run(ctx context.Context) error {
 	}
 	cancel()
 	s.drain()
-	s.log.Info().Str("address", s.Addr()).Msg("door is closed")
+	s.log.Info().Str("address", s.Addr()).Msg("listener closed")
 	return err
 }
 
@@ -157,7 +157,7 @@ func (s *BinaryServer) accept(ctx context.Context) error {
 			return nil
 		default: // out of file descriptors, mostly: they come back
 			pause = min(max(5*time.Millisecond, 2*pause), time.Second)
-			s.log.Warn().Err(err).Msg("accepting a connection failed")
+			s.log.Warn().Err(err).Msg("failed to accept a connection")
 			timer := time.NewTimer(pause)
 			select {
 			case <-timer.C:
@@ -208,7 +208,7 @@ func (s *BinaryServer) drain() {
 	select {
 	case <-ended:
 	case <-timer.C:
-		s.log.Warn().Dur("after", s.cfg.DrainTimeout).Msg("drain time is over, closing connections")
+		s.log.Warn().Dur("after", s.cfg.DrainTimeout).Msg("drain timeout expired; closing connections")
 		s.each((*binaryConn).kill)
 		<-ended
 	}

@@ -143,11 +143,11 @@ func frameOf(stream uint16, op opcode, body string) []byte {
 }
 
 func produceFrame(stream uint16, key, topic string, messages ...string) []byte {
-	body := string([]byte{byte(len(key))}) + key + string([]byte{byte(len(topic))}) + topic
+	body := slices.Concat([]byte{byte(len(key))}, []byte(key), []byte{byte(len(topic))}, []byte(topic))
 	for _, m := range messages {
-		body += string(binary.BigEndian.AppendUint32(nil, uint32(len(m)))) + m
+		body = append(binary.BigEndian.AppendUint32(body, uint32(len(m))), m...)
 	}
-	return frameOf(stream, opProduce, body)
+	return frameOf(stream, opProduce, string(body))
 }
 
 func TestBinaryProduce(t *testing.T) { // docs/wire.md 4.1 to 4.3
@@ -330,8 +330,8 @@ func TestBinaryRefusals(t *testing.T) {
 		f := append(appendFrameHeader(nil, frameHeader{1, b.flags, uint16(i), opProduce, uint32(len(b.body))}), b.body...)
 		refused(b.name, f, b.want)
 	}
-	refused("frame too large", produceFrame(5, "k", "a", strings.Repeat("x", 200)), "allowed are 100")
-	refused("frame far too large", frameOf(5, opProduce, strings.Repeat("x", 300000)), "allowed are 100")
+	refused("frame too large", produceFrame(5, "k", "a", strings.Repeat("x", 200)), "the limit is 100")
+	refused("frame far too large", frameOf(5, opProduce, strings.Repeat("x", 300000)), "the limit is 100")
 	refused("second STARTUP", frameOf(5, opStartup, ""), "Only producer operations are supported")
 	refused("unknown op", frameOf(6, 99, ""), "Only producer operations are supported")
 	refused("unknown op with a body", frameOf(7, 200, strings.Repeat("y", 5000)), "Only producer operations are supported")

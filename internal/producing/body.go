@@ -1,27 +1,19 @@
 package producing
 
 import (
-	"errors"
-	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"slices"
 	"sync"
 
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
 	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Bodies are read into pooled buffers, of two sizes so that small bodies do not hold large buffers. Memory is reserved
 // and taken as bytes arrive, whatever length was announced, so a slow sender holds what it has sent.
 const (
-	smallBody  = 16 << 10
-	largeBody  = 1 << 20
-	firstRead  = 64 << 10 // reserved at once
-	bodyWindow = 8 << 20  // of a zstd stream; RFC 9659 asks it of HTTP contents
+	smallBody = 16 << 10
+	largeBody = 1 << 20
+	firstRead = 64 << 10 // reserved at once
 )
 
 var (
@@ -51,43 +43,33 @@ func keepBody(b *buffer) {
 	}
 }
 
-// errLimit means that a body goes on past the limit.
-var errLimit = errors.New("limit")
-
-// bodyReader reads one body into b and counts it against the budget.
-type bodyReader struct {
-	b      *buffer
-	budget *budget
-	held   int64 // reserved so far
-	limit  int64
-}
-
-// fill reads exactly length bytes of src, or all of them when length is negative.
+// readInto reads exactly length bytes of src into buf, or all of src if length is negative. It adds
+// what it reserves to req.held, even after an error.
 //
-// Errors: topology.ErrBusy, errLimit, io.ErrUnexpectedEOF, and those of src.
-func (r *bodyReader) fill(src io.Reader, length int64) error {
-	b := r.b.b[:0]
-	defer func() { r.b.b = b }()
-	bound := r.limit + 1 // the byte more shows that a body is too large
-	if length >= 0 {
-		bound = length
+// Errors: topology.ErrBusy, httpd.ErrBodyLimit, io.ErrUnexpectedEOF, and those of src.
+func (p *Producer) readInto(buf *buffer, req *request, src io.Reader, length int64) error {
+	b := buf.b[:0]
+	defer func() { buf.b = b }()
+	limit := p.cfg.MaxRequestBytes
+	bound, step := length, int64(firstRead)
+	if length < 0 {
+		bound, step = limit+1, 4<<10 // the extra byte detects a body that is too large
 	}
-	for int64(len(b)) < bound {
-		if int64(len(b)) == r.held {
-			more := min(max(r.held, min(bound, firstRead)), bound-r.held)
-			if length < 0 && r.held == 0 {
-				more = min(4<<10, bound)
-			}
-			if err := r.budget.reserve(more); err != nil {
+	for reserved := int64(0); int64(len(b)) < bound; {
+		if int64(len(b)) == reserved {
+			more := min(max(reserved, step), bound-reserved)
+			if err := p.cfg.Coalescer.budget.grow(req.held, more); err != nil {
 				return err
 			}
-			r.held += more
-			b = slices.Grow(b, int(more))
+			req.held += more
+			if reserved += more; int64(cap(b)) < reserved {
+				b = append(make([]byte, 0, reserved), b...)
+			}
 		}
-		n, err := src.Read(b[len(b):r.held])
+		n, err := src.Read(b[len(b):reserved])
 		b = b[:len(b)+n]
 		switch {
-		case err == io.EOF && length >= 0 && int64(len(b)) < length:
+		case err == io.EOF && int64(len(b)) < length:
 			return io.ErrUnexpectedEOF
 		case err == io.EOF:
 			bound = int64(len(b))
@@ -95,126 +77,42 @@ func (r *bodyReader) fill(src io.Reader, length int64) error {
 			return err
 		}
 	}
-	if int64(len(b)) > r.limit {
-		return errLimit
+	if int64(len(b)) > limit {
+		return httpd.ErrBodyLimit
 	}
 	return nil
 }
 
-// readBody reads the body of a request, decoded, and returns the buffer it is in; to let go of it is due. What it holds
-// of the budget is in req.held, also after an error.
-func (p *Producer) readBody(hr *http.Request, req *request) (*buffer, error) {
+// receiveBody is readInto for a new pooled buffer, which becomes the body of req.
+func (p *Producer) receiveBody(req *request, src io.Reader, length int64) error {
+	buf := newBody(length)
+	if err := p.readInto(buf, req, src, length); err != nil {
+		buf.drop()
+		return err
+	}
+	if req.owner != nil {
+		req.owner.drop()
+	}
+	req.body, req.owner = buf.b, buf
+	return nil
+}
+
+// readBody reads and decompresses the body of an HTTP request.
+func (p *Producer) readBody(hr *http.Request, req *request) error {
 	encoding, err := httpd.ContentEncoding(hr.Header["Content-Encoding"])
 	if err != nil {
-		return nil, err
+		return err
 	}
 	limit := p.cfg.MaxRequestBytes
-	if hr.ContentLength > limit {
-		return nil, fmt.Errorf("the request body has %d bytes, allowed are %d: %w", hr.ContentLength, limit, topology.ErrTooLarge)
-	}
-	length := hr.ContentLength
-	if encoding != "" {
-		length = -1
-	}
-	r := bodyReader{b: newBody(length), budget: &p.cfg.Coalescer.budget, limit: limit}
-	if encoding == "" {
-		err = r.fill(hr.Body, length)
-	} else {
-		err = r.decode(hr.Body, encoding)
-	}
-	req.held = r.held
-	if err != nil {
-		r.b.drop()
-		return nil, bodyError(err, encoding, limit)
-	}
-	return r.b, nil
-}
-
-// bodyError tells who is at fault when a body cannot be read.
-func bodyError(err error, encoding string, limit int64) error {
-	decoded := ""
-	if encoding != "" {
-		decoded = "decoded "
-	}
-	var wire *wireError
-	switch {
-	case errors.Is(err, topology.ErrBusy):
+	if err := httpd.CheckLength(hr.ContentLength, limit); err != nil {
 		return err
-	case errors.Is(err, errLimit):
-		return fmt.Errorf("the %srequest body has more than %d bytes: %w", decoded, limit, topology.ErrTooLarge)
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return httpd.ErrBodyTimeout
-	case errors.As(err, &wire):
-		return bodyError(wire.err, "", limit)
-	case encoding != "":
-		return invalid("body: it is no %s: %w", encoding, err)
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return invalid("body: it ends before its announced length")
-	default:
-		return invalid("body: %w", err)
 	}
-}
-
-// wireError is an error of the connection, told apart from one of the decoder that reads from it.
-type wireError struct{ err error }
-
-func (e *wireError) Error() string { return e.err.Error() }
-func (e *wireError) Unwrap() error { return e.err }
-
-// wireReader bounds the encoded bytes and marks the errors of the connection.
-type wireReader struct {
-	r    io.Reader
-	left int64
-}
-
-func (w *wireReader) Read(b []byte) (int, error) {
-	n, err := w.r.Read(b)
-	if w.left -= int64(n); w.left < 0 {
-		return n, &wireError{errLimit}
+	if err := p.receiveBody(req, hr.Body, hr.ContentLength); err != nil || encoding == "" {
+		return httpd.BodyError(err, limit)
 	}
-	if err != nil && err != io.EOF {
-		return n, &wireError{err}
-	}
-	return n, err
-}
-
-var (
-	gzipReaders = sync.Pool{New: func() any { return new(gzip.Reader) }}
-	zstdReaders = sync.Pool{New: func() any {
-		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(bodyWindow))
-		if err != nil {
-			panic("producing: zstd refuses its options: " + err.Error())
-		}
-		return d
-	}}
-)
-
-// decode reads all that src decodes to.
-func (r *bodyReader) decode(src io.Reader, encoding string) error {
-	wire := &wireReader{r: src, left: r.limit}
-	if encoding == "gzip" {
-		z := gzipReaders.Get().(*gzip.Reader)
-		defer gzipReaders.Put(z)
-		if err := z.Reset(wire); err != nil {
-			return unexpected(err)
-		}
-		return unexpected(r.fill(z, -1))
-	}
-	d := zstdReaders.Get().(*zstd.Decoder)
-	defer func() {
-		_ = d.Reset(nil)
-		zstdReaders.Put(d)
-	}()
-	if err := d.Reset(wire); err != nil {
-		return unexpected(err)
-	}
-	return unexpected(r.fill(d, -1))
-}
-
-// unexpected is err, or an early end where err is io.EOF: an encoded body is never empty.
-func unexpected(err error) error {
-	if err == io.EOF {
-		return io.ErrUnexpectedEOF
-	}
+	compressed := req.held
+	err = httpd.Decompress(encoding, req.body, limit, func(src io.Reader) error { return p.receiveBody(req, src, -1) })
+	p.cfg.Coalescer.budget.release(compressed)
+	req.held -= compressed
 	return err
 }

@@ -20,13 +20,21 @@ type budget struct {
 	freed chan struct{} // under mu: closed when bytes are released while somebody waits
 }
 
-// reserve takes n bytes, or nothing and returns topology.ErrBusy. One request may always be held, however large.
-func (b *budget) reserve(n int64) error {
-	if used := b.used.Add(n); used > b.limit && used != n {
-		b.release(n)
-		return fmt.Errorf("%w: %d of %d bytes are held by requests in flight", topology.ErrBusy, used-n, b.limit)
+// reserve takes n bytes, or nothing and returns topology.ErrBusy.
+func (b *budget) reserve(n int64) error { return b.grow(0, n) }
+
+// grow is reserve for a caller that already holds some bytes. The only holder may exceed the limit,
+// since no retry could do better.
+func (b *budget) grow(held, n int64) error {
+	for {
+		used := b.used.Load()
+		if used+n > b.limit && used != held {
+			return fmt.Errorf("%w: %d of %d bytes are held by requests in flight", topology.ErrBusy, used, b.limit)
+		}
+		if b.used.CompareAndSwap(used, used+n) {
+			return nil
+		}
 	}
-	return nil
 }
 
 // release gives n bytes back.

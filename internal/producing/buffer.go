@@ -39,7 +39,7 @@ func (b *buffer) shared() bool { return b.refs.Load() > 1 }
 func (b *buffer) drop() {
 	switch n := b.refs.Add(-1); {
 	case n < 0:
-		panic("producing: a buffer was let go more often than it was held")
+		panic("producing: buffer released too many times")
 	case n > 0:
 	case b.whole != nil:
 		b.whole.drop()
@@ -94,7 +94,7 @@ func (c *Coalescer) Release(batch []byte) {
 	delete(l.out, &batch[0])
 	l.mu.Unlock()
 	if b == nil {
-		panic("producing: a batch is released that is not lent: each is, exactly once")
+		panic("producing: batch released twice or never lent")
 	}
 	b.drop()
 }

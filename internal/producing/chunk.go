@@ -89,7 +89,7 @@ func (s span) err() error {
 		}
 	}
 	if failed != nil && written && !isUnknown(failed) {
-		return fmt.Errorf("%w: some of the records are written, others are not: %w", topology.ErrOutcomeUnknown, failed)
+		return fmt.Errorf("%w: only some of the records were written: %w", topology.ErrOutcomeUnknown, failed)
 	}
 	return failed
 }

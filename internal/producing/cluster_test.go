@@ -114,7 +114,7 @@ func (w *world) end() {
 		w.t.Errorf("%d batches were not released", w.out)
 	}
 	for _, n := range w.nodes {
-		if used := n.co.budget.used.Load(); used != 0 {
+		if used := n.co.budget.used.Load() + n.co.workspace.used.Load(); used != 0 {
 			w.t.Errorf("broker %d: %d bytes of the budget are held at rest", n.self, used)
 		}
 		if left := n.co.inFlight.Load(); left != 0 {

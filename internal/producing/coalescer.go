@@ -79,13 +79,14 @@ func (c *CoalescerConfig) setDefaults() {
 // NewCoalescer, then Run once. Everything else may be called from any goroutine, also before Run: requests then wait for
 // it.
 type Coalescer struct {
-	cfg      CoalescerConfig
-	log      zerolog.Logger
-	metrics  *coalescerMetrics
-	budget   budget
-	inFlight atomic.Int64 // requests, and frames of other brokers, that are in a round
-	lent     lent
-	alone    bool // the Replicator keeps no batch once it has returned, and needs no time limit
+	cfg       CoalescerConfig
+	log       zerolog.Logger
+	metrics   *coalescerMetrics
+	budget    budget
+	workspace budget       // for what request bodies expand to; see recordList
+	inFlight  atomic.Int64 // requests, and frames of other brokers, that are in a round
+	lent      lent
+	alone     bool // the Replicator keeps no batch once it has returned, and needs no time limit
 
 	lanes     atomic.Pointer[lanes]
 	made      int      // lanes, ever; of the goroutine of Run, and of NewCoalescer
@@ -116,8 +117,9 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 	}
 	_, c.alone = cfg.Replicator.(*alone)
 	c.budget.limit = cfg.MemoryBudget
+	c.workspace.limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.producers = newProducers(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
-	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, c.producers)
+	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.producers)
 	c.lanes.Store(&lanes{})
 	c.relane(cfg.Size)
 	return c, nil
@@ -141,10 +143,11 @@ func (c *Coalescer) Run(ctx context.Context) error {
 type write struct {
 	place
 	records  []recordbatch.Record
-	bytes    int64 // size of records, about
-	now      int64 // append time, ms
-	held     int64 // bytes of the budget that go over to the round
-	requests int   // 1, or 0 for a further log of a request counted already
+	bytes    int64       // size of records, about
+	now      int64       // append time, ms
+	held     int64       // bytes of the budget that go over to the round
+	source   *recordList // if set, its reservation for the encoded records moves to the round
+	requests int         // 1, or 0 for a further log of a request counted already
 	idem     *idemMark
 	hook     roundHook // called when the round is done, before done closes; may be nil
 

@@ -114,7 +114,7 @@ func (l *lane) direct(todo []*chunk) {
 		case at.pinned != 0 && !(ok && route.Here && !route.Sealed && route.Generation.Version == at.pinned):
 			l.refuse(ch, errMoved)
 		case !known:
-			l.refuse(ch, fmt.Errorf("%w: it was deleted meanwhile", topology.ErrUnknownTopic))
+			l.refuse(ch, fmt.Errorf("%w: the topic was deleted during the request", topology.ErrUnknownTopic))
 		case ch.from != nil && ch.asked != route.Generation.Version:
 			// It was on its way for long: its origin may have sent it again since, or given it up and sent what comes after it, to
 			// who led in between. If it has not, it does so now.
@@ -190,7 +190,7 @@ func (l *lane) written(ch *chunk, base topology.Offset, version topology.Version
 // refuse settles ch as not written, unless an earlier attempt may have written it.
 func (l *lane) refuse(ch *chunk, err error) {
 	if ch.doubt && ch.from == nil && !isUnknown(err) {
-		err = fmt.Errorf("%w: an attempt to write the records was not answered, then: %w", topology.ErrOutcomeUnknown, err)
+		err = fmt.Errorf("%w: a write attempt got no response, and the retry failed: %w", topology.ErrOutcomeUnknown, err)
 	}
 	if ch.signed && ch.from == nil {
 		l.origin.broken = true
@@ -212,7 +212,7 @@ func (l *lane) giveUp(todo []*chunk) {
 		} else {
 			last, doubt = ch.err, ch.doubt
 			if ch.doubt {
-				err = fmt.Errorf("%w: the records are not known to be written after %s: %w", topology.ErrOutcomeUnknown, l.c.cfg.ProduceTimeout, err)
+				err = fmt.Errorf("%w: the write was not confirmed within %s: %w", topology.ErrOutcomeUnknown, l.c.cfg.ProduceTimeout, err)
 			}
 			whole = err
 		}

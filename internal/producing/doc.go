@@ -15,8 +15,9 @@
 //     whichever brokers lead meanwhile.
 //   - Requests that do not overlap in time never share a chunk.
 //   - A range that cannot be written holds up no other.
-//   - Memory is bounded: what requests and unwritten rounds hold, and what other brokers forwarded, is counted against one
-//     budget. Past it, HTTP requests and forwarded chunks are refused and binary connections are not read.
+//   - Memory is reserved before it is used: bodies and forwarded batches in one pool, the records that they expand to in
+//     another (record_list.go). When a pool is full, HTTP requests and forwarded batches are rejected and binary
+//     connections are not read.
 //   - An answer tells written, not written and unknown apart. While a range is between generations its requests wait, up
 //     to the produce timeout.
 //   - A forwarded chunk is stored once, however often it is sent: it carries producer id, epoch and sequence, and what is

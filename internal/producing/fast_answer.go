@@ -2,28 +2,62 @@ package producing
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/skeinmq/skein/internal/httpd"
 )
 
-// answer writes what became of req; false when the connection is gone. It is what net/http would write.
+// answer writes the response to req exactly as net/http would. It returns false if the connection is gone.
 func (c *fastConn) answer(req *request, err error, keep bool) bool {
-	out := c.out[:0]
+	var failed error
 	switch {
 	case err != nil:
-		out = c.appendRefusal(out, req, err)
+		c.out = c.appendFields(c.appendRefusal(c.out, req, err), req, err, keep)
+		_, failed = c.Write(c.writer.body.Bytes())
 	case !req.receipts:
-		out = append(out, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Type: text/html; charset=utf-8\r\n"...)
+		c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Type: text/html; charset=utf-8\r\n"...)
+		c.out = c.appendFields(c.out, req, nil, keep)
+		_, failed = c.Write([]byte(answerOK))
 	default:
-		c.writer.body.Reset()
-		c.writer.body.Write(req.appendReceipts(nil))
-		out = append(out, "HTTP/1.1 200 OK\r\nContent-Length: "...)
-		out = strconv.AppendInt(out, int64(c.writer.body.Len()), 10)
-		out = append(out, "\r\nContent-Type: application/json\r\n"...)
+		large := false
+		failed = req.writeReceipts(c, func(length int) {
+			c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Length: "...)
+			c.out = strconv.AppendInt(c.out, int64(length), 10)
+			c.out = c.appendFields(append(c.out, "\r\nContent-Type: application/json\r\n"...), req, nil, keep)
+			if large = length > largeAnswer || req.reserved > largeAnswer; large {
+				_ = c.nc.SetWriteDeadline(time.Now().Add(answerTimeout))
+			}
+		})
+		if large {
+			_ = c.nc.SetWriteDeadline(time.Time{})
+		}
 	}
+	if cap(c.out) > fastBuffer {
+		c.out, c.writer.body = nil, bytes.Buffer{}
+	}
+	if failed == nil && !keep {
+		c.hangUp()
+	}
+	return failed == nil
+}
+
+// Write sends a piece of the response body, in one system call with the head if that is still in c.out.
+func (c *fastConn) Write(body []byte) (int, error) {
+	out := append(c.out, body...)
+	c.out = out[:0]
+	if _, err := c.nc.Write(out); err != nil {
+		return 0, err
+	}
+	return len(body), nil
+}
+
+// appendFields appends the remaining header fields and the empty line.
+func (c *fastConn) appendFields(out []byte, req *request, err error, keep bool) []byte {
 	if err == nil && req.duplicate {
 		out = append(out, headerDuplicate+": true\r\n"...)
 	}
@@ -32,36 +66,19 @@ func (c *fastConn) answer(req *request, err error, keep bool) bool {
 		out = strconv.AppendInt(out, int64(leader), 10)
 		out = append(out, "\r\n"...)
 	}
+	if err == nil && len(req.warnings) > 0 {
+		c.writer.reset()
+		req.addWarnings(&c.writer)
+		for _, text := range c.writer.header[httpd.WarningHeader] {
+			out = fmt.Appendf(out, "%s: %s\r\n", httpd.WarningHeader, text)
+		}
+	}
 	out = append(out, "Date: "...)
 	out = c.l.f.clock.appendDate(out)
 	if !keep {
 		out = append(out, "\r\nConnection: close"...)
 	}
-	out = append(out, "\r\n\r\n"...)
-	if err == nil && !req.receipts {
-		out = append(out, answerOK...)
-	} else {
-		out = append(out, c.writer.body.Bytes()...)
-	}
-	c.out = out
-	if cap(out) > fastBuffer {
-		c.out, c.writer.body = nil, bytes.Buffer{}
-	}
-	return c.send(out, keep)
-}
-
-func (c *fastConn) send(out []byte, keep bool) bool {
-	if len(out) > largeAnswer {
-		_ = c.nc.SetWriteDeadline(time.Now().Add(answerTimeout))
-		defer func() { _ = c.nc.SetWriteDeadline(time.Time{}) }()
-	}
-	if _, err := c.nc.Write(out); err != nil {
-		return false
-	}
-	if !keep {
-		c.hangUp()
-	}
-	return true
+	return append(out, "\r\n\r\n"...)
 }
 
 // hangUp says that nothing follows, and reads on for a moment: closing with unread bytes would cut the answer.
@@ -79,6 +96,7 @@ func (c *fastConn) appendRefusal(out []byte, req *request, err error) []byte {
 	w := &c.writer
 	w.reset()
 	c.p.nameLeader(w.header, req)
+	req.addWarnings(w)
 	refuse(w, err)
 	if w.status == http.StatusInternalServerError {
 		c.l.f.log.Error().Err(err).Str("topic", c.name).Msg("request failed")

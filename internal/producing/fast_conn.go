@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -39,14 +41,15 @@ type fastConn struct {
 	nc    net.Conn
 	state atomic.Int32
 
-	buf      []byte // buf[at:end] is read and not used
-	at, end  int
-	head     fastHead
-	name     string // of the last topic
-	out      []byte // answer
-	deadline time.Time
-	setAt    time.Time
-	writer   memoryWriter
+	buf        []byte // buf[at:end] is read and not used
+	at, end    int
+	lineBreaks int // CR or LF bytes that may still be skipped before the next request
+	head       fastHead
+	name       string // of the last topic
+	out        []byte // answer
+	deadline   time.Time
+	setAt      time.Time
+	writer     memoryWriter
 }
 
 func newFastConn(l *fastListener, nc net.Conn) *fastConn {
@@ -82,7 +85,7 @@ func (c *fastConn) serve() {
 		if err != nil {
 			return
 		}
-		if v == headOther {
+		if v == headOther || !c.sameCluster() {
 			handOver = true
 			c.l.f.forget(c)
 			c.l.handOver(c.nc, c.buf[c.at:c.end])
@@ -96,14 +99,13 @@ func (c *fastConn) serve() {
 
 // readHead reads until it is told what comes next. A head that does not fit into the buffer is left to net/http.
 func (c *fastConn) readHead() (verdict, error) {
-	if c.at == c.end {
+	for c.skipLineBreaks(); c.at == c.end; c.skipLineBreaks() {
 		c.at, c.end = 0, 0
 		if err := c.awaitRequest(); err != nil {
 			return 0, err
 		}
-	} else {
-		c.state.Store(fastActive)
 	}
+	c.state.Store(fastActive)
 	for partial := false; ; partial = true {
 		v := c.head.parseHead(c.buf[c.at:c.end], c.p.cfg.MaxRequestBytes)
 		if v != headMore {
@@ -129,6 +131,25 @@ func (c *fastConn) readHead() (verdict, error) {
 			return 0, err
 		}
 	}
+}
+
+// maxLineBreaks is how many CR or LF bytes are ignored after a body (RFC 9112, section 2.2), as in net/http.
+const maxLineBreaks = 4
+
+func (c *fastConn) skipLineBreaks() {
+	for c.lineBreaks > 0 && c.at < c.end && (c.buf[c.at] == '\r' || c.buf[c.at] == '\n') {
+		c.at++
+		c.lineBreaks--
+	}
+}
+
+// sameCluster reports whether the request names no cluster, or this one.
+func (c *fastConn) sameCluster() bool {
+	if c.head.clusterID == nil {
+		return true
+	}
+	id, err := uuid.ParseBytes(c.head.clusterID)
+	return err == nil && c.l.f.cfg.ClusterID != nil && id == c.l.f.cfg.ClusterID()
 }
 
 // awaitRequest waits for the first bytes of a request.
@@ -176,25 +197,23 @@ func (c *fastConn) request() bool {
 		err = topology.ErrShuttingDown
 	}
 	keep := true
-	var body *buffer
 	if err == nil {
-		body, keep, err = c.readBody(req)
+		keep, err = c.readBody(req)
 	} else {
 		keep = c.skipBody(h.length)
+	}
+	if err == nil {
+		err = c.p.decodeText(req)
 	}
 	if err != nil {
 		c.p.counters[outcomeOf(err)].Inc()
 	} else {
 		err = c.p.produce(c.l.f.ctx, req)
 	}
-	c.p.cfg.Coalescer.budget.release(req.held)
+	c.p.finish(req, err)
 	keep = keep && !h.close && !c.l.f.isDraining()
 	keep = c.answer(req, err, keep) && keep
-	if body != nil {
-		body.drop()
-	} else if err == nil || req.body != nil {
-		c.at += int(h.length) // it was in the buffer
-	}
+	c.lineBreaks = maxLineBreaks
 	return keep
 }
 
@@ -208,7 +227,9 @@ func (c *fastConn) readFields(req *request) error {
 	if err := req.readQuery(view(h.query)); err != nil {
 		return err
 	}
-	req.kind = bodyKindOf(view(h.contentType))
+	if err := req.setContentType(view(h.contentType)); err != nil {
+		return err
+	}
 	req.receipts = acceptsJSON(view(h.accept))
 	for _, field := range h.headers {
 		if err := req.addHeader(string(field)); err != nil {
@@ -221,31 +242,24 @@ func (c *fastConn) readFields(req *request) error {
 	return req.setIdempotencyKey([]string{string(h.key)})
 }
 
-// readBody reads the body, in the buffer of the connection if it fits, else into one that is returned. keep is false
+// readBody reads the body, in the buffer of the connection if it fits, else into a pooled one. keep is false
 // when the connection cannot go on.
-func (c *fastConn) readBody(req *request) (body *buffer, keep bool, err error) {
+func (c *fastConn) readBody(req *request) (keep bool, err error) {
 	length := c.head.length
 	if c.at+int(length) <= len(c.buf) {
-		return nil, true, c.bodyInPlace(req)
+		return true, c.bodyInPlace(req)
 	}
 	if int64(c.end-c.at) < length {
 		c.setDeadline(c.l.f.cfg.ReadTimeout)
 	}
-	r := bodyReader{b: newBody(length), budget: &c.p.cfg.Coalescer.budget, limit: c.p.cfg.MaxRequestBytes}
 	src := fastBody{c: c, left: length}
-	err = r.fill(&src, length)
-	req.held = r.held
-	if err != nil {
-		r.b.drop()
-		keep = errors.Is(err, topology.ErrBusy) && c.skipBody(src.left)
-		return nil, keep, bodyError(err, "", c.p.cfg.MaxRequestBytes)
-	}
-	req.body, req.owner = r.b.b, r.b
-	return r.b, true, nil
+	err = c.p.receiveBody(req, &src, length)
+	keep = err == nil || errors.Is(err, topology.ErrBusy) && c.skipBody(src.left)
+	return keep, httpd.BodyError(err, c.p.cfg.MaxRequestBytes)
 }
 
-// bodyInPlace reads a body that fits into the buffer of the connection. Errors other than of the connection leave it in
-// the buffer, as read.
+// bodyInPlace reads a body that fits into the buffer of the connection. The body stays valid until the
+// next request is read.
 func (c *fastConn) bodyInPlace(req *request) error {
 	to := c.at + int(c.head.length)
 	for first := true; c.end < to; first = false {
@@ -259,10 +273,10 @@ func (c *fastConn) bodyInPlace(req *request) error {
 			if err == io.EOF {
 				err = io.ErrUnexpectedEOF
 			}
-			return bodyError(err, "", c.p.cfg.MaxRequestBytes)
+			return httpd.BodyError(err, c.p.cfg.MaxRequestBytes)
 		}
 	}
-	req.body = c.buf[c.at:to:to]
+	req.body, c.at = c.buf[c.at:to:to], to
 	if err := c.p.cfg.Coalescer.budget.reserve(c.head.length); err != nil {
 		return err
 	}

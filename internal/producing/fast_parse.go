@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"unsafe"
 
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -26,7 +27,8 @@ type fastHead struct {
 	accept      []byte
 	key         []byte // Idempotency-Key
 	headers     [][]byte
-	close       bool // the client wants the connection closed
+	clusterID   []byte // Skein-Cluster-Id
+	close       bool   // the client wants the connection closed
 }
 
 const (
@@ -38,6 +40,7 @@ const (
 // parseHead looks at the front of b. It takes nothing but what it understands fully: a POST of a produce path with a
 // valid topic name, HTTP/1.1, one Host, one Content-Length above 0 that is at most limit, and no header that changes how
 // the body is sent or how the connection goes on. So net/http, which gets all else, would read the same from it.
+// Requests from browsers, with query aliases or with derived record headers also go to net/http.
 func (h *fastHead) parseHead(b []byte, limit int64) verdict {
 	*h = fastHead{headers: h.headers[:0]}
 	if n := min(len(b), len(fastMethod)); string(b[:n]) != fastMethod[:n] {
@@ -96,7 +99,7 @@ func (h *fastHead) requestLine(line []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte{'?'})
 	h.query = query
 	h.topic, ok = bytes.CutSuffix(path, []byte(fastPath))
-	return ok && topology.CheckTopicName(view(h.topic), false) == nil
+	return ok && topology.CheckTopicName(view(h.topic), false) == nil && httpd.KnownQuery(view(query), queryParameters)
 }
 
 // field takes one header field; false when it is none that is understood here.
@@ -116,6 +119,9 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 			return false
 		}
 	}
+	if hasPrefix(name, "ce-") || hasPrefix(name, "skein-header-") {
+		return false
+	}
 	switch len(name) {
 	case len("Host"):
 		if is(name, "host") {
@@ -126,7 +132,9 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		if is(name, "accept") {
 			return once(&h.accept, value)
 		}
-		return !is(name, "expect")
+		return !is(name, "expect") && !is(name, "origin")
+	case len("Traceparent"):
+		return !is(name, "traceparent")
 	case len("Upgrade"):
 		return !is(name, "upgrade") && !is(name, "trailer")
 	case len("Connection"):
@@ -136,7 +144,7 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		}
 	case len("Content-Type"):
 		if is(name, "content-type") {
-			return once(&h.contentType, value)
+			return once(&h.contentType, value) && !hasPrefix(value, "application/cloudevents")
 		}
 		if is(name, "skein-header") {
 			h.headers = append(h.headers, value)
@@ -146,11 +154,15 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		if is(name, "content-length") {
 			return h.contentLength(value)
 		}
+		return !is(name, "sec-fetch-site")
 	case len("Idempotency-Key"):
 		if is(name, "idempotency-key") {
 			return len(value) > 0 && once(&h.key, value)
 		}
 	case len("Content-Encoding"):
+		if is(name, "skein-cluster-id") {
+			return len(value) > 0 && once(&h.clusterID, value)
+		}
 		return !is(name, "content-encoding") && !is(name, "proxy-connection")
 	case len("Transfer-Encoding"):
 		return !is(name, "transfer-encoding")
@@ -196,6 +208,11 @@ func is(b []byte, word string) bool {
 		}
 	}
 	return true
+}
+
+// hasPrefix reports whether b begins with the lower-case prefix, in any case.
+func hasPrefix(b []byte, prefix string) bool {
+	return len(b) >= len(prefix) && is(b[:len(prefix)], prefix)
 }
 
 // plainHost tells whether a host is one that nobody could object to.

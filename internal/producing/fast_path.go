@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 )
@@ -15,10 +16,11 @@ import (
 // those of the HTTP server.
 type FastConfig struct {
 	Producer          *Producer
-	ReadHeaderTimeout time.Duration // from the first byte of a request to the end of its head; default 10s
-	ReadTimeout       time.Duration // from there to the end of the body; default 2m
-	IdleTimeout       time.Duration // between two requests; default 2m
-	DrainTimeout      time.Duration // from the end of the context of Run to closing what still runs; default 25s
+	ClusterID         func() uuid.UUID // requests with another Skein-Cluster-Id go to net/http; nil: all with that header
+	ReadHeaderTimeout time.Duration    // from the first byte of a request to the end of its head; default 10s
+	ReadTimeout       time.Duration    // from there to the end of the body; default 2m
+	IdleTimeout       time.Duration    // between two requests; default 2m
+	DrainTimeout      time.Duration    // from the end of the context of Run to closing what still runs; default 25s
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -68,10 +70,10 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	f.given = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "skein_produce_http_handed_over_connections_total",
-		Help: "Connections left to the HTTP server because of a request that is not a plain produce request.",
+		Help: "Connections moved from the produce fast path to the general HTTP server.",
 	})
 	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_http_fast_connections", Help: "Open connections that sent nothing but plain produce requests.",
+		Name: "skein_produce_http_fast_connections", Help: "Open connections on the produce fast path.",
 	}, func() float64 {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -98,7 +100,7 @@ func (f *FastPath) Run(ctx context.Context) error {
 	select {
 	case <-ended:
 	case <-timer.C:
-		f.log.Warn().Dur("after", f.cfg.DrainTimeout).Msg("drain time is over, closing connections")
+		f.log.Warn().Dur("after", f.cfg.DrainTimeout).Msg("drain timeout expired; closing connections")
 	}
 	f.cancel()
 	f.mu.Lock()
@@ -193,7 +195,7 @@ func (l *fastListener) accept() {
 			return
 		}
 		pause = min(max(5*time.Millisecond, 2*pause), time.Second) // out of file descriptors, mostly
-		l.f.log.Warn().Err(err).Msg("accepting a connection failed")
+		l.f.log.Warn().Err(err).Msg("failed to accept a connection")
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:

@@ -106,6 +106,8 @@ var rawRequests = []struct{ name, raw string }{
 	{"keyed, receipts", post(messages+"?partitionKey=k%201", "Accept: application/json\r\n", "hello")},
 	{"pipelined", post(messages+"?partitionKey=k", "", "1") + post(messages+"?partitionKey=k", "Accept: application/json\r\n", "2") + post(messages, "Content-Type: application/x-ndjson\r\n", "1\n2\n")},
 	{"then another request", post(messages, "", "1") + "GET " + messages + " HTTP/1.1\r\nHost: b\r\n\r\n" + post(messages, "", "2")},
+	{"line breaks after a body", post(messages, "", "1") + "\r\n" + post(messages, "", "2") + "\r\n\r\nOPTIONS " + messages + " HTTP/1.1\r\nHost: b\r\n\r\n"},
+	{"warnings", post(messages+"?timestamp=1&partition=0", "", "1\n2") + post(messages+"?timestamp=1&partition=9", "", "1")},
 	{"close", post(messages, "Connection: close\r\n", "1") + post(messages, "", "never")},
 	{"fields in odd cases", post(messages, "cONTENT-tYPE:   application/x-ndjson  \r\nConnection: Keep-Alive\r\nX-Other:\r\n", "1\n2")},
 	{"record headers", post(messages, "Skein-Header: a=1\r\nskein-header: b=2\r\n", "1")},

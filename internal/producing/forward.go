@@ -56,7 +56,7 @@ func (l *lane) forward(g *way, until time.Time) {
 	var results []chunkResult
 	if err == nil {
 		if results, err = decodeAnswer(answer); err == nil && len(results) != len(chunks) {
-			err = fmt.Errorf("%w: it is about %d chunks, sent were %d", errFrame, len(results), len(chunks))
+			err = fmt.Errorf("%w: %d results for %d batches", errFrame, len(results), len(chunks))
 		}
 	}
 	if err != nil {
@@ -108,7 +108,7 @@ func (l *lane) watch(ctx context.Context, cancel func(), to topology.Ordinal, at
 // unanswered leaves chunks for another attempt: the one that failed with err may have written them, or not.
 func (l *lane) unanswered(to topology.Ordinal, chunks []*chunk, err error) {
 	doubt := !errors.Is(err, ErrNotSent)
-	err = fmt.Errorf("%w: broker %d, which leads the range, does not answer: %w", topology.ErrUnavailable, to, err)
+	err = fmt.Errorf("%w: the range leader, broker %d, is not responding: %w", topology.ErrUnavailable, to, err)
 	for _, ch := range chunks {
 		ch.err = err
 		ch.doubt = ch.doubt || doubt
@@ -177,12 +177,12 @@ func (c resultCode) retry() bool {
 
 // What a leader says of a chunk that it does not take now.
 var (
-	errNotHere  = fmt.Errorf("%w: the range is not led here now", topology.ErrNotLeader)
+	errNotHere  = fmt.Errorf("%w: this broker does not lead the range", topology.ErrNotLeader)
 	errMoved    = fmt.Errorf("%w: the generation has changed", errNotHere)
-	errPending  = fmt.Errorf("%w: an earlier attempt to write the records is under way", topology.ErrUnavailable)
-	errBehind   = fmt.Errorf("%w: the records wait for those before them", topology.ErrUnavailable)
-	errGap      = fmt.Errorf("%w: records before these are missing", topology.ErrUnavailable)
-	errStale    = fmt.Errorf("%w: an attempt to write the records is too old to tell what became of it", topology.ErrOutcomeUnknown)
+	errPending  = fmt.Errorf("%w: an earlier write attempt is still in progress", topology.ErrUnavailable)
+	errBehind   = fmt.Errorf("%w: earlier records are still pending", topology.ErrUnavailable)
+	errGap      = fmt.Errorf("%w: earlier records are missing", topology.ErrUnavailable)
+	errStale    = fmt.Errorf("%w: the write attempt is older than the deduplication window", topology.ErrOutcomeUnknown)
 	errLearning = fmt.Errorf("%w: the topic is not known yet", topology.ErrUnavailable)
 	errFrame    = errors.New("malformed frame")
 )
@@ -234,11 +234,11 @@ func (a *answerErrors) of(code resultCode) error {
 	}[code]
 	switch {
 	case reason == nil:
-		a.made[code] = fmt.Errorf("broker %d, which leads the range, could not write the records", a.to)
+		a.made[code] = fmt.Errorf("the range leader, broker %d, could not write the records", a.to)
 	case code == codeNotHere:
 		a.made[code] = fmt.Errorf("%w: broker %d does not lead the range now", reason, a.to)
 	default:
-		a.made[code] = fmt.Errorf("%w: at broker %d, which leads the range", reason, a.to)
+		a.made[code] = fmt.Errorf("%w: reported by the range leader, broker %d", reason, a.to)
 	}
 	return a.made[code]
 }

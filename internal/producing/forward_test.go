@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -289,7 +288,7 @@ func TestHeldOutcomes(t *testing.T) {
 				w.forwardFault = func(_, _ topology.Ordinal) forwardFault { return c.fault }
 				began := time.Now()
 				err := w.nodes[0].put(w.led(1), "x")()
-				if isUnknown(err) != c.unknown || !errors.Is(err, topology.ErrUnavailable) || !strings.Contains(err.Error(), "broker 1, which leads the range, does not answer") {
+				if isUnknown(err) != c.unknown || !errors.Is(err, topology.ErrUnavailable) || !strings.Contains(err.Error(), "the range leader, broker 1, is not responding") {
 					t.Errorf("%v", err)
 				}
 				if took := time.Since(began); took < 4*time.Second || took > 4*time.Second+grace {
@@ -370,26 +369,6 @@ func TestHungLeaderIsLeft(t *testing.T) {
 		began := time.Now()
 		if err := w.nodes[0].put(p, "x")(); err != nil || time.Since(began) > 1200*time.Millisecond {
 			t.Errorf("%v after %s", err, time.Since(began))
-		}
-	})
-}
-
-// The seed of package interbroker hands over whole requests.
-func TestReroutedMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
-		defer w.end()
-		p, n := w.led(1), w.nodes[0]
-		query := url.Values{"partitionKey": {keyOf(t, topicA, p)}, "timestamp": {"5000"}}
-		got, err := n.producer.OnReroutedMessage(t.Context(), "a", query, 3, "application/json", strings.NewReader("abc"))
-		want := fmt.Sprintf(`[{"topic":"a","partition":%d,"offset":0,"generation":1,"timestamp":5}]`, p)
-		if err != nil || strings.TrimSpace(string(got)) != want {
-			t.Errorf("%s, %v; want %s", got, err, want)
-		}
-		for _, body := range []string{"", "ab"} {
-			if _, err := n.producer.OnReroutedMessage(t.Context(), "a", query, 3, "", strings.NewReader(body)); !errors.Is(err, topology.ErrInvalid) {
-				t.Errorf("body %q of 3 bytes: %v", body, err)
-			}
 		}
 	})
 }
@@ -620,11 +599,11 @@ func FuzzKeyedFrame(f *testing.F) {
 	f.Add(encodeKeyedAnswer(keyedResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		_, _, _ = decodeKeyedAnswer(frame)
-		kw, err := decodeKeyed(frame)
+		kw, err := decodeKeyed(t.Context(), frame, testList())
 		if err != nil {
 			return
 		}
-		again, err := decodeKeyed(encodeKeyed(kw))
+		again, err := decodeKeyed(t.Context(), encodeKeyed(kw), testList())
 		if err != nil || len(again.records) != len(kw.records) || again.place != kw.place || again.mark.key != kw.mark.key {
 			t.Fatalf("%v: %+v, encoded again %+v", err, kw, again)
 		}

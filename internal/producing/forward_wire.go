@@ -146,7 +146,7 @@ func (r *frameReader) topic() (place, error) {
 	partitions, name := int(r.u16()), ""
 	name = string(r.bytes(int(r.u8())))
 	if r.failed {
-		return place{}, fmt.Errorf("%w: it ends within a topic", errFrame)
+		return place{}, fmt.Errorf("%w: truncated topic", errFrame)
 	}
 	if !token.ValidSize(partitions) {
 		return place{}, fmt.Errorf("%w: a topic of %d partitions", errFrame, partitions)
@@ -191,7 +191,7 @@ func decodeForward(frame []byte) ([]receivedChunk, topology.Version, error) {
 		topic, partition, flags, size := r.u32(), int(r.u16()), r.u8(), r.u32()
 		sizes[i] = r.u32()
 		if r.failed || uint64(topic) >= uint64(len(topics)) {
-			return nil, 0, fmt.Errorf("%w: chunk %d has no topic", errFrame, i)
+			return nil, 0, fmt.Errorf("%w: batch %d has no topic", errFrame, i)
 		}
 		t := &topics[topic]
 		if last == nil || last.log != (topology.LogID{Topic: t.log.Topic, Partition: topology.Partition(partition)}) {
@@ -207,16 +207,16 @@ func decodeForward(frame []byte) ([]receivedChunk, topology.Version, error) {
 		c := &chunks[i]
 		c.batch = r.bytes(int(sizes[i]))
 		if r.failed {
-			return nil, 0, fmt.Errorf("%w: it ends within chunk %d", errFrame, i)
+			return nil, 0, fmt.Errorf("%w: truncated batch %d", errFrame, i)
 		}
 		h, err := recordbatch.ParseHeader(c.batch)
 		if err != nil || h.Size() != len(c.batch) || h.ProducerID != noProducer && (h.ProducerID <= 0 || h.ProducerEpoch < 0 || h.BaseSequence < 0) {
-			return nil, 0, fmt.Errorf("%w: chunk %d is no batch", errFrame, i)
+			return nil, 0, fmt.Errorf("%w: invalid batch %d", errFrame, i)
 		}
 		c.head = h
 	}
 	if len(r.b) > 0 || r.failed {
-		return nil, 0, fmt.Errorf("%w: it does not end after the last chunk", errFrame)
+		return nil, 0, fmt.Errorf("%w: trailing data after the last batch", errFrame)
 	}
 	return chunks, version, nil
 }
@@ -238,7 +238,7 @@ func encodeAnswer(results []chunkResult) []byte {
 func decodeAnswer(answer []byte) ([]chunkResult, error) {
 	r := &frameReader{b: answer}
 	if kind := r.u8(); kind != frameAnswer {
-		return nil, fmt.Errorf("%w: an answer of kind %d", errFrame, kind)
+		return nil, fmt.Errorf("%w: response of kind %d", errFrame, kind)
 	}
 	results := make([]chunkResult, r.count(resultBytes))
 	for i := range results {
@@ -248,7 +248,7 @@ func decodeAnswer(answer []byte) ([]chunkResult, error) {
 		}
 	}
 	if len(r.b) > 0 || r.failed {
-		return nil, fmt.Errorf("%w: the answer has a wrong length", errFrame)
+		return nil, fmt.Errorf("%w: invalid response length", errFrame)
 	}
 	return results, nil
 }

@@ -54,7 +54,7 @@ type frameHeader struct {
 }
 
 // errChecksum means that the CRC of a header is wrong. What it says, its length too, cannot be trusted.
-var errChecksum = errors.New("the checksum of the frame header is wrong")
+var errChecksum = errors.New("frame header checksum mismatch")
 
 // parseFrameHeader reads the header at the front of b, which has frameHeaderSize bytes or more. With errChecksum the
 // header is returned as it was read.
@@ -120,33 +120,33 @@ type produceBody struct {
 func parseProduce(flags uint8, body []byte) (produceBody, error) {
 	var p produceBody
 	if flags&^flagTimestamp != 0 {
-		return p, invalid("frame: unknown flags %#02x; allowed is %#02x, a timestamp", flags, flagTimestamp)
+		return p, invalid("frame: unknown flags %#02x; only %#02x (timestamp) is supported", flags, flagTimestamp)
 	}
 	if flags&flagTimestamp != 0 {
 		if len(body) < 8 {
-			return p, invalid("frame: the body ends within the timestamp")
+			return p, invalid("frame: truncated timestamp")
 		}
 		us := binary.BigEndian.Uint64(body)
 		if us > math.MaxInt64 {
-			return p, invalid("timestamp %d: allowed are microseconds since the epoch below 2^63", us)
+			return p, invalid("timestamp %d: must be microseconds since the epoch, below 2^63", us)
 		}
 		p.timestamp, p.timed = int64(us/1000), true
 		body = body[8:]
 	}
 	key, body, ok := cutShort(body)
 	if !ok {
-		return p, invalid("frame: the body ends within the key")
+		return p, invalid("frame: truncated key")
 	}
 	topic, body, ok := cutShort(body)
 	if !ok {
-		return p, invalid("frame: the body ends within the topic")
+		return p, invalid("frame: truncated topic")
 	}
 	if len(key) > 0 {
 		p.key = key
 	}
 	p.topic, p.messages = topic, body
 	if len(body) == 0 {
-		return p, invalid("frame: it has no messages")
+		return p, invalid("frame: no messages")
 	}
 	return p, nil
 }
@@ -160,29 +160,31 @@ func cutShort(b []byte) (field, rest []byte, ok bool) {
 	return b[1:n:n], b[n:], true
 }
 
-// appendMessages appends a record for each length-prefixed message in b, with key, timestamp and headers alike. Values
-// alias b. limit is the largest record; an empty message is refused. what names the place in errors ("frame", "body").
+// addMessages adds a record for each length-prefixed message in b, with key, timestamp and headers alike. Values
+// alias b. limit is the largest record; an empty message is rejected. what names the place in errors ("frame", "body").
 //
 // It is the layout of the messages of a PRODUCE and of the body application/vnd.polar.producer.frames.
-func appendMessages(dst []recordbatch.Record, b []byte, like recordbatch.Record, limit int, what string) ([]recordbatch.Record, error) {
+func (l *recordList) addMessages(b []byte, like recordbatch.Record, limit int, what string) error {
 	base := like.Bytes()
 	for n := 1; len(b) > 0; n++ {
 		if len(b) < 4 {
-			return dst, invalid("%s: message %d: it ends within the length", what, n)
+			return invalid("%s: message %d: truncated length", what, n)
 		}
 		size := binary.BigEndian.Uint32(b)
 		b = b[4:]
 		switch {
 		case size == 0:
-			return dst, invalid("%s: message %d is empty; allowed is 1 byte or more", what, n)
+			return invalid("%s: message %d is empty", what, n)
 		case uint64(size) > uint64(len(b)):
-			return dst, invalid("%s: message %d announces %d bytes, %d are left", what, n, size, len(b))
+			return invalid("%s: message %d declares %d bytes, but only %d remain", what, n, size, len(b))
 		case base+int(size) > limit:
-			return dst, fmt.Errorf("%s: message %d: the record has %d bytes, allowed are %d: %w", what, n, base+int(size), limit, topology.ErrTooLarge)
+			return fmt.Errorf("%s: message %d: the record has %d bytes; the limit is %d: %w", what, n, base+int(size), limit, topology.ErrTooLarge)
 		}
 		like.Value = b[:size:size]
-		dst = append(dst, like)
+		if err := l.add(&like); err != nil {
+			return err
+		}
 		b = b[size:]
 	}
-	return dst, nil
+	return nil
 }

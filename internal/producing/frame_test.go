@@ -64,7 +64,7 @@ func TestWorkedFrames(t *testing.T) { // docs/wire.md 4.1
 		if err != nil || string(p.key) != "k1" || string(p.topic) != "t" || p.timestamp != c.body.timestamp || p.timed != c.body.timed {
 			t.Fatalf("%s: body %+v, %v", c.name, p, err)
 		}
-		records, err := appendMessages(nil, p.messages, recordbatch.Record{Key: p.key}, 100, "frame")
+		records, err := parseMessages(p.messages, recordbatch.Record{Key: p.key}, 100, "frame")
 		if err != nil || len(records) != 1 || string(records[0].Value) != `{"a":1}` {
 			t.Fatalf("%s: records %+v, %v", c.name, records, err)
 		}
@@ -91,20 +91,20 @@ var produceBodies = []struct {
 	body  string
 	want  string
 }{
-	{"empty", 0, "", "within the key"},
-	{"ends within the timestamp", 1, "\x00\x00\x00", "within the timestamp"},
+	{"empty", 0, "", "truncated key"},
+	{"ends within the timestamp", 1, "\x00\x00\x00", "truncated timestamp"},
 	{"negative timestamp", 1, "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x01t\x00\x00\x00\x01x", "timestamp"},
 	{"unknown flag", 2, "\x00\x01t\x00\x00\x00\x01x", "unknown flags"},
-	{"key overruns", 0, "\x05abc", "within the key"},
-	{"no topic", 0, "\x01k", "within the topic"},
-	{"topic overruns", 0, "\x01k\x09topic", "within the topic"},
+	{"key overruns", 0, "\x05abc", "truncated key"},
+	{"no topic", 0, "\x01k", "truncated topic"},
+	{"topic overruns", 0, "\x01k\x09topic", "truncated topic"},
 	{"no messages", 0, "\x01k\x01t", "no messages"},
-	{"ends within a length", 0, "\x01k\x01t\x00\x00", "within the length"},
-	{"message overruns", 0, "\x01k\x01t\x00\x00\x00\x05abc", "announces 5 bytes, 3 are left"},
-	{"negative length", 0, "\x01k\x01t\xff\xff\xff\xffabc", "announces 4294967295 bytes"},
+	{"ends within a length", 0, "\x01k\x01t\x00\x00", "truncated length"},
+	{"message overruns", 0, "\x01k\x01t\x00\x00\x00\x05abc", "declares 5 bytes, but only 3 remain"},
+	{"negative length", 0, "\x01k\x01t\xff\xff\xff\xffabc", "declares 4294967295 bytes"},
 	{"empty message", 0, "\x01k\x01t\x00\x00\x00\x00", "message 1 is empty"},
 	{"empty message after a good one", 0, "\x01k\x01t\x00\x00\x00\x01x\x00\x00\x00\x00", "message 2 is empty"},
-	{"record too large", 0, "\x01k\x01t\x00\x00\x00\x14" + strings.Repeat("x", 20), "21 bytes, allowed are 20"},
+	{"record too large", 0, "\x01k\x01t\x00\x00\x00\x14" + strings.Repeat("x", 20), "21 bytes; the limit is 20"},
 	{"key of 300 bytes, its length cut to a byte", 0, "\x2c" + strings.Repeat("k", 300) + "\x01t\x00\x00\x00\x01x", "frame"},
 }
 
@@ -112,7 +112,7 @@ func TestMalformedProduceBodies(t *testing.T) {
 	for _, c := range produceBodies {
 		p, err := parseProduce(c.flags, []byte(c.body))
 		if err == nil {
-			_, err = appendMessages(nil, p.messages, recordbatch.Record{Key: p.key}, 20, "frame")
+			_, err = parseMessages(p.messages, recordbatch.Record{Key: p.key}, 20, "frame")
 		}
 		if err == nil || !strings.Contains(err.Error(), c.want) || !errors.Is(err, topology.ErrInvalid) && !errors.Is(err, topology.ErrTooLarge) {
 			t.Errorf("%s: %v, want an error with %q", c.name, err, c.want)
@@ -140,7 +140,7 @@ func FuzzFrame(f *testing.F) {
 		if err != nil {
 			return
 		}
-		records, err := appendMessages(nil, p.messages, recordbatch.Record{Key: p.key}, 1<<20, "frame")
+		records, err := parseMessages(p.messages, recordbatch.Record{Key: p.key}, 1<<20, "frame")
 		if err != nil {
 			return
 		}

@@ -164,10 +164,10 @@ func TestHTTPRefusals(t *testing.T) {
 		{"GET", call{method: "GET"}, 405, "Producer server doesn't allow getting topic messages", ""},
 		{"empty body", call{}, 400, "greater than 0", ""},
 		{"nothing but blank lines", call{headers: []string{"Content-Type: application/x-ndjson"}, body: "\n\n"}, 400, "no records", ""},
-		{"record too large", call{body: strings.Repeat("x", 1001)}, 413, "the record has 1001 bytes, allowed are 1000", ""},
-		{"request too large", call{body: strings.Repeat("x", 2001)}, 413, "2001 bytes, allowed are 2000", ""},
+		{"record too large", call{body: strings.Repeat("x", 1001)}, 413, "the record has 1001 bytes; the limit is 1000", ""},
+		{"request too large", call{body: strings.Repeat("x", 2001)}, 413, "2001 bytes; the limit is 2000", ""},
 		{"a line too large", call{headers: []string{"Content-Type: application/x-ndjson"}, body: "1\n" + strings.Repeat("2", 1001)}, 413, "line 2", ""},
-		{"a line that is no JSON", call{headers: []string{"Content-Type: application/x-ndjson"}, body: "1\nx\n2"}, 400, "invalid line 2", ""},
+		{"a line that is no JSON", call{headers: []string{"Content-Type: application/x-ndjson"}, body: "1\nx\n2"}, 400, "invalid JSON on line 2", ""},
 		{"frames cut short", call{headers: []string{"Content-Type: application/vnd.polar.producer.frames"}, body: "abc"}, 400, "message 1", ""},
 		{"records", call{headers: []string{"Content-Type: application/vnd.skein.records+json"}, body: "{}"}, 400, "invalid line 1", ""},
 		{"key no UTF-8", call{query: "?partitionKey=%ff", body: x}, 400, "invalid partitionKey: it is not UTF-8", ""},
@@ -180,10 +180,10 @@ func TestHTTPRefusals(t *testing.T) {
 		{"header without a name", call{headers: []string{"Skein-Header: =a"}, body: x}, 400, "record header", ""},
 		{"hidden header", call{headers: []string{"Skein-Header: __skein.idem=a"}, body: x}, 400, "reserved", ""},
 		{"idempotency key too long", call{headers: []string{"Idempotency-Key: " + strings.Repeat("k", 256)}, body: x}, 400, "Idempotency-Key", ""},
-		{"two idempotency keys", call{headers: []string{"Idempotency-Key: a", "Idempotency-Key: b"}, body: x}, 400, "allowed is one", ""},
+		{"two idempotency keys", call{headers: []string{"Idempotency-Key: a", "Idempotency-Key: b"}, body: x}, 400, "expected once", ""},
 		{"unknown encoding", call{headers: []string{"Content-Encoding: br"}, body: x}, 415, "gzip, zstd", ""},
-		{"no gzip", call{headers: []string{"Content-Encoding: gzip"}, body: x}, 400, "no gzip", ""},
-		{"no zstd", call{headers: []string{"Content-Encoding: zstd"}, body: x}, 400, "no zstd", ""},
+		{"no gzip", call{headers: []string{"Content-Encoding: gzip"}, body: x}, 400, "not valid gzip", ""},
+		{"no zstd", call{headers: []string{"Content-Encoding: zstd"}, body: x}, 400, "not valid zstd", ""},
 		{"no leader", call{query: at(0), body: x}, 421, fmt.Sprintf("Leader for token %d could not be found", token.OfString(keyOf(t, topicA, 0))), ""},
 		{"between generations", call{query: at(1), body: x}, 503, "unavailable", "1"},
 		{"disk full", call{query: at(2), body: x}, 507, "disk is full", "10"},
@@ -383,7 +383,7 @@ func TestHTTPSeveralPartitions(t *testing.T) {
 		}
 		return nil
 	}
-	if w := d.do(call{headers: []string{"Content-Type: " + typeRecords}, body: body.String()}); w.Code != 504 || !strings.Contains(detail(w), "some of the records are written") {
+	if w := d.do(call{headers: []string{"Content-Type: " + typeRecords}, body: body.String()}); w.Code != 504 || !strings.Contains(detail(w), "some of the records were written") {
 		t.Errorf("%d %s", w.Code, detail(w))
 	}
 }

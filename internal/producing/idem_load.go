@@ -190,7 +190,7 @@ func (d *idempotency) read(ctx context.Context, log topology.LogID, s *idemScan,
 			}
 		}
 		if res.Next <= s.next {
-			return found, fmt.Errorf("%w: the log of partition %d does not go on at %d", topology.ErrUnavailable, log.Partition, s.next)
+			return found, fmt.Errorf("%w: the log of partition %d has a gap at offset %d", topology.ErrUnavailable, log.Partition, s.next)
 		}
 		s.next = res.Next
 	}

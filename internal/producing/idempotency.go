@@ -172,7 +172,7 @@ func (d *idempotency) claim(ctx context.Context, log topology.LogID, version top
 			return nil, nil, ErrKeyReused
 		}
 		if err := d.waits.await(ctx, p.done, d.cfg.PendingWait); err != nil {
-			return nil, nil, fmt.Errorf("the same request is on its way: %w", err)
+			return nil, nil, fmt.Errorf("the same request is still in progress: %w", err)
 		}
 	}
 }

@@ -123,7 +123,7 @@ func (p *Producer) send(ctx context.Context, kw *keyedWrite, deadline time.Time)
 		left := time.Until(deadline)
 		if !again || left <= 0 || ctx.Err() != nil {
 			if doubt && !isUnknown(err) && !errors.Is(err, ErrKeyReused) {
-				err = fmt.Errorf("%w: an attempt to write the records was not answered, then: %w", topology.ErrOutcomeUnknown, err)
+				err = fmt.Errorf("%w: a write attempt got no response, and the retry failed: %w", topology.ErrOutcomeUnknown, err)
 			}
 			return res, err
 		}
@@ -154,7 +154,7 @@ func (c *Coalescer) askLeader(to topology.Ordinal, frame []byte, deadline time.T
 		if errors.Is(err, ErrNotSent) {
 			code = codeStopping
 		}
-		return res, code, fmt.Errorf("%w: broker %d, which leads the range, does not answer: %w", topology.ErrUnavailable, to, err)
+		return res, code, fmt.Errorf("%w: the range leader, broker %d, is not responding: %w", topology.ErrUnavailable, to, err)
 	}
 	errs := answerErrors{to: to}
 	return res, code, errs.of(code)
@@ -204,7 +204,9 @@ func (p *Producer) write(ctx context.Context, kw *keyedWrite) (keyedResult, erro
 
 // serveKeyed carries out a keyed write of another broker. It answers when all is known.
 func (p *Producer) serveKeyed(ctx context.Context, frame []byte) []byte {
-	kw, err := decodeKeyed(frame)
+	list := &recordList{workspace: &p.cfg.Coalescer.workspace, copied: true}
+	defer list.release()
+	kw, err := decodeKeyed(ctx, frame, list)
 	var res keyedResult
 	if err == nil {
 		err = p.cfg.Coalescer.known(ctx, &kw.place)
@@ -213,7 +215,7 @@ func (p *Producer) serveKeyed(ctx context.Context, frame []byte) []byte {
 		res, err = p.write(ctx, kw)
 	}
 	if err != nil && codeOf(err) == codeFailed {
-		p.cfg.Logger.Error().Err(err).Str("component", "producing").Msg("a forwarded request failed")
+		p.cfg.Logger.Error().Err(err).Str("component", "producing").Msg("forwarded request failed")
 	}
 	return encodeKeyedAnswer(res, codeOf(err))
 }
@@ -239,7 +241,7 @@ func (c *Coalescer) receiveKeyed(frame []byte, reply func([]byte)) error {
 	if p == nil {
 		return refuse(topology.ErrShuttingDown)
 	}
-	size := 2 * int64(len(frame)) // the records are decoded
+	size := int64(len(frame))
 	if err := c.budget.reserve(size); err != nil {
 		return refuse(err)
 	}
@@ -260,7 +262,7 @@ func (c *Coalescer) receiveKeyed(frame []byte, reply func([]byte)) error {
 //	3:1 | topic id:16 | partitions:2 | length of name:1 | name | partition:2 | key:16 | request:16 | time:8 | records:4 |
 //	batches, not compressed, one after the other
 func encodeKeyed(kw *keyedWrite) []byte {
-	b := append(make([]byte, 0, 1<<10), frameKeyed)
+	b := append(make([]byte, 0, 1<<10+bytesOf(kw.records)), frameKeyed)
 	b = append(b, kw.log.Topic[:]...)
 	b = binary.BigEndian.AppendUint16(b, uint16(kw.partitions))
 	b = append(b, byte(len(kw.name)))
@@ -285,8 +287,10 @@ func encodeKeyed(kw *keyedWrite) []byte {
 	return builder.Seal(b)
 }
 
-// decodeKeyed reads a frame with a keyed write. The result aliases it. Errors: errFrame.
-func decodeKeyed(frame []byte) (*keyedWrite, error) {
+// decodeKeyed reads a frame with a keyed write into list. The result aliases the frame.
+//
+// Errors: errFrame and those of recordList.fill.
+func decodeKeyed(ctx context.Context, frame []byte, list *recordList) (*keyedWrite, error) {
 	r := &frameReader{b: frame}
 	if kind := r.u8(); kind != frameKeyed {
 		return nil, fmt.Errorf("%w: kind %d", errFrame, kind)
@@ -305,24 +309,39 @@ func decodeKeyed(frame []byte) (*keyedWrite, error) {
 	kw.mark.time = int64(r.u64())
 	n := r.count(1)
 	if r.failed || n == 0 {
-		return nil, fmt.Errorf("%w: it ends before its records", errFrame)
+		return nil, fmt.Errorf("%w: no records", errFrame)
 	}
-	for len(r.b) > 0 {
-		h, err := recordbatch.Check(r.b)
-		if err != nil || h.Compressed() {
-			return nil, fmt.Errorf("%w: after %d records there is no plain batch", errFrame, len(kw.records))
-		}
-		var d recordbatch.Decoder
-		records, err := d.Decode(r.bytes(h.Size()))
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", errFrame, err)
-		}
-		kw.records = append(kw.records, records...)
+	if err := list.fill(ctx, 0, func() error { return list.addPlainBatches(r.b) }); err != nil {
+		return nil, err
 	}
+	kw.records = list.records
 	if len(kw.records) != n {
-		return nil, fmt.Errorf("%w: %d records, it says %d", errFrame, len(kw.records), n)
+		return nil, fmt.Errorf("%w: %d records, expected %d", errFrame, len(kw.records), n)
 	}
 	return kw, nil
+}
+
+// addPlainBatches adds the records of consecutive uncompressed batches. They alias b.
+func (l *recordList) addPlainBatches(b []byte) error {
+	var d recordbatch.Decoder
+	for len(b) > 0 {
+		h, err := recordbatch.Check(b)
+		if err != nil || h.Compressed() {
+			return fmt.Errorf("%w: expected an uncompressed batch after %d records", errFrame, l.count)
+		}
+		records, err := d.Decode(b)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errFrame, err)
+		}
+		for _, r := range records {
+			r.Headers = slices.Clone(r.Headers) // the decoder reuses them
+			if err := l.add(&r); err != nil {
+				return err
+			}
+		}
+		b = b[h.Size():]
+	}
+	return nil
 }
 
 // encodeKeyedAnswer is the answer to a keyed write:
@@ -345,7 +364,7 @@ func decodeKeyedAnswer(answer []byte) (res keyedResult, code resultCode, err err
 	code = resultCode(r.u8())
 	res = keyedResult{base: topology.Offset(r.u64()), version: topology.Version(r.u32()), time: int64(r.u64()), duplicate: code == codeDuplicate}
 	if kind != frameKeyedAnswer || r.failed || len(r.b) > 0 || res.base < 0 {
-		return keyedResult{}, codeUnknown, fmt.Errorf("%w: no answer to a keyed write", errFrame)
+		return keyedResult{}, codeUnknown, fmt.Errorf("%w: invalid response to an idempotent write", errFrame)
 	}
 	return res, code, nil
 }

@@ -105,6 +105,9 @@ func (l *lane) count(r *round, w *write) (wake bool) {
 	l.c.inFlight.Add(int64(w.requests))
 	r.bytes += w.bytes
 	r.held += w.held
+	if w.source != nil {
+		r.reserved += w.source.transfer(w.bytes)
+	}
 	r.writers.Add(1)
 	if w.conn != nil {
 		at := w.conn.acksOf(l.index)
@@ -283,6 +286,7 @@ func (l *lane) write(r *round) {
 	l.lastDone = time.Now()
 
 	c.budget.release(r.held)
+	c.workspace.release(r.reserved)
 	for _, h := range r.hooks {
 		h.roundDone()
 	}
@@ -328,5 +332,5 @@ func (l *lane) report(r *round) {
 	}
 	l.reported[kind] = now
 	l.c.log.Warn().Err(failed.first.err).Stringer("topic", failed.log.Topic).Int32("partition", int32(failed.log.Partition)).
-		Int("logs", logs).Msg("records of a round were not written")
+		Int("logs", logs).Msg("failed to write records")
 }

@@ -16,7 +16,7 @@ type lanes struct {
 }
 
 // errRetired means that a lane takes nothing any more, as the ring has other ranges: look for the lane again.
-var errRetired = errors.New("the lane is retired")
+var errRetired = errors.New("the write pipeline was replaced")
 
 // of is the lane of the range that contains start.
 func (s *lanes) of(start token.Token) *lane {

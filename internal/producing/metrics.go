@@ -27,7 +27,7 @@ type coalescerMetrics struct {
 	chunkBytes       prometheus.Histogram
 }
 
-func newCoalescerMetrics(r prometheus.Registerer, b *budget, p *producers) *coalescerMetrics {
+func newCoalescerMetrics(r prometheus.Registerer, b, workspace *budget, p *producers) *coalescerMetrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
@@ -36,33 +36,36 @@ func newCoalescerMetrics(r prometheus.Registerer, b *budget, p *producers) *coal
 	}
 	sizes := prometheus.ExponentialBuckets(256, 4, 9) // 256 B to 16 MiB
 	m := &coalescerMetrics{
-		records:       counter("skein_produce_records_total", "Records committed, without those of internal logs."),
-		bytes:         counter("skein_produce_bytes_total", "Keys, values and headers of records committed, in bytes, without those of internal logs."),
-		chunks:        counter("skein_produce_chunks_total", "Chunks committed."),
-		stored:        counter("skein_produce_stored_bytes_total", "Chunks committed, in bytes as stored (compressed)."),
-		failed:        counter("skein_produce_failed_chunks_total", "Chunks whose commit failed or has an unknown outcome."),
-		held:          counter("skein_produce_held_requests_total", "Requests held because a range was between generations or its leader could not be reached."),
-		retried:       counter("skein_produce_retried_chunks_total", "Times a chunk was tried again: in the next generation, at another leader, or because an answer was lost."),
-		forwarded:     counter("skein_produce_forwarded_chunks_total", "Chunks sent to the leader of their range, with repetitions."),
-		received:      counter("skein_produce_received_chunks_total", "Chunks that other brokers sent to this one, with repetitions."),
-		duplicates:    counter("skein_produce_duplicate_chunks_total", "Repeated chunks that were dropped, as they were stored before."),
-		forwarding:    histogram("skein_produce_forward_seconds", "Time from sending a frame to the leader of a range to its answer.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
-		seconds:       histogram("skein_produce_round_seconds", "Time from cutting a round to its commit.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
-		sealing:       histogram("skein_produce_seal_seconds", "Time from cutting a round to its last chunk being sealed.", prometheus.ExponentialBuckets(10e-6, 4, 8)),
-		roundBytes:    histogram("skein_produce_round_bytes", "Encoded records of a round, in bytes before compression.", sizes),
-		roundRequests: histogram("skein_produce_round_requests", "Requests of a round.", prometheus.ExponentialBuckets(1, 4, 8)),
-		roundLogs:     histogram("skein_produce_round_logs", "Logs of a round.", prometheus.ExponentialBuckets(1, 2, 10)),
-		chunkBytes:    histogram("skein_produce_chunk_bytes", "Chunks, in bytes as stored (compressed).", sizes),
+		records:       counter("skein_produce_records_total", "Records committed, excluding internal logs."),
+		bytes:         counter("skein_produce_bytes_total", "Bytes of keys, values and headers committed, excluding internal logs."),
+		chunks:        counter("skein_produce_chunks_total", "Record batches committed."),
+		stored:        counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
+		failed:        counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
+		held:          counter("skein_produce_held_requests_total", "Requests delayed because a range was between generations or its leader could not be reached."),
+		retried:       counter("skein_produce_retried_chunks_total", "Record batch retries after a generation change, a leader change or a lost response."),
+		forwarded:     counter("skein_produce_forwarded_chunks_total", "Record batches forwarded to a range leader, including retries."),
+		received:      counter("skein_produce_received_chunks_total", "Record batches received from other brokers, including retries."),
+		duplicates:    counter("skein_produce_duplicate_chunks_total", "Duplicate record batches that were dropped."),
+		forwarding:    histogram("skein_produce_forward_seconds", "Round-trip time of forwarding record batches to a range leader.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		seconds:       histogram("skein_produce_round_seconds", "Duration of a group commit.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		sealing:       histogram("skein_produce_seal_seconds", "Time spent encoding and compressing the last batches of a group commit.", prometheus.ExponentialBuckets(10e-6, 4, 8)),
+		roundBytes:    histogram("skein_produce_round_bytes", "Uncompressed bytes per group commit.", sizes),
+		roundRequests: histogram("skein_produce_round_requests", "Requests per group commit.", prometheus.ExponentialBuckets(1, 4, 8)),
+		roundLogs:     histogram("skein_produce_round_logs", "Partition logs per group commit.", prometheus.ExponentialBuckets(1, 2, 10)),
+		chunkBytes:    histogram("skein_produce_chunk_bytes", "Size of record batches, in bytes as stored (compressed).", sizes),
 	}
 	heldBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_held_bytes", Help: "Bytes of the memory budget that requests and unwritten rounds hold.",
+		Name: "skein_produce_held_bytes", Help: "Bytes of the memory budget held by request bodies and pending writes.",
 	}, func() float64 { return float64(b.used.Load()) })
+	workspaceBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "skein_produce_workspace_bytes", Help: "Memory reserved for parsing, decompressing and encoding the records of produce requests.",
+	}, func() float64 { return float64(workspace.used.Load()) })
 	remembered := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_producers", Help: "Pairs of a producer that numbers its batches and a partition that are remembered.",
+		Name: "skein_produce_producers", Help: "Producer and partition pairs tracked for deduplication.",
 	}, func() float64 { return float64(p.remembered()) })
 	if r != nil {
 		r.MustRegister(remembered, m.records, m.bytes, m.chunks, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.roundBytes,
-			m.roundRequests, m.roundLogs, m.chunkBytes, heldBytes)
+			m.roundRequests, m.roundLogs, m.chunkBytes, heldBytes, workspaceBytes)
 	}
 	return m
 }
@@ -136,7 +139,7 @@ type requestMetrics struct{ vec *prometheus.CounterVec }
 func newRequestMetrics(r prometheus.Registerer) requestMetrics {
 	m := requestMetrics{prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "skein_produce_requests_total",
-		Help: "Produce requests (HTTP requests, frames of the binary protocol) by door and outcome.",
+		Help: "Produce requests (HTTP requests, frames of the binary protocol) by protocol (door) and outcome.",
 	}, []string{"door", "outcome"})}
 	if r != nil {
 		if err := r.Register(m.vec); err != nil {

@@ -2,10 +2,11 @@ package producing
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/recordjson"
 )
 
 // nextLine splits b after its first line: the bytes before the line feed, without a carriage return before that. The
@@ -31,24 +32,41 @@ func isBlank(line []byte) bool {
 	return true
 }
 
-// appendLines appends a record for each line of b that is not blank, with key, timestamp and headers like those of like.
-// Values alias b. A line that is no JSON text or too large refuses the whole body and is named by its number, from 1.
-func appendLines(dst []recordbatch.Record, b []byte, like recordbatch.Record, limit int) ([]recordbatch.Record, error) {
-	base := like.Bytes()
+// addLines adds a record for each line of b that is not blank, with the key, timestamp and headers
+// of like. Values alias b. Errors name the line, counted from 1.
+func (l *recordList) addLines(b []byte, like recordbatch.Record, limit int, requireJSON bool) error {
+	base, whole := like.Bytes(), b
 	for n := 1; len(b) > 0; n++ {
-		var line []byte
-		line, b = nextLine(b)
-		if isBlank(line) {
+		like.Value, b = nextLine(b)
+		like.Value = bytes.TrimPrefix(like.Value, []byte("\ufeff")) // from concatenated files
+		if isBlank(like.Value) {
 			continue
 		}
-		if size := base + len(line); size > limit {
-			return dst, fmt.Errorf("line %d: the record has %d bytes, allowed are %d: %w", n, size, limit, topology.ErrTooLarge)
+		if requireJSON {
+			if err := recordjson.Check(like.Value); err != nil {
+				return invalid("JSON on line %d: %w%s", n, err, lineHint(whole, err))
+			}
 		}
-		if err := checkJSON(line); err != nil {
-			return dst, invalid("line %d: it is no JSON: %w", n, err)
+		if size := base + len(like.Value); size > limit {
+			return fmt.Errorf("line %d: %w", n, tooLarge(size, limit))
 		}
-		like.Value = line
-		dst = append(dst, like)
+		if err := l.add(&like); err != nil {
+			return err
+		}
 	}
-	return dst, nil
+	return nil
+}
+
+// lineHint names the usual reason why body is not NDJSON, or returns "".
+func lineHint(body []byte, err error) string {
+	switch line, _ := nextLine(body); {
+	case errors.Is(err, recordjson.ErrSeveralValues) && bytes.IndexByte(body, '\n') < 0:
+		return hintDataBinary
+	case string(line) == "[":
+		return " (for a JSON array add split=array)"
+	case string(line) == "{":
+		return " (NDJSON needs each value on one line, as jq -c prints it)"
+	default:
+		return ""
+	}
 }

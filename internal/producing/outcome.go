@@ -33,17 +33,17 @@ func invalid(format string, args ...any) error {
 
 // partly is the outcome of a request of which some records are written and others, for the reason err, are not.
 func partly(err error) error {
-	return fmt.Errorf("%w: some of the records are written, others are not: %w", topology.ErrOutcomeUnknown, err)
+	return fmt.Errorf("%w: only some of the records were written: %w", topology.ErrOutcomeUnknown, err)
 }
 
 func unknownAfter(d time.Duration) error {
-	return fmt.Errorf("%w: the records are not written after %s", topology.ErrOutcomeUnknown, d)
+	return fmt.Errorf("%w: the write did not complete within %s", topology.ErrOutcomeUnknown, d)
 }
 
 func unknownGone(err error) error {
-	return fmt.Errorf("%w: the request was given up: %w", topology.ErrOutcomeUnknown, err)
+	return fmt.Errorf("%w: the request was canceled: %w", topology.ErrOutcomeUnknown, err)
 }
 
 func tooLarge(size, limit int) error {
-	return fmt.Errorf("the record has %d bytes, allowed are %d: %w", size, limit, topology.ErrTooLarge)
+	return fmt.Errorf("the record has %d bytes; the limit is %d: %w", size, limit, topology.ErrTooLarge)
 }

@@ -83,7 +83,7 @@ func (p *Producer) Run(ctx context.Context) error {
 // produce carries out req and returns nil when all of its records are written, or were before. The results are in req.
 func (p *Producer) produce(ctx context.Context, req *request) error {
 	err := p.run(ctx, req)
-	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil {
+	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && req.topicID == uuid.Nil {
 		err = renewed(ctx, p.cfg.Topics, &req.topic, err)
 	}
 	switch {
@@ -105,11 +105,15 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	if req.topic, err = lookUp(p.cfg.Topics, req.topicName); err != nil {
 		return err
 	}
+	if err := p.checkTopicID(ctx, req); err != nil {
+		return err
+	}
+	req.workspace = &p.cfg.Coalescer.workspace
 	limit := p.cfg.Topics.EffectiveMaxRecordBytes(req.topic) + req.slack
 	if req.kind == bodyBatches {
-		err = p.parseBatches(req, limit)
+		err = p.parseBatches(ctx, req, limit)
 	} else {
-		err = req.parse(limit)
+		err = req.parse(ctx, limit)
 	}
 	if err != nil {
 		return err
@@ -224,7 +228,7 @@ func (p *Producer) putAll(ctx context.Context, req *request) error {
 		}
 		req.stamp(g, req.now)
 		w := &g.w
-		w.now, w.held, w.requests = req.now, req.held, counted
+		w.now, w.held, w.requests, w.source = req.now, req.held, counted, &req.recordList
 		var err error
 		if g.anywhere {
 			err = co.putAnywhere(w, &req.topic)

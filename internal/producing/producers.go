@@ -106,7 +106,7 @@ func (p *producers) admit(log topology.LogID, c produced, gen topology.Generatio
 }
 
 // errUnseen means that the log must be looked at, to tell the fate of a chunk that was stored.
-var errUnseen = errors.New("the log was not looked at")
+var errUnseen = errors.New("the log has not been scanned")
 
 // seenLog is how a log was seen.
 type seenLog struct {

@@ -42,7 +42,7 @@ func (p *producers) read(ctx context.Context, log topology.LogID, t *producerTab
 	t.reading = false
 	if err != nil {
 		p.log.Debug().Err(err).Stringer("topic", log.Topic).Int32("partition", int32(log.Partition)).
-			Msg("the tail of the log cannot be read for its producers yet")
+			Msg("cannot load producer state from the log yet")
 		return
 	}
 	for _, h := range heads {

@@ -54,7 +54,7 @@ func (c *Coalescer) Receive(frame []byte, reply func(answer []byte)) error {
 	}
 	received, version, err := decodeForward(frame)
 	if err != nil {
-		return fmt.Errorf("forwarded chunks: %w", err)
+		return fmt.Errorf("forwarded batches: %w", err)
 	}
 	c.metrics.received.Add(float64(len(received)))
 	in := &inbound{reply: reply, results: make([]chunkResult, len(received)), left: len(received)}

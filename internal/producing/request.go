@@ -5,21 +5,30 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// bodyKind says how the body of a request holds records.
+// bodyKind says how the body of a request holds records. The values are part of stored idempotency digests.
 type bodyKind int
 
 const (
-	bodyOpaque  bodyKind = iota // one record
-	bodyLines                   // application/x-ndjson
-	bodyFrames                  // application/vnd.polar.producer.frames
-	bodyRecords                 // application/vnd.skein.records+json
-	bodyBatches                 // application/vnd.skein.recordbatch
+	bodyOpaque    bodyKind = iota // one record
+	bodyLines                     // application/x-ndjson
+	bodyFrames                    // application/vnd.polar.producer.frames
+	bodyRecords                   // application/vnd.skein.records+json
+	bodyBatches                   // application/vnd.skein.recordbatch
+	bodyTextLines                 // split=lines
+	bodyArray                     // split=array
+	bodyEvent                     // one structured CloudEvent
+	bodyEvents                    // a JSON array of CloudEvents
 )
+
+// hasKeys reports whether the body can give each record its own key.
+func (k bodyKind) hasKeys() bool { return k == bodyRecords || k == bodyEvent || k == bodyEvents }
 
 // anyPartition stands for a request that names no partition.
 const anyPartition = -1
@@ -29,15 +38,24 @@ const untimed = -1
 
 // request is one produce request and what becomes of it. The first part is filled by whoever parses it.
 type request struct {
+	recordList
+
 	topicName      string
+	topicID        uuid.UUID // the ID that the topic must have, unless Nil
+	contentType    string
+	media          string // contentType in lower case, without parameters
+	split          string
 	kind           bodyKind
 	key            []byte // nil: none
 	timestamp      int64  // ms, or untimed
 	partition      int32  // that the records go to, whatever their keys; or anyPartition
 	headers        []recordbatch.RecordHeader
+	traceHeaders   int // headers[:traceHeaders] are the trace context
+	derivedHeaders int // headers[:derivedHeaders] are the trace context and CloudEvents attributes
+	warnings       []string
 	idempotencyKey string // "": none
 	body           []byte
-	owner          *buffer // that body is all of; nil: it is somebody else's
+	owner          *buffer // holds the body as received; nil if the caller owns it
 	receipts       bool    // the answer shall name the offsets
 	held           int64   // of the memory budget
 	keyBuf         []byte
@@ -45,9 +63,8 @@ type request struct {
 
 	topic    topology.Topic
 	now      int64
-	deadline time.Time            // until when it waits for ranges that cannot be written
-	records  []recordbatch.Record // in the order of the request
-	decoder  recordsDecoder
+	deadline time.Time // until when it waits for ranges that cannot be written
+	decoder  recordjson.Decoder
 	mark     idemMark
 	groups   []group
 	group    []int32 // of each record, when there are several groups
@@ -91,56 +108,33 @@ func newRequest() *request {
 	return r
 }
 
-// free lets r be used again. The body is not r's to keep.
+// free releases the memory of r and returns r to the pool.
 func (r *request) free() {
-	if r.lost || cap(r.records) > keepRequest || cap(r.decoder.json.arena) > keepBytes {
+	if r.owner != nil {
+		r.owner.drop()
+	}
+	large := cap(r.records) > keepRequest
+	r.release()
+	if r.lost || large {
 		return
 	}
-	clear(r.records)
 	clear(r.sorted)
 	clear(r.groups)
 	clear(r.batches)
-	r.decoder.reset()
+	r.decoder.Reset()
 	*r = request{
-		headers: r.headers[:0], records: r.records[:0], decoder: r.decoder, mark: idemMark{buf: r.mark.buf, headers: r.mark.headers[:0]},
+		headers: r.headers[:0], recordList: recordList{records: r.records}, decoder: r.decoder, mark: idemMark{buf: r.mark.buf, headers: r.mark.headers[:0]},
 		groups: r.groups[:0], group: r.group[:0], sorted: r.sorted[:0], keyBuf: r.keyBuf[:0],
 		batches: r.batches[:0],
 	}
 	requests.Put(r)
 }
 
-// parse reads the records of the body. Those without a timestamp of their own are untimed.
-func (r *request) parse(limit int) error {
-	like := recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers}
-	if len(r.headers) == 0 {
-		like.Headers = nil
-	}
-	var err error
-	switch r.kind {
-	case bodyLines:
-		r.records, err = appendLines(r.records[:0], r.body, like, limit)
-	case bodyFrames:
-		r.records, err = appendMessages(r.records[:0], r.body, like, limit, "body")
-	case bodyRecords:
-		r.records, err = r.decoder.decode(r.records[:0], r.body, like, limit)
-	default:
-		like.Value = r.body
-		r.records = append(r.records[:0], like)
-		if size := like.Bytes(); size > limit {
-			err = tooLarge(size, limit)
-		}
-	}
-	if err == nil && len(r.records) == 0 {
-		err = invalid("body: it has no records")
-	}
-	return err
-}
-
 // route makes the groups, in the order of their partitions. Records without a key go together: to any partition, or to
 // that of the idempotency key if there is one.
 func (r *request) route() {
 	first := r.records[0].Key
-	one := r.kind != bodyRecords || r.partition != anyPartition
+	one := !r.kind.hasKeys() || r.partition != anyPartition
 	if !one {
 		one = true
 		for i := range r.records[1:] {
@@ -200,7 +194,7 @@ func (r *request) checkPartition() error {
 	if r.partition == anyPartition || int(r.partition) < r.topic.Partitions {
 		return nil
 	}
-	return invalid("partition %d: topic %s has %d; allowed are 0 to %d", r.partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
+	return invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
 }
 
 // routeEach makes a group for each partition that some record goes to.
@@ -264,20 +258,25 @@ func (r *request) stamp(g *group, ms int64) {
 	}
 }
 
-// digest is that of everything that makes the records what they are.
+// digest identifies the content of the request. Derived headers are left out, because a retry has
+// a new traceparent.
 func (r *request) digest() digest {
 	d := newDigester()
 	d.bytes([]byte(r.topicName))
-	d.number(int64(r.kind))
+	if r.kind == bodyEvent {
+		d.number(int64(bodyOpaque)) // as earlier releases stored it
+	} else {
+		d.number(int64(r.kind))
+	}
 	d.bytes(r.key)
 	d.number(r.timestamp)
 	if r.partition != anyPartition {
 		d.number(int64(r.partition))
 	}
-	d.number(int64(len(r.headers)))
-	for i := range r.headers {
-		d.bytes([]byte(r.headers[i].Key))
-		d.bytes(r.headers[i].Value)
+	d.number(int64(len(r.headers) - r.derivedHeaders))
+	for _, h := range r.headers[r.derivedHeaders:] {
+		d.bytes([]byte(h.Key))
+		d.bytes(h.Value)
 	}
 	d.bytes(r.body)
 	return d.sum()

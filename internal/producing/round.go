@@ -23,6 +23,7 @@ type round struct {
 	requests int
 	bytes    int64 // of records
 	held     int64 // of the memory budget
+	reserved int64 // of the workspace
 	acks     []*ackList
 	hooks    []roundHook
 	sticky   []*topicState // topics whose records without a key go to this round

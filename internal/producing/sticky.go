@@ -175,7 +175,7 @@ func (c *Coalescer) nextLed(s *topicState, t *topology.Topic) (topology.Partitio
 		other = sealed
 	}
 	if other == none {
-		return 0, fmt.Errorf("no leader of a partition of topic %s is known: %w", t.Name, topology.ErrNotLeader)
+		return 0, fmt.Errorf("no partition of topic %s has a known leader: %w", t.Name, topology.ErrNotLeader)
 	}
 	return other, nil
 }

@@ -40,6 +40,29 @@ func lookUp(topics Topics, name string) (topology.Topic, error) {
 	return topology.Topic{Name: name}, nil
 }
 
+var errTopicChanged = fmt.Errorf("%w: the topic was deleted and recreated", topology.ErrConflict)
+
+// checkTopicID rejects a request that expects another topic of the same name. This broker may be
+// the one that is behind, so it asks its peers first. It never creates a topic.
+func (p *Producer) checkTopicID(ctx context.Context, req *request) error {
+	if req.topicID == uuid.Nil || req.topicID == req.topic.ID {
+		return nil
+	}
+	err := p.cfg.Coalescer.known(ctx, &place{log: topology.LogID{Topic: req.topicID}, name: req.topicName})
+	if err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
+		return err
+	}
+	t, ok := p.cfg.Topics.Lookup(req.topicName)
+	switch {
+	case !ok:
+		return fmt.Errorf("topic %s: %w", req.topicName, topology.ErrUnknownTopic)
+	case t.ID != req.topicID:
+		return fmt.Errorf("%w: %s has ID %s, not %s", errTopicChanged, t.Name, t.ID, req.topicID)
+	}
+	req.topic = t
+	return nil
+}
+
 // create finds out about a topic that lookUp did not know, or makes it.
 func create(ctx context.Context, topics Topics, t *topology.Topic) error {
 	if t.ID != uuid.Nil {
@@ -66,7 +89,7 @@ func renewed(ctx context.Context, topics Topics, t *topology.Topic, err error) e
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	if now, gone := topics.Renew(ctx, t); gone == nil && now.ID != t.ID {
-		return fmt.Errorf("%w: topic %s was deleted and made anew, which this broker had not heard of", topology.ErrUnavailable, t.Name)
+		return fmt.Errorf("%w: topic %s was deleted and recreated; retry the request", topology.ErrUnavailable, t.Name)
 	}
 	return err
 }

@@ -95,6 +95,7 @@ func (s *stack[T]) all(use func(T)) {
 func Warm() {
 	encoders.all(func(e *zstd.Encoder) { e.EncodeAll(nil, nil) })
 	decoders.all(func(*zstd.Decoder) {})
+	boundedDecoders.all(func(*zstd.Decoder) {})
 }
 
 // window is how far back the encoder looks. Chunks close at 64 KiB; only a batch with large records is longer.

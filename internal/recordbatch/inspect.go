@@ -15,6 +15,10 @@ type Limits struct {
 	Record     int // key, value and headers of a record, in bytes
 	Headers    int // of a record
 	HeaderName int // in bytes
+
+	// Reserve, if set along with Unpacked, is called with the size of the decompression buffer before
+	// the buffer is used. Inspect returns its error.
+	Reserve func(bytes int) error
 }
 
 // over tells whether n is beyond a limit.
@@ -33,7 +37,7 @@ func (d *Decoder) Inspect(b []byte, limits Limits) (h Header, size int64, err er
 	if other := h.Attributes &^ codecMask; other != 0 {
 		return h, 0, fmt.Errorf("%w: attributes %#04x; allowed is only a codec: 0 none, 4 zstd", ErrCorrupt, uint16(h.Attributes))
 	}
-	raw, err := d.unpack(h, b[HeaderSize:h.Size()])
+	raw, err := d.unpackWithin(h, b[HeaderSize:h.Size()], limits)
 	if err != nil {
 		return h, 0, err
 	}

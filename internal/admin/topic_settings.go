@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// topicSettings is the "config" of a topic request. A value is a number, null for the default, or a
+// string with a unit, such as "7d", "1Gi" or "unlimited". Names may also be spelled as in Kafka
+// (retention.ms).
+type topicSettings map[string]json.RawMessage
+
+var settingNames = []string{"maxRecordBytes", "retentionBytes", "retentionMs", "segmentBytes", "segmentMs"}
+
+// decode stores the settings in v, a topology.TopicConfig or topology.TopicPatch.
+func (s topicSettings) decode(v any) error {
+	numbers := map[string]*int64{}
+	for _, given := range slices.Sorted(maps.Keys(s)) {
+		name, err := units.ParseEnum(strings.ReplaceAll(given, ".", ""), settingNames...)
+		if err != nil {
+			return fmt.Errorf("%w body: config has the unknown setting %.50q; expected %s", topology.ErrInvalid, given, strings.Join(settingNames, ", "))
+		}
+		if _, seen := numbers[name]; seen {
+			return fmt.Errorf("%w body: config.%s is set twice", topology.ErrInvalid, name)
+		}
+		if numbers[name], err = parseSetting(name, s[given]); err != nil {
+			return fmt.Errorf("%w body: config.%s: %w", topology.ErrInvalid, name, err)
+		}
+	}
+	canonical, err := json.Marshal(numbers)
+	if err != nil {
+		return err
+	}
+	return httpd.DecodeJSON(canonical, v)
+}
+
+// parseSetting returns a value in milliseconds or bytes, or nil for null.
+func parseSetting(name string, raw json.RawMessage) (*int64, error) {
+	var text *string
+	switch {
+	case json.Unmarshal(raw, &text) != nil:
+		n, err := wholeNumber(string(raw))
+		return &n, err
+	case text == nil:
+		return nil, nil
+	case units.IsUnlimited(*text):
+		return new(int64(-1)), nil
+	case strings.HasSuffix(name, "Ms"):
+		d, err := units.ParseDurationOrMillis(*text)
+		return new(d.Milliseconds()), err
+	default:
+		n, err := units.ParseSize(*text)
+		return &n, err
+	}
+}
+
+// wholeNumber parses an integer. It may be written as a float (6.0, 6.048e+08), as Python and Helm do.
+func wholeNumber(text string) (int64, error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return n, nil
+	}
+	f, err := strconv.ParseFloat(text, 64)
+	if err != nil || f != math.Trunc(f) || math.Abs(f) > 1<<53 {
+		return 0, fmt.Errorf("expected a whole number, found %.40s", text)
+	}
+	return int64(f), nil
+}

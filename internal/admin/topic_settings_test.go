@@ -1,0 +1,31 @@
+package admin
+
+import (
+	"encoding/json"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func TestTopicSettings(t *testing.T) {
+	for config, want := range map[string]string{
+		`{"retentionMs":"1.5d","retentionBytes":"1Gi"}`:    `{"retentionMs":129600000,"retentionBytes":1073741824}`,
+		`{"retention.ms":"60000","SEGMENT_BYTES":"10 MB"}`: `{"retentionMs":60000,"segmentBytes":10000000}`,
+		`{"retentionMs":"Forever","segmentMs":null}`:       `{"retentionMs":-1,"segmentMs":null}`,
+		`{"retentionMs":6.048e+08}`:                        `{"retentionMs":604800000}`,
+		`{"retentionMs":1.5}`:                              `invalid body: config.retentionMs: expected a whole number, found 1.5`,
+		`{"retentionMs":1,"retention_ms":2}`:               `invalid body: config.retentionMs is set twice`,
+	} {
+		var settings topicSettings
+		if err := readJSON(nil, httptest.NewRequest("POST", "/", strings.NewReader("\ufeff"+config)), &settings); err != nil {
+			t.Fatal(err)
+		}
+		var patch topology.TopicPatch
+		err := settings.decode(&patch)
+		if got, _ := json.Marshal(patch); err == nil && string(got) != want || err != nil && err.Error() != want {
+			t.Errorf("%s: got %s, %v; want %s", config, got, err, want)
+		}
+	}
+}
