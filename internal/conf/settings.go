@@ -86,6 +86,7 @@ type Settings struct {
 	MaxStreams          int           // streams at one time
 	StreamPartitions    int           // of a stream without a group
 	StreamHeartbeat     time.Duration // between signs of life of a stream that has nothing to tell
+	AllowedOrigins      []string      // web origins that may use the whole API; "*" is all
 	StreamOrigins       []string      // of web pages that may read streams; "*" is all
 
 	// The process.

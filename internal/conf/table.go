@@ -163,7 +163,8 @@ var table = slices.Concat(
 		size("max-request-bytes", "16MiB", 1<<10, 512<<20, "Largest body of a request, after unpacking.",
 			func(s *Settings) *int { return &s.MaxRequestBytes }),
 		automatic("0 for a quarter of the memory limit of the container or process, 64MiB at most", size("memory-budget", "0", 1<<20, 1<<40,
-			"Memory for requests that are being stored. Above it they are refused with 429. At least `max-request-bytes`.",
+			"Memory for the bodies of produce requests; their parsed records may use three times as much again (32MiB at least). "+
+				"Further requests get 429. At least `max-request-bytes`.",
 			func(s *Settings) *int64 { return &s.MemoryBudget })),
 		duration("produce-timeout", "4s", 10*time.Millisecond, 10*time.Minute, "How long a request may wait for a leader, or for a majority of "+
 			"replicas, before it is answered with 503 (not written) or 504 (unknown).",
@@ -214,6 +215,9 @@ var table = slices.Concat(
 		origins("stream-origins", "Web pages of other origins that may read streams, "+
 			"`https://shop.example`, with commas between. Programs that are no browsers need none.",
 			func(s *Settings) *[]string { return &s.StreamOrigins }),
+		origins("allowed-origins", "Comma-separated web origins that may use the whole HTTP API from a browser (CORS). Cross-origin writes from "+
+			"other pages get 403. Once this is set, same-origin pages must be listed too, which stops writes through DNS rebinding.",
+			func(s *Settings) *[]string { return &s.AllowedOrigins }),
 	),
 	section(process, everyone,
 		choice("log-level", "info", []string{"debug", "info", "warn", "error"}, "Lines below this level are left out of the log.",

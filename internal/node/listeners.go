@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/api"
 	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/discovery"
@@ -66,6 +67,10 @@ func (n *node) openListeners() error {
 	if err != nil {
 		return err
 	}
+	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins}
+	if policy.Parameters, err = api.QueryParameters(); err != nil {
+		return err
+	}
 	for _, l := range []struct {
 		server *(*httpd.Server)
 		name   string
@@ -80,7 +85,7 @@ func (n *node) openListeners() error {
 		{&n.listeners.metrics, "metrics", n.cfg.MetricsPort, metrics, nil, n.files.metrics},
 	} {
 		s, err := httpd.New(httpd.Config{
-			Name: l.name, Addr: n.cfg.Addr(l.port), Handler: l.router, Wrap: l.wrap,
+			Name: l.name, Addr: n.cfg.Addr(l.port), Handler: l.router.Public(policy), Wrap: l.wrap,
 			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
 			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),

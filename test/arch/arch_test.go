@@ -43,7 +43,7 @@ var arrows = map[string]string{
 	"internal/lag":            "",
 	"internal/localdb":        "internal/topology",
 	"internal/ownership":      "internal/token internal/topology",
-	"internal/producing":      "internal/data internal/httpd internal/recordbatch internal/token internal/topology",
+	"internal/producing":      "internal/data internal/httpd internal/recordbatch internal/recordjson internal/token internal/topology",
 	"internal/recordbatch":    "internal/topology",
 	"internal/recordjson":     "internal/recordbatch internal/topology",
 	"internal/replication":    "internal/data internal/recordbatch internal/token internal/topology",
