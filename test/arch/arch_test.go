@@ -35,7 +35,7 @@ var arrows = map[string]string{
 	"internal/httpd":          "internal/socket internal/topology",
 	"internal/interbroker":    "internal/conf internal/data internal/discovery internal/localdb internal/socket internal/token internal/topology",
 	"internal/lag/kafka":      "internal/lag",
-	"internal/lag/monitor":    "internal/conf internal/httpd internal/lag internal/lag/notify internal/lag/web internal/topology",
+	"internal/lag/monitor":    "internal/httpd internal/lag internal/lag/notify internal/lag/web internal/topology",
 	"internal/lag/native":     "internal/lag internal/topology",
 	"internal/lag/notify":     "internal/lag",
 	"internal/lag/web":        "internal/httpd internal/lag internal/topology",
