@@ -11,6 +11,9 @@ info:
 
     Paths are not redirected: a doubled or trailing slash is dropped. OPTIONS on any path answers 200 with `Allow`, HEAD
     as GET without the body, another method 405 with `Allow`, an unknown path 404. Headers above 64 KiB are 431.
+
+    Any request may send `Skein-Cluster-Id` with the id that GET /v1/brokers returns in that header. The request is then
+    rejected unprocessed by a broker of another cluster (412, `Skein-Reason: cluster-mismatch`) or of no cluster yet (503).
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -1120,6 +1123,10 @@ paths:
       responses:
         "200":
           description: The brokers.
+          headers:
+            Skein-Cluster-Id:
+              description: The cluster id. Absent until the broker has joined a cluster.
+              schema: { type: string }
           content:
             application/json: { schema: { $ref: "#/components/schemas/Brokers" } }
 
@@ -1504,7 +1511,7 @@ components:
       description: Why, in a word that programs may switch on.
       schema: { type: string, enum: [busy, unavailable, shutting-down, disk-full] }
     Assignment:
-      description: A hash of the partitions that are the consumer's, as the asked broker knows it.
+      description: A hash of the consumer's partitions as this broker knows them. It changes on a rebalance and when a topic is re-created.
       schema: { type: string }
     PollID:
       description: Names this answer, for `ack`.

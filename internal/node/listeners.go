@@ -62,7 +62,8 @@ func (n *node) openListeners() error {
 	})
 
 	n.listeners.fast, err = producing.NewFastPath(producing.FastConfig{
-		Producer: n.producer, DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
+		Producer: n.producer, ClusterID: n.owner.ClusterID,
+		DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err
@@ -85,7 +86,8 @@ func (n *node) openListeners() error {
 		{&n.listeners.metrics, "metrics", n.cfg.MetricsPort, metrics, nil, n.files.metrics},
 	} {
 		s, err := httpd.New(httpd.Config{
-			Name: l.name, Addr: n.cfg.Addr(l.port), Handler: l.router.Public(policy), Wrap: l.wrap,
+			Name: l.name, Addr: n.cfg.Addr(l.port), Wrap: l.wrap,
+			Handler:        httpd.RequireCluster(n.owner.ClusterID, l.router.Public(policy)),
 			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
 			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
