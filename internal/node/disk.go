@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"path/filepath"
 
 	"github.com/google/uuid"
@@ -24,11 +26,16 @@ func (n *node) openDisk() error {
 		}
 	}()
 	n.db, err = localdb.Open(localdb.Config{
-		Dir:        filepath.Join(n.cfg.DataDir, "db"),
+		Dir:        databaseDir(n.cfg.DataDir),
+		Lock:       n.dirLock,
+		Witness:    filepath.Join(dir, "db.witness"),
 		Ordinal:    n.members.Self(),
 		EnsureRoom: reserve.EnsureLast,
 		Logger:     n.component("localdb"), Registerer: n.registry,
 	})
+	if errors.Is(err, localdb.ErrDamaged) {
+		return fmt.Errorf("%w; no records were changed; %s", err, n.damageRemedy())
+	}
 	if err != nil {
 		return err
 	}
@@ -62,6 +69,17 @@ func (n *node) openDisk() error {
 	n.log.Warn().Stringer("disk", disk).
 		Msg("unclean reboot with flush=interval; unflushed records are lost and the disk counts as new")
 	return nil
+}
+
+func databaseDir(dataDir string) string { return filepath.Join(dataDir, "db") }
+
+// damageRemedy tells the operator how to recover from a damaged local database.
+func (n *node) damageRemedy() string {
+	if n.members.Cluster().Size() > 1 || n.members.Self() > 0 {
+		return fmt.Sprintf("move the contents of %s elsewhere and restart to restore this broker from its replicas", n.cfg.DataDir)
+	}
+	return fmt.Sprintf("move %s elsewhere and restart to rebuild it from the logs under a new cluster ID, "+
+		"or restore a backup of the whole data directory", databaseDir(n.cfg.DataDir))
 }
 
 func (n *node) flush() data.FlushPolicy {

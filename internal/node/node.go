@@ -35,6 +35,7 @@ type node struct {
 	run      uuid.UUID        // incarnation: unique to this process start (O15)
 	now      func() time.Time // a clock that also advances during suspend (P8)
 
+	dirLock    *localdb.DirLock // owned by Run
 	db         *localdb.DB
 	store      *data.Store
 	gossip     interbroker.Gossiper
@@ -64,9 +65,9 @@ type node struct {
 
 // openNode recovers the data directory and binds all ports, without serving. On failure it closes
 // everything that it opened.
-func openNode(cfg Config, members discovery.Discoverer) (_ *node, err error) {
+func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (_ *node, err error) {
 	n := &node{
-		cfg: cfg.Settings, version: cfg.Version, stopBarrier: cfg.StopBarrier,
+		cfg: cfg.Settings, dirLock: lock, version: cfg.Version, stopBarrier: cfg.StopBarrier,
 		log: cfg.Logger.With().Int("broker", int(members.Self())).Logger(), members: members,
 		registry: prometheus.NewRegistry(), started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),

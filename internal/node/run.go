@@ -5,12 +5,14 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 	"runtime"
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/localdb"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -37,12 +39,19 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	// Nothing else may touch the data directory before this, including the saved broker list.
+	lock, err := localdb.Lock(databaseDir(settings.DataDir))
+	if err != nil {
+		return fmt.Errorf("lock data directory: %w", err)
+	}
+	defer lock.Close()
+
 	if source == nil {
 		members, err := discovery.NewStatic(settings.Ordinal, settings.Hosts)
 		if err != nil {
 			return err
 		}
-		return run(ctx, cfg, members)
+		return run(ctx, cfg, members, lock)
 	}
 
 	members, err := discovery.NewMembers(discovery.MembersConfig{
@@ -62,14 +71,14 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		host, _ := members.Cluster().Host(settings.Ordinal)
 		settings.Bind = cmp.Or(settings.Bind, discovery.BindHost(host))
-		return run(ctx, cfg, members)
+		return run(ctx, cfg, members, lock)
 	})
 	return g.Wait()
 }
 
-func run(ctx context.Context, cfg Config, members discovery.Discoverer) error {
+func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *localdb.DirLock) error {
 	memoryLimit := conf.LimitMemory()
-	n, err := openNode(cfg, members)
+	n, err := openNode(cfg, members, lock)
 	if err != nil {
 		return err
 	}
