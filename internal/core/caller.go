@@ -1,0 +1,24 @@
+package core
+
+import "github.com/skeinmq/skein/internal/topology"
+
+// Caller identifies the origin of an operation. The zero value is an anonymous caller in this
+// process.
+type Caller struct {
+	// Principal is the authenticated user. It is empty for an anonymous caller.
+	Principal string
+	// Conn is the client's connection, or nil.
+	Conn Conn
+	// Via is the broker that proxied the request, or nil if the client contacted this broker.
+	Via *topology.Ordinal
+	// Draining is closed when the listener starts to shut down, which ends long polls. It may be nil.
+	Draining <-chan struct{}
+}
+
+// Conn is a client connection. Requests that share a connection have equal Conn values.
+type Conn interface {
+	// Received reports whether the TCP peer has acknowledged everything written so far.
+	Received() bool
+	// OnClose calls fn once when the connection closes, or at once if it is closed. fn must not block.
+	OnClose(fn func()) (cancel func())
+}
