@@ -107,6 +107,9 @@ func (s *Service) streamGroup(st *stream, r *http.Request, q *streamQuery) error
 	}
 	bye, done := context.WithTimeout(context.WithoutCancel(r.Context()), goodbyeTimeout)
 	defer done()
+	if why == endClient {
+		s.sessionFailed(ses)
+	}
 	s.leave(ses, "its stream ended")
 	s.sayGoodbye(bye, ses)
 	return nil
@@ -169,6 +172,7 @@ func (g *groupStream) join(ctx context.Context) error {
 		ses, err := s.find(g.reg.id, nil)
 		if err == nil {
 			if leave, ok := s.enter(ctx, ses); ok {
+				ses.counts(g.began) // marks the session as streaming before any peer is polled
 				g.mu.Lock()
 				g.ses, g.leave = ses, sync.OnceFunc(leave)
 				g.mu.Unlock()
