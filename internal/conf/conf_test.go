@@ -49,7 +49,7 @@ func TestDefaults(t *testing.T) {
 		GossipDataPort: 9256, MaxConnections: 10_000,
 		DataDir: "data", FlushAlways: true, FlushInterval: 200 * time.Millisecond, SegmentBytes: 128 << 20, SegmentAge: 24 * time.Hour,
 		TopicAutoCreate: true, DefaultPartitions: 12, RetentionAge: 7 * 24 * time.Hour, RetentionBytes: -1, MaxRecordBytes: 1 << 20,
-		MaxRequestBytes: 16 << 20, MemoryBudget: 64 << 20, Linger: 500 * time.Microsecond, IdempotencyWindow: 10 * time.Minute,
+		MaxRequestBytes: 16 << 20, MemoryBudget: 64 << 20, ReadMemoryBudget: 64 << 20, Linger: 500 * time.Microsecond, IdempotencyWindow: 10 * time.Minute,
 		IdempotencyKeys:     10_000,
 		ConsumerIdleTimeout: 2 * time.Minute, RejoinGrace: 3 * time.Second, MaxPollWait: 30 * time.Second, MaxPollBytes: 2 << 20, CommitInterval: 200 * time.Millisecond,
 		MaxProducers: 50_000,
@@ -198,6 +198,7 @@ func TestResolvedSizes(t *testing.T) {
 		want   func(Settings) bool
 	}{
 		"budget of a small pod":      {nil, 128 << 20, func(s Settings) bool { return s.MemoryBudget == 32<<20 }},
+		"read budget of a small pod": {nil, 128 << 20, func(s Settings) bool { return s.ReadMemoryBudget == 16<<20 }},
 		"budget of a large pod":      {nil, 8 << 30, func(s Settings) bool { return s.MemoryBudget == 64<<20 }},
 		"budget holds one request":   {nil, 32 << 20, func(s Settings) bool { return s.MemoryBudget == 16<<20 }},
 		"budget given":               {map[string]string{"SKEIN_MEMORY_BUDGET": "1GiB"}, 128 << 20, func(s Settings) bool { return s.MemoryBudget == 1<<30 }},

@@ -254,8 +254,9 @@ func (s *Settings) resolveBind(map[string]value, system) error {
 
 // Bounds of the buffers that are found by themselves, and which part of the memory limit they take: one in so many.
 const (
-	mostBudget  = 64 << 20
-	budgetShare = 4
+	mostBudget      = 64 << 20
+	budgetShare     = 4
+	readBudgetShare = 8
 
 	leastWindow = 1 << 20
 	mostWindow  = 16 << 20
@@ -273,6 +274,9 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	}
 	if s.MemoryBudget == 0 {
 		s.MemoryBudget = max(min(mostBudget, limit/budgetShare), int64(s.MaxRequestBytes))
+	}
+	if s.ReadMemoryBudget == 0 {
+		s.ReadMemoryBudget = min(mostBudget, limit/readBudgetShare)
 	}
 	if s.ReplicationWindow == 0 {
 		s.ReplicationWindow = max(min(mostWindow, limit/windowShare), leastWindow)

@@ -74,6 +74,7 @@ type Settings struct {
 	ConsumerIdleTimeout time.Duration // a consumer that is not heard of for this long leaves its groups
 	RejoinGrace         time.Duration // and one whose connection closed is waited for this long; 0: not at all
 	MaxPollWait         time.Duration // longest wait of a poll for data
+	ReadMemoryBudget    int64         // for responses to polls, reads and streams; > 0
 	MaxPollBytes        int           // of an answer to a poll, unless one record is larger
 	CommitInterval      time.Duration // commits by polls are written at most this often
 	GroupRetention      time.Duration // a group without members is deleted after this long; 0: never

@@ -189,6 +189,10 @@ var table = slices.Concat(
 			func(s *Settings) *time.Duration { return &s.MaxPollWait }),
 		size("max-poll-bytes", "2MiB", 1<<10, 512<<20, "Largest answer to a poll. A chunk that is larger comes alone.",
 			func(s *Settings) *int { return &s.MaxPollBytes }),
+		automatic("0 for an eighth of the memory limit of the container or process, 64MiB at most", size("read-memory-budget", "0", 1<<20, 1<<40,
+			"Memory for responses to polls, reads and streams; responses proxied from other brokers get half as much again. "+
+				"As it fills, responses shrink. Then requests queue for up to 5s and are rejected with 429.",
+			func(s *Settings) *int64 { return &s.ReadMemoryBudget })),
 		duration("commit-interval", "200ms", time.Millisecond, time.Minute, "Positions that polls commit are written at most this often. "+
 			"A commit that is asked for is written at once.", func(s *Settings) *time.Duration { return &s.CommitInterval }),
 		automatic("0 to keep groups forever", duration("group-retention", "0", time.Second, 3650*day,

@@ -99,6 +99,7 @@ func (n *node) makeServices() error {
 		Topics: n.catalogue, Logs: n.consumed(), Appender: n.coalescer, KV: n.db, Leadership: n.owner,
 		Cluster:     n.consumerPeers(),
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
+		AnswerMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
 		HoldTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval, Compression: n.cfg.PollCompression,
 		Streams: consuming.StreamConfig{
 			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat, Origins: n.cfg.StreamOrigins,
