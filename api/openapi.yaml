@@ -14,6 +14,13 @@ info:
 
     Any request may send `Skein-Cluster-Id` with the id that GET /v1/brokers returns in that header. The request is then
     rejected unprocessed by a broker of another cluster (412, `Skein-Reason: cluster-mismatch`) or of no cluster yet (503).
+
+    Fixed path segments may be singular or plural, and `messages` and `records` are interchangeable. Query parameter
+    names ignore case, `_`, `-` and `.`, and common aliases such as `key` and `groupId` work. Any other parameter is
+    ignored and reported in a `Skein-Warning` response header, as is other input that is accepted but suspicious.
+
+    A browser request from another origin that changes state, including a group stream, gets 403 with
+    `Skein-Reason: cross-origin` unless the origin is listed in allowed-origins (or, for streams, stream-origins).
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -52,8 +59,15 @@ paths:
       tags: [produce]
       summary: Store one or more records.
       description: |
-        The media type says how the body holds records; its parameters do not matter. All records of a request have the
-        same key, and the headers and timestamp of the request where they have none of their own.
+        The media type and `split` determine how the body holds records. The key, headers and timestamp of the request
+        apply to every record that has none of its own. Text formats may have a byte order mark, or a `charset` of
+        UTF-16 or ISO-8859-1; they are stored as UTF-8.
+
+        `traceparent` and `tracestate` become record headers. So do the attributes of a binary CloudEvent (`ce-id` becomes
+        `ce_id`) and its `content-type`. The `partitionkey` of a CloudEvent is the default key.
+
+        A request whose records need more than 2.625 times memory-budget (168 MiB by default, about a million small
+        records) gets 413. A request that cannot reserve its memory within 2 seconds gets 429.
 
         200 means written: with flush=always on stable storage. The other statuses keep apart what was not written
         (400 to 422, 421, 429, 503, 507) from what is unknown (504, 500): repeat the latter with the same
@@ -72,8 +86,23 @@ paths:
           schema: { type: integer, minimum: 0 }
         - name: timestamp
           in: query
-          description: Time of the records in microseconds since the epoch; default now.
-          schema: { type: integer, format: int64, minimum: 0 }
+          description: >-
+            Time of the records, as RFC 3339 or microseconds since the epoch; default now. A time outside the years 1990
+            to 2199 gets a Skein-Warning.
+          schema:
+            anyOf: [{ type: integer, format: int64, minimum: 0 }, { type: string }]
+        - name: split
+          in: query
+          description: >-
+            `lines` stores one record per non-blank line of any text, `array` one per element of a JSON array, and
+            `none` the exact bytes of the body as one record. Not allowed with the vnd media types.
+          schema: { type: string, enum: [lines, array, none] }
+        - name: topicId
+          in: query
+          description: >-
+            The ID that the topic must have. A recreated topic gets 409 with `Skein-Reason: topic-changed`. A missing
+            topic gets 404 and is not created.
+          schema: { $ref: "#/components/schemas/UUID" }
         - name: Idempotency-Key
           in: header
           description: >-
@@ -83,23 +112,31 @@ paths:
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: Skein-Header
           in: header
-          description: A header of the records, `name=value`. Repeatable, up to 100.
+          description: >-
+            A record header, `name=value`. Repeatable, up to 100. `Skein-Header-NAME: value` does the same for clients
+            that cannot repeat a header; NAME is lowercased.
           schema: { type: string }
         - name: Content-Encoding
           in: header
-          description: gzip or zstd. Limits hold for the decoded body.
-          schema: { type: string, enum: [identity, gzip, x-gzip, zstd] }
+          description: Size limits apply both before and after decompression.
+          schema: { type: string, enum: [identity, gzip, x-gzip, zstd, deflate, snappy, x-snappy-framed] }
       requestBody:
         required: true
         description: Not empty, up to max-request-bytes (16 MiB); a record up to max-record-bytes (1 MiB).
         content:
           application/x-ndjson:
             schema:
-              description: One record a line, each valid JSON. Blank lines are skipped. A wrong line refuses all.
+              description: >-
+                One JSON value per line. Blank lines are skipped, and an invalid line rejects the request. Aliases include
+                application/ndjson, application/jsonl and application/jsonlines.
               type: string
           application/vnd.skein.records+json:
             schema:
-              description: One JSON object a line, as RecordInput.
+              description: RecordInput objects, arrays of them, or poll and read responses, separated by any white space.
+              type: string
+          application/cloudevents-batch+json:
+            schema:
+              description: A JSON array of structured CloudEvents. Each becomes one record.
               type: string
           application/vnd.skein.recordbatch:
             schema:
@@ -120,6 +157,9 @@ paths:
         "200":
           description: Written.
           headers:
+            Skein-Warning:
+              description: Input that was accepted but is probably a mistake. Repeated up to 6 times.
+              schema: { type: string }
             Skein-Duplicate:
               description: >-
                 This is the answer to an earlier request with the same Idempotency-Key, or all batches were stored before.
@@ -147,7 +187,7 @@ paths:
         "409":
           description: >-
             A batch of a producer comes before one that is stored, and is not known itself; Skein-Reason is
-            `stale-sequence`. Nothing more can be told about it.
+            `stale-sequence`. Or `topicId` does not match; Skein-Reason is `topic-changed`.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1664,21 +1704,29 @@ components:
           additionalProperties: false
     RecordInput:
       description: |
-        One line of application/vnd.skein.records+json. The value is any JSON, which is stored as its text, or
-        {"$text": "..."} (these characters), {"$base64": "..."} (these bytes), or null (no value).
+        One record of application/vnd.skein.records+json. The value is any JSON, which is stored as its text, or
+        {"$text": "..."} (these characters), {"$base64": "..."} (these bytes), or null (no value). The fields that polls,
+        reads and streams add, such as topic, partition and offset, are ignored. Any other field is an error.
       type: object
       required: [value]
       properties:
-        key: { $ref: "#/components/schemas/Bytes" }
+        key: { $ref: "#/components/schemas/BytesInput" }
         value: true
+        text: { type: boolean, description: Store a string value without its quotes. }
         headers:
           anyOf:
             - type: object
-              additionalProperties: { $ref: "#/components/schemas/Bytes" }
+              additionalProperties: { $ref: "#/components/schemas/BytesInput" }
             - type: array
-              items: { $ref: "#/components/schemas/HeaderPair" }
-        timestamp: { type: integer, format: int64, description: ms since the epoch }
-      additionalProperties: false
+              items:
+                anyOf:
+                  - $ref: "#/components/schemas/HeaderPair"
+                  - type: object
+                    properties: { key: { type: string }, value: { $ref: "#/components/schemas/BytesInput" } }
+        timestamp: { type: [integer, string], description: Milliseconds since the epoch or RFC 3339. }
+    BytesInput:
+      description: Numbers and booleans are stored as written.
+      anyOf: [{ $ref: "#/components/schemas/Bytes" }, { type: [number, boolean] }]
     HeaderPair:
       type: array
       minItems: 2
@@ -1835,14 +1883,14 @@ components:
           description: And after this time.
       additionalProperties: false
     TopicPatch:
-      description: Settings to change; null goes back to the broker's default.
+      description: Settings to apply. null is the broker's default. Strings take units ("7d", "1Gi") or "unlimited".
       type: object
       properties:
-        retentionMs: { type: [integer, "null"], format: int64, minimum: -1 }
-        retentionBytes: { type: [integer, "null"], format: int64, minimum: -1 }
-        maxRecordBytes: { type: [integer, "null"], minimum: 1 }
-        segmentBytes: { type: [integer, "null"], format: int64, minimum: 65536 }
-        segmentMs: { type: [integer, "null"], format: int64, minimum: 1000 }
+        retentionMs: { type: [integer, string, "null"], format: int64, minimum: -1 }
+        retentionBytes: { type: [integer, string, "null"], format: int64, minimum: -1 }
+        maxRecordBytes: { type: [integer, string, "null"], minimum: 1 }
+        segmentBytes: { type: [integer, string, "null"], format: int64, minimum: 65536 }
+        segmentMs: { type: [integer, string, "null"], format: int64, minimum: 1000 }
       additionalProperties: false
     NewTopic:
       type: object
@@ -1854,7 +1902,7 @@ components:
           minimum: 1
           maximum: 12288
           description: 1, or 3 times a power of two. Default 4 for each broker of the smallest 3·2^k. Never changes.
-        config: { $ref: "#/components/schemas/TopicConfig" }
+        config: { $ref: "#/components/schemas/TopicPatch" }
       additionalProperties: false
     Topic:
       type: object

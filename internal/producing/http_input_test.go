@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf16"
 
 	"github.com/google/uuid"
 	"github.com/klauspost/compress/snappy"
+	"github.com/skeinmq/skein/api"
 	"github.com/skeinmq/skein/internal/httpd"
 )
 
@@ -155,5 +157,12 @@ func TestFastPathLeavesOtherClustersToTheServer(t *testing.T) {
 		if got := s.talk(t, post(messages, "Skein-Cluster-Id: "+id.String()+"\r\n", "1")); !strings.Contains(got, want) {
 			t.Errorf("cluster %s: %q, want %s", id, got, want)
 		}
+	}
+}
+
+func TestQueryParametersMatchOpenAPI(t *testing.T) {
+	routes, err := api.QueryParameters()
+	if err != nil || !slices.Equal(routes[produceRoute], queryParameters) {
+		t.Errorf("documented %v, %v; parsed %v", routes[produceRoute], err, queryParameters)
 	}
 }
