@@ -413,7 +413,7 @@ func (s *session) cluster() {
 	s.do(exchange{"GET /v1/brokers", "", nil, "", 200, `"names":["127.0.0.1"]`})
 	s.do(exchange{"GET /v1/cluster", "", nil, "", 200, `"generations":[{`})
 	s.do(exchange{"GET /v1/generations", "/v1/generations?key=a", nil, "", 200, `"reason":"genesis"`})
-	s.do(exchange{"GET /v1/generations", "/v1/generations?token=x", nil, "", 400, "whole number"})
+	s.do(exchange{"GET /v1/generations", "/v1/generations?token=x", nil, "", 400, "64-bit integer"})
 	s.upkeep()
 	s.do(exchange{"GET /v1/openapi.yaml", "", nil, "", 200, "openapi: 3.1.0"})
 	s.do(exchange{"GET /metrics", "", nil, "", 200, ""})

@@ -21,6 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"go.uber.org/goleak"
 	"golang.org/x/sync/errgroup"
 )
@@ -68,7 +69,7 @@ func startBroker(t *testing.T) *broker {
 	consumers, err := consuming.New(consuming.Config{Topics: catalogue, Logs: store, Appender: writer, KV: db, Leadership: owner})
 	must(err)
 	b := &broker{client: httpd.NewRouter(), metrics: httpd.NewRouter()}
-	front, err := admin.New(admin.Config{
+	service, err := admin.New(admin.Config{
 		Topics: catalogue, Logs: store, Groups: consumers, Ownership: owner, Members: members,
 		Broker: admin.Broker{Version: "test", Disk: db.Identity().Disk, Run: run, Started: started, Dir: dir, Flush: "always"},
 		Ranges: owner.ranges,
@@ -80,12 +81,14 @@ func startBroker(t *testing.T) *broker {
 		Recover: func(context.Context, topology.Recover) (topology.Recovered, error) {
 			return topology.Recovered{Gone: []topology.GenerationID{{Version: 1}}}, nil
 		},
-		Checks:  []admin.Check{{Name: "test", Ready: func() error { return b.unready }}},
-		OpenAPI: api.OpenAPI, Gatherer: reg,
+		Checks: []admin.Check{{Name: "test", Ready: func() error { return b.unready }}},
 	})
 	must(err)
 	producer.Register(b.client)
 	consumers.Register(b.client)
+	front := &adminhttp.API{
+		Metadata: service, Topics: service, Groups: service, Cluster: service, Members: members, OpenAPI: api.OpenAPI, Gatherer: reg,
+	}
 	front.Register(b.client)
 	front.RegisterMetrics(b.metrics)
 	windows, err := lag.NewState(lag.Config{Cluster: "skein"})
@@ -98,7 +101,7 @@ func startBroker(t *testing.T) *broker {
 	}).Register(b.client)
 	web.RegisterGroup(b.client, watched)
 	b.client.Handle("GET /v1/brokers", discovery.Handler(members, discovery.Ports{Producer: 9251, ProducerBinary: 9254, Consumer: 9252, Client: 9250}))
-	b.client.Handle("GET /status", admin.Status(admin.StatusClient, 9250, func() bool { return !b.closed }))
+	b.client.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, 9250, func() bool { return !b.closed }))
 
 	var doors []*httpd.Server
 	for _, r := range []*httpd.Router{b.client, b.metrics} {

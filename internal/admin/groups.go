@@ -1,130 +1,66 @@
 package admin
 
 import (
+	"context"
 	"fmt"
-	"net/http"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
 )
 
-func (a *Admin) listGroups(w http.ResponseWriter, r *http.Request) {
-	list := a.cfg.Groups.Groups(r.Context())
-	if list == nil {
-		list = []topology.GroupSummary{}
-	}
-	httpd.WriteJSON(w, http.StatusOK, map[string]any{"groups": list})
+// ListGroups implements core.GroupAdmin.
+func (a *Admin) ListGroups(ctx context.Context, _ core.Caller) ([]topology.GroupSummary, error) {
+	return a.cfg.Groups.Groups(ctx), nil
 }
 
-func (a *Admin) describeGroup(w http.ResponseWriter, r *http.Request) error {
-	name, err := groupName(r)
-	if err != nil {
-		return err
+// DescribeGroup implements core.GroupAdmin.
+func (a *Admin) DescribeGroup(ctx context.Context, _ core.Caller, group string) (topology.GroupDetail, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.GroupDetail{}, err
 	}
-	g, ok := a.cfg.Groups.Group(r.Context(), name)
+	g, ok := a.cfg.Groups.Group(ctx, group)
 	if !ok {
-		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+		return g, fmt.Errorf("%w: %q", topology.ErrUnknownGroup, group)
 	}
-	if g.Members == nil {
-		g.Members = []topology.GroupMember{}
-	}
-	if g.Partitions == nil {
-		g.Partitions = []topology.GroupPartition{}
-	}
-	httpd.WriteJSON(w, http.StatusOK, g)
-	return nil
+	return g, nil
 }
 
-func (a *Admin) seekGroup(w http.ResponseWriter, r *http.Request) error {
-	name, err := groupName(r)
-	if err != nil {
-		return err
+// SeekGroup implements core.GroupAdmin.
+func (a *Admin) SeekGroup(ctx context.Context, _ core.Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return nil, err
 	}
-	for param := range r.URL.Query() { // ignoring it would execute the seek
-		if _, err := units.ParseEnum(param, "dryRun"); err == nil {
-			return fmt.Errorf(`%w query parameter %q: set "dryRun": true in the body`, topology.ErrInvalid, param)
-		}
-	}
-	var body topology.SeekRequest
-	if err := readJSON(w, r, &body); err != nil {
-		return err
-	}
-	changes, err := a.cfg.Groups.Seek(r.Context(), name, body)
-	if err != nil {
-		return err
-	}
-	for _, warning := range body.Warnings(changes) {
-		httpd.Warn(w, warning)
-	}
-	if changes == nil {
-		changes = []topology.PositionChange{}
-	}
-	httpd.WriteJSON(w, http.StatusOK, map[string]any{"positions": changes})
-	return nil
+	return a.cfg.Groups.Seek(ctx, group, r)
 }
 
-func (a *Admin) deleteGroup(w http.ResponseWriter, r *http.Request) error {
-	name, err := groupName(r)
-	if err != nil {
+// DeleteGroup implements core.GroupAdmin.
+func (a *Admin) DeleteGroup(ctx context.Context, _ core.Caller, group string) error {
+	if err := topology.CheckName("group", group); err != nil {
 		return err
 	}
-	if err := a.cfg.Groups.DeleteGroup(r.Context(), name); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return a.cfg.Groups.DeleteGroup(ctx, group)
 }
 
-func (a *Admin) groupSettings(w http.ResponseWriter, r *http.Request) error {
-	name, err := groupName(r)
-	if err != nil {
-		return err
+// GroupSettings implements core.GroupAdmin.
+func (a *Admin) GroupSettings(ctx context.Context, _ core.Caller, group string) (topology.GroupSettings, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.GroupSettings{}, err
 	}
-	settings, err := a.cfg.Groups.GroupSettings(r.Context(), name)
-	if err != nil {
-		return err
-	}
-	httpd.WriteJSON(w, http.StatusOK, settings)
-	return nil
+	return a.cfg.Groups.GroupSettings(ctx, group)
 }
 
-func (a *Admin) patchGroup(w http.ResponseWriter, r *http.Request) error {
-	name, err := groupName(r)
-	if err != nil {
-		return err
+// UpdateGroup implements core.GroupAdmin.
+func (a *Admin) UpdateGroup(ctx context.Context, _ core.Caller, group string, patch []byte) (topology.GroupSettings, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.GroupSettings{}, err
 	}
-	body, release, err := httpd.ReadBody(w, r, maxBody)
-	if err != nil {
-		return err
-	}
-	defer release()
-	settings, err := a.cfg.Groups.PatchGroup(r.Context(), name, body)
-	if err != nil {
-		return err
-	}
-	httpd.WriteJSON(w, http.StatusOK, settings)
-	return nil
+	return a.cfg.Groups.PatchGroup(ctx, group, patch)
 }
 
-func (a *Admin) redeliver(w http.ResponseWriter, r *http.Request) error {
-	name, err := groupName(r)
-	if err != nil {
+// Redeliver implements core.GroupAdmin.
+func (a *Admin) Redeliver(ctx context.Context, _ core.Caller, group string, r topology.RedeliverRequest) error {
+	if err := topology.CheckName("group", group); err != nil {
 		return err
 	}
-	body := topology.RedeliverRequest{Partition: -1, Offset: -1} // which are to be named
-	if err := readJSON(w, r, &body); err != nil {
-		return err
-	}
-	if err := a.cfg.Groups.Redeliver(r.Context(), name, body); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-// groupName is the group of the path.
-func groupName(r *http.Request) (string, error) {
-	name := r.PathValue("group")
-	return name, topology.CheckName("group", name)
+	return a.cfg.Groups.Redeliver(ctx, group, r)
 }

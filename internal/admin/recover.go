@@ -2,53 +2,33 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
+	"math"
 	"slices"
-	"strconv"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// recover takes the word of an operator that disks are lost for good (O17).
-func (a *Admin) recover(w http.ResponseWriter, r *http.Request) error {
-	var body struct {
-		Lost   []topology.Replica `json:"lost"`
-		Margin topology.Offset    `json:"margin"`
+// Recover implements core.ClusterAdmin.
+func (a *Admin) Recover(ctx context.Context, _ core.Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error) {
+	if a.cfg.Recover == nil {
+		return topology.Recovered{}, fmt.Errorf("%w: this broker has no peers", topology.ErrConflict)
 	}
-	err := readJSON(w, r, &body)
-	switch {
-	case err != nil:
-	case len(body.Lost) == 0:
-		err = fmt.Errorf(`%w body: no disk is named; allowed is {"lost":[{"ordinal":1,"disk":"ID"}]}, as "replicas" of GET /v1/cluster tells them`, topology.ErrInvalid)
-	case a.cfg.Recover == nil:
-		err = fmt.Errorf("%w: this broker has no others, so it has lost none", topology.ErrConflict)
-	}
+	ends, err := a.highestEnds(ctx, lost)
 	if err != nil {
-		return err
+		return topology.Recovered{}, err
 	}
-	heard, err := a.heard(r.Context(), body.Lost)
-	if err != nil {
-		return err
+	done, err := a.cfg.Recover(ctx, topology.Recover{Lost: lost, Heard: ends, Margin: margin})
+	if err == nil {
+		a.log.Warn().Int("disks", len(lost)).Int("ranges", len(done.Ranges)).Int("logs", len(ends)).Msg("ranges closed by force")
 	}
-	done, err := a.cfg.Recover(r.Context(), topology.Recover{Lost: body.Lost, Heard: heard, Margin: body.Margin})
-	if err != nil {
-		return err
-	}
-	a.log.Warn().Int("disks", len(body.Lost)).Int("ranges", len(done.Ranges)).Int("logs", len(heard)).Msg("ranges are closed by force")
-	httpd.WriteJSON(w, http.StatusOK, map[string]any{
-		"ranges": append([]topology.GenerationID{}, done.Ranges...), "gone": append([]topology.GenerationID{}, done.Gone...),
-	})
-	return nil
+	return done, err
 }
 
-// heard is the highest end, high watermark or committed position that any broker has heard of each log. All brokers must answer whose
-// disks are not lost: what one of them has heard may be the highest.
-func (a *Admin) heard(ctx context.Context, lost []topology.Replica) ([]topology.LogEnd, error) {
+// highestEnds returns the highest end, high watermark or committed offset of each log on any
+// broker. Every broker whose disk is not lost must respond, because it may know the highest.
+func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]topology.LogEnd, error) {
 	all := map[topology.LogID]topology.LogEnd{}
 	add := func(e topology.LogEnd) {
 		was := all[e.Log]
@@ -56,9 +36,9 @@ func (a *Admin) heard(ctx context.Context, lost []topology.Replica) ([]topology.
 		all[e.Log] = e
 	}
 	for o := range topology.Ordinal(a.cfg.Members.Cluster().Size()) {
-		logs, err := a.holdingsAt(ctx, o)
+		logs, err := a.logsAt(ctx, o)
 		if err != nil && !slices.ContainsFunc(lost, func(r topology.Replica) bool { return r.Ordinal == o }) {
-			return nil, fmt.Errorf("what broker %d has heard of the logs counts too: start it, or name its disk as lost: %w", o, err)
+			return nil, fmt.Errorf("recovery needs the log ends of broker %d: start it, or name its disk as lost: %w", o, err)
 		}
 		for i := range logs {
 			add(logs[i].LogEnd())
@@ -84,52 +64,11 @@ func (a *Admin) heard(ctx context.Context, lost []topology.Replica) ([]topology.
 	return ends, nil
 }
 
-// holdingsAt is what a broker holds, page by page.
-func (a *Admin) holdingsAt(ctx context.Context, o topology.Ordinal) (logs []topology.Holding, _ error) {
-	for after := ""; ; {
-		page, err := a.pageAt(ctx, o, after)
-		if err != nil {
-			return nil, err
-		}
-		logs = append(logs, page.Logs...)
-		if !page.More || len(page.Logs) == 0 {
-			return logs, nil
-		}
-		last := page.Logs[len(page.Logs)-1].Log
-		after = last.Topic.String() + "/" + strconv.Itoa(int(last.Partition))
+// logsAt returns all logs that a broker stores.
+func (a *Admin) logsAt(ctx context.Context, o topology.Ordinal) ([]topology.Holding, error) {
+	if o != a.cfg.Members.Self() {
+		return a.cfg.PeerLogs(ctx, o)
 	}
-}
-
-// maxPage bounds the page of another broker, in bytes.
-const maxPage = 16 << 20
-
-func (a *Admin) pageAt(ctx context.Context, o topology.Ordinal, after string) (page topology.Holdings, _ error) {
-	if o == a.cfg.Members.Self() {
-		log, any, err := logAfter(after)
-		if err != nil {
-			return page, err
-		}
-		return a.page(log, any, maxHoldings), nil
-	}
-	q := url.Values{"limit": {strconv.Itoa(maxHoldings)}}
-	if after != "" {
-		q.Set("after", after)
-	}
-	target := url.URL{Path: fmt.Sprintf("/v1/brokers/%d/logs", o), RawQuery: q.Encode()}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
-	if err != nil {
-		return page, err
-	}
-	resp, err := a.ask(ctx, o, r)
-	if err != nil {
-		return page, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return page, fmt.Errorf("%w: broker %d answers %s", topology.ErrUnavailable, o, resp.Status)
-	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxPage)).Decode(&page); err != nil {
-		return page, fmt.Errorf("%w: the answer of broker %d: %w", topology.ErrUnavailable, o, err)
-	}
-	return page, nil
+	all, err := a.ListLogs(ctx, core.Caller{}, nil, math.MaxInt)
+	return all.Logs, err
 }

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/api"
-	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 // listeners are the client-facing servers of a broker.
@@ -27,11 +27,11 @@ type listeners struct {
 
 func (n *node) openListeners() error {
 	n.rollout = &rolloutGate{n: n}
-	adminAPI, err := n.makeAdmin()
+	service, err := n.makeAdmin()
 	if err != nil {
 		return err
 	}
-	n.rollout.localStatus = adminAPI.Status
+	n.rollout.localStatus = service.Status
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
 	for _, r := range []*httpd.Router{client, produce} {
 		n.producer.Register(r)
@@ -39,12 +39,17 @@ func (n *node) openListeners() error {
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumers.Register(r)
 	}
+	adminAPI := &adminhttp.API{
+		Metadata: service, Topics: service, Groups: service, Cluster: service,
+		Members: n.members, Forward: n.gossip.Forward, OpenAPI: api.OpenAPI,
+		Gatherer: n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
+	}
 	adminAPI.Register(client)
 	adminAPI.RegisterMetrics(metrics)
 	n.registerLag(client)
 	n.gossip.HandleForward(fromPeers(client))
 	n.gossip.HandleCall(statusCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
-		return json.Marshal(adminAPI.Status())
+		return json.Marshal(service.Status())
 	})
 	for name, h := range n.catalogue.Calls() {
 		n.gossip.HandleCall(name, h)
@@ -53,9 +58,9 @@ func (n *node) openListeners() error {
 		n.gossip.HandleCall(name, h)
 	}
 	client.Handle("GET /v1/brokers", discovery.Handler(n.members, n.discoveryPorts()))
-	client.Handle("GET /status", admin.Status(admin.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
-	produce.Handle("GET /status", admin.Status(admin.StatusProducer, n.cfg.ProducerPort, nil))
-	status := admin.Status(admin.StatusConsumer, n.cfg.ConsumerPort, nil)
+	client.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
+	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
+	status := adminhttp.Status(adminhttp.StatusConsumer, n.cfg.ConsumerPort, nil)
 	consume.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		n.consumers.Touch(r.Context())
 		status.ServeHTTP(w, r)

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/api"
 	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 // statusCall names the peer call that returns a topology.BrokerStatus.
@@ -137,13 +137,11 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Ends,
-		Forward:     n.gossip.Forward,
+		PeerLogs:    adminhttp.Forwarder(n.gossip.Forward).Logs,
 		Recover:     n.owner.Recover,
 		Levels:      n.levels,
 		Upgrade:     n.upgrade,
-		OpenAPI:     api.OpenAPI,
-		Gatherer:    n.registry, Pprof: n.cfg.Pprof,
-		Logger: n.log,
+		Logger:      n.log,
 	})
 }
 

@@ -1,4 +1,4 @@
-package admin
+package adminhttp
 
 import (
 	"net/http"
@@ -12,15 +12,14 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 )
 
-// metricsHandler answers with what Gatherer has. A metric that fails is logged and left out: the others still tell how
-// the broker is.
-func (a *Admin) metricsHandler() http.Handler {
-	g := a.cfg.Gatherer
+// metricsHandler serves the metrics. A collector that fails is logged and omitted.
+func (a *API) metricsHandler() http.Handler {
+	g := a.Gatherer
 	if g == nil {
 		g = prometheus.NewRegistry()
 	}
 	return promhttp.HandlerFor(g, promhttp.HandlerOpts{
-		ErrorLog:            promLog{a.log},
+		ErrorLog:            promLog{a.Logger},
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: 4,
 		EnableOpenMetrics:   true,
@@ -30,7 +29,7 @@ func (a *Admin) metricsHandler() http.Handler {
 type promLog struct{ log zerolog.Logger }
 
 func (l promLog) Println(v ...any) {
-	l.log.Error().Interface("detail", v).Msg("a metric cannot be collected")
+	l.log.Error().Interface("detail", v).Msg("failed to collect a metric")
 }
 
 // registerPprof adds the profiles of the process (go tool pprof http://host:9253/debug/pprof/profile).

@@ -1,4 +1,4 @@
-package admin_test
+package adminhttp_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
@@ -19,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 var (
@@ -254,27 +256,45 @@ func (w *world) config(t *testing.T) admin.Config {
 			Started: topicA.Created, Dir: "/data", Flush: "always",
 			Ports: admin.Ports{Client: 9250, Producer: 9251, Consumer: 9252, Metrics: 9253, ProducerBinary: 9254},
 		},
+		Levels:      func() topology.FeatureLevels { return topology.FeatureLevels{} },
 		StoredBytes: func() int64 { return 4321 },
 		Checks: []admin.Check{
 			{Name: "generation", Ready: func() error { return w.leads }},
 			{Name: "disk", Ready: func() error { return w.broken }},
 		},
-		OpenAPI: []byte("openapi: 3.1.0\n"),
 	}
 }
 
-func (w *world) router(t *testing.T, change ...func(*admin.Config)) *httpd.Router {
+// config is what tests can change in the service and the transport.
+type config struct {
+	admin.Config
+	Forward  adminhttp.Forwarder
+	OpenAPI  []byte
+	Gatherer prometheus.Gatherer
+	Pprof    bool
+}
+
+func (w *world) api(t *testing.T, change ...func(*config)) *adminhttp.API {
 	t.Helper()
-	cfg := w.config(t)
+	cfg := config{Config: w.config(t), OpenAPI: []byte("openapi: 3.1.0\n")}
 	for _, fn := range change {
 		fn(&cfg)
 	}
-	a, err := admin.New(cfg)
+	cfg.PeerLogs = cfg.Forward.Logs
+	a, err := admin.New(cfg.Config)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return &adminhttp.API{
+		Metadata: a, Topics: a, Groups: a, Cluster: a, Members: cfg.Members,
+		Forward: cfg.Forward, OpenAPI: cfg.OpenAPI, Gatherer: cfg.Gatherer, Pprof: cfg.Pprof,
+	}
+}
+
+func (w *world) router(t *testing.T, change ...func(*config)) *httpd.Router {
+	t.Helper()
 	r := httpd.NewRouter()
-	a.Register(r)
+	w.api(t, change...).Register(r)
 	return r
 }
 

@@ -1,4 +1,4 @@
-package admin_test
+package adminhttp_test
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 func TestNewChecksItsConfig(t *testing.T) {
@@ -271,8 +272,8 @@ func TestCluster(t *testing.T) {
 	want := `[{"disk":"33333333-3333-4333-8333-333333333333","host":"127.0.0.1","ordinal":0,` +
 		`"ports":{"client":9250,"consumer":9252,"metrics":9253,"producer":9251,"producerBinary":9254},"ready":true,"reasons":[],` +
 		`"run":"44444444-4444-4444-8444-444444444444","started":"2026-01-02T03:04:05Z",` +
-		`"troubles":[{"do":"Make room: enlarge the disk, keep topics for less time, delete one, or remove what else lies there. It goes on by itself.",` +
-		`"what":"its disk is full: produce to the ranges that it leads is answered 507, and it copies nothing of others"}],"version":"v0.1.0"}]`
+		`"troubles":[{"do":"Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",` +
+		`"what":"its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating"}],"version":"v0.1.0"}]`
 	if string(b) != want {
 		t.Errorf("brokers\n%s, want\n%s", b, want)
 	}
@@ -305,7 +306,7 @@ func TestRanges(t *testing.T) {
 		"the other knows an older one": {led(8, 0, 3), led(7, 1, 5), 8, 3},
 		"a third one leads":            {led(8, 2, 3), led(8, 2, 5), 8, 3},
 	} {
-		_, v := call(t, w.router(t, func(c *admin.Config) {
+		_, v := call(t, w.router(t, func(c *config) {
 			members, err := discovery.NewStatic(0, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"})
 			if err != nil {
 				t.Fatal(err)
@@ -353,7 +354,7 @@ func TestLeaversAreShown(t *testing.T) {
 	if err := members.Run(ctx); err != nil {
 		t.Fatal(err)
 	}
-	_, v := call(t, newWorld().router(t, func(c *admin.Config) {
+	_, v := call(t, newWorld().router(t, func(c *config) {
 		c.Members = members
 		c.Others = func(context.Context) []topology.BrokerStatus {
 			return []topology.BrokerStatus{{Ordinal: 3, Reasons: []string{"it waits"}}, {Ordinal: 9}}
@@ -413,10 +414,10 @@ func TestStatus(t *testing.T) {
 		status int
 		body   string
 	}{
-		{admin.Status(admin.StatusClient, 9250, nil), 200, "Client discovery server listening on 9250\n"},
-		{admin.Status(admin.StatusProducer, 9251, nil), 200, "Producer server listening on 9251\n"},
-		{admin.Status(admin.StatusConsumer, 9252, nil), 200, "Consumer server listening on 9252\n"},
-		{admin.Status(admin.StatusClient, 9250, func() bool { return known }), 503, "Broker is unavailable to handle producer/consumer requests"},
+		{adminhttp.Status(adminhttp.StatusClient, 9250, nil), 200, "Client discovery server listening on 9250\n"},
+		{adminhttp.Status(adminhttp.StatusProducer, 9251, nil), 200, "Producer server listening on 9251\n"},
+		{adminhttp.Status(adminhttp.StatusConsumer, 9252, nil), 200, "Consumer server listening on 9252\n"},
+		{adminhttp.Status(adminhttp.StatusClient, 9250, func() bool { return known }), 503, "Broker is unavailable to handle producer/consumer requests"},
 	} {
 		w := httptest.NewRecorder()
 		tc.h.ServeHTTP(w, httptest.NewRequest("GET", "/status", nil))
@@ -426,13 +427,8 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-func metricsRouter(t *testing.T, change func(*admin.Config)) *httpd.Router {
-	cfg := newWorld().config(t)
-	change(&cfg)
-	a, err := admin.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+func metricsRouter(t *testing.T, change func(*config)) *httpd.Router {
+	a := newWorld().api(t, change)
 	r := httpd.NewRouter()
 	a.RegisterMetrics(r)
 	return r
@@ -441,14 +437,14 @@ func metricsRouter(t *testing.T, change func(*admin.Config)) *httpd.Router {
 func TestMetricsAndProfiles(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_test"}, func() float64 { return 5 }))
-	r := metricsRouter(t, func(c *admin.Config) { c.Gatherer = reg; c.Pprof = true })
+	r := metricsRouter(t, func(c *config) { c.Gatherer = reg; c.Pprof = true })
 	for request, want := range map[string]string{
 		"GET /metrics":                     "skein_test 5",
 		"GET /healthz/live":                "ok",
 		"GET /debug/pprof/":                "goroutine",
 		"GET /debug/pprof/heap":            "",
 		"GET /debug/pprof/symbol":          "num_symbols",
-		"GET /debug/pprof/cmdline":         "admin.test",
+		"GET /debug/pprof/cmdline":         "adminhttp.test",
 		"GET /debug/pprof/trace?seconds=0": "",
 	} {
 		if rec, _ := call(t, r, request, ""); rec.Code != 200 || !strings.Contains(rec.Body.String(), want) {
@@ -461,7 +457,7 @@ func TestMetricsAndProfiles(t *testing.T) {
 	if rec, _ := call(t, r, "GET /debug/pprof/nothing", ""); rec.Code != 404 {
 		t.Errorf("no profile: %d", rec.Code)
 	}
-	closed := metricsRouter(t, func(*admin.Config) {})
+	closed := metricsRouter(t, func(*config) {})
 	for _, request := range []string{"GET /debug/pprof", "GET /debug/pprof/heap"} {
 		if rec, _ := call(t, closed, request, ""); rec.Code != 404 {
 			t.Errorf("%s without the setting: %d", request, rec.Code)
@@ -477,7 +473,7 @@ func TestOpenAPI(t *testing.T) {
 	if rec.Code != 200 || rec.Header().Get("Content-Type") != "application/yaml" || !strings.HasPrefix(rec.Body.String(), "openapi: 3.1") {
 		t.Errorf("%d %v %q", rec.Code, rec.Header(), rec.Body)
 	}
-	without := newWorld().router(t, func(c *admin.Config) { c.OpenAPI = nil })
+	without := newWorld().router(t, func(c *config) { c.OpenAPI = nil })
 	if rec, _ := call(t, without, "GET /v1/openapi.yaml", ""); rec.Code != 404 {
 		t.Errorf("without a document: %d", rec.Code)
 	}
@@ -487,7 +483,7 @@ func TestOpenAPI(t *testing.T) {
 func TestTopicsAreShownWhereNothingIsHeld(t *testing.T) {
 	w := newWorld()
 	asked := 0
-	r := w.router(t, func(c *admin.Config) {
+	r := w.router(t, func(c *config) {
 		c.Ends = func(context.Context, topology.Topic) map[topology.Partition]data.LogInfo {
 			asked++
 			return map[topology.Partition]data.LogInfo{0: {Start: 3, HighWatermark: 8}, 1: {HighWatermark: 4}}

@@ -1,4 +1,4 @@
-package admin_test
+package adminhttp_test
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -68,7 +67,7 @@ func TestOtherBrokersAreAsked(t *testing.T) {
 	w := upkeepWorld()
 	other := w.router(t, two(t, 1))
 	var refused error
-	r := w.router(t, two(t, 0), func(cfg *admin.Config) {
+	r := w.router(t, two(t, 0), func(cfg *config) {
 		cfg.Forward = func(_ context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
 			if to != 1 || refused != nil {
 				return nil, refused
@@ -90,19 +89,19 @@ func TestOtherBrokersAreAsked(t *testing.T) {
 	}
 }
 
-func two(t *testing.T, self topology.Ordinal) func(*admin.Config) {
+func two(t *testing.T, self topology.Ordinal) func(*config) {
 	members, err := discovery.NewStatic(self, []string{"a", "b"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func(cfg *admin.Config) { cfg.Members = members }
+	return func(cfg *config) { cfg.Members = members }
 }
 
 // O17: what any broker has heard of a log counts, committed positions too; who is neither there nor lost must come first.
 func TestRecoverTellsWhatWasHeard(t *testing.T) {
 	w := upkeepWorld()
 	var got topology.Recover
-	r := w.router(t, two(t, 0), func(cfg *admin.Config) {
+	r := w.router(t, two(t, 0), func(cfg *config) {
 		cfg.Recover = func(_ context.Context, r topology.Recover) (topology.Recovered, error) {
 			got = r
 			return topology.Recovered{Ranges: []topology.GenerationID{{Version: 7}}}, nil

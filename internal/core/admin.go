@@ -1,0 +1,50 @@
+package core
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// TopicAdmin changes topics.
+type TopicAdmin interface {
+	// CreateTopic creates a topic; 0 partitions means the default. If an identical topic exists,
+	// created is false.
+	CreateTopic(ctx context.Context, c Caller, name string, partitions int, cfg topology.TopicConfig) (_ TopicInfo, created bool, _ error)
+	UpdateTopic(ctx context.Context, c Caller, name string, patch topology.TopicPatch) (TopicInfo, error)
+	DeleteTopic(ctx context.Context, c Caller, name string) error
+}
+
+// GroupAdmin inspects and changes consumer groups. Errors include topology.ErrUnknownGroup, and
+// topology.ErrConflict for a change that requires a group without members.
+type GroupAdmin interface {
+	ListGroups(ctx context.Context, c Caller) ([]topology.GroupSummary, error)
+	DescribeGroup(ctx context.Context, c Caller, group string) (topology.GroupDetail, error)
+	// SeekGroup sets committed offsets.
+	SeekGroup(ctx context.Context, c Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
+	DeleteGroup(ctx context.Context, c Caller, group string) error
+	GroupSettings(ctx context.Context, c Caller, group string) (topology.GroupSettings, error)
+	// UpdateGroup applies a JSON merge patch to the group's settings.
+	UpdateGroup(ctx context.Context, c Caller, group string, patch []byte) (topology.GroupSettings, error)
+	// Redeliver delivers one record to the group again.
+	Redeliver(ctx context.Context, c Caller, group string, r topology.RedeliverRequest) error
+}
+
+// ClusterAdmin inspects this broker's replicas and changes the cluster.
+type ClusterAdmin interface {
+	// Readiness returns the reasons why this broker is not ready. With caughtUp, its replicas must
+	// also have caught up since it started.
+	Readiness(ctx context.Context, c Caller, caughtUp bool) []string
+	// DescribeBroker returns this broker's status and its view of the ring.
+	DescribeBroker(ctx context.Context, c Caller) (topology.Survey, error)
+	// ListLogs returns up to limit local logs in topology.CompareLogs order. A nil after starts at
+	// the first.
+	ListLogs(ctx context.Context, c Caller, after *topology.LogID, limit int) (topology.Holdings, error)
+	// ChecksumLog reads about maxBytes of the local offsets [from, to) and sums their batch headers.
+	ChecksumLog(ctx context.Context, c Caller, log topology.LogID, from, to topology.Offset, maxBytes int) (topology.Sum, error)
+	// Recover declares disks permanently lost and closes the ranges that lost their quorum (O17).
+	// Each log skips margin offsets, so that none is reused; 0 means the default.
+	Recover(ctx context.Context, c Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error)
+	// Upgrade raises the cluster to the latest feature level.
+	Upgrade(ctx context.Context, c Caller) (topology.FeatureLevels, error)
+}

@@ -1,0 +1,73 @@
+package core
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Metadata describes topics and the cluster as this broker knows them.
+type Metadata interface {
+	// ListTopics returns all topics, sorted by name, without their partitions.
+	ListTopics(ctx context.Context, c Caller) ([]TopicInfo, error)
+	// DescribeTopic returns a topic with its partitions.
+	DescribeTopic(ctx context.Context, c Caller, name string) (TopicInfo, error)
+	// EnsureTopic is like DescribeTopic, but creates a missing topic if auto-creation is enabled.
+	EnsureTopic(ctx context.Context, c Caller, name string) (TopicInfo, error)
+	// DescribeCluster merges the status of all reachable brokers.
+	DescribeCluster(ctx context.Context, c Caller) (ClusterInfo, error)
+	// Generations returns the latest generations that contained a token, oldest first. A nil token
+	// selects the whole ring.
+	Generations(ctx context.Context, c Caller, at *token.Token) ([]topology.Generation, error)
+}
+
+// TopicInfo is a topic and its settings after defaults are applied.
+type TopicInfo struct {
+	topology.Topic
+	EffectiveConfig topology.TopicConfig `json:"effectiveConfig"`
+	Logs            []PartitionInfo      `json:"logs,omitempty"`
+}
+
+// PartitionInfo describes a log that stores the offsets [Start, End). Readers see those below
+// HighWatermark.
+type PartitionInfo struct {
+	Partition     topology.Partition    `json:"partition"`
+	Token         int64                 `json:"token,string"`
+	Leader        *topology.Ordinal     `json:"leader"`     // nil if unknown
+	Generation    *topology.Version     `json:"generation"` // leader epoch; nil if Leader is
+	Start         topology.Offset       `json:"start"`
+	End           topology.Offset       `json:"end"`
+	HighWatermark topology.Offset       `json:"highWatermark"`
+	Bytes         int64                 `json:"bytes"`
+	Segments      int                   `json:"segments"`
+	Oldest        time.Time             `json:"oldest,omitzero"` // append times
+	Newest        time.Time             `json:"newest,omitzero"`
+	Damaged       []topology.OffsetSpan `json:"damaged,omitempty"`
+}
+
+// ClusterInfo is one broker's view of the cluster.
+type ClusterInfo struct {
+	ClusterID     uuid.UUID               `json:"clusterId"`
+	Size          int                     `json:"size"`
+	Epoch         int64                   `json:"epoch"`
+	Brokers       []topology.BrokerStatus `json:"brokers"`         // by ordinal
+	Waits         string                  `json:"waits,omitempty"` // the brokers that genesis waits for (O11)
+	Ranges        []topology.RangeStatus  `json:"ranges"`          // by start token
+	Generations   []topology.Generation   `json:"generations"`     // the latest, oldest first
+	Storage       StorageInfo             `json:"storage"`
+	FeatureLevels topology.FeatureLevels  `json:"featureLevels,omitzero"`
+}
+
+// StorageInfo describes the disk of the responding broker. Sizes are in bytes.
+type StorageInfo struct {
+	Dir     string `json:"dir"`
+	Bytes   int64  `json:"bytes"` // in segments
+	Total   int64  `json:"total"` // of the file system
+	Free    int64  `json:"free"`
+	Reserve int64  `json:"reserve"` // free space that producers may not use
+	Full    bool   `json:"full"`    // writes are rejected
+	Flush   string `json:"flush"`
+}

@@ -1,0 +1,121 @@
+// Package adminhttp serves topics, consumer groups, cluster state, health and metrics over HTTP.
+package adminhttp
+
+import (
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/httpd"
+)
+
+// API serves the administration routes. Its fields must not change after Register.
+type API struct {
+	Metadata core.Metadata
+	Topics   core.TopicAdmin
+	Groups   core.GroupAdmin
+	Cluster  core.ClusterAdmin
+
+	Members  discovery.Discoverer
+	Forward  Forwarder
+	OpenAPI  []byte              // the YAML document; not served if nil
+	Gatherer prometheus.Gatherer // /metrics is empty if nil
+	Pprof    bool                // serve profiles on the metrics port
+	Logger   zerolog.Logger
+}
+
+// Register adds the routes of the client port.
+func (a *API) Register(r *httpd.Router) {
+	r.HandleFunc("GET /v1/topics", handle(a.listTopics))
+	r.HandleFunc("POST /v1/topics", handle(a.createTopic))
+	r.HandleFunc("GET /v1/topics/{topic}", handle(a.describeTopic))
+	r.HandleFunc("PUT /v1/topics/{topic}", handle(a.ensureTopic))
+	r.HandleFunc("PATCH /v1/topics/{topic}", handle(a.patchTopic))
+	r.HandleFunc("DELETE /v1/topics/{topic}", handle(a.deleteTopic))
+
+	r.HandleFunc("GET /v1/groups", handle(a.listGroups))
+	r.HandleFunc("GET /v1/groups/{group}", handle(a.describeGroup))
+	r.HandleFunc("POST /v1/groups/{group}/seek", handle(a.seekGroup))
+	r.HandleFunc("DELETE /v1/groups/{group}", handle(a.deleteGroup))
+	r.HandleFunc("GET /v1/groups/{group}/config", handle(a.groupSettings))
+	r.HandleFunc("PATCH /v1/groups/{group}/config", handle(a.patchGroup))
+	r.HandleFunc("POST /v1/groups/{group}/redeliver", handle(a.redeliver))
+
+	r.HandleFunc("GET /v1/cluster", handle(a.cluster))
+	r.HandleFunc("GET /v1/generations", handle(a.generations))
+	r.HandleFunc("GET /v1/brokers/{ordinal}", a.at(a.survey))
+	r.HandleFunc("GET /v1/brokers/{ordinal}/logs", a.at(a.holdings))
+	r.HandleFunc("GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum", a.at(a.sum))
+	r.HandleFunc("POST /v1/cluster/recover", handle(a.recover))
+	r.HandleFunc("POST /v1/cluster/upgrade", handle(a.upgrade))
+	if a.OpenAPI != nil {
+		r.HandleFunc("GET /v1/openapi.yaml", a.openAPI)
+	}
+	a.registerHealth(r)
+}
+
+// RegisterMetrics adds the routes of the metrics port.
+func (a *API) RegisterMetrics(r *httpd.Router) {
+	r.Handle("GET /metrics", a.metricsHandler())
+	a.registerHealth(r)
+	if a.Pprof {
+		registerPprof(r)
+	}
+}
+
+func (a *API) registerHealth(r *httpd.Router) {
+	r.HandleFunc("GET /healthz/live", a.live)
+	r.HandleFunc("GET /healthz/ready", a.ready)
+}
+
+func (a *API) openAPI(w http.ResponseWriter, _ *http.Request) {
+	httpd.WriteText(w, http.StatusOK, "application/yaml", string(a.OpenAPI))
+}
+
+// handle writes the error of h as a problem document (RFC 9457).
+func handle(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := h(w, r); err != nil {
+			httpd.RefuseError(w, err)
+		}
+	}
+}
+
+// maxBody is enough for any request of this API.
+const maxBody = 64 << 10
+
+// readJSON reads the body of r, one JSON object, into v. Errors are those of httpd.DecodeJSON and httpd.ReadBody.
+func readJSON(w http.ResponseWriter, r *http.Request, v any) error {
+	body, release, err := httpd.ReadBody(w, r, maxBody)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return httpd.DecodeJSON(body, v)
+}
+
+// respond writes v with status 200, unless err is set.
+func respond(w http.ResponseWriter, v any, err error) error {
+	if err == nil {
+		httpd.WriteJSON(w, http.StatusOK, v)
+	}
+	return err
+}
+
+// noContent writes status 204, unless err is set.
+func noContent(w http.ResponseWriter, err error) error {
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+// orEmpty makes a nil slice encode as [] instead of null.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

@@ -1,0 +1,67 @@
+package adminhttp
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func (a *API) cluster(w http.ResponseWriter, r *http.Request) error {
+	info, err := a.Metadata.DescribeCluster(r.Context(), httpd.CallerOf(r))
+	return respond(w, info, err)
+}
+
+func (a *API) upgrade(w http.ResponseWriter, r *http.Request) error {
+	levels, err := a.Cluster.Upgrade(r.Context(), httpd.CallerOf(r))
+	return respond(w, levels, err)
+}
+
+func (a *API) recover(w http.ResponseWriter, r *http.Request) error {
+	var body struct {
+		Lost   []topology.Replica `json:"lost"`
+		Margin topology.Offset    `json:"margin"`
+	}
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	if len(body.Lost) == 0 {
+		return fmt.Errorf(`%w body: no disk is named; expected {"lost":[{"ordinal":1,"disk":"ID"}]}, as listed under "replicas" by GET /v1/cluster`, topology.ErrInvalid)
+	}
+	done, err := a.Cluster.Recover(r.Context(), httpd.CallerOf(r), body.Lost, body.Margin)
+	return respond(w, map[string]any{"ranges": orEmpty(done.Ranges), "gone": orEmpty(done.Gone)}, err)
+}
+
+func (a *API) generations(w http.ResponseWriter, r *http.Request) error {
+	at, err := tokenOf(r.URL.Query())
+	if err != nil {
+		return err
+	}
+	list, err := a.Metadata.Generations(r.Context(), httpd.CallerOf(r), at)
+	return respond(w, list, err)
+}
+
+// tokenOf reads ?token= or ?key=; neither means the whole ring.
+func tokenOf(q url.Values) (*token.Token, error) {
+	text, key := q.Get("token"), q.Get("key")
+	switch {
+	case text != "" && key != "":
+		return nil, fmt.Errorf("%w query: give either token or key, not both", topology.ErrInvalid)
+	case key != "":
+		if err := topology.CheckName("key", key); err != nil {
+			return nil, err
+		}
+		return new(token.OfString(key)), nil
+	case text != "":
+		n, err := strconv.ParseInt(text, 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("%w token: %q; must be a 64-bit integer", topology.ErrInvalid, text)
+		}
+		return new(token.Token(n)), nil
+	}
+	return nil, nil
+}

@@ -1,0 +1,68 @@
+package adminhttp
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+func (a *API) listGroups(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Groups.ListGroups(r.Context(), httpd.CallerOf(r))
+	return respond(w, map[string]any{"groups": orEmpty(list)}, err)
+}
+
+func (a *API) describeGroup(w http.ResponseWriter, r *http.Request) error {
+	g, err := a.Groups.DescribeGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
+	g.Members, g.Partitions = orEmpty(g.Members), orEmpty(g.Partitions)
+	return respond(w, g, err)
+}
+
+func (a *API) seekGroup(w http.ResponseWriter, r *http.Request) error {
+	for param := range r.URL.Query() { // ignoring it would execute the seek
+		if _, err := units.ParseEnum(param, "dryRun"); err == nil {
+			return fmt.Errorf(`%w query parameter %q: set "dryRun": true in the body`, topology.ErrInvalid, param)
+		}
+	}
+	var body topology.SeekRequest
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	changes, err := a.Groups.SeekGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body)
+	if err != nil {
+		return err
+	}
+	for _, warning := range body.Warnings(changes) {
+		httpd.Warn(w, warning)
+	}
+	return respond(w, map[string]any{"positions": orEmpty(changes)}, nil)
+}
+
+func (a *API) deleteGroup(w http.ResponseWriter, r *http.Request) error {
+	return noContent(w, a.Groups.DeleteGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group")))
+}
+
+func (a *API) groupSettings(w http.ResponseWriter, r *http.Request) error {
+	settings, err := a.Groups.GroupSettings(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
+	return respond(w, settings, err)
+}
+
+func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
+	body, release, err := httpd.ReadBody(w, r, maxBody)
+	if err != nil {
+		return err
+	}
+	defer release()
+	settings, err := a.Groups.UpdateGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body)
+	return respond(w, settings, err)
+}
+
+func (a *API) redeliver(w http.ResponseWriter, r *http.Request) error {
+	body := topology.RedeliverRequest{Partition: -1, Offset: -1} // both are required
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	return noContent(w, a.Groups.Redeliver(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body))
+}

@@ -1,0 +1,99 @@
+package adminhttp
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func (a *API) listTopics(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Metadata.ListTopics(r.Context(), httpd.CallerOf(r))
+	return respond(w, map[string]any{"topics": list}, err)
+}
+
+// newTopic is the body of a creation.
+type newTopic struct {
+	Name       string           `json:"name"`
+	Partitions *json.RawMessage `json:"partitions"`
+	Config     topicSettings    `json:"config"`
+}
+
+func (a *API) createTopic(w http.ResponseWriter, r *http.Request) error {
+	var body newTopic
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	partitions := 0
+	if body.Partitions != nil {
+		n, err := wholeNumber(strings.Trim(string(*body.Partitions), `"`))
+		if err != nil {
+			return fmt.Errorf("%w body: partitions: %w", topology.ErrInvalid, err)
+		}
+		partitions = int(n)
+		if err := topology.CheckPartitions(partitions); err != nil {
+			return err
+		}
+	}
+	var config topology.TopicConfig
+	if err := body.Config.decode(&config); err != nil {
+		return err
+	}
+	t, created, err := a.Topics.CreateTopic(r.Context(), httpd.CallerOf(r), body.Name, partitions, config)
+	if err != nil {
+		return err
+	}
+	status := http.StatusOK
+	if created {
+		status = http.StatusCreated
+		w.Header().Set("Location", "/v1/topics/"+url.PathEscape(t.Name))
+	}
+	httpd.WriteJSON(w, status, t)
+	return nil
+}
+
+func (a *API) describeTopic(w http.ResponseWriter, r *http.Request) error {
+	info, err := a.Metadata.DescribeTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
+	return respond(w, info, err)
+}
+
+// ensureTopic serves producers that need the partition count before their first write.
+func (a *API) ensureTopic(w http.ResponseWriter, r *http.Request) error {
+	body, release, err := httpd.ReadBody(w, r, maxBody)
+	if err != nil {
+		return err
+	}
+	release()
+	if len(body) > 0 { // settings would be ignored
+		return fmt.Errorf("%w body: expected none, got %d bytes; POST /v1/topics creates a topic with settings", topology.ErrInvalid, len(body))
+	}
+	t, err := a.Metadata.EnsureTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
+	return respond(w, t, err)
+}
+
+func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
+	var body struct {
+		Config topicSettings `json:"config"`
+	}
+	err := readJSON(w, r, &body)
+	if err == nil && body.Config == nil {
+		err = fmt.Errorf(`%w body: missing field "config"; the name and partitions of a topic cannot be changed`, topology.ErrInvalid)
+	}
+	if err != nil {
+		return err
+	}
+	var patch topology.TopicPatch
+	if err := body.Config.decode(&patch); err != nil {
+		return err
+	}
+	t, err := a.Topics.UpdateTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), patch)
+	return respond(w, t, err)
+}
+
+func (a *API) deleteTopic(w http.ResponseWriter, r *http.Request) error {
+	return noContent(w, a.Topics.DeleteTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic")))
+}
