@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -25,7 +24,6 @@ type StreamConfig struct {
 	Most       int           // at one time; default 1,000
 	Partitions int           // of one without a group; default 256
 	Heartbeat  time.Duration // between signs of life of one with nothing to tell; default 15s
-	Origins    []string      // of web pages that may read streams; "*" is all
 }
 
 func (c *StreamConfig) fill() {
@@ -105,7 +103,6 @@ func (s *Service) handleStream(w http.ResponseWriter, r *http.Request) {
 	if fromPeer(r.Context()) {
 		err = s.servePart(w, r)
 	} else {
-		s.allowOrigin(w, r)
 		err = s.serveStream(w, r)
 	}
 	switch {
@@ -114,24 +111,6 @@ func (s *Service) handleStream(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, r, err)
 	default:
 		rejectReader(w, err)
-	}
-}
-
-// allowOrigin lets a page of another origin read the answer, where the settings do.
-func (s *Service) allowOrigin(w http.ResponseWriter, r *http.Request) {
-	if len(s.cfg.Streams.Origins) == 0 {
-		return
-	}
-	h := w.Header()
-	origin := r.Header.Get("Origin")
-	switch {
-	case slices.Contains(s.cfg.Streams.Origins, "*"):
-		h.Set("Access-Control-Allow-Origin", "*")
-	case origin != "" && slices.Contains(s.cfg.Streams.Origins, origin):
-		h.Set("Access-Control-Allow-Origin", origin)
-		h.Add("Vary", "Origin")
-	default:
-		h.Add("Vary", "Origin")
 	}
 }
 

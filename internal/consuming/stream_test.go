@@ -413,20 +413,3 @@ func TestStreamToOneThatDoesNotRead(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 }
-
-func TestStreamOrigins(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Streams.Origins = []string{"https://shop.example"} })
-	for origin, want := range map[string]string{"https://shop.example": "https://shop.example", "https://other.example": "", "": ""} {
-		req, err := http.NewRequest("GET", "/v1/topic/none/stream", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if origin != "" {
-			req.Header.Set("Origin", origin)
-		}
-		rep := w.send(req)
-		if got := rep.header.Get("Access-Control-Allow-Origin"); got != want || rep.header.Get("Vary") != "Origin" {
-			t.Errorf("origin %q is told %q, Vary %q", origin, got, rep.header.Get("Vary"))
-		}
-	}
-}

@@ -102,7 +102,7 @@ func (n *node) makeServices() error {
 		AnswerMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
 		HoldTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval, Compression: n.cfg.PollCompression,
 		Streams: consuming.StreamConfig{
-			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat, Origins: n.cfg.StreamOrigins,
+			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
 		},
 		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n.producer, n.catalogue},
 		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel,

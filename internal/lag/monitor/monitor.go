@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -131,7 +132,8 @@ func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error
 		Metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: 4}),
 	})
 	var err error
-	m.server, err = httpd.New(httpd.Config{Name: "monitor", Addr: m.settings.Listen, Handler: api.Handler(), Wrap: wrap, Logger: m.log, Registerer: registry})
+	handler := httpd.Origins(strings.Fields(m.settings.AllowOrigin)).Protect(api.Handler())
+	m.server, err = httpd.New(httpd.Config{Name: "monitor", Addr: m.settings.Listen, Handler: handler, Wrap: wrap, Logger: m.log, Registerer: registry})
 	return err
 }
 
