@@ -1,0 +1,74 @@
+package upgrade
+
+import (
+	"archive/zip"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/test/harness"
+)
+
+var writeFlag = flag.Int("write-fixture", 0, "write the fixture of this format version with the broker under test")
+
+// Every format version has a fixture, which opens at its own feature level and can be upgraded.
+func TestFixtures(t *testing.T) {
+	for version := 1; version <= int(topology.LatestLevel); version++ {
+		t.Run(fmt.Sprint("format", version), func(t *testing.T) {
+			path := fmt.Sprintf("testdata/format%d.zip", version)
+			if version == *writeFlag {
+				writeFixture(t, path, version)
+				return
+			}
+			archive, err := zip.OpenReader(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer archive.Close()
+			dir := t.TempDir()
+			if err := os.CopyFS(dir, archive); err != nil {
+				t.Fatal(err)
+			}
+			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+			wantLevel(t, b, version)
+			checkDataset(t, b)
+			if version >= 2 {
+				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
+			}
+			b.Must(t, 200, "POST", port, "/v1/cluster/upgrade", "")
+			b.Kill()
+			wantLevel(t, harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv}), int(topology.LatestLevel))
+		})
+	}
+}
+
+func writeFixture(t *testing.T, path string, version int) {
+	b := harness.Start(t, harness.Options{Env: datasetEnv})
+	writeDataset(t, b)
+	if version >= 2 {
+		b.Must(t, 200, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
+	}
+	if _, err := b.Stop(time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := zip.NewWriter(f)
+	if err := errors.Join(w.AddFS(os.DirFS(b.Dir)), w.Close(), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestNewClustersStartAtTheLatestLevel(t *testing.T) {
+	for _, size := range []int{1, 4} {
+		for _, b := range harness.StartCluster(t, harness.ClusterOptions{Size: size}).Live() {
+			wantLevel(t, b, int(topology.LatestLevel))
+		}
+	}
+}
