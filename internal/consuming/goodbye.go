@@ -18,8 +18,9 @@ type goodbye struct {
 
 // tomb is a goodbye that is remembered, so that no broker that did not hear of it brings the member back.
 type tomb struct {
-	at    int64
-	until time.Time
+	at     int64
+	until  time.Time
+	failed bool
 }
 
 // takeLeaves lets those go that another broker knows to be gone.
@@ -42,7 +43,7 @@ func (s *Service) goneOf(list []memberInfo) []goodbye {
 	gone := []goodbye{}
 	for _, m := range list {
 		if t, ok := s.tombs[m.ID]; ok && t.at >= m.Registered {
-			gone = append(gone, goodbye{ID: m.ID, At: t.at})
+			gone = append(gone, goodbye{ID: m.ID, At: t.at, Failed: t.failed})
 		}
 	}
 	return gone
@@ -85,7 +86,7 @@ func (s *Service) buried(g goodbye) {
 	if old, ok := s.tombs[g.ID]; !ok && len(s.tombs) >= s.cfg.MaxConsumers || ok && old.at >= g.At {
 		return
 	}
-	s.tombs[g.ID] = tomb{at: g.At, until: s.cfg.Now().Add(2 * s.cfg.IdleTimeout)}
+	s.tombs[g.ID] = tomb{at: g.At, failed: g.Failed, until: s.cfg.Now().Add(2 * s.cfg.IdleTimeout)}
 }
 
 // forgetTombs forgets goodbyes that no broker can bring a member back from any more.

@@ -142,3 +142,30 @@ func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {
 		})
 	}
 }
+
+func TestStreamDisconnectCountsAsCrash(t *testing.T) {
+	for broker := range 2 { // the leader, and a broker that proxies
+		for _, away := range []time.Duration{time.Second, 10 * time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				yard := &graveyard{}
+				r := newRing(t, withGraveyard(yard), func(c *Config) { c.RejoinGrace = 5 * time.Second })
+				defer r.run()()
+				w := r.brokers[broker]
+				w.produce(r.topics.create("t", 1), 0, "0", "1")
+				w.configureGroup("g", `{"maxDeliveries":1,"countTimeouts":true}`)
+				for _, want := range [][]string{{"0@0=0", "0@1=1"}, {"0@0=0"}, {"0@1=1"}} {
+					time.Sleep(away)
+					stream, disconnect := w.pipeStream(explicitStream, "")
+					stream.want(want...)
+					if extra := stream.arrived(); len(extra) > 0 {
+						t.Errorf("broker %d, away %v: unexpected events %v", broker, away, extra)
+					}
+					disconnect()
+				}
+				if yard.count() != 1 {
+					t.Errorf("broker %d, away %v: %d dead letters", broker, away, yard.count())
+				}
+			})
+		}
+	}
+}

@@ -75,7 +75,7 @@ func TestDeadLettersAndGroupExpirySurviveKill(t *testing.T) {
 	if records, _ := poll("crashes", ""); records[0].Offset != 1 {
 		t.Fatalf("got offset %d after the second crash, want 1", records[0].Offset)
 	}
-	admin(200, "PATCH", "/v1/topics/jobs", `{"retentionMs":1000}`)
+	admin(200, "PATCH", "/v1/topics/jobs", `{"config":{"retentionMs":1000}}`)
 	eventually("retention empties the source topic", func() bool { return b.Topic(t, "jobs").Logs[0].Start == 3 })
 	admin(200, "GET", "/v1/groups/abandoned", "") // nothing expires while a broker is down
 
