@@ -329,6 +329,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "409": { $ref: "#/components/responses/NotRegistered" }
         "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
@@ -492,6 +493,7 @@ paths:
         - $ref: "#/components/parameters/MaxRecords"
         - $ref: "#/components/parameters/MaxBytes"
         - $ref: "#/components/parameters/Wait"
+        - $ref: "#/components/parameters/ExpectedTopicID"
       responses:
         "200":
           description: Records; none at the end of the partition.
@@ -500,6 +502,7 @@ paths:
               description: Where to go on.
               schema: { type: integer, format: int64 }
             Skein-Damaged: { $ref: "#/components/headers/Damaged" }
+            Skein-Topic-Id: { $ref: "#/components/headers/TopicID" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
           content:
             application/json:
@@ -510,6 +513,10 @@ paths:
                 type: string
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "409":
+          description: The topic does not have the id in `topicId` (reason `topic-changed`).
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "416":
           description: The offset is outside the partition.
           content:
@@ -522,6 +529,7 @@ paths:
                     properties:
                       start: { $ref: "#/components/schemas/Offset" }
                       highWatermark: { $ref: "#/components/schemas/Offset" }
+        "429": { $ref: "#/components/responses/Busy" }
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
@@ -534,6 +542,7 @@ paths:
       description: >-
         An answer that goes on until the client goes or the broker stops. Each event is one record. Without a group its id says where all partitions
         of the stream stand; with a group the client is a member of it while the stream is open.
+        A browser EventSource receives a transient error or an unknown topic as status 200 with one `unavailable` event, so that it reconnects.
       parameters:
         - $ref: "#/components/parameters/Topic"
         - name: from
@@ -559,6 +568,16 @@ paths:
           in: query
           description: With a group, id of the member; made up when it is missing.
           schema: { type: string }
+        - name: ackMode
+          in: query
+          description: >-
+            With `explicit`, only a commit whose `ack` is an event id commits, and Last-Event-ID is ignored.
+            Requires `consumerId`.
+          schema: { $ref: "#/components/schemas/AckMode" }
+        - name: maxUnacked
+          in: query
+          description: With `ackMode=explicit`, the most unacknowledged events per source broker. Values above 10000 are lowered.
+          schema: { type: integer, minimum: 1, default: 1000 }
         - name: heartbeat
           in: query
           description: A comment comes when there was nothing for so long, 1s to 10m.
@@ -571,10 +590,15 @@ paths:
           in: header
           description: Go on behind the event with this id.
           schema: { type: string }
+        - $ref: "#/components/parameters/ExpectedTopicID"
       responses:
         "200":
           description: The stream.
           headers:
+            Skein-Ack-Mode:
+              description: Present in explicit mode.
+              schema: { $ref: "#/components/schemas/AckMode" }
+            Skein-Topic-Id: { $ref: "#/components/headers/TopicID" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
           content:
             text/event-stream:
@@ -586,6 +610,10 @@ paths:
           content:
             application/problem+json:
               schema: { $ref: "#/components/schemas/Problem" }
+        "409":
+          description: The topic does not have the id in `topicId` (reason `topic-changed`), or the cluster's feature level is too low for `ackMode=explicit`.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "416":
           description: The offset is outside the partition.
           content:
@@ -1471,8 +1499,16 @@ components:
     Ack:
       name: ack
       in: query
-      description: The Skein-Poll-Id of the answer to commit, or none.
+      description: >-
+        The Skein-Poll-Id of the response to commit, or none. A commit also accepts an event id of an explicit-mode
+        stream, which covers that event and all earlier ones; in a nack it covers only that event.
       schema: { type: string, minLength: 1, maxLength: 64 }
+
+    ExpectedTopicID:
+      name: topicId
+      in: query
+      description: The Skein-Topic-Id of an earlier response. Detects a re-created topic or a different cluster.
+      schema: { type: string, format: uuid }
 
     Ahead:
       name: ahead
@@ -1561,6 +1597,9 @@ components:
         What became of the answer before: it was committed now (committed), in part, since some partitions are
         another's by now (partial), earlier (repeated), or it is not the open answer of this consumer (unknown).
       schema: { type: string, enum: [committed, partial, repeated, unknown] }
+    TopicID:
+      description: The id of the topic, which changes when the topic is re-created.
+      schema: { type: string, format: uuid }
     Damaged:
       description: >-
         Records that were skipped because the disk does not hold them any more, `topic/partition:from-to`, `to`
