@@ -94,6 +94,7 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"unsplit array", "", single, "[{}]", `null="[{}]"@42;`, "split=array"},
 		{"split none", "split=none", single, "\ufeff1\n2", `null="\ufeff1\n2"@42;`, ""},
 		{"pretty-printed", "", single, "{\n}\n", `null="{\n}\n"@42;`, ""},
+		{"CR line ends", "", lines, "1\r2\r", "", "not CR"},
 		{"curl -d", "", "Content-Type: " + typeForm, "{}{}", `null="{}{}"@42;`, "--data-binary"},
 		{"curl -d with NDJSON", "", lines, "{}{}", "", "--data-binary"},
 

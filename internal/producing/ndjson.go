@@ -60,6 +60,8 @@ func (l *recordList) addLines(b []byte, like recordbatch.Record, limit int, requ
 // lineHint names the usual reason why body is not NDJSON, or returns "".
 func lineHint(body []byte, err error) string {
 	switch line, _ := nextLine(body); {
+	case bytes.IndexByte(line, '\r') >= 0:
+		return " (lines must end with LF or CRLF, not CR)"
 	case errors.Is(err, recordjson.ErrSeveralValues) && bytes.IndexByte(body, '\n') < 0:
 		return hintDataBinary
 	case string(line) == "[":
