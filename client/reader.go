@@ -61,7 +61,7 @@ func (f ReadFrom) MaxBytes(n int) ReadFrom {
 // until ctx ends and then yields the context's error; with ToEnd it stops at the current end. It
 // retries unreachable brokers, follows leader changes, and logs and skips records that are lost or
 // expired. A permanent error is yielded and ends the iteration: ErrUnknownTopic if the topic is
-// deleted, which also matches ErrTopicChanged if a new topic has taken its name.
+// deleted, even if a new topic has taken its name.
 //
 // For what records share see Consumer.Records.
 func (c *Client) Read(ctx context.Context, topic string, partition int32, from ReadFrom) iter.Seq2[*Record, error] {

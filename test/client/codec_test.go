@@ -80,6 +80,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n, _ := strconv.Atoi(port)
 	switch {
 	case r.URL.Path == "/v1/brokers":
+		w.Header().Set("Skein-Cluster-Id", "a")
 		_ = json.NewEncoder(w).Encode(map[string]any{"names": []string{host}, "ordinals": []int{0}, "clientPort": n, "self": 0})
 		return
 	case strings.HasPrefix(r.URL.Path, "/v1/topics/"):

@@ -119,7 +119,7 @@ func TestOutOfRangeTellsTheBounds(t *testing.T) {
 
 func TestAnAnswerThatIsNoJSON(t *testing.T) {
 	client := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) })
-	if _, err := client.Discover(t.Context()); err == nil || !strings.Contains(err.Error(), "is it a Skein broker") {
+	if _, err := client.Discover(t.Context()); err == nil || !strings.Contains(err.Error(), "is a Skein broker") {
 		t.Errorf("%v", err)
 	}
 }
@@ -133,7 +133,7 @@ func TestConnErrors(t *testing.T) {
 	}
 	_, err = client.Discover(t.Context())
 	var conn *ConnError
-	if !errors.As(err, &conn) || conn.Sent || !strings.Contains(err.Error(), "no broker answers at 127.0.0.1:") {
+	if !errors.As(err, &conn) || conn.Sent || !strings.Contains(err.Error(), "cannot connect to a broker at 127.0.0.1:") {
 		t.Errorf("nobody listens: %v", err)
 	}
 	broken := serve(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
@@ -142,7 +142,7 @@ func TestConnErrors(t *testing.T) {
 	}
 	slow := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	slow.timeout = 50 * time.Millisecond
-	if _, err = slow.Discover(t.Context()); !errors.As(err, &conn) || !conn.Sent || !strings.Contains(err.Error(), "no answer within 50ms") {
+	if _, err = slow.Discover(t.Context()); !errors.As(err, &conn) || !conn.Sent || !strings.Contains(err.Error(), "no response within 50ms") {
 		t.Errorf("no answer: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
