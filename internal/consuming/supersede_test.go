@@ -44,6 +44,9 @@ func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
 						if rep := third.do(t.Context(), "POST", "/v1/consumer/"+accept+"?consumerId=c", "", ""); rep.status >= 300 {
 							t.Errorf("%d %s", rep.status, rep.body)
 						}
+						if accept == "commit" {
+							third.poll("c") // must not fall back to the response before the committed one
+						}
 						r.expectOffset(topic, 0, 0)
 						if accept != "poll" { // a poll may defer its commit: see ownPolls
 							r.expectOffset(topic, 1, 1)
