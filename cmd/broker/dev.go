@@ -210,7 +210,7 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 	return g.Wait()
 }
 
-// greet prints where the brokers are and what to try.
+// greet prints the brokers' addresses and example requests.
 func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 	host := hosts[0]
 	base := fmt.Sprintf("http://%s:%d", host, cfg.ClientPort)
@@ -229,9 +229,10 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 Try:
 
   curl -d '{"productId":123,"units":-5}' '%s/v1/topic/product-stock/messages?partitionKey=123'
-  curl -X PUT '%s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&onNewGroup=startFromEarliest'
-  curl -X POST -H 'Accept: application/json' '%s/v1/consumer/poll?consumerId=1'
+  curl -X PUT '%s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&from=earliest&ackMode=explicit'
+  curl -i -X POST -H 'Accept: application/vnd.skein.records+json' '%s/v1/consumer/poll?consumerId=1&wait=5s'
 
-Ctrl-C ends it.
+To acknowledge the record, add &ack=ID to the next poll, with the ID from Skein-Poll-Id.
+Press Ctrl-C to stop.
 `, where, dir, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort, base, base, base)
 }

@@ -1,5 +1,15 @@
-// Package docs runs the commands that README.md and the pages under docs/ tell readers to type. A fenced block of sh
-// that follows a line `<!-- tested -->` is run by bash, the blocks of one page in order against three fresh brokers, in a
-// folder that holds the broker as ./broker: once by the addresses of the brokers, once through the port 9250 of one of them, and
-// once through a proxy that gives each connection to the next broker. With `<!-- tested: TEXT -->` what the block prints must contain TEXT.
+// Package docs tests the examples, links and quoted messages in README.md and docs/.
+//
+// A comment on the line before a fenced block selects how the block is tested:
+//
+//	<!-- tested -->          run the shell commands or Go program
+//	<!-- tested: TEXT -->    also require TEXT in the output
+//	<!-- compiled -->        compile the Go fragment (client.md)
+//	<!-- consumer: CODE -->  crash the consumer at CODE, then restart it (consuming.md)
+//
+// A page's tested blocks run in order against three fresh brokers, in a directory that contains
+// ./broker and with $U set to the API's base URL. Each page runs three times: against broker 0,
+// through port 9250 of another broker, and through a round-robin proxy.
+//
+// The Python and JavaScript consumers are skipped if python3 or node is not installed.
 package docs

@@ -63,7 +63,7 @@ func run(t *testing.T, dir, host, commands string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+strings.ReplaceAll(commands, "127.0.0.1", host))
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "SKEIN_BROKER="+host+":9250")
+	cmd.Env = append(os.Environ(), "SKEIN_BROKER="+host+":9250", "U=http://"+host+":9250/v1")
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -118,10 +118,10 @@ func TestCommandsOfThePages(t *testing.T) {
 // onePort are the ports of HTTP whose paths 9250 has too, as they stand in the pages.
 var onePort = regexp.MustCompile(`:925[12]\b`)
 
-// runPage runs the blocks of a page against three fresh brokers.
-func runPage(t *testing.T, name string, blocks []block, e entrance) {
+// startDev runs "broker dev" and waits until its three brokers are ready.
+func startDev(t *testing.T) (*harness.Broker, []string) {
 	hosts := harness.FreeHosts(t, 3)
-	harness.Start(t, harness.Options{Args: []string{"dev"}, Host: hosts[0], Env: map[string]string{"SKEIN_BIND": hosts[0]}})
+	broker := harness.Start(t, harness.Options{Args: []string{"dev"}, Host: hosts[0], Env: map[string]string{"SKEIN_BIND": hosts[0]}})
 	for _, host := range hosts {
 		harness.Eventually(t, 20*time.Second, host+" is ready", func() bool {
 			r, err := http.Get("http://" + host + ":9250/healthz/ready")
@@ -132,6 +132,12 @@ func runPage(t *testing.T, name string, blocks []block, e entrance) {
 			return r.StatusCode == http.StatusOK
 		})
 	}
+	return broker, hosts
+}
+
+// runPage runs the blocks of a page against three fresh brokers.
+func runPage(t *testing.T, name string, blocks []block, e entrance) {
+	_, hosts := startDev(t)
 	at := e.open(t, hosts)
 	dir := folderWithBroker(t)
 	for _, block := range blocks {
@@ -184,7 +190,7 @@ func TestCurlLinesOfDev(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%s\n%v\n%s", curl, err, out)
 	}
-	if !strings.Contains(out, `"values":[{"productId":123,"units":-5}]`) {
+	if !strings.Contains(out, `"value":{"productId":123,"units":-5}`) {
 		t.Errorf("%s\nprint\n%s", curl, out)
 	}
 	// A terminal that is closed ends it as Ctrl-C does, unless nohup runs the tests.
@@ -198,33 +204,5 @@ func TestCurlLinesOfDev(t *testing.T) {
 	<-b.Done()
 	if n := strings.Count(b.Log(), "broker has stopped"); n != 3 {
 		t.Errorf("%d brokers have stopped, want 3:\n%s", n, b.Log())
-	}
-}
-
-// TestLinksBetweenPages: each relative link of a page leads to a file that is there.
-func TestLinksBetweenPages(t *testing.T) {
-	root := harness.Root()
-	var pages []string
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/adr/*.md"} {
-		more, err := filepath.Glob(filepath.Join(root, pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
-		pages = append(pages, more...)
-	}
-	link := regexp.MustCompile(`\]\(([^)#\s]+)(#[^)\s]*)?\)`)
-	for _, path := range pages {
-		page, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range link.FindAllStringSubmatch(string(page), -1) {
-			if strings.Contains(m[1], "://") {
-				continue
-			}
-			if _, err := os.Stat(filepath.Join(filepath.Dir(path), m[1])); err != nil {
-				t.Errorf("%s links to %s: %v", filepath.Base(path), m[1], err)
-			}
-		}
 	}
 }

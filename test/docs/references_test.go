@@ -1,0 +1,99 @@
+package docs
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+var (
+	fencedBlock  = regexp.MustCompile("(?ms)^```.*?^```$")
+	link         = regexp.MustCompile(`\]\(([^)#\s]*)(?:#([^)\s]*))?\)`)
+	heading      = regexp.MustCompile(`(?m)^#+ (.*)`)
+	punctuation  = regexp.MustCompile(`[^\pL\pN _-]`)
+	messageTable = regexp.MustCompile(`(?m)^\| Message \|.*\n(?:\|.*\n)+`)
+	firstCell    = regexp.MustCompile("(?m)^\\| `([^`]+)`")
+)
+
+// TestLinksBetweenPages checks that each relative link leads to an existing file and heading.
+func TestLinksBetweenPages(t *testing.T) {
+	pages, err := filepath.Glob(filepath.Join(harness.Root(), "*.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, page := range append(pages, filesUnder(t, "docs", ".md")...) {
+		for _, m := range link.FindAllStringSubmatch(prose(t, page), -1) {
+			if strings.Contains(m[1], "://") {
+				continue
+			}
+			target, anchor := page, m[2]
+			if m[1] != "" {
+				target = filepath.Join(filepath.Dir(page), m[1])
+			}
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s: %v", filepath.Base(page), err)
+			} else if anchor != "" && !hasAnchor(prose(t, target), anchor) {
+				t.Errorf("%s: %s has no heading #%s", filepath.Base(page), filepath.Base(target), anchor)
+			}
+		}
+	}
+}
+
+// TestQuotedMessages checks that the messages in the troubleshooting tables exist in the source.
+func TestQuotedMessages(t *testing.T) {
+	var source strings.Builder
+	for _, path := range filesUnder(t, "internal", ".go") {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		for line := range strings.Lines(readFile(t, path)) {
+			if _, literal, ok := strings.Cut(line, `"`); ok {
+				source.WriteString(literal)
+			}
+		}
+	}
+	tables := messageTable.FindAllString(readFile(t, harness.Root(), "docs", "troubleshooting.md"), -1)
+	quotes := firstCell.FindAllStringSubmatch(strings.Join(tables, ""), -1)
+	if len(quotes) == 0 {
+		t.Fatal("found no quoted messages")
+	}
+	for _, m := range quotes {
+		if !strings.Contains(source.String(), m[1]) {
+			t.Errorf("docs/troubleshooting.md quotes %q, which is not in the source", m[1])
+		}
+	}
+}
+
+// prose returns a page without its code blocks.
+func prose(t *testing.T, path string) string {
+	return fencedBlock.ReplaceAllString(readFile(t, path), "")
+}
+
+// hasAnchor reports whether GitHub derives anchor from one of the page's headings.
+func hasAnchor(page, anchor string) bool {
+	for _, m := range heading.FindAllStringSubmatch(strings.ToLower(page), -1) {
+		if strings.ReplaceAll(punctuation.ReplaceAllString(m[1], ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
+}
+
+func filesUnder(t *testing.T, dir, ext string) (paths []string) {
+	t.Helper()
+	err := filepath.WalkDir(filepath.Join(harness.Root(), dir), func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(path) == ext {
+			paths = append(paths, path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
+}
