@@ -309,7 +309,7 @@ paths:
                 items: { $ref: "#/components/schemas/RecordsChunk" }
             application/vnd.skein.recordbatch; framing=items:
               schema:
-                description: Chunks as they are stored, docs/formats.md, "Items of a poll".
+                description: Chunks as they are stored, docs/internals/formats.md, "Items of a poll".
                 type: string
             application/vnd.polar.consumermessage:
               schema:
@@ -509,7 +509,7 @@ paths:
               schema: { $ref: "#/components/schemas/ReadPage" }
             application/vnd.skein.recordbatch:
               schema:
-                description: With this media type in `Accept`. Chunks as they are stored, back to back (docs/formats.md).
+                description: With this media type in `Accept`. Chunks as they are stored, back to back (docs/internals/formats.md).
                 type: string
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }

@@ -12,9 +12,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestThePage holds docs/interbroker.md against the code: each path, reason, code and JSON field that brokers use is on it.
+// TestThePage holds docs/internals/interbroker.md against the code: each path, reason, code and JSON field that brokers use is on it.
 func TestThePage(t *testing.T) {
-	b, err := os.ReadFile("../../docs/interbroker.md")
+	b, err := os.ReadFile("../../docs/internals/interbroker.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -161,12 +161,12 @@ func TestTheClientIsLight(t *testing.T) {
 	}
 }
 
-// TestTestOnlyModulesStayOutOfTheBroker: what docs/dependencies.md lists for tests is not linked in.
+// TestTestOnlyModulesStayOutOfTheBroker: what docs/internals/dependencies.md lists for tests is not linked in.
 func TestTestOnlyModulesStayOutOfTheBroker(t *testing.T) {
 	inBroker, inTests := documentedModules(t)
 	for _, p := range list(t, "-deps", "./cmd/broker") {
 		if p.Module != nil && slices.Contains(inTests, p.Module.Path) && !slices.Contains(inBroker, p.Module.Path) {
-			t.Errorf("the broker links %s of %s, which docs/dependencies.md lists for tests only", p.ImportPath, p.Module.Path)
+			t.Errorf("the broker links %s of %s, which docs/internals/dependencies.md lists for tests only", p.ImportPath, p.Module.Path)
 		}
 	}
 }
@@ -191,26 +191,26 @@ func TestEachDirectDependencyIsDocumented(t *testing.T) {
 	}
 	for m := range direct {
 		if !slices.Contains(documented, m) {
-			t.Errorf("%s is a direct dependency without a line in docs/dependencies.md", m)
+			t.Errorf("%s is a direct dependency without a line in docs/internals/dependencies.md", m)
 		}
 	}
 	for _, m := range documented {
 		if !direct[m] {
-			t.Errorf("docs/dependencies.md has a line for %s, which nothing imports", m)
+			t.Errorf("docs/internals/dependencies.md has a line for %s, which nothing imports", m)
 		}
 	}
 }
 
-// documentedModules reads the two tables of docs/dependencies.md.
+// documentedModules reads the two tables of docs/internals/dependencies.md.
 func documentedModules(t *testing.T) (inBroker, inTests []string) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "dependencies.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "internals", "dependencies.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	broker, tests, ok := strings.Cut(string(page), "## In tests and tools only")
 	if !ok {
-		t.Fatal("docs/dependencies.md has no section for tests")
+		t.Fatal("docs/internals/dependencies.md has no section for tests")
 	}
 	rows := func(part string) (modules []string) {
 		for line := range strings.Lines(part) {

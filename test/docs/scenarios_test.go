@@ -11,10 +11,10 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// TestScenariosAreTested compares docs/protocol-scenarios.md with the tests: each scenario has a line in section D, and each
+// TestScenariosAreTested compares docs/internals/protocol-scenarios.md with the tests: each scenario has a line in section D, and each
 // test that sections D and E name is there, in the package that stands before it.
 func TestScenariosAreTested(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "protocol-scenarios.md"))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "internals", "protocol-scenarios.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,16 +28,16 @@ type fault struct {
 // named is what the page says: that a test of a package fails when a rule is broken.
 type named struct{ rule, pkg, test string }
 
-// page reads docs/design.md: the rules that it fixes, and the tests that it names for them.
+// page reads docs/internals/design.md: the rules that it fixes, and the tests that it names for them.
 func page(t *testing.T) (rules []string, tests []named) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "design.md"))
+	text, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "internals", "design.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	before, table, ok := strings.Cut(string(text), "## 10. Tests of the rules")
 	if !ok {
-		t.Fatal("docs/design.md has no section with the tests of the rules")
+		t.Fatal("docs/internals/design.md has no section with the tests of the rules")
 	}
 	for _, m := range regexp.MustCompile(`\*\*([A-Z]\d+)\b`).FindAllStringSubmatch(before, -1) {
 		rules = append(rules, m[1])
@@ -55,7 +55,7 @@ func page(t *testing.T) (rules []string, tests []named) {
 	return rules, tests
 }
 
-// TestEachRuleNamesItsTests: each rule of docs/design.md has a test in its last section, which cites the rule and is known to fail
+// TestEachRuleNamesItsTests: each rule of docs/internals/design.md has a test in its last section, which cites the rule and is known to fail
 // when that is broken.
 func TestEachRuleNamesItsTests(t *testing.T) {
 	rules, tests := page(t)

@@ -2,8 +2,8 @@
 # Verifies generations.pml and joins.pml with spin: every size exhaustively without a violation, then every mutation with one, and
 # every witness reached. Needs spin and gcc. Prints the states explored.
 #
-#   bash docs/spec/check.sh          what CI runs, about a minute on two cores
-#   bash docs/spec/check.sh deep     larger sizes, minutes and up to 8 GiB of memory each
+#   bash docs/internals/spec/check.sh          what CI runs, about a minute on two cores
+#   bash docs/internals/spec/check.sh deep     larger sizes, minutes and up to 8 GiB of memory each
 set -euo pipefail
 models="$(cd "$(dirname "$0")" && pwd)"
 work="$(mktemp -d)"
@@ -58,7 +58,7 @@ holds O2 -DB0=3 -DA0=1
 holds O2 -DGENS=2 -DB0=2 -DB1=1 -DA0=1 -DA1=0
 holds O2 -DGENS=2 -DB0=1 -DB1=1 -DA0=1 -DA1=1 -DLOSSES=1
 '
-# One rule off each, with the claim that breaks; docs/protocol-scenarios.md tells the stories.
+# One rule off each, with the claim that breaks; docs/internals/protocol-scenarios.md tells the stories.
 mutations='
 none_acked_above_end O0 -DNEW_DISK_VOTES -DB0=1 -DA0=1 -DLOSSES=1
 one_decision         O0 -DNEW_DISK_VOTES -DB0=2 -DA0=0 -DLOSSES=1

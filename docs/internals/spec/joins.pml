@@ -1,6 +1,6 @@
 /*
  * Two neighbouring generations, A and B, of the same three replicas, closed apart or by one joint decision: rules O1 to O3 as far as
- * ballots go, and O10, of docs/design.md. docs/spec/README.md tells what this shows and what it leaves out.
+ * ballots go, and O10, of docs/internals/design.md. docs/internals/spec/README.md tells what this shows and what it leaves out.
  *
  * -DK1, -DK2, -DK3: what ballots 1 to 3 begin with: 1 A alone, 2 B alone, 3 a joint decision; 0 no such ballot.
  *

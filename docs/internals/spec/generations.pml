@@ -1,5 +1,5 @@
 /*
- * Generations of one range and one log (docs/design.md, O1 to O5, O12, O15, P1, P2, P4, P5): how a generation is
+ * Generations of one range and one log (docs/internals/design.md, O1 to O5, O12, O15, P1, P2, P4, P5): how a generation is
  * closed exactly once while its leader appends, its replicas crash and one loses its disk.
  *
  * Three replicas. Generation 0 is led by replica 0; what closes it makes generation 1, which may be closed too. In a
