@@ -199,7 +199,7 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 			return node.Run(ctx, node.Config{
 				Settings: own, Version: buildInfo().Version, Logger: log,
 				StopBarrier: func() { done(); busy.Wait() },
-				Opened: func() {
+				Opened: func(node.Endpoints) {
 					if int(opened.Add(1)) == len(hosts) {
 						greet(out, cfg, hosts, dir)
 					}

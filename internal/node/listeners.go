@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -20,19 +21,82 @@ import (
 
 // listeners are the client-facing servers of a broker.
 type listeners struct {
+	routes []string // see Endpoints.Routes
+
 	client, producer, consumer, metrics *httpd.Server
 	binary                              *producing.BinaryServer
 	fast                                *producing.FastPath // serves plain produce requests ahead of client and producer
 }
 
-func (n *node) openListeners() error {
+// openListeners binds the ports before it registers the routes, because responses report port
+// numbers, and the kernel chooses those that are configured as 0.
+func (n *node) openListeners() (err error) {
+	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
+	n.listeners.fast, err = producing.NewFastPath(producing.FastConfig{
+		Producer: n.producer, ClusterID: n.owner.ClusterID,
+		DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
+	})
+	if err != nil {
+		return err
+	}
+	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins}
+	if policy.Parameters, err = api.QueryParameters(); err != nil {
+		return err
+	}
+	type lateHandler struct{ http.Handler }
+	handlers := map[*httpd.Router]*lateHandler{client: {}, produce: {}, consume: {}, metrics: {}}
+	for _, l := range []struct {
+		server *(*httpd.Server)
+		name   string
+		port   *int
+		router *httpd.Router
+		wrap   func(net.Listener) net.Listener
+		room   *httpd.Room
+	}{
+		{&n.listeners.client, "client", &n.cfg.ClientPort, client, n.listeners.fast.Wrap, n.files.clients},
+		{&n.listeners.producer, "produce", &n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
+		{&n.listeners.consumer, "consume", &n.cfg.ConsumerPort, consume, nil, n.files.clients},
+		{&n.listeners.metrics, "metrics", &n.cfg.MetricsPort, metrics, nil, n.files.metrics},
+	} {
+		s, err := httpd.New(httpd.Config{
+			Name: l.name, Addr: n.cfg.Addr(*l.port), Wrap: l.wrap,
+			Handler:        httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
+			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
+			// A connection-scoped consumer must keep its connection until its session expires.
+			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
+			Logger:      n.log, Registerer: n.registry,
+		})
+		if err != nil {
+			return err
+		}
+		*l.server = s
+		if err := s.Listen(); err != nil {
+			return err
+		}
+		*l.port = portOf(s.Addr())
+	}
+	if err := n.openBinary(); err != nil {
+		return err
+	}
+	n.cfg.ProducerBinaryPort = portOf(n.listeners.binary.Addr())
+	if err := n.registerRoutes(client, produce, consume, metrics); err != nil {
+		return err
+	}
+	for router, h := range handlers {
+		h.Handler = router.Public(policy)
+	}
+	return nil
+}
+
+func portOf(boundAddr string) int { return int(netip.MustParseAddrPort(boundAddr).Port()) }
+
+func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) error {
 	n.rollout = &rolloutGate{n: n}
 	service, err := n.makeAdmin()
 	if err != nil {
 		return err
 	}
 	n.rollout.localStatus = service.Status
-	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
 	for _, r := range []*httpd.Router{client, produce} {
 		n.producer.Register(r)
 	}
@@ -65,48 +129,8 @@ func (n *node) openListeners() error {
 		n.consumers.Touch(r.Context())
 		status.ServeHTTP(w, r)
 	})
-
-	n.listeners.fast, err = producing.NewFastPath(producing.FastConfig{
-		Producer: n.producer, ClusterID: n.owner.ClusterID,
-		DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
-	})
-	if err != nil {
-		return err
-	}
-	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins}
-	if policy.Parameters, err = api.QueryParameters(); err != nil {
-		return err
-	}
-	for _, l := range []struct {
-		server *(*httpd.Server)
-		name   string
-		port   int
-		router *httpd.Router
-		wrap   func(net.Listener) net.Listener
-		room   *httpd.Room
-	}{
-		{&n.listeners.client, "client", n.cfg.ClientPort, client, n.listeners.fast.Wrap, n.files.clients},
-		{&n.listeners.producer, "produce", n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
-		{&n.listeners.consumer, "consume", n.cfg.ConsumerPort, consume, nil, n.files.clients},
-		{&n.listeners.metrics, "metrics", n.cfg.MetricsPort, metrics, nil, n.files.metrics},
-	} {
-		s, err := httpd.New(httpd.Config{
-			Name: l.name, Addr: n.cfg.Addr(l.port), Wrap: l.wrap,
-			Handler:        httpd.RequireCluster(n.owner.ClusterID, l.router.Public(policy)),
-			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
-			// A connection-scoped consumer must keep its connection until its session expires.
-			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
-			Logger:      n.log, Registerer: n.registry,
-		})
-		if err != nil {
-			return err
-		}
-		*l.server = s
-		if err := s.Listen(); err != nil {
-			return err
-		}
-	}
-	return n.openBinary()
+	n.listeners.routes = append(client.Routes(), metrics.Routes()...)
+	return nil
 }
 
 func (n *node) openBinary() error {

@@ -23,12 +23,19 @@ type Config struct {
 	Logger   zerolog.Logger
 
 	// Opened, if set, is called once all ports are bound.
-	Opened func()
+	Opened func(Endpoints)
 
 	// StopBarrier is set if all brokers of the cluster run in one process and stop together. Such a
 	// broker does not hand over leadership. It calls StopBarrier after its last write and keeps
 	// replicating until the call returns.
 	StopBarrier func()
+}
+
+// Endpoints describes the bound listeners of a broker.
+type Endpoints struct {
+	ClientAddr, MetricsAddr, BinaryAddr string // HOST:PORT
+
+	Routes []string // "METHOD /path" patterns of the client and metrics listeners
 }
 
 // Run runs a broker until ctx ends, the broker is decommissioned, or a component fails. With a
@@ -86,7 +93,8 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 		Stringer("disk", n.db.Identity().Disk).Stringer("run", n.run).
 		Int64("memoryLimit", memoryLimit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
 	if cfg.Opened != nil {
-		cfg.Opened()
+		l := &n.listeners
+		cfg.Opened(Endpoints{ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(), Routes: l.routes})
 	}
 	if err = n.serve(ctx); err == nil {
 		err = n.drainErr

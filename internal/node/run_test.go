@@ -60,5 +60,5 @@ func runStopped(t *testing.T, dir, hosts string) error {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	return Run(ctx, Config{Settings: cfg, Opened: stop})
+	return Run(ctx, Config{Settings: cfg, Opened: func(Endpoints) { stop() }})
 }
