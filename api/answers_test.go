@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,6 +18,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -27,7 +27,9 @@ import (
 type session struct {
 	stored string // names a record
 	t      *testing.T
-	b      *broker
+	b      *nodetest.Broker
+	url    string // requests go here; usually b.URL
+	http   *http.Client
 	doc    *openapi3.T
 	seen   map[string]bool // "METHOD /path status"
 }
@@ -48,9 +50,9 @@ func (s *session) do(e exchange) (*http.Response, string) {
 	if e.target == "" {
 		e.target = path
 	}
-	base := s.b.clientURL
+	base := s.url
 	if path == "/metrics" {
-		base = s.b.metricsURL
+		base = "http://" + s.b.MetricsAddr
 	}
 	req, err := http.NewRequest(method, base+e.target, strings.NewReader(e.body))
 	if err != nil {
@@ -59,7 +61,7 @@ func (s *session) do(e exchange) (*http.Response, string) {
 	for i := 0; i < len(e.header); i += 2 {
 		req.Header.Add(e.header[i], e.header[i+1])
 	}
-	resp, err := s.b.http.Do(req)
+	resp, err := s.http.Do(req)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -143,7 +145,10 @@ const (
 
 // What the handlers answer, success and refusal, fits the document.
 func TestAnswers(t *testing.T) {
-	s := &session{t: t, b: startBroker(t), doc: document(t), seen: map[string]bool{}}
+	b := nodetest.Start(t)
+	s := &session{t: t, b: b, url: b.URL, doc: document(t), seen: map[string]bool{}}
+	s.http = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: 20 * time.Second}
+	defer s.http.CloseIdleConnections()
 	t.Run("topics", func(t *testing.T) { s.t = t; s.topics() })
 	t.Run("produce", func(t *testing.T) { s.t = t; s.produce() })
 	t.Run("read", func(t *testing.T) { s.t = t; s.read() })
@@ -284,11 +289,11 @@ func (s *session) stream() {
 		s.do(e)
 	}
 	e := exchange{op: op, target: "/v1/topic/orders/stream?from=earliest&heartbeat=1s"}
-	req, err := http.NewRequest(http.MethodGet, s.b.clientURL+e.target, nil)
+	req, err := http.NewRequest(http.MethodGet, s.url+e.target, nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	resp, err := s.b.http.Do(req)
+	resp, err := s.http.Do(req)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -343,7 +348,7 @@ func (s *session) consume() {
 		s.do(e)
 	}
 	for range 20 { // until nothing is left
-		resp, _ := s.b.http.Post(s.b.clientURL+"/v1/consumer/poll"+me, "", nil)
+		resp, _ := s.http.Post(s.url+"/v1/consumer/poll"+me, "", nil)
 		if resp == nil {
 			break
 		}
@@ -386,7 +391,22 @@ func (s *session) groups() {
 	}
 }
 
+// lag uses its own broker, so that the monitor sees exactly one group and one topic.
 func (s *session) lag() {
+	b := nodetest.Start(s.t, "--lag-refresh=50ms")
+	s.url = b.URL
+	defer func() { s.url = s.b.URL }()
+	b.Create("t", 1)
+	for range 2 {
+		b.Do("POST /v1/topic/t/messages", "{}", nil)
+	}
+	b.Do("POST /v1/groups/judged/seek", `{"topic":"t","to":"offset","offset":1}`, nil)
+	nodetest.Await(s.t, "the monitor to see the group", func() bool {
+		var list struct{ Consumers []string }
+		b.Do("GET /v3/kafka/skein/consumer", "", &list)
+		return len(list.Consumers) > 0
+	})
+
 	const cluster, group = "/v3/kafka/{cluster}", "/v3/kafka/{cluster}/consumer/{consumer}"
 	for _, e := range []exchange{
 		{"GET /v1/groups/{group}/lag", "/v1/groups/judged/lag", nil, "", 200, `"lag":1,`},
@@ -420,8 +440,11 @@ func (s *session) cluster() {
 	s.do(exchange{"GET /healthz/live", "", nil, "", 200, "ok"})
 	s.do(exchange{"GET /healthz/ready", "", nil, "", 200, "true"})
 	s.do(exchange{"GET /healthz/ready", "/healthz/ready?caughtUp=maybe", nil, "", 400, "caughtUp"})
-	s.do(exchange{"GET /status", "", nil, "", 200, "Client discovery server listening on 9250\n"})
-	s.b.unready, s.b.closed = errors.New("not yet"), true
+	s.do(exchange{"GET /status", "", nil, "", 200, "Client discovery server listening on " + strings.TrimPrefix(s.b.ClientAddr, "127.0.0.1:") + "\n"})
+
+	s.url = serveDegraded(s.t)
+	s.do(exchange{"POST /v1/cluster/recover", "", []string{"Content-Type", asJSON},
+		`{"lost":[{"ordinal":1,"disk":"11111111-1111-4111-8111-111111111111"}]}`, 200, `"gone":[{"start":"0","version":1}]`})
 	s.do(exchange{"GET /healthz/ready", "", nil, "", 503, "test: not yet"})
 	s.do(exchange{"GET /status", "", nil, "", 503, "unavailable"})
 }
@@ -444,7 +467,6 @@ func (s *session) upkeep() {
 		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "must be a UUID"},
 		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":2`},
 		{recover, "", json, `{"lost":[]}`, 400, "no disk is named"},
-		{recover, "", json, `{"lost":[{"ordinal":1,"disk":"11111111-1111-4111-8111-111111111111"}]}`, 200, `"gone":[{"start":"0","version":1}]`},
 	} {
 		s.do(e)
 	}

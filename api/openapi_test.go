@@ -10,6 +10,7 @@ import (
 
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/skeinmq/skein/api"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 func document(t *testing.T) *openapi3.T {
@@ -51,14 +52,14 @@ func operations(doc *openapi3.T) map[string]*openapi3.Operation {
 
 // Every path of the handlers is described, and every described path is theirs.
 func TestEveryRouteIsDescribed(t *testing.T) {
-	b := startBroker(t)
+	b := nodetest.Start(t)
 	described := operations(document(t))
 	silent := map[string]bool{ // refusals of what published clients may try
 		"GET /v1/topic/{topic}/messages": true,
 		"POST /v1/topic/messages":        true,
 	}
 	routes := map[string]bool{}
-	for _, r := range slices.Concat(b.client.Routes(), b.metrics.Routes()) {
+	for _, r := range b.Routes {
 		routes[r] = true
 		if described[r] == nil && !silent[r] {
 			t.Errorf("%s is served, but not described", r)

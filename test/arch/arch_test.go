@@ -29,7 +29,7 @@ var layers = [][]string{
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/cli/clitest", "internal/data/memfs"}
+var twins = []string{"internal/cli/clitest", "internal/data/memfs", "internal/node/nodetest"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

@@ -1,0 +1,118 @@
+// Package nodetest runs real single-node brokers inside a test process. Each broker has its own
+// data directory and ephemeral loopback ports, so tests may run in parallel.
+package nodetest
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/node"
+	"github.com/spf13/pflag"
+)
+
+// timeout bounds every wait, so that a hung broker fails its test.
+const timeout = 30 * time.Second
+
+// Broker is a running broker. Its methods fail the test that started it on any error, so call them
+// from that test's goroutine.
+type Broker struct {
+	node.Endpoints
+	URL string // of the client listener
+
+	t       testing.TB
+	cancel  context.CancelFunc
+	stopped chan struct{}
+}
+
+// Start runs a broker until the test ends, and returns once it is ready. The flags are those of
+// "broker serve". The environment is ignored, and writes are acknowledged before fsync.
+func Start(t testing.TB, flags ...string) *Broker {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	b := &Broker{t: t, cancel: cancel, stopped: make(chan struct{})}
+
+	set := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	conf.RegisterFlags(set)
+	b.must(set.Parse(append([]string{
+		"--brokers=127.0.0.1", "--ordinal=0", "--data-dir=" + t.TempDir(),
+		"--flush=interval", "--reserve-bytes=1MiB",
+		"--client-port=0", "--producer-port=0", "--consumer-port=0", "--metrics-port=0",
+		"--producer-binary-port=0", "--gossip-port=0", "--gossip-data-port=0",
+	}, flags...)))
+	settings, err := conf.Load(set, func(string) (string, bool) { return "", false })
+	b.must(err)
+
+	opened := make(chan node.Endpoints, 1)
+	go func() {
+		defer close(b.stopped)
+		err := node.Run(ctx, node.Config{
+			Settings: settings, Version: "test",
+			Logger: zerolog.New(t.Output()).Level(zerolog.WarnLevel),
+			Opened: func(e node.Endpoints) { opened <- e },
+		})
+		if err != nil {
+			t.Errorf("run broker: %v", err)
+		}
+	}()
+	t.Cleanup(b.Stop)
+	select {
+	case b.Endpoints = <-opened:
+	case <-b.stopped:
+		t.FailNow()
+	}
+	b.URL = "http://" + b.ClientAddr
+	b.Do("GET /healthz/ready", "", nil) // a single node accepts connections once it is the leader
+	return b
+}
+
+// Stop shuts the broker down and waits for it. Any goroutine may call it, any number of times.
+func (b *Broker) Stop() {
+	b.cancel()
+	<-b.stopped
+}
+
+// Do sends a request such as "GET /v1/topics", which must succeed, with an optional JSON body. It
+// decodes the response into out unless out is nil.
+func (b *Broker) Do(request, body string, out any) {
+	b.t.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequest(method, b.URL+path, strings.NewReader(body))
+	b.must(err)
+	req.Close = true
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := (&http.Client{Timeout: timeout}).Do(req)
+	b.must(err)
+	defer resp.Body.Close()
+	response, err := io.ReadAll(resp.Body)
+	b.must(err)
+	if resp.StatusCode/100 != 2 {
+		b.t.Fatalf("%s: %s: %s", request, resp.Status, response)
+	}
+	if out != nil {
+		b.must(json.Unmarshal(response, out))
+	}
+}
+
+func (b *Broker) must(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// Await polls until cond returns true, and fails the test if it never does.
+func Await(t testing.TB, description string, cond func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); !cond(); time.Sleep(2 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for %s", description)
+		}
+	}
+}
