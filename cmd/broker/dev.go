@@ -33,14 +33,14 @@ func devCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a cluster on loopback, ready to try",
-		Long: `Runs three brokers in one process, on 127.0.0.1, 127.0.0.2 and 127.0.0.3 with the
-default ports, and prints three commands to try. Any of them takes any request.
+		Short: "Run a local development cluster",
+		Long: `Run three brokers in one process, on 127.0.0.1, 127.0.0.2 and 127.0.0.3 with the
+default ports, and print example commands. Any broker accepts any request.
 
-The data goes to a temporary folder that is removed at the end, or is kept in --data.
-The log shows what is wrong only; --log-level info tells more.
+Data is stored in a temporary directory and deleted on exit, unless --data is set.
+Only warnings and errors are logged; use --log-level info for more.
 
-All settings of "broker serve" are taken too, from flags and the environment: see
+The flags and environment variables of "broker serve" also apply; see
 "broker serve --help".`,
 		Example: `  broker dev
   broker dev --brokers 1
@@ -54,11 +54,11 @@ All settings of "broker serve" are taken too, from flags and the environment: se
 		}
 		f.Hidden = !slices.Contains(devShows, f.Name)
 	})
-	cmd.Flags().StringVar(&dir, "data", "", "folder for the data, kept when the brokers end (default: a temporary one)")
-	cmd.Flags().IntVar(&brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on 127.0.0.1 and the addresses after it", maxDevBrokers))
+	cmd.Flags().StringVar(&dir, "data", "", "data directory, kept on exit (default: a temporary directory)")
+	cmd.Flags().IntVar(&brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on consecutive addresses from 127.0.0.1", maxDevBrokers))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if brokers < 1 || brokers > maxDevBrokers {
-			return cli.Usage(cmd, fmt.Errorf("--brokers %d; allowed are 1 to %d", brokers, maxDevBrokers))
+			return cli.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
 		}
 		return dev(cmd, dir, brokers)
 	}
@@ -121,7 +121,7 @@ func dev(cmd *cobra.Command, dir string, brokers int) error {
 	}
 	err = runDev(cmd.Context(), out, cfg, hosts, dir)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w\nIs another one running? Two stand side by side with addresses of their own: 'broker dev --bind 127.0.0.11'", err)
+		return fmt.Errorf("%w\nIs another one running? Give a second cluster its own addresses: 'broker dev --bind 127.0.0.11'", err)
 	}
 	return err
 }
@@ -143,9 +143,9 @@ func devBrokers(out io.Writer, dir string, wanted int, asked bool) (int, error) 
 	case has == 0 || has == wanted:
 		return wanted, nil
 	case asked && has > 1:
-		return 0, fmt.Errorf("%s holds a cluster of %d brokers, which does not become one of %d here; leave --brokers out", dir, has, wanted)
+		return 0, fmt.Errorf("%s holds a cluster of %d brokers, which broker dev cannot resize to %d; omit --brokers", dir, has, wanted)
 	case has == 1:
-		fmt.Fprintf(out, "%s holds a cluster of one broker: it stays one here.\n\n", dir)
+		fmt.Fprintf(out, "%s holds a cluster of one broker; starting only that broker.\n\n", dir)
 	}
 	return has, nil
 }
@@ -168,7 +168,7 @@ func devHosts(bind string, n int) ([]string, error) {
 	}
 	addr, err := netip.ParseAddr(bind)
 	if err != nil || !addr.Is4() || !addr.IsLoopback() {
-		return nil, fmt.Errorf("--bind %s: several brokers need addresses of their own; allowed are those of 127.0.0.0/8, of which the next %d are taken too", bind, n-1)
+		return nil, fmt.Errorf("invalid --bind %s: each broker needs its own address; this address and the next %d must be in 127.0.0.0/8", bind, n-1)
 	}
 	hosts := make([]string, n)
 	for i := range hosts {

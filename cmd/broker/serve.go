@@ -14,11 +14,11 @@ import (
 func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Run a broker with all settings from flags or the environment",
-		Long: `Runs one broker until it gets SIGTERM or SIGINT, then drains and ends with status 0.
+		Short: "Run a broker configured by flags or environment variables",
+		Long: `Run one broker. On SIGTERM or SIGINT it drains requests and exits with status 0.
 
-Each setting is a flag or an environment variable; the flag wins. The variable of
---data-dir is SKEIN_DATA_DIR, and so on. docs/configuration.md lists them all.`,
+Every setting has a flag and an environment variable, such as --data-dir and
+SKEIN_DATA_DIR. The flag takes precedence. See docs/configuration.md for all settings.`,
 		Example: `  SKEIN_DATA_DIR=/var/lib/skein broker serve
   SKEIN_ORDINAL=0 SKEIN_BROKERS=10.0.0.1,10.0.0.2,10.0.0.3 SKEIN_DATA_DIR=/var/lib/skein broker serve`,
 		Args: cobra.NoArgs,
@@ -31,7 +31,7 @@ Each setting is a flag or an environment variable; the flag wins. The variable o
 		}
 		log := newLogger(cfg, os.Stderr)
 		for _, name := range conf.UnknownVariables(os.Environ(), "SKEIN_BROKER") {
-			log.Warn().Str("variable", name).Msg("this environment variable is no setting; is it misspelt?")
+			log.Warn().Str("variable", name).Msg("ignoring an unknown environment variable; check its spelling")
 		}
 		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log})
 	}

@@ -106,33 +106,33 @@ func TestRefusals(t *testing.T) {
 		want string
 	}{
 		"choice":           {map[string]string{"SKEIN_FLUSH": "sometimes"}, `invalid setting flush = "sometimes" (SKEIN_FLUSH); allowed: always or interval`},
-		"duration":         {map[string]string{"SKEIN_FLUSH_INTERVAL": "50"}, `flush-interval = "50" (SKEIN_FLUSH_INTERVAL); allowed: 1ms to 1h; written as 500us, 50ms, 24h or 7d`},
+		"duration":         {map[string]string{"SKEIN_FLUSH_INTERVAL": "50"}, `flush-interval = "50" (SKEIN_FLUSH_INTERVAL); allowed: 1ms to 1h; for example 500us, 50ms, 24h or 7d`},
 		"duration bound":   {map[string]string{"SKEIN_FLUSH_INTERVAL": "2h"}, `allowed: 1ms to 1h`},
 		"duration below":   {map[string]string{"SKEIN_FLUSH_INTERVAL": "-5ms"}, `allowed: 1ms to 1h`},
-		"size":             {map[string]string{"SKEIN_SEGMENT_BYTES": "64XB"}, `allowed: 64KiB to 1TiB; written as 64MiB, 1GiB or 1048576`},
+		"size":             {map[string]string{"SKEIN_SEGMENT_BYTES": "64XB"}, `allowed: 64KiB to 1TiB; for example 64MiB, 1GiB or 1048576`},
 		"size bound":       {map[string]string{"SKEIN_SEGMENT_BYTES": "1KiB"}, `allowed: 64KiB to 1TiB`},
 		"size minus one":   {map[string]string{"SKEIN_SEGMENT_BYTES": "-1"}, `allowed: 64KiB to 1TiB`},
-		"retention":        {map[string]string{"SKEIN_RETENTION_BYTES": "-2"}, `allowed: from 1; -1 for no bound; written as 64MiB, 1GiB or 1048576`},
-		"age":              {map[string]string{"SKEIN_RETENTION_AGE": "soon"}, `; -1 for no bound; written as 500us`},
+		"retention":        {map[string]string{"SKEIN_RETENTION_BYTES": "-2"}, `allowed: from 1; -1 for unlimited; for example 64MiB, 1GiB or 1048576`},
+		"age":              {map[string]string{"SKEIN_RETENTION_AGE": "soon"}, `; -1 for unlimited; for example 500us`},
 		"switch":           {map[string]string{"SKEIN_PPROF": "maybe"}, `allowed: true or false`},
 		"number":           {map[string]string{"SKEIN_MAX_CONNECTIONS": "1e3"}, `allowed: 1 to 1000000`},
-		"port":             {map[string]string{"SKEIN_CLIENT_PORT": "70000"}, `client-port = "70000" (SKEIN_CLIENT_PORT); allowed: 1 to 65535, or 0 for a free one`},
-		"one port twice":   {map[string]string{"SKEIN_CONSUMER_PORT": "9251"}, `consumer-port = "9251" (SKEIN_CONSUMER_PORT); producer-port has that port too`},
+		"port":             {map[string]string{"SKEIN_CLIENT_PORT": "70000"}, `client-port = "70000" (SKEIN_CLIENT_PORT); allowed: 1 to 65535, or 0 for any free port`},
+		"one port twice":   {map[string]string{"SKEIN_CONSUMER_PORT": "9251"}, `consumer-port = "9251" (SKEIN_CONSUMER_PORT); producer-port uses the same port`},
 		"partitions":       {map[string]string{"SKEIN_DEFAULT_PARTITIONS": "10"}, `allowed: 1, or 3·2^k up to 12288`},
-		"record > request": {map[string]string{"SKEIN_MAX_RECORD_BYTES": "17MiB"}, `it is above max-request-bytes, which is 16MiB`},
-		"budget < request": {map[string]string{"SKEIN_MEMORY_BUDGET": "8MiB"}, `it is below max-request-bytes, which is 16MiB`},
-		"stop bounds":      {map[string]string{"SKEIN_LAG_STOP_LEAST": "11m"}, `it is above lag-stop-most, which is 10m0s`},
-		"bind":             {map[string]string{"SKEIN_BIND": "localhost"}, `bind = "localhost" (SKEIN_BIND); allowed: an address`},
+		"record > request": {map[string]string{"SKEIN_MAX_RECORD_BYTES": "17MiB"}, `must not exceed max-request-bytes, which is 16MiB`},
+		"budget < request": {map[string]string{"SKEIN_MEMORY_BUDGET": "8MiB"}, `must be at least max-request-bytes, which is 16MiB`},
+		"stop bounds":      {map[string]string{"SKEIN_LAG_STOP_LEAST": "11m"}, `must not exceed lag-stop-most, which is 10m0s`},
+		"bind":             {map[string]string{"SKEIN_BIND": "localhost"}, `bind = "localhost" (SKEIN_BIND); allowed: an IP address`},
 		"advertise":        {map[string]string{"SKEIN_ADVERTISE": "box:9250"}, `it has a port`},
-		"broker with port": {map[string]string{"SKEIN_BROKERS": "a:9250,b"}, `entry 0 has a port; ports are settings of their own`},
+		"broker with port": {map[string]string{"SKEIN_BROKERS": "a:9250,b"}, `entry 0 has a port; ports are separate settings`},
 		"no broker":        {map[string]string{"SKEIN_BROKERS": "a,,b"}, `entry 1 is neither a host name nor an address`},
 		"broker twice":     {map[string]string{"SKEIN_BROKERS": "a,b,a", "SKEIN_ORDINAL": "0"}, `a is both entry 0 and entry 2`},
-		"ordinal high":     {map[string]string{"SKEIN_BROKERS": three, "SKEIN_ORDINAL": "3"}, `ordinal = "3" (SKEIN_ORDINAL); brokers has 3; allowed: 0 to 2`},
-		"ordinal alone":    {map[string]string{"SKEIN_ORDINAL": "1"}, `ordinal = "1" (SKEIN_ORDINAL); brokers has 1; allowed: 0 to 0`},
+		"ordinal high":     {map[string]string{"SKEIN_BROKERS": three, "SKEIN_ORDINAL": "3"}, `ordinal = "3" (SKEIN_ORDINAL); the broker count is 3; allowed: 0 to 2`},
+		"ordinal alone":    {map[string]string{"SKEIN_ORDINAL": "1"}, `ordinal = "1" (SKEIN_ORDINAL); the broker count is 1; allowed: 0 to 0`},
 		"ordinal text":     {map[string]string{"SKEIN_ORDINAL": "skein-1"}, `ordinal = "skein-1" (SKEIN_ORDINAL); allowed: 0 to 12287`},
-		"two lists":        {map[string]string{"SKEIN_BROKERS": three, "SKEIN_BROKERS_FILE": "/brokers"}, `brokers-file = "/brokers" (SKEIN_BROKERS_FILE); brokers is set too`},
-		"file and set":     {map[string]string{"SKEIN_STATEFUL_SET": "skein", "SKEIN_BROKERS_FILE": "/brokers"}, `stateful-set = "skein" (SKEIN_STATEFUL_SET); brokers-file is set too`},
-		"list and set":     {map[string]string{"SKEIN_STATEFUL_SET": "skein", "SKEIN_BROKERS": three}, `stateful-set = "skein" (SKEIN_STATEFUL_SET); brokers is set too`},
+		"two lists":        {map[string]string{"SKEIN_BROKERS": three, "SKEIN_BROKERS_FILE": "/brokers"}, `brokers-file = "/brokers" (SKEIN_BROKERS_FILE); cannot be combined with brokers`},
+		"file and set":     {map[string]string{"SKEIN_STATEFUL_SET": "skein", "SKEIN_BROKERS_FILE": "/brokers"}, `stateful-set = "skein" (SKEIN_STATEFUL_SET); cannot be combined with brokers-file`},
+		"list and set":     {map[string]string{"SKEIN_STATEFUL_SET": "skein", "SKEIN_BROKERS": three}, `stateful-set = "skein" (SKEIN_STATEFUL_SET); cannot be combined with brokers`},
 		"ordinal of file":  {map[string]string{"SKEIN_BROKERS_FILE": "/brokers"}, `the host name "box" does not end in -N; allowed: 0 to 12287`},
 		"ordinal unknown":  {map[string]string{"SKEIN_BROKERS": three}, `the host name "box" does not end in -N; allowed: 0 to 2`},
 	} {
@@ -144,7 +144,7 @@ func TestRefusals(t *testing.T) {
 		})
 	}
 	_, err := load(nil, vars(map[string]string{"SKEIN_BROKERS": three}), host("skein-7.skein.default", 0))
-	if want := `ordinal = "7" (host name skein-7.skein.default); brokers has 3; allowed: 0 to 2`; !strings.Contains(fmt.Sprint(err), want) {
+	if want := `ordinal = "7" (host name skein-7.skein.default); the broker count is 3; allowed: 0 to 2`; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)

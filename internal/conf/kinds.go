@@ -49,7 +49,7 @@ func list(name, def, allowed, help string, at func(*Settings) *[]string) Setting
 
 // origins is a list of origins (RFC 6454) as browsers send them.
 func origins(name, help string, at func(*Settings) *[]string) Setting {
-	s := list(name, "", "origins as browsers send them, `https://shop.example:8443`, or `*` for all", help, at)
+	s := list(name, "", "web origins such as `https://shop.example:8443`, or `*` for all", help, at)
 	set := s.set
 	s.set = func(to *Settings, v string) error {
 		if err := set(to, v); err != nil {
@@ -80,13 +80,13 @@ func number[T ~int](name, def string, low, high T, help string, at func(*Setting
 
 func port(name, def, help string, at func(*Settings) *int) Setting {
 	row := number(name, def, 0, 65535, help, at)
-	row.Allowed = "1 to 65535, or 0 for a free one"
+	row.Allowed = "1 to 65535, or 0 for any free port"
 	return row
 }
 
 func partitions(name, def, help string, at func(*Settings) *int) Setting {
 	row := number(name, def, 0, token.MaxSize, help, at)
-	row.Allowed = fmt.Sprintf("1, or 3·2^k up to %d (3, 6, 12, 24, ...), or 0 for 4 for each broker of the smallest 3·2^k that is enough",
+	row.Allowed = fmt.Sprintf("1, or 3·2^k up to %d (3, 6, 12, 24, ...), or 0 for 4 times the broker count rounded up to 3·2^k",
 		token.MaxSize)
 	inRange := row.set
 	row.set = func(s *Settings, v string) error {
@@ -156,7 +156,7 @@ func choice(name, def string, words []string, help string, take func(*Settings, 
 
 // unbounded makes row also accept -1, "none" and their synonyms, which turn the limit off.
 func unbounded[T any](none T, row Setting, at func(*Settings) *T) Setting {
-	row.Allowed += "; -1 for no bound"
+	row.Allowed += "; -1 for unlimited"
 	bounded := row.set
 	row.set = func(s *Settings, v string) error {
 		if units.IsUnlimited(v) {

@@ -136,7 +136,7 @@ func (s *Settings) resolve(given map[string]value, sys system) error {
 
 func (s *Settings) resolveHosts(given map[string]value, sys system) error {
 	if len(s.Brokers) > token.MaxSize {
-		return refuse("brokers", given["brokers"], fmt.Sprintf("it has %d hosts; allowed: up to %d", len(s.Brokers), token.MaxSize))
+		return refuse("brokers", given["brokers"], fmt.Sprintf("%d hosts exceed the limit of %d", len(s.Brokers), token.MaxSize))
 	}
 	for i, host := range s.Brokers {
 		if err := checkHost(host); err != nil {
@@ -148,7 +148,7 @@ func (s *Settings) resolveHosts(given map[string]value, sys system) error {
 	}
 	if s.Bind != "" {
 		if _, err := netip.ParseAddr(s.Bind); err != nil {
-			return refuse("bind", given["bind"], "allowed: an address, as 127.0.0.1 or ::1")
+			return refuse("bind", given["bind"], "allowed: an IP address such as 127.0.0.1 or ::1")
 		}
 	}
 	if s.Advertise != "" {
@@ -163,9 +163,9 @@ func (s *Settings) resolveHosts(given map[string]value, sys system) error {
 		}
 		switch {
 		case len(s.Brokers) > 0:
-			return refuse(name, given[name], "brokers is set too; allowed: one of them")
+			return refuse(name, given[name], "cannot be combined with brokers")
 		case s.StatefulSet != "" && s.BrokersFile != "":
-			return refuse(name, given[name], "brokers-file is set too; allowed: one of them")
+			return refuse(name, given[name], "cannot be combined with brokers-file")
 		}
 		return nil
 	}
@@ -196,7 +196,7 @@ func checkHost(h string) error {
 		return nil
 	}
 	if _, _, err := net.SplitHostPort(h); err == nil {
-		return errors.New("has a port; ports are settings of their own, the same on every broker")
+		return errors.New("has a port; ports are separate settings and must be the same on every broker")
 	}
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 	if h == "" || len(h) > 253 || strings.Trim(h, allowed) != "" {
@@ -213,18 +213,18 @@ func (s *Settings) resolveOrdinal(given map[string]value, sys system) error {
 	if v.source == "" && most > 0 {
 		host, err := sys.hostname()
 		if err != nil {
-			return refuse("ordinal", v, "it is not set, and this host has no name: "+err.Error())
+			return refuse("ordinal", v, "not set, and the host name is unavailable: "+err.Error())
 		}
 		n, ok := trailingNumber(host)
 		if !ok {
-			return refuse("ordinal", v, fmt.Sprintf("it is not set, and the host name %q does not end in -N; allowed: 0 to %d",
+			return refuse("ordinal", v, fmt.Sprintf("not set, and the host name %q does not end in -N; allowed: 0 to %d",
 				host, most))
 		}
 		v = value{strconv.Itoa(n), "host name " + host}
 		s.Ordinal = topology.Ordinal(n)
 	}
 	if int(s.Ordinal) > most {
-		return refuse("ordinal", v, fmt.Sprintf("brokers has %d; allowed: 0 to %d", most+1, most))
+		return refuse("ordinal", v, fmt.Sprintf("the broker count is %d; allowed: 0 to %d", most+1, most))
 	}
 	return nil
 }
@@ -266,7 +266,7 @@ const (
 func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	if s.MaxRecordBytes > s.MaxRequestBytes {
 		return refuse("max-record-bytes", given["max-record-bytes"],
-			"it is above max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
+			"must not exceed max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
 	}
 	limit := sys.memoryLimit()
 	if limit <= 0 {
@@ -283,13 +283,13 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	}
 	if s.MemoryBudget < int64(s.MaxRequestBytes) {
 		return refuse("memory-budget", given["memory-budget"],
-			"it is below max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
+			"must be at least max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
 	}
 	if s.FailureTimeout < 2*s.HeartbeatInterval {
-		return refuse("failure-timeout", given["failure-timeout"], "it is below twice heartbeat-interval, which is "+s.HeartbeatInterval.String())
+		return refuse("failure-timeout", given["failure-timeout"], "must be at least twice heartbeat-interval, which is "+s.HeartbeatInterval.String())
 	}
 	if s.LagStopLeast > s.LagStopMost {
-		return refuse("lag-stop-least", given["lag-stop-least"], "it is above lag-stop-most, which is "+s.LagStopMost.String())
+		return refuse("lag-stop-least", given["lag-stop-least"], "must not exceed lag-stop-most, which is "+s.LagStopMost.String())
 	}
 	if s.DefaultPartitions == 0 && !s.ListChanges() {
 		s.DefaultPartitions = topology.DefaultPartitions(len(s.Hosts))
@@ -313,7 +313,7 @@ func (s *Settings) checkPorts(given map[string]value, _ system) error {
 		{"gossip-data-port", s.GossipDataPort},
 	} {
 		if other, ok := taken[p.port]; ok && p.port != 0 {
-			return refuse(p.name, given[p.name], other+" has that port too; allowed: a port of its own")
+			return refuse(p.name, given[p.name], other+" uses the same port; each listener needs its own")
 		}
 		taken[p.port] = p.name
 	}

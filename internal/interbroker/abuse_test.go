@@ -133,7 +133,7 @@ func TestRubbishIsCountedAndLoggedOnce(t *testing.T) {
 		}
 	}
 	eventually(t, "the count", func() bool { return refusals(t, a, reasonMalformed) == float64(count) })
-	if got := a.log.count("peer is refused"); got != 1 {
+	if got := a.log.count("peer rejected"); got != 1 {
 		t.Errorf("logged %d times:\n%s", got, a.log.b.String())
 	}
 }
@@ -150,7 +150,7 @@ func TestAProbeIsNoRefusal(t *testing.T) {
 		_ = nc.Close()
 	}
 	a.stop()
-	if got := a.log.count("peer is refused"); got != 0 {
+	if got := a.log.count("peer rejected"); got != 0 {
 		t.Errorf("%s", a.log.b.String())
 	}
 }
@@ -170,7 +170,7 @@ func TestStrangersDoNotFillTheLog(t *testing.T) {
 	if got := refusals(t, a, reasonCluster); got != 100 {
 		t.Errorf("%v refusals are counted", got)
 	}
-	if got := a.log.count("peer is refused"); got != 1 {
+	if got := a.log.count("peer rejected"); got != 1 {
 		t.Errorf("logged %d times", got)
 	}
 }
@@ -185,7 +185,7 @@ func TestOneHelloOfAConnection(t *testing.T) {
 	}
 	other := strangerHello()
 	other.Broker.Ordinal = 3
-	if status, answer := sayHello(t, c, other); status != http.StatusBadRequest || !strings.Contains(answer, "one hello") {
+	if status, answer := sayHello(t, c, other); status != http.StatusBadRequest || !strings.Contains(answer, "duplicate hello") {
 		t.Errorf("a second hello: %d %s", status, answer)
 	}
 	eventually(t, "the connection to be cut", func() bool { return !c.usable() })
@@ -302,7 +302,7 @@ func TestAFloodOfBrokenFrames(t *testing.T) {
 		}
 		return sum(t, a.reg, "skein_peer_broken_frames_total", "replication") >= 10
 	})
-	if got := a.log.count("what came is no frame"); got != 1 {
+	if got := a.log.count("malformed frame; closing"); got != 1 {
 		t.Errorf("logged %d times", got)
 	}
 	eventually(t, "the peer's own connection", func() bool { return h.open(b.run) == 2 && a.IsHostUp(1) })
@@ -330,7 +330,7 @@ func TestMalformedQuestions(t *testing.T) {
 			t.Errorf("%.30q: %v are counted", payload, got)
 		}
 	}
-	if got := a.log.count("streaming connection is cut"); got != 1 {
+	if got := a.log.count("closing the streaming connection"); got != 1 {
 		t.Errorf("logged %d times", got)
 	}
 }

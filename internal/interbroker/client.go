@@ -172,7 +172,7 @@ const timeoutHeader = "Skein-Timeout-Ms"
 // readBounded reads a body. What its length promises is taken for granted up to 64 KiB only.
 func readBounded(r io.Reader, length int64, limit int) ([]byte, error) {
 	if length > int64(limit) {
-		return nil, fmt.Errorf("body of %d bytes, at most %d are allowed: %w", length, limit, topology.ErrTooLarge)
+		return nil, fmt.Errorf("body of %d bytes exceeds the limit of %d: %w", length, limit, topology.ErrTooLarge)
 	}
 	b := make([]byte, 0, max(512, min(length+1, 64<<10)))
 	for {
@@ -180,7 +180,7 @@ func readBounded(r io.Reader, length int64, limit int) ([]byte, error) {
 		b = b[:len(b)+n]
 		switch {
 		case len(b) > limit:
-			return nil, fmt.Errorf("body above %d bytes: %w", limit, topology.ErrTooLarge)
+			return nil, fmt.Errorf("body exceeds %d bytes: %w", limit, topology.ErrTooLarge)
 		case errors.Is(err, io.EOF):
 			return b, nil
 		case err != nil:
@@ -206,7 +206,7 @@ func lost(ctx context.Context, to topology.Ordinal, what string, cause error) er
 		cause = ctx.Err()
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%s: broker %d did not answer: %w: %w", what, to, topology.ErrOutcomeUnknown, cause)
+		return fmt.Errorf("%s: broker %d did not respond: %w: %w", what, to, topology.ErrOutcomeUnknown, cause)
 	}
 	return fmt.Errorf("%s: broker %d: %w: %w (%w)", what, to, topology.ErrOutcomeUnknown, ErrPeerDown, cause)
 }
@@ -214,7 +214,7 @@ func lost(ctx context.Context, to topology.Ordinal, what string, cause error) er
 // post sends a call and returns the body of its answer. name is the label of metrics.
 func (g *gossiper) post(ctx context.Context, to topology.Ordinal, name, path string, body []byte, limit int) ([]byte, error) {
 	if len(body) > limit {
-		return nil, fmt.Errorf("%s: body of %d bytes, at most %d are allowed: %w", name, len(body), limit, topology.ErrTooLarge)
+		return nil, fmt.Errorf("%s: body of %d bytes exceeds the limit of %d: %w", name, len(body), limit, topology.ErrTooLarge)
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.opt.CallTimeout)
 	defer cancel()
@@ -235,7 +235,7 @@ func (g *gossiper) post(ctx context.Context, to topology.Ordinal, name, path str
 	switch {
 	case err != nil && errors.Is(err, topology.ErrTooLarge):
 		result = "refused"
-		err = fmt.Errorf("%s: answer of broker %d: %w: %w", name, to, topology.ErrOutcomeUnknown, err)
+		err = fmt.Errorf("%s: response from broker %d: %w: %w", name, to, topology.ErrOutcomeUnknown, err)
 	case err != nil:
 		result = "lost"
 		err = lost(ctx, to, name, err)

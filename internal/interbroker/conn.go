@@ -96,7 +96,7 @@ func (c *dataConn) read() error {
 		case err != nil:
 			return err
 		case kind == kindHello:
-			return fmt.Errorf("%w: a second hello", errFrame)
+			return fmt.Errorf("%w: duplicate hello", errFrame)
 		}
 		c.metrics.received(len(payload) + frameHeader)
 		c.handler.Frame(c, kind, payload)

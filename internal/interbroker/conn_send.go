@@ -48,10 +48,10 @@ func (c *dataConn) put(kind byte, bufs [][]byte, release func(), wake bool) erro
 
 func (c *dataConn) enqueue(f outFrame, wake bool) error {
 	if f.kind == kindHello {
-		panic("interbroker: frames of handlers have a kind above 0")
+		panic("interbroker: handler frame kinds must be greater than 0")
 	}
 	if f.size > c.maxSize {
-		return fmt.Errorf("frame of %d bytes, at most %d are allowed: %w", f.size, c.maxSize, topology.ErrTooLarge)
+		return fmt.Errorf("frame of %d bytes exceeds the limit of %d: %w", f.size, c.maxSize, topology.ErrTooLarge)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -91,7 +91,7 @@ func (g *gossiper) noteBroken(c *dataConn, err error) {
 	g.metrics.brokenFrame(c.purpose)
 	if g.firstOf(refusalKey{c.info.Ordinal, reasonFrame, !c.dialed}) {
 		g.log.Warn().Err(err).Int("peer", int(c.info.Ordinal)).Stringer("purpose", c.purpose).
-			Msg("data connection is cut: what came is no frame")
+			Msg("malformed frame; closing the data connection")
 	}
 }
 
@@ -122,7 +122,7 @@ func (g *gossiper) dialData(ctx context.Context, info topology.BrokerInfo, p Pur
 		if _, no := g.check(h, info.Ordinal); no != nil {
 			err = no
 		} else if !sameRun(h.Broker, info) {
-			err = errors.New("another run of the broker answers")
+			err = errors.New("a different incarnation of the broker responded")
 		}
 	}
 	if !stop() && err == nil {
@@ -145,7 +145,7 @@ func (g *gossiper) serveData(nc *accepted) {
 	in := newHelloReader(nc)
 	h, err := readHello(in)
 	if err == nil && h.Refused != "" {
-		err = fmt.Errorf("%w: the hello of who dials is a refusal", errMessage)
+		err = fmt.Errorf("%w: the dialer's hello is a rejection", errMessage)
 	}
 	peer, no := topology.Ordinal(-1), (*refusal)(nil)
 	p := purposeOf(h.Purpose)
@@ -158,7 +158,7 @@ func (g *gossiper) serveData(nc *accepted) {
 		}
 		return // who dialed went away, or is too slow
 	case p == 0 || g.doors[p].handler == nil:
-		peer, no = h.Broker.Ordinal, &refusal{reason: reasonMalformed, detail: fmt.Sprintf("nobody serves data connections for %q here", clip(h.Purpose))}
+		peer, no = h.Broker.Ordinal, &refusal{reason: reasonMalformed, detail: fmt.Sprintf("no handler for %q data connections", clip(h.Purpose))}
 	default:
 		peer = h.Broker.Ordinal
 		_, no = g.check(h, -1)
@@ -236,7 +236,7 @@ func readHello(in *frameReader) (hello, error) {
 		return hello{}, err
 	}
 	if string(magic) != dataMagic {
-		return hello{}, fmt.Errorf("%w: it begins with %q", errFrame, magic)
+		return hello{}, fmt.Errorf("%w: unexpected preamble %q", errFrame, magic)
 	}
 	_, _ = in.r.Discard(len(dataMagic)) // it was peeked
 	kind, payload, err := in.next()

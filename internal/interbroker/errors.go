@@ -112,7 +112,7 @@ func writeProblem(w http.ResponseWriter, p problem) {
 	p.Type, p.Title, p.Detail = "about:blank", http.StatusText(p.Status), clip(p.Detail)
 	body, err := json.Marshal(p)
 	if err != nil {
-		panic("interbroker: strings and numbers do not marshal: " + err.Error())
+		panic("interbroker: cannot encode an error response: " + err.Error())
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(p.Status)

@@ -82,7 +82,7 @@ func (b *cancelBody) Close() error {
 func (g *gossiper) serveForward(w http.ResponseWriter, r *http.Request) {
 	if g.forward == nil {
 		g.metrics.request("forward", http.StatusServiceUnavailable)
-		writeError(w, fmt.Errorf("requests are not served here yet: %w", topology.ErrUnavailable))
+		writeError(w, fmt.Errorf("this broker is not serving requests yet: %w", topology.ErrUnavailable))
 		return
 	}
 	u := *r.URL
@@ -90,7 +90,7 @@ func (g *gossiper) serveForward(w http.ResponseWriter, r *http.Request) {
 	u.RawPath = strings.TrimPrefix(u.RawPath, pathForward)
 	in, ok := r.Context().Value(inboundKey{}).(*inbound)
 	if !ok {
-		panic("interbroker: a request without its connection")
+		panic("interbroker: request context has no connection")
 	}
 	from, _ := in.from()
 	out := r.Clone(r.Context())

@@ -97,7 +97,7 @@ func (f *frameReader) next() (kind byte, payload []byte, err error) {
 	}
 	kind, size, want, sum := f.parseHeader(h)
 	if size > f.max {
-		return 0, nil, fmt.Errorf("%w: payload of %d bytes, at most %d are allowed", errFrame, size, f.max)
+		return 0, nil, fmt.Errorf("%w: payload of %d bytes exceeds the limit of %d", errFrame, size, f.max)
 	}
 	if frameHeader+size <= f.r.Size() {
 		f.skip = frameHeader + size
@@ -117,7 +117,7 @@ func (f *frameReader) next() (kind byte, payload []byte, err error) {
 		return 0, nil, err
 	}
 	if crc32.Update(sum, castagnoli, payload) != want {
-		return 0, nil, fmt.Errorf("%w: checksum of a frame of kind %d and %d bytes is wrong", errFrame, kind, size)
+		return 0, nil, fmt.Errorf("%w: checksum mismatch in a frame of kind %d and %d bytes", errFrame, kind, size)
 	}
 	return kind, payload, nil
 }

@@ -46,10 +46,10 @@ func decodeHello(b []byte) (hello, error) {
 		return hello{}, fmt.Errorf("%w: hello with versions %d to %d and %d features", errMessage, h.Lowest, h.Highest, len(h.Features))
 	}
 	if o := h.Broker.Ordinal; o < 0 || o >= token.MaxSize {
-		return hello{}, fmt.Errorf("%w: hello of ordinal %d", errMessage, o)
+		return hello{}, fmt.Errorf("%w: hello with ordinal %d", errMessage, o)
 	}
 	if h.Broker.Run == uuid.Nil {
-		return hello{}, fmt.Errorf("%w: hello without a run", errMessage)
+		return hello{}, fmt.Errorf("%w: hello without an incarnation ID", errMessage)
 	}
 	h.Broker.Cluster = h.Cluster
 	return h, nil
@@ -79,9 +79,9 @@ type refusal struct {
 
 func (r *refusal) Error() string {
 	if r.theirs {
-		return "refused by the peer (" + r.reason + "): " + r.detail
+		return "rejected by the peer (" + r.reason + "): " + r.detail
 	}
-	return "refused (" + r.reason + "): " + r.detail
+	return "rejected (" + r.reason + "): " + r.detail
 }
 
 // lowestVersion returns the oldest protocol version that this broker accepts. It rises with the
@@ -119,10 +119,10 @@ func (g *gossiper) check(h hello, want topology.Ordinal) (version int, no *refus
 		return 0, &refusal{reason: reasonCluster, detail: fmt.Sprintf("broker %d at %s belongs to cluster %s, broker %d to cluster %s",
 			h.Broker.Ordinal, h.Broker.Host, h.Cluster, self.Ordinal, self.Cluster)}
 	case version < max(h.Lowest, g.lowestVersion(self)):
-		return 0, &refusal{reason: reasonVersion, detail: fmt.Sprintf("broker %d speaks versions %d to %d of the protocol between brokers, broker %d speaks %d to %d",
+		return 0, &refusal{reason: reasonVersion, detail: fmt.Sprintf("broker %d supports interbroker protocol versions %d to %d, broker %d supports %d to %d",
 			h.Broker.Ordinal, h.Lowest, h.Highest, self.Ordinal, g.lowestVersion(self), g.opt.HighestVersion)}
 	case want >= 0 && h.Broker.Ordinal != want, h.To != self.Ordinal, h.Broker.Ordinal == self.Ordinal:
-		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s speaks to broker %d, but this is broker %d; every broker needs the same list of hosts",
+		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s dialed broker %d, but this is broker %d; every broker needs the same list of hosts",
 			h.Broker.Ordinal, h.Broker.Host, h.To, self.Ordinal)}
 	}
 	if want < 0 {
@@ -153,9 +153,9 @@ func (g *gossiper) refused(peer topology.Ordinal, addr string, no *refusal) {
 	if !g.firstOf(refusalKey{peer, no.reason, no.theirs}) {
 		return
 	}
-	msg := "peer is refused"
+	msg := "peer rejected"
 	if no.theirs {
-		msg = "peer refuses this broker"
+		msg = "rejected by peer"
 	}
 	g.log.Warn().Int("peer", int(peer)).Str("address", addr).Str("reason", no.reason).Str("detail", no.detail).Msg(msg)
 }
@@ -232,7 +232,7 @@ func (g *gossiper) vouch(info topology.BrokerInfo) *refusal {
 	if !sameRun(again.info, s.info) {
 		return nil
 	}
-	return &refusal{reason: reasonTwice, detail: fmt.Sprintf("broker %d answers at %s with run %s, and this is run %s at %s: two brokers have this ordinal",
+	return &refusal{reason: reasonTwice, detail: fmt.Sprintf("broker %d responds at %s as incarnation %s, but this is incarnation %s at %s: two brokers have this ordinal",
 		info.Ordinal, s.info.Host, s.info.Run, info.Run, info.Host)}
 }
 

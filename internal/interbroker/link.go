@@ -173,7 +173,7 @@ func (l *link) find() (*session, error) {
 	if again != nil {
 		return nil, err
 	}
-	l.g.log.Info().Err(err).Int("peer", int(l.to)).Str("listed", host).Str("address", came).Msg("peer is not where the list has it, but where its hello came from")
+	l.g.log.Info().Err(err).Int("peer", int(l.to)).Str("listed", host).Str("address", came).Msg("peer is not at its listed address; using the source address of its hello")
 	return s, nil
 }
 
@@ -423,7 +423,7 @@ func (g *gossiper) meet(o topology.Ordinal) {
 
 // Refuse cuts a peer off.
 func (g *gossiper) Refuse(peer topology.Ordinal, why error) {
-	g.log.Warn().Int("peer", int(peer)).AnErr("reason", why).Msg("peer is cut off")
+	g.log.Warn().Int("peer", int(peer)).AnErr("reason", why).Msg("disconnecting peer")
 	g.cutInbound(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
 	g.cutAccepted(func(c *dataConn) bool { return c.info.Ordinal == peer })
 	if l := g.link(peer); l != nil {

@@ -46,7 +46,7 @@ var errMessage = errors.New("malformed message")
 func proposeMessage(p topology.Propose) (GenerationProposeMessage, error) {
 	m := GenerationProposeMessage{ExpectedTx: p.ExpectedTx, Closing: p.Closing, Ballot: &p.Ballot, Size: p.Size, Epoch: p.Epoch}
 	if len(p.Closing) == 0 {
-		return m, fmt.Errorf("%w: a proposal that closes nothing", errMessage)
+		return m, fmt.Errorf("%w: proposal closes no generation", errMessage)
 	}
 	if len(p.Next) > 0 {
 		m.Generation = &p.Next[0]
@@ -61,7 +61,7 @@ func proposeMessage(p topology.Propose) (GenerationProposeMessage, error) {
 func (m GenerationProposeMessage) propose() (topology.Propose, error) {
 	p := topology.Propose{Closing: m.Closing, ExpectedTx: m.ExpectedTx, Size: m.Size, Epoch: m.Epoch}
 	if m.Ballot == nil || len(m.Closing) == 0 || m.Generation == nil && m.Generation2 != nil || m.Generation2 == nil && len(m.More) > 0 {
-		return p, fmt.Errorf("%w: a proposal needs a ballot and what it closes", errMessage)
+		return p, fmt.Errorf("%w: proposal requires a ballot and the generations to close", errMessage)
 	}
 	p.Ballot = *m.Ballot
 	if m.Generation != nil {
@@ -82,7 +82,7 @@ func acceptMessage(a topology.Accept) GenerationProposeMessage {
 // accept is the inverse of acceptMessage.
 func (m GenerationProposeMessage) accept() (topology.Accept, error) {
 	if m.Decision == nil || len(m.Closing) == 0 {
-		return topology.Accept{}, fmt.Errorf("%w: to accept takes a decision and what it closes", errMessage)
+		return topology.Accept{}, fmt.Errorf("%w: accept requires a decision and the generations to close", errMessage)
 	}
 	return topology.Accept{Closing: m.Closing, Decision: *m.Decision}, nil
 }

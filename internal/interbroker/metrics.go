@@ -45,24 +45,24 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return v
 	}
 	m := &metrics{
-		up:       gauge("skein_peer_up", "1 while the broker of that ordinal answers, as this one sees it.", "peer"),
+		up:       gauge("skein_peer_up", "1 while the peer with this ordinal responds to this broker.", "peer"),
 		downs:    counter("skein_peer_downs_total", "Times that a peer went down, by reason: silent, closed, restarted, refused.", "reason"),
 		connects: counter("skein_peer_connects_total", "Connections dialed to peers, by port (gossip, data) and result (ok, refused, failed).", "port", "result"),
-		refusals: counter("skein_peer_refusals_total", "Connections between brokers that were refused, or cut before a hello, by who did so (us, them) and reason.", "by", "reason"),
-		broken:   counter("skein_peer_broken_frames_total", "Data connections that were cut because what came was no frame, by purpose.", "purpose"),
+		refusals: counter("skein_peer_refusals_total", "Interbroker connections rejected or closed before the handshake, by rejecting side (us, them) and reason.", "by", "reason"),
+		broken:   counter("skein_peer_broken_frames_total", "Data connections closed because of a malformed frame, by purpose.", "purpose"),
 		calls:    counter("skein_peer_calls_total", "Calls to peers, by name and result: ok, refused, down, lost.", "call", "result"),
-		served:   counter("skein_peer_requests_total", "Calls of peers that were answered, by name and status.", "call", "code"),
+		served:   counter("skein_peer_requests_total", "Calls served for peers, by name and status.", "call", "code"),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "skein_peer_call_seconds", Help: "Time of calls to peers until the answer.",
+			Name: "skein_peer_call_seconds", Help: "Round-trip time of calls to peers.",
 			Buckets: []float64{.0002, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5},
 		}, []string{"call"}),
 	}
 	reg.MustRegister(m.seconds)
-	frames := counter("skein_peer_frames_total", "Frames of data connections, by purpose and direction (in, out).", "purpose", "direction")
-	bytes := counter("skein_peer_frame_bytes_total", "Bytes of those frames.", "purpose", "direction")
-	writes := counter("skein_peer_writes_total", "Writes to data connections; each carries all frames that waited.", "purpose")
-	full := counter("skein_peer_queue_full_total", "Frames that were not taken because too much waited for the peer.", "purpose")
-	waiting := gauge("skein_peer_queued_bytes", "Bytes that wait to be sent to peers.", "purpose")
+	frames := counter("skein_peer_frames_total", "Frames on data connections, by purpose and direction (in, out).", "purpose", "direction")
+	bytes := counter("skein_peer_frame_bytes_total", "Bytes of frames on data connections.", "purpose", "direction")
+	writes := counter("skein_peer_writes_total", "Writes to data connections; each write carries all queued frames.", "purpose")
+	full := counter("skein_peer_queue_full_total", "Frames rejected because the peer's send queue was full.", "purpose")
+	waiting := gauge("skein_peer_queued_bytes", "Bytes queued for sending to peers.", "purpose")
 	open := gauge("skein_peer_data_connections", "Open data connections, dialed and accepted.", "purpose")
 	// What an operator sets alerts on is there from the start: a series that appears with 1 has no increase.
 	for _, reason := range []string{downSilent, downClosed, downRestarted, downRefused} {

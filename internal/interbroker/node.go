@@ -126,7 +126,7 @@ func (g *gossiper) Init() error {
 		return fmt.Errorf("%w protocol versions: %d to %d", topology.ErrInvalid, g.opt.LowestVersion, g.opt.HighestVersion)
 	}
 	if g.cfg.FailureTimeout < 2*g.cfg.HeartbeatInterval {
-		return fmt.Errorf("%w failure-timeout: %s; allowed is twice heartbeat-interval (%s) or more", topology.ErrInvalid, g.cfg.FailureTimeout, g.cfg.HeartbeatInterval)
+		return fmt.Errorf("%w failure-timeout: %s; must be at least twice heartbeat-interval (%s)", topology.ErrInvalid, g.cfg.FailureTimeout, g.cfg.HeartbeatInterval)
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (g *gossiper) HandleRefused(fn func(by topology.Ordinal, reason, detail str
 // HandleCall sets the handler of a name.
 func (g *gossiper) HandleCall(name string, h CallHandler) {
 	if !callName(name) {
-		panic("interbroker: the name of a call is of letters, digits, '-', '_' and '/': " + strconv.Quote(name))
+		panic("interbroker: call names may contain only letters, digits, '-', '_' and '/': " + strconv.Quote(name))
 	}
 	g.calls[name] = h
 }
@@ -162,7 +162,7 @@ func callName(name string) bool {
 // HandleData sets the handler of a purpose.
 func (g *gossiper) HandleData(p Purpose, maxQueuedBytes int64, h DataHandler) {
 	if !p.valid() {
-		panic("interbroker: data connections have one of the known purposes")
+		panic("interbroker: unknown data connection purpose")
 	}
 	g.doors[p] = dataDoor{handler: h, max: maxQueuedBytes, metrics: g.metrics.of(p)}
 }

@@ -19,7 +19,7 @@ func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name s
 		}
 		resp, ok := answer.(Resp)
 		if !ok {
-			return resp, fmt.Errorf("%s: the answer is a %T", name, answer)
+			return resp, fmt.Errorf("%s: unexpected response type %T", name, answer)
 		}
 		return resp, nil
 	}
@@ -32,14 +32,14 @@ func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name s
 		return resp, err
 	}
 	if err := json.Unmarshal(answer, &resp); err != nil {
-		return resp, fmt.Errorf("%s: answer of broker %d: %w: %w", name, to, errMessage, err)
+		return resp, fmt.Errorf("%s: response from broker %d: %w: %w", name, to, errMessage, err)
 	}
 	return resp, nil
 }
 
 func (g *gossiper) owner(ctx context.Context, from topology.Ordinal, req any) (any, error) {
 	if g.ownership == nil {
-		return nil, fmt.Errorf("nobody owns generations here: %w", topology.ErrUnavailable)
+		return nil, fmt.Errorf("no generation handler is registered: %w", topology.ErrUnavailable)
 	}
 	return g.ownership(ctx, from, req)
 }
@@ -153,7 +153,7 @@ func send[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name,
 		return resp, err
 	}
 	if err := json.Unmarshal(answer, &resp); err != nil {
-		return resp, fmt.Errorf("%s: answer of broker %d: %w: %w", name, to, errMessage, err)
+		return resp, fmt.Errorf("%s: response from broker %d: %w: %w", name, to, errMessage, err)
 	}
 	return resp, nil
 }

@@ -13,14 +13,14 @@ func (g *gossiper) Call(ctx context.Context, to topology.Ordinal, name string, b
 	if to == g.me {
 		h := g.calls[name]
 		if h == nil {
-			return nil, fmt.Errorf("there is no call %q", name)
+			return nil, fmt.Errorf("unknown call %q", name)
 		}
 		ctx, cancel := context.WithTimeout(ctx, g.opt.CallTimeout)
 		defer cancel()
 		return h(ctx, to, body)
 	}
 	if !callName(name) {
-		return nil, fmt.Errorf("%w name of a call: %q", topology.ErrInvalid, name)
+		return nil, fmt.Errorf("%w call name: %q", topology.ErrInvalid, name)
 	}
 	return g.post(ctx, to, name, pathCall+name, body, maxCall)
 }
@@ -70,7 +70,7 @@ func (g *gossiper) SendGoodbye(ctx context.Context) {
 }
 
 func (g *gossiper) serveGoodbye(_ context.Context, from topology.BrokerInfo, _ []byte) (any, error) {
-	g.log.Info().Int("peer", int(from.Ordinal)).Stringer("run", from.Run).Msg("peer shuts down")
+	g.log.Info().Int("peer", int(from.Ordinal)).Stringer("run", from.Run).Msg("peer is shutting down")
 	for _, l := range g.stateListeners() {
 		l.OnHostShuttingDown(from)
 	}

@@ -214,7 +214,7 @@ func TestRefusals(t *testing.T) {
 		{
 			"no common version",
 			setup{options: Options{LowestVersion: highestVersion + 1, HighestVersion: highestVersion + 2}}, setup{},
-			reasonVersion, "speaks versions",
+			reasonVersion, "protocol versions",
 		},
 		{
 			"a list of brokers in another order",
@@ -390,7 +390,7 @@ func TestAPeerThatHasMoved(t *testing.T) {
 		dialed(t, a, 1, Replication)
 		w.faults.cut(func(c *faultyConn) bool { return c.from == w.hosts[0] })
 	}
-	if a.log.count("where its hello came from") == 0 {
+	if a.log.count("source address of its hello") == 0 {
 		t.Error("no line of the log says so")
 	}
 }

@@ -23,7 +23,7 @@ const (
 var ErrNotSent = errors.New("not sent")
 
 // errLostReply means that the connection broke after the request was sent. The outcome is unknown.
-var errLostReply = errors.New("the connection broke before the reply came")
+var errLostReply = errors.New("connection lost before the response arrived")
 
 // Reply sends the response to a request. Call it at most once, from any goroutine. The pieces must
 // not change until release, which may be nil, has been called.
@@ -62,7 +62,7 @@ func (g *gossiper) SendToLeader(ctx context.Context, to topology.Ordinal, pieces
 		if release != nil {
 			release()
 		}
-		return nil, fmt.Errorf("forward to broker %d: %w: the connection is gone", to, ErrNotSent)
+		return nil, fmt.Errorf("forward to broker %d: %w: connection lost", to, ErrNotSent)
 	}
 	defer r.forget(c, id)
 	head := binary.BigEndian.AppendUint64(make([]byte, 0, requestIDBytes), id)

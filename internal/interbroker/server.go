@@ -86,7 +86,7 @@ func (g *gossiper) serveGossip(nc *accepted) {
 }
 
 // noHello is why a connection that ends without a hello counts as refused.
-var noHello = &refusal{reason: reasonMalformed, detail: "something was sent, but no hello of a broker"}
+var noHello = &refusal{reason: reasonMalformed, detail: "received data that is not a broker hello"}
 
 // cutInbound closes the accepted gossip connections that which holds for.
 func (g *gossiper) cutInbound(which func(topology.BrokerInfo) bool) {
@@ -142,14 +142,14 @@ func (g *gossiper) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}()
 	in, ok := r.Context().Value(inboundKey{}).(*inbound)
 	if !ok {
-		panic("interbroker: a request without its connection")
+		panic("interbroker: request context has no connection")
 	}
 	if r.URL.Path == pathHello {
 		g.serveHello(w, r, in)
 		return
 	}
 	if _, ok := in.from(); !ok {
-		writeProblem(w, problem{Status: http.StatusForbidden, Detail: "a connection begins with a hello", Reason: reasonMalformed})
+		writeProblem(w, problem{Status: http.StatusForbidden, Detail: "a connection must begin with a hello", Reason: reasonMalformed})
 		return
 	}
 	if ms, err := strconv.ParseInt(r.Header.Get(timeoutHeader), 10, 32); err == nil && ms > 0 {
@@ -169,7 +169,7 @@ func (g *gossiper) serveHello(w http.ResponseWriter, r *http.Request, in *inboun
 		writeProblem(w, problem{Status: status, Detail: no.detail, Reason: no.reason})
 	}
 	if in.busy.Swap(true) {
-		refuse(-1, http.StatusBadRequest, &refusal{reason: reasonMalformed, detail: "a connection has one hello"})
+		refuse(-1, http.StatusBadRequest, &refusal{reason: reasonMalformed, detail: "duplicate hello on this connection"})
 		return
 	}
 	body, err := readBounded(r.Body, r.ContentLength, maxHello)
@@ -205,7 +205,7 @@ func (g *gossiper) takeDigest(from topology.Ordinal, d topology.Digest) {
 		ctx, cancel := context.WithTimeout(g.ctx, g.opt.CallTimeout)
 		defer cancel()
 		if _, err := g.ownership(ctx, from, d); err != nil {
-			g.log.Debug().Err(err).Int("peer", int(from)).Msg("digest of a hello")
+			g.log.Debug().Err(err).Int("peer", int(from)).Msg("failed to process the digest in a hello")
 		}
 	})
 }
@@ -213,7 +213,7 @@ func (g *gossiper) takeDigest(from topology.Ordinal, d topology.Digest) {
 func writeJSON(w http.ResponseWriter, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		writeError(w, fmt.Errorf("encode answer: %w", err))
+		writeError(w, fmt.Errorf("encode response: %w", err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -228,12 +228,12 @@ type answerer func(ctx context.Context, from topology.BrokerInfo, body []byte) (
 func (g *gossiper) serve(name string, limit int, fn answerer) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost {
-			writeProblem(w, problem{Status: http.StatusMethodNotAllowed, Detail: "calls are POSTs"})
+			writeProblem(w, problem{Status: http.StatusMethodNotAllowed, Detail: "calls must use POST"})
 			return
 		}
 		in, ok := r.Context().Value(inboundKey{}).(*inbound)
 		if !ok {
-			panic("interbroker: a request without its connection")
+			panic("interbroker: request context has no connection")
 		}
 		from, _ := in.from()
 		if limit > largeBody && (r.ContentLength < 0 || r.ContentLength > largeBody) {
@@ -254,7 +254,7 @@ func (g *gossiper) serve(name string, limit int, fn answerer) http.HandlerFunc {
 			_, status := codeOf(err)
 			g.metrics.request(name, status)
 			if status == http.StatusInternalServerError && r.Context().Err() == nil {
-				g.log.Warn().Err(err).Int("peer", int(from.Ordinal)).Str("call", name).Msg("call of a peer failed")
+				g.log.Warn().Err(err).Int("peer", int(from.Ordinal)).Str("call", name).Msg("failed to serve a peer call")
 			}
 			writeError(w, err)
 			return
@@ -304,7 +304,7 @@ func (g *gossiper) serveCall(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, pathCall)
 	h := g.calls[name]
 	if h == nil {
-		writeProblem(w, problem{Status: http.StatusNotImplemented, Detail: "there is no call " + strconv.Quote(clip(name)) + " at this broker"})
+		writeProblem(w, problem{Status: http.StatusNotImplemented, Detail: "unknown call " + strconv.Quote(clip(name)) + " on this broker"})
 		return
 	}
 	g.serve(name, maxCall, func(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {

@@ -149,7 +149,7 @@ func (s *streams) Frame(c Conn, kind byte, payload []byte) {
 func (s *streams) cut(c Conn, err error) {
 	s.g.metrics.brokenFrame(Streaming)
 	if s.g.firstOf(refusalKey{c.Peer(), reasonFrame, !c.Dialed()}) {
-		s.g.log.Warn().Err(err).Int("peer", int(c.Peer())).Msg("streaming connection is cut")
+		s.g.log.Warn().Err(err).Int("peer", int(c.Peer())).Msg("closing the streaming connection")
 	}
 	c.Close()
 }
@@ -186,7 +186,7 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, error) {
 	d := s.g.datalog
 	if d == nil {
-		return streamHead{}, nil, fmt.Errorf("logs are not opened yet: %w", topology.ErrUnavailable)
+		return streamHead{}, nil, fmt.Errorf("logs are not open yet: %w", topology.ErrUnavailable)
 	}
 	info := d.Info(q.Topic.Log)
 	head := streamHead{Next: q.From, Start: info.Start, End: info.End, HighWatermark: info.HighWatermark}
@@ -216,7 +216,7 @@ func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, erro
 func (s *streams) answer(c Conn, id uint64, head streamHead, chunks [][]byte, release func()) {
 	b, err := json.Marshal(head)
 	if err != nil {
-		panic("interbroker: numbers and strings do not marshal: " + err.Error())
+		panic("interbroker: cannot encode a stream header: " + err.Error())
 	}
 	pre := make([]byte, 12, 12+len(b))
 	binary.BigEndian.PutUint64(pre, id)
@@ -232,7 +232,7 @@ func (s *streams) answer(c Conn, id uint64, head streamHead, chunks [][]byte, re
 		}
 		s.answer(c, id, streamHead{Code: code, Error: clip(err.Error())}, nil, nil)
 	default:
-		s.g.log.Debug().Err(err).Int("peer", int(c.Peer())).Msg("answer on a streaming connection")
+		s.g.log.Debug().Err(err).Int("peer", int(c.Peer())).Msg("failed to respond on a streaming connection")
 		c.Close()
 	}
 }
@@ -258,7 +258,7 @@ func decodeAnswer(kind byte, payload []byte) (uint64, *streamAnswer, error) {
 	}
 	n := binary.BigEndian.Uint32(payload[8:])
 	if n > maxStreamHead || int(n) > len(payload)-12 {
-		return 0, nil, fmt.Errorf("%w: head of %d bytes in an answer of %d", errMessage, n, len(payload))
+		return 0, nil, fmt.Errorf("%w: header of %d bytes in a response of %d", errMessage, n, len(payload))
 	}
 	var a streamAnswer
 	if err := decode(payload[12:12+n], &a.head); err != nil {
@@ -268,12 +268,12 @@ func decodeAnswer(kind byte, payload []byte) (uint64, *streamAnswer, error) {
 	total := 0
 	for _, size := range a.head.Sizes {
 		if size <= 0 || size > len(chunks)-total {
-			return 0, nil, fmt.Errorf("%w: chunks of %v in %d bytes", errMessage, a.head.Sizes[:min(len(a.head.Sizes), 8)], len(chunks))
+			return 0, nil, fmt.Errorf("%w: record batches of %v in %d bytes", errMessage, a.head.Sizes[:min(len(a.head.Sizes), 8)], len(chunks))
 		}
 		total += size
 	}
 	if total != len(chunks) {
-		return 0, nil, fmt.Errorf("%w: chunks of %d bytes in %d", errMessage, total, len(chunks))
+		return 0, nil, fmt.Errorf("%w: record batches of %d bytes in %d", errMessage, total, len(chunks))
 	}
 	a.body, a.size = takeLarge(max(1, len(chunks))), len(chunks)
 	copy(*a.body, chunks)
@@ -321,7 +321,7 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 		return a, nil
 	case <-ctx.Done():
 		s.giveUp(c, id, ch)
-		return nil, fmt.Errorf("%s: broker %d did not answer: %w: %w", what, to, topology.ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%s: broker %d did not respond: %w: %w", what, to, topology.ErrUnavailable, ctx.Err())
 	}
 }
 

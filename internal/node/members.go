@@ -74,10 +74,10 @@ func (n *node) defaultPartitions() int {
 func (n *node) registerMemberMetrics() {
 	n.registry.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_cluster_brokers", Help: "Brokers of the cluster, as the list says that this broker goes by.",
+			Name: "skein_cluster_brokers", Help: "Number of brokers in this broker's current broker list.",
 		}, func() float64 { return float64(n.members.Cluster().Size()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_cluster_leaving", Help: "1 while this broker leaves the cluster, as the list does not name it any more.",
+			Name: "skein_cluster_leaving", Help: "1 while this broker is decommissioning because it was removed from the broker list.",
 		}, func() float64 {
 			if n.isRemoved() {
 				return 1

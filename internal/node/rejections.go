@@ -50,7 +50,7 @@ func (r *rejections) troubles() []topology.Trouble {
 		case "version":
 			do = "Upgrade the older broker."
 		}
-		list = append(list, topology.Trouble{Peer: &by, What: fmt.Sprintf("broker %d refuses it: %s", by, no.detail), Do: do})
+		list = append(list, topology.Trouble{Peer: &by, What: fmt.Sprintf("rejected by broker %d: %s", by, no.detail), Do: do})
 	}
 	slices.SortFunc(list, func(a, b topology.Trouble) int { return int(*a.Peer - *b.Peer) })
 	return list

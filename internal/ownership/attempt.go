@@ -123,7 +123,7 @@ func (m *Machine) launch(at *attempt) {
 	at.accepts = map[topology.Ordinal]bool{}
 	if at.with != nil {
 		if other := m.attempts[at.with.ID()]; other != nil {
-			m.fail(other, "it goes on with another one")
+			m.fail(other, "superseded by a joint attempt")
 		}
 		m.attempts[at.with.ID()] = at
 	}
@@ -231,12 +231,12 @@ func (m *Machine) promised(at *attempt, from topology.Ordinal, resp any, err err
 	switch p.Outcome {
 	case topology.OutcomePromised:
 		if p.Ballot != at.ballot {
-			m.without(at, from, "it promised another ballot")
+			m.without(at, from, "replica promised another ballot")
 			return
 		}
 		err := checkStates(p.States)
 		if at.with != nil && len(p.Joint) != 2 {
-			err = fmt.Errorf("%w promise: of a joint ballot, with %d registers", topology.ErrInvalid, len(p.Joint))
+			err = fmt.Errorf("%w promise: joint ballot with %d registers", topology.ErrInvalid, len(p.Joint))
 		}
 		if err != nil {
 			m.without(at, from, err.Error())
@@ -279,7 +279,7 @@ func (m *Machine) enough(at *attempt) {
 	}
 	if !m.covered(at) {
 		if len(at.promises)+len(at.out) >= len(at.g.Replicas) {
-			m.fail(at, "records that were acknowledged are missing at all who answer")
+			m.fail(at, "acknowledged records are missing on all responding replicas")
 		}
 		return
 	}
@@ -313,7 +313,7 @@ func (m *Machine) saysGoodbye(g *topology.Generation) bool {
 func (m *Machine) closedAt(at *attempt, from topology.Ordinal, known []topology.Decision) {
 	m.learnAll(known)
 	if m.attempts[at.g.ID()] == at {
-		m.fail(at, "it is closed elsewhere")
+		m.fail(at, "already closed by another broker")
 		m.fetchDecisions(from)
 	}
 }
@@ -329,7 +329,7 @@ func (m *Machine) without(at *attempt, o topology.Ordinal, why string) {
 
 func (m *Machine) failIfHopeless(at *attempt) {
 	if len(at.g.Replicas)-len(at.out) < m.needFor(at) {
-		m.fail(at, "too few replicas answer")
+		m.fail(at, "too few replicas responded")
 	}
 }
 
@@ -352,7 +352,7 @@ func (m *Machine) fail(at *attempt, why string) {
 	for _, o := range slices.Sorted(maps.Keys(at.out)) {
 		fields = append(fields, Field{fmt.Sprintf("broker%d", o), at.out[o]})
 	}
-	m.note(Debug, "attempt to close a generation failed", fields...)
+	m.note(Debug, "failed to close a generation", fields...)
 }
 
 // confirm makes sure that a majority of those that the decision names as replicas is there, and each leader (R4). A
@@ -396,7 +396,7 @@ func (m *Machine) confirm(at *attempt) {
 		m.unsplit(at)
 		m.confirm(at)
 	default:
-		m.fail(at, "too few of the next replicas are there")
+		m.fail(at, "too few replicas of the next generation are available")
 	}
 }
 
@@ -499,7 +499,7 @@ func (m *Machine) accepted(at *attempt, from topology.Ordinal, resp any, err err
 	switch a.Outcome {
 	case topology.OutcomeAccepted:
 		if a.Ballot != at.ballot {
-			m.without(at, from, "it accepted another ballot")
+			m.without(at, from, "replica accepted another ballot")
 			return
 		}
 		at.accepts[from] = true
@@ -529,7 +529,7 @@ func (m *Machine) decided(at *attempt) {
 	}
 	d := *at.decision
 	if err := m.learn(d, at.polls); err != nil {
-		m.note(Warn, "own decision not taken in", Field{"tx", d.Tx}, Field{"error", err})
+		m.note(Warn, "failed to apply a local decision", Field{"tx", d.Tx}, Field{"error", err})
 		return
 	}
 	known := m.closed[at.g.ID()]
@@ -547,7 +547,7 @@ func (m *Machine) expire() {
 			continue // it ended with another
 		}
 		if !m.now.Before(at.deadline) {
-			m.fail(at, "it took too long")
+			m.fail(at, "timed out")
 		} else {
 			m.enough(at)
 		}

@@ -11,7 +11,7 @@ import (
 // persisted, so its shape is checked before anything is believed.
 func checkDecision(d *topology.Decision) error {
 	if len(d.Closes) == 0 || len(d.Next) == 0 {
-		return fmt.Errorf("%w decision %v: it closes or makes nothing", topology.ErrInvalid, d.Tx)
+		return fmt.Errorf("%w decision %v: must close and create at least one generation", topology.ErrInvalid, d.Tx)
 	}
 	for i := range d.Next {
 		g := &d.Next[i]
@@ -29,7 +29,7 @@ func checkDecision(d *topology.Decision) error {
 			return fmt.Errorf("%w decision %v: end of log %v of %d partitions", topology.ErrInvalid, d.Tx, e.Log, e.Partitions)
 		}
 		if i > 0 && topology.CompareLogs(d.Ends[i-1].Log, e.Log) >= 0 {
-			return fmt.Errorf("%w decision %v: the ends are not sorted", topology.ErrInvalid, d.Tx)
+			return fmt.Errorf("%w decision %v: log ends are not sorted", topology.ErrInvalid, d.Tx)
 		}
 	}
 	return nil
@@ -45,7 +45,7 @@ func (m *Machine) checkRanges(d *topology.Decision) error {
 	for i, id := range d.Closes {
 		if g := m.gens[id]; i > 0 {
 			if g.Start != whole.End || i > 1 {
-				return fmt.Errorf("%w decision %v: it closes %v, which are no neighbours", topology.ErrInvalid, d.Tx, d.Closes)
+				return fmt.Errorf("%w decision %v: closed generations %v are not adjacent", topology.ErrInvalid, d.Tx, d.Closes)
 			}
 			whole.End = g.End
 		}
@@ -60,7 +60,7 @@ func (m *Machine) checkRanges(d *topology.Decision) error {
 		at = g.End
 	}
 	if at != whole.End || len(d.Closes) > 1 && len(d.Next) > 1 {
-		return fmt.Errorf("%w decision %v: what it makes does not cover what it closes, %v", topology.ErrInvalid, d.Tx, d.Closes)
+		return fmt.Errorf("%w decision %v: the new generations do not cover the closed range %v", topology.ErrInvalid, d.Tx, d.Closes)
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func TestO14TwoOfThreeStart(t *testing.T) {
 	r.run = named(0x41, 0)
 	r.start()
 	r.pass(2 * time.Second)
-	if len(r.calls) > 0 || !strings.Contains(r.m.Info()[0].Waits, "broker 1: it is down") {
+	if len(r.calls) > 0 || !strings.Contains(r.m.Info()[0].Waits, "broker 1: down") {
 		t.Errorf("alone it asks %v and waits for %q", r.calls, r.m.Info()[0].Waits)
 	}
 	r.see(1)

@@ -56,7 +56,7 @@ func (m *Machine) decide(at *attempt, next []topology.Generation) {
 	d.Ends = mergeEnds(before, at.promises)
 	if at.forced {
 		d.Forced, d.Ends = true, m.forcedEnds(at, d.Ends)
-		m.note(Warn, "a range is recovered by force: what only the lost disks held is lost", Field{"token", int64(at.g.Start)},
+		m.note(Warn, "forcing range recovery; records stored only on the lost disks are lost", Field{"token", int64(at.g.Start)},
 			Field{"version", uint32(at.g.Version)}, Field{"logs", len(d.Ends)}, Field{"margin", int64(m.recovery.margin)})
 	}
 	at.decision = d
@@ -129,7 +129,7 @@ func (m *Machine) covered(at *attempt) bool {
 		for _, s := range at.promises[o].States {
 			if begin, _ := m.beginOf(at.owns(s.Log, s.Partitions), s.Log); s.HighWatermark > max(begin, s.Start, ends[s.Log]) {
 				at.whole = false
-				m.note(Warn, "records that were acknowledged are missing", Field{"topic", s.Log.Topic}, Field{"partition", int32(s.Log.Partition)},
+				m.note(Warn, "acknowledged records are missing", Field{"topic", s.Log.Topic}, Field{"partition", int32(s.Log.Partition)},
 					Field{"below", int64(s.HighWatermark)}, Field{"held", int64(ends[s.Log])})
 				return false
 			}
@@ -236,7 +236,7 @@ func (m *Machine) notCopied(at *attempt, id topology.GenerationID, o topology.Or
 		}
 	}
 	if slices.ContainsFunc(at.missing, func(s shortage) bool { return s.lacking > len(s.by) }) {
-		m.fail(at, "a replica could not fetch what it lacks")
+		m.fail(at, "replica failed to fetch missing records")
 	}
 }
 

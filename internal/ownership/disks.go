@@ -51,7 +51,7 @@ func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, d
 	case known.Superseded || known.Ordinal != info.Ordinal:
 		return fmt.Errorf("broker %d with disk %v: %w", info.Ordinal, info.Disk, ErrSuperseded)
 	case info.Start < known.Start || info.Start == known.Start && known.Run != info.Run:
-		return fmt.Errorf("broker %d with disk %v came with start %d after %d: %w", info.Ordinal, info.Disk, info.Start, known.Start, ErrRestoredCopy)
+		return fmt.Errorf("broker %d with disk %v reported start number %d after %d: %w", info.Ordinal, info.Disk, info.Start, known.Start, ErrRestoredCopy)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (m *Machine) stayOut(why error) {
 
 // advise adds what the operator of a broker with such a disk does.
 func advise(why error) error {
-	return fmt.Errorf("%w; start this broker with an empty data folder, and the others make it whole again", why)
+	return fmt.Errorf("%w; start this broker with an empty data directory to restore it from its replicas", why)
 }
 
 // RefusalError turns the text of a refusal, which comes from another broker as text only, into the error of this package

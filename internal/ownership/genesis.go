@@ -72,7 +72,7 @@ func (m *Machine) startProbe() {
 				pr.ok[o] = true
 				return
 			}
-			m.note(Debug, "not ready for the first decision", Field{"peer", int(o)}, Field{"new", b.New}, Field{"size", b.Size})
+			m.note(Debug, "peer is not ready to bootstrap the cluster", Field{"peer", int(o)}, Field{"new", b.New}, Field{"size", b.Size})
 		})
 	}
 }

@@ -14,9 +14,9 @@ import (
 
 var (
 	// errParentUnknown: a decision came before the one that made what it closes.
-	errParentUnknown = errors.New("the decision before is not known")
+	errParentUnknown = errors.New("the preceding decision is unknown")
 	// errEndsMissing: a decision came without the ends that this broker needs to cut its logs.
-	errEndsMissing = errors.New("the ends of the decision are missing")
+	errEndsMissing = errors.New("the decision's log ends are missing")
 )
 
 func compareIDs(a, b topology.GenerationID) int {
@@ -355,7 +355,7 @@ func (m *Machine) decisionsFor(o topology.Ordinal, f topology.FetchDecisions) to
 func (m *Machine) learnAll(known []topology.Decision) {
 	for _, d := range known {
 		if err := m.learn(d, m.unknownLease()); err != nil { // those of other ranges may be taken in all the same
-			m.note(Debug, "decision not taken in", Field{"tx", d.Tx}, Field{"error", err})
+			m.note(Debug, "failed to apply a decision", Field{"tx", d.Tx}, Field{"error", err})
 		}
 	}
 }

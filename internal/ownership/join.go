@@ -156,7 +156,7 @@ func (m *Machine) escalate(at *attempt, d *topology.Decision) (*topology.Decisio
 		}
 		g, ok := m.gens[id]
 		if !ok {
-			m.fail(at, "a generation of a joint decision is not known")
+			m.fail(at, "a joint decision names an unknown generation")
 			for _, o := range m.peerOrdinals() {
 				m.fetchDecisions(o)
 			}

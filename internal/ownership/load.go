@@ -20,7 +20,7 @@ type Ledger interface {
 
 // ErrLargerCluster means that the data folder belongs to a cluster of more brokers than one: it must be started as a
 // member of that cluster.
-var ErrLargerCluster = errors.New("data folder of a larger cluster")
+var ErrLargerCluster = errors.New("data directory belongs to a larger cluster")
 
 // Load reads what a Machine persisted. A folder of the version before, which knew clusters of one broker only, is taken
 // over: its generations stay as history.
@@ -46,13 +46,13 @@ func Load(ledger Ledger) (State, error) {
 func loadNotes(ledger Ledger, st *State) error {
 	size, err := ledger.Get([]byte(sizeKey))
 	if err != nil {
-		return fmt.Errorf("read the size of the cluster: %w", err)
+		return fmt.Errorf("read the cluster size: %w", err)
 	}
 	if size != nil {
 		if json.Unmarshal(size, &st.Told.N) == nil { // of the version before
 			st.Told.Epoch = 1
 		} else if err := json.Unmarshal(size, &st.Told); err != nil {
-			return fmt.Errorf("read the size of the cluster: %w", err)
+			return fmt.Errorf("read the cluster size: %w", err)
 		}
 	}
 	err = ledger.Scan([]byte(diskPrefix), func(key, value []byte) error {
@@ -79,7 +79,7 @@ func loadParts(ledger Ledger, prefix string) (map[string][][]topology.LogEnd, er
 	err := ledger.Scan([]byte(prefix), func(key, value []byte) error {
 		id := strings.TrimPrefix(string(key), prefix)
 		if len(id) != 16 {
-			return fmt.Errorf("key %x has a wrong length", key)
+			return fmt.Errorf("key %x has an invalid length", key)
 		}
 		var ends []topology.LogEnd
 		if err := json.Unmarshal(value, &ends); err != nil {
@@ -94,7 +94,7 @@ func loadParts(ledger Ledger, prefix string) (map[string][][]topology.LogEnd, er
 // joinParts checks that no part is missing.
 func joinParts(parts [][]topology.LogEnd, want int, key []byte) ([]topology.LogEnd, error) {
 	if len(parts) != want {
-		return nil, fmt.Errorf("decision %x has %d parts of its ends, %d were written", key, len(parts), want)
+		return nil, fmt.Errorf("decision %x has %d log-end parts, expected %d", key, len(parts), want)
 	}
 	return slices.Concat(parts...), nil
 }
@@ -112,7 +112,7 @@ func loadDecisions(ledger Ledger, st *State) error {
 		}
 		d := stored.Decision
 		if len(d.Closes) == 0 || len(d.Next) == 0 {
-			return fmt.Errorf("decision %x closes or makes nothing", key)
+			return fmt.Errorf("decision %x must close and create at least one generation", key)
 		}
 		d.Ends, err = joinParts(parts[strings.TrimPrefix(string(key), decisionPrefix)], stored.Parts, key)
 		all = append(all, d)

@@ -268,7 +268,7 @@ func (m *Machine) start() {
 	m.started, m.wished = m.now, m.now
 	m.nextDigest = m.now.Add(m.cfg.DigestInterval)
 	if m.n() == 2 {
-		m.note(Warn, "with two brokers nothing can be written while one of them is away: three survive the loss of one")
+		m.note(Warn, "a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
 	}
 	if len(m.obsolete) > 0 {
 		p := Persist{Puts: []KV{clusterKV(m.cluster)}, Dels: m.obsolete}

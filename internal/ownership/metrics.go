@@ -17,14 +17,14 @@ type metrics struct {
 func newMetrics(to prometheus.Registerer) *metrics {
 	m := &metrics{
 		decisions: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_ownership_decisions_total", Help: "Generations opened in ranges that this broker copies, by why the one before was closed.",
+			Name: "skein_ownership_decisions_total", Help: "Generations opened in ranges that this broker replicates, by the reason the previous one closed.",
 		}, []string{"reason"}),
 		persists: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_ownership_persist_seconds", Help: "Time of a durable write of promises and decisions.",
+			Name: "skein_ownership_persist_seconds", Help: "Time to persist promises and decisions.",
 			Buckets: prometheus.ExponentialBuckets(20e-6, 4, 9), // 20 us to 1.3 s
 		}),
 		ranges: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "skein_ownership_ranges", Help: "Ranges of the ring by how this broker stands to them: led, elsewhere, sealed, waiting.",
+			Name: "skein_ownership_ranges", Help: "Token ranges by their state on this broker: led, elsewhere, sealed, waiting.",
 		}, []string{"state"}),
 	}
 	if to != nil {

@@ -17,10 +17,10 @@ type waiting struct {
 // watchWaits logs what cannot go on, once it has not for a failure timeout, and that it goes on again: an operator sees from
 // the log which ranges took no writes, when, and for whom they waited (O14).
 func (m *Machine) watchWaits() {
-	m.noteWaits(topology.Genesis, m.founding(), "the cluster has not begun: nothing can be written", "the cluster has begun")
+	m.noteWaits(topology.Genesis, m.founding(), "cluster has not formed yet; rejecting writes", "cluster formed")
 	for _, id := range m.open {
 		g := m.gens[id]
-		m.noteWaits(id, m.waits(&g), "too few replicas of a range are there: it takes no writes", "a majority of the replicas of a range is there again")
+		m.noteWaits(id, m.waits(&g), "quorum lost; range is rejecting writes", "quorum restored")
 	}
 	for id := range m.waiting {
 		if id != topology.Genesis && m.closed[id] != nil {
@@ -58,16 +58,16 @@ func (m *Machine) founding() string {
 		switch {
 		case o == m.cfg.Self:
 			if !m.isNew() && m.registers[topology.Genesis] == nil {
-				out = append(out, fmt.Sprintf("broker %d, this one: its database is not new", o))
+				out = append(out, fmt.Sprintf("broker %d (this broker): database is not new", o))
 			}
 		case p == nil || !p.up:
-			out = append(out, fmt.Sprintf("broker %d: it is down", o))
+			out = append(out, fmt.Sprintf("broker %d: down", o))
 		case p.info.Size != m.n():
-			out = append(out, fmt.Sprintf("broker %d: it counts %d brokers, not %d", o, p.info.Size, m.n()))
+			out = append(out, fmt.Sprintf("broker %d: configured for %d brokers, not %d", o, p.info.Size, m.n()))
 		}
 	}
 	if len(out) == 0 {
-		return "broker 0: it begins the cluster"
+		return "broker 0: bootstrapping the cluster"
 	}
 	return strings.Join(out, "; ")
 }
@@ -77,17 +77,17 @@ func (m *Machine) whyGone(g *topology.Generation) string {
 	p, ok := m.peers[g.Leader]
 	switch {
 	case !ok:
-		return "it was not seen since this broker started"
+		return "not seen since this broker started"
 	case p.up && p.info.Disk != g.Replicas[0].Disk:
-		return "it is there with another disk"
+		return "running with a different disk"
 	case p.up && p.info.Run != g.Run:
-		return "it was started again"
+		return "restarted"
 	case p.leaving:
-		return "it shuts down"
+		return "shutting down"
 	case !p.up:
-		return "it is down"
+		return "down"
 	case m.silent[g.ID()]:
-		return "no heartbeat of it comes"
+		return "no heartbeat received"
 	}
 	return ""
 }

@@ -46,18 +46,18 @@ func TestWaitsAreLogged(t *testing.T) {
 	r.pass(300 * time.Millisecond)
 	r.see(1)
 	r.pass(5 * time.Second)
-	if got := r.noted("takes no writes"); got != 0 {
+	if got := r.noted("quorum lost"); got != 0 {
 		t.Errorf("a moment is logged: %v", r.notes())
 	}
 	r.step(PeerDown{1})
 	r.pass(5 * time.Second)
 	token := fmt.Sprint("token=", int64(r.gen(0).Start))
-	if got := r.noted("takes no writes", token, "waits=broker 1: it is down; broker 2: it is down"); got != 1 {
+	if got := r.noted("quorum lost", token, "waits=broker 1: down; broker 2: down"); got != 1 {
 		t.Errorf("logged %d times: %v", got, r.notes())
 	}
 	r.see(1)
 	r.pass(5 * time.Second)
-	if got := r.noted("a majority of the replicas of a range is there again", token, "seconds="); got != 1 {
+	if got := r.noted("quorum restored", token, "seconds="); got != 1 {
 		t.Errorf("the end is logged %d times: %v", got, r.notes())
 	}
 }
@@ -65,26 +65,26 @@ func TestWaitsAreLogged(t *testing.T) {
 // O11, O14: before the first decision the log and the admin API tell for whom it waits.
 func TestFoundingWaits(t *testing.T) {
 	r := newRig(t, 1, 3)
-	if got := r.m.founding(); got != "broker 0: it is down; broker 2: it is down" {
+	if got := r.m.founding(); got != "broker 0: down; broker 2: down" {
 		t.Errorf("it waits for %q", got)
 	}
 	r.see(0)
 	other := infoOf(2, 5)
 	r.step(PeerSeen{other})
-	if got := r.m.founding(); got != "broker 2: it counts 5 brokers, not 3" {
+	if got := r.m.founding(); got != "broker 2: configured for 5 brokers, not 3" {
 		t.Errorf("it waits for %q", got)
 	}
 	r.pass(3 * time.Second)
-	if got := r.noted("the cluster has not begun", "broker 2: it counts 5"); got != 1 {
+	if got := r.noted("cluster has not formed", "broker 2: configured for 5"); got != 1 {
 		t.Errorf("logged %d times: %v", got, r.notes())
 	}
 	r.see(2)
-	if got := r.m.founding(); got != "broker 0: it begins the cluster" {
+	if got := r.m.founding(); got != "broker 0: bootstrapping the cluster" {
 		t.Errorf("it waits for %q", got)
 	}
 	r.ask(0, topology.Commit{Decision: genesisOf(3)})
 	r.pass(100 * time.Millisecond)
-	if got := r.m.founding(); got != "" || r.noted("the cluster has begun") != 1 {
+	if got := r.m.founding(); got != "" || r.noted("cluster formed") != 1 {
 		t.Errorf("it waits for %q: %v", got, r.notes())
 	}
 }
@@ -107,14 +107,14 @@ func TestAFailoverIsLogged(t *testing.T) {
 		ev   func(r *rig)
 		why  string
 	}{
-		{"down", func(r *rig) { r.step(PeerDown{0}) }, "why=it is down"},
-		{"silent", func(r *rig) { r.step(LeaderSilent{Gen: r.gen(0).ID(), Silent: true}) }, "why=no heartbeat of it comes"},
-		{"goodbye", func(r *rig) { r.step(PeerLeaving{Ordinal: 0}) }, "why=it shuts down"},
+		{"down", func(r *rig) { r.step(PeerDown{0}) }, "why=down"},
+		{"silent", func(r *rig) { r.step(LeaderSilent{Gen: r.gen(0).ID(), Silent: true}) }, "why=no heartbeat received"},
+		{"goodbye", func(r *rig) { r.step(PeerLeaving{Ordinal: 0}) }, "why=shutting down"},
 		{"another disk", func(r *rig) {
 			info := infoOf(0, 3)
 			info.Disk, info.Run = named(0xd2, 0), named(0x41, 0)
 			r.step(PeerSeen{info})
-		}, "why=it is there with another disk"},
+		}, "why=running with a different disk"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := member(t, 1, 3)
@@ -133,7 +133,7 @@ func TestAFailoverIsLogged(t *testing.T) {
 	r := member(t, 2, 3)
 	r.see(0, 1)
 	r.promise(1, r.gen(0), ballot(7, 1))
-	if got := r.noted("promised to close a generation", "proposer=1", "round=7"); got != 1 {
+	if got := r.noted("promised a ballot", "proposer=1", "round=7"); got != 1 {
 		t.Errorf("the promise is logged %d times: %v", got, r.notes())
 	}
 	r.ask(1, topology.Commit{Decision: after(r.gen(0), ballot(7, 1), 1)})

@@ -107,11 +107,11 @@ func (m *Machine) absent(r topology.Replica) string {
 	p, ok := m.peers[r.Ordinal]
 	switch {
 	case m.superseded(r):
-		return "its disk was replaced"
+		return "disk was replaced"
 	case !ok || !p.up:
-		return "it is down"
+		return "down"
 	case p.info.Disk != r.Disk:
-		return "it has another disk"
+		return "running with a different disk"
 	}
 	return ""
 }

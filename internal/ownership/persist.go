@@ -52,7 +52,7 @@ func partKey(prefix string, id topology.GenerationID, part int) []byte {
 func encode(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(fmt.Sprintf("ownership: a value to persist cannot be encoded: %v", err))
+		panic(fmt.Sprintf("ownership: cannot encode persistent state: %v", err))
 	}
 	return b
 }

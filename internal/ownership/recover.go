@@ -57,38 +57,38 @@ func (m *Machine) recoverFrom(req topology.Recover) topology.Recovered {
 			answer.Ranges = append(answer.Ranges, id)
 		}
 	}
-	m.note(Warn, "an operator has declared disks lost", Field{"disks", len(req.Lost)}, Field{"ranges", len(answer.Ranges)}, Field{"gone", len(answer.Gone)})
+	m.note(Warn, "operator declared disks lost", Field{"disks", len(req.Lost)}, Field{"ranges", len(answer.Ranges)}, Field{"gone", len(answer.Gone)})
 	return answer
 }
 
 func (m *Machine) refusesRecovery(req topology.Recover) string {
 	switch {
 	case len(m.order) == 0:
-		return "there is no cluster yet"
+		return "the cluster has not formed yet"
 	case m.leaving || m.isLeaver():
 		return "this broker is about to leave"
 	case len(req.Lost) == 0:
 		return "no disk is named"
 	case req.Margin < 0:
-		return fmt.Sprintf("a margin of %d offsets", req.Margin)
+		return fmt.Sprintf("margin %d must not be negative", req.Margin)
 	}
 	for _, lost := range req.Lost {
 		if lost.Ordinal == m.cfg.Self && lost.Disk == m.cfg.Disk {
-			return "the disk of this broker is named"
+			return "this broker's own disk is named as lost"
 		}
 		if p, ok := m.peers[lost.Ordinal]; ok && p.up && p.info.Disk == lost.Disk {
-			return fmt.Sprintf("broker %d is up with the disk %v", lost.Ordinal, lost.Disk)
+			return fmt.Sprintf("broker %d is up with disk %v", lost.Ordinal, lost.Disk)
 		}
 		if known := slices.ContainsFunc(m.open, func(id topology.GenerationID) bool {
 			g := m.gens[id]
 			return slices.Contains(g.Replicas, lost)
 		}); !known && m.disks[lost.Disk] == nil {
-			return fmt.Sprintf("disk %v of broker %d is not known", lost.Disk, lost.Ordinal)
+			return fmt.Sprintf("disk %v of broker %d is unknown", lost.Disk, lost.Ordinal)
 		}
 	}
 	for _, e := range req.Heard {
 		if !validLog(e.Log, e.Partitions) || e.End < 0 || e.Start < 0 {
-			return fmt.Sprintf("an end of log %v of %d partitions", e.Log, e.Partitions)
+			return fmt.Sprintf("invalid end of log %v with %d partitions", e.Log, e.Partitions)
 		}
 	}
 	return ""
@@ -166,7 +166,7 @@ func (r *Runner) Recover(ctx context.Context, req topology.Recover) (topology.Re
 	answer, ok := resp.(topology.Recovered)
 	switch {
 	case !ok:
-		return answer, errors.New("recover: no answer")
+		return answer, errors.New("recover: no response")
 	case answer.Refused != "":
 		return answer, fmt.Errorf("%w: %s", topology.ErrInvalid, answer.Refused)
 	}

@@ -50,10 +50,10 @@ type standing struct {
 
 func (m *Machine) standing(from topology.Ordinal, closing []topology.Generation) standing {
 	if len(closing) != 1 && len(closing) != 2 {
-		return standing{outcome: topology.OutcomeFailed, text: fmt.Sprintf("%d generations at once", len(closing))}
+		return standing{outcome: topology.OutcomeFailed, text: fmt.Sprintf("cannot close %d generations at once", len(closing))}
 	}
 	if len(closing) == 2 && (closing[0].End != closing[1].Start || closing[0].ID() == closing[1].ID()) {
-		return standing{outcome: topology.OutcomeFailed, text: "generations that are no neighbours"}
+		return standing{outcome: topology.OutcomeFailed, text: "generations are not adjacent"}
 	}
 	for i := range closing { // for both or for neither (O10)
 		if s := m.standingOf(from, &closing[i]); s.outcome != "" {
@@ -88,7 +88,7 @@ func (m *Machine) standingOf(from topology.Ordinal, g *topology.Generation) stan
 // standingGenesis: the members of the first register come with the proposal, so all proposals must name the same ones.
 func (m *Machine) standingGenesis(g *topology.Generation) standing {
 	if r, ok := m.registers[topology.Genesis]; ok && !reflect.DeepEqual(r.closing.Replicas, g.Replicas) {
-		return standing{outcome: topology.OutcomeFailed, text: "genesis was promised among others"}
+		return standing{outcome: topology.OutcomeFailed, text: "genesis was promised to a different replica set"}
 	}
 	if !m.votes(g) {
 		return standing{outcome: topology.OutcomeNotReplica, text: fmt.Sprintf("disk %v of broker %d", m.cfg.Disk, m.cfg.Self)}
@@ -174,7 +174,7 @@ func (m *Machine) promise(r *register, b topology.Ballot) {
 	id := r.closing.ID()
 	r.promised, r.sealed, r.sealing = b, nil, false
 	if b.Ordinal != m.cfg.Self {
-		m.note(Info, "promised to close a generation, and sealed it", Field{"token", int64(id.Start)}, Field{"version", uint32(id.Version)},
+		m.note(Info, "promised a ballot and sealed the generation", Field{"token", int64(id.Start)}, Field{"version", uint32(id.Version)},
 			Field{"proposer", int(b.Ordinal)}, Field{"round", b.Round})
 	}
 	m.answerWaiters()
@@ -183,7 +183,7 @@ func (m *Machine) promise(r *register, b topology.Ballot) {
 		r.copying = nil
 	}
 	if at, ok := m.attempts[id]; ok && at.ballot.Compare(b) < 0 {
-		m.fail(at, "a higher ballot came")
+		m.fail(at, "preempted by a higher ballot")
 	}
 	if b.Ordinal != m.cfg.Self || b.Run != m.cfg.Run {
 		m.holdOff(r)
@@ -270,7 +270,7 @@ func (m *Machine) accept(a ask, p topology.Accept) {
 		ids = append(ids, g.ID())
 	}
 	if err := checkDecision(&p.Decision); err != nil || !slices.Equal(p.Decision.Closes, ids) {
-		m.reply(a, topology.Accepted{Outcome: topology.OutcomeFailed, Ballot: b, Text: "the decision makes no sense"})
+		m.reply(a, topology.Accepted{Outcome: topology.OutcomeFailed, Ballot: b, Text: "invalid decision"})
 		return
 	}
 	if higher := m.promisedFor(p.Closing); b.Compare(higher) < 0 {
@@ -312,11 +312,11 @@ func (m *Machine) copy(a ask, c topology.Copy) {
 	r, ok := m.registers[c.Closing]
 	switch {
 	case !ok || c.Ballot.Compare(r.promised) > 0:
-		m.reply(a, topology.Copied{Outcome: topology.OutcomeFailed, Ballot: c.Ballot, Text: "that ballot was not promised here"})
+		m.reply(a, topology.Copied{Outcome: topology.OutcomeFailed, Ballot: c.Ballot, Text: "this replica did not promise that ballot"})
 	case c.Ballot.Compare(r.promised) < 0:
 		m.reply(a, topology.Copied{Outcome: topology.OutcomeHigher, Ballot: r.promised})
 	case r.copying != nil:
-		m.reply(a, topology.Copied{Outcome: topology.OutcomeFailed, Ballot: c.Ballot, Text: "a copy is on its way"})
+		m.reply(a, topology.Copied{Outcome: topology.OutcomeFailed, Ballot: c.Ballot, Text: "a copy is already in progress"})
 	default:
 		r.copying = &copying{a, c.Ballot}
 		m.emit(Fetch{r.closing, c.Ballot, c.Pieces})
@@ -347,7 +347,7 @@ func (m *Machine) commit(a ask, c topology.Commit) {
 		return
 	}
 	if !errors.Is(err, errParentUnknown) && !errors.Is(err, errEndsMissing) {
-		m.note(Warn, "decision refused", Field{"peer", int(a.from)}, Field{"tx", c.Decision.Tx}, Field{"error", err})
+		m.note(Warn, "decision rejected", Field{"peer", int(a.from)}, Field{"tx", c.Decision.Tx}, Field{"error", err})
 		m.reply(a, topology.Committed{Outcome: topology.OutcomeFailed})
 		return
 	}

@@ -220,7 +220,7 @@ func (r *Runner) carryOut(ctx context.Context, e Effect) error {
 	case Note:
 		r.note(e)
 	case Refuse:
-		r.log.Warn().Int("peer", int(e.Peer)).Err(e.Why).Msg("peer refused")
+		r.log.Warn().Int("peer", int(e.Peer)).Err(e.Why).Msg("peer rejected")
 		if r.cfg.Refuse != nil {
 			r.cfg.Refuse(e.Peer, e.Why)
 		}
@@ -243,7 +243,7 @@ func (r *Runner) persist(p Persist) error {
 	})
 	r.metrics.persisted(time.Since(began))
 	if err != nil {
-		return fmt.Errorf("persist what was promised or decided: %w", err)
+		return fmt.Errorf("persist promises and decisions: %w", err)
 	}
 	return nil
 }
@@ -278,7 +278,7 @@ func (r *Runner) ask(ctx context.Context, c Call) (any, error) {
 		up, err := peers.ReadBrokerIsUp(ctx, c.To, req.About)
 		return topology.Up{Up: up}, err
 	}
-	panic(fmt.Sprintf("ownership: a call of type %T", c.Req))
+	panic(fmt.Sprintf("ownership: unexpected call type %T", c.Req))
 }
 
 func (r *Runner) note(n Note) {
@@ -306,7 +306,7 @@ func (r *Runner) Handle(ctx context.Context, from topology.Ordinal, req any) (an
 	case topology.Propose, topology.Accept, topology.Copy, topology.Commit, topology.FetchDecisions, topology.StepDown, topology.SplitStart,
 		topology.Digest, topology.AskUp:
 	default:
-		return nil, fmt.Errorf("%w: a request of type %T", topology.ErrInvalid, req)
+		return nil, fmt.Errorf("%w: unexpected request type %T", topology.ErrInvalid, req)
 	}
 	return r.handle(ctx, from, req)
 }

@@ -38,7 +38,7 @@ func (m *Machine) resized(ev Size) {
 		return
 	}
 	if ev.Epoch < m.wish.Epoch {
-		m.note(Warn, "discovery went back to an older number of brokers, which is not followed", Field{"brokers", ev.N}, Field{"epoch", ev.Epoch})
+		m.note(Warn, "ignoring an outdated broker count from discovery", Field{"brokers", ev.N}, Field{"epoch", ev.Epoch})
 		return
 	}
 	if ev.N != m.wish.N {
@@ -57,9 +57,9 @@ func (m *Machine) heardSize(size int, epoch int64) {
 	was := m.n()
 	m.epoch, m.size = epoch, size
 	if now := m.n(); now != was && len(m.order) > 0 {
-		m.note(Info, "the number of brokers has changed", Field{"from", was}, Field{"to", now}, Field{"epoch", epoch})
+		m.note(Info, "broker count changed", Field{"from", was}, Field{"to", now}, Field{"epoch", epoch})
 		if m.isLeaver() {
-			m.note(Warn, "this broker is to leave: others take over its ranges")
+			m.note(Warn, "this broker is being decommissioned; handing over its ranges")
 		}
 	}
 }

@@ -251,7 +251,7 @@ func (m *Machine) namesNewDisk(g *topology.Generation) bool {
 func (m *Machine) giveUp(id topology.GenerationID, why string) {
 	if g, ok := m.gens[id]; ok && m.closed[id] == nil && m.leads(&g) {
 		m.lost[id] = why
-		m.note(Warn, "cannot go on leading a range", Field{"token", int64(id.Start)}, Field{"version", uint32(id.Version)}, Field{"why", why})
+		m.note(Warn, "giving up leadership of a range", Field{"token", int64(id.Start)}, Field{"version", uint32(id.Version)}, Field{"why", why})
 	}
 }
 
@@ -269,7 +269,7 @@ func (m *Machine) lostMajority(id topology.GenerationID) {
 		}
 	}
 	if steady >= m.need(&g) {
-		m.giveUp(id, "no majority for a lease")
+		m.giveUp(id, "no quorum for a lease")
 	}
 }
 

@@ -88,11 +88,11 @@ func (r *Runner) Lead(start token.Token) (topology.Version, error) {
 	route, ok := r.Route(start)
 	switch {
 	case !ok:
-		return 0, fmt.Errorf("the cluster has not decided who leads: %w", topology.ErrUnavailable)
+		return 0, fmt.Errorf("no leader has been elected yet: %w", topology.ErrUnavailable)
 	case route.Here:
 		return route.Generation.Version, nil
 	case route.Sealed, route.Generation.Leader == r.cfg.Machine.Self:
-		return 0, fmt.Errorf("the range is between two leaders: %w", topology.ErrUnavailable)
+		return 0, fmt.Errorf("a leader change is in progress: %w", topology.ErrUnavailable)
 	}
 	return 0, fmt.Errorf("broker %d leads the range: %w", route.Generation.Leader, topology.ErrNotLeader)
 }

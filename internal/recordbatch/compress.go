@@ -107,7 +107,7 @@ var encoders = newStack(func() *zstd.Encoder {
 	e, err := zstd.NewWriter(nil, zstd.WithWindowSize(window), zstd.WithEncoderLevel(zstd.SpeedFastest),
 		zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
 	if err != nil {
-		panic("recordbatch: zstd refuses its options: " + err.Error())
+		panic("recordbatch: invalid zstd options: " + err.Error())
 	}
 	return e
 })
@@ -116,7 +116,7 @@ var decoders = newStack(func() *zstd.Decoder {
 	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxMemory(MaxUncompressed))
 	if err != nil {
-		panic("recordbatch: zstd refuses its options: " + err.Error())
+		panic("recordbatch: invalid zstd options: " + err.Error())
 	}
 	return d
 })
@@ -150,7 +150,7 @@ func checkFrameSize(src []byte) error {
 		return fmt.Errorf("%w: zstd: %w", ErrCorrupt, err)
 	}
 	if h.HasFCS && h.FrameContentSize > min(MaxUncompressed, (uint64(len(src))/4+1)*(128<<10)) {
-		return fmt.Errorf("%w: zstd: %d bytes claim to hold %d", ErrCorrupt, len(src), h.FrameContentSize)
+		return fmt.Errorf("%w: zstd: %d bytes declare a decompressed size of %d", ErrCorrupt, len(src), h.FrameContentSize)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (d *Decoder) Decode(batch []byte) ([]Record, error) {
 		return nil, ErrShort
 	}
 	if unknown := h.Attributes &^ knownAttributes; unknown != 0 {
-		return nil, fmt.Errorf("%w: attributes %#04x are not known", ErrCorrupt, uint16(unknown))
+		return nil, fmt.Errorf("%w: unknown attributes %#04x", ErrCorrupt, uint16(unknown))
 	}
 	raw, err := d.unpack(h, batch[HeaderSize:h.Size()])
 	if err != nil {
@@ -181,7 +181,7 @@ func emptied[T any](s []T) []T {
 // errField names the field of a record that is wrong.
 type errField string
 
-func (e errField) Error() string { return string(e) + " is wrong" }
+func (e errField) Error() string { return string(e) + " is invalid" }
 
 // cursor reads fields from b. The first failure sets bad, and all that is read after it is zero.
 type cursor struct {

@@ -141,7 +141,7 @@ func Check(b []byte) (Header, error) {
 		return Header{}, ErrShort
 	}
 	if crc := crc32.Checksum(b[posAttributes:h.Size()], castagnoli); crc != h.CRC {
-		return Header{}, fmt.Errorf("%w: CRC-32C is %08x, the header says %08x", ErrCorrupt, crc, h.CRC)
+		return Header{}, fmt.Errorf("%w: CRC-32C is %08x, the header declares %08x", ErrCorrupt, crc, h.CRC)
 	}
 	return h, nil
 }

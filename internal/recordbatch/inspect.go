@@ -35,14 +35,14 @@ func (d *Decoder) Inspect(b []byte, limits Limits) (h Header, size int64, err er
 		return h, 0, err
 	}
 	if other := h.Attributes &^ codecMask; other != 0 {
-		return h, 0, fmt.Errorf("%w: attributes %#04x; allowed is only a codec: 0 none, 4 zstd", ErrCorrupt, uint16(h.Attributes))
+		return h, 0, fmt.Errorf("%w: attributes %#04x; only the codec may be set: 0 (none) or 4 (zstd)", ErrCorrupt, uint16(h.Attributes))
 	}
 	raw, err := d.unpackWithin(h, b[HeaderSize:h.Size()], limits)
 	if err != nil {
 		return h, 0, err
 	}
 	if over(int64(len(raw)), limits.Unpacked) {
-		return h, 0, fmt.Errorf("the records have %d bytes unpacked, allowed are %d: %w", len(raw), limits.Unpacked, topology.ErrTooLarge)
+		return h, 0, fmt.Errorf("the records are %d bytes uncompressed, and the limit is %d: %w", len(raw), limits.Unpacked, topology.ErrTooLarge)
 	}
 	c := cursor{b: raw}
 	var highest, headers int64
@@ -61,7 +61,7 @@ func (d *Decoder) Inspect(b []byte, limits Limits) (h Header, size int64, err er
 	case c.pos != len(raw):
 		return h, 0, fmt.Errorf("%w: %d bytes after the last record", ErrCorrupt, len(raw)-c.pos)
 	case highest != h.MaxTimestamp:
-		return h, 0, fmt.Errorf("%w: the highest timestamp is %d, the header says %d", ErrCorrupt, highest, h.MaxTimestamp)
+		return h, 0, fmt.Errorf("%w: the highest timestamp is %d, the header declares %d", ErrCorrupt, highest, h.MaxTimestamp)
 	}
 	return h, size, nil
 }
@@ -89,7 +89,7 @@ func (c *cursor) inspect(h Header, i int, limits Limits) (r inspected, err error
 		return r, wrong("offset delta")
 	}
 	if r.timestamp < 0 {
-		return r, fmt.Errorf("%w: timestamp %d; allowed are 0 and more", ErrCorrupt, r.timestamp)
+		return r, fmt.Errorf("%w: timestamp %d must not be negative", ErrCorrupt, r.timestamp)
 	}
 	key := c.bytes(end)
 	value := c.bytes(end)
@@ -102,7 +102,7 @@ func (c *cursor) inspect(h Header, i int, limits Limits) (r inspected, err error
 		return r, wrong("headers")
 	}
 	if over(r.headers, limits.Headers) {
-		return r, fmt.Errorf("%w: it has %d headers, allowed are %d", ErrCorrupt, r.headers, limits.Headers)
+		return r, fmt.Errorf("%w: %d headers exceed the limit of %d", ErrCorrupt, r.headers, limits.Headers)
 	}
 	for range r.headers {
 		n, err := c.inspectHeader(end, limits)
@@ -115,7 +115,7 @@ func (c *cursor) inspect(h Header, i int, limits Limits) (r inspected, err error
 		return r, wrong("length")
 	}
 	if over(r.size, limits.Record) {
-		return r, fmt.Errorf("it has %d bytes, allowed are %d: %w", r.size, limits.Record, topology.ErrTooLarge)
+		return r, fmt.Errorf("%d bytes exceed the limit of %d: %w", r.size, limits.Record, topology.ErrTooLarge)
 	}
 	return r, nil
 }
@@ -130,9 +130,9 @@ func (c *cursor) inspectHeader(end int64, limits Limits) (size int64, err error)
 	case c.bad || name == nil:
 		return 0, wrong("headers")
 	case len(name) == 0 || over(int64(len(name)), limits.HeaderName) || !utf8.Valid(name) || bytes.ContainsFunc(name, unicode.IsControl):
-		return 0, fmt.Errorf("%w: the header name %.100q; allowed are 1 to %d bytes of UTF-8 without control characters", ErrCorrupt, name, limits.HeaderName)
+		return 0, fmt.Errorf("%w: header name %.100q must be 1 to %d bytes of UTF-8 without control characters", ErrCorrupt, name, limits.HeaderName)
 	case bytes.HasPrefix(name, hiddenPrefix):
-		return 0, fmt.Errorf("%w: the header %.100q; names that begin with %q belong to the broker", ErrCorrupt, name, HiddenPrefix)
+		return 0, fmt.Errorf("%w: header %.100q: the prefix %q is reserved for the broker", ErrCorrupt, name, HiddenPrefix)
 	}
 	return int64(len(name) + len(value)), nil
 }

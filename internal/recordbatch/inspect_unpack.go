@@ -58,7 +58,7 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 			// zstd reports a block that overruns the buffer as corrupt, but this one had space.
 			return nil, fmt.Errorf("%w: zstd: %w", ErrCorrupt, err)
 		case size == limits.Unpacked:
-			return nil, fmt.Errorf("the records have more than %d bytes unpacked: %w", size, topology.ErrTooLarge)
+			return nil, fmt.Errorf("the records exceed %d bytes uncompressed: %w", size, topology.ErrTooLarge)
 		}
 	}
 }

@@ -31,7 +31,7 @@ const HiddenPrefix = "__skein."
 // before the batch does: read more.
 var (
 	ErrCorrupt = errors.New("corrupt record batch")
-	ErrShort   = errors.New("record batch is cut short")
+	ErrShort   = errors.New("record batch is truncated")
 )
 
 // Bytes is the size of r that limits speak of: key, value, header keys and header values.

@@ -187,7 +187,7 @@ func (r *Runner) abandon(id uint64, c *call) bool {
 	}
 	delete(r.calls, id)
 	for _, a := range c.round {
-		a.Err = fmt.Errorf("append to %s: %w: no majority has confirmed it yet", a.Log, topology.ErrOutcomeUnknown)
+		a.Err = fmt.Errorf("append to %s: %w: not yet acknowledged by a quorum", a.Log, topology.ErrOutcomeUnknown)
 	}
 	return true
 }

@@ -194,7 +194,7 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 	case Filled:
 		c.filled(ev.Held)
 	default:
-		panic(fmt.Sprintf("replication: an event of type %T is not known", ev))
+		panic(fmt.Sprintf("replication: unknown event type %T", ev))
 	}
 	c.commit()
 	c.flushMarks()

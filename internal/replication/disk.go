@@ -31,7 +31,7 @@ func (r *Runner) logsOf(of token.Range) (list []topology.LogEnd, all bool) {
 		if !token.ValidSize(n) || int(log.Partition) >= n {
 			if r.cfg.Topics.Known(log.Topic) != TopicDeleted {
 				r.log.Warn().Stringer("topic", log.Topic).Int32("partition", int32(log.Partition)).
-					Msg("the number of partitions of a log is not known: it takes no part in replication")
+					Msg("partition count unknown; log is not replicated")
 				all = false
 			}
 			continue
@@ -60,7 +60,7 @@ func (r *Runner) survey(gen *topology.Generation, begins []topology.LogEnd) ([]H
 		case info.Version < gen.Version && info.End > begin[l.Log] && r.vacant(l.Log, begin[l.Log], info.End):
 			// What is missing anyway, above where the last generation ended, must not keep the log from going on there.
 			if err := r.cfg.Store.Truncate(l.Log, begin[l.Log]); err != nil {
-				return nil, fmt.Errorf("cut %s to %d: %w", l.Log, begin[l.Log], err)
+				return nil, fmt.Errorf("truncate %s to %d: %w", l.Log, begin[l.Log], err)
 			}
 			h.End = begin[l.Log]
 		}
@@ -119,7 +119,7 @@ func (r *Runner) cut(d *topology.Decision) (done CutDone) {
 			}
 			if err := r.cutLog(l.Log, closed, end.End); err != nil {
 				r.log.Error().Err(err).Stringer("topic", l.Log.Topic).Int32("partition", int32(l.Log.Partition)).
-					Msg("a log cannot be cut to where its generation ended: it takes no appends")
+					Msg("failed to truncate a log to the end of its generation; log is rejecting appends")
 				done.Failed = append(done.Failed, l.Log)
 			}
 		}
@@ -173,10 +173,10 @@ func (r *Runner) cutLog(log topology.LogID, closed topology.Version, end topolog
 		return nil // a later stretch was held and cut: nothing is left above end, and what was decided there is missing
 	}
 	if err := r.cfg.Store.Truncate(log, end); err != nil {
-		return fmt.Errorf("cut %s from %d to %d: %w", log, info.End, end, err)
+		return fmt.Errorf("truncate %s from %d to %d: %w", log, info.End, end, err)
 	}
 	r.log.Info().Stringer("topic", log.Topic).Int32("partition", int32(log.Partition)).
-		Int64("from", int64(info.End)).Int64("to", int64(end)).Msg("a tail that was never acknowledged is cut off")
+		Int64("from", int64(info.End)).Int64("to", int64(end)).Msg("truncated an unacknowledged log tail")
 	r.metrics.cut(info.End - end)
 	r.cfg.OnCut(log, end)
 	return nil
@@ -206,7 +206,7 @@ func (r *Runner) setStart(m Mark) {
 	}
 	if err := r.cfg.Store.SetStart(m.Log, start); err != nil {
 		r.log.Warn().Err(err).Stringer("topic", m.Log.Topic).Int32("partition", int32(m.Log.Partition)).
-			Msg("the start of a log cannot be moved")
+			Msg("failed to advance the log start offset")
 	}
 }
 
@@ -275,12 +275,12 @@ func (r *Runner) read(e *Read) {
 		b.chunks = append(b.chunks, ReadChunk{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
 	if err == nil && len(res.Chunks) == 0 {
-		err = fmt.Errorf("nothing of [%d, %d) of %s can be read", e.From, e.To, e.Log)
+		err = fmt.Errorf("no readable records in [%d, %d) of %s", e.From, e.To, e.Log)
 	}
 	var gone *data.OutOfRange
 	if err != nil && !errors.As(err, &gone) && r.cfg.Topics.Known(e.Log.Topic) != TopicDeleted {
 		r.log.Warn().Err(err).Stringer("topic", e.Log.Topic).Int32("partition", int32(e.Log.Partition)).
-			Msg("chunks for a follower that is behind cannot be read")
+			Msg("failed to read record batches for a lagging follower")
 	}
 	start := topology.Offset(0)
 	if errors.As(err, &gone) {
@@ -304,7 +304,7 @@ func (r *Runner) fetchPieces(ctx context.Context, e *FetchPieces) {
 	var err error
 	for _, p := range e.Pieces {
 		if r.cfg.Streams == nil {
-			err = errors.New("there is nobody to copy from")
+			err = errors.New("no source replica to copy from")
 			break
 		}
 		if r.parts.of(p.Log.Topic) == 0 { // the log may be new here, and must be found on the ring after a restart: it may have to be cut
@@ -337,7 +337,7 @@ func (r *Runner) fetchPieces(ctx context.Context, e *FetchPieces) {
 func (r *Runner) lacks(p topology.Piece) error {
 	for _, gap := range r.cfg.Store.Gaps(p.Log, p.To) {
 		if gap.From < p.To && gap.To > p.From {
-			return fmt.Errorf("it does not hold [%d, %d)", max(gap.From, p.From), min(gap.To, p.To))
+			return fmt.Errorf("the replica does not have offsets [%d, %d)", max(gap.From, p.From), min(gap.To, p.To))
 		}
 	}
 	return nil
@@ -392,7 +392,7 @@ func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p to
 			return total, &data.OutOfRange{Start: res.Start, End: from}
 		}
 		if res.Next <= from {
-			return total, fmt.Errorf("it holds nothing from %d on", from)
+			return total, fmt.Errorf("the replica has no records from offset %d", from)
 		}
 		from = res.Next
 		if pace != nil {

@@ -87,11 +87,11 @@ func (c *Core) refuse(g *gen, ev *Round) error {
 	case g.role != roleLeader:
 		return fmt.Errorf("append at version %d: %w", ev.Gen.Version, topology.ErrNotLeader)
 	case g.sealed:
-		return fmt.Errorf("append at version %d: it is sealed: %w", ev.Gen.Version, topology.ErrGenerationClosed)
+		return fmt.Errorf("append at version %d: generation is sealed: %w", ev.Gen.Version, topology.ErrGenerationClosed)
 	case g.stopped:
-		return fmt.Errorf("append at version %d: %w: a write failed, and it is being left", ev.Gen.Version, topology.ErrGenerationClosed)
+		return fmt.Errorf("append at version %d: %w: the leader is stepping down after a failed write", ev.Gen.Version, topology.ErrGenerationClosed)
 	case c.alone(g) > c.cfg.Lease: // P8
-		return fmt.Errorf("append at version %d: %w: no majority of its replicas has answered for %v", ev.Gen.Version, topology.ErrUnavailable,
+		return fmt.Errorf("append at version %d: %w: no response from a quorum for %v", ev.Gen.Version, topology.ErrUnavailable,
 			c.alone(g).Round(time.Millisecond))
 	}
 	var bytes int64
@@ -99,7 +99,7 @@ func (c *Core) refuse(g *gen, ev *Round) error {
 		bytes += int64(len(a.Batch))
 	}
 	if g.held > 0 && g.held+bytes > c.cfg.Window {
-		return fmt.Errorf("append at version %d: %w: %d bytes wait for a majority", ev.Gen.Version, topology.ErrUnavailable, g.held)
+		return fmt.Errorf("append at version %d: %w: %d bytes are waiting for a quorum", ev.Gen.Version, topology.ErrUnavailable, g.held)
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (c *Core) crowded(g *gen) bool {
 func (c *Core) place(g *gen, ch *chunk, a *data.Append) error {
 	h, err := recordbatch.ParseHeader(a.Batch)
 	if err == nil && h.Size() != len(a.Batch) {
-		err = fmt.Errorf("%w: %d bytes given, the header says %d", recordbatch.ErrCorrupt, len(a.Batch), h.Size())
+		err = fmt.Errorf("%w: got %d bytes, the header declares %d", recordbatch.ErrCorrupt, len(a.Batch), h.Size())
 	}
 	if err != nil {
 		return fmt.Errorf("append to %s: %w", a.Log, err)
@@ -148,19 +148,19 @@ func (c *Core) place(g *gen, ch *chunk, a *data.Append) error {
 		}
 		n := c.partitionsOf(a.Log.Topic)
 		if n == 0 {
-			return fmt.Errorf("append to %s: %w: the number of its partitions is not known", a.Log, topology.ErrUnknownTopic)
+			return fmt.Errorf("append to %s: %w: partition count is unknown", a.Log, topology.ErrUnknownTopic)
 		}
 		if !g.inRange(a.Log, n) {
-			return fmt.Errorf("append to %s at version %d: %w: it lies in another range", a.Log, g.g.Version, topology.ErrNotLeader)
+			return fmt.Errorf("append to %s at version %d: %w: the log belongs to another range", a.Log, g.g.Version, topology.ErrNotLeader)
 		}
 		l = c.addLog(g, a.Log, n, 0)
 		c.learnPartitions(a.Log.Topic, n)
 	}
 	if !a.Internal && c.crowded(g) {
-		return fmt.Errorf("append to %s: %w: that of other replicas is, and without them there is no majority", a.Log, topology.ErrDiskFull)
+		return fmt.Errorf("append to %s: %w: too few replicas have free space to form a quorum", a.Log, topology.ErrDiskFull)
 	}
 	if _, uncut := c.uncut[a.Log]; uncut || l.stale {
-		return fmt.Errorf("append to %s: %w: it could not be cut to where the last generation ended", a.Log, topology.ErrUnavailable)
+		return fmt.Errorf("append to %s: %w: the log could not be truncated to the end of the previous generation", a.Log, topology.ErrUnavailable)
 	}
 	if l.dropped {
 		return fmt.Errorf("append to %s: %w", a.Log, topology.ErrUnknownTopic)
@@ -343,9 +343,9 @@ func (c *Core) freeRound(r *round) {
 // unresolved is the error of a chunk that a decision leaves out.
 func unresolved(l *glog, d *topology.Decision) error {
 	if d.NoEnds {
-		return fmt.Errorf("append to %s: %w: how the generation ended is not known here", l.log, topology.ErrOutcomeUnknown)
+		return fmt.Errorf("append to %s: %w: this broker does not know where the generation ended", l.log, topology.ErrOutcomeUnknown)
 	}
 	return fmt.Errorf("append to %s at version %d: %w", l.log, l.g.g.Version, topology.ErrGenerationClosed)
 }
 
-var errNotHere = errors.New("the generation is not open here")
+var errNotHere = errors.New("the generation is not open on this broker")

@@ -156,5 +156,5 @@ func Clone(m Message) Message {
 		c := *m
 		return &c
 	}
-	panic("replication: a message of a kind that is not known")
+	panic("replication: unknown message kind")
 }

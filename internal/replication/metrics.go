@@ -26,17 +26,17 @@ func newMetrics(reg prometheus.Registerer, r *Runner) *metrics {
 	}
 	m := &metrics{
 		rounds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_replication_round_seconds", Help: "Time from giving a round its offsets to the fate of its last chunk.",
+			Name: "skein_replication_round_seconds", Help: "Time from assigning offsets to a group commit until the outcome of its last record batch.",
 			Buckets: prometheus.ExponentialBuckets(100e-6, 2.5, 12),
 		}),
 		chunks: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_replication_chunks_total", Help: "Chunks appended as leader, by outcome.",
+			Name: "skein_replication_chunks_total", Help: "Record batches appended as leader, by outcome.",
 		}, []string{"outcome"}),
-		catchUp:       counter("skein_replication_catch_up_bytes_total", "Chunks read from the own disk for followers that are behind, in bytes."),
-		copied:        counter("skein_replication_copied_bytes_total", "Chunks fetched from another replica because a sealed range could not go on before, in bytes."),
-		cutRecords:    counter("skein_replication_cut_records_total", "Records that were cut off as they lay above a decided end; none was acknowledged."),
-		repairedBytes: counter("skein_repair_bytes_total", "Chunks fetched from other replicas because they were missing here, in bytes."),
-		lost:          counter("skein_repair_lost_records_total", "Records below a decided end that no broker holds any more."),
+		catchUp:       counter("skein_replication_catch_up_bytes_total", "Bytes read from the local disk for lagging followers."),
+		copied:        counter("skein_replication_copied_bytes_total", "Bytes fetched from another replica before a sealed range could reopen."),
+		cutRecords:    counter("skein_replication_cut_records_total", "Unacknowledged records truncated because they were beyond the decided end of a generation."),
+		repairedBytes: counter("skein_repair_bytes_total", "Bytes of missing record batches fetched from other replicas."),
+		lost:          counter("skein_repair_lost_records_total", "Records of closed generations that no broker has any more."),
 	}
 	if reg != nil {
 		reg.MustRegister(m.rounds, m.chunks, m.catchUp, m.copied, m.cutRecords, m.repairedBytes, m.lost, &rangeCollector{r: r})
@@ -78,12 +78,12 @@ func (m *metrics) cut(records topology.Offset) { m.cutRecords.Add(float64(record
 func (m *metrics) repaired(bytes int) { m.repairedBytes.Add(float64(bytes)) }
 
 var (
-	descRanges  = prometheus.NewDesc("skein_replication_ranges", "Open generations that this broker takes part in.", []string{"role"}, nil)
-	descSealed  = prometheus.NewDesc("skein_replication_sealed_ranges", "Of those, sealed and not closed yet.", nil, nil)
-	descPending = prometheus.NewDesc("skein_replication_pending_bytes", "Chunks that wait for a majority.", nil, nil)
-	descOut     = prometheus.NewDesc("skein_replication_out_of_step_followers", "Followers of ranges led here that were not sent all there is, or are not connected.", nil, nil)
-	descLag     = prometheus.NewDesc("skein_replication_lag_records", "Records that the follower furthest behind has not confirmed, over the ranges led here.", nil, nil)
-	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Records below a decided end that are missing here and may be held elsewhere.", nil, nil)
+	descRanges  = prometheus.NewDesc("skein_replication_ranges", "Open generations in which this broker is a replica.", []string{"role"}, nil)
+	descSealed  = prometheus.NewDesc("skein_replication_sealed_ranges", "Generations on this broker that are sealed but not yet closed.", nil, nil)
+	descPending = prometheus.NewDesc("skein_replication_pending_bytes", "Bytes of record batches waiting for a quorum.", nil, nil)
+	descOut     = prometheus.NewDesc("skein_replication_out_of_step_followers", "Lagging or disconnected followers of the ranges that this broker leads.", nil, nil)
+	descLag     = prometheus.NewDesc("skein_replication_lag_records", "Records not yet acknowledged by the slowest follower, over the ranges that this broker leads.", nil, nil)
+	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Records of closed generations that are missing locally and may exist on other brokers.", nil, nil)
 )
 
 // rangeCollector makes metrics of Status.

@@ -132,7 +132,7 @@ func (in *incoming) free() {
 func (r *Runner) Frame(cn Conn, kind byte, payload []byte) {
 	m, err := decodeOwned(kind, payload)
 	if err != nil {
-		r.log.Warn().Err(err).Int("peer", int(cn.Peer())).Msg("a frame of a peer is malformed: the connection is closed")
+		r.log.Warn().Err(err).Int("peer", int(cn.Peer())).Msg("malformed frame from a peer; closing the connection")
 		cn.Close()
 		return
 	}

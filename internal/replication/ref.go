@@ -23,7 +23,7 @@ func (r *Ref) Release() {
 	}
 	switch n := r.holders.Add(-1); {
 	case n < 0:
-		panic("replication: a buffer was released more often than it was held")
+		panic("replication: negative buffer reference count")
 	case n == 0 && r.free != nil:
 		r.free()
 	}

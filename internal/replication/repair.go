@@ -279,7 +279,7 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 		}
 		if left = r.gapsIn(l, gap); len(left) == 0 {
 			r.log.Info().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
-				Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).Int("peer", int(source)).Msg("missing records were fetched")
+				Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).Int("peer", int(source)).Msg("fetched missing records")
 			r.repairing.found(l.log, gap)
 			r.refresh(l)
 			return true
@@ -296,7 +296,7 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 		lost = r.repairing.nobody(l.log, piece, func() {
 			r.metrics.lost.Add(float64(piece.To - piece.From))
 			r.log.Error().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
-				Int64("from", int64(piece.From)).Int64("to", int64(piece.To)).Msg("records are lost: no broker holds them")
+				Int64("from", int64(piece.From)).Int64("to", int64(piece.To)).Msg("records lost; no broker has a copy")
 		}) && lost
 	}
 	return lost

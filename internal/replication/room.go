@@ -20,7 +20,7 @@ func (r *Runner) await(ctx context.Context, gen topology.GenerationID, round []*
 			continue
 		}
 		for _, a := range round {
-			a.Err = fmt.Errorf("append to %s: %w: the window is full of what waits for a majority or the own disk", a.Log, topology.ErrUnavailable)
+			a.Err = fmt.Errorf("append to %s: %w: the replication window is full, waiting for a quorum or the local disk", a.Log, topology.ErrUnavailable)
 		}
 		return nil
 	}

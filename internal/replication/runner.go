@@ -306,7 +306,7 @@ func (r *Runner) begin(effects []Effect) {
 			r.owner.do(func(context.Context) { r.cfg.Owner.LostMajority(e.Gen) })
 		case CannotWrite:
 			r.log.Error().Int64("token", int64(e.Gen.Start)).Uint32("version", uint32(e.Gen.Version)).Str("why", e.Why).
-				Msg("a write of the leader failed: its generation is left")
+				Msg("leader write failed; stepping down")
 			r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, e.Why) })
 		case Behind:
 			r.owner.do(func(context.Context) { r.cfg.Owner.Behind(e.Peer, e.Gen) })
@@ -315,7 +315,7 @@ func (r *Runner) begin(effects []Effect) {
 		case Learn:
 			r.learnTopic(e.Topic)
 		default:
-			panic(fmt.Sprintf("replication: an effect of type %T is not known", e))
+			panic(fmt.Sprintf("replication: unknown effect type %T", e))
 		}
 	}
 }
@@ -399,14 +399,14 @@ func (p *partitions) load(kv KV) (map[uuid.UUID]int, error) {
 	err := kv.Scan(partsPrefix, func(key, value []byte) error {
 		id, err := uuid.FromBytes(key[len(partsPrefix):])
 		if err != nil || len(value) != 4 {
-			return fmt.Errorf("partitions of a topic: key %x is malformed", key)
+			return fmt.Errorf("partition count: malformed key %x", key)
 		}
 		n := int(binary.BigEndian.Uint32(value))
 		p.known[id], all[id] = n, n
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read the partitions of topics: %w", err)
+		return nil, fmt.Errorf("read partition counts: %w", err)
 	}
 	return all, nil
 }
@@ -431,7 +431,7 @@ func (p *partitions) persist(kv KV, topics []TopicPartitions) error {
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("persist the partitions of topics: %w", err)
+		return fmt.Errorf("persist partition counts: %w", err)
 	}
 	for _, t := range p.waiting {
 		p.known[t.Topic] = t.Partitions

@@ -274,7 +274,7 @@ func (c *Core) piecesFetched(ev *PiecesFetched) {
 	id := asked.Gen.ID()
 	g := c.gens[id]
 	if g == nil {
-		panic("replication: a generation was closed while pieces of it were copied")
+		panic("replication: generation closed during a copy")
 	}
 	err := ev.Err
 	for _, h := range ev.Held {

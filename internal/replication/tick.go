@@ -103,7 +103,7 @@ func (c *Core) hung(g *gen) {
 		return
 	}
 	g.stopped = true
-	c.emit(CannotWrite{Gen: g.id, Why: fmt.Sprintf("a write has not ended for %v", took)})
+	c.emit(CannotWrite{Gen: g.id, Why: fmt.Sprintf("a write has been stalled for %v", took)})
 }
 
 func (c *Core) tickLeader(g *gen) {

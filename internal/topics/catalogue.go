@@ -178,7 +178,7 @@ func (p *partition) lock(ctx context.Context) error {
 	case p.sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for another change of %s: %w: %w", p.log(), topology.ErrUnavailable, ctx.Err())
+		return fmt.Errorf("wait for a concurrent change to %s: %w: %w", p.log(), topology.ErrUnavailable, ctx.Err())
 	}
 }
 

@@ -68,7 +68,7 @@ func TestCreate(t *testing.T) {
 		{"other settings", "a", 3, ms(5), false, topology.ErrConflict, "retentionMs"},
 		{"default named", "b", 12, ms(week), true, nil, ""},
 		{"the same by default", "b", 12, topology.TopicConfig{RetentionBytes: new(int64(-1))}, false, nil, ""},
-		{"wrong partitions", "c", 5, topology.TopicConfig{}, false, topology.ErrInvalid, "allowed are 1 and 3"},
+		{"wrong partitions", "c", 5, topology.TopicConfig{}, false, topology.ErrInvalid, "must be 1 or 3"},
 		{"wrong settings", "c", 0, ms(0), false, topology.ErrInvalid, "retentionMs"},
 		{"wrong name", "../c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "topic"},
 		{"reserved name", "__c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "reserved"},
@@ -106,7 +106,7 @@ func TestMaxTopics(t *testing.T) {
 	if _, err := c.Ensure(bg(t), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Ensure(bg(t), "b"); !errors.Is(err, topology.ErrConflict) || !strings.Contains(err.Error(), "allowed are 1") {
+	if _, err := c.Ensure(bg(t), "b"); !errors.Is(err, topology.ErrConflict) || !strings.Contains(err.Error(), "the limit is 1") {
 		t.Errorf("%v", err)
 	}
 }
@@ -517,7 +517,7 @@ func TestMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := `
-		# HELP skein_topics Topics that exist, internal ones not counted.
+		# HELP skein_topics Number of topics, excluding internal topics.
 		# TYPE skein_topics gauge
 		skein_topics 1
 	`

@@ -50,7 +50,7 @@ func (c *Catalogue) create(ctx context.Context, r request) (result, error) {
 			return nil, nil
 		}
 		if n := c.count.Load(); n >= int64(c.cfg.MaxTopics) {
-			return nil, fmt.Errorf("create topic %q: %w: there are %d topics, allowed are %d", r.Name, topology.ErrConflict, n, c.cfg.MaxTopics)
+			return nil, fmt.Errorf("create topic %q: %w: %d topics exist, and the limit is %d", r.Name, topology.ErrConflict, n, c.cfg.MaxTopics)
 		}
 		now := c.now()
 		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
@@ -64,7 +64,7 @@ func (c *Catalogue) create(ctx context.Context, r request) (result, error) {
 	}
 	switch {
 	case live == nil:
-		return result{}, fmt.Errorf("create topic %q: it was deleted at the same time: %w", r.Name, topology.ErrUnavailable)
+		return result{}, fmt.Errorf("create topic %q: deleted concurrently: %w", r.Name, topology.ErrUnavailable)
 	case live.ID == t.ID:
 		c.metrics.changed("create")
 		c.log.Info().Str("topic", r.Name).Stringer("id", live.ID).Int("partitions", live.Partitions).Msg("topic created")
@@ -227,7 +227,7 @@ func (c *Catalogue) prepare(ctx context.Context, p *partition) error {
 		return err
 	}
 	if p.applied < begin {
-		return fmt.Errorf("the log of topics is read up to %d of %d: %w", p.applied, begin, errNotWhole)
+		return fmt.Errorf("the topic metadata log is applied up to offset %d of %d: %w", p.applied, begin, errNotWhole)
 	}
 	p.under = v
 	return nil

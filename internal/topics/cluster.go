@@ -93,7 +93,7 @@ func (c *Catalogue) do(ctx context.Context, r request) (result, error) {
 }
 
 // errNoAnswer means that a call may or may not have been carried out.
-var errNoAnswer = fmt.Errorf("%w: the leader of the topic did not answer", topology.ErrOutcomeUnknown)
+var errNoAnswer = fmt.Errorf("%w: the topic's leader did not respond", topology.ErrOutcomeUnknown)
 
 func retriable(err error) bool {
 	return !errors.Is(err, topology.ErrOutcomeUnknown) && (errors.Is(err, topology.ErrNotLeader) ||
@@ -196,7 +196,7 @@ func (c *Catalogue) carryOut(ctx context.Context, r request) (result, error) {
 	case opDelete:
 		return c.remove(ctx, r.Name)
 	}
-	return result{}, fmt.Errorf("%w change of a topic: %q", topology.ErrInvalid, r.Op)
+	return result{}, fmt.Errorf("%w topic operation: %q", topology.ErrInvalid, r.Op)
 }
 
 func unknown(name string) error {
@@ -208,7 +208,7 @@ func unknown(name string) error {
 func (c *Catalogue) handleChange(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 	var r request
 	if err := json.Unmarshal(body, &r); err != nil {
-		return nil, fmt.Errorf("%w change of a topic: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w topic change: %w", topology.ErrInvalid, err)
 	}
 	if !c.loaded.Load() {
 		return nil, fmt.Errorf("%w: %w", topology.ErrUnavailable, errNotLoaded)
@@ -253,7 +253,7 @@ func (c *Catalogue) ensure(ctx context.Context, name string) (topology.Topic, er
 	case <-f.done:
 		return f.topic, f.err
 	case <-ctx.Done():
-		return topology.Topic{}, fmt.Errorf("look for topic %q: %w: %w", name, topology.ErrUnavailable, ctx.Err())
+		return topology.Topic{}, fmt.Errorf("look up topic %q: %w: %w", name, topology.ErrUnavailable, ctx.Err())
 	}
 }
 
@@ -270,7 +270,7 @@ func (c *Catalogue) ask(ctx context.Context, name string) (topology.Topic, error
 }
 
 func (c *Catalogue) noAutoCreate(name string) error {
-	return fmt.Errorf("%w: %q does not exist, and the setting topic-auto-create is off", topology.ErrUnknownTopic, name)
+	return fmt.Errorf("%w: %q does not exist, and topic-auto-create is disabled", topology.ErrUnknownTopic, name)
 }
 
 // Find is Lookup that asks the leader of the name where the topic is not known here (T2). Errors: topology.ErrUnknownTopic,
@@ -319,7 +319,7 @@ func (c *Catalogue) tell(ctx context.Context, id uuid.UUID) {
 	}
 	body, err := json.Marshal([]*entry{e})
 	if err != nil {
-		panic(fmt.Sprintf("topics: an entry is not JSON: %v", err)) // no field of it can fail
+		panic(fmt.Sprintf("topics: cannot encode an entry: %v", err)) // no field of it can fail
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.TellTimeout)
 	defer cancel()
@@ -327,7 +327,7 @@ func (c *Catalogue) tell(ctx context.Context, id uuid.UUID) {
 	for _, peer := range c.cfg.Peers.Live() {
 		wg.Go(func() {
 			if _, err := c.cfg.Peers.Call(ctx, peer, callLearn, body); err != nil {
-				c.log.Debug().Err(err).Int("peer", int(peer)).Str("topic", e.Name).Msg("a broker was not told of a topic; it will ask")
+				c.log.Debug().Err(err).Int("peer", int(peer)).Str("topic", e.Name).Msg("failed to notify a broker of a topic change; it will sync later")
 			}
 		})
 	}

@@ -79,7 +79,7 @@ func (c *Config) setDefaults() error {
 		return errors.New("topics: Log, Appender, KV and Data are required")
 	}
 	if (c.Peers == nil) != (c.Leadership == nil) {
-		return errors.New("topics: Peers and Leadership come together")
+		return errors.New("topics: Peers and Leadership must be set together")
 	}
 	setDefault(&c.Defaults.Partitions, topology.DefaultPartitions(1))
 	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {

@@ -93,7 +93,7 @@ func (c *Catalogue) prepareAll(ctx context.Context) {
 		err := c.prepare(ctx, p)
 		p.unlock()
 		if err != nil {
-			c.log.Debug().Err(err).Int32("partition", int32(p.id)).Msg("topics of a partition cannot be changed yet")
+			c.log.Debug().Err(err).Int32("partition", int32(p.id)).Msg("topic metadata partition is not writable yet")
 		}
 	}
 	c.dropPending()
@@ -122,7 +122,7 @@ func (c *Catalogue) compareAll(ctx context.Context) {
 	}
 	for peer, list := range byPeer {
 		if err := c.compareWith(ctx, peer, list); err != nil && ctx.Err() == nil {
-			c.log.Debug().Err(err).Int("peer", int(peer)).Msg("topics could not be compared")
+			c.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to compare topic metadata")
 		}
 	}
 	kick(c.drops)
@@ -200,7 +200,7 @@ func (c *Catalogue) askDigests(ctx context.Context, peer topology.Ordinal, ask m
 	}
 	var diffs []difference
 	if err := json.Unmarshal(answer, &diffs); err != nil {
-		return nil, fmt.Errorf("%w answer to digests: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w digest response: %w", topology.ErrInvalid, err)
 	}
 	return diffs, nil
 }
@@ -224,7 +224,7 @@ func (c *Catalogue) learnDifference(ctx context.Context, diff difference) (last 
 func (c *Catalogue) handleDigest(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 	var list []digest
 	if err := json.Unmarshal(body, &list); err != nil || len(list) > len(c.partitions) {
-		return nil, fmt.Errorf("%w digests of topics: %v", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w topic digests: %v", topology.ErrInvalid, err)
 	}
 	if !c.loaded.Load() {
 		return nil, fmt.Errorf("%w: %w", topology.ErrUnavailable, errNotLoaded)
@@ -233,7 +233,7 @@ func (c *Catalogue) handleDigest(ctx context.Context, _ topology.Ordinal, body [
 	room := answerBytes
 	for _, d := range list {
 		if d.Partition < 0 || int(d.Partition) >= len(c.partitions) {
-			return nil, fmt.Errorf("%w digest of topics: partition %d", topology.ErrInvalid, d.Partition)
+			return nil, fmt.Errorf("%w topic digest: partition %d", topology.ErrInvalid, d.Partition)
 		}
 		diff, differs, err := c.differenceTo(ctx, d, &room)
 		if err != nil {
@@ -332,7 +332,7 @@ func (c *Catalogue) askFor(ctx context.Context, id uuid.UUID) {
 	}
 	c.asked[id] = now
 	if err := c.find(ctx, id); err != nil {
-		c.log.Debug().Err(err).Stringer("id", id).Msg("a topic that somebody named is not known to any broker that answers")
+		c.log.Debug().Err(err).Stringer("id", id).Msg("topic ID is unknown to all reachable brokers")
 	}
 }
 
@@ -386,7 +386,7 @@ func (c *Catalogue) findAt(ctx context.Context, peer topology.Ordinal, id uuid.U
 func (c *Catalogue) handleFind(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
 	id, err := uuid.ParseBytes(body)
 	if err != nil {
-		return nil, fmt.Errorf("%w id of a topic: %w", topology.ErrInvalid, err)
+		return nil, fmt.Errorf("%w topic ID: %w", topology.ErrInvalid, err)
 	}
 	e := c.entryOf(id)
 	if e == nil {

@@ -44,7 +44,7 @@ func (c *Catalogue) dropPending() {
 		d.busy, d.told, d.dropped = false, true, err == nil
 		c.mu.Unlock()
 		if err != nil {
-			c.log.Warn().Err(err).Str("topic", d.topic.Name).Stringer("id", d.topic.ID).Msg("data of a deleted topic stays for now")
+			c.log.Warn().Err(err).Str("topic", d.topic.Name).Stringer("id", d.topic.ID).Msg("failed to remove a deleted topic's data; will retry")
 			return // sweep tries again
 		}
 	}
@@ -71,7 +71,7 @@ func (c *Catalogue) drop(id uuid.UUID) error {
 		return fmt.Errorf("drop the data of topic %s: %w", id, err)
 	}
 	if err := c.cfg.Data.DropTopic(topology.PositionsTopic(id)); err != nil {
-		return fmt.Errorf("drop the positions of topic %s: %w", id, err)
+		return fmt.Errorf("drop the committed offsets of topic %s: %w", id, err)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (c *Catalogue) dropDead() {
 		if dead, ok := c.dead.Load(id); ok {
 			c.startDrop(dead.(*entry).Topic)
 		} else if _, ok := c.Policy(id); !ok {
-			c.log.Warn().Stringer("id", id).Msg("data of a topic that nobody knows is left alone")
+			c.log.Warn().Stringer("id", id).Msg("keeping the data of an unknown topic")
 		}
 	}
 	c.dropPending()

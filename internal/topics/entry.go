@@ -36,7 +36,7 @@ func decodeEntry(value []byte) (*entry, error) {
 func (e *entry) encode() []byte {
 	b, err := json.Marshal(e)
 	if err != nil {
-		panic(fmt.Sprintf("topics: an entry is not JSON: %v", err)) // no field of it can fail
+		panic(fmt.Sprintf("topics: cannot encode an entry: %v", err)) // no field of it can fail
 	}
 	return b
 }
@@ -45,7 +45,7 @@ func (e *entry) encode() []byte {
 func (e *entry) hash() uint64 {
 	b, err := json.Marshal(e.Topic)
 	if err != nil {
-		panic(fmt.Sprintf("topics: a topic is not JSON: %v", err))
+		panic(fmt.Sprintf("topics: cannot encode a topic: %v", err))
 	}
 	h := fnv.New64a()
 	h.Write(b)

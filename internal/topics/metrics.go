@@ -14,7 +14,7 @@ func newMetrics(reg prometheus.Registerer, count func() float64) metrics {
 	}, []string{"change"})}
 	reg.MustRegister(m.changes, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_topics",
-		Help: "Topics that exist, internal ones not counted.",
+		Help: "Number of topics, excluding internal topics.",
 	}, count))
 	return m
 }

@@ -43,7 +43,7 @@ func nameToken(name string) token.Token { return token.OfString(name) }
 func decodeTopic(value []byte) (topology.Topic, error) {
 	var t topology.Topic
 	if err := json.Unmarshal(value, &t); err != nil {
-		return t, fmt.Errorf("%w record of a topic: %w", topology.ErrInvalid, err)
+		return t, fmt.Errorf("%w topic metadata record: %w", topology.ErrInvalid, err)
 	}
 	if err := topology.CheckTopicName(t.Name, true); err != nil {
 		return t, err
@@ -119,7 +119,7 @@ func (c *Catalogue) loadPartition(ctx context.Context, p *partition) error {
 	defer p.unlock()
 	value, err := c.cfg.KV.Get(appliedKey(p.id))
 	if err != nil {
-		return fmt.Errorf("read how far %s is applied: %w", p.log(), err)
+		return fmt.Errorf("read the applied offset of %s: %w", p.log(), err)
 	}
 	if len(value) == 8 {
 		p.applied = topology.Offset(binary.BigEndian.Uint64(value))
@@ -141,7 +141,7 @@ func (c *Catalogue) shorten(p *partition, end topology.Offset) {
 		return
 	}
 	c.log.Error().Int32("partition", int32(p.id)).Int64("applied", int64(max(p.applied, p.highest))).
-		Int64("highWatermark", int64(end)).Msg("log of topics is shorter than its view")
+		Int64("highWatermark", int64(end)).Msg("topic metadata log ends before the applied offset")
 	p.applied, p.highest = min(p.applied, end), min(p.highest, end)
 	for _, e := range c.entriesOf(p) {
 		if e.Next > end && e.State == topology.TopicActive {
@@ -152,7 +152,7 @@ func (c *Catalogue) shorten(p *partition, end topology.Offset) {
 }
 
 // errNotWhole means that this broker lacks a part of the log of topics that it needs now.
-var errNotWhole = fmt.Errorf("a part of the log of topics is not on this broker yet: %w", topology.ErrUnavailable)
+var errNotWhole = fmt.Errorf("this broker is still missing part of the topic metadata log: %w", topology.ErrUnavailable)
 
 // catchUp applies what the log holds and the view does not. Unless the log is whole it stops with errNotWhole where records
 // are that this broker lacks. The caller holds p.
@@ -194,7 +194,7 @@ func (c *Catalogue) catchUp(ctx context.Context, p *partition, whole bool) error
 			c.lost(p, d.From, d.To)
 		}
 		if res.Next <= p.applied && len(res.Chunks) == 0 {
-			return fmt.Errorf("read %s from %d below %d: nothing came: %w", p.log(), p.applied, info.HighWatermark, topology.ErrUnavailable)
+			return fmt.Errorf("read %s from %d to %d: no records returned: %w", p.log(), p.applied, info.HighWatermark, topology.ErrUnavailable)
 		}
 		p.applied = max(p.applied, res.Next)
 	}
@@ -221,7 +221,7 @@ func (c *Catalogue) applyRead(p *partition, dec *recordbatch.Decoder, res data.R
 			}
 			t, err := decodeTopic(r.Value)
 			if err != nil {
-				c.log.Error().Err(err).Int32("partition", int32(p.id)).Int64("offset", int64(r.Offset)).Msg("record of a topic is passed over")
+				c.log.Error().Err(err).Int32("partition", int32(p.id)).Int64("offset", int64(r.Offset)).Msg("skipping an invalid topic metadata record")
 				continue
 			}
 			if err := c.apply(p, r.Offset, t); err != nil {
@@ -234,7 +234,7 @@ func (c *Catalogue) applyRead(p *partition, dec *recordbatch.Decoder, res data.R
 
 func (c *Catalogue) lost(p *partition, from, to topology.Offset) {
 	c.log.Error().Int32("partition", int32(p.id)).Int64("from", int64(from)).Int64("to", int64(to)).
-		Msg("records of topics are lost; changes among them are unknown here")
+		Msg("topic metadata records are lost; this broker cannot apply their changes")
 }
 
 var errNotLoaded = errors.New("the topics are not loaded yet")

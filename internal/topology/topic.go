@@ -72,9 +72,9 @@ var ErrInvalid = errors.New("invalid")
 func CheckTopicName(name string, internal bool) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%w topic: the name is empty; allowed are 1 to 249 of A-Z a-z 0-9 . _ -", ErrInvalid)
+		return fmt.Errorf("%w topic: the name is empty; must be 1 to 249 characters from A-Z a-z 0-9 . _ -", ErrInvalid)
 	case len(name) > 249:
-		return fmt.Errorf("%w topic: the name has %d characters; allowed are 1 to 249", ErrInvalid, len(name))
+		return fmt.Errorf("%w topic: the name has %d characters; must have 1 to 249", ErrInvalid, len(name))
 	case name == "." || name == "..":
 		return fmt.Errorf("%w topic: %q is not allowed as a name", ErrInvalid, name)
 	}
@@ -95,15 +95,15 @@ func CheckTopicName(name string, internal bool) error {
 func CheckName(what, name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%w %s: it is empty; allowed are 1 to 255 bytes of UTF-8", ErrInvalid, what)
+		return fmt.Errorf("%w %s: empty; must be 1 to 255 bytes of UTF-8", ErrInvalid, what)
 	case len(name) > 255:
-		return fmt.Errorf("%w %s: it has %d bytes; allowed are 1 to 255", ErrInvalid, what, len(name))
+		return fmt.Errorf("%w %s: %d bytes long; must be 1 to 255 bytes", ErrInvalid, what, len(name))
 	case !utf8.ValidString(name):
-		return fmt.Errorf("%w %s: it is not UTF-8", ErrInvalid, what)
+		return fmt.Errorf("%w %s: not valid UTF-8", ErrInvalid, what)
 	}
 	for _, r := range name {
 		if unicode.IsControl(r) {
-			return fmt.Errorf("%w %s: it has the control character %U", ErrInvalid, what, r)
+			return fmt.Errorf("%w %s: contains the control character %U", ErrInvalid, what, r)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func CheckName(what, name string) error {
 // CheckPartitions refuses a partition count that is not 1 or 3·2^k up to 12288.
 func CheckPartitions(n int) error {
 	if !token.ValidSize(n) {
-		return fmt.Errorf("%w partitions: %d; allowed are 1 and 3·2^k up to %d (3, 6, 12, 24, ...)", ErrInvalid, n, token.MaxSize)
+		return fmt.Errorf("%w partitions: %d; must be 1 or 3·2^k up to %d (3, 6, 12, 24, ...)", ErrInvalid, n, token.MaxSize)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ type Change[T any] struct {
 func (c *Change[T]) parse(name string, b json.RawMessage) error {
 	c.Set, c.Value = true, nil
 	if err := json.Unmarshal(b, &c.Value); err != nil {
-		return fmt.Errorf("config.%s is %.40s; allowed is a whole number, or null for the default", name, b)
+		return fmt.Errorf("config.%s is %.40s; must be an integer, or null for the default", name, b)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ type TopicPatch struct {
 func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(b, &fields); err != nil {
-		return errors.New("config is no JSON object")
+		return errors.New("config must be a JSON object")
 	}
 	parsers := map[string]func(string, json.RawMessage) error{
 		"retentionMs":    p.RetentionMS.parse,
@@ -61,7 +61,7 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		parse := parsers[name]
 		if parse == nil {
-			return fmt.Errorf("config has the unknown setting %q; allowed are %s", name, strings.Join(slices.Sorted(maps.Keys(parsers)), ", "))
+			return fmt.Errorf("config has the unknown setting %q; expected %s", name, strings.Join(slices.Sorted(maps.Keys(parsers)), ", "))
 		}
 		if err := parse(name, fields[name]); err != nil {
 			return err
@@ -133,9 +133,9 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 		}
 		none := ""
 		if s.none {
-			none = "-1 (no bound) and "
+			none = "-1 (unlimited) or "
 		}
-		return fmt.Errorf("%w config: %s is %d; allowed are %s%d to %d", ErrInvalid, s.name, *s.value, none, s.min, s.max)
+		return fmt.Errorf("%w config: %s is %d; must be %s%d to %d", ErrInvalid, s.name, *s.value, none, s.min, s.max)
 	}
 	return nil
 }

@@ -26,10 +26,10 @@ func TestTopicPatch(t *testing.T) {
 		t.Error("the patch changed what it was applied to")
 	}
 	for body, text := range map[string]string{
-		`{"retentionMs":"long"}`: `config.retentionMs is "long"; allowed is a whole number`,
+		`{"retentionMs":"long"}`: `config.retentionMs is "long"; must be an integer`,
 		`{"segmentMs":1.5}`:      "config.segmentMs is 1.5",
-		`{"retention":1}`:        `unknown setting "retention"; allowed are maxRecordBytes, retentionBytes, retentionMs, segmentBytes, segmentMs`,
-		`[1]`:                    "no JSON object",
+		`{"retention":1}`:        `unknown setting "retention"; expected maxRecordBytes, retentionBytes, retentionMs, segmentBytes, segmentMs`,
+		`[1]`:                    "must be a JSON object",
 	} {
 		if err := json.Unmarshal([]byte(body), &p); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%s: %v, want %q", body, err, text)
@@ -80,10 +80,10 @@ func TestCheckTopicConfig(t *testing.T) {
 		{"nothing", topology.TopicConfig{}, ""},
 		{"no bounds", topology.TopicConfig{RetentionMS: ptr[int64](-1), RetentionBytes: ptr[int64](-1)}, ""},
 		{"smallest", topology.TopicConfig{RetentionMS: ptr[int64](1), MaxRecordBytes: ptr(1), SegmentBytes: ptr[int64](64 << 10), SegmentMS: ptr[int64](1000)}, ""},
-		{"no retention at all", topology.TopicConfig{RetentionMS: ptr[int64](0)}, "retentionMs is 0; allowed are -1 (no bound) and 1 to 9223372036854"},
+		{"no retention at all", topology.TopicConfig{RetentionMS: ptr[int64](0)}, "retentionMs is 0; must be -1 (unlimited) or 1 to 9223372036854"},
 		{"past a duration", topology.TopicConfig{RetentionMS: ptr[int64](1 << 62)}, "retentionMs"},
 		{"negative bytes", topology.TopicConfig{RetentionBytes: ptr[int64](-2)}, "retentionBytes is -2"},
-		{"empty records only", topology.TopicConfig{MaxRecordBytes: ptr(0)}, "maxRecordBytes is 0; allowed are 1 to 1000"},
+		{"empty records only", topology.TopicConfig{MaxRecordBytes: ptr(0)}, "maxRecordBytes is 0; must be 1 to 1000"},
 		{"records above the limit", topology.TopicConfig{MaxRecordBytes: ptr(1001)}, "maxRecordBytes is 1001"},
 		{"tiny segments", topology.TopicConfig{SegmentBytes: ptr[int64](1)}, "segmentBytes is 1"},
 		{"unbounded segments", topology.TopicConfig{SegmentMS: ptr[int64](-1)}, "segmentMs is -1"},

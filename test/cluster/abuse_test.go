@@ -69,7 +69,7 @@ func TestAbuse(t *testing.T) {
 			}
 		}
 	}
-	if n := strings.Count(target.Log(), "peer is refused"); n < 2 || n > 12 {
+	if n := strings.Count(target.Log(), "peer rejected"); n < 2 || n > 12 {
 		t.Errorf("refusals are logged in %d lines:\n%s", n, target.Log())
 	}
 	if n := target.Metric(t, "skein_peer_refusals_total"); n < 100 {

@@ -100,7 +100,7 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	// The old release is now locked out, first with its directory and then with an empty one.
 	binaries[2] = old.binary
 	c.Kill(2)
-	for _, cause := range []string{"start the newer version", "speaks versions 1 to 2"} {
+	for _, cause := range []string{"start the newer version", "versions 1 to 2"} {
 		b := c.Start(t, 2)
 		harness.Eventually(t, settle, "the old release logs: "+cause, func() bool { return strings.Contains(b.Log(), cause) })
 		c.Kill(2)
