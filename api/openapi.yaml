@@ -4,49 +4,53 @@ info:
   version: "1"
   summary: A durable, ordered message log over HTTP.
   description: |
-    What a broker says and understands over HTTP. docs/http-api.md tells the same with examples.
+    The Skein HTTP API. See docs/http-api.md for examples.
 
-    Port 9250 serves all paths but /metrics. Produce paths are also on 9251, consume paths also on 9252, /metrics is on
-    9253 with the health paths. All ports speak HTTP/1.1 and HTTP/2 with prior knowledge.
+    Port 9250 serves every route except /metrics. Port 9251 also serves the produce routes, and port 9252 the
+    consume routes. Port 9253 serves /metrics and the health checks. All ports support HTTP/1.1 and HTTP/2
+    with prior knowledge.
 
-    Paths are not redirected: a doubled or trailing slash is dropped. OPTIONS on any path answers 200 with `Allow`, HEAD
-    as GET without the body, another method 405 with `Allow`, an unknown path 404. Headers above 64 KiB are 431.
+    Repeated and trailing slashes are ignored without a redirect. OPTIONS returns 200 with `Allow`, and HEAD
+    behaves like GET without a body. An unsupported method gets 405 with `Allow`, an unknown path 404, and
+    headers larger than 64 KiB 431.
 
-    Any request may send `Skein-Cluster-Id` with the id that GET /v1/brokers returns in that header. The request is then
-    rejected unprocessed by a broker of another cluster (412, `Skein-Reason: cluster-mismatch`) or of no cluster yet (503).
+    A request may send the `Skein-Cluster-Id` header returned by GET /v1/brokers. A broker in another cluster
+    then rejects it without processing it (412, `Skein-Reason: cluster-mismatch`), as does a broker that has
+    not joined a cluster yet (503).
 
-    Fixed path segments may be singular or plural, and `messages` and `records` are interchangeable. Query parameter
-    names ignore case, `_`, `-` and `.`, and common aliases such as `key` and `groupId` work. Any other parameter is
-    ignored and reported in a `Skein-Warning` response header, as is other input that is accepted but suspicious.
+    Fixed path segments may be singular or plural, and `messages` and `records` are interchangeable. Query
+    parameter names ignore case, `_`, `-` and `.`, and common aliases such as `key` and `groupId` work.
+    Unknown parameters are ignored. They are reported in a `Skein-Warning` response header, as is other input
+    that is accepted but suspicious.
 
-    A browser request from another origin that changes state, including a group stream, gets 403 with
-    `Skein-Reason: cross-origin` unless the origin is listed in allowed-origins (or, for streams, stream-origins).
+    A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
+    cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
   license:
     name: Apache-2.0
     identifier: Apache-2.0
 servers:
   - url: http://127.0.0.1:9250
-    description: Discovery, admin, and the produce and consume paths.
+    description: Discovery, admin, produce and consume routes.
   - url: http://127.0.0.1:9251
-    description: Produce paths.
+    description: Produce routes.
   - url: http://127.0.0.1:9252
-    description: Consume paths.
+    description: Consume routes.
   - url: http://127.0.0.1:9253
     description: Metrics.
 security: []
 tags:
   - name: produce
-    description: Store records.
+    description: Append records to topics.
   - name: consume
-    description: Read records as a member of a group, with positions that the broker keeps.
+    description: Consume records in a consumer group, with offsets stored by the broker.
   - name: read
     description: Read a partition without a group.
   - name: topics
-    description: Create, look at, change and delete topics.
+    description: Create, describe, configure and delete topics.
   - name: groups
-    description: Look at consumer groups, move and forget their positions.
+    description: Inspect and configure consumer groups, and reset or delete their offsets.
   - name: lag
-    description: Verdicts on consumer groups, in the form that users of Burrow know.
+    description: Burrow-compatible consumer group status.
   - name: cluster
     description: Brokers and their state.
 
@@ -57,38 +61,38 @@ paths:
     post:
       operationId: produce
       tags: [produce]
-      summary: Store one or more records.
+      summary: Produce one or more records.
       description: |
-        The media type and `split` determine how the body holds records. The key, headers and timestamp of the request
-        apply to every record that has none of its own. Text formats may have a byte order mark, or a `charset` of
-        UTF-16 or ISO-8859-1; they are stored as UTF-8.
+        The media type and `split` determine how the body is divided into records. The request's key, headers
+        and timestamp are the defaults for each record. Text formats may have a byte order mark, or a
+        `charset` of UTF-16 or ISO-8859-1; they are stored as UTF-8.
 
-        `traceparent` and `tracestate` become record headers. So do the attributes of a binary CloudEvent (`ce-id` becomes
-        `ce_id`) and its `content-type`. The `partitionkey` of a CloudEvent is the default key.
+        `traceparent` and `tracestate` become record headers. So do the attributes of a binary CloudEvent
+        (`ce-id` becomes `ce_id`) and its `content-type`. The `partitionkey` of a CloudEvent is the default
+        key.
 
-        A request whose records need more than 2.625 times memory-budget (168 MiB by default, about a million small
-        records) gets 413. A request that cannot reserve its memory within 2 seconds gets 429.
+        A request whose records need more than 2.625 times memory-budget (168 MiB by default, about a million
+        small records) gets 413. A request that cannot reserve its memory within 2 seconds gets 429.
 
-        200 means written: with flush=always on stable storage. The other statuses keep apart what was not written
-        (400 to 422, 421, 429, 503, 507) from what is unknown (504, 500): repeat the latter with the same
-        Idempotency-Key.
+        200 means that a quorum of replicas has written the records and, with flush=always, synced them to
+        disk. After any 4xx status, 503 or 507, nothing was written. After 500 or 504 the outcome is unknown:
+        retry with the same Idempotency-Key.
       parameters:
         - name: partitionKey
           in: query
           description: >-
-            Key of the records, 1 to 255 bytes. Records of one key keep their order. Without a key the broker takes one
-            of the partitions it leads.
+            Record key, 1 to 255 bytes. Records with the same key stay in order. Without a key, the broker
+            chooses a partition that it leads.
           schema: { type: string, maxLength: 255 }
         - name: partition
           in: query
-          description: >-
-            Number of the partition that the records go to, whatever their keys. Required for stored batches.
+          description: Target partition, regardless of record keys. Required for application/vnd.skein.recordbatch.
           schema: { type: integer, minimum: 0 }
         - name: timestamp
           in: query
           description: >-
-            Time of the records, as RFC 3339 or microseconds since the epoch; default now. A time outside the years 1990
-            to 2199 gets a Skein-Warning.
+            Record timestamp: RFC 3339, a date (UTC) or microseconds since the epoch. Defaults to now. A time
+            outside the years 1990 to 2199 gets a Skein-Warning.
           schema:
             anyOf: [{ type: integer, format: int64, minimum: 0 }, { type: string }]
         - name: split
@@ -106,9 +110,9 @@ paths:
         - name: Idempotency-Key
           in: header
           description: >-
-            1 to 255 bytes. A repeated request with the same key and body is answered as the first one was, with
-            Skein-Duplicate, and stores nothing. Keys are remembered for 10 minutes or 10,000 keys of a partition
-            (settings idempotency-window and idempotency-keys).
+            1 to 255 bytes. A retry with the same key and body writes nothing and returns the original
+            response with Skein-Duplicate. By default, keys are remembered for 10 minutes
+            (idempotency-window), up to 10,000 per partition (idempotency-keys).
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: Skein-Header
           in: header
@@ -122,7 +126,9 @@ paths:
           schema: { type: string, enum: [identity, gzip, x-gzip, zstd, deflate, snappy, x-snappy-framed] }
       requestBody:
         required: true
-        description: Not empty, up to max-request-bytes (16 MiB); a record up to max-record-bytes (1 MiB).
+        description: >-
+          Must not be empty. The body is limited by max-request-bytes (16 MiB) and each record by
+          max-record-bytes (1 MiB).
         content:
           application/x-ndjson:
             schema:
@@ -141,32 +147,34 @@ paths:
           application/vnd.skein.recordbatch:
             schema:
               description: >-
-                1 to 64 record batches of magic 2, back to back, for the one partition that the query names. They are
-                checked and stored as they are. A batch with a producer id (1 to 2^61-1), epoch and base sequence is
-                stored once, however often it is sent.
+                1 to 64 concatenated record batches (magic 2) for the partition given in the query. They are
+                validated and stored without re-encoding. Batches with a producer ID (1 to 2^61-1), epoch and
+                base sequence are deduplicated.
               type: string
           application/vnd.polar.producer.frames:
             schema:
-              description: "Any number of: length of a record, 4 bytes, big-endian, and its bytes."
+              description: A sequence of records, each prefixed with its 4-byte big-endian length.
               type: string
           "*/*":
             schema:
-              description: The body is one record, as it is.
+              description: The body is stored as one record, unless `split` is set.
               type: string
       responses:
         "200":
-          description: Written.
+          description: The records were written.
           headers:
             Skein-Warning:
               description: Input that was accepted but is probably a mistake. Repeated up to 6 times.
               schema: { type: string }
             Skein-Duplicate:
               description: >-
-                This is the answer to an earlier request with the same Idempotency-Key, or all batches were stored before.
+                Present if the response is replayed for a repeated Idempotency-Key, or if all record batches
+                were duplicates.
               schema: { type: string, const: "true" }
             Skein-Leader:
               description: >-
-                Ordinal of the broker that leads the partition that the query names. Refusals have it too, where it is known.
+                Ordinal of the leader of the partition given in the query. Error responses also include it if
+                the leader is known.
               schema: { type: string, pattern: "^[0-9]+$" }
           content:
             text/html:
@@ -174,8 +182,8 @@ paths:
             application/json:
               schema:
                 description: >-
-                  With `Accept` naming application/json. One receipt for each record, or for each stored batch, in the
-                  order of the request.
+                  Returned if `Accept` includes application/json. One receipt per record, or per record batch,
+                  in request order.
                 type: array
                 items:
                   anyOf:
@@ -186,15 +194,15 @@ paths:
         "408": { $ref: "#/components/responses/Timeout" }
         "409":
           description: >-
-            A batch of a producer comes before one that is stored, and is not known itself; Skein-Reason is
-            `stale-sequence`. Or `topicId` does not match; Skein-Reason is `topic-changed`.
+            A batch's sequence precedes the producer's stored sequence and is not a known duplicate
+            (Skein-Reason `stale-sequence`), or `topicId` does not match (Skein-Reason `topic-changed`).
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "422":
-          description: The Idempotency-Key was used with another request. Not written.
+          description: The Idempotency-Key was already used for a different request. Nothing was written.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "429": { $ref: "#/components/responses/Busy" }
@@ -207,15 +215,17 @@ paths:
     put:
       operationId: register
       tags: [consume]
-      summary: Become a member of a group.
+      summary: Join a consumer group.
       description: |
-        By query: the consumer names its id in each request, over any connection, and leaves when it is silent for
-        consumer-idle-timeout (2 minutes). By JSON body: the connection stands for the consumer, and it leaves when the
-        connection closes. With `ackMode=explicit`, both forms identify the consumer by id, never by connection.
-        Consumer ids are unique across all groups. Repeating a registration is safe.
+        A consumer that registers with query parameters sends its ID in every request, over any connection. It
+        is removed after consumer-idle-timeout (2 minutes) of inactivity. A consumer that registers with a
+        JSON body is bound to its connection, and is removed rejoin-grace after that closes. With
+        `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique across all
+        groups. Registration is safe to repeat.
 
-        `onNewGroup` says where a group starts on partitions where it has no position: at their end (latest) or start
-        (earliest). It is resolved when the group first meets a topic, and stored.
+        `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
+        the start (earliest). The starting offsets are resolved and stored when the group first subscribes to
+        a topic.
       parameters:
         - $ref: "#/components/parameters/RegisterConsumerID"
         - $ref: "#/components/parameters/RegisterGroup"
@@ -243,8 +253,8 @@ paths:
     post:
       operationId: registerByPost
       tags: [consume]
-      summary: Become a member of a group.
-      description: As PUT.
+      summary: Join a consumer group.
+      description: Equivalent to PUT.
       parameters:
         - $ref: "#/components/parameters/RegisterConsumerID"
         - $ref: "#/components/parameters/RegisterGroup"
@@ -274,12 +284,13 @@ paths:
     post:
       operationId: poll
       tags: [consume]
-      summary: Get the next records.
+      summary: Poll for records.
       description: |
-        Without `ack`, a poll commits the previous response in implicit mode and nothing in explicit mode. With `ack` it commits
-        exactly the answer named, or nothing (`none`, and what is open is delivered again).
+        With `ack=ID`, a poll commits that response. With `ack=none` it commits nothing, and unacknowledged
+        records are redelivered. Without `ack`, it commits the previous response in implicit mode and behaves
+        like `ack=none` in explicit mode.
 
-        The form is chosen by the first media type of `Accept`; anything but those listed gets the binary form.
+        The first media type in `Accept` selects the encoding. Unlisted types get the binary encoding.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Wait"
@@ -291,7 +302,9 @@ paths:
         - $ref: "#/components/parameters/Local"
       responses:
         "200":
-          description: Records, one chunk of each partition where few wait, but for the forms of media types vnd.skein.
+          description: >-
+            Records. For the plain JSON and binary encodings, `chunks` sets the number of record batches per
+            partition.
           headers:
             Skein-Poll-Id: { $ref: "#/components/headers/PollID" }
             Skein-Assignment: { $ref: "#/components/headers/Assignment" }
@@ -309,18 +322,18 @@ paths:
                 items: { $ref: "#/components/schemas/RecordsChunk" }
             application/vnd.skein.recordbatch; framing=items:
               schema:
-                description: Chunks as they are stored, docs/internals/formats.md, "Items of a poll".
+                description: Record batches in the storage format. See docs/internals/formats.md.
                 type: string
             application/vnd.polar.consumermessage:
               schema:
-                description: docs/wire.md, section 5.2.1.
+                description: The PolarStreams binary encoding. See docs/wire.md.
                 type: string
         "204":
-          description: No records. Ask again after Retry-After, or at once where that is not there.
+          description: No records. Poll again after Retry-After, or immediately if that header is absent.
           headers:
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Skein-Reason:
-              description: Why there are none, where it is not that there is nothing new.
+              description: Why the response is empty. Absent if there are simply no new records.
               schema: { type: string, enum: [unassigned, not-leader, superseded, shutting-down] }
             Skein-Assignment: { $ref: "#/components/headers/Assignment" }
             Skein-Ack: { $ref: "#/components/headers/Ack" }
@@ -338,10 +351,11 @@ paths:
     post:
       operationId: commit
       tags: [consume]
-      summary: Commit what was delivered.
-      description: |
-        Answers when the positions are on stable storage. Without a body it commits the last answer (or the one that
-        `ack` names); with a body, only up to the offsets named there.
+      summary: Commit offsets.
+      description: >-
+        Responds once the offsets are durable. Without a body, commits the response named by `ack` or, in
+        implicit mode, the last response. With a body, commits only up to the given offsets. Explicit mode
+        requires `ack` or a body.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Ack"
@@ -355,15 +369,17 @@ paths:
           description: Committed.
           headers:
             Skein-Refused:
-              description: Partitions that belong to another member or origin by now, `topic/partition`. Repeatable.
+              description: >-
+                A `topic/partition` that was not committed because another member or origin now owns it.
+                Repeatable.
               schema: { type: string }
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "409":
           description: >-
-            The consumer is not registered, the answer that `ack` names is not its last one, or another origin or
-            member reads now.
+            The consumer is not registered, `ack` does not name its latest response, or another member or
+            origin now owns the partitions.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -378,16 +394,17 @@ paths:
     post:
       operationId: nack
       tags: [consume]
-      summary: Refuse records of the last answer, to get them again later.
-      description: |
-        Answers when that is on a majority. The group goes on meanwhile: the refused records count as dealt with for the
-        position, and each comes again by itself after its delay, to whichever member owns the partition then. After
-        `maxDeliveries` refusals a record goes to the topic of dead letters instead.
+      summary: Nack records for later redelivery.
+      description: >-
+        Responds once a quorum has stored the nack. Nacked records do not block the group: the committed
+        offset can move past them. Each is redelivered separately after its delay, to the member that then
+        owns the partition. After `maxDeliveries` failed deliveries, a record goes to the dead-letter topic
+        instead.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - name: ack
           in: query
-          description: The poll id of the response, if the body has no `ack`.
+          description: The poll ID or stream event ID, if the body has no `ack`.
           schema: { type: string }
       requestBody:
         required: false
@@ -396,14 +413,14 @@ paths:
             schema: { $ref: "#/components/schemas/Nack" }
       responses:
         "204":
-          description: Refused.
+          description: The records were nacked.
           headers:
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "409":
           description: >-
-            The consumer is not registered, the answer that `ack` names is not open, or another origin or member reads
-            now.
+            The consumer is not registered, `ack` does not name an unacknowledged response, or another member
+            or origin now owns the partitions.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -419,7 +436,7 @@ paths:
     post:
       operationId: heartbeat
       tags: [consume]
-      summary: Stay in the group during long work.
+      summary: Keep group membership during slow processing.
       description: |
         Resets the consumer's idle timer without committing or releasing records. A consumer that is identified by id
         may send it to any broker. Send it at least three times per idle timeout.
@@ -442,17 +459,19 @@ paths:
     post:
       operationId: goodbye
       tags: [consume]
-      summary: Commit the last answer and leave the group.
+      summary: Leave the consumer group.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Ack"
         - name: commit
           in: query
-          description: false leaves without a commit.
+          description: >-
+            Whether to commit before leaving. Commits the response named by `ack` or, in implicit mode, the
+            last response.
           schema: { type: boolean, default: true }
       responses:
         "200":
-          description: Gone.
+          description: The consumer left the group.
           headers:
             Skein-Ack: { $ref: "#/components/headers/Ack" }
           content:
@@ -471,7 +490,7 @@ paths:
       operationId: read
       tags: [read]
       summary: Read a partition without a group.
-      description: Begins at the start of the partition, unless one of offset, time and last says otherwise.
+      description: Reads from the start of the partition unless one of `offset`, `time` and `last` is set.
       parameters:
         - $ref: "#/components/parameters/Topic"
         - name: partition
@@ -484,11 +503,13 @@ paths:
           schema: { type: integer, format: int64, minimum: 0 }
         - name: time
           in: query
-          description: Begin with the first record appended at this time or later. RFC 3339, or ms since the epoch.
+          description: >-
+            Start at the first record appended at or after this time: RFC 3339, a date (UTC), an age such as
+            `15m`, or milliseconds since the epoch.
           schema: { type: string }
         - name: last
           in: query
-          description: Begin this many records before the end.
+          description: Start this many records before the end.
           schema: { type: integer, format: int64, minimum: 0 }
         - $ref: "#/components/parameters/MaxRecords"
         - $ref: "#/components/parameters/MaxBytes"
@@ -496,10 +517,10 @@ paths:
         - $ref: "#/components/parameters/ExpectedTopicID"
       responses:
         "200":
-          description: Records; none at the end of the partition.
+          description: A page of records, empty at the end of the partition.
           headers:
             Skein-Next-Offset:
-              description: Where to go on.
+              description: The offset for the next read.
               schema: { type: integer, format: int64 }
             Skein-Damaged: { $ref: "#/components/headers/Damaged" }
             Skein-Topic-Id: { $ref: "#/components/headers/TopicID" }
@@ -509,7 +530,9 @@ paths:
               schema: { $ref: "#/components/schemas/ReadPage" }
             application/vnd.skein.recordbatch:
               schema:
-                description: With this media type in `Accept`. Chunks as they are stored, back to back (docs/internals/formats.md).
+                description: >-
+                  Concatenated record batches in the storage format (docs/internals/formats.md). Selected by
+                  `Accept`.
                 type: string
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
@@ -518,7 +541,7 @@ paths:
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "416":
-          description: The offset is outside the partition.
+          description: The offset is out of range.
           content:
             application/problem+json:
               schema:
@@ -538,57 +561,65 @@ paths:
     get:
       operationId: stream
       tags: [read]
-      summary: Records of a topic as server-sent events.
-      description: >-
-        An answer that goes on until the client goes or the broker stops. Each event is one record. Without a group its id says where all partitions
-        of the stream stand; with a group the client is a member of it while the stream is open.
-        A browser EventSource receives a transient error or an unknown topic as status 200 with one `unavailable` event, so that it reconnects.
+      summary: Stream records as server-sent events.
+      description: |
+        Sends one event per record until the client disconnects or the broker stops. Without a group, each
+        event ID encodes the offsets of all streamed partitions. With a group, the client is a member while
+        the stream is open. In implicit mode, records are committed once the TCP peer has received them, so a
+        client crash can lose records; use `ackMode=explicit` to prevent that.
+
+        A browser EventSource receives a transient error or an unknown topic as status 200 with one
+        `unavailable` event, so that it reconnects.
       parameters:
         - $ref: "#/components/parameters/Topic"
         - name: from
           in: query
-          description: Where to begin; with a group, where a new one begins.
+          description: Where to start. With `group`, applies only to a new group.
           schema: { type: string, enum: [latest, earliest], default: latest }
         - name: offset
           in: query
-          description: First offset to read. Needs one partition; not with a group.
+          description: First offset to read. Requires a single partition. Not allowed with `group`.
           schema: { type: integer, format: int64, minimum: 0 }
         - name: time
           in: query
-          description: Begin with the first records appended at this time or later. RFC 3339, or ms since the epoch. Not with a group.
+          description: >-
+            Start at the first records appended at or after this time: RFC 3339, a date (UTC), an age such as
+            `15m`, or milliseconds since the epoch. Not allowed with `group`.
           schema: { type: string }
         - name: partition
           in: query
-          description: Partitions to read; default all. Not with a group.
+          description: Partitions to read. Defaults to all. Not allowed with `group`.
           schema: { type: array, items: { type: integer, minimum: 0 } }
         - name: group
           in: query
           schema: { type: string }
         - name: consumerId
           in: query
-          description: With a group, id of the member; made up when it is missing.
+          description: Member ID in a group stream. Generated if omitted in implicit mode.
           schema: { type: string }
         - name: ackMode
           in: query
           description: >-
-            With `explicit`, only a commit whose `ack` is an event id commits, and Last-Event-ID is ignored.
-            Requires `consumerId`.
+            With `explicit`, offsets advance only when the client commits with an event ID as `ack`, and
+            Last-Event-ID is ignored. Requires `consumerId`.
           schema: { $ref: "#/components/schemas/AckMode" }
         - name: maxUnacked
           in: query
-          description: With `ackMode=explicit`, the most unacknowledged events per source broker. Values above 10000 are lowered.
+          description: >-
+            With `ackMode=explicit`, the maximum number of unacknowledged events per source broker. Capped at
+            10000.
           schema: { type: integer, minimum: 1, default: 1000 }
         - name: heartbeat
           in: query
-          description: A comment comes when there was nothing for so long, 1s to 10m.
+          description: Interval between keep-alive comments on an idle stream, 1s to 10m.
           schema: { type: string }
         - name: lastEventId
           in: query
-          description: As the header Last-Event-ID.
+          description: Equivalent to the Last-Event-ID header.
           schema: { type: string }
         - name: Last-Event-ID
           in: header
-          description: Go on behind the event with this id.
+          description: Resume after the event with this ID.
           schema: { type: string }
         - $ref: "#/components/parameters/ExpectedTopicID"
       responses:
@@ -606,7 +637,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
         "406":
-          description: Accept names other types only.
+          description: The Accept header excludes text/event-stream.
           content:
             application/problem+json:
               schema: { $ref: "#/components/schemas/Problem" }
@@ -615,7 +646,7 @@ paths:
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "416":
-          description: The offset is outside the partition.
+          description: The offset is out of range.
           content:
             application/problem+json:
               schema: { $ref: "#/components/schemas/Problem" }
@@ -627,7 +658,7 @@ paths:
     get:
       operationId: listTopics
       tags: [topics]
-      summary: List topics by name. Internal ones are left out.
+      summary: List topics in name order, excluding internal topics.
       responses:
         "200":
           description: The topics.
@@ -652,7 +683,7 @@ paths:
             schema: { $ref: "#/components/schemas/NewTopic" }
       responses:
         "200":
-          description: A topic of that name exists and is alike in all that was asked for.
+          description: The topic already exists with the requested settings.
           content:
             application/json: { schema: { $ref: "#/components/schemas/Topic" } }
         "201":
@@ -664,7 +695,7 @@ paths:
             application/json: { schema: { $ref: "#/components/schemas/Topic" } }
         "400": { $ref: "#/components/responses/BadRequest" }
         "409":
-          description: A topic of that name exists with other settings, or there are as many topics as there may be.
+          description: The topic already exists with different settings, or the topic limit has been reached.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -697,7 +728,7 @@ paths:
     put:
       operationId: ensureTopic
       tags: [topics]
-      summary: Make a topic with the defaults if there is none, as a first produce does, and describe it.
+      summary: Describe a topic, auto-creating it as a first produce request would.
       responses:
         "200":
           description: The topic.
@@ -711,7 +742,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: There are as many topics as there may be.
+          description: The topic limit has been reached.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -722,7 +753,7 @@ paths:
     patch:
       operationId: changeTopic
       tags: [topics]
-      summary: Change settings of a topic.
+      summary: Update topic settings.
       requestBody:
         required: true
         content:
@@ -735,7 +766,7 @@ paths:
               additionalProperties: false
       responses:
         "200":
-          description: The topic as it is now.
+          description: The updated topic.
           content:
             application/json: { schema: { $ref: "#/components/schemas/Topic" } }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -750,7 +781,7 @@ paths:
     delete:
       operationId: deleteTopic
       tags: [topics]
-      summary: Delete a topic with its records and the positions of its groups.
+      summary: Delete a topic, its records and its committed offsets.
       responses:
         "204": { description: Deleted. }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -765,7 +796,7 @@ paths:
     get:
       operationId: listGroups
       tags: [groups]
-      summary: List consumer groups, those with members and those with stored positions.
+      summary: List consumer groups that have members or committed offsets.
       responses:
         "200":
           description: The groups.
@@ -786,7 +817,7 @@ paths:
     get:
       operationId: describeGroup
       tags: [groups]
-      summary: Describe a group, its members and where it stands.
+      summary: Describe a group's members and offsets.
       responses:
         "200":
           description: The group.
@@ -797,13 +828,13 @@ paths:
     delete:
       operationId: deleteGroup
       tags: [groups]
-      summary: Forget a group and its positions.
+      summary: Delete a group and its committed offsets.
       responses:
-        "204": { description: Forgotten. }
+        "204": { description: Deleted. }
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: Members are live.
+          description: The group has live members.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -818,11 +849,11 @@ paths:
     get:
       operationId: judgeGroup
       tags: [groups]
-      summary: Whether a group keeps up, and what waits for it.
-      description: As it is now; the brokers that lead its partitions are asked. See docs/lag.md.
+      summary: Get a group's status and lag.
+      description: Queries the partition leaders for current values. See docs/lag.md.
       responses:
         "200":
-          description: The verdict.
+          description: The group's status and lag.
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupLag" } }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -832,10 +863,10 @@ paths:
     get:
       operationId: listLagClusters
       tags: [lag]
-      summary: List the clusters that are watched.
+      summary: List monitored clusters.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -852,10 +883,10 @@ paths:
     get:
       operationId: describeLagCluster
       tags: [lag]
-      summary: How a cluster is watched.
+      summary: Get a cluster's monitoring configuration.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -866,7 +897,7 @@ paths:
                     properties:
                       module: { type: object }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -879,7 +910,7 @@ paths:
       summary: List the topics of a cluster.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -890,7 +921,7 @@ paths:
                     properties:
                       topics: { type: array, items: { type: string } }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -901,10 +932,10 @@ paths:
     get:
       operationId: describeLagTopic
       tags: [lag]
-      summary: The ends of the partitions of a topic.
+      summary: Get a topic's log end offsets.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -915,7 +946,7 @@ paths:
                     properties:
                       offsets: { type: array, items: { type: integer, minimum: 0 } }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -926,10 +957,10 @@ paths:
     get:
       operationId: listLagReaders
       tags: [lag]
-      summary: List the groups that read a topic.
+      summary: List the groups that consume a topic.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -940,7 +971,7 @@ paths:
                     properties:
                       consumers: { type: array, items: { type: string } }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -953,7 +984,7 @@ paths:
       summary: List the groups of a cluster.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -964,7 +995,7 @@ paths:
                     properties:
                       consumers: { type: array, items: { type: string } }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -975,10 +1006,10 @@ paths:
     get:
       operationId: describeLagGroup
       tags: [lag]
-      summary: The last commits of a group, by topic and partition.
+      summary: Get a group's recent commits by topic and partition.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -989,17 +1020,19 @@ paths:
                     properties:
                       topics: { type: object, additionalProperties: { type: array, items: { type: object } } }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
     delete:
       operationId: forgetLagGroup
       tags: [lag]
-      summary: Let the window of a group begin anew.
-      description: A group of a broker comes back with the next look while it has positions; DELETE /v1/groups/{group} forgets those.
+      summary: Reset a group's evaluation window.
+      description: >-
+        A Skein group with committed offsets reappears at the next refresh. Use DELETE /v1/groups/{group} to
+        delete the offsets.
       responses:
         "200":
-          description: Done, also for a group that is not known.
+          description: The window was reset, or the group is unknown.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -1010,10 +1043,10 @@ paths:
     get:
       operationId: judgeLagGroup
       tags: [lag]
-      summary: The verdict on a group, with the partitions that are not OK.
+      summary: Get a group's status, listing only partitions that are not OK.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -1024,7 +1057,7 @@ paths:
                     properties:
                       status: { $ref: "#/components/schemas/LagStatus" }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -1035,10 +1068,10 @@ paths:
     get:
       operationId: judgeLagPartitions
       tags: [lag]
-      summary: The verdict on a group, with all partitions.
+      summary: Get a group's status, listing all partitions.
       responses:
         "200":
-          description: What was asked for.
+          description: Success.
           content:
             application/json:
               schema:
@@ -1049,7 +1082,7 @@ paths:
                     properties:
                       status: { $ref: "#/components/schemas/LagStatus" }
         "404":
-          description: There is none.
+          description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -1061,11 +1094,13 @@ paths:
     delete:
       operationId: forgetLagTopic
       tags: [lag]
-      summary: Let the window of a group begin anew on one topic.
-      description: A group of a broker comes back with the next look while it has positions; DELETE /v1/groups/{group} forgets those.
+      summary: Reset a group's evaluation window for one topic.
+      description: >-
+        A Skein group with committed offsets reappears at the next refresh. Use DELETE /v1/groups/{group} to
+        delete the offsets.
       responses:
         "200":
-          description: Done, also for a group that is not known.
+          description: The window was reset, or the group is unknown.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -1075,7 +1110,7 @@ paths:
     post:
       operationId: seekGroup
       tags: [groups]
-      summary: Move the positions of a group on one topic.
+      summary: Reset a group's committed offsets for one topic.
       requestBody:
         required: true
         content:
@@ -1083,7 +1118,7 @@ paths:
             schema: { $ref: "#/components/schemas/Seek" }
       responses:
         "200":
-          description: The positions that were set.
+          description: The offset changes. With `dryRun` they were not applied.
           content:
             application/json:
               schema:
@@ -1097,7 +1132,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: Members are live, and force is not set.
+          description: The group has live members, and neither `force` nor `dryRun` is set.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1114,7 +1149,7 @@ paths:
     get:
       operationId: groupSettings
       tags: [groups]
-      summary: How a group deals with records that are refused.
+      summary: Get a group's retry and dead-letter settings.
       responses:
         "200":
           description: The settings.
@@ -1128,8 +1163,8 @@ paths:
     patch:
       operationId: patchGroup
       tags: [groups]
-      summary: Change some of them.
-      description: Fields that are left out stay; null goes back to the default. All brokers know within seconds.
+      summary: Update a group's retry and dead-letter settings.
+      description: Omitted fields are unchanged, and null restores the default. Changes reach all brokers within seconds.
       requestBody:
         required: true
         content:
@@ -1137,7 +1172,7 @@ paths:
             schema: { $ref: "#/components/schemas/GroupSettingsPatch" }
       responses:
         "200":
-          description: The settings that hold now.
+          description: The updated settings.
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupSettings" } }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -1159,19 +1194,19 @@ paths:
     post:
       operationId: redeliver
       tags: [groups]
-      summary: Deliver one record to a group once more.
-      description: Its deliveries are counted from the beginning. The position of the group does not move.
+      summary: Redeliver one record to a group.
+      description: Resets the record's delivery count. The group's committed offset is unchanged.
       requestBody:
         required: true
         content:
           application/json:
             schema: { $ref: "#/components/schemas/Redeliver" }
       responses:
-        "204": { description: It waits to be delivered. }
+        "204": { description: The record is queued for redelivery. }
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
         "410":
-          description: The record is not stored any more.
+          description: The record is no longer stored.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1187,7 +1222,7 @@ paths:
     get:
       operationId: discover
       tags: [cluster]
-      summary: The brokers, in ring order, and their ports.
+      summary: List brokers in ring order, with their ports.
       responses:
         "200":
           description: The brokers.
@@ -1202,7 +1237,7 @@ paths:
     get:
       operationId: describeCluster
       tags: [cluster]
-      summary: The cluster as this broker sees it, and its storage.
+      summary: Get this broker's view of the cluster and its local storage.
       responses:
         "200":
           description: The cluster.
@@ -1237,10 +1272,11 @@ paths:
     post:
       operationId: recoverCluster
       tags: [cluster]
-      summary: Go on without disks that are lost for good, where a majority is gone.
-      description: |
-        Ranges that have lost the majority of their replicas with these disks are closed by force and go on with those that are left. What only the lost disks
-        held is lost, and the disks never take part again. Each log leaves out some offsets, so that none is given twice.
+      summary: Recover ranges that have permanently lost their quorum.
+      description: >-
+        Forcibly closes the ranges that lost a majority of their replicas with the given disks, and resumes
+        them on the surviving replicas. Records stored only on the lost disks are lost, and those disks can
+        never rejoin. Each log skips a margin of offsets to avoid reusing any.
       requestBody:
         required: true
         content:
@@ -1250,26 +1286,26 @@ paths:
               required: [lost]
               properties:
                 lost:
-                  description: The replicas whose disks are lost, as the generations name them.
+                  description: The replicas whose disks are lost, as listed in their generations.
                   type: array
                   minItems: 1
                   items: { $ref: "#/components/schemas/Replica" }
-                margin: { type: integer, format: int64, minimum: 0, description: "Offsets to leave out above all that is known of a log; 0: 1,000,000." }
+                margin: { type: integer, format: int64, minimum: 0, description: "Offsets to skip after the highest known offset of each log. 0 selects 1,000,000." }
               additionalProperties: false
       responses:
         "200":
-          description: The disks are given up.
+          description: The disks were declared lost.
           content:
             application/json:
               schema:
                 type: object
                 required: [ranges, gone]
                 properties:
-                  ranges: { type: array, items: { $ref: "#/components/schemas/GenerationID" }, description: "Those that are being closed, once all replicas that are left are there." }
-                  gone: { type: array, items: { $ref: "#/components/schemas/GenerationID" }, description: Those of which no replica is left. }
+                  ranges: { type: array, items: { $ref: "#/components/schemas/GenerationID" }, description: Generations that will be closed once all their surviving replicas are up. }
+                  gone: { type: array, items: { $ref: "#/components/schemas/GenerationID" }, description: Generations with no surviving replica. }
                 additionalProperties: false
         "400": { $ref: "#/components/responses/BadRequest" }
-        "409": { description: There is nobody to recover from., content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } } }
+        "409": { description: This broker has no peers to recover from., content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -1283,7 +1319,7 @@ paths:
     get:
       operationId: describeBroker
       tags: [cluster]
-      summary: One broker and the ranges as it knows them, whichever is asked.
+      summary: Get a broker's status and its view of the ranges, through any broker.
       responses:
         "200":
           description: The broker.
@@ -1298,13 +1334,13 @@ paths:
     get:
       operationId: listHoldings
       tags: [cluster]
-      summary: What one broker holds of each log.
+      summary: List the logs stored on a broker.
       parameters:
-        - { name: after, in: query, description: "The log that the page before ended with: id of its topic, / and partition.", schema: { type: string } }
-        - { name: limit, in: query, description: Most logs in the answer., schema: { type: integer, minimum: 1, maximum: 10000, default: 1000 } }
+        - { name: after, in: query, description: "The last log of the previous page, as TOPIC_ID/PARTITION.", schema: { type: string } }
+        - { name: limit, in: query, description: Maximum number of logs to return., schema: { type: integer, minimum: 1, maximum: 10000, default: 1000 } }
       responses:
         "200":
-          description: A page, by topic id and partition.
+          description: A page of logs, ordered by topic ID and partition.
           content:
             application/json:
               schema:
@@ -1312,7 +1348,7 @@ paths:
                 required: [logs, more]
                 properties:
                   logs: { type: array, items: { $ref: "#/components/schemas/Holding" } }
-                  more: { type: boolean, description: There is another page. }
+                  more: { type: boolean, description: Whether another page follows. }
                 additionalProperties: false
         "400": { $ref: "#/components/responses/BadRequest" }
         "503": { $ref: "#/components/responses/Unavailable" }
@@ -1320,20 +1356,22 @@ paths:
   /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum:
     parameters:
       - $ref: "#/components/parameters/Ordinal"
-      - { name: topic, in: path, required: true, description: The id of the topic., schema: { $ref: "#/components/schemas/UUID" } }
+      - { name: topic, in: path, required: true, description: The topic ID., schema: { $ref: "#/components/schemas/UUID" } }
       - { name: partition, in: path, required: true, schema: { type: integer, minimum: 0 } }
     get:
       operationId: sumLog
       tags: [cluster]
-      summary: A checksum of a part of a log, to compare replicas.
-      description: The broker reads and checks that part, for one request at a time. Sums of parts that follow each other add up (modulo 2^64) to that of the whole.
+      summary: Checksum an offset range of a log, to compare replicas.
+      description: >-
+        The broker reads and verifies the range, serving one such request at a time. The checksums of
+        consecutive ranges add up, modulo 2^64, to the checksum of the combined range.
       parameters:
         - { name: from, in: query, description: First offset., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
-        - { name: to, in: query, description: "Offset to end before; without it, the end of the log.", schema: { type: integer, format: int64, minimum: 0 } }
-        - { name: maxBytes, in: query, description: "About how much is read; the answer tells how far that went.", schema: { type: integer, minimum: 1, maximum: 16777216, default: 4194304 } }
+        - { name: to, in: query, description: "End offset, exclusive. Defaults to the end of the log.", schema: { type: integer, format: int64, minimum: 0 } }
+        - { name: maxBytes, in: query, description: Approximate limit on bytes read. The response reports the offset reached., schema: { type: integer, minimum: 1, maximum: 16777216, default: 4194304 } }
       responses:
         "200":
-          description: The sum.
+          description: The checksum.
           content:
             application/json: { schema: { $ref: "#/components/schemas/Sum" } }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -1343,11 +1381,11 @@ paths:
     get:
       operationId: listGenerations
       tags: [cluster]
-      summary: Which generations covered a token, and why each began.
-      description: The latest 100, oldest first; of the whole ring when neither a token nor a key is given.
+      summary: List the generations that covered a token, with the reason for each.
+      description: Returns the latest 100, oldest first. Without `token` or `key`, covers the whole ring.
       parameters:
-        - { name: token, in: query, description: A place on the ring., schema: { $ref: "#/components/schemas/Token" } }
-        - { name: key, in: query, description: A partition key; its token is taken., schema: { type: string, minLength: 1, maxLength: 255 } }
+        - { name: token, in: query, description: A position on the token ring., schema: { $ref: "#/components/schemas/Token" } }
+        - { name: key, in: query, description: A partition key to hash to a token., schema: { type: string, minLength: 1, maxLength: 255 } }
       responses:
         "200":
           description: The generations.
@@ -1360,10 +1398,10 @@ paths:
     get:
       operationId: openapi
       tags: [cluster]
-      summary: This document.
+      summary: Get this OpenAPI document.
       responses:
         "200":
-          description: YAML.
+          description: The document as YAML.
           content:
             application/yaml:
               schema: { type: object }
@@ -1372,17 +1410,17 @@ paths:
     get:
       operationId: status
       tags: [cluster]
-      summary: Whether this port serves. On 9250, 9251 and 9252, each with its own text.
+      summary: Check a listener. Ports 9250, 9251 and 9252 each return their own text.
       responses:
         "200":
-          description: It serves.
+          description: The listener is serving requests.
           content:
             text/plain:
               schema:
                 type: string
                 pattern: "^(Client discovery|Producer|Consumer) server listening on [0-9]+\n$"
         "503":
-          description: The broker has just started and leads nothing yet.
+          description: The broker has just started and does not lead any range yet.
           headers:
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Skein-Reason: { $ref: "#/components/headers/Reason" }
@@ -1394,10 +1432,10 @@ paths:
     get:
       operationId: live
       tags: [cluster]
-      summary: Whether the process can answer. On 9250 and 9253.
+      summary: Check liveness (ports 9250 and 9253).
       responses:
         "200":
-          description: It can.
+          description: The process is responsive.
           headers:
             Cache-Control: { $ref: "#/components/headers/NoStore" }
           content:
@@ -1408,7 +1446,7 @@ paths:
     get:
       operationId: ready
       tags: [cluster]
-      summary: Whether the broker takes requests, and if not, why. On 9250 and 9253.
+      summary: Check readiness (ports 9250 and 9253).
       parameters:
         - name: caughtUp
           in: query
@@ -1419,13 +1457,13 @@ paths:
       responses:
         "400": { $ref: "#/components/responses/BadRequest" }
         "200":
-          description: It is ready.
+          description: The broker is ready.
           headers:
             Cache-Control: { $ref: "#/components/headers/NoStore" }
           content:
             application/json: { schema: { $ref: "#/components/schemas/Readiness" } }
         "503":
-          description: It is not.
+          description: The broker is not ready. The body lists the reasons.
           headers:
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Skein-Reason: { $ref: "#/components/headers/Reason" }
@@ -1437,7 +1475,7 @@ paths:
     get:
       operationId: metrics
       tags: [cluster]
-      summary: Metrics in the format of Prometheus. On 9253 only.
+      summary: Get Prometheus metrics (port 9253 only).
       responses:
         "200":
           description: Metrics.
@@ -1449,12 +1487,14 @@ paths:
 
 components:
   parameters:
-    Ordinal: { name: ordinal, in: path, required: true, description: Number of the broker., schema: { type: integer, minimum: 0 } }
+    Ordinal: { name: ordinal, in: path, required: true, description: The broker's ordinal., schema: { type: integer, minimum: 0 } }
     Topic:
       name: topic
       in: path
       required: true
-      description: 1 to 249 of A-Z a-z 0-9 . _ -; not "." or "..". Names that begin with __ can be read only.
+      description: >-
+        1 to 249 characters from A-Z a-z 0-9 . _ -, except "." and "..". Topics that begin with __ are
+        read-only.
       schema: { type: string }
     Group:
       name: group
@@ -1466,35 +1506,39 @@ components:
       name: cluster
       in: path
       required: true
-      description: Name of a cluster, by default skein for that of the broker.
+      description: Cluster name. The broker's own cluster is `skein` by default.
       schema: { type: string }
     LagGroup:
       name: consumer
       in: path
       required: true
-      description: Name of a group. A slash in it is written %2F.
+      description: Group name. Encode a slash as %2F.
       schema: { type: string }
     ConsumerID:
       name: consumerId
       in: query
-      description: Of a consumer that registered by query; without it the connection stands for the consumer.
+      description: >-
+        Required if the consumer registered by query or in explicit mode. Otherwise the connection identifies
+        the consumer.
       schema: { type: string }
     Wait:
       name: wait
       in: query
       description: >-
-        How long to wait when there is nothing: a number with a unit (500ms, 10s) or whole milliseconds. At most
+        How long to wait for records: a duration (500ms, 10s) or integer milliseconds. Limited by
         max-poll-wait (30s).
       schema: { type: string }
     MaxBytes:
       name: maxBytes
       in: query
-      description: About how many bytes of records to answer with, at most max-poll-bytes (2 MiB). One record always fits.
+      description: >-
+        Approximate limit on record bytes in the response, up to max-poll-bytes (2 MiB). The first record is
+        returned even if it is larger.
       schema: { type: integer, minimum: 1 }
     MaxRecords:
       name: maxRecords
       in: query
-      description: How many records to answer with.
+      description: Maximum number of records in the response.
       schema: { type: integer, minimum: 1 }
     Ack:
       name: ack
@@ -1514,38 +1558,39 @@ components:
       name: ahead
       in: query
       description: >-
-        With `ack`: the Skein-Poll-Id of the newest answer that the client has, of each broker, separated by commas. What was
-        delivered up to it stays open, and is read on behind.
+        Prefetches records. Used with `ack`, it lists the latest Skein-Poll-Id received from each broker,
+        separated by commas. Responses up to those stay unacknowledged, and the poll continues after them.
       schema: { type: string }
 
     Chunks:
       name: chunks
       in: query
       description: >-
-        Whether an answer in the plain or binary form has one chunk of each partition or as many as fit. Without it: one where up to
-        256 records of the partition wait, else as many as fit.
+        Whether a plain JSON or binary response has one record batch per partition or as many as fit. Defaults
+        to `all` in explicit mode or if the partition has more than 256 records waiting, otherwise to `one`.
       schema: { type: string, enum: [one, all] }
     Local:
       name: local
       in: query
       description: >-
-        Only what the asked broker leads. A poll that waits ends early when other partitions are the consumer's.
+        Read only partitions that this broker leads. A long poll returns early if the consumer's assignment
+        changes.
       schema: { type: boolean, default: false }
 
     RegisterConsumerID:
       name: consumerId
       in: query
-      description: 1 to 255 bytes. `consumer_id` is understood too.
+      description: 1 to 255 bytes. `consumer_id` is an alias.
       schema: { type: string }
     RegisterGroup:
       name: group
       in: query
-      description: Default `default`.
+      description: Group name. Defaults to `default`.
       schema: { type: string }
     RegisterTopic:
       name: topic
       in: query
-      description: Repeatable. Topics that do not exist yet are joined when they do.
+      description: Topic to subscribe to. Repeatable. A missing topic is consumed once it is created.
       explode: true
       schema: { type: array, items: { type: string } }
     OnNewGroup:
@@ -1569,7 +1614,9 @@ components:
     IdleTimeout:
       name: idleTimeout
       in: query
-      description: How long the consumer may send nothing before it leaves, from 10 s; at most, and by default, consumer-idle-timeout.
+      description: >-
+        How long the consumer may be inactive before it is removed. At least 10s. The default and maximum is
+        consumer-idle-timeout.
       schema: { type: string, examples: ["45s"] }
 
   requestBodies:
@@ -1581,29 +1628,30 @@ components:
 
   headers:
     RetryAfter:
-      description: Seconds after which to ask again.
+      description: Seconds to wait before retrying.
       schema: { type: integer, minimum: 1 }
     Reason:
-      description: Why, in a word that programs may switch on.
+      description: Machine-readable cause.
       schema: { type: string, enum: [busy, unavailable, shutting-down, disk-full] }
     Assignment:
       description: A hash of the consumer's partitions as this broker knows them. It changes on a rebalance and when a topic is re-created.
       schema: { type: string }
     PollID:
-      description: Names this answer, for `ack`.
+      description: Identifies this response in `ack`.
       schema: { type: string }
     Ack:
       description: >-
-        What became of the answer before: it was committed now (committed), in part, since some partitions are
-        another's by now (partial), earlier (repeated), or it is not the open answer of this consumer (unknown).
+        Result of acknowledging the previous response. `committed`: this request committed it. `partial`: some
+        partitions have since been reassigned. `repeated`: it was already committed. `unknown`: it is not this
+        consumer's unacknowledged response.
       schema: { type: string, enum: [committed, partial, repeated, unknown] }
     TopicID:
       description: The id of the topic, which changes when the topic is re-created.
       schema: { type: string, format: uuid }
     Damaged:
       description: >-
-        Records that were skipped because the disk does not hold them any more, `topic/partition:from-to`, `to`
-        excluded. Repeatable.
+        Records skipped because they are damaged or missing on disk, as `topic/partition:from-to` with `to`
+        exclusive. Repeatable.
       schema: { type: string }
     NoStore:
       schema: { type: string, const: no-store }
@@ -1619,60 +1667,62 @@ components:
         text/html:
           schema: { type: string, enum: [OK, Already registered] }
     BadRequest:
-      description: Something is wrong with the request; the detail names it and what is allowed. Nothing was done.
+      description: The request is invalid and had no effect. `detail` gives the cause and the allowed values.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     NotFound:
-      description: There is no such topic or group. Nothing was done.
+      description: The topic or group does not exist. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Timeout:
-      description: The body did not arrive in time. Nothing was done.
+      description: The body did not arrive in time. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     NotRegistered:
-      description: The consumer is not registered, or not any more.
+      description: The consumer is not registered, or its membership has ended. Register again.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     TooLarge:
-      description: The body or a record in it is above its limit, which the detail names. Nothing was done.
+      description: The body or a record exceeds the limit given in `detail`. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     UnsupportedEncoding:
-      description: The Content-Encoding is none of gzip, zstd and identity. Nothing was done.
+      description: The Content-Encoding is not gzip, zstd, deflate, snappy or identity. The request had no effect.
       headers:
         Accept-Encoding:
           schema: { type: string }
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Misdirected:
-      description: No leader is known here. Nothing was done; ask another broker.
+      description: This broker does not know the leader. The request had no effect; try another broker.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Busy:
-      description: A bound of memory or number is reached. Nothing was done; try again.
+      description: >-
+        A memory or count limit was reached; retry later. The request had no effect, except that a poll's
+        `ack` may have been applied.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
         Skein-Reason: { $ref: "#/components/headers/Reason" }
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Internal:
-      description: A fault of the broker, which is in its log.
+      description: Internal error. See the broker's log.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Unavailable:
-      description: It cannot be done at the moment, for instance while the broker stops. Nothing was done; try again.
+      description: Temporarily unavailable, for example during shutdown. The request had no effect; retry later.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
         Skein-Reason: { $ref: "#/components/headers/Reason" }
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Unknown:
-      description: It may or may not be done. Repeat it; records with the same Idempotency-Key.
+      description: The outcome is unknown. Retry the request, with the same Idempotency-Key when producing.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     DiskFull:
-      description: The disk is below its reserve. Nothing was done; try again when there is room.
+      description: Free disk space is below the reserve. The request had no effect; retry when space is available.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
         Skein-Reason: { $ref: "#/components/headers/Reason" }
@@ -1681,24 +1731,26 @@ components:
 
   schemas:
     Problem:
-      description: RFC 9457.
+      description: Problem details (RFC 9457).
       type: object
       required: [type, title, status, detail]
       properties:
         type: { type: string, const: about:blank }
         title: { type: string }
         status: { type: integer, minimum: 400, maximum: 599 }
-        detail: { type: string, description: What was wrong and what is allowed. For people. }
+        detail: { type: string, description: Human-readable cause and allowed values. }
         hint: { type: string, description: The cause and the remedy of an error whose detail is a fixed string. }
     Offset: { type: integer, format: int64, minimum: 0 }
     Token:
-      description: A position on the ring, -2^63 to 2^63-1. A string, since not every JSON reader holds it as a number.
+      description: >-
+        A position on the ring, -2^63 to 2^63-1. Encoded as a string because some JSON parsers lose 64-bit
+        precision.
       type: string
       pattern: "^-?[0-9]{1,19}$"
     Time: { type: string, format: date-time }
     UUID: { type: string, format: uuid }
     OffsetRange:
-      description: The offsets from `from` up to, not with, `to`.
+      description: Offsets from `from` (inclusive) to `to` (exclusive).
       type: object
       required: [from, to]
       properties:
@@ -1707,32 +1759,32 @@ components:
       additionalProperties: false
 
     Receipt:
-      description: Where a record is.
+      description: The location of a written record.
       type: object
       required: [topic, partition, offset, generation, timestamp]
       properties:
         topic: { type: string }
         partition: { type: integer, minimum: 0 }
         offset: { $ref: "#/components/schemas/Offset" }
-        generation: { type: integer, minimum: 1, description: Version of the generation it was written in. }
-        timestamp: { type: integer, format: int64, description: "Of the record, ms since the epoch." }
+        generation: { type: integer, minimum: 1, description: Version of the generation that accepted the write. }
+        timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
       additionalProperties: false
 
     BatchReceipt:
-      description: Where a stored batch is.
+      description: The location of a written record batch.
       type: object
       required: [topic, partition, offset, records, generation, duplicate]
       properties:
         topic: { type: string }
         partition: { type: integer, minimum: 0 }
         offset: { $ref: "#/components/schemas/Offset" }
-        records: { type: integer, minimum: 1, description: How many lie there from that offset on. }
-        generation: { type: integer, minimum: 1, description: Version of the generation it was written in. }
-        duplicate: { type: boolean, description: It was stored before. }
+        records: { type: integer, minimum: 1, description: Number of records starting at `offset`. }
+        generation: { type: integer, minimum: 1, description: Version of the generation that accepted the write. }
+        duplicate: { type: boolean, description: Whether an earlier request had already written the batch. }
       additionalProperties: false
 
     Bytes:
-      description: Text, or bytes that are not UTF-8.
+      description: A UTF-8 string, null, or base64 for other bytes.
       anyOf:
         - type: string
         - type: "null"
@@ -1772,24 +1824,24 @@ components:
       maxItems: 2
       items: { $ref: "#/components/schemas/Bytes" }
     Record:
-      description: |
-        A record. A value that is valid JSON is shown as JSON, other text as a string with "text": true beside it,
-        other bytes, and the JSON text null, as {"$base64": "..."}. null is a record without a value.
+      description: >-
+        A record. A value that is valid JSON is embedded as JSON. Other text is a string, with "text": true on
+        the record. Binary data and the JSON text null are encoded as {"$base64": "..."}. A null value means
+        that the record has no value.
       type: object
       required: [offset, timestamp, key, headers, value]
       properties:
         offset: { $ref: "#/components/schemas/Offset" }
-        timestamp: { type: integer, format: int64, description: ms since the epoch }
+        timestamp: { type: integer, format: int64, description: Milliseconds since the epoch. }
         key: { $ref: "#/components/schemas/Bytes" }
         headers:
           type: array
           items: { $ref: "#/components/schemas/HeaderPair" }
         value: true
-        text: { const: true, description: The value is a text that is no JSON. }
+        text: { const: true, description: "The value is plain text, not JSON." }
       additionalProperties: false
     PlainChunk:
-      description: >-
-        Values of records that follow one another. A value that is no JSON is a string or {"$base64": "..."}.
+      description: "Values of consecutive records. A non-JSON value is a string or {\"$base64\": \"...\"}."
       type: object
       required: [topic, token, rangeIndex, version, startOffset, values]
       properties:
@@ -1810,7 +1862,7 @@ components:
         token: { $ref: "#/components/schemas/Token" }
         generation: { type: integer, minimum: 1 }
         startOffset: { $ref: "#/components/schemas/Offset" }
-        deliveries: { type: integer, minimum: 2, description: "How often the record was delivered by now, this time included; left out for the first time." }
+        deliveries: { type: integer, minimum: 2, description: "Delivery count, including this delivery. Omitted on the first delivery." }
         records:
           type: array
           minItems: 1
@@ -1838,7 +1890,7 @@ components:
       required: [id, topics]
       properties:
         id: { type: string, minLength: 1 }
-        group: { type: string, description: Default `default`. }
+        group: { type: string, description: Group name. Defaults to `default`. }
         topics:
           type: array
           minItems: 1
@@ -1875,11 +1927,11 @@ components:
                 type: integer
                 format: int64
                 minimum: 0
-                description: Everything before it is consumed.
+                description: The next offset to consume. All earlier records are acknowledged.
         records:
           description: >-
-            Records that came again, in the answer that is committed. With this member, which may be empty, they are the only ones of
-            their kind that are committed; `positions` says nothing of such.
+            Redelivered records to acknowledge in the committed response. If this field is present, even if
+            empty, `positions` does not acknowledge redelivered records.
           type: array
           items:
             type: object
@@ -1887,10 +1939,10 @@ components:
             properties:
               topic: { type: string }
               partition: { type: integer, minimum: 0 }
-              offset: { type: integer, format: int64, minimum: 0, description: Of the record. }
+              offset: { type: integer, format: int64, minimum: 0, description: The record's offset. }
 
     TopicConfig:
-      description: Settings of a topic. What is left out has the broker's default.
+      description: Topic settings. Omitted settings use the broker's default.
       type: object
       properties:
         retentionMs:
@@ -1898,28 +1950,28 @@ components:
           format: int64
           minimum: -1
           not: { const: 0 }
-          description: Records go when they were appended longer ago; -1 keeps them.
+          description: How long records are kept after they are appended. -1 is unlimited.
         retentionBytes:
           type: integer
           format: int64
           minimum: -1
           not: { const: 0 }
-          description: Bytes kept of each partition; -1 is no bound.
+          description: Bytes retained per partition. -1 is unlimited.
         maxRecordBytes:
           type: integer
           minimum: 1
-          description: Largest record, key and headers included.
+          description: Maximum record size, including key and headers.
         segmentBytes:
           type: integer
           format: int64
           minimum: 65536
           maximum: 1099511627776
-          description: A new file is begun at this size.
+          description: Size at which a log rolls to a new segment.
         segmentMs:
           type: integer
           format: int64
           minimum: 1000
-          description: And after this time.
+          description: Age at which a log rolls to a new segment.
       additionalProperties: false
     TopicPatch:
       description: Settings to apply. null is the broker's default. Strings take units ("7d", "1Gi") or "unlimited".
@@ -1940,7 +1992,9 @@ components:
           type: integer
           minimum: 1
           maximum: 12288
-          description: 1, or 3 times a power of two. Default 4 for each broker of the smallest 3·2^k. Never changes.
+          description: >-
+            1, or 3 times a power of two. Cannot be changed later. Unless default-partitions is set, defaults
+            to 4 times the broker count rounded up to 3·2^k.
         config: { $ref: "#/components/schemas/TopicPatch" }
       additionalProperties: false
     Topic:
@@ -1955,33 +2009,33 @@ components:
         created: { $ref: "#/components/schemas/Time" }
         updated: { $ref: "#/components/schemas/Time" }
         effectiveConfig:
-          description: The settings that hold, defaults included.
+          description: Settings in effect, including defaults.
           allOf:
             - $ref: "#/components/schemas/TopicConfig"
             - required: [retentionMs, retentionBytes, maxRecordBytes, segmentBytes, segmentMs]
         logs:
-          description: The partitions; only where one topic is asked for.
+          description: Partition details. Present only when describing a single topic.
           type: array
           items: { $ref: "#/components/schemas/Log" }
       additionalProperties: false
     Log:
-      description: A partition of a topic. Its records have the offsets from start up to, not with, end.
+      description: A topic partition, with offsets from `start` (inclusive) to `end` (exclusive).
       type: object
       required: [partition, token, leader, generation, start, end, highWatermark, bytes, segments]
       properties:
         partition: { type: integer, minimum: 0 }
         token: { $ref: "#/components/schemas/Token" }
-        leader: { type: [integer, "null"], minimum: 0, description: Ordinal; null when none is known. }
+        leader: { type: [integer, "null"], minimum: 0, description: "The leader's ordinal, or null if unknown." }
         generation: { type: [integer, "null"], minimum: 1 }
         start: { $ref: "#/components/schemas/Offset" }
         end: { $ref: "#/components/schemas/Offset" }
-        highWatermark: { $ref: "#/components/schemas/Offset", description: Readers see what lies below. }
+        highWatermark: { $ref: "#/components/schemas/Offset", description: Records below this offset are visible to readers. }
         bytes: { type: integer, format: int64, minimum: 0 }
         segments: { type: integer, minimum: 0 }
         oldest: { $ref: "#/components/schemas/Time" }
         newest: { $ref: "#/components/schemas/Time" }
         damaged:
-          description: Records that the disk does not hold any more.
+          description: Offset ranges that are damaged or missing on disk.
           type: array
           items: { $ref: "#/components/schemas/OffsetRange" }
       additionalProperties: false
@@ -1991,7 +2045,7 @@ components:
       required: [name, members, topics, lag]
       properties:
         name: { type: string }
-        members: { type: integer, minimum: 0, description: Live ones. }
+        members: { type: integer, minimum: 0, description: Number of live members. }
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
       additionalProperties: false
@@ -2000,7 +2054,7 @@ components:
       required: [name, epoch, members, partitions]
       properties:
         name: { type: string }
-        epoch: { type: integer, minimum: 0, description: Grows when members come and go. }
+        epoch: { type: integer, minimum: 0, description: Increases when members join or leave. }
         members:
           type: array
           items: { $ref: "#/components/schemas/GroupMember" }
@@ -2015,13 +2069,13 @@ components:
         cluster: { type: string }
         group: { type: string }
         status: { type: string, enum: [OK, WARN, ERR] }
-        cause: { type: string, description: "Why it is not OK, and who is concerned." }
-        complete: { type: number, minimum: 0, maximum: 1, description: Share of partitions with a full window of commits. }
-        lag: { type: integer, minimum: 0, description: Records that wait. }
-        bytes: { type: integer, minimum: 0, description: What they take on disk. }
-        seconds: { type: number, minimum: 0, description: Age of the oldest of them. }
-        members: { type: integer, minimum: 0, description: That have partitions. }
-        desiredConsumers: { type: integer, minimum: 1, description: Members that would keep up at the pace of the present ones. Left out when that is not known. }
+        cause: { type: string, description: "Why the status is not OK, and which members are affected." }
+        complete: { type: number, minimum: 0, maximum: 1, description: Fraction of partitions with a full window of commits. }
+        lag: { type: integer, minimum: 0, description: Number of unconsumed records. }
+        bytes: { type: integer, minimum: 0, description: Size of the unconsumed records on disk. }
+        seconds: { type: number, minimum: 0, description: Age of the oldest unconsumed record. }
+        members: { type: integer, minimum: 0, description: Number of members with assigned partitions. }
+        desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
       additionalProperties: false
     PartitionLag:
@@ -2032,8 +2086,8 @@ components:
         partition: { type: integer, minimum: 0 }
         status: { type: string, enum: [OK, WARN, STOP, STALL, REWIND] }
         cause: { type: string }
-        complete: { type: number, minimum: 0, maximum: 1, description: Share of the window that has commits. }
-        owner: { type: string, description: Host of the member that reads it. }
+        complete: { type: number, minimum: 0, maximum: 1, description: Fraction of the window that is filled with commits. }
+        owner: { type: string, description: Host of the assigned member. }
         clientId: { type: string }
         member: { type: string }
         logStart: { type: integer, minimum: 0 }
@@ -2041,12 +2095,12 @@ components:
         lag: { type: integer, minimum: 0 }
         bytes: { type: integer, minimum: 0 }
         seconds: { type: number, minimum: 0 }
-        method: { type: string, enum: [exact, estimated, at-least], description: How seconds is known. }
+        method: { type: string, enum: [exact, estimated, at-least], description: How `seconds` was determined. }
         lost: { type: integer, minimum: 0, description: Records that were deleted before the group read them. }
-        retention: { type: number, minimum: 0, maximum: 1, description: Share of the stored records that waits. Near 1 they may be deleted unread. }
+        retention: { type: number, minimum: 0, maximum: 1, description: "Fraction of retained records that are unconsumed. Near 1, retention may delete records before they are read." }
         window:
           type: array
-          description: The last commits, oldest first. Times are in milliseconds since the epoch; a lag of -1 is not known.
+          description: Recent commits, oldest first. Times are in milliseconds since the epoch. A lag of -1 means unknown.
           items:
             type: object
             required: [offset, committed, order, lag, seen]
@@ -2090,7 +2144,7 @@ components:
         topics: { type: array, items: { type: string } }
         registered: { $ref: "#/components/schemas/Time" }
         lastSeen: { $ref: "#/components/schemas/Time" }
-        partitions: { type: integer, minimum: 0, description: How many it is given. }
+        partitions: { type: integer, minimum: 0, description: Number of assigned partitions. }
       additionalProperties: false
     GroupPartition:
       type: object
@@ -2100,27 +2154,27 @@ components:
         partition: { type: integer, minimum: 0 }
         token: { $ref: "#/components/schemas/Token" }
         committed:
-          description: First offset not consumed; null when the group has no position here.
+          description: The next offset to consume, or null if the group has no committed offset.
           type: [integer, "null"]
           minimum: 0
         start: { $ref: "#/components/schemas/Offset" }
         end: { $ref: "#/components/schemas/Offset" }
         lag: { type: integer, format: int64, minimum: 0 }
-        retries: { type: integer, minimum: 0, description: Records that wait to be delivered again. }
+        retries: { type: integer, minimum: 0, description: Records awaiting redelivery. }
         stuckDeadLetters: { type: integer, minimum: 1, description: Dead letters that could not be written yet. They are included in retries. }
         deadLetterError: { type: string, description: Why the last attempt to write a stuck dead letter failed. }
-        owner: { type: string, description: Member that is given this partition; empty when none is. }
+        owner: { type: string, description: "The assigned member, or empty if unassigned." }
         updated:
-          description: When the position was stored.
+          description: When the offset was committed.
           type: [string, "null"]
           format: date-time
       additionalProperties: false
     Nack:
       type: object
       properties:
-        ack: { type: string, description: Id of the answer; the last one when it is left out. }
+        ack: { type: string, description: The poll ID. Defaults to the last response. Explicit mode requires `ack` or `records`. }
         records:
-          description: All of the answer when it is left out.
+          description: Records to nack. Defaults to all records of the response.
           type: array
           items:
             type: object
@@ -2129,17 +2183,17 @@ components:
               topic: { type: string }
               partition: { type: integer, minimum: 0 }
               offset: { $ref: "#/components/schemas/Offset" }
-              delay: { type: string, description: Of this record. }
-              reason: { type: string, description: Of this record., maxLength: 1024 }
-        delay: { type: string, description: "Until it is delivered again (`5s`, or milliseconds), up to 168h; what the settings of the group say when it is left out." }
-        reason: { type: string, description: A dead letter has the last one., maxLength: 1024 }
+              delay: { type: string, description: Overrides the request's value for this record. }
+              reason: { type: string, description: Overrides the request's value for this record., maxLength: 1024 }
+        delay: { type: string, description: "Delay before redelivery (`5s`, or milliseconds), up to 168h. Defaults to the group's retry settings." }
+        reason: { type: string, description: Why processing failed. A dead letter carries the last reason., maxLength: 1024 }
     GroupSettings:
       type: object
       required: [maxDeliveries, retryDelay, retryDelayMax, deadLetterTopic, countTimeouts]
       properties:
-        maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: A record that was refused so often becomes a dead letter; 0 is never. }
-        retryDelay: { type: string, description: Before the second delivery; it doubles with each further one. }
-        retryDelayMax: { type: string, description: The longest delay. }
+        maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: Failed deliveries after which a record is dead-lettered. 0 is unlimited. }
+        retryDelay: { type: string, description: Delay before the second delivery. It doubles for each further delivery. }
+        retryDelayMax: { type: string, description: Maximum retry delay. }
         deadLetterTopic: { type: string, description: Created on first use. A dead letter that would return to a topic it came from goes to `dlq-cycles` instead. }
         countTimeouts: { type: boolean, description: Whether a delivery that ends in a session timeout or consumer crash counts toward maxDeliveries. }
       additionalProperties: false
@@ -2165,10 +2219,10 @@ components:
       required: [topic, to]
       properties:
         topic: { type: string }
-        partition: { type: integer, minimum: 0, description: Default all. }
+        partition: { type: integer, minimum: 0, description: Defaults to all partitions. }
         to: { type: string, enum: [earliest, latest, offset, shift, time] }
-        offset: { $ref: "#/components/schemas/Offset", description: Goes with "to" as "offset". }
-        time: { type: string, description: 'Goes with "to" as "time": RFC 3339, a date (UTC), or ms since the epoch.' }
+        offset: { $ref: "#/components/schemas/Offset", description: The target when `to` is `offset`. }
+        time: { type: string, description: "The target when `to` is `time`: RFC 3339, a date (UTC) or milliseconds since the epoch." }
         force: { type: boolean, description: Seek even if the group has live members. }
         shift: { type: integer, description: 'With "to":"shift", the number of records to move each committed offset by. Negative values rewind. Not idempotent.' }
         dryRun: { type: boolean, description: Report the changes without making them. Allowed while members are live. }
@@ -2185,20 +2239,20 @@ components:
       additionalProperties: false
 
     Brokers:
-      description: docs/wire.md, section 2.1.
+      description: The discovery response. See docs/wire.md.
       type: object
       required: [length, names, producerPort, producerBinaryPort, consumerPort, clientPort, ordinals, self]
       properties:
         length: { type: integer, minimum: 1 }
-        names: { type: array, minItems: 1, items: { type: string }, description: In ring order. }
+        names: { type: array, minItems: 1, items: { type: string }, description: Broker hosts in ring order. }
         baseName: { type: string }
         serviceName: { type: string }
         producerPort: { type: integer, minimum: 1 }
         producerBinaryPort: { type: integer, minimum: 1 }
         consumerPort: { type: integer, minimum: 1 }
         clientPort: { type: integer, minimum: 1 }
-        ordinals: { type: array, minItems: 1, items: { type: integer, minimum: 0 }, description: Those of names. }
-        self: { type: integer, minimum: 0, description: Ordinal of the broker that answers. }
+        ordinals: { type: array, minItems: 1, items: { type: integer, minimum: 0 }, description: The ordinal of each entry in `names`. }
+        self: { type: integer, minimum: 0, description: Ordinal of the responding broker. }
       additionalProperties: false
     Readiness:
       type: object
@@ -2215,17 +2269,19 @@ components:
         size: { type: integer, minimum: 1 }
         epoch: { type: integer, minimum: 0 }
         waits:
-          description: For whom the cluster waits before it begins, for people. Absent once it has begun; before, clusterId is zero.
+          description: >-
+            Human-readable list of the brokers that bootstrap is waiting for. Absent once the cluster has
+            formed; until then `clusterId` is zero.
           type: string
         brokers:
           type: array
           items: { $ref: "#/components/schemas/Broker" }
         ranges:
-          description: The ranges of the ring, by start, each as the broker tells it that knows it best.
+          description: Token ranges ordered by start, each as reported by the best-informed broker.
           type: array
           items: { $ref: "#/components/schemas/Range" }
         generations:
-          description: The latest 100 that this broker knows, oldest first.
+          description: The latest 100 generations known to this broker, oldest first.
           type: array
           items: { $ref: "#/components/schemas/Generation" }
         storage: { $ref: "#/components/schemas/Storage" }
@@ -2240,7 +2296,7 @@ components:
         supported: { type: integer, description: The highest level of the running release. }
       additionalProperties: false
     Broker:
-      description: What is not known of another broker is left out.
+      description: A broker's status. Fields that are unknown for a peer are omitted.
       type: object
       required: [ordinal, host, ready, reasons]
       properties:
@@ -2249,8 +2305,8 @@ components:
         ready: { type: boolean }
         reasons: { type: array, items: { type: string } }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
-        leaving: { type: boolean, description: "It is no part of the cluster any more, and hands over what it has. `reasons` tell what it waits for." }
-        troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "What somebody should see to, also where it is ready. Absent when there is nothing." }
+        leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
+        troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
         version: { type: string }
         disk: { $ref: "#/components/schemas/UUID" }
         run: { $ref: "#/components/schemas/UUID" }
@@ -2266,7 +2322,7 @@ components:
       properties:
         what: { type: string }
         do: { type: string }
-        peer: { type: integer, minimum: 0, description: The broker that it has to do with. }
+        peer: { type: integer, minimum: 0, description: Ordinal of the peer involved. }
       additionalProperties: false
     Replica:
       type: object
@@ -2281,7 +2337,7 @@ components:
         start: { $ref: "#/components/schemas/Token" }
         version: { type: integer, minimum: 1 }
     Survey:
-      description: What a broker tells of itself, and the ranges as it knows them.
+      description: A broker's own status and its view of the ranges.
       type: object
       required: [ordinal, host, ready, reasons, version, disk, run, started, ports, ranges, clusterId, size, epoch]
       properties:
@@ -2289,7 +2345,7 @@ components:
         host: { type: string }
         ready: { type: boolean }
         reasons: { type: array, items: { type: string } }
-        troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "What somebody should see to, also where it is ready. Absent when there is nothing." }
+        troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
         version: { type: string }
         disk: { $ref: "#/components/schemas/UUID" }
         run: { $ref: "#/components/schemas/UUID" }
@@ -2304,7 +2360,7 @@ components:
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
       additionalProperties: false
     Holding:
-      description: What a broker holds of a log.
+      description: A broker's replica of a log.
       type: object
       required: [log, name, partitions, start, end, highWatermark, bytes, lacks]
       properties:
@@ -2314,28 +2370,28 @@ components:
           properties:
             topic: { $ref: "#/components/schemas/UUID" }
             partition: { type: integer, minimum: 0 }
-        name: { type: string, description: Of the topic. }
-        positions: { type: boolean, description: It is the log of the positions of the groups of that topic. }
+        name: { type: string, description: The topic name. }
+        positions: { type: boolean, description: Whether this log stores the topic's committed offsets. }
         partitions: { type: integer, minimum: 1 }
         start: { type: integer, format: int64, minimum: 0 }
         end: { type: integer, format: int64, minimum: 0 }
         highWatermark: { type: integer, format: int64, minimum: 0 }
         bytes: { type: integer, format: int64, minimum: 0 }
-        lacks: { type: integer, format: int64, minimum: 0, description: "Records from start to end that are not on this disk, or damaged." }
+        lacks: { type: integer, format: int64, minimum: 0, description: Number of records between `start` and `end` that are missing or damaged on this disk. }
       additionalProperties: false
     Sum:
       type: object
       required: [from, to, records, bytes, sum, lacks]
       properties:
-        from: { type: integer, format: int64, minimum: 0, description: "As asked, or the start of the log where that is higher." }
-        to: { type: integer, format: int64, minimum: 0, description: How far it was read. }
+        from: { type: integer, format: int64, minimum: 0, description: "The requested offset or the log start offset, whichever is higher." }
+        to: { type: integer, format: int64, minimum: 0, description: "The offset reached, exclusive." }
         records: { type: integer, format: int64, minimum: 0 }
         bytes: { type: integer, format: int64, minimum: 0 }
-        sum: { type: string, description: Of the records that are there; a whole number of 64 bits. }
-        lacks: { type: array, items: { $ref: "#/components/schemas/OffsetRange" }, description: "What is not there, or damaged." }
+        sum: { type: string, description: "Checksum of the available records, a 64-bit integer." }
+        lacks: { type: array, items: { $ref: "#/components/schemas/OffsetRange" }, description: Missing or damaged offset ranges. }
       additionalProperties: false
     Generation:
-      description: One tenure of a range of the ring.
+      description: One leadership term of a token range.
       type: object
       required: [start, end, version, leader, followers, replicas, run, status, timestamp]
       properties:
@@ -2364,11 +2420,11 @@ components:
         txLeader: { type: integer }
         tx: { $ref: "#/components/schemas/UUID" }
         clusterSize: { type: integer, minimum: 1 }
-        timestamp: { type: integer, format: int64, description: "When it was decided, ms since the epoch." }
+        timestamp: { type: integer, format: int64, description: Decision time in milliseconds since the epoch. }
         status: { type: integer, enum: [0, 1, 2], description: "0 proposed, 1 accepted, 2 committed." }
-        reason: { type: string, description: "genesis, restart, failover, ..." }
+        reason: { type: string, description: "Why the generation began, for example genesis, restart or failover." }
     Range:
-      description: A range of the ring, who leads it, and how its replicas stand.
+      description: A token range, its leader and the state of its replicas.
       type: object
       required: [generation, state, replicas]
       properties:
@@ -2376,10 +2432,12 @@ components:
         state:
           type: string
           enum: [open, between, waiting]
-          description: "open: its leader takes writes. between: a new leader is being decided, writes are held. waiting: nobody can lead it now."
-        waits: { type: string, description: For whom or what it waits. }
+          description: >-
+            `open`: the leader accepts writes. `between`: writes wait for a leader election. `waiting`: no
+            broker can currently lead the range.
+        waits: { type: string, description: What the range is waiting for. }
         replicas:
-          description: As the leader sees them; empty when it did not answer.
+          description: Replica state as seen by the leader. Empty if the leader did not respond.
           type: array
           items:
             type: object
@@ -2389,23 +2447,23 @@ components:
               disk: { $ref: "#/components/schemas/UUID" }
               role: { type: string, enum: [leader, follower] }
               connected: { type: boolean }
-              inStep: { type: boolean, description: It gets records as they are written and lacks none of this generation. }
+              inStep: { type: boolean, description: Whether the replica is in sync. An in-sync replica receives live writes and has all records of this generation. }
               lagRecords: { type: integer, format: int64, minimum: 0 }
               lagBytes: { type: integer, format: int64, minimum: 0 }
-              missing: { type: integer, format: int64, minimum: 0, description: Records of earlier generations that it still has to fetch. }
+              missing: { type: integer, format: int64, minimum: 0, description: Records of earlier generations that the replica has yet to fetch. }
               lastHeard: { $ref: "#/components/schemas/Time" }
             additionalProperties: false
       additionalProperties: false
     Storage:
-      description: The disk of the broker that answers. Sizes in bytes.
+      description: Disk usage of the responding broker, in bytes.
       type: object
       required: [dir, bytes, total, free, reserve, full, flush]
       properties:
         dir: { type: string }
-        bytes: { type: integer, format: int64, minimum: 0, description: Of all segments. }
+        bytes: { type: integer, format: int64, minimum: 0, description: Total size of all segments. }
         total: { type: integer, format: int64, minimum: 0 }
         free: { type: integer, format: int64, minimum: 0 }
-        reserve: { type: integer, format: int64, minimum: 0, description: "Of what is free, kept back from produce." }
-        full: { type: boolean, description: Produce is refused. }
+        reserve: { type: integer, format: int64, minimum: 0, description: Free space that producers cannot use. }
+        full: { type: boolean, description: Whether produce requests are rejected for lack of space. }
         flush: { type: string, enum: [always, interval] }
       additionalProperties: false
