@@ -11,30 +11,30 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// TestScenariosAreTested compares docs/internals/protocol-scenarios.md with the tests: each scenario has a line in section D, and each
-// test that sections D and E name is there, in the package that stands before it.
+// TestScenariosAreTested checks that every numbered scenario names a test, and that every test on
+// the page exists in the package named before it.
 func TestScenariosAreTested(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "internals", "protocol-scenarios.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	scenarios, tables, ok := strings.Cut(string(page), "## D. Where each is tested")
-	if !ok {
-		t.Fatal("section D is missing")
+	scenarios := regexp.MustCompile(`(?m)^\| (F\d+) \|.*`).FindAllStringSubmatch(string(page), -1)
+	if len(scenarios) < 25 {
+		t.Errorf("found only %d numbered scenarios", len(scenarios))
 	}
-	for _, m := range regexp.MustCompile(`(?m)^### (F\d+) `).FindAllStringSubmatch(scenarios, -1) {
-		if !strings.Contains(tables, "| "+m[1]+" |") {
-			t.Errorf("section D does not name %s", m[1])
+	for _, row := range scenarios {
+		if !strings.Contains(row[0], "`: Test") {
+			t.Errorf("%s names no test", row[1])
 		}
 	}
 	sources := map[string][]byte{}
 	names := 0
-	for line := range strings.Lines(tables) {
+	for line := range strings.Lines(string(page)) {
 		dir := ""
-		for _, m := range regexp.MustCompile("`([a-z/]+)`:|\\b(Test\\w+)|\\b(\\w+_test\\.go)").FindAllStringSubmatch(line, -1) {
+		for _, m := range regexp.MustCompile("`([a-z/]+)`:|\\b(Test[A-Z]\\w*)|\\b(\\w+_test\\.go)").FindAllStringSubmatch(line, -1) {
 			if m[1] != "" {
 				dir = m[1]
-				if !strings.Contains(dir, "/") {
+				if !strings.HasPrefix(dir, "test/") && !strings.HasPrefix(dir, "internal/") {
 					dir = "internal/" + dir
 				}
 				continue
