@@ -50,7 +50,7 @@ func itemValues(b []byte) (list []string, err error) {
 	return list, nil
 }
 
-// The bytes that brokers write: testdata/items.hex is that of internal/consuming.
+// The bytes that brokers write: testdata/items.hex is that of internal/transport/codec.
 func TestItemsOfBrokersAreRead(t *testing.T) {
 	text, err := os.ReadFile("testdata/items.hex")
 	if err != nil {

@@ -1,11 +1,10 @@
 package consuming
 
 import (
-	"cmp"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
 )
 
 // A consumer chooses its ack mode when it registers. In implicit mode, a request without an ack
@@ -20,25 +19,10 @@ import (
 //  3. A broker that missed the change learns of it from the majority that it consults before an
 //     implicit commit (settlePeers), or from the periodic member digest.
 
-// Values of the ackMode parameter.
-const (
-	implicitMode = "implicit"
-	explicitMode = "explicit"
-)
-
 var (
 	errBareCommit = fmt.Errorf("%w commit: with ackMode=explicit, pass the Skein-Poll-Id as ack, or a body with positions", topology.ErrInvalid)
 	errBareNack   = fmt.Errorf("%w nack: with ackMode=explicit, pass the Skein-Poll-Id as ack, or a body with records", topology.ErrInvalid)
 )
-
-// parseAckMode reports whether an ackMode value selects explicit mode. The default is implicit.
-func parseAckMode(v string) (explicit bool, err error) {
-	mode, err := units.ParseEnum(cmp.Or(v, implicitMode), explicitMode, implicitMode)
-	if err != nil {
-		return false, fmt.Errorf("%w ackMode %.64q: must be explicit or implicit", topology.ErrInvalid, v)
-	}
-	return mode == explicitMode, nil
-}
 
 // requireExplicitAcks switches ses to explicit mode. Responses that are already open can then be
 // committed only by name. The caller does not hold group.mu.
@@ -49,4 +33,4 @@ func (ses *session) requireExplicitAcks() {
 }
 
 // lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow.
-func (ses *session) lacksAck(a ack) bool { return a.kind == ackLast && ses.explicit.Load() }
+func (ses *session) lacksAck(a core.Ack) bool { return a.Kind == core.AckLast && ses.explicit.Load() }

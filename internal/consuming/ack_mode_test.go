@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 const explicitQuery = "group=g&topic=t&from=earliest&ackMode=explicit"
@@ -205,7 +206,7 @@ func TestPollDefaults(t *testing.T) {
 	w.produce(topic, 0, "2")
 	w.register("c", "g", earliest, "t")
 	r := w.do(t.Context(), "POST", "/v1/consumer/poll?consumerId=c", "*/*", "")
-	if r.header.Get("Content-Type") != binaryType || !strings.Contains(r.header.Get(httpd.WarningHeader), "Accept") {
+	if r.header.Get("Content-Type") != codec.BinaryType || !strings.Contains(r.header.Get(httpd.WarningHeader), "Accept") {
 		t.Errorf("poll that accepts anything: %v, want the binary encoding and a warning", r.header)
 	}
 	w.want(w.poll("c", "ack=none"), "t@0=1")

@@ -1,9 +1,7 @@
 package consuming
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -37,13 +36,13 @@ func (s *Service) Groups(ctx context.Context) []topology.GroupSummary {
 	ends := s.endsOf(ctx, topicsOf(stored))
 	sizes := map[uuid.UUID]int64{}
 	for _, p := range stored {
-		g := of(p.group)
-		if !g.topics[p.topic.Name] { // on partitions without a stored position it is at the beginning
-			g.topics[p.topic.Name] = true
-			g.lag += ends.records(p.topic, sizes)
+		g := of(p.Group)
+		if !g.topics[p.Topic.Name] { // on partitions without a stored position it is at the beginning
+			g.topics[p.Topic.Name] = true
+			g.lag += ends.records(p.Topic, sizes)
 		}
-		info := ends.info(p.topic.Log(p.partition))
-		g.lag += lag(info, p.offset) - lag(info, 0)
+		info := ends.info(p.Topic.Log(p.Partition))
+		g.lag += lag(info, p.Offset) - lag(info, 0)
 	}
 	for _, live := range s.liveGroups() {
 		g := of(live.name)
@@ -83,11 +82,11 @@ func (s *Service) Group(ctx context.Context, name string) (_ topology.GroupDetai
 	if err != nil && ctx.Err() == nil { // else nobody waits for it any more
 		s.log.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
 	}
-	v := groupView{s: s, at: map[topology.LogID]storedPosition{}, topics: map[string]topology.Topic{}, positioned: map[string]bool{}}
+	v := groupView{s: s, at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, positioned: map[string]bool{}}
 	for _, p := range stored {
-		v.at[p.topic.Log(p.partition)] = p
-		v.topics[p.topic.Name] = p.topic
-		v.positioned[p.topic.Name] = true
+		v.at[p.Topic.Log(p.Partition)] = p
+		v.topics[p.Topic.Name] = p.Topic
+		v.positioned[p.Topic.Name] = true
 	}
 	detail := topology.GroupDetail{Name: name, Members: []topology.GroupMember{}}
 	s.mu.RLock()
@@ -107,7 +106,7 @@ func (s *Service) Group(ctx context.Context, name string) (_ topology.GroupDetai
 // groupView gathers what Group shows.
 type groupView struct {
 	s          *Service
-	at         map[topology.LogID]storedPosition
+	at         map[topology.LogID]offsets.GroupOffset
 	topics     map[string]topology.Topic
 	positioned map[string]bool // topics with a stored position: the others of their partitions are at the beginning
 	owners     map[topology.LogID]string
@@ -161,15 +160,15 @@ func (v *groupView) partitions() []topology.GroupPartition {
 			info := v.ends.info(log)
 			view := topology.GroupPartition{
 				Topic: name, Partition: p, Token: t.PartitionToken(p), Start: info.Start, End: info.HighWatermark, Owner: v.owners[log],
-				Retries: v.at[log].retries, DeadLetterStatus: v.at[log].letters,
+				Retries: v.at[log].Retries, DeadLetterStatus: v.at[log].Letters,
 			}
 			pos, stored := v.at[log]
 			if stored || v.positioned[name] {
-				view.Committed = &pos.offset
-				view.Lag = lag(info, pos.offset)
+				view.Committed = &pos.Offset
+				view.Lag = lag(info, pos.Offset)
 			}
 			if stored {
-				updated := time.UnixMilli(pos.timestamp).UTC()
+				updated := time.UnixMilli(pos.Timestamp).UTC()
 				view.Updated = &updated
 			}
 			list = append(list, view)
@@ -188,25 +187,29 @@ func lag(log data.LogInfo, at topology.Offset) int64 {
 //
 // Errors: topology.ErrConflict while the group has live members, topology.ErrUnknownGroup, and those of the Appender.
 func (s *Service) DeleteGroup(ctx context.Context, name string) error {
-	if s.cfg.Cluster != nil {
-		return s.deleteAround(ctx, name)
+	if s.liveMembers(name) > 0 {
+		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
-	return s.deleteHere(ctx, name)
+	found := false // by an attempt before too
+	err := s.hold(ctx, func() error {
+		once, err := s.deleteOnce(ctx, name)
+		found = found || once
+		return err
+	})
+	if err == nil && !found {
+		err = fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+	}
+	return err
 }
 
 // deleteHere is DeleteGroup for the partitions that this broker leads.
 func (s *Service) deleteHere(ctx context.Context, name string) error {
-	if s.cfg.Cluster != nil {
-		if err := s.coverLed(ctx, true); err != nil {
-			return fmt.Errorf("delete group %q: %w", name, err)
-		}
-	}
-	stored, err := s.storedHere(ctx, name)
+	stored, err := s.positions.List(ctx, name, true)
 	if err != nil {
 		return err
 	}
 	for _, p := range stored {
-		if _, err := s.positions.ensure(s.positions.of(p.topic), p.partition); err != nil {
+		if _, err := s.positions.Load(s.positions.Topic(p.Topic), p.Partition); err != nil {
 			return err
 		}
 	}
@@ -224,11 +227,11 @@ func (s *Service) deleteHere(ctx context.Context, name string) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	return s.positions.flush(ctx, logs)
+	return s.positions.Flush(ctx, logs)
 }
 
 // forgetPositions removes stored in memory, unless the group has members; none can come meanwhile.
-func (s *Service) forgetPositions(name string, stored []storedPosition) ([]*positionLog, error) {
+func (s *Service) forgetPositions(name string, stored []offsets.GroupOffset) ([]*offsets.Log, error) {
 	if s.liveMembers(name) == 0 {
 		s.dismissAway(name)
 	}
@@ -237,188 +240,35 @@ func (s *Service) forgetPositions(name string, stored []storedPosition) ([]*posi
 	if s.groups[name] != nil {
 		return nil, fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
-	logs := make([]*positionLog, 0, len(stored))
+	logs := make([]*offsets.Log, 0, len(stored))
 	for _, p := range stored {
-		logs = append(logs, s.positions.set(s.positions.of(p.topic), p.partition, name, change{gone: true}))
+		logs = append(logs, s.positions.Set(s.positions.Topic(p.Topic), p.Partition, name, offsets.Change{Deleted: true}))
 	}
 	return logs, nil
 }
 
-// storedPosition is one entry of storedPositions.
-type storedPosition struct {
-	group     string
-	topic     topology.Topic
-	partition topology.Partition
-	position
-	retries int // records that await redelivery
-	letters topology.DeadLetterStatus
-}
-
 // storedPositions lists the positions of a group, of all groups if name is empty, on topics that exist. It takes the
 // views in the local database, brought up to those in memory.
-func (s *Service) storedPositions(ctx context.Context, name string) ([]storedPosition, error) {
-	list, err := s.storedHere(ctx, name)
-	if err != nil || s.cfg.Cluster == nil {
+func (s *Service) storedPositions(ctx context.Context, name string) ([]offsets.GroupOffset, error) {
+	list, err := s.positions.List(ctx, name, false)
+	if err != nil {
 		return list, err
 	}
 	list = append(list, s.storedElsewhere(ctx, name)...)
-	sortStored(list)
+	offsets.Sort(list)
 	return list, nil
 }
 
-// storedHere is storedPositions for the partitions that this broker leads.
-func (s *Service) storedHere(ctx context.Context, name string) ([]storedPosition, error) {
-	if err := s.recoverViews(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.positions.save(); err != nil {
-		return nil, err
-	}
-	var list []storedPosition
-	topics := map[uuid.UUID]topology.Topic{}
-	err := s.cfg.KV.Scan([]byte(viewPrefix), func(key, value []byte) error {
-		log, group, ok := parseViewKey(key)
-		if !ok || group == "" || name != "" && group != name {
-			return nil
-		}
-		t, known := topics[log.Topic]
-		if !known {
-			t, _ = s.cfg.Topics.ByID(log.Topic)
-			topics[log.Topic] = t
-		}
-		if int(log.Partition) >= t.Partitions {
-			return nil // of a topic that is gone
-		}
-		if !s.leads(t, log.Partition) {
-			return nil // the view is of a time when this broker led it
-		}
-		p, err := decodePosition(value)
-		if err != nil {
-			return fmt.Errorf("%w: key %x: %w", errView, key, err)
-		}
-		list = append(list, storedPosition{group: group, topic: t, partition: log.Partition, position: p})
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list committed offsets: %w", err)
-	}
-	s.overlay(&list, name)
-	return list, s.countRetries(list)
-}
-
-// countRetries fills in the pending retries and stuck dead letters of each entry.
-func (s *Service) countRetries(list []storedPosition) error {
-	stored := map[string]int{} // by key of the view of the position beside
-	err := s.cfg.KV.Scan([]byte(keptPrefix), func(key, value []byte) error {
-		log, k, ok := parseViewKey(key)
-		if !ok {
-			return nil
-		}
-		if group, _, ok := parseRetryKey(k); ok {
-			if r, err := decodeRetry(value); err == nil && !r.done {
-				stored[string(viewKey(log, group))]++
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("list committed offsets: %w", err)
-	}
-	for i := range list {
-		p := &list[i]
-		if l := s.positions.loaded(p.topic.Log(p.partition)); l != nil {
-			p.retries, p.letters = l.waiting(p.group), l.stuckLetters(p.group)
-		} else {
-			p.retries = stored[string(viewKey(p.topic.Log(p.partition), p.group))]
-		}
-	}
-	return nil
-}
-
-// overlay puts positions in that are not written yet, as commits of polls for a moment.
-func (s *Service) overlay(list *[]storedPosition, name string) {
-	s.positions.mu.Lock()
-	dirty := slices.Collect(maps.Keys(s.positions.dirty))
-	s.positions.mu.Unlock()
-	newer := make(map[topology.LogID]bool, len(dirty))
-	for _, l := range dirty {
-		newer[l.of] = true
-	}
-	*list = slices.DeleteFunc(*list, func(p storedPosition) bool { return newer[p.topic.Log(p.partition)] })
-	for _, l := range dirty {
-		t, ok := s.cfg.Topics.ByID(l.of.Topic)
-		if !ok || !s.leads(t, l.of.Partition) {
-			continue
-		}
-		for g, p := range l.groups() {
-			if name == "" || g == name {
-				*list = append(*list, storedPosition{group: g, topic: t, partition: l.of.Partition, position: p})
-			}
-		}
-	}
-	sortStored(*list)
-}
-
 // topicsOf lists the topics of positions, each once.
-func topicsOf(list []storedPosition) (topics []topology.Topic) {
+func topicsOf(list []offsets.GroupOffset) (topics []topology.Topic) {
 	seen := map[uuid.UUID]bool{}
 	for i := range list {
-		if t := list[i].topic; !seen[t.ID] {
+		if t := list[i].Topic; !seen[t.ID] {
 			seen[t.ID] = true
 			topics = append(topics, t)
 		}
 	}
 	return topics
-}
-
-func sortStored(list []storedPosition) {
-	slices.SortFunc(list, func(a, b storedPosition) int {
-		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.partition, b.partition))
-	})
-}
-
-// recoverViews loads, once in a run, the positions that the local database does not know: those that were committed shortly
-// before a crash, on partitions that nobody has asked for since.
-func (s *Service) recoverViews(ctx context.Context) error {
-	if s.cfg.Cluster != nil {
-		return s.coverLed(ctx, false)
-	}
-	if s.recovered.Load() {
-		return nil
-	}
-	applied := map[topology.LogID]topology.Offset{}
-	err := s.cfg.KV.Scan([]byte(viewPrefix), func(key, value []byte) error {
-		if log, group, ok := parseViewKey(key); ok && group == "" {
-			at, whole, ok := parseApplied(value)
-			if !ok {
-				return fmt.Errorf("%w: key %x", errView, key)
-			}
-			if whole {
-				applied[log] = at
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("list committed offsets: %w", err)
-	}
-	for _, t := range s.cfg.Topics.List() {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		positions := topology.PositionsTopic(t.ID)
-		for p := range topology.Partition(t.Partitions) {
-			end := s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark
-			if at, ok := applied[t.Log(p)]; end == 0 || ok && at == end {
-				continue
-			}
-			if _, err := s.positions.ensure(s.positions.of(t), p); err != nil && !errors.Is(err, topology.ErrNotLeader) {
-				return err
-			}
-		}
-	}
-	s.recovered.Store(true)
-	return nil
 }
 
 func emptyNotNil[T any](list []T) []T {

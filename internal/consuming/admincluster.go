@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -50,39 +51,15 @@ type seekCall struct {
 
 // leads tells whether this broker leads a partition, and so knows the positions on it.
 func (s *Service) leads(t topology.Topic, p topology.Partition) bool {
-	if s.cfg.Cluster == nil {
-		return true
-	}
 	_, err := s.cfg.Leadership.Lead(t.PartitionToken(p))
 	return err == nil
 }
 
-// coverLed loads the committed offsets of all partitions that this broker leads. It continues past a
-// partition that fails to load, and returns that error only if all is set.
-func (s *Service) coverLed(ctx context.Context, all bool) (failed error) {
-	for _, t := range s.cfg.Topics.List() {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		positions := topology.PositionsTopic(t.ID)
-		for p := range topology.Partition(t.Partitions) {
-			if s.leads(t, p) && s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark > 0 {
-				if _, err := s.positions.ensure(s.positions.of(t), p); err != nil && all {
-					failed = err
-				} else if err != nil {
-					s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
-				}
-			}
-		}
-	}
-	return failed
-}
-
 // each calls all brokers that are up, and hands their answers to take, one at a time.
-func (s *Service) each(ctx context.Context, name string, v any, take func(peer topology.Ordinal, answer []byte, err error)) {
+func (s *Service) each(ctx context.Context, send peerCall, v any, take func(peer topology.Ordinal, answer []byte, err error)) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		panic(fmt.Sprintf("consuming: %s is not JSON: %v", name, err)) // plain structs
+		panic(fmt.Sprintf("consuming: %T is not JSON: %v", v, err)) // plain structs
 	}
 	var (
 		wg sync.WaitGroup
@@ -90,7 +67,7 @@ func (s *Service) each(ctx context.Context, name string, v any, take func(peer t
 	)
 	for _, peer := range s.cfg.Cluster.Peers.Live() {
 		wg.Go(func() {
-			answer, err := s.cfg.Cluster.Peers.Call(ctx, peer, name, body)
+			answer, err := send(ctx, peer, body)
 			mu.Lock()
 			defer mu.Unlock()
 			take(peer, answer, err)
@@ -100,11 +77,11 @@ func (s *Service) each(ctx context.Context, name string, v any, take func(peer t
 }
 
 // storedElsewhere asks the other brokers for the positions on what they lead. Who does not answer is left out.
-func (s *Service) storedElsewhere(client context.Context, name string) []storedPosition {
+func (s *Service) storedElsewhere(client context.Context, name string) []offsets.GroupOffset {
 	ctx, cancel := context.WithTimeout(client, s.cfg.TellTimeout)
 	defer cancel()
-	var list []storedPosition
-	s.each(ctx, callPositions, name, func(peer topology.Ordinal, answer []byte, err error) {
+	var list []offsets.GroupOffset
+	s.each(ctx, s.call(callPositions), name, func(peer topology.Ordinal, answer []byte, err error) {
 		var infos []positionInfo
 		if err == nil {
 			err = json.Unmarshal(answer, &infos)
@@ -117,33 +94,29 @@ func (s *Service) storedElsewhere(client context.Context, name string) []storedP
 			if !ok || i.Partition < 0 || int(i.Partition) >= t.Partitions || i.Offset < 0 || s.leads(t, i.Partition) {
 				continue
 			}
-			list = append(list, storedPosition{
-				group: i.Group, topic: t, partition: i.Partition, position: position{offset: i.Offset, version: i.Version, timestamp: i.Timestamp},
-				retries: i.Retries, letters: i.DeadLetterStatus,
+			list = append(list, offsets.GroupOffset{
+				Group: i.Group, Topic: t, Partition: i.Partition, Entry: offsets.Entry{Offset: i.Offset, Version: i.Version, Timestamp: i.Timestamp},
+				Retries: i.Retries, Letters: i.DeadLetterStatus,
 			})
 		}
 	})
 	// Two brokers may take themselves for the leader for a moment.
-	sortStored(list)
-	return slices.CompactFunc(list, func(a, b storedPosition) bool {
-		return a.group == b.group && a.topic.ID == b.topic.ID && a.partition == b.partition
+	offsets.Sort(list)
+	return slices.CompactFunc(list, func(a, b offsets.GroupOffset) bool {
+		return a.Group == b.Group && a.Topic.ID == b.Topic.ID && a.Partition == b.Partition
 	})
 }
 
-func (s *Service) handlePositions(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var name string
-	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, fmt.Errorf("%w group name: %w", topology.ErrInvalid, err)
-	}
-	list, err := s.storedHere(ctx, name)
+func (s *Service) handlePositions(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
+	list, err := s.positions.List(ctx, name, false)
 	if err != nil {
 		return nil, err
 	}
 	infos := make([]positionInfo, 0, len(list))
 	for _, p := range list {
 		infos = append(infos, positionInfo{
-			Group: p.group, Topic: p.topic.ID, Partition: p.partition, Offset: p.offset, Version: p.version, Timestamp: p.timestamp,
-			Retries: p.retries, DeadLetterStatus: p.letters,
+			Group: p.Group, Topic: p.Topic.ID, Partition: p.Partition, Offset: p.Offset, Version: p.Version, Timestamp: p.Timestamp,
+			Retries: p.Retries, DeadLetterStatus: p.Letters,
 		})
 	}
 	return json.Marshal(infos)
@@ -287,11 +260,7 @@ func (s *Service) seekAt(ctx context.Context, leader topology.Ordinal, c seekCal
 	return changes, nil
 }
 
-func (s *Service) handleSeek(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var c seekCall
-	if err := json.Unmarshal(body, &c); err != nil {
-		return nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall) ([]byte, error) {
 	t, all, err := s.checkSeek(c.Group, &c.Request)
 	if err != nil {
 		return nil, err
@@ -308,24 +277,7 @@ func (s *Service) handleSeek(ctx context.Context, _ topology.Ordinal, body []byt
 	return json.Marshal(changes)
 }
 
-// deleteAround has all brokers that are up remove the positions of a group on what they lead.
-func (s *Service) deleteAround(ctx context.Context, name string) error {
-	if s.liveMembers(name) > 0 {
-		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
-	}
-	found := false // by an attempt before too
-	err := s.hold(ctx, func() error {
-		once, err := s.deleteOnce(ctx, name)
-		found = found || once
-		return err
-	})
-	if err == nil && !found {
-		err = fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
-	}
-	return err
-}
-
-// deleteOnce is an attempt of deleteAround. found tells whether there was something to remove.
+// deleteOnce is an attempt of DeleteGroup. found tells whether there was something to remove.
 func (s *Service) deleteOnce(ctx context.Context, name string) (found bool, err error) {
 	if err := s.allAnswer(); err != nil {
 		return false, fmt.Errorf("delete group %q: %w", name, err)
@@ -336,7 +288,7 @@ func (s *Service) deleteOnce(ctx context.Context, name string) (found bool, err 
 		return false, err
 	}
 	err = nil
-	s.each(ctx, callDeleteGroup, name, func(peer topology.Ordinal, _ []byte, failed error) {
+	s.each(ctx, s.call(callDeleteGroup), name, func(peer topology.Ordinal, _ []byte, failed error) {
 		switch {
 		case failed == nil:
 			found = true
@@ -364,11 +316,7 @@ func (s *Service) allAnswer() error {
 	return nil
 }
 
-func (s *Service) handleDeleteGroup(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var name string
-	if err := json.Unmarshal(body, &name); err != nil {
-		return nil, fmt.Errorf("%w group name: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleDeleteGroup(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
 	if err := topology.CheckName("group", name); err != nil {
 		return nil, err
 	}

@@ -2,10 +2,8 @@ package consuming
 
 import (
 	"cmp"
-	"fmt"
-	"net/url"
-	"strings"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -17,30 +15,11 @@ import (
 // they hold no more than one delivery for each partition.
 const mostAhead = 32
 
-// parseAhead reads ahead: the ids of the newest answers that the client has of each broker.
-func parseAhead(q url.Values, a *ack) error {
-	for _, v := range q["ahead"] {
-		for id := range strings.SplitSeq(v, ",") {
-			if id == "" || len(id) > maxPollID || len(a.ahead) == maxAheadIDs {
-				return fmt.Errorf("%w ahead: %q; allowed are the Skein-Poll-Id of an answer of each broker, up to %d", topology.ErrInvalid, v, maxAheadIDs)
-			}
-			a.ahead = append(a.ahead, id)
-		}
-	}
-	if len(a.ahead) > 0 && a.kind == ackLast {
-		return fmt.Errorf("%w ahead: it goes with ack only, which says what is committed", topology.ErrInvalid)
-	}
-	return nil
-}
-
-// maxAheadIDs is more than there are brokers.
-const maxAheadIDs = 256
-
 // aheadOf is the id of ahead that names an answer of that broker, as a list for another ack.
-func (a *ack) aheadOf(peer topology.Ordinal) []string {
-	for i, id := range a.ahead {
+func aheadOf(a core.Ack, peer topology.Ordinal) []string {
+	for i, id := range a.Prefetched {
 		if of, ok := brokerOf(id); ok && of == peer {
-			return a.ahead[i : i+1]
+			return a.Prefetched[i : i+1]
 		}
 	}
 	return nil

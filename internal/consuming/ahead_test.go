@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
 
 func (r reply) id() string { return r.header.Get(pollIDHeader) }
@@ -127,7 +128,7 @@ func TestPartsOfOldAnswers(t *testing.T) {
 	if r := w.nack("c", old.id(), "1h", "t/0@2"); r.status != http.StatusNoContent {
 		t.Errorf("nack: %d %s", r.status, r.body)
 	}
-	if at, waiting := w.committed("g", topic, 0), w.s.positions.of(topic).log(0).waiting("g"); at != 2 || waiting != 1 {
+	if at, waiting := w.committed("g", topic, 0), w.s.positions.Topic(topic).Partition(0).PendingRetries("g"); at != 2 || waiting != 1 {
 		t.Errorf("committed up to %d, want 2; %d wait, want 1", at, waiting)
 	}
 	if at := w.committed("g", topic, 1); at > 0 {
@@ -220,14 +221,14 @@ func TestReadAheadOfThreeBrokers(t *testing.T) {
 			}
 			o := open{id: reply.id(), upTo: map[topology.Partition]topology.Offset{}}
 			n := 0
-			for _, it := range parseItems(t, reply.body) {
-				p := topology.Partition(it.partition)
-				if it.first > int64(have[p]) {
-					rt.Fatalf("partition %d goes on at %d, and the client has what is below %d", p, it.first, have[p])
+			for _, it := range codectest.ParseBatches(t, reply.body) {
+				p := topology.Partition(it.Partition)
+				if it.First > int64(have[p]) {
+					rt.Fatalf("partition %d goes on at %d, and the client has what is below %d", p, it.First, have[p])
 				}
-				have[p] = max(have[p], topology.Offset(it.next))
-				o.upTo[p] = topology.Offset(it.next)
-				n += int(it.next - it.first)
+				have[p] = max(have[p], topology.Offset(it.Next))
+				o.upTo[p] = topology.Offset(it.Next)
+				n += int(it.Next - it.First)
 			}
 			giver, ok := brokerOf(o.id)
 			if !ok {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -64,5 +65,5 @@ func (s *Service) noteApart(ses *session, itself []topology.Ordinal) {
 func (s *Service) asksAll(ses *session, q *pollQuery) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return q.wait == 0 && q.ack.kind == ackLast && s.cfg.Now().Sub(ses.apart) < toldApart
+	return q.Wait == 0 && q.Ack.Kind == core.AckLast && s.cfg.Now().Sub(ses.apart) < toldApart
 }

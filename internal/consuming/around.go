@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -20,7 +20,7 @@ import (
 
 // around tells whether a request is to be served with what other brokers lead too.
 func (s *Service) around(ctx context.Context, ses *session) bool {
-	return s.cfg.Cluster != nil && ses.conn == nil && !fromPeer(ctx)
+	return !s.cfg.Cluster.Standalone && ses.conn == nil && !fromPeer(ctx)
 }
 
 // ownPolls is how long a consumer that does not name answers, and has polled a broker itself, counts as one that does so again:
@@ -68,14 +68,14 @@ func (s *Service) pollsHere(ses *session, since time.Time) time.Duration {
 func (s *Service) awaitQuiet(ctx context.Context, ses *session, q *pollQuery) bool {
 	since := s.cfg.Now()
 	for rest := s.pollsHere(ses, since); rest > 0; rest = s.pollsHere(ses, since) {
-		if rest > q.wait {
+		if rest > q.Wait {
 			return false
 		}
 		t := time.NewTimer(rest)
 		select {
 		case <-t.C:
-			q.wait -= rest
-		case <-httpd.Draining(ctx):
+			q.Wait -= rest
+		case <-core.CallerFrom(ctx).Draining:
 			t.Stop()
 			return false
 		case <-ctx.Done():
@@ -99,85 +99,82 @@ func (s *Service) commitReached(ses *session) {
 	}
 	s.reassignOpen(ses)
 	if ses.open == a && !ses.gone {
-		_, _ = s.commitOpen(ses, a, byPoll)
+		_, _ = s.commitOpen(ses, a, offsets.ByPoll)
 	}
 }
 
 // pollAround is a poll served by all brokers that lead what the consumer owns. They take turns in being asked first, so
 // that none of them is left out where another one always has records.
-func (s *Service) pollAround(w http.ResponseWriter, r *http.Request, ses *session, q *pollQuery, newBody func() form) {
-	ctx := r.Context()
+func (s *Service) pollAround(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
 	answered := ses.awaits()
 	defer answered()
-	acked, err := s.settleAround(ctx, ses, q.ack)
+	acked, err := s.settleAround(ctx, ses, q.Ack)
 	if err != nil {
-		s.refusePoll(w, r, err)
-		return
+		return err
 	}
 	for _, sub := range ses.unboundSubs() {
 		if err := s.bindIfNew(ctx, sub); err != nil {
-			s.refusePoll(w, r, err)
-			return
+			return err
 		}
 	}
-	a := asking{s: s, ses: ses, q: *q, accept: r.Header.Get("Accept"), newBody: newBody}
-	a.q.ack, a.q.named = ack{kind: ackNone, ahead: q.ack.ahead}, q.ack.kind != ackLast
+	a := asking{s: s, ses: ses, q: *q}
+	a.q.Ack, a.q.AcksByID = core.Ack{Kind: core.AckNone, Prefetched: q.Ack.Prefetched}, q.Ack.Kind != core.AckLast
 	b, peers, unreached := a.follow(ctx)
 	answered()
 	b.polled.ack = acked
 	switch {
 	case b.records && !b.local:
-		b.remote.ack = acked
-		s.handOn(w, r, ses, &b.remote)
+		b.remote.Ack = acked
+		s.handOn(ctx, ses, &b.remote, respond)
+		return nil
 	case b.local && (b.err != nil || b.records):
-		s.respond(w, r, ses, &b.polled, b.err)
+		return s.respond(respond, ses, &b.polled, b.err)
 	default:
 		if unreached {
-			if b.polled.outcome == nothingNew || b.polled.outcome == noPartitions {
-				b.polled.outcome = notLeading
+			if b.polled.outcome == core.PollEmpty || b.polled.outcome == core.PollUnassigned {
+				b.polled.outcome = core.PollNotLeader
 			}
-		} else if b.polled.outcome == noPartitions && len(peers) > 0 {
-			b.polled.outcome = nothingNew
+		} else if b.polled.outcome == core.PollUnassigned && len(peers) > 0 {
+			b.polled.outcome = core.PollEmpty
 		}
-		s.respond(w, r, ses, &b.polled, b.err)
+		return s.respond(respond, ses, &b.polled, b.err)
 	}
 }
 
 // pollLocal is a poll of a client that asks each broker itself: it gets what this one leads. The answer before it may still
 // be another broker's, as where the client has just begun to do so.
-func (s *Service) pollLocal(w http.ResponseWriter, r *http.Request, ses *session, q *pollQuery, newBody func() form) {
+func (s *Service) pollLocal(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
 	answered := ses.awaits()
 	defer answered()
-	acked := ackResult("")
-	if id, peer, remote, err := s.answerOf(r.Context(), ses, q.ack, true); err != nil {
-		s.refusePoll(w, r, err)
-		return
+	acked := core.AckResult("")
+	if id, peer, remote, err := s.answerOf(ctx, ses, q.Ack, true); err != nil {
+		return err
 	} else if remote {
 		if id != "" {
-			acked = s.ackAt(r.Context(), peer, ses, id, q.ack.aheadOf(peer))
+			acked = s.ackAt(ctx, peer, ses, id, aheadOf(q.Ack, peer))
 		}
-		q.ack = ack{kind: ackNone, ahead: q.ack.ahead}
+		q.Ack = core.Ack{Kind: core.AckNone, Prefetched: q.Ack.Prefetched}
 	}
-	p, err := s.poll(r.Context(), ses, q, newBody)
+	p, err := s.poll(ctx, ses, q)
 	answered()
 	if acked != "" {
 		p.ack = acked
 	}
-	s.respond(w, r, ses, &p, err)
+	return s.respond(respond, ses, &p, err)
 }
 
 // settleAround applies the ack of a poll across all brokers. Afterwards no earlier response that is
 // still unacknowledged can be committed implicitly (supersede.go).
-func (s *Service) settleAround(ctx context.Context, ses *session, q ack) (ackResult, error) {
+func (s *Service) settleAround(ctx context.Context, ses *session, q core.Ack) (core.AckResult, error) {
 	switch {
-	case q.kind == ackLast:
+	case q.Kind == core.AckLast:
 		itself, err := s.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
 		if errors.Is(err, errAlone) {
 			ses.beginAnew()
 		}
 		s.noteApart(ses, itself)
 		return s.routeAck(ctx, ses, q)
-	case q.kind == ackNone && len(q.ahead) == 0:
+	case q.Kind == core.AckNone && len(q.Prefetched) == 0:
 		return "", s.releaseEverywhere(ctx, ses)
 	}
 	acked, err := s.routeAck(ctx, ses, q)
@@ -186,7 +183,7 @@ func (s *Service) settleAround(ctx context.Context, ses *session, q ack) (ackRes
 }
 
 // routeAck commits the response that q refers to at the broker that produced it.
-func (s *Service) routeAck(ctx context.Context, ses *session, q ack) (ackResult, error) {
+func (s *Service) routeAck(ctx context.Context, ses *session, q core.Ack) (core.AckResult, error) {
 	id, peer, remote, err := s.answerOf(ctx, ses, q, true)
 	switch {
 	case err != nil:
@@ -195,8 +192,8 @@ func (s *Service) routeAck(ctx context.Context, ses *session, q ack) (ackResult,
 		if id == "" {
 			return "", nil
 		}
-		return s.ackAt(ctx, peer, ses, id, q.aheadOf(peer)), nil
-	case q.kind == ackNone:
+		return s.ackAt(ctx, peer, ses, id, aheadOf(q, peer)), nil
+	case q.Kind == core.AckNone:
 		return "", nil // the polls say so
 	}
 	return s.pollAck(ctx, ses, q)
@@ -204,16 +201,16 @@ func (s *Service) routeAck(ctx context.Context, ses *session, q ack) (ackResult,
 
 // answerOf finds out which answer an ack is about. remote tells that another broker gave it: peer, under id; id is empty
 // when nobody has that answer. With forget the session forgets what it has handed on, as it does for a poll.
-func (s *Service) answerOf(ctx context.Context, ses *session, q ack, forget bool) (id string, peer topology.Ordinal, remote bool, err error) {
+func (s *Service) answerOf(ctx context.Context, ses *session, q core.Ack, forget bool) (id string, peer topology.Ordinal, remote bool, err error) {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if q.kind == ackLast {
+	if q.Kind == core.AckLast {
 		if err := ses.awaitHanded(ctx); err != nil {
 			return "", 0, false, err
 		}
 	}
-	if ses.handed != nil && ses.handed.stale && q.kind == ackLast {
+	if ses.handed != nil && ses.handed.stale && q.Kind == core.AckLast {
 		ses.handed = nil
 	}
 	a := ses.handed
@@ -221,12 +218,12 @@ func (s *Service) answerOf(ctx context.Context, ses *session, q ack, forget bool
 		ses.handed = nil
 	}
 	switch {
-	case q.kind == ackLast && a != nil && !a.reached(httpd.ConnOf(ctx)):
+	case q.Kind == core.AckLast && a != nil && !a.reached(core.CallerFrom(ctx).Conn):
 		return "", 0, true, nil
-	case q.kind == ackLast && a != nil:
+	case q.Kind == core.AckLast && a != nil:
 		id = a.id
-	case q.kind == ackID:
-		id = q.id
+	case q.Kind == core.AckID:
+		id = q.ID
 	default:
 		return "", 0, false, nil
 	}
@@ -259,7 +256,7 @@ func (ses *session) awaitHanded(ctx context.Context) error {
 			return err
 		}
 	}
-	if a := ses.handed; a != nil && a.state == written && !a.stale && !a.reached(httpd.ConnOf(ctx)) {
+	if a := ses.handed; a != nil && a.state == written && !a.stale && !a.reached(core.CallerFrom(ctx).Conn) {
 		g.mu.Unlock()
 		a.waitReached(ctx, receiveGrace)
 		g.mu.Lock()
@@ -269,14 +266,14 @@ func (ses *session) awaitHanded(ctx context.Context) error {
 
 // pollAck settles the open answer of ses as a poll does, without reading on. What an ack names is committed while it is open, also where
 // another poll of the consumer has come since or waits: one that was sent before the answer reached the consumer may come late.
-func (s *Service) pollAck(ctx context.Context, ses *session, q ack) (ackResult, error) {
-	if q.kind == ackID {
+func (s *Service) pollAck(ctx context.Context, ses *session, q core.Ack) (core.AckResult, error) {
+	if q.Kind == core.AckID {
 		return s.settle(ctx, ses, q)
 	}
 	_, err := s.enterGate(ctx, ses)
 	switch {
 	case errors.Is(err, errSuperseded):
-		return ackUnknown, nil
+		return core.AckUnknown, nil
 	case err != nil:
 		return "", err
 	}
@@ -305,10 +302,10 @@ func (s *Service) leadersFor(ses *session) (peers []topology.Ordinal, missing bo
 }
 
 // handOn writes the answer of another broker, and remembers whether that came to its end.
-func (s *Service) handOn(w http.ResponseWriter, r *http.Request, ses *session, from *relayed) {
+func (s *Service) handOn(ctx context.Context, ses *session, from *relayed, respond core.Responder[core.PollResult]) {
 	defer from.release()
 	g := ses.group
-	a := &answer{id: from.id, conn: httpd.ConnOf(r.Context()), done: make(chan struct{}), stale: ses.explicit.Load()}
+	a := &answer{id: from.ID, conn: core.CallerFrom(ctx).Conn, done: make(chan struct{}), stale: ses.explicit.Load()}
 	g.mu.Lock()
 	ses.handed = a
 	g.mu.Unlock()
@@ -323,15 +320,10 @@ func (s *Service) handOn(w http.ResponseWriter, r *http.Request, ses *session, f
 		}
 		close(a.done)
 	}()
-	setPollHeaders(w.Header(), &polled{id: from.id, ack: from.ack})
-	s.setAssignment(w.Header(), ses)
-	for _, d := range from.damaged {
-		w.Header().Add(damagedHeader, d)
-	}
-	s.metrics.polled(gotRecords, 0)
-	if complete = s.writeAnswer(w, r, from) == nil; !complete {
-		s.tellDropped(ses, from.id)
-		s.metrics.cutOff()
+	from.Assignment = s.assignmentOf(ses)
+	s.metrics.polled(core.PollRecords, 0)
+	if complete = s.send(respond, ses, &from.PollResult); !complete {
+		s.tellDropped(ses, from.ID)
 	}
 }
 
@@ -339,32 +331,32 @@ func (s *Service) handOn(w http.ResponseWriter, r *http.Request, ses *session, f
 //
 // The session keeps what it has handed on until all of that is committed: a commit of a part, or one that failed, is followed
 // by another one, which must not find that nothing is open.
-func (s *Service) commitAround(ctx context.Context, ses *session, q ack, p partial, body []byte) (refused []string, err error) {
+func (s *Service) commitAround(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (refused []string, err error) {
 	switch {
-	case q.kind == ackNone:
+	case q.Kind == core.AckNone:
 		if err := s.releaseEverywhere(ctx, ses); err != nil {
 			return nil, err
 		}
-	case ses.lacksAck(q) && !p.isWhole():
+	case ses.lacksAck(q) && !p.IsWhole():
 		return nil, s.commitOffsets(ctx, ses, p)
-	case q.kind == ackLast && p.isWhole():
+	case q.Kind == core.AckLast && p.IsWhole():
 		if _, err := s.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
 		}
 	}
-	return s.commitAnswer(ctx, ses, q, p, body)
+	return s.commitAnswer(ctx, ses, q, p)
 }
 
 // commitAnswer is commitAround for what this broker knows of.
-func (s *Service) commitAnswer(ctx context.Context, ses *session, q ack, p partial, body []byte) (refused []string, err error) {
-	if q.kind == ackLast && p.isWhole() && ses.handedBefore() {
-		return nil, errOtherOrigin
+func (s *Service) commitAnswer(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (refused []string, err error) {
+	if q.Kind == core.AckLast && p.IsWhole() && ses.handedBefore() {
+		return nil, core.ErrRevoked
 	}
-	id, peer, remote, err := s.answerOf(ctx, ses, q, q.kind == ackNone)
+	id, peer, remote, err := s.answerOf(ctx, ses, q, q.Kind == core.AckNone)
 	if err == nil && remote && id != "" {
-		refused, err = s.commitAt(ctx, peer, ses, id, body)
-		older := q.kind == ackLast && errors.Is(err, errOlderAnswer) // it polled through other brokers since
-		if older || err == nil && p.isWhole() {
+		refused, err = s.commitAt(ctx, peer, ses, id, p)
+		older := q.Kind == core.AckLast && errors.Is(err, core.ErrStalePoll) // it polled through other brokers since
+		if older || err == nil && p.IsWhole() {
 			ses.forgetHanded(id)
 		}
 		if !older {
@@ -377,8 +369,8 @@ func (s *Service) commitAnswer(ctx context.Context, ses *session, q ack, p parti
 		return nil, err
 	case remote:
 		return nil, errNotReached
-	case q.kind == ackLast && !p.isWhole() && !ses.opensOwn():
-		return nil, s.settlePart(ctx, ses.id, body)
+	case q.Kind == core.AckLast && !p.IsWhole() && !ses.opensOwn():
+		return nil, s.settlePart(ctx, ses.id, p)
 	}
 	list, err := s.commit(ctx, ses, q, p)
 	return names(list), err

@@ -3,10 +3,10 @@ package consuming
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -22,12 +22,10 @@ type branch struct {
 
 // asking is one poll and how its branches are asked.
 type asking struct {
-	s       *Service
-	ses     *session
-	q       pollQuery
-	accept  string
-	newBody func() form
-	tail    bool // nobody is asked first
+	s    *Service
+	ses  *session
+	q    pollQuery
+	tail bool // nobody is asked first
 }
 
 // leftover is what the branches say that brought nothing.
@@ -36,7 +34,7 @@ type leftover struct{ unreached bool }
 // follow asks whoever leads what the consumer owns, and asks anew when that changes while the poll waits. unreached tells
 // that some of that could not be asked for.
 func (a *asking) follow(ctx context.Context) (b branch, peers []topology.Ordinal, unreached bool) {
-	for until := a.s.cfg.Now().Add(a.q.wait); ; {
+	for until := a.s.cfg.Now().Add(a.q.Wait); ; {
 		peers, missing := a.s.leadersFor(a.ses)
 		a.q.patient = len(peers) > 0
 		a.q.moved = func() bool {
@@ -46,10 +44,10 @@ func (a *asking) follow(ctx context.Context) (b branch, peers []topology.Ordinal
 		b, left := a.all(ctx, peers)
 		if rest := until.Sub(a.s.cfg.Now()); b.polled.moved && rest > 0 && ctx.Err() == nil {
 			if a.ses.isNewest(b.polled.number) {
-				a.q.wait = rest
+				a.q.Wait = rest
 				continue
 			}
-			b.polled = polled{outcome: superseded}
+			b.polled = polled{outcome: core.PollSuperseded}
 		}
 		return b, peers, missing || left.unreached
 	}
@@ -72,12 +70,12 @@ func (a *asking) all(ctx context.Context, peers []topology.Ordinal) (branch, lef
 	g.mu.Unlock()
 	began := time.Now()
 	var first branch
-	if a.tail = tail && len(peers) > 0 && a.q.wait > 0; !a.tail {
+	if a.tail = tail && len(peers) > 0 && a.q.Wait > 0; !a.tail {
 		first = a.ask(ctx, peers, turn, 0)
 	}
 	switch {
 	case a.tail:
-	case first.records, len(peers) == 0 && a.q.wait == 0, ctx.Err() != nil, first.local && first.polled.outcome == superseded:
+	case first.records, len(peers) == 0 && a.q.Wait == 0, ctx.Err() != nil, first.local && first.polled.outcome == core.PollSuperseded:
 		return first, leftover{}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -86,12 +84,12 @@ func (a *asking) all(ctx context.Context, peers []topology.Ordinal) (branch, lef
 	results := make(chan branch)
 	n := 0
 	for i := range len(peers) + 1 {
-		if i == turn && a.q.wait == 0 {
+		if i == turn && a.q.Wait == 0 {
 			left.add(&first)
 			continue
 		}
 		n++
-		go func() { results <- a.ask(ctx, peers, i, a.q.wait) }()
+		go func() { results <- a.ask(ctx, peers, i, a.q.Wait) }()
 	}
 	best, over := first, false // over: a newer poll of the consumer has come
 	for range n {
@@ -104,10 +102,10 @@ func (a *asking) all(ctx context.Context, peers []topology.Ordinal) (branch, lef
 			best = b
 			a.noteTail(&b, time.Since(began))
 			cancel()
-		case b.local && b.polled.outcome == superseded && !best.records:
+		case b.local && b.polled.outcome == core.PollSuperseded && !best.records:
 			over = true
 			cancel()
-		case b.local && (b.polled.moved || b.polled.outcome == draining) && !best.records:
+		case b.local && (b.polled.moved || b.polled.outcome == core.PollDraining) && !best.records:
 			cancel()
 		}
 		left.add(&b)
@@ -116,9 +114,9 @@ func (a *asking) all(ctx context.Context, peers []topology.Ordinal) (branch, lef
 		}
 	}
 	if !best.records && !best.local {
-		best = branch{local: true, polled: polled{outcome: nothingNew}}
+		best = branch{local: true, polled: polled{outcome: core.PollEmpty}}
 	}
-	if first.local && best.local && a.q.wait > 0 {
+	if first.local && best.local && a.q.Wait > 0 {
 		best.polled.damaged = append(first.polled.damaged, best.polled.damaged...) // each part is told once
 	}
 	return best, left
@@ -133,9 +131,9 @@ const (
 // noteTail notes whether the consumer is at the tail: then its next poll asks all at once and waits, since whoever is asked
 // first has nothing most of the time.
 func (a *asking) noteTail(b *branch, took time.Duration) {
-	bytes := len(b.remote.body)
+	bytes := b.remote.Len()
 	if b.local {
-		bytes = b.polled.body.mark().bytes
+		bytes = b.polled.body.Mark().Bytes
 	}
 	g := a.ses.group
 	g.mu.Lock()
@@ -146,31 +144,31 @@ func (a *asking) noteTail(b *branch, took time.Duration) {
 // ask asks the broker whose turn it is: this one is the last.
 func (a *asking) ask(ctx context.Context, peers []topology.Ordinal, turn int, wait time.Duration) branch {
 	q := a.q
-	q.wait = wait
+	q.Wait = wait
 	if turn == len(peers) {
 		b := branch{local: true}
-		b.polled, b.err = a.s.poll(ctx, a.ses, &q, a.newBody)
-		b.records = b.err == nil && b.polled.outcome == gotRecords
+		b.polled, b.err = a.s.poll(ctx, a.ses, &q)
+		b.records = b.err == nil && b.polled.outcome == core.PollRecords
 		return b
 	}
 	b := branch{peer: peers[turn]}
 	for until := a.s.cfg.Now().Add(wait); ; {
 		old := false
-		if wait > 0 && q.named { // else when a poll began says what was delivered before it: see awaitQuiet
-			b.remote, old, b.err = a.s.awaitPeer(ctx, b.peer, a.ses, &q, a.accept, q.wait)
+		if wait > 0 && q.AcksByID { // else when a poll began says what was delivered before it: see awaitQuiet
+			b.remote, old, b.err = a.s.awaitPeer(ctx, b.peer, a.ses, &q, q.Wait)
 		} else {
 			a.ses.standing.endAt(b.peer) // what it may be about to bring, this poll gives back and brings itself
-			b.remote, b.err = a.s.pollAt(ctx, b.peer, a.ses, &q, a.accept)
+			b.remote, b.err = a.s.pollAt(ctx, b.peer, a.ses, &q)
 		}
-		b.records = b.err == nil && b.remote.status == http.StatusOK
+		b.records = b.err == nil && b.remote.Outcome == core.PollRecords
 		if rest := until.Sub(a.s.cfg.Now()); old && !b.records && rest > 0 && ctx.Err() == nil {
-			q.wait = rest // that was over before this poll
+			q.Wait = rest // that was over before this poll
 			continue
 		}
-		q.wait = until.Sub(a.s.cfg.Now()) - askAgain
-		passing := errors.Is(b.err, topology.ErrUnavailable) || b.err == nil && b.remote.reason == string(notLeading)
+		q.Wait = until.Sub(a.s.cfg.Now()) - askAgain
+		passing := errors.Is(b.err, topology.ErrUnavailable) || b.err == nil && b.remote.Outcome == core.PollNotLeader
 		passing = passing || errors.Is(b.err, topology.ErrBusy)
-		if !passing || q.wait <= 0 || !pause(ctx, askAgain) {
+		if !passing || q.Wait <= 0 || !pause(ctx, askAgain) {
 			return b
 		}
 	}
@@ -196,15 +194,15 @@ func pause(ctx context.Context, d time.Duration) bool {
 func (a *asking) drop(b *branch) {
 	if !b.local {
 		b.remote.release()
-		a.s.tellDropped(a.ses, b.remote.id)
+		a.s.tellDropped(a.ses, b.remote.ID)
 	} else {
 		a.s.answered(a.ses, b.polled.answer, false)
-		b.polled.body.release()
+		b.polled.body.Release()
 	}
 }
 
 func (l *leftover) add(b *branch) {
-	if !b.local && !b.records && (b.err != nil || b.remote.reason == string(notLeading)) {
+	if !b.local && !b.records && (b.err != nil || b.remote.Outcome == core.PollNotLeader) {
 		l.unreached = true
 	}
 }

@@ -3,16 +3,9 @@ package consuming
 import (
 	"encoding/binary"
 	"hash/fnv"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 )
-
-// setAssignment tells which partitions are the consumer's, as a hash.
-func (s *Service) setAssignment(h http.Header, ses *session) {
-	h.Set(assignmentHeader, strconv.FormatUint(s.assignmentOf(ses), 16))
-}
 
 // assignmentOf is a hash of the partitions that the member of ses owns, as this broker computes them: the same at all brokers
 // that know the same members and topics.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -57,13 +58,13 @@ func (s *Service) wasBefore(ctx context.Context, group string, t topology.Topic,
 // wasHere is wasBefore at the leader of the first partition. What it finds first counts as long as the group has members there: a
 // position tells when it was committed last, and not since when there is one.
 func (s *Service) wasHere(t topology.Topic, c *beforeCall) (bool, error) {
-	tp := s.positions.of(t)
-	if _, err := s.positions.ensure(tp, 0); err != nil {
+	tp := s.positions.Topic(t)
+	if _, err := s.positions.Load(tp, 0); err != nil {
 		return false, fmt.Errorf("%w: %w", errUndecided, err)
 	}
 	look := func() bool {
-		pos, ok := s.positions.position(tp, 0, c.Group)
-		return ok && (pos.reason != byRegister || pos.timestamp < c.Since-clockSkew.Milliseconds())
+		pos, ok := s.positions.Get(tp, 0, c.Group)
+		return ok && (pos.Reason != offsets.ByRegister || pos.Timestamp < c.Since-clockSkew.Milliseconds())
 	}
 	s.mu.RLock()
 	g := s.groups[c.Group]
@@ -89,11 +90,7 @@ type before struct {
 	was   bool
 }
 
-func (s *Service) handleBefore(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var c beforeCall
-	if err := json.Unmarshal(body, &c); err != nil {
-		return nil, fmt.Errorf("%w question about a group: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleBefore(_ context.Context, _ topology.Ordinal, c beforeCall) ([]byte, error) {
 	if err := topology.CheckName("group", c.Group); err != nil {
 		return nil, err
 	}

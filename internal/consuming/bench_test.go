@@ -6,9 +6,11 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 // endlessLogs serve the same chunk at all offsets, from memory, so that what is measured is this package.
@@ -65,8 +67,11 @@ type nullWriter struct {
 }
 
 func (w *nullWriter) Header() http.Header { return w.header }
-func (w *nullWriter) WriteHeader(int)     {}
-func (w *nullWriter) Flush()              {}
+
+func (w *nullWriter) WriteHeader(int) {}
+
+func (w *nullWriter) Flush() {}
+
 func (w *nullWriter) Write(b []byte) (int, error) {
 	w.bytes += int64(len(b))
 	return len(b), nil
@@ -77,14 +82,15 @@ func (w *nullWriter) Write(b []byte) (int, error) {
 func BenchmarkPoll(b *testing.B) {
 	for _, size := range []int{100, 1024} {
 		for _, c := range []struct{ name, accept, compression string }{
-			{"binary", "", "none"}, {"binary-zstd", "", "zstd"}, {"json", "application/json", "none"}, {"records", recordsType, "none"},
+			{"binary", "", "none"}, {"binary-zstd", "", "zstd"}, {"json", "application/json", "none"}, {"records", codec.RecordsType, "none"},
 		} {
 			b.Run(fmt.Sprintf("%s/%d", c.name, size), func(b *testing.B) {
 				topics := &fakeTopics{}
 				topic := topics.create("t", 12)
 				logs := newEndlessLogs(topic, size)
 				w := &world{t: b, topics: topics, logs: logs.fakeLogs, kv: newFakeKV(), lead: &fakeLead{version: 1}}
-				w.cfg = Config{Topics: w.topics, Logs: logs, Appender: logs, KV: w.kv, Leadership: w.lead, Compression: c.compression}
+				w.cfg = Config{Topics: w.topics, Logs: logs, Appender: logs, KV: w.kv, Leadership: w.lead}
+				w.http.Compress = c.compression == "zstd"
 				w.open()
 				w.register("c", "g", earliest, "t")
 				req := httptest.NewRequest(http.MethodPost, "/v1/consumer/poll?consumerId=c", nil)
@@ -94,11 +100,11 @@ func BenchmarkPoll(b *testing.B) {
 				for b.Loop() {
 					w.h.ServeHTTP(out, req)
 				}
-				tp := w.s.positions.of(topic)
+				tp := w.s.positions.Topic(topic)
 				records := 0
 				for p := range topology.Partition(12) {
-					pos, _ := w.s.positions.position(tp, p, "g")
-					records += int(pos.offset)
+					pos, _ := w.s.positions.Get(tp, p, "g")
+					records += int(pos.Offset)
 				}
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(max(1, records)), "ns/record")
 				b.ReportMetric(float64(records)/float64(b.N), "records/op")
@@ -113,13 +119,13 @@ func BenchmarkCommit(b *testing.B) {
 	w := newWorld(b)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, "v")
-	tp := w.s.positions.of(topic)
+	tp := w.s.positions.Topic(topic)
 	for i := range 1000 {
-		w.s.positions.set(tp, 0, fmt.Sprint("g", i), change{})
+		w.s.positions.Set(tp, 0, fmt.Sprint("g", i), offsets.Change{})
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		w.s.positions.set(tp, 0, "g7", change{position: position{offset: 1, timestamp: 1}})
+		w.s.positions.Set(tp, 0, "g7", offsets.Change{Entry: offsets.Entry{Offset: 1, Timestamp: 1}})
 	}
 }
 

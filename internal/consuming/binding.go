@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -10,6 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -46,16 +47,16 @@ func (s *Service) bind(ctx context.Context, sub *subscription) error {
 	if done || !exists || ended {
 		return nil
 	}
-	tp := s.positions.of(t)
-	led, err := s.coverAll(tp)
+	tp := s.positions.Topic(t)
+	led, err := s.positions.LoadTopic(tp)
 	if err != nil {
 		return err
 	}
-	if s.cfg.Cluster != nil {
+	if !s.cfg.Cluster.Standalone {
 		if fresh {
-			pol = policyEarliest
+			pol = core.ResetEarliest
 		}
-		decide := func(log topology.LogID) topology.Offset { return pol.resolve(s.cfg.Logs.Info(log)) }
+		decide := func(log topology.LogID) topology.Offset { return initialOffset(pol, s.cfg.Logs.Info(log)) }
 		if s.cfg.Now().Sub(since) > clockSkew {
 			decide = func(log topology.LogID) topology.Offset { return s.resolveLate(log, pol, since) }
 		}
@@ -100,65 +101,49 @@ func (s *Service) bindEach(ctx context.Context, subs []*subscription) error {
 	return nil
 }
 
-// coverAll loads the positions on all partitions of a topic that this broker leads, and lists those. In a cluster those
-// that cannot be loaded now are left for later: a poll that comes to them decides where the group begins.
-func (s *Service) coverAll(tp *topicPositions) ([]topology.Partition, error) {
-	led := make([]topology.Partition, 0, tp.topic.Partitions)
-	for p := range topology.Partition(tp.topic.Partitions) {
-		_, err := s.positions.ensure(tp, p)
-		switch {
-		case err == nil:
-			led = append(led, p)
-		case !errors.Is(err, topology.ErrNotLeader) && s.cfg.Cluster == nil:
-			return nil, err
-		}
-	}
-	return led, nil
-}
-
 // begin stores where a group begins on the partitions led here, unless it has been there before.
-func (s *Service) begin(ctx context.Context, name string, tp *topicPositions, led []topology.Partition, pol policy, fresh bool) error {
+func (s *Service) begin(ctx context.Context, name string, tp *offsets.Topic, led []topology.Partition, pol core.ResetPolicy, fresh bool) error {
 	if len(led) == 0 {
 		return nil
 	}
-	var logs []*positionLog // of what is known, but perhaps not committed since an earlier attempt, and of what is decided now
+	var logs []*offsets.Log // of what is known, but perhaps not committed since an earlier attempt, and of what is decided now
 	known := make(map[topology.Partition]bool, len(led))
 	decided := false
 	for i, p := range led {
-		if pos, ok := s.positions.position(tp, p, name); ok {
-			logs, known[p] = append(logs, tp.get(p)), true
-			decided = decided || i == 0 || pos.reason != byRegister
+		if pos, ok := s.positions.Get(tp, p, name); ok {
+			logs, known[p] = append(logs, tp.Lookup(p)), true
+			decided = decided || i == 0 || pos.Reason != offsets.ByRegister
 		}
 	}
 	if decided {
-		return s.positions.flush(ctx, logs)
+		return s.positions.Flush(ctx, logs)
 	}
 	if fresh {
-		pol = policyEarliest
+		pol = core.ResetEarliest
 	}
-	decide := func(p topology.Partition) change {
-		info := s.cfg.Logs.Info(tp.topic.Log(p))
-		return change{position: position{
-			offset: pol.resolve(info), version: info.Version, timestamp: s.cfg.Now().UnixMilli(), reason: byRegister,
+	decide := func(p topology.Partition) offsets.Change {
+		info := s.cfg.Logs.Info(tp.Topic.Log(p))
+		return offsets.Change{Entry: offsets.Entry{
+			Offset: initialOffset(pol, info), Version: info.Version, Timestamp: s.cfg.Now().UnixMilli(), Reason: offsets.ByRegister,
 		}}
 	}
 	for _, p := range led[1:] {
-		if known[p] || pol == policyEarliest {
+		if known[p] || pol == core.ResetEarliest {
 			continue
 		}
-		if c := decide(p); c.offset > 0 {
-			logs = append(logs, s.positions.set(tp, p, name, c))
+		if c := decide(p); c.Offset > 0 {
+			logs = append(logs, s.positions.Set(tp, p, name, c))
 		}
 	}
 	first := decide(led[0])
-	if err := s.positions.flush(ctx, logs); err != nil {
+	if err := s.positions.Flush(ctx, logs); err != nil {
 		return err
 	}
-	return s.positions.flush(ctx, []*positionLog{s.positions.set(tp, led[0], name, first)})
+	return s.positions.Flush(ctx, []*offsets.Log{s.positions.Set(tp, led[0], name, first)})
 }
 
 // install lets sub deliver t.
-func (s *Service) install(sub *subscription, t topology.Topic, tp *topicPositions) {
+func (s *Service) install(sub *subscription, t topology.Topic, tp *offsets.Topic) {
 	g := sub.group
 	g.mu.Lock()
 	if g.subs[sub.name] != sub {

@@ -5,14 +5,18 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 // A commit that names positions does not count as done while the client may not have the answer yet.
@@ -156,28 +160,28 @@ func TestADeletedTopicDoesNotComeBack(t *testing.T) {
 	w.register("c", "g", earliest, "t")
 	w.flush()
 	w.restart()
-	held := w.s.positions.of(topic)
+	held := w.s.positions.Topic(topic)
 	w.topics.delete(topic.ID)
 	if err := w.s.ForgetTopic(topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	for _, tp := range []*topicPositions{held, w.s.positions.of(topic)} {
-		if _, err := w.s.positions.ensure(tp, 0); err != nil {
+	for _, tp := range []*offsets.Topic{held, w.s.positions.Topic(topic)} {
+		if _, err := w.s.positions.Load(tp, 0); err != nil {
 			t.Fatal(err)
 		}
-		w.s.positions.set(tp, 0, "g", change{position: position{offset: 1}})
+		w.s.positions.Set(tp, 0, "g", offsets.Change{Entry: offsets.Entry{Offset: 1}})
 	}
-	_ = w.s.positions.flushDirty(t.Context())
-	if err := w.s.positions.save(); err != nil {
+	_ = w.s.positions.FlushDirty(t.Context())
+	if err := w.s.positions.SaveCache(); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(w.s.positions.byTopic); n != 0 {
+	if n := len(w.s.positions.LoadedTopics()); n != 0 {
 		t.Errorf("%d topics have positions in memory", n)
 	}
 	if n := len(w.kv.entries); n != 0 {
 		t.Errorf("the local database has %d entries", n)
 	}
-	if n := len(w.s.positions.dirty) + len(w.s.positions.unsaved); n != 0 {
+	if n := w.s.positions.Backlog(); n != 0 {
 		t.Errorf("%d logs wait to be written or saved", n)
 	}
 }
@@ -204,40 +208,8 @@ func TestTopicsThatAreNamedTwice(t *testing.T) {
 	}
 }
 
-// Buffers that grew for a large chunk are not kept for the next poll.
-func TestScratchesThatGrew(t *testing.T) {
-	for name, records := range map[string][]recordbatch.Record{
-		"bytes":   {{Value: make([]byte, 4<<20)}},
-		"records": make([]recordbatch.Record, 50_000),
-		"small":   {{Value: make([]byte, 1000)}},
-	} {
-		var b recordbatch.Builder
-		b.Reset(0)
-		for i := range records {
-			b.Append(&records[i])
-		}
-		batch := b.Seal(nil)
-		recordbatch.SetPosition(batch, 0, 1)
-		w := new(scratch)
-		if _, err := w.decoder.Decode(batch); err != nil {
-			t.Fatal(err)
-		}
-		if w.small() != (name == "small") {
-			t.Errorf("%s: %d bytes are held, kept is %v", name, w.decoder.Held(), w.small())
-		}
-	}
-}
-
-// countedForm counts the forms that hold buffers.
-type countedForm struct {
-	form
-	held *atomic.Int64
-}
-
-func (c countedForm) release() {
-	c.held.Add(-1)
-	c.form.release()
-}
+// trackedEncoder counts the forms that hold buffers.
+type trackedEncoder struct{ core.Encoder }
 
 // A poll that waits holds no buffers, neither of its own nor of the answers before.
 func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
@@ -245,31 +217,43 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 		w := newWorld(t)
 		topic := w.topics.create("t", 1)
 		w.register("c", "g", earliest, "t")
-		var held atomic.Int64
-		newBody := func() form {
-			held.Add(1)
-			return countedForm{newJSONForm(), &held}
+		var encoders []weak.Pointer[trackedEncoder]
+		tracked := core.Encoding{New: func(b *core.Buffer) core.Encoder {
+			e := &trackedEncoder{codec.PollJSON.New(b)}
+			encoders = append(encoders, weak.Make(e))
+			return e
+		}}
+		held := func() (n int) {
+			runtime.GC()
+			for _, e := range encoders {
+				if e.Value() != nil {
+					n++
+				}
+			}
+			return n
 		}
 		ses := w.s.stateless["c"]
 		for i := range 3 {
 			got := make(chan polled, 1)
 			go func() {
-				p, err := w.s.poll(t.Context(), ses, &pollQuery{wait: 30 * time.Second, maxBytes: 1 << 20, maxRecords: 10}, newBody)
+				p, err := w.s.poll(t.Context(), ses, &pollQuery{PollRequest: core.PollRequest{
+					FetchLimits: core.FetchLimits{Wait: 30 * time.Second, MaxBytes: 1 << 20, MaxRecords: 10}, Encoding: tracked,
+				}})
 				if err != nil {
 					t.Error(err)
 				}
 				got <- p
 			}()
 			synctest.Wait()
-			if n := held.Load(); n != 0 {
+			if n := held(); n != 0 || w.s.reservedMemory() != 0 {
 				t.Errorf("round %d: %d buffers are held by a poll that waits", i, n)
 			}
 			w.produce(topic, 0, fmt.Sprint(i))
 			p := <-got
-			if p.outcome != gotRecords || held.Load() != 1 {
-				t.Fatalf("round %d: %s, %d buffers", i, p.outcome, held.Load())
+			if p.outcome != core.PollRecords || held() != 1 {
+				t.Fatalf("round %d: %s, %d buffers", i, p.outcome, held())
 			}
-			p.body.release()
+			p.body.Release()
 			w.s.answered(ses, p.answer, true)
 		}
 	})

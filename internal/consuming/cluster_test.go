@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -296,7 +297,7 @@ func TestLongPollThroughAnotherBroker(t *testing.T) {
 		r.brokers[2].want(rep, "t@0=1")
 		began := time.Now()
 		go func() { done <- r.brokers[2].poll("c", "wait=20s", "ack="+rep.header.Get(pollIDHeader)) }()
-		if rep = <-done; rep.status != 204 || rep.header.Get(ackHeader) != string(ackCommitted) || time.Since(began) < 20*time.Second {
+		if rep = <-done; rep.status != 204 || rep.header.Get(ackHeader) != string(core.AckCommitted) || time.Since(began) < 20*time.Second {
 			t.Errorf("%d %v after %s", rep.status, rep.header, time.Since(began))
 		}
 		r.brokers[0].flush()
@@ -392,7 +393,7 @@ func FuzzPeerCalls(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string, body []byte) {
 		r := newRing(t)
 		r.topics.create("t", 3)
-		if h := r.brokers[0].s.Calls()[name]; h != nil {
+		if h := peerHandlers(r.brokers[0].s)[name]; h != nil {
 			_, _ = h(t.Context(), 1, body)
 		}
 		for _, m := range r.brokers[0].s.memberInfos(nil) {
@@ -509,7 +510,7 @@ func TestNewestPollWinsEverywhere(t *testing.T) {
 		go func() { older <- r.brokers[2].poll("c", "wait=20s", "ack=none") }()
 		time.Sleep(time.Second)
 		go func() { newer <- r.brokers[2].poll("c", "wait=20s", "ack=none") }()
-		if rep := <-older; rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(superseded) {
+		if rep := <-older; rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(core.PollSuperseded) {
 			t.Errorf("the older poll: %d %v", rep.status, rep.header)
 		}
 		time.Sleep(time.Second)
@@ -545,7 +546,7 @@ func TestGoodbyeWhileABrokerIsSilent(t *testing.T) {
 		}
 	})
 	rep := r.brokers[0].do(t.Context(), "POST", "/v1/consumer/goodbye?consumerId=c", "", "")
-	if rep.status != 200 || string(rep.body) != "OK" || rep.header.Get(ackHeader) != string(ackUnknown) {
+	if rep.status != 200 || string(rep.body) != "OK" || rep.header.Get(ackHeader) != string(core.AckUnknown) {
 		t.Errorf("%d %s %v", rep.status, rep.body, rep.header)
 	}
 	for i, m := range r.brokers[:2] {

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"math/bits"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -17,14 +20,14 @@ type collector struct {
 	s      *Service
 	ses    *session
 	number uint64 // of the poll
-	body   form
+	body   *fetch.Response
 	scan   scan
-	work   *scratch
+	work   *fetch.Scratch
 
 	bytes   int // of records that still fit
 	records int // that still fit
-	chunks  chunks
-	turn    farTurn
+	chunks  core.Batching
+	turn    fetch.Slot
 	average int // bytes of a record as it is stored, by the chunk read last; 0: none yet
 	full    bool
 
@@ -32,7 +35,7 @@ type collector struct {
 	probe     *probe // nil for a normal response
 
 	answer  *answer
-	damaged []damage
+	damaged []core.LostRange
 	owns    bool  // the member owns some partition
 	notLed  error // why some partition is not served here
 	failed  error // why some partition could not be read
@@ -50,34 +53,34 @@ type scan struct {
 type claim struct {
 	sub       *subscription
 	feed      *feed
-	positions *topicPositions
+	positions *offsets.Topic
 	topic     topology.Topic
 	partition topology.Partition
 	cursor    *cursor
 	turn      uint64
 	from      topology.Offset
 	stored    bool
-	due       []*retry          // that are delivered first
+	due       []*offsets.Retry  // that are delivered first
 	excluded  []topology.Offset // that are not delivered with the others
 	load      bool              // the positions of the partition must be loaded first; nothing is claimed
 	after     place
 }
 
-func newCollector(s *Service, ses *session, number uint64, body form, q *pollQuery, mem *reservation) *collector {
+func newCollector(s *Service, ses *session, number uint64, body *fetch.Response, q *pollQuery, mem *fetch.Reservation) *collector {
 	c := &collector{
-		s: s, ses: ses, number: number, body: body, work: body.begin(mem),
-		bytes: s.memory.responseBytes(q.maxBytes), records: q.maxRecords, chunks: q.chunks,
+		s: s, ses: ses, number: number, body: body, work: body.Begin(mem),
+		bytes: s.reader.Memory.ResponseBytes(q.MaxBytes), records: q.MaxRecords, chunks: q.Batching,
 	}
 	ses.group.mu.Lock()
 	c.scan.start = ses.place
 	c.scan.next = ses.place.partition
-	c.work.catchUp, c.turn.of = ses.far && s.memory.responseBytes(farBytes) == farBytes, s.turnsFar
+	c.work.CatchUp, c.turn.Semaphore = ses.far && s.reader.Memory.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes, s.reader.CatchUp
 	c.answer = &answer{id: ses.pollID(number), number: number, done: make(chan struct{})}
 	ses.group.mu.Unlock()
 	return c
 }
 
-func (c *collector) release() { putScratch(c.work) }
+func (c *collector) release() { c.work.Release() }
 
 func (c *collector) collect(ctx context.Context) {
 	done := c.isolate(ctx)
@@ -89,7 +92,7 @@ func (c *collector) collect(ctx context.Context) {
 			return
 		}
 		if cl.load {
-			err := errStale // it was led under another version by the time it was loaded, again
+			err := offsets.ErrStale // it was led under another version by the time it was loaded, again
 			if cl.after != loaded {
 				loaded, err = cl.after, c.s.cover(ctx, &cl)
 			}
@@ -148,11 +151,11 @@ func (c *collector) claim() (claim, bool) {
 
 // unable notes why a partition cannot be read. What passes by itself in a cluster is no failure: the client asks again.
 func (c *collector) unable(err error) {
-	if errors.Is(err, errNoMemory) {
+	if errors.Is(err, fetch.ErrNoMemory) {
 		c.full = true
 		return
 	}
-	if c.s.cfg.Cluster != nil && (errors.Is(err, topology.ErrNotLeader) || errors.Is(err, errStale) || errors.Is(err, errNotWhole) || errors.Is(err, errGap) || errors.Is(err, errUndecided)) {
+	if !c.s.cfg.Cluster.Standalone && (errors.Is(err, topology.ErrNotLeader) || errors.Is(err, offsets.ErrStale) || errors.Is(err, offsets.ErrCatchingUp) || errors.Is(err, fetch.ErrGap) || errors.Is(err, errUndecided)) {
 		c.notLed = err
 		return
 	}
@@ -182,7 +185,7 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 	}
 	version, err := c.s.serve(sub.topic.PartitionToken(p))
 	if err != nil {
-		if c.s.cfg.Cluster != nil && errors.Is(err, topology.ErrNotLeader) {
+		if !c.s.cfg.Cluster.Standalone && errors.Is(err, topology.ErrNotLeader) {
 			c.s.ignore(sub.feed, p, sub.topic.PartitionToken(p))
 			return claim{}, false
 		}
@@ -190,7 +193,7 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 		return claim{}, false
 	}
 	cl := claim{sub: sub, feed: sub.feed, positions: sub.positions, topic: sub.topic, partition: p}
-	if sub.positions.covered[p].Load() != uint32(version) || c.s.undecided(sub, p, version) {
+	if !sub.positions.IsLoaded(p, version) || c.s.undecided(sub, p, version) {
 		cl.load = true
 		return cl, true
 	}
@@ -213,8 +216,8 @@ type taken struct {
 	version topology.Version // of the last record
 	records int
 	bytes   int
-	size    mark // of the body before
-	reset   bool // the position was outside the log, and the group begins at base
+	size    core.Mark // of the body before
+	reset   bool      // the position was outside the log, and the group begins at base
 	base    topology.Offset
 	failed  bool // there may be more, but it cannot be read
 
@@ -227,7 +230,7 @@ type taken struct {
 // read fills the body from one partition.
 func (c *collector) read(ctx context.Context, cl *claim) {
 	log := cl.topic.Log(cl.partition)
-	t := taken{next: cl.from, size: c.body.mark(), many: c.chunks.many(c.s.cfg.Logs.Info(log).HighWatermark - cl.from)}
+	t := taken{next: cl.from, size: c.body.Mark(), many: allowsManyBatches(c.chunks, c.s.cfg.Logs.Info(log).HighWatermark-cl.from)}
 	c.fillRetries(ctx, cl, &t)
 	var err error
 	if !c.full {
@@ -258,15 +261,15 @@ func (c *collector) fill(ctx context.Context, cl *claim, log topology.LogID, t *
 // fillPiece reads once. It tells whether there may be more for this answer.
 func (c *collector) fillPiece(ctx context.Context, cl *claim, log topology.LogID, t *taken) (more bool, _ error) {
 	// The pooled buffers stay pinned during the wait for a turn.
-	if c.work.catchUp && !c.work.reserve(0, max(pieceBytes, c.bytes)) {
-		return false, errNoMemory
+	if c.work.CatchUp && !c.work.Reserve(0, max(fetch.ReadBytes, c.bytes)) {
+		return false, fetch.ErrNoMemory
 	}
-	if err := c.turn.begin(ctx, c.work.catchUp || c.body.mark().bytes >= farBytes); err != nil {
+	if err := c.turn.Acquire(ctx, c.work.CatchUp || c.body.Mark().Bytes >= fetch.CatchUpBytes); err != nil {
 		return false, err
 	}
-	defer c.turn.end()
-	r, err := c.s.readInto(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t.many), &c.turn)
-	var out *data.OutOfRange
+	defer c.turn.Release()
+	r, err := c.s.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t.many), &c.turn)
+	var out *topology.OutOfRange
 	if errors.As(err, &out) {
 		c.reset(cl, t, out)
 		return true, nil
@@ -279,8 +282,8 @@ func (c *collector) fillPiece(ctx context.Context, cl *claim, log topology.LogID
 	whole := c.takeAll(cl, r.Chunks, t)
 	if whole {
 		t.next = max(t.next, r.Next)
-	} else if r.remote {
-		c.s.positions.reader.kept.keep(log, t.next, r.Chunks)
+	} else if r.Remote {
+		c.s.reader.KeepRemote(log, t.next, r.Chunks)
 	}
 	if n := len(r.Chunks); n > 0 {
 		last := &r.Chunks[n-1]
@@ -294,7 +297,7 @@ func (c *collector) readBytes(many bool) int {
 	if !many {
 		return 1 // the chunk that holds the position
 	}
-	most := min(max(c.bytes, 1), pieceBytes)
+	most := min(max(c.bytes, 1), fetch.ReadBytes)
 	if guess := max(c.average, guessedRecord); c.records < most/guess {
 		most = c.records * guess
 	}
@@ -306,10 +309,10 @@ const guessedRecord = 1 << 10
 
 // reset moves on from a position outside the log (P9). What retention has left is delivered, whatever the policy: that says where a
 // group begins, not what it may miss.
-func (c *collector) reset(cl *claim, t *taken, out *data.OutOfRange) {
+func (c *collector) reset(cl *claim, t *taken, out *topology.OutOfRange) {
 	to := out.Start
 	if cl.stored && t.next > out.Start {
-		to = c.ses.policy.reset(out.Start, c.s.cfg.Logs.Info(cl.topic.Log(cl.partition)).HighWatermark)
+		to = resetOffset(c.ses.policy, out.Start, c.s.cfg.Logs.Info(cl.topic.Log(cl.partition)).HighWatermark)
 	}
 	c.s.log.Warn().Str("group", c.ses.group.name).Str("topic", cl.topic.Name).Int32("partition", int32(cl.partition)).
 		Int64("position", int64(t.next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
@@ -323,12 +326,12 @@ func (c *collector) reset(cl *claim, t *taken, out *data.OutOfRange) {
 
 // takeAll takes records of chunks as long as they fit. It tells whether all of them did.
 func (c *collector) takeAll(cl *claim, chunks []data.Chunk, t *taken) bool {
-	if f, ok := c.body.(storedForm); ok {
+	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
 		return c.takeStored(f, cl, chunks, t)
 	}
 	for i := range chunks {
-		records, err := c.work.decode(&chunks[i])
-		if errors.Is(err, errNoMemory) {
+		records, err := c.work.Decode(&chunks[i])
+		if errors.Is(err, fetch.ErrNoMemory) {
 			c.full = true
 			return false
 		}
@@ -351,9 +354,9 @@ func (c *collector) takeAll(cl *claim, chunks []data.Chunk, t *taken) bool {
 			part := records[:upToExcluded(records, cl.excluded)]
 			n, cost := c.fitting(part, t.many)
 			if n > 0 {
-				before := c.body.mark()
-				n = c.body.append(&run{topic: &cl.topic, partition: cl.partition, version: h.Version, records: part[:n]})
-				if c.body.mark() != before {
+				before := c.body.Mark()
+				n = c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: h.Version, Records: part[:n]})
+				if c.body.Mark() != before {
 					t.records += n
 				}
 				t.bytes += cost
@@ -377,7 +380,7 @@ func (c *collector) takeAll(cl *claim, chunks []data.Chunk, t *taken) bool {
 }
 
 // takeStored is takeAll for a form that takes chunks as they are stored. Their records are counted by their headers.
-func (c *collector) takeStored(f storedForm, cl *claim, chunks []data.Chunk, t *taken) bool {
+func (c *collector) takeStored(f core.BatchEncoder, cl *claim, chunks []data.Chunk, t *taken) bool {
 	for i := range chunks {
 		h, size := chunks[i].Header, len(chunks[i].Bytes)
 		first := max(t.next, h.BaseOffset)
@@ -385,7 +388,7 @@ func (c *collector) takeStored(f storedForm, cl *claim, chunks []data.Chunk, t *
 		if n <= 0 {
 			continue
 		}
-		if c.records <= 0 || size > c.bytes && !c.nothingYet() || !c.work.reserve(size, size+maxRecordEnvelope) {
+		if c.records <= 0 || size > c.bytes && !c.nothingYet() || !c.work.Reserve(size, size+fetch.MaxRecordEnvelope) {
 			c.full = true
 			return false
 		}
@@ -394,8 +397,8 @@ func (c *collector) takeStored(f storedForm, cl *claim, chunks []data.Chunk, t *
 			t.version, t.next = h.Version, next
 			continue
 		}
-		if !f.appendStored(&storedRun{
-			topic: &cl.topic, partition: cl.partition, version: h.Version, first: first, next: next, deliveries: 1, excluded: excluded, chunk: chunks[i].Bytes,
+		if !f.AppendBatch(&core.BatchRun{
+			Topic: &cl.topic, Partition: cl.partition, Version: h.Version, First: first, Next: next, Deliveries: 1, Excluded: excluded, Batch: chunks[i].Bytes,
 		}) {
 			c.full = true
 			return false
@@ -415,14 +418,14 @@ func (c *collector) takeStored(f storedForm, cl *claim, chunks []data.Chunk, t *
 }
 
 // nothingYet tells whether the answer holds no record, so that the next one goes in whatever its size.
-func (c *collector) nothingYet() bool { return len(c.answer.deliveries) == 0 && c.body.empty() }
+func (c *collector) nothingYet() bool { return len(c.answer.deliveries) == 0 && c.body.Empty() }
 
 // fitting returns how many of records go into the response, and their cost, and reserves their
 // memory. Unless many is set, the byte limit splits only the first batch of a response.
 func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost int) {
 	first := c.nothingYet()
 	for n < len(records) && n < c.records {
-		b := c.body.cost(&records[n])
+		b := c.body.Cost(&records[n])
 		if cost+b > c.bytes && (n > 0 || !first) {
 			if first || many {
 				break
@@ -432,7 +435,7 @@ func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost in
 		cost += b
 		n++
 	}
-	if !c.work.reserveRecords(records[:n]) {
+	if !c.work.ReserveRecords(records[:n]) {
 		return 0, 0
 	}
 	return n, cost
@@ -473,7 +476,7 @@ func (c *collector) note(cl *claim, t *taken, highWatermark topology.Offset) {
 		// Nothing can be read at the position it had, and a log that lost its tail grows past that position again:
 		// so the new one holds at once, also where it lies before the old one.
 		cur.next = t.base
-		c.s.commitTo(c.ses, &d, t.base, byReset)
+		c.s.commitTo(c.ses, &d, t.base, offsets.ByReset)
 	}
 	if t.records == 0 && !t.reset && cur.next != cur.committed {
 		if !c.ses.passAhead(sub, cl.partition, cur, t.next) {
@@ -485,7 +488,7 @@ func (c *collector) note(cl *claim, t *taken, highWatermark topology.Offset) {
 	if t.records == 0 {
 		// Nothing to deliver on the way, so there is nothing to wait for either.
 		cur.next = t.next
-		c.s.commitTo(c.ses, &d, t.next, bySkip)
+		c.s.commitTo(c.ses, &d, t.next, offsets.BySkip)
 		if t.next != highWatermark && !t.failed && len(t.again) == 0 {
 			c.ses.signal() // a poll that waits goes on behind what it skipped
 		}
@@ -500,53 +503,53 @@ func (c *collector) note(cl *claim, t *taken, highWatermark topology.Offset) {
 // handBack takes what was read under a claim that does not hold any more out of the body. The claim has hidden from the
 // others that there are records, so whoever owns the partition now looks again. The caller holds group.mu.
 func (c *collector) handBack(cl *claim, t *taken) {
-	c.body.cut(t.size)
+	c.body.Truncate(t.size)
 	cl.feed.set(cl.partition)
 	cl.sub.wakeOwner(cl.partition, c.ses)
 }
 
 // end makes what was gathered the open answer of the session.
-func (c *collector) end(ctx context.Context) (*answer, outcome, error) {
+func (c *collector) end(ctx context.Context) (*answer, core.PollOutcome, error) {
 	g := c.ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a := c.answer
 	c.ses.open = a
-	c.ses.far = c.body.mark().bytes >= farBytes
+	c.ses.far = c.body.Mark().Bytes >= fetch.CatchUpBytes
 	switch {
 	case c.ses.gone:
 		c.ses.open = nil
 		c.ses.giveBackOne(a)
 		c.ses.wakeSiblings()
-		return nil, nothingNew, errNotRegistered
+		return nil, core.PollEmpty, core.ErrNotRegistered
 	case c.ses.polls != c.number:
 		c.ses.open = nil
 		c.ses.giveBackOne(a)
 		c.ses.wakeSiblings()
-		return nil, superseded, nil
+		return nil, core.PollSuperseded, nil
 	case ctx.Err() != nil:
 		c.ses.open = nil
 		c.ses.giveBackOne(a)
 		c.ses.wakeSiblings()
-		return nil, nothingNew, ctx.Err()
+		return nil, core.PollEmpty, ctx.Err()
 	case len(a.deliveries) > 0:
-		return a, gotRecords, nil
+		return a, core.PollRecords, nil
 	}
 	c.ses.open = nil
 	switch {
 	case c.failed != nil:
-		return nil, nothingNew, c.failed
+		return nil, core.PollEmpty, c.failed
 	case c.notLed != nil:
-		return nil, notLeading, nil
+		return nil, core.PollNotLeader, nil
 	case !c.owns:
-		return nil, noPartitions, nil
+		return nil, core.PollUnassigned, nil
 	}
-	return nil, nothingNew, nil
+	return nil, core.PollEmpty, nil
 }
 
 func (c *collector) noteDamage(cl *claim, ranges []data.OffsetRange) {
 	for _, r := range ranges {
-		c.damaged = append(c.damaged, damage{topic: cl.topic.Name, partition: cl.partition, OffsetRange: r})
+		c.damaged = append(c.damaged, core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To})
 		c.s.logDamage(c.ses.group.name, cl.topic.Name, cl.partition, r)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -138,7 +139,7 @@ func TestRegisteredAgain(t *testing.T) {
 					if got := r.brokers[0].committed("g", topic, 0); got != 2 {
 						t.Errorf("committed up to %d", got)
 					}
-					if ack := r.brokers[polled].poll("c", "ack="+id).header.Get(ackHeader); ack == string(ackCommitted) {
+					if ack := r.brokers[polled].poll("c", "ack="+id).header.Get(ackHeader); ack == string(core.AckCommitted) {
 						t.Error("the answer of before counts")
 					}
 				})
@@ -156,7 +157,7 @@ func TestRegisteredAgainWithAck(t *testing.T) {
 	id := r.brokers[1].poll("c", "ack=none").header.Get(pollIDHeader)
 	r.brokers[2].do(context.Background(), "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t", "", "")
 	rep := r.brokers[2].poll("c", "ack="+id)
-	if ack := rep.header.Get(ackHeader); ack != string(ackCommitted) || rep.status != 204 {
+	if ack := rep.header.Get(ackHeader); ack != string(core.AckCommitted) || rep.status != 204 {
 		t.Errorf("%s, %d %s", ack, rep.status, rep.body)
 	}
 }

@@ -3,6 +3,7 @@ package consuming
 import (
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 )
 
@@ -21,7 +22,7 @@ func TestDamagedRecordsComeFromOthers(t *testing.T) {
 	m.want(m.poll("c"), "t@1=1")
 	for range 2 {
 		rep := m.poll("c")
-		if rep.status != 204 || rep.header.Get("Skein-Reason") != string(notLeading) || rep.header.Get(damagedHeader) != "" {
+		if rep.status != 204 || rep.header.Get("Skein-Reason") != string(core.PollNotLeader) || rep.header.Get(damagedHeader) != "" {
 			t.Fatalf("%d %v %s", rep.status, rep.header, rep.body)
 		}
 	}
@@ -63,7 +64,7 @@ func TestDamagedPositionsComeFromOthers(t *testing.T) {
 			}
 		})
 		r.lead(0, 1)
-		if rep := m.poll("c", "ack=none"); rep.status != 204 || rep.header.Get("Skein-Reason") != string(notLeading) {
+		if rep := m.poll("c", "ack=none"); rep.status != 204 || rep.header.Get("Skein-Reason") != string(core.PollNotLeader) {
 			t.Errorf("without the positions: %d %v %s", rep.status, rep.header, rep.body)
 		}
 		r.set(func() { m.silent = false })

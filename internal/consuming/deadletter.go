@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -53,65 +55,24 @@ const (
 	deadLetterAgain    = 2 * time.Second        // between attempts to write a stuck letter
 	deadLetterBusy     = 100 * time.Millisecond // until the next pass, when work is left over
 	maxDeadLetterPath  = 16                     // a longer chain of topics is treated as a cycle
-	maxRetentionHold   = 24 * time.Hour         // how long a stuck letter may delay retention
 )
-
-// stuckLetter describes the failed attempts to write one dead letter.
-type stuckLetter struct {
-	first, last time.Time
-	err         error
-}
 
 // isDead reports whether r must be dead-lettered instead of redelivered. undecided means that this
 // depends on group settings that the broker has not received yet.
-func (s *Service) isDead(w waitingRetries, r *retry) (dead, undecided bool) {
-	set, known := s.settingsOf(w.group)
-	dead = set.MaxDeliveries > 0 && (r.deliveries >= set.MaxDeliveries || w.log.isExpiring(r))
+func (s *Service) isDead(w offsets.RetryQueue, r *offsets.Retry) (dead, undecided bool) {
+	set, known := s.settingsOf(w.Group)
+	dead = set.MaxDeliveries > 0 && (r.Deliveries >= set.MaxDeliveries || w.Log.IsExpiring(r))
 	return dead && known, dead && !known
 }
 
-// isExpiring reports whether retention is waiting to remove the record of r. A newer retry is exempt,
-// because the limit may have been raised since.
-func (l *positionLog) isExpiring(r *retry) bool {
-	return int64(r.offset) < l.expiringBelow.Load() && r.since <= l.expiringAt.Load()
-}
-
-// pendingLetter is a dead letter that has not been written yet.
-type pendingLetter struct {
-	*retry
-	stuckLetter // zero before the first failure
-}
-
 // pendingLetters returns the unwritten dead letters of w, least recently attempted first.
-func (s *Service) pendingLetters(w waitingRetries) (letters []pendingLetter, undecided bool) {
-	now := s.cfg.Now().UnixMilli()
-	w.log.mu.Lock()
-	defer w.log.mu.Unlock()
-	rs := w.log.retries[w.group]
-	if rs == nil {
-		return nil, false
-	}
-	for offset, r := range rs.byOffset {
-		if r.done || r.due > now && !w.log.isExpiring(r) {
-			continue
-		}
-		dead, unknown := s.isDead(w, r)
-		if dead {
-			letters = append(letters, pendingLetter{r, rs.stuck[offset]})
-		} else {
-			delete(rs.stuck, offset) // maxDeliveries was raised
-		}
-		undecided = undecided || unknown
-	}
-	slices.SortFunc(letters, func(a, b pendingLetter) int {
-		return cmp.Or(a.last.Compare(b.last), cmp.Compare(a.offset, b.offset))
-	})
-	return letters, undecided
+func (s *Service) pendingLetters(w offsets.RetryQueue) (letters []offsets.PendingLetter, undecided bool) {
+	return w.DeadLetters(s.cfg.Now().UnixMilli(), s.isDead)
 }
 
 // writeDeadLetters makes one bounded pass over the dead letters of w. It returns the delay until
 // the next pass, or 0 if none is needed. Passes over the same w must not overlap.
-func (s *Service) writeDeadLetters(ctx context.Context, w waitingRetries) (next time.Duration) {
+func (s *Service) writeDeadLetters(ctx context.Context, w offsets.RetryQueue) (next time.Duration) {
 	letters, undecided := s.pendingLetters(w)
 	if undecided {
 		return settingsSoon
@@ -119,28 +80,28 @@ func (s *Service) writeDeadLetters(ctx context.Context, w waitingRetries) (next 
 	if len(letters) == 0 {
 		return 0
 	}
-	flushErr := s.positions.write(ctx, w.log, false)
+	flushErr := s.positions.Write(ctx, w.Log, false)
 	deadline, failures := s.cfg.Now().Add(deadLetterTimeout), 0
 	for _, letter := range letters {
 		switch now := s.cfg.Now(); {
-		case ctx.Err() != nil, !s.positions.isLed(w.log), now.Sub(letter.last) < deadLetterAgain:
+		case ctx.Err() != nil, !s.positions.IsLed(w.Log), now.Sub(letter.LastAttempt) < deadLetterAgain:
 			return deadLetterAgain
-		case failures == deadLetterFailures && letter.err != nil:
+		case failures == deadLetterFailures && letter.Err != nil:
 			return deadLetterAgain
 		case failures == deadLetterFailures, now.After(deadline):
 			return deadLetterBusy
 		}
 		err := flushErr
 		if err == nil {
-			err = s.writeDeadLetter(ctx, w, letter.retry)
+			err = s.writeDeadLetter(ctx, w, letter.Retry)
 		}
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
-		w.markStuck(letter.retry, s.cfg.Now(), err)
+		w.MarkStuck(letter.Retry, s.cfg.Now(), err)
 		if failures++; failures == 1 {
-			s.log.Warn().Err(err).Str("group", w.group).Stringer("topic", w.log.of.Topic).
-				Int32("partition", int32(w.log.of.Partition)).Int64("offset", int64(letter.offset)).
+			s.log.Warn().Err(err).Str("group", w.Group).Stringer("topic", w.Log.Source.Topic).
+				Int32("partition", int32(w.Log.Source.Partition)).Int64("offset", int64(letter.Offset)).
 				Msg("failed to write dead letter; will retry")
 		}
 		next = deadLetterAgain
@@ -149,9 +110,9 @@ func (s *Service) writeDeadLetters(ctx context.Context, w waitingRetries) (next 
 }
 
 // writeDeadLetter copies the record of r to its dead-letter topic and settles r.
-func (s *Service) writeDeadLetter(ctx context.Context, w waitingRetries, r *retry) error {
-	t, ok := s.cfg.Topics.ByID(w.log.of.Topic)
-	if !ok || w.log.retry(w.group, r.offset) != r {
+func (s *Service) writeDeadLetter(ctx context.Context, w offsets.RetryQueue, r *offsets.Retry) error {
+	t, ok := s.cfg.Topics.ByID(w.Log.Source.Topic)
+	if !ok || w.Log.Retry(w.Group, r.Offset) != r {
 		return nil // the topic was deleted, or the entry changed since the pass began
 	}
 	if s.cfg.DeadLetters == nil {
@@ -159,37 +120,37 @@ func (s *Service) writeDeadLetter(ctx context.Context, w waitingRetries, r *retr
 	}
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
 	defer cancel()
-	work := getScratch()
-	defer putScratch(work)
-	p := w.log.of.Partition
-	record, _, err := s.recordAt(ctx, &t, p, r.offset, work)
-	if errors.Is(err, errNoRecord) {
-		s.dropRetry(w.log, w.group, &t, r)
+	work := fetch.NewScratch()
+	defer work.Release()
+	p := w.Log.Source.Partition
+	record, _, err := s.reader.RecordAt(ctx, &t, p, r.Offset, work)
+	if errors.Is(err, fetch.ErrNoRecord) {
+		s.dropRetry(w.Log, w.Group, &t, r)
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read %s/%d at offset %d: %w", t.Name, p, r.offset, err)
+		return fmt.Errorf("read %s/%d at offset %d: %w", t.Name, p, r.Offset, err)
 	}
 
-	set, _ := s.settingsOf(w.group)
+	set, _ := s.settingsOf(w.Group)
 	path, target := deadLetterPath(t.Name, record), set.DeadLetterTopic
 	if slices.Contains(path, target) || len(path) >= maxDeadLetterPath {
 		target = topology.DeadLetterCycleTopic
 	}
 	if target != t.Name { // otherwise the record is already where cycles end
-		reason := r.reason
-		if r.deliveries < set.MaxDeliveries {
+		reason := r.Reason
+		if r.Deliveries < set.MaxDeliveries {
 			reason = "retention expired before redelivery; last failure: " + cmp.Or(reason, "no reason given")
 		}
 		origin := []recordbatch.RecordHeader{
-			dlqHeader(dlqGroup, w.group), dlqHeader(dlqTopic, t.Name), dlqHeader(dlqPartition, int(p)),
-			dlqHeader(dlqOffset, int64(r.offset)), dlqHeader(dlqTimestamp, record.Timestamp),
-			dlqHeader(dlqDeliveries, r.deliveries), dlqHeader(dlqReason, reason),
+			dlqHeader(dlqGroup, w.Group), dlqHeader(dlqTopic, t.Name), dlqHeader(dlqPartition, int(p)),
+			dlqHeader(dlqOffset, int64(r.Offset)), dlqHeader(dlqTimestamp, record.Timestamp),
+			dlqHeader(dlqDeliveries, r.Deliveries), dlqHeader(dlqReason, reason),
 			dlqHeader(dlqTopicID, t.ID), dlqHeader(dlqPath, strings.Join(append(path, target), ",")),
 		}
 		// The key includes the time of the failure: a record that is redelivered on request and
 		// fails again is a new dead letter.
-		key := fmt.Sprintf("dlq:%s:%d:%d:%d:%x", t.ID, p, r.offset, r.since, hashOf(w.group))
+		key := fmt.Sprintf("dlq:%s:%d:%d:%d:%x", t.ID, p, r.Offset, r.FailedAt, hashOf(w.Group))
 		err := s.cfg.DeadLetters.Write(ctx, target, key, deadLetter(record, origin))
 		if errors.Is(err, topology.ErrTooLarge) {
 			reference := recordbatch.Record{Headers: append(origin, dlqHeader(dlqOmitted, record.Bytes()))}
@@ -203,8 +164,8 @@ func (s *Service) writeDeadLetter(ctx context.Context, w waitingRetries, r *retr
 	if target != set.DeadLetterTopic {
 		s.metrics.cycles.Inc()
 	}
-	if w.log.retry(w.group, r.offset) == r {
-		s.settleRetry(w.log, w.group, r)
+	if w.Log.Retry(w.Group, r.Offset) == r {
+		s.positions.SettleRetry(w.Log, w.Group, r)
 	}
 	return nil
 }
@@ -241,72 +202,28 @@ func deadLetter(record *recordbatch.Record, origin []recordbatch.RecordHeader) r
 	return out
 }
 
-// markStuck records a failed attempt to dead-letter r.
-func (w waitingRetries) markStuck(r *retry, now time.Time, err error) {
-	w.log.mu.Lock()
-	defer w.log.mu.Unlock()
-	if rs := w.log.retries[w.group]; rs != nil && rs.byOffset[r.offset] == r {
-		rs.stuck[r.offset] = stuckLetter{first: cmp.Or(rs.stuck[r.offset].first, now), last: now, err: err}
-	}
-}
-
-// stuckLetters returns the number of stuck dead letters of group and the most recent error.
-func (l *positionLog) stuckLetters(group string) (status topology.DeadLetterStatus) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if rs := l.retries[group]; rs != nil {
-		var latest time.Time
-		for _, letter := range rs.stuck {
-			if letter.last.After(latest) {
-				latest, status.DeadLetterError = letter.last, letter.err.Error()
-			}
-		}
-		status.StuckDeadLetters = len(rs.stuck)
-	}
-	return status
-}
-
 // BeforeRetain is called before retention moves the start of log, and returns how far it may move
 // now. Records below start that await redelivery are dead-lettered first. Keeping them until they
 // are redelivered instead would let an abandoned group disable retention.
 //
-// A stuck letter stops delaying retention after maxRetentionHold, or at once if the disk is full,
+// A stuck letter stops delaying retention after MaxRetentionHold, or at once if the disk is full,
 // because only retention can free the space.
 func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
 	t, ok := s.cfg.Topics.ByID(log.Topic)
 	if !ok || int(log.Partition) >= t.Partitions {
 		return start
 	}
-	tp := s.positions.of(t)
-	if _, err := s.positions.ensure(tp, log.Partition); err != nil {
+	tp := s.positions.Topic(t)
+	if _, err := s.positions.Load(tp, log.Partition); err != nil {
 		s.log.Warn().Err(err).Msg("retention postponed: pending retries could not be loaded")
 		return 0
 	}
-	l := tp.get(log.Partition)
+	l := tp.Lookup(log.Partition)
 	if l == nil {
 		return start
 	}
-	allowed, now := start, s.cfg.Now()
-	var groups []string
-	l.mu.Lock()
-	l.expiringBelow.Store(max(l.expiringBelow.Load(), int64(start)))
-	l.expiringAt.Store(now.UnixMilli())
-	for group, rs := range l.retries {
-		if set, _ := s.settingsOf(group); set.MaxDeliveries == 0 {
-			continue
-		}
-		groups = append(groups, group)
-		for offset, r := range rs.byOffset {
-			letter, stuck := rs.stuck[offset]
-			hopeless := stuck && (errors.Is(letter.err, topology.ErrDiskFull) || now.Sub(letter.first) > maxRetentionHold)
-			if !r.done && !hopeless {
-				allowed = min(allowed, offset)
-			}
-		}
-	}
-	l.mu.Unlock()
-	for _, group := range groups {
-		s.positions.again(waitingRetries{l, group}, now.UnixMilli())
-	}
-	return allowed
+	return s.positions.ExpireBelow(l, start, s.cfg.Now(), func(group string) bool {
+		set, _ := s.settingsOf(group)
+		return set.MaxDeliveries != 0
+	})
 }

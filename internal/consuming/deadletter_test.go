@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -139,7 +140,7 @@ func TestDeadLetterCyclesEnd(t *testing.T) {
 					}
 					time.Sleep(time.Second)
 				}
-				if yard.count() == 0 || !slices.Equal(yard.topics, tc.want) || w.s.positions.sumRetries((*retries).waiting) != 0 {
+				if yard.count() == 0 || !slices.Equal(yard.topics, tc.want) || w.s.positions.PendingRetries() != 0 {
 					t.Fatalf("written to %v, want %v and no pending retry", yard.topics, tc.want)
 				}
 				if letterHeader(yard.letters[0], dlqPrefix+"sent-back") != "" {
@@ -216,7 +217,7 @@ func TestRetentionDeadLettersPendingRetries(t *testing.T) {
 				if got := w.s.BeforeRetain(topic.Log(0), 2); got != tc.start || yard.count() != tc.letters {
 					t.Errorf("start %d with %d letters, want %d with %d", got, yard.count(), tc.start, tc.letters)
 				}
-				skew.Store(int64(maxRetentionHold))
+				skew.Store(int64(offsets.MaxRetentionHold))
 				if got := w.s.BeforeRetain(topic.Log(0), 2); got != 2 {
 					t.Errorf("retention is still held at %d", got)
 				}
@@ -244,7 +245,7 @@ func TestNackAcceptsBOMAndDays(t *testing.T) {
 	w.register("c", "g", earliest, "t")
 	_, id := w.pollRecords("c", "none")
 	mustStatus(t, w.do(t.Context(), "POST", "/v1/consumer/nack?consumerId=c", "", "\ufeff"+`{"delay":"1d","ack":"`+id+`"}`), 204)
-	if r := w.s.positions.of(topic).get(0).retry("g", 0); r.due-r.since != (24 * time.Hour).Milliseconds() {
+	if r := w.s.positions.Topic(topic).Lookup(0).Retry("g", 0); r.Due-r.FailedAt != (24 * time.Hour).Milliseconds() {
 		t.Errorf("retry: %+v", r)
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -22,7 +23,7 @@ type delivery struct {
 	to        topology.Offset // [cursor.committed, to) is delivered and not committed
 	version   topology.Version
 
-	retry    *retry                       // not nil: it is the record before to alone, which comes again; the position does not move
+	retry    *offsets.Retry               // not nil: it is the record before to alone, which comes again; the position does not move
 	excluded []topology.Offset            // ascending: offsets that are not part of it
 	nacked   map[topology.Offset]struct{} // under group.mu: refused in this answer; nil when there are none
 }
@@ -33,7 +34,7 @@ type answer struct {
 	number     uint64
 	oldest     uint64 // number of the first answer that was put together with it (mergeAhead); 0: none was
 	deliveries []delivery
-	conn       *httpd.Conn      // it is written to; nil outside requests of a server
+	conn       core.Conn        // it is written to; nil outside requests of a server
 	relayed    bool             // another broker hands it on to the client, and says with an ack what became of it
 	by         topology.Ordinal // that one; noPeer when there is none
 	given      time.Time        // when it was
@@ -56,7 +57,7 @@ const (
 // reached tells whether the client has a, as far as the broker can know: it was written to its end, and the request that
 // asks now comes over the same connection, or the one before has handed over all of it (F14.2), and the client has not begun
 // anew since. The caller holds group.mu.
-func (a *answer) reached(conn *httpd.Conn) bool {
+func (a *answer) reached(conn core.Conn) bool {
 	return a.state == written && !a.relayed && !a.stale && (a.conn == conn || a.conn == nil || a.conn.Received())
 }
 
@@ -77,21 +78,21 @@ func (ses *session) numberOf(id string) uint64 {
 
 // holds tells whether d is still the session's to commit. It is not when records were given back or changed hands since,
 // another member owns the partition now, or it is led by another broker or under another version: then they come again, and to
-// try once more is no use (errOtherOrigin). Nor is it while this broker cannot tell (topology.ErrUnavailable). The caller holds
+// try once more is no use (ErrRevoked). Nor is it while this broker cannot tell (topology.ErrUnavailable). The caller holds
 // group.mu.
 func (s *Service) holds(d *delivery, ses *session) error {
 	sub := d.sub
 	if ses.gone || !d.isCurrent() {
-		return errOtherOrigin
+		return core.ErrRevoked
 	}
 	v, err := s.serve(d.start)
 	switch {
 	case errors.Is(err, topology.ErrNotLeader), err == nil && v != d.cursor.version:
-		return fmt.Errorf("%w (%s/%d has another leader since, which delivers its records again)", errOtherOrigin, sub.name, d.partition)
+		return fmt.Errorf("%w (%s/%d has another leader since, which delivers its records again)", core.ErrRevoked, sub.name, d.partition)
 	case err != nil:
 		return fmt.Errorf("commit %s/%d: %w", sub.name, d.partition, err)
 	case sub.owners.of(d.partition) != ses.member.id:
-		return errOtherOrigin
+		return core.ErrRevoked
 	}
 	return nil
 }
@@ -140,7 +141,7 @@ func (d *delivery) isCurrent() bool {
 // commitOpen commits the open responses of ses up to a, in memory, and closes them. It returns the
 // deliveries that ses no longer holds, and an error if that is all of them. The caller holds
 // group.mu and has called reassignOpen.
-func (s *Service) commitOpen(ses *session, a *answer, why reason) (refused []delivery, err error) {
+func (s *Service) commitOpen(ses *session, a *answer, why offsets.Reason) (refused []delivery, err error) {
 	list := ses.answersOpen()
 	n := slices.Index(list, a) + 1
 	if n == 0 {
@@ -175,17 +176,17 @@ func (s *Service) commitOpen(ses *session, a *answer, why reason) (refused []del
 
 // commitTo moves the position under d, which holds, to offset: forward, or wherever a reset says. The caller holds
 // group.mu.
-func (s *Service) commitTo(ses *session, d *delivery, offset topology.Offset, why reason) {
+func (s *Service) commitTo(ses *session, d *delivery, offset topology.Offset, why offsets.Reason) {
 	if d.retry != nil {
 		s.finishRetry(ses, d)
 		return
 	}
-	if offset <= d.cursor.committed && d.cursor.stored && why != byReset {
+	if offset <= d.cursor.committed && d.cursor.stored && why != offsets.ByReset {
 		return
 	}
 	d.sub.commitTo(d.partition, d.cursor, offset)
-	l := s.positions.set(d.sub.positions, d.partition, ses.group.name, change{position: position{
-		offset: offset, version: d.version, timestamp: s.cfg.Now().UnixMilli(), reason: why, member: ses.id, epoch: ses.group.epoch,
+	l := s.positions.Set(d.sub.positions, d.partition, ses.group.name, offsets.Change{Entry: offsets.Entry{
+		Offset: offset, Version: d.version, Timestamp: s.cfg.Now().UnixMilli(), Reason: why, Member: ses.id, Epoch: ses.group.epoch,
 	}})
 	ses.toWrite(l)
 }

@@ -2,60 +2,17 @@ package consuming
 
 import (
 	"context"
-	"net/http"
-	"time"
 
-	"github.com/google/uuid"
-
-	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Topics is the catalogue of topics. All calls are cheap and may overlap; deleted topics are not found.
-type Topics interface {
-	Lookup(name string) (topology.Topic, bool)
-	ByID(id uuid.UUID) (topology.Topic, bool)
-	List() []topology.Topic
-}
-
 // TopicFinder is what Topics of a cluster may be too: Find asks whoever knows where a topic is not known here (T2).
 type TopicFinder interface {
 	Find(ctx context.Context, name string) (topology.Topic, error)
-}
-
-// Logs is the store of records. Reads see what lies below the high watermark. A log never written has a zero LogInfo.
-type Logs interface {
-	Info(log topology.LogID) data.LogInfo
-	// HighWatermark is the highest one known. It exceeds that of Info while the local write lags the quorum.
-	HighWatermark(log topology.LogID) topology.Offset
-	// Read returns whole chunks, the first of which holds from, up to maxBytes but at least one, and nothing at the end.
-	// buf is grown as needed and handed back. A from outside the log gives *data.OutOfRange.
-	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
-	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
-	SetStart(log topology.LogID, start topology.Offset) error
-	// OnAdvance has fn called after the high watermark of a log has moved. It is called before the store runs.
-	OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset))
-}
-
-// Appender stores records in an internal log and returns the offset of the first once they are committed. Records of
-// one call stay together and calls for one log keep their order. Calls for many logs at the same time share a round.
-type Appender interface {
-	Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
-}
-
-// KV is the local database. Update stores all changes or none.
-type KV interface {
-	Get(key []byte) ([]byte, error) // nil, nil when absent
-	Scan(prefix []byte, fn func(key, value []byte) error) error
-	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
-}
-
-// Leadership tells under which version this broker leads the range that contains start, so that it may append to the
-// internal logs there. Errors: topology.ErrNotLeader, topology.ErrUnavailable.
-type Leadership interface {
-	Lead(start token.Token) (topology.Version, error)
 }
 
 // Lease is Leadership with a lease that holds now (P8): only then members of groups are served. Errors:
@@ -74,12 +31,6 @@ type Leaders interface {
 	Copies(start token.Token) bool
 }
 
-// Begins tells where the stretch of log begins that this broker leads now, by the decision before it. whole tells that
-// this broker holds all of log below that, or that what it lacks is lost for good.
-type Begins interface {
-	Begin(log topology.LogID, start token.Token) (begin topology.Offset, whole bool)
-}
-
 // Peers carries calls to the other brokers. Errors of Call keep their identity (errors.Is) where they are those of package
 // topology; with any other error nobody knows whether the other broker has carried the call out.
 type Peers interface {
@@ -90,40 +41,52 @@ type Peers interface {
 // Handler answers a call of another broker.
 type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
 
-// RequestForwarder sends a request on to the door of another broker, where it comes with a context of WithPeer. The path
-// and query, the header and the body of r count. The body of the answer must be closed.
-type RequestForwarder interface {
-	Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error)
-}
-
-// Remote reads chunks of a log that other replicas hold: whole ones in [from, to), below the high watermark, the first of
-// which holds from. Next is where to go on; it is from when nobody who holds it answers now. What nobody holds any more is
-// Damaged.
-type Remote interface {
-	ReadRemote(ctx context.Context, log topology.LogID, partitions int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
-}
-
-// Cluster is what a broker that is not alone needs of the others. All fields are required.
+// Cluster is this broker's view of the cluster. All interfaces are required.
 type Cluster struct {
 	Self      topology.Ordinal
 	Lease     Lease
 	Leaders   Leaders
-	Begins    Begins
+	Begins    offsets.Generations
 	Peers     Peers
-	Forwarder RequestForwarder
-	Remote    Remote
-}
+	Gossiper  Gossiper
+	Forwarder Forwarder
+	Remote    fetch.Remote
 
-type peerKey struct{}
-
-// WithPeer marks a request that broker from has sent on: it is served with what this broker leads and holds itself, and not
-// sent on again. Only the door for brokers does that.
-func WithPeer(ctx context.Context, from topology.Ordinal) context.Context {
-	return context.WithValue(ctx, peerKey{}, from)
+	// Standalone promises that no other broker exists while this one runs. Initial offsets are then
+	// stored sparsely, the offset cache is authoritative, nothing is proxied, and records that are
+	// missing locally are lost.
+	Standalone bool
 }
 
 // fromPeer tells whether a request was sent on by another broker.
-func fromPeer(ctx context.Context) bool {
-	_, ok := ctx.Value(peerKey{}).(topology.Ordinal)
-	return ok
+func fromPeer(ctx context.Context) bool { return core.CallerFrom(ctx).Via != nil }
+
+// Forwarder runs core operations on a peer, which serves them from its own partitions. reserve is
+// called with the size of a response before it is read, and may reject it. An unreachable peer
+// yields topology.ErrUnavailable.
+type Forwarder interface {
+	Poll(ctx context.Context, to topology.Ordinal, r core.PollRequest, reserve func(bytes int) error) (core.PollResult, error)
+	Commit(ctx context.Context, to topology.Ordinal, r core.CommitRequest) (rejected []string, err error)
+	Nack(ctx context.Context, to topology.Ordinal, consumer core.Consumer, r core.NackRequest) error
+	Fetch(ctx context.Context, to topology.Ordinal, r core.FetchRequest, reserve func(bytes int) error) (core.FetchResult, error)
+	FetchEvents(ctx context.Context, to topology.Ordinal, r core.EventsRequest, reserve func(bytes int) error) ([]byte, error)
+	ListOffsets(ctx context.Context, to topology.Ordinal, t topology.Topic, partitions []topology.Partition, start core.Start) ([]core.PartitionPosition, error)
+}
+
+// Gossiper sends membership changes and implicit commits to a peer, whose Service receives them in
+// its On...FromPeer methods. Bodies are JSON.
+type Gossiper interface {
+	// SendConsumerGroups sends members and returns those that have left. null requests all members.
+	SendConsumerGroups(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
+	SendConsumerRegister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
+	SendConsumerCommit(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
+	SendConsumerUnregister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
+}
+
+// Logs is the record store.
+type Logs interface {
+	fetch.Logs
+	SetStart(log topology.LogID, start topology.Offset) error
+	// OnAdvance has fn called after the high watermark of a log has moved. It is called before the store runs.
+	OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset))
 }

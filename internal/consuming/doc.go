@@ -44,9 +44,9 @@
 //   - Records that this broker lacks come from other replicas, and are never passed over. Reads without a group need no
 //     leader where this broker has the log.
 //
-// Locks, in the order they are taken: subscription.binding (where a group begins on a topic, on disk), topicPositions.loading
-// (positions that are loaded from disk), positions.saveMu, Service.settingsMu, Service.mu (who is registered), group.mu (members, cursors, open
-// answers of one group), positions.mu (which positions are to be written), positionLog.mu (positions of one partition).
+// Locks, in the order they are taken: subscription.binding (where a group begins on a topic, on disk), Topic.loading
+// (positions that are loaded from disk), Store.saveMu, Service.settingsMu, Service.mu (who is registered), group.mu (members, cursors, open
+// answers of one group), Store.mu (which positions are to be written), Log.mu (positions of one partition).
 // From Service.mu on no disk, log, connection or computation is waited for.
 //
 // The package does not decide who leads a partition, stores no records itself and opens no connection to other brokers.

@@ -12,8 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
 
 func (w *world) pollBinary(id, extra string) reply {
@@ -42,7 +44,7 @@ func TestLongPollsGoOnBehindWhatTheySkip(t *testing.T) {
 		if r.status != 200 || time.Since(started) != 0 {
 			t.Fatalf("%d after %s", r.status, time.Since(started))
 		}
-		if items := parseBinary(t, r.body); len(items) != 1 || items[0].start != 2+maxSkips+5 || items[0].values[0] != "y" {
+		if items := codectest.ParseBinary(t, r.body); len(items) != 1 || items[0].Start != 2+maxSkips+5 || items[0].Values[0] != "y" {
 			t.Errorf("items %+v", items)
 		}
 	})
@@ -68,7 +70,7 @@ func TestAPartitionThatMovesWhileItIsRead(t *testing.T) {
 		w := newWorld(t, func(c *Config) { h.fakeLogs = c.Logs.(*fakeLogs); c.Logs = h })
 		topic := w.topics.create("t", 1)
 		old, next := "a", "b0"
-		for i := 0; assign("t", 1, []string{old, next})[0] != 1; i++ {
+		for i := 0; assign.Partitions("t", 1, []string{old, next})[0] != 1; i++ {
 			next = fmt.Sprint("b", i)
 		}
 		w.register(old, "g", earliest, "t")
@@ -100,7 +102,7 @@ func TestAMemberThatLeavesWhileItReads(t *testing.T) {
 		w.register("a", "g", earliest, "t")
 		w.register("b", "g", earliest, "t")
 		owner, other := "a", "b"
-		if assign("t", 1, []string{"a", "b"})[0] == 1 {
+		if assign.Partitions("t", 1, []string{"a", "b"})[0] == 1 {
 			owner, other = other, owner
 		}
 		got := make(chan reply, 1)
@@ -294,7 +296,7 @@ func TestAnAnswerThatNobodyReadIsDeliveredAgain(t *testing.T) {
 		if err != nil || resp.StatusCode != 200 {
 			t.Fatalf("poll %d: %d, %v", i, resp.StatusCode, err)
 		}
-		if items := parseBinary(t, body); len(items) != 1 || items[0].start != want {
+		if items := codectest.ParseBinary(t, body); len(items) != 1 || items[0].Start != want {
 			t.Errorf("poll %d: %+v, want offset %d", i, items, want)
 		}
 	}

@@ -3,7 +3,6 @@ package consuming
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 
 	"github.com/google/uuid"
 
@@ -37,9 +36,6 @@ type ends struct {
 // endsOf asks who leads the logs of topics where they begin and end.
 func (s *Service) endsOf(ctx context.Context, topics []topology.Topic) ends {
 	e := ends{logs: s.cfg.Logs, told: map[topology.LogID]logEnd{}}
-	if s.cfg.Cluster == nil {
-		return e
-	}
 	known := make(map[uuid.UUID]topology.Topic, len(topics))
 	ids := make([]uuid.UUID, 0, len(topics))
 	for _, t := range topics {
@@ -53,7 +49,7 @@ func (s *Service) endsOf(ctx context.Context, topics []topology.Topic) ends {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
 	defer cancel()
-	s.each(ctx, callEnds, ids, func(peer topology.Ordinal, answer []byte, err error) {
+	s.each(ctx, s.call(callEnds), ids, func(peer topology.Ordinal, answer []byte, err error) {
 		var list []logEnds
 		if err == nil {
 			err = json.Unmarshal(answer, &list)
@@ -103,11 +99,7 @@ func (e ends) info(log topology.LogID) data.LogInfo {
 	return info
 }
 
-func (s *Service) handleEnds(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var ids []uuid.UUID
-	if err := json.Unmarshal(body, &ids); err != nil {
-		return nil, fmt.Errorf("%w topics: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleEnds(_ context.Context, _ topology.Ordinal, ids []uuid.UUID) ([]byte, error) {
 	list := []logEnds{}
 	for _, id := range ids {
 		t, ok := s.cfg.Topics.ByID(id)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -40,8 +41,9 @@ type expireCall struct {
 }
 
 const (
-	ticksPerExpiry = 5    // ticks of the idle clock between searches for idle groups
-	groupsPerCall  = 1000 // in one expireCall
+	ticksPerExpiry    = 5    // ticks of the idle clock between searches for idle groups
+	readingsPerUpdate = 180  // keeps a database transaction below 64 KiB
+	groupsPerCall     = 1000 // in one expireCall
 )
 
 // groupActivity tracks when groups were last active on this broker.
@@ -92,7 +94,7 @@ func (s *Service) expireGroups(ctx context.Context) {
 // they would be out of date by the time it is enabled again.
 func (s *Service) loadActivity() error {
 	if s.cfg.GroupRetention <= 0 {
-		return s.positions.deleteView([]byte(activityPrefix))
+		return s.positions.DeletePrefix([]byte(activityPrefix))
 	}
 	readings := map[string]time.Duration{}
 	err := s.cfg.KV.Scan([]byte(activityPrefix), func(key, value []byte) error {
@@ -115,7 +117,7 @@ func (s *Service) loadActivity() error {
 
 // seesWholeCluster reports whether all replicas are up and all partitions have a leader.
 func (s *Service) seesWholeCluster() bool {
-	return s.cfg.Cluster == nil || s.coversReplicas(s.cfg.Cluster.Peers.Live()) && s.allAnswer() == nil
+	return s.coversReplicas(s.cfg.Cluster.Peers.Live()) && s.allAnswer() == nil
 }
 
 // coversReplicas reports whether peers and this broker include every replica.
@@ -133,7 +135,7 @@ func (s *Service) advanceIdleClock(elapsed time.Duration) error {
 		s.touchGroup(name)
 	}
 	for _, l := range s.lapsed { // the next poll on the connection rejoins the group
-		s.touchGroup(l.group)
+		s.touchGroup(l.Group)
 	}
 	s.mu.RUnlock()
 
@@ -157,7 +159,7 @@ func (s *Service) advanceIdleClock(elapsed time.Duration) error {
 
 	keys := append(slices.Collect(maps.Keys(changes)), "")
 	changes[""] = clock
-	for part := range slices.Chunk(keys, transactionBytes/(entryOverhead+maxMemberName)) {
+	for part := range slices.Chunk(keys, readingsPerUpdate) {
 		err := s.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
 			for _, name := range part {
 				if key := []byte(activityPrefix + name); changes[name] == 0 {
@@ -214,30 +216,25 @@ func (s *Service) proposeExpiry(ctx context.Context) error {
 }
 
 // storedByGroup returns the committed offsets on the partitions that this broker leads.
-func (s *Service) storedByGroup(ctx context.Context) (map[string][]storedPosition, error) {
-	if s.cfg.Cluster != nil {
-		if err := s.coverLed(ctx, true); err != nil {
-			return nil, err
-		}
-	}
-	list, err := s.storedHere(ctx, "")
-	stored := map[string][]storedPosition{}
+func (s *Service) storedByGroup(ctx context.Context) (map[string][]offsets.GroupOffset, error) {
+	list, err := s.positions.List(ctx, "", true)
+	stored := map[string][]offsets.GroupOffset{}
 	for _, p := range list {
-		stored[p.group] = append(stored[p.group], p)
+		stored[p.Group] = append(stored[p.Group], p)
 	}
 	return stored, err
 }
 
 // expirable filters groups in place, keeping those that are idle here and have neither a recent
 // commit nor an unwritten dead letter.
-func (s *Service) expirable(groups []string, stored map[string][]storedPosition) []string {
+func (s *Service) expirable(groups []string, stored map[string][]offsets.GroupOffset) []string {
 	cutoff := s.cfg.Now().Add(-s.cfg.GroupRetention).UnixMilli()
-	needed := func(p storedPosition) bool {
-		tp := s.positions.of(p.topic)
-		if _, err := s.positions.ensure(tp, p.partition); err != nil || p.timestamp > cutoff {
+	needed := func(p offsets.GroupOffset) bool {
+		tp := s.positions.Topic(p.Topic)
+		if _, err := s.positions.Load(tp, p.Partition); err != nil || p.Timestamp > cutoff {
 			return true
 		}
-		letters, undecided := s.pendingLetters(waitingRetries{tp.log(p.partition), p.group})
+		letters, undecided := s.pendingLetters(offsets.RetryQueue{Log: tp.Partition(p.Partition), Group: p.Group})
 		return len(letters) > 0 || undecided
 	}
 	return slices.DeleteFunc(groups, func(name string) bool {
@@ -247,14 +244,14 @@ func (s *Service) expirable(groups []string, stored map[string][]storedPosition)
 
 // expireOnPeers sends call to all other brokers and returns the groups that all of them agreed on.
 func (s *Service) expireOnPeers(ctx context.Context, call expireCall) (agreed []string, err error) {
-	if s.cfg.Cluster == nil || len(call.Groups) == 0 {
+	if len(call.Groups) == 0 {
 		return call.Groups, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.AppendTimeout)
 	defer cancel()
 	agreed = slices.Clone(call.Groups)
 	var asked []topology.Ordinal
-	s.each(ctx, callExpire, call, func(peer topology.Ordinal, response []byte, failed error) {
+	s.each(ctx, s.call(callExpire), call, func(peer topology.Ordinal, response []byte, failed error) {
 		var idle []string
 		if failed == nil {
 			failed = json.Unmarshal(response, &idle)
@@ -271,11 +268,7 @@ func (s *Service) expireOnPeers(ctx context.Context, call expireCall) (agreed []
 	return agreed, err
 }
 
-func (s *Service) handleExpire(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var call expireCall
-	if err := json.Unmarshal(body, &call); err != nil {
-		return nil, fmt.Errorf("%w group expiry request: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleExpire(ctx context.Context, _ topology.Ordinal, call expireCall) ([]byte, error) {
 	stored, err := s.storedByGroup(ctx)
 	if err != nil {
 		return nil, err
@@ -290,7 +283,7 @@ func (s *Service) handleExpire(ctx context.Context, _ topology.Ordinal, body []b
 }
 
 // deleteExpired deletes the offsets, retries and settings of groups from the partitions led here.
-func (s *Service) deleteExpired(ctx context.Context, groups []string, stored map[string][]storedPosition) error {
+func (s *Service) deleteExpired(ctx context.Context, groups []string, stored map[string][]offsets.GroupOffset) error {
 	var failed error
 	for _, name := range groups {
 		if _, err := s.forgetPositions(name, stored[name]); err != nil {
@@ -303,5 +296,5 @@ func (s *Service) deleteExpired(ctx context.Context, groups []string, stored map
 			s.log.Info().Str("group", name).Int("partitions", n).Msg("idle group expired")
 		}
 	}
-	return errors.Join(failed, s.positions.flushDirty(ctx))
+	return errors.Join(failed, s.positions.FlushDirty(ctx))
 }

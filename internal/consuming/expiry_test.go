@@ -26,7 +26,7 @@ func (w *world) wantGroupsAfter(d time.Duration, want ...string) {
 	stored, err := w.s.storedPositions(w.t.Context(), "")
 	var got []string
 	for _, p := range stored {
-		got = append(got, p.group)
+		got = append(got, p.Group)
 	}
 	if got = slices.Compact(got); err != nil || !slices.Equal(got, want) {
 		w.t.Fatalf("groups %v, want %v (error: %v)", got, want, err)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
@@ -194,7 +196,7 @@ func (f *fakeLogs) Read(id topology.LogID, from topology.Offset, maxBytes int, b
 		l = &fakeLog{}
 	}
 	if from < l.start || from > l.end {
-		return r, buf, &data.OutOfRange{Start: l.start, End: l.end}
+		return r, buf, &topology.OutOfRange{Start: l.start, End: l.end}
 	}
 	buf = buf[:0]
 	for _, c := range l.chunks {
@@ -238,7 +240,7 @@ func (f *fakeLogs) SetStart(id topology.LogID, start topology.Offset) error {
 	defer f.mu.Unlock()
 	l := f.logs[id]
 	if l == nil || start > l.end {
-		return &data.OutOfRange{}
+		return &topology.OutOfRange{}
 	}
 	l.start = max(l.start, start)
 	l.chunks = slices.DeleteFunc(l.chunks, func(c data.Chunk) bool { return c.Header.Next() <= l.start })
@@ -357,7 +359,7 @@ func (f *fakeLead) set(v topology.Version, err error) {
 }
 
 // appendFunc makes an Appender of a function; lost is asked whether the outcome of an append stays unknown.
-func appendFunc(fn func(context.Context, appendArgs) (topology.Offset, error), lost func() bool) Appender {
+func appendFunc(fn func(context.Context, appendArgs) (topology.Offset, error), lost func() bool) offsets.Appender {
 	return funcAppender{fn, lost}
 }
 
@@ -368,4 +370,57 @@ type funcAppender struct {
 
 func (f funcAppender) Append(ctx context.Context, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
 	return f.fn(ctx, appendArgs{id, records, f.lost()})
+}
+
+// clusterOfOne is a cluster whose only broker leads whatever Leadership reports. It has no peers to call.
+type clusterOfOne struct {
+	offsets.Leadership
+	Peers
+	fetch.Remote
+}
+
+func (c clusterOfOne) Serve(start token.Token) (topology.Version, error) { return c.Lead(start) }
+
+func (clusterOfOne) Leader(token.Token) (topology.Ordinal, error) { return 0, nil }
+
+func (clusterOfOne) Replicas() []topology.Ordinal { return []topology.Ordinal{0} }
+
+func (clusterOfOne) Copies(token.Token) bool { return true }
+
+func (clusterOfOne) Live() []topology.Ordinal { return nil }
+
+func (clusterOfOne) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }
+
+// Names of the calls that carry the messages of a Gossiper.
+const (
+	callMembers  = "consumers/members"
+	callRegister = "consumers/register"
+	callSettle   = "consumers/settle"
+	callGoodbye  = "consumers/goodbye"
+)
+
+// gossiper sends the messages of a Gossiper as named calls, as package interbroker does.
+type gossiper struct{ Peers }
+
+func (g gossiper) SendConsumerRegister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
+	return g.Call(ctx, to, callRegister, body)
+}
+
+func (g gossiper) SendConsumerUnregister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
+	return g.Call(ctx, to, callGoodbye, body)
+}
+
+func (g gossiper) SendConsumerGroups(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
+	return g.Call(ctx, to, callMembers, body)
+}
+
+func (g gossiper) SendConsumerCommit(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
+	return g.Call(ctx, to, callSettle, body)
+}
+
+func peerHandlers(s *Service) map[string]Handler {
+	h := s.Calls()
+	h[callMembers], h[callRegister] = s.OnConsumerInfoFromPeer, s.OnRegisterFromPeer
+	h[callSettle], h[callGoodbye] = s.OnCommitFromPeer, s.OnUnregisterFromPeer
+	return h
 }

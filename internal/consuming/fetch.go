@@ -1,53 +1,46 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"net/http"
-	"net/url"
-	"strconv"
-	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
 )
 
-// fetch sends a repeatable request for up to maxBytes of records to another broker. The caller must
-// release a response with status 200.
+// fetch runs a repeatable request for records at a peer, within the budget for proxied responses.
+// request returns the size of its response. The caller must release the reservation.
 //
-// A long poll cannot reserve memory for the time that it waits, and the HTTP/2 transport buffers a
-// body that is left unread. A response that does not fit is therefore discarded, and requested
-// again once its size is reserved.
-func (s *Service) fetch(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, accept string, maxBytes int, wait time.Duration) (a relayed, err error) {
-	q = maps.Clone(q)
-	queueErr := s.proxyMemory.run(ctx, func(mem *reservation) bool {
-		if mem.held > 0 {
-			wait = 0
-			q.Del("wait")
-			if q.Has(turnParam) {
-				q.Set(turnParam, s.nextTurn())
+// A long poll cannot hold memory while it waits, and an unread response would be buffered outside
+// the budget. A response that does not fit is therefore discarded, and requested again once its
+// size is reserved. limits is adjusted before each attempt.
+func (s *Service) fetch(ctx context.Context, limits *core.FetchLimits, request func(ctx context.Context, reserve func(int) error) (int, error)) (held *fetch.Reservation, err error) {
+	maxBytes := limits.MaxBytes
+	queueErr := s.proxyMemory.Run(ctx, func(mem *fetch.Reservation) bool {
+		if mem.Held() > 0 {
+			limits.Wait = 0
+		}
+		limits.MaxBytes = s.proxyMemory.ResponseBytes(maxBytes)
+		ctx, cancel := context.WithTimeout(ctx, limits.Wait+forwardGrace)
+		defer cancel()
+		var size int
+		size, err = request(ctx, func(size int) error {
+			if !mem.Grow(size, size > fetch.SmallResponse) {
+				return fetch.ErrNoMemory
 			}
+			return nil
+		})
+		if err != nil {
+			mem.Release()
+			return !errors.Is(err, fetch.ErrNoMemory)
 		}
-		q.Set("maxBytes", strconv.Itoa(s.proxyMemory.responseBytes(maxBytes)))
-		a, err = s.roundTrip(ctx, peer, method, path, q, accept, nil, wait, mem)
-		if err != nil || a.status != http.StatusOK {
-			mem.release()
-			return !errors.Is(err, errNoMemory)
-		}
-		mem.resize(len(a.body))
-		a.mem = mem
+		mem.Resize(size)
+		held = mem
 		return true
 	})
-	if queueErr != nil {
-		return relayed{}, queueErr
-	}
-	return a, err
-}
-
-// send sends a request whose response has no records to another broker.
-func (s *Service) send(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, accept string, body []byte, wait time.Duration) (relayed, error) {
-	return s.roundTrip(ctx, peer, method, path, q, accept, body, wait, nil)
+	return held, cmp.Or(queueErr, err)
 }
 
 // release frees the memory reserved for a response of fetch.
-func (a *relayed) release() { a.mem.release() }
+func (a *relayed) release() { a.mem.Release() }

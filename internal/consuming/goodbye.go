@@ -49,11 +49,7 @@ func (s *Service) goneOf(list []memberInfo) []goodbye {
 	return gone
 }
 
-func (s *Service) handleGone(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var g goodbye
-	if err := json.Unmarshal(body, &g); err != nil {
-		return nil, fmt.Errorf("%w goodbye of a consumer: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleGone(_ context.Context, _ topology.Ordinal, g goodbye) ([]byte, error) {
 	if err := g.check(); err != nil {
 		return nil, err
 	}
@@ -103,19 +99,19 @@ func (s *Service) forgetTombs() {
 
 // sayGoodbye tells the other brokers that ses has left.
 func (s *Service) sayGoodbye(ctx context.Context, ses *session) {
-	if s.cfg.Cluster == nil || ses.conn != nil {
+	if ses.conn != nil {
 		return
 	}
 	g := goodbye{ID: ses.id, At: max(s.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
 	s.buried(g)
-	s.tellAll(ctx, callGoodbye, g, nil)
+	s.tellAll(ctx, s.cfg.Cluster.Gossiper.SendConsumerUnregister, g, nil)
 }
 
 // registeredAt is when r counts as registered: behind each goodbye of its id that is known. ok is false for what another
 // broker tells of a member that has said goodbye since. The caller holds mu.
 func (s *Service) registeredAt(r *registration, now time.Time) (at time.Time, ok bool) {
-	t, gone := s.tombs[r.id]
-	gone = gone && r.conn == nil
+	t, gone := s.tombs[r.ID]
+	gone = gone && r.Conn == nil
 	if r.told {
 		return r.registered, !gone || r.registered.UnixMilli() > t.at
 	}

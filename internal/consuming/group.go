@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -36,10 +37,10 @@ type session struct {
 	id         string
 	group      *group
 	member     *member
-	conn       *httpd.Conn // nil for a consumer that names its id in each request
-	client     string      // with conn: the client that a proxy reported at registration, or ""
-	topics     []string    // in the order of the registration
-	policy     policy
+	conn       core.Conn // nil for a consumer that names its id in each request
+	client     string    // with conn: the client that a proxy reported at registration, or ""
+	topics     []string  // in the order of the registration
+	policy     core.ResetPolicy
 	registered time.Time       // the first one, whichever broker it came to; under group.mu
 	nonce      string          // begins its poll ids
 	subs       []*subscription // in the order of topics, without repetition
@@ -78,7 +79,7 @@ type session struct {
 	lost      bool                       // what it had open was given back when it lapsed, which a commit has to say
 	committed uint64                     // number of the last answer that was committed
 	empty     uint64                     // number of the last answer, if it had no records
-	touched   map[*positionLog]struct{}  // commits of polls that may not be written yet
+	touched   map[*offsets.Log]struct{}  // commits of polls that may not be written yet
 	isolation isolation                  // see timeouts.go
 	place     place                      // where the next poll begins to look
 }
@@ -235,8 +236,5 @@ func (ses *session) unboundSubs() []*subscription {
 
 // signal lets a poll of ses that waits look again. An element that is there already will do that too.
 func (ses *session) signal() {
-	select {
-	case ses.wake <- struct{}{}:
-	default:
-	}
+	poke(ses.wake)
 }

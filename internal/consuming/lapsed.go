@@ -3,7 +3,7 @@ package consuming
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core"
 )
 
 // lapsed is the registration of a connection whose consumer left because it was idle. Clients that register for a
@@ -19,7 +19,7 @@ type lapsed struct {
 // lapseOf is what is kept of ses, which is about to leave. The caller holds group.mu.
 func lapseOf(ses *session) *lapsed {
 	l := &lapsed{
-		registration: registration{id: ses.id, group: ses.group.name, topics: ses.topics, policy: ses.policy, conn: ses.conn, client: ses.client},
+		registration: registration{JoinRequest: core.JoinRequest{ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Conn: ses.conn, Client: ses.client}},
 		open:         len(ses.answersOpen()) > 0 || ses.lost,
 	}
 	for _, sub := range ses.subs {
@@ -47,15 +47,15 @@ func (ses *session) resume(l *lapsed) {
 // watch without it.
 func (s *Service) keep(l *lapsed) {
 	if len(s.lapsed) < s.cfg.MaxConsumers {
-		s.lapsed[l.conn] = l
+		s.lapsed[l.Conn] = l
 	}
 }
 
 // watch forgets l when its connection closes.
 func (s *Service) watch(l *lapsed) {
-	off := l.conn.OnClose(func() { s.forgetLapsed(l.conn, l) })
+	off := l.Conn.OnClose(func() { s.forgetLapsed(l.Conn, l) })
 	s.mu.Lock()
-	if s.lapsed[l.conn] == l {
+	if s.lapsed[l.Conn] == l {
 		l.off, off = off, nil
 	}
 	s.mu.Unlock()
@@ -65,7 +65,7 @@ func (s *Service) watch(l *lapsed) {
 }
 
 // forgetLapsed forgets l, or whatever is kept of conn if l is nil. It tells whether there was something.
-func (s *Service) forgetLapsed(conn *httpd.Conn, l *lapsed) bool {
+func (s *Service) forgetLapsed(conn core.Conn, l *lapsed) bool {
 	s.mu.Lock()
 	known := s.lapsed[conn]
 	if known == nil || l != nil && known != l {
@@ -81,8 +81,8 @@ func (s *Service) forgetLapsed(conn *httpd.Conn, l *lapsed) bool {
 	return true
 }
 
-// revive registers conn again if its consumer has lapsed, else it returns errNotRegistered.
-func (s *Service) revive(ctx context.Context, conn *httpd.Conn) error {
+// revive registers conn again if its consumer has lapsed, else it returns ErrNotRegistered.
+func (s *Service) revive(ctx context.Context, conn core.Conn) error {
 	s.mu.RLock()
 	l, live := s.lapsed[conn], s.conns[conn] != nil
 	s.mu.RUnlock()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -60,7 +61,7 @@ func TestAConnectionThatWasIdleGoesOn(t *testing.T) {
 		}
 	}
 	// What it had open was given back, so it cannot be committed.
-	if r := w.do(conn, "POST", "/v1/consumer/commit", "", ""); r.status != 409 || r.detail() != errOtherOrigin.Error() {
+	if r := w.do(conn, "POST", "/v1/consumer/commit", "", ""); r.status != 409 || r.detail() != core.ErrRevoked.Error() {
 		t.Errorf("commit of records that were given back: %d %s", r.status, r.body)
 	}
 	if at := w.committed("g", topic, 0); at != 0 {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -21,8 +22,8 @@ const noPeer topology.Ordinal = -1
 
 // peerOf is the broker that has sent a request on, or noPeer.
 func peerOf(ctx context.Context) topology.Ordinal {
-	if o, ok := ctx.Value(peerKey{}).(topology.Ordinal); ok {
-		return o
+	if via := core.CallerFrom(ctx).Via; via != nil {
+		return *via
 	}
 	return noPeer
 }
@@ -84,7 +85,7 @@ func (s *Service) tellDropped(ses *session, id string) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.TellTimeout)
 		defer cancel()
-		_, _ = s.cfg.Cluster.Peers.Call(ctx, peer, callSettle, body) // else the next poll takes it back
+		_, _ = s.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body) // else the next poll takes it back
 	}()
 }
 

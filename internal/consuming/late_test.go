@@ -11,7 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 // A poll that a broker sent before the consumer went to another one, and that comes late, does not take back what that one has handed on.
@@ -39,7 +42,7 @@ func TestAPollThatComesLateWaitsForTheAck(t *testing.T) {
 					}
 					ctx := context.Background()
 					if from != 0 {
-						ctx = WithPeer(ctx, from)
+						ctx = httpd.WithPeer(ctx, from)
 					}
 					req := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/consumer/poll?"+v.Encode(), nil)
 					req.Header.Set("Accept", "application/json")
@@ -55,12 +58,12 @@ func TestAPollThatComesLateWaitsForTheAck(t *testing.T) {
 				go func() { late <- poll(1, "none", named) }()
 				time.Sleep(100 * time.Millisecond)
 				if acked {
-					if got := poll(2, first.Header.Get(pollIDHeader), onlyAck).Header.Get(ackHeader); got != string(ackCommitted) {
+					if got := poll(2, first.Header.Get(pollIDHeader), onlyAck).Header.Get(ackHeader); got != string(core.AckCommitted) {
 						t.Errorf("the ack is %q", got)
 					}
 				}
 				switch rep := <-late; {
-				case acked && (rep.StatusCode != http.StatusNoContent || rep.Header.Get("Skein-Reason") != string(superseded)):
+				case acked && (rep.StatusCode != http.StatusNoContent || rep.Header.Get("Skein-Reason") != string(core.PollSuperseded)):
 					t.Errorf("the late poll: %s %v", rep.Status, rep.Header)
 				case !acked && rep.StatusCode != http.StatusOK:
 					t.Errorf("the poll after an answer that was lost: %s %v", rep.Status, rep.Header)
@@ -92,12 +95,14 @@ func TestWhatIsNotHandedOnIsThereAtOnce(t *testing.T) {
 		ses.group.mu.Unlock()
 		r.brokers[0].poll("c", "ack="+ack)
 		r.brokers[0].produce(topic, 0, "2")
-		taken, err := r.brokers[1].s.pollAt(t.Context(), 0, ses, &pollQuery{maxBytes: 1 << 20, maxRecords: 100, named: true}, "application/json")
-		if err != nil || taken.status != http.StatusOK {
-			t.Fatalf("%d %v", taken.status, err)
+		taken, err := r.brokers[1].s.pollAt(t.Context(), 0, ses, &pollQuery{PollRequest: core.PollRequest{
+			FetchLimits: core.FetchLimits{MaxBytes: 1 << 20, MaxRecords: 100}, Encoding: codec.PollJSON, AcksByID: true,
+		}})
+		if err != nil || taken.Outcome != core.PollRecords {
+			t.Fatalf("%s %v", taken.Outcome, err)
 		}
 		taken.release()
-		r.brokers[1].s.tellDropped(ses, taken.id)
+		r.brokers[1].s.tellDropped(ses, taken.ID)
 		synctest.Wait()
 		began := time.Now()
 		r.brokers[2].want(r.brokers[2].poll("c", "ack=none"), "t@2=2")

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
@@ -28,7 +29,7 @@ func TestLease(t *testing.T) {
 		t.Errorf("commit without a lease: %d %s", rep.status, rep.body)
 	}
 	rep := m.poll("c")
-	if rep.status != 204 || rep.header.Get("Retry-After") == "" || rep.header.Get(httpd.ReasonHeader) != string(notLeading) {
+	if rep.status != 204 || rep.header.Get("Retry-After") == "" || rep.header.Get(httpd.ReasonHeader) != string(core.PollNotLeader) {
 		t.Errorf("poll without a lease: %d %v", rep.status, rep.header)
 	}
 	r.set(func() { m.unleased = false })
@@ -38,7 +39,7 @@ func TestLease(t *testing.T) {
 		r.set(func() { m.unleased = true })
 		return nil
 	}
-	if rep := m.poll("c"); rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(notLeading) {
+	if rep := m.poll("c"); rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(core.PollNotLeader) {
 		t.Errorf("the lease was lost before the answer was written: %d %s", rep.status, rep.body)
 	}
 }
@@ -71,7 +72,7 @@ func TestLeadershipMoves(t *testing.T) {
 	r.lead(0, 1)
 	for _, m := range r.brokers {
 		r.quiet("c")
-		if rep := m.poll("c", "ack=none"); rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(notLeading) {
+		if rep := m.poll("c", "ack=none"); rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(core.PollNotLeader) {
 			t.Errorf("broker %d serves before the positions are there: %d %s", m.self, rep.status, rep.body)
 		}
 	}
@@ -269,7 +270,7 @@ func TestGroupOfABrokerThatWasAlone(t *testing.T) {
 
 		r.set(func() { r.down[0] = true }) // who can tell what the group had
 		r.brokers[1].register("c", "g", latest, "t")
-		if rep := r.brokers[1].poll("c", "ack=none"); rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(notLeading) {
+		if rep := r.brokers[1].poll("c", "ack=none"); rep.status != 204 || rep.header.Get(httpd.ReasonHeader) != string(core.PollNotLeader) {
 			t.Errorf("while it is not known where the group begins: %d %v %s", rep.status, rep.header, rep.body)
 		}
 		r.set(func() { r.down[0] = false })

@@ -3,29 +3,19 @@ package consuming
 import (
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // registration is what a consumer asks for.
 type registration struct {
-	id     string
-	group  string
-	topics []string
-	policy policy
-	idle   time.Duration // it leaves after so long without a request; 0, and more than Config.IdleTimeout: after that
-	conn   *httpd.Conn   // nil for a consumer that names its id in each request
-	client string        // with conn: see session.client
-	lapsed *lapsed       // not nil when the broker registers it again by itself
-
-	explicit bool // ackMode=explicit; implies conn == nil
+	core.JoinRequest
+	lapsed *lapsed // not nil when the broker registers it again by itself
 
 	// What another broker tells of a member.
 	told       bool
@@ -36,47 +26,13 @@ type registration struct {
 	alive      time.Time // its last request to the broker that tells; zero when there was none
 }
 
-// leastIdle is the shortest time without a request that a consumer may ask to leave after: brokers tell each other every few seconds
-// who was heard of.
-const leastIdle = 10 * time.Second
-
-// defaultGroup is the group of consumers that name none.
-const defaultGroup = "default"
-
-func (r *registration) check(maxTopics int) error {
-	if r.group == "" {
-		r.group = defaultGroup
-	}
-	if r.id == "" || len(r.topics) == 0 {
-		return errIncomplete.withHint("%s", registerUsage)
-	}
-	if r.idle < 0 || r.idle > 0 && r.idle < leastIdle {
-		return fmt.Errorf("%w idleTimeout: %v; allowed are those from %v", topology.ErrInvalid, r.idle, leastIdle)
-	}
-	if err := topology.CheckName("consumer id", r.id); err != nil {
-		return err
-	}
-	if err := topology.CheckName("group", r.group); err != nil {
-		return err
-	}
-	if len(r.topics) > maxTopics {
-		return fmt.Errorf("%w topics: %d of them; allowed are 1 to %d", topology.ErrInvalid, len(r.topics), maxTopics)
-	}
-	for _, name := range r.topics {
-		if err := topology.CheckTopicName(name, false); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // register makes a consumer a member of its group and returns once it is known where the group begins on each topic
 // that exists. known tells that it was registered alike before; then nothing changes.
 func (s *Service) register(ctx context.Context, r registration) (known bool, err error) {
-	if err := r.check(s.cfg.MaxTopics); err != nil {
+	if err := r.Validate(s.cfg.MaxTopics); err != nil {
 		return false, err
 	}
-	if r.explicit && !r.told { // a Level1 broker would drop the mode and commit implicitly
+	if r.Explicit && !r.told { // a Level1 broker would drop the mode and commit implicitly
 		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level2, "ackMode=explicit"); err != nil {
 			return false, err
 		}
@@ -86,16 +42,16 @@ func (s *Service) register(ctx context.Context, r registration) (known bool, err
 		return false, err
 	}
 	if ses == nil {
-		if r.conn != nil || r.told {
+		if r.Conn != nil || r.told {
 			return true, nil
 		}
-		return true, s.announce(ctx, r.id)
+		return true, s.announce(ctx, r.ID)
 	}
 	if old != nil {
 		s.leave(old, "replaced")
 	}
-	if r.conn != nil {
-		cancel := r.conn.OnClose(func() { s.depart(ses) })
+	if r.Conn != nil {
+		cancel := r.Conn.OnClose(func() { s.depart(ses) })
 		ses.group.mu.Lock()
 		ses.offClose = cancel
 		ses.group.mu.Unlock()
@@ -104,13 +60,13 @@ func (s *Service) register(ctx context.Context, r registration) (known bool, err
 		s.leave(ses, "not registered")
 		return false, err
 	}
-	if r.conn == nil && !r.told {
-		if err := s.announce(ctx, r.id); err != nil {
+	if r.Conn == nil && !r.told {
+		if err := s.announce(ctx, r.ID); err != nil {
 			s.leave(ses, "not registered")
 			return false, err
 		}
 	}
-	s.log.Debug().Str("group", r.group).Str("consumer", r.id).Strs("topics", r.topics).Bool("told", r.told).Msg("consumer registered")
+	s.log.Debug().Str("group", r.Group).Str("consumer", r.ID).Strs("topics", r.Topics).Bool("told", r.told).Msg("consumer registered")
 	return false, nil
 }
 
@@ -166,9 +122,6 @@ func (ses *session) lastLife() int64 {
 // tellAnew tells the other brokers of a registration, as the consumer may ask any of them next. The error is topology.ErrUnavailable when fewer than
 // most know of it after HoldTimeout: the others would take what the process before was given for dealt with.
 func (s *Service) tellAnew(ctx context.Context, info *memberInfo) error {
-	if s.cfg.Cluster == nil {
-		return nil
-	}
 	return s.hold(ctx, func() error {
 		if !s.areMost(s.tellLive(ctx, info)) {
 			return fmt.Errorf("%w: this broker does not reach most of the others, so they would not know of the registration; try another one", topology.ErrUnavailable)
@@ -182,7 +135,7 @@ func (s *Service) tellLive(ctx context.Context, info *memberInfo) (told []topolo
 	for range tellTries {
 		missed := false
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.TellTimeout)
-		s.each(call, callRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
+		s.each(call, s.cfg.Cluster.Gossiper.SendConsumerRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
 			if err == nil {
 				told = append(told, peer)
 			}
@@ -217,25 +170,25 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 	now := s.cfg.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.conn != nil {
-		old = s.conns[r.conn]
+	if r.Conn != nil {
+		old = s.conns[r.Conn]
 	} else {
-		old = s.stateless[r.id]
+		old = s.stateless[r.ID]
 	}
 	registered, ok := s.registeredAt(&r, now)
 	if !ok {
 		return nil, nil, nil
 	}
-	l := s.lapsed[r.conn]
+	l := s.lapsed[r.Conn]
 	if r.lapsed != nil && l != r.lapsed { // somebody else was faster
 		if old == nil {
-			return nil, nil, errNotRegistered
+			return nil, nil, core.ErrNotRegistered
 		}
 		return nil, nil, nil
 	}
 	if old != nil {
-		alike := old.id == r.id && old.client == r.client && old.group.name == r.group && slices.Equal(old.topics, r.topics)
-		if alike && r.explicit {
+		alike := old.id == r.ID && old.client == r.Client && old.group.name == r.Group && slices.Equal(old.topics, r.Topics)
+		if alike && r.Explicit {
 			old.requireExplicitAcks()
 		}
 		switch {
@@ -247,32 +200,32 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 				old.registeredAgain()
 			}
 			return nil, nil, nil
-		case alike && !r.explicit && old.explicit.Load():
-			return nil, nil, errOther.withHint("consumer %q uses ackMode=explicit: pass that again, or send goodbye first to change the mode", r.id)
+		case alike && !r.Explicit && old.explicit.Load():
+			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q uses ackMode=explicit: pass that again, or send goodbye first to change the mode", r.ID)
 		case alike:
 			old.touch(now)
 			old.registeredAgain()
-			old.setIdle(r.idle)
+			old.setIdle(r.IdleTimeout)
 			return nil, nil, nil
 		case r.told && !r.registered.After(old.registered): // the last one counts, wherever it came to
 			return nil, nil, nil
-		case r.conn == nil && !r.told:
-			return nil, nil, errOther.withHint("consumer %q is in group %q with topics %.500s. Consumer ids are unique across all groups: "+
-				"choose another id, or send goodbye for this one first", r.id, old.group.name, strings.Join(old.topics, ", "))
+		case r.Conn == nil && !r.told:
+			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q is in group %q with topics %.500s. Consumer ids are unique across all groups: "+
+				"choose another id, or send goodbye for this one first", r.ID, old.group.name, strings.Join(old.topics, ", "))
 		}
 	} else if len(s.stateless)+len(s.conns) >= s.cfg.MaxConsumers {
 		return nil, nil, consumerLimitError(s.cfg.MaxConsumers)
 	}
-	g := s.groups[r.group]
+	g := s.groups[r.Group]
 	if g == nil {
-		g = newGroup(r.group)
-		s.groups[r.group] = g
+		g = newGroup(r.Group)
+		s.groups[r.Group] = g
 	}
 	ses = &session{
-		id: r.id, group: g, conn: r.conn, client: r.client, topics: slices.Clone(r.topics), policy: r.policy, registered: registered, idle: r.idle,
+		id: r.ID, group: g, conn: r.Conn, client: r.Client, topics: slices.Clone(r.Topics), policy: r.Policy, registered: registered, idle: r.IdleTimeout,
 		nonce: s.newNonce(), gate: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
-	ses.explicit.Store(r.explicit)
+	ses.explicit.Store(r.Explicit)
 	g.mu.Lock()
 	s.unbound.Add(int64(g.add(ses, now)))
 	s.back(ses)
@@ -284,29 +237,25 @@ func (s *Service) admit(r registration) (ses, old *session, err error) {
 	}
 	g.mu.Unlock()
 	if l != nil {
-		delete(s.lapsed, r.conn)
+		delete(s.lapsed, r.Conn)
 		if l.off != nil {
 			l.off()
 		}
 	}
-	if r.conn != nil {
-		s.conns[r.conn] = ses
+	if r.Conn != nil {
+		s.conns[r.Conn] = ses
 	} else {
-		s.stateless[r.id] = ses
+		s.stateless[r.ID] = ses
 	}
 	return ses, old, nil
 }
 
-// newNonce is what the poll ids of a session begin with. In a cluster that names the broker first, so that any other one
+// newNonce is what the poll ids of a session begin with. It names the broker first, so that any other one
 // knows who gave an answer.
 func (s *Service) newNonce() string {
 	var b [6]byte
 	_, _ = rand.Read(b[:]) // never fails
-	nonce := hex.EncodeToString(b[:])
-	if c := s.cfg.Cluster; c != nil {
-		nonce = strconv.Itoa(int(c.Self)) + "." + nonce
-	}
-	return nonce
+	return fmt.Sprintf("%d.%x", s.cfg.Cluster.Self, b)
 }
 
 // leave ends a session, whyever. What it has open is delivered to another member, or to this one when it is back.
@@ -350,7 +299,7 @@ func (s *Service) detach(ses *session) (gone bool, off func()) {
 }
 
 // find is the session that a request speaks for: that of the consumer id, if it names one, else that of its connection.
-func (s *Service) find(id string, conn *httpd.Conn) (*session, error) {
+func (s *Service) find(id string, conn core.Conn) (*session, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	var ses *session
@@ -360,7 +309,7 @@ func (s *Service) find(id string, conn *httpd.Conn) (*session, error) {
 		ses = s.conns[conn]
 	}
 	if ses == nil {
-		return nil, errNotRegistered
+		return nil, core.ErrNotRegistered
 	}
 	return ses, nil
 }
@@ -482,8 +431,8 @@ func (ses *session) seenNow(now time.Time) {
 
 // Touch counts a request that is not for this package as a sign of life of the consumer that its connection registered,
 // if there is one (docs/wire.md, 5: GET /status on the consumer port).
-func (s *Service) Touch(ctx context.Context) {
-	if ses, err := s.find("", httpd.ConnOf(ctx)); err == nil {
+func (s *Service) Touch(c core.Caller) {
+	if ses, err := s.find("", c.Conn); err == nil {
 		ses.touch(s.cfg.Now())
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 )
 
 // metrics of the package; docs/metrics.md describes them. All methods work on the metrics of a nil Registerer too.
@@ -77,10 +80,10 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 	}
 	r.MustRegister(m.nacks, m.dead, m.dropped, m.cycles, m.timeouts, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "skein", Name: "group_retries", Help: "Records awaiting redelivery on the partitions that this broker leads.",
-	}, func() float64 { return float64(s.positions.sumRetries((*retries).waiting)) }))
+	}, func() float64 { return float64(s.positions.PendingRetries()) }))
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "skein", Name: "dead_letters_stuck", Help: "Dead letters whose last write attempt failed, on the partitions that this broker leads.",
-	}, func() float64 { return float64(s.positions.sumRetries(func(rs *retries) int { return len(rs.stuck) })) }))
+	}, func() float64 { return float64(s.positions.StuckLetters()) }))
 	r.MustRegister(m.polls, m.wait, m.records, m.bytes, m.answers, m.cut, m.commits, m.refused, m.writes, m.shots, m.resets, m.lost, m.rebalances, m.moved, m.events, m.eventBytes, m.ended,
 		gauge("groups", "Groups with live members.", func() float64 {
 			s.mu.RLock()
@@ -106,7 +109,7 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 	return m
 }
 
-func (m *metrics) polled(o outcome, waited time.Duration) {
+func (m *metrics) polled(o core.PollOutcome, waited time.Duration) {
 	m.polls.WithLabelValues(string(o)).Inc()
 	if waited > 0 {
 		m.wait.Observe(waited.Seconds())
@@ -118,13 +121,17 @@ func (m *metrics) delivered(records, bytes int) {
 	m.bytes.Add(float64(bytes))
 }
 
-func (m *metrics) answered(bytes int) { m.answers.Add(float64(bytes)) }
+func (m *metrics) answered(bytes int, err error) {
+	if err == nil {
+		m.answers.Add(float64(bytes))
+	}
+}
 
 func (m *metrics) cutOff() { m.cut.Inc() }
 
-func (m *metrics) committed(why reason, done, refused int) {
+func (m *metrics) committed(why offsets.Reason, done, refused int) {
 	by := "poll"
-	if why == byCommit {
+	if why == offsets.ByCommit {
 		by = "commit"
 	}
 	m.commits.WithLabelValues(by).Add(float64(done))
@@ -155,7 +162,8 @@ func (m *metrics) streamed(records int) { m.events.Add(float64(records)) }
 func (m *metrics) streamedBytes(n int) { m.eventBytes.Add(float64(n)) }
 
 func (m *metrics) streamEnded(why string) { m.ended.WithLabelValues(why).Inc() }
-func (m *metrics) nacked(records int)     { m.nacks.Add(float64(records)) }
+
+func (m *metrics) nacked(records int) { m.nacks.Add(float64(records)) }
 
 func (m *metrics) deadLetter() { m.dead.Inc() }
 

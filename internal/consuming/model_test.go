@@ -111,10 +111,10 @@ func (m *model) step() {
 		}
 	case "time":
 		m.now = m.now.Add(time.Hour)
-		m.w.s.positions.lookAgain()
+		m.w.s.positions.RecheckRetries()
 		m.tellDue()
 	case "snapshot":
-		m.w.s.positions.snapshots(context.Background())
+		m.w.s.positions.Compact(context.Background())
 	case "flush":
 		m.w.flush()
 	case "restart":
@@ -129,7 +129,7 @@ func (m *model) step() {
 
 // tellDue does what Run does when retries are due.
 func (m *model) tellDue() {
-	due, _ := m.w.s.positions.takeDue(m.now.UnixMilli())
+	due, _ := m.w.s.positions.TakeDue(m.now.UnixMilli())
 	for _, w := range due {
 		m.w.s.tellDue(w)
 	}
@@ -247,7 +247,7 @@ func (m *model) drain() {
 	}
 	clear(m.members)
 	m.now = m.now.Add(time.Hour)
-	m.w.s.positions.lookAgain()
+	m.w.s.positions.RecheckRetries()
 	m.tellDue()
 	for {
 		list := m.w.poll("last").chunks(m.w.t)
@@ -263,8 +263,8 @@ func (m *model) drain() {
 		m.t.Fatalf("offset %d of partition %d was refused and did not come again", at.offset, at.partition)
 	}
 	for p := range topology.Partition(3) {
-		if l := m.w.s.positions.of(m.topic).get(p); l != nil && l.kepts("g") != 0 {
-			m.t.Fatalf("%d retries are left on partition %d", l.kepts("g"), p)
+		if l := m.w.s.positions.Topic(m.topic).Lookup(p); l != nil && l.RetryEntries("g") != 0 {
+			m.t.Fatalf("%d retries are left on partition %d", l.RetryEntries("g"), p)
 		}
 	}
 	for p, n := range m.produced {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
 
 // Section 7: a nack works through any broker, with and without the id of the answer, and the record comes again through any.
@@ -77,7 +79,7 @@ func TestNackSurvivesItsLeader(t *testing.T) {
 	r.brokers[0].wantRecords(got)
 	r.brokers[2].flush()
 	now = now.Add(2 * time.Hour)
-	r.brokers[2].s.positions.lookAgain()
+	r.brokers[2].s.positions.RecheckRetries()
 	r.lead(0, 1)
 	got, id = r.brokers[0].pollRecords("c", "none")
 	r.brokers[0].wantRecords(got, "1=1x2")
@@ -203,11 +205,11 @@ func TestItemsOfRetries(t *testing.T) {
 	_, id := w.pollRecords("c", "none")
 	mustStatus(t, w.nack("c", id, "1h", "t/0@1"), 204)
 	mustStatus(t, w.nack("c", id, "0", "t/0@3"), 204)
-	rep := w.do(context.Background(), "POST", "/v1/consumer/poll?consumerId=c&ack=none", batchType, "")
+	rep := w.do(context.Background(), "POST", "/v1/consumer/poll?consumerId=c&ack=none", codec.BatchType, "")
 	mustStatus(t, rep, http.StatusOK)
-	items := parseItems(t, rep.body)
-	if len(items) != 2 || items[0].first != 3 || items[0].next != 4 || items[0].deliveries != 2 || len(items[0].excluded) != 0 ||
-		items[1].first != 0 || items[1].next != 4 || items[1].deliveries != 1 || fmt.Sprint(items[1].excluded) != "[1 3]" {
+	items := codectest.ParseBatches(t, rep.body)
+	if len(items) != 2 || items[0].First != 3 || items[0].Next != 4 || items[0].Deliveries != 2 || len(items[0].Excluded) != 0 ||
+		items[1].First != 0 || items[1].Next != 4 || items[1].Deliveries != 1 || fmt.Sprint(items[1].Excluded) != "[1 3]" {
 		t.Errorf("%+v", items)
 	}
 	// The same in the other forms: each run of records that follow one another is an item.
@@ -223,21 +225,6 @@ func TestItemsOfRetries(t *testing.T) {
 	if len(plain) != 3 {
 		t.Errorf("items %v", starts)
 	}
-}
-
-func FuzzNackBody(f *testing.F) {
-	f.Add([]byte(`{"ack":"x-1","records":[{"topic":"t","partition":0,"offset":0}],"delay":"5s","reason":"r"}`))
-	f.Add([]byte(`{}`))
-	f.Add([]byte(``))
-	f.Fuzz(func(t *testing.T, body []byte) {
-		n, err := parseNack(body)
-		if err != nil && !errors.Is(err, topology.ErrInvalid) {
-			t.Errorf("%v", err)
-		}
-		if err == nil && (len(n.Reason) > maxReason || len(n.Ack) > maxPollID) {
-			t.Errorf("taken: %+v", n)
-		}
-	})
 }
 
 // What is sent back to a group comes in its stream, also below what the client says that it has got.

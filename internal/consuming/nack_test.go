@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,8 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 // graveyard is where dead letters go.
@@ -65,7 +67,7 @@ func withGraveyard(g *graveyard) func(*Config) { return func(c *Config) { c.Dead
 // nack refuses records of an answer: "topic/partition@offset".
 func (w *world) nack(id, ack, delay string, records ...string) reply {
 	w.t.Helper()
-	n := nackRequest{Ack: ack, Delay: delay, Reason: "because"}
+	n := core.NackRequest{Ack: ack, Delay: delay, Reason: "because"}
 	for _, r := range records {
 		topic, rest, _ := strings.Cut(r, "/")
 		p, o, _ := strings.Cut(rest, "@")
@@ -74,7 +76,7 @@ func (w *world) nack(id, ack, delay string, records ...string) reply {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		n.Records = append(n.Records, nackRecord{Topic: topic, Partition: topology.Partition(partition), Offset: topology.Offset(offset)})
+		n.Records = append(n.Records, core.NackRecord{Topic: topic, Partition: topology.Partition(partition), Offset: topology.Offset(offset)})
 	}
 	body, err := json.Marshal(n)
 	if err != nil {
@@ -120,7 +122,7 @@ func (w *world) records(r reply) []string {
 func (w *world) pollRecords(id, ack string, extra ...string) (got []string, answer string) {
 	w.t.Helper()
 	q := strings.Join(append([]string{"consumerId=" + id, "ack=" + ack}, extra...), "&")
-	r := w.do(context.Background(), "POST", "/v1/consumer/poll?"+q, recordsType, "")
+	r := w.do(context.Background(), "POST", "/v1/consumer/poll?"+q, codec.RecordsType, "")
 	return w.records(r), r.header.Get(pollIDHeader)
 }
 
@@ -205,7 +207,7 @@ func TestNackIsRefused(t *testing.T) {
 	mustStatus(t, w.nack("c", id+"0", "", "t/0@1"), 409)
 	mustStatus(t, w.nack("c", id, "8000h", "t/0@1"), 400)
 	mustStatus(t, w.nack("c", id, "soon", "t/0@1"), 400)
-	for _, body := range []string{`[]`, `{"reason":"` + strings.Repeat("x", maxReason+1) + `"}`, `{"records":[{"topic":"t","partition":0,"offset":0,"delay":"x"}]}`,
+	for _, body := range []string{`[]`, `{"reason":"` + strings.Repeat("x", core.MaxNackReason+1) + `"}`, `{"records":[{"topic":"t","partition":0,"offset":0,"delay":"x"}]}`,
 		// What is not said is not made up: none of these is a nack of the whole answer, or of the first record of a partition.
 		`{"record":[{"topic":"t","partition":0,"offset":1}]}`, `{"records":[]}`, `{"records":null}`, `{"records":[{"topic":"t","offset":0}]}`,
 		`{"records":[{"topic":"t","partition":0}]}`, `{"records":[{"topic":"t","partition":0,"offset":-1}]}`,
@@ -215,7 +217,7 @@ func TestNackIsRefused(t *testing.T) {
 	if r := w.nack("c", id, ""); r.status != 429 || !strings.Contains(r.detail(), "the limit is 3") { // all four
 		t.Errorf("nack of all: %d %s", r.status, r.body)
 	}
-	if n := w.s.positions.of(topic).log(0).waiting("g"); n != 0 {
+	if n := w.s.positions.Topic(topic).Partition(0).PendingRetries("g"); n != 0 {
 		t.Errorf("%d records wait", n)
 	}
 	mustStatus(t, w.nack("c", id, "1h", "t/0@0", "t/0@1", "t/0@2"), 204)
@@ -252,10 +254,10 @@ func TestNackByConnection(t *testing.T) {
 		t.Fatalf("register: %d %s", r.status, r.body)
 	}
 	w.produce(topic, 0, "0", "1", "2")
-	w.wantRecords(w.records(w.do(ctx, "POST", "/v1/consumer/poll", recordsType, "")), "0=0", "1=1", "2=2")
+	w.wantRecords(w.records(w.do(ctx, "POST", "/v1/consumer/poll", codec.RecordsType, "")), "0=0", "1=1", "2=2")
 	mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/nack", "", `{"delay":"0"}`), 409) // over none
 	mustStatus(t, w.do(ctx, "POST", "/v1/consumer/nack", "", `{"records":[{"topic":"t","partition":0,"offset":1,"delay":"0","reason":"now"}],"delay":"1h"}`), 204)
-	w.wantRecords(w.records(w.do(ctx, "POST", "/v1/consumer/poll", recordsType, "")), "1=1x2")
+	w.wantRecords(w.records(w.do(ctx, "POST", "/v1/consumer/poll", codec.RecordsType, "")), "1=1x2")
 	if at := w.committed("g", topic, 0); at != 3 {
 		t.Errorf("committed up to %d", at)
 	}
@@ -356,11 +358,11 @@ func TestRetryBeforeThePosition(t *testing.T) {
 	w.register("c", "g", earliest, "t")
 	got, id = w.pollRecords("c", "none")
 	w.wantRecords(got, "0=0", "2=2")
-	if n := w.s.positions.of(topic).get(0).waiting("g"); n != 0 {
+	if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 0 {
 		t.Errorf("%d wait", n)
 	}
 	w.pollRecords("c", id)
-	if n := w.s.positions.of(topic).get(0).kepts("g"); n != 0 {
+	if n := w.s.positions.Topic(topic).Lookup(0).RetryEntries("g"); n != 0 {
 		t.Errorf("%d are kept behind the position", n)
 	}
 }
@@ -379,7 +381,7 @@ func TestCommitOfRecordsThatCameAgain(t *testing.T) {
 		t.Helper()
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", body), want)
 		w.flush()
-		if at, n := w.committed("g", topic, 0), w.s.positions.of(topic).log(0).waiting("g"); at != position || n != waiting {
+		if at, n := w.committed("g", topic, 0), w.s.positions.Topic(topic).Partition(0).PendingRetries("g"); at != position || n != waiting {
 			t.Errorf("%s: the position is %d, want %d; %d records wait, want %d", body, at, position, n, waiting)
 		}
 	}
@@ -466,7 +468,7 @@ func TestDeadLetters(t *testing.T) {
 		for _, why := range []error{topology.ErrUnknownTopic, topology.ErrNotLeader, topology.ErrDiskFull} {
 			yard.set(func() { yard.fail = fmt.Errorf("write: %w", why) })
 			time.Sleep(5 * time.Second)
-			if n := w.s.positions.of(topic).get(0).waiting("g"); n != 1 {
+			if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 1 {
 				t.Errorf("%d wait while the dead letter is not stored", n)
 			}
 		}
@@ -474,7 +476,7 @@ func TestDeadLetters(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		yard.set(func() { yard.lost = nil })
 		time.Sleep(5 * time.Second)
-		if n := w.s.positions.of(topic).get(0).waiting("g"); n != 0 || yard.count() != 1 {
+		if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 0 || yard.count() != 1 {
 			t.Errorf("%d wait, %d dead letters", n, yard.count())
 		}
 		got, _ = w.pollRecords("c", id)
@@ -578,7 +580,7 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 		_, id := w.pollRecords("c", "none")
 		mustStatus(t, w.nack("c", id, "0", "t/0@1"), 204)
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId=c&ack="+id, "", ""), 200)
-		if n := w.s.positions.of(topic).get(0).waiting("g"); n != 1 {
+		if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 1 {
 			t.Fatalf("%d wait", n)
 		}
 	}
@@ -603,7 +605,7 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 	}
 	w.flush()
 	for k := range w.kv.entries {
-		if strings.HasPrefix(k, keptPrefix) {
+		if strings.HasPrefix(k, offsets.AuxPrefix) {
 			t.Errorf("the database still has %q", k)
 		}
 	}
@@ -618,7 +620,7 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	for k := range w.kv.entries {
-		if strings.HasPrefix(k, keptPrefix+string(topic.ID[:])) || strings.HasPrefix(k, viewPrefix+string(topic.ID[:])) {
+		if strings.HasPrefix(k, offsets.AuxPrefix+string(topic.ID[:])) || strings.HasPrefix(k, offsets.CachePrefix+string(topic.ID[:])) {
 			t.Errorf("the database still has %q", k)
 		}
 	}
@@ -642,7 +644,7 @@ func TestRetryOfARecordThatIsGone(t *testing.T) {
 	w.wantRecords(got, "2=2x2")
 	got, _ = w.pollRecords("c", id)
 	w.wantRecords(got)
-	if n := w.s.positions.of(topic).get(0).kepts("g"); n != 0 {
+	if n := w.s.positions.Topic(topic).Lookup(0).RetryEntries("g"); n != 0 {
 		t.Errorf("%d wait", n)
 	}
 }
@@ -661,7 +663,7 @@ func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
 		_, id = w.pollRecords("c", "none", "maxRecords=1")
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", ""), 204)
 		w.produce(topic, 0, "x")
-		w.s.positions.snapshots(t.Context())
+		w.s.positions.Compact(t.Context())
 	}
 	positions := topic.Log(0).Positions()
 	if w.logs.Info(positions).Start == 0 {
@@ -671,7 +673,7 @@ func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
 		t.Helper()
 		w.restart()
 		w.committed("g", topic, 0)
-		if n := w.s.positions.of(topic).get(0).waiting("g"); n != 2 {
+		if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 2 {
 			t.Errorf("%d wait", n)
 		}
 	}
@@ -683,74 +685,13 @@ func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
 	w.flush()
 	_ = w.kv.Update(true, func(put func(key, value []byte), del func(key []byte)) {
 		for k := range w.kv.entries {
-			if strings.HasPrefix(k, keptPrefix) {
+			if strings.HasPrefix(k, offsets.AuxPrefix) {
 				del([]byte(k))
 			}
 		}
-		put(viewKey(topic.Log(0), ""), binary.BigEndian.AppendUint64(nil, uint64(w.logs.Info(positions).HighWatermark)))
+		put(offsets.CacheKey(topic.Log(0), ""), binary.BigEndian.AppendUint64(nil, uint64(w.logs.Info(positions).HighWatermark)))
 	})
 	check()
-}
-
-// What earlier versions make of retries: they take them for positions that they cannot read, and pass over them.
-func TestRetriesAreNoPositions(t *testing.T) {
-	b := appendRetry(nil, &retry{deliveries: 3, due: 5, since: 4, reason: "why"})
-	if _, err := decodePosition(b); !errors.Is(err, errPosition) {
-		t.Errorf("a retry is read as a position: %v", err)
-	}
-	if _, err := decodePosition(encodeSettings(&topology.GroupSettingsChange{})); !errors.Is(err, errPosition) {
-		t.Errorf("settings are read as a position: %v", err)
-	}
-	if p, err := decodePosition(appendPosition(nil, position{offset: 1, reason: byPoll})); err != nil || p.offset != 1 {
-		t.Errorf("a position: %+v, %v", p, err)
-	}
-}
-
-func FuzzDecodeRetry(f *testing.F) {
-	f.Add(appendRetry(nil, &retry{deliveries: 3, due: 5, since: 4, reason: "why"}))
-	f.Add(appendRetry(nil, &retry{done: true}))
-	f.Add([]byte{2, 0})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := decodeRetry(b)
-		if err != nil {
-			if !errors.Is(err, errRetry) {
-				t.Error(err)
-			}
-			return
-		}
-		if got := appendRetry(nil, &r); string(got) != string(b) {
-			t.Errorf("%x is %x again", b, got)
-		}
-	})
-}
-
-func FuzzParseRetryKey(f *testing.F) {
-	f.Add(retryKey("g", 12))
-	f.Add("g")
-	f.Add("\x0012345678")
-	f.Fuzz(func(t *testing.T, key string) {
-		group, offset, ok := parseRetryKey(key)
-		if ok && (retryKey(group, offset) != key || isGroupKey(key)) {
-			t.Errorf("%q: group %q, offset %d", key, group, offset)
-		}
-	})
-}
-
-func FuzzDecodeSettings(f *testing.F) {
-	f.Add(encodeSettings(&topology.GroupSettingsChange{}))
-	f.Add([]byte("\x03{\"maxDeliveries\":3,\"retryDelay\":\"1m30s\",\"retryDelayMax\":\"1h\",\"deadLetterTopic\":\"x\"}"))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		c, err := decodeSettings(b)
-		if err != nil {
-			if !errors.Is(err, errSettings) {
-				t.Error(err)
-			}
-			return
-		}
-		if again, err := decodeSettings(encodeSettings(&c)); err != nil || !reflect.DeepEqual(again, c) {
-			t.Errorf("%s is %+v again: %v", b, again, err)
-		}
-	})
 }
 
 // A log that lost its tail grows over the offset of a record that was refused: what comes there is delivered like all else.

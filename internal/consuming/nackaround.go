@@ -5,15 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // nackAround is nack for answers of whichever broker.
-func (s *Service) nackAround(ctx context.Context, ses *session, n nackRequest) error {
+func (s *Service) nackAround(ctx context.Context, ses *session, n core.NackRequest) error {
 	if n.Ack == "" && len(n.Records) > 0 {
 		return s.nackByLeader(ctx, ses, n)
 	}
@@ -24,7 +23,7 @@ func (s *Service) nackAround(ctx context.Context, ses *session, n nackRequest) e
 }
 
 // nackByID has the broker that gave the answer with that id do it.
-func (s *Service) nackByID(ctx context.Context, ses *session, n nackRequest) error {
+func (s *Service) nackByID(ctx context.Context, ses *session, n core.NackRequest) error {
 	peer, ok := brokerOf(n.Ack)
 	if !ok || peer == s.cfg.Cluster.Self {
 		return s.nack(ctx, ses, n)
@@ -34,7 +33,7 @@ func (s *Service) nackByID(ctx context.Context, ses *session, n nackRequest) err
 
 // nackLast nacks the consumer's last response, whichever broker delivered it. If this broker holds
 // an earlier response, the client may mean either one. Both are nacked, so that neither is skipped.
-func (s *Service) nackLast(ctx context.Context, ses *session, n nackRequest) error {
+func (s *Service) nackLast(ctx context.Context, ses *session, n core.NackRequest) error {
 	done, err := s.nackHere(ctx, ses, n)
 	if err != nil || done && !ses.isOvertaken() {
 		return err
@@ -45,12 +44,12 @@ func (s *Service) nackLast(ctx context.Context, ses *session, n nackRequest) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.AppendTimeout)
 	defer cancel()
-	failed := error(errUnknownAnswer)
+	failed := error(core.ErrUnknownPoll)
 	if done {
 		failed = nil
 	}
 	for _, peer := range s.cfg.Cluster.Peers.Live() {
-		answer, err := s.cfg.Cluster.Peers.Call(ctx, peer, callSettle, body)
+		answer, err := s.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body)
 		switch {
 		case err != nil:
 			failed = fmt.Errorf("nack: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
@@ -62,17 +61,17 @@ func (s *Service) nackLast(ctx context.Context, ses *session, n nackRequest) err
 }
 
 // nackHere refuses all of the last answer, if this broker gave that to the consumer or handed it on.
-func (s *Service) nackHere(ctx context.Context, ses *session, n nackRequest) (done bool, err error) {
-	id, peer, remote, err := s.answerOf(ctx, ses, ack{kind: ackLast}, false)
+func (s *Service) nackHere(ctx context.Context, ses *session, n core.NackRequest) (done bool, err error) {
+	id, peer, remote, err := s.answerOf(ctx, ses, core.Ack{Kind: core.AckLast}, false)
 	switch {
 	case err != nil:
 		return false, err
 	case remote && id == "":
-		return false, errUnknownAnswer // it is not known to be with the client
+		return false, core.ErrUnknownPoll // it is not known to be with the client
 	case remote:
 		n.Ack = id
 		err := s.nackAt(ctx, peer, ses, n)
-		if errors.Is(err, errOlderAnswer) { // it polled through other brokers since
+		if errors.Is(err, core.ErrStalePoll) { // it polled through other brokers since
 			ses.forgetHanded(id)
 			return false, nil
 		}
@@ -85,8 +84,8 @@ func (s *Service) nackHere(ctx context.Context, ses *session, n nackRequest) (do
 }
 
 // nackByLeader has each record refused by who leads its partition: that one has the answer with it.
-func (s *Service) nackByLeader(ctx context.Context, ses *session, n nackRequest) error {
-	parts := map[topology.Ordinal]*nackRequest{}
+func (s *Service) nackByLeader(ctx context.Context, ses *session, n core.NackRequest) error {
+	parts := map[topology.Ordinal]*core.NackRequest{}
 	for _, r := range n.Records {
 		t, ok := s.cfg.Topics.Lookup(r.Topic)
 		if !ok || r.Partition < 0 || int(r.Partition) >= t.Partitions {
@@ -100,7 +99,7 @@ func (s *Service) nackByLeader(ctx context.Context, ses *session, n nackRequest)
 			}
 		}
 		if parts[leader] == nil {
-			parts[leader] = &nackRequest{Delay: n.Delay, Reason: n.Reason}
+			parts[leader] = &core.NackRequest{Delay: n.Delay, Reason: n.Reason}
 		}
 		parts[leader].Records = append(parts[leader].Records, r)
 	}
@@ -129,19 +128,8 @@ func (s *Service) nackByLeader(ctx context.Context, ses *session, n nackRequest)
 }
 
 // nackAt is nack at another broker.
-func (s *Service) nackAt(ctx context.Context, peer topology.Ordinal, ses *session, n nackRequest) error {
-	body, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	a, err := s.send(ctx, peer, http.MethodPost, "/v1/consumer/nack", url.Values{"consumerId": {ses.id}}, "", body, s.cfg.AppendTimeout)
-	switch {
-	case err != nil:
-		return fmt.Errorf("nack: %w", err)
-	case a.status == http.StatusConflict && a.reason == string(superseded):
-		return errOlderAnswer
-	case a.status != http.StatusNoContent:
-		return a.refusal()
-	}
-	return nil
+func (s *Service) nackAt(ctx context.Context, peer topology.Ordinal, ses *session, n core.NackRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.AppendTimeout+forwardGrace)
+	defer cancel()
+	return s.cfg.Cluster.Forwarder.Nack(ctx, peer, core.Consumer{ID: ses.id}, n)
 }

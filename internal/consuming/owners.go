@@ -3,6 +3,7 @@ package consuming
 import (
 	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -36,7 +37,7 @@ func (o *owners) of(p topology.Partition) string {
 }
 
 func ownerOf(byIndex []int32, members []string, p topology.Partition) string {
-	if int(p) >= len(byIndex) || byIndex[p] == nobody {
+	if int(p) >= len(byIndex) || byIndex[p] == assign.Unassigned {
 		return ""
 	}
 	return members[byIndex[p]]

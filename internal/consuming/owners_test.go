@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -25,7 +26,7 @@ func TestAdvancesDoNotWaitForAssignments(t *testing.T) {
 			g.mu.Unlock()
 			w.produce(topic, topology.Partition(computed), `1`)
 			advanced++
-			return assign(name, partitions, members)
+			return assign.Partitions(name, partitions, members)
 		}
 		w.register("waits", "g", latest, "t")
 		got := make(chan reply, 1)
@@ -69,7 +70,7 @@ func TestAssignmentsOfManyPollsAreMerged(t *testing.T) {
 			if computed.Add(1) == 1 {
 				<-release
 			}
-			return assign(name, partitions, members)
+			return assign.Partitions(name, partitions, members)
 		}
 		w.register("first", "g", earliest, "t")
 		got := make(chan reply, 51)
@@ -101,12 +102,12 @@ func TestATopicThatGoesWhileItIsAssigned(t *testing.T) {
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	w.s.assign = func(name string, partitions int, members []string) []int32 {
-		w.s.assign = assign
+		w.s.assign = assign.Partitions
 		w.topics.delete(topic.ID)
 		if err := w.s.ForgetTopic(topic.ID); err != nil {
 			t.Error(err)
 		}
-		return assign(name, partitions, members)
+		return assign.Partitions(name, partitions, members)
 	}
 	if r := w.poll("c"); r.status != 204 {
 		t.Errorf("poll of a deleted topic: %d %s", r.status, r.body)

@@ -7,31 +7,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
-)
-
-// outcome says how a poll ended.
-type outcome string
-
-const (
-	gotRecords   outcome = "records"
-	nothingNew   outcome = "empty"
-	noPartitions outcome = "unassigned" // the member owns no partition that is led here
-	notLeading   outcome = "not-leader" // the lease or leadership is gone, or never was here (P8)
-	superseded   outcome = "superseded" // a newer poll of the same origin came
-	draining     outcome = "draining"   // this broker is about to stop
 )
 
 // polled is what a poll yields.
 type polled struct {
-	outcome  outcome
-	ack      ackResult
-	id       string  // names the answer, for ack
-	answer   *answer // with records only
-	body     form    // with records only; to be released
-	damaged  []damage
+	outcome  core.PollOutcome
+	ack      core.AckResult
+	id       string          // names the answer, for ack
+	answer   *answer         // with records only
+	body     *fetch.Response // with records only; to be released
+	damaged  []core.LostRange
 	waited   time.Duration
 	moreSoon bool // the wait was used up, so asking again at once is fine
 	moved    bool // the wait was not used up: others are to be asked now
@@ -40,50 +29,43 @@ type polled struct {
 	reassigned bool // the wait was not used up: the client is to hear that its partitions are others now
 }
 
-// damage is a range of offsets that was skipped because the disk does not hold it any more.
-type damage struct {
-	topic     string
-	partition topology.Partition
-	data.OffsetRange
-}
-
 // writeGrace is how long a poll or commit waits for the answer before it to be written to its end. A client that has read it all
 // may be faster with its next request than the goroutine that wrote it.
 const writeGrace = time.Second
 
-// poll settles the open answer of ses as q.ack says and gathers the next one in a form that newBody makes, waiting for
+// poll settles the open answer of ses as q.ack says and gathers the next one in q.encoding, waiting for
 // records up to q.wait. The caller writes the answer and then calls answered.
 //
-// Errors: errNotRegistered when the session ends meanwhile, those of ctx, and those that keep positions or records from
+// Errors: ErrNotRegistered when the session ends meanwhile, those of ctx, and those that keep positions or records from
 // being read.
-func (s *Service) poll(ctx context.Context, ses *session, q *pollQuery, newBody func() form) (polled, error) {
+func (s *Service) poll(ctx context.Context, ses *session, q *pollQuery) (polled, error) {
 	number, err := s.enterGate(ctx, ses)
 	if errors.Is(err, errSuperseded) {
-		return polled{outcome: superseded}, nil
+		return polled{outcome: core.PollSuperseded}, nil
 	}
 	if err != nil {
 		return polled{}, err
 	}
 	defer func() { <-ses.gate }()
 	p := polled{number: number}
-	if p.ack, err = s.settle(ctx, ses, q.ack); err != nil {
+	if p.ack, err = s.settle(ctx, ses, q.Ack); err != nil {
 		return polled{}, err
 	}
-	w := waiter{s: s, ses: ses, number: number, until: s.cfg.Now().Add(q.wait)}
+	w := waiter{s: s, ses: ses, number: number, until: s.cfg.Now().Add(q.Wait)}
 	defer w.end()
 	var assigned uint64
-	if q.local && q.wait > 0 {
+	if q.Local && q.Wait > 0 {
 		assigned = s.assignmentOf(ses)
 	}
 	for {
-		w.begin(q.wait > 0)
-		p.outcome, err = s.gather(ctx, ses, number, q, newBody, &p)
-		most := q.wait
+		w.begin(q.Wait > 0)
+		p.outcome, err = s.gather(ctx, ses, number, q, &p)
+		most := q.Wait
 		switch {
-		case err != nil || q.wait == 0:
-		case p.outcome == nothingNew || p.outcome == noPartitions:
+		case err != nil || q.Wait == 0:
+		case p.outcome == core.PollEmpty || p.outcome == core.PollUnassigned:
 			p.moved = q.moved != nil && q.moved()
-		case p.outcome == notLeading && q.patient:
+		case p.outcome == core.PollNotLeader && q.patient:
 			p.moved = q.moved()
 			most = askAgain
 		default:
@@ -92,8 +74,8 @@ func (s *Service) poll(ctx context.Context, ses *session, q *pollQuery, newBody 
 		if err != nil || most == 0 || p.moved {
 			break
 		}
-		if q.local && s.assignmentOf(ses) != assigned {
-			p.outcome, p.reassigned = nothingNew, true
+		if q.Local && s.assignmentOf(ses) != assigned {
+			p.outcome, p.reassigned = core.PollEmpty, true
 			break
 		}
 		var again bool
@@ -102,11 +84,11 @@ func (s *Service) poll(ctx context.Context, ses *session, q *pollQuery, newBody 
 		}
 	}
 	p.waited = w.waited
-	if err == nil && p.outcome != superseded {
+	if err == nil && p.outcome != core.PollSuperseded {
 		p.id = ses.pollID(number)
-		ses.answers(number, p.outcome == gotRecords)
+		ses.answers(number, p.outcome == core.PollRecords)
 	}
-	p.moreSoon = q.wait > 0 && p.outcome == nothingNew && !p.moved || p.reassigned
+	p.moreSoon = q.Wait > 0 && p.outcome == core.PollEmpty && !p.moved || p.reassigned
 	return p, err
 }
 
@@ -144,45 +126,45 @@ func (s *Service) enterGate(ctx context.Context, ses *session) (number uint64, e
 }
 
 // settle commits the open answer of ses or gives it back, as ack says.
-func (s *Service) settle(ctx context.Context, ses *session, ack ack) (ackResult, error) {
+func (s *Service) settle(ctx context.Context, ses *session, ack core.Ack) (core.AckResult, error) {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if ack.kind == ackLast {
+	if ack.Kind == core.AckLast {
 		if err := ses.awaitOpen(ctx); err != nil {
 			return "", err
 		}
 	}
 	s.reassignOpen(ses)
 	if ses.gone {
-		return "", errNotRegistered
+		return "", core.ErrNotRegistered
 	}
 	ses.lost = false
 	a := ses.open
-	if ack.kind == ackID {
-		a = ses.openAnswer(ack.id)
+	if ack.Kind == core.AckID {
+		a = ses.openAnswer(ack.ID)
 	}
-	defer ses.keepAhead(ack.ahead)
+	defer ses.keepAhead(ack.Prefetched)
 	defer s.countRestart(ses, ack)
 	switch {
-	case ack.kind == ackID && a != nil, ack.kind == ackLast && a != nil && a.reached(httpd.ConnOf(ctx)):
+	case ack.Kind == core.AckID && a != nil, ack.Kind == core.AckLast && a != nil && a.reached(core.CallerFrom(ctx).Conn):
 		s.noteAck(ctx, ses)
-		if refused, _ := s.commitOpen(ses, a, byPoll); len(refused) > 0 {
-			return ackPartial, nil
+		if refused, _ := s.commitOpen(ses, a, offsets.ByPoll); len(refused) > 0 {
+			return core.AckPartial, nil
 		}
-		return ackCommitted, nil
-	case ack.kind == ackID:
-		switch n := ses.numberOf(ack.id); {
+		return core.AckCommitted, nil
+	case ack.Kind == core.AckID:
+		switch n := ses.numberOf(ack.ID); {
 		case n == 0:
-			return ackUnknown, nil
+			return core.AckUnknown, nil
 		case n == ses.empty && len(ses.answersOpen()) == 0:
-			return ackCommitted, nil // it had nothing
+			return core.AckCommitted, nil // it had nothing
 		case n == ses.empty, n == ses.committed:
-			return ackRepeated, nil
-		case ses.answerWith(ack.id) != nil:
-			return ackPartial, nil // it is committed with those that it was put together with
+			return core.AckRepeated, nil
+		case ses.answerWith(ack.ID) != nil:
+			return core.AckPartial, nil // it is committed with those that it was put together with
 		}
-		return ackUnknown, nil
+		return core.AckUnknown, nil
 	default:
 		return "", nil
 	}
@@ -200,7 +182,7 @@ func (ses *session) awaitOpen(ctx context.Context) error {
 			return err
 		}
 	}
-	if a := ses.open; a != nil && a.state == written && !a.relayed && !a.stale && !a.reached(httpd.ConnOf(ctx)) {
+	if a := ses.open; a != nil && a.state == written && !a.relayed && !a.stale && !a.reached(core.CallerFrom(ctx).Conn) {
 		g.mu.Unlock()
 		a.waitReached(ctx, receiveGrace)
 		g.mu.Lock()
@@ -254,31 +236,31 @@ func waitDone(ctx context.Context, done <-chan struct{}, d time.Duration) error 
 
 // gather puts records of the partitions that ses owns into p.body, and makes them its open answer. Without records there
 // is no body: a poll that waits holds no buffer.
-func (s *Service) gather(ctx context.Context, ses *session, number uint64, q *pollQuery, newBody func() form, p *polled) (outcome, error) {
+func (s *Service) gather(ctx context.Context, ses *session, number uint64, q *pollQuery, p *polled) (core.PollOutcome, error) {
 	for _, sub := range ses.unboundSubs() {
 		if err := s.bindIfNew(ctx, sub); err != nil {
-			return nothingNew, err
+			return core.PollEmpty, err
 		}
 	}
 	var err error
-	queueErr := s.memory.run(ctx, func(mem *reservation) bool {
-		p.outcome, err = s.gatherInto(ctx, ses, number, q, newBody(), mem, p)
-		return err != nil || mem.lacked == 0 || p.outcome == gotRecords || p.outcome == superseded
+	queueErr := s.reader.Memory.Run(ctx, func(mem *fetch.Reservation) bool {
+		p.outcome, err = s.gatherInto(ctx, ses, number, q, fetch.NewResponse(q.Encoding), mem, p)
+		return err != nil || !mem.Starved() || p.outcome == core.PollRecords || p.outcome == core.PollSuperseded
 	})
 	return p.outcome, errors.Join(err, queueErr)
 }
 
 // gatherInto is one attempt of gather. It releases body and mem unless it finds records.
-func (s *Service) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body form, mem *reservation, p *polled) (outcome, error) {
+func (s *Service) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body *fetch.Response, mem *fetch.Reservation, p *polled) (core.PollOutcome, error) {
 	c := newCollector(s, ses, number, body, q, mem)
-	c.answer.conn, c.answer.relayed, c.answer.by, c.answer.given = httpd.ConnOf(ctx), fromPeer(ctx), peerOf(ctx), s.cfg.Now()
+	c.answer.conn, c.answer.relayed, c.answer.by, c.answer.given = core.CallerFrom(ctx).Conn, fromPeer(ctx), peerOf(ctx), s.cfg.Now()
 	c.answer.stale = ses.explicit.Load()
 	defer func() {
 		c.release()
 		if p.answer != nil {
 			p.body = body
 		} else {
-			body.release()
+			body.Release()
 		}
 	}()
 	c.collect(ctx)
@@ -364,7 +346,7 @@ func (w *waiter) end() {
 
 // sleep waits until something may have come, and no longer than for most. again is false when the poll ends, with the
 // outcome returned.
-func (w *waiter) sleep(ctx context.Context, now outcome, most time.Duration) (again bool, _ outcome, err error) {
+func (w *waiter) sleep(ctx context.Context, now core.PollOutcome, most time.Duration) (again bool, _ core.PollOutcome, err error) {
 	started := w.s.cfg.Now()
 	rest := w.until.Sub(started)
 	if rest <= 0 {
@@ -380,15 +362,15 @@ func (w *waiter) sleep(ctx context.Context, now outcome, most time.Duration) (ag
 		defer g.mu.Unlock()
 		switch {
 		case w.ses.gone:
-			return false, now, errNotRegistered
+			return false, now, core.ErrNotRegistered
 		case w.ses.polls != w.number:
-			return false, superseded, nil
+			return false, core.PollSuperseded, nil
 		}
 		return true, now, nil
 	case <-t.C:
 		return most < rest, now, nil
-	case <-httpd.Draining(ctx):
-		return false, draining, nil
+	case <-core.CallerFrom(ctx).Draining:
+		return false, core.PollDraining, nil
 	case <-ctx.Done():
 		return false, now, ctx.Err()
 	}

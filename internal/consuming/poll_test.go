@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -418,7 +419,7 @@ func TestCommitsThatFail(t *testing.T) {
 	if r.status != 503 || r.header.Get("Retry-After") == "" {
 		t.Errorf("commit without a log: %d %s", r.status, r.body)
 	}
-	if err := w.s.positions.flushDirty(t.Context()); !errors.Is(err, topology.ErrUnavailable) {
+	if err := w.s.positions.FlushDirty(t.Context()); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("flush: %v", err)
 	}
 	w.logs.failAppend = nil
@@ -437,11 +438,11 @@ func TestCommitsAfterPositionsWereGivenUp(t *testing.T) {
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	ack := "ack=" + w.poll("c").header.Get(pollIDHeader)
-	if r := w.poll("c", ack); r.header.Get(ackHeader) != string(ackCommitted) {
+	if r := w.poll("c", ack); r.header.Get(ackHeader) != string(core.AckCommitted) {
 		t.Fatalf("the ack: %v", r.header)
 	}
 	w.logs.failAppend = func(topology.LogID) error { return fmt.Errorf("append: %w", topology.ErrNotLeader) }
-	if err := w.s.positions.flushDirty(t.Context()); !errors.Is(err, topology.ErrNotLeader) {
+	if err := w.s.positions.FlushDirty(t.Context()); !errors.Is(err, topology.ErrNotLeader) {
 		t.Errorf("flush: %v", err)
 	}
 	w.logs.failAppend = nil

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -43,11 +44,11 @@ func (h *history) fold(id topology.LogID) map[string]topology.Offset {
 			delete(view, string(r.Key))
 			continue
 		}
-		p, err := decodePosition(r.Value)
+		p, err := offsets.DecodeEntry(r.Value)
 		if err != nil {
 			panic(err)
 		}
-		view[string(r.Key)] = p.offset
+		view[string(r.Key)] = p.Offset
 	}
 	return view
 }
@@ -96,10 +97,10 @@ func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 		w.logs.crash, w.kv.crash = crash, crash
 		acked := map[placed]topology.Offset{}
 		next := topology.Offset(1)
-		cover := func() *topicPositions {
-			tp := w.s.positions.of(topic)
+		cover := func() *offsets.Topic {
+			tp := w.s.positions.Topic(topic)
 			for p := range topology.Partition(2) {
-				if _, err := w.s.positions.ensure(tp, p); err != nil {
+				if _, err := w.s.positions.Load(tp, p); err != nil {
 					rt.Fatalf("%v", err)
 				}
 			}
@@ -112,31 +113,31 @@ func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 			key := placed{group, p}
 			switch rapid.SampledFrom([]string{"commit", "commit", "set", "flush", "save", "snapshot", "delete"}).Draw(rt, "step") {
 			case "commit":
-				c := change{position: position{offset: next, reason: byCommit}}
+				c := offsets.Change{Entry: offsets.Entry{Offset: next, Reason: offsets.ByCommit}}
 				next++
 				delete(acked, key) // from here on either
-				l := w.s.positions.set(tp, p, group, c)
-				if w.s.positions.flush(context.Background(), []*positionLog{l}) == nil {
-					acked[key] = c.offset
+				l := w.s.positions.Set(tp, p, group, c)
+				if w.s.positions.Flush(context.Background(), []*offsets.Log{l}) == nil {
+					acked[key] = c.Offset
 				}
 			case "set":
 				delete(acked, key)
-				w.s.positions.set(tp, p, group, change{position: position{offset: next, reason: byPoll}})
+				w.s.positions.Set(tp, p, group, offsets.Change{Entry: offsets.Entry{Offset: next, Reason: offsets.ByPoll}})
 				next++
 			case "delete":
 				delete(acked, key)
-				w.s.positions.set(tp, p, group, change{gone: true})
+				w.s.positions.Set(tp, p, group, offsets.Change{Deleted: true})
 			case "flush":
 				for p := range topology.Partition(2) { // one by one, so that a crash is this goroutine's
-					if l := tp.get(p); l != nil {
-						_ = w.s.positions.write(context.Background(), l, false)
+					if l := tp.Lookup(p); l != nil {
+						_ = w.s.positions.Write(context.Background(), l, false)
 					}
 				}
 			case "save":
-				_ = w.s.positions.save()
+				_ = w.s.positions.SaveCache()
 			case "snapshot":
-				if l := tp.get(p); l != nil {
-					_ = w.s.positions.write(context.Background(), l, true)
+				if l := tp.Lookup(p); l != nil {
+					_ = w.s.positions.Write(context.Background(), l, true)
 				}
 			}
 		}
@@ -155,9 +156,9 @@ func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 			for p := range topology.Partition(2) {
 				want := h.fold(topic.Log(p).Positions())
 				got := map[string]topology.Offset{}
-				if l := tp.get(p); l != nil {
-					for g, pos := range l.view {
-						got[g] = pos.offset
+				if l := tp.Lookup(p); l != nil {
+					for g, pos := range l.Durable() {
+						got[g] = pos.Offset
 					}
 				}
 				if !maps.Equal(got, want) {
@@ -170,7 +171,7 @@ func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 				}
 			}
 			for key, at := range acked {
-				if pos, ok := w.s.positions.position(tp, key.partition, key.group); !ok || pos.offset != at {
+				if pos, ok := w.s.positions.Get(tp, key.partition, key.group); !ok || pos.Offset != at {
 					rt.Fatalf("%v is at %+v (%v), %d was acknowledged", key, pos, ok, at)
 				}
 			}
@@ -189,15 +190,15 @@ func TestSnapshotsKeepPositionsLogsSmall(t *testing.T) {
 	w := newWorld(t, func(c *Config) { c.SnapshotAfter = 10 })
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
-	tp := w.s.positions.of(topic)
-	if _, err := w.s.positions.ensure(tp, 0); err != nil {
+	tp := w.s.positions.Topic(topic)
+	if _, err := w.s.positions.Load(tp, 0); err != nil {
 		t.Fatal(err)
 	}
-	w.s.positions.set(tp, 0, "once", change{position: position{offset: 7, reason: byCommit}})
+	w.s.positions.Set(tp, 0, "once", offsets.Change{Entry: offsets.Entry{Offset: 7, Reason: offsets.ByCommit}})
 	for i := range 500 {
-		w.s.positions.set(tp, 0, fmt.Sprint("g", i%3), change{position: position{offset: topology.Offset(i), reason: byPoll}})
+		w.s.positions.Set(tp, 0, fmt.Sprint("g", i%3), offsets.Change{Entry: offsets.Entry{Offset: topology.Offset(i), Reason: offsets.ByPoll}})
 		w.flush()
-		w.s.positions.snapshots(t.Context())
+		w.s.positions.Compact(t.Context())
 	}
 	info := w.logs.Info(topic.Log(0).Positions())
 	if n := info.End - info.Start; n > 80 || n < 4 {
@@ -254,12 +255,12 @@ func TestDamagedPositions(t *testing.T) {
 	w := newWorld(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
-	tp := w.s.positions.of(topic)
-	if _, err := w.s.positions.ensure(tp, 0); err != nil {
+	tp := w.s.positions.Topic(topic)
+	if _, err := w.s.positions.Load(tp, 0); err != nil {
 		t.Fatal(err)
 	}
 	for i, g := range []string{"a", "b", "a"} {
-		w.s.positions.set(tp, 0, g, change{position: position{offset: topology.Offset(i + 1)}})
+		w.s.positions.Set(tp, 0, g, offsets.Change{Entry: offsets.Entry{Offset: topology.Offset(i + 1)}})
 		w.flush()
 	}
 	w.logs.damage(topic.Log(0).Positions(), 2)
@@ -275,12 +276,12 @@ func TestAViewAheadOfItsLog(t *testing.T) {
 	w := newWorld(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`, `2`, `3`)
-	tp := w.s.positions.of(topic)
-	if _, err := w.s.positions.ensure(tp, 0); err != nil {
+	tp := w.s.positions.Topic(topic)
+	if _, err := w.s.positions.Load(tp, 0); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		w.s.positions.set(tp, 0, "g", change{position: position{offset: topology.Offset(i + 1)}})
+		w.s.positions.Set(tp, 0, "g", offsets.Change{Entry: offsets.Entry{Offset: topology.Offset(i + 1)}})
 		w.flush()
 	}
 	l := w.logs.logs[topic.Log(0).Positions()]
@@ -294,15 +295,15 @@ func TestAViewAheadOfItsLog(t *testing.T) {
 // 5,000 topics with a position each cost nothing at the start, and little to list.
 func TestManyTopics(t *testing.T) {
 	w := newWorld(t)
-	value := appendPosition(nil, position{offset: 1, version: 1, reason: byPoll, member: "c"})
+	value := offsets.AppendEntry(nil, offsets.Entry{Offset: 1, Version: 1, Reason: offsets.ByPoll, Member: "c"})
 	for i := range 5000 {
 		topic := w.topics.create(fmt.Sprintf("topic-%d", i), 24)
 		w.logs.add(topic.Log(0), recordbatch.Record{Value: []byte("x")}, recordbatch.Record{Value: []byte("y")})
 		w.logs.add(topic.Log(0).Positions(), recordbatch.Record{Key: []byte("g"), Value: value})
 	}
 	w.restart()
-	if reads, _ := w.logs.counts(); reads != 0 || w.kv.updates != 0 || len(w.s.positions.byTopic) != 0 {
-		t.Errorf("%d reads and %d topics loaded at the start", reads, len(w.s.positions.byTopic))
+	if reads, _ := w.logs.counts(); reads != 0 || w.kv.updates != 0 || len(w.s.positions.LoadedTopics()) != 0 {
+		t.Errorf("%d reads and %d topics loaded at the start", reads, len(w.s.positions.LoadedTopics()))
 	}
 	groups := w.s.Groups(t.Context())
 	if len(groups) != 1 || groups[0].Name != "g" || groups[0].Lag != 5000 || len(groups[0].Topics) != 5000 {
@@ -314,7 +315,7 @@ func TestManyTopics(t *testing.T) {
 	if again, _ := w.logs.counts(); again != reads {
 		t.Errorf("%d reads to list the groups after another start", again-reads)
 	}
-	if n := len(w.s.positions.byTopic); n != 0 {
+	if n := len(w.s.positions.LoadedTopics()); n != 0 {
 		t.Errorf("%d topics loaded to list the groups", n)
 	}
 }
@@ -325,15 +326,15 @@ func TestLargeViews(t *testing.T) {
 		w := newWorld(t)
 		topic := w.topics.create("t", 1)
 		w.produce(topic, 0, `1`)
-		tp := w.s.positions.of(topic)
-		if _, err := w.s.positions.ensure(tp, 0); err != nil {
+		tp := w.s.positions.Topic(topic)
+		if _, err := w.s.positions.Load(tp, 0); err != nil {
 			t.Fatal(err)
 		}
 		for round := range 2 {
 			for i := range 3000 {
-				w.s.positions.set(tp, 0, fmt.Sprintf("group-with-a-long-name-%d", i), change{position: position{offset: topology.Offset(i + round)}})
+				w.s.positions.Set(tp, 0, fmt.Sprintf("group-with-a-long-name-%d", i), offsets.Change{Entry: offsets.Entry{Offset: topology.Offset(i + round)}})
 			}
-			if err := w.s.positions.flushDirty(t.Context()); err != nil {
+			if err := w.s.positions.FlushDirty(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			countdown := -1
@@ -346,7 +347,7 @@ func TestLargeViews(t *testing.T) {
 				}
 			}
 			crashing(func() {
-				if err := w.s.positions.save(); err != nil {
+				if err := w.s.positions.SaveCache(); err != nil {
 					t.Error(err)
 				}
 			})

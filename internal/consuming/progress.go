@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -29,21 +30,15 @@ const progressLooks = 3
 // at the others of their topics; one without groups costs nothing, but for a look at all after a change of leaders.
 func (s *Service) Progress(ctx context.Context, only string) ([]Progress, error) {
 	if left := s.progressLooks.Load(); left > 0 {
-		if err := s.loadAll(ctx); err != nil {
+		if err := s.positions.LoadAll(ctx); err != nil {
 			return nil, fmt.Errorf("load committed offsets: %w", err)
 		}
 		if only == "" { // somebody may ask for one group often, all at once
 			s.progressLooks.CompareAndSwap(left, left-1)
 		}
 	}
-	s.positions.mu.Lock()
-	topics := make([]*topicPositions, 0, len(s.positions.byTopic))
-	for _, tp := range s.positions.byTopic {
-		topics = append(topics, tp)
-	}
-	s.positions.mu.Unlock()
 	var list []Progress
-	for _, tp := range topics {
+	for _, tp := range s.positions.LoadedTopics() {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -52,53 +47,27 @@ func (s *Service) Progress(ctx context.Context, only string) ([]Progress, error)
 	return list, nil
 }
 
-// loadAll loads the positions on all that this broker leads and that anything was committed on.
-func (s *Service) loadAll(ctx context.Context) error {
-	if s.cfg.Cluster != nil {
-		return s.coverLed(ctx, false)
-	}
-	if err := s.recoverViews(ctx); err != nil {
-		return err
-	}
-	logs := map[topology.LogID]struct{}{}
-	err := s.cfg.KV.Scan([]byte(viewPrefix), func(key, _ []byte) error {
-		if log, group, ok := parseViewKey(key); ok && group != "" {
-			logs[log] = struct{}{}
-		}
-		return nil
-	})
-	for log := range logs {
-		if t, ok := s.cfg.Topics.ByID(log.Topic); ok && err == nil && int(log.Partition) < t.Partitions {
-			_, err = s.positions.ensure(s.positions.of(t), log.Partition)
-		}
-	}
-	return err
-}
-
 // progressOn appends where groups, or only one, stand on the partitions of one topic.
-func (s *Service) progressOn(list []Progress, tp *topicPositions, only string) []Progress {
-	t := tp.topic
-	if !slices.ContainsFunc(tp.all(), func(l *positionLog) bool { return only == "" || l.has(only) }) {
+func (s *Service) progressOn(list []Progress, tp *offsets.Topic, only string) []Progress {
+	t := tp.Topic
+	if !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) }) {
 		return list
 	}
 	known := make([]bool, t.Partitions) // where positions are, if there are any; a new leader may not have them yet
 	for p := range known {
-		_, err := s.positions.ensure(tp, topology.Partition(p))
+		_, err := s.positions.Load(tp, topology.Partition(p))
 		known[p] = err == nil
 	}
-	stands := map[string]map[topology.Partition]position{}
-	for _, l := range tp.all() {
-		if v, err := s.cfg.Leadership.Lead(l.start); err != nil || v != l.under {
+	stands := map[string]map[topology.Partition]offsets.Entry{}
+	for _, l := range tp.Loaded() {
+		if !s.positions.IsLed(l) {
 			continue
 		}
-		for g, p := range l.groupsOr(only) {
-			if !isGroupKey(g) {
-				continue
-			}
+		for g, p := range l.Entries(only) {
 			if stands[g] == nil {
-				stands[g] = map[topology.Partition]position{}
+				stands[g] = map[topology.Partition]offsets.Entry{}
 			}
-			stands[g][l.of.Partition] = p
+			stands[g][l.Source.Partition] = p
 		}
 	}
 	if len(stands) == 0 {
@@ -111,8 +80,8 @@ func (s *Service) progressOn(list []Progress, tp *topicPositions, only string) [
 		member := s.ownersOf(group, t.Name)
 		began := int64(0) // when the group came to the topic: it is at the beginning of partitions without a position
 		for _, p := range at {
-			if began == 0 || p.timestamp < began {
-				began = p.timestamp
+			if began == 0 || p.Timestamp < began {
+				began = p.Timestamp
 			}
 		}
 		for p := range topology.Partition(t.Partitions) {
@@ -122,10 +91,10 @@ func (s *Service) progressOn(list []Progress, tp *topicPositions, only string) [
 				continue
 			}
 			if !stored {
-				pos.timestamp = began
+				pos.Timestamp = began
 			}
 			list = append(list, Progress{
-				Group: group, Topic: t, Partition: p, Offset: pos.offset, Committed: pos.timestamp, Reached: pos.end, CaughtUp: pos.caughtUp,
+				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
 				Start: info.Start, End: info.HighWatermark, Member: member(p),
 			})
 		}

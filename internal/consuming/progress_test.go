@@ -35,8 +35,8 @@ func TestProgress(t *testing.T) {
 	topic := w.topics.create("t", 3)
 	w.produce(topic, 0, "1", "2")
 	w.produce(topic, 1, "3")
-	if got := progress(t, w.s); got != nil || len(w.s.positions.byTopic) != 0 {
-		t.Errorf("without groups: %q, %d topics in memory", got, len(w.s.positions.byTopic))
+	if got := progress(t, w.s); got != nil || len(w.s.positions.LoadedTopics()) != 0 {
+		t.Errorf("without groups: %q, %d topics in memory", got, len(w.s.positions.LoadedTopics()))
 	}
 	w.register("c", "g", earliest, "t")
 	want := []string{"g t/0 0 0..2 ", "g t/1 0 0..1 "}

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
@@ -55,7 +57,7 @@ func TestLeaderReadWaitsForItsOwnWrite(t *testing.T) {
 			if rep := w.do(t.Context(), "GET", readPath+"offset=1", "", ""); rep.status != 503 {
 				t.Errorf("while the write hangs: %d %s", rep.status, rep.body)
 			}
-			time.AfterFunc(localWriteWait/2, func() { w.produce(topic, 0, `"old"`, `"new"`) })
+			time.AfterFunc(fetch.LocalWriteWait/2, func() { w.produce(topic, 0, `"old"`, `"new"`) })
 			if rep := w.do(t.Context(), "GET", readPath+query, "", ""); !strings.Contains(string(rep.body), `"new"`) {
 				t.Errorf("%s: %d %s", query, rep.status, rep.body)
 			}
@@ -68,7 +70,7 @@ func TestReadersDetectRecreatedTopic(t *testing.T) {
 	old := r.topics.create("t", 3)
 	r.topics.delete(old.ID)
 	id := r.topics.create("t", 1).ID.String()
-	oldEvent := streamID{topic: topicMark(old.ID)}
+	oldEvent := core.StreamPosition{Topic: core.TopicPrefix(old.ID)}
 	for _, w := range r.brokers {
 		for _, c := range []struct {
 			target, reason string

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 func (w *world) read(query string) reply {
@@ -133,7 +134,7 @@ func TestReadsWait(t *testing.T) {
 		if p := w.page("offset=1&wait=3s"); len(p.Records) != 0 || p.Next != 1 || time.Since(started) != 3*time.Second {
 			t.Errorf("%+v after %s", p, time.Since(started))
 		}
-		if n := w.s.readers.waiting.Load(); n != 0 || len(w.s.readers.byLog) != 0 {
+		if n, logs := w.s.reader.Waiting(); n != 0 || logs != 0 {
 			t.Errorf("%d reads still wait", n)
 		}
 	})
@@ -181,8 +182,8 @@ func TestReadsOfChunks(t *testing.T) {
 		w.produce(topic, 1, strings.Repeat("x", 200), "y")
 	}
 	target := "/v1/topic/t/partitions/1/records?maxRecords=5&offset=1"
-	r := w.do(context.Background(), "GET", target, batchType, "")
-	if r.status != 200 || r.header.Get("Content-Type") != batchType || r.header.Get("Skein-Next-Offset") != "4" {
+	r := w.do(context.Background(), "GET", target, codec.BatchType, "")
+	if r.status != 200 || r.header.Get("Content-Type") != codec.BatchType || r.header.Get("Skein-Next-Offset") != "4" {
 		t.Fatalf("%d %v", r.status, r.header)
 	}
 	var d recordbatch.Decoder

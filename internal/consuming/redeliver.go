@@ -7,52 +7,31 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // again is a retry that was read for an answer.
 type again struct {
-	retry   *retry
+	retry   *offsets.Retry
 	version topology.Version
-}
-
-// chunkAt reads the chunk that holds the record at an offset. errNoRecord when that is lost for good; errGap and others pass.
-func (s *Service) chunkAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *scratch) (data.Chunk, error) {
-	r, err := s.readInto(ctx, work, t, p, at, 1, &farTurn{})
-	var out *data.OutOfRange
-	beyond := errors.As(err, &out) && at >= out.End
-	switch {
-	case beyond:
-	case out != nil:
-		return data.Chunk{}, errNoRecord
-	case err != nil:
-		return data.Chunk{}, err
-	}
-	for _, c := range r.Chunks {
-		if c.Header.BaseOffset <= at && at < c.Header.Next() {
-			return c, nil
-		}
-	}
-	if s.cfg.Cluster != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
-		return data.Chunk{}, errGap
-	}
-	return data.Chunk{}, errNoRecord
 }
 
 // claimRetries selects the retries to deliver under cl and the offsets that normal reading skips.
 // The caller holds group.mu.
 func (c *collector) claimRetries(cl *claim) {
-	l := cl.positions.get(cl.partition)
+	l := cl.positions.Lookup(cl.partition)
 	if l == nil {
 		return
 	}
 	group := c.ses.group.name
-	cl.due, cl.excluded = l.due(group, c.s.cfg.Now().UnixMilli())
-	cl.due = slices.DeleteFunc(cl.due, func(r *retry) bool {
-		_, out := cl.cursor.out[r.offset]
-		if dead, undecided := c.s.isDead(waitingRetries{l, group}, r); out || dead || undecided {
+	cl.due, cl.excluded = l.Due(group, c.s.cfg.Now().UnixMilli())
+	cl.due = slices.DeleteFunc(cl.due, func(r *offsets.Retry) bool {
+		_, out := cl.cursor.out[r.Offset]
+		if dead, undecided := c.s.isDead(offsets.RetryQueue{Log: l, Group: group}, r); out || dead || undecided {
 			return true
 		}
 		if c.withholds(r) {
@@ -98,18 +77,18 @@ func (c *collector) fillRetries(ctx context.Context, cl *claim, t *taken) {
 		}
 		err := c.takeRetry(ctx, cl, t, r)
 		switch {
-		case errors.Is(err, errNoRecord):
-			if l := cl.positions.get(cl.partition); l != nil && l.retry(c.ses.group.name, r.offset) == r {
+		case errors.Is(err, fetch.ErrNoRecord):
+			if l := cl.positions.Lookup(cl.partition); l != nil && l.Retry(c.ses.group.name, r.Offset) == r {
 				c.s.dropRetry(l, c.ses.group.name, &cl.topic, r)
 			}
 		case err != nil:
-			c.unable(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.offset, err))
+			c.unable(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
 			t.failed = true
 		}
 	}
 }
 
-func (c *collector) takeRetry(ctx context.Context, cl *claim, t *taken, r *retry) error {
+func (c *collector) takeRetry(ctx context.Context, cl *claim, t *taken, r *offsets.Retry) error {
 	if c.records <= 0 || c.bytes <= 0 {
 		c.full, t.more = true, true
 		return nil
@@ -118,20 +97,20 @@ func (c *collector) takeRetry(ctx context.Context, cl *claim, t *taken, r *retry
 		cost    int
 		version topology.Version
 	)
-	if f, ok := c.body.(storedForm); ok {
-		chunk, err := c.s.chunkAt(ctx, &cl.topic, cl.partition, r.offset, c.work)
+	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
+		chunk, err := c.s.reader.BatchAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
 		if err != nil {
 			return err
 		}
 		cost, version = len(chunk.Bytes), chunk.Header.Version
-		if cost > c.bytes && !c.nothingYet() || !c.work.reserve(cost, cost+maxRecordEnvelope) || !f.appendStored(&storedRun{
-			topic: &cl.topic, partition: cl.partition, version: version, first: r.offset, next: r.offset + 1, deliveries: r.number(), chunk: chunk.Bytes,
+		if cost > c.bytes && !c.nothingYet() || !c.work.Reserve(cost, cost+fetch.MaxRecordEnvelope) || !f.AppendBatch(&core.BatchRun{
+			Topic: &cl.topic, Partition: cl.partition, Version: version, First: r.Offset, Next: r.Offset + 1, Deliveries: r.NextDelivery(), Batch: chunk.Bytes,
 		}) {
 			c.full, t.more = true, true
 			return nil
 		}
 	} else {
-		record, v, err := c.s.recordAt(ctx, &cl.topic, cl.partition, r.offset, c.work)
+		record, v, err := c.s.reader.RecordAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
 		if err != nil {
 			return err
 		}
@@ -141,10 +120,10 @@ func (c *collector) takeRetry(ctx context.Context, cl *claim, t *taken, r *retry
 			c.full, t.more = true, true
 			return nil
 		}
-		before := c.body.mark()
-		c.body.append(&run{topic: &cl.topic, partition: cl.partition, version: v, deliveries: r.number(), records: one})
-		if c.body.mark() == before {
-			return errNoRecord // a form that cannot show it: it would come again and again
+		before := c.body.Mark()
+		c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: v, Deliveries: r.NextDelivery(), Records: one})
+		if c.body.Mark() == before {
+			return fetch.ErrNoRecord // a form that cannot show it: it would come again and again
 		}
 		cost, version = b, v
 	}
@@ -160,12 +139,12 @@ func (c *collector) noteRetries(cl *claim, t *taken) {
 	cur := cl.cursor
 	for _, a := range t.again {
 		if cur.out == nil {
-			cur.out = map[topology.Offset]*retry{}
+			cur.out = map[topology.Offset]*offsets.Retry{}
 		}
-		cur.out[a.retry.offset] = a.retry
+		cur.out[a.retry.Offset] = a.retry
 		c.answer.deliveries = append(c.answer.deliveries, delivery{
 			sub: cl.sub, partition: cl.partition, start: cl.topic.PartitionToken(cl.partition), cursor: cur, turn: cl.turn,
-			to: a.retry.offset + 1, version: a.version, retry: a.retry,
+			to: a.retry.Offset + 1, version: a.version, retry: a.retry,
 		})
 	}
 	cl.sub.moveTo(cl.partition, cur, cur.next)
@@ -179,20 +158,20 @@ func (s *Service) finishRetry(ses *session, d *delivery) {
 	}
 	delete(d.cursor.out, offset)
 	d.sub.moveTo(d.partition, d.cursor, d.cursor.next)
-	l := d.sub.positions.get(d.partition)
+	l := d.sub.positions.Lookup(d.partition)
 	if l == nil {
 		return
 	}
-	if r := l.retry(ses.group.name, offset); r != nil && !r.done {
-		s.settleRetry(l, ses.group.name, r)
+	if r := l.Retry(ses.group.name, offset); r != nil && !r.Done {
+		s.positions.SettleRetry(l, ses.group.name, r)
 	}
 	ses.toWrite(l)
 }
 
 // toWrite notes that l has a change that a commit of ses is to wait for. The caller holds group.mu.
-func (ses *session) toWrite(l *positionLog) {
+func (ses *session) toWrite(l *offsets.Log) {
 	if ses.touched == nil {
-		ses.touched = map[*positionLog]struct{}{}
+		ses.touched = map[*offsets.Log]struct{}{}
 	}
 	ses.touched[l] = struct{}{}
 }
@@ -201,4 +180,16 @@ func hashOf(s string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(s)) // never fails
 	return h.Sum64()
+}
+
+// within is the part of ascending offsets that lies in [from, to).
+func within(offsets []topology.Offset, from, to topology.Offset) []topology.Offset {
+	i, _ := slices.BinarySearch(offsets, from)
+	j, _ := slices.BinarySearch(offsets, to)
+	return offsets[i:max(i, j)]
+}
+
+func contains(offsets []topology.Offset, at topology.Offset) bool {
+	_, ok := slices.BinarySearch(offsets, at)
+	return ok
 }

@@ -1,11 +1,8 @@
 package consuming
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"net/http/httptest"
-	"net/url"
 	"strings"
 	"testing"
 
@@ -209,7 +206,7 @@ func TestARegistrationStoresFewPositions(t *testing.T) {
 	if _, n := w.logs.counts(); n != 1+5 {
 		t.Errorf("%d positions stored for a group that begins at the end of 5 logs", n-1)
 	}
-	if n := len(w.s.positions.of(topic).logs); n != 5 {
+	if n := len(w.s.positions.Topic(topic).Loaded()); n != 5 {
 		t.Errorf("%d partitions are held in memory", n)
 	}
 }
@@ -264,51 +261,4 @@ func TestADeletedTopic(t *testing.T) {
 	fresh := w.topics.create("t", 3)
 	w.produce(fresh, 2, `3`)
 	w.want(w.poll("c"), "t@0=3")
-}
-
-func FuzzParseQueries(f *testing.F) {
-	for _, s := range []string{"wait=10s&maxBytes=1&maxRecords=5&ack=none", "ack=ab-1&wait=500", "offset=5", "time=2026-01-01T00:00:00Z&wait=1s",
-		"last=10&maxRecords=99999999999999999999", "offset=-1", "consumer_id=x&ack=%00", "wait=9223372036854775807"} {
-		f.Add(s)
-	}
-	cfg := Config{Topics: &fakeTopics{}, Logs: newFakeLogs(), Appender: newFakeLogs(), KV: newFakeKV(), Leadership: &fakeLead{}}
-	if err := cfg.fill(); err != nil {
-		f.Fatal(err)
-	}
-	f.Fuzz(func(t *testing.T, s string) {
-		q, err := url.ParseQuery(s)
-		if err != nil {
-			return
-		}
-		if p, err := parsePoll(q, &cfg); err == nil {
-			if p.wait < 0 || p.wait > cfg.MaxWait || p.maxBytes < 1 || p.maxBytes > cfg.MaxBytes || p.maxRecords < 1 || p.maxRecords > cfg.MaxRecords {
-				t.Errorf("%q: %+v is out of bounds", s, p)
-			}
-			if (p.ack.kind == ackID) != (p.ack.id != "") {
-				t.Errorf("%q: ack %+v", s, p.ack)
-			}
-		}
-		if r, err := parseRead(q, &cfg); err == nil {
-			if r.offset < 0 || r.last < 0 || r.wait > cfg.MaxWait || r.maxRecords < 1 || r.maxBytes < 1 {
-				t.Errorf("%q: %+v is out of bounds", s, r)
-			}
-		}
-	})
-}
-
-func FuzzParseRegistration(f *testing.F) {
-	for _, s := range []string{`{"id":"c","group":"g","topics":["a"],"onNewGroup":1}`, `{"id":null,"topics":null}`, `[]`, `{"onNewGroup":1.5}`, "\xff"} {
-		f.Add([]byte(s))
-	}
-	ctx, closed := (&world{}).conn()
-	f.Cleanup(closed)
-	f.Fuzz(func(t *testing.T, body []byte) {
-		r, err := readRegistration(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "PUT", "/", bytes.NewReader(body)))
-		if err != nil {
-			return
-		}
-		if err := r.check(10); err == nil && (r.id == "" || r.group == "" || len(r.topics) == 0 || len(r.topics) > 10) {
-			t.Errorf("%q: %+v was not refused", body, r)
-		}
-	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 
 // ring is three services over one replicated store, and what they see of each other.
@@ -94,8 +95,8 @@ func newRing(t testing.TB, change ...func(*Config)) *ring {
 	for i := range 3 {
 		m := &member3{r: r, self: topology.Ordinal(i), missing: map[topology.LogID]data.OffsetRange{}, broken: map[topology.LogID]data.OffsetRange{}}
 		m.world = &world{t: t, topics: r.topics, logs: r.logs, kv: newFakeKV()}
-		m.cfg = Config{HoldTimeout: 300 * time.Millisecond, AckGrace: time.Millisecond, Topics: knownTopics{r.topics, m}, Logs: m, Appender: m, KV: m.kv, Leadership: m, Cluster: &Cluster{
-			Self: m.self, Lease: m, Leaders: m, Begins: m, Peers: m, Forwarder: m, Remote: m,
+		m.cfg = Config{HoldTimeout: 300 * time.Millisecond, AckGrace: time.Millisecond, Topics: knownTopics{r.topics, m}, Logs: m, Appender: m, KV: m.kv, Leadership: m, Cluster: Cluster{
+			Self: m.self, Lease: m, Leaders: m, Begins: m, Peers: m, Gossiper: gossiper{m}, Forwarder: consumehttp.PeerClient{Transport: m}, Remote: m,
 		}}
 		for _, fn := range change {
 			fn(&m.cfg)
@@ -122,8 +123,7 @@ func (m *member3) open() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	router := httpd.NewRouter()
-	s.Register(router)
+	router := m.router(s)
 	m.r.set(func() { m.s, m.h = s, router })
 }
 
@@ -252,7 +252,7 @@ func (m *member3) Call(ctx context.Context, to topology.Ordinal, name string, bo
 	if sent != nil {
 		sent(name, body)
 	}
-	answer, err := peer.Calls()[name](ctx, m.self, slices.Clone(body))
+	answer, err := peerHandlers(peer)[name](ctx, m.self, slices.Clone(body))
 	if late := m.reach(to, name, true); late != nil {
 		return nil, late
 	}
@@ -278,7 +278,7 @@ func (m *member3) Forward(ctx context.Context, to topology.Ordinal, r *http.Requ
 	m.r.mu.Lock()
 	peer := m.r.brokers[to].h
 	m.r.mu.Unlock()
-	peer.ServeHTTP(rec, r.Clone(WithPeer(ctx, m.self)))
+	peer.ServeHTTP(rec, r.Clone(httpd.WithPeer(ctx, m.self)))
 	m.r.mu.Lock()
 	held := m.r.held
 	m.r.mu.Unlock()
@@ -302,7 +302,9 @@ func (m *member3) ReadRemote(_ context.Context, log topology.LogID, _ int, from,
 		return data.ReadResult{Next: from}, buf, nil
 	}
 	r, buf, err := m.r.logs.Read(log, from, 1, buf)
-	return upTo(r, min(to, r.Next)), buf, err
+	r.Next = min(to, r.Next)
+	r.Chunks = slices.DeleteFunc(r.Chunks, func(c data.Chunk) bool { return c.Header.BaseOffset >= r.Next })
+	return r, buf, err
 }
 
 func (m *member3) Append(ctx context.Context, id topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {

@@ -219,9 +219,9 @@ func (m *ringModel) disturb() {
 		m.logf("positions cannot be written: %v, nobody knows whether they were: %v", unable, unknown)
 		m.failAppends(unable, unknown)
 	default:
-		err := b.s.positions.flushDirty(context.Background())
+		err := b.s.positions.FlushDirty(context.Background())
 		if m.intN(2) == 0 {
-			b.s.positions.snapshots(context.Background())
+			b.s.positions.Compact(context.Background())
 		}
 		m.logf("broker %d has written positions: %v", b.self, err)
 	}
@@ -382,14 +382,14 @@ func (m *ringModel) nack(c *ringMember) {
 func (m *ringModel) check() {
 	for p := range topology.Partition(ringPartitions) {
 		s := m.r.brokers[m.r.leaders[third(m.topic.PartitionToken(p))]].s
-		tp := s.positions.of(m.topic)
-		if _, err := s.positions.ensure(tp, p); err != nil {
+		tp := s.positions.Topic(m.topic)
+		if _, err := s.positions.Load(tp, p); err != nil {
 			continue
 		}
-		pos, _ := s.positions.position(tp, p, "g")
-		for o := range int(pos.offset) {
+		pos, _ := s.positions.Get(tp, p, "g")
+		for o := range int(pos.Offset) {
 			if at := (place3{p, o}); !m.done[at] && !m.refused[at] {
-				m.fatalf("partition %d is committed at %d, but nobody has dealt with %d", p, pos.offset, o)
+				m.fatalf("partition %d is committed at %d, but nobody has dealt with %d", p, pos.Offset, o)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
@@ -24,17 +25,14 @@ func (s *Service) Seek(ctx context.Context, group string, r topology.SeekRequest
 	if err != nil {
 		return nil, err
 	}
-	if s.cfg.Cluster != nil {
-		return s.seekAround(ctx, group, t, partitions, r)
-	}
-	return s.seekHere(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r})
+	return s.seekAround(ctx, group, t, partitions, r)
 }
 
 // seekHere is Seek on partitions that this broker leads.
 func (s *Service) seekHere(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
 	group, partitions, r := call.Group, call.Partitions, call.Request
-	tp := s.positions.of(t)
-	list, err := s.coverAll(tp)
+	tp := s.positions.Topic(t)
+	list, err := s.positions.LoadTopic(tp)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +41,7 @@ func (s *Service) seekHere(ctx context.Context, t topology.Topic, call seekCall)
 		led[p] = true
 	}
 	if (r.Partition != nil || r.To == topology.SeekShift) && !slices.ContainsFunc(list, func(p topology.Partition) bool {
-		_, ok := s.positions.position(tp, p, group)
+		_, ok := s.positions.Get(tp, p, group)
 		return ok
 	}) {
 		return nil, fmt.Errorf("%w seek: group %q has no committed offsets on topic %q; seek all partitions to an absolute target first", topology.ErrInvalid, group, t.Name)
@@ -54,14 +52,14 @@ func (s *Service) seekHere(ctx context.Context, t topology.Topic, call seekCall)
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
 		}
 		info := s.cfg.Logs.Info(t.Log(p))
-		from, stored := s.positions.position(tp, p, group)
-		to, err := s.seekTarget(t.Log(p), info, from.offset, &call)
+		from, stored := s.positions.Get(tp, p, group)
+		to, err := s.seekTarget(t.Log(p), info, from.Offset, &call)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}
 		c := topology.PositionChange{Topic: t.Name, Partition: p, To: min(max(to, info.Start), info.HighWatermark)}
 		if stored {
-			c.From = &from.offset
+			c.From = &from.Offset
 		}
 		if c.To != to {
 			c.Requested = &to
@@ -119,10 +117,7 @@ func (s *Service) checkSeek(group string, r *topology.SeekRequest) (topology.Top
 		}
 		return t, all, nil
 	}
-	if *r.Partition < 0 || int(*r.Partition) >= t.Partitions {
-		return t, nil, fmt.Errorf("%w partition %d: topic %q has partitions 0 to %d", topology.ErrInvalid, *r.Partition, r.Topic, t.Partitions-1)
-	}
-	return t, []topology.Partition{*r.Partition}, nil
+	return t, []topology.Partition{*r.Partition}, checkPartitions(&t, *r.Partition)
 }
 
 // seekTarget returns the offset that c asks for on log, which may lie outside it. from is the
@@ -154,17 +149,17 @@ func (s *Service) seekTarget(log topology.LogID, info data.LogInfo, from topolog
 }
 
 // moveAll carries out changes, and fills in where the group stood.
-func (s *Service) moveAll(ctx context.Context, name string, tp *topicPositions, changes []topology.PositionChange, force bool) error {
+func (s *Service) moveAll(ctx context.Context, name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) error {
 	logs, err := s.moveInMemory(name, tp, changes, force)
 	if err != nil {
 		return err
 	}
-	return s.positions.flush(ctx, logs)
+	return s.positions.Flush(ctx, logs)
 }
 
 // moveInMemory is the part of moveAll that no member may come in between: one that read the old position before would
 // commit over the new one.
-func (s *Service) moveInMemory(name string, tp *topicPositions, changes []topology.PositionChange, force bool) ([]*positionLog, error) {
+func (s *Service) moveInMemory(name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if g := s.groups[name]; g != nil {
@@ -174,14 +169,14 @@ func (s *Service) moveInMemory(name string, tp *topicPositions, changes []topolo
 }
 
 // moveLive is moveAll for a group with members: they read on where the seek goes.
-func (s *Service) moveLive(g *group, tp *topicPositions, changes []topology.PositionChange, force bool) ([]*positionLog, error) {
+func (s *Service) moveLive(g *group, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if n := g.live(); n > 0 && !force {
 		return nil, errLive(g.name, n)
 	}
-	sub := g.subs[tp.topic.Name]
-	if sub != nil && (!sub.bound || sub.topic.ID != tp.topic.ID) {
+	sub := g.subs[tp.Topic.Name]
+	if sub != nil && (!sub.bound || sub.topic.ID != tp.Topic.ID) {
 		sub = nil
 	}
 	logs := s.moveEach(g.name, tp, changes, sub)
@@ -194,15 +189,15 @@ func errLive(group string, members int) error {
 	return fmt.Errorf(`%w: group %q has live members (%d); stop them or set "force": true`, topology.ErrConflict, group, members)
 }
 
-func (s *Service) moveEach(name string, tp *topicPositions, changes []topology.PositionChange, sub *subscription) []*positionLog {
+func (s *Service) moveEach(name string, tp *offsets.Topic, changes []topology.PositionChange, sub *subscription) []*offsets.Log {
 	now := s.cfg.Now().UnixMilli()
-	logs := make([]*positionLog, 0, len(changes))
+	logs := make([]*offsets.Log, 0, len(changes))
 	for i := range changes {
 		c := &changes[i]
-		if before, ok := s.positions.position(tp, c.Partition, name); ok {
-			c.From = &before.offset
+		if before, ok := s.positions.Get(tp, c.Partition, name); ok {
+			c.From = &before.Offset
 		}
-		logs = append(logs, s.positions.set(tp, c.Partition, name, change{position: position{offset: c.To, timestamp: now, reason: bySeek}}))
+		logs = append(logs, s.positions.Set(tp, c.Partition, name, offsets.Change{Entry: offsets.Entry{Offset: c.To, Timestamp: now, Reason: offsets.BySeek}}))
 		if sub != nil {
 			sub.seek(c.Partition, c.To)
 		}

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -24,13 +26,13 @@ func (s *Service) Redeliver(ctx context.Context, group string, r topology.Redeli
 	if !ok {
 		return fmt.Errorf("redeliver: %w: %q", topology.ErrUnknownTopic, r.Topic)
 	}
-	if r.Partition < 0 || int(r.Partition) >= t.Partitions {
-		return fmt.Errorf("%w partition %d: topic %q has partitions 0 to %d", topology.ErrInvalid, r.Partition, r.Topic, t.Partitions-1)
+	if err := checkPartitions(&t, r.Partition); err != nil {
+		return err
 	}
 	if r.Offset < 0 {
 		return fmt.Errorf("%w offset %d: must be 0 or greater", topology.ErrInvalid, r.Offset)
 	}
-	if s.cfg.Cluster == nil || s.leads(t, r.Partition) {
+	if s.leads(t, r.Partition) {
 		return s.redeliverHere(ctx, group, t, r)
 	}
 	leader, err := s.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition))
@@ -53,11 +55,7 @@ type redeliverCall struct {
 	Request topology.RedeliverRequest `json:"request"`
 }
 
-func (s *Service) handleRedeliver(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var c redeliverCall
-	if err := json.Unmarshal(body, &c); err != nil {
-		return nil, fmt.Errorf("%w redeliver: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleRedeliver(ctx context.Context, _ topology.Ordinal, c redeliverCall) ([]byte, error) {
 	if err := topology.CheckName("group", c.Group); err != nil {
 		return nil, err
 	}
@@ -69,37 +67,37 @@ func (s *Service) handleRedeliver(ctx context.Context, _ topology.Ordinal, body 
 }
 
 func (s *Service) redeliverHere(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {
-	tp := s.positions.of(t)
-	if _, err := s.positions.ensure(tp, r.Partition); err != nil {
+	tp := s.positions.Topic(t)
+	if _, err := s.positions.Load(tp, r.Partition); err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
 	info := s.cfg.Logs.Info(t.Log(r.Partition))
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
-		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, errNoRecord, info.Start, info.HighWatermark)
+		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}
-	l := tp.log(r.Partition)
-	if _, ok := l.position(group); !ok {
+	l := tp.Partition(r.Partition)
+	if _, ok := l.Get(group); !ok {
 		if !s.knowsTopic(group, tp) {
 			return fmt.Errorf("redeliver: group %q has not consumed topic %q: %w", group, t.Name, topology.ErrUnknownGroup)
 		}
-		s.positions.set(tp, r.Partition, group, change{position: position{offset: info.Start, timestamp: s.cfg.Now().UnixMilli(), reason: byRegister}})
+		s.positions.Set(tp, r.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: info.Start, Timestamp: s.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}})
 	}
-	if l.retry(group, r.Offset) == nil && l.kepts(group) >= s.cfg.MaxRetries {
-		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.kepts(group), group, t.Name, r.Partition, s.cfg.MaxRetries, errBound)
+	if l.Retry(group, r.Offset) == nil && l.RetryEntries(group) >= s.cfg.MaxRetries {
+		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.RetryEntries(group), group, t.Name, r.Partition, s.cfg.MaxRetries, errBound)
 	}
 	s.touchGroup(group)
 	now := s.cfg.Now().UnixMilli()
-	s.positions.setRetry(l, group, r.Offset, &retry{offset: r.Offset, due: now, since: now})
-	if err := s.positions.flush(ctx, []*positionLog{l}); err != nil {
+	s.positions.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Due: now, FailedAt: now})
+	if err := s.positions.Flush(ctx, []*offsets.Log{l}); err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
 	return nil
 }
 
 // knowsTopic tells whether a group has a position on some partition of a topic that this broker leads, or has members.
-func (s *Service) knowsTopic(group string, tp *topicPositions) bool {
-	for _, l := range tp.all() {
-		if _, ok := l.position(group); ok {
+func (s *Service) knowsTopic(group string, tp *offsets.Topic) bool {
+	for _, l := range tp.Loaded() {
+		if _, ok := l.Get(group); ok {
 			return true
 		}
 	}
@@ -111,6 +109,6 @@ func (s *Service) knowsTopic(group string, tp *topicPositions) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	sub := g.subs[tp.topic.Name]
+	sub := g.subs[tp.Topic.Name]
 	return sub != nil && sub.bound
 }

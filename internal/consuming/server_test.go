@@ -19,6 +19,8 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
 
 // listen serves w on a port of its own until the test ends.
@@ -107,8 +109,8 @@ func TestBinaryPollsOverTheWire(t *testing.T) {
 					resp.Header.Get("Content-Type") != "application/vnd.polar.consumermessage" {
 					t.Fatalf("%d, length %d of %d bytes, %v", resp.StatusCode, resp.ContentLength, len(b), resp.Header)
 				}
-				for _, it := range parseBinary(t, b) {
-					records += len(it.values)
+				for _, it := range codectest.ParseBinary(t, b) {
+					records += len(it.Values)
 				}
 			}
 			if records != 12*3*50 {
@@ -130,7 +132,7 @@ func TestHeadsOfItemsStayInOneFrame(t *testing.T) {
 	name := strings.Repeat("n", 249)
 	topic := w.topics.create(name, 48)
 	for p := range topology.Partition(48) { // the head of the second item lies across the first border of a frame
-		size := frameBytes - 100 - (2 + 14 + 249 + 12) - (rawFrameHead + rawBlockHead + binaryRecordHead)
+		size := codec.FrameBytes - 100 - (2 + 14 + 249 + 12) - (rawFrameHead + rawBlockHead + binaryRecordHead)
 		w.logs.add(topic.Log(p), recordbatch.Record{Value: noise(size-int(p)*61, byte(p))})
 	}
 	w.register("c", "g", earliest, name)
@@ -141,7 +143,7 @@ func TestHeadsOfItemsStayInOneFrame(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	frames := framesOf(t, conn, "/v1/consumer/poll?consumerId=c")
 	body := bytes.Join(frames, nil)
-	if items := parseBinary(t, body); len(items) != 48 {
+	if items := codectest.ParseBinary(t, body); len(items) != 48 {
 		t.Fatalf("%d items", len(items))
 	}
 	var starts []int
@@ -205,10 +207,9 @@ func framesOf(t *testing.T, conn net.Conn, path string) (frames [][]byte) {
 // connection that was answered in time is not cut later.
 func TestAClientThatDoesNotRead(t *testing.T) {
 	w := newWorld(t, func(c *Config) {
-		c.AnswerTimeout = 300 * time.Millisecond
 		c.MaxBytes = 32 << 20
 		c.AnswerMemory = 1 << 30
-	})
+	}).withWriteTimeout(300 * time.Millisecond)
 	topic := w.topics.create("t", 12)
 	w.fill(topic, 1, 20, 64<<10) // 15 MiB: more than the kernel takes
 	w.register("stuck", "g", earliest, "t")

@@ -3,7 +3,6 @@ package consuming
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -14,19 +13,22 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Config tunes a Service. Topics, Logs, Appender, KV and Leadership are required; any other zero field means its
-// default. Without a Cluster this broker is the only one: Leadership stands for a lease too, and all logs are whole.
+// Config configures a Service. Topics, Logs, Appender, KV, Leadership and Cluster are required; any
+// other zero field selects its default.
 type Config struct {
-	Topics     Topics
+	Topics     offsets.Topics
 	Logs       Logs
-	Appender   Appender
-	KV         KV // keys begin with p/, r/ or a/
-	Leadership Leadership
-	Cluster    *Cluster
+	Appender   offsets.Appender
+	KV         offsets.KV // keys begin with p/, r/ or a/
+	Leadership offsets.Leadership
+	Cluster    Cluster
 	// DeadLetters takes what is refused too often; nil: it waits.
 	DeadLetters DeadLetters
 	// GroupRetention is how long a group without members is kept; 0 means forever.
@@ -40,8 +42,6 @@ type Config struct {
 	MaxBytes       int              // bytes of records in an answer, unless it asks for less; default 2 MiB
 	MaxRecords     int              // records in an answer, unless it asks for less; default 100,000
 	CommitInterval time.Duration    // how long commits of polls are gathered before they are written; default 200ms
-	Compression    string           // of binary polls: "none" (the default) or "zstd"
-	AnswerTimeout  time.Duration    // a client that has not read an answer after this is cut off; default 2m
 	AnswerMemory   int64            // budget for responses, and half as much again for proxied ones; default 64 MiB
 	MaxRecordBytes int              // of topics without their own limit; default 1 MiB
 	MaxConsumers   int              // registrations at one time; default 20,000
@@ -65,22 +65,14 @@ func (c *Config) fill() error {
 	if c.Topics == nil || c.Logs == nil || c.Appender == nil || c.KV == nil || c.Leadership == nil {
 		return fmt.Errorf("consuming: Topics, Logs, Appender, KV and Leadership are required")
 	}
-	if cl := c.Cluster; cl != nil && (cl.Lease == nil || cl.Leaders == nil || cl.Begins == nil || cl.Peers == nil || cl.Forwarder == nil || cl.Remote == nil) {
+	if cl := c.Cluster; cl.Lease == nil || cl.Leaders == nil || cl.Begins == nil || cl.Peers == nil || cl.Forwarder == nil || cl.Remote == nil || cl.Gossiper == nil {
 		return fmt.Errorf("consuming: all fields of Cluster are required")
-	}
-	switch c.Compression {
-	case "":
-		c.Compression = "none"
-	case "none", "zstd":
-	default:
-		return fmt.Errorf("consuming: compression %q; allowed are none and zstd", c.Compression)
 	}
 	setDefault(&c.IdleTimeout, 2*time.Minute)
 	setDefault(&c.MaxWait, 30*time.Second)
 	setDefault(&c.MaxBytes, 2<<20)
 	setDefault(&c.MaxRecords, 100_000)
 	setDefault(&c.CommitInterval, 200*time.Millisecond)
-	setDefault(&c.AnswerTimeout, 2*time.Minute)
 	setDefault(&c.AnswerMemory, 64<<20)
 	setDefault(&c.MaxRecordBytes, 1<<20)
 	setDefault(&c.MaxConsumers, 20_000)
@@ -113,17 +105,13 @@ type Service struct {
 	cfg       Config
 	log       zerolog.Logger
 	metrics   *metrics
-	positions *positions
+	positions *offsets.Store
 	feeds     feeds
-	readers   readers
-	watches   watches
 	streams   atomic.Int64  // that are open
 	turns     atomic.Uint32 // of parts of streams
-	reading   chan struct{} // an element for each part of a stream that is being read
 	lastTurn  atomic.Int64  // of polls of other brokers
 	damage    once
 	assign    func(topic string, partitions int, members []string) []int32 // assign, but for tests
-	recovered atomic.Bool                                                  // the positions on all topics are known to the local database
 
 	ledChanged chan struct{} // one element when this broker may lead what it did not
 	settings   knownSettings
@@ -132,21 +120,20 @@ type Service struct {
 
 	progressLooks atomic.Int32 // that Progress still takes at all that is led here
 
-	unbound     atomic.Int64  // subscriptions that are not bound
-	memory      memoryBudget  // for responses built here
-	proxyMemory memoryBudget  // for responses of peers; separate, so that brokers never wait for each other in a cycle
-	turnsFar    farTurns      // of those that read much
+	unbound     atomic.Int64 // subscriptions that are not bound
+	reader      *fetch.Reader
+	proxyMemory *fetch.Budget // for responses of peers; separate, so that brokers never wait for each other in a cycle
 	rebind      chan struct{} // one element when a topic may have come to exist
 	peerUp      chan struct{} // one element when another broker has come up
 
 	mu           sync.RWMutex
-	stateless    map[string]*session      // under mu: by consumer id
-	conns        map[*httpd.Conn]*session // under mu
-	lapsed       map[*httpd.Conn]*lapsed  // under mu: connections that are not in conns any more
-	groups       map[string]*group        // under mu: those with members
-	away         map[*session]time.Time   // under mu: whose connection closed, until when their partitions wait for them
-	tombs        map[string]tomb          // under mu: by consumer id, goodbyes to any broker; in a cluster only
-	groupStreams map[string]*groupStream  // under mu: by group and consumer
+	stateless    map[string]*session     // under mu: by consumer id
+	conns        map[core.Conn]*session  // under mu
+	lapsed       map[core.Conn]*lapsed   // under mu: connections that are not in conns any more
+	groups       map[string]*group       // under mu: those with members
+	away         map[*session]time.Time  // under mu: whose connection closed, until when their partitions wait for them
+	tombs        map[string]tomb         // under mu: by consumer id, goodbyes to any broker; in a cluster only
+	groupStreams map[string]*groupStream // under mu: by group and consumer
 }
 
 // New checks cfg and makes a Service. It listens to cfg.Logs from now on, and starts nothing.
@@ -155,28 +142,24 @@ func New(cfg Config) (*Service, error) {
 		return nil, err
 	}
 	s := &Service{
-		cfg:    cfg,
-		log:    cfg.Logger,
-		assign: assign,
-
-		turnsFar: newFarTurns(),
-		rebind:   make(chan struct{}, 1),
-		peerUp:   make(chan struct{}, 1),
-
-		reading:    make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
+		cfg:        cfg,
+		log:        cfg.Logger,
+		assign:     assign.Partitions,
+		rebind:     make(chan struct{}, 1),
+		peerUp:     make(chan struct{}, 1),
 		ledChanged: make(chan struct{}, 1),
 		stateless:  map[string]*session{},
-		conns:      map[*httpd.Conn]*session{},
-		lapsed:     map[*httpd.Conn]*lapsed{},
+		conns:      map[core.Conn]*session{},
+		lapsed:     map[core.Conn]*lapsed{},
 		groups:     map[string]*group{},
 		away:       map[*session]time.Time{},
 		tombs:      map[string]tomb{},
 	}
-	s.memory.limit, s.proxyMemory.limit = cfg.AnswerMemory, cfg.AnswerMemory/2
+	s.proxyMemory = fetch.NewBudget(cfg.AnswerMemory / 2)
 	s.activity.touched = map[string]struct{}{}
 	s.progressLooks.Store(1)
 	s.metrics = newMetrics(cfg.Registerer, s)
-	s.positions = newPositions(&s.cfg, s.metrics)
+	s.reader, s.positions = newStorage(&cfg, s.metrics)
 	cfg.Logs.OnAdvance(s.advanced)
 	return s, nil
 }
@@ -213,13 +196,13 @@ func (s *Service) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return s.finish()
-		case <-s.positions.kick:
+		case <-s.positions.Dirty():
 			if commit == nil {
 				commit = time.After(s.cfg.CommitInterval)
 			}
 		case <-commit:
 			commit = nil
-			s.flushCommits(ctx)
+			s.positions.FlushOrRetry(ctx)
 		case <-s.rebind:
 			if bind == nil {
 				bind = time.After(time.Until(bound.Add(bindInterval)))
@@ -231,7 +214,7 @@ func (s *Service) Run(ctx context.Context) error {
 		case <-sweep.C:
 			s.expire()
 			s.bindNew(ctx)
-			s.positions.snapshots(ctx)
+			s.positions.Compact(ctx)
 			s.saveViews()
 		case <-unbind.C:
 			s.unbindOld()
@@ -239,21 +222,8 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 }
 
-// flushCommits writes the commits that wait. What fails is tried again after the next interval.
-func (s *Service) flushCommits(ctx context.Context) {
-	err := s.positions.flushDirty(ctx)
-	if err == nil {
-		return
-	}
-	s.log.Warn().Err(err).Msg("positions are not committed yet; trying again")
-	select {
-	case s.positions.kick <- struct{}{}:
-	default:
-	}
-}
-
 func (s *Service) saveViews() {
-	if err := s.positions.save(); err != nil {
+	if err := s.positions.SaveCache(); err != nil {
 		s.log.Warn().Err(err).Msg("the views of positions are behind their logs; trying again")
 	}
 }
@@ -262,10 +232,10 @@ func (s *Service) finish() error {
 	s.endStanding()
 	ctx, cancel := context.WithTimeout(context.Background(), finalTimeout)
 	defer cancel()
-	if err := s.positions.flushDirty(ctx); err != nil {
+	if err := s.positions.FlushDirty(ctx); err != nil {
 		s.log.Warn().Err(err).Msg("commits of polls are not written: those records are delivered again")
 	}
-	if err := s.positions.save(); err != nil {
+	if err := s.positions.SaveCache(); err != nil {
 		return fmt.Errorf("consuming: %w", err)
 	}
 	return nil
@@ -277,7 +247,7 @@ func (s *Service) ForgetTopic(topic uuid.UUID) error {
 	for _, f := range s.feeds.of(topic) {
 		s.unbindGone(f.sub)
 	}
-	return s.positions.forget(topic)
+	return s.positions.ForgetTopic(topic)
 }
 
 // advanced is what the store calls when the high watermark of log has moved.
@@ -289,13 +259,9 @@ func (s *Service) advanced(log topology.LogID, _ topology.Offset) {
 		}
 	}
 	if len(fs) == 0 && s.unbound.Load() > 0 {
-		select {
-		case s.rebind <- struct{}{}:
-		default:
-		}
+		poke(s.rebind)
 	}
-	s.readers.advanced(log)
-	s.watches.advanced(log.Topic)
+	s.reader.Advanced(log)
 }
 
 func (s *Service) liveGroups() []*group {
@@ -307,4 +273,38 @@ func (s *Service) liveGroups() []*group {
 	}
 	slices.SortFunc(list, func(a, b *group) int { return strings.Compare(a.name, b.name) })
 	return list
+}
+
+func (c *Config) limits() core.FetchLimits {
+	return core.FetchLimits{Wait: c.MaxWait, MaxBytes: c.MaxBytes, MaxRecords: c.MaxRecords}
+}
+
+func newStorage(cfg *Config, m *metrics) (*fetch.Reader, *offsets.Store) {
+	read := fetch.Config{Logs: cfg.Logs, Memory: cfg.AnswerMemory, MaxRecordBytes: cfg.MaxRecordBytes}
+	if !cfg.Cluster.Standalone {
+		read.Remote = cfg.Cluster.Remote
+	}
+	reader := fetch.NewReader(read)
+	return reader, offsets.New(offsets.Config{
+		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, KV: cfg.KV, Leadership: cfg.Leadership,
+		Generations: cfg.Cluster.Begins, ReadLog: reader.ReadLog, Standalone: cfg.Cluster.Standalone,
+		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
+		OnWrite: m.positionWrite, OnSnapshot: m.snapshot, Logger: cfg.Logger,
+	})
+}
+
+// poke puts an element into a channel that holds one, unless there is one.
+func poke(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// reservedMemory returns the bytes reserved for local and proxied responses.
+func (s *Service) reservedMemory() int64 { return s.reader.Memory.Used() + s.proxyMemory.Used() }
+
+// queuedForMemory returns the number of requests that wait for memory.
+func (s *Service) queuedForMemory() int64 {
+	return s.reader.Memory.Queued() + s.proxyMemory.Queued()
 }

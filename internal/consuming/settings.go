@@ -5,46 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
-
-// The settings of groups are records of the positions logs of the topic of topics, which nobody consumes in groups: the group
-// says in which partition, and so who decides. Other brokers are told at once and again every few seconds.
-
-// settingsFormat is the version of the encoding of settings, its first byte. JSON follows, of what the group has set.
-const settingsFormat = 3
-
-// maxSettings bounds what is read.
-const maxSettings = 4 << 10
-
-// errSettings means bytes that are no settings of a version known here.
-var errSettings = errors.New("corrupt group settings")
-
-func encodeSettings(c *topology.GroupSettingsChange) []byte {
-	b, err := json.Marshal(c)
-	if err != nil {
-		panic("consuming: settings are not JSON: " + err.Error()) // plain values
-	}
-	return append([]byte{settingsFormat}, b...)
-}
-
-func decodeSettings(b []byte) (c topology.GroupSettingsChange, err error) {
-	if len(b) < 1 || len(b) > maxSettings || b[0] != settingsFormat {
-		return c, fmt.Errorf("%w: invalid length %d, or format is not %d", errSettings, len(b), settingsFormat)
-	}
-	if err := json.Unmarshal(b[1:], &c); err != nil {
-		return c, fmt.Errorf("%w: %w", errSettings, err)
-	}
-	return c, nil
-}
 
 // settingsPartition is where the settings of a group lie.
 func settingsPartition(group string) topology.Partition {
@@ -126,10 +96,6 @@ func (s *Service) changeSettings(ctx context.Context, group string, patch []byte
 		return s.changeSettingsHere(ctx, group, patch)
 	}
 	var c topology.GroupSettingsChange
-	if s.cfg.Cluster == nil {
-		_, err := s.cfg.Leadership.Lead(start)
-		return c, err
-	}
 	leader, err := s.cfg.Cluster.Leaders.Leader(start)
 	if err != nil {
 		return c, err
@@ -148,11 +114,7 @@ func (s *Service) changeSettings(ctx context.Context, group string, patch []byte
 	return c, nil
 }
 
-func (s *Service) handleSettings(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var call settingsCall
-	if err := json.Unmarshal(body, &call); err != nil {
-		return nil, fmt.Errorf("%w group settings: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleSettings(ctx context.Context, _ topology.Ordinal, call settingsCall) ([]byte, error) {
 	if err := topology.CheckName("group", call.Group); err != nil {
 		return nil, err
 	}
@@ -166,13 +128,13 @@ func (s *Service) handleSettings(ctx context.Context, _ topology.Ordinal, body [
 // changeSettingsHere is changeSettings where this broker decides.
 func (s *Service) changeSettingsHere(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
 	p := settingsPartition(group)
-	tp := s.positions.of(topology.TopicsTopic)
-	if _, err := s.positions.ensure(tp, p); err != nil {
+	tp := s.positions.Topic(topology.TopicsTopic)
+	if _, err := s.positions.Load(tp, p); err != nil {
 		return topology.GroupSettingsChange{}, err
 	}
 	s.settingsMu.Lock()
 	defer s.settingsMu.Unlock()
-	c, err := storedSettings(tp.get(p), group)
+	c, err := offsets.StoredSettings(tp.Lookup(p), group)
 	if err != nil || len(patch) == 0 {
 		return c, err
 	}
@@ -183,18 +145,18 @@ func (s *Service) changeSettingsHere(ctx context.Context, group string, patch []
 	if err := full.Check(); err != nil {
 		return c, err
 	}
-	return c, s.storeSettings(ctx, tp, p, group, change{settings: encodeSettings(&c), gone: c == topology.GroupSettingsChange{}})
+	return c, s.storeSettings(ctx, tp, p, group, offsets.Change{Settings: offsets.EncodeSettings(&c), Deleted: c == topology.GroupSettingsChange{}})
 }
 
 // storeSettings writes settings of a group, or that it has none, and has all brokers know. The caller holds settingsMu.
-func (s *Service) storeSettings(ctx context.Context, tp *topicPositions, p topology.Partition, group string, c change) error {
-	l := s.positions.set(tp, p, group+settingsMark, c)
-	if err := s.positions.flush(ctx, []*positionLog{l}); err != nil {
+func (s *Service) storeSettings(ctx context.Context, tp *offsets.Topic, p topology.Partition, group string, c offsets.Change) error {
+	l := s.positions.Set(tp, p, group+offsets.SettingsSuffix, c)
+	if err := s.positions.Flush(ctx, []*offsets.Log{l}); err != nil {
 		return err
 	}
 	told := s.ledSettings([]topology.Partition{p})
 	s.takeSettings(told)
-	s.tellAll(ctx, callKnownSettings, told, nil)
+	s.tellAll(ctx, s.call(callKnownSettings), told, nil)
 	return nil
 }
 
@@ -204,31 +166,20 @@ func (s *Service) forgetSettings(ctx context.Context, group string) (found bool,
 	if !s.leads(topology.TopicsTopic, p) {
 		return false, nil
 	}
-	tp := s.positions.of(topology.TopicsTopic)
-	if _, err := s.positions.ensure(tp, p); err != nil {
+	tp := s.positions.Topic(topology.TopicsTopic)
+	if _, err := s.positions.Load(tp, p); err != nil {
 		return false, err
 	}
 	s.settingsMu.Lock()
 	defer s.settingsMu.Unlock()
-	l := tp.get(p)
+	l := tp.Lookup(p)
 	if l == nil {
 		return false, nil
 	}
-	if _, ok := l.lookUp(group + settingsMark); !ok {
+	if _, ok := l.LookupAux(group + offsets.SettingsSuffix); !ok {
 		return false, nil
 	}
-	return true, s.storeSettings(ctx, tp, p, group, change{gone: true})
-}
-
-// storedSettings is what a group has set, by its positions log, which may be nil.
-func storedSettings(l *positionLog, group string) (c topology.GroupSettingsChange, err error) {
-	if l == nil {
-		return c, nil
-	}
-	if v, ok := l.lookUp(group + settingsMark); ok {
-		return decodeSettings(v.settings)
-	}
-	return c, nil
+	return true, s.storeSettings(ctx, tp, p, group, offsets.Change{Deleted: true})
 }
 
 // toldSettings are all settings in some partitions, as the one says who decides there.
@@ -245,22 +196,22 @@ func (t *toldSettings) before(o *toldSettings) bool {
 
 // ledSettings are the settings in those of partitions that this broker leads and has loaded.
 func (s *Service) ledSettings(partitions []topology.Partition) []toldSettings {
-	tp := s.positions.of(topology.TopicsTopic)
+	tp := s.positions.Topic(topology.TopicsTopic)
 	var list []toldSettings
 	for _, p := range partitions {
 		if !s.leads(topology.TopicsTopic, p) {
 			continue
 		}
-		v, err := s.positions.ensure(tp, p)
+		v, err := s.positions.Load(tp, p)
 		if err != nil {
 			s.log.Debug().Err(err).Int32("partition", int32(p)).Msg("group settings are not loaded yet")
 			continue
 		}
 		told := toldSettings{Partition: p, Groups: map[string]topology.GroupSettingsChange{}, Version: v, Look: s.settings.looks.Add(1)}
-		if l := tp.get(p); l != nil {
-			for _, key := range l.settingsKeys() {
-				group := key[:len(key)-len(settingsMark)]
-				if c, err := storedSettings(l, group); err == nil {
+		if l := tp.Lookup(p); l != nil {
+			for _, key := range l.SettingsKeys() {
+				group := key[:len(key)-len(offsets.SettingsSuffix)]
+				if c, err := offsets.StoredSettings(l, group); err == nil {
 					told.Groups[group] = c
 				}
 			}
@@ -270,30 +221,10 @@ func (s *Service) ledSettings(partitions []topology.Partition) []toldSettings {
 	return list
 }
 
-// settingsKeys lists the keys of settings in l.
-func (l *positionLog) settingsKeys() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	keys := map[string]struct{}{}
-	add := func(changes map[string]change) {
-		for k, c := range changes {
-			if c.settings != nil {
-				keys[k] = struct{}{}
-			}
-		}
-	}
-	add(l.kept)
-	add(l.pending)
-	if l.current != nil {
-		add(l.current.changes)
-	}
-	return slices.Sorted(maps.Keys(keys))
-}
-
 // takeSettings takes over what whoever decides tells of settings.
 func (s *Service) takeSettings(list []toldSettings) {
 	if s.settings.take(list) {
-		s.positions.lookAgain() // retries may be dead letters now, or not any more
+		s.positions.RecheckRetries() // retries may be dead letters now, or not any more
 	}
 }
 
@@ -315,11 +246,7 @@ func (k *knownSettings) take(list []toldSettings) (news bool) {
 	return news
 }
 
-func (s *Service) handleKnownSettings(_ context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
-	var list []toldSettings
-	if err := json.Unmarshal(body, &list); err != nil {
-		return nil, fmt.Errorf("%w group settings: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleKnownSettings(_ context.Context, from topology.Ordinal, list []toldSettings) ([]byte, error) {
 	if list == nil { // a question
 		return json.Marshal(s.ledSettings(allSettings()))
 	}
@@ -368,7 +295,7 @@ func (s *Service) spreadSettings(ctx context.Context) {
 			told = now
 			if list := s.ledSettings(allSettings()); len(list) > 0 {
 				s.takeSettings(list)
-				s.tellAll(ctx, callKnownSettings, list, nil)
+				s.tellAll(ctx, s.call(callKnownSettings), list, nil)
 			}
 		}
 		s.askSettings(ctx)
@@ -394,9 +321,6 @@ func (s *Service) askSettings(ctx context.Context) {
 		return
 	}
 	s.takeSettings(s.ledSettings(lacks))
-	if s.cfg.Cluster == nil {
-		return
-	}
 	var peers []topology.Ordinal
 	for _, p := range lacks {
 		leader, err := s.cfg.Cluster.Leaders.Leader(topology.TopicsTopic.PartitionToken(p))

@@ -8,21 +8,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // The calls between brokers about members. Bodies are JSON.
 const (
-	callRegister = "consumers/register" // member → nothing
-	callGoodbye  = "consumers/goodbye"  // goodbye → nothing
-	callMembers  = "consumers/members"  // []member → []goodbye of those that are gone; null → []member
-	callDigest   = "consumers/digest"   // digest of all members that a broker knows → whether those known here have the same
-	callMember   = "consumers/member"   // id → member, or null
-	callSettle   = "consumers/settle"   // settleRequest → settled; of a part and a nack, whether it was here
+	callDigest = "consumers/digest" // digest of all members that a broker knows → whether those known here have the same
+	callMember = "consumers/member" // id → member, or null
 
 	callSupersede = "consumers/supersede" // supersedeRequest → nothing
 )
@@ -30,25 +28,25 @@ const (
 // memberInfo is what brokers tell each other of a consumer that names its id in each request. One that its connection
 // stands for registers with each broker itself, and is a member only where it can be served.
 type memberInfo struct {
-	ID         string   `json:"id"`
-	Group      string   `json:"group"`
-	Topics     []string `json:"topics"`
-	Policy     policy   `json:"policy"`
-	Registered int64    `json:"registered"`         // its first registration, ms since the epoch; names it, since each later one is higher
-	SeenMS     int64    `json:"seenMs"`             // ms since the sender has had a request of it; -1 when it never had one
-	AgeMS      int64    `json:"ageMs"`              // ms since any broker had, as far as the sender knows
-	IdleMS     int64    `json:"idleMs,omitempty"`   // ms without a request after which it leaves; 0: as each broker's configuration says
-	Life       int64    `json:"life,omitempty"`     // names its last registration, see session.hears
-	Anew       bool     `json:"anew,omitempty"`     // it has just registered with the sender, see session.beginAnew
-	Explicit   bool     `json:"explicit,omitempty"` // ackMode=explicit
+	ID         string           `json:"id"`
+	Group      string           `json:"group"`
+	Topics     []string         `json:"topics"`
+	Policy     core.ResetPolicy `json:"policy"`
+	Registered int64            `json:"registered"`         // its first registration, ms since the epoch; names it, since each later one is higher
+	SeenMS     int64            `json:"seenMs"`             // ms since the sender has had a request of it; -1 when it never had one
+	AgeMS      int64            `json:"ageMs"`              // ms since any broker had, as far as the sender knows
+	IdleMS     int64            `json:"idleMs,omitempty"`   // ms without a request after which it leaves; 0: as each broker's configuration says
+	Life       int64            `json:"life,omitempty"`     // names its last registration, see session.hears
+	Anew       bool             `json:"anew,omitempty"`     // it has just registered with the sender, see session.beginAnew
+	Explicit   bool             `json:"explicit,omitempty"` // ackMode=explicit
 }
 
 func (m *memberInfo) check(maxTopics int) error {
-	r := registration{id: m.ID, group: m.Group, topics: m.Topics, idle: m.idle()}
-	if err := r.check(maxTopics); err != nil {
+	r := core.JoinRequest{ID: m.ID, Group: m.Group, Topics: m.Topics, IdleTimeout: m.idle()}
+	if err := r.Validate(maxTopics); err != nil {
 		return err
 	}
-	if m.Policy > policyEarliest || m.Registered < 0 || m.SeenMS < -1 || m.AgeMS < 0 {
+	if m.Policy > core.ResetEarliest || m.Registered < 0 || m.SeenMS < -1 || m.AgeMS < 0 {
 		return fmt.Errorf("%w member %q: policy %d, registered %d, seen %d, age %d", topology.ErrInvalid, m.ID, m.Policy, m.Registered, m.SeenMS, m.AgeMS)
 	}
 	return nil
@@ -58,41 +56,79 @@ func (m *memberInfo) idle() time.Duration {
 	return time.Duration(min(m.IdleMS, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }
 
-// Calls are the calls of other brokers that this one answers, by name.
+// Calls returns the handlers of the named calls between brokers.
 func (s *Service) Calls() map[string]Handler {
 	return map[string]Handler{
-		callRegister: s.handleTold, callGoodbye: s.handleGone, callMembers: s.handleMembers, callMember: s.handleMember, callDigest: s.handleDigest, callSettle: s.handleSettle,
-		callPositions: s.handlePositions, callSeek: s.handleSeek, callDeleteGroup: s.handleDeleteGroup,
-		callEnds: s.handleEnds, callBefore: s.handleBefore, callSupersede: s.handleSupersede,
-		callSettings: s.handleSettings, callKnownSettings: s.handleKnownSettings, callRedeliver: s.handleRedeliver,
-		callPreviewSeek: s.handleSeek, callExpire: s.handleExpire, callProbe: s.handleProbe,
+		callMember:        decoded(s.handleMember),
+		callDigest:        decoded(s.handleDigest),
+		callSupersede:     decoded(s.handleSupersede),
+		callBefore:        decoded(s.handleBefore),
+		callProbe:         decoded(s.handleProbe),
+		callPositions:     decoded(s.handlePositions),
+		callEnds:          decoded(s.handleEnds),
+		callSeek:          decoded(s.handleSeek),
+		callPreviewSeek:   decoded(s.handleSeek),
+		callDeleteGroup:   decoded(s.handleDeleteGroup),
+		callRedeliver:     decoded(s.handleRedeliver),
+		callExpire:        decoded(s.handleExpire),
+		callSettings:      decoded(s.handleSettings),
+		callKnownSettings: decoded(s.handleKnownSettings),
 	}
 }
 
-// tellAll makes a call to all brokers that are up, and waits for them for a moment. What does not arrive comes with the
-// next telling of all members.
-func (s *Service) tellAll(ctx context.Context, name string, v any, answered func(answer []byte)) {
-	if s.cfg.Cluster == nil {
-		return
+// OnConsumerInfoFromPeer receives Gossiper.SendConsumerGroups.
+func (s *Service) OnConsumerInfoFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return s.handleMembers(ctx, from, body)
+}
+
+// OnRegisterFromPeer receives Gossiper.SendConsumerRegister.
+func (s *Service) OnRegisterFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return decoded(s.handleTold)(ctx, from, body)
+}
+
+// OnCommitFromPeer receives Gossiper.SendConsumerCommit.
+func (s *Service) OnCommitFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return decoded(s.handleSettle)(ctx, from, body)
+}
+
+// OnUnregisterFromPeer receives Gossiper.SendConsumerUnregister.
+func (s *Service) OnUnregisterFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return decoded(s.handleGone)(ctx, from, body)
+}
+
+// decoded adapts a handler that takes a decoded JSON request.
+func decoded[T any](fn func(context.Context, topology.Ordinal, T) ([]byte, error)) Handler {
+	return func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+		var request T
+		if err := json.Unmarshal(body, &request); err != nil {
+			return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
+		}
+		return fn(ctx, from, request)
 	}
-	body, err := json.Marshal(v)
-	if err != nil {
-		panic(fmt.Sprintf("consuming: %s is not JSON: %v", name, err)) // plain structs
-	}
+}
+
+// tellAll broadcasts v and waits briefly for the responses, even if ctx is canceled. Periodic
+// gossip makes up for lost messages.
+func (s *Service) tellAll(ctx context.Context, send peerCall, v any, onResponse func([]byte)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.TellTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, peer := range s.cfg.Cluster.Peers.Live() {
-		wg.Go(func() {
-			answer, err := s.cfg.Cluster.Peers.Call(ctx, peer, name, body)
-			if err != nil {
-				s.log.Debug().Err(err).Int("peer", int(peer)).Str("call", name).Msg("a broker was not told of a member")
-			} else if answered != nil {
-				answered(answer)
-			}
-		})
+	s.each(ctx, send, v, func(peer topology.Ordinal, response []byte, err error) {
+		if err != nil {
+			s.log.Debug().Err(err).Int("peer", int(peer)).Type("call", v).Msg("failed to notify peer")
+		} else if onResponse != nil {
+			onResponse(response)
+		}
+	})
+}
+
+// peerCall sends one kind of message to a peer.
+type peerCall func(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
+
+// call returns the sender of a named call.
+func (s *Service) call(name string) peerCall {
+	return func(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
+		return s.cfg.Cluster.Peers.Call(ctx, to, name, body)
 	}
-	wg.Wait()
 }
 
 // infoOf describes ses for other brokers.
@@ -117,9 +153,6 @@ func (s *Service) infoOf(ses *session) memberInfo {
 // digest of all members: who missed something, as a registration while it was cut off, is told of all and asked for all.
 // So what brokers send each other in quiet times does not grow with the members that others hear of.
 func (s *Service) spread(ctx context.Context) {
-	if s.cfg.Cluster == nil {
-		return
-	}
 	asked := map[topology.Ordinal]bool{}
 	tick := time.NewTicker(s.cfg.MemberInterval)
 	defer tick.Stop()
@@ -149,10 +182,7 @@ func (s *Service) spread(ctx context.Context) {
 // PeerUp tells that another broker has come up: it may lead what polls wait for, and know members that this one does not,
 // or lack some. It returns at once.
 func (s *Service) PeerUp() {
-	select {
-	case s.peerUp <- struct{}{}:
-	default:
-	}
+	poke(s.peerUp)
 	s.LeadershipChanged()
 }
 
@@ -166,7 +196,7 @@ func (s *Service) tellNews(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		s.tellAll(ctx, callMembers, part, s.takeLeaves)
+		s.tellAll(ctx, s.cfg.Cluster.Gossiper.SendConsumerGroups, part, s.takeLeaves)
 	}
 }
 
@@ -186,7 +216,7 @@ func (s *Service) compareMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
 	defer cancel()
 	var differ []topology.Ordinal
-	s.each(ctx, callDigest, s.digest(), func(peer topology.Ordinal, answer []byte, err error) {
+	s.each(ctx, s.call(callDigest), s.digest(), func(peer topology.Ordinal, answer []byte, err error) {
 		if same := false; err == nil && json.Unmarshal(answer, &same) == nil && !same {
 			differ = append(differ, peer)
 		}
@@ -203,7 +233,7 @@ func (s *Service) exchange(ctx context.Context, peer topology.Ordinal) {
 		if err != nil {
 			panic(fmt.Sprintf("consuming: members are not JSON: %v", err)) // plain structs
 		}
-		answer, err := s.cfg.Cluster.Peers.Call(ctx, peer, callMembers, body)
+		answer, err := s.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, body)
 		if err != nil {
 			s.log.Debug().Err(err).Int("peer", int(peer)).Msg("a broker that knows other members was not told of all")
 			return
@@ -221,19 +251,15 @@ func (s *Service) digest() string {
 	defer s.mu.RUnlock()
 	sum := uint64(0) // in whatever order
 	for id, ses := range s.stateless {
-		sum += scramble(uint64(token.OfString(id)) ^ scramble(uint64(ses.registeredMS())))
+		sum += assign.Mix(uint64(token.OfString(id)) ^ assign.Mix(uint64(ses.registeredMS())))
 		if ses.explicit.Load() {
-			sum += scramble(uint64(token.OfString(id)))
+			sum += assign.Mix(uint64(token.OfString(id)))
 		}
 	}
 	return strconv.FormatUint(sum, 16)
 }
 
-func (s *Service) handleDigest(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var digest string
-	if err := json.Unmarshal(body, &digest); err != nil {
-		return nil, fmt.Errorf("%w digest of members: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleDigest(_ context.Context, _ topology.Ordinal, digest string) ([]byte, error) {
 	return json.Marshal(digest == s.digest())
 }
 
@@ -261,7 +287,7 @@ func (s *Service) memberInfos(which func(*session) bool) []memberInfo {
 func (s *Service) askMembers(ctx context.Context, peer topology.Ordinal) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
 	defer cancel()
-	answer, err := s.cfg.Cluster.Peers.Call(ctx, peer, callMembers, []byte("null"))
+	answer, err := s.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, []byte("null"))
 	if err != nil {
 		return err
 	}
@@ -272,7 +298,7 @@ func (s *Service) askMembers(ctx context.Context, peer topology.Ordinal) error {
 // recall asks the other brokers for a consumer that is unknown here, as after a restart. The error is topology.ErrUnavailable when too few answer
 // to say that there is none: who is told so registers again, and begins anew.
 func (s *Service) recall(ctx context.Context, id string) error {
-	if s.cfg.Cluster == nil || fromPeer(ctx) || len(id) > maxMemberName {
+	if fromPeer(ctx) || len(id) > offsets.MaxMemberName {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
@@ -309,8 +335,8 @@ func (s *Service) adopt(ctx context.Context, m memberInfo) error {
 	}
 	now := s.cfg.Now()
 	r := registration{
-		id: m.ID, group: m.Group, topics: m.Topics, policy: m.Policy, idle: m.idle(), explicit: m.Explicit,
-		told: true, anew: m.Anew, life: m.Life, registered: time.UnixMilli(m.Registered), seen: now.Add(-time.Duration(m.AgeMS) * time.Millisecond),
+		JoinRequest: core.JoinRequest{ID: m.ID, Group: m.Group, Topics: m.Topics, Policy: m.Policy, IdleTimeout: m.idle(), Explicit: m.Explicit},
+		told:        true, anew: m.Anew, life: m.Life, registered: time.UnixMilli(m.Registered), seen: now.Add(-time.Duration(m.AgeMS) * time.Millisecond),
 	}
 	if m.SeenMS >= 0 {
 		r.alive = now.Add(-time.Duration(m.SeenMS) * time.Millisecond)
@@ -333,11 +359,7 @@ func (s *Service) adoptAll(ctx context.Context, body []byte) ([]memberInfo, erro
 	return list, nil
 }
 
-func (s *Service) handleTold(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var m memberInfo
-	if err := json.Unmarshal(body, &m); err != nil {
-		return nil, fmt.Errorf("%w member: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleTold(ctx context.Context, _ topology.Ordinal, m memberInfo) ([]byte, error) {
 	return nil, s.adopt(ctx, m)
 }
 
@@ -352,11 +374,7 @@ func (s *Service) handleMembers(ctx context.Context, _ topology.Ordinal, body []
 	return json.Marshal(s.goneOf(list))
 }
 
-func (s *Service) handleMember(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var id string
-	if err := json.Unmarshal(body, &id); err != nil {
-		return nil, fmt.Errorf("%w id of a consumer: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleMember(_ context.Context, _ topology.Ordinal, id string) ([]byte, error) {
 	ses, err := s.find(id, nil)
 	if err != nil {
 		return []byte("null"), nil
@@ -382,6 +400,6 @@ func (ses *session) merge(r *registration) {
 		ses.lastSeen = r.alive
 	}
 	if r.anew {
-		ses.idle = r.idle
+		ses.idle = r.IdleTimeout
 	}
 }

@@ -2,15 +2,13 @@ package consuming
 
 import (
 	"context"
-	"net/http"
-	"net/http/httptrace"
-	"net/url"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -43,13 +41,13 @@ type standingPoll struct {
 const standingGrace = 250 * time.Millisecond
 
 // standingKey tells what polls have in common that may go on with each other.
-func standingKey(peer topology.Ordinal, q *pollQuery, accept string) string {
-	return strings.Join([]string{accept, strconv.Itoa(q.maxBytes), strconv.Itoa(q.maxRecords), strings.Join(q.ack.aheadOf(peer), ",")}, "\x00")
+func standingKey(peer topology.Ordinal, q *pollQuery) string {
+	return strings.Join([]string{q.Encoding.MediaType, strconv.Itoa(q.MaxBytes), strconv.Itoa(q.MaxRecords), strings.Join(aheadOf(q.Ack, peer), ",")}, "\x00")
 }
 
 // awaitPeer is pollAt for a poll that waits, up to wait. old tells that it went on with a poll that was there.
-func (s *Service) awaitPeer(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery, accept string, wait time.Duration) (a relayed, old bool, err error) {
-	p, old := s.standFor(peer, ses, q, accept)
+func (s *Service) awaitPeer(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery, wait time.Duration) (a relayed, old bool, err error) {
+	p, old := s.standFor(peer, ses, q)
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	select {
@@ -59,16 +57,16 @@ func (s *Service) awaitPeer(ctx context.Context, peer topology.Ordinal, ses *ses
 	case <-over.C:
 	case <-ctx.Done():
 	}
-	if ended := ses.standing.leave(peer, p); ended && p.err == nil && p.answer.status == http.StatusOK {
+	if ended := ses.standing.leave(peer, p); ended && p.err == nil && p.answer.Outcome == core.PollRecords {
 		p.answer.release()
-		s.tellDropped(ses, p.answer.id)
+		s.tellDropped(ses, p.answer.ID)
 	}
-	return relayed{status: http.StatusNoContent}, old, ctx.Err()
+	return relayed{PollResult: core.PollResult{Outcome: core.PollEmpty}}, old, ctx.Err()
 }
 
 // standFor finds the poll to go on with, or begins one.
-func (s *Service) standFor(peer topology.Ordinal, ses *session, q *pollQuery, accept string) (p *standingPoll, old bool) {
-	key := standingKey(peer, q, accept)
+func (s *Service) standFor(peer topology.Ordinal, ses *session, q *pollQuery) (p *standingPoll, old bool) {
+	key := standingKey(peer, q)
 	st := &ses.standing
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -86,11 +84,11 @@ func (s *Service) standFor(peer topology.Ordinal, ses *session, q *pollQuery, ac
 	}
 	st.byPeer[peer] = p
 	ask := *q
-	ask.wait = s.cfg.MaxWait
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { p.sent.Store(true) }})
+	ask.Wait = s.cfg.MaxWait
+	ask.OnSent = func() { p.sent.Store(true) }
 	go func() {
 		defer cancel()
-		p.answer, p.err = s.pollAt(ctx, peer, ses, &ask, accept)
+		p.answer, p.err = s.pollAt(ctx, peer, ses, &ask)
 		st.mu.Lock()
 		p.ended = true
 		if !p.waited {
@@ -102,8 +100,8 @@ func (s *Service) standFor(peer topology.Ordinal, ses *session, q *pollQuery, ac
 			st.forget(peer, p)
 		}
 		st.mu.Unlock()
-		if lost && p.err == nil && p.answer.status == http.StatusOK {
-			s.tellDropped(ses, p.answer.id)
+		if lost && p.err == nil && p.answer.Outcome == core.PollRecords {
+			s.tellDropped(ses, p.answer.ID)
 		}
 		close(p.done)
 	}()
@@ -173,26 +171,12 @@ func (s *Service) endStanding() {
 	}
 }
 
-// turnParam in the query of a poll of another broker numbers those that it sends, so that one that is late, and was given up
-// long ago, does not give back what a later one has delivered.
-const turnParam = "turn"
-
 type turnKey struct{}
 
 // turn is the number of a poll that another broker sent.
 type turn struct {
 	from   topology.Ordinal
 	number int64
-}
-
-// withTurn notes the number of a poll that another broker sent.
-func withTurn(r *http.Request, q url.Values) *http.Request {
-	from, ok := r.Context().Value(peerKey{}).(topology.Ordinal)
-	n, err := strconv.ParseInt(q.Get(turnParam), 10, 64)
-	if !ok || err != nil {
-		return r
-	}
-	return r.WithContext(context.WithValue(r.Context(), turnKey{}, turn{from, n}))
 }
 
 // inTurn tells whether no later poll of the same broker has come. The caller holds group.mu.
@@ -212,12 +196,12 @@ func (ses *session) inTurn(ctx context.Context) bool {
 }
 
 // nextTurn numbers a poll for another broker. It goes on growing after a restart.
-func (s *Service) nextTurn() string {
+func (s *Service) nextTurn() int64 {
 	for {
 		last := s.lastTurn.Load()
 		next := max(last+1, s.cfg.Now().UnixNano())
 		if s.lastTurn.CompareAndSwap(last, next) {
-			return strconv.FormatInt(next, 10)
+			return next
 		}
 	}
 }

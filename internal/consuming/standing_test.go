@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -70,7 +72,7 @@ func TestLatePollOfAnotherBroker(t *testing.T) {
 	r.brokers[0].produce(topic, 0, "0")
 	poll := func(n int, ack string) *http.Response {
 		v := url.Values{"consumerId": {"c"}, "ack": {ack}, turnParam: {strconv.Itoa(n)}}
-		req := httptest.NewRequestWithContext(WithPeer(context.Background(), 1), http.MethodPost, "/v1/consumer/poll?"+v.Encode(), nil)
+		req := httptest.NewRequestWithContext(httpd.WithPeer(context.Background(), 1), http.MethodPost, "/v1/consumer/poll?"+v.Encode(), nil)
 		req.Header.Set("Accept", "application/json")
 		rec := httptest.NewRecorder()
 		r.brokers[0].h.ServeHTTP(rec, req)
@@ -81,11 +83,11 @@ func TestLatePollOfAnotherBroker(t *testing.T) {
 		t.Fatalf("poll: %s", first.Status)
 	}
 	for _, late := range []int{6, 7} {
-		if rep := poll(late, "none"); rep.StatusCode != 204 || rep.Header.Get("Skein-Reason") != string(superseded) {
+		if rep := poll(late, "none"); rep.StatusCode != 204 || rep.Header.Get("Skein-Reason") != string(core.PollSuperseded) {
 			t.Errorf("poll %d behind 7: %s %v", late, rep.Status, rep.Header)
 		}
 	}
-	if rep := poll(8, first.Header.Get(pollIDHeader)); rep.Header.Get(ackHeader) != string(ackCommitted) {
+	if rep := poll(8, first.Header.Get(pollIDHeader)); rep.Header.Get(ackHeader) != string(core.AckCommitted) {
 		t.Errorf("the ack of poll 7: %v", rep.Header)
 	}
 }
@@ -166,7 +168,7 @@ func TestAPollThatIsNotSentYetIsNotLeftWaiting(t *testing.T) {
 		r.brokers[2].want(second, "t@0=1")
 		time.Sleep(200 * time.Millisecond) // by then it would have come
 		third := r.brokers[2].poll("c", "ack="+second.header.Get(pollIDHeader))
-		if got := third.header.Get(ackHeader); got != string(ackCommitted) {
+		if got := third.header.Get(ackHeader); got != string(core.AckCommitted) {
 			t.Errorf("the ack of what came through another broker: %q, and %s", got, third.body)
 		}
 	})
@@ -193,7 +195,7 @@ func TestAnAckCountsThoughAnotherPollHasCome(t *testing.T) {
 		ses.polls++ // another one comes
 		ses.group.mu.Unlock()
 		<-ses.gate
-		if got := (<-done).header.Get(ackHeader); got != string(ackCommitted) {
+		if got := (<-done).header.Get(ackHeader); got != string(core.AckCommitted) {
 			t.Errorf("the ack is %q", got)
 		}
 	})

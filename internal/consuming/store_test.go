@@ -148,10 +148,10 @@ func (w *storeWorld) step(r *rand.Rand, delivered *int, acked *topology.Offset) 
 			*acked = max(*acked, end)
 		}
 	case 1:
-		_ = w.s.positions.flushDirty(context.Background())
-		w.s.positions.snapshots(context.Background())
+		_ = w.s.positions.FlushDirty(context.Background())
+		w.s.positions.Compact(context.Background())
 	case 2:
-		_ = w.s.positions.save()
+		_ = w.s.positions.SaveCache()
 		_ = w.store.Checkpoint()
 	}
 }
@@ -199,7 +199,7 @@ func TestNacksSurvivePowerCuts(t *testing.T) {
 			stored = int(w.store.Info(topic.Log(0)).End)
 			w.committed("g", topic, 0)
 			for offset := range refused {
-				if l := w.s.positions.of(topic).get(0); l == nil || l.retry("g", topology.Offset(offset)) == nil {
+				if l := w.s.positions.Topic(topic).Lookup(0); l == nil || l.Retry("g", topology.Offset(offset)) == nil {
 					t.Fatalf("seed %d: %d was refused, and does not wait", seed, offset)
 				}
 			}
@@ -244,10 +244,10 @@ func (w *storeWorld) refuse(r *rand.Rand, refused map[int]bool) {
 	}
 	switch r.IntN(4) {
 	case 0:
-		_ = w.s.positions.flushDirty(context.Background())
-		w.s.positions.snapshots(context.Background())
+		_ = w.s.positions.FlushDirty(context.Background())
+		w.s.positions.Compact(context.Background())
 	case 1:
-		_ = w.s.positions.save()
+		_ = w.s.positions.SaveCache()
 		_ = w.store.Checkpoint()
 	}
 }

@@ -2,13 +2,13 @@ package consuming
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -45,8 +45,8 @@ func (s *Service) streamOfEvent(ses *session, id string) (*groupStream, int64, e
 }
 
 // ackEvent durably commits an event and all earlier events of its stream.
-func (s *Service) ackEvent(ctx context.Context, ses *session, id string, part partial) error {
-	if !part.isWhole() {
+func (s *Service) ackEvent(ctx context.Context, ses *session, id string, part core.PartialCommit) error {
+	if !part.IsWhole() {
 		return fmt.Errorf("%w commit: an event id cannot be combined with a body", topology.ErrInvalid)
 	}
 	g, event, err := s.streamOfEvent(ses, id)
@@ -65,7 +65,7 @@ func (s *Service) ackEvent(ctx context.Context, ses *session, id string, part pa
 
 // nackEvent nacks the record of a single event. If all earlier events are acknowledged, the event
 // also leaves the window; otherwise it leaves with the next ack that covers it.
-func (s *Service) nackEvent(ctx context.Context, ses *session, n nackRequest) error {
+func (s *Service) nackEvent(ctx context.Context, ses *session, n core.NackRequest) error {
 	if len(n.Records) > 0 {
 		return fmt.Errorf("%w nack: an event id cannot be combined with records", topology.ErrInvalid)
 	}
@@ -78,7 +78,7 @@ func (s *Service) nackEvent(ctx context.Context, ses *session, n nackRequest) er
 		return fmt.Errorf("%w: event %s is already acknowledged or nacked", topology.ErrConflict, n.Ack)
 	}
 	n.Ack = run.pollID
-	n.Records = []nackRecord{{Topic: g.st.topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
+	n.Records = []core.NackRecord{{Topic: g.st.topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
 	if source == s.self() {
 		err = s.nack(ctx, ses, n)
 	} else {
@@ -129,7 +129,7 @@ func (g *groupStream) commitRuns(ctx context.Context, source topology.Ordinal, r
 		if !r.endsPoll {
 			continue
 		}
-		if err := g.commitPoll(ctx, source, r.pollID, partial{}); !errors.Is(err, errOlderAnswer) {
+		if err := g.commitPoll(ctx, source, r.pollID, core.PartialCommit{}); !errors.Is(err, core.ErrStalePoll) {
 			if err != nil && !isRevoked(err) {
 				return false, err
 			}
@@ -140,15 +140,15 @@ func (g *groupStream) commitRuns(ctx context.Context, source topology.Ordinal, r
 	// A partial commit is all or nothing, so each partition gets its own.
 	seen := map[topology.Partition]bool{}
 	for _, r := range slices.Backward(runs) {
-		at := partialPosition{Topic: g.st.topic.Name, Partition: r.partition, Offset: r.offset}
-		part := partial{Records: []partialPosition{at}}
+		at := core.PartitionOffset{Topic: g.st.topic.Name, Partition: r.partition, Offset: r.offset}
+		part := core.PartialCommit{Records: []core.PartitionOffset{at}}
 		if !r.retry {
 			if seen[r.partition] {
 				continue
 			}
 			seen[r.partition], at.Offset = true, r.offsetOf(r.last+1)
 			// Records is empty, not nil: redelivered records below the offset stay open.
-			part = partial{Positions: []partialPosition{at}, Records: []partialPosition{}}
+			part = core.PartialCommit{Offsets: []core.PartitionOffset{at}, Records: []core.PartitionOffset{}}
 		}
 		if err := g.commitPoll(ctx, source, r.pollID, part); isRevoked(err) {
 			complete = false
@@ -162,31 +162,25 @@ func (g *groupStream) commitRuns(ctx context.Context, source topology.Ordinal, r
 // isRevoked reports whether a commit or nack failed because the consumer no longer holds the
 // records, so that a retry cannot succeed. An offset is invalid once the group has moved past it.
 func isRevoked(err error) bool {
-	return err != nil && (ignoreConflict(err) == nil || errors.Is(err, topology.ErrInvalid) || errors.Is(err, errNotRegistered))
+	return err != nil && (ignoreConflict(err) == nil || errors.Is(err, topology.ErrInvalid) || errors.Is(err, core.ErrNotRegistered))
 }
 
 // commitPoll commits all or part of a response of source. It fails if any partition is rejected.
-func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, pollID string, part partial) (err error) {
+func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, pollID string, part core.PartialCommit) (err error) {
 	s, ses := g.st.s, g.session()
 	var rejected []string
 	switch {
 	case source == s.self():
 		var list []delivery
-		list, err = s.commit(ctx, ses, ack{kind: ackID, id: pollID}, part)
+		list, err = s.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
 		rejected = names(list)
 	case !s.isUp(source):
-		return errOtherOrigin
+		return core.ErrRevoked
 	default:
-		var body []byte
-		if !part.isWhole() {
-			if body, err = json.Marshal(part); err != nil {
-				return err
-			}
-		}
-		rejected, err = s.commitAt(ctx, source, ses, pollID, body)
+		rejected, err = s.commitAt(ctx, source, ses, pollID, part)
 	}
 	if err == nil && len(rejected) > 0 {
-		return errOtherOrigin
+		return core.ErrRevoked
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/sse"
 )
 
 const explicitStream = "/v1/topic/t/stream?group=g&consumerId=c&from=earliest&ackMode=explicit"
@@ -217,19 +218,19 @@ func TestEventSourceSurvivesTransientErrors(t *testing.T) {
 		want := func(agent, query, last string, status int, text string) {
 			t.Helper()
 			req := httptest.NewRequest("GET", "/v1/topic/t/stream"+query, nil)
-			req.Header = http.Header{"Accept": {streamType}, "Cache-Control": {"no-cache"}, "User-Agent": {agent}, "Last-Event-Id": {last}}
+			req.Header = http.Header{"Accept": {sse.MediaType}, "Cache-Control": {"no-cache"}, "User-Agent": {agent}, "Last-Event-Id": {last}}
 			if rep := w.send(req); rep.status != status || !strings.Contains(string(rep.body), text) {
 				t.Errorf("%s: %d %s, want %d with %q", agent, rep.status, rep.body, status, text)
 			}
 		}
 		const browser, script = "Mozilla/5.0", "python-requests/2.32"
 		want(script, "", "", 404, "detail")
-		want(browser, "", "", 200, "event: unavailable\nid: "+awaitedTopicID+"\n")
+		want(browser, "", "", 200, "event: unavailable\nid: "+sse.AwaitedTopicID+"\n")
 
 		w.produce(w.topics.create("t", 1), 0, "0", "1")
-		group, _ := w.pipeStream("/v1/topic/t/stream?group=g", awaitedTopicID)
+		group, _ := w.pipeStream("/v1/topic/t/stream?group=g", sse.AwaitedTopicID)
 		group.want("0@0=0", "0@1=1")
-		free, _ := w.pipeStream("/v1/topic/t/stream", awaitedTopicID)
+		free, _ := w.pipeStream("/v1/topic/t/stream", sse.AwaitedTopicID)
 		free.want("0@0=0", "0@1=1")
 
 		want(script, "", "", 429, "max-streams")

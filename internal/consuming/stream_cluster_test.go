@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -79,13 +80,13 @@ func TestStreamBeginsWhereItsLeaderStands(t *testing.T) {
 	for _, from := range []string{"", "?from=latest", "?time=4102444800000"} {
 		s, _ := openStream(t, addrs[0], "/v1/topic/orders/stream"+from, "")
 		s.begun()
-		id, err := parseStreamID(s.last)
+		id, err := core.ParseStreamPosition(s.last)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, p := range id.places {
-			if p.next != r.logs.Info(topic.Log(p.partition)).HighWatermark {
-				t.Errorf("%q begins at %d of %d", from, p.next, p.partition)
+		for _, p := range id.Partitions {
+			if p.Next != r.logs.Info(topic.Log(p.Partition)).HighWatermark {
+				t.Errorf("%q begins at %d of %d", from, p.Next, p.Partition)
 			}
 		}
 	}

@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/sse"
 )
 
 // event is one event of a stream.
@@ -68,7 +70,7 @@ func openStream(t testing.TB, addr, path, last string) (*reader, reply) {
 		_ = resp.Body.Close()
 		return nil, reply{resp.StatusCode, resp.Header, b}
 	}
-	if ct := resp.Header.Get("Content-Type"); ct != streamType {
+	if ct := resp.Header.Get("Content-Type"); ct != sse.MediaType {
 		t.Errorf("Content-Type %q", ct)
 	}
 	r := &reader{t: t, body: resp.Body, events: make(chan event, 10_000)}
@@ -223,9 +225,9 @@ func TestStreamRefusals(t *testing.T) {
 	topic := w.topics.create("orders", 6)
 	w.topics.create("wide", 12)
 	w.produce(topic, 0, "0")
-	other := (&streamID{topic: [4]byte{1, 2, 3, 4}}).String()
-	ofGroup := (&streamID{group: true, topic: topicMark(topic.ID)}).String()
-	free := (&streamID{topic: topicMark(topic.ID)}).String()
+	other := (&core.StreamPosition{Topic: [4]byte{1, 2, 3, 4}}).String()
+	ofGroup := (&core.StreamPosition{Group: true, Topic: core.TopicPrefix(topic.ID)}).String()
+	free := (&core.StreamPosition{Topic: core.TopicPrefix(topic.ID)}).String()
 	for _, c := range []struct {
 		query, last string
 		status      int
@@ -286,7 +288,7 @@ func TestStreamSkipsWhatIsGone(t *testing.T) {
 	w.produce(topic, 0, "2")
 	w.produce(topic, 0, "3")
 	addr := w.listen()
-	first := (&streamID{topic: topicMark(topic.ID), places: []streamPlace{{next: 1}}}).String()
+	first := (&core.StreamPosition{Topic: core.TopicPrefix(topic.ID), Partitions: []core.PartitionPosition{{Next: 1}}}).String()
 	if err := w.logs.SetStart(topic.Log(0), 2); err != nil {
 		t.Fatal(err)
 	}
@@ -302,7 +304,7 @@ func TestStreamSkipsWhatIsGone(t *testing.T) {
 	r.want("0@3=3")
 
 	// A position above the end, as after a disaster, begins at the end.
-	above := (&streamID{topic: topicMark(topic.ID), places: []streamPlace{{next: 100}}}).String()
+	above := (&core.StreamPosition{Topic: core.TopicPrefix(topic.ID), Partitions: []core.PartitionPosition{{Next: 100}}}).String()
 	r2, _ := openStream(t, addr, "/v1/topic/orders/stream", above)
 	if e := r2.next(); e.name != "skipped" || !strings.Contains(e.data, `"from":100,"to":4,"reason":"outside"`) {
 		t.Errorf("%+v", e)
@@ -385,7 +387,7 @@ func TestStreamOverHTTP2(t *testing.T) {
 
 // A client that does not read holds one batch, and is cut off; others are not held up.
 func TestStreamToOneThatDoesNotRead(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.AnswerTimeout = time.Second })
+	w := newWorld(t).withWriteTimeout(time.Second)
 	topic := w.topics.create("orders", 1)
 	w.fill(topic, 64, 4, 64<<10)
 	addr := w.listen()

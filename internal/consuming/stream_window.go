@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -90,14 +91,14 @@ func (w *ackWindow) add(source topology.Ordinal, pollID string, items []byte) {
 	defer w.mu.Unlock()
 	var runs []eventRun
 	var last *eventRun
-	for it, rest, err := nextItem(items); err == nil; it, rest, err = nextItem(rest) {
-		retry := it.kind == itemAgain
-		if !retry && it.kind != itemRecord {
+	for it, rest, err := core.NextEvent(items); err == nil; it, rest, err = core.NextEvent(rest) {
+		retry := it.Kind == core.EventRetry
+		if !retry && it.Kind != core.EventRecord {
 			continue
 		}
 		w.added++
-		if last == nil || retry || last.retry || last.partition != it.partition || last.offsetOf(w.added) != it.offset {
-			runs = append(runs, eventRun{first: w.added, pollID: pollID, partition: it.partition, offset: it.offset, retry: retry})
+		if last == nil || retry || last.retry || last.partition != it.Partition || last.offsetOf(w.added) != it.Offset {
+			runs = append(runs, eventRun{first: w.added, pollID: pollID, partition: it.Partition, offset: it.Offset, retry: retry})
 			last = &runs[len(runs)-1]
 		}
 		last.last = w.added
@@ -184,7 +185,7 @@ func (w *ackWindow) rejectedSince(event int64) bool {
 }
 
 // take implements streamPlacer.
-func (w *ackWindow) take(streamItem) bool {
+func (w *ackWindow) take(core.Event) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sent++

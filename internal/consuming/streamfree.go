@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -22,9 +21,9 @@ type freeStream struct {
 	st *stream
 
 	mu      sync.Mutex
-	id      streamID           // under mu
-	scratch []byte             // under mu
-	sources []topology.Ordinal // under mu: who is asked for each place of id
+	id      core.StreamPosition // under mu
+	scratch []byte              // under mu
+	sources []topology.Ordinal  // under mu: who is asked for each place of id
 	running map[topology.Ordinal]*sourceLoop
 	look    chan struct{} // holds one element when it is to be looked who is to be asked
 }
@@ -35,44 +34,41 @@ type sourceLoop struct {
 }
 
 // streamFree serves a stream without a group.
-func (s *Service) streamFree(st *stream, r *http.Request, q *streamQuery) error {
-	places, err := s.beginFree(r.Context(), &st.topic, q)
+func (s *Service) streamFree(ctx context.Context, st *stream, q *core.StreamRequest) error {
+	places, err := s.beginFree(ctx, &st.topic, q)
 	if err != nil {
 		return err
 	}
-	f := &freeStream{st: st, id: streamID{topic: topicMark(st.topic.ID), places: places}, running: map[topology.Ordinal]*sourceLoop{}, look: make(chan struct{}, 1)}
+	f := &freeStream{st: st, id: core.StreamPosition{Topic: core.TopicPrefix(st.topic.ID), Partitions: places}, running: map[topology.Ordinal]*sourceLoop{}, look: make(chan struct{}, 1)}
 	f.sources = make([]topology.Ordinal, len(places))
 	for i := range f.sources {
 		f.sources[i] = s.self()
 	}
 	st.place = f
-	s.metrics.streamEnded(st.run(r.Context(), f.loops))
+	s.metrics.streamEnded(st.run(ctx, f.loops))
 	return nil
 }
 
 // self is the ordinal of this broker; 0 for one alone.
 func (s *Service) self() topology.Ordinal {
-	if s.cfg.Cluster == nil {
-		return 0
-	}
 	return s.cfg.Cluster.Self
 }
 
 // beginFree finds out where a stream begins on each of its partitions.
-func (s *Service) beginFree(ctx context.Context, t *topology.Topic, q *streamQuery) ([]streamPlace, error) {
-	places := make([]streamPlace, 0, len(q.partitions))
+func (s *Service) beginFree(ctx context.Context, t *topology.Topic, q *core.StreamRequest) ([]core.PartitionPosition, error) {
+	places := make([]core.PartitionPosition, 0, len(q.Partitions))
 	var open []topology.Partition
-	for _, p := range q.partitions {
-		if q.last != nil {
-			if i, ok := q.last.place(p); ok {
-				places = append(places, q.last.places[i])
+	for _, p := range q.Partitions {
+		if q.Resume != nil {
+			if i, ok := q.Resume.Find(p); ok {
+				places = append(places, q.Resume.Partitions[i])
 				continue
 			}
 		}
 		open = append(open, p)
 	}
 	for until := s.cfg.Now().Add(streamStart); len(open) > 0; {
-		found, err := s.resolvePlaces(ctx, t, open, &q.from)
+		found, err := s.resolvePlaces(ctx, t, open, &q.Start)
 		if err == nil {
 			places = append(places, found...)
 			break
@@ -81,12 +77,12 @@ func (s *Service) beginFree(ctx context.Context, t *topology.Topic, q *streamQue
 			return nil, fmt.Errorf("stream of %s: %w", t.Name, err)
 		}
 	}
-	slices.SortFunc(places, func(a, b streamPlace) int { return int(a.partition) - int(b.partition) })
+	slices.SortFunc(places, func(a, b core.PartitionPosition) int { return int(a.Partition) - int(b.Partition) })
 	return places, nil
 }
 
 // resolvePlaces asks whoever leads each of the partitions where from is. While nobody does, this broker tells what it knows.
-func (s *Service) resolvePlaces(ctx context.Context, t *topology.Topic, list []topology.Partition, from *readQuery) ([]streamPlace, error) {
+func (s *Service) resolvePlaces(ctx context.Context, t *topology.Topic, list []topology.Partition, from *core.Start) ([]core.PartitionPosition, error) {
 	byPeer := map[topology.Ordinal][]topology.Partition{}
 	for _, p := range list {
 		o, err := s.sourceOf(t, p)
@@ -95,23 +91,21 @@ func (s *Service) resolvePlaces(ctx context.Context, t *topology.Topic, list []t
 		}
 		byPeer[o] = append(byPeer[o], p)
 	}
-	var out []streamPlace
+	var out []core.PartitionPosition
 	for o, part := range byPeer {
-		if o != s.self() {
-			places, err := s.resolveAt(ctx, o, t, part, from)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, places...)
-			continue
+		var places []core.PartitionPosition
+		var err error
+		if o == s.self() {
+			places, err = s.ListOffsets(ctx, core.CallerFrom(ctx), *t, part, *from)
+		} else {
+			call, cancel := context.WithTimeout(ctx, forwardGrace)
+			places, err = s.cfg.Cluster.Forwarder.ListOffsets(call, o, *t, part, *from)
+			cancel()
 		}
-		for _, p := range part {
-			at, err := s.place(ctx, t.Log(p), from)
-			if err != nil {
-				return nil, fmt.Errorf("partition %d: %w", p, err)
-			}
-			out = append(out, streamPlace{partition: p, next: at})
+		if err != nil {
+			return nil, err
 		}
+		out = append(out, places...)
 	}
 	return out, nil
 }
@@ -119,9 +113,6 @@ func (s *Service) resolvePlaces(ctx context.Context, t *topology.Topic, list []t
 // sourceOf is who is to be asked for the newest records of p.
 func (s *Service) sourceOf(t *topology.Topic, p topology.Partition) (topology.Ordinal, error) {
 	c := s.cfg.Cluster
-	if c == nil {
-		return 0, nil
-	}
 	leader, err := c.Leaders.Leader(t.PartitionToken(p))
 	if err == nil && (leader == c.Self || slices.Contains(c.Peers.Live(), leader)) {
 		return leader, nil
@@ -130,42 +121,6 @@ func (s *Service) sourceOf(t *topology.Topic, p topology.Partition) (topology.Or
 		return c.Self, nil
 	}
 	return 0, fmt.Errorf("%w: nobody leads partition %d of topic %q now", topology.ErrUnavailable, p, t.Name)
-}
-
-// Parameters of the part of a stream that another broker asks for.
-const (
-	partResolve = "resolve" // only where the stream begins is asked for
-	partAt      = "at"      // a streamID: where to read
-)
-
-func streamPath(t *topology.Topic) string { return "/v1/topic/" + t.Name + "/stream" }
-
-// resolveAt has another broker resolve.
-func (s *Service) resolveAt(ctx context.Context, peer topology.Ordinal, t *topology.Topic, list []topology.Partition, from *readQuery) ([]streamPlace, error) {
-	v := url.Values{partResolve: {"true"}}
-	for _, p := range list {
-		v.Add("partition", strconv.Itoa(int(p)))
-	}
-	switch from.from {
-	case fromStart:
-		v.Set("from", "earliest")
-	case fromOffset:
-		v.Set("offset", strconv.FormatInt(int64(from.offset), 10))
-	case fromTime:
-		v.Set("time", strconv.FormatInt(from.time.UnixMilli(), 10))
-	}
-	a, err := s.send(ctx, peer, http.MethodGet, streamPath(t), v, "", nil, 0)
-	if err != nil {
-		return nil, err
-	}
-	if a.status != http.StatusOK {
-		return nil, a.refusal()
-	}
-	id, err := parseStreamID(string(a.body))
-	if err != nil || id.topic != topicMark(t.ID) || len(id.places) != len(list) {
-		return nil, fmt.Errorf("answer of broker %d: it does not tell where the stream begins: %w", peer, topology.ErrUnavailable)
-	}
-	return id.places, nil
 }
 
 // loops asks all that have something for the stream, until ctx ends.
@@ -210,13 +165,13 @@ func (f *freeStream) assign() (start []topology.Ordinal) {
 	if len(f.running) == 0 {
 		changed[s.self()] = true
 	}
-	for i := range f.id.places {
-		p := &f.id.places[i]
+	for i := range f.id.Partitions {
+		p := &f.id.Partitions[i]
 		o := f.sources[i]
-		if o == s.self() && s.cfg.Logs.Info(t.Log(p.partition)).HighWatermark > p.next {
+		if o == s.self() && s.cfg.Logs.Info(t.Log(p.Partition)).HighWatermark > p.Next {
 			continue // this broker has more of it
 		}
-		if to, err := s.sourceOf(t, p.partition); err == nil && to != o {
+		if to, err := s.sourceOf(t, p.Partition); err == nil && to != o {
 			changed[o], changed[to] = true, true
 			f.sources[i] = to
 		}
@@ -232,13 +187,13 @@ func (f *freeStream) assign() (start []topology.Ordinal) {
 }
 
 // part is what one broker is asked for now.
-func (f *freeStream) part(o topology.Ordinal) streamID {
+func (f *freeStream) part(o topology.Ordinal) core.StreamPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	id := streamID{topic: f.id.topic}
+	id := core.StreamPosition{Topic: f.id.Topic}
 	for i, src := range f.sources {
 		if src == o {
-			id.places = append(id.places, f.id.places[i])
+			id.Partitions = append(id.Partitions, f.id.Partitions[i])
 		}
 	}
 	return id
@@ -262,14 +217,14 @@ func (f *freeStream) ask(ctx context.Context, o topology.Ordinal, l *sourceLoop)
 // askHere hands over what this broker has, or waits for more.
 func (f *freeStream) askHere(ctx context.Context, l *sourceLoop, turn int) error {
 	s, t := f.st.s, &f.st.topic
-	wake, stop := s.watches.watch(t.ID)
+	wake, stop := s.reader.WatchTopic(t.ID)
 	defer stop()
 	for {
 		part := f.part(s.self())
-		b, err := s.readPart(ctx, t, part.places, streamBatch, turn)
+		b, err := s.readPart(ctx, t, f.st.encoding, part.Partitions, streamBatch, turn)
 		if b != nil {
-			f.st.deliver(ctx, b.b)
-			putBuffer(b)
+			f.st.deliver(ctx, b.Bytes)
+			b.Release()
 		}
 		f.reached()
 		if b != nil {
@@ -289,7 +244,7 @@ func (f *freeStream) askHere(ctx context.Context, l *sourceLoop, turn int) error
 
 // reached has the manager hand on to their leaders the partitions that this broker has no more of.
 func (f *freeStream) reached() {
-	if f.st.s.cfg.Cluster != nil {
+	if len(f.st.s.cfg.Cluster.Peers.Live()) > 0 {
 		poke(f.look)
 	}
 }
@@ -298,7 +253,7 @@ func (f *freeStream) reached() {
 func (f *freeStream) askPeer(ctx context.Context, o topology.Ordinal, l *sourceLoop) error {
 	s := f.st.s
 	part := f.part(o)
-	if len(part.places) == 0 {
+	if len(part.Partitions) == 0 {
 		select {
 		case <-l.changed:
 		case <-ctx.Done():
@@ -308,14 +263,16 @@ func (f *freeStream) askPeer(ctx context.Context, o topology.Ordinal, l *sourceL
 	asked, cancel := context.WithCancel(ctx)
 	defer cancel()
 	got := make(chan error, 1)
-	var a relayed
-	defer a.release()
+	var events []byte
+	var mem *fetch.Reservation
+	defer func() { mem.Release() }()
 	go func() {
 		var err error
-		v := url.Values{
-			partAt: {part.String()}, "wait": {strconv.FormatInt(streamWait.Milliseconds(), 10)},
-		}
-		a, err = s.fetch(asked, o, http.MethodGet, streamPath(&f.st.topic), v, "", streamBatch, streamWait)
+		r := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch}, Topic: f.st.topic, Partitions: part.Partitions}
+		mem, err = s.fetch(asked, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
+			events, err = s.cfg.Cluster.Forwarder.FetchEvents(ctx, o, r, reserve)
+			return len(events), err
+		})
 		got <- err
 	}()
 	select {
@@ -332,40 +289,21 @@ func (f *freeStream) askPeer(ctx context.Context, o topology.Ordinal, l *sourceL
 		<-got
 		return nil
 	}
-	switch a.status {
-	case http.StatusOK:
-		if err := checkItems(a.body); err != nil {
-			return err
-		}
-		f.st.deliver(ctx, a.body)
-		return nil
-	case http.StatusNoContent:
-		return nil
-	}
-	return a.refusal()
-}
-
-// checkItems tells whether all of b is items.
-func checkItems(b []byte) error {
-	for len(b) > 0 {
-		_, rest, err := nextItem(b)
-		if err != nil {
-			return err
-		}
-		b = rest
+	if len(events) > 0 {
+		f.st.deliver(ctx, events)
 	}
 	return nil
 }
 
 // take implements streamPlacer.
-func (f *freeStream) take(it streamItem) bool {
+func (f *freeStream) take(it core.Event) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i, ok := f.id.place(it.partition)
-	if !ok || it.offset < f.id.places[i].next {
+	i, ok := f.id.Find(it.Partition)
+	if !ok || it.Offset < f.id.Partitions[i].Next {
 		return false
 	}
-	f.id.places[i].next = it.offset + 1
+	f.id.Partitions[i].Next = it.Offset + 1
 	return true
 }
 
@@ -373,8 +311,8 @@ func (f *freeStream) take(it streamItem) bool {
 func (f *freeStream) moved(p topology.Partition, next topology.Offset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if i, ok := f.id.place(p); ok {
-		f.id.places[i].next = next
+	if i, ok := f.id.Find(p); ok {
+		f.id.Partitions[i].Next = next
 	}
 }
 
@@ -382,6 +320,6 @@ func (f *freeStream) moved(p topology.Partition, next topology.Offset) {
 func (f *freeStream) appendID(b []byte) []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b, f.scratch = f.id.append(b, f.scratch)
+	b, f.scratch = f.id.Append(b, f.scratch)
 	return b
 }

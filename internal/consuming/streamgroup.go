@@ -1,19 +1,17 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -34,9 +32,9 @@ type groupStream struct {
 	mu      sync.Mutex
 	ses     *session                                             // under mu
 	leave   func()                                               // under mu: lets ses expire again
-	id      streamID                                             // under mu: what is delivered and not committed
+	id      core.StreamPosition                                  // under mu: what is delivered and not committed
 	scratch []byte                                               // under mu
-	had     map[topology.Partition]streamPlace                   // under mu: what the client says that it has got before
+	had     map[topology.Partition]core.PartitionPosition        // under mu: what the client says that it has got before
 	open    map[topology.Ordinal]map[topology.Partition]struct{} // under mu: by who delivered it
 	running map[topology.Ordinal]struct{}                        // under mu
 }
@@ -52,43 +50,40 @@ const (
 	goodbyeTimeout = 5 * time.Second
 )
 
-func (s *Service) streamGroup(st *stream, r *http.Request, q *streamQuery) error {
+func (s *Service) streamGroup(request context.Context, st *stream, q *core.StreamRequest) error {
 	g := &groupStream{
-		st: st, id: streamID{group: true, topic: topicMark(st.topic.ID)}, had: map[topology.Partition]streamPlace{},
+		st: st, id: core.StreamPosition{Group: true, Topic: core.TopicPrefix(st.topic.ID)}, had: map[topology.Partition]core.PartitionPosition{},
 		open: map[topology.Ordinal]map[topology.Partition]struct{}{}, running: map[topology.Ordinal]struct{}{},
 	}
-	if st.resumed = q.last != nil; st.resumed {
-		for _, p := range q.last.places {
-			g.had[p.partition] = p
+	if st.resumed = q.Resume != nil; st.resumed {
+		for _, p := range q.Resume.Partitions {
+			g.had[p.Partition] = p
 		}
 	}
-	consumer := q.consumer
-	if q.made {
-		if q.last != nil {
-			consumer = q.last.consumer
+	consumer := q.Consumer
+	if consumer == "" {
+		if q.Resume != nil {
+			consumer = q.Resume.Consumer
 		}
 		if topology.CheckName("consumer id", consumer) != nil {
 			consumer = madeUp()
 		}
-		g.id.consumer = consumer
+		g.id.Consumer = consumer
 	}
-	ctx, cancel := context.WithCancel(r.Context())
+	ctx, cancel := context.WithCancel(request)
 	defer cancel()
 	g.over = cancel
 	g.began = s.cfg.Now().UnixNano()
 	g.taken = make(chan struct{})
-	if st.place = g; q.explicit {
-		g.window = newAckWindow(s.self(), q.maxUnacked)
+	if st.place = g; q.Explicit {
+		g.window = newAckWindow(s.self(), min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked))
 		st.place = g.window
 	}
-	s.takeOver(q.group, consumer, g)
-	defer s.letGo(q.group, consumer, g)
-	g.reg = registration{id: consumer, group: q.group, topics: []string{st.topic.Name}, policy: q.policy, explicit: q.explicit}
+	s.takeOver(q.Group, consumer, g)
+	defer s.letGo(q.Group, consumer, g)
+	g.reg.JoinRequest = core.JoinRequest{ID: consumer, Group: q.Group, Topics: []string{st.topic.Name}, Policy: q.Policy, Explicit: q.Explicit}
 	if err := g.join(ctx); err != nil {
 		return err
-	}
-	if q.explicit {
-		st.out.w.Header().Set(ackModeHeader, explicitMode)
 	}
 	why := st.run(ctx, g.loops)
 	select {
@@ -102,10 +97,10 @@ func (s *Service) streamGroup(st *stream, r *http.Request, q *streamQuery) error
 	ses, leave := g.ses, g.leave
 	g.mu.Unlock()
 	leave()
-	if why == endClient && !g.awaitNext(r.Context(), ses) || why == endSuperseded {
+	if why == endClient && !g.awaitNext(request, ses) || why == endSuperseded {
 		return nil // the member goes on with another request
 	}
-	bye, done := context.WithTimeout(context.WithoutCancel(r.Context()), goodbyeTimeout)
+	bye, done := context.WithTimeout(context.WithoutCancel(request), goodbyeTimeout)
 	defer done()
 	if why == endClient {
 		s.sessionFailed(ses)
@@ -123,7 +118,7 @@ func (g *groupStream) awaitNext(ctx context.Context, ses *session) (gone bool) {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-httpd.Draining(ctx):
+	case <-core.CallerFrom(ctx).Draining:
 	case <-g.taken:
 		return false
 	}
@@ -169,7 +164,7 @@ func (g *groupStream) join(ctx context.Context) error {
 		if _, err := s.register(ctx, g.reg); err != nil {
 			return err
 		}
-		ses, err := s.find(g.reg.id, nil)
+		ses, err := s.find(g.reg.ID, nil)
 		if err == nil {
 			if leave, ok := s.enter(ctx, ses); ok {
 				ses.counts(g.began) // marks the session as streaming before any peer is polled
@@ -214,17 +209,15 @@ func (g *groupStream) loops(ctx context.Context) {
 	tick := time.NewTicker(streamLook)
 	defer tick.Stop()
 	for {
-		if c := s.cfg.Cluster; c != nil {
-			for _, peer := range c.Peers.Live() {
-				g.mu.Lock()
-				_, is := g.running[peer]
-				g.running[peer] = struct{}{}
-				g.mu.Unlock()
-				if !is {
-					running.Go(func() {
-						g.poll(ctx, peer, func(ctx context.Context, q *pollQuery) (pollResult, error) { return g.pollPeer(ctx, peer, q) })
-					})
-				}
+		for _, peer := range s.cfg.Cluster.Peers.Live() {
+			g.mu.Lock()
+			_, is := g.running[peer]
+			g.running[peer] = struct{}{}
+			g.mu.Unlock()
+			if !is {
+				running.Go(func() {
+					g.poll(ctx, peer, func(ctx context.Context, q *pollQuery) (pollResult, error) { return g.pollPeer(ctx, peer, q) })
+				})
 			}
 		}
 		select {
@@ -248,7 +241,7 @@ func (g *groupStream) loops(ctx context.Context) {
 type pollResult struct {
 	id       string
 	body     []byte
-	reason   outcome
+	reason   core.PollOutcome
 	answered func(complete bool) // to be called when there is a body
 }
 
@@ -262,16 +255,17 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 		had   time.Time // that time
 	)
 	for ctx.Err() == nil {
-		q := pollQuery{
-			wait: min(streamWait, s.cfg.MaxWait), maxBytes: min(streamBatch, s.cfg.MaxBytes), maxRecords: s.cfg.MaxRecords, chunks: chunksAll,
-			ack: ack{kind: ackNone},
-		}
+		q := pollQuery{PollRequest: core.PollRequest{
+			FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch},
+			Encoding:    g.st.encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone},
+		}}
+		q.Clamp(s.cfg.limits())
 		if g.window != nil {
 			free := g.window.awaitCapacity(ctx, o)
 			if free == 0 {
 				return
 			}
-			q.maxRecords = min(q.maxRecords, free)
+			q.MaxRecords = min(q.MaxRecords, free)
 		}
 		acks := false
 		if g.window == nil && open != "" && g.confirmed(ctx, since) {
@@ -281,11 +275,11 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			acks = s.cfg.Now().Sub(had) >= readTime
 		}
 		if acks {
-			q.ack = ack{kind: ackID, id: sure}
+			q.Ack = core.Ack{Kind: core.AckID, ID: sure}
 		}
 		if open != "" && !(acks && sure == open) {
-			if q.ack.ahead = []string{open}; g.window == nil {
-				q.wait = min(q.wait, ackWait)
+			if q.Ack.Prefetched = []string{open}; g.window == nil {
+				q.Wait = min(q.Wait, ackWait)
 			}
 		}
 		asked := s.cfg.Now()
@@ -304,7 +298,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			}
 			return
 		case err != nil:
-			s.log.Debug().Err(err).Int("peer", int(o)).Str("consumer", g.reg.id).Msg("a poll of a stream failed")
+			s.log.Debug().Err(err).Int("peer", int(o)).Str("consumer", g.reg.ID).Msg("a poll of a stream failed")
 			if !s.isUp(o) {
 				g.mu.Lock()
 				delete(g.running, o)
@@ -312,7 +306,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 				return
 			}
 			pause(ctx, streamPause)
-		case p.reason == superseded:
+		case p.reason == core.PollSuperseded:
 			g.st.finish(endSuperseded)
 			g.over() // no further poll may come in the way of the one that counts
 			return
@@ -346,7 +340,7 @@ func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *p
 
 // isUp tells whether a broker is this one, or up.
 func (s *Service) isUp(o topology.Ordinal) bool {
-	return s.cfg.Cluster == nil || o == s.cfg.Cluster.Self || slices.Contains(s.cfg.Cluster.Peers.Live(), o)
+	return o == s.cfg.Cluster.Self || slices.Contains(s.cfg.Cluster.Peers.Live(), o)
 }
 
 // confirmed tells whether the machine of the client has all that was written. Where it has not for long it is waited for:
@@ -374,47 +368,44 @@ func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
 func (g *groupStream) pollHere(ctx context.Context, q *pollQuery) (pollResult, error) {
 	s, ses := g.st.s, g.session()
 	if !ses.counts(g.began) {
-		return pollResult{reason: superseded}, nil
+		return pollResult{reason: core.PollSuperseded}, nil
 	}
-	p, err := s.poll(ctx, ses, q, func() form { return newStreamForm() })
+	p, err := s.poll(ctx, ses, q)
 	switch {
-	case errors.Is(err, errNotRegistered):
+	case errors.Is(err, core.ErrNotRegistered):
 		if err := g.rejoin(ctx, ses); err != nil && ctx.Err() == nil && !errors.Is(err, topology.ErrUnavailable) {
-			s.log.Debug().Err(err).Str("consumer", g.reg.id).Msg("the consumer of a stream is not registered any more")
+			s.log.Debug().Err(err).Str("consumer", g.reg.ID).Msg("the consumer of a stream is not registered any more")
 			g.st.finish(endError)
 		}
 		return pollResult{}, err
 	case err != nil:
 		return pollResult{}, err
-	case p.outcome == gotRecords:
+	case p.outcome == core.PollRecords:
 		if err := s.stillLeading(p.answer); err != nil {
 			s.answered(ses, p.answer, false)
-			p.body.release()
-			return pollResult{reason: notLeading}, nil
+			p.body.Release()
+			return pollResult{reason: core.PollNotLeader}, nil
 		}
-		_, parts := p.body.finish()
+		_, parts := p.body.Finish()
 		return pollResult{id: p.id, body: withDamage(parts[0], p.damaged), reason: p.outcome, answered: func(complete bool) {
 			s.answered(ses, p.answer, complete)
-			p.body.release()
+			p.body.Release()
 		}}, nil
 	}
 	return pollResult{reason: p.outcome}, nil
 }
 
 // withDamage puts in front of items what was skipped.
-func withDamage(b []byte, list []damage) []byte {
+func withDamage(b []byte, list []core.LostRange) []byte {
 	if len(list) == 0 {
 		return b
 	}
 	var head []byte
 	for _, d := range list {
-		head = appendSkipped(head, d.partition, d.From, d.To, skipDamaged)
+		head = core.AppendSkipped(head, d.Partition, d.From, d.To, core.SkipDamaged)
 	}
 	return append(head, b...)
 }
-
-// streamBegan in the query of a poll of another broker says when the stream began that it is for.
-const streamBegan = "streamBegan"
 
 // counts tells whether a stream that began then is the newest of ses, as far as this broker knows.
 func (ses *session) counts(began int64) bool {
@@ -426,38 +417,21 @@ func (ses *session) counts(began int64) bool {
 
 // pollPeer polls another broker.
 func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (pollResult, error) {
-	s := g.st.s
-	v := url.Values{
-		"consumerId": {g.reg.id}, turnParam: {s.nextTurn()}, streamBegan: {strconv.FormatInt(g.began, 10)},
-		"maxRecords": {strconv.Itoa(q.maxRecords)}, "wait": {strconv.FormatInt(q.wait.Milliseconds(), 10)},
-	}
-	if v.Set("ack", "none"); q.ack.kind == ackID {
-		v.Set("ack", q.ack.id)
-	}
-	if g.window != nil {
-		v.Set(named, "true") // a peer that does not know the ack mode must not commit implicitly
-	}
-	if len(q.ack.ahead) > 0 {
-		v["ahead"] = q.ack.ahead
-	}
-	a, err := s.fetch(ctx, peer, http.MethodPost, "/v1/consumer/poll", v, eventsType, q.maxBytes, q.wait)
-	if err == nil && a.status == http.StatusConflict {
+	s, r := g.st.s, q.PollRequest
+	r.StreamStart = g.began
+	r.AcksByID = g.window != nil // a peer that does not know the ack mode must not commit implicitly
+	a, err := s.pollOnce(ctx, peer, g.session(), r)
+	if errors.Is(err, core.ErrPeerConflict) {
 		s.introduce(ctx, peer, g.session())
-		return pollResult{}, a.refusal()
 	}
-	switch {
-	case err != nil:
-		return pollResult{}, err
-	case a.status == http.StatusNoContent:
-		return pollResult{reason: outcome(a.reason)}, nil
-	case a.status != http.StatusOK:
-		return pollResult{}, a.refusal()
+	if err != nil || a.Outcome != core.PollRecords {
+		return pollResult{reason: a.Outcome}, err
 	}
-	if err := checkItems(a.body); err != nil || a.contentType != eventsType {
+	if a.ContentType != r.Encoding.MediaType || core.CheckEvents(a.Parts[0]) != nil {
 		a.release()
-		return pollResult{}, fmt.Errorf("answer of broker %d: %w", peer, errItems)
+		return pollResult{}, fmt.Errorf("answer of broker %d: %w", peer, core.ErrMalformedEvents)
 	}
-	return pollResult{id: a.id, body: a.body, reason: gotRecords, answered: func(bool) { a.release() }}, nil
+	return pollResult{id: a.ID, body: a.Parts[0], reason: core.PollRecords, answered: func(bool) { a.release() }}, nil
 }
 
 // wrote notes that a batch of a broker is about to be written.
@@ -468,11 +442,11 @@ func (g *groupStream) wrote(o topology.Ordinal, body []byte) {
 		g.open[o] = map[topology.Partition]struct{}{}
 	}
 	for len(body) > 0 {
-		it, rest, err := nextItem(body)
+		it, rest, err := core.NextEvent(body)
 		if err != nil {
 			return
 		}
-		g.open[o][it.partition] = struct{}{}
+		g.open[o][it.Partition] = struct{}{}
 		body = rest
 	}
 }
@@ -482,34 +456,34 @@ func (g *groupStream) committed(o topology.Ordinal) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for p := range g.open[o] {
-		if i, ok := g.id.place(p); ok {
-			g.id.places = slices.Delete(g.id.places, i, i+1)
+		if i, ok := g.id.Find(p); ok {
+			g.id.Partitions = slices.Delete(g.id.Partitions, i, i+1)
 		}
 	}
 	clear(g.open[o])
 }
 
 // take implements streamPlacer. What the client says that it has got is left out once, where the group goes on inside of it.
-func (g *groupStream) take(it streamItem) bool {
-	if it.kind == itemAgain {
+func (g *groupStream) take(it core.Event) bool {
+	if it.Kind == core.EventRetry {
 		return true
 	}
-	p, offset := it.partition, it.offset
+	p, offset := it.Partition, it.Offset
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	show := true
 	if h, ok := g.had[p]; ok {
-		if show = offset < h.from || offset >= h.next; show {
+		if show = offset < h.From || offset >= h.Next; show {
 			delete(g.had, p)
 		}
 	}
-	i, ok := g.id.place(p)
+	i, ok := g.id.Find(p)
 	switch {
 	case ok:
-		g.id.places[i].from = min(g.id.places[i].from, offset)
-		g.id.places[i].next = max(g.id.places[i].next, offset+1)
-	case len(g.id.places) < maxOpenPlaces:
-		g.id.places = slices.Insert(g.id.places, i, streamPlace{partition: p, from: offset, next: offset + 1})
+		g.id.Partitions[i].From = min(g.id.Partitions[i].From, offset)
+		g.id.Partitions[i].Next = max(g.id.Partitions[i].Next, offset+1)
+	case len(g.id.Partitions) < core.MaxUncommittedPartitions:
+		g.id.Partitions = slices.Insert(g.id.Partitions, i, core.PartitionPosition{Partition: p, From: offset, Next: offset + 1})
 	}
 	return show
 }
@@ -521,6 +495,6 @@ func (g *groupStream) moved(topology.Partition, topology.Offset) {}
 func (g *groupStream) appendID(b []byte) []byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	b, g.scratch = g.id.append(b, g.scratch)
+	b, g.scratch = g.id.Append(b, g.scratch)
 	return b
 }

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -18,14 +20,14 @@ type subscription struct {
 	// Under group.mu.
 	bound     bool
 	topic     topology.Topic // this and the next two hold while bound
-	positions *topicPositions
+	positions *offsets.Topic
 	feed      *feed
 
 	before  before
-	since   time.Time // when the first member registered, by the clock of the broker that it came to
-	begins  policy    // where the group begins on partitions that nothing was decided for when it was bound
-	fresh   bool      // the topic did not exist when the group registered for it, so all of it is new to the group
-	policy  policy    // of the first member that registered
+	since   time.Time        // when the first member registered, by the clock of the broker that it came to
+	begins  core.ResetPolicy // where the group begins on partitions that nothing was decided for when it was bound
+	fresh   bool             // the topic did not exist when the group registered for it, so all of it is new to the group
+	policy  core.ResetPolicy // of the first member that registered
 	open    []uint64
 	cursors map[topology.Partition]*cursor
 	members int // that registered for it
@@ -49,16 +51,16 @@ type cursor struct {
 	version   topology.Version // generation under which it was made
 	stored    bool             // the group has a stored position here
 
-	out map[topology.Offset]*retry // retries that are open at origin, as they were delivered last; nil when there were none
+	out map[topology.Offset]*offsets.Retry // retries that are open at origin, as they were delivered last; nil when there were none
 }
 
-func newSubscription(g *group, name string, p policy, since time.Time) *subscription {
+func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time) *subscription {
 	return &subscription{group: g, name: name, policy: p, since: since, owners: owners{changes: 1}}
 }
 
 // bind makes sub deliver t. The caller holds group.mu, has the feed listen to the store next, and then
 // notes which partitions have records.
-func (sub *subscription) bind(t topology.Topic, tp *topicPositions) {
+func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 	words := (t.Partitions + 63) / 64
 	sub.topic, sub.positions = t, tp
 	sub.feed = &feed{sub: sub, size: t.Partitions, ready: make([]atomic.Uint64, words)}
@@ -68,7 +70,7 @@ func (sub *subscription) bind(t topology.Topic, tp *topicPositions) {
 	sub.bound = true
 	sub.begins = sub.policy
 	if sub.fresh {
-		sub.begins = policyEarliest
+		sub.begins = core.ResetEarliest
 	}
 	sub.fresh = false
 }
@@ -90,18 +92,18 @@ func (f *feed) clear(p topology.Partition) { f.ready[p/64].And(^(uint64(1) << (p
 
 // cursor is that of p, made from the stored position if the group did not read p yet. The caller holds group.mu, sub is
 // bound and p covered under version.
-func (sub *subscription) cursor(s *positions, p topology.Partition, version topology.Version) *cursor {
+func (sub *subscription) cursor(s *offsets.Store, p topology.Partition, version topology.Version) *cursor {
 	c := sub.cursors[p]
 	if c != nil && c.version == version {
 		return c
 	}
-	pos, ok := s.position(sub.positions, p, sub.group.name)
+	pos, ok := s.Get(sub.positions, p, sub.group.name)
 	turn := uint64(0)
 	if c != nil {
 		turn = c.turn + 1
 	}
 	// Without a position the group stands at the beginning: see Service.bind.
-	c = &cursor{committed: pos.offset, next: pos.offset, stored: ok, version: version, turn: turn}
+	c = &cursor{committed: pos.Offset, next: pos.Offset, stored: ok, version: version, turn: turn}
 	sub.cursors[p] = c
 	sub.open[p/64] &^= 1 << (p % 64)
 	return c

@@ -2,9 +2,8 @@ package consuming
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -45,7 +44,7 @@ func (s *Service) advanceLife(ses *session) int64 {
 // release supersedes the open responses of ses at this broker and has their records redelivered.
 func (s *Service) release(ctx context.Context, ses *session) error {
 	ses.supersede()
-	_, err := s.settle(ctx, ses, ack{kind: ackNone})
+	_, err := s.settle(ctx, ses, core.Ack{Kind: core.AckNone})
 	return err
 }
 
@@ -59,17 +58,17 @@ func (s *Service) releaseEverywhere(ctx context.Context, ses *session) error {
 
 // supersedeEverywhere is supersede at every broker. A consumer that keeps polling one broker costs
 // no calls after the first, unless its ack suggests that it missed a response.
-func (s *Service) supersedeEverywhere(ctx context.Context, ses *session, acked ackResult) {
+func (s *Service) supersedeEverywhere(ctx context.Context, ses *session, acked core.AckResult) {
 	if ses.explicit.Load() {
 		return
 	}
 	ses.supersede()
-	if ses.soleEntry.Swap(true) && acked != ackRepeated && acked != ackUnknown {
+	if ses.soleEntry.Swap(true) && acked != core.AckRepeated && acked != core.AckUnknown {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.TellTimeout)
 	defer cancel()
-	s.each(ctx, callSupersede, supersedeRequest{ses.id, s.advanceLife(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
+	s.each(ctx, s.call(callSupersede), supersedeRequest{ses.id, s.advanceLife(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
 		if err != nil { // see step 3, which also covers brokers that predate this call
 			s.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("cannot supersede responses at a peer")
 		}
@@ -82,11 +81,7 @@ type supersedeRequest struct {
 	Life int64  `json:"life"`
 }
 
-func (s *Service) handleSupersede(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var r supersedeRequest
-	if err := json.Unmarshal(body, &r); err != nil {
-		return nil, fmt.Errorf("%w supersede request: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleSupersede(_ context.Context, _ topology.Ordinal, r supersedeRequest) ([]byte, error) {
 	if ses, err := s.find(r.ID, nil); err == nil {
 		ses.soleEntry.Store(false)
 		ses.hears(r.Life)

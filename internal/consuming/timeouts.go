@@ -3,9 +3,10 @@ package consuming
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -32,12 +33,6 @@ const (
 	probeClaim   = time.Second           // how long other brokers hold back for a probe not yet sent
 )
 
-// suspectRange covers a partition's records from the committed offset up to end.
-type suspectRange struct {
-	end       topology.Offset
-	probeSize int
-}
-
 // isolation is a session's part in keeping probes exclusive. It is guarded by group.mu.
 type isolation struct {
 	probing    bool      // the last response collected here was a probe
@@ -55,7 +50,7 @@ type probe struct {
 	sub       *subscription
 	partition topology.Partition
 	records   int
-	retry     *retry // nil for a part of a suspectRange
+	retry     *offsets.Retry // nil for a part of a suspectRange
 }
 
 // heldPartition is a partition of which a session holds uncommitted records.
@@ -94,35 +89,33 @@ func (s *Service) countTimeout(ses *session) {
 	total := 0
 	for i, h := range held {
 		c := h.cursor
-		_, excluded := h.sub.positions.log(h.partition).due(group, now)
+		_, excluded := h.sub.positions.Partition(h.partition).Due(group, now)
 		fresh[i] = int(c.next-c.committed) - len(within(excluded, c.committed, c.next))
 		total += fresh[i] + len(c.out)
 	}
 	for i, h := range held {
-		l, c := h.sub.positions.log(h.partition), h.cursor
+		l, c := h.sub.positions.Partition(h.partition), h.cursor
 		suspect := func(offset topology.Offset, deliveries int) {
 			if total == 1 && (ses.isolation.probing || deliveries+1 != set.MaxDeliveries) {
-				deliveries = min(deliveries+1, maxDeliveries)
+				deliveries = min(deliveries+1, offsets.MaxDeliveries)
 				s.metrics.timeouts.Inc()
 			}
 			s.storeCursor(h.sub, h.partition, c)
-			s.positions.setRetry(l, group, offset, &retry{offset: offset, deliveries: deliveries, due: now, since: now, reason: timeoutReason})
+			s.positions.SetRetry(l, group, offset, &offsets.Retry{Offset: offset, Deliveries: deliveries, Due: now, FailedAt: now, Reason: timeoutReason})
 		}
 		for offset, r := range c.out {
-			if l.retry(group, offset) == r {
-				suspect(offset, r.deliveries)
+			if l.Retry(group, offset) == r {
+				suspect(offset, r.Deliveries)
 			}
 		}
-		if total == 1 && fresh[i] == 1 && l.kepts(group) < s.cfg.MaxRetries {
+		if total == 1 && fresh[i] == 1 && l.RetryEntries(group) < s.cfg.MaxRetries {
 			offset := c.committed
-			for l.retry(group, offset) != nil {
+			for l.Retry(group, offset) != nil {
 				offset++
 			}
 			suspect(offset, 0)
 		} else if fresh[i] > 0 {
-			l.mu.Lock()
-			l.suspects[group] = suspectRange{end: c.next, probeSize: max(1, total/probeFanout)}
-			l.mu.Unlock()
+			l.SetSuspects(group, c.next, max(1, total/probeFanout))
 		}
 		h.sub.rewind(h.partition, c)
 	}
@@ -154,8 +147,8 @@ func (ses *session) registeredAgain() {
 
 // countRestart is called before a poll releases the responses that ack leaves unacknowledged. If
 // they predate the last registration, the consumer has restarted. The caller holds group.mu.
-func (s *Service) countRestart(ses *session, ack ack) {
-	if len(ack.ahead) > 0 || ack.kind == ackID {
+func (s *Service) countRestart(ses *session, ack core.Ack) {
+	if len(ack.Prefetched) > 0 || ack.Kind == core.AckID {
 		return
 	}
 	if open := ses.answersOpen(); len(open) > 0 && open[0].number <= ses.isolation.beforeRegister {
@@ -170,22 +163,19 @@ func (s *Service) nextProbe(ses *session) *probe {
 		if s.reassign(sub); !sub.bound {
 			continue
 		}
-		for _, l := range sub.positions.all() {
-			p := l.of.Partition
-			if sub.owners.of(p) != ses.id || !s.positions.isLed(l) {
+		for _, l := range sub.positions.Loaded() {
+			p := l.Source.Partition
+			if sub.owners.of(p) != ses.id || !s.positions.IsLed(l) {
 				continue
 			}
-			due, _ := l.due(group, now)
+			due, _ := l.Due(group, now)
 			for _, r := range due {
-				if dead, _ := s.isDead(waitingRetries{l, group}, r); !dead && r.reason == timeoutReason {
+				if dead, _ := s.isDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
 					return &probe{sub: sub, partition: p, records: 1, retry: r}
 				}
 			}
-			l.mu.Lock()
-			suspects, ok := l.suspects[group]
-			l.mu.Unlock()
-			if ok {
-				return &probe{sub: sub, partition: p, records: suspects.probeSize}
+			if size := l.ProbeSize(group); size > 0 {
+				return &probe{sub: sub, partition: p, records: size}
 			}
 		}
 	}
@@ -236,11 +226,11 @@ func (c *collector) isolate(ctx context.Context) (done func()) {
 }
 
 // withholds reports whether r, which is due, must wait for another response.
-func (c *collector) withholds(r *retry) bool {
+func (c *collector) withholds(r *offsets.Retry) bool {
 	if c.probe != nil {
 		return r != c.probe.retry
 	}
-	return c.isolating && r.reason == timeoutReason
+	return c.isolating && r.Reason == timeoutReason
 }
 
 // callProbe takes a probeCall and returns whether the caller must hold back its response.
@@ -256,23 +246,16 @@ type probeCall struct {
 // waitsForPeers reports whether another broker objects to a delivery to ses. Unreachable brokers
 // are ignored, so that they cannot stall the consumer.
 func (s *Service) waitsForPeers(ctx context.Context, ses *session, claim bool) (wait bool) {
-	if s.cfg.Cluster == nil {
-		return false
-	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
 	defer cancel()
 	call := probeCall{Group: ses.group.name, Member: ses.id, Claim: claim, Proxy: peerOf(ctx)}
-	s.each(ctx, callProbe, call, func(_ topology.Ordinal, response []byte, err error) {
+	s.each(ctx, s.call(callProbe), call, func(_ topology.Ordinal, response []byte, err error) {
 		wait = wait || err == nil && string(response) == "true"
 	})
 	return wait
 }
 
-func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
-	var call probeCall
-	if err := json.Unmarshal(body, &call); err != nil {
-		return nil, fmt.Errorf("%w probe request: %w", topology.ErrInvalid, err)
-	}
+func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, call probeCall) ([]byte, error) {
 	s.mu.RLock()
 	g := s.groups[call.Group]
 	s.mu.RUnlock()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 func TestTimeoutsCountOnlyWhenEnabled(t *testing.T) {
@@ -61,7 +62,7 @@ func TestClosedConnectionCountsAsCrash(t *testing.T) {
 	for _, want := range []string{"0=0", "0=0x2", "0=0x3"} {
 		ctx, closed := w.conn()
 		mustStatus(t, w.do(ctx, "POST", "/v1/consumer/register", "", `{"id":"c","group":"g","topics":["t"],"onNewGroup":1}`), 200)
-		w.wantRecords(w.records(w.do(ctx, "POST", "/v1/consumer/poll", recordsType, "")), want)
+		w.wantRecords(w.records(w.do(ctx, "POST", "/v1/consumer/poll", codec.RecordsType, "")), want)
 		closed()
 	}
 }

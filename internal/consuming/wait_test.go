@@ -4,10 +4,14 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -178,7 +182,7 @@ func TestIdleConsumersLeave(t *testing.T) {
 		go func() { got <- w.poll("waits", "wait=25s") }()
 		for range 3 {
 			time.Sleep(7 * time.Second)
-			w.s.Touch(conn)
+			w.s.Touch(core.Caller{Conn: httpd.ConnOf(conn)})
 		}
 		if r := w.poll("idle"); r.status != 409 || r.detail() != "Consumer not registered" {
 			t.Errorf("poll after %s of silence: %d %s", 21*time.Second, r.status, r.body)
@@ -358,12 +362,11 @@ func TestTheNextPollWaitsForTheLastWrite(t *testing.T) {
 // The more memory slow readers hold, the smaller are the answers that others get; all get some.
 func TestManySlowReaders(t *testing.T) {
 	w := newWorld(t, func(c *Config) { c.AnswerMemory = 64 << 10 })
-	slow := &reservation{budget: &w.s.memory}
-	slow.resize(44 << 10)
-	if n := w.s.memory.responseBytes(1 << 20); n != 512 {
+	slow := occupy(w.s.reader.Memory, 44<<10)
+	if n := w.s.reader.Memory.ResponseBytes(1 << 20); n != 512 {
 		t.Errorf("response of %d bytes, want an eighth of what is left for large responses", n)
 	}
-	slow.resize(48 << 10)
+	slow.Resize(48 << 10)
 	topic := w.topics.create("t", 3)
 	for p := range topology.Partition(3) {
 		w.produce(topic, p, `"longer than half of 32 bytes"`, `"longer than half of 32 bytes"`)
@@ -374,4 +377,37 @@ func TestManySlowReaders(t *testing.T) {
 			t.Errorf("%d records without memory, want one", n)
 		}
 	}
+}
+
+// Polls that are large take turns, from the first answer of that size on; those that are small do not.
+func TestLargePollsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		large, small := w.topics.create("large", 1), w.topics.create("small", 1)
+		w.fill(large, 20, 60, 1000)
+		w.produce(small, 0, "1")
+		w.register("l", "l", earliest, "large")
+		w.register("s", "s", earliest, "small")
+		for range cap(w.s.reader.CatchUp) {
+			w.s.reader.CatchUp <- struct{}{}
+		}
+		var wg sync.WaitGroup
+		got := 0
+		wg.Go(func() { got = len(w.pollItems("l").body) })
+		synctest.Wait()
+		if got != 0 {
+			t.Errorf("%d bytes come without a turn", got)
+		}
+		w.want(w.poll("s"), "small@0=1")
+		for range cap(w.s.reader.CatchUp) {
+			<-w.s.reader.CatchUp
+		}
+		wg.Wait()
+		if got < 2*fetch.CatchUpBytes {
+			t.Errorf("%d bytes come with a turn", got)
+		}
+		if len(w.s.reader.CatchUp) != 0 {
+			t.Error("a turn is left")
+		}
+	})
 }

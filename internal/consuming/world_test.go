@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
@@ -19,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 
 func TestMain(m *testing.M) {
@@ -36,6 +38,7 @@ type world struct {
 	s      *Service
 	h      http.Handler
 	cfg    Config
+	http   consumehttp.Config
 }
 
 func newWorld(t testing.TB, change ...func(*Config)) *world {
@@ -53,13 +56,21 @@ func (w *world) open() {
 	w.t.Helper()
 	cfg := w.cfg
 	cfg.Registerer = prometheus.NewRegistry()
+	one := clusterOfOne{Leadership: cfg.Leadership}
+	cfg.Cluster = Cluster{Lease: one, Leaders: one, Begins: one, Peers: one, Gossiper: gossiper{one}, Forwarder: consumehttp.PeerClient{}, Remote: one, Standalone: true}
 	s, err := New(cfg)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	r := httpd.NewRouter()
-	s.Register(r)
-	w.s, w.h = s, r
+	w.s, w.h = s, w.router(s)
+}
+
+// router serves s over the HTTP transport.
+func (w *world) router(s *Service) http.Handler {
+	cfg, r := w.http, httpd.NewRouter()
+	cfg.Groups, cfg.Offsets, cfg.Fetcher, cfg.Streams = s, s, s, s
+	consumehttp.New(cfg).Register(r)
+	return r
 }
 
 // restart is a crash, or a clean stop if flush was called before, and a start under the next generation.
@@ -73,10 +84,10 @@ func (w *world) restart() {
 // flush does what Run does after the commit interval, and at the end.
 func (w *world) flush() {
 	w.t.Helper()
-	if err := w.s.positions.flushDirty(w.t.Context()); err != nil {
+	if err := w.s.positions.FlushDirty(w.t.Context()); err != nil {
 		w.t.Fatal(err)
 	}
-	if err := w.s.positions.save(); err != nil {
+	if err := w.s.positions.SaveCache(); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -214,15 +225,15 @@ func (r reply) values(t testing.TB) []string {
 // committed is where the group stands on a partition, by memory; -1 for nowhere.
 func (w *world) committed(group string, t topology.Topic, p topology.Partition) topology.Offset {
 	w.t.Helper()
-	tp := w.s.positions.of(t)
-	if _, err := w.s.positions.ensure(tp, p); err != nil {
+	tp := w.s.positions.Topic(t)
+	if _, err := w.s.positions.Load(tp, p); err != nil {
 		w.t.Fatal(err)
 	}
-	pos, ok := w.s.positions.position(tp, p, group)
+	pos, ok := w.s.positions.Get(tp, p, group)
 	if !ok {
 		return -1
 	}
-	return pos.offset
+	return pos.Offset
 }
 
 func equalJSON(t testing.TB, got []byte, want string) {
@@ -237,4 +248,10 @@ func equalJSON(t testing.TB, got []byte, want string) {
 	if a.String() != b.String() {
 		t.Errorf("got  %s\nwant %s", a.String(), b.String())
 	}
+}
+
+func (w *world) withWriteTimeout(d time.Duration) *world {
+	w.http.WriteTimeout = d
+	w.h = w.router(w.s)
+	return w
 }

@@ -1,6 +1,10 @@
 package core
 
-import "github.com/skeinmq/skein/internal/topology"
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
 
 // Caller identifies the origin of an operation. The zero value is an anonymous caller in this
 // process.
@@ -21,4 +25,17 @@ type Conn interface {
 	Received() bool
 	// OnClose calls fn once when the connection closes, or at once if it is closed. fn must not block.
 	OnClose(fn func()) (cancel func())
+}
+
+type callerKey struct{}
+
+// WithCaller lets a service carry the caller of an operation through its own call tree.
+func WithCaller(ctx context.Context, c Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
+// CallerFrom returns the caller stored by WithCaller, or the zero Caller for background work.
+func CallerFrom(ctx context.Context) Caller {
+	c, _ := ctx.Value(callerKey{}).(Caller)
+	return c
 }

@@ -25,12 +25,7 @@ type ReadResult struct {
 }
 
 // OutOfRange means that an offset is below the start or above the end of its log (P9).
-type OutOfRange struct{ Start, End topology.Offset }
-
-// Error implements error.
-func (e *OutOfRange) Error() string {
-	return fmt.Sprintf("offset is out of range: the log starts at %d and ends at %d", e.Start, e.End)
-}
+type OutOfRange = topology.OutOfRange
 
 // Read returns whole chunks from offset from on, below the high watermark: as many as fit into maxBytes, and at least
 // one if there is any. It ends at a gap, and one that begins in a gap ends behind it: others may hold that, so what comes after it

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topics"
@@ -17,14 +16,9 @@ import (
 type cluster struct{ n *node }
 
 var (
-	_ producing.Router           = cluster{}
-	_ topics.Peers               = cluster{}
-	_ topics.Leadership          = cluster{}
-	_ consuming.Lease            = cluster{}
-	_ consuming.Leaders          = cluster{}
-	_ consuming.Begins           = cluster{}
-	_ consuming.Remote           = cluster{}
-	_ consuming.RequestForwarder = cluster{}
+	_ producing.Router  = cluster{}
+	_ topics.Peers      = cluster{}
+	_ topics.Leadership = cluster{}
 )
 
 // Route implements producing.Router.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/api"
-	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -101,7 +100,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 		n.producer.Register(r)
 	}
 	for _, r := range []*httpd.Router{client, consume} {
-		n.consumers.Register(r)
+		n.consumerAPI().Register(r)
 	}
 	adminAPI := &adminhttp.API{
 		Metadata: service, Topics: service, Groups: service, Cluster: service,
@@ -118,6 +117,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 	for name, h := range n.catalogue.Calls() {
 		n.gossip.HandleCall(name, h)
 	}
+	n.gossip.RegisterConsumerInfoListener(n.consumers)
 	for name, h := range n.consumers.Calls() {
 		n.gossip.HandleCall(name, h)
 	}
@@ -126,7 +126,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
 	status := adminhttp.Status(adminhttp.StatusConsumer, n.cfg.ConsumerPort, nil)
 	consume.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		n.consumers.Touch(r.Context())
+		n.consumers.Touch(httpd.CallerOf(r))
 		status.ServeHTTP(w, r)
 	})
 	n.listeners.routes = append(client.Routes(), metrics.Routes()...)
@@ -158,7 +158,7 @@ func fromPeers(router http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if from, ok := interbroker.ForwardedBy(r); ok {
 			r.Header.Del(interbroker.ForwardedHeader)
-			r = r.WithContext(consuming.WithPeer(r.Context(), from))
+			r = r.WithContext(httpd.WithPeer(r.Context(), from))
 		}
 		router.ServeHTTP(w, r)
 	})

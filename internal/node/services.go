@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/topology"
@@ -95,35 +94,5 @@ func (n *node) makeServices() error {
 	if err != nil {
 		return err
 	}
-	n.consumers, err = consuming.New(consuming.Config{
-		Topics: n.catalogue, Logs: n.consumed(), Appender: n.coalescer, KV: n.db, Leadership: n.owner,
-		Cluster:     n.consumerPeers(),
-		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
-		AnswerMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
-		HoldTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval, Compression: n.cfg.PollCompression,
-		Streams: consuming.StreamConfig{
-			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
-		},
-		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n.producer, n.catalogue},
-		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel,
-		Logger: n.component("consuming"), Registerer: n.registry,
-	})
-	return err
-}
-
-// consumerPeers returns the cluster as consumer groups see it, or nil for a static single node.
-func (n *node) consumerPeers() *consuming.Cluster {
-	if n.isSingleNode() {
-		return nil
-	}
-	c := cluster{n}
-	return &consuming.Cluster{Self: n.members.Self(), Lease: c, Leaders: c, Begins: c, Peers: c, Forwarder: c, Remote: c}
-}
-
-// consumed returns the logs that consumers read.
-func (n *node) consumed() consuming.Logs {
-	if n.isSingleNode() {
-		return n.store
-	}
-	return consumedLogs{ledLogs{n.store, n}}
+	return n.makeConsumers()
 }

@@ -28,6 +28,8 @@ type scanner struct {
 	b     []byte
 	i     int
 	arena []byte
+
+	portable bool // see IsPortable
 }
 
 // reset starts on new input. Strings read earlier stay valid.
@@ -35,6 +37,9 @@ func (r *scanner) reset(b []byte) { r.b, r.i = b, 0 }
 
 // fail returns an error that names the current column, in bytes from 1.
 func (r *scanner) fail(format string, args ...any) error {
+	if r.portable {
+		return errNotPortable
+	}
 	return fmt.Errorf("at byte %d: %w", r.i-bytes.LastIndexByte(r.b[:r.i], '\n'), fmt.Errorf(format, args...))
 }
 
@@ -75,6 +80,9 @@ func (r *scanner) peek() byte {
 // take moves past c, which must come next after white space.
 func (r *scanner) take(c byte) error {
 	if r.peek() != c {
+		if r.portable {
+			return errNotPortable
+		}
 		return r.unexpected(fmt.Sprintf("%q", c))
 	}
 	r.i++
@@ -82,6 +90,9 @@ func (r *scanner) take(c byte) error {
 }
 
 func (r *scanner) unexpected(wanted string) error {
+	if r.portable {
+		return errNotPortable
+	}
 	if r.i >= len(r.b) {
 		return r.fail("expected %s, found the end of the input", wanted)
 	}
@@ -162,7 +173,7 @@ func (r *scanner) skip() error {
 			return err
 		}
 		if open != 0 {
-			if depth == maxDepth {
+			if depth == maxDepth || r.portable && depth == MaxPortableDepth {
 				return r.fail("arrays and objects nest deeper than %d", maxDepth)
 			}
 			bit := uint64(1) << (depth & 63)
@@ -280,6 +291,7 @@ func (r *scanner) digits() bool {
 }
 
 func (r *scanner) number() error {
+	start := r.i
 	if r.b[r.i] == '-' {
 		r.i++
 	}
@@ -294,7 +306,8 @@ func (r *scanner) number() error {
 			return r.unexpected("a digit")
 		}
 	}
-	if r.i < len(r.b) && r.b[r.i]|0x20 == 'e' {
+	hasExponent := r.i < len(r.b) && r.b[r.i]|0x20 == 'e'
+	if hasExponent {
 		r.i++
 		if r.i < len(r.b) && (r.b[r.i] == '+' || r.b[r.i] == '-') {
 			r.i++
@@ -302,6 +315,9 @@ func (r *scanner) number() error {
 		if !r.digits() {
 			return r.unexpected("a digit")
 		}
+	}
+	if r.portable && !isPortableNumber(r.b[start:r.i], hasExponent) {
+		return errNotPortable
 	}
 	return nil
 }
@@ -365,7 +381,9 @@ func (r *scanner) escape() error {
 		return nil
 	case 'u':
 		if len(r.b)-r.i >= 6 && hex4(r.b[r.i+2:]) >= 0 {
-			r.i += 6
+			if r.i += 6; r.portable {
+				return r.lowSurrogate(hex4(r.b[r.i-4:]))
+			}
 			return nil
 		}
 	}

@@ -17,19 +17,20 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/units"},
+	{"internal/units", "internal/cursor"},
 	{"internal/token", "internal/socket", "client"},
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/cli/api"},
 	{"internal/core"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/cli/bench", "internal/upkeep"},
-	{"internal/admin", "internal/transport/adminhttp", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/transport/codec", "internal/transport/sse"},
+	{"internal/admin", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/lag/monitor", "internal/node"},
 	{"cmd/broker"},
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/cli/clitest", "internal/data/memfs", "internal/node/nodetest"}
+var twins = []string{"internal/cli/clitest", "internal/data/memfs", "internal/node/nodetest", "internal/transport/codec/codectest"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

@@ -1,0 +1,127 @@
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// minPartitionShare is what a partition may have of a batch at least, so that many of them do not make each a read of one chunk.
+const minPartitionShare = 32 << 10
+
+// ReadEvents reads about maxBytes of events from the given partitions, in order. The response is
+// nil if there are none; otherwise the caller must release it, even after an error.
+func (rd *Reader) ReadEvents(ctx context.Context, t *topology.Topic, e core.Encoding, ready []core.PartitionPosition, maxBytes int) (b *Response, err error) {
+	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
+		b, err = rd.fillEvents(ctx, t, e, ready, maxBytes, mem)
+		return b != nil || mem.lacked == 0
+	})
+	return b, cmp.Or(queueErr, err)
+}
+
+// fillEvents is one attempt of ReadEvents. It releases mem unless it returns a buffer.
+func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Encoding, ready []core.PartitionPosition, maxBytes int, mem *Reservation) (*Response, error) {
+	select {
+	case rd.reading <- struct{}{}:
+		defer func() { <-rd.reading }()
+	case <-ctx.Done():
+		mem.Release()
+		return nil, ctx.Err()
+	}
+	room := rd.Memory.ResponseBytes(maxBytes)
+	share := max(min(room, minPartitionShare), room/len(ready))
+	b := NewResponse(e)
+	work := b.Begin(mem)
+	var failed error
+	for _, p := range ready {
+		if len(b.Bytes) >= room || ctx.Err() != nil {
+			break
+		}
+		if err := rd.readPartitionEvents(ctx, t, p, min(share, room-len(b.Bytes)), work, b); err != nil {
+			failed = err
+		}
+	}
+	work.Release()
+	if len(b.Bytes) == 0 {
+		b.Release()
+		b = nil
+	}
+	return b, cmp.Or(ctx.Err(), failed)
+}
+
+// readPartitionEvents appends items of one partition, until room is used up or there is no more.
+func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, room int, work *Scratch, b *Response) error {
+	log := t.Log(p.Partition)
+	for end := len(b.Bytes) + room; len(b.Bytes) < end; {
+		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(room, 128<<10), &Slot{})
+		var out *topology.OutOfRange
+		if errors.As(err, &out) {
+			to, why := out.Start, core.SkipRemoved
+			if p.Next > out.Start {
+				to, why = rd.cfg.Logs.Info(log).HighWatermark, core.SkipOutside
+			}
+			b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, p.Next, to, why)
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("read %s/%d at %d: %w", t.Name, p.Partition, p.Next, err)
+		}
+		before := p.Next
+		if !appendEvents(t, &p, &r.ReadResult, end, work, b) {
+			return nil
+		}
+		if r.Next > p.Next {
+			p.Next = r.Next
+			b.Bytes = core.AppendAdvance(b.Bytes, p.Partition, p.Next)
+		}
+		if p.Next == before {
+			return nil
+		}
+	}
+	return nil
+}
+
+// appendEvents appends the records of r and what it has skipped. It tells whether all of them fit below end; a first one does.
+func appendEvents(t *topology.Topic, p *core.PartitionPosition, r *data.ReadResult, end int, work *Scratch, b *Response) bool {
+	damaged := r.Damaged
+	skipTo := func(limit topology.Offset) {
+		for len(damaged) > 0 && damaged[0].From <= limit {
+			if d := damaged[0]; d.To > p.Next {
+				b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, max(d.From, p.Next), d.To, core.SkipDamaged)
+				p.Next = d.To
+			}
+			damaged = damaged[1:]
+		}
+	}
+	for i := range r.Chunks {
+		h := &r.Chunks[i].Header
+		skipTo(h.BaseOffset)
+		list, err := work.Decode(&r.Chunks[i])
+		if errors.Is(err, ErrNoMemory) {
+			return false
+		}
+		if err != nil { // its checksum holds, so it was stored like this
+			b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, max(p.Next, h.BaseOffset), h.Next(), core.SkipDamaged)
+			p.Next = h.Next()
+			continue
+		}
+		for j := range list {
+			if list[j].Offset < p.Next {
+				continue
+			}
+			if len(b.Bytes) >= end || !work.ReserveRecords(list[j:j+1]) {
+				return false
+			}
+			b.appendOne(t, p.Partition, h.Version, list[j:j+1])
+			p.Next = list[j].Offset + 1
+		}
+		p.Next = max(p.Next, h.Next())
+	}
+	skipTo(r.Next)
+	return true
+}

@@ -1,0 +1,181 @@
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// LocalWriteWait is how long a read waits for this broker to store an acknowledged record.
+const LocalWriteWait = time.Second // less than the timeout of a proxied request
+
+// Resolve returns the offset at which a read begins, or *topology.OutOfRange. The end of the log is in range.
+//
+// Two followers form a quorum, so a producer can have its receipt before the leader's own write
+// finishes. place waits for that write if the read may begin in it.
+func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, q *core.Start) (topology.Offset, error) {
+	acked := rd.cfg.Logs.HighWatermark(log)
+	needed := acked
+	switch q.Kind {
+	case core.FromOffset:
+		needed = min(acked-1, q.Offset) + 1
+	case core.FromStart:
+		needed = min(acked, 1)
+	}
+	if err := rd.WaitFor(ctx, log, needed-1, LocalWriteWait); err != nil {
+		return 0, err
+	}
+	info := rd.cfg.Logs.Info(log)
+	if q.Kind == core.FromOffset && info.HighWatermark < needed && q.Offset <= acked {
+		return 0, fmt.Errorf("%w: this broker has not stored offset %d yet", topology.ErrUnavailable, needed-1)
+	}
+	switch q.Kind {
+	case core.FromOffset:
+		if q.Offset < info.Start || q.Offset > info.HighWatermark {
+			return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: info.Start, End: info.HighWatermark})
+		}
+		return q.Offset, nil
+	case core.FromTime:
+		at, err := rd.cfg.Logs.OffsetForTime(log, q.Time)
+		return min(at, info.HighWatermark), err
+	case core.FromEnd:
+		return max(info.Start, info.HighWatermark-topology.Offset(min(q.Last, int64(info.HighWatermark)))), nil
+	}
+	return info.Start, nil
+}
+
+// ReadPage reads from an offset up to the limits of q or the high watermark. The caller must release
+// the buffer of the page.
+func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (_ *core.FetchResult, _ *Response, err error) {
+	var p *page
+	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
+		p = &page{Response: NewResponse(q.Encoding), topic: &q.Topic, partition: q.Partition, next: from}
+		err = rd.fillPage(ctx, p, q, mem)
+		starved := mem.lacked > 0 && p.count == 0
+		if starved || err != nil {
+			p.Response.Release()
+			p = nil // or a queued read would keep the buffer alive
+		}
+		return !starved
+	})
+	if err = cmp.Or(queueErr, err); err != nil {
+		return nil, nil, err
+	}
+	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.info.Start, HighWatermark: p.info.HighWatermark}
+	for _, d := range p.damaged {
+		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
+	}
+	return res, p.Response, nil
+}
+
+func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, mem *Reservation) error {
+	work := p.Begin(mem)
+	defer work.Release()
+	log := p.topic.Log(p.partition)
+	bytes, records := rd.Memory.ResponseBytes(q.MaxBytes), q.MaxRecords
+	p.info = rd.cfg.Logs.Info(log)
+	for records > 0 && bytes > 0 && p.next < p.info.HighWatermark {
+		before := p.next
+		if err := rd.extendPage(ctx, p, log, work, &bytes, &records); err != nil {
+			return err
+		}
+		if p.full || p.next == before {
+			return nil
+		}
+	}
+	return nil
+}
+
+// extendPage reads once, and sets p.full when what it read does not all fit.
+func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, work *Scratch, bytes, records *int) error {
+	turn := Slot{Semaphore: rd.CatchUp}
+	if err := turn.Acquire(ctx, len(p.Bytes) >= CatchUpBytes); err != nil {
+		return err
+	}
+	defer turn.Release()
+	r, err := rd.Read(ctx, work, p.topic, p.partition, p.next, min(*bytes, ReadBytes), &turn)
+	if (errors.Is(err, ErrGap) || errors.Is(err, ErrNoMemory)) && p.count > 0 {
+		p.full = true // the next read tells
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p.damaged = append(p.damaged, r.Damaged...)
+	for i := range r.Chunks {
+		if p.full = !p.take(&r.Chunks[i], work, bytes, records); p.full {
+			if r.Remote {
+				rd.KeepRemote(log, p.next, r.Chunks[i:])
+			}
+			return nil
+		}
+	}
+	p.next = max(p.next, r.Next)
+	return nil
+}
+
+// page is a fetch response under construction.
+type page struct {
+	*Response
+	batch     core.BatchRun // reused by take
+	topic     *topology.Topic
+	partition topology.Partition
+	info      data.LogInfo
+	next      topology.Offset // where to go on
+	damaged   []data.OffsetRange
+	count     int // records
+	full      bool
+}
+
+// take adds the records of a batch from p.next on and reports whether all of them fit. The first
+// record of a page is limited only by memory.
+func (p *page) take(c *data.Chunk, work *Scratch, bytes, records *int) bool {
+	if encoder, ok := p.Encoder.(core.BatchEncoder); ok {
+		if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.Reserve(len(c.Bytes), len(c.Bytes)) {
+			return false
+		}
+		p.batch = core.BatchRun{
+			Topic: p.topic, Partition: p.partition, Version: c.Header.Version,
+			First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes,
+		}
+		if !encoder.AppendBatch(&p.batch) {
+			return false
+		}
+		p.count += int(c.Header.Records)
+		*records -= int(c.Header.Records)
+		*bytes -= len(c.Bytes)
+		p.next = c.Header.Next()
+		return true
+	}
+	list, err := work.Decode(c)
+	if errors.Is(err, ErrNoMemory) {
+		return false
+	}
+	if err != nil {
+		p.damaged = append(p.damaged, data.OffsetRange{From: max(p.next, c.Header.BaseOffset), To: c.Header.Next()})
+		p.next = c.Header.Next()
+		return true
+	}
+	for i := range list {
+		r := &list[i]
+		if r.Offset < p.next {
+			continue
+		}
+		cost := p.Cost(r)
+		if p.count > 0 && (*records <= 0 || cost > *bytes) || !work.ReserveRecords(list[i:i+1]) {
+			return false
+		}
+		p.appendOne(p.topic, p.partition, c.Header.Version, list[i:i+1])
+		p.count++
+		*records--
+		*bytes -= cost
+		p.next = r.Offset + 1
+	}
+	return true
+}

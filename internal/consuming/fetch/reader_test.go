@@ -1,0 +1,204 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// holedLogs have nothing of a log; another replica has chunks of it, of chunkRecords each.
+type holedLogs struct {
+	Logs
+	end  topology.Offset
+	read int // local reads
+}
+
+const (
+	chunkRecords = 10
+	chunkSize    = 10 << 10
+)
+
+func (h *holedLogs) Read(_ topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
+	h.read++
+	return data.ReadResult{Next: h.end, Missing: []data.OffsetRange{{From: from, To: h.end}}}, buf, nil
+}
+
+// fakeRemote is the other replica. Its chunks are given as they are, in buf.
+type fakeRemote struct {
+	asked int
+	bytes int
+	err   error
+	hook  func()
+}
+
+func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	d.asked++
+	if d.hook != nil {
+		d.hook()
+	}
+	if d.err != nil {
+		return data.ReadResult{Next: from}, buf, d.err
+	}
+	base := from - from%chunkRecords
+	n := max(1, min(maxBytes/chunkSize, int(to-base+chunkRecords-1)/chunkRecords))
+	if cap(buf) < n*chunkSize {
+		buf = make([]byte, n*chunkSize)
+	}
+	buf = buf[:n*chunkSize]
+	r := data.ReadResult{}
+	for i := range n {
+		c := data.Chunk{Bytes: buf[i*chunkSize : (i+1)*chunkSize]}
+		c.Header.BaseOffset, c.Header.Records = base+topology.Offset(i*chunkRecords), chunkRecords
+		c.Header.LastOffsetDelta = chunkRecords - 1
+		copy(c.Bytes, fmt.Sprint(c.Header.BaseOffset))
+		r.Chunks = append(r.Chunks, c)
+		r.Next = c.Header.Next()
+		d.bytes += chunkSize
+	}
+	return r, buf, nil
+}
+
+// Section 7: older stretches come from a replica that has them. A reader that takes one chunk, or less, at a time has each of them
+// sent about once.
+func TestPiecesOfOthersAreNotFetchedForEachRead(t *testing.T) {
+	const end = 4000
+	logs, far := &holedLogs{end: end}, &fakeRemote{}
+	l := logReader{logs: logs, remote: far, cache: &remoteCache{}}
+	var buf []byte
+	reads := 0
+	for at := topology.Offset(0); at < end; reads++ {
+		r, b, err := l.read(t.Context(), topology.LogID{}, 1, at, 1, buf, &Slot{})
+		if buf = b; err != nil || len(r.Chunks) != 1 || !r.Remote {
+			t.Fatalf("at %d: %v %v", at, r, err)
+		}
+		c := r.Chunks[0]
+		want := fmt.Sprint(at - at%chunkRecords)
+		if c.Header.BaseOffset != at-at%chunkRecords || string(c.Bytes[:len(want)]) != want || r.Next != c.Header.Next() {
+			t.Fatalf("at %d: chunk %v, next %d", at, c.Header, r.Next)
+		}
+		at += 3 // a poll of 3 records
+	}
+	ratio := float64(far.bytes) / (end / chunkRecords * chunkSize)
+	t.Logf("%d reads, %d questions, %.2f bytes fetched for a byte of the log", reads, far.asked, ratio)
+	if ratio > 1.1 {
+		t.Errorf("%.2f bytes are fetched for a byte of the log, want about 1", ratio)
+	}
+}
+
+// What is kept is bounded, gives way to what is newer, and is never more than asked for nor beyond what is missing.
+func TestKeptPiecesAreBounded(t *testing.T) {
+	var p remoteCache
+	chunks := func(from topology.Offset, n int) []data.Chunk {
+		r, _, _ := (&fakeRemote{}).ReadRemote(t.Context(), topology.LogID{}, 1, from, from+topology.Offset(n*chunkRecords), n*chunkSize, nil)
+		return r.Chunks
+	}
+	logs := make([]topology.LogID, 2*maxCachedRanges)
+	for i := range logs {
+		logs[i].Partition = topology.Partition(i)
+		p.keep(logs[i], 0, chunks(0, 3))
+	}
+	for i, log := range logs {
+		if r := p.read(log, 5, 1000, 1); (len(r.Chunks) > 0) != (i >= maxCachedRanges) {
+			t.Errorf("log %d: %d chunks", i, len(r.Chunks))
+		}
+	}
+	log := logs[len(logs)-1]
+	if r := p.read(log, 12, 1000, 2*chunkSize); len(r.Chunks) != 2 || r.Chunks[0].Header.BaseOffset != 10 || r.Next != 30 {
+		t.Errorf("%v", r)
+	}
+	if r := p.read(log, 12, 20, 1<<20); len(r.Chunks) != 1 || r.Next != 20 {
+		t.Errorf("beyond what is missing: %v", r)
+	}
+	if r := p.read(log, 30, 1000, 1<<20); len(r.Chunks) != 0 {
+		t.Errorf("behind what is kept: %v", r)
+	}
+	p.keep(log, 25, chunks(0, 3)) // in place of the other
+	if r := p.read(log, 5, 1000, 1<<20); len(r.Chunks) != 0 || len(p.list) != maxCachedRanges {
+		t.Errorf("%v, %d pieces", r, len(p.list))
+	}
+	p.keep(log, 100, chunks(100, 2*ReadBytes/chunkSize+1))
+	if r := p.read(log, 100, 1000, 1); len(r.Chunks) != 0 {
+		t.Errorf("a piece that is too large is kept")
+	}
+	p.keep(log, 100, nil)
+}
+
+// A turn is not held while another broker is waited for, and none is left when that fails.
+func TestTurnsAreNotHeldForOthers(t *testing.T) {
+	turns := make(Semaphore, 1)
+	turn := Slot{Semaphore: turns}
+	far := &fakeRemote{hook: func() {
+		if len(turns) != 0 {
+			t.Error("the turn is held while another broker is asked")
+		}
+	}}
+	l := logReader{logs: &holedLogs{end: 100}, remote: far, cache: &remoteCache{}}
+	for _, err := range []error{nil, errors.New("gone")} {
+		far.err = err
+		if err := turn.Acquire(t.Context(), true); err != nil {
+			t.Fatal(err)
+		}
+		_, _, got := l.read(t.Context(), topology.LogID{}, 1, 0, 50*chunkSize, nil, &turn)
+		if (got != nil) != (err != nil) || err != nil && !errors.Is(got, ErrGap) {
+			t.Errorf("%v, want %v", got, err)
+		}
+		turn.Release()
+		if len(turns) != 0 {
+			t.Error("a turn is left")
+		}
+	}
+}
+
+// Section 7: a consumer that is far behind does not disturb those at the tail: they need no turn, and whoever is gone waits for
+// none.
+func TestTheTailNeedsNoTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns := make(Semaphore, 1)
+		busy := Slot{Semaphore: turns}
+		if err := busy.Acquire(t.Context(), true); err != nil {
+			t.Fatal(err)
+		}
+		tail := Slot{Semaphore: turns}
+		if err := tail.Acquire(t.Context(), false); err != nil {
+			t.Fatal(err)
+		}
+		tail.Release() // gives up nothing
+		if len(turns) != 1 {
+			t.Fatal("the turn of another one was given up")
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		var order []int
+		wg.Go(func() {
+			gone := Slot{Semaphore: turns}
+			if err := gone.Acquire(ctx, true); !errors.Is(err, context.Canceled) {
+				t.Errorf("%v", err)
+			}
+			gone.Release()
+		})
+		synctest.Wait()
+		for i := range 3 {
+			wg.Go(func() {
+				next := Slot{Semaphore: turns}
+				if err := next.Acquire(t.Context(), true); err != nil {
+					t.Error(err)
+				}
+				order = append(order, i)
+				next.Release()
+			})
+			synctest.Wait()
+		}
+		cancel()
+		busy.Release()
+		wg.Wait()
+		if fmt.Sprint(order) != "[0 1 2]" {
+			t.Errorf("turns went %v", order)
+		}
+	})
+}

@@ -1,0 +1,57 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ErrNoRecord means that a record is lost for good: the log begins behind it, it is damaged everywhere, or was never there.
+var ErrNoRecord = topology.ErrGone
+
+// BatchAt reads the chunk that holds the record at an offset. ErrNoRecord when that is lost for good; ErrGap and others pass.
+func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
+	r, err := rd.Read(ctx, work, t, p, at, 1, &Slot{})
+	var out *topology.OutOfRange
+	beyond := errors.As(err, &out) && at >= out.End
+	switch {
+	case beyond:
+	case out != nil:
+		return data.Chunk{}, ErrNoRecord
+	case err != nil:
+		return data.Chunk{}, err
+	}
+	for _, c := range r.Chunks {
+		if c.Header.BaseOffset <= at && at < c.Header.Next() {
+			return c, nil
+		}
+	}
+	if rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
+		return data.Chunk{}, ErrGap
+	}
+	return data.Chunk{}, ErrNoRecord
+}
+
+// RecordAt reads one record, and the generation that it is of. It holds until work is used again.
+func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (*recordbatch.Record, topology.Version, error) {
+	chunk, err := rd.BatchAt(ctx, t, p, at, work)
+	if err != nil {
+		return nil, 0, err
+	}
+	records, err := work.Decode(&chunk)
+	if errors.Is(err, ErrNoMemory) {
+		return nil, 0, err
+	}
+	if err != nil { // its checksum holds, so it was stored like this
+		return nil, 0, ErrNoRecord
+	}
+	for i := range records {
+		if records[i].Offset == at {
+			return &records[i], chunk.Header.Version, nil
+		}
+	}
+	return nil, 0, ErrNoRecord
+}

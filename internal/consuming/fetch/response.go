@@ -1,0 +1,148 @@
+package fetch
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Buffers above these sizes are not pooled.
+const (
+	maxPooledRead     = 1 << 20
+	maxPooledResponse = 4 << 20
+)
+
+var (
+	responses = sync.Pool{New: func() any { return new(Response) }}
+	scratches = sync.Pool{New: func() any { return new(Scratch) }}
+)
+
+// Response is a pooled response: its bytes, its encoder and the memory reserved for it.
+type Response struct {
+	core.Buffer
+	core.Encoder
+	mem    *Reservation   // set by Begin
+	single core.RecordRun // reused by appendOne
+}
+
+// NewResponse starts a response in the given encoding. The caller must release it.
+func NewResponse(e core.Encoding) *Response {
+	b := responses.Get().(*Response)
+	b.Bytes, b.Scratch, b.Items = b.Bytes[:0], b.Scratch[:0], b.Items[:0]
+	b.Encoder = e.New(&b.Buffer)
+	return b
+}
+
+// appendOne encodes a run of one record without allocating.
+func (b *Response) appendOne(t *topology.Topic, p topology.Partition, v topology.Version, record []recordbatch.Record) {
+	b.single = core.RecordRun{Topic: t, Partition: p, Version: v, Records: record}
+	b.Append(&b.single)
+}
+
+// Payload completes the response. The result is valid until Release.
+func (b *Response) Payload() (p core.Payload) {
+	p.ContentType, p.Parts = b.Finish()
+	return p
+}
+
+// Release frees the memory of b.
+func (b *Response) Release() {
+	b.mem.Release()
+	b.mem, b.Encoder, b.single = nil, nil, core.RecordRun{}
+	if cap(b.Bytes) <= maxPooledResponse && cap(b.Scratch) <= maxPooledRead && cap(b.Items) <= maxPooledRead/8 {
+		responses.Put(b)
+	}
+}
+
+// Begin takes ownership of mem and returns the scratch space for filling b. Both are charged to mem.
+func (b *Response) Begin(mem *Reservation) *Scratch {
+	w := NewScratch()
+	b.mem, w.out = mem, b
+	return w
+}
+
+// trim sets the reservation to the memory that the finished body occupies. When memory is scarce, a
+// short body first leaves a large pooled buffer, which a slow client would otherwise pin.
+func (b *Response) trim() {
+	if b.mem.held == 0 {
+		return
+	}
+	if m := b.mem.budget; m.used.Load() > m.Limit/2 && cap(b.Bytes)+cap(b.Scratch) > 2*len(b.Bytes)+SmallResponse {
+		b.Bytes, b.Scratch = slices.Clone(b.Bytes), nil
+	}
+	b.mem.Resize(cap(b.Bytes) + cap(b.Scratch))
+}
+
+// Scratch holds the buffers for reading and decoding record batches. Its methods reserve memory
+// before they allocate it. After one has lacked memory, all do, so that a response has no holes.
+type Scratch struct {
+	read    []byte
+	decoder recordbatch.Decoder
+
+	out          *Response // the response being built; nil for background work, which is not charged
+	readBytes    int       // charged for read
+	decodedBytes int       // charged for decoder
+	CatchUp      bool      // the response is expected to be large
+}
+
+func NewScratch() *Scratch { return scratches.Get().(*Scratch) }
+
+// Release returns w to the pool and shrinks the reservation to the size of the response.
+func (w *Scratch) Release() {
+	if w.out != nil {
+		w.out.trim()
+	}
+	*w = Scratch{read: w.read, decoder: w.decoder}
+	if w.small() {
+		scratches.Put(w)
+	}
+}
+
+func (w *Scratch) small() bool {
+	return cap(w.read) <= maxPooledRead && w.decoder.Held() <= maxPooledRead
+}
+
+// Reserve reports whether the response may grow by records of the given size, which occupy at most
+// encoded bytes in it.
+func (w *Scratch) Reserve(size, encoded int) bool {
+	if w.out == nil {
+		return true
+	}
+	body := len(w.out.Bytes) + encoded
+	body += body / 4 // append over-allocates
+	large := w.CatchUp || len(w.out.Bytes)+size > SmallResponse
+	return w.out.mem.lacked == 0 && w.out.mem.Grow(w.readBytes+w.decodedBytes+body, large)
+}
+
+// Upper bounds for a record in any response encoding.
+const (
+	maxExpansion      = 6   // JSON writes a control character as \u00XX
+	MaxRecordEnvelope = 512 // field names, numbers and the topic name
+	maxHeaderEnvelope = 40  // brackets and two base64 wrappers
+)
+
+// ReserveRecords reports whether records may be appended to the response.
+func (w *Scratch) ReserveRecords(records []recordbatch.Record) bool {
+	size, envelopes := 0, 0
+	for i := range records {
+		size += records[i].Bytes()
+		envelopes += MaxRecordEnvelope + maxHeaderEnvelope*len(records[i].Headers)
+	}
+	return w.Reserve(size, maxExpansion*size+envelopes)
+}
+
+// Decode returns the records of c, which are valid until w is used again. Any error other than
+// ErrNoMemory means that the batch was stored corrupt.
+func (w *Scratch) Decode(c *data.Chunk) ([]recordbatch.Record, error) {
+	w.decodedBytes = max(w.decodedBytes, recordbatch.DecodedSize(c.Header, c.Bytes))
+	if !w.Reserve(0, 0) {
+		return nil, ErrNoMemory
+	}
+	records, err := w.decoder.Decode(c.Bytes)
+	w.decodedBytes = max(w.decodedBytes, w.decoder.Held()-maxPooledRead) // record headers are not predictable
+	return records, err
+}

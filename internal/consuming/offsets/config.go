@@ -1,0 +1,71 @@
+package offsets
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Config configures a Store. All fields but Standalone and Logger are required.
+type Config struct {
+	Topics      Topics
+	Logs        Logs
+	Appender    Appender
+	KV          KV
+	Leadership  Leadership
+	Generations Generations
+	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
+	ReadLog func(ctx context.Context, log topology.LogID, partitions int, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	// Standalone means that no other broker writes the logs, so List can rely on the cache.
+	Standalone    bool
+	AppendTimeout time.Duration
+	SnapshotAfter int         // records in a log
+	OnWrite       func(error) // observes each append
+	OnSnapshot    func()
+	Logger        zerolog.Logger
+}
+
+// Logs is the storage that holds the offsets logs.
+type Logs interface {
+	Info(log topology.LogID) data.LogInfo
+	SetStart(log topology.LogID, start topology.Offset) error
+}
+
+// Topics is the catalogue of topics. All calls are cheap and may overlap; deleted topics are not found.
+type Topics interface {
+	Lookup(name string) (topology.Topic, bool)
+	ByID(id uuid.UUID) (topology.Topic, bool)
+	List() []topology.Topic
+}
+
+// Appender stores records in an internal log and returns the offset of the first once they are committed. Records of
+// one call stay together and calls for one log keep their order. Calls for many logs at the same time share a round.
+type Appender interface {
+	Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
+}
+
+// KV is the local database. Update stores all changes or none.
+type KV interface {
+	Get(key []byte) ([]byte, error) // nil, nil when absent
+	Scan(prefix []byte, fn func(key, value []byte) error) error
+	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
+}
+
+// Leadership tells under which version this broker leads the range that contains start, so that it may append to the
+// internal logs there. Errors: topology.ErrNotLeader, topology.ErrUnavailable.
+type Leadership interface {
+	Lead(start token.Token) (topology.Version, error)
+}
+
+// Generations tells where the stretch of log begins that this broker leads now, by the decision before it. whole tells that
+// this broker holds all of log below that, or that what it lacks is lost for good.
+type Generations interface {
+	Begin(log topology.LogID, start token.Token) (begin topology.Offset, whole bool)
+}

@@ -1,0 +1,262 @@
+package offsets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Load makes sure that the view of partition p covers its log under the generation that leads it now, and returns its
+// version. It reads the disk when it has to. Errors: those of Leadership, or what made the log or the local database
+// unreadable, wrapped in topology.ErrUnavailable: the positions are not known then, which is not the same as none.
+func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) {
+	v, err := s.cfg.Leadership.Lead(tp.Topic.PartitionToken(p))
+	if err != nil {
+		return 0, fmt.Errorf("committed offsets for %s/%d: %w", tp.Topic.Name, p, err)
+	}
+	if tp.loadedIn[p].Load() == uint32(v) {
+		return v, nil
+	}
+	tp.loading.Lock()
+	defer tp.loading.Unlock()
+	if tp.loadedIn[p].Load() == uint32(v) {
+		return v, nil
+	}
+	if old := tp.Lookup(p); old != nil {
+		s.drop(old, ErrStale) // of an earlier generation: what it had not written is delivered again
+	}
+	l, err := s.loadLog(tp, p)
+	if err != nil {
+		return 0, fmt.Errorf("load committed offsets for %s/%d: %w: %w", tp.Topic.Name, p, topology.ErrUnavailable, err)
+	}
+	tp.mu.Lock()
+	if l != nil {
+		tp.logs[p] = l
+	} else {
+		delete(tp.logs, p)
+	}
+	tp.mu.Unlock()
+	tp.loadedIn[p].Store(uint32(v))
+	return v, nil
+}
+
+// loadLog builds the view of partition p from the local database and the rest of the log. It is nil when there is no
+// positions log. A view that reaches beyond the log or ends before the log begins is not used: the log alone says it
+// all, since it begins with a snapshot or at 0. It covers the log up to where the generation begins that is led now, or it
+// is none (F14.1).
+func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
+	of := tp.Topic.Log(p)
+	begin, whole := s.cfg.Generations.Begin(of.Positions(), tp.Topic.PartitionToken(p))
+	if !whole {
+		return nil, ErrCatchingUp
+	}
+	info := s.cfg.Logs.Info(of.Positions())
+	if info.HighWatermark < begin {
+		return nil, fmt.Errorf("the log ends at %d and the generation begins at %d: %w", info.HighWatermark, begin, ErrCatchingUp)
+	}
+	if info.HighWatermark == 0 {
+		return nil, nil
+	}
+	v, err := s.cfg.Leadership.Lead(tp.Topic.PartitionToken(p))
+	if err != nil {
+		return nil, err
+	}
+	l := newLog(tp.Topic, p, v)
+	if err := s.readCache(l); err != nil {
+		return nil, err
+	}
+	if l.saved < info.Start || l.saved > info.HighWatermark {
+		for g := range l.entries { // so that the next save removes those that the log does not name
+			l.apply(g, Change{Deleted: true})
+		}
+		for k := range l.aux {
+			l.apply(k, Change{Deleted: true})
+		}
+		l.applied = info.Start
+	}
+	if err := s.replay(l, info.HighWatermark); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.applied != l.saved {
+		s.unsaved[l] = struct{}{}
+	}
+	if len(l.retries) > 0 {
+		s.watch(l)
+	}
+	return l, nil
+}
+
+// replay takes the records of the log in [applied, upto) into the view.
+func (s *Store) replay(l *Log, upto topology.Offset) error {
+	var (
+		buf     []byte
+		decoder recordbatch.Decoder
+	)
+	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.AppendTimeout)
+	defer cancel()
+	for l.applied < upto {
+		r, b, err := s.cfg.ReadLog(ctx, l.id, l.partitions, l.applied, replayBytes, buf)
+		buf = b
+		if err != nil {
+			return fmt.Errorf("read offsets log %s/%d at %d: %w", l.id.Topic, l.id.Partition, l.applied, err)
+		}
+		for _, d := range slices.Concat(r.Damaged, r.Missing) {
+			s.log.Error().Stringer("topic", l.Source.Topic).Int32("partition", int32(l.Source.Partition)).
+				Int64("from", int64(d.From)).Int64("to", int64(d.To)).
+				Msg("committed offsets were lost; affected groups resume from an earlier offset")
+		}
+		for _, c := range r.Chunks {
+			records, err := decoder.Decode(c.Bytes)
+			if err != nil {
+				return fmt.Errorf("offsets log %s/%d at %d: %w", l.id.Topic, l.id.Partition, c.Header.BaseOffset, err)
+			}
+			l.mu.Lock()
+			s.applyRecords(l, records, upto)
+			l.mu.Unlock()
+		}
+		if r.Next <= l.applied && len(r.Chunks) == 0 {
+			return fmt.Errorf("offsets log %s/%d ends at %d, before %d", l.id.Topic, l.id.Partition, l.applied, upto)
+		}
+		l.mu.Lock()
+		l.applied = min(max(l.applied, r.Next), upto)
+		l.mu.Unlock()
+	}
+	return nil
+}
+
+// replayBytes is how much of a positions log is read at once.
+const replayBytes = 256 << 10
+
+// applyRecords takes those of records into the view that lie in [applied, upto). The caller holds l.mu.
+func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology.Offset) {
+	for i := range records {
+		r := &records[i]
+		if r.Offset < l.applied || r.Offset >= upto {
+			continue
+		}
+		l.applied = r.Offset + 1
+		c, err := parseChange(string(r.Key), r.Value)
+		if err != nil {
+			// Written by a later version of the broker, or not by a broker: what is known of the group stays.
+			s.log.Error().Err(err).Stringer("topic", l.Source.Topic).Int32("partition", int32(l.Source.Partition)).
+				Str("group", string(r.Key)).Int64("offset", int64(r.Offset)).Msg("skipping unreadable offsets log entry")
+			continue
+		}
+		l.apply(string(r.Key), c)
+	}
+}
+
+// LoadTopic loads the positions on all partitions of a topic that this broker leads, and lists those. In a cluster those
+// that cannot be loaded now are left for later: a poll that comes to them decides where the group begins.
+func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
+	led := make([]topology.Partition, 0, tp.Topic.Partitions)
+	for p := range topology.Partition(tp.Topic.Partitions) {
+		_, err := s.Load(tp, p)
+		switch {
+		case err == nil:
+			led = append(led, p)
+		case !errors.Is(err, topology.ErrNotLeader) && s.cfg.Standalone:
+			return nil, err
+		}
+	}
+	return led, nil
+}
+
+// loadLed loads the committed offsets of all partitions that this broker leads. It continues past a
+// partition that fails to load, and returns that error only if all is set.
+func (s *Store) loadLed(ctx context.Context, all bool) (failed error) {
+	for _, t := range s.cfg.Topics.List() {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		positions := topology.PositionsTopic(t.ID)
+		for p := range topology.Partition(t.Partitions) {
+			if s.leads(t, p) && s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark > 0 {
+				if _, err := s.Load(s.Topic(t), p); err != nil && all {
+					failed = err
+				} else if err != nil {
+					s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
+				}
+			}
+		}
+	}
+	return failed
+}
+
+// LoadAll loads the partitions led here that have committed offsets.
+func (s *Store) LoadAll(ctx context.Context) error { return s.loadCached(ctx, CachePrefix, false) }
+
+// LoadRetries loads the partitions led here that may have pending retries.
+func (s *Store) LoadRetries(ctx context.Context) error {
+	return s.loadCached(ctx, AuxPrefix, true)
+}
+
+// loadCached loads at least the partitions that have cache entries under prefix.
+func (s *Store) loadCached(ctx context.Context, prefix string, strict bool) error {
+	if err := s.refreshCache(ctx, strict); err != nil || !s.cfg.Standalone {
+		return err
+	}
+	logs := map[topology.LogID]struct{}{}
+	err := s.cfg.KV.Scan([]byte(prefix), func(key, _ []byte) error {
+		if log, group, ok := parseCacheKey(key); ok && group != "" {
+			logs[log] = struct{}{}
+		}
+		return nil
+	})
+	for log := range logs {
+		if t, ok := s.cfg.Topics.ByID(log.Topic); ok && err == nil && ctx.Err() == nil && int(log.Partition) < t.Partitions {
+			_, err = s.Load(s.Topic(t), log.Partition)
+		}
+	}
+	return err
+}
+
+// refreshCache loads, once in a run, the positions that the local database does not know: those that were committed shortly
+// before a crash, on partitions that nobody has asked for since.
+func (s *Store) refreshCache(ctx context.Context, strict bool) error {
+	if !s.cfg.Standalone {
+		return s.loadLed(ctx, strict)
+	}
+	if s.recovered.Load() {
+		return nil
+	}
+	applied := map[topology.LogID]topology.Offset{}
+	err := s.cfg.KV.Scan([]byte(CachePrefix), func(key, value []byte) error {
+		if log, group, ok := parseCacheKey(key); ok && group == "" {
+			at, whole, ok := parseApplied(value)
+			if !ok {
+				return fmt.Errorf("%w: key %x", errCorruptCache, key)
+			}
+			if whole {
+				applied[log] = at
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("list committed offsets: %w", err)
+	}
+	for _, t := range s.cfg.Topics.List() {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		positions := topology.PositionsTopic(t.ID)
+		for p := range topology.Partition(t.Partitions) {
+			end := s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark
+			if at, ok := applied[t.Log(p)]; end == 0 || ok && at == end {
+				continue
+			}
+			if _, err := s.Load(s.Topic(t), p); err != nil && !errors.Is(err, topology.ErrNotLeader) {
+				return err
+			}
+		}
+	}
+	s.recovered.Store(true)
+	return nil
+}

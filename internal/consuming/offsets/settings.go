@@ -1,0 +1,72 @@
+package offsets
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// The settings of groups are records of the positions logs of the topic of topics, which nobody consumes in groups: the group
+// says in which partition, and so who decides. Other brokers are told at once and again every few seconds.
+
+// settingsFormat is the version of the encoding of settings, its first byte. JSON follows, of what the group has set.
+const settingsFormat = 3
+
+// maxSettings bounds what is read.
+const maxSettings = 4 << 10
+
+// errSettings means bytes that are no settings of a version known here.
+var errSettings = errors.New("corrupt group settings")
+
+func EncodeSettings(c *topology.GroupSettingsChange) []byte {
+	b, err := json.Marshal(c)
+	if err != nil {
+		panic("consuming: settings are not JSON: " + err.Error()) // plain values
+	}
+	return append([]byte{settingsFormat}, b...)
+}
+
+func decodeSettings(b []byte) (c topology.GroupSettingsChange, err error) {
+	if len(b) < 1 || len(b) > maxSettings || b[0] != settingsFormat {
+		return c, fmt.Errorf("%w: invalid length %d, or format is not %d", errSettings, len(b), settingsFormat)
+	}
+	if err := json.Unmarshal(b[1:], &c); err != nil {
+		return c, fmt.Errorf("%w: %w", errSettings, err)
+	}
+	return c, nil
+}
+
+// StoredSettings is what a group has set, by its positions log, which may be nil.
+func StoredSettings(l *Log, group string) (c topology.GroupSettingsChange, err error) {
+	if l == nil {
+		return c, nil
+	}
+	if v, ok := l.LookupAux(group + SettingsSuffix); ok {
+		return decodeSettings(v.Settings)
+	}
+	return c, nil
+}
+
+// SettingsKeys lists the keys of settings in l.
+func (l *Log) SettingsKeys() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	keys := map[string]struct{}{}
+	add := func(changes map[string]Change) {
+		for k, c := range changes {
+			if c.Settings != nil {
+				keys[k] = struct{}{}
+			}
+		}
+	}
+	add(l.aux)
+	add(l.pending)
+	if l.current != nil {
+		add(l.current.changes)
+	}
+	return slices.Sorted(maps.Keys(keys))
+}

@@ -1,0 +1,206 @@
+package offsets
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Store keeps where groups stand, for all topics. What it holds of a partition is loaded when the partition is
+// first asked for. All methods may be called from any goroutine.
+type Store struct {
+	cfg       Config
+	log       zerolog.Logger
+	recovered atomic.Bool // the cache covers all logs; only with Standalone
+
+	mu      sync.Mutex
+	byTopic map[uuid.UUID]*Topic // under mu
+	dirty   map[*Log]struct{}    // under mu: has changes that are not written
+	unsaved map[*Log]struct{}    // under mu: its view in the local database is behind
+	grown   map[*Log]struct{}    // under mu: is due for a snapshot
+	kick    chan struct{}        // one element when dirty is not empty
+
+	retrying  map[*Log]struct{} // under mu: has retries, or had
+	retryKick chan struct{}     // one element when some of those may be due sooner
+
+	saveMu sync.Mutex // held while views are saved or dropped
+}
+
+// Topic are the positions on the partitions of one topic.
+type Topic struct {
+	Topic topology.Topic
+	// loadedIn[p] is the generation under which the view of p covers its log, 0 before it is loaded. A partition whose
+	// positions log is empty has no entry in logs.
+	loadedIn []atomic.Uint32
+
+	loading sync.Mutex // held while a partition is loaded
+	mu      sync.RWMutex
+	logs    map[topology.Partition]*Log // under mu
+}
+
+// ErrStale means that this broker has lost the partition, or the topic is gone, since its positions were loaded.
+var ErrStale = fmt.Errorf("partition leadership changed: %w", topology.ErrUnavailable)
+
+// ErrCatchingUp means that this broker leads a partition and has not all of its positions log yet.
+var ErrCatchingUp = fmt.Errorf("the partition's committed offsets are still being replicated to this broker: %w", topology.ErrUnavailable)
+
+// New returns a Store with nothing loaded.
+func New(cfg Config) *Store {
+	return &Store{
+		cfg:       cfg,
+		log:       cfg.Logger,
+		byTopic:   map[uuid.UUID]*Topic{},
+		dirty:     map[*Log]struct{}{},
+		unsaved:   map[*Log]struct{}{},
+		grown:     map[*Log]struct{}{},
+		kick:      make(chan struct{}, 1),
+		retrying:  map[*Log]struct{}{},
+		retryKick: make(chan struct{}, 1),
+	}
+}
+
+// Topic returns the positions on t, none of them loaded yet if t was not asked for before. They are not kept if t is gone.
+func (s *Store) Topic(t topology.Topic) *Topic {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	tp := s.byTopic[t.ID]
+	if tp == nil {
+		tp = &Topic{Topic: t, loadedIn: make([]atomic.Uint32, t.Partitions), logs: map[topology.Partition]*Log{}}
+		// A topic that went meanwhile was forgotten before: it must not come back to stay. One that goes now is
+		// forgotten after this.
+		if _, ok := s.cfg.Topics.ByID(t.ID); ok {
+			s.byTopic[t.ID] = tp
+		}
+	}
+	return tp
+}
+
+// Get is where group stands on partition p, by what was written or is about to be. The partition must be covered.
+func (s *Store) Get(tp *Topic, p topology.Partition, group string) (Entry, bool) {
+	l := tp.Lookup(p)
+	if l == nil {
+		return Entry{}, false
+	}
+	return l.Get(group)
+}
+
+// loaded is the positions log on a log; nil when it is not loaded, or there is none.
+func (s *Store) loaded(of topology.LogID) *Log {
+	s.mu.Lock()
+	tp := s.byTopic[of.Topic]
+	s.mu.Unlock()
+	if tp == nil {
+		return nil
+	}
+	return tp.Lookup(of.Partition)
+}
+
+func (tp *Topic) Lookup(p topology.Partition) *Log {
+	tp.mu.RLock()
+	defer tp.mu.RUnlock()
+	return tp.logs[p]
+}
+
+// Partition is the positions log of p, made if there is none.
+func (tp *Topic) Partition(p topology.Partition) *Log {
+	tp.mu.Lock()
+	defer tp.mu.Unlock()
+	l := tp.logs[p]
+	if l == nil {
+		l = newLog(tp.Topic, p, topology.Version(tp.loadedIn[p].Load()))
+		tp.logs[p] = l
+	}
+	return l
+}
+
+// Loaded lists the loaded positions logs.
+func (tp *Topic) Loaded() []*Log {
+	tp.mu.RLock()
+	defer tp.mu.RUnlock()
+	list := make([]*Log, 0, len(tp.logs))
+	for _, l := range tp.logs {
+		list = append(list, l)
+	}
+	return list
+}
+
+// invalidate has the positions that l held read anew when they are next asked for, should this broker lead them still.
+func (s *Store) invalidate(l *Log) {
+	s.mu.Lock()
+	tp := s.byTopic[l.Source.Topic]
+	s.mu.Unlock()
+	if tp != nil {
+		tp.loadedIn[l.Source.Partition].CompareAndSwap(uint32(l.version), 0)
+	}
+}
+
+// drop takes l out of use: its changes are forgotten, and whoever still writes to it gets why.
+func (s *Store) drop(l *Log, why error) {
+	l.retire(why)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.dirty, l)
+	delete(s.unsaved, l)
+	delete(s.grown, l)
+	delete(s.retrying, l)
+}
+
+// ForgetTopic drops all positions on a topic that was deleted, in memory and in the local database. It returns when no write
+// to its positions logs is in flight any more.
+func (s *Store) ForgetTopic(topic uuid.UUID) error {
+	s.mu.Lock()
+	tp := s.byTopic[topic]
+	delete(s.byTopic, topic)
+	s.mu.Unlock()
+	if tp != nil {
+		for _, l := range tp.Loaded() {
+			s.drop(l, topology.ErrUnknownTopic)
+		}
+	}
+	s.saveMu.Lock()
+	defer s.saveMu.Unlock()
+	return errors.Join(s.DeletePrefix(topicPrefix(CachePrefix, topic)), s.DeletePrefix(topicPrefix(AuxPrefix, topic)))
+}
+
+// IsPermanent tells errors that end with the topic or the generation, so that trying again has no point.
+func IsPermanent(err error) bool {
+	return errors.Is(err, ErrStale) || errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrNotLeader)
+}
+
+// IsLed reports whether this broker still leads the generation in which l was loaded.
+func (s *Store) IsLed(l *Log) bool {
+	v, err := s.cfg.Leadership.Lead(l.start)
+	return err == nil && v == l.version
+}
+
+func (s *Store) leads(t topology.Topic, p topology.Partition) bool {
+	_, err := s.cfg.Leadership.Lead(t.PartitionToken(p))
+	return err == nil
+}
+
+// Backlog returns the number of partitions waiting for FlushDirty plus those waiting for SaveCache.
+func (s *Store) Backlog() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.dirty) + len(s.unsaved)
+}
+
+// LoadedTopics returns the topics that are in memory.
+func (s *Store) LoadedTopics() []*Topic {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.byTopic))
+}
+
+// IsLoaded reports whether p was loaded in the given generation.
+func (tp *Topic) IsLoaded(p topology.Partition, v topology.Version) bool {
+	return tp.loadedIn[p].Load() == uint32(v)
+}

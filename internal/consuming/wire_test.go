@@ -1,0 +1,25 @@
+package consuming
+
+import (
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+// Names and sizes on the wire, stated independently of the transport.
+const (
+	ackModeHeader      = "Skein-Ack-Mode"
+	pollIDHeader       = "Skein-Poll-Id"
+	ackHeader          = "Skein-Ack"
+	damagedHeader      = "Skein-Damaged"
+	assignmentHeader   = "Skein-Assignment"
+	nextHeader         = "Skein-Next-Offset"
+	topicIDHeader      = "Skein-Topic-Id"
+	reasonTopicChanged = "topic-changed"
+	named              = "named"
+	onlyAck            = "onlyAck"
+	turnParam          = "turn"
+	registerLimit      = 1 << 20
+	binaryRecordHead   = 8 + 4
+	rawBlockHead       = 3
+	rawFrameHead       = 4 + 1 + 1 + 4
+	itemsType          = codec.BatchType + "; framing=items"
+)

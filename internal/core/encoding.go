@@ -1,0 +1,95 @@
+package core
+
+import (
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Encoding is a response format that a transport defines. The service reads records and runs the
+// encoder, so a response is encoded once, in memory that the service accounts for.
+type Encoding struct {
+	// MediaType names the encoding when a request is proxied to another broker.
+	MediaType string
+	// New starts a response in an empty buffer.
+	New func(*Buffer) Encoder
+}
+
+// Encoder writes the records of one response to a Buffer.
+type Encoder interface {
+	// Append encodes a non-empty run, without retaining it, and returns how many records it consumed.
+	// Records that the encoding cannot represent count as consumed. A short count ends the response.
+	Append(r *RecordRun) int
+	// Cost estimates the encoded size of r.
+	Cost(r *recordbatch.Record) int
+	// Finish completes the response. The parts alias the Buffer.
+	Finish() (contentType string, parts [][]byte)
+}
+
+// RecordRun is a run of records of one partition and generation, with consecutive offsets.
+type RecordRun struct {
+	Topic     *topology.Topic
+	Partition topology.Partition
+	Version   topology.Version
+	Records   []recordbatch.Record
+
+	Deliveries int // how often they were delivered by now, this one included, where they come again; else 0
+}
+
+// Mark is a place in an answer.
+type Mark struct {
+	Bytes int
+	Items int
+}
+
+// BatchEncoder is a form that takes chunks as they are stored.
+type BatchEncoder interface {
+	Encoder
+	// AppendBatch adds r. It keeps nothing of it. false says that r does not fit into what the form can say: nothing
+	// was added, and the next answer begins with it.
+	AppendBatch(r *BatchRun) bool
+}
+
+// BatchRun is what an answer delivers of one chunk: the records in [first, next) but for the excluded ones.
+type BatchRun struct {
+	Topic       *topology.Topic
+	Partition   topology.Partition
+	Version     topology.Version
+	First, Next topology.Offset
+	Deliveries  int               // how often its records were delivered by now, this one included; >= 1, and 1 unless they were refused before
+	Excluded    []topology.Offset // ascending, in [first, next): they are not part of the delivery
+	Batch       []byte            // one whole chunk
+}
+
+// Buffer is the memory of a response under construction.
+type Buffer struct {
+	Bytes   []byte
+	Scratch []byte // for the encoder's own use
+	Items   []int  // index in Bytes of each item written so far
+}
+
+// Empty reports whether no item has been written.
+func (b *Buffer) Empty() bool { return len(b.Items) == 0 }
+
+// Mark returns the current end of the response.
+func (b *Buffer) Mark() Mark { return Mark{len(b.Bytes), len(b.Items)} }
+
+// Truncate discards everything written after m.
+func (b *Buffer) Truncate(m Mark) { b.Bytes, b.Items = b.Bytes[:m.Bytes], b.Items[:m.Items] }
+
+// Payload is an encoded response. Each part must be sent with a separate write.
+type Payload struct {
+	ContentType string
+	Parts       [][]byte
+}
+
+// Len returns the size of p in bytes.
+func (p Payload) Len() (n int) {
+	for _, part := range p.Parts {
+		n += len(part)
+	}
+	return n
+}
+
+// Responder sends a result to the client and returns the size of the body. An error means that
+// the client may not have all of it. The result is valid only during the call.
+type Responder[T any] func(*T) (bytes int, err error)

@@ -1,0 +1,83 @@
+package core
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Fetcher reads partitions without a consumer group.
+type Fetcher interface {
+	// FindTopic resolves a name for the other operations, asking peers if necessary.
+	FindTopic(ctx context.Context, c Caller, name string) (topology.Topic, error)
+	// Fetch reads one partition, at its leader if this broker may be behind. It either calls respond
+	// once or returns an error, which is a *topology.OutOfRange for an offset outside the log.
+	Fetch(ctx context.Context, c Caller, r FetchRequest, respond Responder[FetchResult]) error
+	// ListOffsets resolves start to an offset in each partition, as this broker sees the logs.
+	ListOffsets(ctx context.Context, c Caller, t topology.Topic, partitions []topology.Partition, start Start) ([]PartitionPosition, error)
+	// MemoryContended reports whether requests are waiting for response memory. Transports then
+	// disconnect clients that have stopped reading.
+	MemoryContended() bool
+}
+
+// FetchLimits bounds one response.
+type FetchLimits struct {
+	Wait       time.Duration // for the first record; 0 returns at once
+	MaxBytes   int           // 0 means the broker's limit; the first record may exceed it
+	MaxRecords int           // 0 means the broker's limit
+}
+
+// Clamp lowers l to limit and fills in missing sizes.
+func (l *FetchLimits) Clamp(limit FetchLimits) {
+	l.Wait = min(max(l.Wait, 0), limit.Wait)
+	if l.MaxBytes <= 0 || l.MaxBytes > limit.MaxBytes {
+		l.MaxBytes = limit.MaxBytes
+	}
+	if l.MaxRecords <= 0 || l.MaxRecords > limit.MaxRecords {
+		l.MaxRecords = limit.MaxRecords
+	}
+}
+
+// FetchRequest reads one partition.
+type FetchRequest struct {
+	FetchLimits
+	Topic     topology.Topic
+	Partition topology.Partition
+	Start     Start
+	Encoding  Encoding
+}
+
+// FetchResult is the response to a FetchRequest.
+type FetchResult struct {
+	Payload
+	Next    topology.Offset // where the next fetch continues
+	Damaged []LostRange
+	// Proxied means that Payload is a peer's complete response. The log bounds are then unset.
+	Proxied                 bool
+	LogStart, HighWatermark topology.Offset
+}
+
+// Start is where a read without a group begins, and how far it goes.
+type Start struct {
+	Kind   StartKind
+	Offset topology.Offset // for FromOffset
+	Time   time.Time       // for FromTime
+	Last   int64           // for FromEnd
+}
+
+type StartKind uint8
+
+const (
+	FromStart StartKind = iota
+	FromOffset
+	FromTime
+	FromEnd
+)
+
+// LostRange is a range of offsets that was skipped because the disk does not hold it any more.
+type LostRange struct {
+	Topic     string
+	Partition topology.Partition
+	From, To  topology.Offset // To is exclusive
+}

@@ -1,0 +1,48 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+)
+
+// GroupError is an error whose text is fixed by docs/wire.md, section 5. Clients may match on it.
+type GroupError string
+
+// Error implements error.
+func (e GroupError) Error() string { return string(e) }
+
+func (e GroupError) WithHint(format string, args ...any) error {
+	return HintedError{e, fmt.Sprintf(format, args...)}
+}
+
+const (
+	ErrNotRegistered         GroupError = "Consumer not registered"
+	ErrRegisteredDifferently GroupError = "Consumer already registered with different parameters"
+	ErrIncompleteJoin        GroupError = "Consumer id and topics can not be empty"
+	ErrJoinPayload           GroupError = "Invalid ConsumerInfo payload"
+	ErrResetPolicy           GroupError = "Invalid offset reset policy value"
+	// ErrRevoked means that the records of a commit now belong to another session.
+	ErrRevoked GroupError = "Manual commit ignored: another origin reading"
+)
+
+// HintedError adds the cause and the remedy to a GroupError without changing its text.
+type HintedError struct {
+	GroupError
+	Hint string
+}
+
+// Unwrap returns the GroupError.
+func (e HintedError) Unwrap() error { return e.GroupError }
+
+// ErrUnknownPoll means that a commit names an answer that is not open.
+var ErrUnknownPoll = errors.New("the answer that ack names is not the last one of this consumer, or its records were given back since")
+
+// ErrStalePoll is ErrUnknownPoll where the consumer has polled again since.
+var ErrStalePoll = fmt.Errorf("%w (it has polled since)", ErrUnknownPoll)
+
+// ErrPeerConflict means that a peer rejected a proxied request because it does not know the
+// consumer, or the consumer no longer holds the records.
+var ErrPeerConflict = errors.New("conflict at a peer")
+
+const RegisterUsage = `register with ?consumerId=ID&group=GROUP&topic=TOPIC&ackMode=explicit, ` +
+	`or with the body {"id":"ID","group":"GROUP","topics":["TOPIC"],"ackMode":"explicit"}`

@@ -1,0 +1,137 @@
+package core
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Groups manages consumer group membership and delivers records to members.
+type Groups interface {
+	// Join registers a consumer and returns once the group's initial offsets are decided. known
+	// reports that an identical registration already existed.
+	Join(ctx context.Context, c Caller, r JoinRequest) (known bool, err error)
+	// Poll applies r.Ack and delivers the next records. It either calls respond once or returns an
+	// error. If respond fails, the records are redelivered.
+	Poll(ctx context.Context, c Caller, r PollRequest, respond Responder[PollResult]) error
+	// Heartbeat resets the consumer's idle timer and returns a hash of its assignment.
+	Heartbeat(ctx context.Context, c Caller, consumer Consumer) (assignment uint64, err error)
+	// Leave removes a consumer. With commit set, it first commits the response that last refers to.
+	Leave(ctx context.Context, c Caller, consumer Consumer, commit bool, last Ack) (AckResult, error)
+}
+
+// Consumer identifies a group member.
+type Consumer struct {
+	// ID is empty for the consumer that is bound to the caller's connection.
+	ID string
+	// Client distinguishes clients that share a connection through a reverse proxy.
+	Client string
+}
+
+// JoinRequest registers a consumer.
+type JoinRequest struct {
+	ID          string
+	Group       string // empty means DefaultGroup
+	Topics      []string
+	Policy      ResetPolicy
+	IdleTimeout time.Duration // session timeout; 0 means the broker's, which is also the maximum
+	Explicit    bool          // only requests that name a poll id or offsets commit
+	Conn        Conn          // binds the consumer to a connection; nil in explicit mode
+	Client      string        // with Conn: see Consumer.Client
+}
+
+// PollRequest asks for the next records of a consumer.
+type PollRequest struct {
+	FetchLimits
+	Consumer Consumer
+	Encoding Encoding
+	Ack      Ack
+	Batching Batching
+	Local    bool // read only the partitions that this broker leads
+
+	// The remaining fields apply to polls that one broker proxies to another.
+
+	AcksByID    bool   // the consumer acknowledges by poll id
+	AckOnly     bool   // apply Ack and deliver nothing
+	Sequence    int64  // orders the sender's polls, so that a delayed one is ignored; 0 if unset
+	StreamStart int64  // Unix ns at which the polling stream opened; 0 without a stream
+	OnSent      func() // if set, called when the request has been written to the peer
+}
+
+// PollResult is the response to a PollRequest.
+type PollResult struct {
+	Payload    // set if Outcome is PollRecords
+	Outcome    PollOutcome
+	ID         string    // names this response in a later Ack
+	Ack        AckResult // empty if the request acknowledged nothing
+	Damaged    []LostRange
+	Assignment uint64 // changes when the consumer's partitions do
+	Explicit   bool   // the consumer is in explicit ack mode
+	RetryNow   bool   // the response is empty, but the client need not back off
+}
+
+// DefaultGroup is the group of consumers that name none.
+const DefaultGroup = "default"
+
+// minIdleTimeout is the shortest time without a request that a consumer may ask to leave after: brokers tell each other every few seconds
+// who was heard of.
+const minIdleTimeout = 10 * time.Second
+
+func (r *JoinRequest) Validate(maxTopics int) error {
+	if r.Group == "" {
+		r.Group = DefaultGroup
+	}
+	if r.ID == "" || len(r.Topics) == 0 {
+		return ErrIncompleteJoin.WithHint("%s", RegisterUsage)
+	}
+	if r.IdleTimeout < 0 || r.IdleTimeout > 0 && r.IdleTimeout < minIdleTimeout {
+		return fmt.Errorf("%w idleTimeout: %v; allowed are those from %v", topology.ErrInvalid, r.IdleTimeout, minIdleTimeout)
+	}
+	if err := topology.CheckName("consumer id", r.ID); err != nil {
+		return err
+	}
+	if err := topology.CheckName("group", r.Group); err != nil {
+		return err
+	}
+	if len(r.Topics) > maxTopics {
+		return fmt.Errorf("%w topics: %d of them; allowed are 1 to %d", topology.ErrInvalid, len(r.Topics), maxTopics)
+	}
+	for _, name := range r.Topics {
+		if err := topology.CheckTopicName(name, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ResetPolicy says where a group begins on a partition that it has no position on, or whose position is above the end of the log.
+type ResetPolicy uint8
+
+const (
+	ResetDefault  ResetPolicy = iota // the consumer named none: latest, with the exception of resolve
+	ResetLatest                      // what comes from now on
+	ResetEarliest                    // all there is
+)
+
+// Batching says how many chunks of a partition an answer may hold.
+type Batching string
+
+const (
+	BatchesAuto Batching = ""    // one, or as many as fit where many records wait
+	BatchesOne  Batching = "one" // at a time
+	BatchesAll  Batching = "all" // that fit
+)
+
+// PollOutcome says how a poll ended.
+type PollOutcome string
+
+const (
+	PollRecords    PollOutcome = "records"
+	PollEmpty      PollOutcome = "empty"
+	PollUnassigned PollOutcome = "unassigned" // the member owns no partition that is led here
+	PollNotLeader  PollOutcome = "not-leader" // the lease or leadership is gone, or never was here (P8)
+	PollSuperseded PollOutcome = "superseded" // a newer poll of the same origin came
+	PollDraining   PollOutcome = "draining"   // this broker is about to stop
+)

@@ -1,0 +1,128 @@
+package core
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// Offsets commits and reports the progress of consumer groups.
+type Offsets interface {
+	// Commit durably commits delivered records. It returns the partitions, as "topic/partition",
+	// that the consumer no longer holds, and an error if that is all of them.
+	Commit(ctx context.Context, c Caller, r CommitRequest) (rejected []string, err error)
+	// Nack durably schedules delivered records for redelivery.
+	Nack(ctx context.Context, c Caller, consumer Consumer, r NackRequest) error
+	// Committed returns a group's stored offsets on all partitions whose leader is reachable.
+	Committed(ctx context.Context, c Caller, group string) ([]PartitionOffset, error)
+}
+
+// CommitRequest commits the response that Ack refers to, or a part of it.
+type CommitRequest struct {
+	Consumer Consumer
+	Ack      Ack
+	Part     PartialCommit
+}
+
+// Ack says what a poll or commit means for the answer before it.
+type Ack struct {
+	Kind AckKind
+	ID   string // for AckID
+	// Prefetched are the newest answers that the client has, of each broker: what was delivered up to them and not committed stays
+	// open, and is read on behind.
+	Prefetched []string
+}
+
+type AckKind uint8
+
+const (
+	AckLast AckKind = iota // commit the last answer, if it was written to its end
+	AckNone                // commit nothing and deliver again what is open
+	AckID                  // commit the answer with this id, and nothing else
+)
+
+// AckResult tells a client what became of its ack, in the header Skein-Ack.
+type AckResult string
+
+const (
+	AckCommitted AckResult = "committed"
+	AckPartial   AckResult = "partial"  // some partitions belong to another member or origin by now, and come again there
+	AckRepeated  AckResult = "repeated" // it was committed before
+	AckUnknown   AckResult = "unknown"  // it is not the open answer of this consumer: nothing was committed
+)
+
+// PartialCommit is a commit of a part: the records before the offset of each of Positions are consumed, those that came again among them.
+// Unless Records is nil: then of those that came again the ones at its offsets are, in the answer that is named, and no others.
+type PartialCommit struct {
+	Offsets []PartitionOffset `json:"positions"`
+	Records []PartitionOffset `json:"records"`
+}
+
+// IsWhole tells whether p names nothing, so that it is about all of an answer.
+func (p *PartialCommit) IsWhole() bool { return len(p.Offsets) == 0 && len(p.Records) == 0 }
+
+type PartitionOffset struct {
+	Topic     string             `json:"topic"`
+	Partition topology.Partition `json:"partition"`
+	Offset    topology.Offset    `json:"offset"`
+}
+
+// NackRequest refuses records of an open answer: they are delivered again later.
+type NackRequest struct {
+	Ack     string       `json:"ack,omitempty"`     // id of the answer; "" for the last one
+	Records []NackRecord `json:"records,omitempty"` // none: all of the answer
+	Delay   string       `json:"delay,omitempty"`   // "" for what the settings of the group say
+	Reason  string       `json:"reason,omitempty"`
+}
+
+type NackRecord struct {
+	Topic     string             `json:"topic"`
+	Partition topology.Partition `json:"partition"`
+	Offset    topology.Offset    `json:"offset"`
+	Delay     string             `json:"delay,omitempty"`  // "" for that of the request
+	Reason    string             `json:"reason,omitempty"` // likewise
+}
+
+// MaxNackReason is the maximum size of a nack reason in bytes.
+const MaxNackReason = 1024
+
+// Validate checks the delays and reasons of r.
+func (r *NackRequest) Validate() error {
+	err := checkNack(r.Delay, r.Reason)
+	for _, record := range r.Records {
+		err = cmp.Or(err, checkNack(record.Delay, record.Reason))
+	}
+	return err
+}
+
+func checkNack(delay, reason string) error {
+	if _, _, err := ParseNackDelay(delay); err != nil {
+		return err
+	}
+	if len(reason) > MaxNackReason || !utf8.ValidString(reason) {
+		return fmt.Errorf("%w nack: reason is %d bytes long; must be valid UTF-8 of at most %d bytes", topology.ErrInvalid, len(reason), MaxNackReason)
+	}
+	return nil
+}
+
+// ParseNackDelay reads a delay; given is false for none.
+func ParseNackDelay(v string) (d time.Duration, given bool, err error) {
+	if v == "" {
+		return 0, false, nil
+	}
+	if d, err = units.ParseDurationOrMillis(v); err != nil {
+		return 0, false, fmt.Errorf("%w nack delay: %w", topology.ErrInvalid, err)
+	}
+	if d < 0 {
+		return 0, false, fmt.Errorf("%w nack delay %.100q: must not be negative", topology.ErrInvalid, v)
+	}
+	if d > time.Duration(topology.MaxRetryDelay) {
+		return 0, false, fmt.Errorf("%w nack delay %q: must be at most %s", topology.ErrInvalid, v, topology.MaxRetryDelay)
+	}
+	return d, true, nil
+}

@@ -1,0 +1,94 @@
+package core
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Kinds of items.
+const (
+	EventRecord  = 1 // the record at offset; bytes are its JSON, in one line
+	EventAdvance = 2 // the partition goes on at offset, with nothing to show before it
+	EventRetry   = 4 // as EventRecord, delivered by itself: where the partition goes on has nothing to do with it
+	EventSkipped = 3 // as EventAdvance, and what lies before it cannot be had; bytes are skipFrom:8 | reason
+)
+
+// Reasons for a skip, as events tell them.
+const (
+	SkipDamaged = "damaged" // no broker can read it any more
+	SkipRemoved = "removed" // by retention
+	SkipOutside = "outside" // the position was above the end of the partition
+)
+
+const EventHeaderSize = 1 + 4 + 8 + 4
+
+// Event is one item. data aliases what it was decoded from.
+type Event struct {
+	Kind      byte
+	Partition topology.Partition
+	Offset    topology.Offset
+	Data      []byte
+}
+
+var ErrMalformedEvents = errors.New("malformed items of a stream")
+
+// NextEvent decodes the item at the front of b and returns the rest.
+func NextEvent(b []byte) (it Event, rest []byte, err error) {
+	if len(b) < EventHeaderSize {
+		return it, nil, ErrMalformedEvents
+	}
+	it = Event{
+		Kind: b[0], Partition: topology.Partition(binary.BigEndian.Uint32(b[1:])), Offset: topology.Offset(binary.BigEndian.Uint64(b[5:])),
+	}
+	size := binary.BigEndian.Uint32(b[13:])
+	b = b[EventHeaderSize:]
+	if it.Kind < EventRecord || it.Kind > EventRetry || it.Partition < 0 || it.Offset < 0 || uint64(size) > uint64(len(b)) || it.Kind == EventSkipped && size < 8 {
+		return it, nil, ErrMalformedEvents
+	}
+	it.Data = b[:size:size]
+	return it, b[size:], nil
+}
+
+// Skipped is what an EventSkipped tells.
+func (it *Event) Skipped() (from topology.Offset, reason string) {
+	return topology.Offset(binary.BigEndian.Uint64(it.Data)), string(it.Data[8:])
+}
+
+func BeginEvent(b []byte, kind byte, p topology.Partition, offset topology.Offset) []byte {
+	b = append(b, kind)
+	b = binary.BigEndian.AppendUint32(b, uint32(p))
+	b = binary.BigEndian.AppendUint64(b, uint64(offset))
+	return append(b, 0, 0, 0, 0)
+}
+
+// EndEvent fills in the length of the item that begins at start.
+func EndEvent(b []byte, start int) []byte {
+	binary.BigEndian.PutUint32(b[start+EventHeaderSize-4:], uint32(len(b)-start-EventHeaderSize))
+	return b
+}
+
+func AppendAdvance(b []byte, p topology.Partition, next topology.Offset) []byte {
+	return BeginEvent(b, EventAdvance, p, next)
+}
+
+func AppendSkipped(b []byte, p topology.Partition, from, to topology.Offset, reason string) []byte {
+	start := len(b)
+	b = BeginEvent(b, EventSkipped, p, to)
+	b = binary.BigEndian.AppendUint64(b, uint64(from))
+	b = append(b, reason...)
+	return EndEvent(b, start)
+}
+
+// CheckEvents tells whether all of b is items.
+func CheckEvents(b []byte) error {
+	for len(b) > 0 {
+		_, rest, err := NextEvent(b)
+		if err != nil {
+			return err
+		}
+		b = rest
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/consumehttp"
+)
+
+func (n *node) makeConsumers() (err error) {
+	c := cluster{n}
+	view := consuming.Cluster{
+		Self: n.members.Self(), Lease: c, Leaders: c, Begins: c, Peers: c, Remote: c,
+		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c},
+	}
+	var logs consuming.Logs = consumedLogs{ledLogs{n.store, n}}
+	if n.isSingleNode() {
+		view.Standalone, view.Lease, view.Begins, logs = true, soleLeader{c}, soleLeader{c}, n.store
+	}
+	n.consumers, err = consuming.New(consuming.Config{
+		Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
+		Cluster:     view,
+		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
+		AnswerMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
+		HoldTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval,
+		Streams: consuming.StreamConfig{
+			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
+		},
+		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n.producer, n.catalogue},
+		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel,
+		Logger: n.component("consuming"), Registerer: n.registry,
+	})
+	return err
+}
+
+func (n *node) consumerAPI() *consumehttp.API {
+	s := n.consumers
+	return consumehttp.New(consumehttp.Config{
+		Groups: s, Offsets: s, Fetcher: s, Streams: s,
+		Compress: n.cfg.PollCompression == "zstd",
+	})
+}
+
+// soleLeader is the leadership of a static single node. No other broker can hold a lease or have
+// written a log, so it serves groups as soon as it leads.
+type soleLeader struct{ cluster }
+
+func (l soleLeader) Serve(start token.Token) (topology.Version, error) { return l.Lead(start) }
+
+func (soleLeader) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }

@@ -1,0 +1,132 @@
+package codectest
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+)
+
+// BinaryItem is an element of a binary answer, decoded as the published Go client does it.
+type BinaryItem struct {
+	Token   int64
+	Version uint32
+	Topic   string
+	Start   int64
+	Values  []string
+	Times   []int64
+}
+
+type TB interface {
+	Helper()
+	Fatalf(format string, args ...any)
+}
+
+// ParseBinary reads an answer by docs/wire.md, 5.2.1.
+func ParseBinary(t TB, body []byte) []BinaryItem {
+	t.Helper()
+	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	defer d.Close()
+	count, b := int(binary.BigEndian.Uint16(body)), body[2:]
+	var items []BinaryItem
+	for range count {
+		n := int(b[13])
+		it := BinaryItem{
+			Token: int64(binary.BigEndian.Uint64(b)), Version: binary.BigEndian.Uint32(b[9:]), Topic: string(b[14 : 14+n]),
+			Start: int64(binary.BigEndian.Uint64(b[14+n:])),
+		}
+		if b[8] != 0 {
+			t.Fatalf("range index %d", b[8])
+		}
+		size := int(int32(binary.BigEndian.Uint32(b[22+n:])))
+		raw, err := d.DecodeAll(b[26+n:26+n+size], nil)
+		if err != nil || len(raw) == 0 {
+			t.Fatalf("payload of %d bytes: %v", size, err)
+		}
+		for len(raw) > 0 {
+			l := int(binary.BigEndian.Uint32(raw[8:]))
+			if l == 0 {
+				t.Fatalf("a record without a value (docs/wire.md, 0.15)")
+			}
+			it.Times = append(it.Times, int64(binary.BigEndian.Uint64(raw)))
+			it.Values = append(it.Values, string(raw[12:12+l]))
+			raw = raw[12+l:]
+		}
+		items = append(items, it)
+		b = b[26+n+size:]
+	}
+	if len(b) != 0 {
+		t.Fatalf("%d bytes after the last item", len(b))
+	}
+	return items
+}
+
+// BatchItem is an item of an answer in the form of stored chunks, as docs/formats.md describes it.
+type BatchItem struct {
+	topic      string
+	Partition  int
+	Generation int
+	First      int64
+	Next       int64
+	Deliveries int
+	Excluded   []int64
+	chunks     []byte
+}
+
+// Values are the records of an item that are delivered: "topic/partition@offset=value".
+func (it *BatchItem) Values(t testing.TB) []string {
+	t.Helper()
+	var list []string
+	var d recordbatch.Decoder
+	for b := it.chunks; len(b) > 0; {
+		h, err := recordbatch.Check(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		records, err := d.Decode(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range records {
+			if o := int64(records[i].Offset); o >= it.First && o < it.Next && !slices.Contains(it.Excluded, o) {
+				list = append(list, fmt.Sprintf("%s/%d@%d=%s", it.topic, it.Partition, o, records[i].Value))
+			}
+		}
+		b = b[h.Size():]
+	}
+	return list
+}
+
+func ParseBatches(t testing.TB, b []byte) []BatchItem {
+	t.Helper()
+	take := func(n int) []byte {
+		if n > len(b) {
+			t.Fatalf("the answer ends early: %d bytes of %d", len(b), n)
+		}
+		head := b[:n]
+		b = b[n:]
+		return head
+	}
+	var items []BatchItem
+	for len(b) > 0 {
+		it := BatchItem{topic: string(take(int(take(1)[0])))}
+		it.Partition = int(binary.BigEndian.Uint32(take(4)))
+		it.Generation = int(binary.BigEndian.Uint32(take(4)))
+		it.First = int64(binary.BigEndian.Uint64(take(8)))
+		it.Next = int64(binary.BigEndian.Uint64(take(8)))
+		it.Deliveries = int(binary.BigEndian.Uint16(take(2)))
+		for range binary.BigEndian.Uint16(take(2)) {
+			it.Excluded = append(it.Excluded, int64(binary.BigEndian.Uint64(take(8))))
+		}
+		it.chunks = take(int(binary.BigEndian.Uint32(take(4))))
+		items = append(items, it)
+	}
+	return items
+}

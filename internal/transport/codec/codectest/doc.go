@@ -1,0 +1,2 @@
+// Package codectest decodes poll responses for tests. It shares no code with the encoders.
+package codectest

@@ -1,0 +1,34 @@
+package codec
+
+import (
+	"github.com/skeinmq/skein/internal/core"
+)
+
+const JSONType = "application/json"
+
+// Encodings of polls.
+var (
+	PollJSON        = core.Encoding{MediaType: JSONType, New: newJSONEncoder}
+	PollRecordsJSON = core.Encoding{MediaType: RecordsType, New: newRecordsEncoder}
+	PollBatches     = core.Encoding{MediaType: BatchType, New: newBatchEncoder}
+	PollBinary      = core.Encoding{MediaType: BinaryType, New: func(b *core.Buffer) core.Encoder { return newBinaryEncoder(b, false) }}
+	PollBinaryZstd  = core.Encoding{MediaType: BinaryType, New: func(b *core.Buffer) core.Encoder { return newBinaryEncoder(b, true) }}
+)
+
+// Encodings of fetches and streams.
+var (
+	FetchJSON    = core.Encoding{MediaType: JSONType, New: func(b *core.Buffer) core.Encoder { return fetchJSONEncoder{b} }}
+	FetchBatches = core.Encoding{MediaType: BatchType, New: func(b *core.Buffer) core.Encoder { return &fetchBatchEncoder{batchEncoder{Buffer: b}} }}
+	Events       = core.Encoding{MediaType: EventsType, New: newEventEncoder}
+)
+
+// Passthrough splits a peer's response into the parts that its encoder produced, without copying.
+func Passthrough(contentType string, body []byte) core.Payload {
+	if contentType == BinaryType {
+		return core.Payload{ContentType: contentType, Parts: splitAtFrames(body, binaryHeads(body))}
+	}
+	return core.Payload{ContentType: contentType, Parts: [][]byte{body}}
+}
+
+// BatchType is the form of a read that hands out chunks as they are stored, back to back (docs/formats.md, "Chunk").
+const BatchType = "application/vnd.skein.recordbatch"

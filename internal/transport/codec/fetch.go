@@ -1,0 +1,66 @@
+package codec
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
+)
+
+// fetchJSONEncoder encodes the records of a fetch as the JSON that follows FetchHeader.
+type fetchJSONEncoder struct{ *core.Buffer }
+
+func (fetchJSONEncoder) Cost(r *recordbatch.Record) int { return r.Bytes() + recordOverhead }
+
+func (f fetchJSONEncoder) Append(r *core.RecordRun) int {
+	for i := range r.Records {
+		if len(f.Bytes) > 0 {
+			f.Bytes = append(f.Bytes, ',')
+		}
+		f.Bytes = appendRecord(f.Bytes, &r.Records[i])
+	}
+	return len(r.Records)
+}
+
+func (f fetchJSONEncoder) Finish() (string, [][]byte) {
+	f.Bytes = append(f.Bytes, "]}\n"...)
+	return JSONType, [][]byte{f.Bytes}
+}
+
+// FetchHeader returns the start of a JSON fetch response, up to its first record.
+func FetchHeader(r *core.FetchRequest, p *core.FetchResult) []byte {
+	h := make([]byte, 0, 256)
+	h = append(h, `{"topic":`...)
+	h = recordjson.AppendString(h, []byte(r.Topic.Name))
+	for _, f := range []struct {
+		name  string
+		value int64
+	}{
+		{"partition", int64(r.Partition)}, {"start", int64(p.LogStart)}, {"highWatermark", int64(p.HighWatermark)}, {"next", int64(p.Next)},
+	} {
+		h = append(h, `,"`...)
+		h = append(h, f.name...)
+		h = append(h, `":`...)
+		h = strconv.AppendInt(h, f.value, 10)
+	}
+	h = append(h, `,"damaged":[`...)
+	for i, d := range p.Damaged {
+		if i > 0 {
+			h = append(h, ',')
+		}
+		h = fmt.Appendf(h, `{"from":%d,"to":%d}`, d.From, d.To)
+	}
+	return append(h, `],"records":[`...)
+}
+
+// fetchBatchEncoder concatenates record batches as they are stored.
+type fetchBatchEncoder struct{ batchEncoder }
+
+func (f *fetchBatchEncoder) AppendBatch(r *core.BatchRun) bool {
+	f.Bytes = append(f.Bytes, r.Batch...)
+	return true
+}
+
+func (f *fetchBatchEncoder) Finish() (string, [][]byte) { return BatchType, [][]byte{f.Bytes} }

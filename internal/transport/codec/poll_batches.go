@@ -1,0 +1,87 @@
+package codec
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// itemsType is the form of a poll that hands out chunks as they are stored, which costs the broker no decoding. A client
+// asks for it with BatchType.
+const itemsType = BatchType + "; framing=items"
+
+// batchEncoder is a sequence of items (docs/formats.md, "Items of a poll"). Chunks of one partition and generation that
+// follow one another come in one item.
+//
+//	topic length:1 | topic | partition:4 | generation:4 | first:8 | next:8 | deliveries:2 | excluded:2 | offset:8 each | length:4 | chunks
+type batchEncoder struct {
+	*core.Buffer
+	last batchItem
+}
+
+// batchItem is the item that may still grow.
+type batchItem struct {
+	head      int // where it begins in b
+	tail      int // where its length lies, in front of the chunks
+	end       int // where it ends, unless the buffer was truncated since
+	topic     *topology.Topic
+	partition topology.Partition
+	version   topology.Version
+	next      topology.Offset
+	open      bool // another chunk may join it
+}
+
+func newBatchEncoder(b *core.Buffer) core.Encoder { return &batchEncoder{Buffer: b} }
+
+func (f *batchEncoder) Append(*core.RecordRun) int {
+	panic("consuming: a form of stored chunks is given records")
+}
+
+func (f *batchEncoder) Cost(r *recordbatch.Record) int { return r.Bytes() }
+
+func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
+	if len(r.Excluded) > math.MaxUint16 || len(r.Batch) > math.MaxInt32 {
+		return false
+	}
+	if f.joins(r) {
+		f.Bytes = append(f.Bytes, r.Batch...)
+		f.last.next = r.Next
+		binary.BigEndian.PutUint64(f.Bytes[f.last.head+1+len(r.Topic.Name)+16:], uint64(r.Next))
+		binary.BigEndian.PutUint32(f.Bytes[f.last.tail:], uint32(len(f.Bytes)-f.last.tail-4))
+		f.last.end = len(f.Bytes)
+		return true
+	}
+	f.last = batchItem{
+		head: len(f.Bytes), topic: r.Topic, partition: r.Partition, version: r.Version, next: r.Next,
+		open: r.Deliveries <= 1 && len(r.Excluded) == 0,
+	}
+	f.Items = append(f.Items, len(f.Bytes))
+	b := append(f.Bytes, byte(len(r.Topic.Name)))
+	b = append(b, r.Topic.Name...)
+	b = binary.BigEndian.AppendUint32(b, uint32(r.Partition))
+	b = binary.BigEndian.AppendUint32(b, uint32(r.Version))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.First))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.Next))
+	b = binary.BigEndian.AppendUint16(b, uint16(min(max(r.Deliveries, 1), math.MaxUint16)))
+	b = binary.BigEndian.AppendUint16(b, uint16(len(r.Excluded)))
+	for _, o := range r.Excluded {
+		b = binary.BigEndian.AppendUint64(b, uint64(o))
+	}
+	f.last.tail = len(b)
+	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Batch)))
+	f.Bytes = append(b, r.Batch...)
+	f.last.end = len(f.Bytes)
+	return true
+}
+
+// joins tells whether r goes on where the last item ends, and is told of in the same way.
+func (f *batchEncoder) joins(r *core.BatchRun) bool {
+	l := &f.last
+	return l.open && l.end == len(f.Bytes) && l.topic == r.Topic && l.partition == r.Partition && l.version == r.Version && l.next == r.First &&
+		r.Deliveries <= 1 && len(r.Excluded) == 0 && len(f.Bytes)-l.tail+len(r.Batch) < math.MaxInt32
+}
+
+func (f *batchEncoder) Finish() (string, [][]byte) { return itemsType, [][]byte{f.Bytes} }

@@ -1,0 +1,143 @@
+package codec
+
+import (
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
+)
+
+// jsonEncoder is the plain shape of docs/wire.md, 5.2.2: an array with one object for each chunk, which has the values of
+// its records. Tokens and offsets are strings.
+type jsonEncoder struct {
+	*core.Buffer
+}
+
+func newJSONEncoder(b *core.Buffer) core.Encoder {
+	f := &jsonEncoder{Buffer: b}
+	f.Bytes = append(f.Bytes, '[')
+	return f
+}
+
+func (f *jsonEncoder) Cost(r *recordbatch.Record) int { return len(r.Value) + 1 }
+
+func (f *jsonEncoder) Append(r *core.RecordRun) int {
+	b := f.Bytes
+	if len(f.Items) > 0 {
+		b = append(b, ',')
+	}
+	f.Items = append(f.Items, len(b))
+	b = append(b, `{"topic":"`...)
+	b = append(b, r.Topic.Name...) // names of topics need no escape
+	b = append(b, `","token":"`...)
+	b = strconv.AppendInt(b, int64(r.Topic.PartitionToken(r.Partition)), 10)
+	b = append(b, `","rangeIndex":0,"version":`...)
+	b = strconv.AppendUint(b, uint64(r.Version), 10)
+	b = append(b, `,"startOffset":"`...)
+	b = strconv.AppendInt(b, int64(r.Records[0].Offset), 10)
+	b = append(b, `","values":[`...)
+	for i := range r.Records {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b, _ = recordjson.AppendValue(b, r.Records[i].Value, false)
+	}
+	f.Bytes = append(b, "]}"...)
+	return len(r.Records)
+}
+
+func (f *jsonEncoder) Finish() (string, [][]byte) {
+	f.Bytes = append(f.Bytes, ']')
+	return "application/json", [][]byte{f.Bytes}
+}
+
+// RecordsType is the form of whole records, with keys, headers and timestamps.
+const RecordsType = "application/vnd.skein.records+json"
+
+// recordsEncoder is an array of objects like that of jsonEncoder, with whole records (docs/http-api.md). Numbers are plain,
+// but for tokens.
+type recordsEncoder struct {
+	*core.Buffer
+}
+
+func newRecordsEncoder(b *core.Buffer) core.Encoder {
+	f := &recordsEncoder{Buffer: b}
+	f.Bytes = append(f.Bytes, '[')
+	return f
+}
+
+// recordOverhead is about what a record takes in JSON besides its bytes.
+const recordOverhead = 64
+
+func (f *recordsEncoder) Cost(r *recordbatch.Record) int { return r.Bytes() + recordOverhead }
+
+func (f *recordsEncoder) Append(r *core.RecordRun) int {
+	b := f.Bytes
+	if len(f.Items) > 0 {
+		b = append(b, ',')
+	}
+	f.Items = append(f.Items, len(b))
+	b = append(b, `{"topic":"`...)
+	b = append(b, r.Topic.Name...)
+	b = append(b, `","partition":`...)
+	b = strconv.AppendInt(b, int64(r.Partition), 10)
+	b = append(b, `,"token":"`...)
+	b = strconv.AppendInt(b, int64(r.Topic.PartitionToken(r.Partition)), 10)
+	b = append(b, `","generation":`...)
+	b = strconv.AppendUint(b, uint64(r.Version), 10)
+	b = append(b, `,"startOffset":`...)
+	b = strconv.AppendInt(b, int64(r.Records[0].Offset), 10)
+	if r.Deliveries > 1 {
+		b = append(b, `,"deliveries":`...)
+		b = strconv.AppendInt(b, int64(r.Deliveries), 10)
+	}
+	b = append(b, `,"records":[`...)
+	for i := range r.Records {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendRecord(b, &r.Records[i])
+	}
+	f.Bytes = append(b, "]}"...)
+	return len(r.Records)
+}
+
+func (f *recordsEncoder) Finish() (string, [][]byte) {
+	f.Bytes = append(f.Bytes, ']')
+	return RecordsType, [][]byte{f.Bytes}
+}
+
+// appendRecord appends a record as an object:
+//
+//	{"offset":7,"timestamp":1700000000000,"key":"k","headers":[["h","v"]],"value":{"a":1}}
+//
+// The key and the values of headers are text, {"$base64":"…"} where they are not UTF-8, or null. The value is as
+// recordjson.AppendValue says, and "text":true follows where it is a text and not JSON.
+func appendRecord(b []byte, r *recordbatch.Record) []byte {
+	b = append(b, `{"offset":`...)
+	b = strconv.AppendInt(b, int64(r.Offset), 10)
+	b = append(b, `,"timestamp":`...)
+	b = strconv.AppendInt(b, r.Timestamp, 10)
+	b = append(b, `,"key":`...)
+	b = recordjson.AppendBytes(b, r.Key)
+	b = append(b, `,"headers":[`...)
+	first := true
+	for h := range r.VisibleHeaders() {
+		if !first {
+			b = append(b, ',')
+		}
+		first = false
+		b = append(b, '[')
+		b = recordjson.AppendBytes(b, []byte(h.Key))
+		b = append(b, ',')
+		b = recordjson.AppendBytes(b, h.Value)
+		b = append(b, ']')
+	}
+	b = append(b, `],"value":`...)
+	b, isText := recordjson.AppendValue(b, r.Value, true)
+	if isText {
+		b = append(b, `,"text":true`...)
+	}
+	return append(b, '}')
+}

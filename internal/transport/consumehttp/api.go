@@ -1,0 +1,149 @@
+package consumehttp
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// Headers of answers to polls and commits (docs/http-api.md).
+const (
+	pollIDHeader   = "Skein-Poll-Id" // names the answer, for ack
+	ackHeader      = "Skein-Ack"     // what became of the ack of this request
+	damagedHeader  = "Skein-Damaged" // ranges that are lost: topic/partition:from-to, to excluded
+	rejectedHeader = "Skein-Refused" // partitions whose commit was refused: topic/partition
+	// assignmentHeader changes when other partitions are the consumer's.
+	assignmentHeader = "Skein-Assignment"
+)
+
+// maxBodyBytes bounds the body of a registration and of a commit.
+const maxBodyBytes = 1 << 20
+
+// Config configures an API. The four services are required.
+type Config struct {
+	Groups  core.Groups
+	Offsets core.Offsets
+	Fetcher core.Fetcher
+	Streams core.Streams
+
+	Compress     bool          // compress binary poll responses with zstd
+	WriteTimeout time.Duration // for a client to read one response; default 2m
+}
+
+// API serves the consumer routes.
+type API struct{ cfg Config }
+
+// New returns the handlers for the services in cfg.
+func New(cfg Config) *API {
+	cfg.WriteTimeout = cmp.Or(cfg.WriteTimeout, 2*time.Minute)
+	return &API{cfg}
+}
+
+// Register adds the paths of consumers to r (docs/wire.md, section 5; docs/http-api.md).
+func (a *API) Register(r *httpd.Router) {
+	r.HandleFunc("PUT /v1/consumer/register", handle(a.handleJoin))
+	r.HandleFunc("POST /v1/consumer/register", handle(a.handleJoin))
+	r.HandleFunc("POST /v1/consumer/poll", handle(a.handlePoll))
+	r.HandleFunc("POST /v1/consumer/commit", handle(a.handleCommit))
+	r.HandleFunc("POST /v1/consumer/nack", handle(a.handleNack))
+	r.HandleFunc("POST /v1/consumer/heartbeat", handle(a.handleHeartbeat))
+	r.HandleFunc("POST /v1/consumer/goodbye", handle(a.handleLeave))
+	r.HandleFunc("GET /v1/topic/{topic}/partitions/{partition}/records", handle(a.handleFetch))
+	r.HandleFunc("GET /v1/topic/{topic}/stream", a.handleStream)
+}
+
+// handle parses the query for fn and reports its error to the client.
+func handle(fn func(http.ResponseWriter, *http.Request, url.Values) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		q, err := parseQuery(r)
+		if err == nil {
+			err = fn(w, r, q)
+		}
+		if err != nil {
+			reject(w, err)
+		}
+	}
+}
+
+func consumerOf(r *http.Request, q url.Values) core.Consumer {
+	return core.Consumer{ID: consumerID(q), Client: forwardedClient(r)}
+}
+
+// parseQuery refuses what net/http would drop silently.
+func parseQuery(r *http.Request) (url.Values, error) {
+	q, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, fmt.Errorf("%w query: %w", topology.ErrInvalid, err)
+	}
+	return q, nil
+}
+
+// consumerID is the id that a request names: consumerId, or the older spelling.
+func consumerID(q url.Values) string {
+	if id := q.Get("consumerId"); id != "" {
+		return id
+	}
+	return q.Get("consumer_id")
+}
+
+func parseLimits(q url.Values) (l core.FetchLimits, err error) {
+	if v := q.Get("wait"); v != "" {
+		if l.Wait, err = httpd.ParseWait(v); err != nil {
+			return l, fmt.Errorf("wait: %w", err)
+		}
+	}
+	if l.MaxBytes, err = parseCount(q, "maxBytes"); err != nil {
+		return l, err
+	}
+	l.MaxRecords, err = parseCount(q, "maxRecords")
+	return l, err
+}
+
+// parseCount parses a positive integer parameter. It returns 0 if the parameter is absent.
+func parseCount(q url.Values, name string) (int, error) {
+	v := q.Get(name)
+	if v == "" {
+		return 0, nil
+	}
+	n, err := strconv.ParseUint(v, 10, 63)
+	if err != nil || n == 0 {
+		return 0, fmt.Errorf("%w %s: %q; allowed are whole numbers from 1", topology.ErrInvalid, name, v)
+	}
+	return int(min(n, math.MaxInt)), nil
+}
+
+// parseBool parses a boolean parameter, or returns fallback if it is absent.
+func parseBool(q url.Values, name string, fallback bool) (bool, error) {
+	v := q.Get(name)
+	if v == "" {
+		return fallback, nil
+	}
+	b, err := units.ParseBool(v)
+	if err != nil {
+		return false, fmt.Errorf("%w %s %q: must be true or false", topology.ErrInvalid, name, v)
+	}
+	return b, nil
+}
+
+// firstType is the first media type of an Accept header, without parameters.
+func firstType(accept string) string {
+	first, _, _ := strings.Cut(accept, ",")
+	first, _, _ = strings.Cut(first, ";")
+	return strings.ToLower(strings.TrimSpace(first))
+}
+
+// forwardedClient returns the client that a reverse proxy reports for r, or "" if there is none.
+// It tells apart clients that share a pooled connection; it does not authenticate them.
+func forwardedClient(r *http.Request) string {
+	return cmp.Or(r.Header.Get("X-Forwarded-For"), r.Header.Get("Forwarded"), r.Header.Get("X-Real-Ip"))
+}

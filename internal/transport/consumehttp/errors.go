@@ -1,0 +1,58 @@
+package consumehttp
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// reject answers with the status of an error of this package, or of those all doors share.
+func reject(w http.ResponseWriter, err error) {
+	if response, ok := errors.AsType[*peerResponse](err); ok {
+		response.copyTo(w)
+		return
+	}
+	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
+		httpd.RefuseWith(w, http.StatusRequestedRangeNotSatisfiable, err.Error(), map[string]any{"start": out.Start, "highWatermark": out.End})
+		return
+	}
+	if errors.Is(err, errTopicChanged) {
+		w.Header().Set(httpd.ReasonHeader, reasonTopicChanged)
+	}
+	switch {
+	case errors.Is(err, core.ErrStalePoll):
+		w.Header().Set(httpd.ReasonHeader, string(core.PollSuperseded))
+		httpd.Refuse(w, http.StatusConflict, err.Error())
+	case errors.Is(err, core.ErrNotRegistered), errors.Is(err, core.ErrRevoked), errors.Is(err, core.ErrUnknownPoll):
+		rejectWithHint(w, http.StatusConflict, err)
+	case errors.As(err, new(*statusError)):
+		var e *statusError
+		errors.As(err, &e)
+		httpd.Refuse(w, e.status, e.detail)
+	case errors.As(err, new(core.GroupError)):
+		rejectWithHint(w, http.StatusBadRequest, err)
+	default:
+		httpd.RefuseError(w, err)
+	}
+}
+
+// rejectWithHint writes err as a problem, with a hint field if err has one.
+func rejectWithHint(w http.ResponseWriter, status int, err error) {
+	var hinted core.HintedError
+	if errors.As(err, &hinted) {
+		httpd.RefuseWith(w, status, err.Error(), map[string]any{"hint": hinted.Hint})
+		return
+	}
+	httpd.Refuse(w, status, err.Error())
+}
+
+// unlessCanceled replaces the error of a request whose client has disconnected.
+func unlessCanceled(r *http.Request, err error) error {
+	if err != nil && r.Context().Err() != nil {
+		return &statusError{http.StatusServiceUnavailable, "the client is gone"}
+	}
+	return err
+}

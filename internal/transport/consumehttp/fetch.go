@@ -1,0 +1,131 @@
+package consumehttp
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+// nextHeader is the offset to go on at.
+const nextHeader = "Skein-Next-Offset"
+
+// defaultFetchRecords is how many records a read returns that does not say.
+const defaultFetchRecords = 1000
+
+// handleFetch serves reads of a partition without a group. They need no lease: what was read once stays (P8).
+func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) error {
+	t, err := a.cfg.Fetcher.FindTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
+	if err != nil {
+		return unlessCanceled(r, err)
+	}
+	if err := identifyTopic(w.Header(), q, &t); err != nil {
+		return err
+	}
+	p, err := parsePartition(r.PathValue("partition"), &t)
+	if err != nil {
+		return err
+	}
+	req, err := parseFetch(q)
+	if err != nil {
+		return err
+	}
+	req.Topic, req.Partition, req.Encoding = t, p, codec.FetchJSON
+	if firstType(r.Header.Get("Accept")) == codec.BatchType {
+		req.Encoding = codec.FetchBatches
+	}
+	return unlessCanceled(r, a.cfg.Fetcher.Fetch(r.Context(), httpd.CallerOf(r), req, func(res *core.FetchResult) (int, error) {
+		h := w.Header()
+		h.Set("Cache-Control", "no-store")
+		h.Set(nextHeader, strconv.FormatInt(int64(res.Next), 10))
+		setDamaged(h, res.Damaged)
+		if !res.Proxied && res.ContentType == codec.JSONType {
+			res.Parts = slices.Insert(res.Parts, 0, codec.FetchHeader(&req, res))
+		}
+		return a.writePayload(w, r, res.Payload)
+	}))
+}
+
+func parseFetch(q url.Values) (r core.FetchRequest, err error) {
+	given := slices.DeleteFunc([]string{"offset", "time", "last"}, func(name string) bool { return !q.Has(name) })
+	if len(given) > 1 {
+		return r, fmt.Errorf("%w query: %s; allowed is one of offset, time and last", topology.ErrInvalid, strings.Join(given, " and "))
+	}
+	if len(given) == 1 {
+		if err := parseStart(&r.Start, given[0], q.Get(given[0])); err != nil {
+			return r, err
+		}
+	}
+	r.FetchLimits, err = parseLimits(q)
+	if err == nil && !q.Has("maxRecords") {
+		r.MaxRecords = defaultFetchRecords
+	}
+	return r, err
+}
+
+func parseStart(r *core.Start, name, v string) error {
+	if name == "time" {
+		t, err := httpd.ParseTime(v)
+		if err != nil {
+			return fmt.Errorf("time: %w", err)
+		}
+		r.Kind, r.Time = core.FromTime, t
+		return nil
+	}
+	n, err := strconv.ParseUint(v, 10, 63)
+	if err != nil {
+		return fmt.Errorf("%w %s: %q; allowed are whole numbers from 0", topology.ErrInvalid, name, v)
+	}
+	if name == "offset" {
+		r.Kind, r.Offset = core.FromOffset, topology.Offset(n)
+	} else {
+		r.Kind, r.Last = core.FromEnd, int64(n)
+	}
+	return nil
+}
+
+// parsePartition parses the number of a partition of t.
+func parsePartition(text string, t *topology.Topic) (topology.Partition, error) {
+	n, err := strconv.ParseUint(text, 10, 31)
+	if err != nil || int(n) >= t.Partitions {
+		return 0, fmt.Errorf("%w partition: %q; topic %q has 0 to %d", topology.ErrInvalid, text, t.Name, t.Partitions-1)
+	}
+	return topology.Partition(n), nil
+}
+
+// Offsets are meaningful only within one topic id. A reader without a group keeps its own offsets,
+// so it receives the id and sends it back.
+const (
+	topicIDHeader      = "Skein-Topic-Id"
+	topicIDParam       = "topicId"
+	reasonTopicChanged = "topic-changed"
+)
+
+var errTopicChanged = errors.New("the topic was deleted and re-created, or this is a different cluster")
+
+// identifyTopic reports the id of t in h, and checks it against the id that the query expects.
+func identifyTopic(h http.Header, q url.Values, t *topology.Topic) error {
+	h.Set(topicIDHeader, t.ID.String())
+	v := q.Get(topicIDParam)
+	if v == "" {
+		return nil
+	}
+	want, err := uuid.Parse(v)
+	if err != nil {
+		return fmt.Errorf("%w %s %.64q: must be a UUID, as in the %s header", topology.ErrInvalid, topicIDParam, v, topicIDHeader)
+	}
+	if want != t.ID {
+		return fmt.Errorf("%w: topic %q has id %s, not %s: %w", topology.ErrConflict, t.Name, t.ID, want, errTopicChanged)
+	}
+	return nil
+}

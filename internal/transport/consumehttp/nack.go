@@ -1,0 +1,81 @@
+package consumehttp
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) error {
+	body, release, err := httpd.ReadBody(w, r, maxBodyBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	n, err := parseNack(body)
+	if err != nil {
+		return err
+	}
+	n.Ack = cmp.Or(n.Ack, q.Get("ack"))
+	if err := a.cfg.Offsets.Nack(r.Context(), httpd.CallerOf(r), consumerOf(r, q), n); err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+const nackUsage = `expected {"ack":"<Skein-Poll-Id>","records":[{"topic":"t","partition":0,"offset":1}],"delay":"5s","reason":"why"}`
+
+// parseNack reads the body of a nack. A list of records that is there and empty is refused: a program that has found nothing to
+// refuse would refuse all of the answer. So is a record that does not say where it is.
+func parseNack(body []byte) (n core.NackRequest, err error) {
+	if len(body) == 0 {
+		return n, nil
+	}
+	var parts struct {
+		Ack     string          `json:"ack"`
+		Records json.RawMessage `json:"records"`
+		Delay   string          `json:"delay"`
+		Reason  string          `json:"reason"`
+	}
+	if err := httpd.DecodeJSON(body, &parts); err != nil {
+		return n, fmt.Errorf("nack: %w; %s", err, nackUsage)
+	}
+	n = core.NackRequest{Ack: parts.Ack, Delay: parts.Delay, Reason: parts.Reason}
+	if len(n.Ack) > maxPollID {
+		return n, fmt.Errorf("%w nack: ack is %d bytes long; expected the Skein-Poll-Id of a poll response", topology.ErrInvalid, len(n.Ack))
+	}
+	if parts.Records != nil {
+		n.Records, err = parseNackRecords(parts.Records)
+	}
+	return n, cmp.Or(n.Validate(), err)
+}
+
+func parseNackRecords(body []byte) ([]core.NackRecord, error) {
+	var list []json.RawMessage
+	if err := httpd.DecodeJSON(body, &list); err != nil {
+		return nil, fmt.Errorf("nack records: %w; %s", err, nackUsage)
+	}
+	if len(list) == 0 {
+		return nil, fmt.Errorf("%w nack: records is empty; list at least one record, or omit the field to nack the whole response", topology.ErrInvalid)
+	}
+	records := make([]core.NackRecord, len(list))
+	for i := range list {
+		r := &records[i]
+		r.Partition, r.Offset = -1, -1
+		if err := httpd.DecodeJSON(list[i], r); err != nil {
+			return nil, fmt.Errorf("nack record %d: %w; %s", i, err, nackUsage)
+		}
+		if r.Topic == "" || r.Partition < 0 || r.Offset < 0 {
+			return nil, fmt.Errorf("%w nack: record %d requires a topic and a non-negative partition and offset", topology.ErrInvalid, i)
+		}
+	}
+	return records, nil
+}

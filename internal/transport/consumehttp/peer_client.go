@@ -1,0 +1,193 @@
+package consumehttp
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// PeerTransport sends a request on to the door of another broker, where it comes with a context of WithPeer. The path
+// and query, the header and the body of r count. The body of the answer must be closed.
+type PeerTransport interface {
+	Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error)
+}
+
+// PeerClient proxies consumer operations to other brokers over the routes that API serves. It
+// implements consuming.Forwarder. Encoded records pass through unchanged.
+type PeerClient struct{ Transport PeerTransport }
+
+// Poll proxies a poll.
+func (c PeerClient) Poll(ctx context.Context, to topology.Ordinal, r core.PollRequest, reserve func(int) error) (core.PollResult, error) {
+	q := encodeLimits(r.FetchLimits)
+	encodeAck(q, r.Consumer, r.Ack)
+	q.Set(sequenceParam, strconv.FormatInt(r.Sequence, 10))
+	if r.AcksByID {
+		q.Set(acksByIDParam, "true")
+	}
+	if r.AckOnly {
+		q.Set(ackOnlyParam, "true")
+	}
+	if r.StreamStart != 0 {
+		q.Set(streamStartParam, strconv.FormatInt(r.StreamStart, 10))
+	} else if r.Batching != core.BatchesAuto {
+		q.Set("chunks", string(r.Batching))
+	}
+	if sent := r.OnSent; sent != nil {
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { sent() }})
+	}
+	a, err := c.roundTrip(ctx, to, http.MethodPost, "/v1/consumer/poll", q, r.Encoding.MediaType, nil, reserve)
+	if err != nil {
+		return core.PollResult{}, err
+	}
+	res := core.PollResult{ID: a.header.Get(pollIDHeader), Ack: core.AckResult(a.header.Get(ackHeader)), Damaged: a.damaged()}
+	switch a.status {
+	case http.StatusOK:
+		res.Outcome, res.Payload = core.PollRecords, a.payload()
+	case http.StatusNoContent:
+		res.Outcome = cmp.Or(core.PollOutcome(a.header.Get(httpd.ReasonHeader)), core.PollEmpty)
+		if res.Outcome == httpd.ReasonShuttingDown {
+			res.Outcome = core.PollDraining
+		}
+	default:
+		err = a.asError()
+	}
+	return res, err
+}
+
+// Commit proxies a commit.
+func (c PeerClient) Commit(ctx context.Context, to topology.Ordinal, r core.CommitRequest) (rejected []string, err error) {
+	q := url.Values{}
+	encodeAck(q, r.Consumer, r.Ack)
+	if r.Part.IsWhole() {
+		return c.settle(ctx, to, "commit", q, nil)
+	}
+	return c.settle(ctx, to, "commit", q, r.Part)
+}
+
+// Nack proxies a nack.
+func (c PeerClient) Nack(ctx context.Context, to topology.Ordinal, consumer core.Consumer, r core.NackRequest) error {
+	_, err := c.settle(ctx, to, "nack", url.Values{"consumerId": {consumer.ID}}, r)
+	return err
+}
+
+func (c PeerClient) settle(ctx context.Context, to topology.Ordinal, op string, q url.Values, request any) (rejected []string, err error) {
+	var body []byte
+	if request != nil {
+		if body, err = json.Marshal(request); err != nil {
+			return nil, err
+		}
+	}
+	a, err := c.roundTrip(ctx, to, http.MethodPost, "/v1/consumer/"+op, q, "", body, nil)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", op, err)
+	case a.status == http.StatusConflict && a.header.Get(httpd.ReasonHeader) == string(core.PollSuperseded):
+		return nil, core.ErrStalePoll
+	case a.status != http.StatusNoContent:
+		return nil, a.asError()
+	}
+	return a.header.Values(rejectedHeader), nil
+}
+
+// Fetch proxies a fetch. If the peer rejects it, API relays that response verbatim.
+func (c PeerClient) Fetch(ctx context.Context, to topology.Ordinal, r core.FetchRequest, reserve func(int) error) (core.FetchResult, error) {
+	q := encodeLimits(r.FetchLimits)
+	encodeStart(q, r.Start)
+	q.Set(topicIDParam, r.Topic.ID.String()) // the peer may know a newer topic of this name
+	path := fmt.Sprintf("/v1/topic/%s/partitions/%d/records", r.Topic.Name, r.Partition)
+	a, err := c.roundTrip(ctx, to, http.MethodGet, path, q, r.Encoding.MediaType, nil, reserve)
+	if err != nil {
+		return core.FetchResult{}, err
+	}
+	if a.status != http.StatusOK {
+		return core.FetchResult{}, a
+	}
+	next, err := strconv.ParseInt(a.header.Get(nextHeader), 10, 64)
+	return core.FetchResult{Payload: a.payload(), Next: topology.Offset(next), Damaged: a.damaged(), Proxied: true}, err
+}
+
+// ListOffsets asks a peer where a stream starts. On this route, FromEnd always means the very end.
+func (c PeerClient) ListOffsets(ctx context.Context, to topology.Ordinal, t topology.Topic, partitions []topology.Partition, start core.Start) ([]core.PartitionPosition, error) {
+	q := url.Values{resolveParam: {"true"}}
+	for _, p := range partitions {
+		q.Add("partition", strconv.Itoa(int(p)))
+	}
+	if start.Kind == core.FromStart {
+		q.Set("from", "earliest")
+	} else if start.Kind != core.FromEnd {
+		encodeStart(q, start)
+	}
+	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&t), q, "", nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	if a.status != http.StatusOK {
+		return nil, a.asError()
+	}
+	id, err := core.ParseStreamPosition(string(a.body))
+	if err != nil || id.Topic != core.TopicPrefix(t.ID) || len(id.Partitions) != len(partitions) {
+		return nil, fmt.Errorf("broker %d returned invalid start offsets: %w", to, topology.ErrUnavailable)
+	}
+	return id.Partitions, nil
+}
+
+// FetchEvents reads events from a peer. It returns none if the wait expires.
+func (c PeerClient) FetchEvents(ctx context.Context, to topology.Ordinal, r core.EventsRequest, reserve func(int) error) ([]byte, error) {
+	q, id := encodeLimits(r.FetchLimits), core.StreamPosition{Topic: core.TopicPrefix(r.Topic.ID), Partitions: r.Partitions}
+	q.Set(positionParam, id.String())
+	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&r.Topic), q, "", nil, reserve)
+	if err != nil {
+		return nil, err
+	}
+	if a.status != http.StatusOK && a.status != http.StatusNoContent {
+		return nil, a.asError()
+	}
+	return a.body, core.CheckEvents(a.body)
+}
+
+func encodeLimits(l core.FetchLimits) url.Values {
+	q := url.Values{}
+	if l.Wait > 0 {
+		q.Set("wait", strconv.FormatInt(l.Wait.Milliseconds(), 10)+"ms")
+	}
+	if l.MaxBytes > 0 {
+		q.Set("maxBytes", strconv.Itoa(l.MaxBytes))
+	}
+	if l.MaxRecords > 0 {
+		q.Set("maxRecords", strconv.Itoa(l.MaxRecords))
+	}
+	return q
+}
+
+func encodeAck(q url.Values, c core.Consumer, a core.Ack) {
+	q.Set("consumerId", c.ID)
+	q["ahead"] = a.Prefetched
+	switch a.Kind {
+	case core.AckID:
+		q.Set("ack", a.ID)
+	case core.AckNone:
+		q.Set("ack", "none")
+	}
+}
+
+func encodeStart(q url.Values, s core.Start) {
+	switch s.Kind {
+	case core.FromOffset:
+		q.Set("offset", strconv.FormatInt(int64(s.Offset), 10))
+	case core.FromTime:
+		q.Set("time", strconv.FormatInt(s.Time.UnixMilli(), 10))
+	case core.FromEnd:
+		q.Set("last", strconv.FormatInt(s.Last, 10))
+	}
+}
+
+func streamPath(t *topology.Topic) string { return "/v1/topic/" + t.Name + "/stream" }

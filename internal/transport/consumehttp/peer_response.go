@@ -1,0 +1,127 @@
+package consumehttp
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+// maxPeerResponse bounds an answer of another broker.
+const maxPeerResponse = 256 << 20
+
+// roundTrip sends a request to a peer and reads the whole response. If reserve is set, it must
+// accept the size of a successful response before the body is read.
+func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, accept string, body []byte, reserve func(int) error) (*peerResponse, error) {
+	target := (&url.URL{Path: path, RawQuery: q.Encode()}).String()
+	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	if accept != "" {
+		req.Header.Set("Accept", accept)
+	}
+	resp, err := c.Transport.Forward(ctx, peer, req)
+	if err != nil {
+		return nil, fmt.Errorf("ask broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if reserve != nil && resp.StatusCode == http.StatusOK {
+		if err := reserve(int(resp.ContentLength)); err != nil {
+			return nil, err
+		}
+	}
+	b, err := readPeerBody(resp)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("answer of broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+	case len(b) > maxPeerResponse, resp.ContentLength >= 0 && resp.ContentLength != int64(len(b)):
+		return nil, fmt.Errorf("answer of broker %d: %d bytes of %d: %w", peer, len(b), resp.ContentLength, topology.ErrUnavailable)
+	}
+	return &peerResponse{resp.StatusCode, resp.Header, b}, nil
+}
+
+// readPeerBody reads an answer, at most one byte more than maxPeerResponse. One that tells its length, as polls do, is read into a
+// buffer of that size.
+func readPeerBody(resp *http.Response) ([]byte, error) {
+	if resp.ContentLength < 0 || resp.ContentLength > maxPeerResponse {
+		return io.ReadAll(io.LimitReader(resp.Body, maxPeerResponse+1))
+	}
+	b := make([]byte, resp.ContentLength)
+	_, err := io.ReadFull(resp.Body, b)
+	return b, err
+}
+
+// peerResponse is a peer's complete response. As an error, it is a rejection to relay verbatim.
+type peerResponse struct {
+	status int
+	header http.Header
+	body   []byte
+}
+
+func (a *peerResponse) Error() string { return a.asError().Error() }
+
+func (a *peerResponse) payload() core.Payload {
+	return codec.Passthrough(a.header.Get("Content-Type"), a.body)
+}
+
+// damaged is the inverse of setDamaged.
+func (a *peerResponse) damaged() (ranges []core.LostRange) {
+	for _, v := range a.header.Values(damagedHeader) {
+		topic, rest, _ := strings.Cut(v, "/")
+		d := core.LostRange{Topic: topic}
+		if _, err := fmt.Sscanf(rest, "%d:%d-%d", &d.Partition, &d.From, &d.To); err == nil {
+			ranges = append(ranges, d)
+		}
+	}
+	return ranges
+}
+
+func (a *peerResponse) copyTo(w http.ResponseWriter) {
+	for _, name := range []string{"Content-Type", "Cache-Control", topicIDHeader, "Retry-After", httpd.ReasonHeader} {
+		if v := a.header.Values(name); len(v) > 0 {
+			w.Header()[name] = v
+		}
+	}
+	w.WriteHeader(a.status)
+	_, _ = w.Write(a.body)
+}
+
+// maxDetail bounds the text of a refusal that is handed on.
+const maxDetail = 4096
+
+func (a *peerResponse) asError() error {
+	var p struct{ Detail string }
+	if err := json.Unmarshal(a.body, &p); err != nil || p.Detail == "" || len(p.Detail) > maxDetail {
+		p.Detail = http.StatusText(a.status)
+	}
+	if a.status == http.StatusServiceUnavailable {
+		return fmt.Errorf("%s: %w", p.Detail, topology.ErrUnavailable)
+	}
+	return &statusError{a.status, p.Detail}
+}
+
+// statusError is a refusal of another broker, which is handed on as it is.
+type statusError struct {
+	status int
+	detail string
+}
+
+// Error implements error.
+func (e *statusError) Error() string { return e.detail }
+
+// Is maps the status back to the error that the peer reported.
+func (e *statusError) Is(target error) bool {
+	return e.status == http.StatusBadRequest && target == topology.ErrInvalid ||
+		e.status == http.StatusConflict && target == core.ErrPeerConflict ||
+		e.status == http.StatusTooManyRequests && target == topology.ErrBusy
+}

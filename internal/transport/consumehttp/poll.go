@@ -1,0 +1,188 @@
+package consumehttp
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) error {
+	req, err := parsePoll(q)
+	if err != nil {
+		return err
+	}
+	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
+	req.Consumer = consumerOf(r, q)
+	a.selectEncoding(accept, &req)
+	if caller.Via != nil {
+		req.AcksByID, req.AckOnly = q.Has(acksByIDParam), q.Has(ackOnlyParam)
+		req.Sequence, _ = strconv.ParseInt(q.Get(sequenceParam), 10, 64)
+		if accept == codec.EventsType {
+			req.Encoding, req.Batching = codec.Events, core.BatchesAll
+			req.StreamStart, _ = strconv.ParseInt(q.Get(streamStartParam), 10, 64)
+		}
+	}
+	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
+	return unlessCanceled(r, a.cfg.Groups.Poll(r.Context(), caller, req, func(p *core.PollResult) (int, error) {
+		if caller.Via == nil {
+			warnAboutPoll(w, r, byID, bare && !p.Explicit)
+		}
+		setPollHeaders(w.Header(), p)
+		if p.Outcome != core.PollRecords {
+			writeEmptyPoll(w, p)
+			return 0, nil
+		}
+		return a.writePayload(w, r, p.Payload)
+	}))
+}
+
+// ackOnlyParam in the query of a poll of another broker means that it wants no records.
+const ackOnlyParam = "onlyAck"
+
+// acksByIDParam in it means that the consumer names the answers that it has dealt with.
+const acksByIDParam = "named"
+
+// sequenceParam in the query of a poll of another broker numbers those that it sends, so that one that is late, and was given up
+// long ago, does not give back what a later one has delivered.
+const sequenceParam = "turn"
+
+// streamStartParam in the query of a poll of another broker says when the stream began that it is for.
+const streamStartParam = "streamBegan"
+
+func parsePoll(q url.Values) (p core.PollRequest, err error) {
+	if p.Ack, err = parseAck(q); err != nil {
+		return p, err
+	}
+	if err := parsePrefetched(q, &p.Ack); err != nil {
+		return p, err
+	}
+	switch p.Batching = core.Batching(q.Get("chunks")); p.Batching {
+	case core.BatchesAuto, core.BatchesOne, core.BatchesAll:
+	default:
+		return p, fmt.Errorf("%w chunks: %q; allowed are one and all", topology.ErrInvalid, p.Batching)
+	}
+	if p.FetchLimits, err = parseLimits(q); err != nil {
+		return p, err
+	}
+	p.Local, err = parseBool(q, "local", false)
+	return p, err
+}
+
+// maxPollID bounds the ids that are looked at.
+const maxPollID = 64
+
+func parseAck(q url.Values) (core.Ack, error) {
+	switch v := q.Get("ack"); {
+	case v == "" && !q.Has("ack"):
+		return core.Ack{Kind: core.AckLast}, nil
+	case v == "none":
+		return core.Ack{Kind: core.AckNone}, nil
+	case v == "" || len(v) > maxPollID:
+		return core.Ack{}, fmt.Errorf("%w ack: allowed are the Skein-Poll-Id of an answer, and none", topology.ErrInvalid)
+	default:
+		return core.Ack{Kind: core.AckID, ID: v}, nil
+	}
+}
+
+// maxPrefetchedIDs is more than there are brokers.
+const maxPrefetchedIDs = 256
+
+// parsePrefetched reads ahead: the ids of the newest answers that the client has of each broker.
+func parsePrefetched(q url.Values, a *core.Ack) error {
+	for _, v := range q["ahead"] {
+		for id := range strings.SplitSeq(v, ",") {
+			if id == "" || len(id) > maxPollID || len(a.Prefetched) == maxPrefetchedIDs {
+				return fmt.Errorf("%w ahead: %q; allowed are the Skein-Poll-Id of an answer of each broker, up to %d", topology.ErrInvalid, v, maxPrefetchedIDs)
+			}
+			a.Prefetched = append(a.Prefetched, id)
+		}
+	}
+	if len(a.Prefetched) > 0 && a.Kind == core.AckLast {
+		return fmt.Errorf("%w ahead: it goes with ack only, which says what is committed", topology.ErrInvalid)
+	}
+	return nil
+}
+
+// selectEncoding selects the encoding of a poll response; the default is binary. PolarStreams clients,
+// which use binary or plain JSON, expect one record batch per partition. The other encodings carry
+// as many as fit, because at the tail each record may be a batch of its own.
+func (a *API) selectEncoding(accept string, q *core.PollRequest) {
+	switch {
+	case accept == codec.JSONType:
+		q.Encoding = codec.PollJSON
+	case accept == codec.RecordsType:
+		q.Encoding, q.Batching = codec.PollRecordsJSON, core.BatchesAll
+	case accept == codec.BatchType:
+		q.Encoding, q.Batching = codec.PollBatches, core.BatchesAll
+	case a.cfg.Compress:
+		q.Encoding = codec.PollBinaryZstd
+	default:
+		q.Encoding = codec.PollBinary
+	}
+}
+
+func setPollHeaders(h http.Header, p *core.PollResult) {
+	h.Set("Cache-Control", "no-store")
+	if p.Ack != "" {
+		h.Set(ackHeader, string(p.Ack))
+	}
+	if p.ID != "" {
+		h.Set(pollIDHeader, p.ID)
+	}
+	h.Set(assignmentHeader, strconv.FormatUint(p.Assignment, 16))
+	const maxRanges = 20 // the broker's log has the rest
+	setDamaged(h, p.Damaged[:min(len(p.Damaged), maxRanges)])
+}
+
+func setDamaged(h http.Header, ranges []core.LostRange) {
+	for _, d := range ranges {
+		h.Add(damagedHeader, fmt.Sprintf("%s/%d:%d-%d", d.Topic, d.Partition, d.From, d.To))
+	}
+}
+
+// writeEmptyPoll answers a poll that got nothing, with when to ask again and, where it is not plain, why.
+func writeEmptyPoll(w http.ResponseWriter, p *core.PollResult) {
+	h := w.Header()
+	switch p.Outcome {
+	case core.PollEmpty:
+		if !p.RetryNow {
+			h.Set("Retry-After", "1")
+		}
+	case core.PollUnassigned:
+		httpd.SetRetry(h, 5*time.Second, string(core.PollUnassigned))
+	case core.PollNotLeader:
+		httpd.SetRetry(h, time.Second, string(core.PollNotLeader))
+	case core.PollDraining:
+		httpd.SetRetry(h, time.Second, httpd.ReasonShuttingDown)
+	case core.PollSuperseded:
+		h.Set(httpd.ReasonHeader, string(core.PollSuperseded))
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// warnIfProxied warns about a request that relies on its connection if it appears to have come
+// through a proxy. HTTP/1.0 is the only sign of a plain nginx proxy_pass. The implicit commit still
+// happens: without it, existing consumers behind a proxy would receive the same records forever.
+func warnIfProxied(w http.ResponseWriter, r *http.Request) {
+	if forwardedClient(r) != "" || r.Header.Get("Via") != "" || !r.ProtoAtLeast(1, 1) {
+		httpd.Warn(w, "implicit acknowledgements can skip records behind a proxy; register with ackMode=explicit")
+	}
+}
+
+// warnAboutPoll adds a warning for each default that the client probably did not intend.
+func warnAboutPoll(w http.ResponseWriter, r *http.Request, byID, implicitAck bool) {
+	if implicitAck {
+		warnIfProxied(w, r)
+	}
+	if accept := firstType(r.Header.Get("Accept")); byID && (accept == "" || accept == "*/*") {
+		httpd.Warn(w, "polls return a binary encoding by default; for JSON, send Accept: "+codec.RecordsType)
+	}
+}

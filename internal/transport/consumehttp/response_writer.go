@@ -1,0 +1,125 @@
+package consumehttp
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+// writePayload writes an answer to its end. The client has WriteTimeout to read it; no lock is held meanwhile.
+//
+// On HTTP/2 the last byte is left for the end of the handler, which sends it with the end of the stream: a client that
+// stops at Content-Length resets the stream, and a reset that overtakes the result of a last flush would look like an
+// answer that was cut.
+func (a *API) writePayload(w http.ResponseWriter, r *http.Request, body core.Payload) (int, error) {
+	parts, length := body.Parts, body.Len()
+	h := w.Header()
+	h.Set("Content-Type", body.ContentType)
+	h.Set("Content-Length", strconv.Itoa(length))
+	out := a.newResponseWriter(w)
+	_ = out.rc.SetWriteDeadline(time.Now().Add(a.cfg.WriteTimeout)) // where there is no connection, there is nothing to bound
+	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
+	w.WriteHeader(http.StatusOK)
+	var held []byte
+	if last := len(parts) - 1; r.ProtoMajor >= 2 && last >= 0 && len(parts[last]) > 0 {
+		end := len(parts[last]) - 1
+		parts[last], held = parts[last][:end], parts[last][end:]
+	}
+	for _, p := range parts {
+		if err := out.write(p); err != nil {
+			return 0, err
+		}
+	}
+	if err := out.flush(); err != nil {
+		return 0, err
+	}
+	if len(held) > 0 {
+		if _, err := w.Write(held); err != nil {
+			return 0, err
+		}
+		if err := r.Context().Err(); err != nil {
+			return 0, err
+		}
+	}
+	return length, nil
+}
+
+// A client has stalled when it takes longer than StallTimeout to accept stallBytes.
+const (
+	StallTimeout = 2 * time.Second
+	stallBytes   = 16 * codec.FrameBytes // whole HTTP/2 frames: see binaryEncoder.Finish
+)
+
+// responseWriter writes a response whose memory is reserved. It disconnects a stalled client while
+// other requests are queued for memory.
+type responseWriter struct {
+	contended func() bool
+	w         http.ResponseWriter
+	rc        *http.ResponseController
+
+	mu      sync.Mutex
+	stall   *time.Timer
+	writing bool // rc may be used only while the handler runs
+}
+
+func (a *API) newResponseWriter(w http.ResponseWriter) *responseWriter {
+	return &responseWriter{contended: a.cfg.Fetcher.MemoryContended, w: w, rc: http.NewResponseController(w)}
+}
+
+func (w *responseWriter) write(p []byte) error {
+	defer w.unwatch()
+	for piece := range slices.Chunk(p, stallBytes) {
+		w.watch()
+		if _, err := w.w.Write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *responseWriter) flush() error {
+	w.watch()
+	defer w.unwatch()
+	if err := w.rc.Flush(); !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	return nil
+}
+
+func (w *responseWriter) watch() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writing = true
+	if w.stall == nil {
+		w.stall = time.AfterFunc(StallTimeout, w.stalled)
+	} else {
+		w.stall.Reset(StallTimeout)
+	}
+}
+
+func (w *responseWriter) unwatch() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.writing {
+		w.writing = false
+		w.stall.Stop()
+	}
+}
+
+func (w *responseWriter) stalled() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case !w.writing:
+	case w.contended():
+		_ = w.rc.SetWriteDeadline(time.Unix(1, 0)) // fails the blocked write
+	default:
+		w.stall.Reset(StallTimeout / 8)
+	}
+}

@@ -1,0 +1,144 @@
+package consumehttp
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/sse"
+)
+
+// handleStream serves a stream to a client, or a part of one to another broker.
+func (a *API) handleStream(w http.ResponseWriter, r *http.Request) {
+	var err error
+	if httpd.CallerOf(r).Via != nil {
+		err = a.servePeerStream(w, r)
+	} else {
+		err = a.serveStream(w, r)
+	}
+	switch {
+	case err == nil:
+	case sse.IsEventSource(r) && sse.IsTransient(err):
+		sse.WriteUnavailable(w, r, err)
+	default:
+		reject(w, err)
+	}
+}
+
+func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
+	if r.Method == http.MethodHead {
+		w.Header().Set("Allow", "GET, OPTIONS")
+		httpd.Refuse(w, http.StatusMethodNotAllowed, "HEAD is not allowed: a stream has no end. Allowed is GET")
+		return nil
+	}
+	if !acceptsEvents(r.Header.Values("Accept")) {
+		httpd.Refuse(w, http.StatusNotAcceptable, "a stream comes as "+sse.MediaType+" only")
+		return nil
+	}
+	t, err := a.cfg.Fetcher.FindTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
+	if err != nil {
+		return err
+	}
+	values, err := parseQuery(r)
+	if err != nil {
+		return err
+	}
+	if err := identifyTopic(w.Header(), values, &t); err != nil {
+		return err
+	}
+	q, err := parseStream(values, r.Header.Get("Last-Event-ID"), &t)
+	if err != nil {
+		return err
+	}
+	out := &streamOutput{responseWriter: a.newResponseWriter(w), timeout: a.cfg.WriteTimeout, explicit: q.Explicit}
+	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
+	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, sse.NewWriter(out))
+}
+
+// streamOutput is the connection of an event stream.
+type streamOutput struct {
+	*responseWriter
+	timeout  time.Duration
+	explicit bool
+}
+
+func (o *streamOutput) Start() {
+	h := o.w.Header()
+	h.Set("Content-Type", sse.MediaType)
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // disables response buffering in nginx
+	if o.explicit {
+		h.Set(ackModeHeader, explicitMode)
+	}
+	_ = o.rc.SetReadDeadline(time.Time{})
+	o.w.WriteHeader(http.StatusOK)
+}
+
+func (o *streamOutput) Flush() error { return o.flush() }
+
+func (o *streamOutput) Send(head, tail []byte) error {
+	_ = o.rc.SetWriteDeadline(time.Now().Add(o.timeout)) // fails only without a connection
+	if err := o.write(head); err != nil {
+		return err
+	}
+	return o.write(tail)
+}
+
+// Parameters of the part of a stream that another broker asks for.
+const (
+	resolveParam  = "resolve" // only where the stream begins is asked for
+	positionParam = "at"      // a StreamPosition: where to read
+)
+
+// servePeerStream answers another broker that serves a stream: where it begins, or what comes next.
+func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
+	t, err := a.cfg.Fetcher.FindTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
+	if err != nil {
+		return err
+	}
+	q, err := parseQuery(r)
+	if err != nil {
+		return err
+	}
+	if q.Has(resolveParam) {
+		var sq core.StreamRequest
+		if sq.Partitions, err = parsePartitions(q["partition"], &t); err != nil {
+			return err
+		}
+		if sq.Policy, err = parsePolicy(q.Get("from")); err != nil {
+			return err
+		}
+		if err := parseStreamStart(&sq, q); err != nil {
+			return err
+		}
+		id := core.StreamPosition{Topic: core.TopicPrefix(t.ID)}
+		if id.Partitions, err = a.cfg.Fetcher.ListOffsets(r.Context(), httpd.CallerOf(r), t, sq.Partitions, sq.Start); err != nil {
+			return err
+		}
+		httpd.WriteText(w, http.StatusOK, "", id.String())
+		return nil
+	}
+	id, err := core.ParseStreamPosition(q.Get(positionParam))
+	if err != nil {
+		return err
+	}
+	if n := len(id.Partitions); id.Group || id.Topic != core.TopicPrefix(t.ID) || n > 0 && int(id.Partitions[n-1].Partition) >= t.Partitions {
+		return fmt.Errorf("%w part of a stream: it is not of topic %q", topology.ErrInvalid, t.Name)
+	}
+	limits, err := parseLimits(q)
+	if err != nil {
+		return err
+	}
+	req := core.EventsRequest{FetchLimits: limits, Topic: t, Partitions: id.Partitions, Encoding: codec.Events}
+	return a.cfg.Streams.FetchEvents(r.Context(), httpd.CallerOf(r), req, func(p *core.Payload) (int, error) {
+		if p.Len() == 0 {
+			w.WriteHeader(http.StatusNoContent)
+			return 0, nil
+		}
+		return a.writePayload(w, r, *p)
+	})
+}

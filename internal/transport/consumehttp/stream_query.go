@@ -1,0 +1,152 @@
+package consumehttp
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/sse"
+)
+
+// acceptsEvents tells whether a client takes events. One that does not say takes all.
+func acceptsEvents(accept []string) bool {
+	list := strings.Join(accept, ",")
+	if list == "" {
+		return true
+	}
+	for part := range strings.SplitSeq(list, ",") {
+		switch firstType(part) {
+		case sse.MediaType, "text/*", "*/*":
+			return true
+		}
+	}
+	return false
+}
+
+// parseStream reads the query of a stream of t.
+func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRequest, err error) {
+	sq.Topic, sq.Encoding = *t, codec.Events
+	if v := q.Get("heartbeat"); v != "" {
+		if sq.Heartbeat, err = httpd.ParseWait(v); err != nil {
+			return sq, fmt.Errorf("heartbeat: %w", err)
+		}
+		if sq.Heartbeat < minHeartbeat || sq.Heartbeat > maxHeartbeat {
+			return sq, fmt.Errorf("%w heartbeat: %q; allowed are %s to %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
+		}
+	}
+	if last == "" {
+		last = q.Get("lastEventId")
+	}
+	if sq.Explicit, err = parseAckMode(q.Get("ackMode")); err != nil {
+		return sq, err
+	}
+	if sq.Explicit && consumerID(q) == "" {
+		return sq, fmt.Errorf("%w stream: ackMode=explicit requires a consumerId, which acks must repeat", topology.ErrInvalid)
+	}
+	if q.Get("maxUnacked") != "" {
+		if !sq.Explicit {
+			return sq, fmt.Errorf("%w stream: maxUnacked requires ackMode=explicit", topology.ErrInvalid)
+		}
+		if sq.MaxUnacked, err = parseCount(q, "maxUnacked"); err != nil {
+			return sq, err
+		}
+	}
+	if sq.Policy, err = parsePolicy(q.Get("from")); err != nil {
+		return sq, fmt.Errorf("%w from: %q; allowed are earliest and latest", topology.ErrInvalid, q.Get("from"))
+	}
+	switch {
+	case last == sse.AwaitedTopicID:
+		sq.Policy = core.ResetEarliest
+	case last != "" && !sq.Explicit:
+		id, err := core.ParseStreamPosition(last)
+		if err != nil {
+			return sq, err
+		}
+		if id.Topic != core.TopicPrefix(t.ID) {
+			return sq, fmt.Errorf("%w Last-Event-ID: it belongs to another topic (%w); connect without it", topology.ErrInvalid, errTopicChanged)
+		}
+		sq.Resume = &id
+	}
+	if q.Has("group") || consumerID(q) != "" {
+		return sq, parseStreamGroup(&sq, q)
+	}
+	if sq.Resume != nil && sq.Resume.Group {
+		return sq, fmt.Errorf("%w Last-Event-ID: it is of a stream with a group; name the group, or connect without it", topology.ErrInvalid)
+	}
+	if sq.Partitions, err = parsePartitions(q["partition"], t); err != nil {
+		return sq, err
+	}
+	return sq, parseStreamStart(&sq, q)
+}
+
+func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
+	for _, name := range []string{"offset", "time", "partition"} {
+		if q.Has(name) {
+			return fmt.Errorf("%w stream: %s and group; a group goes on where it stands, from=earliest or from=latest says where a new one begins", topology.ErrInvalid, name)
+		}
+	}
+	if sq.Resume != nil && !sq.Resume.Group {
+		return fmt.Errorf("%w Last-Event-ID: it is of a stream without a group; connect without it", topology.ErrInvalid)
+	}
+	sq.Group, sq.Consumer = q.Get("group"), consumerID(q)
+	if sq.Group == "" {
+		sq.Group = core.DefaultGroup
+	}
+	if err := topology.CheckName("group", sq.Group); err != nil {
+		return err
+	}
+	if sq.Consumer != "" {
+		return topology.CheckName("consumer id", sq.Consumer)
+	}
+	return nil
+}
+
+// parseStreamStart reads where a stream without a group begins: at the end, unless it says.
+func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
+	given := slices.DeleteFunc([]string{"offset", "time", "from"}, func(name string) bool { return !q.Has(name) })
+	if len(given) > 1 {
+		return fmt.Errorf("%w stream: %s; allowed is one of offset, time and from", topology.ErrInvalid, strings.Join(given, " and "))
+	}
+	sq.Start = core.Start{Kind: core.FromEnd}
+	if sq.Policy == core.ResetEarliest {
+		sq.Start.Kind = core.FromStart
+	}
+	if len(given) == 0 || given[0] == "from" {
+		return nil
+	}
+	if given[0] == "offset" && len(sq.Partitions) != 1 {
+		return fmt.Errorf("%w offset: it needs the one partition that it is of, partition=0", topology.ErrInvalid)
+	}
+	return parseStart(&sq.Start, given[0], q.Get(given[0]))
+}
+
+// parsePartitions reads a list of partitions: all of t when there is none. The result is ascending.
+func parsePartitions(list []string, t *topology.Topic) ([]topology.Partition, error) {
+	var out []topology.Partition
+	for _, text := range list {
+		p, err := parsePartition(text, t)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, p)
+	}
+	if len(out) == 0 {
+		for p := range topology.Partition(t.Partitions) {
+			out = append(out, p)
+		}
+		return out, nil
+	}
+	slices.Sort(out)
+	return slices.Compact(out), nil
+}
+
+const (
+	minHeartbeat = time.Second
+	maxHeartbeat = 10 * time.Minute
+)

@@ -1,0 +1,2 @@
+// Package sse encodes a record stream as server-sent events.
+package sse
