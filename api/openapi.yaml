@@ -1994,7 +1994,7 @@ components:
           maximum: 12288
           description: >-
             1, or 3 times a power of two. Cannot be changed later. Unless default-partitions is set, defaults
-            to 4 times the broker count rounded up to 3·2^k.
+            to 4 per broker, with the broker count rounded up to 3·2^k.
         config: { $ref: "#/components/schemas/TopicPatch" }
       additionalProperties: false
     Topic:

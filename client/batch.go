@@ -86,7 +86,7 @@ type batchInfo struct {
 func parseBatch(b []byte) (batchInfo, error) {
 	h, err := parseHead(b)
 	if err == nil && crc32.Checksum(b[atAttributes:h.size], castagnoli) != binary.BigEndian.Uint32(b[atCRC:]) {
-		err = fmt.Errorf("%w: the checksum does not match", errCorrupt)
+		err = fmt.Errorf("%w: checksum mismatch", errCorrupt)
 	}
 	return h, err
 }
@@ -94,7 +94,7 @@ func parseBatch(b []byte) (batchInfo, error) {
 // parseHead is parseBatch without the checksum.
 func parseHead(b []byte) (batchInfo, error) {
 	if len(b) < batchHeader {
-		return batchInfo{}, fmt.Errorf("%w: %d bytes are less than a header", errCorrupt, len(b))
+		return batchInfo{}, fmt.Errorf("%w: truncated header of %d bytes", errCorrupt, len(b))
 	}
 	length := int32(binary.BigEndian.Uint32(b[atLength:]))
 	count := int32(binary.BigEndian.Uint32(b[atCount:]))
@@ -113,13 +113,13 @@ func parseHead(b []byte) (batchInfo, error) {
 	case length < batchHeader-beforeLength || h.size > maxBatch:
 		return h, fmt.Errorf("%w: length %d", errCorrupt, length)
 	case h.size > len(b):
-		return h, fmt.Errorf("%w: %d bytes of %d", errCorrupt, len(b), h.size)
+		return h, fmt.Errorf("%w: truncated to %d of %d bytes", errCorrupt, len(b), h.size)
 	case count < 1 || count > maxCount || int32(binary.BigEndian.Uint32(b[atLastOffsetDelta:])) != count-1:
 		return h, fmt.Errorf("%w: %d records", errCorrupt, count)
 	case h.base < 0 || h.base+int64(count) < 0:
 		return h, fmt.Errorf("%w: base offset %d", errCorrupt, h.base)
 	case h.attributes&^(codecMask|flagLogTime|flagStamped|flagIdem) != 0:
-		return h, fmt.Errorf("%w: attributes %#04x are not known", errCorrupt, h.attributes)
+		return h, fmt.Errorf("%w: unknown attributes %#04x", errCorrupt, h.attributes)
 	}
 	return h, nil
 }
@@ -138,7 +138,7 @@ func decodeBatch(b []byte) ([]Record, int, error) {
 			return nil, 0, err
 		}
 	default:
-		return nil, 0, fmt.Errorf("%w: codec %d is not known", errCorrupt, codec)
+		return nil, 0, fmt.Errorf("%w: unknown codec %d", errCorrupt, codec)
 	}
 	if len(raw)/minRecord < h.count {
 		return nil, 0, fmt.Errorf("%w: %d bytes cannot hold %d records", errCorrupt, len(raw), h.count)
@@ -336,14 +336,14 @@ var (
 		e, err := zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderLevel(zstd.SpeedFastest),
 			zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
 		if err != nil {
-			panic("client: zstd refuses its options: " + err.Error())
+			panic("client: invalid zstd options: " + err.Error())
 		}
 		return e
 	}}
 	decoders = sync.Pool{New: func() any {
 		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(maxBatch))
 		if err != nil {
-			panic("client: zstd refuses its options: " + err.Error())
+			panic("client: invalid zstd options: " + err.Error())
 		}
 		return d
 	}}
@@ -364,7 +364,7 @@ func unpack(src []byte) ([]byte, error) {
 	}
 	// A block of at most 128 KiB takes at least 4 bytes, so a frame cannot hold more than this.
 	if h.HasFCS && h.FrameContentSize > min(maxBatch, (uint64(len(src))/4+1)*(128<<10)) {
-		return nil, fmt.Errorf("%w: zstd: %d bytes claim to hold %d", errCorrupt, len(src), h.FrameContentSize)
+		return nil, fmt.Errorf("%w: zstd: %d bytes declare a decompressed size of %d", errCorrupt, len(src), h.FrameContentSize)
 	}
 	d := decoders.Get().(*zstd.Decoder)
 	defer decoders.Put(d)

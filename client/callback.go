@@ -32,7 +32,7 @@ func (c *callers) whom() any {
 }
 
 func errWithin(what string) error {
-	return fmt.Errorf("client: %w %s: a callback calls it, and it would wait for that callback; call it in a goroutine of its own", ErrInvalid, what)
+	return fmt.Errorf("client: %w %s: calling it from a callback would deadlock; use a separate goroutine", ErrInvalid, what)
 }
 
 // goroutine is the id of this goroutine, which the runtime tells in a stack trace only: "goroutine 18 [running]:".

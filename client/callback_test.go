@@ -25,9 +25,9 @@ func TestCallbacksThatWouldWaitForThemselves(t *testing.T) {
 			_, err := p.Send(t.Context(), Record{Topic: "other"}, Record{Topic: topic})
 			return err
 		},
-		"Close of a producer": func() error { return p.Close(t.Context()) },
-		"Flush":               func() error { return p.Flush(t.Context()) },
-		"Close of the client": c.Close,
+		"Producer.Close": func() error { return p.Close(t.Context()) },
+		"Flush":          func() error { return p.Flush(t.Context()) },
+		"Client.Close":   c.Close,
 	}
 	for what, call := range calls {
 		for _, topic = range []string{"orders", "none"} { // which is stored, and which is not

@@ -24,40 +24,41 @@ import (
 	"unicode/utf8"
 )
 
-// DefaultPort is the port of a server that is named without one.
+// DefaultPort is used for servers that are given without a port.
 const DefaultPort = 9250
 
-// Via is the way that requests take.
+// Via selects how requests are routed to brokers.
 type Via int
 
 const (
-	// Direct goes straight to the broker that leads a partition where its address (of GET /v1/brokers) can be reached from
-	// here, and through the servers of the configuration where it cannot.
+	// Direct connects to each partition's leader at the address advertised by GET /v1/brokers, and
+	// falls back to Config.Servers if that address is unreachable.
 	Direct Via = iota
-	// Through uses nothing but the servers of the configuration, as where they are a proxy in front of the brokers.
+	// Through connects only to Config.Servers. Use it when the brokers are behind a proxy.
 	Through
 )
 
-// Config is how a Client reaches the brokers. Servers is required; any other zero field means its default.
+// Config configures a [Client]. Servers is required. Zero values select the defaults.
 type Config struct {
-	// Servers are "host" or "host:port" of any brokers, or of a proxy in front of them, also as URLs: "http://host:port", or
-	// "https://host:port" where something in front of the brokers speaks TLS. Without a port it is 9250, with https 443. One is
-	// enough while it can be reached; more of them help a client to start while some brokers are down.
+	// Servers lists bootstrap brokers or proxies as "host", "host:port", "http://host:port" or, for
+	// a TLS-terminating proxy, "https://host:port". The default port is 9250, or 443 for https. One
+	// reachable server is enough; list several to start while some brokers are down.
 	Servers []string
-	// ClientID names this process in the ids of its consumers; default: host, process id and some random letters.
+	// ClientID identifies this process in generated consumer IDs. The default combines the host
+	// name, the process ID and a random suffix.
 	ClientID string
-	// Via says whether other addresses than Servers are used; default Direct. With a server of https it is Through, for
-	// brokers themselves speak without encryption.
+	// Via defaults to Direct. An https server forces Through, because direct connections to brokers
+	// are not encrypted.
 	Via Via
-	// TLS is for servers of https; nil: the authorities of the system.
+	// TLS configures connections to https servers. If nil, the system roots are used.
 	TLS *tls.Config
 
-	DialTimeout    time.Duration // to connect; default 3s
-	RequestTimeout time.Duration // of one request with its answer, without what a poll waits for; default 30s
-	MaxAnswerBytes int64         // of one answer; larger ones are refused; default 64 MiB
+	DialTimeout    time.Duration // default 3s
+	RequestTimeout time.Duration // per request, excluding the wait of a long poll; default 30s
+	MaxAnswerBytes int64         // maximum response size; default 64 MiB
 
-	// Proxy is the proxy for a request, as of http.Transport; http.ProxyFromEnvironment reads the usual variables. Default:
-	// none, whatever the environment says.
+	// Proxy selects a proxy for each request, as in [http.Transport]. The default is no proxy; use
+	// [http.ProxyFromEnvironment] to honor the environment variables.
 	Proxy func(*http.Request) (*url.URL, error)
 
 	// Logger receives retries and warnings. If it is nil they are discarded, except that a
@@ -73,8 +74,8 @@ type Config struct {
 	PinTopics bool
 }
 
-// Client is the connection of a process to a cluster. Make one and share it: producers and consumers made of it use its
-// connections and what it knows of the brokers.
+// Client holds the connections and metadata for one cluster. Create one per process and share it
+// among producers and consumers. It is safe for concurrent use.
 type Client struct {
 	cfg       Config
 	log       *slog.Logger
@@ -89,8 +90,8 @@ type Client struct {
 	consumers map[*Consumer]struct{} // under mu: those that are not closed
 }
 
-// New makes a client. It does not connect, so it succeeds while no broker can be reached: see Ping. Errors are of cfg and
-// wrap ErrInvalid.
+// New returns a client without connecting; use [Client.Ping] to check connectivity. Configuration
+// errors wrap [ErrInvalid].
 func New(cfg Config) (*Client, error) {
 	seeds, err := parseServers(cfg.Servers)
 	if err != nil {
@@ -106,13 +107,13 @@ func New(cfg Config) (*Client, error) {
 		return nil, invalid("ClusterID %q: must be a UUID", cfg.ClusterID)
 	}
 	if cfg.Via != Direct && cfg.Via != Through {
-		return nil, invalid("Via: %d; allowed are Direct and Through", cfg.Via)
+		return nil, invalid("Via: %d; must be Direct or Through", cfg.Via)
 	}
 	if slices.ContainsFunc(seeds, func(s string) bool { return strings.HasPrefix(s, overTLS) }) {
 		cfg.Via = Through
 	}
 	if cfg.DialTimeout < 0 || cfg.RequestTimeout < 0 || cfg.MaxAnswerBytes < 0 {
-		return nil, invalid("DialTimeout, RequestTimeout, MaxAnswerBytes: less than 0; 0 means the default")
+		return nil, invalid("DialTimeout, RequestTimeout, MaxAnswerBytes: must not be negative; 0 selects the default")
 	}
 	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, 3*time.Second)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, 30*time.Second)
@@ -129,12 +130,13 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends what the client has going on and closes its connections. Consumers that are not closed are, for at most 3 seconds;
-// what producers still have is not waited for, and answered with ErrClosed: close those first. It may be called more than
-// once. What is called back must not call it: that is an error, and nothing is closed.
+// Close stops background work and closes all connections. Open consumers get up to 3 seconds to
+// close. Pending sends fail with [ErrClosed], so close producers first.
+//
+// Close may be called more than once. From a callback, it returns an error and closes nothing.
 func (c *Client) Close() error {
 	if c.callers.whom() != nil {
-		return errWithin("Close of the client")
+		return errWithin("Client.Close")
 	}
 	c.closeConsumers()
 	c.tasks.stop()
@@ -153,14 +155,15 @@ func (c *Client) closeConsumers() {
 	for _, k := range list {
 		wg.Go(func() {
 			if err := k.Close(ctx); err != nil {
-				k.log.Info("a consumer was not closed well with its client", "error", err)
+				k.log.Info("failed to close a consumer while closing its client", "error", err)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// Ping succeeds once some server answers and is ready to serve, and asks each once. Errors tell why none of them did.
+// Ping tries each server once and returns nil as soon as one is ready. Otherwise the error explains
+// why none was.
 func (c *Client) Ping(ctx context.Context) error {
 	var failed []error
 	for range c.candidates() {
@@ -182,7 +185,7 @@ const overTLS = "https://"
 // parseServers are the addresses, each as host:port, with overTLS in front where it is to be so.
 func parseServers(servers []string) ([]string, error) {
 	if len(servers) == 0 {
-		return nil, invalid(`Servers: none; it names at least one broker, as "host" or "host:port"`)
+		return nil, invalid(`Servers: at least one "host" or "host:port" is required`)
 	}
 	seeds := make([]string, 0, len(servers))
 	for _, s := range servers {
@@ -193,7 +196,7 @@ func parseServers(servers []string) ([]string, error) {
 			case "https":
 				prefix, port = overTLS, "443"
 			default:
-				return nil, invalid("Servers: %q: the scheme is not http or https", s)
+				return nil, invalid("Servers: %q: the scheme must be http or https", s)
 			}
 			host = strings.TrimSuffix(rest, "/")
 		}
@@ -204,10 +207,10 @@ func parseServers(servers []string) ([]string, error) {
 		}
 		n, err := strconv.ParseUint(port, 10, 16)
 		if err != nil || n == 0 {
-			return nil, invalid("Servers: %q: the port is not within 1 to 65535", s)
+			return nil, invalid("Servers: %q: the port must be 1 to 65535", s)
 		}
 		if _, err := netip.ParseAddr(host); err != nil && (host == "" || strings.ContainsAny(host, ":/ \t?#@[]")) {
-			return nil, invalid(`Servers: %q; allowed is "host", "host:port", or http:// or https:// before it, without a user or a path`, s)
+			return nil, invalid(`Servers: %q; must be "host" or "host:port", optionally after http:// or https://, without a user or a path`, s)
 		}
 		seeds = append(seeds, prefix+net.JoinHostPort(host, port))
 	}
@@ -217,7 +220,7 @@ func parseServers(servers []string) ([]string, error) {
 // checkName refuses what brokers refuse as the name of a consumer or a group.
 func checkName(field, name string, most int) error {
 	if name == "" || len(name) > most || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r < 0x20 || r == 0x7f }) {
-		return invalid("%s: %q; allowed are 1 to %d bytes of UTF-8 without control characters", field, name, most)
+		return invalid("%s: %q; must be 1 to %d bytes of UTF-8 without control characters", field, name, most)
 	}
 	return nil
 }
@@ -226,7 +229,7 @@ func checkName(field, name string, most int) error {
 func checkTopic(name string) error {
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 	if name == "" || len(name) > 249 || name == "." || name == ".." || strings.Trim(name, allowed) != "" {
-		return invalid("topic: %q; allowed are 1 to 249 of A-Z a-z 0-9 . _ - but not . or ..", name)
+		return invalid("topic: %q; must be 1 to 249 characters from A-Z a-z 0-9 . _ - and not . or ..", name)
 	}
 	return nil
 }

@@ -15,52 +15,56 @@ import (
 	"time"
 )
 
-// Start is where a group begins on a partition on which it has no position.
+// Start selects where a group starts on a partition that has no committed offset.
 type Start int
 
 const (
-	Latest   Start = iota // with what is produced from now on
-	Earliest              // with the oldest record there is
+	Latest   Start = iota // only new records
+	Earliest              // the oldest retained record
 )
 
-// CommitMode says who moves the positions of the group.
+// CommitMode selects how a consumer commits offsets.
 type CommitMode int
 
 const (
-	// AutoCommit commits records that were followed by another call, which says that they are done with: the next iteration, or
-	// the next Poll; soon after, and at the latest with Close. What the last call returned is not committed: who breaks out of an
-	// iteration may have failed with that very record. It is delivered again, unless Commit is called before Close.
+	// AutoCommit treats records as processed when the application asks for more, by continuing the
+	// iteration or calling Poll again. They are committed shortly afterwards, at the latest by
+	// Close. The records returned last are not committed, because the application may have stopped
+	// after failing on them. Call Commit before Close to avoid their redelivery.
 	AutoCommit CommitMode = iota
-	// ManualCommit commits what Commit says and nothing else.
+	// ManualCommit commits only when the application calls Commit.
 	ManualCommit
 )
 
-// ConsumerConfig is what a Consumer reads. Group and Topics are required; any other zero field means its default.
+// ConsumerConfig configures a [Consumer]. Group and Topics are required. Zero values select the
+// defaults.
 type ConsumerConfig struct {
-	Group  string   // its members share the partitions of the topics, and its positions are kept by the brokers
-	Topics []string // those that do not exist yet are joined once they do
-	// ID names the member; no two live ones may share it. A member that comes back soon under its id gets its partitions
-	// back. Default: the ClientID with some random letters.
+	Group  string   // members of a group share its partitions and committed offsets
+	Topics []string // a missing topic is consumed once it is created
+	// ID identifies the member and must be unique among live consumers of all groups. A member that
+	// rejoins promptly with the same ID keeps its partitions. The default is Config.ClientID with a
+	// random suffix.
 	ID      string
 	StartAt Start
 	Commit  CommitMode
 
-	MaxWait  time.Duration // how long Poll, and each request to a broker, waits for records; default 10s, at most 30s
-	MaxBytes int           // of one answer of a broker, as stored; default 2 MiB, which is also what brokers allow unless configured
+	MaxWait  time.Duration // how long Poll and each fetch wait for records; default 10s, max 30s
+	MaxBytes int           // stored bytes per response; default 2 MiB, the brokers' default limit
 
-	// MaxIdle is how long the program may work on what it was given before it calls again. A member that takes longer is
-	// taken for stuck: it leaves the group, so that other members get its partitions, and comes back with the next call.
-	// Default 5m.
+	// MaxIdle limits the processing time between requests for records. A member that exceeds it
+	// leaves the group, so that its partitions are reassigned, and rejoins on its next request. The
+	// default is 5m.
 	MaxIdle time.Duration
 
-	// SessionTimeout is how long brokers wait for a sign of life before they give the partitions of this member to others, as
-	// when its process was killed. The client gives signs by itself, also while the program works long on a record. From 30s;
-	// default 45s. The consumer-idle-timeout of the brokers (2 minutes unless configured) is the most.
+	// SessionTimeout is how long brokers wait for an unresponsive member, such as a killed process,
+	// before reassigning its partitions. The client keeps the session alive in the background, even
+	// during slow processing. The default is 45s and the minimum 30s. Brokers cap it at their
+	// consumer-idle-timeout (2 minutes by default).
 	SessionTimeout time.Duration
 
-	// OnAssigned and OnLost are told of partitions that became this member's, or ceased to be, also by Close. OnLost comes when
-	// the next owner may have begun: it is no place to commit. They are called one at a time; they must not block, nor close the
-	// consumer.
+	// OnAssigned and OnLost report partitions that this member gains and loses, including on Close.
+	// Do not commit in OnLost: the next owner may already have started. The callbacks run one at a
+	// time and must not block or close the consumer.
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
 }
@@ -80,7 +84,7 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 		return err
 	}
 	if len(cfg.Topics) == 0 || len(cfg.Topics) > mostTopics {
-		return invalid("Topics: %d; allowed are 1 to %d", len(cfg.Topics), mostTopics)
+		return invalid("Topics: got %d; must list 1 to %d topics", len(cfg.Topics), mostTopics)
 	}
 	for _, t := range cfg.Topics {
 		if err := checkTopic(t); err != nil {
@@ -96,23 +100,23 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 		return err
 	}
 	if cfg.StartAt != Latest && cfg.StartAt != Earliest {
-		return invalid("StartAt: %d; allowed are Latest and Earliest", cfg.StartAt)
+		return invalid("StartAt: %d; must be Latest or Earliest", cfg.StartAt)
 	}
 	if cfg.Commit != AutoCommit && cfg.Commit != ManualCommit {
-		return invalid("Commit: %d; allowed are AutoCommit and ManualCommit", cfg.Commit)
+		return invalid("Commit: %d; must be AutoCommit or ManualCommit", cfg.Commit)
 	}
 	if cfg.MaxWait < 0 || cfg.MaxWait > mostMaxWait || cfg.MaxBytes < 0 {
-		return invalid("MaxWait: %v, MaxBytes: %d; allowed are up to %v, and 0 for the default", cfg.MaxWait, cfg.MaxBytes, mostMaxWait)
+		return invalid("MaxWait: %v, MaxBytes: %d; neither may be negative, and MaxWait must be at most %v", cfg.MaxWait, cfg.MaxBytes, mostMaxWait)
 	}
 	if int64(cfg.MaxBytes) > c.cfg.MaxAnswerBytes {
-		return invalid("MaxBytes: %d; the MaxAnswerBytes of the client allows %d", cfg.MaxBytes, c.cfg.MaxAnswerBytes)
+		return invalid("MaxBytes: %d; Config.MaxAnswerBytes allows at most %d", cfg.MaxBytes, c.cfg.MaxAnswerBytes)
 	}
 	if cfg.MaxIdle < 0 {
-		return invalid("MaxIdle: %v; allowed are those above 0, and 0 for the default", cfg.MaxIdle)
+		return invalid("MaxIdle: %v; must be positive, or 0 for the default", cfg.MaxIdle)
 	}
 	cfg.MaxWait = cmp.Or(cfg.MaxWait, defaultMaxWait)
 	if cfg.SessionTimeout != 0 && cfg.SessionTimeout < leastSessionTimeout {
-		return invalid("SessionTimeout: %v; allowed are those from %v, and 0 for the default", cfg.SessionTimeout, leastSessionTimeout)
+		return invalid("SessionTimeout: %v; must be at least %v, or 0 for the default", cfg.SessionTimeout, leastSessionTimeout)
 	}
 	cfg.MaxIdle = cmp.Or(cfg.MaxIdle, defaultMaxIdle)
 	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, defaultSessionTimeout)
@@ -122,12 +126,13 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 	return nil
 }
 
-// Consumer is a member of a consumer group. It gets the records of the partitions that are its own, at least once each: a
-// position moves only over records that were handed out, and what was not committed when a member is gone is delivered to
-// another one. Records of one partition come in their order; what is delivered again begins again at the position.
+// Consumer is a member of a consumer group. It delivers the records of its assigned partitions at
+// least once. Offsets are committed only for records returned to the application, and a departing
+// member's uncommitted records go to another member. Each partition is delivered in order, and
+// redelivery restarts at the committed offset.
 //
-// Records are taken by one goroutine at a time, with Records or Poll, and a call while another one waits is refused; the other
-// methods may be called by any.
+// Only one goroutine at a time may receive records with [Consumer.Records] or [Consumer.Poll]; a
+// concurrent call fails. The other methods are safe for concurrent use.
 type Consumer struct {
 	c    *Client
 	cfg  ConsumerConfig
@@ -175,8 +180,8 @@ type place struct {
 	turn      chan struct{} // not under mu: holds an element while a commit is under way, see inTurn
 }
 
-// Consumer registers a member with its group and begins to fetch. It returns at once: brokers that cannot be reached are tried
-// again. Errors are of cfg and wrap ErrInvalid, or ErrClosed.
+// Consumer returns a group member that registers and fetches in the background, retrying
+// unreachable brokers. Errors wrap [ErrInvalid] for a bad configuration, or [ErrClosed].
 func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 	if err := cfg.check(c); err != nil {
 		return nil, err
@@ -206,10 +211,11 @@ func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 	return k, nil
 }
 
-// ID is the id of this member.
+// ID returns the member ID.
 func (k *Consumer) ID() string { return k.cfg.ID }
 
-// Assignment lists the partitions that are this member's, as far as it knows, in order. It is nil before the first answer.
+// Assignment returns the member's last known partitions in sorted order. It returns nil before the
+// first response from a broker.
 func (k *Consumer) Assignment() []TopicPartition {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -219,15 +225,16 @@ func (k *Consumer) Assignment() []TopicPartition {
 // closeGrace is how long Close takes though its context has ended.
 const closeGrace = 3 * time.Second
 
-// Close leaves the group. With AutoCommit it first commits what was consumed, durably. Records in hand that were not
-// committed are delivered again, to whoever owns their partitions then. Errors say what is not certain to be committed; the
-// consumer has ended all the same. A ctx that has ended before, as one that ended the iteration, allows 3 seconds for it.
+// Close leaves the group. With [AutoCommit] it first durably commits the processed records.
+// Uncommitted records are redelivered to the next owner of their partition. An error means that
+// some offsets may not be committed; the consumer is closed regardless. If ctx is already done, for
+// example because it ended the iteration, Close allows itself 3 seconds.
 //
-// Another call returns nil once the first one is done. OnAssigned and OnLost must not call it: that is ErrInvalid, and nothing is
-// closed.
+// Later calls return nil once the first has finished. From OnAssigned or OnLost, Close returns
+// [ErrInvalid] and closes nothing.
 func (k *Consumer) Close(ctx context.Context) error {
 	if k.c.callers.whom() == k {
-		return errWithin("Close of a consumer")
+		return errWithin("Consumer.Close")
 	}
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -239,12 +246,12 @@ func (k *Consumer) Close(ctx context.Context) error {
 	select {
 	case <-k.stopped:
 	case <-ctx.Done():
-		return fmt.Errorf("client: close of the consumer: %w", ctx.Err())
+		return fmt.Errorf("client: close consumer: %w", ctx.Err())
 	}
 	select {
 	case k.leaving <- struct{}{}:
 	case <-ctx.Done():
-		return fmt.Errorf("client: close of the consumer: %w", ctx.Err())
+		return fmt.Errorf("client: close consumer: %w", ctx.Err())
 	}
 	err := k.sayGoodbye(ctx)
 	<-k.leaving

@@ -67,12 +67,12 @@ func (k *Consumer) doneReading() {
 // hold notes an answer, which is to be handed on.
 func (s *source) hold(a *answer) ([]item, *held, error) {
 	if !isItems(a.header.Get("Content-Type")) {
-		return nil, nil, fmt.Errorf("%w: its type is %q", errItem, a.header.Get("Content-Type"))
+		return nil, nil, fmt.Errorf("%w: unexpected content type %q", errItem, a.header.Get("Content-Type"))
 	}
 	id := a.header.Get("Skein-Poll-Id")
 	end := strings.LastIndexByte(id, '-')
 	if end < 0 {
-		return nil, nil, fmt.Errorf("%w: its id is %q", errItem, id)
+		return nil, nil, fmt.Errorf("%w: invalid poll ID %q", errItem, id)
 	}
 	var items []item
 	for b := a.body; len(b) > 0; {
@@ -103,7 +103,7 @@ func (s *source) hold(a *answer) ([]item, *held, error) {
 		it := &items[i]
 		topic, ok := k.topicName(it.topic)
 		if !ok {
-			return nil, nil, fmt.Errorf("%w: topic %q was not asked for", errItem, it.topic)
+			return nil, nil, fmt.Errorf("%w: not subscribed to topic %q", errItem, it.topic)
 		}
 		p := k.place(topic, it.partition)
 		p.giver = g
@@ -183,6 +183,6 @@ func (k *Consumer) corrupt(p *place, b []byte, at, end int64, err error) (size i
 	if h, headErr := parseHead(b); headErr == nil {
 		size, next = h.size, min(end, h.base+int64(h.count))
 	}
-	k.log.Error("records cannot be read and are left out", "topic", p.Topic, "partition", p.Partition, "from", at, "to", next, "error", err)
+	k.log.Error("skipping unreadable records", "topic", p.Topic, "partition", p.Partition, "from", at, "to", next, "error", err)
 	return size, next, nil
 }

@@ -27,13 +27,14 @@ func (p *position) isOpen() bool {
 	return p.offset > p.place.committed
 }
 
-// Commit commits each of records and those before it in its partition; without any, all that was handed out so far. A record with
-// Deliveries above 1 is committed alone: those before it may come after it. The positions are durable when it returns nil. It may be
-// called in both modes, by any goroutine.
+// Commit commits each given record and all earlier records of its partition. With no records, it
+// commits everything returned so far. A record with Deliveries > 1 is committed individually,
+// because it may arrive out of order. The offsets are durable when Commit returns nil. It may be
+// called in either commit mode and from any goroutine.
 //
-// What cannot be committed any more, since the partition is another member's by now or another broker leads it, is an error
-// that is ErrNotWritten: those records are delivered again. The others are committed all the same. That is told once: a later
-// Commit without records is about what was handed out since.
+// If a partition has been reassigned or has changed leader, its records are redelivered and the
+// error matches [ErrNotWritten]. Other partitions are still committed. The failure is reported
+// once: a later Commit with no records covers only the records returned since.
 func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 	k.mu.Lock()
 	var err error
@@ -48,7 +49,7 @@ func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 // sinceClosed is what err of a call means when Close has left the group: brokers say only that they do not know the consumer.
 func (k *Consumer) sinceClosed(what string, err error) error {
 	if isStatus(err, http.StatusConflict) && k.left.Load() {
-		return fmt.Errorf("client: %s: %w: the consumer has left its group, so the records come again: %w", what, ErrClosed, ErrNotWritten)
+		return fmt.Errorf("client: %s: %w: the consumer left its group, so the records will be redelivered: %w", what, ErrClosed, ErrNotWritten)
 	}
 	return err
 }
@@ -70,7 +71,7 @@ func (k *Consumer) positionsOf(records []*Record) (list []position, err error) {
 			most[p] = max(most[p], r.Offset+1)
 			continue
 		}
-		err = errors.Join(err, fmt.Errorf("client: commit of %s/%d@%d: it is not in hand, so it comes again: %w", r.Topic, r.Partition, r.Offset, ErrNotWritten))
+		err = errors.Join(err, fmt.Errorf("client: commit of %s/%d@%d: the consumer no longer holds the record, so it will be redelivered: %w", r.Topic, r.Partition, r.Offset, ErrNotWritten))
 	}
 	for p, offset := range most {
 		list = append(list, position{p, p.from, offset, nil})
@@ -136,7 +137,7 @@ func (k *Consumer) commitOld(ctx context.Context) {
 		return k.commitAll(ctx, byGiver, until)
 	})
 	if err != nil && ctx.Err() == nil {
-		k.log.Debug("consumed records could not be committed yet", "error", err)
+		k.log.Debug("failed to commit processed records; will retry", "error", err)
 	}
 }
 
@@ -181,7 +182,7 @@ func (k *Consumer) inTurn(ctx context.Context, list []position, commit func(unti
 		case p.turn <- struct{}{}:
 			defer func() { <-p.turn }()
 		case <-timeout.C:
-			return fmt.Errorf("client: commit of %s/%d: %w: earlier ones are still under way", p.Topic, p.Partition, ErrUnavailable)
+			return fmt.Errorf("client: commit of %s/%d: %w: earlier commits are still in flight", p.Topic, p.Partition, ErrUnavailable)
 		case <-ctx.Done():
 			return fmt.Errorf("client: commit of %s/%d: %w", p.Topic, p.Partition, ctx.Err())
 		}
@@ -336,7 +337,7 @@ type wirePosition struct {
 }
 
 // errTakenBack means that a commit came too late.
-var errTakenBack = fmt.Errorf("client: commit: the records were taken back, so they come again: %w", ErrNotWritten)
+var errTakenBack = fmt.Errorf("client: commit: the records were revoked and will be redelivered: %w", ErrNotWritten)
 
 // commitTogether commits positions with one request. What passes by itself is tried again for a while.
 func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position, until time.Time) error {
@@ -384,7 +385,7 @@ func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position
 		return fmt.Errorf("client: commit: %w", err)
 	}
 	if refused := a.header.Values("Skein-Refused"); len(refused) > 0 {
-		return fmt.Errorf("client: commit of %v: another member's by now: %w", refused, ErrNotWritten)
+		return fmt.Errorf("client: commit of %v: reassigned to another member: %w", refused, ErrNotWritten)
 	}
 	if len(sent) < len(list) {
 		err = k.awaitCommitted(ctx, g, until) // the poll that is about to commit the others may never have arrived

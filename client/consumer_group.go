@@ -54,7 +54,7 @@ func (k *Consumer) join(ctx context.Context) bool {
 			k.fail(err)
 			return false
 		}
-		k.log.Info("the consumer cannot register yet", "error", err)
+		k.log.Info("failed to register the consumer; will retry", "error", err)
 		if b.wait(ctx, err) != nil {
 			return false
 		}
@@ -102,7 +102,7 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 			}
 		case at := <-k.rebalance:
 			if err := k.lookUpAssignment(ctx, at); err != nil && ctx.Err() == nil {
-				k.log.Debug("the assignment could not be looked up", "error", err)
+				k.log.Debug("failed to fetch the assignment", "error", err)
 				_ = pause(ctx, metaPause)
 				select {
 				case k.rebalance <- anySeed:
@@ -123,10 +123,10 @@ func (k *Consumer) isStuck() bool {
 
 // leave gives up the partitions, and what was fetched of them.
 func (k *Consumer) leave(ctx context.Context) {
-	k.log.Warn("no records were taken for long, so the consumer leaves its group until some are", "allowed", k.cfg.MaxIdle)
+	k.log.Warn("MaxIdle exceeded; leaving the group until the application requests more records", "allowed", k.cfg.MaxIdle)
 	k.stopSources(func(target) bool { return true })
 	if err := k.goodbye(ctx); err != nil {
-		k.log.Info("the group may not know yet that the consumer has left", "error", err)
+		k.log.Info("failed to notify the group that the consumer left", "error", err)
 	}
 	k.loseAll()
 }
@@ -353,7 +353,7 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 	}
 	k.mu.Unlock()
 	if len(gained) > 0 || len(lost) > 0 {
-		k.log.Info("partitions changed hands", "gained", len(gained), "lost", len(lost), "now", len(owned))
+		k.log.Info("assignment changed", "gained", len(gained), "lost", len(lost), "now", len(owned))
 	}
 	if len(lost) > 0 && k.cfg.OnLost != nil {
 		k.tell(k.cfg.OnLost, lost)

@@ -10,25 +10,27 @@ import (
 	"time"
 )
 
-// NackOptions say how a record is to be delivered again.
+// NackOptions controls the redelivery of a nacked record.
 type NackOptions struct {
-	Delay  time.Duration // from now; 0: as the group's settings say
-	Reason string        // for people; it is kept with the record, and goes to the dead-letter topic with it
+	Delay  time.Duration // time until redelivery; 0 uses the group's retry settings
+	Reason string        // human-readable cause, stored with the retry and its dead letter
 }
 
-// Nack says that a record could not be processed. It is delivered again after a delay, on its own, with Deliveries grown, to
-// whoever owns its partition then; after as many deliveries as the group's settings allow it goes to the group's dead-letter
-// topic. It is durable when it returns nil. For the position the record counts as consumed, so those after it, also of the same
-// key, are not held up. Only records in hand can be refused: those whose answer was not committed since.
+// Nack reports that r could not be processed. After a delay, the record is redelivered individually
+// to the partition's owner with Deliveries incremented. Once it reaches the group's delivery limit,
+// it goes to the dead-letter topic. The nack is durable when Nack returns nil.
+//
+// The committed offset can move past a nacked record, so later records are not delayed, even those
+// with the same key. A record cannot be nacked after the response containing it was committed.
 func (k *Consumer) Nack(ctx context.Context, r *Record, o NackOptions) error {
 	if r == nil || o.Delay < 0 {
-		return invalid("Nack: the record is nil, or the delay %v is less than 0", o.Delay)
+		return invalid("Nack: the record is nil, or the delay %v is negative", o.Delay)
 	}
 	k.mu.Lock()
 	h, _ := k.answerWith(r)
 	k.mu.Unlock()
 	if h == nil {
-		return fmt.Errorf("client: nack of %s/%d@%d: it is not in hand: it was committed, or comes again: %w", r.Topic, r.Partition, r.Offset, ErrNotWritten)
+		return fmt.Errorf("client: nack of %s/%d@%d: the record was already committed or will be redelivered: %w", r.Topic, r.Partition, r.Offset, ErrNotWritten)
 	}
 	type wireRecord struct {
 		Topic     string `json:"topic"`
@@ -75,27 +77,36 @@ func (k *Consumer) answerWith(r *Record) (*held, *span) {
 	return nil, nil
 }
 
-// SeekTarget is where a group is to go on. Make one with ToEarliest, ToLatest, ToOffset or ToTime.
+// SeekTarget is the destination of [Consumer.Seek]. Create one with [ToEarliest], [ToLatest],
+// [ToOffset] or [ToTime].
 type SeekTarget struct {
 	to     string
 	offset int64
 	time   time.Time
 }
 
-func ToEarliest() SeekTarget           { return SeekTarget{to: "earliest"} }               // the oldest record there is
-func ToLatest() SeekTarget             { return SeekTarget{to: "latest"} }                 // what is produced from now on
-func ToOffset(offset int64) SeekTarget { return SeekTarget{to: "offset", offset: offset} } // that offset in each partition
-func ToTime(t time.Time) SeekTarget    { return SeekTarget{to: "time", time: t} }          // the first records stored at t or later
+// ToEarliest seeks to the oldest retained record.
+func ToEarliest() SeekTarget { return SeekTarget{to: "earliest"} }
 
-// Seek moves the positions of the whole group on a topic, also on partitions of other members: in the partitions named, or in
-// all. They are stored when it returns nil. What was fetched before is not handed out any more by this member; what members
-// have in hand is not committed.
+// ToLatest seeks to the end of each partition.
+func ToLatest() SeekTarget { return SeekTarget{to: "latest"} }
+
+// ToOffset seeks to the same offset in each partition.
+func ToOffset(offset int64) SeekTarget { return SeekTarget{to: "offset", offset: offset} }
+
+// ToTime seeks to the first records stored at or after t.
+func ToTime(t time.Time) SeekTarget { return SeekTarget{to: "time", time: t} }
+
+// Seek resets the group's committed offsets on the given partitions of topic, or on all of them if
+// none are given. This includes partitions assigned to other members. The offsets are stored when
+// Seek returns nil. This member discards its prefetched records, and records that any member
+// received before the seek can no longer be committed.
 func (k *Consumer) Seek(ctx context.Context, topic string, to SeekTarget, partitions ...int32) error {
 	if _, ok := k.topicName([]byte(topic)); !ok {
-		return invalid("Seek: topic %q is not one of this consumer's", topic)
+		return invalid("Seek: the consumer is not subscribed to topic %q", topic)
 	}
 	if to.to == "" || to.offset < 0 {
-		return invalid("Seek: the target is none of ToEarliest, ToLatest, ToTime and ToOffset from 0")
+		return invalid("Seek: the target must be ToEarliest, ToLatest, ToTime or a non-negative ToOffset")
 	}
 	body := map[string]any{"topic": topic, "to": to.to, "force": true}
 	switch to.to {

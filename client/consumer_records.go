@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// Records iterates over the records of the partitions that are this member's, for as long as ctx lasts:
+// Records iterates over the records of the assigned partitions until ctx is done:
 //
 //	for rec, err := range consumer.Records(ctx) { … }
 //
-// Brokers that cannot be reached are tried again and logged. An error is yielded once, with a nil record, and ends it: that
-// of ctx, or a refusal that does not pass by itself. It ends without one when the consumer is closed.
+// Unreachable brokers are logged and retried. A context error or a permanent broker error is
+// yielded once, with a nil record, and ends the iteration. Closing the consumer ends it without an
+// error.
 //
-// Records belong to the receiver, for good; but their bytes share memory with those of their batch, so one that is kept
-// keeps some dozens to thousands of others in memory: copy what is to stay for long.
+// The caller owns the records and may keep them. However, a record shares memory with its batch,
+// which can hold thousands of others, so copy any data that you retain for long.
 func (k *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		for {
@@ -34,12 +35,12 @@ func (k *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	}
 }
 
-// Poll returns up to most records: it waits for the first one, at most for MaxWait, and takes what is there at once. Without
-// records it returns none and no error. With AutoCommit the next call says that these are consumed. See Records for what
-// they share, and for errors.
+// Poll waits up to MaxWait for a record, then returns the available records, limited to most. If
+// none arrive it returns no records and a nil error. With [AutoCommit], the next call marks these
+// records as processed. See [Consumer.Records] for errors and memory sharing.
 func (k *Consumer) Poll(ctx context.Context, most int) ([]*Record, error) {
 	if most < 1 {
-		return nil, invalid("Poll: %d records; allowed are 1 and more", most)
+		return nil, invalid("Poll: %d records; must be at least 1", most)
 	}
 	waiting, cancel := context.WithTimeout(ctx, k.cfg.MaxWait)
 	defer cancel()
@@ -67,7 +68,7 @@ func (k *Consumer) next(ctx context.Context) (*Record, error) {
 	k.mu.Lock()
 	if k.taking {
 		k.mu.Unlock()
-		return nil, invalid("Records or Poll: another goroutine waits in one of them, and only one may take records at a time")
+		return nil, invalid("Records or Poll: another goroutine is already receiving records")
 	}
 	k.taking = true
 	if k.away {

@@ -157,7 +157,7 @@ func (s *source) run(ctx context.Context) {
 		if b.failures == toldFailures {
 			level = slog.LevelWarn
 		}
-		s.k.log.Log(ctx, level, "poll failed, and is tried again", "broker", int(s.to), "failures", b.failures+1, "error", err)
+		s.k.log.Log(ctx, level, "poll failed; will retry", "broker", int(s.to), "failures", b.failures+1, "error", err)
 		_ = b.wait(ctx, err)
 	}
 }
@@ -246,13 +246,13 @@ func (s *source) target(ctx context.Context) (target, error) {
 	if t := s.k.c.route(ctx, int32(s.to)); t != anySeed {
 		return t, nil
 	}
-	return anySeed, &lostError{what: "poll", err: fmt.Errorf("broker %d cannot be reached directly now", s.to)}
+	return anySeed, &lostError{what: "poll", err: fmt.Errorf("broker %d is not directly reachable", s.to)}
 }
 
 // errAgain means that an answer brought nothing because of something that passes by itself.
 type errAgain string
 
-func (e errAgain) Error() string { return "client: no records now: " + string(e) }
+func (e errAgain) Error() string { return "client: no records available: " + string(e) }
 
 func (s *source) poll(ctx context.Context, r *request) error {
 	to, err := s.target(ctx)
@@ -299,7 +299,7 @@ func (s *source) poll(ctx context.Context, r *request) error {
 		return err
 	}
 	for _, d := range a.header.Values("Skein-Damaged") {
-		k.log.Warn("records are lost and left out", "range", d)
+		k.log.Warn("skipping lost records", "range", d)
 	}
 	if a.status == http.StatusOK {
 		items, h, err := s.hold(a)
@@ -320,7 +320,7 @@ func (s *source) poll(ctx context.Context, r *request) error {
 	case r.wait == 0:
 		s.setDry()
 	case reason == "superseded", a.header.Get("Retry-After") != "" && time.Since(asked) < r.wait/2:
-		return errAgain(cmp.Or(reason, "the broker did not wait"))
+		return errAgain(cmp.Or(reason, "the long poll returned early"))
 	}
 	return nil
 }
@@ -359,10 +359,10 @@ func (s *source) acked(h *held, result string) {
 			}
 		}
 	case "unknown":
-		k.log.Info("the broker does not know an answer any more: its records come again", "broker", int(s.to))
+		k.log.Info("broker no longer tracks a poll response; its records will be redelivered", "broker", int(s.to))
 		g.kill()
 	default:
-		k.log.Debug("some partitions changed hands before their records were committed", "broker", int(s.to))
+		k.log.Debug("partitions were reassigned before their records were committed", "broker", int(s.to))
 	}
 }
 
@@ -387,7 +387,7 @@ func (g *giver) kill() {
 func (s *source) startOver(ctx context.Context) {
 	if s.k.cfg.Commit == AutoCommit {
 		if err := s.k.commitFollowed(ctx, s); err != nil {
-			s.k.log.Debug("consumed records could not be committed, and come again", "broker", int(s.to), "error", err)
+			s.k.log.Debug("failed to commit processed records; they will be redelivered", "broker", int(s.to), "error", err)
 		}
 	}
 	s.forget()

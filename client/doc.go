@@ -1,20 +1,29 @@
-// Package client produces records to and consumes them from a Skein cluster.
+// Package client is the Go client for the Skein message broker.
 //
-// A [Client] knows the brokers: it is given one or more addresses, asks them for the others, and goes straight to the leader
-// of each partition where that can be reached, else through the addresses it was given. What it makes share its connections:
+// A [Client] discovers the cluster from one or more bootstrap addresses. It connects directly to
+// each partition's leader when it can, and through the bootstrap addresses otherwise. Producers,
+// consumers and readers share its connections:
 //
-//   - a [Producer] stores records: asynchronously with batches and back-pressure, or synchronously; in the order of each key;
-//     once, whatever fails in between; with a [Receipt] for each record.
-//   - a [Consumer] reads the records of a group's topics, each at least once, and moves the positions of the group; it fetches
-//     from each broker what that leads.
-//   - [Client.Read] follows a partition without a group.
+//   - A [Producer] writes records synchronously, or asynchronously with batching and backpressure.
+//     It preserves order per key, retries without duplicates and returns a [Receipt] per record.
+//   - A [Consumer] joins a consumer group, fetches from the partition leaders and commits offsets.
+//     Delivery is at least once.
+//   - [Client.Read] follows one partition without a group.
 //
-// All of it survives brokers that stop, leaders that move and brokers that are added: calls wait and try again until their
-// context ends or their own time is over. Errors tell what to do next, see [Error] and the sentinels.
+// # Errors and retries
 //
-// Values of this package may be used by several goroutines at a time where their methods do not say otherwise. What is called
-// back (callbacks of a send, functions of a configuration) must not block: it holds up what calls it.
+// Calls retry across broker failures, leader changes and scaling until their context is done or
+// their own timeout expires. Use [errors.Is] to tell [ErrNotWritten] from [ErrOutcomeUnknown], and
+// [errors.As] with [Error] to inspect a broker's response.
 //
-// The package talks HTTP/1.1 to port 9250 of the brokers, in stored batches (Kafka's record batch of magic 2), which brokers
-// keep as they come. It imports nothing of the broker, and of others only a zstd codec.
+// # Concurrency
+//
+// Clients, producers and consumers are safe for concurrent use unless documented otherwise. Send
+// callbacks and functions in a configuration must not block, because they stall their caller.
+//
+// # Protocol
+//
+// The client uses HTTP/1.1 on port 9250. Records travel as Kafka record batches (magic 2), which
+// brokers store without re-encoding. The package imports no broker code, and its only third-party
+// dependency is a zstd codec.
 package client

@@ -7,21 +7,24 @@ import (
 	"time"
 )
 
-// What to do next, for errors.Is. An error may be several of them: a refusal with 503 is ErrUnavailable and ErrNotWritten.
+// Sentinel errors for [errors.Is]. An error can match several: a 503 response matches both
+// ErrUnavailable and ErrNotWritten.
 var (
-	// ErrNotWritten: what was asked for is certainly not done, so nothing is lost or doubled by asking again.
+	// ErrNotWritten means that the operation had no effect, so a retry cannot create duplicates.
 	ErrNotWritten = errors.New("not written")
-	// ErrOutcomeUnknown: it may or may not be done, because the answer was lost or came too late.
+	// ErrOutcomeUnknown means that the operation may or may not have taken effect, because the
+	// response was lost or timed out.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
-	// ErrTooLarge: a record, batch or answer is larger than a limit, which the error names.
+	// ErrTooLarge means that a record, batch or response exceeds the limit named in the error.
 	ErrTooLarge = errors.New("too large")
-	// ErrUnknownTopic: there is no such topic, and producing does not create it.
+	// ErrUnknownTopic means that the topic does not exist and was not created automatically.
 	ErrUnknownTopic = errors.New("unknown topic")
-	// ErrClosed: the client, producer or consumer is closed.
+	// ErrClosed means that the client, producer or consumer is closed.
 	ErrClosed = errors.New("closed")
-	// ErrUnavailable: not now; it passes by itself.
+	// ErrUnavailable indicates a transient failure.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrInvalid: what was asked for cannot be, however often; the error names what is allowed.
+	// ErrInvalid means that the request or configuration is invalid, so retrying cannot help. The
+	// error names the allowed values.
 	ErrInvalid = errors.New("invalid")
 	// ErrClusterMismatch means that every configured server belongs to a cluster other than the one
 	// the client is pinned to. Create a new Client to use that cluster.
@@ -35,20 +38,20 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("client: %w "+format, append([]any{ErrInvalid}, args...)...)
 }
 
-// Error is a refusal of a broker.
+// Error is an error response from a broker.
 type Error struct {
-	Status     int           // of HTTP
-	Title      string        // of the status
-	Detail     string        // what was wrong and what is allowed, for people
-	Reason     string        // why, in a word, for programs (Skein-Reason); often empty
-	RetryAfter time.Duration // when to ask again; 0 where the broker does not say
+	Status     int           // HTTP status code
+	Title      string        // HTTP status text
+	Detail     string        // human-readable cause and allowed values
+	Reason     string        // machine-readable cause (Skein-Reason); often empty
+	RetryAfter time.Duration // suggested retry delay; 0 if the broker gave none
 
 	header http.Header // of the answer
 	end    *int64      // of a read outside of a partition: where that ends
 }
 
 func (e *Error) Error() string {
-	text := fmt.Sprintf("client: the broker answers %d", e.Status)
+	text := fmt.Sprintf("client: broker returned status %d", e.Status)
 	if e.Reason != "" {
 		text += " (" + e.Reason + ")"
 	}
@@ -58,7 +61,7 @@ func (e *Error) Error() string {
 	return text + " " + e.Title
 }
 
-// Is tells what a status means: docs/http-api.md, "Statuses".
+// Is maps the HTTP status to this package's sentinel errors. See "Statuses" in docs/http-api.md.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrNotWritten:

@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/client"
 )
 
-// A member of a group that takes records as they come. What it has worked through is committed by itself.
+// Consume records in a group. Offsets are committed automatically as the loop advances.
 func ExampleConsumer_Records() {
 	servers, stop := client.GroupForExamples() // "10.0.0.1", "10.0.0.2", "10.0.0.3"
 	defer stop()
@@ -29,7 +29,7 @@ func ExampleConsumer_Records() {
 
 	for rec, err := range consumer.Records(ctx) {
 		if err != nil {
-			log.Fatal(err) // ctx has ended, or the brokers refuse
+			log.Fatal(err) // ctx is done, or a broker returned a permanent error
 		}
 		fmt.Printf("%d: %s\n", rec.Offset, rec.Value)
 		if rec.Offset == 2 {
@@ -42,7 +42,7 @@ func ExampleConsumer_Records() {
 	// 2: {"orderId":3}
 }
 
-// A member that commits by itself, once what it made of some records is stored.
+// Commit offsets manually after storing the results of each batch.
 func ExampleConsumer_Commit() {
 	servers, stop := client.GroupForExamples()
 	defer stop()
@@ -66,9 +66,9 @@ func ExampleConsumer_Commit() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		// … store what comes of them …
+		// Process the records and store the results here.
 		if err := consumer.Commit(ctx, records...); err != nil {
-			log.Print(err) // some are another member's by now, who gets them again
+			log.Print(err) // for example after a rebalance; the records are redelivered
 		}
 		done += len(records)
 	}
@@ -76,7 +76,8 @@ func ExampleConsumer_Commit() {
 	// Output: committed
 }
 
-// A record that cannot be processed now comes again later, and goes to the dead-letter topic of the group in the end.
+// Nack a failed record to retry it later. After repeated failures it goes to the group's
+// dead-letter topic.
 func ExampleConsumer_Nack() {
 	var consumer *client.Consumer
 	process := func(*client.Record) error { return nil }
@@ -88,7 +89,7 @@ func ExampleConsumer_Nack() {
 			if err := process(rec); err != nil {
 				err = consumer.Nack(ctx, rec, client.NackOptions{Delay: time.Minute, Reason: err.Error()})
 				if err != nil {
-					return err // it was not committed, so it comes again anyway
+					return err // the record is uncommitted, so it is redelivered anyway
 				}
 			}
 		}
@@ -97,7 +98,7 @@ func ExampleConsumer_Nack() {
 	_ = work
 }
 
-// The last records of a partition, without a group.
+// Read the last records of a partition without a consumer group.
 func ExampleClient_Read() {
 	servers, stop := client.GroupForExamples()
 	defer stop()

@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/client"
 )
 
-// A producer that waits for each record, as where a request of somebody else waits for it.
+// Send records and wait for their receipts, as a request handler would.
 func ExampleProducer_Send() {
 	servers, stop := client.ServersForExamples() // "10.0.0.1", "10.0.0.2", "10.0.0.3"
 	defer stop()
@@ -43,7 +43,8 @@ func ExampleProducer_Send() {
 	// orders/11 at 1
 }
 
-// A producer of many records: it waits only where brokers are slower than it is, and looks at each outcome as it comes.
+// Send many records and handle each result in a callback. SendAsync blocks only when the buffer is
+// full.
 func ExampleProducer_SendAsync() {
 	servers, stop := client.ServersForExamples()
 	defer stop()
@@ -64,7 +65,7 @@ func ExampleProducer_SendAsync() {
 		key := fmt.Sprint("customer-", i%10)
 		r := client.Record{Topic: "orders", Key: []byte(key), Value: fmt.Appendf(nil, `{"orderId":%d}`, i)}
 		err := p.SendAsync(ctx, r, func(_ client.Receipt, err error) {
-			if err != nil { // the producer has tried for ProducerConfig.Timeout
+			if err != nil { // a permanent error, or retries exceeded ProducerConfig.Timeout
 				lost <- key
 			}
 		})
@@ -72,29 +73,29 @@ func ExampleProducer_SendAsync() {
 			log.Fatal(err)
 		}
 	}
-	if err := p.Close(ctx); err != nil { // waits for all outcomes
+	if err := p.Close(ctx); err != nil { // waits for all callbacks
 		log.Fatal(err)
 	}
 	fmt.Println(len(lost), "of 1000 lost")
 	// Output: 0 of 1000 lost
 }
 
-// What an error says of the record, and what to do next.
+// Classify a send error to decide whether to retry.
 func ExampleError() {
 	var p *client.Producer
 	ctx, r := context.Background(), client.Record{Topic: "orders"}
 	send := func() error {
 		_, err := p.Send(ctx, r)
-		var refusal *client.Error
+		var brokerErr *client.Error
 		switch {
 		case err == nil:
 			return nil
 		case errors.Is(err, client.ErrOutcomeUnknown):
-			return fmt.Errorf("the record may be stored or not: %w", err)
+			return fmt.Errorf("the record may have been written: %w", err)
 		case errors.Is(err, client.ErrUnavailable):
-			return fmt.Errorf("it is not stored, and may be sent again later: %w", err)
-		case errors.As(err, &refusal):
-			return fmt.Errorf("brokers will never store it (%d): %s", refusal.Status, refusal.Detail)
+			return fmt.Errorf("not written; safe to retry later: %w", err)
+		case errors.As(err, &brokerErr):
+			return fmt.Errorf("permanently rejected (%d): %s", brokerErr.Status, brokerErr.Detail)
 		default:
 			return err
 		}

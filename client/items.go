@@ -22,7 +22,7 @@ type item struct {
 	chunks     []byte // whole batches
 }
 
-var errItem = errors.New("client: the answer to a poll is malformed")
+var errItem = errors.New("client: malformed poll response")
 
 const (
 	itemFixed    = 4 + 4 + 8 + 8 + 2 + 2
@@ -36,7 +36,7 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 		name = int(b[0])
 	}
 	if len(b) < 1+name+itemFixed {
-		return it, nil, fmt.Errorf("%w: %d bytes are less than the head of an item", errItem, len(b))
+		return it, nil, fmt.Errorf("%w: truncated item header of %d bytes", errItem, len(b))
 	}
 	it.topic, b = b[1:1+name], b[1+name:]
 	partition := binary.BigEndian.Uint32(b)
@@ -48,7 +48,7 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 	excluded := 8 * int(binary.BigEndian.Uint16(b[26:]))
 	b = b[itemFixed:]
 	if len(b) < excluded+4 {
-		return it, nil, fmt.Errorf("%w: it ends within an item", errItem)
+		return it, nil, fmt.Errorf("%w: truncated item", errItem)
 	}
 	it.excluded, b = b[:excluded], b[excluded:]
 	length := binary.BigEndian.Uint32(b)
@@ -57,7 +57,7 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 	case len(it.topic) == 0 || partition >= maxPartition || it.first < 0 || it.next <= it.first || it.deliveries < 1:
 		return it, nil, fmt.Errorf("%w: %q/%d, offsets %d to %d, delivery %d", errItem, it.topic, partition, it.first, it.next, it.deliveries)
 	case uint64(length) > uint64(len(b)):
-		return it, nil, fmt.Errorf("%w: an item has %d bytes of %d", errItem, len(b), length)
+		return it, nil, fmt.Errorf("%w: item truncated to %d of %d bytes", errItem, len(b), length)
 	}
 	it.chunks = b[:length:length]
 	return it, b[length:], nil

@@ -182,7 +182,7 @@ func (c *Client) probe(ctx context.Context, key linkKey, k *link) {
 	named := err == nil && d.Self != nil && *d.Self == key.ordinal && set != nil
 	itself := named && slices.Equal(d.Names, set.names)
 	if err == nil && !itself {
-		c.log.Debug("another broker answers at this address", "broker", key.ordinal, "address", key.addr)
+		c.log.Debug("address belongs to a different broker", "broker", key.ordinal, "address", key.addr)
 	}
 	c.links.mu.Lock()
 	defer c.links.mu.Unlock()
@@ -195,7 +195,7 @@ func (c *Client) probe(ctx context.Context, key linkKey, k *link) {
 	case !k.open:
 		k.close()
 	case err == nil && !(named && slices.ContainsFunc(d.Names, func(name string) bool { return slices.Contains(set.names, name) })):
-		c.log.Info("another broker answers at an address now, so it is not used", "broker", key.ordinal, "address", key.addr)
+		c.log.Info("address now belongs to a different broker; not using it", "broker", key.ordinal, "address", key.addr)
 		k.close()
 	}
 	close(k.probing)

@@ -47,10 +47,10 @@ type discovery struct {
 func parseBrokers(body []byte) (*brokerSet, error) {
 	var d discovery
 	if err := json.Unmarshal(body, &d); err != nil {
-		return nil, fmt.Errorf("client: the answer of GET /v1/brokers: %w", err)
+		return nil, fmt.Errorf("client: decode the GET /v1/brokers response: %w", err)
 	}
 	if len(d.Names) == 0 || len(d.Names) != len(d.Ordinals) || len(d.Names) > maxParts || d.ClientPort < 1 || d.ClientPort > 65535 {
-		return nil, errors.New("client: the answer of GET /v1/brokers is not one of a Skein broker")
+		return nil, errors.New("client: the GET /v1/brokers response is not from a Skein broker")
 	}
 	s := &brokerSet{ordinals: d.Ordinals, names: d.Names, addrs: make(map[int32]string, len(d.Names))}
 	for i, o := range d.Ordinals {
@@ -176,14 +176,14 @@ func (m *metadata) land(f *flight, err error) {
 func (c *Client) lookAround(ctx context.Context) error {
 	set, err := c.askBrokers(ctx)
 	if err != nil {
-		c.log.Debug("brokers could not be looked up", "error", err)
+		c.log.Debug("failed to refresh the broker list", "error", err)
 		return err
 	}
 	m := &c.meta
 	m.mu.Lock()
 	if m.set == nil || !slices.Equal(m.set.names, set.names) || !slices.Equal(m.set.ordinals, set.ordinals) {
 		if m.set != nil {
-			c.log.Info("the brokers have changed", "brokers", len(set.names))
+			c.log.Info("broker list changed", "brokers", len(set.names))
 		}
 		m.set = set
 	}
@@ -286,7 +286,7 @@ func (c *Client) topic(ctx context.Context, name string) (*topicInfo, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if e.info == nil {
-		return nil, fmt.Errorf("client: %w %q: it was deleted just now", ErrUnknownTopic, name)
+		return nil, fmt.Errorf("client: %w %q: it was just deleted", ErrUnknownTopic, name)
 	}
 	return e.info, nil
 }
@@ -352,10 +352,10 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 		}
 	}
 	if err := json.Unmarshal(body, &d); err != nil {
-		return nil, fmt.Errorf("client: the description of topic %q: %w", name, err)
+		return nil, fmt.Errorf("client: decode the metadata of topic %q: %w", name, err)
 	}
 	if d.Partitions < 1 || d.Partitions > maxParts {
-		return nil, fmt.Errorf("client: the description of topic %q has %d partitions", name, d.Partitions)
+		return nil, fmt.Errorf("client: the metadata of topic %q has %d partitions", name, d.Partitions)
 	}
 	t := &topicInfo{name: name, id: d.ID, partitions: d.Partitions, maxRecordBytes: d.EffectiveConfig.MaxRecordBytes}
 	t.leaders = slices.Repeat([]int32{-1}, d.Partitions)

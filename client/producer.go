@@ -11,38 +11,41 @@ import (
 	"time"
 )
 
-// Compression is how a producer compresses its batches.
+// Compression selects the codec for record batches.
 type Compression int
 
 const (
-	Zstd Compression = iota // at its fastest level; batches that it does not make a tenth smaller are sent as they are
+	Zstd Compression = iota // fastest level; skipped for batches that shrink by less than 10%
 	None
 )
 
-// ProducerConfig is how a Producer batches. Every field may be zero, which means its default.
+// ProducerConfig configures a [Producer]. Zero values select the defaults.
 type ProducerConfig struct {
-	// Linger is how long a record waits for others of its partition when no request of the partition is under way. With 0,
-	// the default, it goes at once, and those that come meanwhile go together once the request is answered: batches grow
-	// with the load. A few milliseconds save work on both sides where many records come one by one.
+	// Linger is how long a record waits to be batched when its partition has no request in flight.
+	// The default, 0, sends it immediately. Records that arrive during a request are sent together
+	// afterwards, so batches grow with load. A few milliseconds reduce client and broker overhead
+	// when many records arrive one at a time.
 	Linger time.Duration
-	// BatchBytes closes a batch: bytes of records before compression; default 64 KiB. A larger record is a batch alone.
+	// BatchBytes is the target batch size before compression. A larger record gets its own batch.
+	// The default is 64 KiB.
 	BatchBytes int
-	// MaxRequestBytes bounds the batches of one request, before compression; default 1 MiB.
+	// MaxRequestBytes limits the uncompressed size of a request. The default is 1 MiB.
 	MaxRequestBytes int
-	// MaxBuffered bounds the bytes of records that are not answered yet; default 32 MiB. Beyond it sends wait.
+	// MaxBuffered limits the bytes of unacknowledged records. Sends block at the limit. The default
+	// is 32 MiB.
 	MaxBuffered int
-	// MaxRequests is how many requests may be under way at a time; default 64, of each partition never more than one.
+	// MaxRequests limits the requests in flight. Each partition has at most one. The default is 64.
 	MaxRequests int
 	Compression Compression
-	// Timeout is how long the producer tries to store a record, over failures of all kinds, before it tells its error;
-	// default 2 minutes.
+	// Timeout is how long the producer retries a record before reporting an error. The default is 2
+	// minutes.
 	Timeout time.Duration
 
-	// Partitioner chooses the partition, within [0, partitions). Default: by the key, as all clients and brokers do; a
-	// record without one goes where there is least to do, one batch after the other to each partition. It is called with
-	// records that other sends wait behind, so it must be quick, and must not use the producer.
+	// Partitioner returns a partition in [0, partitions). The default hashes the key as brokers and
+	// other clients do, and spreads keyless records over the least busy partitions, a batch at a
+	// time. Partitioner blocks other sends, so it must be fast and must not call the producer.
 	Partitioner func(r *Record, partitions int) int32
-	// Manual takes Record.Partition instead.
+	// Manual sends each record to Record.Partition. It cannot be combined with Partitioner.
 	Manual bool
 }
 
@@ -55,7 +58,7 @@ func (cfg *ProducerConfig) fill() error {
 		{"MaxBuffered", int64(cfg.MaxBuffered)}, {"MaxRequests", int64(cfg.MaxRequests)}, {"Timeout", int64(cfg.Timeout)},
 	} {
 		if f.value < 0 {
-			return invalid("%s: less than 0; 0 means the default", f.name)
+			return invalid("%s: must not be negative; 0 selects the default", f.name)
 		}
 	}
 	cfg.BatchBytes = cmp.Or(cfg.BatchBytes, 64<<10)
@@ -65,24 +68,24 @@ func (cfg *ProducerConfig) fill() error {
 	cfg.Timeout = cmp.Or(cfg.Timeout, 2*time.Minute)
 	switch {
 	case cfg.BatchBytes > maxBatch/4:
-		return invalid("BatchBytes: %d; allowed are up to %d", cfg.BatchBytes, maxBatch/4)
+		return invalid("BatchBytes: %d; must be at most %d", cfg.BatchBytes, maxBatch/4)
 	case cfg.Compression != Zstd && cfg.Compression != None:
-		return invalid("Compression: %d; allowed are Zstd and None", cfg.Compression)
+		return invalid("Compression: %d; must be Zstd or None", cfg.Compression)
 	case cfg.Manual && cfg.Partitioner != nil:
-		return invalid("Manual and Partitioner: only one of them can choose the partition")
+		return invalid("Manual and Partitioner: set only one of them")
 	case cfg.Timeout > 12*time.Hour:
-		return invalid("Timeout: %s; allowed are up to 12h", cfg.Timeout)
+		return invalid("Timeout: %s; must be at most 12h", cfg.Timeout)
 	case cfg.Linger >= cfg.Timeout:
-		return invalid("Linger: %s; allowed are those below Timeout, which is %s", cfg.Linger, cfg.Timeout)
+		return invalid("Linger: %s; must be less than Timeout (%s)", cfg.Linger, cfg.Timeout)
 	case cfg.MaxRequestBytes < cfg.BatchBytes || cfg.MaxRequestBytes > maxBatch:
-		return invalid("MaxRequestBytes: %d; allowed are those from BatchBytes, which is %d, to %d", cfg.MaxRequestBytes, cfg.BatchBytes, maxBatch)
+		return invalid("MaxRequestBytes: %d; must be between BatchBytes (%d) and %d", cfg.MaxRequestBytes, cfg.BatchBytes, maxBatch)
 	}
 	return nil
 }
 
-// Producer stores records. Records of one partition are stored in the order in which they were sent, so those of one key
-// are; each is stored once, however often its request has to be repeated: batches carry the id of the producer and sequence
-// numbers, by which brokers know them again. All methods may be called from any goroutine.
+// Producer writes records. It preserves send order within each partition, and therefore for each
+// key. Its retries are idempotent: brokers deduplicate batches by producer ID and sequence number.
+// All methods are safe for concurrent use.
 type Producer struct {
 	c     *Client
 	cfg   ProducerConfig
@@ -102,7 +105,7 @@ type Producer struct {
 	moves   int                       // under mu: how often records were taken from their partitions to be placed anew
 }
 
-// Producer makes a producer. It does not connect. Errors wrap ErrInvalid or ErrClosed.
+// Producer returns a new producer without connecting. Errors wrap [ErrInvalid] or [ErrClosed].
 func (c *Client) Producer(cfg ProducerConfig) (*Producer, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, err
@@ -132,14 +135,15 @@ func (c *Client) Producer(cfg ProducerConfig) (*Producer, error) {
 // newProducerID is an id that no other producer has: 1 to 2^61-1, which brokers leave to clients.
 func newProducerID() int64 { return 1 + rand.Int64N(1<<61-1) }
 
-// SendAsync hands a record over and returns. It waits while MaxBuffered bytes are not answered yet, until ctx ends; that is
-// all that ctx is for. The record and its bytes may be used again when SendAsync returns.
+// SendAsync queues r for sending. It blocks while MaxBuffered bytes are unacknowledged; ctx applies
+// only to that wait. The caller may reuse r and its slices once SendAsync returns.
 //
-// done, which may be nil, is called once for each record for which SendAsync returned nil: with its receipt, or with an error
-// after which the producer will not try again. Those of one partition are called in the order of the sends. It must not block,
-// for it holds up its partition: to send again from it, start a goroutine, since SendAsync may wait for room.
+// If SendAsync returns nil, it calls done (which may be nil) exactly once, with a receipt or a
+// final error. Callbacks for a partition run in send order and must not block, because they stall
+// that partition. To send from a callback, start a goroutine, since SendAsync may block.
 //
-// Errors (done is not called): ErrInvalid, ErrTooLarge, ErrClosed, or of ctx; each is ErrNotWritten too.
+// If SendAsync returns an error, done is not called. The error matches [ErrNotWritten] and one of
+// [ErrInvalid], [ErrTooLarge], [ErrClosed] or the context's error.
 func (p *Producer) SendAsync(ctx context.Context, r Record, done func(Receipt, error)) error {
 	if err := p.handOver(ctx, &r, done); err != nil {
 		return &notSentError{err}
@@ -190,10 +194,12 @@ func (p *Producer) accept(r *Record, done func(Receipt, error), cost int) error 
 	return err
 }
 
-// Send stores records and waits for it. receipts has one for each record; the zero Receipt is that of a record that is not
-// known to be stored, and then err joins what went wrong: of several records it may be both ErrNotWritten and ErrOutcomeUnknown.
-// When ctx ends before all is answered, what is under way goes on, and its outcome is unknown. A callback of the same topic cannot
-// wait for it, and gets ErrInvalid.
+// Send writes records and waits for the results. It returns one receipt per record. A zero
+// [Receipt] marks a record that is not known to be written; err then joins the failures, and may
+// match both [ErrNotWritten] and [ErrOutcomeUnknown].
+//
+// If ctx is done first, pending sends continue and their outcome is unknown. Calling Send from a
+// callback for the same topic returns [ErrInvalid].
 func (p *Producer) Send(ctx context.Context, records ...Record) (receipts []Receipt, err error) {
 	if t := p.isCalling(); t != nil && slices.ContainsFunc(records, func(r Record) bool { return r.Topic == t.name }) {
 		return make([]Receipt, len(records)), &notSentError{errWithin("Send")}
@@ -236,7 +242,7 @@ func (p *Producer) whyNot(err error, records []Record) error {
 	defer p.mu.Unlock()
 	for i := range records {
 		if t := p.topics[records[i].Topic]; t != nil && t.trouble != nil {
-			return fmt.Errorf("%w, after attempts that failed, the last one: %v", err, t.trouble)
+			return fmt.Errorf("%w; last failed attempt: %v", err, t.trouble)
 		}
 	}
 	return err
@@ -285,8 +291,9 @@ func (s *sending) result(err error) ([]Receipt, error) {
 	return slices.Clone(s.receipts), errors.Join(s.errs...)
 }
 
-// Flush sends what lingers and waits until all that was handed over before is answered, its callbacks included. Errors are
-// of ctx: what became of the records is for their callbacks. They must not call it, which is ErrInvalid.
+// Flush sends lingering batches and waits until all earlier sends and their callbacks have
+// completed. It returns the context's error if ctx is done first; send errors go only to the
+// callbacks. Calling Flush from a callback returns [ErrInvalid].
 func (p *Producer) Flush(ctx context.Context) error {
 	if p.isCalling() != nil {
 		return errWithin("Flush")
@@ -376,12 +383,12 @@ func (p *Producer) tell() {
 	}
 }
 
-// Close takes no more records, waits until all that it has are answered, and ends the producer. When ctx ends before that,
-// the rest is answered with ErrClosed. All callbacks have returned when it returns; the error is then of ctx. So a callback must
-// not call it: that is ErrInvalid, and nothing is closed.
+// Close stops accepting records and waits for pending sends. If ctx is done first, the remaining
+// sends fail with [ErrClosed] and Close returns the context's error. All callbacks have finished
+// when Close returns. From a callback, it returns [ErrInvalid] and closes nothing.
 func (p *Producer) Close(ctx context.Context) error {
 	if p.isCalling() != nil {
-		return errWithin("Close of a producer")
+		return errWithin("Producer.Close")
 	}
 	p.mu.Lock()
 	first := !p.closed

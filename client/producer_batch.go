@@ -87,7 +87,7 @@ func (b *batch) records() []Record {
 	sign(b.bytes, -1, -1, -1)
 	records, _, err := decodeBatch(b.bytes)
 	if err != nil {
-		panic("client: a batch of our own does not decode: " + err.Error())
+		panic("client: cannot decode a locally built batch: " + err.Error())
 	}
 	return records
 }

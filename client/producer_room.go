@@ -76,6 +76,6 @@ func (p *Producer) awaitRoom(ctx context.Context, cost int) error {
 			p.room.waiting = slices.Delete(p.room.waiting, i, i+1)
 			p.room.give(0) // a smaller one behind it may fit
 		}
-		return fmt.Errorf("client: send waits for room (%d of %d bytes are not answered yet): %w", p.room.taken, p.room.most, context.Cause(ctx))
+		return fmt.Errorf("client: wait for buffer space (%d of %d bytes are unacknowledged): %w", p.room.taken, p.room.most, context.Cause(ctx))
 	}
 }

@@ -106,7 +106,7 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 			case p.life.Err() != nil:
 				return nil, fail(ErrClosed)
 			case last == nil:
-				last = fmt.Errorf("%w: its turn did not come", ErrUnavailable)
+				last = fmt.Errorf("%w: still queued", ErrUnavailable)
 			}
 			err := fail(last).(*sendError)
 			err.after = p.cfg.Timeout
@@ -124,7 +124,7 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 		case reason == reasonGap || reason == reasonStale && !unknown:
 			// The leader does not know what came before, or something else. Nothing of this is stored; nor will it be: what is
 			// still on its way is of an older epoch then.
-			p.c.log.Warn("sequence of a partition begins again", "topic", l.topic.name, "partition", l.partition, "reason", reason)
+			p.c.log.Warn("resetting a partition's sequence number", "topic", l.topic.name, "partition", l.partition, "reason", reason)
 			l.renew()
 			l.sign(body, batches)
 		case reason == reasonTopicChanged:
@@ -148,7 +148,7 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 		if ctx.Err() == nil || last == nil {
 			last = err
 		}
-		p.c.log.Debug("send is tried again", "topic", l.topic.name, "partition", l.partition, "error", err)
+		p.c.log.Debug("retrying a send", "topic", l.topic.name, "partition", l.partition, "error", err)
 		p.mu.Lock()
 		l.topic.trouble = last
 		p.mu.Unlock()
@@ -168,7 +168,7 @@ func reasonOf(err error) string {
 }
 
 // errMadeAgain means that the topic is another one now: what is not stored belongs to other partitions.
-var errMadeAgain = fmt.Errorf("client: %w: the topic was made again, with another number of partitions", ErrInvalid)
+var errMadeAgain = fmt.Errorf("client: %w: the topic was re-created with a different partition count", ErrInvalid)
 
 // isMade tells whether the topic exists, made as by a first produce where brokers do so. What cannot be found out is tried again.
 func (l *lane) isMade(ctx context.Context) bool {
@@ -254,7 +254,7 @@ func (l *lane) watch(ctx context.Context, ordinal int32, cancel context.CancelCa
 	return t
 }
 
-var errLeaderMoved = errors.New("another broker leads the partition now")
+var errLeaderMoved = errors.New("the partition leader changed")
 
 // noteLeader learns from an answer who leads the partition.
 func (l *lane) noteLeader(h http.Header) {
@@ -280,13 +280,13 @@ func (l *lane) receipts(body []byte, batches []*batch) ([]Receipt, error) {
 	for i := range min(len(answers), len(batches)) {
 		a := answers[i]
 		if a.Records != batches[i].count || a.Partition != l.partition {
-			err = fmt.Errorf("a receipt of %d records in partition %d for %d in %d", a.Records, a.Partition, batches[i].count, l.partition)
+			err = fmt.Errorf("receipt for %d records in partition %d, expected %d in partition %d", a.Records, a.Partition, batches[i].count, l.partition)
 			break
 		}
 		receipts[i] = Receipt{Topic: l.topic.name, Partition: a.Partition, Offset: a.Offset, Generation: a.Generation, Duplicate: a.Duplicate}
 	}
 	if err != nil {
-		return nil, &lostError{what: "the answer to a produce request is not understood", sent: true, err: err}
+		return nil, &lostError{what: "malformed produce response", sent: true, err: err}
 	}
 	return receipts, nil
 }

@@ -22,17 +22,17 @@ const (
 // check refuses a record that no broker stores, whatever its topic.
 func (p *Producer) check(r *Record) error {
 	if len(r.Headers) > maxRecordHeaders {
-		return invalid("headers: %d; allowed are %d", len(r.Headers), maxRecordHeaders)
+		return invalid("headers: %d exceed the limit of %d", len(r.Headers), maxRecordHeaders)
 	}
 	for i := range r.Headers {
 		name := r.Headers[i].Name
 		if name == "" || len(name) > maxHeaderName || !utf8.ValidString(name) || strings.HasPrefix(name, hiddenPrefix) ||
 			strings.ContainsFunc(name, func(c rune) bool { return c < 0x20 || c == 0x7f }) {
-			return invalid("header %q: allowed are 1 to %d bytes of UTF-8 without control characters, and not beginning with %s", name, maxHeaderName, hiddenPrefix)
+			return invalid("header %q: must be 1 to %d bytes of UTF-8 without control characters, and must not begin with %s", name, maxHeaderName, hiddenPrefix)
 		}
 	}
 	if p.cfg.Manual && r.Partition < 0 {
-		return invalid("partition: %d; they begin with 0", r.Partition)
+		return invalid("partition: %d; must not be negative", r.Partition)
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (t *producerTopic) resolve() {
 				return
 			}
 		}
-		p.c.log.Debug("topic could not be looked up", "topic", t.name, "error", err)
+		p.c.log.Debug("failed to fetch topic metadata", "topic", t.name, "error", err)
 		_ = pauses.wait(p.life, err)
 	}
 }
@@ -191,7 +191,7 @@ func (c *Client) ensureTopic(ctx context.Context, name string) (*topicInfo, erro
 	}
 	info, err = c.topic(ctx, name)
 	if errors.Is(err, ErrUnknownTopic) { // another broker answered, which does not know yet
-		err = fmt.Errorf("client: %w: topic %q was created just now", ErrUnavailable, name)
+		err = fmt.Errorf("client: %w: topic %q was just created", ErrUnavailable, name)
 	}
 	return info, err
 }
@@ -332,7 +332,7 @@ func (t *producerTopic) choose(r *Record, cost int) (*lane, error) {
 		return t.keyless(cost), nil
 	}
 	if partition < 0 || int(partition) >= n {
-		return nil, invalid("partition: %d; topic %q has 0 to %d", partition, t.name, n-1)
+		return nil, invalid("partition: %d; topic %q has partitions 0 to %d", partition, t.name, n-1)
 	}
 	return t.lane(partition), nil
 }

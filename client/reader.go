@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// ReadFrom says where Read begins. Make one with FromEarliest, FromLatest, FromOffset, FromTime or FromLast. The zero ReadFrom is
-// FromEarliest.
+// ReadFrom selects where [Client.Read] starts. Create one with [FromEarliest], [FromLatest],
+// [FromOffset], [FromTime] or [FromLast]. The zero value is FromEarliest.
 type ReadFrom struct {
 	kind  readKind
 	n     int64 // offset, or how many records before the end
@@ -31,27 +31,31 @@ const (
 	readLast
 )
 
-func FromEarliest() ReadFrom { return ReadFrom{} }               // the oldest record there is
-func FromLatest() ReadFrom   { return ReadFrom{kind: readLast} } // what is produced from now on
+// FromEarliest starts at the oldest retained record.
+func FromEarliest() ReadFrom { return ReadFrom{} }
 
-// FromOffset begins with the record at offset, or with the oldest one where that is gone already. The end of the partition is
-// allowed; an offset above it is ErrInvalid.
+// FromLatest starts at the end of the partition.
+func FromLatest() ReadFrom { return ReadFrom{kind: readLast} }
+
+// FromOffset starts at offset, or at the oldest retained record if offset has expired. The end
+// offset of the partition is valid; a higher offset fails with [ErrInvalid].
 func FromOffset(offset int64) ReadFrom { return ReadFrom{kind: readOffset, n: offset} }
 
-// FromTime begins with the first records that were stored at t or later, by the clock of the broker.
+// FromTime starts at the first records stored at or after t, by the broker's clock.
 func FromTime(t time.Time) ReadFrom { return ReadFrom{kind: readTime, time: t} }
 
-// FromLast begins n records before the end.
+// FromLast starts n records before the end.
 func FromLast(n int64) ReadFrom { return ReadFrom{kind: readLast, n: n} }
 
-// ToEnd makes Read stop at the end of the partition as it is when Read begins.
+// ToEnd makes Read stop at the end offset that the partition had when Read started.
 func (f ReadFrom) ToEnd() ReadFrom {
 	f.toEnd = true
 	return f
 }
 
-// MaxBytes bounds each answer of a broker, as stored; default 2 MiB, which is also what brokers allow unless configured. Read
-// holds two answers, more or less, so less is for those who read many partitions at a time. An answer has one batch at least.
+// MaxBytes limits the stored bytes per response, although a response has at least one batch. The
+// default is 2 MiB, which is also the brokers' default limit. Read buffers about two responses, so
+// lower the limit when reading many partitions concurrently.
 func (f ReadFrom) MaxBytes(n int) ReadFrom {
 	f.bytes = n
 	return f
@@ -63,7 +67,7 @@ func (f ReadFrom) MaxBytes(n int) ReadFrom {
 // expired. A permanent error is yielded and ends the iteration: ErrUnknownTopic if the topic is
 // deleted, even if a new topic has taken its name.
 //
-// For what records share see Consumer.Records.
+// See [Consumer.Records] for how records share memory.
 func (c *Client) Read(ctx context.Context, topic string, partition int32, from ReadFrom) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		if err := checkRead(topic, partition, from); err != nil {
@@ -105,7 +109,7 @@ func (c *Client) Read(ctx context.Context, topic string, partition int32, from R
 
 func checkRead(topic string, partition int32, from ReadFrom) error {
 	if partition < 0 || from.n < 0 || from.bytes < 0 {
-		return invalid("Read: partition %d, offset or number of records %d, bytes %d; allowed are those from 0", partition, from.n, from.bytes)
+		return invalid("Read: partition %d, offset or record count %d, bytes %d; none may be negative", partition, from.n, from.bytes)
 	}
 	return checkTopic(topic)
 }
@@ -192,7 +196,7 @@ func (r *reader) retry(ctx context.Context, f func() error) error {
 		if !errors.Is(err, ErrUnavailable) && !errors.Is(err, errCorrupt) || errors.Is(err, ErrClosed) {
 			return fmt.Errorf("read %s/%d: %w", r.topic, r.partition, err)
 		}
-		r.c.log.Debug("read failed, and is tried again", "topic", r.topic, "partition", r.partition, "error", err)
+		r.c.log.Debug("read failed; will retry", "topic", r.topic, "partition", r.partition, "error", err)
 		r.c.refresh()
 		if b.wait(ctx, err) != nil {
 			return ctx.Err()
@@ -233,7 +237,7 @@ func (r *reader) try(ctx context.Context) ([][]Record, error) {
 		return nil, err
 	}
 	for _, d := range a.header.Values("Skein-Damaged") {
-		r.c.log.Warn("records are lost and left out", "range", d)
+		r.c.log.Warn("skipping lost records", "range", d)
 	}
 	return r.decode(a.body, next)
 }
@@ -278,7 +282,7 @@ func (r *reader) askEnd(ctx context.Context) (int64, error) {
 	var e *Error
 	switch {
 	case err == nil:
-		return 0, errors.New("client: a read above the end of all partitions was not refused")
+		return 0, errors.New("client: the broker accepted a read beyond the end of the partition")
 	case errors.As(err, &e) && e.Status == http.StatusRequestedRangeNotSatisfiable && e.end != nil:
 		return *e.end, nil
 	}
@@ -288,7 +292,7 @@ func (r *reader) askEnd(ctx context.Context) (int64, error) {
 func nextOffset(a *answer) (int64, error) {
 	next, err := strconv.ParseInt(a.header.Get("Skein-Next-Offset"), 10, 64)
 	if err != nil || next < 0 {
-		return 0, fmt.Errorf("client: the answer has no Skein-Next-Offset: %q", a.header.Get("Skein-Next-Offset"))
+		return 0, fmt.Errorf("client: missing or invalid Skein-Next-Offset in the response: %q", a.header.Get("Skein-Next-Offset"))
 	}
 	return next, nil
 }
@@ -310,7 +314,7 @@ func (r *reader) outside(ctx context.Context, refused error) error {
 		if t, err := r.c.topic(ctx, r.topic); err == nil && r.id == "" && t.id != r.cachedID {
 			return topicChanged(r.topic)
 		}
-		return fmt.Errorf("client: the partition ends at %d, and was read up to %d: %w", end, r.next, ErrUnavailable)
+		return fmt.Errorf("client: the partition ends at %d, but was already read up to %d: %w", end, r.next, ErrUnavailable)
 	}
 	return fmt.Errorf("%w: the partition ends at %d: %w", refused, end, ErrInvalid)
 }
@@ -336,7 +340,7 @@ func (r *reader) decode(b []byte, next int64) (all [][]Record, err error) {
 			if h, headErr := parseHead(b); headErr == nil {
 				size = h.size
 			}
-			r.c.log.Error("records cannot be read and are left out", "topic", r.topic, "partition", r.partition, "from", from, "error", err)
+			r.c.log.Error("skipping unreadable records", "topic", r.topic, "partition", r.partition, "from", from, "error", err)
 		}
 		b = b[size:]
 		for len(records) > 0 && records[0].Offset < from {

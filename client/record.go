@@ -2,35 +2,35 @@ package client
 
 import "time"
 
-// Header is a header of a record. Names may repeat. A nil Value is null, which is not the same as an empty one. Names that
-// begin with "__skein." belong to the broker.
+// Header is a record header. Names may repeat. A nil Value is null, which differs from empty. Names
+// that begin with "__skein." are reserved for the broker.
 type Header struct {
 	Name  string
 	Value []byte
 }
 
-// Record is a record, to be produced or as it was consumed. Key and Value may hold any bytes; nil is null, which is not the
-// same as empty.
+// Record is a produced or consumed record. Key and Value may hold any bytes. A nil slice is null,
+// which differs from empty.
 type Record struct {
 	Topic   string
-	Key     []byte // records of one key keep their order, nil: none
+	Key     []byte // records with the same key stay in order; nil means no key
 	Value   []byte
 	Headers []Header
-	// Timestamp has milliseconds. The zero time of a record to be produced means now, by the clock of the brokers where the own
-	// one is minutes away from it.
+	// Timestamp has millisecond precision. When producing, the zero value means now. The brokers'
+	// clock is used if the local clock differs from it by minutes.
 	Timestamp time.Time
 
-	// Partition is where a consumed record lies. To produce it counts with ProducerConfig.Manual only.
+	// Partition is set on consumed records. Producers use it only with ProducerConfig.Manual.
 	Partition int32
 
-	// What follows is of consumed records only.
+	// The remaining fields are set only on consumed records.
 
 	Offset     int64  // within the partition
-	Generation uint32 // of the leader that stored it
-	Deliveries int    // how often the group got it with this delivery: 1, more after a Nack
+	Generation uint32 // generation in which the record was written
+	Deliveries int    // delivery count in the group: 1 at first, higher after a Nack
 }
 
-// Header is the value of the first header of that name, and whether there is one.
+// Header returns the value of the first header with the given name, and whether it exists.
 func (r *Record) Header(name string) (value []byte, ok bool) {
 	for i := range r.Headers {
 		if r.Headers[i].Name == name {
@@ -49,16 +49,16 @@ func (r *Record) size() int {
 	return n
 }
 
-// Receipt tells where a produced record is stored.
+// Receipt is the location of a written record.
 type Receipt struct {
 	Topic      string
 	Partition  int32
 	Offset     int64
-	Generation uint32 // of the leader that stored it
-	Duplicate  bool   // an earlier attempt had stored it, and its answer was lost
+	Generation uint32 // generation in which the record was written
+	Duplicate  bool   // an earlier attempt wrote the record, but its response was lost
 }
 
-// TopicPartition names a partition.
+// TopicPartition identifies a partition of a topic.
 type TopicPartition struct {
 	Topic     string
 	Partition int32

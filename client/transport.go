@@ -95,7 +95,7 @@ func (c *Client) send(ctx context.Context, to target, r *call) (*answer, error) 
 	if to != anySeed {
 		addr, ok := c.meta.addr(int32(to))
 		if !ok {
-			return nil, &lostError{what: r.String(), err: fmt.Errorf("there is no broker %d", to)}
+			return nil, &lostError{what: r.String(), err: fmt.Errorf("unknown broker %d", to)}
 		}
 		a, err := c.exchangeVerified(ctx, addr, r)
 		err = retryable(r, err)
@@ -191,7 +191,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 	case resp.StatusCode < 200 || resp.StatusCode >= 300:
 		elsewhere := ""
 		if to := resp.Header.Get("Location"); to != "" {
-			elsewhere = fmt.Sprintf(" to %q: redirects are not followed, so Servers has to name what it leads to", to)
+			elsewhere = fmt.Sprintf(" to %q: redirects are not followed; put the target address in Servers", to)
 		}
 		return nil, c.lost(ctx, what, addr, false, fmt.Errorf("unexpected status %s%s", resp.Status, elsewhere))
 	}
@@ -211,7 +211,7 @@ func (c *Client) lost(ctx context.Context, what, addr string, sent bool, err err
 	case c.tasks.ended():
 		err = ErrClosed
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		err = fmt.Errorf("no answer in time: %w", context.DeadlineExceeded)
+		err = fmt.Errorf("response timed out: %w", context.DeadlineExceeded)
 	case ctx.Err() != nil:
 		err = ctx.Err()
 		if cause := context.Cause(ctx); cause != err {
@@ -227,7 +227,7 @@ const trusted = 4 << 20
 // readBounded reads a body of at most limit bytes.
 func readBounded(resp *http.Response, limit int64) ([]byte, error) {
 	if resp.ContentLength > limit {
-		return nil, fmt.Errorf("client: %w: the answer has %d bytes; MaxAnswerBytes allows %d", ErrTooLarge, resp.ContentLength, limit)
+		return nil, fmt.Errorf("client: %w: the response has %d bytes; MaxAnswerBytes allows %d", ErrTooLarge, resp.ContentLength, limit)
 	}
 	if resp.ContentLength >= 0 {
 		b := make([]byte, min(resp.ContentLength, trusted))
@@ -242,7 +242,7 @@ func readBounded(resp *http.Response, limit int64) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err == nil && int64(len(b)) > limit {
-		return nil, fmt.Errorf("client: %w: the answer has more than the %d bytes of MaxAnswerBytes", ErrTooLarge, limit)
+		return nil, fmt.Errorf("client: %w: the response exceeds MaxAnswerBytes (%d)", ErrTooLarge, limit)
 	}
 	return b, err
 }
