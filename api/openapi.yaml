@@ -370,7 +370,7 @@ paths:
           headers:
             Skein-Refused:
               description: >-
-                A `topic/partition` that was not committed because another member or origin now owns it.
+                A `topic/partition` that was not committed because another member or connection now owns it.
                 Repeatable.
               schema: { type: string }
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
@@ -379,7 +379,7 @@ paths:
         "409":
           description: >-
             The consumer is not registered, `ack` does not name its latest response, or another member or
-            origin now owns the partitions.
+            connection now owns the partitions.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -420,7 +420,7 @@ paths:
         "409":
           description: >-
             The consumer is not registered, `ack` does not name an unacknowledged response, or another member
-            or origin now owns the partitions.
+            or connection now owns the partitions.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }

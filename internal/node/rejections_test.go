@@ -13,7 +13,7 @@ func TestRefusalsAreToldWhileTheyLast(t *testing.T) {
 		r.record(2, "ordinal", "the lists differ")
 		r.record(0, "cluster", "another cluster")
 		list := r.troubles()
-		if len(list) != 2 || *list[0].Peer != 0 || !strings.Contains(list[1].What, "broker 2 refuses it: the lists differ") || !strings.Contains(list[0].Do, "data directory") || list[1].Do == list[0].Do {
+		if len(list) != 2 || *list[0].Peer != 0 || !strings.Contains(list[1].What, "rejected by broker 2: the lists differ") || !strings.Contains(list[0].Do, "data directory") || list[1].Do == list[0].Do {
 			t.Errorf("%+v", list)
 		}
 		time.Sleep(rejectionTTL / 2)

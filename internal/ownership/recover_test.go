@@ -77,10 +77,10 @@ func TestO17Refuses(t *testing.T) {
 	other.Disk = named(0xd7, 1)
 	for why, req := range map[string]topology.Recover{
 		"is up":           {Lost: []topology.Replica{lostDisk(2)}},
-		"of this broker":  {Lost: []topology.Replica{lostDisk(0)}},
-		"is not known":    {Lost: []topology.Replica{other}},
+		"own disk":        {Lost: []topology.Replica{lostDisk(0)}},
+		"is unknown":      {Lost: []topology.Replica{other}},
 		"no disk":         {},
-		"a margin of -1":  {Lost: []topology.Replica{lostDisk(1)}, Margin: -1},
+		"margin -1":       {Lost: []topology.Replica{lostDisk(1)}, Margin: -1},
 		"12288 partition": {Lost: []topology.Replica{lostDisk(1)}, Heard: []topology.LogEnd{{Log: logAt(-1), Partitions: 12288}}},
 	} {
 		r := member(t, 0, 3)
