@@ -12,13 +12,14 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestThePage holds docs/internals/interbroker.md against the code: each path, reason, code and JSON field that brokers use is on it.
+// TestThePage checks that docs/internals/interbroker.md lists every path, reason, code and JSON
+// field of the peer protocol.
 func TestThePage(t *testing.T) {
 	b, err := os.ReadFile("../../docs/internals/interbroker.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := string(b)
+	page := strings.ReplaceAll(string(b), "\n", " ")
 	want := func(what string, names ...string) {
 		t.Helper()
 		for _, n := range names {
@@ -31,7 +32,7 @@ func TestThePage(t *testing.T) {
 		pathOwnership + "fetch-decisions", pathOwnership + "step-down", pathOwnership + "split-start", pathOwnership + "digest"} {
 		want("path", strings.TrimPrefix(path, pathPrefix))
 	}
-	want("path", strings.TrimPrefix(pathCall, pathPrefix)+"<name>", strings.TrimPrefix(pathForward, pathPrefix)+"/<path of the client>",
+	want("path", strings.TrimPrefix(pathCall, pathPrefix)+"<name>", strings.TrimPrefix(pathForward, pathPrefix)+"/<client path>",
 		"POST "+pathHello)
 	want("reason", reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonCrowd)
 	want("header", timeoutHeader, ForwardedHeader)
@@ -53,8 +54,8 @@ func TestThePage(t *testing.T) {
 		want("field of "+reflect.TypeOf(v).String(), fields(reflect.TypeOf(v))...)
 	}
 	for _, number := range []string{fmt.Sprintf("at most %d MiB", maxHello>>20), fmt.Sprintf("at most %d KiB", maxDataHello>>10),
-		fmt.Sprintf("more than %d connections", maxStrangers), fmt.Sprintf("at most %d\ngossip connections", maxInbound),
-		fmt.Sprintf("at most %d MiB, those of ownership %d MiB", maxCall>>20, maxDecision>>20)} {
+		fmt.Sprintf("more than %d connections", maxStrangers), fmt.Sprintf("at most %d gossip connections", maxInbound),
+		fmt.Sprintf("at most %d MiB, or %d MiB for ownership", maxCall>>20, maxDecision>>20)} {
 		if !strings.Contains(page, number) {
 			t.Errorf("the page lacks %q", number)
 		}
