@@ -2,20 +2,27 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/skeinmq/skein/internal/cli/clitest"
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/token"
 )
 
 func TestTopics(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	golden(t, "topics-create", mustRun(t, b, "", "topics", "create", "events", "audit", "--partitions", "6", "--retention", "3d", "--retention-bytes", "10GiB")+
 		mustRun(t, b, "", "topics", "create", "events"))
-	golden(t, "topics-list", mustRun(t, b, "", "topics", "list"))
-	golden(t, "topics-describe", mustRun(t, b, "", "topics", "describe", "orders", "events"))
+	golden(t, "topics-list", mask(mustRun(t, b, "", "topics", "list")))
+	golden(t, "topics-describe", mask(mustRun(t, b, "", "topics", "describe", "orders", "events")))
 	golden(t, "topics-config", mustRun(t, b, "", "topics", "config", "events", "--retention", "none", "--segment-age", "12h", "--retention-bytes", "default"))
 	golden(t, "topics-config-json", mustRun(t, b, "", "topics", "config", "events", "--json"))
 	golden(t, "topics-delete", mustRun(t, b, "", "topics", "delete", "events", "audit")+mustRun(t, b, "", "topics", "rm", "events", "--if-exists"))
@@ -31,6 +38,7 @@ func TestTopics(t *testing.T) {
 }
 
 func TestTopicErrors(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for name, c := range map[string]struct {
 		args []string
@@ -38,9 +46,9 @@ func TestTopicErrors(t *testing.T) {
 		want string
 	}{
 		"describe an unknown one":   {[]string{"topics", "describe", "nope"}, 1, "See 'broker topics list'"},
-		"delete an unknown one":     {[]string{"topics", "delete", "nope"}, 1, "unknown topic: nope"},
+		"delete an unknown one":     {[]string{"topics", "delete", "nope"}, 1, `unknown topic: "nope"`},
 		"create with others":        {[]string{"topics", "create", "orders", "--partitions", "6"}, 1, "change settings with 'broker topics config orders'"},
-		"a wrong partition count":   {[]string{"topics", "create", "x", "--partitions", "5"}, 2, "allowed are 1 and 3·2^k"},
+		"a wrong partition count":   {[]string{"topics", "create", "x", "--partitions", "5"}, 2, "must be 1 or 3·2^k"},
 		"a wrong name":              {[]string{"topics", "create", ".."}, 2, "is not allowed as a name"},
 		"a wrong retention":         {[]string{"topics", "config", "orders", "--retention", "long"}, 2, "--retention: invalid duration \"long\""},
 		"a limit that cannot go":    {[]string{"topics", "config", "orders", "--segment-bytes", "none"}, 2, "cannot be unlimited"},
@@ -72,6 +80,7 @@ topics:
 `
 
 func TestTopicsApply(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	file := filepath.Join(t.TempDir(), "topics.yaml")
 	if err := os.WriteFile(file, []byte(topicsFile), 0o644); err != nil {
@@ -86,6 +95,7 @@ func TestTopicsApply(t *testing.T) {
 }
 
 func TestTopicsApplyRefuses(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for name, c := range map[string]struct{ file, want string }{
 		"nothing":              {"", "topics file is empty"},
@@ -98,7 +108,7 @@ func TestTopicsApplyRefuses(t *testing.T) {
 		"a topic twice":        {"topics: [{name: a}, {name: a}]", "topic a is defined twice"},
 		"a wrong name":         {"topics: [{name: a/b}]", "topic 1: invalid topic"},
 		"no name":              {"topics: [{partitions: 3}]", "the name is empty"},
-		"a partition count":    {"topics: [{name: a, partitions: 7}]", "allowed are 1 and"},
+		"a partition count":    {"topics: [{name: a, partitions: 7}]", "must be 1 or"},
 		"partitions that move": {"topics: [{name: orders, partitions: 6}]", "topic orders has 3 partitions, but the file specifies 6"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -113,9 +123,27 @@ func TestTopicsApplyRefuses(t *testing.T) {
 	}
 }
 
+// addDeadLetter appends a dead letter, whose original record need not exist.
+func addDeadLetter(b *nodetest.Proxy, group, topic string, partition, offset int, key, value string) {
+	r := client.Record{Value: []byte(value), Headers: []client.Header{{Name: "app", Value: []byte("shop")}}}
+	for name, v := range map[string]any{
+		"group": group, "topic": topic, "partition": partition, "offset": offset, "deliveries": 5, "reason": "no such\naccount",
+	} {
+		r.Headers = append(r.Headers, client.Header{Name: "skein-dlq-" + name, Value: fmt.Append(nil, v)})
+	}
+	to := 0
+	if key != "" {
+		r.Key, to = []byte(key), token.Index(3, token.Of([]byte(key)))
+	}
+	b.Create("dlq."+group, 3)
+	b.Add("dlq."+group, to, r)
+}
+
 // Dead letters are listed, sent back once, and put into their topic again where that has lost them.
 func TestDeadLetters(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
+	b.Do("POST /v1/groups/billing/seek", `{"topic":"orders","to":"latest"}`, nil)
 	var out strings.Builder
 	try := func(code int, args ...string) {
 		t.Helper()
@@ -133,10 +161,10 @@ func TestDeadLetters(t *testing.T) {
 	try(2, "config", "billing", "--max-deliveries", "-1")
 	try(2, "config", "billing", "--retry-delay", "soon")
 	try(0, "dlq", "billing")
-	b.DeadLetter("billing", "orders", 0, 0, "k1", "one")
-	b.DeadLetter("billing", "orders", 1, 4711, "k2", `{"a":1}`)
-	b.DeadLetter("billing", "orders", 0, 1, "", "three")
-	b.DeadLetter("other", "orders", 0, 0, "k1", "not ours")
+	addDeadLetter(b, "billing", "orders", 0, 0, "k1", "one")
+	addDeadLetter(b, "billing", "orders", 1, 4711, "k2", `{"a":1}`)
+	addDeadLetter(b, "billing", "orders", 0, 1, "", "three")
+	addDeadLetter(b, "other", "orders", 0, 0, "k1", "not ours")
 	try(0, "dlq", "billing")
 	letters := map[string]string{}
 	for line := range strings.Lines(mustRun(t, b, "", "groups", "dlq", "billing")) {
@@ -155,13 +183,13 @@ func TestDeadLetters(t *testing.T) {
 	try(2, "dlq", "billing", "--all")
 	try(2, "dlq", "billing", "--redeliver", "--offset", "3")
 	golden(t, "groups-dlq", out.String())
-	if got := b.Redelivered(); len(got) != 2 {
-		t.Errorf("sent back: %v", got)
+	if got := b.Group("billing").Partitions[0].Retries; got != 2 {
+		t.Errorf("%d records await redelivery, want 2", got)
 	}
 	again := 0
 	for p := range 3 {
 		for _, r := range b.Stored("orders", p) {
-			if string(r.Key) == "k2" && string(r.Value) == `{"a":1}` && len(r.Headers) == 1 && string(r.Headers[0][0]) == "app" {
+			if string(r.Key) == "k2" && string(r.Value) == `{"a":1}` && len(r.Headers) == 1 && r.Headers[0].Name == "app" {
 				again++
 			}
 		}
@@ -176,14 +204,16 @@ func TestDeadLetters(t *testing.T) {
 }
 
 func TestGroups(t *testing.T) {
-	b := stocked(t)
+	t.Parallel()
+	b, times := stockedWithTimes(t)
 	mustRun(t, b, "", "consume", "orders", "-g", "billing", "-n", "3")
 	b.Join("live", "member-1", "orders")
 	golden(t, "groups-list", mustRun(t, b, "", "groups", "list"))
-	golden(t, "groups-describe", mustRun(t, b, "", "groups", "describe", "billing", "live"))
+	golden(t, "groups-describe", mustRunAt(t, b, b.Group("live").Members[0].LastSeen.Add(time.Hour), "groups", "describe", "billing", "live"))
+	targets := strings.NewReplacer("SIXTH", times[5].Format(time.RFC3339Nano), "SECOND", fmt.Sprint(times[1].UnixMilli()))
 	var seeks strings.Builder
-	for _, to := range []string{"earliest", "latest", "1", "2026-03-01T08:00:00.006Z", "@1772352000002", "1h"} {
-		seeks.WriteString("$ --to " + to + "\n" + mustRun(t, b, "", "groups", "seek", "billing", "--topic", "orders", "--to", to))
+	for _, to := range []string{"earliest", "latest", "1", "SIXTH", "@SECOND", "1h"} {
+		seeks.WriteString("$ --to " + to + "\n" + mustRunAt(t, b, times[0].Add(time.Hour), "groups", "seek", "billing", "--topic", "orders", "--to", targets.Replace(to)))
 	}
 	seeks.WriteString("$ --json\n" + mustRun(t, b, "", "groups", "seek", "billing", "-t", "orders", "-p", "2", "--to", "latest", "--json"))
 	golden(t, "groups-seek", seeks.String())
@@ -196,6 +226,7 @@ func TestGroups(t *testing.T) {
 }
 
 func TestGroupErrors(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	b.Join("live", "member-1", "orders")
 	for name, c := range map[string]struct {
@@ -225,24 +256,54 @@ func TestGroupErrors(t *testing.T) {
 	}
 }
 
+// serveFailover serves fixed responses of a cluster that is catching up after a failover, and
+// returns their URL. notReady is empty if the broker is ready.
+func serveFailover(t *testing.T, notReady string) string {
+	generation := func(version, leader int, reason string) string {
+		return fmt.Sprintf(`{"start":"-9223372036854775808","end":"-9223372036854775808","version":%d,
+			"leader":%d,"txLeader":%[2]d,"followers":[%d,%d],"reason":%q,"timestamp":1772352000000,
+			"parents":[{"start":"-9223372036854775808","version":%d}],"tx":"8f1f5b1e-0000-4000-8000-000000000001"}`,
+			version, leader, (leader+1)%3, (leader+2)%3, reason, version-1)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /v1/generations", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "[%s,%s]", generation(3, 0, "genesis"), generation(4, 1, "failover"))
+	})
+	mux.HandleFunc("GET /v1/cluster", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"clusterId":"6f1f5b1e-0000-4000-8000-000000000001","size":1,"epoch":1,
+			"brokers":[{"ordinal":0,"host":"127.0.0.1","ready":%t,"reasons":[%q],"version":"test",
+				"started":"2026-03-01T07:00:00Z","ports":{"client":9250,"producer":9251,"consumer":9252}}],
+			"ranges":[{"generation":%s,"state":"open","replicas":[
+				{"ordinal":1,"role":"leader","connected":true,"inStep":true},
+				{"ordinal":2,"role":"follower","connected":true,"inStep":true,"missing":12},
+				{"ordinal":0,"role":"follower","connected":true,"lagRecords":1200,"lagBytes":1048576}]}],
+			"storage":{"dir":"/data","bytes":1048576,"free":10737418240,"reserve":16777216,"flush":"always"}}`,
+			notReady == "", notReady, generation(4, 1, "failover"))
+	})
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
 func TestClusterStatus(t *testing.T) {
-	b := clitest.New(t)
-	golden(t, "cluster-status", mustRun(t, b, "", "cluster", "status"))
+	t.Parallel()
+	b := startBroker(t)
 	var status struct{ Storage struct{ Free int64 } }
 	if err := json.Unmarshal([]byte(mustRun(t, b, "", "cluster", "status", "--json")), &status); err != nil || status.Storage.Free == 0 {
 		t.Errorf("cluster status --json: %+v %v", status, err)
 	}
-	b.NotReady("the log of orders is checked")
-	r := run(t, b, "", "cluster", "status")
+	golden(t, "cluster-status", mustRun(t, nil, "", "cluster", "status", "-b", serveFailover(t, "")))
+	r := run(t, nil, "", "cluster", "status", "-b", serveFailover(t, "the log of orders is checked"))
 	if r.code != 1 || !strings.Contains(r.out, "no: the log of orders is checked") || !strings.Contains(r.err, "not every broker is ready") {
 		t.Errorf("a broker that is not ready: exit code %d, %q, %q", r.code, r.out, r.err)
 	}
 }
 
 func TestClusterRingAndGenerations(t *testing.T) {
-	b := clitest.New(t)
-	golden(t, "cluster-ring", mustRun(t, b, "", "cluster", "ring"))
-	golden(t, "cluster-generations", mustRun(t, b, "", "cluster", "generations", "--key", "k"))
+	t.Parallel()
+	b := startBroker(t)
+	golden(t, "cluster-ring", mustRun(t, nil, "", "cluster", "ring", "-b", serveFailover(t, "")))
+	golden(t, "cluster-generations", mustRun(t, nil, "", "cluster", "generations", "--key", "k", "-b", serveFailover(t, "")))
 	for _, args := range [][]string{{"cluster", "ring", "--json"}, {"cluster", "generations", "--json"}} {
 		var list []json.RawMessage
 		if err := json.Unmarshal([]byte(mustRun(t, b, "", args...)), &list); err != nil || len(list) == 0 {
@@ -250,7 +311,7 @@ func TestClusterRingAndGenerations(t *testing.T) {
 		}
 	}
 	for text, args := range map[string][]string{
-		"allowed is a whole number": {"cluster", "generations", "--token", "x"},
+		"64-bit integer":            {"cluster", "generations", "--token", "x"},
 		"none of the others can be": {"cluster", "generations", "--token", "1", "--key", "k"},
 		"must be at least 100ms":    {"cluster", "ring", "--watch", "--interval", "1ms"},
 	} {
@@ -262,14 +323,17 @@ func TestClusterRingAndGenerations(t *testing.T) {
 
 // A person is asked before something is deleted, a script is not.
 func TestDeleteAsks(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
 	for answer, deleted := range map[string]bool{"y\n": true, "Yes\n": true, "n\n": false, "\n": false, "": false} {
-		b := stocked(t)
+		b.Create("orders", 1)
 		var out, errs strings.Builder
 		c := root(Options{In: strings.NewReader(answer), Out: &out, Err: &errs, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return true }})
 		c.SetArgs([]string{"topics", "delete", "orders"})
 		err := c.Execute()
-		if (err == nil) != deleted || (b.Count("orders") == 0) != deleted {
-			t.Errorf("answer %q: %v, %d records left", answer, err, b.Count("orders"))
+		topics := mustRun(t, b, "", "topics", "list")
+		if (err == nil) != deleted || strings.Contains(topics, "orders") == deleted {
+			t.Errorf("answer %q: %v, topics:\n%s", answer, err, topics)
 		}
 		if want := "Delete orders with all records? [y/N] "; !strings.HasPrefix(errs.String(), want) {
 			t.Errorf("answer %q: asked %q, want %q", answer, errs.String(), want)
@@ -278,6 +342,7 @@ func TestDeleteAsks(t *testing.T) {
 }
 
 func TestCompletion(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	b.Create("other", 1)
 	b.Join("billing", "m", "orders")
@@ -302,8 +367,7 @@ func TestCompletion(t *testing.T) {
 			equal(t, "completed", append([]string{}, got...), append([]string{}, c.want...))
 		})
 	}
-	b.Close()
-	if out := mustRun(t, b, "", "__complete", "topics", "describe", ""); strings.TrimSpace(out) != ":4" {
+	if out := mustRun(t, b, "", "__complete", "topics", "describe", "--broker", unreachable(t), ""); strings.TrimSpace(out) != ":4" {
 		t.Errorf("without a broker: %q, want no names and no files", out)
 	}
 }

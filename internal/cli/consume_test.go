@@ -6,29 +6,49 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/clitest"
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-// stocked is a broker with a topic of two partitions' worth of records, whose timestamps interleave.
-func stocked(t *testing.T) *clitest.Broker {
-	b := clitest.New(t)
-	b.Create("orders", 3)
-	for i := range 4 {
-		b.Add("orders", i%2, clitest.Record{
-			Key: []byte(fmt.Sprintf("k%d", i%2)), Value: []byte(fmt.Sprintf(`{"n": %d}`, i)), Headers: [][2][]byte{{[]byte("a"), []byte("b")}, {[]byte("c"), []byte("\xff")}},
-		})
-	}
-	b.Add("orders", 2, clitest.Record{Value: []byte("text")}, clitest.Record{Value: []byte("\xff\x00")}, clitest.Record{}, clitest.Record{Value: []byte{}})
+// stocked starts a broker whose topic "orders" has 2, 2 and 4 records in its partitions. Their
+// timestamps are 1 ms apart and alternate between the first two partitions.
+func stocked(t *testing.T) *nodetest.Proxy {
+	b, _ := stockedWithTimes(t)
 	return b
 }
 
+// stockedWithTimes also returns a seek target for each record. Brokers seek by append time, so
+// each record is appended in a new millisecond.
+func stockedWithTimes(t *testing.T) (b *nodetest.Proxy, times []time.Time) {
+	b = startBroker(t)
+	b.Create("orders", 3)
+	at := now.Add(-time.Hour)
+	add := func(partition int, key, value []byte, headers ...client.Header) {
+		next := time.UnixMilli(time.Now().UnixMilli() + 1)
+		time.Sleep(time.Until(next))
+		times = append(times, next)
+		at = at.Add(time.Millisecond)
+		b.Add("orders", partition, client.Record{Key: key, Value: value, Headers: headers, Timestamp: at})
+	}
+	for i := range 4 {
+		add(i%2, fmt.Appendf(nil, "k%d", i%2), fmt.Appendf(nil, `{"n": %d}`, i),
+			client.Header{Name: "a", Value: []byte("b")}, client.Header{Name: "c", Value: []byte("\xff")})
+	}
+	for _, value := range [][]byte{[]byte("text"), []byte("\xff\x00"), nil, {}} {
+		add(2, nil, value)
+	}
+	return b, times
+}
+
 func TestConsumeForms(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for name, args := range map[string][]string{
 		"values":  nil,
@@ -42,11 +62,12 @@ func TestConsumeForms(t *testing.T) {
 
 // Half of a surrogate pair, as of a text that was cut within an emoji, would have jq refuse all that follows.
 func TestConsumeShowsHalfPairsAsText(t *testing.T) {
+	t.Parallel()
 	for value, text := range map[string]bool{
 		`"\ud83d\uDE00 \\ud83d"`: false, `"\ud83d"`: true, `{"a":"\uDE00"}`: true, `"\ud83d\u0041"`: true, `"\\\ud83d"`: true,
 	} {
-		b := one(one(clitest.New(t), "orders"), "copy")
-		b.Add("orders", 0, clitest.Record{Value: []byte(value)})
+		b := one(one(startBroker(t), "orders"), "copy")
+		b.Add("orders", 0, client.Record{Value: []byte(value)})
 		out := mustRun(t, b, "", "consume", "orders", "--json")
 		if strings.HasSuffix(out, `"text":true}`+"\n") != text || !text && !strings.Contains(out, value) {
 			t.Errorf("%s is shown as %s", value, out)
@@ -59,6 +80,8 @@ func TestConsumeShowsHalfPairsAsText(t *testing.T) {
 }
 
 func TestConsumeDirect(t *testing.T) {
+	t.Parallel()
+	b, times := stockedWithTimes(t)
 	for name, c := range map[string]struct {
 		args []string
 		want string
@@ -73,14 +96,14 @@ func TestConsumeDirect(t *testing.T) {
 		"the last of each":              {[]string{"-o", "-1"}, "0/1 1/1 2/3"},
 		"more than the last of each":    {[]string{"-p", "0", "-o", "-9"}, "0/0 0/1"},
 		"the end":                       {[]string{"--from", "latest"}, ""},
-		"a time":                        {[]string{"--from", "2026-03-01T08:00:00.004Z"}, "1/1 2/0 2/1 2/2 2/3"},
-		"ms since the epoch":            {[]string{"--from", "1772352000007"}, "2/2 2/3"},
+		"a time":                        {[]string{"--from", times[3].Format(time.RFC3339Nano)}, "1/1 2/0 2/1 2/2 2/3"},
+		"ms since the epoch":            {[]string{"--from", fmt.Sprint(times[6].UnixMilli())}, "2/2 2/3"},
 		"a while ago":                   {[]string{"--from", "1h"}, "0/0 1/0 0/1 1/1 2/0 2/1 2/2 2/3"},
 		"a shorter while ago":           {[]string{"--from", "59m"}, ""},
 		"in pages of one":               {[]string{"--max-records", "1"}, "0/0 1/0 0/1 1/1 2/0 2/1 2/2 2/3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			out := mustRun(t, stocked(t), "", append([]string{"consume", "orders", "-f", "%p/%o "}, c.args...)...)
+			out := mustRunAt(t, b, times[0].Add(time.Hour), append([]string{"consume", "orders", "-f", "%p/%o "}, c.args...)...)
 			if got := strings.TrimSpace(out); got != c.want {
 				t.Errorf("printed %q, want %q", got, c.want)
 			}
@@ -89,23 +112,25 @@ func TestConsumeDirect(t *testing.T) {
 }
 
 func TestConsumeSeveralTopics(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	b.Create("other", 1)
-	b.Add("other", 0, clitest.Record{Value: []byte("x"), Timestamp: 1})
+	b.Add("other", 0, client.Record{Value: []byte("x"), Timestamp: time.UnixMilli(1)})
 	if out := mustRun(t, b, "", "consume", "orders", "other", "-f", "%t ", "-n", "2"); out != "other orders " {
 		t.Errorf("printed %q", out)
 	}
 }
 
 func TestConsumeErrors(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for name, c := range map[string]struct {
 		args []string
 		code int
 		want string
 	}{
-		"unknown topic":          {[]string{"consume", "nope"}, 1, "topic nope: unknown topic: nope (status 404)\nSee 'broker topics list', or create it with 'broker topics create nope'"},
-		"unknown topic, group":   {[]string{"consume", "orders", "nope", "-g", "g"}, 1, "broker: topic nope: unknown topic: nope (status 404)\nSee 'broker topics list', or create it with 'broker topics create nope'"},
+		"unknown topic":          {[]string{"consume", "nope"}, 1, "topic nope: unknown topic: \"nope\" (status 404)\nSee 'broker topics list', or create it with 'broker topics create nope'"},
+		"unknown topic, group":   {[]string{"consume", "orders", "nope", "-g", "g"}, 1, "broker: topic nope: unknown topic: \"nope\" (status 404)\nSee 'broker topics list', or create it with 'broker topics create nope'"},
 		"unknown partition":      {[]string{"consume", "orders", "-p", "3"}, 1, "topic orders has no partition 3; valid partitions are 0 to 2"},
 		"out of range":           {[]string{"consume", "orders", "-p", "0", "-o", "7"}, 0, "Partition 0 of orders has offsets 0 to 1; starting at offset 2."},
 		"group with an offset":   {[]string{"consume", "orders", "-g", "g", "-o", "1"}, 2, "use 'broker groups seek'"},
@@ -119,7 +144,8 @@ func TestConsumeErrors(t *testing.T) {
 		"a negative number":      {[]string{"consume", "orders", "-n", "-1"}, 2, "must not be negative"},
 		"a group with no name":   {[]string{"consume", "orders", "-g", "\x01"}, 2, "control character"},
 		"no topic":               {[]string{"consume"}, 2, "missing argument TOPIC"},
-		"an internal topic read": {[]string{"consume", "__topics"}, 1, "unknown topic"},
+		"an internal topic read": {[]string{"consume", "__topics"}, 0, ""},
+		"unknown internal topic": {[]string{"consume", "__nope"}, 1, "unknown topic"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, b, "", c.args...)
@@ -132,6 +158,7 @@ func TestConsumeErrors(t *testing.T) {
 
 // A group goes on where it stopped: what was printed is committed, and only that (docs/design.md, section 7).
 func TestConsumeGroup(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	var got string
 	for _, n := range []string{"3", "1", "99"} {
@@ -140,8 +167,8 @@ func TestConsumeGroup(t *testing.T) {
 	if want := "0/0 0/1 1/0 | 1/1 | 2/0 2/1 2/2 2/3 | "; got != want {
 		t.Errorf("printed %q, want %q", got, want)
 	}
-	if members := b.Members("g"); len(members) != 0 {
-		t.Errorf("members %q stayed in the group", members)
+	if members := b.Group("g").Members; len(members) != 0 {
+		t.Errorf("members %v stayed in the group", members)
 	}
 	for p, want := range []int{2, 2, 4} {
 		if at := b.Committed("g", "orders", p); at != want {
@@ -154,11 +181,12 @@ func TestConsumeGroup(t *testing.T) {
 }
 
 func TestConsumeGroupStarts(t *testing.T) {
-	b := stocked(t)
+	t.Parallel()
+	b, times := stockedWithTimes(t)
 	if out := mustRun(t, b, "", "consume", "orders", "-g", "late", "--from", "latest"); out != "" {
 		t.Errorf("a new group from latest printed %q", out)
 	}
-	r := run(t, b, "", "consume", "orders", "-g", "timed", "--from", "2026-03-01T08:00:00.007Z", "-f", "%p/%o ")
+	r := runCtx(t.Context(), t, b, time.Now(), "", "consume", "orders", "-g", "timed", "--from", times[6].Format(time.RFC3339Nano), "-f", "%p/%o ")
 	if r.out != "2/2 2/3 " || r.err != "" {
 		t.Errorf("a new group from a time printed %q, %q", r.out, r.err)
 	}
@@ -170,8 +198,16 @@ func TestConsumeGroupStarts(t *testing.T) {
 
 // What is printed is committed, durably, before the member leaves; and records that were refused before show how often they came.
 func TestConsumeGroupCommitsWhatIsPrinted(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
-	b.Retry("g", "orders", 1, 0, 3)
+	// Leave two records to read: one that was nacked twice, and a new one.
+	b.Join("g", "earlier", "orders")
+	for range 2 {
+		b.Do("POST /v1/consumer/poll?consumerId=earlier&chunks=all&wait=10s", "", nil)
+		b.Do("POST /v1/consumer/nack?consumerId=earlier", `{"records":[{"topic":"orders","partition":1,"offset":0}],"delay":"1ms"}`, nil)
+	}
+	b.Do("POST /v1/consumer/goodbye?consumerId=earlier", "", nil)
+	b.Add("orders", 0, client.Record{Value: []byte("new")})
 	out := mustRun(t, b, "", "consume", "orders", "-g", "g", "--consumer-id", "c", "--json", "-n", "2")
 	if n := strings.Count(out, `"deliveries":`); n != 1 || !strings.Contains(out, `"partition":1,"offset":0,"timestamp":1772352000002,"key":"k1","headers":[["a","b"],["c",{"$base64":"/w=="}]],"deliveries":3,"value":{"n": 1}`) {
 		t.Errorf("printed\n%s", out)
@@ -190,12 +226,13 @@ func TestConsumeGroupCommitsWhatIsPrinted(t *testing.T) {
 
 // What cannot be committed is said.
 func TestConsumeGroupThatCannotCommit(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Path != "/v1/consumer/commit" {
 			return false
 		}
-		clitest.Refuse(w, 400, "offset was not delivered", -1)
+		nodetest.Reject(w, 400, "offset was not delivered")
 		return true
 	})
 	r := run(t, b, "", "consume", "orders", "-g", "g", "-n", "2", "-f", "%p/%o ")
@@ -208,6 +245,7 @@ func TestConsumeGroupThatCannotCommit(t *testing.T) {
 
 // That nothing comes for a while is no end while the group is behind: brokers may be finding out who leads.
 func TestConsumeGroupWaitsForWhatIsThere(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	var polls atomic.Int32
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
@@ -225,6 +263,7 @@ func TestConsumeGroupWaitsForWhatIsThere(t *testing.T) {
 }
 
 func TestConsumeGroupWithoutPartitions(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for _, id := range []string{"a", "b", "c"} { // one for each partition
 		b.Join("g", id, "orders")
@@ -235,51 +274,29 @@ func TestConsumeGroupWithoutPartitions(t *testing.T) {
 	}
 }
 
-// until runs a command that a signal ends, after cond holds.
-func until(t *testing.T, b *clitest.Broker, cond func() bool, args ...string) result {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	go func() {
-		for i := 0; i < 2000 && !cond(); i++ {
-			time.Sleep(5 * time.Millisecond)
-		}
-		cancel()
-	}()
-	return runCtx(ctx, t, b, "", args...)
-}
-
 func TestConsumeFollowsUntilASignal(t *testing.T) {
-	for name, c := range map[string]struct {
-		args []string
-		sees string // a request that is waiting when new records come
-	}{
-		"group":  {[]string{"-g", "g"}, "POST /v1/consumer/poll?ack="},
-		"direct": {nil, "GET /v1/topic/orders/partitions/0/records?maxRecords=100000&offset=2&topicId="},
-	} {
+	t.Parallel()
+	for name, args := range map[string][]string{"group": {"-g", "g"}, "direct": nil} {
 		t.Run(name, func(t *testing.T) {
 			b := stocked(t)
-			var added atomic.Bool
-			b.Inject(func(_ http.ResponseWriter, r *http.Request) bool {
-				if strings.Contains(r.Method+" "+r.URL.RequestURI(), c.sees) && len(r.URL.Query().Get("wait")) > len("9000ms") && added.CompareAndSwap(false, true) {
-					time.AfterFunc(50*time.Millisecond, func() { b.Add("orders", 0, clitest.Record{Value: []byte("new")}) })
-				}
-				return false
-			})
-			seen := func() bool {
-				return added.Load() && b.Count("orders") == 9 && (name == "direct" || b.Committed("g", "orders", 0) == 3 || len(b.Requests()) > 4)
-			}
-			var once atomic.Int64
-			r := until(t, b, func() bool {
-				// A moment after the record came it is printed.
-				return seen() && once.Add(1) > 40
-			}, append([]string{"consume", "orders", "--follow", "-f", "%v\n"}, c.args...)...)
-			if r.code != 0 || r.err != "" || !strings.HasSuffix(r.out, "new\n") {
-				t.Errorf("exit code %d, stdout %q, stderr %q", r.code, r.out, r.err)
+			var out, errs strings.Builder
+			c := root(Options{Out: &locked{w: &out}, Err: &errs, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false }})
+			c.SetArgs(append([]string{"consume", "orders", "--follow", "-f", "%v\n"}, args...))
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			done := make(chan error, 1)
+			go func() { done <- c.ExecuteContext(ctx) }()
+
+			nodetest.Await(t, "the stored records", func() bool { return strings.Count(errsText(&out), "\n") == 8 })
+			b.Add("orders", 0, client.Record{Value: []byte("new")})
+			nodetest.Await(t, "the new record", func() bool { return strings.HasSuffix(errsText(&out), "new\n") })
+			interrupt()
+			if err := <-done; err != nil || errs.Len() != 0 {
+				t.Errorf("%v, stderr %q", err, &errs)
 			}
 			if name == "group" {
-				if at := b.Committed("g", "orders", 0); at != 3 || len(b.Members("g")) != 0 {
-					t.Errorf("committed to %d, members %q; want what was printed, and none", at, b.Members("g"))
+				if at, members := b.Committed("g", "orders", 0), b.Group("g").Members; at != 3 || len(members) != 0 {
+					t.Errorf("committed offset %d, members %v; want 3 and none", at, members)
 				}
 			}
 		})
@@ -288,6 +305,7 @@ func TestConsumeFollowsUntilASignal(t *testing.T) {
 
 // Output that fails is not committed, so the records come again.
 func TestConsumeGroupDoesNotCommitWhatIsNotPrinted(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	c := root(Options{Out: brokenPipe{}, Err: &strings.Builder{}, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false }})
 	c.SetArgs([]string{"consume", "orders", "-g", "g"})
@@ -299,13 +317,14 @@ func TestConsumeGroupDoesNotCommitWhatIsNotPrinted(t *testing.T) {
 			t.Errorf("partition %d is committed to %d, want 0", p, at)
 		}
 	}
-	if len(b.Members("g")) != 0 {
-		t.Errorf("members %q stayed", b.Members("g"))
+	if len(b.Group("g").Members) != 0 {
+		t.Errorf("members %v stayed", b.Group("g").Members)
 	}
 }
 
 // What only prints ends quietly when nobody reads it.
 func TestClosedPipe(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for _, args := range [][]string{{"consume", "orders"}, {"topics", "list"}, {"topics", "describe", "orders", "--json"}, {"cluster", "status"}} {
 		c := root(Options{Out: brokenPipe{}, Err: io.Discard, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false }})
@@ -325,15 +344,16 @@ func (brokenPipe) Write([]byte) (int, error) {
 
 // A member that the broker has forgotten registers again.
 func TestConsumeGroupRegistersAgain(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	var polls atomic.Int32
 	b.Inject(func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Path == "/v1/consumer/poll" && polls.Add(1) == 2 {
-			b.Forget()
+			b.Upstream.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/consumer/goodbye?commit=false&consumerId=c", nil))
 		}
 		return false
 	})
-	r := run(t, b, "", "consume", "orders", "-g", "g", "--max-records", "4", "-f", "%p/%o ")
+	r := run(t, b, "", "consume", "orders", "-g", "g", "--consumer-id", "c", "--max-records", "4", "-f", "%p/%o ")
 	// What was printed and not committed when the broker forgot comes again: at least once.
 	for _, want := range strings.Fields("0/0 0/1 1/0 1/1 2/0 2/1 2/2 2/3") {
 		if r.code != 0 || !strings.Contains(r.out, want+" ") {
@@ -346,6 +366,7 @@ func TestConsumeGroupRegistersAgain(t *testing.T) {
 }
 
 func TestConsumeGroupOutlastsABrokerThatIsBusy(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	var polls atomic.Int32
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
@@ -355,7 +376,7 @@ func TestConsumeGroupOutlastsABrokerThatIsBusy(t *testing.T) {
 		if polls.Load() == 1 {
 			panic(http.ErrAbortHandler)
 		}
-		clitest.Refuse(w, 503, "shutting down", 0)
+		nodetest.Reject(w, 503, "shutting down")
 		return true
 	})
 	r := run(t, b, "", "consume", "orders", "-g", "g", "-n", "8", "-f", "%p/%o ")

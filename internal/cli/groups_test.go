@@ -30,6 +30,7 @@ func TestSeekTargets(t *testing.T) {
 }
 
 func TestSeekOutsideTheLog(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	for to, code := range map[string]int{"1767225600": 1, "1767225600000000": 1, "20260101": 1, "5000": 0} {
 		r := run(t, b, "", "groups", "seek", "g", "-t", "orders", "--to", to)

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
-
-	"github.com/skeinmq/skein/internal/cli/clitest"
 )
 
 // powerShell encodes text as Windows PowerShell's redirection does: UTF-16LE, BOM and CRLF.
@@ -20,6 +18,8 @@ func powerShell(text string) string {
 }
 
 func TestProduceInput(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
 	for name, c := range map[string]struct {
 		flags, stdin, stored, stderr string
 		code                         int
@@ -33,7 +33,7 @@ func TestProduceInput(t *testing.T) {
 		"raw":                  {"--raw", "\xff\xfea\n", "=\xff\xfea[]", "", 0},
 		"whole":                {"--whole", "\ufeffa", "=\ufeffa[]", "", 0},
 		"blank keyed lines":    {"-K:", "k:x\n\n \r\n", "k=x[]", "", 0},
-		"HTTP record format":   {"--records", `{"key":123,"value":1,"headers":{"a":"b"}}` + "\n\n", "123=1[[a b]]", "", 0},
+		"HTTP record format":   {"--records", `{"key":123,"value":1,"headers":{"a":"b"}}` + "\n\n", "123=1[{a b}]", "", 0},
 		"pretty-printed array": {"--records -n 2 --batch 1", "[{\n\"value\": [\n 1]},\n{\"value\":2},{\"value\":3}]", "=[1][] =2[]", "", 0},
 		"misspelled field":     {"--records", "{\n\"value\":1}\n{\"value\":2,\n\"kee\":1}", "=1[]", "line 3: the JSON value that starts here is invalid on line 4", 1},
 		"ignored partition":    {"--records", `{"value":1,"partition":2}`, "=1[]", "ignored", 0},
@@ -42,20 +42,19 @@ func TestProduceInput(t *testing.T) {
 		"negative timestamp":   {"--timestamp 1960-01-01", "a", "", "out of range", 2},
 	} {
 		for _, mode := range []string{"", " --idempotency-key k"} {
-			t.Run(name+mode, func(t *testing.T) {
-				b := one(clitest.New(t), "t")
-				r := run(t, b, c.stdin, strings.Fields("produce t "+c.flags+mode)...)
-				if r.code != c.code || !strings.Contains(r.err, c.stderr) || c.stderr == "" && r.err != "" {
-					t.Errorf("exit code %d, stderr %q; want %d, %q", r.code, r.err, c.code, c.stderr)
-				}
-				var stored []string
-				for _, r := range b.Stored("t", 0) {
-					stored = append(stored, fmt.Sprintf("%s=%s%s", r.Key, r.Value, r.Headers))
-				}
-				if got := strings.Join(stored, " "); got != c.stored {
-					t.Errorf("stored %q, want %q", got, c.stored)
-				}
-			})
+			topic := strings.ReplaceAll(name+mode, " ", "-")
+			b.Create(topic, 1)
+			r := run(t, b, c.stdin, strings.Fields("produce "+topic+" "+c.flags+mode)...)
+			if r.code != c.code || !strings.Contains(r.err, c.stderr) || c.stderr == "" && r.err != "" {
+				t.Errorf("%s: exit code %d, stderr %q; want %d, %q", topic, r.code, r.err, c.code, c.stderr)
+			}
+			var stored []string
+			for _, r := range b.Stored(topic, 0) {
+				stored = append(stored, fmt.Sprintf("%s=%s%s", r.Key, r.Value, r.Headers))
+			}
+			if got := strings.Join(stored, " "); got != c.stored {
+				t.Errorf("%s: stored %q, want %q", topic, got, c.stored)
+			}
 		}
 	}
 }
@@ -81,7 +80,8 @@ func TestTopicsFile(t *testing.T) {
 }
 
 func TestKafkaStyleFlags(t *testing.T) {
-	b := clitest.New(t)
+	t.Parallel()
+	b := startBroker(t)
 	mustRun(t, nil, "", "topics", "create", "t", "-p", "3", "--brokers", b.URL)
 	mustRun(t, nil, "a\n", "produce", "t", "-k", "x", "-p", "0", "-b", b.URL)
 	mustRun(t, b, "b\n", "produce", "t", "-k", "x", "-p", "0", "-z", "NONE", "--idempotency-key", "k")
@@ -97,7 +97,8 @@ func TestKafkaStyleFlags(t *testing.T) {
 }
 
 func TestWarningsArePrintedOnce(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	if r := run(t, b, "", "consume", "t", "--from", "20300101"); r.code != 0 || !strings.Contains(r.err, "2030-01-01") {
 		t.Errorf("implausible --from: %+v", r)
 	}

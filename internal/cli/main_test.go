@@ -4,13 +4,15 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/clitest"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/spf13/cobra"
 	"go.uber.org/goleak"
 )
@@ -22,7 +24,30 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// now is what the commands take for the current time: an hour after the start of the broker in memory.
+// startBroker starts a broker behind a fault-injecting proxy.
+func startBroker(t *testing.T) *nodetest.Proxy {
+	t.Helper()
+	return nodetest.Start(t).Proxy()
+}
+
+// unreachable returns an address that refuses connections. It is the local end of an open
+// connection, so a parallel test cannot bind it.
+func unreachable(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	conn, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn.LocalAddr().String()
+}
+
+// now is the commands' clock: an hour after the first record of stocked.
 var now = time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC)
 
 // result is what a command did.
@@ -38,8 +63,8 @@ func root(o Options) *cobra.Command {
 	return c
 }
 
-// runCtx runs a command line against a broker, nil for none.
-func runCtx(ctx context.Context, t *testing.T, b *clitest.Broker, stdin string, args ...string) result {
+// runCtx runs a command line with its clock stopped at now. b may be nil.
+func runCtx(ctx context.Context, t *testing.T, b *nodetest.Proxy, now time.Time, stdin string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
 	env := map[string]string{}
@@ -60,17 +85,27 @@ func runCtx(ctx context.Context, t *testing.T, b *clitest.Broker, stdin string, 
 	return result{out.String(), errs.String(), ExitCode(err)}
 }
 
-func run(t *testing.T, b *clitest.Broker, stdin string, args ...string) result {
+func run(t *testing.T, b *nodetest.Proxy, stdin string, args ...string) result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	return runCtx(ctx, t, b, stdin, args...)
+	return runCtx(ctx, t, b, now, stdin, args...)
 }
 
 // mustRun is run that wants exit code 0 and gives stdout.
-func mustRun(t *testing.T, b *clitest.Broker, stdin string, args ...string) string {
+func mustRun(t *testing.T, b *nodetest.Proxy, stdin string, args ...string) string {
 	t.Helper()
 	r := run(t, b, stdin, args...)
+	if r.code != 0 {
+		t.Fatalf("broker %s: exit code %d\n%s", strings.Join(args, " "), r.code, r.err)
+	}
+	return r.out
+}
+
+// mustRunAt is like mustRun, for commands that compare their clock with the broker's.
+func mustRunAt(t *testing.T, b *nodetest.Proxy, now time.Time, args ...string) string {
+	t.Helper()
+	r := runCtx(t.Context(), t, b, now, "", args...)
 	if r.code != 0 {
 		t.Fatalf("broker %s: exit code %d\n%s", strings.Join(args, " "), r.code, r.err)
 	}
@@ -99,8 +134,8 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// mask replaces what differs from run to run.
-func mask(s string, b *clitest.Broker) string {
-	s = strings.ReplaceAll(s, b.URL, "http://BROKER")
-	return strings.ReplaceAll(s, strings.TrimPrefix(b.URL, "http://"), "BROKER")
+// mask replaces the ids and times that a broker generates.
+func mask(s string) string {
+	s = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`).ReplaceAllString(s, "UUID")
+	return regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`).ReplaceAllString(s, "TIME")
 }

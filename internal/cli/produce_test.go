@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,13 +16,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/clitest"
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/token"
 	"pgregory.net/rapid"
 )
 
 // values of all records of a topic of one partition.
-func values(b *clitest.Broker, topic string) []string {
+func values(b *nodetest.Proxy, topic string) []string {
 	var out []string
 	for _, r := range b.Stored(topic, 0) {
 		if r.Value == nil {
@@ -33,7 +35,7 @@ func values(b *clitest.Broker, topic string) []string {
 	return out
 }
 
-func one(b *clitest.Broker, topic string) *clitest.Broker {
+func one(b *nodetest.Proxy, topic string) *nodetest.Proxy {
 	b.Create(topic, 1)
 	return b
 }
@@ -46,6 +48,8 @@ func equal(t *testing.T, what string, got, want []string) {
 }
 
 func TestProduceLines(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
 	for name, c := range map[string]struct {
 		args  []string
 		stdin string
@@ -72,39 +76,40 @@ func TestProduceLines(t *testing.T) {
 		"records as consume prints them":   {[]string{"--records"}, `{"topic":"x","partition":3,"offset":9,"timestamp":1700000000123,"key":"k","value":{"a":1}}` + "\n", []string{`{"a":1}`}},
 		"records with text and with bytes": {[]string{"--records"}, `{"value":"text","text":true}` + "\n" + `{"value":"text"}` + "\n" + `{"value":{"$base64":"/w=="}}` + "\n" + `{"value":null}` + "\n", []string{"text", `"text"`, "\xff", "<null>"}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			b := one(clitest.New(t), "greetings")
-			r := run(t, b, c.stdin, append([]string{"produce", "greetings"}, c.args...)...)
-			if r.code != 0 || r.out != "" || r.err != "" {
-				t.Fatalf("exit code %d, stdout %q, stderr %q; want silence", r.code, r.out, r.err)
-			}
-			equal(t, "stored", values(b, "greetings"), c.want)
-		})
+		topic := strings.ReplaceAll(name, " ", "-")
+		b.Create(topic, 1)
+		r := run(t, b, c.stdin, append([]string{"produce", topic}, c.args...)...)
+		if r.code != 0 || r.out != "" || r.err != "" {
+			t.Errorf("%s: exit code %d, stdout %q, stderr %q; want silence", name, r.code, r.out, r.err)
+		}
+		equal(t, name, values(b, topic), c.want)
 	}
 }
 
 func TestProduceKeysHeadersTimestamps(t *testing.T) {
-	b := one(clitest.New(t), "orders")
+	t.Parallel()
+	b := one(startBroker(t), "orders")
 	mustRun(t, b, "k1\tone\nk2\ttwo\ttabs\n\tno key\n", "produce", "orders", "-K", `\t`, "-H", "source=import", "-H", "lang=né=x", "--timestamp", "2026-01-02T03:04:05Z")
 	mustRun(t, b, "three\n", "produce", "orders", "--key", "k3", "--timestamp", "1700000000123")
 	mustRun(t, b, `{"key":{"$base64":"/w=="},"value":1,"headers":[["a","b"],["a","c"]],"timestamp":7}`+"\n", "produce", "orders", "--records", "-H", "own=1")
 	mustRun(t, b, "any\n", "produce", "orders", "--whole", "--key", "k4", "-H", "x=y", "--timestamp", "1700000000123")
 	var got []string
 	for _, r := range b.Stored("orders", 0) {
-		got = append(got, fmt.Sprintf("%q %q %s %d", r.Key, r.Value, r.Headers, r.Timestamp))
+		got = append(got, fmt.Sprintf("%q %q %s %d", r.Key, r.Value, r.Headers, r.Timestamp.UnixMilli()))
 	}
 	equal(t, "stored", got, []string{
-		`"k1" "one" [[source import] [lang né=x]] 1767323045000`,
-		`"k2" "two\ttabs" [[source import] [lang né=x]] 1767323045000`,
-		`"" "no key" [[source import] [lang né=x]] 1767323045000`,
+		`"k1" "one" [{source import} {lang né=x}] 1767323045000`,
+		`"k2" "two\ttabs" [{source import} {lang né=x}] 1767323045000`,
+		`"" "no key" [{source import} {lang né=x}] 1767323045000`,
 		`"k3" "three" [] 1700000000123`,
-		`"\xff" "1" [[a b] [a c] [own 1]] 7`,
-		`"k4" "any\n" [[x y]] 1700000000123`,
+		`"\xff" "1" [{a b} {a c} {own 1}] 7`,
+		`"k4" "any\n" [{x y}] 1700000000123`,
 	})
 }
 
 func TestProduceFiles(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -125,14 +130,16 @@ func TestProduceFiles(t *testing.T) {
 }
 
 func TestProduceReceipts(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	golden(t, "produce-receipts", mustRun(t, b, "1\n2\n", "produce", "t", "--receipts"))
 	golden(t, "produce-receipts-json", mustRun(t, b, "3\n", "produce", "t", "--json"))
 }
 
 // Receipts come in the order of the lines, also where partitions answer in another.
 func TestProduceReceiptsInTheOrderOfTheLines(t *testing.T) {
-	b := clitest.New(t)
+	t.Parallel()
+	b := startBroker(t)
 	b.Create("t", 3)
 	first := make(chan struct{})
 	var once sync.Once
@@ -163,13 +170,14 @@ func TestProduceReceiptsInTheOrderOfTheLines(t *testing.T) {
 
 // Where one partition refuses, exactly the lines that are not stored are named.
 func TestProduceNamesTheLinesThatAreNotStored(t *testing.T) {
-	b := clitest.New(t)
+	t.Parallel()
+	b := startBroker(t)
 	b.Create("t", 3)
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasSuffix(r.URL.Path, "/messages") || r.URL.Query().Get("partition") != "1" {
 			return false
 		}
-		clitest.Refuse(w, 403, "not today", -1)
+		nodetest.Reject(w, 403, "not today")
 		return true
 	})
 	var lines strings.Builder
@@ -202,7 +210,8 @@ func TestProduceNamesTheLinesThatAreNotStored(t *testing.T) {
 }
 
 func TestProduceRefusesALargeLine(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	r := run(t, b, "1\n"+strings.Repeat("x", 2<<20)+"\n", "produce", "t")
 	if r.code != 1 || !strings.Contains(r.err, "stdin line 2: not stored: too large: the record has 2097152 bytes; topic \"t\" allows 1048576\n1 record stored in t.") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
@@ -240,7 +249,8 @@ func TestStretchesOfLinesThatFailed(t *testing.T) {
 
 // What a person sees of a long input passes, and leaves the notes whole.
 func TestProduceShowsProgressOnATerminal(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	var errs strings.Builder
 	in, out := io.Pipe()
 	go func() {
@@ -279,6 +289,7 @@ func errsText(s *strings.Builder) string {
 
 // A wrong line ends the command, names the line, and what stands before it is stored.
 func TestProduceNamesTheWrongLine(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		args        []string
 		stdin, want string
@@ -292,7 +303,7 @@ func TestProduceNamesTheWrongLine(t *testing.T) {
 		"line too long": {nil, "1\n" + strings.Repeat("x", maxInput+1) + "\n", "read stdin line 2: input exceeds the limit of 16MiB"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := one(clitest.New(t), "t")
+			b := one(startBroker(t), "t")
 			r := run(t, b, c.stdin, append([]string{"produce", "t"}, c.args...)...)
 			if r.code != 1 || !strings.Contains(r.err, c.want) || !strings.Contains(r.err, "1 record stored in t.") {
 				t.Errorf("exit code %d, stderr %q, want %q", r.code, r.err, c.want)
@@ -305,22 +316,23 @@ func TestProduceNamesTheWrongLine(t *testing.T) {
 }
 
 // failing answers the first n produce requests with a status.
-func failing(n int32, status int, after int) clitest.Fault {
+func failing(n int32, status int) nodetest.Fault {
 	var count atomic.Int32
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPost || !strings.HasSuffix(r.URL.Path, "/messages") || count.Add(1) > n {
 			return false
 		}
-		clitest.Refuse(w, status, "not now", after)
+		nodetest.Reject(w, status, "not now")
 		return true
 	}
 }
 
 func TestProduceTriesAgain(t *testing.T) {
+	t.Parallel()
 	for _, status := range []int{429, 503, 507, 421, 504} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
-			b := one(clitest.New(t), "t")
-			b.Inject(failing(2, status, 0))
+			b := one(startBroker(t), "t")
+			b.Inject(failing(2, status))
 			r := run(t, b, "1\n2\n", "produce", "t")
 			if r.code != 0 || !strings.Contains(r.err, fmt.Sprintf("not now (status %d); retrying for up to 1m\n", status)) {
 				t.Errorf("exit code %d, stderr %q", r.code, r.err)
@@ -331,22 +343,22 @@ func TestProduceTriesAgain(t *testing.T) {
 }
 
 func TestProduceGivesUp(t *testing.T) {
-	b := one(clitest.New(t), "t")
-	b.Inject(failing(100, 503, 0))
+	b := one(startBroker(t), "t")
+	b.Inject(failing(100, 503))
 	r := run(t, b, "1\n2\n", "produce", "t", "--retry-for", "300ms")
 	if r.code != 1 || !strings.Contains(r.err, "stdin lines 1 to 2: not stored: gave up after 300ms: not now (status 503)") || !strings.Contains(r.err, "0 records stored") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
 	}
 
-	b = one(clitest.New(t), "t")
-	b.Inject(failing(100, 504, 0))
+	b = one(startBroker(t), "t")
+	b.Inject(failing(100, 504))
 	r = run(t, b, "1\n", "produce", "t", "--retry-for", "0s")
 	if r.code != 1 || !strings.Contains(r.err, "stdin line 1: outcome unknown: not now (status 504)") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
 	}
 
-	b = one(clitest.New(t), "t")
-	b.Inject(failing(100, 400, -1))
+	b = one(startBroker(t), "t")
+	b.Inject(failing(100, 400))
 	r = run(t, b, "1\n", "produce", "t")
 	if r.code != 1 || strings.Contains(r.err, "retrying") || !strings.Contains(r.err, "not stored: not now (status 400)") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
@@ -356,19 +368,20 @@ func TestProduceGivesUp(t *testing.T) {
 // An answer that is lost after the records were stored leads to a repetition under the same idempotency key, so nothing
 // is stored twice (docs/design.md, section 6).
 func TestProduceLostAnswerIsNotDoubled(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(w http.ResponseWriter){
 		"the connection breaks":       func(http.ResponseWriter) { panic(http.ErrAbortHandler) },
-		"the broker says unknown":     func(w http.ResponseWriter) { clitest.Refuse(w, 504, "outcome unknown", -1) },
+		"the broker says unknown":     func(w http.ResponseWriter) { nodetest.Reject(w, 504, "outcome unknown") },
 		"the answer is cut in halves": func(w http.ResponseWriter) { w.Header().Set("Content-Length", "9"); panic(http.ErrAbortHandler) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := one(clitest.New(t), "t")
+			b := one(startBroker(t), "t")
 			var count atomic.Int32
 			b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
 				if !strings.HasSuffix(r.URL.Path, "/messages") || count.Add(1) != 1 {
 					return false
 				}
-				b.Handle(discard{http.Header{}}, r)
+				b.Upstream.ServeHTTP(httptest.NewRecorder(), r)
 				lose(w)
 				return true
 			})
@@ -381,14 +394,9 @@ func TestProduceLostAnswerIsNotDoubled(t *testing.T) {
 	}
 }
 
-type discard struct{ h http.Header }
-
-func (d discard) Header() http.Header         { return d.h }
-func (d discard) Write(b []byte) (int, error) { return len(b), nil }
-func (d discard) WriteHeader(int)             {}
-
 func TestProduceTwiceUnderOneIdempotencyKey(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	lines := strings.Repeat("x\n", 25)
 	for range 2 {
 		mustRun(t, b, lines, "produce", "t", "--idempotency-key", "import-1", "--batch", "10")
@@ -399,7 +407,8 @@ func TestProduceTwiceUnderOneIdempotencyKey(t *testing.T) {
 }
 
 func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
-	b := one(clitest.New(t), "t")
+	t.Parallel()
+	b := one(startBroker(t), "t")
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	b.Inject(func(_ http.ResponseWriter, r *http.Request) bool {
@@ -409,7 +418,7 @@ func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
 		return false
 	})
 	// The batch on its way when the signal comes is finished, and the command says what it did not do.
-	r := runCtx(ctx, t, b, strings.Repeat("x\n", 100_000), "produce", "t", "--batch", "10")
+	r := runCtx(ctx, t, b, now, strings.Repeat("x\n", 100_000), "produce", "t", "--batch", "10")
 	if r.code != 130 || !strings.Contains(r.err, "interrupted: the remaining input was not stored") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
 	}
@@ -419,10 +428,9 @@ func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
 }
 
 func TestProduceWithoutBroker(t *testing.T) {
-	b := clitest.New(t)
-	b.Close()
-	r := run(t, b, "1\n", "produce", "t", "--retry-for", "0s")
-	golden(t, "produce-no-broker", mask(r.err, b))
+	addr := unreachable(t)
+	r := run(t, nil, "1\n", "produce", "t", "--broker", addr, "--retry-for", "0s")
+	golden(t, "produce-no-broker", strings.ReplaceAll(r.err, addr, "BROKER"))
 	if r.code != 1 {
 		t.Errorf("exit code %d, want 1", r.code)
 	}
@@ -430,9 +438,9 @@ func TestProduceWithoutBroker(t *testing.T) {
 
 // The next broker of the list is asked when one is not there.
 func TestProduceUsesTheNextBroker(t *testing.T) {
-	gone, b := clitest.New(t), one(clitest.New(t), "t")
-	gone.Close()
-	mustRun(t, b, "1\n", "produce", "t", "--broker", gone.URL+","+b.URL)
+	t.Parallel()
+	b := one(startBroker(t), "t")
+	mustRun(t, b, "1\n", "produce", "t", "--broker", unreachable(t)+","+b.URL)
 	equal(t, "stored", values(b, "t"), []string{"1"})
 }
 
@@ -473,7 +481,14 @@ func TestProduceUsage(t *testing.T) {
 
 // What is printed as JSON and produced again is the same record, whatever its bytes.
 func TestRecordsRoundTrip(t *testing.T) {
-	b := clitest.New(t)
+	t.Parallel()
+	b := startBroker(t)
+	dump := func(topic string) (s string) {
+		for _, r := range b.Stored(topic, 0) {
+			s += fmt.Sprintf("%d %#v %#v %#v\n", r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
+		}
+		return s
+	}
 	n := 0
 	rapid.Check(t, func(rt *rapid.T) {
 		n++
@@ -485,7 +500,7 @@ func TestRecordsRoundTrip(t *testing.T) {
 			rapid.Map(rapid.SampledFrom([]string{"null", `"text"`, `""`, `{"$base64":"aGk="}`, `{ "a" : [1, 2] }`, "two\nlines", "true"}), func(s string) []byte { return []byte(s) }),
 		)
 		for range rapid.IntRange(1, 5).Draw(rt, "records") {
-			r := clitest.Record{Value: gen.Draw(rt, "value"), Timestamp: rapid.Int64Range(1, 1e12).Draw(rt, "ts")}
+			r := client.Record{Value: gen.Draw(rt, "value"), Timestamp: time.UnixMilli(rapid.Int64Range(1, 1e12).Draw(rt, "ts"))}
 			if key := gen.Draw(rt, "key"); len(key) > 0 {
 				r.Key = key
 			}
@@ -493,15 +508,15 @@ func TestRecordsRoundTrip(t *testing.T) {
 				r.Value = nil
 			}
 			for range rapid.IntRange(0, 2).Draw(rt, "headers") {
-				r.Headers = append(r.Headers, [2][]byte{[]byte("h"), gen.Draw(rt, "header")})
+				r.Headers = append(r.Headers, client.Header{Name: "h", Value: gen.Draw(rt, "header")})
 			}
 			b.Add(from, 0, r)
 		}
 		lines := mustRun(t, b, "", "consume", from, "--json")
 		mustRun(t, b, lines, "produce", to, "--records")
-		want, got := b.Stored(from, 0), b.Stored(to, 0)
-		if fmt.Sprintf("%#v", got) != fmt.Sprintf("%#v", want) {
-			rt.Fatalf("stored\n%#v\nwant\n%#v\nlines\n%s", got, want, lines)
+		want, got := dump(from), dump(to)
+		if got != want {
+			rt.Fatalf("stored\n%s\nwant\n%s\nlines\n%s", got, want, lines)
 		}
 	})
 }
@@ -532,7 +547,8 @@ func TestProduceSlowInput(t *testing.T) {
 
 // Receipts that nobody reads end the command, which says that lines may be left.
 func TestProduceWithoutReaderOfReceipts(t *testing.T) {
-	b := clitest.New(t)
+	t.Parallel()
+	b := startBroker(t)
 	c := root(Options{
 		In: strings.NewReader("a\nb\n"), Out: brokenPipe{}, Err: io.Discard, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false },
 	})

@@ -1,27 +1,91 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
+	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/cli/clitest"
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/upkeep"
+	"github.com/skeinmq/skein/internal/upkeep/upkeeptest"
 )
 
-// served is a broker in memory that answers for a cluster.
-func served(t *testing.T, size int) (*clitest.Broker, *clitest.Cluster) {
-	b, c := clitest.New(t), clitest.NewCluster(size)
+// served starts a broker whose cluster routes describe a model, which the test can damage.
+func served(t *testing.T, size int) (*nodetest.Proxy, *upkeeptest.Cluster) {
+	b, c := startBroker(t), upkeeptest.NewCluster(size)
 	c.Groups = []topology.GroupDetail{{Name: "billing", Partitions: []topology.GroupPartition{
 		{Topic: "orders", Partition: 2, Token: token.At(12, 2), Owner: "c1"}, {Topic: "orders", Partition: 9, Token: token.At(12, 9), Owner: "c1"},
 	}}}
-	b.Serve(c)
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		v, err := modelResponse(c, r)
+		switch {
+		case err != nil:
+			nodetest.Reject(w, http.StatusServiceUnavailable, err.Error())
+		case v != nil:
+			httpd.WriteJSON(w, http.StatusOK, v)
+		}
+		return err != nil || v != nil
+	})
 	return b, c
 }
 
+// modelResponse returns the model's response to r, or nil if r is not about the cluster.
+func modelResponse(c *upkeeptest.Cluster, r *http.Request) (any, error) {
+	number := func(text string) int64 {
+		n, _ := strconv.ParseInt(text, 10, 64)
+		return n
+	}
+	q, parts := r.URL.Query(), strings.Split(strings.Trim(r.URL.Path, "/"), "/")
+	switch path := strings.Join(parts[1:min(2, len(parts))], ""); {
+	case path == "cluster" && len(parts) == 2:
+		return c.Overview(r.Context())
+	case path == "cluster" && parts[2] == "recover":
+		var body struct{ Lost []topology.Replica }
+		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+			return nil, err
+		}
+		c.Recovered = body.Lost
+		return map[string]any{"ranges": []topology.GenerationID{c.Generations[0].ID()}, "gone": []topology.GenerationID{}}, nil
+	case path == "generations":
+		return c.History(r.Context(), token.Token(number(q.Get("token"))))
+	case path == "groups" && len(parts) == 2:
+		list := []topology.GroupSummary{}
+		for _, g := range c.Groups {
+			list = append(list, topology.GroupSummary{Name: g.Name})
+		}
+		return map[string]any{"groups": list}, nil
+	case path == "groups":
+		i := slices.IndexFunc(c.Groups, func(g topology.GroupDetail) bool { return g.Name == parts[2] })
+		return c.Groups[i], nil
+	case path != "brokers" || len(parts) < 3:
+		return nil, nil
+	}
+	o := topology.Ordinal(number(parts[2]))
+	switch len(parts) {
+	case 3:
+		return c.Survey(r.Context(), o)
+	case 4:
+		logs, err := c.Holdings(r.Context(), o)
+		return topology.Holdings{Logs: logs}, err
+	}
+	topic, err := uuid.Parse(parts[4])
+	if err != nil {
+		return nil, err
+	}
+	log := topology.LogID{Topic: topic, Partition: topology.Partition(number(parts[5]))}
+	return c.Sum(r.Context(), o, log, topology.Offset(number(q.Get("from"))), topology.Offset(number(q.Get("to"))), cmp.Or(number(q.Get("maxBytes")), 1<<20))
+}
+
 func TestClusterVerify(t *testing.T) {
+	t.Parallel()
 	b, c := served(t, 3)
 	var out strings.Builder
 	try := func(code int, args ...string) {
@@ -49,6 +113,7 @@ func TestClusterVerify(t *testing.T) {
 }
 
 func TestClusterPlan(t *testing.T) {
+	t.Parallel()
 	b, c := served(t, 3)
 	var out strings.Builder
 	for _, args := range []string{"scale 4", "scale 3", "scale 2", "restart 1"} {
@@ -77,6 +142,7 @@ func TestClusterPlan(t *testing.T) {
 
 // Without names it shows what would be lost and changes nothing; the command that it prints is the one that does it.
 func TestClusterRecover(t *testing.T) {
+	t.Parallel()
 	b, c := served(t, 3)
 	out := "$ cluster recover\n" + mustRun(t, b, "", "cluster", "recover")
 	disks := map[topology.Ordinal]string{1: c.Members[1].Disk.String(), 2: c.Members[2].Disk.String()}

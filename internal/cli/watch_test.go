@@ -12,6 +12,7 @@ import (
 
 // What changes is shown again, a failure that goes on is told once, and only the first one ends the command.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	steps := []any{1, 1, 2, errors.New("away\nhint"), errors.New("away\nhint"), 2, 2}
 	for name, c := range map[string]struct {
 		json, terminal bool
@@ -57,6 +58,7 @@ func TestWatch(t *testing.T) {
 
 // Ctrl-C at a question is an answer: nothing is done.
 func TestInterruptedQuestion(t *testing.T) {
+	t.Parallel()
 	b := stocked(t)
 	in, typing := io.Pipe()
 	defer typing.Close()

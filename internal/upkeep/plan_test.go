@@ -8,13 +8,13 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/cli/clitest"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/upkeep/upkeeptest"
 	"pgregory.net/rapid"
 )
 
-func viewOf(t interface{ Fatal(...any) }, c *clitest.Cluster) View {
+func viewOf(t interface{ Fatal(...any) }, c *upkeeptest.Cluster) View {
 	v, err := Look(context.Background(), c)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestPlans(t *testing.T) {
 		{"restart of a broker alone", 1, nil, restart(0), "0>0[0] stop copy 0 billing 3/3"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := clitest.NewCluster(tc.size)
+			c := upkeeptest.NewCluster(tc.size)
 			c.Groups = []topology.GroupDetail{group(2, 4, 8)}
 			c.Lose(tc.away...)
 			p, err := tc.plan(viewOf(t, c))
@@ -91,7 +91,7 @@ func TestPlans(t *testing.T) {
 }
 
 func TestPlansRefuse(t *testing.T) {
-	v := viewOf(t, clitest.NewCluster(3))
+	v := viewOf(t, upkeeptest.NewCluster(3))
 	for _, n := range []int{-1, 0, token.MaxSize + 1} {
 		if _, err := PlanScale(v, n); !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("scale %d: %v", n, err)
@@ -112,7 +112,7 @@ func TestPlansRefuse(t *testing.T) {
 func TestGrowingByOneMovesOneRange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 40).Draw(t, "brokers")
-		p, err := PlanScale(viewOf(t, clitest.NewCluster(n)), n+1)
+		p, err := PlanScale(viewOf(t, upkeeptest.NewCluster(n)), n+1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,10 +132,10 @@ func TestGrowingByOneMovesOneRange(t *testing.T) {
 }
 
 func TestLosses(t *testing.T) {
-	c := clitest.NewCluster(6) // ring 0 3 1 4 2 5
+	c := upkeeptest.NewCluster(6) // ring 0 3 1 4 2 5
 	lost := []topology.Replica{{Ordinal: 3, Disk: c.Members[3].Disk}, {Ordinal: 1, Disk: c.Members[1].Disk}}
 	c.Members[0].Copies["orders/0"].End = 90 // 5 follows nobody there, but has heard of more
-	c.Members[5].Copies["orders/0"] = &clitest.Copy{Topic: "orders", End: 95}
+	c.Members[5].Copies["orders/0"] = &upkeeptest.Copy{Topic: "orders", End: 95}
 	c.Lose(3, 1)
 	v := viewOf(t, c)
 	away, losses, err := Losses(v, nil)

@@ -5,15 +5,15 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/cli/clitest"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/upkeep/upkeeptest"
 )
 
 type reports = []topology.BrokerStatus
 
 func healthyReports(t *testing.T, size int) reports {
 	list := make(reports, size)
-	for o, s := range viewOf(t, clitest.NewCluster(size)).Surveys {
+	for o, s := range viewOf(t, upkeeptest.NewCluster(size)).Surveys {
 		for i := range s.Ranges {
 			r := &s.Ranges[i]
 			for _, replica := range r.Generation.Replicas {
@@ -70,7 +70,7 @@ func TestRolloutRecognizesFullShutdown(t *testing.T) {
 }
 
 func TestRestartPlanWarnsOfCatchUp(t *testing.T) {
-	v := viewOf(t, clitest.NewCluster(3))
+	v := viewOf(t, upkeeptest.NewCluster(3))
 	v.Ranges = healthyReports(t, 3)[0].Ranges
 	v.Ranges[0].Replicas[1].Missing = 7
 	for broker, want := range []int{1, 0, 1} {

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/cli/clitest"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/upkeep/upkeeptest"
 )
 
 // verify checks c without waiting for the clock.
-func verify(t *testing.T, c *clitest.Cluster) (r Report) {
+func verify(t *testing.T, c *upkeeptest.Cluster) (r Report) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var err error
@@ -27,54 +27,54 @@ func TestVerifyFinds(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		size int
-		harm func(c *clitest.Cluster)
+		harm func(c *upkeeptest.Cluster)
 		want []string // "kind where: what" of each finding, a part of it
 	}{
-		{"nothing, with one broker", 1, func(*clitest.Cluster) {}, nil},
-		{"nothing, with three", 3, func(*clitest.Cluster) {}, nil},
-		{"nothing, with seven", 7, func(*clitest.Cluster) {}, nil},
-		{"a broker that is away", 3, func(c *clitest.Cluster) { c.Lose(1) }, []string{"broker broker 1: not responding"}},
-		{"one that is not ready", 3, func(c *clitest.Cluster) { c.Members[2].Reasons = []string{"topics: being read"} }, []string{"broker broker 2: not ready: topics"}},
-		{"a full disk", 3, func(c *clitest.Cluster) {
+		{"nothing, with one broker", 1, func(*upkeeptest.Cluster) {}, nil},
+		{"nothing, with three", 3, func(*upkeeptest.Cluster) {}, nil},
+		{"nothing, with seven", 7, func(*upkeeptest.Cluster) {}, nil},
+		{"a broker that is away", 3, func(c *upkeeptest.Cluster) { c.Lose(1) }, []string{"broker broker 1: not responding"}},
+		{"one that is not ready", 3, func(c *upkeeptest.Cluster) { c.Members[2].Reasons = []string{"topics: being read"} }, []string{"broker broker 2: not ready: topics"}},
+		{"a full disk", 3, func(c *upkeeptest.Cluster) {
 			c.Members[2].Troubles = []topology.Trouble{{What: "its disk is full", Do: "Make room."}}
 		}, []string{"broker broker 2: its disk is full"}},
-		{"one that refuses another", 3, func(c *clitest.Cluster) {
+		{"one that refuses another", 3, func(c *upkeeptest.Cluster) {
 			c.Lose(1) // it is there, but not for the one that was asked
 			c.Members[2].Troubles = []topology.Trouble{{What: "broker 1 refuses it", Do: "Mend the list.", Peer: new(topology.Ordinal(1))}}
 		}, []string{"broker broker 2: broker 1 refuses it"}},
-		{"a lost majority", 6, func(c *clitest.Cluster) { c.Lose(0, 3) }, []string{
+		{"a lost majority", 6, func(c *upkeeptest.Cluster) { c.Lose(0, 3) }, []string{
 			"broker broker 0", "broker broker 3", "generation range -9223372036854775808: version 1 is open at 1 of 3", "generation range 6148914691236513792: version 1 is open at 1 of 3",
 		}},
-		{"a generation that nobody has heard of", 3, func(c *clitest.Cluster) {
+		{"a generation that nobody has heard of", 3, func(c *upkeeptest.Cluster) {
 			for _, m := range c.Members {
 				m.Unheard[c.Generations[1].ID()] = true
 			}
 		}, []string{"generation range -3074457345618259968: version 1 is open at 0 of 3 replicas"}},
-		{"a hole", 6, func(c *clitest.Cluster) { c.Generations = append(c.Generations[:2], c.Generations[3:]...) }, []string{
+		{"a hole", 6, func(c *upkeeptest.Cluster) { c.Generations = append(c.Generations[:2], c.Generations[3:]...) }, []string{
 			"ring range -6148914691236517888: no leader for tokens from -3074457345618259968 to -2048",
 		}},
-		{"an overlap", 3, func(c *clitest.Cluster) { c.Generations[0].End++ }, []string{"ring range -9223372036854775808: overlaps range -3074457345618259968: broker 0 and 1 lead"}},
-		{"another disk", 3, func(c *clitest.Cluster) { c.Members[1].Disk = uuid.Max }, []string{
+		{"an overlap", 3, func(c *upkeeptest.Cluster) { c.Generations[0].End++ }, []string{"ring range -9223372036854775808: overlaps range -3074457345618259968: broker 0 and 1 lead"}},
+		{"another disk", 3, func(c *upkeeptest.Cluster) { c.Members[1].Disk = uuid.Max }, []string{
 			"replica range -9223372036854775808: broker 1 has a new disk", "replica range -3074457345618259968: broker 1", "replica range 3074457345618255872: broker 1",
 		}},
-		{"a majority of other disks", 3, func(c *clitest.Cluster) { c.Members[1].Disk, c.Members[2].Disk = uuid.Max, uuid.Max }, []string{
+		{"a majority of other disks", 3, func(c *upkeeptest.Cluster) { c.Members[1].Disk, c.Members[2].Disk = uuid.Max, uuid.Max }, []string{
 			"generation range -9223372036854775808: the disks of brokers 1 and 2 were replaced", "generation range -3074457345618259968: the disks", "generation range 3074457345618255872: the disks",
 		}},
-		{"another run", 3, func(c *clitest.Cluster) { c.Members[1].Run = uuid.Max }, []string{"generation range -3074457345618259968: broker 1 has restarted"}},
-		{"few replicas", 3, func(c *clitest.Cluster) { c.Generations[0].Replicas = c.Generations[0].Replicas[:2] }, []string{"replica range -9223372036854775808: has 2 of 3"}},
-		{"a leaver with a copy", 4, func(c *clitest.Cluster) { c.Size = 3 }, []string{
+		{"another run", 3, func(c *upkeeptest.Cluster) { c.Members[1].Run = uuid.Max }, []string{"generation range -3074457345618259968: broker 1 has restarted"}},
+		{"few replicas", 3, func(c *upkeeptest.Cluster) { c.Generations[0].Replicas = c.Generations[0].Replicas[:2] }, []string{"replica range -9223372036854775808: has 2 of 3"}},
+		{"a leaver with a copy", 4, func(c *upkeeptest.Cluster) { c.Size = 3 }, []string{
 			"replica range -9223372036854775808: still replicated on decommissioning broker 3", "replica range -6148914691236517888: still replicated on decommissioning broker 3", "replica range 3074457345618255872: still replicated on decommissioning broker 3",
 		}},
-		{"missing records", 3, func(c *clitest.Cluster) {
+		{"missing records", 3, func(c *upkeeptest.Cluster) {
 			for at := range topology.Offset(40) {
 				c.Members[1].Copies["orders/5"].Lacks[at] = true
 			}
 		}, []string{"replica broker 1: missing 40 records of 1 log: orders/5"}},
-		{"a missing copy", 3, func(c *clitest.Cluster) { delete(c.Members[2].Copies, "orders/0") }, []string{"replica broker 2: missing 100 records of 1 log: orders/0"}},
-		{"a follower that ends early", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].End = 90 }, []string{"replica broker 1: missing 10 records"}},
-		{"a leader that ends early", 3, func(c *clitest.Cluster) { c.Members[0].Copies["orders/0"].End = 90 }, []string{"replica broker 0: missing 10 records"}},
-		{"copies that differ", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].Wrong[7] = true }, []string{"records orders/0: replicas on brokers 0, 1 and 2 differ at offsets 0 to 99"}},
-		{"records that nobody holds", 3, func(c *clitest.Cluster) {
+		{"a missing copy", 3, func(c *upkeeptest.Cluster) { delete(c.Members[2].Copies, "orders/0") }, []string{"replica broker 2: missing 100 records of 1 log: orders/0"}},
+		{"a follower that ends early", 3, func(c *upkeeptest.Cluster) { c.Members[1].Copies["orders/0"].End = 90 }, []string{"replica broker 1: missing 10 records"}},
+		{"a leader that ends early", 3, func(c *upkeeptest.Cluster) { c.Members[0].Copies["orders/0"].End = 90 }, []string{"replica broker 0: missing 10 records"}},
+		{"copies that differ", 3, func(c *upkeeptest.Cluster) { c.Members[1].Copies["orders/0"].Wrong[7] = true }, []string{"records orders/0: replicas on brokers 0, 1 and 2 differ at offsets 0 to 99"}},
+		{"records that nobody holds", 3, func(c *upkeeptest.Cluster) {
 			for o, m := range c.Members {
 				m.Copies["orders/0"].Lacks[7], m.Copies["orders/0"].Lacks[8] = true, o == 1
 			}
@@ -82,10 +82,10 @@ func TestVerifyFinds(t *testing.T) {
 				delete(c.Members[o].Copies["orders/0"].Lacks, 8)
 			}
 		}, []string{"replica broker 1: missing 1 record", "records orders/0: no replica holds the offsets 7 to 7"}},
-		{"a log that starts later at one", 3, func(c *clitest.Cluster) { c.Members[1].Copies["orders/0"].Start = 50 }, nil},
+		{"a log that starts later at one", 3, func(c *upkeeptest.Cluster) { c.Members[1].Copies["orders/0"].Start = 50 }, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := clitest.NewCluster(tc.size)
+			c := upkeeptest.NewCluster(tc.size)
 			tc.harm(c)
 			r := verify(t, c)
 			for i, f := range r.Findings {
@@ -103,7 +103,7 @@ func TestVerifyFinds(t *testing.T) {
 
 // What an operator has left out by force is no fault any more (O17).
 func TestVerifyKnowsWhatWasForced(t *testing.T) {
-	c := clitest.NewCluster(3)
+	c := upkeeptest.NewCluster(3)
 	forced := c.Generations[0]
 	forced.Reason = "recover"
 	c.Past = []topology.Generation{forced}
@@ -119,7 +119,7 @@ func TestVerifyKnowsWhatWasForced(t *testing.T) {
 func TestVerifyKeepsItsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		r, err := Verify(t.Context(), clitest.NewCluster(3), Options{Rate: 36_000})
+		r, err := Verify(t.Context(), upkeeptest.NewCluster(3), Options{Rate: 36_000})
 		if took := time.Since(began); err != nil || r.Records != 1200 || r.Logs != 12 || r.Bytes != 360_000 || took < 9900*time.Millisecond || took > 11*time.Second {
 			t.Errorf("%+v, %v, after %v", r, err, took)
 		}

@@ -30,7 +30,7 @@ var layers = [][]string{
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/cli/clitest", "internal/data/memfs", "internal/node/nodetest", "internal/transport/codec/codectest"}
+var twins = []string{"internal/data/memfs", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

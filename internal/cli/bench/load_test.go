@@ -3,20 +3,31 @@ package bench
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/cli/api"
-	"github.com/skeinmq/skein/internal/cli/clitest"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-func apiClient(t *testing.T, b *clitest.Broker) *api.Client {
+func startBroker(t *testing.T) *nodetest.Proxy {
+	t.Helper()
+	b := nodetest.Start(t)
+	b.Create("bench", 3)
+	return b.Proxy()
+}
+
+func apiClient(t *testing.T, b *nodetest.Proxy) *api.Client {
 	t.Helper()
 	c, err := api.New(api.Config{Brokers: b.URL})
 	if err != nil {
@@ -26,10 +37,10 @@ func apiClient(t *testing.T, b *clitest.Broker) *api.Client {
 	return c
 }
 
-func config(b *clitest.Broker, protocol string) ProduceConfig {
+func config(b *nodetest.Proxy, protocol string) ProduceConfig {
 	addr := strings.TrimPrefix(b.URL, "http://")
 	if protocol == Binary {
-		addr = b.BinaryAddr()
+		addr = b.BinaryAddr
 	}
 	return ProduceConfig{Protocol: protocol, Addrs: []string{addr}, Topic: "bench", Run: "r1", Size: 128, Connections: 3, InFlight: 48, Batch: 1, Records: 600}
 }
@@ -44,7 +55,7 @@ func produce(t *testing.T, cfg ProduceConfig) (*Report, error) {
 	return p.Report(), err
 }
 
-func drain(t *testing.T, b *clitest.Broker, format string, members int, records int64) *Report {
+func drain(t *testing.T, b *nodetest.Proxy, format string, members int, records int64) *Report {
 	t.Helper()
 	cfg := ConsumeConfig{Topic: "bench", Group: "g", Format: format, Records: records, Checker: NewChecker("r1"), Servers: []string{b.URL}}
 	for range members {
@@ -68,7 +79,7 @@ func TestProduceThenConsume(t *testing.T) {
 	for _, protocol := range []string{Library, Binary, HTTP, NDJSON} {
 		for name, keys := range map[string]int{"keyed": 40, "without keys": 0} {
 			t.Run(protocol+" "+name, func(t *testing.T) {
-				b := clitest.New(t)
+				b := startBroker(t)
 				cfg := config(b, protocol)
 				cfg.Keys = keys
 				if protocol != HTTP && protocol != Library {
@@ -83,8 +94,8 @@ func TestProduceThenConsume(t *testing.T) {
 				if !d.Check.OK || d.Records != 600 || d.Bytes != 600*128 || d.Errors != 0 {
 					t.Errorf("drained %+v, %+v", d, d.Check)
 				}
-				if left := b.Members("g"); len(left) != 0 {
-					t.Errorf("members %q stayed", left)
+				if left := b.Group("g").Members; len(left) != 0 {
+					t.Errorf("members %v stayed", left)
 				}
 			})
 		}
@@ -92,17 +103,17 @@ func TestProduceThenConsume(t *testing.T) {
 }
 
 func TestConsumeEndsAtTheEnd(t *testing.T) {
-	b := clitest.New(t)
+	b := startBroker(t)
 	if _, err := produce(t, config(b, Binary)); err != nil {
 		t.Fatal(err)
 	}
 	for _, format := range []string{PollBinary, Library} {
-		b.Restart("g")
+		b.Do("POST /v1/groups/g/seek", `{"topic":"bench","to":"earliest"}`, nil)
 		if d := drain(t, b, format, 2, 0); d.Records != 600 || !d.Check.OK || d.Check.Redelivered != 0 {
 			t.Errorf("drained in %s %+v, %+v", format, d, d.Check)
 		}
-		for p, n := range b.Positions("g", "bench") {
-			if n != len(b.Stored("bench", p)) {
+		for p := range 3 {
+			if n := b.Committed("g", "bench", p); n != len(b.Stored("bench", p)) {
 				t.Errorf("%s: partition %d is committed to %d of %d", format, p, n, len(b.Stored("bench", p)))
 			}
 		}
@@ -111,21 +122,18 @@ func TestConsumeEndsAtTheEnd(t *testing.T) {
 
 // Refusals are counted by their text, and the rest of the load goes on.
 func TestProduceCountsRefusals(t *testing.T) {
-	b := clitest.New(t)
-	var n atomic.Int32
-	b.RefuseBinary(func([]byte) (string, bool) {
-		if n.Add(1)%10 == 0 {
-			return "leader not found", false
+	b := startBroker(t)
+	r, err := produce(t, rewriteAcks(t, b, func(n int32, ack []byte) []byte {
+		if n%10 != 0 {
+			return ack
 		}
-		return "", false
-	})
-	r, err := produce(t, config(b, Binary))
+		const body = "\x02leader not found"
+		return append(appendFrameHeader(nil, binary.BigEndian.Uint16(ack[2:]), opError, len(body)), body...)
+	}))
 	if err != nil || r.Records != 540 || r.Errors != 60 || r.ErrorKinds["code 2: leader not found"] != 60 {
 		t.Errorf("%v, report %+v", err, r)
 	}
-	b.Create("bench", 3)
-	b.RefuseBinary(nil)
-	b.Inject(refuseSome())
+	b.Inject(rejectEveryTenth())
 	r, err = produce(t, config(b, HTTP))
 	if err != nil || r.Errors != 60 || r.ErrorKinds["status 429: memory budget is used up"] != 60 {
 		t.Errorf("%v, report %+v", err, r)
@@ -134,20 +142,23 @@ func TestProduceCountsRefusals(t *testing.T) {
 
 // A connection that breaks leaves its records in flight unknown; it is made again and the load goes on.
 func TestProduceSurvivesABrokenConnection(t *testing.T) {
-	b := clitest.New(t)
-	var n atomic.Int32
-	b.RefuseBinary(func([]byte) (string, bool) { return "", n.Add(1) == 100 })
-	r, err := produce(t, config(b, Binary))
+	b := startBroker(t)
+	r, err := produce(t, rewriteAcks(t, b, func(n int32, ack []byte) []byte {
+		if n == 100 {
+			return nil
+		}
+		return ack
+	}))
 	if err != nil || r.Errors == 0 || r.Errors > 48 || r.Stopped != "" || r.Reconnects != 1 || r.Records+r.Errors != 600 {
 		t.Errorf("%v, report %+v", err, r)
 	}
+	var n atomic.Int32
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
 		if strings.HasSuffix(r.URL.Path, "/messages") && n.Add(1)%200 == 0 {
 			panic(http.ErrAbortHandler)
 		}
 		return false
 	})
-	n.Store(0)
 	r, err = produce(t, config(b, HTTP))
 	if err != nil || r.Errors != 3 || r.Reconnects != 3 || r.Records != 597 {
 		t.Errorf("%v, report %+v", err, r)
@@ -156,7 +167,7 @@ func TestProduceSurvivesABrokenConnection(t *testing.T) {
 
 // A broker that stays away ends the load, with what was acknowledged.
 func TestProduceGivesUpOnABrokerThatIsGone(t *testing.T) {
-	b := clitest.New(t)
+	b := startBroker(t)
 	cfg := config(b, Binary)
 	cfg.Rate, cfg.Records = 1000, 10_000
 	p, err := NewProducer(cfg)
@@ -164,8 +175,11 @@ func TestProduceGivesUpOnABrokerThatIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.patience = 50 * time.Millisecond
-	time.AfterFunc(100*time.Millisecond, b.Close)
-	if err := p.Run(t.Context()); err != nil {
+	done := make(chan error, 1)
+	go func() { done <- p.Run(t.Context()) }()
+	nodetest.Await(t, "an acknowledgement", func() bool { return p.Acked() > 0 })
+	b.Stop()
+	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 	if r := p.Report(); r.Records == 0 || !strings.Contains(r.Stopped, "connection refused") || strings.Contains(r.Stopped, "\n") {
@@ -189,7 +203,7 @@ func TestProduceWithoutABroker(t *testing.T) {
 
 // An open loop sends at its rate and no faster.
 func TestProduceAtARate(t *testing.T) {
-	b := clitest.New(t)
+	b := startBroker(t)
 	cfg := config(b, Binary)
 	cfg.Rate, cfg.Records = 2000, 400
 	began := time.Now()
@@ -201,7 +215,7 @@ func TestProduceAtARate(t *testing.T) {
 }
 
 func TestProduceForADuration(t *testing.T) {
-	b := clitest.New(t)
+	b := startBroker(t)
 	cfg := config(b, HTTP)
 	cfg.Records, cfg.Duration = 0, 200*time.Millisecond
 	r, err := produce(t, cfg)
@@ -217,9 +231,8 @@ func TestEndToEnd(t *testing.T) {
 }
 
 func endToEnd(t *testing.T, protocol, format string) {
-	b := clitest.New(t)
-	b.Create("bench", 3)
-	b.Add("bench", 0, clitest.Record{Value: []byte("of others")})
+	b := startBroker(t)
+	b.Add("bench", 0, client.Record{Value: []byte("of others")})
 	p := config(b, protocol)
 	p.Rate, p.Records, p.Keys = 1000, 200, 10
 	e, err := NewEndToEnd(p, ConsumeConfig{
@@ -242,7 +255,7 @@ func endToEnd(t *testing.T, protocol, format string) {
 
 // A signal ends a load with what it has done so far.
 func TestProduceEndsWithItsContext(t *testing.T) {
-	b := clitest.New(t)
+	b := startBroker(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	cfg := config(b, Binary)
@@ -319,16 +332,65 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// refuseSome refuses every tenth produce request.
-func refuseSome() clitest.Fault {
+// rejectEveryTenth rejects every tenth produce request.
+func rejectEveryTenth() nodetest.Fault {
 	var n atomic.Int32
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasSuffix(r.URL.Path, "/messages") || n.Add(1)%10 != 0 {
 			return false
 		}
-		w.Header().Set("Content-Length", "41")
-		w.WriteHeader(http.StatusTooManyRequests)
-		_, _ = w.Write([]byte(`{"detail":"memory budget is used up"     }`[:41]))
+		nodetest.Reject(w, http.StatusTooManyRequests, "memory budget is used up")
 		return true
 	}
+}
+
+// rewriteAcks returns a load that reaches the binary port through a proxy. rewrite returns the
+// frame to send in place of the nth acknowledgement, or nil to close the connection.
+func rewriteAcks(t *testing.T, b *nodetest.Proxy, rewrite func(n int32, ack []byte) []byte) ProduceConfig {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var acks atomic.Int32
+	var tasks sync.WaitGroup
+	relay := func(producer net.Conn) {
+		defer producer.Close()
+		broker, err := net.Dial("tcp", b.BinaryAddr)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		tasks.Go(func() {
+			defer broker.Close()
+			_, _ = io.Copy(broker, producer)
+		})
+		for {
+			frame := make([]byte, frameHeader) // successful responses have no body
+			if _, err := io.ReadFull(broker, frame); err != nil {
+				return
+			}
+			if frame[4] == opProduceResponse {
+				frame = rewrite(acks.Add(1), frame)
+			}
+			if _, err := producer.Write(frame); err != nil || frame == nil {
+				return
+			}
+		}
+	}
+	tasks.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			tasks.Go(func() { relay(conn) })
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		tasks.Wait()
+	})
+	cfg := config(b, Binary)
+	cfg.Addrs = []string{l.Addr().String()}
+	return cfg
 }

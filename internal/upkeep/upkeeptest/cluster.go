@@ -1,27 +1,24 @@
-package clitest
+// Package upkeeptest models cluster states that real brokers do not stay in, such as missing or
+// diverged replicas.
+package upkeeptest
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Cluster is what the brokers of a cluster tell those who look after it. Tests change it as they like: its methods answer from it, and
-// so does a Broker with Serve.
+// Cluster is an editable snapshot of a cluster. It implements upkeep.Source.
 type Cluster struct {
 	Size        int
 	Generations []topology.Generation        // open ones
-	Members     map[topology.Ordinal]*Member // those that answer
+	Members     map[topology.Ordinal]*Member // reachable brokers
 	Groups      []topology.GroupDetail
 	Past        []topology.Generation // closed ones
 	Recovered   []topology.Replica    // disks that were declared lost
@@ -36,18 +33,18 @@ type Member struct {
 	Copies    map[string]*Copy               // by TOPIC/PARTITION
 }
 
-// Copy is what a Member holds of a log: one record of 100 bytes at each offset.
+// Copy is a replica of a log, with one record of 100 bytes at each offset.
 type Copy struct {
 	Topic      string
 	Partition  int
 	Start, End topology.Offset
 	Lacks      map[topology.Offset]bool
-	Wrong      map[topology.Offset]bool // other records than everywhere
+	Wrong      map[topology.Offset]bool // offsets whose records differ from the other replicas
 }
 
 const recordBytes = 100
 
-// partitions is how many a topic of a Cluster has.
+// partitions is the partition count of every topic.
 const partitions = 12
 
 func numbered(kind byte, n int) (id uuid.UUID) {
@@ -55,7 +52,7 @@ func numbered(kind byte, n int) (id uuid.UUID) {
 	return id
 }
 
-// NewCluster makes a healthy cluster of size brokers with the topic orders, of which each partition has 100 records.
+// NewCluster returns a healthy cluster whose topic "orders" has 100 records in each partition.
 func NewCluster(size int) *Cluster {
 	c := &Cluster{Size: size, Members: map[topology.Ordinal]*Member{}}
 	for o := range size {
@@ -87,7 +84,7 @@ func NewCluster(size int) *Cluster {
 	return c
 }
 
-// Overview implements upkeep.Source, as the methods after it do.
+// Overview returns the ring.
 func (c *Cluster) Overview(context.Context) (topology.Overview, error) {
 	o := topology.Overview{Size: c.Size, Epoch: 1}
 	for _, g := range c.Generations {
@@ -96,13 +93,13 @@ func (c *Cluster) Overview(context.Context) (topology.Overview, error) {
 	return o, nil
 }
 
-var errAway = errors.New("it is away")
+var errDown = errors.New("broker is down")
 
-// Survey is what a member tells of itself.
+// Survey returns a broker's status.
 func (c *Cluster) Survey(_ context.Context, o topology.Ordinal) (topology.Survey, error) {
 	m := c.Members[o]
 	if m == nil {
-		return topology.Survey{}, errAway
+		return topology.Survey{}, errDown
 	}
 	s := topology.Survey{Cluster: numbered(0xc0, 0), Size: c.Size, Epoch: 1, BrokerStatus: topology.BrokerStatus{
 		Ordinal: o, Ready: len(m.Reasons) == 0, Reasons: m.Reasons, Troubles: m.Troubles, Disk: &m.Disk, Run: &m.Run, Ranges: []topology.RangeStatus{},
@@ -115,11 +112,11 @@ func (c *Cluster) Survey(_ context.Context, o topology.Ordinal) (topology.Survey
 	return s, nil
 }
 
-// Holdings is what a member holds.
+// Holdings returns a broker's logs.
 func (c *Cluster) Holdings(_ context.Context, o topology.Ordinal) ([]topology.Holding, error) {
 	m := c.Members[o]
 	if m == nil {
-		return nil, errAway
+		return nil, errDown
 	}
 	var list []topology.Holding
 	for _, l := range m.Copies {
@@ -133,11 +130,11 @@ func (c *Cluster) Holdings(_ context.Context, o topology.Ordinal) ([]topology.Ho
 	return list, nil
 }
 
-// Sum reads a part of a copy.
+// Sum returns the checksum of a range of offsets.
 func (c *Cluster) Sum(_ context.Context, o topology.Ordinal, log topology.LogID, from, to topology.Offset, maxBytes int64) (topology.Sum, error) {
 	m := c.Members[o]
 	if m == nil {
-		return topology.Sum{}, errAway
+		return topology.Sum{}, errDown
 	}
 	s := topology.Sum{From: from, To: from, Lacks: []topology.OffsetSpan{}}
 	for _, l := range m.Copies {
@@ -161,10 +158,10 @@ func (c *Cluster) Sum(_ context.Context, o topology.Ordinal, log topology.LogID,
 	return s, nil
 }
 
-// GroupDetails are the groups.
+// GroupDetails returns the consumer groups.
 func (c *Cluster) GroupDetails(context.Context) ([]topology.GroupDetail, error) { return c.Groups, nil }
 
-// History is the generations that covered a token.
+// History returns the generations that covered a token.
 func (c *Cluster) History(_ context.Context, at token.Token) (list []topology.Generation, _ error) {
 	for _, g := range slices.Concat(c.Past, c.Generations) {
 		if g.Contains(at) {
@@ -174,68 +171,7 @@ func (c *Cluster) History(_ context.Context, at token.Token) (list []topology.Ge
 	return list, nil
 }
 
-// Lose takes brokers away, with their disks.
+// Lose removes brokers and their disks.
 func (c *Cluster) Lose(brokers ...topology.Ordinal) {
 	maps.DeleteFunc(c.Members, func(o topology.Ordinal, _ *Member) bool { return slices.Contains(brokers, o) })
-}
-
-// Serve has b answer for c what concerns clusters.
-func (b *Broker) Serve(c *Cluster) {
-	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
-		v, err := c.answer(r)
-		switch {
-		case err != nil:
-			Refuse(w, http.StatusServiceUnavailable, err.Error(), 1)
-		case v != nil:
-			answer(w, http.StatusOK, v)
-		}
-		return err != nil || v != nil
-	})
-}
-
-// answer is nil for requests about anything else.
-func (c *Cluster) answer(r *http.Request) (any, error) {
-	number := func(text string) int64 {
-		n, _ := strconv.ParseInt(text, 10, 64) // as wrong as the test asked
-		return n
-	}
-	q, parts := r.URL.Query(), strings.Split(strings.Trim(r.URL.Path, "/"), "/")
-	switch path := strings.Join(parts[1:min(2, len(parts))], ""); {
-	case path == "cluster" && len(parts) == 2:
-		return c.Overview(r.Context())
-	case path == "cluster" && parts[2] == "recover":
-		var body struct{ Lost []topology.Replica }
-		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
-			return nil, err
-		}
-		c.Recovered = body.Lost
-		return map[string]any{"ranges": []topology.GenerationID{c.Generations[0].ID()}, "gone": []topology.GenerationID{}}, nil
-	case path == "generations":
-		return c.History(r.Context(), token.Token(number(q.Get("token"))))
-	case path == "groups" && len(parts) == 2:
-		list := []topology.GroupSummary{}
-		for _, g := range c.Groups {
-			list = append(list, topology.GroupSummary{Name: g.Name})
-		}
-		return map[string]any{"groups": list}, nil
-	case path == "groups":
-		i := slices.IndexFunc(c.Groups, func(g topology.GroupDetail) bool { return g.Name == parts[2] })
-		return c.Groups[i], nil
-	case path != "brokers" || len(parts) < 3:
-		return nil, nil
-	}
-	o := topology.Ordinal(number(parts[2]))
-	switch len(parts) {
-	case 3:
-		return c.Survey(r.Context(), o)
-	case 4:
-		logs, err := c.Holdings(r.Context(), o)
-		return topology.Holdings{Logs: logs}, err
-	}
-	topic, err := uuid.Parse(parts[4])
-	if err != nil {
-		return nil, err
-	}
-	log := topology.LogID{Topic: topic, Partition: topology.Partition(number(parts[5]))}
-	return c.Sum(r.Context(), o, log, topology.Offset(number(q.Get("from"))), topology.Offset(number(q.Get("to"))), cmp.Or(number(q.Get("maxBytes")), 1<<20))
 }
