@@ -22,9 +22,9 @@ var (
 )
 
 // Route implements producing.Router.
-func (c cluster) Route(start token.Token) (producing.Route, bool) {
+func (c cluster) Route(start token.Token) (topology.Route, bool) {
 	r, ok := c.n.owner.Route(start)
-	return producing.Route{Generation: r.Generation, Here: r.Here, Sealed: r.Sealed}, ok
+	return topology.Route{Generation: r.Generation, Here: r.Here, Sealed: r.Sealed}, ok
 }
 
 // Changed implements producing.Router.

@@ -13,9 +13,10 @@ import (
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/interbroker"
-	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
+	"github.com/skeinmq/skein/internal/transport/polar"
+	"github.com/skeinmq/skein/internal/transport/producehttp"
 )
 
 // listeners are the client-facing servers of a broker.
@@ -23,16 +24,20 @@ type listeners struct {
 	routes []string // see Endpoints.Routes
 
 	client, producer, consumer, metrics *httpd.Server
-	binary                              *producing.BinaryServer
-	fast                                *producing.FastPath // serves plain produce requests ahead of client and producer
+	binary                              *polar.Server
+	produceAPI                          *producehttp.Handler
+	fast                                *producehttp.FastPath // serves plain produce requests ahead of client and producer
 }
 
 // openListeners binds the ports before it registers the routes, because responses report port
 // numbers, and the kernel chooses those that are configured as 0.
 func (n *node) openListeners() (err error) {
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
-	n.listeners.fast, err = producing.NewFastPath(producing.FastConfig{
-		Producer: n.producer, ClusterID: n.owner.ClusterID,
+	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
+		Appender: n.producer, Budget: n.coalescer.Budget(), MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
+	})
+	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{
+		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID,
 		DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
@@ -97,7 +102,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 	}
 	n.rollout.localStatus = service.Status
 	for _, r := range []*httpd.Router{client, produce} {
-		n.producer.Register(r)
+		n.listeners.produceAPI.Register(r)
 	}
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumerAPI().Register(r)
@@ -135,9 +140,9 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 
 func (n *node) openBinary() error {
 	var err error
-	n.listeners.binary, err = producing.NewBinaryServer(producing.BinaryConfig{
-		Addr:      n.cfg.Addr(n.cfg.ProducerBinaryPort),
-		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: n.cfg.MaxRequestBytes,
+	n.listeners.binary, err = polar.NewServer(polar.Config{
+		Addr:     n.cfg.Addr(n.cfg.ProducerBinaryPort),
+		Appender: n.producer, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 		Logger: n.log, Registerer: n.registry,
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -86,10 +87,8 @@ func (n *node) makeServices() error {
 	var err error
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
-		Idempotency: producing.IdempotencyConfig{
-			Logs: ledLogs{n.store, n}, Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys, Logger: n.log, Registerer: n.registry,
-		},
-		Logger: n.log, Registerer: n.registry,
+		Idempotency: dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
+		Logger:      n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

@@ -2,45 +2,33 @@ package producing
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net/http"
-	"strconv"
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Stored batches: a client that knows the partition makes the chunks itself, and they are stored as they came. Each is
 // checked once, where it comes in; from there it goes into a round of the leader like a chunk that another broker
 // forwarded, and the table of producers tells whether it was there before.
 
-const (
-	maxBatches = maxLogChunks // of a request: all of them are known again should its answer be lost
-	noProducer = -1           // the producer id of a batch that is not known again
-)
-
-// ErrStaleSequence means that a batch of a producer comes before one that is stored, and is not known to be stored
-// itself. HTTP 409.
-var ErrStaleSequence = fmt.Errorf("%w: the sequence number is older than the producer's deduplication window", topology.ErrConflict)
-
-// ErrSequenceGap means that batches of the producer are missing before the first of a request. HTTP 503.
-var ErrSequenceGap = fmt.Errorf("%w: earlier batches are missing", topology.ErrUnavailable)
-
-// Reasons of refusals, of the header Skein-Reason.
-const (
-	reasonStale = "stale-sequence"
-	reasonGap   = "sequence-gap"
-)
+// noProducer is the producer ID of a batch that is not deduplicated.
+const noProducer = -1
 
 // batch is one of a request, and what became of it.
 type batch struct {
-	head     recordbatch.Header
-	from, to int   // where it lies in the body
-	bytes    int64 // keys, values and headers of its records
+	head      recordbatch.Header
+	partition topology.Partition
+	from, to  int   // where it lies in the body
+	bytes     int64 // keys, values and headers of its records
 
 	code    resultCode
 	stored  bool // base and version are set
@@ -54,11 +42,8 @@ var inspectors = sync.Pool{New: func() any { return new(recordbatch.Decoder) }}
 
 // parseBatches checks the body of req, batch by batch. limit is the largest record.
 func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) error {
-	switch {
-	case req.partition == anyPartition:
-		return invalid("query: %s requires the partition parameter", typeBatches)
-	case req.key != nil || req.timestamp != untimed || len(req.headers) > 0:
-		return invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp and Skein-Header are not allowed", typeBatches)
+	if !req.in.HasPartition {
+		return core.Invalid("request: record batches require a partition")
 	}
 	d := inspectors.Get().(*recordbatch.Decoder)
 	defer func() {
@@ -67,15 +52,15 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		}
 	}()
 	limits := recordbatch.Limits{Unpacked: int(min(p.cfg.MaxRequestBytes, recordbatch.MaxUncompressed)), Record: limit,
-		Headers: maxRecordHeaders, HeaderName: maxHeaderNameBytes,
+		Headers: recordjson.MaxHeaders, HeaderName: core.MaxHeaderNameBytes,
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
 	defer req.release()
-	for at := 0; at < len(req.body); {
+	for at := 0; at < len(req.in.Batches); {
 		n := len(req.batches)
-		if n == maxBatches {
-			return invalid("body: more than %d batches", maxBatches)
+		if n == dedup.MaxInFlight {
+			return core.Invalid("body: more than %d batches", dedup.MaxInFlight)
 		}
-		h, size, err := d.Inspect(req.body[at:], limits)
+		h, size, err := d.Inspect(req.in.Batches[at:], limits)
 		if err == nil {
 			err = checkProducer(h, req)
 		}
@@ -86,11 +71,11 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		case errors.Is(err, topology.ErrTooLarge), errors.Is(err, topology.ErrBusy):
 			return fmt.Errorf("batch %d of the body: %w", n, err)
 		case errors.Is(err, recordbatch.ErrShort):
-			return invalid("batch %d of the body: truncated at byte %d of %d", n, len(req.body)-at, len(req.body))
+			return core.Invalid("batch %d of the body: truncated at byte %d of %d", n, len(req.in.Batches)-at, len(req.in.Batches))
 		case err != nil:
-			return invalid("batch %d of the body: %w", n, err)
+			return core.Invalid("batch %d of the body: %w", n, err)
 		}
-		req.batches = append(req.batches, batch{head: h, from: at, to: at + h.Size(), bytes: size})
+		req.batches = append(req.batches, batch{head: h, partition: req.in.Partition, from: at, to: at + h.Size(), bytes: size})
 		at += h.Size()
 	}
 	return nil
@@ -100,9 +85,9 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 func checkProducer(h recordbatch.Header, req *request) error {
 	switch {
 	case h.ProducerID == noProducer:
-	case h.ProducerID < 1 || h.ProducerID > maxProducerID:
-		return fmt.Errorf("producer id %d: must be -1 (none) or 1 to %d", h.ProducerID, int64(maxProducerID))
-	case req.idempotencyKey != "":
+	case h.ProducerID < 1 || h.ProducerID > dedup.MaxClientID:
+		return fmt.Errorf("producer id %d: must be -1 (none) or 1 to %d", h.ProducerID, int64(dedup.MaxClientID))
+	case req.in.IdempotencyKey != "":
 		return fmt.Errorf("producer id %d: must be -1 with an Idempotency-Key", h.ProducerID)
 	case h.ProducerEpoch < 0 || h.BaseSequence < 0:
 		return fmt.Errorf("producer epoch %d and base sequence %d: must not be negative with a producer id", h.ProducerEpoch, h.BaseSequence)
@@ -119,30 +104,30 @@ func checkProducer(h recordbatch.Header, req *request) error {
 // checkTimes refuses a batch with times that no other form of request could have. They are data, by whatever clock: retention
 // and reads by time go by when the leader appends the batch.
 func checkTimes(h recordbatch.Header) error {
-	if h.BaseTimestamp >= 0 && max(h.BaseTimestamp, h.MaxTimestamp) <= maxTimestamp {
+	if h.BaseTimestamp >= 0 && max(h.BaseTimestamp, h.MaxTimestamp) <= recordjson.MaxTimestamp {
 		return nil
 	}
-	return fmt.Errorf("base timestamp %d and highest timestamp %d: must be 0 to %d", h.BaseTimestamp, h.MaxTimestamp, int64(maxTimestamp))
+	return fmt.Errorf("base timestamp %d and highest timestamp %d: must be 0 to %d", h.BaseTimestamp, h.MaxTimestamp, int64(recordjson.MaxTimestamp))
 }
 
 // storeBatches has the batches of req stored by the leader of their partition, whoever that is in the end: until the time
 // of req is over.
 func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	co := p.cfg.Coalescer
-	at := placeIn(&req.topic, topology.Partition(req.partition))
-	body := req.owner
+	at := placeIn(&req.topic, req.in.Partition)
+	body := req.in.Buffer
 	if body == nil {
-		body = newBody(int64(len(req.body)))
-		body.b = append(body.b[:0], req.body...)
+		body = memory.NewBody(int64(len(req.in.Batches)))
+		body.Bytes = append(body.Bytes[:0], req.in.Batches...)
 	} else {
-		body.refs.Add(1)
+		body.Retain()
 	}
-	defer body.drop()
-	if req.idempotencyKey != "" {
-		signByKey(req, body.b)
+	defer body.Release()
+	if req.in.IdempotencyKey != "" {
+		signByKey(req, body.Bytes)
 	}
 	first := true
-	for wait := firstPause; ; {
+	for delay := firstPause; ; {
 		changed := co.cfg.Router.Changed()
 		route, err := co.settled(ctx, at.start, req.deadline)
 		if errors.Is(err, topology.ErrNotLeader) {
@@ -168,12 +153,12 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 			return req.batchesFailed(err)
 		}
 		co.metrics.retried.Inc()
-		pause(changed, min(wait, left))
+		wait.For(changed, min(delay, left))
 		limit := maxPause
-		if !route.Here && (errors.Is(err, ErrSequenceGap) || errors.Is(err, topology.ErrBusy)) {
+		if !route.Here && (errors.Is(err, core.ErrSequenceGap) || errors.Is(err, topology.ErrBusy)) {
 			limit = farPause
 		}
-		wait = min(2*wait, limit)
+		delay = min(2*delay, limit)
 	}
 }
 
@@ -182,8 +167,7 @@ const farPause = time.Second
 
 // signByKey has the batches of a request with an Idempotency-Key known again by it.
 func signByKey(req *request, body []byte) {
-	key := digestKey(req.idempotencyKey)
-	id := producerOfKey | int64(binary.BigEndian.Uint64(key[:]))&maxProducerID
+	id := dedup.KeyID(req.in.IdempotencyKey)
 	seq := int32(0)
 	for i := range req.batches {
 		b := &req.batches[i]
@@ -195,7 +179,7 @@ func signByKey(req *request, body []byte) {
 
 // tryBatches has the leader store what is left, and sets what became of it. An error means that nobody was asked, or, when
 // it is topology.ErrOutcomeUnknown, that the answer did not come in time.
-func (p *Producer) tryBatches(ctx context.Context, req *request, body *buffer, at *place, route Route, first bool) error {
+func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, at *place, route topology.Route, first bool) error {
 	left := make([]*batch, 0, len(req.batches))
 	chunks := make([]*chunk, 0, len(req.batches))
 	size := int64(0)
@@ -205,12 +189,12 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *buffer, a
 			continue
 		}
 		signed := b.head.ProducerID != noProducer
-		var sealed *buffer
+		var sealed *memory.Buffer
 		if first || !route.Here {
-			sealed = body.piece(b.from, b.to)
+			sealed = body.Slice(b.from, b.to)
 		} else { // an earlier attempt may still be reading, and the log writes the offset into what it is given
-			sealed = newBuffer()
-			sealed.b = append(sealed.b[:0], body.b[b.from:b.to]...)
+			sealed = memory.NewBuffer()
+			sealed.Bytes = append(sealed.Bytes[:0], body.Bytes[b.from:b.to]...)
 		}
 		chunks = append(chunks, &chunk{
 			place: at, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
@@ -255,29 +239,29 @@ func (p *Producer) enterBatches(ctx context.Context, req *request, chunks []*chu
 		ch.from = in
 	}
 	// What req holds of the budget goes over to the round; for a further attempt it is taken anew.
-	if req.held < size {
-		if err := co.budget.reserve(size - req.held); err != nil {
+	if req.in.Reserved < size {
+		if err := co.budget.Reserve(size - req.in.Reserved); err != nil {
 			for _, ch := range chunks {
-				ch.sealed.drop()
+				ch.sealed.Release()
 			}
 			return nil, err
 		}
-		req.held = size
+		req.in.Reserved = size
 	}
-	req.held -= size
+	req.in.Reserved -= size
 	co.enter(chunks)
-	if err := p.idem.waits.await(ctx, in.here, p.cfg.AnswerTimeout); err != nil {
+	if err := p.waitDone(ctx, req.draining, in.here); err != nil {
 		return nil, err
 	}
 	return in.results, nil
 }
 
 // sendBatches sends chunks to the leader in one frame, and waits for its answer.
-func (c *Coalescer) sendBatches(req *request, chunks []*chunk, route Route) ([]chunkResult, error) {
+func (c *Coalescer) sendBatches(req *request, chunks []*chunk, route topology.Route) ([]chunkResult, error) {
 	to := route.Generation.Leader
 	release := func() {
 		for _, ch := range chunks {
-			ch.sealed.drop()
+			ch.sealed.Release()
 		}
 	}
 	ctx, cancel := context.WithDeadline(context.Background(), later(req.deadline, time.Now().Add(grace)))
@@ -342,12 +326,12 @@ func (r *request) batchesLeft(leader topology.Ordinal) (again bool, err error) {
 func (r *request) batchError(b *batch, leader topology.Ordinal) error {
 	h := &b.head
 	switch {
-	case b.code == codeStale && ofKey(h.ProducerID):
-		return ErrKeyReused // of what the key stands for, another part is known
+	case b.code == codeStale && dedup.IsKeyID(h.ProducerID):
+		return core.ErrKeyReused // of what the key stands for, another part is known
 	case b.code == codeStale:
-		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", ErrStaleSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrStaleSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case b.code == codeGap:
-		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", ErrSequenceGap, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrSequenceGap, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
 	errs := answerErrors{to: leader}
 	return errs.of(b.code)
@@ -355,7 +339,7 @@ func (r *request) batchError(b *batch, leader topology.Ordinal) error {
 
 // batchesFailed is the outcome of a request of which err is the last that was heard.
 func (r *request) batchesFailed(err error) error {
-	if isUnknown(err) || errors.Is(err, ErrStaleSequence) || errors.Is(err, ErrKeyReused) {
+	if isUnknown(err) || errors.Is(err, core.ErrStaleSequence) || errors.Is(err, core.ErrKeyReused) {
 		return err
 	}
 	written := false
@@ -372,43 +356,11 @@ func (r *request) batchesFailed(err error) error {
 	return err
 }
 
-// appendBatchReceipts appends the receipts of all batches as JSON.
-func (r *request) appendBatchReceipts(b []byte) []byte {
-	b = append(b, '[')
-	for i := range r.batches {
-		at := &r.batches[i]
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(b, `{"topic":"`...)
-		b = append(b, r.topic.Name...) // of letters that need no escape
-		b = append(b, `","partition":`...)
-		b = strconv.AppendInt(b, int64(r.partition), 10)
-		b = append(b, `,"offset":`...)
-		b = strconv.AppendInt(b, int64(at.base), 10)
-		b = append(b, `,"records":`...)
-		b = strconv.AppendInt(b, int64(at.head.Records), 10)
-		b = append(b, `,"generation":`...)
-		b = strconv.AppendUint(b, uint64(at.version), 10)
-		b = append(b, `,"duplicate":`...)
-		b = strconv.AppendBool(b, at.code == codeDuplicate)
-		b = append(b, '}')
-	}
-	return append(b, ']', '\n')
-}
-
-// nameLeader says in an answer who leads the partition that req names.
-func (p *Producer) nameLeader(h http.Header, req *request) {
-	if leader, ok := p.leaderOf(req); ok {
-		h[headerLeader] = []string{strconv.Itoa(int(leader))}
-	}
-}
-
 // leaderOf is who leads the partition that a request names, as far as it is known here.
 func (p *Producer) leaderOf(req *request) (topology.Ordinal, bool) {
-	if req.partition == anyPartition || int(req.partition) >= req.topic.Partitions {
+	if !req.in.HasPartition || req.in.Partition < 0 || int(req.in.Partition) >= req.topic.Partitions {
 		return 0, false
 	}
-	route, ok := p.cfg.Coalescer.cfg.Router.Route(req.topic.PartitionToken(topology.Partition(req.partition)))
+	route, ok := p.cfg.Coalescer.cfg.Router.Route(req.topic.PartitionToken(req.in.Partition))
 	return route.Generation.Leader, ok && !route.Sealed
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -14,39 +15,21 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-const typeOfBatches = "Content-Type: " + typeBatches + "\r\nAccept: application/json\r\n"
-
-// batchMade is the base timestamp of the batches of aBatch: that of the bubbles of synctest and of the clock of pickyDoor is near.
-const batchMade = 42
-
-// aBatch is a batch of records with these values: of a producer if it is above 0, then the first of it.
-func aBatch(producer int64, values ...string) string {
-	return string(sealBatch(batchMade, producer, 0, 0, values...))
-}
-
-func sealBatch(made, producer int64, epoch int16, seq int32, values ...string) []byte {
-	var b recordbatch.Builder
-	b.Reset(made)
-	if producer > 0 {
-		b.SetProducer(producer, epoch, seq)
-	}
-	for _, v := range values {
-		b.Append(&recordbatch.Record{Timestamp: max(made, 0), Key: []byte("k"), Value: []byte(v)})
-	}
-	return b.Seal(nil)
-}
-
 // batchDoor is a door whose clock stands where aBatch is made.
 func batchDoor(t testing.TB) *httpDoor {
-	return newHTTPDoor(t, CoalescerConfig{Now: func() time.Time { return time.UnixMilli(batchMade) }}, func(c *ProducerConfig) { c.MaxRequestBytes = 1 << 20 })
+	return newHTTPDoor(t, CoalescerConfig{Now: func() time.Time { return time.UnixMilli(fixture.BatchTime) }}, func(c *ProducerConfig) { c.MaxRequestBytes = 1 << 20 })
 }
 
 func (d *httpDoor) batches(query string, body []byte, headers ...string) *httptest.ResponseRecorder {
-	return d.do(call{query: query, body: string(body), headers: append([]string{"Content-Type: " + typeBatches, "Accept: application/json"}, headers...)})
+	return d.do(fixture.Call{Query: query, Body: string(body), Headers: append([]string{"Content-Type: " + typeBatches, "Accept: application/json"}, headers...)})
 }
 
 // batchReceipt is one of an answer.
@@ -68,32 +51,32 @@ func receiptsOf(t testing.TB, w *httptest.ResponseRecorder) []batchReceipt {
 // What a client sent is stored as it came but for offset and generation, and answered batch by batch.
 func TestBatchesAreStoredAsTheyCame(t *testing.T) {
 	d := batchDoor(t)
-	packed := sealBatch(batchMade, 7, 3, 100, slices.Repeat([]string{strings.Repeat("x", 50)}, 40)...)
+	packed := fixture.SealBatch(fixture.BatchTime, 7, 3, 100, slices.Repeat([]string{strings.Repeat("x", 50)}, 40)...)
 	if h, _ := recordbatch.ParseHeader(packed); !h.Compressed() {
 		t.Fatal("the batch is not compressed")
 	}
 	recordbatch.SetPosition(packed, 12345, 99) // means nothing
-	plain := sealBatch(batchMade, 7, 3, 140, "y")
+	plain := fixture.SealBatch(fixture.BatchTime, 7, 3, 140, "y")
 	sent := slices.Concat(packed, plain)
 	w := d.batches("?partition=4", sent)
 	want := []batchReceipt{{"a", 4, 0, 40, 7, false}, {"a", 4, 40, 1, 7, false}}
 	if got := receiptsOf(t, w); !slices.Equal(got, want) || w.Header().Get(headerDuplicate) != "" || w.Header().Get(headerLeader) != "0" {
 		t.Errorf("%v, %v", got, w.Header())
 	}
-	stored := slices.Concat(d.store.logs[topicA.Log(4)]...)
+	stored := slices.Concat(d.store.Logs[fixture.TopicA.Log(4)]...)
 	recordbatch.SetPosition(packed, 0, 7)
 	recordbatch.SetPosition(plain, 40, 7)
 	if !bytes.Equal(stored, slices.Concat(packed, plain)) {
 		t.Error("other bytes are stored than were sent")
 	}
-	w = d.do(call{query: "?partition=4", body: string(sent), headers: []string{"Content-Type: " + typeBatches}})
+	w = d.do(fixture.Call{Query: "?partition=4", Body: string(sent), Headers: []string{"Content-Type: " + typeBatches}})
 	if w.Code != 200 || w.Body.String() != "OK" || w.Header().Get(headerDuplicate) != "true" {
 		t.Errorf("the repetition: %d %s %v", w.Code, w.Body, w.Header())
 	}
-	if n := len(d.store.records(t, topicA.Log(4))); n != 41 {
+	if n := len(d.store.Records(t, fixture.TopicA.Log(4))); n != 41 {
 		t.Errorf("%d records are stored, want 41", n)
 	}
-	until(t, "nothing of the budget is held at rest", func() bool { return d.budget.used.Load() == 0 })
+	fixture.Until(t, "nothing of the budget is held at rest", func() bool { return d.budget.Used() == 0 })
 }
 
 // F15.3: what is remembered exactly is answered as the first time, an older one is refused, a gap is held and refused.
@@ -101,7 +84,7 @@ func TestSequencesOfClients(t *testing.T) {
 	d := batchDoor(t)
 	d.cfg.ProduceTimeout = 50 * time.Millisecond
 	send := func(epoch int16, seq int32, values ...string) *httptest.ResponseRecorder {
-		return d.batches("?partition=0", sealBatch(batchMade, 9, epoch, seq, values...))
+		return d.batches("?partition=0", fixture.SealBatch(fixture.BatchTime, 9, epoch, seq, values...))
 	}
 	expect := func(what string, w *httptest.ResponseRecorder, status int, reason string) {
 		t.Helper()
@@ -119,11 +102,11 @@ func TestSequencesOfClients(t *testing.T) {
 	expect("cut otherwise", send(0, 2147483646, "1", "2"), 409, "stale-sequence")
 	expect("next epoch", send(1, 55, "5"), 200, "")
 	expect("epoch before", send(0, 2, "x"), 409, "stale-sequence")
-	w := d.batches("?partition=0", slices.Concat(sealBatch(batchMade, 9, 1, 55, "5"), sealBatch(batchMade, 9, 1, 56, "6")))
+	w := d.batches("?partition=0", slices.Concat(fixture.SealBatch(fixture.BatchTime, 9, 1, 55, "5"), fixture.SealBatch(fixture.BatchTime, 9, 1, 56, "6")))
 	if r := receiptsOf(t, w); !r[0].Duplicate || r[0].Offset != 4 || r[1].Duplicate || r[1].Offset != 5 || w.Header().Get(headerDuplicate) != "" {
 		t.Errorf("half repeated: %v, %v", r, w.Header())
 	}
-	if got := d.store.values(t, topicA)[0]; !slices.Equal(got, []string{"1", "2", "3", "4", "5", "6"}) {
+	if got := d.store.Values(t, fixture.TopicA)[0]; !slices.Equal(got, []string{"1", "2", "3", "4", "5", "6"}) {
 		t.Errorf("stored %v", got)
 	}
 }
@@ -132,12 +115,12 @@ func TestSequencesOfClients(t *testing.T) {
 func TestGapIsHeld(t *testing.T) {
 	d := batchDoor(t)
 	send := func(seq int32, value string) *httptest.ResponseRecorder {
-		return d.batches("?partition=0", sealBatch(batchMade, 9, 0, seq, value))
+		return d.batches("?partition=0", fixture.SealBatch(fixture.BatchTime, 9, 0, seq, value))
 	}
 	send(0, "0")
 	held := make(chan *httptest.ResponseRecorder, 1)
 	go func() { held <- send(2, "2") }()
-	until(t, "the gap is held", func() bool { return testutil.ToFloat64(d.metrics.retried) > 0 })
+	fixture.Until(t, "the gap is held", func() bool { return testutil.ToFloat64(d.metrics.retried) > 0 })
 	send(1, "1")
 	if r := receiptsOf(t, <-held); r[0].Offset != 2 || r[0].Duplicate {
 		t.Errorf("%v", r)
@@ -147,13 +130,13 @@ func TestGapIsHeld(t *testing.T) {
 // An Idempotency-Key stands for batches as for other bodies.
 func TestKeyOfBatches(t *testing.T) {
 	d := batchDoor(t)
-	body := slices.Concat([]byte(aBatch(0, "x", "y")), []byte(aBatch(0, "z")))
+	body := slices.Concat([]byte(fixture.Batch(0, "x", "y")), []byte(fixture.Batch(0, "z")))
 	first := receiptsOf(t, d.batches("?partition=3", body, "Idempotency-Key: k"))
 	again := d.batches("?partition=3", body, "Idempotency-Key: k")
 	if r := receiptsOf(t, again); r[0].Offset != first[0].Offset || r[1].Offset != first[1].Offset || again.Header().Get(headerDuplicate) != "true" {
 		t.Errorf("%v, then %v", first, r)
 	}
-	for what, other := range map[string][]byte{"other value": []byte(aBatch(0, "x", "Y")), "fewer records": []byte(aBatch(0, "x"))} {
+	for what, other := range map[string][]byte{"other value": []byte(fixture.Batch(0, "x", "Y")), "fewer records": []byte(fixture.Batch(0, "x"))} {
 		if w := d.batches("?partition=3", other, "Idempotency-Key: k"); w.Code != 422 {
 			t.Errorf("%s: %d %s", what, w.Code, w.Body)
 		}
@@ -161,18 +144,18 @@ func TestKeyOfBatches(t *testing.T) {
 	if r := receiptsOf(t, d.batches("?partition=3", body)); r[0].Duplicate {
 		t.Errorf("without a key: %v", r)
 	}
-	if n := len(d.store.records(t, topicA.Log(3))); n != 6 {
+	if n := len(d.store.Records(t, fixture.TopicA.Log(3))); n != 6 {
 		t.Errorf("%d records", n)
 	}
 }
 
 func TestBatchesThatAreRefused(t *testing.T) {
 	d := batchDoor(t)
-	d.topics.limit = 1000
-	good := []byte(aBatch(0, "x"))
+	d.topics.Limit = 1000
+	good := []byte(fixture.Batch(0, "x"))
 	change := func(f func(b *recordbatch.Builder)) []byte {
 		var b recordbatch.Builder
-		b.Reset(batchMade)
+		b.Reset(fixture.BatchTime)
 		f(&b)
 		return b.Seal(nil)
 	}
@@ -182,7 +165,7 @@ func TestBatchesThatAreRefused(t *testing.T) {
 	flipped := slices.Clone(good)
 	flipped[len(flipped)-1] ^= 1
 	stamped := slices.Clone(good)
-	recordbatch.SetAppendTime(stamped, batchMade+1, 0)
+	recordbatch.SetAppendTime(stamped, fixture.BatchTime+1, 0)
 	marked := change(func(b *recordbatch.Builder) { b.SetIdempotent(); b.Append(&recordbatch.Record{}) })
 	for _, c := range []struct {
 		name, query string
@@ -200,41 +183,41 @@ func TestBatchesThatAreRefused(t *testing.T) {
 		{"checksum", "?partition=0", flipped, nil, 400, "CRC"},
 		{"rubbish", "?partition=0", bytes.Repeat([]byte("rubbish"), 20), nil, 400, "magic"},
 		{"a flag of brokers", "?partition=0", marked, nil, 400, "attributes 0x4000"},
-		{"hidden header", "?partition=0", one(recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "__skein.idem"}}}), nil, 400, "belong to the broker"},
+		{"hidden header", "?partition=0", one(recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "__skein.idem"}}}), nil, 400, "reserved for the broker"},
 		{"header name", "?partition=0", one(recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "a\n"}}}), nil, 400, "control"},
-		{"too many headers", "?partition=0", one(recordbatch.Record{Headers: slices.Repeat([]recordbatch.RecordHeader{{Key: "a"}}, 101)}), nil, 400, "allowed are 100"},
-		{"record too large", "?partition=0", one(recordbatch.Record{Value: make([]byte, 1001)}), nil, 413, "allowed are 1000"},
+		{"too many headers", "?partition=0", one(recordbatch.Record{Headers: slices.Repeat([]recordbatch.RecordHeader{{Key: "a"}}, 101)}), nil, 400, "limit of 100"},
+		{"record too large", "?partition=0", one(recordbatch.Record{Value: make([]byte, 1001)}), nil, 413, "limit of 1000"},
 		{"batch too large once unpacked", "?partition=0", change(func(b *recordbatch.Builder) {
 			for range 1200 {
 				b.Append(&recordbatch.Record{Value: make([]byte, 1000)})
 			}
-		}), nil, 413, "unpacked"},
-		{"base timestamp before the epoch", "?partition=0", sealBatch(-1, 0, 0, 0, "x"), nil, 400, "must be 0 to 9223372036854775"},
-		{"base timestamp beyond that of records", "?partition=0", sealBatch(maxTimestamp+1, 0, 0, 0, "x"), nil, 400, "must be 0 to 9223372036854775"},
-		{"timestamp beyond that of records", "?partition=0", one(recordbatch.Record{Timestamp: maxTimestamp + 1}), nil, 400, "must be 0 to 9223372036854775"},
+		}), nil, 413, "uncompressed"},
+		{"base timestamp before the epoch", "?partition=0", fixture.SealBatch(-1, 0, 0, 0, "x"), nil, 400, "must be 0 to 9223372036854775"},
+		{"base timestamp beyond that of records", "?partition=0", fixture.SealBatch(recordjson.MaxTimestamp+1, 0, 0, 0, "x"), nil, 400, "must be 0 to 9223372036854775"},
+		{"timestamp beyond that of records", "?partition=0", one(recordbatch.Record{Timestamp: recordjson.MaxTimestamp + 1}), nil, 400, "must be 0 to 9223372036854775"},
 		{"a stamp", "?partition=0", stamped, nil, 400, "attributes 0x2000"},
-		{"producer of a broker", "?partition=0", sealBatch(batchMade, producerOfLane|5, 0, 0, "x"), nil, 400, "producer id"},
-		{"producer of a key", "?partition=0", sealBatch(batchMade, producerOfKey|5, 0, 0, "x"), nil, 400, "producer id"},
-		{"negative epoch", "?partition=0", sealBatch(batchMade, 5, -1, 0, "x"), nil, 400, "epoch"},
-		{"negative sequence", "?partition=0", sealBatch(batchMade, 5, 0, -1, "x"), nil, 400, "sequence"},
-		{"two producers", "?partition=0", slices.Concat([]byte(aBatch(5, "x")), []byte(aBatch(6, "x"))), nil, 400, "must match"},
-		{"producer and key", "?partition=0", []byte(aBatch(5, "x")), []string{"Idempotency-Key: k"}, 400, "Idempotency-Key"},
+		{"producer of a broker", "?partition=0", fixture.SealBatch(fixture.BatchTime, 1<<62|5, 0, 0, "x"), nil, 400, "producer id"},
+		{"producer of a key", "?partition=0", fixture.SealBatch(fixture.BatchTime, 1<<61|5, 0, 0, "x"), nil, 400, "producer id"},
+		{"negative epoch", "?partition=0", fixture.SealBatch(fixture.BatchTime, 5, -1, 0, "x"), nil, 400, "epoch"},
+		{"negative sequence", "?partition=0", fixture.SealBatch(fixture.BatchTime, 5, 0, -1, "x"), nil, 400, "sequence"},
+		{"two producers", "?partition=0", slices.Concat([]byte(fixture.Batch(5, "x")), []byte(fixture.Batch(6, "x"))), nil, 400, "must match"},
+		{"producer and key", "?partition=0", []byte(fixture.Batch(5, "x")), []string{"Idempotency-Key: k"}, 400, "Idempotency-Key"},
 		{"partitionKey", "?partition=0&partitionKey=k", good, nil, 400, "partitionKey"},
 		{"Skein-Header", "?partition=0", good, []string{"Skein-Header: a=b"}, 400, "Skein-Header"},
-		{"too many batches", "?partition=0", bytes.Repeat(good, maxBatches+1), nil, 400, "more than 64"},
+		{"too many batches", "?partition=0", bytes.Repeat(good, dedup.MaxInFlight+1), nil, 400, "more than 64"},
 	} {
 		w := d.batches(c.query, c.body, c.headers...)
-		if w.Code != c.status || !strings.Contains(detail(w), c.detail) {
+		if w.Code != c.status || !strings.Contains(fixture.Detail(w), c.detail) {
 			t.Errorf("%s: %d %s, want %d and %q", c.name, w.Code, w.Body, c.status, c.detail)
 		}
 	}
-	if n := d.store.chunks(topicA); n != 0 {
+	if n := d.store.BatchCount(fixture.TopicA); n != 0 {
 		t.Errorf("%d chunks are stored", n)
 	}
-	if w := d.batches("?partition=0", bytes.Repeat(good, maxBatches)); w.Code != 200 {
+	if w := d.batches("?partition=0", bytes.Repeat(good, dedup.MaxInFlight)); w.Code != 200 {
 		t.Errorf("as many batches as are allowed: %d %s", w.Code, w.Body)
 	}
-	until(t, "nothing of the budget is held at rest", func() bool { return d.budget.used.Load() == 0 })
+	fixture.Until(t, "nothing of the budget is held at rest", func() bool { return d.budget.Used() == 0 })
 }
 
 // day is how far the clocks of some clients are off.
@@ -246,21 +229,21 @@ func TestAppendTimeOfBatches(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	for name, off := range map[string]time.Duration{"a day behind": -day, "a day ahead": day, "a millisecond ahead": 1, "years behind": -4000 * day} {
 		d := newHTTPDoor(t, CoalescerConfig{Now: func() time.Time { return now }}, nil)
-		log := topicA.Log(4)
+		log := fixture.TopicA.Log(4)
 		made := now.Add(off).UnixMilli()
-		sent := sealBatch(made, 7, 3, 100, slices.Repeat([]string{strings.Repeat("x", 50)}, 40)...)
+		sent := fixture.SealBatch(made, 7, 3, 100, slices.Repeat([]string{strings.Repeat("x", 50)}, 40)...)
 		receiptsOf(t, d.batches("?partition=4", sent))
 		if r := receiptsOf(t, d.batches("?partition=4", sent)); !r[0].Duplicate || r[0].Offset != 0 {
 			t.Errorf("%s: repeated: %v", name, r)
 		}
-		receiptsOf(t, d.batches("?partition=4", sealBatch(made, 0, 0, 0, "y", "z"), "Idempotency-Key: k"))
-		if r := receiptsOf(t, d.batches("?partition=4", sealBatch(made, 0, 0, 0, "y", "z"), "Idempotency-Key: k")); !r[0].Duplicate || r[0].Offset != 40 {
+		receiptsOf(t, d.batches("?partition=4", fixture.SealBatch(made, 0, 0, 0, "y", "z"), "Idempotency-Key: k"))
+		if r := receiptsOf(t, d.batches("?partition=4", fixture.SealBatch(made, 0, 0, 0, "y", "z"), "Idempotency-Key: k")); !r[0].Duplicate || r[0].Offset != 40 {
 			t.Errorf("%s: repeated with a key: %v", name, r)
 		}
-		if w := d.batches("?partition=4", sealBatch(made, 0, 0, 0, "y", "Z"), "Idempotency-Key: k"); w.Code != 422 {
+		if w := d.batches("?partition=4", fixture.SealBatch(made, 0, 0, 0, "y", "Z"), "Idempotency-Key: k"); w.Code != 422 {
 			t.Errorf("%s: other batches with the key: %d %s", name, w.Code, w.Body)
 		}
-		chunks := d.store.logs[log]
+		chunks := d.store.Logs[log]
 		if len(chunks) != 2 {
 			t.Fatalf("%s: %d chunks are stored", name, len(chunks))
 		}
@@ -273,7 +256,7 @@ func TestAppendTimeOfBatches(t *testing.T) {
 		if !bytes.Equal(chunks[0][recordbatch.HeaderSize:], sent[recordbatch.HeaderSize:]) {
 			t.Errorf("%s: other records are stored than were sent", name)
 		}
-		for _, r := range d.store.records(t, log) {
+		for _, r := range d.store.Records(t, log) {
 			if r.Timestamp != made {
 				t.Errorf("%s: the timestamp of a record is %d, sent was %d", name, r.Timestamp, made)
 			}
@@ -284,25 +267,25 @@ func TestAppendTimeOfBatches(t *testing.T) {
 // Records of any form go to the partition that the request names; the key is stored.
 func TestPartitionOfARequest(t *testing.T) {
 	d := newHTTPDoor(t, CoalescerConfig{}, nil)
-	for _, c := range []call{
-		{query: "?partition=5&partitionKey=k", body: "1"},
-		{query: "?partition=5", body: "2\n3", headers: []string{"Content-Type: application/x-ndjson"}},
-		{query: "?partition=5", body: `{"key":"a","value":4}` + "\n" + `{"key":"b","value":5}`, headers: []string{"Content-Type: application/vnd.skein.records+json"}},
-		{query: "?partition=5", body: "6", headers: []string{"Idempotency-Key: k"}},
-		{query: "?partition=5", body: "6", headers: []string{"Idempotency-Key: k"}},
+	for _, c := range []fixture.Call{
+		{Query: "?partition=5&partitionKey=k", Body: "1"},
+		{Query: "?partition=5", Body: "2\n3", Headers: []string{"Content-Type: application/x-ndjson"}},
+		{Query: "?partition=5", Body: `{"key":"a","value":4}` + "\n" + `{"key":"b","value":5}`, Headers: []string{"Content-Type: application/vnd.skein.records+json"}},
+		{Query: "?partition=5", Body: "6", Headers: []string{"Idempotency-Key: k"}},
+		{Query: "?partition=5", Body: "6", Headers: []string{"Idempotency-Key: k"}},
 	} {
 		if w := d.do(c); w.Code != 200 || w.Header().Get(headerLeader) != "0" {
-			t.Errorf("%s: %d %s %v", c.query, w.Code, w.Body, w.Header())
+			t.Errorf("%s: %d %s %v", c.Query, w.Code, w.Body, w.Header())
 		}
 	}
-	if w := d.do(call{query: "?partition=6", body: "6", headers: []string{"Idempotency-Key: k"}}); w.Code != 200 || w.Header().Get(headerDuplicate) != "" {
+	if w := d.do(fixture.Call{Query: "?partition=6", Body: "6", Headers: []string{"Idempotency-Key: k"}}); w.Code != 200 || w.Header().Get(headerDuplicate) != "" {
 		t.Errorf("the same key in another partition: %d %s", w.Code, w.Body)
 	}
-	if w := d.do(call{query: "?partition=12", body: "7"}); w.Code != 400 {
+	if w := d.do(fixture.Call{Query: "?partition=12", Body: "7"}); w.Code != 400 {
 		t.Errorf("no such partition: %d", w.Code)
 	}
 	var keys []string
-	for _, r := range d.store.records(t, topicA.Log(5)) {
+	for _, r := range d.store.Records(t, fixture.TopicA.Log(5)) {
 		keys = append(keys, string(r.Key)+"="+string(r.Value))
 	}
 	if want := []string{"k=1", "=2", "=3", "a=4", "b=5", "=6"}; !slices.Equal(keys, want) {
@@ -356,10 +339,10 @@ func batchesUnderFaults(t *testing.T, seed uint64) {
 				var values []string
 				for range 1 + w.intN(3) {
 					v := []string{fmt.Sprint(i, "a"), fmt.Sprint(i, "b")}[:1+w.intN(2)]
-					body = append(body, sealBatch(time.Now().UnixMilli(), client+1, 0, seq, v...)...)
+					body = append(body, fixture.SealBatch(time.Now().UnixMilli(), client+1, 0, seq, v...)...)
 					bases = append(bases, int32(len(values)))
 					values = append(values, v...)
-					seq = after(seq, int32(len(v)))
+					seq = (seq + int32(len(v))) & math.MaxInt32
 				}
 				for {
 					w.mu.Lock()
@@ -402,7 +385,7 @@ func batchesUnderFaults(t *testing.T, seed uint64) {
 	w.mu.Unlock()
 	time.Sleep(10 * time.Second) // late frames
 	for p, list := range want {
-		if got := w.values(topicA.Log(p)); !slices.Equal(got, list) {
+		if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, list) {
 			t.Errorf("seed %d: partition %d holds %v, want %v", seed, p, got, list)
 		}
 	}
@@ -412,50 +395,37 @@ func (n *worldNode) batches(query string, body []byte) *httptest.ResponseRecorde
 	return n.post(query, "", string(body), "Content-Type: "+typeBatches)
 }
 
-func TestSequencesWrap(t *testing.T) {
-	for _, c := range []struct {
-		seq, n, want int32
-	}{{0, 5, 5}, {2147483647, 1, 0}, {2147483640, 10, 2}} {
-		if got := after(c.seq, c.n); got != c.want {
-			t.Errorf("after(%d, %d) = %d, want %d", c.seq, c.n, got, c.want)
-		}
-		if !beyond(c.want, c.seq) || beyond(c.seq, c.want) || beyond(c.seq, c.seq) {
-			t.Errorf("order of %d and %d", c.seq, c.want)
-		}
-	}
-}
-
 // Ids of lanes, of keys and of clients are never those of each other.
 func TestProducerIDsAreApart(t *testing.T) {
 	for range 1000 {
-		if id := newOrigin().id; id <= maxProducerID || !ofLane(id) || ofKey(id) {
+		if id := newOrigin().id; id <= dedup.MaxClientID || !dedup.IsBrokerID(id) || dedup.IsKeyID(id) {
 			t.Fatalf("lane %x", id)
 		}
 	}
 	for i := range 1000 {
-		req := &request{idempotencyKey: fmt.Sprint(i), batches: []batch{{to: recordbatch.HeaderSize}}}
+		req := &request{in: &core.AppendRequest{IdempotencyKey: fmt.Sprint(i)}, batches: []batch{{to: recordbatch.HeaderSize}}}
 		signByKey(req, make([]byte, recordbatch.HeaderSize))
-		if id := req.batches[0].head.ProducerID; id <= maxProducerID || ofLane(id) || !ofKey(id) {
+		if id := req.batches[0].head.ProducerID; id <= dedup.MaxClientID || dedup.IsBrokerID(id) || !dedup.IsKeyID(id) {
 			t.Fatalf("key %x", id)
 		}
 	}
-	if !errors.Is(ErrSequenceGap, topology.ErrUnavailable) || !errors.Is(ErrStaleSequence, topology.ErrConflict) {
+	if !errors.Is(core.ErrSequenceGap, topology.ErrUnavailable) || !errors.Is(core.ErrStaleSequence, topology.ErrConflict) {
 		t.Error("the errors of sequences have no status")
 	}
 }
 
 // FuzzBatches: whatever the body, it is refused for a reason of the client's, or each of its batches is stored as it came.
 func FuzzBatches(f *testing.F) {
-	f.Add([]byte(aBatch(5, "x", "y")))
-	f.Add([]byte(aBatch(5, "x") + string(sealBatch(batchMade, 5, 0, 1, "y"))))
-	f.Add([]byte(aBatch(0, strings.Repeat("x", 2000))))
+	f.Add([]byte(fixture.Batch(5, "x", "y")))
+	f.Add([]byte(fixture.Batch(5, "x") + string(fixture.SealBatch(fixture.BatchTime, 5, 0, 1, "y"))))
+	f.Add([]byte(fixture.Batch(0, strings.Repeat("x", 2000))))
 	d := batchDoor(f)
 	d.cfg.ProduceTimeout = 5 * time.Millisecond // how long a gap is held
 	f.Fuzz(func(t *testing.T, body []byte) {
-		log := topicA.Log(0)
-		before := len(d.store.logs[log])
+		log := fixture.TopicA.Log(0)
+		before := len(d.store.Logs[log])
 		w := d.batches("?partition=0", body, "Content-Encoding: identity")
-		stored := d.store.logs[log][before:]
+		stored := d.store.Logs[log][before:]
 		if w.Code != 200 {
 			if w.Code != 400 && w.Code != 413 && w.Code != 409 && w.Header().Get("Skein-Reason") != reasonGap || len(stored) > 0 && w.Code < 500 {
 				t.Fatalf("%d %s, %d chunks stored", w.Code, w.Body, len(stored))

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -18,7 +19,7 @@ type chunk struct {
 	next  *chunk // the chunk after it in the same log and round
 
 	builder *recordbatch.Builder // nil once sealed
-	sealed  *buffer              // the encoded batch; nil before it is sealed and after it is settled
+	sealed  *memory.Buffer       // the encoded batch; nil before it is sealed and after it is settled
 	records int                  // set when it closes
 	bytes   int64                // keys, values and headers of the records
 
@@ -164,7 +165,7 @@ func (b *logBatch) add(w *write, rec *recordbatch.Record) {
 		w.span.chunks++
 		if w.idem != nil {
 			marked := *rec
-			w.idem.mark(&marked, w.span.records, len(w.records))
+			w.idem.Apply(&marked, w.span.records, len(w.records))
 			c.builder.SetIdempotent()
 			rec = &marked
 		}
@@ -199,8 +200,8 @@ func (b *logBatch) close() *chunk {
 
 // seal encodes the chunk and lets the builder go. One goroutine seals a chunk, once.
 func (c *chunk) seal() {
-	buf := newBuffer()
-	buf.b = c.builder.Seal(buf.b[:0])
+	buf := memory.NewBuffer()
+	buf.Bytes = c.builder.Seal(buf.Bytes[:0])
 	c.sealed = buf
 	freeBuilder(c.builder)
 	c.builder = nil

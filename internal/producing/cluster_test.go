@@ -8,14 +8,17 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
 // world is a cluster of Coalescers over one set of logs that all see alike. It must be used in a bubble of synctest.
@@ -25,7 +28,7 @@ type world struct {
 	nodes []*worldNode
 
 	mu        sync.Mutex
-	gens      []Route // under mu: the latest of each range; Here is not set
+	gens      []topology.Route // under mu: the latest of each range; Here is not set
 	changed   chan struct{}
 	logs      map[topology.LogID][]byte // under mu: chunks back to back
 	out       int                       // under mu: batches that are not released
@@ -61,6 +64,8 @@ const (
 )
 
 type worldNode struct {
+	fixture.NoGaps
+	opening  atomic.Bool // its generations are not open for replication yet
 	w        *world
 	self     topology.Ordinal
 	co       *Coalescer
@@ -72,7 +77,7 @@ type worldNode struct {
 func newWorld(t testing.TB, n int, seed uint64) *world {
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
 	for i, r := range token.Ranges(n) {
-		w.gens = append(w.gens, Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
+		w.gens = append(w.gens, topology.Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
 	}
 	for i := range n {
 		w.nodes = append(w.nodes, w.start(topology.Ordinal(i)))
@@ -83,12 +88,12 @@ func newWorld(t testing.TB, n int, seed uint64) *world {
 // start makes a process of a broker.
 func (w *world) start(self topology.Ordinal) *worldNode {
 	n := &worldNode{w: w, self: self}
-	co, err := NewCoalescer(CoalescerConfig{Replicator: n, Router: n, Forwarder: n, Self: self, Size: len(w.gens), Logs: n, Linger: -1, MemoryBudget: 8 << 20})
+	co, err := newTestCoalescer(CoalescerConfig{Replicator: n, Router: n, Forwarder: n, Self: self, Size: len(w.gens), Logs: n, Linger: -1, MemoryBudget: 8 << 20})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n.co = co
-	n.producer, err = NewProducer(ProducerConfig{Coalescer: co, Topics: newFakeTopics(topicA), Idempotency: IdempotencyConfig{Logs: n}})
+	n.co = co.Coalescer
+	n.producer, err = NewProducer(ProducerConfig{Coalescer: n.co, Topics: fixture.NewTopics(fixture.TopicA)})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -114,7 +119,7 @@ func (w *world) end() {
 		w.t.Errorf("%d batches were not released", w.out)
 	}
 	for _, n := range w.nodes {
-		if used := n.co.budget.used.Load() + n.co.workspace.used.Load(); used != 0 {
+		if used := n.co.budget.Used() + n.co.workspace.Used(); used != 0 {
 			w.t.Errorf("broker %d: %d bytes of the budget are held at rest", n.self, used)
 		}
 		if left := n.co.inFlight.Load(); left != 0 {
@@ -130,7 +135,7 @@ func (w *world) end() {
 }
 
 func (w *world) find(start token.Token) int {
-	return slices.IndexFunc(w.gens, func(r Route) bool { return r.Generation.Contains(start) })
+	return slices.IndexFunc(w.gens, func(r topology.Route) bool { return r.Generation.Contains(start) })
 }
 
 // seal closes the generation of a range; open makes the next one.
@@ -156,7 +161,7 @@ func (w *world) change() {
 	w.changed = make(chan struct{})
 }
 
-func (n *worldNode) Route(start token.Token) (Route, bool) {
+func (n *worldNode) Route(start token.Token) (topology.Route, bool) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	r := n.w.gens[n.w.find(start)]
@@ -332,6 +337,18 @@ func (n *worldNode) Read(log topology.LogID, from topology.Offset, _ int, buf []
 	return res, buf, nil
 }
 
+func (n *worldNode) ReadTo(log topology.LogID, from, _ topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	return n.Read(log, from, maxBytes, buf)
+}
+
+func (n *worldNode) Stretches(log topology.LogID) []data.Stretch {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	return fixture.Stretches(n.w.logs[log])
+}
+
+func (n *worldNode) Begin(topology.LogID) (topology.Offset, bool) { return 0, !n.opening.Load() }
+
 // values are those of a log, in order.
 func (w *world) values(log topology.LogID) []string {
 	w.mu.Lock()
@@ -357,14 +374,14 @@ func (w *world) values(log topology.LogID) []string {
 
 // put puts one record at a broker and returns how to wait for it.
 func (n *worldNode) put(p topology.Partition, value string) func() error {
-	wr := &write{place: placeOf(topicA, p), requests: 1, now: n.co.now(), records: []recordbatch.Record{{Timestamp: 5, Value: []byte(value)}}}
+	wr := &write{place: placeOf(fixture.TopicA, p), requests: 1, now: n.co.now(), records: []recordbatch.Record{{Timestamp: 5, Value: []byte(value)}}}
 	wr.bytes = bytesOf(wr.records)
-	if err := n.co.budget.reserve(wr.bytes); err != nil {
+	if err := n.co.budget.Reserve(wr.bytes); err != nil {
 		return func() error { return err }
 	}
 	wr.held = wr.bytes
 	if err := n.co.put(wr); err != nil {
-		n.co.budget.release(wr.held)
+		n.co.budget.Release(wr.held)
 		return func() error { return err }
 	}
 	return func() error {
@@ -483,7 +500,7 @@ func checkWorld(t *testing.T, w *world, seed uint64, results map[string]error) {
 	stored := map[string]int{}
 	for p := range topology.Partition(12) {
 		last := map[byte]string{}
-		for _, v := range w.values(topicA.Log(p)) {
+		for _, v := range w.values(fixture.TopicA.Log(p)) {
 			stored[v]++
 			if w.restarted && (v[0]-'0')%3 == 1 && isUnknown(results[v]) {
 				continue // nobody is left who knows that it was given up
@@ -494,7 +511,7 @@ func checkWorld(t *testing.T, w *world, seed uint64, results map[string]error) {
 			last[v[0]] = v
 		}
 	}
-	kinds := map[string]int{}
+	kinds := map[ingest.Outcome]int{}
 	for _, v := range slices.Sorted(maps.Keys(results)) {
 		err := results[v]
 		n := stored[v]
@@ -506,9 +523,9 @@ func checkWorld(t *testing.T, w *world, seed uint64, results map[string]error) {
 		case err != nil && !isUnknown(err) && n > 0:
 			t.Errorf("seed %d: %s was refused and is stored: %v", seed, v, err)
 		}
-		kinds[outcomeNames[outcomeOf(err)]]++
+		kinds[ingest.OutcomeOf(err)]++
 	}
-	if kinds["written"] < len(results)/2 {
+	if kinds[ingest.Written] < len(results)/2 {
 		t.Errorf("seed %d: outcomes %v", seed, kinds)
 	}
 }

@@ -11,12 +11,14 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// CoalescerConfig tunes a Coalescer. Replicator and Router are required; any other zero field means its default.
+// CoalescerConfig tunes a Coalescer. Replicator, Router, Forwarder, Logs, Known and Learn are required; any other zero field means its default.
 type CoalescerConfig struct {
 	Replicator Replicator
 	Router     Router
@@ -30,7 +32,7 @@ type CoalescerConfig struct {
 	// Learn asks other brokers for a topic that is not known here, by its id and name: records for it were forwarded.
 	// topology.ErrUnknownTopic means that it was deleted or never was. nil: nobody can be asked.
 	Learn     func(ctx context.Context, topic uuid.UUID, name string) error
-	Logs      LogReader        // where the chunks of producers are read from after a restart; nil: they are not
+	Logs      dedup.LogReader  // where the chunks of producers are read from after a restart; nil: they are not
 	Producers int              // clients that number their batches which are remembered, each in each partition; default 50000
 	Now       func() time.Time // clock of append times and of record timestamps; default time.Now
 
@@ -82,18 +84,16 @@ type Coalescer struct {
 	cfg       CoalescerConfig
 	log       zerolog.Logger
 	metrics   *coalescerMetrics
-	budget    budget
-	workspace budget       // for what request bodies expand to; see recordList
-	inFlight  atomic.Int64 // requests, and frames of other brokers, that are in a round
+	budget    memory.Budget
+	workspace memory.Budget // for what request bodies expand to; see recordList
+	inFlight  atomic.Int64  // requests, and frames of other brokers, that are in a round
 	lent      lent
-	alone     bool // the Replicator keeps no batch once it has returned, and needs no time limit
 
 	lanes     atomic.Pointer[lanes]
-	made      int      // lanes, ever; of the goroutine of Run, and of NewCoalescer
 	sizes     chan int // holds one: how many brokers there are now
 	payoffs   payoffs
 	keyless   keyless
-	producers *producers
+	producers *dedup.Sequences
 
 	seals chan *chunk   // closed chunks of rounds that fill
 	helps chan *sealing // rounds whose last chunks are being sealed
@@ -104,8 +104,8 @@ type Coalescer struct {
 
 // NewCoalescer checks cfg and fills its defaults. It starts nothing.
 func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
-	if cfg.Replicator == nil || cfg.Router == nil {
-		return nil, errors.New("producing: Replicator and Router are required")
+	if cfg.Replicator == nil || cfg.Router == nil || cfg.Forwarder == nil || cfg.Logs == nil || cfg.Known == nil || cfg.Learn == nil {
+		return nil, errors.New("producing: Replicator, Router, Forwarder, Logs, Known and Learn are required")
 	}
 	cfg.setDefaults()
 	c := &Coalescer{
@@ -115,10 +115,9 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 		helps: make(chan *sealing, cfg.SealerThreads),
 		sizes: make(chan int, 1),
 	}
-	_, c.alone = cfg.Replicator.(*alone)
-	c.budget.limit = cfg.MemoryBudget
-	c.workspace.limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
-	c.producers = newProducers(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
+	c.budget.Limit = cfg.MemoryBudget
+	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
+	c.producers = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
 	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.producers)
 	c.lanes.Store(&lanes{})
 	c.relane(cfg.Size)
@@ -148,19 +147,16 @@ type write struct {
 	held     int64       // bytes of the budget that go over to the round
 	source   *recordList // if set, its reservation for the encoded records moves to the round
 	requests int         // 1, or 0 for a further log of a request counted already
-	idem     *idemMark
-	hook     roundHook // called when the round is done, before done closes; may be nil
+	idem     *dedup.Mark
+	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 
-	conn   *binaryConn // that sent the request, unless it came through another door; put adds the answer to acks
-	stream uint16      // of the request, if conn is set
-	acks   *ackList    // of conn in the round, set by put
+	stream *core.AppendStream // set for an asynchronous append
+	tag    uint32
+	acks   *ackList // set by put if stream is
 
 	span span   // set by put
 	at   *chunk // used by put
 }
-
-// roundHook learns that a round is done. It is called by the round loop, so it must be quick.
-type roundHook interface{ roundDone() }
 
 // put adds the records of w, at least one, to the round that fills in the lane of its range. It does not wait for the
 // write: w.span.done does. Calls for one log from one goroutine keep their order. The records are copied.
@@ -177,12 +173,44 @@ func (c *Coalescer) put(w *write) error {
 // now is the append time of a request, in ms.
 func (c *Coalescer) now() int64 { return c.cfg.Now().UnixMilli() }
 
-// reachable refuses a range that nobody is known to lead, or that is led elsewhere where nothing can be forwarded. While
-// a range is between generations its lane holds what is put.
-func (c *Coalescer) reachable(start token.Token) error {
-	route, ok := c.cfg.Router.Route(start)
-	if !ok || !route.Here && !route.Sealed && c.cfg.Forwarder == nil {
-		return topology.ErrNotLeader
+// checkLeader rejects a group whose range has no known leader. A range between generations passes,
+// and its pipeline holds the records.
+func (c *Coalescer) checkLeader(g *group) error {
+	if g.anywhere {
+		return nil
+	}
+	if _, ok := c.cfg.Router.Route(g.w.start); !ok {
+		return errNoLeader(topology.ErrNotLeader, int64(g.token))
 	}
 	return nil
+}
+
+// putGroup queues the records of g, and picks a partition if they have no key.
+func (c *Coalescer) putGroup(g *group, t *topology.Topic) error {
+	if g.anywhere {
+		return c.putAnywhere(&g.w, t)
+	}
+	return c.put(&g.w)
+}
+
+// Budget returns the produce memory budget, which transports charge for request bodies.
+func (c *Coalescer) Budget() *memory.Budget { return &c.budget }
+
+// OnAppended tells of a chunk that is in a log of this broker now or has been given its place there, whether this broker
+// leads it or follows. h is that of the batch. Calls for one log come in the order of their offsets.
+func (c *Coalescer) OnAppended(log topology.LogID, h recordbatch.Header, _ []byte) {
+	c.producers.Appended(log, h)
+	if h.Idempotent() {
+		if p := c.door.Load(); p != nil {
+			p.idem.Appended(log, h)
+		}
+	}
+}
+
+// OnCut tells that a log of this broker ends at end now: what it held above is gone.
+func (c *Coalescer) OnCut(log topology.LogID, end topology.Offset) {
+	c.producers.Truncate(log, end)
+	if p := c.door.Load(); p != nil {
+		p.idem.Truncate(log, end)
+	}
 }

@@ -17,12 +17,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/ingest"
+	"github.com/skeinmq/skein/internal/transport/polar"
+	"github.com/skeinmq/skein/internal/transport/producehttp"
 	"pgregory.net/rapid"
 )
-
-var topicA = newTopic("a", 12)
 
 func writeOf(topic topology.Topic, p topology.Partition, values ...string) *write {
 	w := &write{place: placeOf(topic, p), requests: 1, now: 1000}
@@ -36,30 +38,30 @@ func writeOf(topic topology.Topic, p topology.Partition, values ...string) *writ
 func TestRequestsOneAfterTheOtherNeverShareAChunk(t *testing.T) { // docs/wire.md 0.13
 	r := runCoalescer(t, CoalescerConfig{})
 	for i := range 5 {
-		offset, err := r.putOne(t, topicA, 3, fmt.Sprint(i))
+		offset, err := r.putOne(t, fixture.TopicA, 3, fmt.Sprint(i))
 		if err != nil || offset != topology.Offset(i) {
 			t.Fatalf("record %d got offset %d, %v", i, offset, err)
 		}
 	}
-	if n := r.store.chunks(topicA); n != 5 {
+	if n := r.store.BatchCount(fixture.TopicA); n != 5 {
 		t.Errorf("%d chunks, want 5", n)
 	}
-	if got := r.store.values(t, topicA)[3]; !slices.Equal(got, []string{"0", "1", "2", "3", "4"}) {
+	if got := r.store.Values(t, fixture.TopicA)[3]; !slices.Equal(got, []string{"0", "1", "2", "3", "4"}) {
 		t.Errorf("log holds %q", got)
 	}
 }
 
 func TestRoundFillsWhileAnotherIsWritten(t *testing.T) { // docs/design.md §6, rounds
-	store, g := newFakeStore(), newGate(t)
-	store.before = g.before
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store)})
-	writes := []*write{writeOf(topicA, 1, "first")}
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	store.Before = g.Before
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
+	writes := []*write{writeOf(fixture.TopicA, 1, "first")}
 	if err := r.put(writes[0]); err != nil {
 		t.Fatal(err)
 	}
-	<-g.came
+	<-g.Entered
 	for i := range 6 { // two logs, three requests each
-		w := writeOf(topicA, topology.Partition(i%2), fmt.Sprint(i))
+		w := writeOf(fixture.TopicA, topology.Partition(i%2), fmt.Sprint(i))
 		writes = append(writes, w)
 		if err := r.put(w); err != nil {
 			t.Fatal(err)
@@ -70,18 +72,18 @@ func TestRoundFillsWhileAnotherIsWritten(t *testing.T) { // docs/design.md §6, 
 		t.Fatal("answered before its round was committed")
 	default:
 	}
-	close(g.open)
+	close(g.Open)
 	for _, w := range writes {
 		<-w.span.done()
 		if err := w.span.err(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := r.store.chunks(topicA); n != 3 {
+	if n := r.store.BatchCount(fixture.TopicA); n != 3 {
 		t.Errorf("%d chunks, want 3: one of the first round, one for each log of the second", n)
 	}
 	want := map[topology.Partition][]string{0: {"0", "2", "4"}, 1: {"first", "1", "3", "5"}}
-	if got := r.store.values(t, topicA); fmt.Sprint(got) != fmt.Sprint(want) {
+	if got := r.store.Values(t, fixture.TopicA); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("logs hold %v, want %v", got, want)
 	}
 	for i, want := range []topology.Offset{0, 0, 1, 1, 2, 2, 3} {
@@ -100,13 +102,16 @@ func TestOrderAndOffsets(t *testing.T) {
 // The ring changes all the time: other lanes take over, and the records of a log stay in order.
 func TestOrderWhileTheRingChanges(t *testing.T) {
 	r := runCoalescer(t, CoalescerConfig{ChunkBytes: 2 << 10, Linger: 50 * time.Microsecond})
-	resized := 0
-	r.store.before = func([]*data.Append) {
+	resized, seen := 0, map[*lane]bool{}
+	r.store.Before = func([]*data.Append) {
 		resized++ // the store commits one round at a time
+		for _, l := range r.lanes.Load().all {
+			seen[l] = true
+		}
 		r.Resize(1 + resized*5%7)
 	}
 	checkOrder(t, r)
-	if made := r.lane(0).index; made < 20 {
+	if made := len(seen); made < 20 {
 		t.Errorf("%d lanes were made: the ring has hardly changed", made)
 	}
 }
@@ -126,7 +131,7 @@ func checkOrder(t *testing.T, r *running) {
 			for i := range 60 {
 				p := topology.Partition((producer + i) % 3)
 				values := numbered(fmt.Sprintf("%d/%03d/%s/", producer, i, strings.Repeat("x", i*7)), 1+i%5)
-				w := writeOf(topicA, p, values...)
+				w := writeOf(fixture.TopicA, p, values...)
 				if err := r.put(w); err != nil {
 					t.Error(err)
 					return
@@ -148,7 +153,7 @@ func checkOrder(t *testing.T, r *running) {
 	wg.Wait()
 	last := map[string]string{} // by partition and producer
 	n := 0
-	for p, values := range r.store.values(t, topicA) {
+	for p, values := range r.store.Values(t, fixture.TopicA) {
 		for offset, v := range values {
 			n++
 			if answered[place{p, topology.Offset(offset)}] != v {
@@ -164,32 +169,32 @@ func checkOrder(t *testing.T, r *running) {
 	if n != len(answered) || n != 8*60*3 {
 		t.Errorf("%d records stored, %d answered, want %d", n, len(answered), 8*60*3)
 	}
-	if used := r.budget.used.Load(); used != 0 {
+	if used := r.budget.Used(); used != 0 {
 		t.Errorf("%d bytes of the budget are held at rest", used)
 	}
 }
 
 func TestChunksCloseAtTheirSize(t *testing.T) {
-	store, g := newFakeStore(), newGate(t)
-	store.before = g.before
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), ChunkBytes: 1000, SealerThreads: 1})
-	if err := r.put(writeOf(topicA, 0, "opens the gate")); err != nil {
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	store.Before = g.Before
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), ChunkBytes: 1000, SealerThreads: 1})
+	if err := r.put(writeOf(fixture.TopicA, 0, "opens the gate")); err != nil {
 		t.Fatal(err)
 	}
-	<-g.came
+	<-g.Entered
 	long := strings.Repeat("y", 5000)
 	values := append(append(numbered(strings.Repeat("x", 300), 10), long), numbered("z", 3)...)
-	w := writeOf(topicA, 0, values...)
+	w := writeOf(fixture.TopicA, 0, values...)
 	if err := r.put(w); err != nil {
 		t.Fatal(err)
 	}
-	close(g.open)
+	close(g.Open)
 	<-w.span.done()
-	if got := r.store.values(t, topicA)[0][1:]; !slices.Equal(got, values) {
+	if got := r.store.Values(t, fixture.TopicA)[0][1:]; !slices.Equal(got, values) {
 		t.Errorf("stored %.100q", got)
 	}
 	var sizes []int32
-	for _, c := range store.logs[topicA.Log(0)][1:] {
+	for _, c := range store.Logs[fixture.TopicA.Log(0)][1:] {
 		h, _ := recordbatch.ParseHeader(c)
 		sizes = append(sizes, h.Records)
 	}
@@ -199,23 +204,23 @@ func TestChunksCloseAtTheirSize(t *testing.T) {
 }
 
 func TestRoundsAreBounded(t *testing.T) {
-	store, g := newFakeStore(), newGate(t)
-	store.before = g.before
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), RoundBytes: 1000})
-	if err := r.put(writeOf(topicA, 0, "opens the gate")); err != nil {
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	store.Before = g.Before
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), RoundBytes: 1000})
+	if err := r.put(writeOf(fixture.TopicA, 0, "opens the gate")); err != nil {
 		t.Fatal(err)
 	}
-	<-g.came
+	<-g.Entered
 	var last *write
 	for range 10 {
-		last = writeOf(topicA, 0, strings.Repeat("x", 400))
+		last = writeOf(fixture.TopicA, 0, strings.Repeat("x", 400))
 		if err := r.put(last); err != nil {
 			t.Fatal(err)
 		}
 	}
-	close(g.open)
+	close(g.Open)
 	<-last.span.done()
-	if n := len(store.rounds); n != 1+4 { // three requests pass 1000 bytes
+	if n := len(store.Commits); n != 1+4 { // three requests pass 1000 bytes
 		t.Errorf("%d rounds, want 5", n)
 	}
 	if got := last.span.offset(); got != 10 {
@@ -224,12 +229,12 @@ func TestRoundsAreBounded(t *testing.T) {
 }
 
 func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; docs/wire.md 7.1
-	store, g := newFakeStore(), newGate(t)
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), ChunkBytes: 1000})
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), ChunkBytes: 1000})
 	one := func(values ...string) *write {
-		w := writeOf(topicA, 0, values...)
+		w := writeOf(fixture.TopicA, 0, values...)
 		w.log, w.start = topology.LogID{}, 0
-		if err := r.putAnywhere(w, &topicA); err != nil {
+		if err := r.putAnywhere(w, &fixture.TopicA); err != nil {
 			t.Fatal(err)
 		}
 		return w
@@ -247,16 +252,16 @@ func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; do
 		}
 	}
 	// At once: together until the chunk closes.
-	store.before = g.before
+	store.Before = g.Before
 	one("opens the gate")
-	<-g.came
+	<-g.Entered
 	var parts []topology.Partition
 	var last *write
 	for range 7 {
 		last = one(strings.Repeat("x", 400))
 		parts = append(parts, (last.log.Partition-first+12)%12)
 	}
-	close(g.open)
+	close(g.Open)
 	<-last.span.done()
 	if want := []topology.Partition{1, 1, 1, 2, 2, 2, 3}; !slices.Equal(parts, want) {
 		t.Errorf("went to %v, want %v: a chunk takes two and closes when the third comes", parts, want)
@@ -264,7 +269,7 @@ func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; do
 	// Only where this broker leads.
 	for p := range topology.Partition(12) {
 		if p != 8 {
-			r.leads.set(topicA.PartitionToken(p), topology.ErrNotLeader)
+			r.leads.Set(fixture.TopicA.PartitionToken(p), topology.ErrNotLeader)
 		}
 	}
 	for range 3 {
@@ -273,37 +278,37 @@ func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; do
 			t.Errorf("went to partition %d, which another broker leads", w.log.Partition)
 		}
 	}
-	r.leads.setAll(topology.ErrNotLeader)
-	if err := r.putAnywhere(writeOf(topicA, 0, "x"), &topicA); !errors.Is(err, topology.ErrNotLeader) {
+	r.leads.SetAll(topology.ErrNotLeader)
+	if err := r.putAnywhere(writeOf(fixture.TopicA, 0, "x"), &fixture.TopicA); !errors.Is(err, topology.ErrNotLeader) {
 		t.Errorf("with no partition led: %v", err)
 	}
 }
 
 func TestOutcomes(t *testing.T) {
-	other := newTopic("other", 3)
-	deleted := newTopic("deleted", 3)
-	store := newFakeStore()
-	store.fail = func(a *data.Append) error {
+	other := fixture.NewTopic("other", 3)
+	deleted := fixture.NewTopic("deleted", 3)
+	store := fixture.NewStore()
+	store.Fail = func(a *data.Append) error {
 		switch {
-		case a.Log == topicA.Log(1):
+		case a.Log == fixture.TopicA.Log(1):
 			return fmt.Errorf("append: %w", topology.ErrDiskFull)
-		case a.Log == topicA.Log(2):
+		case a.Log == fixture.TopicA.Log(2):
 			return fmt.Errorf("append: %w", topology.ErrOutcomeUnknown)
 		default:
 			return nil
 		}
 	}
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), Known: func(id uuid.UUID) bool { return id != deleted.ID }})
-	r.leads.set(other.PartitionToken(1), topology.ErrNotLeader)
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Known: func(id uuid.UUID) bool { return id != deleted.ID }})
+	r.leads.Set(other.PartitionToken(1), topology.ErrNotLeader)
 	for _, c := range []struct {
 		name  string
 		topic topology.Topic
 		p     topology.Partition
 		want  error
 	}{
-		{"written", topicA, 0, nil},
-		{"disk full", topicA, 1, topology.ErrDiskFull},
-		{"unknown", topicA, 2, topology.ErrOutcomeUnknown},
+		{"written", fixture.TopicA, 0, nil},
+		{"disk full", fixture.TopicA, 1, topology.ErrDiskFull},
+		{"unknown", fixture.TopicA, 2, topology.ErrOutcomeUnknown},
 		{"led elsewhere when the round is cut", other, 1, topology.ErrNotLeader},
 		{"topic deleted meanwhile (T3)", deleted, 0, topology.ErrUnknownTopic},
 	} {
@@ -311,7 +316,7 @@ func TestOutcomes(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
 	}
-	if got := store.values(t, other); len(got) != 0 {
+	if got := store.Values(t, other); len(got) != 0 {
 		t.Errorf("written without being the leader: %v", got)
 	}
 }
@@ -319,18 +324,18 @@ func TestOutcomes(t *testing.T) {
 // A disk that stays full is no line of the log for each second.
 func TestFailuresAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newFakeStore()
-		store.fail = func(a *data.Append) error {
-			if a.Log == topicA.Log(2) {
+		store := fixture.NewStore()
+		store.Fail = func(a *data.Append) error {
+			if a.Log == fixture.TopicA.Log(2) {
 				return topology.ErrOutcomeUnknown
 			}
 			return topology.ErrDiskFull
 		}
 		var log bytes.Buffer
-		r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), Logger: zerolog.New(&log)})
+		r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Logger: zerolog.New(&log)})
 		for range 90 {
-			_, _ = r.putOne(t, topicA, 1, "x")
-			_, _ = r.putOne(t, topicA, 2, "x")
+			_, _ = r.putOne(t, fixture.TopicA, 1, "x")
+			_, _ = r.putOne(t, fixture.TopicA, 2, "x")
 			time.Sleep(time.Second)
 		}
 		synctest.Wait()
@@ -343,16 +348,16 @@ func TestFailuresAreLoggedOnceAMinute(t *testing.T) {
 }
 
 func TestPartOfARequestWrittenIsUnknown(t *testing.T) {
-	store := newFakeStore()
+	store := fixture.NewStore()
 	n := 0
-	store.fail = func(*data.Append) error {
+	store.Fail = func(*data.Append) error {
 		if n++; n == 2 {
 			return topology.ErrUnavailable
 		}
 		return nil
 	}
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), ChunkBytes: 100})
-	w := writeOf(topicA, 0, numbered(strings.Repeat("x", 90), 3)...)
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), ChunkBytes: 100})
+	w := writeOf(fixture.TopicA, 0, numbered(strings.Repeat("x", 90), 3)...)
 	if err := r.put(w); err != nil {
 		t.Fatal(err)
 	}
@@ -364,10 +369,10 @@ func TestPartOfARequestWrittenIsUnknown(t *testing.T) {
 }
 
 func TestAppendForInternalLogs(t *testing.T) {
-	store := newFakeStore()
+	store := fixture.NewStore()
 	internal := false
-	store.before = func(round []*data.Append) { internal = round[0].Internal }
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), MemoryBudget: 1, Now: func() time.Time { return time.UnixMilli(77) }})
+	store.Before = func(round []*data.Append) { internal = round[0].Internal }
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 1, Now: func() time.Time { return time.UnixMilli(77) }})
 	log := topology.TopicsTopic.Log(4)
 	for i := range 3 {
 		records := []recordbatch.Record{{Key: []byte("k"), Value: []byte("v")}, {Timestamp: 5}}
@@ -379,33 +384,33 @@ func TestAppendForInternalLogs(t *testing.T) {
 			t.Error("the caller's records were changed")
 		}
 	}
-	got := store.records(t, log)
+	got := store.Records(t, log)
 	if got[0].Timestamp != 77 || got[1].Timestamp != 5 || got[1].Value != nil || string(got[0].Key) != "k" {
 		t.Errorf("stored %+v", got[:2])
 	}
 	if _, err := r.Append(t.Context(), log, 0, nil); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("no records: %v", err)
 	}
-	g := newGate(t)
-	store.before = g.before
+	g := fixture.NewGate(t)
+	store.Before = g.Before
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		<-g.came
+		<-g.Entered
 		cancel()
 	}()
 	if _, err := r.Append(ctx, log, 0, []recordbatch.Record{{}}); !errors.Is(err, topology.ErrOutcomeUnknown) {
 		t.Errorf("given up while it is written: %v", err)
 	}
-	close(g.open)
+	close(g.Open)
 }
 
 func TestRunWritesWhatItHasTaken(t *testing.T) {
-	store, g := newFakeStore(), newGate(t)
-	store.before = g.before
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), RoundBytes: 500})
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	store.Before = g.Before
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), RoundBytes: 500})
 	var writes []*write
 	for i := range 10 {
-		w := writeOf(topicA, 0, strings.Repeat("x", 200)+fmt.Sprint(i))
+		w := writeOf(fixture.TopicA, 0, strings.Repeat("x", 200)+fmt.Sprint(i))
 		if err := r.put(w); err != nil {
 			t.Fatal(err)
 		}
@@ -416,8 +421,8 @@ func TestRunWritesWhatItHasTaken(t *testing.T) {
 		r.stop()
 		close(stopped)
 	}()
-	<-g.came
-	close(g.open)
+	<-g.Entered
+	close(g.Open)
 	<-stopped
 	for i, w := range writes {
 		select {
@@ -426,10 +431,10 @@ func TestRunWritesWhatItHasTaken(t *testing.T) {
 			t.Fatalf("write %d was taken and never answered", i)
 		}
 	}
-	if err := r.put(writeOf(topicA, 0, "late")); !errors.Is(err, topology.ErrShuttingDown) {
+	if err := r.put(writeOf(fixture.TopicA, 0, "late")); !errors.Is(err, topology.ErrShuttingDown) {
 		t.Errorf("put after Run: %v", err)
 	}
-	if got := store.values(t, topicA)[0]; len(got) != 10 {
+	if got := store.Values(t, fixture.TopicA)[0]; len(got) != 10 {
 		t.Errorf("%d records stored, want 10", len(got))
 	}
 }
@@ -439,12 +444,12 @@ func slow(round []*data.Append) { time.Sleep(time.Millisecond) }
 
 func TestNoLingerWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newFakeStore()
-		store.before = slow
-		r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store)})
+		store := fixture.NewStore()
+		store.Before = slow
+		r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
 		for range 10 { // one at a time
 			began := time.Now()
-			if _, err := r.putOne(t, topicA, 0, "x"); err != nil {
+			if _, err := r.putOne(t, fixture.TopicA, 0, "x"); err != nil {
 				t.Fatal(err)
 			}
 			if took := time.Since(began); took != time.Millisecond {
@@ -457,9 +462,9 @@ func TestNoLingerWhenIdle(t *testing.T) {
 
 func TestLingerGathersThoseThatComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newFakeStore()
-		store.before = slow
-		r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store)})
+		store := fixture.NewStore()
+		store.Before = slow
+		r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
 		const clients, requests = 16, 20
 		var wg sync.WaitGroup
 		began := time.Now()
@@ -467,7 +472,7 @@ func TestLingerGathersThoseThatComeBack(t *testing.T) {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 30 * time.Microsecond)
 				for range requests {
-					if _, err := r.putOne(t, topicA, 0, "x"); err != nil {
+					if _, err := r.putOne(t, fixture.TopicA, 0, "x"); err != nil {
 						t.Error(err)
 					}
 					time.Sleep(time.Duration(i) * 10 * time.Microsecond) // until it comes back
@@ -475,7 +480,7 @@ func TestLingerGathersThoseThatComeBack(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := len(store.rounds); n > requests+5 {
+		if n := len(store.Commits); n > requests+5 {
 			t.Errorf("%d rounds for %d requests of each of %d clients: they do not go together", n, requests, clients)
 		}
 		if took := time.Since(began); took > (requests+5)*1500*time.Microsecond {
@@ -487,10 +492,10 @@ func TestLingerGathersThoseThatComeBack(t *testing.T) {
 
 func TestLingerEndsAfterItsTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := newFakeStore()
-		store.before = slow
-		r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store)})
-		a, b := writeOf(topicA, 0, "a"), writeOf(topicA, 0, "b")
+		store := fixture.NewStore()
+		store.Before = slow
+		r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
+		a, b := writeOf(fixture.TopicA, 0, "a"), writeOf(fixture.TopicA, 0, "b")
 		_ = r.put(a)
 		synctest.Wait()
 		_ = r.put(b) // two in flight
@@ -508,58 +513,25 @@ func TestLingerEndsAfterItsTime(t *testing.T) {
 func TestHoldBetweenGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := runCoalescer(t, CoalescerConfig{})
-		start := topicA.PartitionToken(0)
-		r.leads.set(start, topology.ErrUnavailable)
+		start := fixture.TopicA.PartitionToken(0)
+		r.leads.Set(start, topology.ErrUnavailable)
 		began := time.Now()
-		if _, err := r.putOne(t, topicA, 0, "x"); !errors.Is(err, topology.ErrUnavailable) || isUnknown(err) || time.Since(began) != 4*time.Second {
+		if _, err := r.putOne(t, fixture.TopicA, 0, "x"); !errors.Is(err, topology.ErrUnavailable) || isUnknown(err) || time.Since(began) != 4*time.Second {
 			t.Errorf("%v after %s, want unavailable after 4s", err, time.Since(began))
 		}
-		time.AfterFunc(100*time.Millisecond, func() { r.leads.set(start, nil) })
+		time.AfterFunc(100*time.Millisecond, func() { r.leads.Set(start, nil) })
 		began = time.Now()
-		if _, err := r.putOne(t, topicA, 0, "x"); err != nil || time.Since(began) != 100*time.Millisecond {
+		if _, err := r.putOne(t, fixture.TopicA, 0, "x"); err != nil || time.Since(began) != 100*time.Millisecond {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
 		r.stop()
 	})
 }
 
-func TestBudget(t *testing.T) {
-	b := budget{limit: 100}
-	if err := b.reserve(500); err != nil {
-		t.Errorf("one large request alone: %v", err)
-	}
-	if err := b.reserve(1); !errors.Is(err, topology.ErrBusy) {
-		t.Errorf("past the budget: %v", err)
-	}
-	b.release(500)
-	if err := errors.Join(b.reserve(60), b.reserve(40)); err != nil {
-		t.Error(err)
-	}
-	if err := b.wait(t.Context(), 50, time.Millisecond); !errors.Is(err, topology.ErrBusy) {
-		t.Errorf("waited in vain: %v", err)
-	}
-	got := make(chan error)
-	go func() { got <- b.wait(t.Context(), 50, time.Minute) }()
-	until(t, "somebody waits", func() bool { return b.waiting.Load() == 1 })
-	b.release(60)
-	if err := <-got; err != nil {
-		t.Error(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := b.wait(ctx, 50, time.Minute); !errors.Is(err, topology.ErrBusy) {
-		t.Errorf("given up: %v", err)
-	}
-	b.release(90)
-	if n := b.used.Load(); n != 0 {
-		t.Errorf("%d bytes held at the end", n)
-	}
-}
-
 func TestCoalescerMetrics(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	r := runCoalescer(t, CoalescerConfig{Registerer: reg})
-	if _, err := r.putOne(t, topicA, 0, "hello"); err != nil {
+	if _, err := r.putOne(t, fixture.TopicA, 0, "hello"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Append(t.Context(), topology.TopicsTopic.Log(0), 0, []recordbatch.Record{{Value: []byte("x")}}); err != nil {
@@ -596,8 +568,8 @@ func TestCoalescerMetrics(t *testing.T) {
 // Whatever mix of sizes and partitions: the log of each partition is what was put, in order, and spans name it.
 func TestPutMatchesANaiveLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		store := newFakeStore()
-		c, err := NewCoalescer(CoalescerConfig{Replicator: Alone(store), Router: &leads{}, ChunkBytes: rapid.IntRange(50, 2000).Draw(t, "chunk"),
+		store := fixture.NewStore()
+		c, err := newTestCoalescer(CoalescerConfig{Replicator: fixture.Replicate(store), Router: &fixture.Router{}, ChunkBytes: rapid.IntRange(50, 2000).Draw(t, "chunk"),
 			RoundBytes: int64(rapid.IntRange(100, 5000).Draw(t, "round"))})
 		if err != nil {
 			t.Fatal(err)
@@ -607,7 +579,7 @@ func TestPutMatchesANaiveLog(t *testing.T) {
 		var bases []topology.Offset
 		for range rapid.IntRange(1, 30).Draw(t, "requests") {
 			p := topology.Partition(rapid.IntRange(0, 2).Draw(t, "partition"))
-			w := writeOf(topicA, p)
+			w := writeOf(fixture.TopicA, p)
 			for range rapid.IntRange(1, 8).Draw(t, "records") {
 				v := bytes.Repeat([]byte{byte(len(naive[p]))}, rapid.IntRange(1, 700).Draw(t, "size"))
 				w.records = append(w.records, recordbatch.Record{Value: v})
@@ -634,7 +606,7 @@ func TestPutMatchesANaiveLog(t *testing.T) {
 		}
 		for p, values := range naive {
 			var got [][]byte
-			for _, chunk := range store.logs[topicA.Log(p)] {
+			for _, chunk := range store.Logs[fixture.TopicA.Log(p)] {
 				var d recordbatch.Decoder
 				records, err := d.Decode(chunk)
 				if err != nil {
@@ -653,14 +625,14 @@ func TestPutMatchesANaiveLog(t *testing.T) {
 
 // Many open chunks are sealed by several goroutines when the round is cut.
 func TestSealingIsShared(t *testing.T) {
-	store, g := newFakeStore(), newGate(t)
-	store.before = g.before
-	r := runCoalescer(t, CoalescerConfig{Replicator: Alone(store), SealerThreads: 4})
-	if err := r.put(writeOf(topicA, 0, "opens the gate")); err != nil {
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	store.Before = g.Before
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), SealerThreads: 4})
+	if err := r.put(writeOf(fixture.TopicA, 0, "opens the gate")); err != nil {
 		t.Fatal(err)
 	}
-	<-g.came
-	wide := newTopic("wide", 48)
+	<-g.Entered
+	wide := fixture.NewTopic("wide", 48)
 	var writes []*write
 	for p := range topology.Partition(48) {
 		w := writeOf(wide, p, strings.Repeat("x", 2000+int(p)))
@@ -669,13 +641,13 @@ func TestSealingIsShared(t *testing.T) {
 		}
 		writes = append(writes, w)
 	}
-	close(g.open)
+	close(g.Open)
 	for p, w := range writes {
 		<-w.span.done()
 		if err := w.span.err(); err != nil {
 			t.Fatal(err)
 		}
-		if got := store.values(t, wide)[topology.Partition(p)]; len(got) != 1 || len(got[0]) != 2000+p {
+		if got := store.Values(t, wide)[topology.Partition(p)]; len(got) != 1 || len(got[0]) != 2000+p {
 			t.Errorf("partition %d holds %d records", p, len(got))
 		}
 	}
@@ -685,22 +657,22 @@ func TestSealingIsShared(t *testing.T) {
 func TestMetricsTogether(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	d := newHTTPDoor(t, CoalescerConfig{Registerer: reg}, func(cfg *ProducerConfig) { cfg.Registerer = reg })
-	b, err := NewBinaryServer(BinaryConfig{Addr: "127.0.0.1:0", Coalescer: d.Coalescer, Topics: d.topics, Registerer: reg})
+	_, err := polar.NewServer(polar.Config{Addr: "127.0.0.1:0", Appender: d.producer, Budget: d.Budget(), Registerer: reg})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := NewFastPath(FastConfig{Producer: d.producer, Registerer: reg})
+	f, err := producehttp.NewFastPath(producehttp.FastConfig{Handler: d.handler, Registerer: reg})
 	if err != nil || f == nil {
 		t.Fatal(err)
 	}
-	d.do(call{body: "x"})
-	b.counters[outcomeBusy].Inc()
+	d.do(fixture.Call{Body: "x"})
+	ingest.NewCounters(reg, "binary")[ingest.Busy].Inc()
 	problems, err := testutil.GatherAndLint(reg)
 	if err != nil || len(problems) > 0 {
 		t.Errorf("%v, %v", problems, err)
 	}
 	n, err := testutil.GatherAndCount(reg, "skein_produce_requests_total")
-	if err != nil || n != 2*int(outcomes) {
+	if err != nil || n != 2*int(ingest.NumOutcomes) {
 		t.Errorf("%d series of requests, %v; want one for each outcome of two doors", n, err)
 	}
 }

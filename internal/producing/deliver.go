@@ -8,8 +8,11 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 const (
@@ -41,10 +44,10 @@ func (l *lane) deliver(r *round) {
 	todo := r.chunks(l.todo[:0])
 	all := len(todo)
 	for _, ch := range todo {
-		l.c.metrics.chunkBytes.Observe(float64(len(ch.sealed.b)))
+		l.c.metrics.chunkBytes.Observe(float64(len(ch.sealed.Bytes)))
 	}
 	deadline := r.since.Add(l.c.cfg.ProduceTimeout)
-	wait, held := firstPause, false
+	delay, held := firstPause, false
 	for {
 		changed := l.c.cfg.Router.Changed() // before the routes are read
 		until := deadline
@@ -76,8 +79,8 @@ func (l *lane) deliver(r *round) {
 			l.c.metrics.held.Add(float64(r.requests))
 		}
 		l.refuseInbound()
-		pause(changed, min(wait, time.Until(deadline)))
-		wait = min(2*wait, maxPause)
+		wait.For(changed, min(delay, time.Until(deadline)))
+		delay = min(2*delay, maxPause)
 		l.c.metrics.retried.Add(float64(len(todo)))
 	}
 	if all <= keepRequest {
@@ -88,27 +91,17 @@ func (l *lane) deliver(r *round) {
 	}
 }
 
-// pause waits for another route, but not longer than d.
-func pause(changed <-chan struct{}, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-changed:
-	case <-timer.C:
-	}
-}
-
 // direct puts those chunks that can be tried now into l.groups, and settles those that need not be tried.
 func (l *lane) direct(todo []*chunk) {
 	l.groups = l.groups[:0]
 	var at *place
-	var route Route
+	var route topology.Route
 	var known, ok bool
 	for _, ch := range todo {
 		if ch.place != at {
 			at = ch.place
 			route, ok = l.c.cfg.Router.Route(at.start)
-			known = at.internal || l.c.cfg.Known == nil || l.c.cfg.Known(at.log.Topic)
+			known = at.internal || l.c.cfg.Known(at.log.Topic)
 		}
 		switch {
 		case at.pinned != 0 && !(ok && route.Here && !route.Sealed && route.Generation.Version == at.pinned):
@@ -132,7 +125,7 @@ func (l *lane) direct(todo []*chunk) {
 			if at.internal {
 				l.refuse(ch, errBetween(at))
 			}
-		case at.internal || l.c.cfg.Forwarder == nil:
+		case at.internal:
 			l.refuse(ch, topology.ErrNotLeader)
 		default:
 			l.send(way{gen: route.Generation.ID(), to: route.Generation.Leader}, ch)
@@ -168,7 +161,7 @@ func (l *lane) settle(ch *chunk, base topology.Offset, version topology.Version,
 	if err != nil {
 		l.tally.failed++
 	}
-	ch.sealed.drop()
+	ch.sealed.Release()
 	ch.sealed = nil
 	if ch.from != nil {
 		ch.from.settle(ch)
@@ -179,7 +172,7 @@ func (l *lane) settle(ch *chunk, base topology.Offset, version topology.Version,
 func (l *lane) written(ch *chunk, base topology.Offset, version topology.Version) {
 	t := &l.tally
 	t.chunks++
-	t.stored += int64(len(ch.sealed.b))
+	t.stored += int64(len(ch.sealed.Bytes))
 	if !ch.place.internal {
 		t.records += int64(ch.records)
 		t.bytes += ch.bytes
@@ -231,18 +224,14 @@ func (l *lane) appendHere(g *way, until time.Time) {
 	if n == 0 {
 		return
 	}
-	ctx := context.Background()
-	if !l.c.alone {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, until)
-		defer cancel()
-	}
+	ctx, cancel := context.WithDeadline(context.Background(), until)
+	defer cancel()
 	l.c.cfg.Replicator.Append(ctx, g.gen, l.pointers)
 	unknown := false
 	for i, ch := range l.pending {
 		a := l.pointers[i]
 		if ch.signed {
-			l.c.producers.settle(ch.place.log, ch.producer(), a.Base, a.Version, a.Err)
+			l.c.producers.Settle(ch.place.log, ch.producer(), a.Base, a.Version, a.Err)
 		}
 		switch {
 		case a.Err == nil:
@@ -274,7 +263,7 @@ func (l *lane) mayRetry(i int) bool {
 	if ch.from != nil || ch.place.internal || ch.place.pinned != 0 {
 		return false
 	}
-	if !notTaken(err) && (l.c.alone || !errors.Is(err, topology.ErrUnavailable) || isUnknown(err)) {
+	if !notTaken(err) && (!errors.Is(err, topology.ErrUnavailable) || isUnknown(err)) {
 		return false
 	}
 	for j := i + 1; j < len(l.pending); j++ {
@@ -298,12 +287,12 @@ func (l *lane) prepare(g *way) int {
 	for k, ch := range g.chunks {
 		log := ch.place.log
 		if len(l.blocked) > 0 && slices.Contains(l.blocked, log) {
-			l.later(ch, errBehind)
+			l.later(ch, dedup.ErrBehind)
 			continue
 		}
 		if ch.signed {
-			stored, err := l.c.producers.admit(log, ch.producer(), g.gen, ch.doubt)
-			if errors.Is(err, errGap) && ch.from == nil {
+			stored, err := l.c.producers.Admit(log, ch.producer(), g.gen, ch.doubt)
+			if errors.Is(err, dedup.ErrGap) && ch.from == nil {
 				l.unsign(g.chunks[k:], log)
 				for _, o := range g.chunks[k:] {
 					if o.place.log == log {
@@ -311,7 +300,7 @@ func (l *lane) prepare(g *way) int {
 						l.sign(o)
 					}
 				}
-				stored, err = l.c.producers.admit(log, ch.producer(), g.gen, false)
+				stored, err = l.c.producers.Admit(log, ch.producer(), g.gen, false)
 			}
 			switch {
 			case err != nil:
@@ -320,7 +309,7 @@ func (l *lane) prepare(g *way) int {
 			case stored != nil:
 				l.c.metrics.duplicates.Inc()
 				ch.repeated = true
-				l.settle(ch, stored.base, stored.version, nil)
+				l.settle(ch, stored.Base, stored.Version, nil)
 				continue
 			}
 		}
@@ -329,21 +318,19 @@ func (l *lane) prepare(g *way) int {
 		if ch.from == nil {
 			slack = ownSlack
 		}
-		recordbatch.SetAppendTime(ch.sealed.b, now, slack)
+		recordbatch.SetAppendTime(ch.sealed.Bytes, now, slack)
 		n := len(l.pending)
-		l.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: ch.sealed.b, Internal: ch.place.internal}
+		l.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: ch.sealed.Bytes, Internal: ch.place.internal}
 		l.pointers = append(l.pointers, &l.appends[n])
 		l.pending = append(l.pending, ch)
-		if !l.c.alone {
-			l.c.lent.lend(ch.sealed)
-		}
+		l.c.lent.lend(ch.sealed)
 	}
 	return len(l.pending)
 }
 
 // unable says that ch cannot be taken now because of err, and keeps what comes after it in its log behind it.
 func (l *lane) unable(ch *chunk, err error) {
-	if ch.from == nil && errors.Is(err, errStale) {
+	if ch.from == nil && errors.Is(err, dedup.ErrStale) {
 		l.refuse(ch, err) // it is in doubt, and will stay so
 		return
 	}
@@ -361,21 +348,21 @@ func (l *lane) later(ch *chunk, err error) {
 }
 
 // own is b, or a copy of it when somebody may still read it and it is to be written into.
-func (l *lane) own(b *buffer) *buffer {
-	if !b.shared() {
+func (l *lane) own(b *memory.Buffer) *memory.Buffer {
+	if !b.Shared() {
 		return b
 	}
-	c := newBuffer()
-	c.b = append(c.b[:0], b.b...)
-	b.drop()
+	c := memory.NewBuffer()
+	c.Bytes = append(c.Bytes[:0], b.Bytes...)
+	b.Release()
 	return c
 }
 
 // producer is what the batch of ch, which is signed, says.
-func (ch *chunk) producer() produced {
-	h, err := recordbatch.ParseHeader(ch.sealed.b)
+func (ch *chunk) producer() dedup.Batch {
+	h, err := recordbatch.ParseHeader(ch.sealed.Bytes)
 	if err != nil {
 		panic("producing: a sealed chunk has no header: " + err.Error())
 	}
-	return producedOf(h)
+	return dedup.BatchOf(h)
 }

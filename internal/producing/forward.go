@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // maxForward is how many bytes of chunks go into one frame, unless a single one is larger.
 const maxForward = 32 << 20
-
-// maxLogChunks is how many chunks of one log go into one frame: all of them are known again should its answer be lost.
-const maxLogChunks = rememberChunks / 2
 
 // watchAfter is how long an answer may take before somebody looks whether another broker leads meanwhile: nearly all come
 // before, and need no goroutine for it.
@@ -24,13 +23,13 @@ const watchAfter = 20 * time.Millisecond
 // others are left for another attempt.
 func (l *lane) forward(g *way, until time.Time) {
 	chunks := g.chunks[:frameful(g.chunks)]
-	bufs := make([]*buffer, len(chunks))
+	bufs := make([]*memory.Buffer, len(chunks))
 	for i, ch := range chunks {
 		if !ch.signed {
 			ch.sealed = l.own(ch.sealed)
 			l.sign(ch)
 		}
-		ch.sealed.refs.Add(1)
+		ch.sealed.Retain()
 		bufs[i] = ch.sealed
 	}
 	pieces := encodeForward(chunks, g.gen.Version)
@@ -45,7 +44,7 @@ func (l *lane) forward(g *way, until time.Time) {
 	began := time.Now()
 	answer, err := l.c.cfg.Forwarder.Forward(ctx, g.to, pieces, func() {
 		for _, b := range bufs {
-			b.drop()
+			b.Release()
 		}
 	})
 	cancel()
@@ -81,7 +80,7 @@ func frameful(chunks []*chunk) int {
 		} else {
 			ofLog = 1
 		}
-		if size += len(ch.sealed.b); i > 0 && (size > maxForward || ofLog > maxLogChunks) {
+		if size += len(ch.sealed.Bytes); i > 0 && (size > maxForward || ofLog > dedup.MaxInFlight) {
 			return i
 		}
 	}
@@ -179,10 +178,6 @@ func (c resultCode) retry() bool {
 var (
 	errNotHere  = fmt.Errorf("%w: this broker does not lead the range", topology.ErrNotLeader)
 	errMoved    = fmt.Errorf("%w: the generation has changed", errNotHere)
-	errPending  = fmt.Errorf("%w: an earlier write attempt is still in progress", topology.ErrUnavailable)
-	errBehind   = fmt.Errorf("%w: earlier records are still pending", topology.ErrUnavailable)
-	errGap      = fmt.Errorf("%w: earlier records are missing", topology.ErrUnavailable)
-	errStale    = fmt.Errorf("%w: the write attempt is older than the deduplication window", topology.ErrOutcomeUnknown)
 	errLearning = fmt.Errorf("%w: the topic is not known yet", topology.ErrUnavailable)
 	errFrame    = errors.New("malformed frame")
 )
@@ -193,9 +188,9 @@ func codeOf(err error) resultCode {
 		err  error
 		code resultCode
 	}{
-		{errStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // whatever else is in the chain
-		{errNotHere, codeNotHere}, {errPending, codePending}, {errBehind, codeBehind}, {errGap, codeGap},
-		{errLearning, codeLearning}, {ErrKeyReused, codeKeyReused},
+		{dedup.ErrStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // whatever else is in the chain
+		{errNotHere, codeNotHere}, {dedup.ErrPending, codePending}, {dedup.ErrBehind, codeBehind}, {dedup.ErrGap, codeGap},
+		{errLearning, codeLearning}, {core.ErrKeyReused, codeKeyReused},
 		{topology.ErrGenerationClosed, codeNotHere}, {topology.ErrNotLeader, codeNotHere}, {topology.ErrBusy, codeBusy},
 		{topology.ErrShuttingDown, codeStopping}, {topology.ErrUnknownTopic, codeNoTopic}, {topology.ErrDiskFull, codeFull},
 		{topology.ErrUnavailable, codeUnavailable}, {topology.ErrInvalid, codeInvalid}, {errFrame, codeInvalid},
@@ -227,10 +222,10 @@ func (a *answerErrors) of(code resultCode) error {
 		return a.made[code]
 	}
 	reason := map[resultCode]error{
-		codeNotHere: topology.ErrUnavailable, codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: errPending,
-		codeBehind: errBehind, codeGap: errGap, codeStale: errStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
+		codeNotHere: topology.ErrUnavailable, codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
+		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
 		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
-		codeKeyReused: ErrKeyReused, codeInvalid: errFrame,
+		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame,
 	}[code]
 	switch {
 	case reason == nil:
@@ -248,12 +243,4 @@ type chunkResult struct {
 	code    resultCode
 	base    topology.Offset
 	version topology.Version
-}
-
-func producedOf(h recordbatch.Header) produced {
-	p := produced{id: h.ProducerID, epoch: h.ProducerEpoch, seq: h.BaseSequence, records: h.Records}
-	if ofKey(p.id) {
-		p.digest = h.Digest() // a leader changes the checksum
-	}
-	return p
 }

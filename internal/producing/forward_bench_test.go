@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -17,8 +18,8 @@ type pair struct {
 	peer *Coalescer
 }
 
-func (p *pair) Route(token.Token) (Route, bool) {
-	return Route{Generation: topology.Generation{Version: 1, Leader: 1}, Here: p.led}, true
+func (p *pair) Route(token.Token) (topology.Route, bool) {
+	return topology.Route{Generation: topology.Generation{Version: 1, Leader: 1}, Here: p.led}, true
 }
 
 func (p *pair) Changed() <-chan struct{} { return nil }
@@ -43,14 +44,14 @@ func (p *pair) Forward(ctx context.Context, _ topology.Ordinal, frame [][]byte, 
 
 // BenchmarkForward puts keyed records at a broker that leads nothing, 256 in flight from each of several goroutines.
 func BenchmarkForward(b *testing.B) {
-	for _, size := range sizes {
-		b.Run(size.name, func(b *testing.B) {
-			store := newNullStore()
-			leader := runCoalescer(b, CoalescerConfig{Replicator: Alone(store), Router: &pair{led: true}, Self: 1, Size: 3})
+	for _, size := range fixture.Sizes {
+		b.Run(size.Name, func(b *testing.B) {
+			store := fixture.NewNullStore()
+			leader := runCoalescer(b, CoalescerConfig{Replicator: fixture.Replicate(store), Router: &pair{led: true}, Self: 1, Size: 3})
 			origin := &pair{peer: leader.Coalescer}
-			r := runCoalescer(b, CoalescerConfig{Replicator: Alone(newNullStore()), Router: origin, Forwarder: origin, Size: 3})
-			values := payloads(size.n)
-			b.SetBytes(int64(size.n))
+			r := runCoalescer(b, CoalescerConfig{Replicator: fixture.Replicate(fixture.NewNullStore()), Router: origin, Forwarder: origin, Size: 3})
+			values := fixture.Payloads(size.Bytes)
+			b.SetBytes(int64(size.Bytes))
 			var next atomic.Int64
 			pump := func(pb *testing.PB) {
 				var flight [256]write
@@ -68,14 +69,14 @@ func BenchmarkForward(b *testing.B) {
 					}
 					p := topology.Partition(next.Add(1) % 12)
 					records[i][0] = recordbatch.Record{Timestamp: 1, Key: values[i][:8], Value: values[i]}
-					*w = write{place: placeOf(topicA, p), requests: 1, records: records[i][:], bytes: int64(size.n + recordOverhead)}
+					*w = write{place: placeOf(fixture.TopicA, p), requests: 1, records: records[i][:], bytes: int64(size.Bytes + recordOverhead)}
 					if err := r.put(w); err != nil {
 						b.Error(err)
 						return
 					}
 				}
 			}
-			measure(b, store, b.N, func() {
+			fixture.Measure(b, store, b.N, func() {
 				b.RunParallel(pump)
 				r.stop()
 				leader.stop()

@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -22,8 +23,8 @@ import (
 
 // led is a partition of topicA that a broker of w leads.
 func (w *world) led(o topology.Ordinal) topology.Partition {
-	for p := range topology.Partition(topicA.Partitions) {
-		if w.gens[w.find(topicA.PartitionToken(p))].Generation.Leader == o {
+	for p := range topology.Partition(fixture.TopicA.Partitions) {
+		if w.gens[w.find(fixture.TopicA.PartitionToken(p))].Generation.Leader == o {
 			return p
 		}
 	}
@@ -32,24 +33,24 @@ func (w *world) led(o topology.Ordinal) topology.Partition {
 
 // ledNext is another partition that a broker leads.
 func (w *world) ledNext(o topology.Ordinal, after topology.Partition) topology.Partition {
-	for p := after + 1; ; p = (p + 1) % topology.Partition(topicA.Partitions) {
-		if w.gens[w.find(topicA.PartitionToken(p))].Generation.Leader == o {
+	for p := after + 1; ; p = (p + 1) % topology.Partition(fixture.TopicA.Partitions) {
+		if w.gens[w.find(fixture.TopicA.PartitionToken(p))].Generation.Leader == o {
 			return p
 		}
 	}
 }
 
 // signedChunk is a sealed chunk of a producer with one record for each value.
-func signedChunk(p topology.Partition, c produced, values ...string) *chunk {
+func signedChunk(p topology.Partition, c dedup.Batch, values ...string) *chunk {
 	var b recordbatch.Builder
 	b.Reset(1000)
 	for _, v := range values {
 		b.Append(&recordbatch.Record{Timestamp: 1000, Value: []byte(v)})
 	}
-	buf := newBuffer()
-	buf.b = b.Seal(nil)
-	recordbatch.SetProducer(buf.b, c.id, c.epoch, c.seq)
-	at := placeOf(topicA, p)
+	buf := memory.NewBuffer()
+	buf.Bytes = b.Seal(nil)
+	recordbatch.SetProducer(buf.Bytes, c.ProducerID, c.Epoch, c.Sequence)
+	at := placeOf(fixture.TopicA, p)
 	return &chunk{place: &at, sealed: buf, records: len(values), signed: true}
 }
 
@@ -92,10 +93,11 @@ func TestLeaderKnowsChunksAgain(t *testing.T) {
 		defer w.end()
 		n, p, other := w.nodes[0], w.led(0), w.led(1)
 		at := func(epoch int16, seq int32, values ...string) *chunk {
-			return signedChunk(p, produced{id: 9, epoch: epoch, seq: seq}, values...)
+			return signedChunk(p, dedup.Batch{ProducerID: 9, Epoch: epoch, Sequence: seq}, values...)
 		}
 		again := func(c *chunk) *chunk { c.doubt = true; return c }
-		n.co.producers.table(topicA.Log(p)).whole = 1
+		n.send(t, again(at(0, 0, "makes the leader scan its log")))
+		synctest.Wait()
 		for _, c := range []struct {
 			name string
 			send []*chunk
@@ -112,13 +114,13 @@ func TestLeaderKnowsChunksAgain(t *testing.T) {
 			{"the very first", []*chunk{again(at(0, 0, "a", "b"))}, "1@0"},
 			{"a new epoch begins anew", []*chunk{at(1, 0, "i")}, "0@8"},
 			{"the old epoch is over", []*chunk{at(0, 8, "x")}, "8@0"},
-			{"another leads the second", []*chunk{at(1, 1, "x"), signedChunk(other, produced{id: 9}, "x")}, "2@0 2@0"},
+			{"another leads the second", []*chunk{at(1, 1, "x"), signedChunk(other, dedup.Batch{ProducerID: 9}, "x")}, "2@0 2@0"},
 		} {
 			if got := codes(n.send(t, c.send...)); got != c.want {
 				t.Errorf("%s: answered %s, want %s", c.name, got, c.want)
 			}
 		}
-		if got := w.values(topicA.Log(p)); !slices.Equal(got, []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"}) {
+		if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"}) {
 			t.Errorf("stored %v", got)
 		}
 	})
@@ -132,116 +134,24 @@ func TestProducersAreReadBack(t *testing.T) {
 		defer w.end()
 		p := w.led(0)
 		for i := range int32(8) {
-			w.nodes[0].send(t, signedChunk(p, produced{id: 9, seq: i}, fmt.Sprint(i)))
+			w.nodes[0].send(t, signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: i}, fmt.Sprint(i)))
 		}
 		w.nodes[0].stop()
 		w.nodes[0] = w.start(0)
 		n := w.nodes[0]
-		again := signedChunk(p, produced{id: 9, seq: 7}, "7")
+		again := signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: 7}, "7")
 		again.doubt = true
-		if got := codes(n.send(t, again, signedChunk(p, produced{id: 9, seq: 8}, "8"))); got != "6@0 6@0" {
+		if got := codes(n.send(t, again, signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: 8}, "8"))); got != "6@0 6@0" {
 			t.Errorf("at first: %s", got)
 		}
 		synctest.Wait()
-		if got := codes(n.send(t, again, signedChunk(p, produced{id: 9, seq: 8}, "8"))); got != "1@7 0@8" {
+		if got := codes(n.send(t, again, signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: 8}, "8"))); got != "1@7 0@8" {
 			t.Errorf("once read: %s", got)
 		}
-		if got := codes(n.send(t, signedChunk(w.ledNext(0, p), produced{id: 9, seq: 100}, "x"))); got != "0@0" {
+		if got := codes(n.send(t, signedChunk(w.ledNext(0, p), dedup.Batch{ProducerID: 9, Sequence: 100}, "x"))); got != "0@0" {
 			t.Errorf("in another log: %s", got)
 		}
 	})
-}
-
-// F15.2: what is cut from the log is forgotten: its repetition is new.
-func TestCutRollsProducersBack(t *testing.T) {
-	log := topicA.Log(1)
-	gen := topology.GenerationID{Version: 3}
-	p := newProducers(nil, nil, 100, zerolog.Nop())
-	head := func(seq int32, base topology.Offset) recordbatch.Header {
-		return recordbatch.Header{ProducerID: 5, BaseSequence: seq, Records: 2, LastOffsetDelta: 1, BaseOffset: base, Version: 3}
-	}
-	for i := range 4 {
-		p.appended(log, head(int32(2*i), topology.Offset(100+2*i)))
-	}
-	p.cut(log, 104)
-	if s, err := p.admit(log, produced{id: 5, epoch: 0, seq: 4, records: 2}, gen, true); s != nil || err != nil {
-		t.Errorf("what was cut: %+v, %v; want it to be new", s, err)
-	}
-	p.settle(log, produced{id: 5, epoch: 0, seq: 4, records: 2}, 104, 3, nil)
-	if s, err := p.admit(log, produced{id: 5, epoch: 0, seq: 4, records: 2}, gen, true); s == nil || s.base != 104 || err != nil {
-		t.Errorf("what was written again: %+v, %v", s, err)
-	}
-}
-
-// hwLog is a log of which not all is on a majority.
-type hwLog struct {
-	*worldNode
-	hw, end topology.Offset
-}
-
-func (l *hwLog) Info(topology.LogID) data.LogInfo {
-	return data.LogInfo{HighWatermark: l.hw, End: l.end}
-}
-
-// F15.1: a duplicate is answered when its original is on a majority, not before.
-func TestDuplicateWaitsForTheMajority(t *testing.T) {
-	log := topicA.Log(1)
-	logs := &hwLog{hw: 10, end: 12}
-	p := newProducers(logs, nil, 100, zerolog.Nop())
-	p.table(log).whole = 3
-	p.appended(log, recordbatch.Header{ProducerID: 5, Records: 2, LastOffsetDelta: 1, BaseOffset: 10, Version: 3})
-	gen := topology.GenerationID{Version: 3}
-	if _, err := p.admit(log, produced{id: 5, epoch: 0, seq: 0, records: 2}, gen, true); !errors.Is(err, errPending) {
-		t.Errorf("above the high watermark: %v", err)
-	}
-	if _, err := p.admit(log, produced{id: 5, epoch: 0, seq: 2, records: 1}, gen, false); err != nil {
-		t.Errorf("the one after it: %v", err)
-	}
-	logs.hw = 12
-	if s, err := p.admit(log, produced{id: 5, epoch: 0, seq: 0, records: 2}, gen, true); s == nil || err != nil || s.base != 10 {
-		t.Errorf("on a majority: %+v, %v", s, err)
-	}
-	// The next generation began below it: it is gone, and what came after it too.
-	logs.hw, logs.end = 20, 20
-	p = newProducers(logs, nil, 100, zerolog.Nop())
-	p.table(log).whole = 4
-	p.appended(log, recordbatch.Header{ProducerID: 5, Records: 2, LastOffsetDelta: 1, BaseOffset: 19, Version: 3})
-	if s, err := p.admit(log, produced{id: 5, epoch: 0, seq: 0, records: 2}, topology.GenerationID{Version: 4}, true); s != nil || err != nil {
-		t.Errorf("beyond the end of its generation: %+v, %v; want it to be new", s, err)
-	}
-}
-
-// slowLog is a log whose disk is slow.
-type slowLog struct {
-	hwLog
-	asked, goOn chan struct{}
-}
-
-func (l *slowLog) Info(log topology.LogID) data.LogInfo {
-	close(l.asked)
-	<-l.goOn
-	return l.hwLog.Info(log)
-}
-
-// What is appended is noted under the lock of replication: it must not wait until the disk tells of a repetition.
-func TestDuplicateHoldsUpNobody(t *testing.T) {
-	log, gen := topicA.Log(1), topology.GenerationID{Version: 3}
-	logs := &slowLog{hwLog: hwLog{hw: 12, end: 12}, asked: make(chan struct{}), goOn: make(chan struct{})}
-	p := newProducers(logs, nil, 100, zerolog.Nop())
-	p.appended(log, recordbatch.Header{ProducerID: 5, Records: 2, LastOffsetDelta: 1, BaseOffset: 10, Version: 3})
-	var found *storedChunk
-	var admitted sync.WaitGroup
-	admitted.Go(func() { found, _ = p.admit(log, produced{id: 5, epoch: 0, seq: 0, records: 2}, gen, false) })
-	<-logs.asked
-	if !p.mu.TryLock() {
-		t.Fatal("the lock is held while the log is looked at")
-	}
-	p.mu.Unlock()
-	close(logs.goOn)
-	admitted.Wait()
-	if found == nil || found.base != 10 {
-		t.Errorf("on a majority: %+v", found)
-	}
 }
 
 // A range that cannot be written holds up nobody but itself.
@@ -251,7 +161,7 @@ func TestBlockedLaneIsAlone(t *testing.T) {
 		defer w.end()
 		n := w.nodes[0]
 		blocked, free, forwarded := w.led(0), w.led(1), w.led(2)
-		w.seal(w.find(topicA.PartitionToken(blocked)))
+		w.seal(w.find(fixture.TopicA.PartitionToken(blocked)))
 		began := time.Now()
 		held := n.put(blocked, "held")
 		for range 3 {
@@ -294,10 +204,6 @@ func TestHeldOutcomes(t *testing.T) {
 				if took := time.Since(began); took < 4*time.Second || took > 4*time.Second+grace {
 					t.Errorf("took %s", took)
 				}
-				code, text := binaryError(err)
-				if c.unknown && (code != codeServer || !strings.HasPrefix(text, "outcome unknown:")) || !c.unknown && code != codeRouting {
-					t.Errorf("binary: code %d, %s", code, text)
-				}
 			})
 		})
 	}
@@ -333,14 +239,14 @@ func TestUnavailableIsTriedAgain(t *testing.T) {
 // A batch that is released twice would be written into while it is read: that must not pass unseen.
 func TestReleaseOnce(t *testing.T) {
 	c := runCoalescer(t, CoalescerConfig{}).Coalescer
-	b := newBuffer()
-	b.b = append(b.b[:0], "batch"...)
+	b := memory.NewBuffer()
+	b.Bytes = append(b.Bytes[:0], "batch"...)
 	c.lent.lend(b)
-	if !b.shared() {
+	if !b.Shared() {
 		t.Error("lent and not shared")
 	}
-	c.Release(b.b)
-	if b.shared() {
+	c.Release(b.Bytes)
+	if b.Shared() {
 		t.Error("released and shared")
 	}
 	defer func() {
@@ -348,7 +254,7 @@ func TestReleaseOnce(t *testing.T) {
 			t.Error("released twice, and nothing happened")
 		}
 	}()
-	c.Release(b.b)
+	c.Release(b.Bytes)
 }
 
 // A leader that hangs holds up nothing once another one has taken over.
@@ -357,7 +263,7 @@ func TestHungLeaderIsLeft(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
-		i := w.find(topicA.PartitionToken(p))
+		i := w.find(fixture.TopicA.PartitionToken(p))
 		w.forwardFault = func(_, to topology.Ordinal) forwardFault {
 			if to == 1 {
 				return forwardHangs
@@ -381,7 +287,7 @@ func TestLeaderChangesInMidRound(t *testing.T) {
 			w := newWorld(t, 3, uint64(next))
 			defer w.end()
 			p := w.led(0)
-			i := w.find(topicA.PartitionToken(p))
+			i := w.find(fixture.TopicA.PartitionToken(p))
 			closing := true
 			w.appendFault = func(topology.Ordinal) appendFault {
 				if closing {
@@ -402,7 +308,7 @@ func TestLeaderChangesInMidRound(t *testing.T) {
 					t.Errorf("record %d: %v", k, err)
 				}
 			}
-			if got := w.values(topicA.Log(p)); !slices.Equal(got, []string{"0", "1", "2", "3", "4"}) {
+			if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, []string{"0", "1", "2", "3", "4"}) {
 				t.Errorf("next leader %d: stored %v", next, got)
 			}
 		})
@@ -415,18 +321,18 @@ func TestReceivedChunksAreBounded(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
-		if err := n.co.budget.reserve(8 << 20); err != nil {
+		if err := n.co.budget.Reserve(8 << 20); err != nil {
 			t.Fatal(err)
 		}
-		if got := codes(n.send(t, signedChunk(p, produced{id: 3}, "x"))); got != "3@0" {
+		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != "3@0" {
 			t.Errorf("past the budget: %s", got)
 		}
-		n.co.budget.release(8 << 20)
-		if got := codes(n.send(t, signedChunk(p, produced{id: 3}, "x"))); got != "0@0" {
+		n.co.budget.Release(8 << 20)
+		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != "0@0" {
 			t.Errorf("within the budget: %s", got)
 		}
 		n.stop()
-		if got := codes(n.send(t, signedChunk(p, produced{id: 3, seq: 1}, "x"))); got != "4@0" {
+		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3, Sequence: 1}, "x"))); got != "4@0" {
 			t.Errorf("shut down: %s", got)
 		}
 	})
@@ -440,12 +346,12 @@ func TestUnknownTopicIsLearnt(t *testing.T) {
 		n, p := w.nodes[0], w.led(0)
 		known := false
 		n.co.cfg.Known = func(uuid.UUID) bool { return known }
-		if got := codes(n.send(t, signedChunk(p, produced{id: 3}, "x"))); got != "9@0" {
+		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != "9@0" {
 			t.Errorf("nobody to ask: %s", got)
 		}
 		var answer error
 		n.co.cfg.Learn = func(_ context.Context, id uuid.UUID, name string) error {
-			if id != topicA.ID || name != "a" {
+			if id != fixture.TopicA.ID || name != "a" {
 				t.Errorf("asked for %s %s", id, name)
 			}
 			time.Sleep(time.Second)
@@ -461,7 +367,7 @@ func TestUnknownTopicIsLearnt(t *testing.T) {
 			{nil, "0@0"},
 		} {
 			answer = c.err
-			if got := codes(n.send(t, signedChunk(p, produced{id: 3}, "x"))); got != c.want {
+			if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != c.want {
 				t.Errorf("%v: answered %s, want %s", c.err, got, c.want)
 			}
 		}
@@ -476,7 +382,7 @@ func TestInternalLogsStayLocal(t *testing.T) {
 		n := w.nodes[0]
 		appendTo := func(p topology.Partition) error {
 			began := time.Now()
-			_, err := n.co.Append(t.Context(), topicA.Log(p).Positions(), topicA.PartitionToken(p), []recordbatch.Record{{Value: []byte("x")}})
+			_, err := n.co.Append(t.Context(), fixture.TopicA.Log(p).Positions(), fixture.TopicA.PartitionToken(p), []recordbatch.Record{{Value: []byte("x")}})
 			if took := time.Since(began); took > 50*time.Millisecond {
 				t.Errorf("took %s", took)
 			}
@@ -507,7 +413,7 @@ func TestKeylessGoElsewhereWhenNothingIsLed(t *testing.T) {
 		n := w.nodes[0]
 		put := func() topology.Ordinal {
 			wr := &write{requests: 1, records: []recordbatch.Record{{Value: []byte("x")}}, bytes: 100}
-			if err := n.co.putAnywhere(wr, &topicA); err != nil {
+			if err := n.co.putAnywhere(wr, &fixture.TopicA); err != nil {
 				t.Fatal(err)
 			}
 			<-wr.span.done()
@@ -521,7 +427,7 @@ func TestKeylessGoElsewhereWhenNothingIsLed(t *testing.T) {
 				t.Fatalf("went to broker %d", leader)
 			}
 		}
-		w.open(w.find(topicA.PartitionToken(w.led(0))), 1)
+		w.open(w.find(fixture.TopicA.PartitionToken(w.led(0))), 1)
 		seen := map[topology.Ordinal]bool{}
 		for range 30 {
 			seen[put()] = true
@@ -534,13 +440,13 @@ func TestKeylessGoElsewhereWhenNothingIsLed(t *testing.T) {
 
 func TestLanesAreTheRanges(t *testing.T) { // R2
 	for n := range 25 {
-		co, err := NewCoalescer(CoalescerConfig{Replicator: Alone(newFakeStore()), Router: &leads{}, Size: n + 1})
+		co, err := newTestCoalescer(CoalescerConfig{Replicator: fixture.Replicate(fixture.NewStore()), Router: &fixture.Router{}, Size: n + 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, r := range token.Ranges(n + 1) {
 			for _, tok := range []token.Token{r.Start, r.Start + 1, r.End - 1} {
-				if got := co.lane(tok).index; got != i {
+				if got := slices.Index(co.lanes.Load().all, co.lane(tok)); got != i {
 					t.Errorf("of %d: token %d is in lane %d, want %d", n+1, tok, got, i)
 				}
 			}
@@ -549,8 +455,8 @@ func TestLanesAreTheRanges(t *testing.T) { // R2
 }
 
 func FuzzForwardFrame(f *testing.F) {
-	one := signedChunk(3, produced{id: 77, epoch: 2, seq: 5}, "a", "b")
-	two := signedChunk(4, produced{id: 77, epoch: 2, seq: 0}, strings.Repeat("x", 300))
+	one := signedChunk(3, dedup.Batch{ProducerID: 77, Epoch: 2, Sequence: 5}, "a", "b")
+	two := signedChunk(4, dedup.Batch{ProducerID: 77, Epoch: 2, Sequence: 0}, strings.Repeat("x", 300))
 	two.doubt = true
 	f.Add(joined(encodeForward([]*chunk{one, two, one}, 7)))
 	f.Add(joined(encodeForward(nil, 0)))
@@ -565,7 +471,7 @@ func FuzzForwardFrame(f *testing.F) {
 		}
 		var chunks []*chunk
 		for _, r := range received {
-			chunks = append(chunks, &chunk{place: r.place, sealed: &buffer{b: r.batch}, doubt: r.again, bytes: int64(r.bytes)})
+			chunks = append(chunks, &chunk{place: r.place, sealed: &memory.Buffer{Bytes: r.batch}, doubt: r.again, bytes: int64(r.bytes)})
 		}
 		twice, again, err := decodeForward(joined(encodeForward(chunks, version)))
 		if err != nil || len(twice) != len(received) || again != version {
@@ -592,9 +498,9 @@ func FuzzForwardAnswer(f *testing.F) {
 }
 
 func FuzzKeyedFrame(f *testing.F) {
-	kw := &keyedWrite{place: placeOf(topicA, 5), records: []recordbatch.Record{{Key: []byte("k"), Value: []byte("v"), Timestamp: untimed},
+	kw := &keyedWrite{place: placeOf(fixture.TopicA, 5), records: []recordbatch.Record{{Key: []byte("k"), Value: []byte("v"), Timestamp: core.NoTimestamp},
 		{Timestamp: 5, Headers: []recordbatch.RecordHeader{{Key: "h", Value: []byte("x")}}}}}
-	kw.mark.key, kw.mark.request, kw.mark.time = digest{1}, digest{2}, 1234
+	kw.mark.Key, kw.mark.Request, kw.mark.Time = dedup.Digest{1}, dedup.Digest{2}, 1234
 	f.Add(encodeKeyed(kw))
 	f.Add(encodeKeyedAnswer(keyedResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
 	f.Fuzz(func(t *testing.T, frame []byte) {
@@ -604,7 +510,7 @@ func FuzzKeyedFrame(f *testing.F) {
 			return
 		}
 		again, err := decodeKeyed(t.Context(), encodeKeyed(kw), testList())
-		if err != nil || len(again.records) != len(kw.records) || again.place != kw.place || again.mark.key != kw.mark.key {
+		if err != nil || len(again.records) != len(kw.records) || again.place != kw.place || again.mark.Key != kw.mark.Key {
 			t.Fatalf("%v: %+v, encoded again %+v", err, kw, again)
 		}
 		for i := range kw.records {

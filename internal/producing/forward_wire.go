@@ -40,7 +40,7 @@ func encodeForward(chunks []*chunk, version topology.Version) [][]byte {
 	size := 1 + 4 + 4 + 4 + len(chunks)*chunkHead
 next:
 	for i, ch := range chunks {
-		pieces = append(pieces, ch.sealed.b)
+		pieces = append(pieces, ch.sealed.Bytes)
 		for j := len(topics) - 1; j >= 0; j-- {
 			if topics[j].log.Topic == ch.place.log.Topic {
 				index[i] = uint32(j)
@@ -70,7 +70,7 @@ next:
 		}
 		b = append(b, flags)
 		b = binary.BigEndian.AppendUint32(b, uint32(ch.bytes))
-		b = binary.BigEndian.AppendUint32(b, uint32(len(ch.sealed.b)))
+		b = binary.BigEndian.AppendUint32(b, uint32(len(ch.sealed.Bytes)))
 	}
 	pieces[0] = b
 	return pieces

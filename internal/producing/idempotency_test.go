@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
-	"pgregory.net/rapid"
 )
 
 // fakeClock is set by hand.
@@ -36,30 +38,25 @@ func (c *fakeClock) add(d time.Duration) {
 }
 
 // idemDoor is a door with idempotency over a store that may have been filled by an earlier one.
-func idemDoor(t testing.TB, store *fakeStore, clock *fakeClock, change func(*ProducerConfig)) *httpDoor {
+func idemDoor(t testing.TB, store *fixture.Store, clock *fakeClock, change func(*ProducerConfig)) *httpDoor {
 	t.Helper()
-	return newHTTPDoor(t, CoalescerConfig{Replicator: Alone(store), Now: clock.now, ChunkBytes: 500}, func(cfg *ProducerConfig) {
-		cfg.Idempotency.Logs = store
-		if change != nil {
-			change(cfg)
-		}
-	})
+	return newHTTPDoor(t, CoalescerConfig{Replicator: fixture.Replicate(store), Now: clock.now, ChunkBytes: 500}, change)
 }
 
 func newClock() *fakeClock { return &fakeClock{t: time.UnixMilli(1_000_000_000)} }
 
 func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
-	c := call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: one", "Accept: application/json", "Content-Type: application/x-ndjson"},
-		body: "1\n2\n\"" + strings.Repeat("x", 600) + "\"\n4\n"} // in three chunks
+	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: one", "Accept: application/json", "Content-Type: application/x-ndjson"},
+		Body: "1\n2\n\"" + strings.Repeat("x", 600) + "\"\n4\n"} // in three chunks
 	first := d.do(c)
 	if first.Code != 200 || first.Header().Get(headerDuplicate) != "" {
 		t.Fatalf("first: %d %v", first.Code, first.Header())
 	}
 	other := c
-	other.headers = slices.Clone(c.headers)
-	other.headers[0] = "Idempotency-Key: two"
+	other.Headers = slices.Clone(c.Headers)
+	other.Headers[0] = "Idempotency-Key: two"
 	if w := d.do(other); w.Code != 200 || w.Header().Get(headerDuplicate) != "" {
 		t.Fatalf("another key: %d %v", w.Code, w.Header())
 	}
@@ -73,28 +70,28 @@ func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
 	}
 	again("repeated")
 
-	for name, change := range map[string]func(*call){
-		"body":          func(c *call) { c.body = "1\n2\n" },
-		"header":        func(c *call) { c.headers = append(slices.Clone(c.headers), "Skein-Header: a=b") },
-		"content type":  func(c *call) { c.headers = []string{c.headers[0], "Content-Type: text/plain"} },
-		"timestamp":     func(c *call) { c.query += "&timestamp=5000" },
-		"line feeds":    func(c *call) { c.body += "\n" },
+	for name, change := range map[string]func(*fixture.Call){
+		"body":          func(c *fixture.Call) { c.Body = "1\n2\n" },
+		"header":        func(c *fixture.Call) { c.Headers = append(slices.Clone(c.Headers), "Skein-Header: a=b") },
+		"content type":  func(c *fixture.Call) { c.Headers = []string{c.Headers[0], "Content-Type: text/plain"} },
+		"timestamp":     func(c *fixture.Call) { c.Query += "&timestamp=5000" },
+		"line feeds":    func(c *fixture.Call) { c.Body += "\n" },
 		"another topic": nil,
 	} {
 		changed := c
 		if change == nil {
-			changed.path = "/v1/topic/b/messages" // another log: nothing to do with the first
+			changed.Path = "/v1/topic/b/messages" // another log: nothing to do with the first
 			if w := d.do(changed); w.Code != 200 || w.Header().Get(headerDuplicate) != "" {
 				t.Errorf("%s: %d", name, w.Code)
 			}
 			continue
 		}
 		change(&changed)
-		if w := d.do(changed); w.Code != 422 || detail(w) != ErrKeyReused.Error() {
-			t.Errorf("the same key with another %s: %d %s", name, w.Code, detail(w))
+		if w := d.do(changed); w.Code != 422 || fixture.Detail(w) != core.ErrKeyReused.Error() {
+			t.Errorf("the same key with another %s: %d %s", name, w.Code, fixture.Detail(w))
 		}
 	}
-	records := len(d.store.records(t, topicA.Log(topicA.PartitionOf(token.OfString("k")))))
+	records := len(d.store.Records(t, fixture.TopicA.Log(fixture.TopicA.PartitionOf(token.OfString("k")))))
 	if records != 8 {
 		t.Errorf("%d records stored, want 8", records)
 	}
@@ -103,7 +100,7 @@ func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
 	d = idemDoor(t, store, clock, nil)
 	again("after a restart")
 	changed := c
-	changed.body = "1\n"
+	changed.Body = "1\n"
 	if w := d.do(changed); w.Code != 422 {
 		t.Errorf("after a restart, another body: %d", w.Code)
 	}
@@ -115,13 +112,13 @@ func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
 }
 
 func TestIdempotencyHeadersAreHidden(t *testing.T) {
-	store := newFakeStore()
+	store := fixture.NewStore()
 	d := idemDoor(t, store, newClock(), nil)
-	if w := d.do(call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: x", "Skein-Header: a=1"}, body: "v"}); w.Code != 200 {
+	if w := d.do(fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x", "Skein-Header: a=1"}, Body: "v"}); w.Code != 200 {
 		t.Fatal(w.Code)
 	}
-	log := topicA.Log(topicA.PartitionOf(token.OfString("k")))
-	r := store.records(t, log)[0]
+	log := fixture.TopicA.Log(fixture.TopicA.PartitionOf(token.OfString("k")))
+	r := store.Records(t, log)[0]
 	var names []string
 	for h := range r.VisibleHeaders() {
 		names = append(names, h.Key)
@@ -129,31 +126,31 @@ func TestIdempotencyHeadersAreHidden(t *testing.T) {
 	if !slices.Equal(names, []string{"a"}) || len(r.Headers) != 2 {
 		t.Errorf("visible headers %v of %v", names, r.Headers)
 	}
-	if h, _ := recordbatch.ParseHeader(store.logs[log][0]); !h.Idempotent() {
+	if h, _ := recordbatch.ParseHeader(store.Logs[log][0]); !h.Idempotent() {
 		t.Error("the chunk is not marked: a reader would pass it over")
 	}
 }
 
 func TestIdempotencyWithoutKeyGoesByIdempotencyKey(t *testing.T) {
-	store := newFakeStore()
+	store := fixture.NewStore()
 	d := idemDoor(t, store, newClock(), nil)
 	for i := range 5 {
-		w := d.do(call{headers: []string{"Idempotency-Key: same"}, body: "v"})
+		w := d.do(fixture.Call{Headers: []string{"Idempotency-Key: same"}, Body: "v"})
 		if w.Code != 200 || (w.Header().Get(headerDuplicate) == "true") != (i > 0) {
 			t.Fatalf("%d: %d %v", i, w.Code, w.Header())
 		}
 	}
-	if got := store.values(t, topicA); len(got) != 1 || len(got[topicA.PartitionOf(token.OfString("same"))]) != 1 {
+	if got := store.Values(t, fixture.TopicA); len(got) != 1 || len(got[fixture.TopicA.PartitionOf(token.OfString("same"))]) != 1 {
 		t.Errorf("stored %v", got)
 	}
 }
 
 // Of requests with one key that come at once, one is written; the others wait for it.
 func TestIdempotencyAtOnce(t *testing.T) {
-	store, g := newFakeStore(), newGate(t)
-	store.before = g.before
+	store, g := fixture.NewStore(), fixture.NewGate(t)
+	store.Before = g.Before
 	d := idemDoor(t, store, newClock(), nil)
-	c := call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: x", "Accept: application/json"}, body: "v"}
+	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x", "Accept: application/json"}, Body: "v"}
 	type result struct {
 		body      string
 		duplicate bool
@@ -165,13 +162,13 @@ func TestIdempotencyAtOnce(t *testing.T) {
 			results <- result{w.Body.String(), w.Header().Get(headerDuplicate) == "true"}
 		}()
 	}
-	<-g.came
+	<-g.Entered
 	changed := c
-	changed.body = "other"
+	changed.Body = "other"
 	if w := d.do(changed); w.Code != 422 {
 		t.Errorf("another body while the first is on its way: %d", w.Code)
 	}
-	close(g.open)
+	close(g.Open)
 	duplicates := 0
 	first := ""
 	for range cap(results) {
@@ -192,15 +189,15 @@ func TestIdempotencyAtOnce(t *testing.T) {
 }
 
 func TestIdempotencyAfterFailures(t *testing.T) {
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
-	c := call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: x"}, body: "v"}
+	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x"}, Body: "v"}
 	var fail error
-	store.fail = func(*data.Append) error { return fail }
+	store.Fail = func(*data.Append) error { return fail }
 	want := func(what string, status int, duplicate bool, stored int) {
 		t.Helper()
 		w := d.do(c)
-		got := len(store.values(t, topicA)[topicA.PartitionOf(token.OfString("k"))])
+		got := len(store.Values(t, fixture.TopicA)[fixture.TopicA.PartitionOf(token.OfString("k"))])
 		if w.Code != status || (w.Header().Get(headerDuplicate) == "true") != duplicate || got != stored {
 			t.Fatalf("%s: %d, duplicate %q, %d stored", what, w.Code, w.Header().Get(headerDuplicate), got)
 		}
@@ -214,24 +211,20 @@ func TestIdempotencyAfterFailures(t *testing.T) {
 	fail = topology.ErrUnavailable
 	want("repeated although the log cannot be written", 200, true, 1)
 
-	store.readErr = errors.New("broken")
-	d.producer.idem.mu.Lock()
-	for _, tab := range d.producer.idem.tables {
-		d.producer.idem.forget(tab)
-	}
-	d.producer.idem.mu.Unlock()
+	store.ReadErr = errors.New("broken")
+	d = idemDoor(t, store, newClock(), nil) // a restart drops the keys in memory
 	want("the keys cannot be read", 503, false, 1)
-	store.readErr, fail = nil, nil
+	store.ReadErr, fail = nil, nil
 	want("and then they can", 200, true, 1)
 }
 
 // A request of which one partition failed is completed by its repetition; no record is stored twice.
 func TestIdempotencySeveralPartitions(t *testing.T) {
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
-	bad := topicA.PartitionOf(token.OfString("k4"))
+	bad := fixture.TopicA.PartitionOf(token.OfString("k4"))
 	failing := true
-	store.fail = func(a *data.Append) error {
+	store.Fail = func(a *data.Append) error {
 		if failing && a.Log.Partition == bad {
 			return topology.ErrDiskFull
 		}
@@ -245,7 +238,7 @@ func TestIdempotencySeveralPartitions(t *testing.T) {
 			fmt.Fprintf(&body, "{\"key\":\"k%d\",\"value\":%d,\"timestamp\":%d}\n", i%9, i, i)
 		}
 	}
-	c := call{headers: []string{"Idempotency-Key: x", "Content-Type: " + typeRecords, "Accept: application/json"}, body: body.String()}
+	c := fixture.Call{Headers: []string{"Idempotency-Key: x", "Content-Type: " + typeRecords, "Accept: application/json"}, Body: body.String()}
 	if w := d.do(c); w.Code != 504 {
 		t.Fatalf("one partition fails: %d %s", w.Code, w.Body)
 	}
@@ -261,7 +254,7 @@ func TestIdempotencySeveralPartitions(t *testing.T) {
 		t.Errorf("the third answer differs:\n%s%s", third.Body, second.Body)
 	}
 	n := 0
-	for _, v := range store.values(t, topicA) {
+	for _, v := range store.Values(t, fixture.TopicA) {
 		n += len(v)
 	}
 	if n != 30 {
@@ -276,7 +269,7 @@ func TestIdempotencySeveralPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, r := range receipts {
-		rec := store.records(t, topicA.Log(r.Partition))[r.Offset]
+		rec := store.Records(t, fixture.TopicA.Log(r.Partition))[r.Offset]
 		if string(rec.Value) != fmt.Sprint(i) || rec.Timestamp != r.Timestamp {
 			t.Errorf("receipt %d names %q@%d", i, rec.Value, rec.Timestamp)
 		}
@@ -284,13 +277,13 @@ func TestIdempotencySeveralPartitions(t *testing.T) {
 }
 
 func TestIdempotencyBounds(t *testing.T) {
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.Keys, cfg.Idempotency.TotalKeys = 5, 8 })
 	idem := d.producer.idem
 	do := func(partitionKey, key string) bool {
 		t.Helper()
 		clock.add(time.Millisecond)
-		w := d.do(call{query: "?partitionKey=" + partitionKey, headers: []string{"Idempotency-Key: " + key}, body: "v"})
+		w := d.do(fixture.Call{Query: "?partitionKey=" + partitionKey, Headers: []string{"Idempotency-Key: " + key}, Body: "v"})
 		if w.Code != 200 {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
@@ -299,8 +292,8 @@ func TestIdempotencyBounds(t *testing.T) {
 	for i := range 7 {
 		do("k", fmt.Sprint(i))
 	}
-	if idem.total != 5 {
-		t.Errorf("%d keys held, want 5", idem.total)
+	if keys, _ := idem.Len(); keys != 5 {
+		t.Errorf("%d keys held, want 5", keys)
 	}
 	if do("k", "0") {
 		t.Error("the oldest key is remembered beyond the bound")
@@ -312,121 +305,84 @@ func TestIdempotencyBounds(t *testing.T) {
 	for i := range 5 {
 		do("k1", fmt.Sprint(i))
 	}
-	idem.sweep()
-	if idem.total > 8 || len(idem.tables) != 1 {
-		t.Errorf("%d keys in %d tables after the sweep", idem.total, len(idem.tables))
+	idem.Sweep()
+	if keys, logs := idem.Len(); keys > 8 || logs != 1 {
+		t.Errorf("%d keys in %d tables after the sweep", keys, logs)
 	}
-	reads := store.reads
-	if !do("k", "6") || store.reads == reads {
+	reads := store.Reads
+	if !do("k", "6") || store.Reads == reads {
 		t.Error("a key that was let go is not read from its log")
 	}
 	// Old ones go by themselves.
 	clock.add(time.Hour)
-	idem.sweep()
-	if idem.total != 0 || len(idem.tables) != 0 {
-		t.Errorf("%d keys in %d tables after an hour", idem.total, len(idem.tables))
+	idem.Sweep()
+	if keys, logs := idem.Len(); keys != 0 || logs != 0 {
+		t.Errorf("%d keys in %d tables after an hour", keys, logs)
 	}
 }
 
 func TestIdempotencyLoadsOnlyWhatEarlierRunsWrote(t *testing.T) {
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
-	clock.add(2 * clockSlack)
+	clock.add(2 * dedup.ClockSlack)
 	for i := range 50 {
-		d.do(call{query: "?partitionKey=k", body: fmt.Sprint(i)})
+		d.do(fixture.Call{Query: "?partitionKey=k", Body: fmt.Sprint(i)})
 	}
-	if w := d.do(call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: x"}, body: "v"}); w.Code != 200 {
+	if w := d.do(fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x"}, Body: "v"}); w.Code != 200 {
 		t.Fatal(w.Code)
 	}
-	if store.reads != 0 {
-		t.Errorf("%d reads of chunks that this run wrote without keys", store.reads)
+	if store.Reads != 0 {
+		t.Errorf("%d reads of chunks that this run wrote without keys", store.Reads)
 	}
-}
-
-func TestMarksSurviveTheLog(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		total := rapid.IntRange(1, 1000).Draw(t, "total")
-		index := rapid.IntRange(0, total-1).Draw(t, "index")
-		m := idemMark{key: digestKey(rapid.String().Draw(t, "key")), time: rapid.Int64Min(0).Draw(t, "time")}
-		d := newDigester()
-		d.bytes([]byte(rapid.String().Draw(t, "request")))
-		m.request = d.sum()
-		r := recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "a"}}}
-		m.mark(&r, index, total)
-		value, ok := r.Hidden(idemHeader)
-		p, ok2 := parseMark(value)
-		if want := (idemPart{m.key, m.request, m.time, index, total}); !ok || !ok2 || p != want {
-			t.Fatalf("%+v, want %+v", p, want)
-		}
-	})
-}
-
-func FuzzParseMark(f *testing.F) {
-	var m idemMark
-	var r recordbatch.Record
-	m.mark(&r, 3, 200)
-	f.Add(slices.Clone(r.Headers[0].Value))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		p, ok := parseMark(b)
-		if !ok {
-			return
-		}
-		m := idemMark{key: p.key, request: p.request, time: p.time}
-		var r recordbatch.Record
-		m.mark(&r, p.index, p.total)
-		q, ok := parseMark(r.Headers[0].Value)
-		if !ok || p != q || p.index >= p.total {
-			t.Fatalf("%+v is read again as %+v, %v", p, q, ok)
-		}
-	})
 }
 
 // A request that is refused after a part of it was claimed leaves no trace: the key can be used in that partition.
 func TestIdempotencyRefusedRequestsClaimNothing(t *testing.T) {
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
-	a, b := keyOf(t, topicA, 3), keyOf(t, topicA, 9)
+	a, b := fixture.KeyOf(t, fixture.TopicA, 3), fixture.KeyOf(t, fixture.TopicA, 9)
 	line := func(key string) string { return fmt.Sprintf("{\"key\":%q,\"value\":1}\n", key) }
-	c := call{headers: []string{"Idempotency-Key: x", "Content-Type: " + typeRecords}}
+	c := fixture.Call{Headers: []string{"Idempotency-Key: x", "Content-Type: " + typeRecords}}
 	do := func(what, body string, status int) {
 		t.Helper()
-		c.body = body
+		c.Body = body
 		if w := d.do(c); w.Code != status {
 			t.Fatalf("%s: %d %s", what, w.Code, w.Body)
 		}
 	}
 	do("one partition", line(b), 200)
 	do("another request with that key, new in one partition and not in the other", line(a)+line(b), 422)
-	if got := store.values(t, topicA); len(got) != 1 {
+	if got := store.Values(t, fixture.TopicA); len(got) != 1 {
 		t.Errorf("stored %v", got)
 	}
 	do("the partition where it was new", line(a), 200)
 	d.running.stop()
-	c.headers[0] = "Idempotency-Key: y"
+	c.Headers[0] = "Idempotency-Key: y"
 	for range 2 { // the second does not wait for the first
 		do("shutting down", line(a)+line(b), 503)
 	}
 }
 
 // hastyDoor has started again over records with the keys 0 to 4, and gives nobody the time that it takes to read them.
-func hastyDoor(t *testing.T) (*httpDoor, *fakeStore) {
-	store, clock := newFakeStore(), newClock()
+func hastyDoor(t *testing.T) (*httpDoor, *fixture.Store) {
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
 	for i := range 5 {
-		d.do(call{query: "?partitionKey=k", headers: []string{fmt.Sprint("Idempotency-Key: ", i)}, body: "v"})
+		d.do(fixture.Call{Query: "?partitionKey=k", Headers: []string{fmt.Sprint("Idempotency-Key: ", i)}, Body: "v"})
 	}
 	d.running.stop()
-	d = idemDoor(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.LoadWait = time.Nanosecond })
+	d = idemDoor(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.LoadWait = time.Millisecond })
+	store.ReadDelay, d.cfg.ProduceTimeout = 2*time.Millisecond, time.Nanosecond
 	return d, store
 }
 
 func TestIdempotencyLoadIsBounded(t *testing.T) {
 	d, _ := hastyDoor(t)
-	c := call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: 2"}, body: "v"}
-	if w := d.do(c); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(detail(w), "are being read") {
-		t.Errorf("keys that cannot be read in time: %d %s", w.Code, detail(w))
+	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: 2"}, Body: "v"}
+	if w := d.do(c); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(fixture.Detail(w), "are being read") {
+		t.Errorf("keys that cannot be read in time: %d %s", w.Code, fixture.Detail(w))
 	}
-	d.producer.idem.cfg.LoadWait = time.Minute
+	d.cfg.ProduceTimeout = time.Minute
 	if w := d.do(c); w.Code != 200 || w.Header().Get(headerDuplicate) != "true" {
 		t.Errorf("when they can: %d %s", w.Code, w.Body)
 	}
@@ -436,18 +392,18 @@ func TestIdempotencyLoadIsBounded(t *testing.T) {
 // takes requests with a key again.
 func TestIdempotencyLoadGoesOnBehindRetention(t *testing.T) {
 	d, store := hastyDoor(t)
-	c := call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: 4"}, body: "v"}
+	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: 4"}, Body: "v"}
 	if w := d.do(c); w.Code != 503 {
-		t.Fatalf("keys that cannot be read in time: %d %s", w.Code, detail(w))
+		t.Fatalf("keys that cannot be read in time: %d %s", w.Code, fixture.Detail(w))
 	}
-	store.mu.Lock()
-	store.start = 3
-	store.mu.Unlock()
-	d.producer.idem.cfg.LoadWait = time.Minute
+	store.Mu.Lock()
+	store.Start = 3
+	store.Mu.Unlock()
+	d.cfg.ProduceTimeout = time.Minute
 	if w := d.do(c); w.Code != 200 || w.Header().Get(headerDuplicate) != "true" {
 		t.Errorf("one that is still there: %d %s", w.Code, w.Body)
 	}
-	c.headers[0] = "Idempotency-Key: 5"
+	c.Headers[0] = "Idempotency-Key: 5"
 	if w := d.do(c); w.Code != 200 || w.Header().Get(headerDuplicate) != "" {
 		t.Errorf("a new one: %d %s", w.Code, w.Body)
 	}

@@ -9,9 +9,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Idempotency keys are known where the partition is led. Records with a key for a range that another broker leads go
@@ -21,8 +24,9 @@ import (
 // keyedWrite is the records of one request with an idempotency key for one log.
 type keyedWrite struct {
 	place
-	mark    idemMark             // key, request and time
-	records []recordbatch.Record // those without a timestamp are untimed
+	draining <-chan struct{}      // see core.Caller
+	mark     dedup.Mark           // key, request and time
+	records  []recordbatch.Record // those without a timestamp are untimed
 }
 
 // keyedResult is what became of them.
@@ -37,14 +41,14 @@ type keyedResult struct {
 // waited for, up to deadline.
 //
 // Errors: topology.ErrUnavailable, and topology.ErrNotLeader when no leader is known or none can be reached from here.
-func (c *Coalescer) settled(ctx context.Context, start token.Token, deadline time.Time) (Route, error) {
+func (c *Coalescer) settled(ctx context.Context, start token.Token, deadline time.Time) (topology.Route, error) {
 	for held := false; ; held = true {
 		changed := c.cfg.Router.Changed()
 		route, ok := c.cfg.Router.Route(start)
-		if !ok || !route.Here && !route.Sealed && c.cfg.Forwarder == nil {
+		if !ok {
 			return route, topology.ErrNotLeader
 		}
-		if !route.Sealed && (route.Here || c.cfg.Forwarder != nil && route.Generation.Leader != c.cfg.Self) {
+		if !route.Sealed && (route.Here || route.Generation.Leader != c.cfg.Self) {
 			return route, nil
 		}
 		if !held {
@@ -54,7 +58,7 @@ func (c *Coalescer) settled(ctx context.Context, start token.Token, deadline tim
 		if left <= 0 || ctx.Err() != nil {
 			return route, errBetween(&place{start: start})
 		}
-		pause(changed, min(maxPause, left))
+		wait.For(changed, min(maxPause, left))
 	}
 }
 
@@ -80,8 +84,8 @@ func (p *Producer) sendElsewhere(ctx context.Context, req *request) {
 
 // sendGroup has the leader write g, and sets what became of it.
 func (p *Producer) sendGroup(ctx context.Context, req *request, g *group) {
-	kw := &keyedWrite{place: g.w.place, records: g.w.records}
-	kw.mark.key, kw.mark.request, kw.mark.time = req.mark.key, req.mark.request, req.mark.time
+	kw := &keyedWrite{place: g.w.place, records: g.w.records, draining: req.draining}
+	kw.mark.Key, kw.mark.Request, kw.mark.Time = req.mark.Key, req.mark.Request, req.mark.Time
 	res, err := p.send(ctx, kw, req.deadline)
 	if err != nil {
 		g.failed = err
@@ -89,7 +93,7 @@ func (p *Producer) sendGroup(ctx context.Context, req *request, g *group) {
 	}
 	req.stamp(g, res.time)
 	g.repeated, g.duplicate = true, res.duplicate
-	g.earlier = idemEntry{request: req.mark.request, base: res.base, records: len(g.w.records), version: res.version, time: res.time}
+	g.earlier = dedup.Entry{Base: res.base, Version: res.version, Time: res.time}
 }
 
 // send has the leader of the range write kw, whoever that is in the end: until deadline, but it tries once in any case.
@@ -97,7 +101,7 @@ func (p *Producer) send(ctx context.Context, kw *keyedWrite, deadline time.Time)
 	co := p.cfg.Coalescer
 	var frame []byte
 	doubt := false
-	for wait := firstPause; ; wait = min(2*wait, maxPause) {
+	for delay := firstPause; ; delay = min(2*delay, maxPause) {
 		changed := co.cfg.Router.Changed()
 		route, err := co.settled(ctx, kw.start, deadline)
 		var res keyedResult
@@ -122,13 +126,13 @@ func (p *Producer) send(ctx context.Context, kw *keyedWrite, deadline time.Time)
 		}
 		left := time.Until(deadline)
 		if !again || left <= 0 || ctx.Err() != nil {
-			if doubt && !isUnknown(err) && !errors.Is(err, ErrKeyReused) {
+			if doubt && !isUnknown(err) && !errors.Is(err, core.ErrKeyReused) {
 				err = fmt.Errorf("%w: a write attempt got no response, and the retry failed: %w", topology.ErrOutcomeUnknown, err)
 			}
 			return res, err
 		}
 		co.metrics.retried.Inc()
-		pause(changed, min(wait, left))
+		wait.For(changed, min(delay, left))
 	}
 }
 
@@ -169,37 +173,37 @@ func (p *Producer) write(ctx context.Context, kw *keyedWrite) (keyedResult, erro
 	if !ok || !route.Here || route.Sealed {
 		return keyedResult{}, errNotHere
 	}
-	mark := &idemMark{key: kw.mark.key, request: kw.mark.request, time: kw.mark.time}
-	entry, pending, err := p.idem.claim(ctx, kw.log, route.Generation.Version, mark, len(kw.records))
+	mark := &dedup.Mark{Key: kw.mark.Key, Request: kw.mark.Request, Time: kw.mark.Time}
+	await := func(done <-chan struct{}) error { return p.waitDone(ctx, kw.draining, done) }
+	entry, pending, err := p.idem.Claim(ctx, kw.log, route.Generation.Version, mark, len(kw.records), await)
 	if err != nil {
 		return keyedResult{}, err
 	}
 	if entry != nil {
-		return keyedResult{base: entry.base, version: entry.version, time: entry.time, duplicate: true}, nil
+		return keyedResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}, nil
 	}
 	at := kw.place
 	at.pinned = route.Generation.Version
-	w := &write{place: at, records: kw.records, bytes: bytesOf(kw.records), now: co.now(), requests: 1, idem: mark, hook: pending}
-	pending.w = w
+	w := &write{place: at, records: kw.records, bytes: bytesOf(kw.records), now: co.now(), requests: 1, idem: mark, claim: pending}
 	stamped := make([]recordbatch.Record, len(kw.records))
 	for i, rec := range kw.records {
-		if rec.Timestamp == untimed {
-			rec.Timestamp = mark.time
+		if rec.Timestamp == core.NoTimestamp {
+			rec.Timestamp = mark.Time
 		}
 		stamped[i] = rec
 	}
 	w.records = stamped
 	if err := co.put(w); err != nil {
-		pending.abandon()
+		pending.Abandon()
 		return keyedResult{}, err
 	}
-	if err := p.awaitRound(ctx, w.span); err != nil {
+	if err := await(w.span.done()); err != nil {
 		return keyedResult{}, err
 	}
 	if err := w.span.err(); err != nil {
 		return keyedResult{}, err
 	}
-	return keyedResult{base: w.span.offset(), version: w.span.version(), time: mark.time}, nil
+	return keyedResult{base: w.span.offset(), version: w.span.version(), time: mark.Time}, nil
 }
 
 // serveKeyed carries out a keyed write of another broker. It answers when all is known.
@@ -222,11 +226,8 @@ func (p *Producer) serveKeyed(ctx context.Context, frame []byte) []byte {
 
 // known finds out about a topic that is not known here.
 func (c *Coalescer) known(ctx context.Context, at *place) error {
-	switch {
-	case c.cfg.Known == nil || c.cfg.Known(at.log.Topic):
+	if c.cfg.Known(at.log.Topic) {
 		return nil
-	case c.cfg.Learn == nil:
-		return topology.ErrUnknownTopic
 	}
 	return c.ask(ctx, []*place{at})
 }
@@ -242,16 +243,16 @@ func (c *Coalescer) receiveKeyed(frame []byte, reply func([]byte)) error {
 		return refuse(topology.ErrShuttingDown)
 	}
 	size := int64(len(frame))
-	if err := c.budget.reserve(size); err != nil {
+	if err := c.budget.Reserve(size); err != nil {
 		return refuse(err)
 	}
 	own := append([]byte(nil), frame...)
 	started := c.tasks.start(func(ctx context.Context) {
-		defer c.budget.release(size)
+		defer c.budget.Release(size)
 		reply(p.serveKeyed(ctx, own))
 	})
 	if !started {
-		c.budget.release(size)
+		c.budget.Release(size)
 		return refuse(topology.ErrBusy)
 	}
 	return nil
@@ -268,19 +269,19 @@ func encodeKeyed(kw *keyedWrite) []byte {
 	b = append(b, byte(len(kw.name)))
 	b = append(b, kw.name...)
 	b = binary.BigEndian.AppendUint16(b, uint16(kw.log.Partition))
-	b = append(b, kw.mark.key[:]...)
-	b = append(b, kw.mark.request[:]...)
-	b = binary.BigEndian.AppendUint64(b, uint64(kw.mark.time))
+	b = append(b, kw.mark.Key[:]...)
+	b = append(b, kw.mark.Request[:]...)
+	b = binary.BigEndian.AppendUint64(b, uint64(kw.mark.Time))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(kw.records)))
 	builder := newBuilder()
 	defer freeBuilder(builder)
 	builder.SetCompression(false)
 	defer builder.SetCompression(true)
-	builder.Reset(kw.mark.time)
+	builder.Reset(kw.mark.Time)
 	for i := range kw.records {
 		if !fits(builder, &kw.records[i], keepBytes) {
 			b = builder.Seal(b)
-			builder.Reset(kw.mark.time)
+			builder.Reset(kw.mark.Time)
 		}
 		builder.Append(&kw.records[i])
 	}
@@ -304,9 +305,9 @@ func decodeKeyed(ctx context.Context, frame []byte, list *recordList) (*keyedWri
 		return nil, err
 	}
 	kw := &keyedWrite{place: *at}
-	copy(kw.mark.key[:], r.bytes(len(kw.mark.key)))
-	copy(kw.mark.request[:], r.bytes(len(kw.mark.request)))
-	kw.mark.time = int64(r.u64())
+	copy(kw.mark.Key[:], r.bytes(len(kw.mark.Key)))
+	copy(kw.mark.Request[:], r.bytes(len(kw.mark.Request)))
+	kw.mark.Time = int64(r.u64())
 	n := r.count(1)
 	if r.failed || n == 0 {
 		return nil, fmt.Errorf("%w: no records", errFrame)
@@ -335,7 +336,7 @@ func (l *recordList) addPlainBatches(b []byte) error {
 		}
 		for _, r := range records {
 			r.Headers = slices.Clone(r.Headers) // the decoder reuses them
-			if err := l.add(&r); err != nil {
+			if err := l.Add(r); err != nil {
 				return err
 			}
 		}

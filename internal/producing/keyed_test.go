@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -19,7 +20,7 @@ import (
 // post sends a request to the HTTP door of a broker.
 func (n *worldNode) post(query, key, body string, headers ...string) *httptest.ResponseRecorder {
 	r := httpd.NewRouter()
-	n.producer.Register(r)
+	handlerOf(n.producer).Register(r)
 	hr := httptest.NewRequest(http.MethodPost, "/v1/topic/a/messages"+query, strings.NewReader(body))
 	if key != "" {
 		hr.Header.Set("Idempotency-Key", key)
@@ -41,7 +42,7 @@ func TestKeysAtAnyBroker(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
-		query := "?partitionKey=" + keyOf(t, topicA, p)
+		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, p)
 		first := w.nodes[0].post(query, "key", "x")
 		if first.Code != 200 || first.Header().Get(headerDuplicate) != "" {
 			t.Fatalf("%d %s", first.Code, first.Body)
@@ -60,12 +61,12 @@ func TestKeysAtAnyBroker(t *testing.T) {
 			}
 		}
 		check("same leader")
-		w.open(w.find(topicA.PartitionToken(p)), 2)
+		w.open(w.find(fixture.TopicA.PartitionToken(p)), 2)
 		check("next leader")
 		w.restart(2)
 		time.Sleep(5 * time.Second)
 		check("after a restart")
-		if got := w.values(topicA.Log(p)); !slices.Equal(got, []string{"x"}) {
+		if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, []string{"x"}) {
 			t.Errorf("stored %v", got)
 		}
 	})
@@ -90,7 +91,7 @@ func TestKeyOverSeveralLeaders(t *testing.T) {
 		}
 		n := 0
 		for p := range topology.Partition(12) {
-			n += len(w.values(topicA.Log(p)))
+			n += len(w.values(fixture.TopicA.Log(p)))
 		}
 		if n != 30 {
 			t.Errorf("%d records stored, want 30", n)
@@ -139,7 +140,7 @@ func TestKeysUnderFaults(t *testing.T) {
 			all.Wait()
 			seen := map[string]int{}
 			for p := range topology.Partition(12) {
-				for _, v := range w.values(topicA.Log(p)) {
+				for _, v := range w.values(fixture.TopicA.Log(p)) {
 					seen[v]++
 				}
 			}
@@ -154,38 +155,14 @@ func TestKeysUnderFaults(t *testing.T) {
 	}
 }
 
-// What is known of keys follows the log: what is cut is forgotten.
-func TestCutForgetsKeys(t *testing.T) {
-	d := newIdempotency(IdempotencyConfig{})
-	log := topicA.Log(0)
-	for i, key := range []digest{{1}, {2}, {3}} {
-		_, p, err := d.claim(t.Context(), log, 1, &idemMark{key: key, time: time.Now().UnixMilli()}, 2)
-		if err != nil {
-			t.Fatal(err)
-		}
-		p.w = &write{span: span{first: &chunk{base: topology.Offset(2 * i)}, records: 2, chunks: 1}}
-		p.roundDone()
-	}
-	d.cut(log, 4)
-	for key, known := range map[digest]bool{{1}: true, {2}: true, {3}: false} {
-		entry, p, err := d.claim(t.Context(), log, 1, &idemMark{key: key}, 2)
-		if err != nil || (entry != nil) != known {
-			t.Errorf("key %d: %+v, %v; want it known: %v", key[0], entry, err, known)
-		}
-		if p != nil {
-			p.abandon()
-		}
-	}
-}
-
 // A key is held while its range is between generations, for the produce timeout.
 func TestKeyIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
-		query := "?partitionKey=" + keyOf(t, topicA, p)
-		i := w.find(topicA.PartitionToken(p))
+		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, p)
+		i := w.find(fixture.TopicA.PartitionToken(p))
 		w.seal(i)
 		began := time.Now()
 		if a := w.nodes[0].post(query, "key", "x"); a.Code != 503 || time.Since(began) != 4*time.Second {
@@ -218,19 +195,19 @@ func TestKeyedRequestIsOneChunk(t *testing.T) {
 	line := `"` + strings.Repeat("x", 1000) + `"`
 	body := strings.Repeat(line+"\n", 300)
 	lines := "Content-Type: application/x-ndjson"
-	for i, c := range []call{
-		{query: "?partition=1", body: line, headers: []string{"Idempotency-Key: small"}},
-		{query: "?partition=1", body: body, headers: []string{lines, "Idempotency-Key: large"}},
-		{query: "?partition=2", body: body, headers: []string{lines}},
+	for i, c := range []fixture.Call{
+		{Query: "?partition=1", Body: line, Headers: []string{"Idempotency-Key: small"}},
+		{Query: "?partition=1", Body: body, Headers: []string{lines, "Idempotency-Key: large"}},
+		{Query: "?partition=2", Body: body, Headers: []string{lines}},
 	} {
 		if w := d.do(c); w.Code != 200 {
 			t.Fatalf("request %d: %d %s", i, w.Code, w.Body)
 		}
 	}
-	if n := len(d.store.logs[topicA.Log(1)]); n != 2 {
+	if n := len(d.store.Logs[fixture.TopicA.Log(1)]); n != 2 {
 		t.Errorf("two requests with keys are %d chunks", n)
 	}
-	if n := len(d.store.logs[topicA.Log(2)]); n < 4 {
+	if n := len(d.store.Logs[fixture.TopicA.Log(2)]); n < 4 {
 		t.Errorf("300 KB without a key are %d chunks", n)
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -240,7 +217,7 @@ func TestKeyedRequestIsOneChunk(t *testing.T) {
 		if r := w.nodes[0].post(fmt.Sprintf("?partition=%d", p), "key", strings.Repeat("1\n", 40_000), lines); r.Code != 200 { // more than a chunk
 			t.Fatalf("%d %s", r.Code, r.Body)
 		}
-		if h, err := recordbatch.Check(w.logs[topicA.Log(p)]); err != nil || h.Records != 40_000 {
+		if h, err := recordbatch.Check(w.logs[fixture.TopicA.Log(p)]); err != nil || h.Records != 40_000 {
 			t.Errorf("the first chunk has %d records, %v", h.Records, err)
 		}
 	})

@@ -1,21 +1,14 @@
 package producing
 
 import (
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/topology"
 )
-
-// opening is a log whose generation is open for replication from some time on.
-type opening struct {
-	*worldNode
-	open atomic.Bool
-}
-
-func (o *opening) Begin(topology.LogID) (topology.Offset, bool) { return 0, o.open.Load() }
 
 // P2: a request with a key waits for what its leader must know of the log before, as any request waits between
 // generations.
@@ -23,18 +16,16 @@ func TestKeysAreWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
-		logs := &opening{worldNode: w.nodes[0]}
-		w.nodes[0].producer.idem.cfg.Logs = logs
-		query := "?partitionKey=" + keyOf(t, topicA, w.led(0))
+		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, w.led(0))
 		for _, n := range w.nodes[:2] { // at the leader and at another broker
 			began := time.Now()
-			logs.open.Store(false)
-			time.AfterFunc(time.Second, func() { logs.open.Store(true) })
+			w.nodes[0].opening.Store(true)
+			time.AfterFunc(time.Second, func() { w.nodes[0].opening.Store(false) })
 			if r := n.post(query, "key", "x"); r.Code != 200 || time.Since(began) > 1200*time.Millisecond {
 				t.Errorf("broker %d: %d %s after %s", n.self, r.Code, r.Body, time.Since(began))
 			}
-			w.open(w.find(topicA.PartitionToken(w.led(0))), 0) // keys are read again
-			logs.open.Store(false)
+			w.open(w.find(fixture.TopicA.PartitionToken(w.led(0))), 0) // keys are read again
+			w.nodes[0].opening.Store(true)
 			began = time.Now()
 			if r := n.post(query, "key", "x"); r.Code != 503 || time.Since(began) < 4*time.Second || time.Since(began) > 4*time.Second+grace {
 				t.Errorf("broker %d, never open: %d %s after %s", n.self, r.Code, r.Body, time.Since(began))
@@ -49,7 +40,7 @@ func TestKeyedRequestHasOneDeadline(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		p := w.led(0)
-		i := w.find(topicA.PartitionToken(p))
+		i := w.find(fixture.TopicA.PartitionToken(p))
 		w.seal(i)
 		time.AfterFunc(3*time.Second, func() { w.open(i, 0) })
 		w.appendFault = func(topology.Ordinal) appendFault {
@@ -58,7 +49,7 @@ func TestKeyedRequestHasOneDeadline(t *testing.T) {
 			return appendFine
 		}
 		began := time.Now()
-		r := w.nodes[0].post("?partitionKey="+keyOf(t, topicA, p), "key", "x")
+		r := w.nodes[0].post("?partitionKey="+fixture.KeyOf(t, fixture.TopicA, p), "key", "x")
 		if took := time.Since(began); r.Code != 503 || took > 4*time.Second+2*grace {
 			t.Errorf("%d %s after %s", r.Code, r.Body, took)
 		}
@@ -77,7 +68,7 @@ func TestKeyedUnavailableIsTriedAgain(t *testing.T) {
 			}
 			return appendFine
 		}
-		query := "?partitionKey=" + keyOf(t, topicA, w.led(0))
+		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, w.led(0))
 		for i, n := range w.nodes[:2] { // at the leader and at another broker
 			left = 3
 			if r := n.post(query, "key"+string(rune('a'+i)), "x"); r.Code != 200 {
@@ -99,7 +90,7 @@ func TestPartlyWrittenIsUnknownToOthers(t *testing.T) {
 			t.Errorf("code %d where the rest is: %v", got, rest)
 		}
 	}
-	if got := codeOf(errStale); got != codeStale {
+	if got := codeOf(dedup.ErrStale); got != codeStale {
 		t.Errorf("code %d of a stale chunk", got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -15,18 +16,18 @@ import (
 // cannot be written holds up nobody but itself.
 type lane struct {
 	c     *Coalescer
-	index int           // no other lane of the Coalescer ever has it
 	after []*lane       // that must have ended before this one writes: they had a part of its range
 	done  chan struct{} // closed when all that was taken is written or given up
 	wake  chan struct{} // one token: there is something for the round loop to look at
 
 	mu      sync.Mutex
-	stopped bool     // under mu: the loop is about to end or has ended
-	retired bool     // under mu: other lanes have taken over
-	full    []*round // under mu: rounds that took no more, oldest first
-	filling *round   // under mu: takes requests
-	waits   wait     // under mu: what the round loop waits for
-	target  int      // under mu: requests that end the linger
+	stopped bool                            // under mu: the loop is about to end or has ended
+	retired bool                            // under mu: other lanes have taken over
+	full    []*round                        // under mu: rounds that took no more, oldest first
+	filling *round                          // under mu: takes requests
+	acks    map[*core.AppendStream]*ackList // under mu: index of filling.acks
+	waits   waitState                       // under mu: what the round loop waits for
+	target  int                             // under mu: requests that end the linger
 
 	// Only the round loop touches these.
 	level    int // requests that were in flight when the last round was done
@@ -44,16 +45,16 @@ type lane struct {
 }
 
 // wait says what the round loop waits for.
-type wait int
+type waitState int
 
 const (
-	waitNothing wait = iota // it works
-	waitRequest             // any request
-	waitLinger              // as many requests or bytes as make a round worth while
+	waitNothing waitState = iota // it works
+	waitRequest                  // any request
+	waitLinger                   // as many requests or bytes as make a round worth while
 )
 
-func newLane(c *Coalescer, index int) *lane {
-	return &lane{c: c, index: index, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newRound(1), origin: newOrigin()}
+func newLane(c *Coalescer) *lane {
+	return &lane{c: c, acks: map[*core.AppendStream]*ackList{}, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newRound(), origin: newOrigin()}
 }
 
 // put is Coalescer.put.
@@ -81,7 +82,8 @@ func (l *lane) open() (*round, error) {
 	}
 	if r := l.filling; r.bytes >= l.c.cfg.RoundBytes {
 		l.full = append(l.full, r)
-		l.filling = newRound(r.id + 1)
+		l.filling = newRound()
+		clear(l.acks)
 	}
 	return l.filling, nil
 }
@@ -109,16 +111,11 @@ func (l *lane) count(r *round, w *write) (wake bool) {
 		r.reserved += w.source.transfer(w.bytes)
 	}
 	r.writers.Add(1)
-	if w.conn != nil {
-		at := w.conn.acksOf(l.index)
-		if at.round != r.id {
-			at.round, at.list = r.id, newAckList(w.conn)
-			r.acks = append(r.acks, at.list)
-		}
-		w.acks = at.list
+	if w.stream != nil {
+		w.acks = l.acksOf(w.stream)
 	}
-	if w.hook != nil {
-		r.hooks = append(r.hooks, w.hook)
+	if w.claim != nil {
+		r.claimed = append(r.claimed, w)
 	}
 	return l.ready(r)
 }
@@ -136,7 +133,7 @@ func (l *lane) fill(r *round, b *logBatch, wake bool, w *write) {
 			r.sealing.Done()
 		}
 	}
-	if w.conn != nil {
+	if w.stream != nil {
 		w.acks.add(w)
 	}
 	r.writers.Done()
@@ -211,12 +208,13 @@ func (l *lane) next(ctx context.Context, timer *time.Timer) *round {
 		return r
 	}
 	r := l.filling
-	l.filling = newRound(r.id + 1)
+	l.filling = newRound()
+	clear(l.acks)
 	return r
 }
 
 // await gives up l.mu while it waits for a signal, the timer (unless nil) or the end of ctx.
-func (l *lane) await(ctx context.Context, what wait, timer *time.Timer) {
+func (l *lane) await(ctx context.Context, what waitState, timer *time.Timer) {
 	select {
 	case <-l.wake: // of an earlier wait
 	default:
@@ -285,14 +283,14 @@ func (l *lane) write(r *round) {
 	c.unstick(r)
 	l.lastDone = time.Now()
 
-	c.budget.release(r.held)
-	c.workspace.release(r.reserved)
-	for _, h := range r.hooks {
-		h.roundDone()
+	c.budget.Release(r.held)
+	c.workspace.Release(r.reserved)
+	for _, w := range r.claimed {
+		w.claim.Resolve(w.span.offset(), w.span.version(), w.span.err())
 	}
 	close(r.done)
 	for _, a := range r.acks {
-		a.conn.answer(a)
+		a.deliver()
 	}
 }
 

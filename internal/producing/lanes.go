@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -24,13 +25,7 @@ func (s *lanes) of(start token.Token) *lane {
 		return s.all[0]
 	}
 	i, found := slices.BinarySearchFunc(s.ranges, start, func(r token.Range, t token.Token) int {
-		switch {
-		case r.Start < t:
-			return -1
-		case r.Start > t:
-			return 1
-		}
-		return 0
+		return cmp.Compare(r.Start, t)
 	})
 	if !found {
 		i-- // -1: the last range wraps past the top
@@ -68,8 +63,7 @@ func (c *Coalescer) relane(brokers int) (began []*lane) {
 			next.all = append(next.all, old.all[i])
 			continue
 		}
-		l := newLane(c, c.made)
-		c.made++
+		l := newLane(c)
 		for _, i := range retired {
 			if o := old.ranges[i]; o.Contains(r.Start) || r.Contains(o.Start) {
 				l.after = append(l.after, old.all[i])

@@ -8,16 +8,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// forget drops what a broker knows of the producers of a log, as if others had written it while it was away.
-func (n *worldNode) forget(log topology.LogID) {
-	p := n.co.producers
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.tables, log)
+// forget drops the producer state of an idle broker, as if it had missed all writes.
+func (n *worldNode) forget() {
+	synctest.Wait()
+	n.co.producers = dedup.NewSequences(n, n.co.tasks.start, n.co.cfg.Producers, n.co.log)
 }
 
 // putMany puts one request of k records, each of which fills a chunk: a small one, as what is compressed does not belong
@@ -25,7 +25,7 @@ func (n *worldNode) forget(log topology.LogID) {
 func (n *worldNode) putMany(t *testing.T, p topology.Partition, k int) func() error {
 	t.Helper()
 	n.co.cfg.ChunkBytes = 1
-	at := placeOf(topicA, p)
+	at := placeOf(fixture.TopicA, p)
 	wr := &write{place: at, requests: 1, bytes: 100}
 	for i := range k {
 		wr.records = append(wr.records, recordbatch.Record{Value: fmt.Appendf(nil, "%03d", i)})
@@ -47,8 +47,8 @@ func TestLateFrameIsSentBack(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
-		log, i := topicA.Log(p), w.find(topicA.PartitionToken(p))
-		late := joined(encodeForward([]*chunk{signedChunk(p, produced{id: 9}, "given up")}, 1))
+		log, i := fixture.TopicA.Log(p), w.find(fixture.TopicA.PartitionToken(p))
+		late := joined(encodeForward([]*chunk{signedChunk(p, dedup.Batch{ProducerID: 9}, "given up")}, 1))
 		w.open(i, 1)
 		if err := w.nodes[1].put(p, "after it")(); err != nil {
 			t.Fatal(err)
@@ -75,11 +75,11 @@ func TestRepeatedChunkIsLookedFor(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
-		a := signedChunk(p, produced{id: 9}, "a")
+		a := signedChunk(p, dedup.Batch{ProducerID: 9}, "a")
 		if got := codes(n.send(t, a)); got != "0@0" {
 			t.Errorf("at first: %s", got)
 		}
-		n.forget(topicA.Log(p))
+		n.forget()
 		a.doubt = true
 		for _, want := range []string{"6@0", "1@0"} { // the log is read first
 			if got := codes(n.send(t, a)); got != want {
@@ -99,11 +99,11 @@ func TestChunksAfterAGapAreSignedAnew(t *testing.T) {
 				w := newWorld(t, 3, 1)
 				defer w.end()
 				n, p := w.nodes[1], w.led(0)
-				log, i := topicA.Log(p), w.find(topicA.PartitionToken(p))
+				log, i := fixture.TopicA.Log(p), w.find(fixture.TopicA.PartitionToken(p))
 				if err := n.put(p, "first")(); err != nil {
 					t.Fatal(err)
 				}
-				n.co.lane(topicA.PartitionToken(p)).origin.next[log] += 100 // others stored these
+				n.co.lane(fixture.TopicA.PartitionToken(p)).origin.next[log] += 100 // others stored these
 				if here {
 					w.forwardFault = func(_, _ topology.Ordinal) forwardFault { return forwardUnsent }
 					time.AfterFunc(100*time.Millisecond, func() { w.open(i, 1) })
@@ -126,14 +126,14 @@ func TestEmptiedRoundBeginsAnew(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
-		i := w.find(topicA.PartitionToken(p))
+		i := w.find(fixture.TopicA.PartitionToken(p))
 		w.seal(i)
 		held := n.put(p, "held")
 		synctest.Wait() // its round is cut
-		ch := signedChunk(p, produced{id: 9}, "x")
+		ch := signedChunk(p, dedup.Batch{ProducerID: 9}, "x")
 		answers := make(chan []byte, 1)
 		ch.from = &inbound{reply: func(a []byte) { answers <- a }, results: make([]chunkResult, 1), left: 1}
-		if err := n.co.budget.reserve(int64(len(ch.sealed.b))); err != nil {
+		if err := n.co.budget.Reserve(int64(len(ch.sealed.Bytes))); err != nil {
 			t.Fatal(err)
 		}
 		n.co.enter([]*chunk{ch})
@@ -178,7 +178,7 @@ func TestUnknownAtTheLeaderIsAskedAgain(t *testing.T) {
 				t.Errorf("in doubt: %v", err)
 			}
 		}
-		if got := w.values(topicA.Log(p)); !slices.Equal(got, []string{"its own", "early", "late"}) {
+		if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, []string{"its own", "early", "late"}) {
 			t.Errorf("stored %v", got)
 		}
 	})
@@ -190,12 +190,12 @@ func TestKeylessPassBySealedRanges(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		defer w.end()
 		for i := range 2 { // one of them is that of the broker itself
-			w.seal(w.find(topicA.PartitionToken(w.led(topology.Ordinal(i)))))
+			w.seal(w.find(fixture.TopicA.PartitionToken(w.led(topology.Ordinal(i)))))
 		}
 		began := time.Now()
 		for range 12 {
 			wr := &write{requests: 1, records: []recordbatch.Record{{Value: []byte("x")}}, bytes: 100}
-			if err := w.nodes[0].co.putAnywhere(wr, &topicA); err != nil {
+			if err := w.nodes[0].co.putAnywhere(wr, &fixture.TopicA); err != nil {
 				t.Fatal(err)
 			}
 			<-wr.span.done()
@@ -217,7 +217,7 @@ func TestAllChunksOfAFrameAreKnownAgain(t *testing.T) {
 				w := newWorld(t, 3, 1)
 				defer w.end()
 				n, p := w.nodes[1], w.led(0)
-				log, i := topicA.Log(p), w.find(topicA.PartitionToken(p))
+				log, i := fixture.TopicA.Log(p), w.find(fixture.TopicA.PartitionToken(p))
 				lost := 0
 				w.forwardFault = func(_, _ topology.Ordinal) forwardFault {
 					if lost++; lost > 1 {
@@ -226,14 +226,14 @@ func TestAllChunksOfAFrameAreKnownAgain(t *testing.T) {
 					if next != 0 {
 						time.AfterFunc(time.Millisecond*10, func() {
 							if strings.Contains(name, "log") {
-								w.nodes[next].forget(log)
+								w.nodes[next].forget()
 							}
 							w.open(i, next)
 						})
 					}
 					return forwardUnanswered
 				}
-				const k = 3*maxLogChunks + 7
+				const k = 3*dedup.MaxInFlight + 7
 				if err := n.putMany(t, p, k)(); err != nil {
 					t.Error(err)
 				}

@@ -1,11 +1,11 @@
 package producing
 
 import (
-	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
 // coalescerMetrics are about rounds and chunks, whichever door the records came through.
@@ -27,7 +27,7 @@ type coalescerMetrics struct {
 	chunkBytes       prometheus.Histogram
 }
 
-func newCoalescerMetrics(r prometheus.Registerer, b, workspace *budget, p *producers) *coalescerMetrics {
+func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p *dedup.Sequences) *coalescerMetrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
@@ -56,13 +56,13 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *budget, p *produ
 	}
 	heldBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_produce_held_bytes", Help: "Bytes of the memory budget held by request bodies and pending writes.",
-	}, func() float64 { return float64(b.used.Load()) })
+	}, func() float64 { return float64(b.Used()) })
 	workspaceBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_produce_workspace_bytes", Help: "Memory reserved for parsing, decompressing and encoding the records of produce requests.",
-	}, func() float64 { return float64(workspace.used.Load()) })
+	}, func() float64 { return float64(workspace.Used()) })
 	remembered := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_produce_producers", Help: "Producer and partition pairs tracked for deduplication.",
-	}, func() float64 { return float64(p.remembered()) })
+	}, func() float64 { return float64(p.Len()) })
 	if r != nil {
 		r.MustRegister(remembered, m.records, m.bytes, m.chunks, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.roundBytes,
 			m.roundRequests, m.roundLogs, m.chunkBytes, heldBytes, workspaceBytes)
@@ -86,80 +86,4 @@ func (m *coalescerMetrics) observe(r *round, t tally, began, sealed time.Time) {
 	m.roundBytes.Observe(float64(r.bytes))
 	m.roundRequests.Observe(float64(r.requests))
 	m.roundLogs.Observe(float64(len(r.order)))
-}
-
-// outcome of a request, as a label.
-type outcome int
-
-const (
-	outcomeWritten outcome = iota
-	outcomeDuplicate
-	outcomeInvalid     // malformed, too large, unknown topic, conflict: the request is at fault
-	outcomeNotLeader   // not written
-	outcomeBusy        // not written
-	outcomeUnavailable // not written
-	outcomeShutdown    // not written
-	outcomeDiskFull    // not written
-	outcomeUnknown
-	outcomeError
-	outcomes
-)
-
-var outcomeNames = [outcomes]string{"written", "duplicate", "invalid", "not_leader", "busy", "unavailable",
-	"shutting_down", "disk_full", "unknown", "error"}
-
-// outcomeOf is the label for an error that answers a request.
-func outcomeOf(err error) outcome {
-	switch {
-	case err == nil:
-		return outcomeWritten
-	case errors.Is(err, topology.ErrOutcomeUnknown):
-		return outcomeUnknown
-	case errors.Is(err, topology.ErrNotLeader):
-		return outcomeNotLeader
-	case errors.Is(err, topology.ErrBusy):
-		return outcomeBusy
-	case errors.Is(err, topology.ErrShuttingDown):
-		return outcomeShutdown
-	case errors.Is(err, topology.ErrDiskFull):
-		return outcomeDiskFull
-	case errors.Is(err, topology.ErrUnavailable):
-		return outcomeUnavailable
-	case isClientFault(err):
-		return outcomeInvalid
-	default:
-		return outcomeError
-	}
-}
-
-// requestMetrics counts the requests of all doors; each door has its own counters, resolved once.
-type requestMetrics struct{ vec *prometheus.CounterVec }
-
-// newRequestMetrics registers the counters, or takes those that another door registered.
-func newRequestMetrics(r prometheus.Registerer) requestMetrics {
-	m := requestMetrics{prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "skein_produce_requests_total",
-		Help: "Produce requests (HTTP requests, frames of the binary protocol) by protocol (door) and outcome.",
-	}, []string{"door", "outcome"})}
-	if r != nil {
-		if err := r.Register(m.vec); err != nil {
-			var twice prometheus.AlreadyRegisteredError
-			if !errors.As(err, &twice) {
-				panic("producing: " + err.Error())
-			}
-			m.vec = twice.ExistingCollector.(*prometheus.CounterVec)
-		}
-	}
-	return m
-}
-
-// doorCounters are the counters of one door by outcome.
-type doorCounters [outcomes]prometheus.Counter
-
-func (m requestMetrics) door(name string) *doorCounters {
-	c := new(doorCounters)
-	for o, label := range outcomeNames {
-		c[o] = m.vec.WithLabelValues(name, label)
-	}
-	return c
 }

@@ -2,8 +2,8 @@ package producing
 
 import (
 	"math"
-	"math/rand/v2"
 
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -21,23 +21,9 @@ type origin struct {
 // maxSequences bounds the logs of an epoch.
 const maxSequences = 16 << 10
 
-// Producer ids tell who made them by their highest bits, so that none of one kind is one of another. All are above 0.
-const (
-	producerOfLane = 1 << 62           // of brokers, for what they forward
-	producerOfKey  = 1 << 61           // of an Idempotency-Key of stored batches; producerOfLane is not set
-	maxProducerID  = producerOfKey - 1 // of clients
-	producerBits   = int64(producerOfLane) - 1
-)
-
 func newOrigin() origin {
-	return origin{id: producerOfLane | rand.Int64()&producerBits, next: map[topology.LogID]int32{}}
+	return origin{id: dedup.NewBrokerID(), next: map[topology.LogID]int32{}}
 }
-
-// ofLane tells whether a broker made a producer id.
-func ofLane(id int64) bool { return id&producerOfLane != 0 }
-
-// ofKey tells whether a producer id stands for an Idempotency-Key.
-func ofKey(id int64) bool { return id&(producerOfLane|producerOfKey) == producerOfKey }
 
 // sign writes into the batch of ch who sends it, and its sequence. Nobody else may read the batch meanwhile.
 func (l *lane) sign(ch *chunk) {
@@ -47,7 +33,7 @@ func (l *lane) sign(ch *chunk) {
 		o.renew()
 		seq = 0
 	}
-	recordbatch.SetProducer(ch.sealed.b, o.id, o.epoch, seq)
+	recordbatch.SetProducer(ch.sealed.Bytes, o.id, o.epoch, seq)
 	o.next[ch.place.log] = seq + int32(ch.records)
 	ch.signed = true
 }

@@ -10,8 +10,10 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // ProducerConfig tunes a Producer. Coalescer and Topics are required; any other zero field means its default.
@@ -20,7 +22,7 @@ type ProducerConfig struct {
 	Topics          Topics
 	MaxRequestBytes int64         // largest body, as sent and once decoded; default 16 MiB
 	AnswerTimeout   time.Duration // after which a request that is not written yet is answered with 504; default 30s
-	Idempotency     IdempotencyConfig
+	Idempotency     dedup.KeysConfig
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -28,10 +30,10 @@ type ProducerConfig struct {
 
 // Producer is the HTTP door: it carries out produce requests, whoever has parsed them off a connection.
 type Producer struct {
-	cfg      ProducerConfig
-	counters *doorCounters
-	idem     *idempotency
-	closing  atomic.Bool
+	cfg     ProducerConfig
+	idem    *dedup.Keys
+	timers  sync.Pool // of *time.Timer
+	closing atomic.Bool
 }
 
 // NewProducer checks cfg and fills its defaults. It starts nothing. A Coalescer has one Producer.
@@ -45,18 +47,12 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 	if cfg.AnswerTimeout <= 0 {
 		cfg.AnswerTimeout = 30 * time.Second
 	}
-	if cfg.Idempotency.Registerer == nil {
-		cfg.Idempotency.Registerer = cfg.Registerer
-	}
-	if cfg.Idempotency.Now == nil {
-		cfg.Idempotency.Now = cfg.Coalescer.cfg.Now
-	}
 	co := cfg.Coalescer
-	cfg.Idempotency.peers = co.cfg.Size > 1 || co.cfg.Grows
+	cfg.Idempotency.Logs, cfg.Idempotency.Now, cfg.Idempotency.Registerer = co.cfg.Logs, co.cfg.Now, cfg.Registerer
+	cfg.Idempotency.Shared = co.cfg.Size > 1 || co.cfg.Grows
 	p := &Producer{
-		cfg:      cfg,
-		counters: newRequestMetrics(cfg.Registerer).door("http"),
-		idem:     newIdempotency(cfg.Idempotency),
+		cfg:  cfg,
+		idem: dedup.NewKeys(cfg.Idempotency),
 	}
 	co.door.Store(p)
 	return p, nil
@@ -72,7 +68,7 @@ func (p *Producer) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-tick.C:
-			p.idem.sweep()
+			p.idem.Sweep()
 		case <-ctx.Done():
 			p.closing.Store(true)
 			return nil
@@ -80,29 +76,34 @@ func (p *Producer) Run(ctx context.Context) error {
 	}
 }
 
-// produce carries out req and returns nil when all of its records are written, or were before. The results are in req.
-func (p *Producer) produce(ctx context.Context, req *request) error {
+// Append implements core.Appender.
+func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendRequest) (core.AppendResult, error) {
+	if in.Stream != nil {
+		return core.AppendResult{}, p.appendAsync(ctx, in)
+	}
+	req := requests.Get().(*request)
+	req.in, req.draining = in, c.Draining
 	err := p.run(ctx, req)
-	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && req.topicID == uuid.Nil {
+	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && in.TopicID == uuid.Nil {
 		err = renewed(ctx, p.cfg.Topics, &req.topic, err)
 	}
-	switch {
-	case err != nil:
-		p.counters[outcomeOf(err)].Inc()
-	case req.duplicate:
-		p.counters[outcomeDuplicate].Inc()
-	default:
-		p.counters[outcomeWritten].Inc()
+	res := core.AppendResult{Duplicate: req.duplicate}
+	res.Leader, res.HasLeader = p.leaderOf(req)
+	if err == nil && in.WantReceipts {
+		res.Receipts = (*receipts)(req)
+	} else {
+		req.free()
 	}
-	return err
+	return res, err
 }
 
-func (p *Producer) run(ctx context.Context, req *request) error {
+// prepare resolves the topic and decodes the records. It creates a missing topic last, so that a
+// malformed request creates none.
+func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if p.closing.Load() {
 		return topology.ErrShuttingDown
 	}
-	var err error
-	if req.topic, err = lookUp(p.cfg.Topics, req.topicName); err != nil {
+	if req.topic, err = lookUp(p.cfg.Topics, req.in.Topic); err != nil {
 		return err
 	}
 	if err := p.checkTopicID(ctx, req); err != nil {
@@ -110,10 +111,10 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	}
 	req.workspace = &p.cfg.Coalescer.workspace
 	limit := p.cfg.Topics.EffectiveMaxRecordBytes(req.topic) + req.slack
-	if req.kind == bodyBatches {
+	if len(req.in.Batches) > 0 {
 		err = p.parseBatches(ctx, req, limit)
 	} else {
-		err = req.parse(ctx, limit)
+		err = req.decode(ctx, limit)
 	}
 	if err != nil {
 		return err
@@ -121,48 +122,41 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	if err := create(ctx, p.cfg.Topics, &req.topic); err != nil {
 		return err
 	}
-	if err := req.checkPartition(); err != nil {
+	req.now = p.cfg.Coalescer.now()
+	return req.checkPartition()
+}
+
+// run writes the records of req and waits for the outcome. The offsets are left in req.
+func (p *Producer) run(ctx context.Context, req *request) error {
+	if err := p.prepare(ctx, req); err != nil {
 		return err
 	}
-	req.now = p.cfg.Coalescer.now()
 	req.deadline = time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout)
-	if req.kind == bodyBatches {
+	if len(req.in.Batches) > 0 {
 		return p.storeBatches(ctx, req)
 	}
 	req.route()
-	if err := p.checkLeaders(req); err != nil {
-		return err
+	for i := range req.groups { // before anything is written
+		if err := p.cfg.Coalescer.checkLeader(&req.groups[i]); err != nil {
+			return err
+		}
 	}
-	if req.idempotencyKey != "" {
+	if req.in.IdempotencyKey != "" {
 		if err := p.claimAll(ctx, req); err != nil {
 			return err
 		}
 	}
-	err = p.putAll(ctx, req)
-	if req.idempotencyKey != "" {
+	err := p.putAll(ctx, req)
+	if req.in.IdempotencyKey != "" {
 		p.sendAll(ctx, req)
 	}
 	return p.await(ctx, req, err)
 }
 
-// checkLeaders refuses a request of which this broker knows no way to write everything, before it writes anything.
-func (p *Producer) checkLeaders(req *request) error {
-	for i := range req.groups {
-		g := &req.groups[i]
-		if g.anywhere {
-			continue
-		}
-		if err := p.cfg.Coalescer.reachable(g.w.start); err != nil {
-			return errNoLeader(err, int64(g.token))
-		}
-	}
-	return nil
-}
-
 // claimAll finds out which groups are repetitions. Groups are in the order of their partitions, so two requests that
 // claim the same key wait for each other in one direction only.
 func (p *Producer) claimAll(ctx context.Context, req *request) error {
-	req.mark.key, req.mark.request, req.mark.time = digestKey(req.idempotencyKey), req.digest(), req.now
+	req.mark.Key, req.mark.Request, req.mark.Time = dedup.DigestKey(req.in.IdempotencyKey), dedup.DigestRequest(req.in), req.now
 	for i := range req.groups {
 		g := &req.groups[i]
 		entry, pending, err := p.claim(ctx, req, g)
@@ -181,17 +175,16 @@ func (p *Producer) claimAll(ctx context.Context, req *request) error {
 			continue
 		}
 		g.pending = pending
-		pending.w = &g.w
-		g.w.idem, g.w.hook = &req.mark, pending
+		g.w.idem, g.w.claim = &req.mark, pending
 	}
 	return nil
 }
 
 // claim finds out whether g is a repetition, or that another broker must. While the range is between generations, or what
 // its leader must know of the log is being read, it waits until the time of req is over.
-func (p *Producer) claim(ctx context.Context, req *request, g *group) (*idemEntry, *idemPending, error) {
+func (p *Producer) claim(ctx context.Context, req *request, g *group) (*dedup.Entry, *dedup.Claim, error) {
 	co := p.cfg.Coalescer
-	for wait := firstPause; ; wait = min(2*wait, maxPause) {
+	for delay := firstPause; ; delay = min(2*delay, maxPause) {
 		changed := co.cfg.Router.Changed()
 		route, err := co.settled(ctx, g.w.start, req.deadline)
 		switch {
@@ -204,12 +197,13 @@ func (p *Producer) claim(ctx context.Context, req *request, g *group) (*idemEntr
 			return nil, nil, nil
 		}
 		g.w.pinned = route.Generation.Version
-		entry, pending, err := p.idem.claim(ctx, g.w.log, route.Generation.Version, &req.mark, len(g.w.records))
+		entry, pending, err := p.idem.Claim(ctx, g.w.log, route.Generation.Version, &req.mark, len(g.w.records),
+			func(done <-chan struct{}) error { return p.waitDone(ctx, req.draining, done) })
 		left := time.Until(req.deadline)
 		if !errors.Is(err, topology.ErrUnavailable) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
 			return entry, pending, err
 		}
-		pause(changed, min(wait, left))
+		wait.For(changed, min(delay, left))
 	}
 }
 
@@ -223,26 +217,20 @@ func (p *Producer) putAll(ctx context.Context, req *request) error {
 			continue
 		}
 		if g.repeated {
-			req.stamp(g, g.earlier.time)
+			req.stamp(g, g.earlier.Time)
 			continue
 		}
 		req.stamp(g, req.now)
 		w := &g.w
-		w.now, w.held, w.requests, w.source = req.now, req.held, counted, &req.recordList
-		var err error
-		if g.anywhere {
-			err = co.putAnywhere(w, &req.topic)
-		} else {
-			err = co.put(w)
-		}
-		if err != nil {
+		w.now, w.held, w.requests, w.source = req.now, req.in.Reserved, counted, &req.recordList
+		if err := co.putGroup(g, &req.topic); err != nil {
 			for j := i; j < len(req.groups); j++ {
 				req.groups[j].abandon()
 			}
 			return err
 		}
 		g.put = true
-		req.held, counted = 0, 0
+		req.in.Reserved, counted = 0, 0
 	}
 	return nil
 }
@@ -265,7 +253,7 @@ func (p *Producer) await(ctx context.Context, req *request, failed error) error 
 		if !g.put {
 			continue
 		}
-		if err := p.awaitRound(ctx, g.w.span); err != nil {
+		if err := p.waitDone(ctx, req.draining, g.w.span.done()); err != nil {
 			req.lost = true
 			return err
 		}
@@ -294,16 +282,12 @@ func (p *Producer) await(ctx context.Context, req *request, failed error) error 
 	}
 }
 
-// awaitRound waits for the round of s. An error means that the outcome is not known in time.
-func (p *Producer) awaitRound(ctx context.Context, s span) error {
-	return p.idem.waits.await(ctx, s.done(), p.cfg.AnswerTimeout)
-}
-
 // await waits for done, up to limit. The end of ctx alone does not end the wait: net/http cancels it too when a client
 // has sent all it wants to send and closes its side, and such a client still wants the answer. Only a server that is
 // shutting down and has cancelled its requests does.
-func (t *timers) await(ctx context.Context, done <-chan struct{}, limit time.Duration) error {
-	timer, ok := t.pool.Get().(*time.Timer)
+func (p *Producer) waitDone(ctx context.Context, draining, done <-chan struct{}) error {
+	limit := p.cfg.AnswerTimeout
+	timer, ok := p.timers.Get().(*time.Timer)
 	if ok {
 		timer.Reset(limit)
 	} else {
@@ -311,7 +295,7 @@ func (t *timers) await(ctx context.Context, done <-chan struct{}, limit time.Dur
 	}
 	defer func() {
 		timer.Stop()
-		t.pool.Put(timer)
+		p.timers.Put(timer)
 	}()
 	select {
 	case <-done:
@@ -320,7 +304,6 @@ func (t *timers) await(ctx context.Context, done <-chan struct{}, limit time.Dur
 		return unknownAfter(limit)
 	case <-ctx.Done():
 	}
-	draining := httpd.Draining(ctx)
 	if draining == nil {
 		return unknownGone(ctx.Err())
 	}
@@ -342,6 +325,3 @@ func (t *timers) await(ctx context.Context, done <-chan struct{}, limit time.Dur
 
 // lastWait is how long a cancelled request waits once its server shuts down.
 const lastWait = time.Second
-
-// timers are kept for the next wait.
-type timers struct{ pool sync.Pool }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -69,12 +70,12 @@ func (c *Coalescer) Receive(frame []byte, reply func(answer []byte)) error {
 		size := int64(len(r.batch))
 		err := c.takes(r.place)
 		if err == nil {
-			err = c.budget.reserve(size)
+			err = c.budget.Reserve(size)
 		}
 		if err != nil { // what follows in the same log would come out of order, so nothing is taken
-			c.budget.release(held)
+			c.budget.Release(held)
 			for _, ch := range chunks {
-				ch.sealed.drop()
+				ch.sealed.Release()
 			}
 			for j := range received {
 				in.set(j, chunkResult{code: codeOf(err)})
@@ -82,8 +83,8 @@ func (c *Coalescer) Receive(frame []byte, reply func(answer []byte)) error {
 			return nil
 		}
 		held += size
-		ch := &chunk{place: r.place, sealed: newBuffer(), records: int(r.head.Records), signed: r.head.ProducerID > 0, doubt: r.again, from: in, index: i, asked: version}
-		ch.sealed.b = append(ch.sealed.b[:0], r.batch...)
+		ch := &chunk{place: r.place, sealed: memory.NewBuffer(), records: int(r.head.Records), signed: r.head.ProducerID > 0, doubt: r.again, from: in, index: i, asked: version}
+		ch.sealed.Bytes = append(ch.sealed.Bytes[:0], r.batch...)
 		ch.bytes = int64(r.bytes)
 		chunks = append(chunks, ch)
 	}
@@ -92,10 +93,10 @@ func (c *Coalescer) Receive(frame []byte, reply func(answer []byte)) error {
 			c.enter(chunks)
 			return
 		}
-		c.budget.release(held)
+		c.budget.Release(held)
 		for _, ch := range chunks {
 			ch.settled, ch.err = true, err
-			ch.sealed.drop()
+			ch.sealed.Release()
 			in.settle(ch)
 		}
 	})
@@ -116,7 +117,7 @@ func (c *Coalescer) learn(chunks []*chunk, then func(error)) {
 	var unknown []*place
 	for _, ch := range chunks {
 		at := ch.place
-		if c.cfg.Known == nil || c.cfg.Known(at.log.Topic) || len(unknown) > 0 && unknown[len(unknown)-1].log.Topic == at.log.Topic {
+		if c.cfg.Known(at.log.Topic) || len(unknown) > 0 && unknown[len(unknown)-1].log.Topic == at.log.Topic {
 			continue
 		}
 		unknown = append(unknown, at)
@@ -124,8 +125,6 @@ func (c *Coalescer) learn(chunks []*chunk, then func(error)) {
 	switch {
 	case len(unknown) == 0:
 		then(nil)
-	case c.cfg.Learn == nil:
-		then(topology.ErrUnknownTopic)
 	case !c.tasks.start(func(ctx context.Context) { then(c.ask(ctx, unknown)) }):
 		then(topology.ErrBusy)
 	}
@@ -195,17 +194,17 @@ func (l *lane) enter(chunks []*chunk) bool {
 func sealedBytes(chunks []*chunk) int64 {
 	n := int64(0)
 	for _, ch := range chunks {
-		n += int64(len(ch.sealed.b))
+		n += int64(len(ch.sealed.Bytes))
 	}
 	return n
 }
 
 // sendBack settles chunks of other brokers that no round has, and gives back what they hold of the budget.
 func (l *lane) sendBack(chunks []*chunk, err error) {
-	l.c.budget.release(sealedBytes(chunks))
+	l.c.budget.Release(sealedBytes(chunks))
 	for _, ch := range chunks {
 		ch.settled, ch.err = true, err
-		ch.sealed.drop()
+		ch.sealed.Release()
 		ch.from.settle(ch)
 	}
 }
@@ -222,7 +221,7 @@ func (l *lane) refuseInbound() {
 				kept = append(kept, ch)
 			} else {
 				back = append(back, ch)
-				size := int64(len(ch.sealed.b))
+				size := int64(len(ch.sealed.Bytes))
 				r.held -= size
 				r.bytes -= size
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -38,13 +39,13 @@ const (
 )
 
 // maxReservation is the most that one request may take. The remainder keeps small requests moving.
-func maxReservation(workspace *budget) int64 { return workspace.limit / 8 * 7 }
+func maxReservation(workspace *memory.Budget) int64 { return workspace.Limit / 8 * 7 }
 
 // recordList holds the parsed records of one request and their workspace reservation.
 type recordList struct {
 	records []recordbatch.Record // in request order
 
-	workspace *budget
+	workspace *memory.Budget
 	reserved  int64
 	copied    bool // records are held twice: decoded and sorted by partition, or forwarded with an idempotency key
 	count     int
@@ -62,7 +63,7 @@ func (l *recordList) fill(ctx context.Context, extra int64, parse func() error) 
 		return err
 	}
 	if !l.counting {
-		l.workspace.release(l.transfer(max(0, l.reserved-l.cost)))
+		l.workspace.Release(l.transfer(max(0, l.reserved-l.cost)))
 		return nil
 	}
 	if err := l.reserve(ctx, l.cost); err != nil {
@@ -74,8 +75,8 @@ func (l *recordList) fill(ctx context.Context, extra int64, parse func() error) 
 }
 
 // add accounts for r and appends it, unless the list is only counting.
-func (l *recordList) add(r *recordbatch.Record) error {
-	cost := recordStruct + encodedBound(r) + r.Bytes()/4 // batch buffers grow by a quarter
+func (l *recordList) Add(r recordbatch.Record) error {
+	cost := recordStruct + encodedBound(&r) + r.Bytes()/4 // batch buffers grow by a quarter
 	if l.copied {
 		cost = 2*cost + headerStruct*len(r.Headers)
 	}
@@ -88,7 +89,7 @@ func (l *recordList) add(r *recordbatch.Record) error {
 		}
 		switch more := 2*l.cost - l.reserved; {
 		case l.counting:
-		case l.cost <= singlePassCost && l.workspace.reserve(more) == nil:
+		case l.cost <= singlePassCost && l.workspace.Reserve(more) == nil:
 			l.reserved += more
 		default:
 			l.records, l.counting = nil, true
@@ -96,18 +97,21 @@ func (l *recordList) add(r *recordbatch.Record) error {
 		}
 	}
 	if !l.counting {
-		l.records = append(l.records, *r)
+		l.records = append(l.records, r)
 	}
 	return nil
 }
+
+// Discarding implements core.RecordSink.
+func (l *recordList) Discarding() bool { return l.counting }
 
 // reserve makes the reservation at least n bytes, and waits for them if necessary.
 func (l *recordList) reserve(ctx context.Context, n int64) error {
 	if n <= l.reserved {
 		return nil
 	}
-	l.workspace.release(l.transfer(l.reserved))
-	if err := l.workspace.wait(ctx, n, workspaceWait); err != nil {
+	l.workspace.Release(l.transfer(l.reserved))
+	if err := l.workspace.Wait(ctx, n, workspaceWait); err != nil {
 		return err
 	}
 	l.reserved = n
@@ -128,5 +132,5 @@ func (l *recordList) release() {
 	}
 	clear(l.records)
 	l.records = l.records[:0]
-	l.workspace.release(l.transfer(l.reserved))
+	l.workspace.Release(l.transfer(l.reserved))
 }

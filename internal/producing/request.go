@@ -1,73 +1,33 @@
 package producing
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
-
-// bodyKind says how the body of a request holds records. The values are part of stored idempotency digests.
-type bodyKind int
-
-const (
-	bodyOpaque    bodyKind = iota // one record
-	bodyLines                     // application/x-ndjson
-	bodyFrames                    // application/vnd.polar.producer.frames
-	bodyRecords                   // application/vnd.skein.records+json
-	bodyBatches                   // application/vnd.skein.recordbatch
-	bodyTextLines                 // split=lines
-	bodyArray                     // split=array
-	bodyEvent                     // one structured CloudEvent
-	bodyEvents                    // a JSON array of CloudEvents
-)
-
-// hasKeys reports whether the body can give each record its own key.
-func (k bodyKind) hasKeys() bool { return k == bodyRecords || k == bodyEvent || k == bodyEvents }
-
-// anyPartition stands for a request that names no partition.
-const anyPartition = -1
-
-// untimed stands for the timestamp of a record until the request's own is known.
-const untimed = -1
 
 // request is one produce request and what becomes of it. The first part is filled by whoever parses it.
 type request struct {
 	recordList
 
-	topicName      string
-	topicID        uuid.UUID // the ID that the topic must have, unless Nil
-	contentType    string
-	media          string // contentType in lower case, without parameters
-	split          string
-	kind           bodyKind
-	key            []byte // nil: none
-	timestamp      int64  // ms, or untimed
-	partition      int32  // that the records go to, whatever their keys; or anyPartition
-	headers        []recordbatch.RecordHeader
-	traceHeaders   int // headers[:traceHeaders] are the trace context
-	derivedHeaders int // headers[:derivedHeaders] are the trace context and CloudEvents attributes
-	warnings       []string
-	idempotencyKey string // "": none
-	body           []byte
-	owner          *buffer // holds the body as received; nil if the caller owns it
-	receipts       bool    // the answer shall name the offsets
-	held           int64   // of the memory budget
-	keyBuf         []byte
-	slack          int // bytes by which its records may be too large
+	in       *core.AppendRequest // valid until Append returns
+	draining <-chan struct{}     // see core.Caller
+	slack    int                 // bytes by which records may exceed the topic's limit
 
 	topic    topology.Topic
 	now      int64
 	deadline time.Time // until when it waits for ranges that cannot be written
-	decoder  recordjson.Decoder
-	mark     idemMark
+	mark     dedup.Mark
 	groups   []group
-	group    []int32 // of each record, when there are several groups
+	slots    []slot // of each record, when there are several groups
 	sorted   []recordbatch.Record
 	batches  []batch // of bodyBatches, instead of the records
 
@@ -75,14 +35,17 @@ type request struct {
 	lost      bool // a round has it still: it must not be used again
 }
 
+// slot locates a record within request.groups.
+type slot struct{ group, index int32 }
+
 // group is the records of a request that go to one log.
 type group struct {
 	w        write
 	token    token.Token // of the first key
 	anywhere bool        // records without a key: any partition led here
-	pending  *idemPending
+	pending  *dedup.Claim
 	repeated bool // earlier is set: nothing is written
-	earlier  idemEntry
+	earlier  dedup.Entry
 	put      bool
 
 	elsewhere bool  // another broker leads the range, and knows the idempotency keys
@@ -92,7 +55,7 @@ type group struct {
 
 func (g *group) abandon() {
 	if g.pending != nil && !g.put {
-		g.pending.abandon()
+		g.pending.Abandon()
 		g.pending = nil
 	}
 }
@@ -102,17 +65,8 @@ const keepRequest = 1 << 10
 
 var requests = sync.Pool{New: func() any { return new(request) }}
 
-func newRequest() *request {
-	r := requests.Get().(*request)
-	r.timestamp, r.partition = untimed, anyPartition
-	return r
-}
-
 // free releases the memory of r and returns r to the pool.
 func (r *request) free() {
-	if r.owner != nil {
-		r.owner.drop()
-	}
 	large := cap(r.records) > keepRequest
 	r.release()
 	if r.lost || large {
@@ -121,11 +75,9 @@ func (r *request) free() {
 	clear(r.sorted)
 	clear(r.groups)
 	clear(r.batches)
-	r.decoder.Reset()
 	*r = request{
-		headers: r.headers[:0], recordList: recordList{records: r.records}, decoder: r.decoder, mark: idemMark{buf: r.mark.buf, headers: r.mark.headers[:0]},
-		groups: r.groups[:0], group: r.group[:0], sorted: r.sorted[:0], keyBuf: r.keyBuf[:0],
-		batches: r.batches[:0],
+		recordList: recordList{records: r.records}, mark: r.mark,
+		groups: r.groups[:0], slots: r.slots[:0], sorted: r.sorted[:0], batches: r.batches[:0],
 	}
 	requests.Put(r)
 }
@@ -134,7 +86,7 @@ func (r *request) free() {
 // that of the idempotency key if there is one.
 func (r *request) route() {
 	first := r.records[0].Key
-	one := !r.kind.hasKeys() || r.partition != anyPartition
+	one := r.in.SameKey || r.in.HasPartition
 	if !one {
 		one = true
 		for i := range r.records[1:] {
@@ -169,14 +121,14 @@ func (r *request) addGroup() *group {
 // direct sets where records with that key go.
 func (r *request) direct(g *group, key []byte) {
 	switch {
-	case r.partition != anyPartition:
-		g.w.place = placeIn(&r.topic, topology.Partition(r.partition))
+	case r.in.HasPartition:
+		g.w.place = placeIn(&r.topic, r.in.Partition)
 		g.token = g.w.start
 		return
 	case key != nil:
 		g.token = token.Of(key)
-	case r.idempotencyKey != "":
-		g.token = token.OfString(r.idempotencyKey)
+	case r.in.IdempotencyKey != "":
+		g.token = token.OfString(r.in.IdempotencyKey)
 	default:
 		g.anywhere = true
 		return
@@ -191,16 +143,16 @@ func placeIn(t *topology.Topic, p topology.Partition) place {
 
 // checkPartition refuses a partition that the topic does not have.
 func (r *request) checkPartition() error {
-	if r.partition == anyPartition || int(r.partition) < r.topic.Partitions {
+	if !r.in.HasPartition || r.in.Partition >= 0 && int(r.in.Partition) < r.topic.Partitions {
 		return nil
 	}
-	return invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
+	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.in.Partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
 }
 
 // routeEach makes a group for each partition that some record goes to.
 func (r *request) routeEach() {
 	const nowhere = -1 // any partition
-	r.group = slices.Grow(r.group[:0], len(r.records))[:len(r.records)]
+	r.slots = slices.Grow(r.slots[:0], len(r.records))[:len(r.records)]
 	counts := map[int32]int{}
 	for i := range r.records {
 		var g group
@@ -209,7 +161,7 @@ func (r *request) routeEach() {
 		if g.anywhere {
 			p = nowhere
 		}
-		r.group[i] = p
+		r.slots[i].group = p // replaced by the group index below
 		counts[p]++
 	}
 	places := make([]int32, 0, len(counts))
@@ -228,13 +180,13 @@ func (r *request) routeEach() {
 	}
 	for i := range r.records {
 		rec := &r.records[i]
-		n := index[r.group[i]]
+		n := index[r.slots[i].group]
 		g := &r.groups[n]
 		if len(g.w.records) == 0 {
 			r.direct(g, rec.Key)
 		}
 		g.w.records = append(g.w.records, *rec)
-		r.group[i] = n
+		r.slots[i] = slot{group: n, index: int32(len(g.w.records) - 1)}
 	}
 	for i := range r.groups {
 		r.groups[i].w.bytes = bytesOf(r.groups[i].w.records)
@@ -252,48 +204,29 @@ func bytesOf(records []recordbatch.Record) int64 {
 // stamp gives the untimed records of g their timestamp.
 func (r *request) stamp(g *group, ms int64) {
 	for i := range g.w.records {
-		if rec := &g.w.records[i]; rec.Timestamp == untimed {
+		if rec := &g.w.records[i]; rec.Timestamp == core.NoTimestamp {
 			rec.Timestamp = ms
 		}
 	}
 }
 
-// digest identifies the content of the request. Derived headers are left out, because a retry has
-// a new traceparent.
-func (r *request) digest() digest {
-	d := newDigester()
-	d.bytes([]byte(r.topicName))
-	if r.kind == bodyEvent {
-		d.number(int64(bodyOpaque)) // as earlier releases stored it
-	} else {
-		d.number(int64(r.kind))
+// decode reserves memory for the records and decodes them. limit is the largest record.
+func (r *request) decode(ctx context.Context, limit int) error {
+	if r.in.Records == nil {
+		return core.Invalid("body: no records")
 	}
-	d.bytes(r.key)
-	d.number(r.timestamp)
-	if r.partition != anyPartition {
-		d.number(int64(r.partition))
+	r.copied = !r.in.SameKey || r.in.IdempotencyKey != ""
+	var extra int64
+	if r.in.WantReceipts {
+		extra = r.in.BodyBytes // the body outlives its group commit while the receipts are sent
 	}
-	d.number(int64(len(r.headers) - r.derivedHeaders))
-	for _, h := range r.headers[r.derivedHeaders:] {
-		d.bytes([]byte(h.Key))
-		d.bytes(h.Value)
+	err := r.fill(ctx, extra, func() error { return r.in.Records.Decode(&r.recordList, limit) })
+	switch {
+	case err == nil && len(r.records) == 0:
+		return core.Invalid("body: no records")
+	case err == nil, errors.Is(err, topology.ErrTooLarge), errors.Is(err, topology.ErrBusy), errors.Is(err, topology.ErrInvalid):
+		return err
+	default:
+		return core.Invalid("%w", err)
 	}
-	d.bytes(r.body)
-	return d.sum()
-}
-
-// receipt says where record i of the request is.
-func (r *request) receipt(i int, next []int) (p topology.Partition, offset topology.Offset, version topology.Version, timestamp int64) {
-	n := 0
-	if len(r.groups) > 1 {
-		n = int(r.group[i])
-	}
-	g := &r.groups[n]
-	j := next[n]
-	next[n]++
-	timestamp = g.w.records[j].Timestamp
-	if g.repeated {
-		return g.w.log.Partition, g.earlier.base + topology.Offset(j), g.earlier.version, timestamp
-	}
-	return g.w.log.Partition, g.w.span.offset() + topology.Offset(j), g.w.span.version(), timestamp
 }

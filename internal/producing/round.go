@@ -16,7 +16,6 @@ import (
 // round is what is written at once: the chunks of all logs that have records. It fills, is cut, sealed, committed and
 // done. The counters and lists change under the lock of its lane while it fills.
 type round struct {
-	id       uint64    // grows by one within a lane
 	since    time.Time // when its first request came
 	logs     map[batchID]*logBatch
 	order    []*logBatch // the same, in order of arrival
@@ -25,7 +24,7 @@ type round struct {
 	held     int64 // of the memory budget
 	reserved int64 // of the workspace
 	acks     []*ackList
-	hooks    []roundHook
+	claimed  []*write      // writes with an idempotency claim
 	sticky   []*topicState // topics whose records without a key go to this round
 	inbound  []*chunk      // that other brokers forwarded, sealed
 
@@ -40,8 +39,8 @@ type batchID struct {
 	pinned topology.Version
 }
 
-func newRound(id uint64) *round {
-	return &round{id: id, logs: make(map[batchID]*logBatch, 4), done: make(chan struct{})}
+func newRound() *round {
+	return &round{logs: make(map[batchID]*logBatch, 4), done: make(chan struct{})}
 }
 
 // begin notes the time when the first of r comes.

@@ -3,7 +3,6 @@ package producing
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/token"
@@ -25,18 +24,11 @@ type Replicator interface {
 	Append(ctx context.Context, gen topology.GenerationID, round []*data.Append)
 }
 
-// Route is where the records of a range go now.
-type Route struct {
-	Generation topology.Generation // the latest that is known; its leader is where to go
-	Here       bool                // this run leads it, and it is open
-	Sealed     bool                // it is being closed, or its leader is down: what follows is not known yet
-}
-
 // Router knows the leaders of ranges.
 type Router interface {
 	// Route is that of the range that contains start; false when no generation of it is known. It is on the hot path: it
 	// must be quick and not block.
-	Route(start token.Token) (Route, bool)
+	Route(start token.Token) (topology.Route, bool)
 	// Changed is closed when some route has changed since the call. nil: routes never change.
 	Changed() <-chan struct{}
 }
@@ -52,26 +44,3 @@ type Forwarder interface {
 
 // ErrNotSent means that a frame did not leave this broker: there is no connection to the other one, or its queue is full.
 var ErrNotSent = errors.New("not sent")
-
-// Committer stores the chunks of a round. Commit returns when each of them is durable by the flush policy or has
-// failed, and sets Base and Err of each. Calls do not overlap. The batches are the caller's again when it returns.
-type Committer interface {
-	Commit(round []*data.Append)
-}
-
-// Alone is a Replicator without other replicas: what store has committed is on the majority of one.
-func Alone(store Committer) Replicator { return &alone{store: store} }
-
-type alone struct {
-	mu    sync.Mutex // lanes come on their own
-	store Committer
-}
-
-func (a *alone) Append(_ context.Context, gen topology.GenerationID, round []*data.Append) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, c := range round {
-		c.Version = gen.Version
-	}
-	a.store.Commit(round)
-}

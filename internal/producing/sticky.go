@@ -167,7 +167,7 @@ func (c *Coalescer) nextLed(s *topicState, t *topology.Topic) (topology.Partitio
 			if sealed == none {
 				sealed = p
 			}
-		case c.cfg.Forwarder != nil && other == none:
+		case other == none:
 			other = p
 		}
 	}

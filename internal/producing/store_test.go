@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -32,6 +33,11 @@ func (d *disk) open(t *testing.T) *data.Store {
 		t.Fatal(err)
 	}
 	return s
+}
+
+type gapless struct {
+	*data.Store
+	fixture.NoGaps
 }
 
 // read is every value of a log.
@@ -65,13 +71,13 @@ func read(t *testing.T, s *data.Store, log topology.LogID) []string {
 func TestWithTheStore(t *testing.T) { // P5, P7
 	disk := newDisk()
 	clock := newClock()
-	log := topicA.Log(topicA.PartitionOf(token.OfString("k")))
-	c := call{query: "?partitionKey=k", headers: []string{"Idempotency-Key: x", "Accept: application/json"}, body: "once"}
+	log := fixture.TopicA.Log(fixture.TopicA.PartitionOf(token.OfString("k")))
+	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x", "Accept: application/json"}, Body: "once"}
 	var first string
 	var want []string
 	for run := range 4 {
 		store := disk.open(t)
-		d := newHTTPDoor(t, CoalescerConfig{Replicator: Alone(store), Now: clock.now}, func(cfg *ProducerConfig) { cfg.Idempotency.Logs = store })
+		d := newHTTPDoor(t, CoalescerConfig{Replicator: fixture.Replicate(store), Logs: gapless{Store: store}, Now: clock.now}, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
@@ -88,7 +94,7 @@ func TestWithTheStore(t *testing.T) { // P5, P7
 		}
 		for i := range 20 {
 			value := fmt.Sprintf("%d/%d", run, i)
-			if w := d.do(call{query: "?partitionKey=k", body: value}); w.Code != 200 {
+			if w := d.do(fixture.Call{Query: "?partitionKey=k", Body: value}); w.Code != 200 {
 				t.Fatalf("run %d: %d %s", run, w.Code, w.Body)
 			}
 			want = append(want, value)

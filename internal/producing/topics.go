@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -40,24 +41,22 @@ func lookUp(topics Topics, name string) (topology.Topic, error) {
 	return topology.Topic{Name: name}, nil
 }
 
-var errTopicChanged = fmt.Errorf("%w: the topic was deleted and recreated", topology.ErrConflict)
-
 // checkTopicID rejects a request that expects another topic of the same name. This broker may be
 // the one that is behind, so it asks its peers first. It never creates a topic.
 func (p *Producer) checkTopicID(ctx context.Context, req *request) error {
-	if req.topicID == uuid.Nil || req.topicID == req.topic.ID {
+	if req.in.TopicID == uuid.Nil || req.in.TopicID == req.topic.ID {
 		return nil
 	}
-	err := p.cfg.Coalescer.known(ctx, &place{log: topology.LogID{Topic: req.topicID}, name: req.topicName})
+	err := p.cfg.Coalescer.known(ctx, &place{log: topology.LogID{Topic: req.in.TopicID}, name: req.in.Topic})
 	if err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
 		return err
 	}
-	t, ok := p.cfg.Topics.Lookup(req.topicName)
+	t, ok := p.cfg.Topics.Lookup(req.in.Topic)
 	switch {
 	case !ok:
-		return fmt.Errorf("topic %s: %w", req.topicName, topology.ErrUnknownTopic)
-	case t.ID != req.topicID:
-		return fmt.Errorf("%w: %s has ID %s, not %s", errTopicChanged, t.Name, t.ID, req.topicID)
+		return fmt.Errorf("topic %s: %w", req.in.Topic, topology.ErrUnknownTopic)
+	case t.ID != req.in.TopicID:
+		return fmt.Errorf("%w: %s has ID %s, not %s", core.ErrTopicChanged, t.Name, t.ID, req.in.TopicID)
 	}
 	req.topic = t
 	return nil

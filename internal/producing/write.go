@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -25,14 +26,14 @@ func (p *Producer) Write(ctx context.Context, topic, key string, record recordba
 		return err
 	}
 	if size := record.Bytes(); size > maxWriteBytes {
-		return tooLarge(size, maxWriteBytes)
+		return core.RecordTooLarge(size, maxWriteBytes)
 	}
-	req := newRequest()
+	req := requests.Get().(*request)
 	defer req.free()
-	req.topicName, req.kind, req.key, req.body, req.idempotencyKey = topic, bodyOpaque, record.Key, record.Value, key
-	req.headers = append(req.headers[:0], record.Headers...)
+	record.Timestamp = core.NoTimestamp
+	req.in = &core.AppendRequest{Topic: topic, IdempotencyKey: key, Records: core.Records{record}, SameKey: true}
 	req.slack = maxWriteBytes
-	if err := p.run(ctx, req); err != nil && !errors.Is(err, ErrKeyReused) {
+	if err := p.run(ctx, req); err != nil && !errors.Is(err, core.ErrKeyReused) {
 		return fmt.Errorf("write to topic %q: %w", topic, err)
 	}
 	return nil

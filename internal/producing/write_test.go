@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -14,9 +15,9 @@ import (
 // A record that this program makes is stored once for its key, with its key and headers, also where those it added make it
 // larger than a record of a client may be; and nothing of it goes into topics that no client may write to.
 func TestWrite(t *testing.T) {
-	store, clock := newFakeStore(), newClock()
+	store, clock := fixture.NewStore(), newClock()
 	d := idemDoor(t, store, clock, nil)
-	d.topics.limit = 100
+	d.topics.Limit = 100
 	record := recordbatch.Record{
 		Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000), Headers: []recordbatch.RecordHeader{{Key: "why", Value: []byte(strings.Repeat("w", 500))}},
 	}
@@ -33,8 +34,8 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	var all []recordbatch.Record
-	for p := range topology.Partition(topicA.Partitions) {
-		all = append(all, store.records(t, topicA.Log(p))...)
+	for p := range topology.Partition(fixture.TopicA.Partitions) {
+		all = append(all, store.Records(t, fixture.TopicA.Log(p))...)
 	}
 	keyed, empty := 0, 0
 	for _, r := range all {

@@ -17,20 +17,21 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/units", "internal/cursor"},
+	{"internal/units", "internal/wait", "internal/cursor"},
 	{"internal/token", "internal/socket", "client"},
 	{"internal/topology"},
-	{"internal/recordbatch", "internal/cli/api"},
+	{"internal/recordbatch", "internal/memory", "internal/cli/api"},
 	{"internal/core"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/cli/bench", "internal/upkeep"},
 	{"internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/transport/codec", "internal/transport/sse"},
-	{"internal/admin", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/producing/dedup", "internal/transport/ingest"},
+	{"internal/admin", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/lag/monitor", "internal/node"},
 	{"cmd/broker"},
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/data/memfs", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest"}
+var twins = []string{"internal/data/memfs", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

@@ -1,0 +1,173 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Appender writes records to topics. Every produce protocol goes through its one method, so a
+// wrapper sees the caller and topic of each write before the topic is looked up or auto-created.
+type Appender interface {
+	// Append returns once the records are on a quorum or, with r.Stream, once they are queued.
+	// It does not retain r. The records of consecutive calls keep their order within a partition.
+	// A missing topic is created, if that is enabled, only after the records prove valid.
+	//
+	// After topology.ErrOutcomeUnknown some or all records may have been written. After any other
+	// error none were.
+	Append(ctx context.Context, c Caller, r *AppendRequest) (AppendResult, error)
+}
+
+// AppendRequest requires Topic and either Records or Batches.
+type AppendRequest struct {
+	Topic string
+	// TopicID, if set, is the ID that the topic must have. Such a request never creates a topic.
+	TopicID uuid.UUID
+	// Partition overrides routing by key if HasPartition is set.
+	Partition    topology.Partition
+	HasPartition bool
+	// IdempotencyKey, if set, makes a retry return the result of the first attempt.
+	IdempotencyKey string
+
+	Records RecordSource
+	// SameKey promises that all Records have the same key, which saves sorting them by partition.
+	SameKey bool
+
+	// Batches are consecutive encoded record batches, which are validated and then stored without
+	// re-encoding. They require a partition. They are copied unless they are the content of Buffer,
+	// in which case the Appender takes a reference and modifies their headers.
+	Batches []byte
+	Buffer  *memory.Buffer
+
+	// Reserved is how many bytes of the produce memory budget the caller holds for this request.
+	// Append subtracts the share that moves to the pending write. The caller releases the rest.
+	Reserved int64
+	// BodyBytes is the size of the encoded input, for memory accounting.
+	BodyBytes int64
+
+	WantReceipts bool
+
+	// Stream makes the call asynchronous: unless Append fails, one AppendAck with this Tag follows.
+	// It requires SameKey, and excludes Batches, IdempotencyKey and WantReceipts.
+	Stream *AppendStream
+	Tag    uint32
+}
+
+const (
+	// NoTimestamp as the timestamp of a record stands for the append time.
+	NoTimestamp = -1
+	// MaxHeaderNameBytes limits the name of a record header.
+	MaxHeaderNameBytes = 255
+)
+
+// RecordSource decodes records on demand, so that memory is reserved as the input expands.
+type RecordSource interface {
+	// Decode adds all records to the sink in order, and rejects any above maxRecordBytes. It may be
+	// called twice. The records must stay valid until Append returns.
+	Decode(to RecordSink, maxRecordBytes int) error
+	// Fingerprint identifies the content, to tell a retry from a reuse of its idempotency key. Its
+	// hash is stored, so it must not change between releases.
+	Fingerprint() (encoding int, content []recordbatch.Record)
+}
+
+// RecordSink collects the records of a request.
+type RecordSink interface {
+	Add(r recordbatch.Record) error
+	// Discarding reports that this pass only measures the records, so their memory may be reused.
+	Discarding() bool
+}
+
+// Records is a RecordSource of decoded records.
+type Records []recordbatch.Record
+
+// Decode implements RecordSource.
+func (rs Records) Decode(to RecordSink, maxRecordBytes int) error {
+	for _, r := range rs {
+		if size := r.Bytes(); size > maxRecordBytes {
+			return RecordTooLarge(size, maxRecordBytes)
+		}
+		if err := to.Add(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Fingerprint implements RecordSource.
+func (rs Records) Fingerprint() (int, []recordbatch.Record) { return 0, rs }
+
+// AppendStream is a series of pipelined appends, usually a connection. Its Append calls must not
+// overlap.
+type AppendStream struct {
+	// MemoryWait is how long Append waits for memory before it fails with topology.ErrBusy.
+	MemoryWait time.Duration
+	// OnAcks receives the stream's outcomes of one group commit, possibly before Append returns.
+	// Calls may overlap. It must not block or retain the slice.
+	OnAcks func([]AppendAck)
+}
+
+// AppendAck is the outcome of a pipelined append.
+type AppendAck struct {
+	Tag       uint32
+	Partition topology.Partition
+	Offset    topology.Offset // of the first record, if Err is nil
+	Err       error
+}
+
+// AppendResult is the result of a synchronous append.
+type AppendResult struct {
+	// Duplicate reports that an earlier attempt stored some of the records, or all of the batches.
+	Duplicate bool
+	// Leader leads the requested partition if HasLeader is set. Both are valid after an error too.
+	Leader    topology.Ordinal
+	HasLeader bool
+	// Receipts is set after a success with WantReceipts, and must be released.
+	Receipts Receipts
+}
+
+// Receipts lists where each record or batch was stored, in request order.
+type Receipts interface {
+	Len() int
+	At(i int) Receipt
+	// Reserved returns the bytes of memory that stay reserved until Release.
+	Reserved() int64
+	Release()
+}
+
+// Receipt is the location of a record or batch.
+type Receipt struct {
+	Partition topology.Partition
+	Offset    topology.Offset
+	Version   topology.Version // of the generation that wrote it
+	Timestamp int64            // records only, in ms
+	Records   int              // batches only
+	Duplicate bool             // batches only
+}
+
+// Errors of Append, besides the sentinels of package topology.
+var (
+	// ErrKeyReused means that the idempotency key belongs to a request with other content.
+	ErrKeyReused = errors.New("the idempotency key was used for another request")
+	// ErrStaleSequence means that a batch precedes a stored one and is not known to be stored itself.
+	ErrStaleSequence = fmt.Errorf("%w: the sequence number is older than the producer's deduplication window", topology.ErrConflict)
+	// ErrSequenceGap means that earlier batches of the producer have not arrived.
+	ErrSequenceGap = fmt.Errorf("%w: earlier batches are missing", topology.ErrUnavailable)
+	// ErrTopicChanged means that the topic's ID differs from AppendRequest.TopicID.
+	ErrTopicChanged = fmt.Errorf("%w: the topic was deleted and recreated", topology.ErrConflict)
+)
+
+// Invalid returns a topology.ErrInvalid whose text is "invalid " and the formatted message.
+func Invalid(format string, args ...any) error {
+	return fmt.Errorf("%w "+format, append([]any{topology.ErrInvalid}, args...)...)
+}
+
+// RecordTooLarge returns the topology.ErrTooLarge for a record of size bytes.
+func RecordTooLarge(size, limit int) error {
+	return fmt.Errorf("the record has %d bytes; the limit is %d: %w", size, limit, topology.ErrTooLarge)
+}

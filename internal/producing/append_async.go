@@ -1,0 +1,93 @@
+package producing
+
+import (
+	"context"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+// asyncRequest is the scratch space of appendAsync. Each call overwrites the few fields that it
+// uses, which is cheaper than resetting a whole request.
+type asyncRequest struct {
+	request
+	only group
+}
+
+var asyncRequests = sync.Pool{New: func() any { return new(asyncRequest) }}
+
+// appendAsync queues a request that has a core.AppendStream. The group commit acknowledges it.
+func (p *Producer) appendAsync(ctx context.Context, in *core.AppendRequest) error {
+	if !in.SameKey || len(in.Batches) > 0 || in.IdempotencyKey != "" || in.WantReceipts {
+		return core.Invalid("request: a pipelined append requires SameKey, and excludes Batches, IdempotencyKey and WantReceipts")
+	}
+	req := asyncRequests.Get().(*asyncRequest)
+	co, g, w := p.cfg.Coalescer, &req.only, &req.only.w
+	defer func() {
+		req.release()
+		req.in, w.records, g.anywhere = nil, nil, false
+		asyncRequests.Put(req)
+	}()
+	req.in = in
+	if err := p.prepare(ctx, &req.request); err != nil {
+		return err
+	}
+	req.direct(g, req.records[0].Key)
+	if err := co.checkLeader(g); err != nil {
+		return err
+	}
+	w.records, w.bytes, w.now = req.records, bytesOf(req.records), req.now
+	w.requests, w.source, w.stream, w.tag = 1, &req.recordList, in.Stream, in.Tag
+	w.held = min(w.bytes, in.BodyBytes+unreservedCost) // the workspace covers the rest
+	req.stamp(g, req.now)
+	if err := co.budget.Wait(ctx, w.held, in.Stream.MemoryWait); err != nil {
+		return err
+	}
+	err := co.putGroup(g, &req.topic)
+	if err != nil {
+		co.budget.Release(w.held)
+	}
+	return err
+}
+
+// ackList holds the asynchronous appends of one client in one group commit. The client's goroutine
+// adds to it while the commit fills. After that it belongs to the commit loop.
+type ackList struct {
+	stream *core.AppendStream
+	acks   []core.AppendAck
+	spans  []span // parallel to acks
+}
+
+var ackLists = sync.Pool{New: func() any { return new(ackList) }}
+
+// maxPooledAcks keeps long lists out of the pool.
+const maxPooledAcks = 4 << 10
+
+// acksOf returns the list of stream in the filling group commit. l.mu must be held.
+func (l *lane) acksOf(stream *core.AppendStream) *ackList {
+	a := l.acks[stream]
+	if a == nil {
+		a = ackLists.Get().(*ackList)
+		a.stream, l.acks[stream] = stream, a
+		l.filling.acks = append(l.filling.acks, a)
+	}
+	return a
+}
+
+func (a *ackList) add(w *write) {
+	a.acks = append(a.acks, core.AppendAck{Tag: w.tag, Partition: w.log.Partition})
+	a.spans = append(a.spans, w.span)
+}
+
+// deliver reports the outcomes of the finished group commit and recycles the list.
+func (a *ackList) deliver() {
+	for i, s := range a.spans {
+		a.acks[i].Offset, a.acks[i].Err = s.offset(), s.err()
+	}
+	a.stream.OnAcks(a.acks)
+	if cap(a.acks) <= maxPooledAcks {
+		clear(a.spans)
+		*a = ackList{acks: a.acks[:0], spans: a.spans[:0]}
+		ackLists.Put(a)
+	}
+}

@@ -1,0 +1,221 @@
+package dedup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// idemScan is how far the keys of a log have been read. It goes on where an attempt that took too long stopped.
+type idemScan struct {
+	begun    bool
+	next, to topology.Offset
+	window   topology.Offset // where the window began when it was looked for
+	order    []idemAge
+	partial  map[Digest]Entry // requests of which the first records were read, not yet all
+}
+
+const (
+	scanBytes = 1 << 20 // read at once
+	// clockSlack is how far the clock may have been set back before this run without a key of an earlier run being missed.
+	ClockSlack = time.Minute
+)
+
+// load reads the keys of t from its log, or waits for who does. It is called with d.mu held and returns without it.
+func (d *Keys) load(ctx context.Context, t *idemTable) error {
+	if loading := t.loading; loading != nil {
+		d.mu.Unlock()
+		timer := time.NewTimer(d.cfg.LoadWait)
+		defer timer.Stop()
+		select {
+		case <-loading:
+			return nil
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		return d.notLoaded(t)
+	}
+	t.loading = make(chan struct{})
+	scan := t.scan
+	full, epoch := t.rescan, t.epoch
+	least := topology.Offset(0)
+	if t.givenIn == t.version {
+		least = t.given
+	}
+	d.mu.Unlock()
+
+	found, err := d.read(ctx, t.log, &scan, full, least)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	close(t.loading)
+	t.loading = nil
+	if t.epoch != epoch {
+		return d.notLoaded(t) // what was read may not be all by now
+	}
+	for _, f := range found {
+		if _, newer := t.entries[f.key]; !newer {
+			d.add(t, f.key, f.entry)
+		}
+		scan.order = append(scan.order, idemAge{f.key, f.entry.Time})
+	}
+	t.scan = scan
+	if err != nil {
+		return err
+	}
+	if !scan.begun || scan.next < scan.to {
+		return d.notLoaded(t)
+	}
+	t.order = append(scan.order, t.order[t.head:]...)
+	t.head = 0
+	t.scan = idemScan{}
+	t.loaded = true
+	d.prune(t)
+	return nil
+}
+
+func (d *Keys) notLoaded(t *idemTable) error {
+	return fmt.Errorf("%w: the idempotency keys of partition %d are being read from its log", topology.ErrUnavailable, t.log.Partition)
+}
+
+// missing ends a scan that met a part which is not here yet. It begins anew then: where the window begins was judged by what was here, and
+// what is fetched may belong to it from further below.
+func (d *Keys) missing(log topology.LogID, s *idemScan, at topology.Offset) error {
+	s.begun = false
+	return fmt.Errorf("%w: the idempotency keys of partition %d from offset %d on are being fetched from another broker", topology.ErrUnavailable, log.Partition, at)
+}
+
+type foundKey struct {
+	key   Digest
+	entry Entry
+}
+
+// read goes on with a scan, until it is done, ctx ends or it has taken as long as a request may wait.
+func (d *Keys) read(ctx context.Context, log topology.LogID, s *idemScan, full bool, least topology.Offset) ([]foundKey, error) {
+	if !s.begun {
+		if err := d.begin(log, s, full, least); err != nil {
+			return nil, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+		}
+		d.loads.Inc()
+	}
+	var found []foundKey
+	var buf []byte
+	var decoder recordbatch.Decoder
+	until := time.Now().Add(d.cfg.LoadWait)
+	for s.next < s.to && ctx.Err() == nil && time.Now().Before(until) {
+		if next := passLost(d.cfg.Logs, log, s.next); next > s.next {
+			s.next = next
+			continue
+		}
+		info := d.cfg.Logs.Info(log)
+		if s.next < info.Start { // retention has removed that since
+			s.next = info.Start
+			continue
+		}
+		if s.next >= info.HighWatermark {
+			if begin, err := beginOf(d.cfg.Logs, log); err != nil || max(info.End, s.next) < begin {
+				return found, d.missing(log, s, info.End)
+			}
+			return found, nil // the rest is not on a majority yet, as far as is known
+		}
+		var res data.ReadResult
+		var err error
+		if res, buf, err = d.cfg.Logs.Read(log, s.next, scanBytes, buf); err != nil {
+			return found, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+		}
+		if len(res.Missing) > 0 {
+			return found, d.missing(log, s, res.Missing[0].From)
+		}
+		for i := range res.Chunks {
+			c := &res.Chunks[i]
+			if c.Header.Idempotent() {
+				found = s.take(found, c, &decoder)
+			}
+		}
+		if res.Next <= s.next {
+			return found, fmt.Errorf("%w: the log of partition %d has a gap at offset %d", topology.ErrUnavailable, log.Partition, s.next)
+		}
+		s.next = res.Next
+	}
+	if s.next < s.to {
+		return found, nil
+	}
+	// What was missing may have come since the window was looked for, and then belongs to it.
+	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.cfg.Window))
+	if err != nil {
+		return found, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+	}
+	if from < s.window {
+		return found, d.missing(log, s, from)
+	}
+	return found, nil
+}
+
+// begin finds what of the log is to be read: what was written within the window and, unless full, before this run.
+func (d *Keys) begin(log topology.LogID, s *idemScan, full bool, least topology.Offset) error {
+	led, err := beginOf(d.cfg.Logs, log)
+	if err != nil {
+		return err
+	}
+	info := d.cfg.Logs.Info(log)
+	s.partial = map[Digest]Entry{}
+	end := max(info.End, least, led)
+	s.next, s.to = end, end
+	if end <= info.Start {
+		s.begun = true
+		return nil
+	}
+	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.cfg.Window))
+	if err != nil {
+		return err
+	}
+	if !full {
+		if s.to, err = d.cfg.Logs.OffsetForTime(log, d.started.Add(ClockSlack)); err != nil {
+			return err
+		}
+		s.to = max(min(s.to, info.End), least)
+	}
+	s.next, s.window = max(tailFrom(from, end), info.Start), from
+	s.begun = true
+	return nil
+}
+
+// take collects the marks of one chunk. A request counts once all its records have been seen, one after the other.
+func (s *idemScan) take(found []foundKey, c *data.Chunk, decoder *recordbatch.Decoder) []foundKey {
+	records, err := decoder.Decode(c.Bytes)
+	if err != nil {
+		return found // what cannot be decoded is reported by the store
+	}
+	for i := range records {
+		r := &records[i]
+		value, ok := r.Hidden(idemHeader)
+		if !ok {
+			continue
+		}
+		p, ok := parseMark(value)
+		if !ok {
+			continue
+		}
+		offset := c.Header.BaseOffset + topology.Offset(i)
+		here := min(len(records)-i, p.total-p.index)
+		e := s.partial[p.key]
+		if p.index == 0 {
+			e = Entry{request: p.request, Base: offset, Version: c.Header.Version, Time: p.time}
+		} else if e.records != p.index || e.Base+topology.Offset(p.index) != offset || e.request != p.request {
+			delete(s.partial, p.key)
+			continue
+		}
+		e.records += here
+		if e.records < p.total {
+			s.partial[p.key] = e
+			continue
+		}
+		delete(s.partial, p.key)
+		found = append(found, foundKey{p.key, e})
+	}
+	return found
+}

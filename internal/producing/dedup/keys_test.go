@@ -1,0 +1,32 @@
+package dedup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/producing/fixture"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// What is known of keys follows the log: what is cut is forgotten.
+func TestCutForgetsKeys(t *testing.T) {
+	d := NewKeys(KeysConfig{Logs: fixture.NewStore()})
+	log := fixture.TopicA.Log(0)
+	for i, key := range []Digest{{1}, {2}, {3}} {
+		_, p, err := d.Claim(t.Context(), log, 1, &Mark{Key: key, Time: time.Now().UnixMilli()}, 2, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Resolve(topology.Offset(2*i), 0, nil)
+	}
+	d.Truncate(log, 4)
+	for key, known := range map[Digest]bool{{1}: true, {2}: true, {3}: false} {
+		entry, p, err := d.Claim(t.Context(), log, 1, &Mark{Key: key}, 2, nil)
+		if err != nil || (entry != nil) != known {
+			t.Errorf("key %d: %+v, %v; want it known: %v", key[0], entry, err, known)
+		}
+		if p != nil {
+			p.Abandon()
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package ingest
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// addMessages adds a record for each length-prefixed message in b, with key, timestamp and headers alike. Values
+// alias b. limit is the largest record; an empty message is rejected. what names the place in errors ("frame", "body").
+//
+// It is the layout of the messages of a PRODUCE and of the body application/vnd.polar.producer.frames.
+func DecodeMessages(to core.RecordSink, b []byte, like recordbatch.Record, limit int, what string) error {
+	base := like.Bytes()
+	for n := 1; len(b) > 0; n++ {
+		if len(b) < 4 {
+			return core.Invalid("%s: message %d: truncated length", what, n)
+		}
+		size := binary.BigEndian.Uint32(b)
+		b = b[4:]
+		switch {
+		case size == 0:
+			return core.Invalid("%s: message %d is empty", what, n)
+		case uint64(size) > uint64(len(b)):
+			return core.Invalid("%s: message %d declares %d bytes, but only %d remain", what, n, size, len(b))
+		case base+int(size) > limit:
+			return fmt.Errorf("%s: message %d: the record has %d bytes; the limit is %d: %w", what, n, base+int(size), limit, topology.ErrTooLarge)
+		}
+		like.Value = b[:size:size]
+		if err := to.Add(like); err != nil {
+			return err
+		}
+		b = b[size:]
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package ingest
+
+import (
+	"errors"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// outcome of a request, as a label.
+type Outcome int
+
+const (
+	Written Outcome = iota
+	Duplicate
+	Invalid      // malformed, too large, unknown topic, conflict: the request is at fault
+	NotLeader    // not written
+	Busy         // not written
+	Unavailable  // not written
+	ShuttingDown // not written
+	DiskFull     // not written
+	Unknown
+	Failed
+	NumOutcomes
+)
+
+var outcomeNames = [NumOutcomes]string{"written", "duplicate", "invalid", "not_leader", "busy", "unavailable",
+	"shutting_down", "disk_full", "unknown", "error"}
+
+// outcomeOf is the label for an error that answers a request.
+func OutcomeOf(err error) Outcome {
+	switch {
+	case err == nil:
+		return Written
+	case errors.Is(err, topology.ErrOutcomeUnknown):
+		return Unknown
+	case errors.Is(err, topology.ErrNotLeader):
+		return NotLeader
+	case errors.Is(err, topology.ErrBusy):
+		return Busy
+	case errors.Is(err, topology.ErrShuttingDown):
+		return ShuttingDown
+	case errors.Is(err, topology.ErrDiskFull):
+		return DiskFull
+	case errors.Is(err, topology.ErrUnavailable):
+		return Unavailable
+	case isClientFault(err):
+		return Invalid
+	default:
+		return Failed
+	}
+}
+
+// isClientFault tells whether sending the same request again would fail the same way.
+func isClientFault(err error) bool {
+	for _, fault := range []error{topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrTooLarge, topology.ErrConflict,
+		core.ErrKeyReused, httpd.ErrEncoding, httpd.ErrBodyTimeout} {
+		if errors.Is(err, fault) {
+			return true
+		}
+	}
+	return false
+}
+
+// doorCounters are the counters of one door by outcome.
+type Counters [NumOutcomes]prometheus.Counter
+
+// newRequestMetrics registers the counters, or takes those that another door registered.
+func NewCounters(r prometheus.Registerer, protocol string) *Counters {
+	vec := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "skein_produce_requests_total",
+		Help: "Produce requests (HTTP requests, frames of the binary protocol) by protocol (door) and outcome.",
+	}, []string{"door", "outcome"})
+	if r != nil {
+		if err := r.Register(vec); err != nil {
+			var twice prometheus.AlreadyRegisteredError
+			if !errors.As(err, &twice) {
+				panic("ingest: " + err.Error())
+			}
+			vec = twice.ExistingCollector.(*prometheus.CounterVec)
+		}
+	}
+	c := new(Counters)
+	for o, label := range outcomeNames {
+		c[o] = vec.WithLabelValues(protocol, label)
+	}
+	return c
+}

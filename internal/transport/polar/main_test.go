@@ -1,0 +1,13 @@
+package polar
+
+import (
+	"testing"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) {
+	recordbatch.Warm()
+	goleak.VerifyTestMain(m)
+}

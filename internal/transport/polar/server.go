@@ -1,0 +1,175 @@
+package polar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/transport/ingest"
+)
+
+// Config tunes a Server. Addr, Coalescer and Topics are required; any other zero field means its default.
+type Config struct {
+	Addr            string // host:port to bind; port 0 takes a free one
+	Appender        core.Appender
+	Budget          *memory.Budget // the produce budget, charged for large read buffers
+	MaxRequestBytes int            // largest body of a frame; default 16 MiB
+	MaxConnections  int            // further connections are closed at once; default 10000
+	Room            *httpd.Room    // shared with other servers; further connections are treated likewise. nil: no such bound
+	MaxPending      int            // frames of a connection that are not answered yet; beyond, it is not read; default 65536
+	StartupTimeout  time.Duration  // from connecting to the first frame; default 10s
+	FrameTimeout    time.Duration  // for a begun frame to arrive, and for answers to be taken; default 30s
+	BusyTimeout     time.Duration  // how long a connection is not read for want of memory before its frame is refused; default 1s
+	DrainTimeout    time.Duration  // from the end of the context of Run to closing what is not answered; default 25s
+
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // nil: no metrics
+}
+
+func (c *Config) setDefaults() {
+	def := func(d *time.Duration, v time.Duration) {
+		if *d <= 0 {
+			*d = v
+		}
+	}
+	if c.MaxRequestBytes <= 0 {
+		c.MaxRequestBytes = 16 << 20
+	}
+	if c.MaxConnections <= 0 {
+		c.MaxConnections = 10000
+	}
+	if c.MaxPending <= 0 {
+		c.MaxPending = 1 << 16
+	}
+	def(&c.StartupTimeout, 10*time.Second)
+	def(&c.FrameTimeout, 30*time.Second)
+	def(&c.BusyTimeout, time.Second)
+	def(&c.DrainTimeout, 25*time.Second)
+}
+
+// Server serves the binary produce protocol of docs/wire.md, section 4. Use NewServer, then Listen
+// (optional), then Run once.
+type Server struct {
+	cfg      Config
+	log      zerolog.Logger
+	counters *ingest.Counters
+	refused  prometheus.Counter
+
+	ln net.Listener // set by Listen
+
+	mu    sync.Mutex
+	conns map[*conn]struct{} // under mu
+	all   sync.WaitGroup     // connections
+}
+
+// NewServer checks cfg and fills its defaults. It binds and starts nothing.
+func NewServer(cfg Config) (*Server, error) {
+	if cfg.Addr == "" || cfg.Appender == nil || cfg.Budget == nil {
+		return nil, errors.New("polar: Addr, Appender and Budget are required")
+	}
+	cfg.setDefaults()
+	s := &Server{
+		cfg:      cfg,
+		log:      cfg.Logger.With().Str("component", "producing").Str("door", "binary").Logger(),
+		counters: ingest.NewCounters(cfg.Registerer, "binary"),
+		conns:    map[*conn]struct{}{},
+	}
+	s.refused = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "skein_produce_binary_refused_connections_total",
+		Help: "Binary protocol connections closed because of the connection limit.",
+	})
+	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "skein_produce_binary_connections", Help: "Open connections of the binary produce protocol.",
+	}, func() float64 {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return float64(len(s.conns))
+	})
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(s.refused, open)
+	}
+	return s, nil
+}
+
+// Listen binds the address.
+func (s *Server) Listen() error {
+	if s.ln != nil {
+		return nil
+	}
+	ln, err := net.Listen("tcp", s.cfg.Addr)
+	if err != nil {
+		return fmt.Errorf("bind the binary produce port: %w", err)
+	}
+	s.ln = ln
+	return nil
+}
+
+// Addr is the address that is bound, "" before Listen.
+func (s *Server) Addr() string {
+	if s.ln == nil {
+		return ""
+	}
+	return s.ln.Addr().String()
+}
+
+// Run serves until ctx ends. Then it reads no further frame, answers those it has taken, closes, and returns nil. The
+// Coalescer must run until then. An error means that the port could not be bound or accepting failed.
+func (s *Server) Run(ctx context.Context) error {
+	if err := s.Listen(); err != nil {
+		return err
+	}
+	s.log.Info().Str("address", s.Addr()).Msg("listening")
+	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = s.ln.Close() })()
+	ingest.Accept(s.ln, ctx.Done(), s.log, func(nc net.Conn) {
+		if c := s.admit(base, nc); c != nil {
+			s.all.Go(func() {
+				defer s.leave(c)
+				c.serve()
+			})
+		}
+	})
+	_ = s.ln.Close()
+	cancel()
+	s.each((*conn).stopReading)
+	ingest.Drain(&s.all, s.cfg.DrainTimeout, s.log, func() { s.each((*conn).kill) })
+	s.log.Info().Str("address", s.Addr()).Msg("listener closed")
+	return nil
+}
+
+func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.conns) >= s.cfg.MaxConnections || !s.cfg.Room.Take() {
+		s.refused.Inc()
+		_ = nc.Close()
+		return nil
+	}
+	c := newConn(ctx, s, nc)
+	s.conns[c] = struct{}{}
+	return c
+}
+
+func (s *Server) leave(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, c)
+	s.cfg.Room.Leave()
+}
+
+func (s *Server) each(do func(*conn)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		do(c)
+	}
+}

@@ -1,0 +1,87 @@
+package producehttp
+
+import (
+	"io"
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/memory"
+)
+
+// firstRead is the first reservation for a body. More is reserved as bytes arrive, regardless of
+// Content-Length, so a slow sender holds memory in proportion to the bytes sent.
+const firstRead = 64 << 10
+
+// readInto reads exactly length bytes of src into buf, or all of src if length is negative. It adds
+// what it reserves to req.Reserved, even after an error.
+//
+// Errors: topology.ErrBusy, httpd.ErrBodyLimit, io.ErrUnexpectedEOF, and those of src.
+func (p *Handler) readInto(buf *memory.Buffer, req *request, src io.Reader, length int64) error {
+	b := buf.Bytes[:0]
+	defer func() { buf.Bytes = b }()
+	limit := p.cfg.MaxRequestBytes
+	bound, step := length, int64(firstRead)
+	if length < 0 {
+		bound, step = limit+1, 4<<10 // the extra byte detects a body that is too large
+	}
+	for reserved := int64(0); int64(len(b)) < bound; {
+		if int64(len(b)) == reserved {
+			more := min(max(reserved, step), bound-reserved)
+			if err := p.cfg.Budget.Grow(req.Reserved, more); err != nil {
+				return err
+			}
+			req.Reserved += more
+			if reserved += more; int64(cap(b)) < reserved {
+				b = append(make([]byte, 0, reserved), b...)
+			}
+		}
+		n, err := src.Read(b[len(b):reserved])
+		b = b[:len(b)+n]
+		switch {
+		case err == io.EOF && int64(len(b)) < length:
+			return io.ErrUnexpectedEOF
+		case err == io.EOF:
+			bound = int64(len(b))
+		case err != nil:
+			return err
+		}
+	}
+	if int64(len(b)) > limit {
+		return httpd.ErrBodyLimit
+	}
+	return nil
+}
+
+// receiveBody is readInto for a new pooled buffer, which becomes the body of req.
+func (p *Handler) receiveBody(req *request, src io.Reader, length int64) error {
+	buf := memory.NewBody(length)
+	if err := p.readInto(buf, req, src, length); err != nil {
+		buf.Release()
+		return err
+	}
+	if req.Buffer != nil {
+		req.Buffer.Release()
+	}
+	req.body, req.Buffer = buf.Bytes, buf
+	return nil
+}
+
+// readBody reads and decompresses the body of an HTTP request.
+func (p *Handler) readBody(hr *http.Request, req *request) error {
+	encoding, err := httpd.ContentEncoding(hr.Header["Content-Encoding"])
+	if err != nil {
+		return err
+	}
+	limit := p.cfg.MaxRequestBytes
+	if err := httpd.CheckLength(hr.ContentLength, limit); err != nil {
+		return err
+	}
+	if err := p.receiveBody(req, hr.Body, hr.ContentLength); err != nil || encoding == "" {
+		return httpd.BodyError(err, limit)
+	}
+	compressed := req.Reserved
+	err = httpd.Decompress(encoding, req.body, limit, func(src io.Reader) error { return p.receiveBody(req, src, -1) })
+	p.cfg.Budget.Release(compressed)
+	req.Reserved -= compressed
+	return err
+}

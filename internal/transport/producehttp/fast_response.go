@@ -1,0 +1,146 @@
+package producehttp
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/httpd"
+)
+
+// answer writes the response to req exactly as net/http would. It returns false if the connection is gone.
+func (c *fastConn) answer(req *request, err error, keep bool) bool {
+	var failed error
+	switch {
+	case err != nil:
+		c.out = c.appendFields(c.appendRefusal(c.out, req, err), req, err, keep)
+		_, failed = c.Write(c.writer.body.Bytes())
+	case !req.WantReceipts:
+		c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Type: text/html; charset=utf-8\r\n"...)
+		c.out = c.appendFields(c.out, req, nil, keep)
+		_, failed = c.Write([]byte(answerOK))
+	default:
+		large := false
+		failed = req.writeReceipts(c, func(length int) {
+			c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Length: "...)
+			c.out = strconv.AppendInt(c.out, int64(length), 10)
+			c.out = c.appendFields(append(c.out, "\r\nContent-Type: application/json\r\n"...), req, nil, keep)
+			if large = length > largeAnswer || req.result.Receipts.Reserved() > largeAnswer; large {
+				_ = c.nc.SetWriteDeadline(time.Now().Add(answerTimeout))
+			}
+		})
+		if large {
+			_ = c.nc.SetWriteDeadline(time.Time{})
+		}
+	}
+	if cap(c.out) > fastBuffer {
+		c.out, c.writer.body = nil, bytes.Buffer{}
+	}
+	if failed == nil && !keep {
+		c.hangUp()
+	}
+	return failed == nil
+}
+
+// Write sends a piece of the response body, in one system call with the head if that is still in c.out.
+func (c *fastConn) Write(body []byte) (int, error) {
+	out := append(c.out, body...)
+	c.out = out[:0]
+	if _, err := c.nc.Write(out); err != nil {
+		return 0, err
+	}
+	return len(body), nil
+}
+
+// appendFields appends the remaining header fields and the empty line.
+func (c *fastConn) appendFields(out []byte, req *request, err error, keep bool) []byte {
+	if err == nil && req.result.Duplicate {
+		out = append(out, headerDuplicate+": true\r\n"...)
+	}
+	if err == nil && req.result.HasLeader {
+		out = append(out, headerLeader+": "...)
+		out = strconv.AppendInt(out, int64(req.result.Leader), 10)
+		out = append(out, "\r\n"...)
+	}
+	if err == nil && len(req.warnings) > 0 {
+		c.writer.reset()
+		req.addWarnings(&c.writer)
+		for _, text := range c.writer.header[httpd.WarningHeader] {
+			out = fmt.Appendf(out, "%s: %s\r\n", httpd.WarningHeader, text)
+		}
+	}
+	out = append(out, "Date: "...)
+	out = c.l.f.clock.appendDate(out)
+	if !keep {
+		out = append(out, "\r\nConnection: close"...)
+	}
+	return append(out, "\r\n\r\n"...)
+}
+
+// hangUp says that nothing follows, and reads on for a moment: closing with unread bytes would cut the answer.
+func (c *fastConn) hangUp() {
+	half, ok := c.nc.(interface{ CloseWrite() error })
+	if !ok || half.CloseWrite() != nil {
+		return
+	}
+	_ = c.nc.SetReadDeadline(time.Now().Add(drainGrace))
+	_, _ = io.CopyN(io.Discard, c.nc, maxSkip)
+}
+
+// appendRefusal appends the status line and fields of a refusal; its body is in c.writer.
+func (c *fastConn) appendRefusal(out []byte, req *request, err error) []byte {
+	w := &c.writer
+	w.reset()
+	req.addLeader(w.header)
+	req.addWarnings(w)
+	refuse(w, err)
+	if w.status == http.StatusInternalServerError {
+		c.l.f.log.Error().Err(err).Str("topic", c.name).Msg("request failed")
+	}
+	out = append(out, "HTTP/1.1 "...)
+	out = strconv.AppendInt(out, int64(w.status), 10)
+	out = append(out, ' ')
+	out = append(out, http.StatusText(w.status)...)
+	out = append(out, "\r\n"...)
+	var fields bytes.Buffer
+	_ = w.header.Write(&fields)
+	return append(out, fields.Bytes()...)
+}
+
+// memoryWriter is a ResponseWriter that keeps the answer.
+type memoryWriter struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (w *memoryWriter) reset() {
+	w.header, w.status = http.Header{}, http.StatusOK
+	w.body.Reset()
+}
+
+func (w *memoryWriter) Header() http.Header         { return w.header }
+func (w *memoryWriter) WriteHeader(status int)      { w.status = status }
+func (w *memoryWriter) Write(b []byte) (int, error) { return w.body.Write(b) }
+
+// dateClock makes the Date of answers, once a second.
+type dateClock struct{ last atomic.Pointer[dateText] }
+
+type dateText struct {
+	second int64
+	text   string
+}
+
+func (d *dateClock) appendDate(b []byte) []byte {
+	now := time.Now()
+	t := d.last.Load()
+	if t == nil || t.second != now.Unix() {
+		t = &dateText{now.Unix(), now.UTC().Format(http.TimeFormat)}
+		d.last.Store(t)
+	}
+	return append(b, t.text...)
+}

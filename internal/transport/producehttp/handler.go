@@ -1,0 +1,96 @@
+package producehttp
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/transport/ingest"
+)
+
+// Config configures a Handler. Appender and Budget are required.
+type Config struct {
+	Appender        core.Appender
+	Budget          *memory.Budget        // the produce budget, charged for bodies as they arrive
+	MaxRequestBytes int64                 // largest body, both as sent and decompressed; default 16 MiB
+	Registerer      prometheus.Registerer // nil disables metrics
+}
+
+// Handler serves produce requests.
+type Handler struct {
+	cfg      Config
+	counters *ingest.Counters
+}
+
+// NewHandler returns a Handler and registers its metrics.
+func NewHandler(cfg Config) *Handler {
+	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, 16<<20)
+	return &Handler{cfg: cfg, counters: ingest.NewCounters(cfg.Registerer, "http")}
+}
+
+// Register adds the produce paths to a router:
+//
+//	POST /v1/topic/{topic}/messages
+func (p *Handler) Register(r *httpd.Router) {
+	r.HandleFunc("POST /v1/topic/{topic}/messages", p.serve)
+	r.HandleFunc("GET /v1/topic/{topic}/messages", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Allow", "OPTIONS, POST")
+		httpd.Refuse(w, http.StatusMethodNotAllowed, "Producer server doesn't allow getting topic messages")
+	})
+	r.HandleFunc("POST /v1/topic/messages", func(w http.ResponseWriter, _ *http.Request) {
+		p.counters[ingest.Invalid].Inc()
+		httpd.Refuse(w, http.StatusBadRequest, "Invalid topic") // of an empty name the router leaves nothing
+	})
+}
+
+// serve handles POST /v1/topic/{topic}/messages.
+func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
+	req := newRequest()
+	defer req.free()
+	err := req.read(hr)
+	if err == nil {
+		err = p.readBody(hr, req)
+	}
+	if err == nil && len(req.body) == 0 {
+		req.body = nil // a CloudEvent without data has a null value
+		if req.kind != bodyOpaque || !isBinaryEvent(hr.Header) {
+			err = p.errEmpty()
+		}
+	}
+	if err == nil {
+		err = p.produce(hr.Context(), httpd.CallerOf(hr), req)
+	}
+	p.finish(req, err)
+	respond(w, req, err)
+}
+
+// produce appends the records of a request whose body has been read.
+func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) (err error) {
+	if err := p.decodeText(req); err != nil {
+		return err
+	}
+	req.SameKey, req.BodyBytes = !req.kind.hasKeys(), int64(len(req.body))
+	if req.kind == bodyBatches && req.checkBatchOptions() == nil { // otherwise Decode reports the error
+		req.Records, req.Batches = nil, req.body
+	}
+	req.result, err = p.cfg.Appender.Append(ctx, c, &req.AppendRequest)
+	return err
+}
+
+// finish counts the request and releases its share of the budget, since responding may block.
+func (p *Handler) finish(req *request, err error) {
+	outcome := ingest.OutcomeOf(err)
+	if err == nil && req.result.Duplicate {
+		outcome = ingest.Duplicate
+	}
+	p.counters[outcome].Inc()
+	p.cfg.Budget.Release(req.Reserved)
+}
+
+func (p *Handler) errEmpty() error {
+	return core.Invalid("body: empty; content length must be greater than 0 and at most %d bytes", p.cfg.MaxRequestBytes)
+}

@@ -1,0 +1,171 @@
+package producehttp
+
+import (
+	"compress/flate"
+	"compress/zlib"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"github.com/google/uuid"
+	"github.com/klauspost/compress/snappy"
+	"github.com/skeinmq/skein/api"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/producing/fixture"
+)
+
+func utf16LE(s string) string {
+	var b []byte
+	for _, c := range utf16.Encode([]rune(s)) {
+		b = binary.LittleEndian.AppendUint16(b, c)
+	}
+	return string(b)
+}
+
+func compressed[W io.WriteCloser](open func(io.Writer) W, s string) string {
+	var b strings.Builder
+	w := open(&b)
+	_, _ = io.WriteString(w, s)
+	_ = w.Close()
+	return b.String()
+}
+
+// servePublic serves a single-partition topic "a" as a node does: the fast path, then the public router.
+func servePublic(t *testing.T, fast bool) *served {
+	d := pickyDoor(t)
+	return serveDoor(t, d, fast, func(_ *FastConfig, c *httpd.Config) {
+		c.Handler = d.router.Public(httpd.Policy{Parameters: map[string][]string{produceRoute: queryParameters}})
+	})
+}
+
+const produceRoute = "POST /v1/topic/{topic}/messages"
+
+func TestInputMeansWhatTheUserMeant(t *testing.T) {
+	const (
+		lines   = "Content-Type: " + typeLines
+		records = "Content-Type: " + typeRecords
+		single  = "Content-Type: " + typeJSON
+		one     = `null="1"@42;`
+		two     = `null="1"@42;null="2"@42;`
+		accent  = `null="\"é\""@42;`
+	)
+	rawDeflate := func(w io.Writer) *flate.Writer { z, _ := flate.NewWriter(w, 1); return z }
+	// message is part of the warning or, if nothing is stored, of the error response.
+	for _, c := range []struct{ name, query, fields, body, stored, message string }{
+		{"key alias", "key=k", "", "1", `"k"="1"@42;`, ""},
+		{"unknown parameter", "partitionKye=k", "", "1", one, `did you mean "partitionKey"`},
+		{"foreign origin", "", "Origin: https://other.test", "1", "", "403 Forbidden"},
+		{"foreign site", "", "Sec-Fetch-Site: cross-site", "1", "", "403 Forbidden"},
+		{"topic ID", "topicId=" + fixture.NewTopic("a", 1).ID.String(), "", "1", one, ""},
+		{"other topic ID", "topicId=" + uuid.Max.String(), "", "1", "", "Skein-Reason: topic-changed"},
+
+		{"RFC 3339", "timestamp=2026-01-01T01:00:00+01:00", "", "1", `null="1"@1767225600000;`, ""},
+		{"form-encoded time", "timestamp=2026-01-01+01%3A00%3A00%2B01%3A00", "", "1", `null="1"@1767225600000;`, ""},
+		{"milliseconds", "timestamp=1767225600000", "", "1", `null="1"@1767225600;`, "looks like milliseconds"},
+		{"seconds in a record", "", records, `{"value":1,"timestamp":1767225600}`, `null="1"@1767225600;`, "looks like seconds"},
+		{"partition in a record", "", records, `{"value":1,"partition":3}`, one, "are ignored"},
+		{"long key", "", records, `{"value":1,"key":"` + strings.Repeat("k", 256) + `"}`, "", "line 1: key: 256 bytes"},
+		{"large record", "", records, `{"value":"` + strings.Repeat("v", 100000) + `"}`, "", "413 Request"},
+
+		{"named headers", "", "Skein-Header-B: 2, 3\r\nskein-header-a: 1", "1", `null="1"@42 a:"1" b:"2, 3";`, ""},
+		{"reserved header", "", "Skein-Header-__skein.idem: 1", "1", "", "reserved"},
+		{"joined headers", "", "Skein-Header: a=1, b=2", "1", `null="1"@42 a:"1, b=2";`, "Skein-Header-NAME"},
+		{"trace", "", "traceparent: p\r\ntracestate: a=1\r\ntracestate: b=2", "1", `null="1"@42 traceparent:"p" tracestate:"a=1,b=2";`, ""},
+		{"trace of a record", "", records + "\r\ntraceparent: p", `{"value":1,"headers":{"traceparent":"q"}}{"value":2}`,
+			`null="1"@42 traceparent:"q";null="2"@42 traceparent:"p";`, ""},
+		{"trace with batches", "partition=0", "traceparent: p\r\nContent-Type: " + typeBatches, string(fixture.SealBatch(42, 0, 0, 0, "1")), `"k"="1"@42;`, ""},
+		{"binary event", "", single + "\r\nce-specversion: 1.0\r\nce-id: %C3%A9\r\nce-subject: 5%\r\nce-partitionkey: k", "1",
+			`"k"="1"@42 ce_id:"é" ce_partitionkey:"k" ce_specversion:"1.0" ce_subject:"5%" content-type:"application/json";`, ""},
+		{"event without data", "", "ce-specversion: 1.0", "", `null=null@42 ce_specversion:"1.0";`, ""},
+		{"structured event", "", "Content-Type: " + typeEvent + "; charset=utf-8", `{"partitionkey":"k"}`,
+			`"k"="{\"partitionkey\":\"k\"}"@42 content-type:"` + typeEvent + `";`, ""},
+		{"event batch", "", "Content-Type: " + typeEvents, `[{}, {}]`, strings.Repeat(`null="{}"@42 content-type:"`+typeEvent+`";`, 2), ""},
+
+		{"jsonl", "", "Content-Type: application/jsonl", "1\n2", two, ""},
+		{"split lines", "split=LINES", "", "a b\r\n\nc", `null="a b"@42;null="c"@42;`, ""},
+		{"split array", "split=array", single, "[1,\n 2]\n", two, ""},
+		{"split an object", "split=array", single, "{}", "", "expected '['"},
+		{"split records", "split=lines", records, "{}", "", "already delimits"},
+		{"unsplit lines", "", single, "1\n2", `null="1\n2"@42;`, "split=lines"},
+		{"unsplit array", "", single, "[{}]", `null="[{}]"@42;`, "split=array"},
+		{"split none", "split=none", single, "\ufeff1\n2", `null="\ufeff1\n2"@42;`, ""},
+		{"pretty-printed", "", single, "{\n}\n", `null="{\n}\n"@42;`, ""},
+		{"CR line ends", "", lines, "1\r2\r", "", "not CR"},
+		{"curl -d", "", "Content-Type: " + typeForm, "{}{}", `null="{}{}"@42;`, "--data-binary"},
+		{"curl -d with NDJSON", "", lines, "{}{}", "", "--data-binary"},
+
+		{"BOM in lines", "", lines, "\ufeff1\n\ufeff2", two, ""},
+		{"BOM in JSON", "", single, "\ufeff1", one, ""},
+		{"BOM in opaque bytes", "", "", "\ufeff1", `null="\ufeff1"@42;`, ""},
+		{"bytes labeled as JSON", "", single, "\xff\xfeab", `null="\xff\xfeab"@42;`, ""},
+		{"UTF-16", "", records, utf16LE("\ufeff" + `{"value":"é"}`), accent, ""},
+		{"declared UTF-16", "", single + "; charset=UTF-16LE", utf16LE(`"é"`), accent, ""},
+		{"undeclared UTF-16", "", lines, utf16LE("1\n2"), "", "UTF-16"},
+		{"Latin-1", "", lines + "; charset=ISO-8859-1", "\"\xe9\"", accent, ""},
+		{"UTF-8 labeled as Latin-1", "", lines + "; charset=ISO-8859-1", `"é"`, accent, ""},
+		{"undeclared Latin-1", "", lines, "\"\xe9\"", `null="\"\xe9\""@42;`, "not UTF-8"},
+
+		{"zlib", "", "Content-Encoding: deflate", compressed(zlib.NewWriter, "1"), one, ""},
+		{"raw deflate", "", "Content-Encoding: deflate", compressed(rawDeflate, "1"), one, ""},
+		{"snappy stream", "", "Content-Encoding: snappy", compressed(snappy.NewBufferedWriter, "1"), one, ""},
+		{"snappy block", "", "Content-Encoding: snappy", string(snappy.Encode(nil, []byte("1"))), one, ""},
+		{"large snappy block", "", "Content-Encoding: snappy", string(snappy.Encode(nil, make([]byte, 1<<20))), "", "413 Request"},
+	} {
+		if c.fields != "" {
+			c.fields += "\r\n"
+		}
+		for _, fast := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s/fast=%v", c.name, fast), func(t *testing.T) {
+				s := servePublic(t, fast)
+				response := s.talk(t, post(messages+"?"+c.query, c.fields, c.body))
+				if got := fixture.Show(s.Store.Records(t, fixture.NewTopic("a", 1).Log(0))); got != c.stored {
+					t.Errorf("stored %s, want %s", got, c.stored)
+				}
+				if !strings.Contains(response, c.message) || c.message == "" && strings.Contains(response, httpd.WarningHeader) {
+					t.Errorf("response %q, want message %q", response, c.message)
+				}
+				s.AwaitNoMemory(t)
+			})
+		}
+	}
+}
+
+func TestRetryWithNewTraceIsDuplicate(t *testing.T) {
+	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	d.do(fixture.Call{Headers: []string{"Idempotency-Key: k", "traceparent: 1"}, Body: "1"})
+	if w := d.do(fixture.Call{Headers: []string{"Idempotency-Key: k", "traceparent: 2"}, Body: "1"}); w.Header().Get(headerDuplicate) != "true" {
+		t.Errorf("retry: %d %s", w.Code, w.Body)
+	}
+}
+
+func TestTopicIDNeverCreatesTopic(t *testing.T) {
+	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	w := d.do(fixture.Call{Path: "/v1/topic/new/messages", Query: "?topicId=" + uuid.Max.String(), Body: "1"})
+	if _, created := d.Topics.Lookup("new"); w.Code != 404 || created {
+		t.Errorf("status %d, created %v", w.Code, created)
+	}
+}
+
+func TestFastPathLeavesOtherClustersToTheServer(t *testing.T) {
+	s := serveDoor(t, pickyDoor(t), true, func(f *FastConfig, c *httpd.Config) {
+		f.ClusterID, c.Handler = func() uuid.UUID { return uuid.Max }, http.NotFoundHandler()
+	})
+	for id, want := range map[uuid.UUID]string{uuid.Max: "200 OK", {1}: "404 Not Found"} {
+		if got := s.talk(t, post(messages, "Skein-Cluster-Id: "+id.String()+"\r\n", "1")); !strings.Contains(got, want) {
+			t.Errorf("cluster %s: %q, want %s", id, got, want)
+		}
+	}
+}
+
+func TestQueryParametersMatchOpenAPI(t *testing.T) {
+	routes, err := api.QueryParameters()
+	if err != nil || !slices.Equal(routes[produceRoute], queryParameters) {
+		t.Errorf("documented %v, %v; parsed %v", routes[produceRoute], err, queryParameters)
+	}
+}

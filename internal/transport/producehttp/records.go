@@ -1,0 +1,117 @@
+package producehttp
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/transport/ingest"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// Limits of a record besides its size.
+const maxKeyBytes = 255
+
+// addRecords makes one pass over the body.
+func (r *request) Decode(to core.RecordSink, limit int) error {
+	like := recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers}
+	if len(r.headers) == 0 {
+		like.Headers = nil
+	}
+	addValue := func(value []byte) error {
+		rec := like
+		rec.Value = value
+		if r.kind.hasKeys() && rec.Key == nil {
+			if key := recordjson.StringField(value, "partitionkey"); len(key) > 0 {
+				rec.Key = key
+			}
+		}
+		return r.addChecked(to, &rec, limit)
+	}
+	switch r.kind {
+	case bodyLines, bodyTextLines:
+		return decodeLines(to, r.body, like, limit, r.kind == bodyLines)
+	case bodyFrames:
+		return ingest.DecodeMessages(to, r.body, like, limit, "body")
+	case bodyBatches:
+		return r.checkBatchOptions()
+	case bodyRecords:
+		return r.decodeJSONRecords(to, like, limit)
+	case bodyArray, bodyEvents:
+		return recordjson.Elements(r.body, addValue)
+	default:
+		return addValue(r.body)
+	}
+}
+
+func (r *request) decodeJSONRecords(to core.RecordSink, like recordbatch.Record, limit int) error {
+	warned := false
+	err := r.decoder.Decode(r.body, like, func(rec recordbatch.Record) error {
+		if !warned && rec.Timestamp != like.Timestamp {
+			warned = r.checkTimestamp(rec.Timestamp, time.Millisecond)
+		}
+		if r.traceHeaders > 0 && hasHeader(rec.Headers[r.traceHeaders:], "traceparent") {
+			rec.Headers = rec.Headers[r.traceHeaders:] // the record's own trace context wins
+		}
+		err := r.addChecked(to, &rec, limit)
+		if r.decoded++; to.Discarding() {
+			r.decoder.Reset()
+		}
+		return err
+	})
+	if r.decoder.IgnoredDestination {
+		r.warn(`the "topic" and "partition" fields of records are ignored; use the path and ?partition=`)
+	}
+	return err
+}
+
+func (r *request) addChecked(to core.RecordSink, rec *recordbatch.Record, limit int) error {
+	if r.kind.hasKeys() && len(rec.Key) > maxKeyBytes {
+		return fmt.Errorf("key: %d bytes; the limit is %d", len(rec.Key), maxKeyBytes)
+	}
+	if size := rec.Bytes(); size > limit {
+		return core.RecordTooLarge(size, limit)
+	}
+	return to.Add(*rec)
+}
+
+// warn records a warning for the response.
+func (r *request) warn(text string) { r.warnings = append(r.warnings, text) }
+
+// checkTimestamp warns about a timestamp that is probably in another unit, and reports whether it did.
+func (r *request) checkTimestamp(n int64, unit time.Duration) bool {
+	warning := units.EpochWarning(n, unit)
+	if warning != "" {
+		r.warn("timestamp " + warning)
+	}
+	return warning != ""
+}
+
+func hasHeader(headers []recordbatch.RecordHeader, name string) bool {
+	return slices.ContainsFunc(headers, func(h recordbatch.RecordHeader) bool { return h.Key == name })
+}
+
+// checkBatchOptions rejects options that do not go with encoded batches.
+func (r *request) checkBatchOptions() error {
+	switch {
+	case !r.HasPartition:
+		return core.Invalid("query: %s requires the partition parameter", typeBatches)
+	case r.key != nil || r.timestamp != core.NoTimestamp || len(r.headers) > 0:
+		return core.Invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp and Skein-Header are not allowed", typeBatches)
+	}
+	return nil
+}
+
+// Fingerprint implements core.RecordSource. Derived headers are left out, because a retry has a new
+// traceparent.
+func (r *request) Fingerprint() (int, []recordbatch.Record) {
+	kind := r.kind
+	if kind == bodyEvent {
+		kind = bodyOpaque // as earlier releases stored it
+	}
+	r.fingerprint[0] = recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers[r.derivedHeaders:], Value: r.body}
+	return int(kind), r.fingerprint[:]
+}

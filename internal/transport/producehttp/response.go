@@ -1,0 +1,93 @@
+package producehttp
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// answerOK and its type are what published clients expect of a success, to the byte.
+	answerOK     = "OK"
+	typeAnswerOK = "text/html; charset=utf-8"
+
+	headerDuplicate = "Skein-Duplicate"
+	headerLeader    = "Skein-Leader"
+)
+
+// Reasons of refusals, of the header Skein-Reason.
+const (
+	reasonStale = "stale-sequence"
+	reasonGap   = "sequence-gap"
+)
+
+// Values of response headers, shared by all answers.
+var (
+	valueTypeOK   = []string{typeAnswerOK}
+	valueTypeJSON = []string{"application/json"}
+	valueLengthOK = []string{strconv.Itoa(len(answerOK))}
+	valueTrue     = []string{"true"}
+)
+
+// answer writes the response to req.
+func respond(w http.ResponseWriter, req *request, err error) {
+	h := w.Header()
+	req.addLeader(h)
+	req.addWarnings(w)
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	if req.result.Duplicate {
+		h[headerDuplicate] = valueTrue
+	}
+	if !req.WantReceipts {
+		h["Content-Type"], h["Content-Length"] = valueTypeOK, valueLengthOK
+		_, _ = w.Write([]byte(answerOK))
+		return
+	}
+	_ = req.writeReceipts(w, func(length int) {
+		h["Content-Type"], h["Content-Length"] = valueTypeJSON, []string{strconv.Itoa(length)}
+		if length > largeAnswer || req.result.Receipts.Reserved() > largeAnswer { // a client that stops reading must not keep its memory reservation
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+		}
+	})
+}
+
+func (r *request) addWarnings(w http.ResponseWriter) {
+	for _, text := range r.warnings {
+		httpd.Warn(w, text)
+	}
+}
+
+// refuse writes the error response for err.
+func refuse(w http.ResponseWriter, err error) {
+	switch {
+	case errors.Is(err, topology.ErrOutcomeUnknown):
+		httpd.RefuseError(w, err)
+	case errors.Is(err, core.ErrKeyReused):
+		httpd.Refuse(w, http.StatusUnprocessableEntity, err.Error())
+	case errors.Is(err, core.ErrStaleSequence):
+		w.Header().Set(httpd.ReasonHeader, reasonStale)
+		httpd.Refuse(w, http.StatusConflict, err.Error())
+	case errors.Is(err, core.ErrTopicChanged):
+		w.Header().Set(httpd.ReasonHeader, "topic-changed")
+		httpd.RefuseError(w, err)
+	case errors.Is(err, core.ErrSequenceGap):
+		httpd.RefuseRetry(w, http.StatusServiceUnavailable, err.Error(), time.Second, reasonGap)
+	default:
+		httpd.RefuseError(w, err)
+	}
+}
+
+// addLeader names the leader of the requested partition, if known.
+func (r *request) addLeader(h http.Header) {
+	if r.result.HasLeader {
+		h[headerLeader] = []string{strconv.Itoa(int(r.result.Leader))}
+	}
+}

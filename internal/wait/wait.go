@@ -1,0 +1,22 @@
+// Package wait provides interruptible sleeps.
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+// For waits up to d for a receive from ch, and reports whether it happened.
+func For(ch <-chan struct{}, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ch:
+		return true
+	case <-timer.C:
+		return false
+	}
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return !For(ctx.Done(), d) }
