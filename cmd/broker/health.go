@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/spf13/cobra"
@@ -32,7 +32,7 @@ to the metrics port, which responds even when clients exhaust the connection lim
 		if addr == "" {
 			addr = localMetricsAddr(cmd.Context())
 		}
-		client, err := api.New(api.Config{Brokers: addr, Timeout: 2 * time.Second})
+		client, err := apiclient.New(apiclient.Config{Brokers: addr, Timeout: 2 * time.Second})
 		if err != nil {
 			return err
 		}

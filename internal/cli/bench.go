@@ -11,8 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/bench"
+	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
@@ -162,7 +163,7 @@ func (a *app) consumeConfig(c *cobra.Command, f *benchFlags) (bench.ConsumeConfi
 	return config, nil
 }
 
-func closeAll(clients []*api.Client) {
+func closeAll(clients []*apiclient.Client) {
 	for _, c := range clients {
 		c.Close()
 	}
@@ -175,8 +176,8 @@ func (a *app) prepare(ctx context.Context, c *cobra.Command, f *benchFlags) (add
 		return nil, err
 	}
 	defer client.Close()
-	if _, _, err := client.Topic(ctx, f.topic); api.StatusOf(err) == http.StatusNotFound {
-		if _, _, err = client.CreateTopic(ctx, api.NewTopic{Name: f.topic, Partitions: f.partitions}); err != nil {
+	if _, _, err := client.Topic(ctx, f.topic); apiclient.StatusOf(err) == http.StatusNotFound {
+		if _, _, err = client.CreateTopic(ctx, apiclient.NewTopic{Name: f.topic, Partitions: f.partitions}); err != nil {
 			return nil, explain(err, "topic "+f.topic)
 		}
 	} else if err != nil {
@@ -196,10 +197,10 @@ func (a *app) prepare(ctx context.Context, c *cobra.Command, f *benchFlags) (add
 }
 
 // produceAddrs are the produce ports of all brokers. A broker that is alone is reached where it was asked.
-func produceAddrs(d api.Discovery, asked string, binary bool) []string {
-	port := d.ProducerPort
+func produceAddrs(d discovery.Answer, asked string, binary bool) []string {
+	port := d.Producer
 	if binary {
-		port = d.ProducerBinaryPort
+		port = d.ProducerBinary
 	}
 	hosts := d.Names
 	if d.Length <= 1 || len(hosts) == 0 {

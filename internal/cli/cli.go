@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/mattn/go-isatty"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/spf13/cobra"
 )
 
@@ -84,7 +84,7 @@ func (a *app) share(top *cobra.Command) {
 	endWithPipe(top)
 	broker := a.Getenv("SKEIN_BROKER")
 	if broker == "" {
-		broker = api.DefaultBroker
+		broker = apiclient.DefaultBroker
 	}
 	f := top.PersistentFlags()
 	top.SetGlobalNormalizationFunc(flagAliases)
@@ -114,8 +114,8 @@ func endWithPipe(c *cobra.Command) {
 }
 
 // client makes the client that the flags ask for.
-func (a *app) client(c *cobra.Command) (*api.Client, error) {
-	client, err := api.New(api.Config{Brokers: a.broker, Timeout: a.timeout, Warn: a.warn})
+func (a *app) client(c *cobra.Command) (*apiclient.Client, error) {
+	client, err := apiclient.New(apiclient.Config{Brokers: a.broker, Timeout: a.timeout, Warn: a.warn})
 	if err != nil {
 		return nil, usagef(c, "--broker: %w", err)
 	}
@@ -123,7 +123,7 @@ func (a *app) client(c *cobra.Command) (*api.Client, error) {
 }
 
 // ask makes the RunE of a command that needs no more than its arguments and a client.
-func (a *app) ask(run func(ctx context.Context, client *api.Client, args []string) error) func(*cobra.Command, []string) error {
+func (a *app) ask(run func(ctx context.Context, client *apiclient.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		client, err := a.client(c)
 		if err != nil {

@@ -9,11 +9,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
 )
 
@@ -37,17 +38,15 @@ or any broker is not ready.`,
   broker cluster status --watch
   broker cluster status --json | jq .storage.free`,
 		Args: cobra.NoArgs,
-		RunE: a.ask(func(ctx context.Context, client *api.Client, _ []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			ready := true
 			err := a.look(ctx, v, func() (sight, error) {
 				cluster, raw, err := client.Cluster(ctx)
 				if err != nil {
 					return sight{}, explain(err, "cluster")
 				}
-				ready = !slices.ContainsFunc(cluster.Brokers, func(b api.Broker) bool { return !b.Ready && !b.Leaving })
-				state := cluster
-				state.Storage.Free, state.Storage.Bytes = 0, 0 // they move all the time
-				return sight{answer: raw, state: state, text: func() error { return a.describeCluster(cluster) }}, nil
+				ready = !slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving })
+				return sight{answer: raw, state: stableState(cluster), text: func() error { return a.describeCluster(cluster) }}, nil
 			})
 			if err == nil && !ready && !v.watch {
 				return errNotReady
@@ -57,6 +56,18 @@ or any broker is not ready.`,
 	}
 	v.flags(c, time.Second)
 	return c
+}
+
+// stableState clears the fields that change constantly, so that --watch ignores them. It modifies
+// the replicas in place.
+func stableState(cluster core.ClusterInfo) core.ClusterInfo {
+	cluster.Storage.Free, cluster.Storage.Bytes, cluster.Storage.Total = 0, 0, 0
+	for _, r := range cluster.Ranges {
+		for i := range r.Replicas {
+			r.Replicas[i].LastHeard = time.Time{}
+		}
+	}
+	return cluster
 }
 
 func (a *app) clusterRingCommand() *cobra.Command {
@@ -69,7 +80,7 @@ goodbye or new disk).`,
 		Example: `  broker cluster ring
   broker cluster ring --watch --json`,
 		Args: cobra.NoArgs,
-		RunE: a.ask(func(ctx context.Context, client *api.Client, _ []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			return a.look(ctx, v, func() (sight, error) {
 				cluster, raw, err := client.Cluster(ctx)
 				if err != nil {
@@ -81,7 +92,7 @@ goodbye or new disk).`,
 				if err := json.Unmarshal(raw, &whole); err != nil {
 					return sight{}, err
 				}
-				return sight{answer: whole.Ranges, state: cluster.Ranges, text: func() error { return a.describeRing(cluster.Ranges) }}, nil
+				return sight{answer: whole.Ranges, state: stableState(cluster).Ranges, text: func() error { return a.describeRing(cluster.Ranges) }}, nil
 			})
 		}),
 	}
@@ -102,7 +113,7 @@ or --key, show the generations of the whole ring.`,
 		Example: `  broker cluster generations --key customer-17
   broker cluster generations --token -3074457345618258603 --json`,
 		Args: cobra.NoArgs,
-		RunE: a.ask(func(ctx context.Context, client *api.Client, _ []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			return a.look(ctx, v, func() (sight, error) {
 				list, raw, err := client.Generations(ctx, token, key)
 				if err != nil {
@@ -119,37 +130,37 @@ or --key, show the generations of the whole ring.`,
 	return c
 }
 
-func (a *app) describeRing(ranges []api.Range) error {
+func (a *app) describeRing(ranges []topology.RangeStatus) error {
 	t := newTable(">FROM TOKEN", ">TO", ">LEADER", "FOLLOWERS", ">VERSION", "STATE", ">SINCE", "WHY")
 	for _, r := range ranges {
 		g := r.Generation
-		t.row(g.Start, g.End, strconv.Itoa(g.Leader), ordinals(g.Followers), strconv.Itoa(g.Version), stateText(r), a.ago(time.UnixMilli(g.Timestamp)), g.Reason)
+		t.row(decimal(g.Start), decimal(g.End), decimal(g.Leader), ordinals(g.Followers), decimal(g.Version), stateText(r), a.ago(time.UnixMilli(g.Timestamp)), g.Reason)
 	}
 	return t.write(a.Out)
 }
 
-func (a *app) describeGenerations(list []api.Generation) error {
+func (a *app) describeGenerations(list []topology.Generation) error {
 	t := newTable("DECIDED", ">FROM TOKEN", ">VERSION", ">LEADER", "FOLLOWERS", ">BY", "WHY", "PARENTS", "TX")
 	for _, g := range list {
 		parents := make([]string, len(g.Parents))
 		for i, p := range g.Parents {
-			parents[i] = p.Start + "@" + strconv.Itoa(p.Version)
+			parents[i] = decimal(p.Start) + "@" + decimal(p.Version)
 		}
-		t.row(formatTime(time.UnixMilli(g.Timestamp)), g.Start, strconv.Itoa(g.Version), strconv.Itoa(g.Leader), ordinals(g.Followers),
-			strconv.Itoa(g.TxLeader), g.Reason, strings.Join(parents, " "), g.Tx)
+		t.row(formatTime(time.UnixMilli(g.Timestamp)), decimal(g.Start), decimal(g.Version), decimal(g.Leader), ordinals(g.Followers),
+			decimal(g.TxLeader), g.Reason, strings.Join(parents, " "), g.Tx.String())
 	}
 	return t.write(a.Out)
 }
 
-func ordinals(list []int) string {
+func ordinals(list []topology.Ordinal) string {
 	texts := make([]string, len(list))
 	for i, o := range list {
-		texts[i] = strconv.Itoa(o)
+		texts[i] = decimal(o)
 	}
 	return strings.Join(texts, " ")
 }
 
-func stateText(r api.Range) string {
+func stateText(r topology.RangeStatus) string {
 	if r.Waits == "" {
 		return r.State
 	}
@@ -157,10 +168,10 @@ func stateText(r api.Range) string {
 }
 
 // replicasText tells how the replicas of a range stand, leader first.
-func replicasText(r api.Range) string {
+func replicasText(r topology.RangeStatus) string {
 	texts := make([]string, 0, len(r.Replicas))
 	for _, p := range r.Replicas {
-		text := strconv.Itoa(p.Ordinal)
+		text := decimal(p.Ordinal)
 		switch {
 		case p.Role == "leader":
 			text += " leads"
@@ -182,7 +193,7 @@ func replicasText(r api.Range) string {
 	return strings.Join(texts, ", ")
 }
 
-func (a *app) describeCluster(cluster api.Cluster) error {
+func (a *app) describeCluster(cluster core.ClusterInfo) error {
 	out := bufio.NewWriter(a.Out)
 	s := cluster.Storage
 	disk := fmt.Sprintf("%s free, including %s reserved", formatBytes(s.Free), formatBytes(s.Reserve))
@@ -190,7 +201,7 @@ func (a *app) describeCluster(cluster api.Cluster) error {
 		disk += "; FULL: writes are rejected until space is freed"
 	}
 	about := [][2]string{
-		{"Cluster", cluster.ID}, {"Brokers", strconv.Itoa(cluster.Size)}, {"Epoch", strconv.FormatInt(cluster.Epoch, 10)},
+		{"Cluster", cluster.ClusterID.String()}, {"Brokers", decimal(cluster.Size)}, {"Epoch", decimal(cluster.Epoch)},
 		{"Data", fmt.Sprintf("%s in %s, flush %s", formatBytes(s.Bytes), s.Dir, s.Flush)}, {"Disk", disk},
 	}
 	if l := cluster.FeatureLevels; l.Active < l.Supported && cluster.Waits == "" {
@@ -212,11 +223,7 @@ func (a *app) describeCluster(cluster api.Cluster) error {
 		case !b.Ready:
 			ready = "no: " + strings.Join(b.Reasons, "; ")
 		}
-		up := "-"
-		if started, err := time.Parse(time.RFC3339Nano, b.Started); err == nil {
-			up = a.ago(started)
-		}
-		t.row(strconv.Itoa(b.Ordinal), b.Host, ready, b.Version, up, portsText(b.Ports))
+		t.row(decimal(b.Ordinal), b.Host, ready, b.Version, a.ago(b.Started), portsText(b.Ports))
 	}
 	if err := t.write(out); err != nil {
 		return err
@@ -231,7 +238,7 @@ func (a *app) describeCluster(cluster api.Cluster) error {
 		t := newTable(">FROM TOKEN", ">LEADER", ">VERSION", "STATE", ">SINCE", "WHY", "REPLICAS")
 		for _, r := range cluster.Ranges {
 			g := r.Generation
-			t.row(g.Start, strconv.Itoa(g.Leader), strconv.Itoa(g.Version), stateText(r), a.ago(time.UnixMilli(g.Timestamp)), g.Reason, replicasText(r))
+			t.row(decimal(g.Start), decimal(g.Leader), decimal(g.Version), stateText(r), a.ago(time.UnixMilli(g.Timestamp)), g.Reason, replicasText(r))
 		}
 		if err := t.write(out); err != nil {
 			return err

@@ -2,13 +2,14 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/upkeep"
 	"github.com/spf13/cobra"
@@ -114,7 +115,7 @@ func (a *app) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) err
 		return err
 	}
 	fmt.Fprint(out, "\nNothing was changed. If any of these disks can be restored, start its broker instead. If they are permanently lost, run:\n\n  broker cluster recover")
-	if a.broker != a.Getenv("SKEIN_BROKER") && a.broker != api.DefaultBroker {
+	if a.broker != a.Getenv("SKEIN_BROKER") && a.broker != apiclient.DefaultBroker {
 		fmt.Fprint(out, " --broker ", a.broker)
 	}
 	for _, r := range away {
@@ -147,13 +148,4 @@ func describeLosses(out io.Writer, losses []upkeep.Loss) error {
 	return err
 }
 
-func ordinalsOf(list []topology.Ordinal) string {
-	plain := make([]int, len(list))
-	for i, o := range list {
-		plain[i] = int(o)
-	}
-	if len(plain) == 0 {
-		return "-"
-	}
-	return ordinals(plain)
-}
+func ordinalsOf(list []topology.Ordinal) string { return cmp.Or(ordinals(list), "-") }

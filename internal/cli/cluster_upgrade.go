@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/spf13/cobra"
 )
 
@@ -20,7 +20,7 @@ All brokers must be up. The command is safe to repeat. "broker cluster status" s
 whether an upgrade is pending. New clusters start at the latest level.`,
 		Example: `  broker cluster upgrade`,
 		Args:    cobra.NoArgs,
-		RunE: a.ask(func(ctx context.Context, client *api.Client, _ []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			cluster, _, err := client.Cluster(ctx)
 			if err != nil {
 				return explain(err, "cluster")

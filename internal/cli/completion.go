@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/spf13/cobra"
 )
 
@@ -16,7 +16,7 @@ type completer = func(c *cobra.Command, args []string, prefix string) ([]string,
 
 // completeTopics completes names of topics, at most limit of them (0: no limit).
 func (a *app) completeTopics(limit int) completer {
-	return a.completeNames(limit, func(ctx context.Context, client *api.Client) ([]string, error) {
+	return a.completeNames(limit, func(ctx context.Context, client *apiclient.Client) ([]string, error) {
 		topics, _, err := client.Topics(ctx)
 		names := make([]string, len(topics))
 		for i, t := range topics {
@@ -28,7 +28,7 @@ func (a *app) completeTopics(limit int) completer {
 
 // completeGroups completes names of groups.
 func (a *app) completeGroups(limit int) completer {
-	return a.completeNames(limit, func(ctx context.Context, client *api.Client) ([]string, error) {
+	return a.completeNames(limit, func(ctx context.Context, client *apiclient.Client) ([]string, error) {
 		groups, _, err := client.Groups(ctx)
 		names := make([]string, len(groups))
 		for i, g := range groups {
@@ -38,7 +38,7 @@ func (a *app) completeGroups(limit int) completer {
 	})
 }
 
-func (a *app) completeNames(limit int, list func(context.Context, *api.Client) ([]string, error)) completer {
+func (a *app) completeNames(limit int, list func(context.Context, *apiclient.Client) ([]string, error)) completer {
 	return func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		if limit > 0 && len(args) >= limit {
 			return nil, cobra.ShellCompDirectiveNoFileComp

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
@@ -156,8 +156,8 @@ type consumer struct {
 	topics []string
 	start  start
 	form   appender
-	client *api.Client    // for where topics and groups stand
-	lib    *client.Client // for records
+	client *apiclient.Client // for where topics and groups stand
+	lib    *client.Client    // for records
 	out    *bufio.Writer
 	buf    []byte
 	seen   int64 // records printed
@@ -195,7 +195,7 @@ func (a *app) consume(c *cobra.Command, f consumeFlags, topics []string) error {
 		return nil
 	case err != nil:
 		what := "topic " + topics[0]
-		if f.group != "" && api.StatusOf(err) != 404 {
+		if f.group != "" && apiclient.StatusOf(err) != 404 {
 			what = "group " + f.group
 		}
 		var missing *noTopic

@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
 )
 
 // maxFollowed bounds the partitions that are followed at once: each holds a request open.
@@ -80,10 +81,10 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 			wanted[p] = true
 		}
 		for _, log := range info.Logs {
-			if len(wanted) > 0 && !wanted[log.Partition] {
+			if len(wanted) > 0 && !wanted[int(log.Partition)] {
 				continue
 			}
-			p := &partitionReader{r: r, topic: topic, partition: log.Partition, index: len(readers)}
+			p := &partitionReader{r: r, topic: topic, partition: int(log.Partition), index: len(readers)}
 			if err := p.begin(ctx, log); err != nil {
 				return nil, err
 			}
@@ -94,7 +95,7 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 }
 
 // begin is where the read of a log begins. An offset that is not there is moved to the nearest that is, and that is said.
-func (p *partitionReader) begin(ctx context.Context, log api.LogInfo) error {
+func (p *partitionReader) begin(ctx context.Context, log core.PartitionInfo) error {
 	s := p.r.start
 	switch {
 	case s.time != nil:
@@ -106,12 +107,12 @@ func (p *partitionReader) begin(ctx context.Context, log api.LogInfo) error {
 	case *s.offset < 0:
 		p.from = client.FromLast(-*s.offset)
 	default:
-		if *s.offset > log.HighWatermark { // as the broker that was asked knows; the leader may know of more
+		if *s.offset > int64(log.HighWatermark) { // as the broker that was asked knows; the leader may know of more
 			if err := p.bounds(ctx, &log, *s.offset); err != nil {
 				return err
 			}
 		}
-		offset := min(max(*s.offset, log.Start), log.HighWatermark)
+		offset := min(max(*s.offset, int64(log.Start)), int64(log.HighWatermark))
 		if offset != *s.offset {
 			p.r.note("Partition %d of %s %s; starting at offset %d.", log.Partition, p.topic, extent(log), offset)
 		}
@@ -121,9 +122,9 @@ func (p *partitionReader) begin(ctx context.Context, log api.LogInfo) error {
 }
 
 // bounds asks which offsets a log has, by reading at one that it probably does not have.
-func (p *partitionReader) bounds(ctx context.Context, log *api.LogInfo, offset int64) error {
-	answer, err := p.r.client.Records(ctx, api.RecordsRequest{Topic: p.topic, Partition: p.partition, From: &offset, MaxRecords: 1})
-	var refused *api.Error
+func (p *partitionReader) bounds(ctx context.Context, log *core.PartitionInfo, offset int64) error {
+	answer, err := p.r.client.Records(ctx, apiclient.RecordsRequest{Topic: p.topic, Partition: p.partition, From: &offset, MaxRecords: 1})
+	var refused *apiclient.Error
 	switch {
 	case err == nil:
 		log.Start, log.HighWatermark = answer.Start, answer.HighWatermark
@@ -136,7 +137,7 @@ func (p *partitionReader) bounds(ctx context.Context, log *api.LogInfo, offset i
 }
 
 // extent says which offsets a log has.
-func extent(log api.LogInfo) string {
+func extent(log core.PartitionInfo) string {
 	if log.Start == log.HighWatermark {
 		return fmt.Sprintf("is empty (next offset %d)", log.HighWatermark)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -74,9 +74,9 @@ func (r *consumer) checkTopics(ctx context.Context) error {
 	for _, topic := range r.topics {
 		_, _, err := r.client.Topic(ctx, topic)
 		switch {
-		case err != nil && api.StatusOf(err) == http.StatusNotFound && r.flags.follow:
+		case err != nil && apiclient.StatusOf(err) == http.StatusNotFound && r.flags.follow:
 			r.note("Topic %s does not exist yet; waiting for it.", topic)
-		case err != nil && api.StatusOf(err) == http.StatusNotFound:
+		case err != nil && apiclient.StatusOf(err) == http.StatusNotFound:
 			return &noTopic{topic, err}
 		case err != nil:
 			return err
@@ -135,7 +135,7 @@ func (r *consumer) printAll(records []*client.Record) error {
 func (r *consumer) atEnd(ctx context.Context, dry time.Time) (bool, error) {
 	group, _, err := r.client.Group(ctx, r.flags.group)
 	if err != nil || !slices.ContainsFunc(group.Members, func(m topology.GroupMember) bool { return m.ID == r.flags.id }) {
-		if err != nil && api.StatusOf(err) != http.StatusNotFound && api.OutcomeOf(err) == api.Refused {
+		if err != nil && apiclient.StatusOf(err) != http.StatusNotFound && apiclient.OutcomeOf(err) == apiclient.Rejected {
 			return false, err
 		}
 		return false, nil // not a member yet, as this broker knows
@@ -190,7 +190,7 @@ func (r *consumer) startGroup(ctx context.Context) error {
 		return nil
 	}
 	group, _, err := r.client.Group(ctx, r.flags.group)
-	if err != nil && api.StatusOf(err) != http.StatusNotFound {
+	if err != nil && apiclient.StatusOf(err) != http.StatusNotFound {
 		return err
 	}
 	placed := map[string]bool{}

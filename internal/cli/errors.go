@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -32,8 +32,8 @@ func ExitCode(err error) int {
 // explain adds to err what to do next, where that can be told from the kind of error. what names the thing that was
 // asked for ("topic orders").
 func explain(err error, what string) error {
-	var conn *api.ConnError
-	var refused *api.Error
+	var conn *apiclient.ConnError
+	var refused *apiclient.Error
 	switch {
 	case err == nil:
 		return nil
@@ -50,7 +50,7 @@ func explain(err error, what string) error {
 	return err
 }
 
-func hintFor(e *api.Error, what string) string {
+func hintFor(e *apiclient.Error, what string) string {
 	kind, name, _ := strings.Cut(what, " ")
 	if kind == "group" && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
 		kind, name = "topic", "NAME"

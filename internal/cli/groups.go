@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
@@ -32,7 +32,7 @@ func (a *app) groupsListCommand() *cobra.Command {
 		Example: `  broker groups list
   broker groups list --json | jq -r '.groups[] | select(.lag > 1000) | .name'`,
 		Args: cobra.NoArgs,
-		RunE: a.ask(func(ctx context.Context, client *api.Client, _ []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			groups, raw, err := client.Groups(ctx)
 			if err != nil {
 				return explain(err, "groups")
@@ -58,7 +58,7 @@ func (a *app) groupsDescribeCommand() *cobra.Command {
 		Example: `  broker groups describe billing
   broker groups describe billing --json | jq '[.partitions[].lag] | add'`,
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.completeGroups(0),
-		RunE: a.ask(func(ctx context.Context, client *api.Client, names []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			get := func(name string) (topology.GroupDetail, json.RawMessage, error) { return client.Group(ctx, name) }
 			return describeEach(a, "group", names, asJSON, get, a.describeGroup)
 		}),
@@ -135,7 +135,7 @@ func formatTime(t time.Time) string {
 
 // liveHint says what to do about a group that is in use.
 func liveHint(err error, how string) error {
-	if api.StatusOf(err) == 409 {
+	if apiclient.StatusOf(err) == 409 {
 		return fmt.Errorf("%w\nStop its members first (see 'broker groups describe'), %s", err, how)
 	}
 	return err
@@ -149,7 +149,7 @@ func (a *app) groupsDeleteCommand() *cobra.Command {
 with live members cannot be deleted. On a terminal, asks for confirmation.`,
 		Example: `  broker groups delete billing --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeGroups(0),
-		RunE: a.ask(func(ctx context.Context, client *api.Client, names []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			if err := a.confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" and all committed offsets?"); err != nil {
 				return err
 			}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
 )
@@ -34,16 +34,16 @@ const (
 
 // letter is a dead letter: where it lies, and where the record was.
 type letter struct {
-	Partition  int          `json:"partition"`
-	Offset     int64        `json:"offset"`
-	Timestamp  int64        `json:"timestamp"`
-	Origin     letterOrigin `json:"origin"`
-	Deliveries int          `json:"deliveries"`
-	Reason     string       `json:"reason"`
-	Key        api.Value    `json:"key"`
-	SentBack   bool         `json:"sentBack"`
+	Partition  int             `json:"partition"`
+	Offset     int64           `json:"offset"`
+	Timestamp  int64           `json:"timestamp"`
+	Origin     letterOrigin    `json:"origin"`
+	Deliveries int             `json:"deliveries"`
+	Reason     string          `json:"reason"`
+	Key        apiclient.Value `json:"key"`
+	SentBack   bool            `json:"sentBack"`
 
-	record  api.Record
+	record  apiclient.Record
 	topicID string // of the source topic
 	omitted bool   // the record was too large to copy
 }
@@ -120,7 +120,7 @@ appends a copy to the source topic, where every group will receive it.`,
 // warnOtherLetters reports the group's dead letters that are not in the listed topic.
 func (a *app) warnOtherLetters(ctx context.Context, d dlq) {
 	group, _, err := d.client.Group(ctx, d.group)
-	if err != nil && api.StatusOf(err) != 404 {
+	if err != nil && apiclient.StatusOf(err) != 404 {
 		a.note("Warning: could not check for unwritten dead letters: %v", err)
 	}
 	a.warnStuckLetters(group)
@@ -137,7 +137,7 @@ func (a *app) warnOtherLetters(ctx context.Context, d dlq) {
 
 // dlq is one run of the command.
 type dlq struct {
-	client    *api.Client
+	client    *apiclient.Client
 	group     string
 	topic     string
 	offsets   []string
@@ -173,7 +173,7 @@ func (d *dlq) letters(ctx context.Context) ([]letter, error) {
 		d.topic = settings.DeadLetterTopic
 	}
 	topic, _, err := d.client.Topic(ctx, d.topic)
-	if api.StatusOf(err) == 404 {
+	if apiclient.StatusOf(err) == 404 {
 		return nil, nil // there never was one
 	}
 	if err != nil {
@@ -198,7 +198,7 @@ func (d *dlq) partition(ctx context.Context, p int) ([]letter, error) {
 	if err != nil {
 		return nil, err
 	}
-	request := api.RecordsRequest{Topic: d.topic, Partition: p, Wait: catchUp}
+	request := apiclient.RecordsRequest{Topic: d.topic, Partition: p, Wait: catchUp}
 	for next := int64(0); next < end; {
 		page, err := d.client.Records(ctx, request)
 		if err != nil {
@@ -230,10 +230,10 @@ const catchUp = 3 * time.Second
 // end is where a partition ends, by its leader: a mark that another broker has not heard of yet would be missed.
 func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 	beyond := int64(1) << 62 // only a leader says that there is nothing there
-	_, err := d.client.Records(ctx, api.RecordsRequest{Topic: d.topic, Partition: p, From: &beyond})
-	var refused *api.Error
+	_, err := d.client.Records(ctx, apiclient.RecordsRequest{Topic: d.topic, Partition: p, From: &beyond})
+	var refused *apiclient.Error
 	if errors.As(err, &refused) && refused.HighWatermark != nil {
-		return *refused.HighWatermark, nil
+		return int64(*refused.HighWatermark), nil
 	}
 	if err == nil {
 		err = fmt.Errorf("cannot find the end of partition %d: a read at offset %d unexpectedly succeeded", p, beyond)
@@ -242,7 +242,7 @@ func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 }
 
 // read makes a letter of a record; nil when it is none of the group. sentBack is the letter that it marks, or -1.
-func (d *dlq) read(p int, r *api.Record) (_ *letter, sentBack int64) {
+func (d *dlq) read(p int, r *apiclient.Record) (_ *letter, sentBack int64) {
 	h := map[string]string{}
 	for _, header := range r.Headers {
 		if b, err := header.Value.Bytes(); err == nil && strings.HasPrefix(header.Key, dlqPrefix) {
@@ -303,7 +303,7 @@ func (a *app) printLetters(d *dlq, letters []letter) error {
 	return nil
 }
 
-func keyText(v api.Value) string {
+func keyText(v apiclient.Value) string {
 	b, err := v.Bytes()
 	if err != nil || b == nil {
 		return "-"
@@ -346,7 +346,7 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 		result, err := d.sendOne(ctx, l)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.at(), explain(err, "group "+d.group)))
-			if api.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) {
+			if apiclient.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) {
 				continue // the other letters may still succeed
 			}
 			break
@@ -395,7 +395,7 @@ func (d *dlq) originExists(ctx context.Context, l *letter) (bool, error) {
 	id, known := d.topicIDs[l.Origin.Topic]
 	if !known {
 		topic, _, err := d.client.Topic(ctx, l.Origin.Topic)
-		if err != nil && api.StatusOf(err) != 404 {
+		if err != nil && apiclient.StatusOf(err) != 404 {
 			return false, err
 		}
 		id = topic.ID.String()
@@ -420,7 +420,7 @@ func (d *dlq) sendOne(ctx context.Context, l *letter) (string, error) {
 			Topic: l.Origin.Topic, Partition: topology.Partition(l.Origin.Partition), Offset: topology.Offset(l.Origin.Offset),
 		})
 	}
-	if status := api.StatusOf(err); !exists || status == 410 || status == 404 {
+	if status := apiclient.StatusOf(err); !exists || status == 410 || status == 404 {
 		if !d.produce {
 			return resultGone, nil
 		}
@@ -466,22 +466,22 @@ func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
 		}
 		headers = append(headers, [2]any{h.Key, wrapped(b)})
 	}
-	return d.store(ctx, l, "produce", api.ProduceRequest{Topic: l.Origin.Topic}, map[string]any{"key": wrapped(key), "headers": headers, "value": wrapped(value)})
+	return d.store(ctx, l, "produce", apiclient.ProduceRequest{Topic: l.Origin.Topic}, map[string]any{"key": wrapped(key), "headers": headers, "value": wrapped(value)})
 }
 
 // mark notes in the topic of dead letters that a letter was sent back.
 func (d *dlq) mark(ctx context.Context, l *letter) error {
-	return d.store(ctx, l, "mark", api.ProduceRequest{Topic: d.topic, Partition: &l.Partition}, map[string]any{
+	return d.store(ctx, l, "mark", apiclient.ProduceRequest{Topic: d.topic, Partition: &l.Partition}, map[string]any{
 		"headers": [][2]any{{dlqGroup, d.group}, {dlqSentBack, strconv.FormatInt(l.Offset, 10)}}, "value": nil,
 	})
 }
 
-func (d *dlq) store(ctx context.Context, l *letter, what string, r api.ProduceRequest, record map[string]any) error {
+func (d *dlq) store(ctx context.Context, l *letter, what string, r apiclient.ProduceRequest, record map[string]any) error {
 	body, err := json.Marshal(record)
 	if err != nil {
 		return err
 	}
-	r.ContentType, r.Body = api.TypeRecords, body
+	r.ContentType, r.Body = apiclient.TypeRecords, body
 	// Hashing keeps a long topic name within the key limit. The timestamp tells recreated topics apart.
 	r.IdempotencyKey = fmt.Sprintf("dlq-%s:%x:%s:%d", what, sha256.Sum256([]byte(d.topic)), l.at(), l.Timestamp)
 	_, err = d.client.Produce(ctx, r)

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/spf13/cobra"
 )
@@ -28,7 +28,7 @@ func (a *app) groupsLagCommand() *cobra.Command {
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
 		Args: cobra.MaximumNArgs(1), ValidArgsFunction: a.completeGroups(1),
-		RunE: a.ask(func(ctx context.Context, client *api.Client, names []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			return a.look(ctx, v, func() (sight, error) {
 				if len(names) == 0 {
 					return a.lagOfAll(ctx, client)
@@ -41,7 +41,7 @@ func (a *app) groupsLagCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) lagOfAll(ctx context.Context, client *api.Client) (sight, error) {
+func (a *app) lagOfAll(ctx context.Context, client *apiclient.Client) (sight, error) {
 	groups, _, err := client.Groups(ctx)
 	if err != nil {
 		return sight{}, explain(err, "groups")
@@ -51,7 +51,7 @@ func (a *app) lagOfAll(ctx context.Context, client *api.Client) (sight, error) {
 	for _, g := range groups {
 		verdict, raw, err := client.GroupLag(ctx, g.Name)
 		switch {
-		case api.StatusOf(err) == 404:
+		case apiclient.StatusOf(err) == 404:
 			t.row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "no committed offsets yet")
 			continue
 		case err != nil:
@@ -63,7 +63,7 @@ func (a *app) lagOfAll(ctx context.Context, client *api.Client) (sight, error) {
 	return sight{answer: map[string]any{"groups": list}, state: t, text: func() error { return t.write(a.Out) }}, nil
 }
 
-func (a *app) lagOf(ctx context.Context, client *api.Client, name string) (sight, error) {
+func (a *app) lagOf(ctx context.Context, client *apiclient.Client, name string) (sight, error) {
 	g, raw, err := client.GroupLag(ctx, name)
 	if err != nil {
 		return sight{}, explain(err, "group "+name)
@@ -71,7 +71,7 @@ func (a *app) lagOf(ctx context.Context, client *api.Client, name string) (sight
 	return sight{answer: raw, state: g, text: func() error { return a.describeLag(g) }}, nil
 }
 
-func (a *app) describeLag(g api.GroupLag) error {
+func (a *app) describeLag(g apiclient.GroupLag) error {
 	rows := [][2]string{{"Name", g.Group}, {"Status", g.Status}, {"Lag", bench.Thousands(g.Lag)}, {"Seconds", seconds(g.Seconds)}, {"Members", strconv.Itoa(g.Members)}}
 	if g.Desired > 0 {
 		rows = append(rows, [2]string{"Desired members", strconv.Itoa(g.Desired)})

@@ -10,7 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
@@ -112,7 +113,7 @@ func (a *app) seekRequest(to string) (topology.SeekRequest, error) {
 }
 
 // seek applies request once to each topic. With an error it returns the changes already made.
-func (a *app) seek(ctx context.Context, client *api.Client, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
+func (a *app) seek(ctx context.Context, client *apiclient.Client, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
 	if request.Offset != nil && request.Offset.LooksLikeTime() {
 		if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
 			return nil, err
@@ -125,7 +126,7 @@ func (a *app) seek(ctx context.Context, client *api.Client, group string, topics
 		}
 		request.Topic = topic
 		moved, err := client.Seek(ctx, group, request)
-		if api.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field") {
+		if apiclient.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field") {
 			return changes, fmt.Errorf("the broker is too old for --dry-run and relative seeks: %w", err)
 		}
 		if err != nil {
@@ -140,14 +141,14 @@ func (a *app) seek(ctx context.Context, client *api.Client, group string, topics
 }
 
 // checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.
-func (a *app) checkAmbiguousOffset(ctx context.Context, client *api.Client, topics []string, n int64) error {
+func (a *app) checkAmbiguousOffset(ctx context.Context, client *apiclient.Client, topics []string, n int64) error {
 	const hint = "write a time as @MILLISECONDS or 2026-03-01"
 	for _, name := range topics {
 		topic, _, err := client.Topic(ctx, name)
 		if err != nil {
 			return explain(err, "topic "+name)
 		}
-		if !slices.ContainsFunc(topic.Logs, func(l api.LogInfo) bool { return l.Start <= n && n <= l.HighWatermark }) {
+		if !slices.ContainsFunc(topic.Logs, func(l core.PartitionInfo) bool { return int64(l.Start) <= n && n <= int64(l.HighWatermark) }) {
 			return fmt.Errorf("--to %d looks like a timestamp or date, and topic %s has no such offset; %s", n, name, hint)
 		}
 	}

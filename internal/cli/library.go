@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // library creates the client that produces and consumes records, from cfg and the common flags.
@@ -39,7 +39,7 @@ func servers(list string) []string {
 	return out
 }
 
-// plain gives an error of the library the form that those of package api have, so that both are explained alike.
+// plain gives an error of the library the form that those of package apiclient have, so that both are explained alike.
 func plain(err error) error {
 	var refused *client.Error
 	var op *net.OpError
@@ -47,9 +47,9 @@ func plain(err error) error {
 	case err == nil, errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &refused):
-		return &api.Error{Status: refused.Status, Detail: cmp.Or(refused.Detail, refused.Title), Reason: refused.Reason, RetryAfter: refused.RetryAfter}
+		return &apiclient.Error{Status: refused.Status, Detail: cmp.Or(refused.Detail, refused.Title), Reason: refused.Reason, RetryAfter: refused.RetryAfter}
 	case errors.As(err, &op) && op.Op == "dial" && op.Addr != nil:
-		return &api.ConnError{Broker: op.Addr.String(), Err: op.Err}
+		return &apiclient.ConnError{Broker: op.Addr.String(), Err: op.Err}
 	}
 	return plainError{err}
 }

@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/topology"
@@ -167,9 +167,9 @@ type producer struct {
 	*app
 	flags       produceFlags
 	topic       string
-	client      *api.Client    // for requests with idempotency keys
-	lib         *client.Client // for all others
-	out         *bufio.Writer  // of receipts
+	client      *apiclient.Client // for requests with idempotency keys
+	lib         *client.Client    // for all others
+	out         *bufio.Writer     // of receipts
 	headers     []client.Header
 	delimiter   []byte
 	decoder     recordjson.Decoder // used only by the goroutine that reads the input
@@ -323,7 +323,7 @@ func (o receiptOutput) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (p *producer) printReceipt(r api.Receipt) error {
+func (p *producer) printReceipt(r apiclient.Receipt) error {
 	if !p.flags.json {
 		_, err := fmt.Fprintf(p.out, "%s partition %d offset %d\n", r.Topic, r.Partition, r.Offset)
 		return err

@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/recordjson"
 )
 
 // batch is a request being built from the records of lines first to last.
@@ -69,11 +70,11 @@ func (b *batch) encode(r *client.Record) {
 	b.body = append(b.body, '{')
 	if r.Key != nil {
 		b.body = append(b.body, `"key":`...)
-		b.body = api.AppendKey(b.body, r.Key)
+		b.body = apiclient.AppendKey(b.body, r.Key)
 		b.body = append(b.body, ',')
 	}
 	b.body = append(b.body, `"value":`...)
-	b.body = api.AppendText(b.body, r.Value)
+	b.body = apiclient.AppendText(b.body, r.Value)
 	if len(r.Headers) > 0 {
 		b.body = append(b.body, `,"headers":[`...)
 		for i, h := range r.Headers {
@@ -81,9 +82,9 @@ func (b *batch) encode(r *client.Record) {
 				b.body = append(b.body, ',')
 			}
 			b.body = append(b.body, '[')
-			b.body = appendBytes(b.body, []byte(h.Name))
+			b.body = recordjson.AppendBytes(b.body, []byte(h.Name))
 			b.body = append(b.body, ',')
-			b.body = appendBytes(b.body, h.Value)
+			b.body = recordjson.AppendBytes(b.body, h.Value)
 			b.body = append(b.body, ']')
 		}
 		b.body = append(b.body, ']')
@@ -96,10 +97,10 @@ func (b *batch) encode(r *client.Record) {
 }
 
 // request is the request that stores the batch.
-func (b *batch) request(idempotencyKey string) api.ProduceRequest {
+func (b *batch) request(idempotencyKey string) apiclient.ProduceRequest {
 	f := &b.p.flags
-	r := api.ProduceRequest{
-		Topic: b.p.topic, Body: b.body, ContentType: api.TypeRecords, IdempotencyKey: idempotencyKey,
+	r := apiclient.ProduceRequest{
+		Topic: b.p.topic, Body: b.body, ContentType: apiclient.TypeRecords, IdempotencyKey: idempotencyKey,
 		Receipts: b.p.wantsReceipts(),
 	}
 	if f.compression != "none" {
@@ -109,9 +110,9 @@ func (b *batch) request(idempotencyKey string) api.ProduceRequest {
 		r.Partition = new(int(f.partition))
 	}
 	if f.whole {
-		r.ContentType, r.Key = api.TypeOpaque, f.key
+		r.ContentType, r.Key = apiclient.TypeOpaque, f.key
 		for _, h := range b.p.headers {
-			r.Headers = append(r.Headers, api.Header{Key: h.Name, Value: string(h.Value)})
+			r.Headers = append(r.Headers, apiclient.Header{Key: h.Name, Value: string(h.Value)})
 		}
 		if !b.p.timestamp.IsZero() {
 			r.Timestamp = b.p.timestamp.UnixMilli()

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -58,13 +58,13 @@ func (p *producer) send(ctx context.Context, b *batch) error {
 	return p.printReceipts(result.Receipts)
 }
 
-func (p *producer) retry(ctx context.Context, request api.ProduceRequest) (api.ProduceResult, error) {
+func (p *producer) retry(ctx context.Context, request apiclient.ProduceRequest) (apiclient.ProduceResult, error) {
 	deadline := p.Now().Add(p.flags.retryFor)
 	pause := backoff{first: 100 * time.Millisecond, most: 5 * time.Second}
 	for {
 		result, err := p.attempt(ctx, request)
-		outcome := api.OutcomeOf(err)
-		if outcome == api.Stored || outcome == api.Refused || ctx.Err() != nil {
+		outcome := apiclient.OutcomeOf(err)
+		if outcome == apiclient.Stored || outcome == apiclient.Rejected || ctx.Err() != nil {
 			return result, err
 		}
 		wait := pause.next(retryAfter(err))
@@ -74,7 +74,7 @@ func (p *producer) retry(ctx context.Context, request api.ProduceRequest) (api.P
 			}
 			return result, err
 		}
-		if api.StatusOf(err) == http.StatusMisdirectedRequest {
+		if apiclient.StatusOf(err) == http.StatusMisdirectedRequest {
 			p.client.Rotate()
 		}
 		p.note("%s; retrying in %s", firstLine(err), wait.Round(time.Millisecond))
@@ -88,10 +88,10 @@ func (p *producer) retry(ctx context.Context, request api.ProduceRequest) (api.P
 
 // attempt sends a request to the topic that earlier batches went to. If that topic is gone, it
 // warns and sends the request by name, as the client library does.
-func (p *producer) attempt(ctx context.Context, request api.ProduceRequest) (api.ProduceResult, error) {
+func (p *producer) attempt(ctx context.Context, request apiclient.ProduceRequest) (apiclient.ProduceResult, error) {
 	request.TopicID = p.topicID
 	result, err := p.client.Produce(ctx, request)
-	if p.topicID != "" && api.IsTopicGone(err) {
+	if p.topicID != "" && apiclient.IsTopicGone(err) {
 		request.TopicID = ""
 		result, err = p.client.Produce(ctx, request)
 	}
@@ -109,7 +109,7 @@ func (p *producer) attempt(ctx context.Context, request api.ProduceRequest) (api
 }
 
 func retryAfter(err error) time.Duration {
-	var refused *api.Error
+	var refused *apiclient.Error
 	if errors.As(err, &refused) {
 		return refused.RetryAfter
 	}
@@ -119,19 +119,19 @@ func retryAfter(err error) time.Duration {
 // sendError says which input is concerned, and for certain whether it may be stored.
 func (p *producer) sendError(b *batch, err error) error {
 	state := notStored
-	if api.OutcomeOf(err) == api.Unknown {
+	if apiclient.OutcomeOf(err) == apiclient.Unknown {
 		state = perhapsStored
 		if p.flags.idempotencyKey != "" {
 			state += " (rerun with the same --idempotency-key to retry safely)"
 		}
-	} else if b.count > 1 && api.OutcomeOf(err) == api.Refused {
+	} else if b.count > 1 && apiclient.OutcomeOf(err) == apiclient.Rejected {
 		// All or nothing per partition (docs/http-api.md): others may have been stored.
 		state = "not all stored"
 	}
 	return fmt.Errorf("%s: %s: %w", stretch(b.first, b.last), state, err)
 }
 
-func (p *producer) printReceipts(receipts []api.Receipt) error {
+func (p *producer) printReceipts(receipts []apiclient.Receipt) error {
 	for _, r := range receipts {
 		if err := p.printReceipt(r); err != nil {
 			return err

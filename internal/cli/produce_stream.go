@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // Bounds of what is sent and not answered: lines, and bytes of records.
@@ -118,7 +118,7 @@ func (s *sending) collect() {
 			p.stored.Add(1)
 			if s.output == nil && p.wantsReceipts() {
 				r := t.receipt
-				s.wrote(p.printReceipt(api.Receipt{
+				s.wrote(p.printReceipt(apiclient.Receipt{
 					Topic: r.Topic, Partition: int(r.Partition), Offset: r.Offset, Generation: int64(r.Generation), Timestamp: t.timestamp,
 				}))
 			}

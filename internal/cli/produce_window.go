@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // What is known of lines that failed.
@@ -178,7 +178,7 @@ func (p *producer) stateOf(err error) (string, error) {
 	switch {
 	case errors.Is(err, client.ErrClosed), errors.Is(err, context.Canceled):
 		shown = errInterrupted
-	case errors.As(err, &refused) && api.OutcomeOf(shown) == api.Refused:
+	case errors.As(err, &refused) && apiclient.OutcomeOf(shown) == apiclient.Rejected:
 	case errors.Is(err, client.ErrUnavailable), errors.Is(err, client.ErrOutcomeUnknown):
 		shown = fmt.Errorf("gave up after %s: %w", formatDuration(p.flags.retryFor), shown)
 	}

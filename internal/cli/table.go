@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"io"
 	"strings"
 	"unicode/utf8"
@@ -65,3 +66,6 @@ func fields(w io.Writer, pairs ...[2]string) error {
 	_, err := io.WriteString(w, out.String())
 	return err
 }
+
+// decimal formats an integer of any type as a cell.
+func decimal(n any) string { return fmt.Sprintf("%d", n) }

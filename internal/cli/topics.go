@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/bench"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
 )
@@ -32,7 +32,7 @@ func (a *app) topicsListCommand() *cobra.Command {
 		Example: `  broker topics list
   broker topics list --json | jq -r '.topics[].name'`,
 		Args: cobra.NoArgs,
-		RunE: a.ask(func(ctx context.Context, client *api.Client, _ []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			topics, raw, err := client.Topics(ctx)
 			if err != nil {
 				return explain(err, "topics")
@@ -43,7 +43,7 @@ func (a *app) topicsListCommand() *cobra.Command {
 			t := newTable("NAME", ">PARTITIONS", ">RETENTION", "ID")
 			for _, topic := range topics {
 				if internal || !strings.HasPrefix(topic.Name, "__") {
-					t.row(topic.Name, strconv.Itoa(topic.Partitions), retentionOf(topic), topic.ID.String())
+					t.row(topic.Name, decimal(topic.Partitions), retentionOf(topic), topic.ID.String())
 				}
 			}
 			return t.write(a.Out)
@@ -54,16 +54,8 @@ func (a *app) topicsListCommand() *cobra.Command {
 	return c
 }
 
-// effective is the config that holds for a topic, with the broker's defaults.
-func effective(t api.TopicInfo) topology.TopicConfig {
-	if t.Effective != nil {
-		return *t.Effective
-	}
-	return t.Config
-}
-
-func retentionOf(t api.TopicInfo) string {
-	config := effective(t)
+func retentionOf(t core.TopicInfo) string {
+	config := t.EffectiveConfig
 	var parts []string
 	if config.RetentionMS != nil && *config.RetentionMS >= 0 {
 		parts = append(parts, settingByName("retention").show(*config.RetentionMS))
@@ -87,8 +79,8 @@ func (a *app) topicsDescribeCommand() *cobra.Command {
 		Example: `  broker topics describe orders
   broker topics describe orders --json | jq '[.logs[].highWatermark] | add'`,
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTopics(0),
-		RunE: a.ask(func(ctx context.Context, client *api.Client, names []string) error {
-			get := func(name string) (api.TopicInfo, json.RawMessage, error) { return client.Topic(ctx, name) }
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			get := func(name string) (core.TopicInfo, json.RawMessage, error) { return client.Topic(ctx, name) }
 			return describeEach(a, "topic", names, asJSON, get, a.describeTopic)
 		}),
 	}
@@ -96,15 +88,15 @@ func (a *app) topicsDescribeCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) describeTopic(topic api.TopicInfo) error {
+func (a *app) describeTopic(topic core.TopicInfo) error {
 	out := bufio.NewWriter(a.Out)
 	var records, size int64
 	for _, l := range topic.Logs {
-		records += l.HighWatermark - l.Start
+		records += int64(l.HighWatermark - l.Start)
 		size += l.Bytes
 	}
 	rows := [][2]string{
-		{"Name", topic.Name}, {"Id", topic.ID.String()}, {"Partitions", strconv.Itoa(topic.Partitions)},
+		{"Name", topic.Name}, {"Id", topic.ID.String()}, {"Partitions", decimal(topic.Partitions)},
 		{"Records", bench.Thousands(records)}, {"Size", formatBytes(size)}, {"Created", formatTime(topic.Created)},
 	}
 	rows = append(rows, configRows(topic)...)
@@ -114,8 +106,8 @@ func (a *app) describeTopic(topic api.TopicInfo) error {
 	fmt.Fprintln(out)
 	t := newTable(">PARTITION", ">LEADER", ">GENERATION", ">START", ">END", ">RECORDS", ">SIZE", ">SEGMENTS")
 	for _, l := range topic.Logs {
-		t.row(strconv.Itoa(l.Partition), optional(l.Leader), optional(l.Generation), strconv.FormatInt(l.Start, 10),
-			strconv.FormatInt(l.HighWatermark, 10), strconv.FormatInt(l.HighWatermark-l.Start, 10), formatBytes(l.Bytes), strconv.Itoa(l.Segments))
+		t.row(decimal(l.Partition), optional(l.Leader), optional(l.Generation), decimal(l.Start),
+			decimal(l.HighWatermark), decimal(l.HighWatermark-l.Start), formatBytes(l.Bytes), decimal(l.Segments))
 	}
 	if err := t.write(out); err != nil {
 		return err
@@ -129,11 +121,11 @@ func (a *app) describeTopic(topic api.TopicInfo) error {
 }
 
 // optional writes a number that may not be known.
-func optional[T int | int64](n *T) string {
+func optional[T any](n *T) string {
 	if n == nil {
 		return "-"
 	}
-	return fmt.Sprint(*n)
+	return decimal(*n)
 }
 
 func (a *app) topicsCreateCommand() *cobra.Command {
@@ -165,7 +157,7 @@ group members can consume in parallel.`,
 			}
 			ctx := c.Context()
 			for _, name := range names {
-				topic, created, err := client.CreateTopic(ctx, api.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
+				topic, created, err := client.CreateTopic(ctx, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
 				if err != nil {
 					return explain(conflictHint(err, name), "topic "+name)
 				}
@@ -198,7 +190,7 @@ func checkNewTopics(c *cobra.Command, names []string, partitions int) error {
 
 // conflictHint says what to do about a topic that exists with other settings.
 func conflictHint(err error, name string) error {
-	if api.StatusOf(err) == 409 {
+	if apiclient.StatusOf(err) == 409 {
 		return fmt.Errorf("%w\nSee 'broker topics describe %s'; change settings with 'broker topics config %s'", err, name, name)
 	}
 	return err
@@ -212,7 +204,7 @@ func changeWord(created bool) string {
 }
 
 // reportTopic says what became of a topic.
-func (a *app) reportTopic(topic api.TopicInfo, what string, asJSON bool) error {
+func (a *app) reportTopic(topic core.TopicInfo, what string, asJSON bool) error {
 	if asJSON {
 		return a.printJSON(topic)
 	}
@@ -228,7 +220,7 @@ func (a *app) topicsDeleteCommand() *cobra.Command {
 them. This cannot be undone. On a terminal the command asks for confirmation.`,
 		Example: `  broker topics delete orders --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTopics(0),
-		RunE: a.ask(func(ctx context.Context, client *api.Client, names []string) error {
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			if err := a.confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" with all records?"); err != nil {
 				return err
 			}
@@ -238,7 +230,7 @@ them. This cannot be undone. On a terminal the command asks for confirmation.`,
 				switch {
 				case err == nil:
 					fmt.Fprintf(a.Out, "Topic %s deleted.\n", name)
-				case ifExists && api.StatusOf(err) == 404:
+				case ifExists && apiclient.StatusOf(err) == 404:
 				default:
 					failed = errors.Join(failed, explain(err, "topic "+name))
 				}
@@ -320,13 +312,13 @@ restores the broker's default, and "none" removes a limit.`,
 	return c
 }
 
-func (a *app) showConfig(topic api.TopicInfo, asJSON, named, gap bool) error {
+func (a *app) showConfig(topic core.TopicInfo, asJSON, named, gap bool) error {
 	if asJSON {
 		return a.printJSON(struct {
 			Name      string               `json:"name"`
 			Config    topology.TopicConfig `json:"config"`
 			Effective topology.TopicConfig `json:"effectiveConfig"`
-		}{topic.Name, topic.Config, effective(topic)})
+		}{topic.Name, topic.Config, topic.EffectiveConfig})
 	}
 	head := ""
 	if gap {

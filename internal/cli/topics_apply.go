@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/spf13/cobra"
 )
 
@@ -66,7 +66,7 @@ type topicChange struct {
 	Config map[string]any `json:"config,omitempty"`
 }
 
-func (a *app) applyTopics(ctx context.Context, client *api.Client, wanted []wantedTopic, dryRun, asJSON bool) error {
+func (a *app) applyTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, dryRun, asJSON bool) error {
 	changes := []topicChange{}
 	var failed error
 	for _, w := range wanted {
@@ -86,13 +86,13 @@ func (a *app) applyTopics(ctx context.Context, client *api.Client, wanted []want
 	return failed
 }
 
-func applyTopic(ctx context.Context, client *api.Client, w wantedTopic, dryRun bool) (topicChange, error) {
+func applyTopic(ctx context.Context, client *apiclient.Client, w wantedTopic, dryRun bool) (topicChange, error) {
 	change := topicChange{Name: w.name, Action: "none"}
 	current, _, err := client.Topic(ctx, w.name)
-	if api.StatusOf(err) == http.StatusNotFound {
+	if apiclient.StatusOf(err) == http.StatusNotFound {
 		change.Action, change.Config = "create", withoutNull(w.config)
 		if !dryRun {
-			_, _, err = client.CreateTopic(ctx, api.NewTopic{Name: w.name, Partitions: w.partitions, Config: change.Config})
+			_, _, err = client.CreateTopic(ctx, apiclient.NewTopic{Name: w.name, Partitions: w.partitions, Config: change.Config})
 			return change, err
 		}
 		return change, nil

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
@@ -141,8 +141,8 @@ func configValues(config any) map[string]int64 {
 }
 
 // configRows shows what holds for a topic, and what of it the topic sets itself.
-func configRows(topic api.TopicInfo) [][2]string {
-	own, all := configValues(topic.Config), configValues(effective(topic))
+func configRows(topic core.TopicInfo) [][2]string {
+	own, all := configValues(topic.Config), configValues(topic.EffectiveConfig)
 	var rows [][2]string
 	for _, s := range topicSettings {
 		text := "default"

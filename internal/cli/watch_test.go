@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // What changes is shown again, a failure that goes on is told once, and only the first one ends the command.
@@ -69,5 +73,18 @@ func TestInterruptedQuestion(t *testing.T) {
 	cancel()
 	if err := c.ExecuteContext(ctx); ExitCode(err) != 130 || b.Count("orders") == 0 {
 		t.Errorf("%v, %d records left", err, b.Count("orders"))
+	}
+}
+
+func TestWatchIgnoresHeartbeatsAndDiskUsage(t *testing.T) {
+	state := func(tick, lag int64) core.ClusterInfo {
+		replica := topology.ReplicaStatus{LastHeard: time.Unix(tick, 0), LagRecords: lag}
+		return stableState(core.ClusterInfo{
+			Ranges:  []topology.RangeStatus{{Replicas: []topology.ReplicaStatus{replica}}},
+			Storage: core.StorageInfo{Free: tick, Bytes: tick},
+		})
+	}
+	if !reflect.DeepEqual(state(1, 0), state(2, 0)) || reflect.DeepEqual(state(1, 0), state(1, 5)) {
+		t.Error("only replica lag should count as a change")
 	}
 }

@@ -20,10 +20,10 @@ func AppendValue(b, value []byte, exact bool) (_ []byte, isText bool) {
 	case value == nil:
 		return append(b, "null"...), false
 	case !utf8.Valid(value):
-		return appendBase64(b, value), false
+		return AppendBase64(b, value), false
 	case IsPortable(value):
-		if exact && (isNull(value) || isWrapped(value)) {
-			return appendBase64(b, value), false
+		if exact && IsAmbiguous(value) {
+			return AppendBase64(b, value), false
 		}
 		return append(b, value...), false
 	}
@@ -38,14 +38,18 @@ func AppendBytes(b, p []byte) []byte {
 	case utf8.Valid(p):
 		return AppendString(b, p)
 	}
-	return appendBase64(b, p)
+	return AppendBase64(b, p)
 }
 
-func appendBase64(b, p []byte) []byte {
+// AppendBase64 appends p as {"$base64":"..."}.
+func AppendBase64(b, p []byte) []byte {
 	b = append(b, `{"$base64":"`...)
 	b = base64.StdEncoding.AppendEncode(b, p)
 	return append(b, `"}`...)
 }
+
+// IsAmbiguous reports whether a decoder would mistake valid JSON for a null value or a wrapper.
+func IsAmbiguous(value []byte) bool { return isNull(value) || isWrapped(value) }
 
 // isNull tells whether valid JSON is null, which is not the same as a record without a value.
 func isNull(value []byte) bool { return string(bytes.Trim(value, " \t\r\n")) == "null" }

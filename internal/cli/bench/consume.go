@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // Formats of poll answers, beside Library.
@@ -27,8 +27,8 @@ const (
 
 // ConsumeConfig describes a group that drains topics.
 type ConsumeConfig struct {
-	Clients []*api.Client // one for each member
-	Servers []string      // of the members of the library
+	Clients []*apiclient.Client // one for each member
+	Servers []string            // of the members of the library
 	Topic   string
 	Group   string
 	Latest  bool // start at the end
@@ -85,7 +85,7 @@ func (c *Consumer) Join(ctx context.Context) error {
 }
 
 func (c *Consumer) register(ctx context.Context, i int) error {
-	return c.cfg.Clients[i].Register(ctx, api.Consumer{ID: c.ids[i], Group: c.cfg.Group, Topics: []string{c.cfg.Topic}, Latest: c.cfg.Latest})
+	return c.cfg.Clients[i].Register(ctx, apiclient.Consumer{ID: c.ids[i], Group: c.cfg.Group, Topics: []string{c.cfg.Topic}, Latest: c.cfg.Latest})
 }
 
 // Run polls until all wanted records came, the topic is drained or ctx ends; then the members commit and leave. Join
@@ -155,11 +155,11 @@ func (c *Consumer) mend(ctx context.Context, i int, cause error) error {
 	c.kinds[cause.Error()]++
 	many := c.kinds[cause.Error()] > 100 || len(c.kinds) > 20
 	c.mu.Unlock()
-	outcome := api.OutcomeOf(cause)
-	if api.StatusOf(cause) == http.StatusConflict {
+	outcome := apiclient.OutcomeOf(cause)
+	if apiclient.StatusOf(cause) == http.StatusConflict {
 		return c.register(ctx, i)
 	}
-	if many || outcome == api.Refused {
+	if many || outcome == apiclient.Rejected {
 		return cause
 	}
 	select {
@@ -171,7 +171,7 @@ func (c *Consumer) mend(ctx context.Context, i int, cause error) error {
 
 // poll asks once and takes in what came. n is the number of records.
 func (c *Consumer) poll(ctx context.Context, i int, ack string, decoder *pollDecoder) (id string, n int, err error) {
-	request := api.PollRequest{ID: c.ids[i], Ack: ack, Wait: drainWait, MaxBytes: c.cfg.MaxByte}
+	request := apiclient.PollRequest{ID: c.ids[i], Ack: ack, Wait: drainWait, MaxBytes: c.cfg.MaxByte}
 	take := func(d delivery) { n += c.take(d) }
 	if c.cfg.Format == PollRecords {
 		answer, err := c.cfg.Clients[i].Poll(ctx, request)
@@ -238,7 +238,7 @@ func (c *Consumer) leave(ctx context.Context, i int, ack string) {
 		}
 	}
 	// A member that cannot say goodbye leaves when the broker notices.
-	_ = c.cfg.Clients[i].Goodbye(ctx, c.ids[i])
+	_ = c.cfg.Clients[i].Leave(ctx, c.ids[i])
 }
 
 func (c *Consumer) merge(h *Histogram) {

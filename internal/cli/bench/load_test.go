@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -27,9 +27,9 @@ func startBroker(t *testing.T) *nodetest.Proxy {
 	return b.Proxy()
 }
 
-func apiClient(t *testing.T, b *nodetest.Proxy) *api.Client {
+func apiClient(t *testing.T, b *nodetest.Proxy) *apiclient.Client {
 	t.Helper()
-	c, err := api.New(api.Config{Brokers: b.URL})
+	c, err := apiclient.New(apiclient.Config{Brokers: b.URL})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func endToEnd(t *testing.T, protocol, format string) {
 	p := config(b, protocol)
 	p.Rate, p.Records, p.Keys = 1000, 200, 10
 	e, err := NewEndToEnd(p, ConsumeConfig{
-		Clients: []*api.Client{apiClient(t, b), apiClient(t, b)}, Servers: []string{b.URL}, Topic: "bench", Group: "g", Format: format,
+		Clients: []*apiclient.Client{apiClient(t, b), apiClient(t, b)}, Servers: []string{b.URL}, Topic: "bench", Group: "g", Format: format,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/klauspost/compress/zstd"
-	"github.com/skeinmq/skein/internal/cli/api"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // maxChunk bounds the uncompressed size of one item of a poll, in bytes.
@@ -101,7 +101,7 @@ func (d *pollDecoder) records(payload []byte) error {
 
 // deliveries gives the batches of a records answer in the same form. Records of a batch are dense here or cut into runs
 // that are.
-func deliveries(batches []api.Batch, each func(delivery)) error {
+func deliveries(batches []apiclient.Batch, each func(delivery)) error {
 	for i := range batches {
 		b := &batches[i]
 		var run delivery

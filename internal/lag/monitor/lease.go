@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -25,7 +26,7 @@ import (
 // Membership of a group would not do: the owner of a partition may change whenever a member comes, and who is silent stays for as long as a setting of the
 // brokers says.
 type skeinLease struct {
-	*skein
+	api     *apiclient.Client
 	topic   string
 	timeout time.Duration
 	step    time.Duration // between two claims of the holder, and the most that one request may take
@@ -33,8 +34,9 @@ type skeinLease struct {
 }
 
 func newSkeinLease(s SkeinLeaseSettings, log zerolog.Logger) (*skeinLease, error) {
-	brokers, err := newSkein(SkeinSettings{Brokers: s.Brokers})
-	l := &skeinLease{skein: brokers, topic: cmp.Or(s.Topic, "monitor-lease"), timeout: cmp.Or(s.Timeout, 15*time.Second), log: log.With().Str("component", "lag-lease").Logger()}
+	l := &skeinLease{topic: cmp.Or(s.Topic, "monitor-lease"), timeout: cmp.Or(s.Timeout, 15*time.Second), log: log.With().Str("component", "lag-lease").Logger()}
+	l.step = min(l.timeout/5, 3*time.Second)
+	api, err := newAPIClient(s.Brokers, apiclient.Config{Timeout: l.step})
 	errs := []error{err}
 	if err := topology.CheckTopicName(l.topic, false); err != nil {
 		errs = append(errs, &lag.SettingError{Key: "topic", Err: err})
@@ -45,14 +47,13 @@ func newSkeinLease(s SkeinLeaseSettings, log zerolog.Logger) (*skeinLease, error
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	l.step = min(l.timeout/5, 3*time.Second)
-	l.http.Timeout = l.step
+	l.api = api
 	return l, nil
 }
 
 // Hold implements [lag.Lease].
 func (l *skeinLease) Hold(ctx context.Context, work func(held context.Context, memo lag.Memo)) error {
-	defer l.http.CloseIdleConnections()
+	defer l.api.Close()
 	t := &tenure{skeinLease: l, me: uuid.NewString(), calls: make(chan func())}
 	t.forget()
 	var until time.Time
@@ -144,16 +145,15 @@ func (t *tenure) free() bool {
 // read takes in what is new, and waits for it.
 func (t *tenure) read(ctx context.Context, wait time.Duration) error {
 	from := fmt.Sprintf("offset=%d", t.next)
-	var refused *refusal
 	if t.next < 0 {
 		from = "last=1000" // where many claim at the same time, and late, the last ones may not count
-		topic := fmt.Sprintf(`{"name":%q,"partitions":1,"config":{"retentionMs":3600000,"segmentMs":3600000}}`, t.topic)
-		if err := t.ask(ctx, http.MethodPost, "/v1/topics", topic, &struct{}{}); err != nil && !(errors.As(err, &refused) && refused.status == http.StatusConflict) {
-			return err // in conflict is one that somebody has made otherwise, which will do
+		topic := apiclient.NewTopic{Name: t.topic, Partitions: 1, Config: map[string]any{"retentionMs": 3600000, "segmentMs": 3600000}}
+		if _, _, err := t.api.CreateTopic(ctx, topic); err != nil && apiclient.StatusOf(err) != http.StatusConflict {
+			return err // an existing topic with other settings is acceptable
 		}
 	}
 	page, err := t.page(ctx, fmt.Sprintf("%s&wait=%dms", from, wait.Milliseconds()))
-	if errors.As(err, &refused) && (refused.status == http.StatusNotFound || refused.status == http.StatusRequestedRangeNotSatisfiable) {
+	if status := apiclient.StatusOf(err); status == http.StatusNotFound || status == http.StatusRequestedRangeNotSatisfiable {
 		t.forget() // the topic was deleted
 	}
 	if err != nil {
@@ -183,7 +183,7 @@ type record struct {
 }
 
 func (t *tenure) page(ctx context.Context, query string) (p page, err error) {
-	err = t.get(ctx, "/v1/topic/"+t.topic+"/partitions/0/records?"+query, &p)
+	_, err = t.api.Call(ctx, http.MethodGet, "/v1/topic/"+t.topic+"/partitions/0/records?"+query, nil, &p)
 	return p, err
 }
 
@@ -218,8 +218,7 @@ func (t *tenure) memo(ctx context.Context) (json.RawMessage, error) {
 		return nil, nil
 	}
 	p, err := t.page(ctx, fmt.Sprintf("offset=%d&maxRecords=1", t.noted))
-	var refused *refusal
-	if errors.As(err, &refused) && refused.status == http.StatusRequestedRangeNotSatisfiable {
+	if apiclient.StatusOf(err) == http.StatusRequestedRangeNotSatisfiable {
 		return nil, nil // nobody held the lease for so long that it is gone
 	}
 	for _, r := range p.Records {
@@ -274,12 +273,8 @@ func (t *tenure) write(ctx context.Context, c claim) (until time.Time, err error
 	if c.Memo != nil {
 		c.Noted = c.At
 	}
-	text, err := json.Marshal(c)
-	if err != nil {
-		return until, err
-	}
 	var receipts []struct{ Offset int64 }
-	if err := t.ask(ctx, http.MethodPost, "/v1/topic/"+t.topic+"/messages?partition=0", string(text), &receipts); err != nil {
+	if _, err := t.api.Call(ctx, http.MethodPost, "/v1/topic/"+t.topic+"/messages?partition=0", c, &receipts); err != nil {
 		return until, err
 	}
 	if len(receipts) != 1 {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -98,7 +99,7 @@ func (l *link) RoundTrip(r *http.Request) (*http.Response, error) {
 	if l.cut() {
 		return nil, errors.New("the answer is lost")
 	}
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewBufferString(answer))}, nil
+	return &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: io.NopCloser(bytes.NewBufferString(answer))}, nil
 }
 
 func leaseOver(t *testing.T, l *link) *skeinLease {
@@ -106,7 +107,9 @@ func leaseOver(t *testing.T, l *link) *skeinLease {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lease.http.Transport = l
+	if lease.api, err = newAPIClient([]string{"a", "b"}, apiclient.Config{Timeout: lease.step, Transport: l}); err != nil {
+		t.Fatal(err)
+	}
 	return lease
 }
 

@@ -280,7 +280,7 @@ func TestSkeinSource(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.http.CloseIdleConnections()
+	defer s.api.Close()
 	state, err := lag.NewState(lag.Config{Cluster: "c"})
 	if err != nil {
 		t.Fatal(err)
@@ -294,6 +294,33 @@ func TestSkeinSource(t *testing.T) {
 	}
 	if g, ok := state.Group("a/b"); !ok || g.Lag != 3 || g.Partitions[0].Member != "c-1" || g.Members != 1 {
 		t.Errorf("%+v", g)
+	}
+}
+
+// Unlike the commands, the monitor accepts a path prefix, fails over after an error response and
+// does not pin the cluster id.
+func TestSkeinSourceBehindAProxy(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Skein-Cluster-Id", "first")
+		_, password, _ := r.BasicAuth()
+		switch {
+		case r.URL.Path != "/up/v1/groups":
+			w.WriteHeader(http.StatusBadGateway)
+		case password != "secret" || r.Header.Get("Skein-Cluster-Id") != "":
+			t.Errorf("request headers %v", r.Header)
+		default:
+			fmt.Fprint(w, `{"groups":[]}`)
+		}
+	}))
+	defer server.Close()
+	base := "user:secret@" + server.Listener.Addr().String()
+	s, err := newSkein(SkeinSettings{Brokers: []string{base + "/down", base + "/up/"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.api.Close()
+	if _, _, err := s.api.Groups(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

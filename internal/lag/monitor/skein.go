@@ -1,56 +1,52 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"regexp"
-	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // skein watches a Skein cluster over its HTTP API.
 type skein struct {
-	bases   []string
+	api     *apiclient.Client
 	refresh time.Duration
-	http    *http.Client
-	current atomic.Int32 // of bases, that answered last
 }
 
 var _ lag.Dater = (*skein)(nil)
 
 func newSkein(s SkeinSettings) (*skein, error) {
-	if len(s.Brokers) == 0 {
+	api, err := newAPIClient(s.Brokers, apiclient.Config{Timeout: 10 * time.Second})
+	return &skein{api: api, refresh: cmp.Or(s.Refresh, 10*time.Second)}, err
+}
+
+// newAPIClient validates the setting "brokers". All requests of the monitor are safe to repeat,
+// and the monitor keeps running if the cluster is re-created.
+func newAPIClient(brokers []string, cfg apiclient.Config) (*apiclient.Client, error) {
+	if len(brokers) == 0 {
 		return nil, &lag.SettingError{Key: "brokers", Err: errors.New("at least one HOST, HOST:PORT or URL is required")}
 	}
-	source := &skein{refresh: s.Refresh, http: &http.Client{Timeout: 10 * time.Second}}
-	if source.refresh == 0 {
-		source.refresh = 10 * time.Second
-	}
 	var errs []error
-	for i, b := range s.Brokers {
-		if !strings.Contains(b, "://") {
-			b = "http://" + b
+	for i, b := range brokers {
+		u, ok := apiclient.ParseBroker(b)
+		if !ok {
+			err := fmt.Errorf("invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(b))
+			errs = append(errs, &lag.SettingError{Key: fmt.Sprintf("brokers[%d]", i), Err: err})
 		}
-		u, err := url.Parse(b)
-		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			errs = append(errs, &lag.SettingError{Key: fmt.Sprintf("brokers[%d]", i), Err: fmt.Errorf("invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(s.Brokers[i]))})
-			continue
-		}
-		if u.Port() == "" && u.Scheme == "http" {
-			u.Host += ":9250"
-		}
-		source.bases = append(source.bases, strings.TrimRight(u.String(), "/"))
+		cfg.URLs = append(cfg.URLs, u)
 	}
-	return source, errors.Join(errs...)
+	if errs != nil {
+		return nil, errors.Join(errs...)
+	}
+	cfg.AlwaysFailOver, cfg.Unpinned = true, true
+	return apiclient.New(cfg)
 }
 
 var userinfo = regexp.MustCompile(`^(\w+://)?[^/]*@`)
@@ -62,7 +58,7 @@ func withoutUserinfo(address string) string { return userinfo.ReplaceAllString(a
 func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 	tick := time.NewTicker(s.refresh)
 	defer tick.Stop()
-	defer s.http.CloseIdleConnections()
+	defer s.api.Close()
 	for {
 		err := s.look(ctx, out)
 		if ctx.Err() != nil {
@@ -79,15 +75,15 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 
 // look asks where all groups stand. A member that stays where it is counts as one that commits the same again.
 func (s *skein) look(ctx context.Context, out lag.Sink) error {
-	var groups struct{ Groups []topology.GroupSummary }
-	if err := s.get(ctx, "/v1/groups", &groups); err != nil {
+	groups, _, err := s.api.Groups(ctx)
+	if err != nil {
 		return err
 	}
 	known := lag.Groups{}
-	for _, g := range groups.Groups {
+	for _, g := range groups {
 		known.Groups = append(known.Groups, g.Name)
-		var detail topology.GroupDetail
-		if err := s.get(ctx, "/v1/groups/"+url.PathEscape(g.Name), &detail); err != nil {
+		detail, _, err := s.api.Group(ctx, g.Name)
+		if err != nil {
 			return err
 		}
 		now := time.Now()
@@ -117,9 +113,9 @@ func (s *skein) Written(ctx context.Context, at []lag.Place) ([]time.Time, error
 	times := make([]time.Time, len(at))
 	for i, p := range at {
 		var page struct{ Records []struct{ Timestamp int64 } }
-		err := s.get(ctx, fmt.Sprintf("/v1/topic/%s/partitions/%d/records?offset=%d&maxRecords=1", url.PathEscape(p.Topic), p.Partition, p.Offset), &page)
-		var refused *refusal
-		if err != nil && !errors.As(err, &refused) { // a refusal is about this record: it may be gone
+		path := fmt.Sprintf("/v1/topic/%s/partitions/%d/records?offset=%d&maxRecords=1", url.PathEscape(p.Topic), p.Partition, p.Offset)
+		_, err := s.api.Call(ctx, http.MethodGet, path, nil, &page)
+		if err != nil && apiclient.StatusOf(err) == 0 { // an error response concerns only this record
 			return nil, err
 		}
 		if len(page.Records) > 0 {
@@ -127,56 +123,4 @@ func (s *skein) Written(ctx context.Context, at []lag.Place) ([]time.Time, error
 		}
 	}
 	return times, nil
-}
-
-// maxAnswer bounds what is read of one answer, in bytes.
-const maxAnswer = 64 << 20
-
-// refusal is an answer that is none.
-type refusal struct {
-	target string
-	status int
-}
-
-func (r *refusal) Error() string {
-	return fmt.Sprintf("%s: %d %s", r.target, r.status, http.StatusText(r.status))
-}
-
-// isFinal tells whether another broker would refuse that too.
-func isFinal(err error) bool {
-	var r *refusal
-	return errors.As(err, &r) && r.status < 500 && r.status != http.StatusMisdirectedRequest && r.status != http.StatusTooManyRequests
-}
-
-func (s *skein) get(ctx context.Context, path string, v any) error {
-	return s.ask(ctx, http.MethodGet, path, "", v)
-}
-
-// ask asks the broker that answered last, then the others. What it asks for may be done more than once. Errors: [refusal].
-func (s *skein) ask(ctx context.Context, method, path, body string, v any) (err error) {
-	for range s.bases {
-		at := s.current.Load()
-		if err = s.askOne(ctx, method, s.bases[at]+path, body, v); err == nil || ctx.Err() != nil || isFinal(err) {
-			return err
-		}
-		s.current.CompareAndSwap(at, (at+1)%int32(len(s.bases)))
-	}
-	return err
-}
-
-func (s *skein) askOne(ctx context.Context, method, target, body string, v any) error {
-	r, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	r.Header.Set("Accept", "application/json")
-	resp, err := s.http.Do(r)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated {
-		return &refusal{method + " " + withoutUserinfo(target), resp.StatusCode}
-	}
-	return json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(v)
 }

@@ -1,4 +1,4 @@
-package api
+package apiclient
 
 import (
 	"context"
@@ -11,17 +11,19 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Error is a refusal: an answer whose status is not 2xx.
+// Error is a response whose status is not 2xx.
 type Error struct {
 	Method, Path  string
 	Status        int
-	Detail        string        // what the broker says, one line
-	Reason        string        // header Skein-Reason, for machines
-	RetryAfter    time.Duration // 0 when the broker names none
-	Start         *int64        // with 416: first offset that can be read
-	HighWatermark *int64        // and the first that cannot yet
+	Detail        string           // one line
+	Reason        string           // the Skein-Reason header
+	RetryAfter    time.Duration    // 0 if absent
+	Start         *topology.Offset // with status 416: the first readable offset
+	HighWatermark *topology.Offset // with status 416: the end of the readable offsets
 }
 
 func (e *Error) Error() string {
@@ -32,8 +34,7 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s (status %d)", detail, e.Status)
 }
 
-// ConnError means that a broker gave no answer. Sent tells whether the request may have reached it: if so, a write may
-// have been carried out.
+// ConnError means that a broker did not respond. If Sent is true, it may have applied the request.
 type ConnError struct {
 	Broker string
 	Sent   bool
@@ -49,31 +50,31 @@ func (e *ConnError) Error() string {
 
 func (e *ConnError) Unwrap() error { return e.Err }
 
-// Outcome tells apart how a write ended (docs/design.md, section 6).
+// Outcome is the result of a write.
 type Outcome int
 
 const (
 	Stored     Outcome = iota // acknowledged
-	NotWritten                // certainly not written, and worth another try
-	Unknown                   // may be written: try again with the same idempotency key only
-	Refused                   // another try gets the same answer
+	NotWritten                // safe to retry
+	Unknown                   // possibly written; retry only with the same idempotency key
+	Rejected                  // a retry would fail in the same way
 )
 
 // OutcomeOf classifies the error of a write.
 func OutcomeOf(err error) Outcome {
-	var refused *Error
+	var rejected *Error
 	var conn *ConnError
 	switch {
 	case err == nil:
 		return Stored
-	case errors.As(err, &refused):
-		switch refused.Status {
+	case errors.As(err, &rejected):
+		switch rejected.Status {
 		case http.StatusMisdirectedRequest, http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
 			return NotWritten
 		case http.StatusGatewayTimeout:
 			return Unknown
 		}
-		return Refused
+		return Rejected
 	case errors.As(err, &conn):
 		if conn.Sent {
 			return Unknown
@@ -82,14 +83,14 @@ func OutcomeOf(err error) Outcome {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return Unknown
 	}
-	return Refused
+	return Rejected
 }
 
-// StatusOf is the status of a refusal in the chain of err, else 0.
+// StatusOf returns the status of the *Error in err's chain, or 0.
 func StatusOf(err error) int {
-	var refused *Error
-	if errors.As(err, &refused) {
-		return refused.Status
+	var rejected *Error
+	if errors.As(err, &rejected) {
+		return rejected.Status
 	}
 	return 0
 }
@@ -101,7 +102,7 @@ func IsTopicGone(err error) bool {
 	return ok && (e.Status == http.StatusNotFound || e.Reason == "topic-changed")
 }
 
-// connError tells a connection that could not be made from one that broke. The caller's own end of ctx passes through.
+// connError distinguishes a failed dial from a broken connection and from cancellation.
 func connError(parent context.Context, base *url.URL, err error, timeout time.Duration) error {
 	if parent.Err() != nil {
 		return parent.Err()
@@ -120,14 +121,14 @@ func connError(parent context.Context, base *url.URL, err error, timeout time.Du
 	return &ConnError{Broker: base.Host, Sent: sent, Err: err}
 }
 
-// refusal makes an *Error of an answer: problem+json, other JSON with a detail, or text.
-func refusal(r request, resp *http.Response, body []byte) error {
+// newError decodes an error response, which is problem+json or text.
+func newError(r request, resp *http.Response, body []byte) error {
 	e := &Error{Method: r.method, Path: r.path, Status: resp.StatusCode, Reason: resp.Header.Get("Skein-Reason")}
 	var problem struct {
-		Title         string `json:"title"`
-		Detail        string `json:"detail"`
-		Start         *int64 `json:"start"`
-		HighWatermark *int64 `json:"highWatermark"`
+		Title         string           `json:"title"`
+		Detail        string           `json:"detail"`
+		Start         *topology.Offset `json:"start"`
+		HighWatermark *topology.Offset `json:"highWatermark"`
 	}
 	if json.Unmarshal(body, &problem) == nil {
 		e.Detail, e.Start, e.HighWatermark = problem.Detail, problem.Start, problem.HighWatermark
@@ -135,7 +136,7 @@ func refusal(r request, resp *http.Response, body []byte) error {
 			e.Detail = problem.Title
 		}
 	} else {
-		e.Detail = oneLine(string(body), 300)
+		e.Detail = firstLine(string(body), 300)
 	}
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds >= 0 {
 		e.RetryAfter = time.Duration(seconds) * time.Second
@@ -143,8 +144,8 @@ func refusal(r request, resp *http.Response, body []byte) error {
 	return e
 }
 
-// oneLine is the first line of s that is not blank, of at most limit bytes.
-func oneLine(s string, limit int) string {
+// firstLine returns the first non-blank line of s, truncated to limit bytes.
+func firstLine(s string, limit int) string {
 	s = strings.TrimSpace(s)
 	if i := strings.IndexAny(s, "\r\n"); i >= 0 {
 		s = s[:i]

@@ -1,4 +1,4 @@
-package api
+package apiclient
 
 import (
 	"bytes"
@@ -13,9 +13,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Content types of produce requests (docs/http-api.md).
+// Content types of produce requests.
 const (
-	TypeRecords = "application/vnd.skein.records+json" // one JSON object a line: key, value, headers, timestamp
+	TypeRecords = "application/vnd.skein.records+json" // one JSON object per line: key, value, headers, timestamp
 	TypeOpaque  = "application/octet-stream"           // the body is one record
 )
 
@@ -26,18 +26,18 @@ type Header struct{ Key, Value string }
 type ProduceRequest struct {
 	Topic          string
 	TopicID        string // if set, the request fails unless the topic has this id; see IsTopicGone
-	Partition      *int   // that the records go to, whatever their keys; nil: the keys say
+	Partition      *int   // nil partitions by key
 	ContentType    string
 	Body           []byte
-	Key            string   // partition key of all records; "" none
-	Timestamp      int64    // of all records, ms since the epoch; 0 now
+	Key            string   // partition key of all records; optional
+	Timestamp      int64    // of all records, ms since the epoch; 0 means now
 	Headers        []Header // of all records
-	IdempotencyKey string   // "" none
-	Compression    string   // of the body on its way: "", "gzip" or "zstd"
+	IdempotencyKey string   // optional
+	Compression    string   // content encoding: "", "gzip" or "zstd"
 	Receipts       bool
 }
 
-// Receipt tells where a record is stored.
+// Receipt is the location of a stored record.
 type Receipt struct {
 	Topic      string `json:"topic"`
 	Partition  int    `json:"partition"`
@@ -46,14 +46,14 @@ type Receipt struct {
 	Timestamp  int64  `json:"timestamp"` // ms since the epoch
 }
 
-// ProduceResult is the answer to a ProduceRequest: receipts in the order of the records, when asked for. Duplicate says
-// that the records had been stored before under the same idempotency key.
+// ProduceResult holds the receipts, if requested, in record order. Duplicate means that an earlier
+// request with the same idempotency key stored the records.
 type ProduceResult struct {
 	Receipts  []Receipt
 	Duplicate bool
 }
 
-// Produce sends r once (to the next broker where a connection cannot be made). OutcomeOf tells what an error means.
+// Produce stores records. Use OutcomeOf to classify its error.
 func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, error) {
 	q := url.Values{}
 	if r.Key != "" {
@@ -83,26 +83,23 @@ func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, 
 	if r.Compression != "" {
 		h.Set("Content-Encoding", r.Compression)
 	}
-	accept := ""
-	if r.Receipts {
-		accept = "application/json"
+	req := request{
+		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(r.Topic) + "/messages",
+		query: q, header: h, body: body, idempotent: r.IdempotencyKey != "",
 	}
-	path := "/v1/topic/" + url.PathEscape(r.Topic) + "/messages"
-	a, err := c.do(ctx, request{
-		method: http.MethodPost, path: path, query: q, header: h, body: body, accept: accept, repeat: r.IdempotencyKey != "",
-	})
+	var receipts []Receipt
+	if r.Receipts {
+		req.accept, req.out = "application/json", &receipts
+	}
+	resp, err := c.do(ctx, req)
 	if err != nil {
 		return ProduceResult{}, err
 	}
-	result := ProduceResult{Duplicate: a.header.Get("Skein-Duplicate") == "true"}
-	if r.Receipts {
-		err = decode(path, a.body, &result.Receipts)
-	}
-	return result, err
+	return ProduceResult{Receipts: receipts, Duplicate: resp.header.Get("Skein-Duplicate") == "true"}, nil
 }
 
-func compress(how string, body []byte) ([]byte, error) {
-	switch how {
+func compress(encoding string, body []byte) ([]byte, error) {
+	switch encoding {
 	case "":
 		return body, nil
 	case "gzip":
@@ -116,16 +113,16 @@ func compress(how string, body []byte) ([]byte, error) {
 		}
 		return b.Bytes(), nil
 	case "zstd":
-		enc, err := encoder()
+		enc, err := zstdEncoder()
 		if err != nil {
 			return nil, fmt.Errorf("zstd: %w", err)
 		}
 		return enc.EncodeAll(body, nil), nil
 	}
-	return nil, fmt.Errorf("unknown compression %q", how)
+	return nil, fmt.Errorf("unknown compression %q", encoding)
 }
 
-// encoder is made at the first use and kept: its tables are large.
-var encoder = sync.OnceValues(func() (*zstd.Encoder, error) {
+// zstdEncoder is created lazily and shared, because its tables are large.
+var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
 	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 })

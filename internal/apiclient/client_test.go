@@ -1,4 +1,4 @@
-package api
+package apiclient
 
 import (
 	"context"
@@ -45,19 +45,19 @@ func TestOutcomes(t *testing.T) {
 		want Outcome
 	}{
 		"none":                         {nil, Stored},
-		"400":                          {&Error{Status: 400}, Refused},
-		"413":                          {&Error{Status: 413}, Refused},
+		"400":                          {&Error{Status: 400}, Rejected},
+		"413":                          {&Error{Status: 413}, Rejected},
 		"421":                          {&Error{Status: 421}, NotWritten},
-		"422":                          {&Error{Status: 422}, Refused},
+		"422":                          {&Error{Status: 422}, Rejected},
 		"429":                          {fmt.Errorf("wrapped: %w", &Error{Status: 429}), NotWritten},
-		"500":                          {&Error{Status: 500}, Refused},
+		"500":                          {&Error{Status: 500}, Rejected},
 		"503":                          {&Error{Status: 503}, NotWritten},
 		"504":                          {&Error{Status: 504}, Unknown},
 		"507":                          {&Error{Status: 507}, NotWritten},
 		"a connection not made":        {&ConnError{}, NotWritten},
 		"a connection that broke":      {&ConnError{Sent: true}, Unknown},
 		"a deadline":                   {context.DeadlineExceeded, Unknown},
-		"something before the sending": {errors.New("x"), Refused},
+		"something before the sending": {errors.New("x"), Rejected},
 	} {
 		if got := OutcomeOf(c.err); got != c.want {
 			t.Errorf("%s: outcome %d, want %d", name, got, c.want)
@@ -80,7 +80,7 @@ func serve(t *testing.T, h http.HandlerFunc) *Client {
 	return c
 }
 
-func TestRefusals(t *testing.T) {
+func TestErrorResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		body string
 		want string
@@ -98,26 +98,26 @@ func TestRefusals(t *testing.T) {
 			_, _ = w.Write([]byte(c.body))
 		})
 		_, _, err := client.Topics(t.Context())
-		var refused *Error
-		if !errors.As(err, &refused) || refused.Error() != c.want || refused.RetryAfter != 3*time.Second || refused.Reason != "busy" {
-			t.Errorf("%s: %v (%+v), want %q", name, err, refused, c.want)
+		var rejected *Error
+		if !errors.As(err, &rejected) || rejected.Error() != c.want || rejected.RetryAfter != 3*time.Second || rejected.Reason != "busy" {
+			t.Errorf("%s: %v (%+v), want %q", name, err, rejected, c.want)
 		}
 	}
 }
 
-func TestOutOfRangeTellsTheBounds(t *testing.T) {
+func TestOutOfRangeReportsBounds(t *testing.T) {
 	client := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(416)
 		_, _ = w.Write([]byte(`{"detail":"out of range","start":3,"highWatermark":9}`))
 	})
 	_, err := client.Records(t.Context(), RecordsRequest{Topic: "t"})
-	var refused *Error
-	if !errors.As(err, &refused) || refused.Start == nil || *refused.Start != 3 || refused.HighWatermark == nil || *refused.HighWatermark != 9 {
+	var rejected *Error
+	if !errors.As(err, &rejected) || rejected.Start == nil || *rejected.Start != 3 || rejected.HighWatermark == nil || *rejected.HighWatermark != 9 {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestAnAnswerThatIsNoJSON(t *testing.T) {
+func TestNonJSONResponse(t *testing.T) {
 	client := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) })
 	if _, err := client.Discover(t.Context()); err == nil || !strings.Contains(err.Error(), "is a Skein broker") {
 		t.Errorf("%v", err)
@@ -141,7 +141,7 @@ func TestConnErrors(t *testing.T) {
 		t.Errorf("the connection broke: %v", err)
 	}
 	slow := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	slow.timeout = 50 * time.Millisecond
+	slow.cfg.Timeout = 50 * time.Millisecond
 	if _, err = slow.Discover(t.Context()); !errors.As(err, &conn) || !conn.Sent || !strings.Contains(err.Error(), "no response within 50ms") {
 		t.Errorf("no answer: %v", err)
 	}

@@ -1,0 +1,46 @@
+package apiclient
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+func (c *Client) Topics(ctx context.Context) ([]core.TopicInfo, json.RawMessage, error) {
+	list, raw, err := getRaw[struct{ Topics []core.TopicInfo }](ctx, c, "/v1/topics")
+	return list.Topics, raw, err
+}
+
+// Topic describes a topic and its partitions.
+func (c *Client) Topic(ctx context.Context, name string) (core.TopicInfo, json.RawMessage, error) {
+	return getRaw[core.TopicInfo](ctx, c, "/v1/topics/"+url.PathEscape(name))
+}
+
+// NewTopic is a topic to create. Zero values select the broker's defaults.
+type NewTopic struct {
+	Name       string         `json:"name"`
+	Partitions int            `json:"partitions,omitempty"`
+	Config     map[string]any `json:"config,omitempty"`
+}
+
+// CreateTopic creates a topic. If an identical topic exists, created is false. Status 409 means
+// that it exists with other settings.
+func (c *Client) CreateTopic(ctx context.Context, t NewTopic) (topic core.TopicInfo, created bool, err error) {
+	status, err := c.Call(ctx, http.MethodPost, "/v1/topics", t, &topic)
+	return topic, status == http.StatusCreated, err
+}
+
+// UpdateTopic changes a topic's settings. A nil value restores the default.
+func (c *Client) UpdateTopic(ctx context.Context, name string, config map[string]any) (topic core.TopicInfo, err error) {
+	_, err = c.Call(ctx, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), map[string]any{"config": config}, &topic)
+	return topic, err
+}
+
+// DeleteTopic deletes a topic with its records and committed offsets.
+func (c *Client) DeleteTopic(ctx context.Context, name string) error {
+	_, err := c.Call(ctx, http.MethodDelete, "/v1/topics/"+url.PathEscape(name), nil, nil)
+	return err
+}
