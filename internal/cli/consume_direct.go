@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // maxFollowed bounds the partitions that are followed at once: each holds a request open.
@@ -289,20 +290,18 @@ func (f *follower) end(err error) {
 // follow reads on where the merge ended. What is out of range there was in it before: a broker that leads only now may not know
 // yet, so that is tried again for a while.
 func (f *follower) follow(ctx context.Context, p *partitionReader) error {
-	pause := backoff{first: 200 * time.Millisecond, most: 2 * time.Second}
+	pause := wait.Backoff{Min: 200 * time.Millisecond, Max: 2 * time.Second}
 	for since := time.Now(); ; {
 		came, err := f.read(ctx, p)
 		var refused *client.Error
 		if came {
 			since = time.Now()
-			pause.reset()
+			pause.Reset()
 		}
 		if !errors.As(err, &refused) || refused.Status != http.StatusRequestedRangeNotSatisfiable || time.Since(since) > endPatience {
 			return err
 		}
-		select {
-		case <-time.After(pause.next(0)):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause.Next(0)) {
 			return nil
 		}
 	}

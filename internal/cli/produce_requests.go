@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // lastWords bounds the sending of what was read before a signal.
@@ -60,15 +61,15 @@ func (p *producer) send(ctx context.Context, b *batch) error {
 
 func (p *producer) retry(ctx context.Context, request apiclient.ProduceRequest) (apiclient.ProduceResult, error) {
 	deadline := p.Now().Add(p.flags.retryFor)
-	pause := backoff{first: 100 * time.Millisecond, most: 5 * time.Second}
+	pause := wait.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for {
 		result, err := p.attempt(ctx, request)
 		outcome := apiclient.OutcomeOf(err)
 		if outcome == apiclient.Stored || outcome == apiclient.Rejected || ctx.Err() != nil {
 			return result, err
 		}
-		wait := pause.next(retryAfter(err))
-		if p.Now().Add(wait).After(deadline) {
+		delay := pause.Next(retryAfter(err))
+		if p.Now().Add(delay).After(deadline) {
 			if p.flags.retryFor > 0 {
 				err = fmt.Errorf("gave up after %s: %w", formatDuration(p.flags.retryFor), err)
 			}
@@ -77,10 +78,8 @@ func (p *producer) retry(ctx context.Context, request apiclient.ProduceRequest) 
 		if apiclient.StatusOf(err) == http.StatusMisdirectedRequest {
 			p.client.Rotate()
 		}
-		p.note("%s; retrying in %s", firstLine(err), wait.Round(time.Millisecond))
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		p.note("%s; retrying in %s", firstLine(err), delay.Round(time.Millisecond))
+		if !wait.Sleep(ctx, delay) {
 			return result, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Formats of poll answers, beside Library.
@@ -162,10 +163,7 @@ func (c *Consumer) mend(ctx context.Context, i int, cause error) error {
 	if many || outcome == apiclient.Rejected {
 		return cause
 	}
-	select {
-	case <-time.After(200 * time.Millisecond):
-	case <-ctx.Done():
-	}
+	wait.Sleep(ctx, 200*time.Millisecond)
 	return nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Protocols of produce.
@@ -134,14 +136,13 @@ const reconnectLimit = 30 * time.Second
 
 func (p *Producer) reconnect(ctx context.Context, i int) (sender, error) {
 	deadline := time.Now().Add(p.patience)
-	for wait := 10 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	pause := wait.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+	for {
 		c, err := p.connect(ctx, i)
 		if err == nil || ctx.Err() != nil || time.Now().After(deadline) {
 			return c, err
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause.Next(0)) {
 			return nil, ctx.Err()
 		}
 	}
