@@ -3,7 +3,6 @@ package consuming
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -28,9 +27,6 @@ var (
 // committed only by name. The caller does not hold group.mu.
 func (ses *session) requireExplicitAcks() {
 	if !ses.explicit.Swap(true) {
-		ses.beginAnew()
+		ses.markStale()
 	}
 }
-
-// lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow.
-func (ses *session) lacksAck(a core.Ack) bool { return a.Kind == core.AckLast && ses.explicit.Load() }

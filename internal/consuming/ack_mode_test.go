@@ -16,7 +16,7 @@ import (
 const explicitQuery = "group=g&topic=t&from=earliest&ackMode=explicit"
 
 // mustCall sends a request of consumer c and checks its status.
-func (w *world) mustCall(status int, verb, query, body string) reply {
+func (w *testBroker) mustCall(status int, verb, query, body string) reply {
 	w.t.Helper()
 	r := w.do(w.t.Context(), "POST", "/v1/consumer/"+verb+"?consumerId=c&"+query, "application/json", body)
 	if r.status != status {
@@ -26,7 +26,7 @@ func (w *world) mustCall(status int, verb, query, body string) reply {
 }
 
 // expectOffset checks the committed offset of group g at the initial leader of partition p.
-func (r *ring) expectOffset(topic topology.Topic, p topology.Partition, want topology.Offset) {
+func (r *testCluster) expectOffset(topic topology.Topic, p topology.Partition, want topology.Offset) {
 	r.t.Helper()
 	if got := r.brokers[p].committed("g", topic, p); got != want {
 		r.t.Errorf("partition %d: committed offset %d, want %d", p, got, want)
@@ -34,7 +34,7 @@ func (r *ring) expectOffset(topic topology.Topic, p topology.Partition, want top
 }
 
 // dropCallsTo makes every request to a broker fail until restore is called.
-func (r *ring) dropCallsTo(broker topology.Ordinal) (restore func()) {
+func (r *testCluster) dropCallsTo(broker topology.Ordinal) (restore func()) {
 	r.set(func() {
 		r.fault = func(to topology.Ordinal, _ string) error {
 			if to == broker {
@@ -48,7 +48,7 @@ func (r *ring) dropCallsTo(broker topology.Ordinal) (restore func()) {
 
 func TestExplicitModeCommitsOnlyByName(t *testing.T) {
 	for entry := range 3 {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic, b := r.topics.create("t", 1), r.brokers[entry]
 		r.brokers[1].mustCall(200, "register", explicitQuery, "")
 		b.produce(topic, 0, "1", "2", "3")
@@ -72,28 +72,28 @@ func TestExplicitModeCommitsOnlyByName(t *testing.T) {
 }
 
 func TestExplicitModeNeverDegrades(t *testing.T) {
-	for name, setup := range map[string]func(*ring){
-		"registration without the mode": func(r *ring) {
+	for name, setup := range map[string]func(*testCluster){
+		"registration without the mode": func(r *testCluster) {
 			r.brokers[1].mustCall(200, "register", explicitQuery, "")
 			r.brokers[0].mustCall(400, "register", "group=g&topic=t", "")
 		},
-		"broker restart": func(r *ring) {
+		"broker restart": func(r *testCluster) {
 			r.brokers[0].mustCall(200, "register", explicitQuery, "")
 			r.brokers[0].open()
 		},
-		"registration without the mode at a restarted broker": func(r *ring) {
+		"registration without the mode at a restarted broker": func(r *testCluster) {
 			r.brokers[0].mustCall(200, "register", explicitQuery, "")
 			r.brokers[0].open()
 			r.brokers[0].register("c", "g", earliest, "t")
 		},
-		"broker missed the change of mode": func(r *ring) {
+		"broker missed the change of mode": func(r *testCluster) {
 			r.brokers[0].register("c", "g", earliest, "t")
 			defer r.dropCallsTo(0)()
 			r.brokers[1].mustCall(200, "register", explicitQuery, "")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRing(t)
+			r := newTestCluster(t)
 			topic, b := r.topics.create("t", 1), r.brokers[0]
 			setup(r)
 			b.produce(topic, 0, "1")
@@ -105,7 +105,7 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 }
 
 func TestExplicitModeRequiresFeatureLevel(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
+	w := newTestBroker(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
 	if detail := w.mustCall(409, "register", explicitQuery, "").detail(); !strings.Contains(detail, "cluster upgrade") {
 		t.Errorf("the error gives no remedy: %s", detail)
 	}
@@ -120,7 +120,7 @@ func TestExplicitRegistrationForms(t *testing.T) {
 		{"ackMode=explicit&from=earliest", `{"id":"c","group":"g","topics":["t"]}`},
 		{"consumerId=c&group=g&topic=t", `{"ackMode":"explicit","onNewGroup":1}`},
 	} {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		topic := w.topics.create("t", 1)
 		w.produce(topic, 0, "1")
 		w.produce(topic, 0, "2")
@@ -140,7 +140,7 @@ func TestExplicitRegistrationForms(t *testing.T) {
 }
 
 func TestRegistrationErrorsGiveARemedy(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.MaxConsumers = 1 })
+	w := newTestBroker(t, func(c *Config) { c.MaxConsumers = 1 })
 	w.register("c", "billing", "", "t")
 	conn, closeConn := w.conn()
 	defer closeConn()
@@ -163,7 +163,7 @@ func TestRegistrationErrorsGiveARemedy(t *testing.T) {
 
 func TestHeartbeatKeepsAResponseOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		defer r.run()()
 		topic, b := r.topics.create("t", 1), r.brokers[0]
 		b.mustCall(200, "register", explicitQuery+"&idleTimeout=10s", "")
@@ -181,7 +181,7 @@ func TestHeartbeatKeepsAResponseOpen(t *testing.T) {
 }
 
 func TestPooledProxyConnection(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	w.produce(w.topics.create("t", 1), 0, "1")
 	conn, closeConn := w.conn()
 	defer closeConn()
@@ -200,7 +200,7 @@ func TestPooledProxyConnection(t *testing.T) {
 }
 
 func TestPollDefaults(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, "1")
 	w.produce(topic, 0, "2")

@@ -17,37 +17,37 @@ import (
 
 // Section 7: a group is deleted with all its positions, or the one who asks is told that it is not.
 func TestDeleteGroupReachesAll(t *testing.T) {
-	for name, c := range map[string]struct{ cut, mend func(r *ring) }{
-		"nobody leads": {func(r *ring) { r.lead(1, -1) }, func(r *ring) { r.lead(1, 1) }},
+	for name, c := range map[string]struct{ cut, mend func(r *testCluster) }{
+		"nobody leads": {func(r *testCluster) { r.lead(1, -1) }, func(r *testCluster) { r.lead(1, 1) }},
 		"a leader is down": {
-			func(r *ring) { r.set(func() { r.down[1] = true }) }, func(r *ring) { r.set(func() { r.down[1] = false }) },
+			func(r *testCluster) { r.set(func() { r.down[1] = true }) }, func(r *testCluster) { r.set(func() { r.down[1] = false }) },
 		},
 		"a leader has not all positions": {
-			func(r *ring) { r.lead(1, 2); r.set(func() { r.brokers[2].partial = true }) },
-			func(r *ring) { r.set(func() { r.brokers[2].partial = false }) },
+			func(r *testCluster) { r.lead(1, 2); r.set(func() { r.brokers[2].partial = true }) },
+			func(r *testCluster) { r.set(func() { r.brokers[2].partial = false }) },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRing(t)
+			r := newTestCluster(t)
 			topic := r.topics.create("t", 12)
 			m := r.brokers[0]
 			m.register("c", "g", earliest, "t")
 			r.produceAll(topic, "v")
-			r.drain("c", func(int) *member3 { return m }, true, 4)
+			r.drain("c", func(int) *clusterBroker { return m }, true, 4)
 			for _, o := range r.brokers {
 				o.flush()
 			}
 			m.do(t.Context(), "POST", "/v1/consumer/goodbye?consumerId=c", "", "")
 			c.cut(r)
-			if err := m.s.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrUnavailable) {
+			if err := m.s.Admin.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrUnavailable) {
 				t.Errorf("deleted while some positions could not be: %v", err)
 			}
 			c.mend(r)
-			if err := m.s.DeleteGroup(t.Context(), "g"); err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
+			if err := m.s.Admin.DeleteGroup(t.Context(), "g"); err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
 				t.Error(err)
 			}
 			for i, o := range r.brokers {
-				if detail, ok := o.s.Group(context.Background(), "g"); ok {
+				if detail, ok := o.s.Admin.Group(context.Background(), "g"); ok {
 					t.Errorf("broker %d still shows %+v", i, detail)
 				}
 			}
@@ -59,7 +59,7 @@ func TestDeleteGroupReachesAll(t *testing.T) {
 // nobody knows what came of it, and says what it has moved where it fails for good.
 func TestSeekThroughAnyBroker(t *testing.T) {
 	latest := topology.SeekRequest{Topic: "t", To: topology.SeekLatest}
-	moved := func(t *testing.T, r *ring, topic topology.Topic, want topology.Offset) (n int) {
+	moved := func(t *testing.T, r *testCluster, topic topology.Topic, want topology.Offset) (n int) {
 		for p := range topology.Partition(12) {
 			if r.brokers[r.leaders[third(topic.PartitionToken(p))]].committed("g", topic, p) == want {
 				n++
@@ -68,17 +68,17 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 		return n
 	}
 	for name, c := range map[string]struct {
-		cut   func(r *ring)
-		heals func(r *ring)
+		cut   func(r *testCluster)
+		heals func(r *testCluster)
 		err   error
 		moved int
 	}{
-		"all is well": {func(*ring) {}, nil, nil, 12},
+		"all is well": {func(*testCluster) {}, nil, nil, 12},
 		"nobody leads a third for a moment": {
-			func(r *ring) { r.lead(1, -1) }, func(r *ring) { r.lead(1, 2) }, nil, 12,
+			func(r *testCluster) { r.lead(1, -1) }, func(r *testCluster) { r.lead(1, 2) }, nil, 12,
 		},
 		"the answer of a leader is lost": {
-			func(r *ring) {
+			func(r *testCluster) {
 				once := false
 				r.set(func() {
 					r.late = func(to topology.Ordinal, call string) error {
@@ -92,11 +92,11 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 			}, nil, nil, 12,
 		},
 		"a leader has not all positions yet": {
-			func(r *ring) { r.lead(1, 2); r.set(func() { r.brokers[2].partial = true }) },
-			func(r *ring) { r.set(func() { r.brokers[2].partial = false }) }, nil, 12,
+			func(r *testCluster) { r.lead(1, 2); r.set(func() { r.brokers[2].partial = true }) },
+			func(r *testCluster) { r.set(func() { r.brokers[2].partial = false }) }, nil, 12,
 		},
 		"a leader does not answer at all": {
-			func(r *ring) {
+			func(r *testCluster) {
 				r.set(func() {
 					r.fault = func(to topology.Ordinal, call string) error {
 						if call == callSeek && to == 1 {
@@ -108,7 +108,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 			}, nil, errors.New("moved 8 partitions, but partitions [4 5 6 7] may not have moved"), 8,
 		},
 		"only one leader knows of a live member": {
-			func(r *ring) {
+			func(r *testCluster) {
 				r.brokers[2].register("c", "g", "", "t")
 				for _, m := range r.brokers[:2] {
 					m.open() // it has restarted, and is not told yet
@@ -118,7 +118,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRing(t)
+			r := newTestCluster(t)
 			topic := r.topics.create("t", 12)
 			r.produceAll(topic, "v")
 			c.cut(r)
@@ -127,7 +127,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 				go func() { defer close(healed); pause(t.Context(), 100*time.Millisecond); c.heals(r) }()
 				defer func() { <-healed }()
 			}
-			changes, err := r.brokers[0].s.Seek(t.Context(), "g", latest)
+			changes, err := r.brokers[0].s.Admin.Seek(t.Context(), "g", latest)
 			switch {
 			case c.err == nil && (err != nil || len(changes) != 12):
 				t.Fatalf("%d changes, %v", len(changes), err)
@@ -140,7 +140,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 			r.set(func() { r.fault, r.late = nil, nil })
 			force := latest
 			force.Force = true
-			if changes, err := r.brokers[1].s.Seek(t.Context(), "g", force); err != nil || len(changes) != 12 || moved(t, r, topic, 1) != 12 {
+			if changes, err := r.brokers[1].s.Admin.Seek(t.Context(), "g", force); err != nil || len(changes) != 12 || moved(t, r, topic, 1) != 12 {
 				t.Errorf("the same seek again: %d changes, %v", len(changes), err)
 			}
 		})
@@ -149,12 +149,12 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 
 // Section 7: every broker shows where a group stands, and how far it is behind, also one that holds nothing of the topic.
 func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 12)
 	m := r.brokers[0]
 	m.register("c", "g", earliest, "t")
 	r.produceAll(topic, "v")
-	r.drain("c", func(int) *member3 { return m }, true, 12)
+	r.drain("c", func(int) *clusterBroker { return m }, true, 12)
 	r.produceAll(topic, "w")
 	for _, o := range r.brokers {
 		o.flush()
@@ -163,7 +163,7 @@ func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 	r.set(func() { r.brokers[2].bare = true })
 	var want topology.GroupDetail
 	for i, o := range r.brokers {
-		got, ok := o.s.Group(t.Context(), "g")
+		got, ok := o.s.Admin.Group(t.Context(), "g")
 		if !ok || len(got.Partitions) != 12 {
 			t.Fatalf("broker %d shows %+v", i, got)
 		}
@@ -180,7 +180,7 @@ func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 				t.Errorf("broker %d shows partition %d at %d, broker 0 at %d", i, j, *got.Partitions[j].Committed, *want.Partitions[j].Committed)
 			}
 		}
-		if list := o.s.Groups(t.Context()); len(list) != 1 || list[0].Lag < 12 || list[0].Lag > 13 {
+		if list := o.s.Admin.Groups(t.Context()); len(list) != 1 || list[0].Lag < 12 || list[0].Lag > 13 {
 			t.Errorf("broker %d lists %+v, want a lag of what was produced last", i, list)
 		}
 	}
@@ -189,11 +189,11 @@ func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 // P8: reads by offset go on without a leader, but who does not lead does not say that there is no such offset: the next one
 // may know it.
 func TestReadAboveWhatIsKnown(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	r.produceAll(topic, "v")
 	const path = "/v1/topic/t/partitions/0/records?offset="
-	get := func(m *member3, offset string) int {
+	get := func(m *clusterBroker, offset string) int {
 		return m.do(t.Context(), "GET", path+offset, "", "").status
 	}
 	for _, m := range r.brokers {
@@ -214,7 +214,7 @@ func TestReadAboveWhatIsKnown(t *testing.T) {
 
 // T2: a broker that does not know a topic asks before it refuses a read.
 func TestReadOfATopicThatIsNotKnownHere(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	r.produceAll(topic, "v")
 	r.set(func() { r.brokers[1].ignorant = true })
@@ -229,7 +229,7 @@ func TestReadOfATopicThatIsNotKnownHere(t *testing.T) {
 // it is sent again.
 func TestCommitLostWithItsGeneration(t *testing.T) {
 	for _, query := range []string{"", "&ack="} {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic := r.topics.create("t", 1)
 		m := r.brokers[0]
 		m.register("c", "g", earliest, "t")
@@ -266,12 +266,12 @@ func TestCommitLostWithItsGeneration(t *testing.T) {
 func TestLogOfAClientThatIsGone(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		var log lines
-		r := newRing(t, func(cfg *Config) { cfg.Logger = zerolog.New(&log) })
+		r := newTestCluster(t, func(cfg *Config) { cfg.Logger = zerolog.New(&log) })
 		r.topics.create("t", 12)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.set(func() {
 			r.fault = func(_ topology.Ordinal, name string) error {
-				if name == callPositions {
+				if name == callListOffsets {
 					return topology.ErrUnavailable
 				}
 				return nil
@@ -282,9 +282,9 @@ func TestLogOfAClientThatIsGone(t *testing.T) {
 		if gone {
 			cancel()
 		}
-		r.brokers[0].s.Group(ctx, "g")
+		r.brokers[0].s.Admin.Group(ctx, "g")
 		cancel()
-		if told := log.String() != ""; told == gone {
+		if reported := log.String() != ""; reported == gone {
 			t.Errorf("the client is gone: %v; the log: %s", gone, log.String())
 		}
 	}

@@ -88,7 +88,7 @@ func BenchmarkPoll(b *testing.B) {
 				topics := &fakeTopics{}
 				topic := topics.create("t", 12)
 				logs := newEndlessLogs(topic, size)
-				w := &world{t: b, topics: topics, logs: logs.fakeLogs, kv: newFakeKV(), lead: &fakeLead{version: 1}}
+				w := &testBroker{t: b, topics: topics, logs: logs.fakeLogs, kv: newFakeKV(), lead: &fakeLead{version: 1}}
 				w.cfg = Config{Topics: w.topics, Logs: logs, Appender: logs, KV: w.kv, Leadership: w.lead}
 				w.http.Compress = c.compression == "zstd"
 				w.open()
@@ -100,10 +100,10 @@ func BenchmarkPoll(b *testing.B) {
 				for b.Loop() {
 					w.h.ServeHTTP(out, req)
 				}
-				tp := w.s.positions.Topic(topic)
+				tp := w.s.store.Topic(topic)
 				records := 0
 				for p := range topology.Partition(12) {
-					pos, _ := w.s.positions.Get(tp, p, "g")
+					pos, _ := w.s.store.Get(tp, p, "g")
 					records += int(pos.Offset)
 				}
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(max(1, records)), "ns/record")
@@ -116,29 +116,29 @@ func BenchmarkPoll(b *testing.B) {
 
 // BenchmarkCommit is what moving one position costs until it is to be written, with a thousand groups beside.
 func BenchmarkCommit(b *testing.B) {
-	w := newWorld(b)
+	w := newTestBroker(b)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, "v")
-	tp := w.s.positions.Topic(topic)
+	tp := w.s.store.Topic(topic)
 	for i := range 1000 {
-		w.s.positions.Set(tp, 0, fmt.Sprint("g", i), offsets.Change{})
+		w.s.store.Set(tp, 0, fmt.Sprint("g", i), offsets.Change{})
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		w.s.positions.Set(tp, 0, "g7", offsets.Change{Entry: offsets.Entry{Offset: 1, Timestamp: 1}})
+		w.s.store.Set(tp, 0, "g7", offsets.Change{Entry: offsets.Entry{Offset: 1, Timestamp: 1}})
 	}
 }
 
 // BenchmarkAdvance is what a group costs the store for each round: with and without a poll that waits.
 func BenchmarkAdvance(b *testing.B) {
-	w := newWorld(b)
+	w := newTestBroker(b)
 	topic := w.topics.create("t", 12)
 	for g := range 10 {
 		w.register(fmt.Sprint("c", g), fmt.Sprint("g", g), latest, "t")
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		w.s.advanced(topic.Log(3), 1)
+		w.s.feeds.advanced(topic.Log(3), 1)
 	}
 }
 
@@ -146,7 +146,7 @@ func BenchmarkAdvance(b *testing.B) {
 func BenchmarkEmptyPoll(b *testing.B) {
 	for _, topics := range []int{1, 100, 5000} {
 		b.Run(fmt.Sprint(topics), func(b *testing.B) {
-			w := newWorld(b)
+			w := newTestBroker(b)
 			names := make([]string, topics)
 			for i := range names {
 				names[i] = fmt.Sprint("topic-", i)

@@ -23,23 +23,23 @@ import (
 // each record once, whether it names answers (ack) or not.
 func TestPollThroughAnyBroker(t *testing.T) {
 	for _, acks := range []bool{true, false} {
-		for name, next := range map[string]func(r *ring, i int) *member3{
-			"one broker":      func(r *ring, _ int) *member3 { return r.brokers[1] },
-			"one after other": func(r *ring, i int) *member3 { return r.brokers[i%3] },
+		for name, next := range map[string]func(r *testCluster, i int) *clusterBroker{
+			"one broker":      func(r *testCluster, _ int) *clusterBroker { return r.brokers[1] },
+			"one after other": func(r *testCluster, i int) *clusterBroker { return r.brokers[i%3] },
 		} {
 			t.Run(fmt.Sprintf("%s, acks %v", name, acks), func(t *testing.T) {
-				r := newRing(t)
+				r := newTestCluster(t)
 				topic := r.topics.create("t", 12)
 				r.brokers[0].register("c", "g", earliest, "t")
 				for _, m := range r.brokers {
-					if _, err := m.s.find("c", nil); err != nil {
+					if _, err := m.s.members.find("c", nil); err != nil {
 						t.Fatalf("broker %d does not know the consumer: %v", m.self, err)
 					}
 				}
 				for i := range 5 {
 					r.produceAll(topic, fmt.Sprint("v", i))
 				}
-				wantOnce(t, r.drain("c", func(i int) *member3 { return next(r, i) }, acks, 6), 60)
+				wantOnce(t, r.drain("c", func(i int) *clusterBroker { return next(r, i) }, acks, 6), 60)
 				for _, m := range r.brokers {
 					m.flush()
 				}
@@ -55,11 +55,11 @@ func TestPollThroughAnyBroker(t *testing.T) {
 }
 
 // quiet is what the brokers know of a consumer that has polled none of them for a while.
-func (r *ring) quiet(id string) {
+func (r *testCluster) quiet(id string) {
 	for _, m := range r.brokers {
-		if ses, err := m.s.find(id, nil); err == nil {
+		if ses, err := m.s.members.find(id, nil); err == nil {
 			ses.group.mu.Lock()
-			ses.polled = time.Time{}
+			ses.lastDirectPoll = time.Time{}
 			ses.group.mu.Unlock()
 		}
 	}
@@ -68,7 +68,7 @@ func (r *ring) quiet(id string) {
 // A consumer that polls each broker itself, without acks, is given each record once: what one broker asks another for on
 // its behalf does not take back what that has given it, nor commit it.
 func TestPollingEachBrokerItself(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 12)
 	r.brokers[0].register("c", "g", earliest, "t")
 	for _, m := range r.brokers {
@@ -102,13 +102,13 @@ func TestPollingEachBrokerItself(t *testing.T) {
 
 // Two members at different brokers: all brokers give each partition to the same one of them.
 func TestMembersAreTheSameEverywhere(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 12)
 	r.brokers[0].register("b", "g", earliest, "t")
 	r.brokers[2].register("a", "g", earliest, "t")
 	var first []string
 	for i, m := range r.brokers {
-		detail, ok := m.s.Group(t.Context(), "g")
+		detail, ok := m.s.Admin.Group(t.Context(), "g")
 		if !ok || len(detail.Members) != 2 {
 			t.Fatalf("broker %d has %+v", i, detail)
 		}
@@ -123,8 +123,8 @@ func TestMembersAreTheSameEverywhere(t *testing.T) {
 		}
 	}
 	r.produceAll(topic, "v")
-	got := r.drain("a", func(i int) *member3 { return r.brokers[0] }, true, 4)
-	for v, n := range r.drain("b", func(i int) *member3 { return r.brokers[1] }, true, 4) {
+	got := r.drain("a", func(i int) *clusterBroker { return r.brokers[0] }, true, 4)
+	for v, n := range r.drain("b", func(i int) *clusterBroker { return r.brokers[1] }, true, 4) {
 		got[v] += n
 	}
 	wantOnce(t, got, 12)
@@ -134,7 +134,7 @@ func TestMembersAreTheSameEverywhere(t *testing.T) {
 // another broker is not brought back by it; one that is seen anywhere stays everywhere.
 func TestMembershipIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		r.topics.create("t", 12)
 		stop := r.run()
 		defer func() { stop() }()
@@ -150,7 +150,7 @@ func TestMembershipIsRepaired(t *testing.T) {
 		known := func(id string, want ...bool) {
 			t.Helper()
 			for i, m := range r.brokers {
-				if _, err := m.s.find(id, nil); (err == nil) != want[i] {
+				if _, err := m.s.members.find(id, nil); (err == nil) != want[i] {
 					t.Errorf("broker %d knows %s: %v", i, id, err)
 				}
 			}
@@ -204,7 +204,7 @@ func TestMembershipIsRepaired(t *testing.T) {
 // A member says how long it may be silent: all brokers let it go then, and while it polls any of them, none does.
 func TestMembersThatLeaveSoonerWhenSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		r.topics.create("t", 12)
 		stop := r.run()
 		defer func() { stop() }()
@@ -219,7 +219,7 @@ func TestMembersThatLeaveSoonerWhenSilent(t *testing.T) {
 		members := func(want int) {
 			t.Helper()
 			for _, m := range r.brokers {
-				if detail, _ := m.s.Group(t.Context(), "g"); len(detail.Members) != want {
+				if detail, _ := m.s.Admin.Group(t.Context(), "g"); len(detail.Members) != want {
 					t.Errorf("broker %d has %d members, want %d", m.self, len(detail.Members), want)
 				}
 			}
@@ -237,18 +237,18 @@ func TestMembersThatLeaveSoonerWhenSilent(t *testing.T) {
 
 // What brokers tell each other of members in quiet times grows neither with the polls nor with the members that others hear
 // of, and a member that dies leaves at all brokers at the same time.
-func TestQuietMembersAreToldSeldom(t *testing.T) {
+func TestQuietMembersAreRarelyGossiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		r.topics.create("t", 12)
 		stop := r.run()
 		defer stop()
 		const members = 30
-		var told atomic.Int64
+		var reported atomic.Int64
 		r.set(func() {
 			r.sent = func(name string, body []byte) {
 				if name == callMembers {
-					told.Add(int64(bytes.Count(body, []byte(`"group"`))))
+					reported.Add(int64(bytes.Count(body, []byte(`"group"`))))
 				}
 			}
 		})
@@ -265,18 +265,18 @@ func TestQuietMembersAreToldSeldom(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		// Each is told by the broker that hears of it, to two others, every 30 s.
-		if n, most := told.Load(), int64(members*2*(300/30+2)); n > most || n < members*2*5 {
-			t.Errorf("%d tellings of %d members in five minutes, want at most %d", n, members, most)
+		if n, limit := reported.Load(), int64(members*2*(300/30+2)); n > limit || n < members*2*5 {
+			t.Errorf("%d tellings of %d members in five minutes, want at most %d", n, members, limit)
 		}
 		time.Sleep(time.Until(died.Add(2*time.Minute - time.Second)))
 		for i, m := range r.brokers {
-			if n := len(m.s.memberInfos(nil)); n != members {
+			if n := len(m.s.registrar.memberInfos(nil)); n != members {
 				t.Errorf("broker %d has let %d members go too early", i, members-n)
 			}
 		}
 		time.Sleep(8 * time.Second)
 		for i, m := range r.brokers {
-			if n := len(m.s.memberInfos(nil)); n > 0 {
+			if n := len(m.s.registrar.memberInfos(nil)); n > 0 {
 				t.Errorf("broker %d still knows %d members that died", i, n)
 			}
 		}
@@ -286,7 +286,7 @@ func TestQuietMembersAreToldSeldom(t *testing.T) {
 // Long polls through another broker are woken by what comes to the leader, and by a new leader.
 func TestLongPollThroughAnotherBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic := r.topics.create("t", 1)
 		r.brokers[2].register("c", "g", earliest, "t")
 		done := make(chan reply)
@@ -310,8 +310,8 @@ func TestLongPollThroughAnotherBroker(t *testing.T) {
 }
 
 // What a client has not got whole comes again, also where another broker had it.
-func TestCutAnswerOfAnotherBroker(t *testing.T) {
-	r := newRing(t)
+func TestCutResponseOfAnotherBroker(t *testing.T) {
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	r.brokers[1].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1")
@@ -344,9 +344,9 @@ type cutBody struct{ http.ResponseWriter }
 func (c *cutBody) Write([]byte) (int, error) { return 0, errors.New("the client is gone") }
 
 // Whatever is lost between brokers, no record is skipped: each one comes at least once.
-func TestLossyRing(t *testing.T) {
+func TestLossyCluster(t *testing.T) {
 	for seed := range uint64(8) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic := r.topics.create("t", 12)
 		r.brokers[0].register("c", "g", earliest, "t")
 		n := seed
@@ -361,13 +361,13 @@ func TestLossyRing(t *testing.T) {
 		got := map[string]int{}
 		for i := range 4 {
 			r.produceAll(topic, fmt.Sprint("v", i))
-			for v, k := range r.drain("c", func(i int) *member3 { return r.brokers[i%3] }, seed%2 == 0, 3) {
+			for v, k := range r.drain("c", func(i int) *clusterBroker { return r.brokers[i%3] }, seed%2 == 0, 3) {
 				got[v] += k
 			}
 			r.lead(i%3, topology.Ordinal((i+int(seed))%3))
 		}
 		r.set(func() { r.fault, r.late = nil, nil })
-		for v, k := range r.drain("c", func(i int) *member3 { return r.brokers[i%3] }, seed%2 == 0, 6) {
+		for v, k := range r.drain("c", func(i int) *clusterBroker { return r.brokers[i%3] }, seed%2 == 0, 6) {
 			got[v] += k
 		}
 		if len(got) != 48 {
@@ -384,19 +384,19 @@ func FuzzPeerCalls(f *testing.F) {
 	f.Add(callGoodbye, []byte(`{"id":"c","at":9}`))
 	f.Add(callMember, []byte(`"c"`))
 	f.Add(callDigest, []byte(`"0"`))
-	f.Add(callBefore, []byte(`{"group":"g","topic":"8e70f84b-284b-4a01-b5c7-506df5bd3995","since":5}`))
+	f.Add(callHistory, []byte(`{"group":"g","topic":"8e70f84b-284b-4a01-b5c7-506df5bd3995","since":5}`))
 	f.Add(callEnds, []byte(`["8e70f84b-284b-4a01-b5c7-506df5bd3995"]`))
 	f.Add(callSettings, []byte(`{"group":"g","patch":{"maxDeliveries":3}}`))
 	f.Add(callKnownSettings, []byte(`[{"partition":3,"groups":{"g":{"maxDeliveries":3,"retryDelay":"1s"}}}]`))
 	f.Add(callRedeliver, []byte(`{"group":"g","request":{"topic":"t","partition":0,"offset":0}}`))
 	f.Add(callSettle, []byte(`{"id":"c","durable":true}`))
 	f.Fuzz(func(t *testing.T, name string, body []byte) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		r.topics.create("t", 3)
 		if h := peerHandlers(r.brokers[0].s)[name]; h != nil {
 			_, _ = h(t.Context(), 1, body)
 		}
-		for _, m := range r.brokers[0].s.memberInfos(nil) {
+		for _, m := range r.brokers[0].s.registrar.memberInfos(nil) {
 			if err := m.check(r.brokers[0].s.cfg.MaxTopics); err != nil {
 				t.Error(err)
 			}
@@ -407,14 +407,14 @@ func FuzzPeerCalls(f *testing.F) {
 // Section 7: any broker shows the positions of all partitions, and a seek or deletion through any broker reaches the
 // leaders of all of them.
 func TestAdminOfAllBrokers(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 12)
 	r.produceAll(topic, "a")
 	r.produceAll(topic, "b")
 	r.brokers[0].register("c", "g", earliest, "t")
-	wantOnce(t, r.drain("c", func(int) *member3 { return r.brokers[2] }, true, 5), 24)
+	wantOnce(t, r.drain("c", func(int) *clusterBroker { return r.brokers[2] }, true, 5), 24)
 	for _, m := range r.brokers {
-		detail, ok := m.s.Group(t.Context(), "g")
+		detail, ok := m.s.Admin.Group(t.Context(), "g")
 		if !ok || len(detail.Partitions) != 12 {
 			t.Fatalf("broker %d shows %+v", m.self, detail)
 		}
@@ -423,21 +423,21 @@ func TestAdminOfAllBrokers(t *testing.T) {
 				t.Errorf("broker %d shows %+v", m.self, p)
 			}
 		}
-		if list := m.s.Groups(t.Context()); len(list) != 1 || list[0].Lag != 0 || list[0].Members != 1 {
+		if list := m.s.Admin.Groups(t.Context()); len(list) != 1 || list[0].Lag != 0 || list[0].Members != 1 {
 			t.Errorf("broker %d lists %+v", m.self, list)
 		}
 	}
 	seek := topology.SeekRequest{Topic: "t", To: topology.SeekEarliest}
-	if _, err := r.brokers[1].s.Seek(t.Context(), "g", seek); !errors.Is(err, topology.ErrConflict) {
+	if _, err := r.brokers[1].s.Admin.Seek(t.Context(), "g", seek); !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("seek of a group with members: %v", err)
 	}
-	if err := r.brokers[1].s.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrConflict) {
+	if err := r.brokers[1].s.Admin.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrConflict) {
 		t.Errorf("deletion of a group with members: %v", err)
 	}
 	if rep := r.brokers[1].do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId=c", "", ""); rep.status != 200 {
 		t.Fatalf("goodbye: %d", rep.status)
 	}
-	changes, err := r.brokers[1].s.Seek(t.Context(), "g", seek)
+	changes, err := r.brokers[1].s.Admin.Seek(t.Context(), "g", seek)
 	if err != nil || len(changes) != 12 {
 		t.Fatalf("seek: %v, %d changes", err, len(changes))
 	}
@@ -447,19 +447,19 @@ func TestAdminOfAllBrokers(t *testing.T) {
 		}
 	}
 	r.brokers[0].register("c", "g", latest, "t")
-	wantOnce(t, r.drain("c", func(int) *member3 { return r.brokers[1] }, true, 5), 24)
+	wantOnce(t, r.drain("c", func(int) *clusterBroker { return r.brokers[1] }, true, 5), 24)
 	if rep := r.brokers[0].do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId=c", "", ""); rep.status != 200 {
 		t.Fatalf("goodbye: %d", rep.status)
 	}
-	if err := r.brokers[2].s.DeleteGroup(t.Context(), "g"); err != nil {
+	if err := r.brokers[2].s.Admin.DeleteGroup(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range r.brokers {
-		if detail, ok := m.s.Group(t.Context(), "g"); ok {
+		if detail, ok := m.s.Admin.Group(t.Context(), "g"); ok {
 			t.Errorf("broker %d still has %+v", m.self, detail)
 		}
 	}
-	if err := r.brokers[2].s.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrUnknownGroup) {
+	if err := r.brokers[2].s.Admin.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrUnknownGroup) {
 		t.Errorf("a second deletion: %v", err)
 	}
 }
@@ -467,7 +467,7 @@ func TestAdminOfAllBrokers(t *testing.T) {
 // docs/wire.md, section 5: a client that registers its connection with each broker and polls each gets from each what that
 // leads, and nothing is asked of others for it.
 func TestConnectionsGetWhatTheirBrokerLeads(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 12)
 	r.produceAll(topic, "v")
 	got := map[string]int{}
@@ -503,7 +503,7 @@ func TestConnectionsGetWhatTheirBrokerLeads(t *testing.T) {
 // The newest poll of a consumer wins, also where all brokers take part in it.
 func TestNewestPollWinsEverywhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic := r.topics.create("t", 12)
 		r.brokers[2].register("c", "g", earliest, "t")
 		older, newer := make(chan reply), make(chan reply)
@@ -533,8 +533,8 @@ func TestNewestPollWinsEverywhere(t *testing.T) {
 }
 
 // docs/wire.md: a goodbye is answered 200 whoever else does not answer, and says where a commit is not known to be done.
-func TestGoodbyeWhileABrokerIsSilent(t *testing.T) {
-	r := newRing(t)
+func TestLeaveWhileABrokerIsSilent(t *testing.T) {
+	r := newTestCluster(t)
 	r.topics.create("t", 12)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.set(func() {
@@ -550,7 +550,7 @@ func TestGoodbyeWhileABrokerIsSilent(t *testing.T) {
 		t.Errorf("%d %s %v", rep.status, rep.body, rep.header)
 	}
 	for i, m := range r.brokers[:2] {
-		if _, err := m.s.find("c", nil); err == nil {
+		if _, err := m.s.members.find("c", nil); err == nil {
 			t.Errorf("broker %d still knows the member", i)
 		}
 	}

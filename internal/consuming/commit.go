@@ -13,36 +13,48 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// errNothingOpen means that a commit names positions, and this consumer has nothing open: it was committed before, or given back
-// as when it was idle for too long.
-var errNothingOpen = fmt.Errorf("%w: nothing is open at this consumer", core.ErrUnknownPoll)
+// committer commits and nacks the records that this broker delivered. Every commit by a consumer
+// passes checkHeld, and commitOffset then writes it to the offset store.
+type committer struct {
+	*env
+	settings *settingsStore
+	assigner *assigner
+
+	events eventAcker
+}
+
+// eventAcker translates the event ids of explicit-mode streams into ordinary commits and nacks.
+type eventAcker interface {
+	ackEvent(ctx context.Context, ses *session, id string, part core.PartialCommit) error
+	nackEvent(ctx context.Context, ses *session, n core.NackRequest) error
+}
 
 // commit commits the open answer of ses and returns once that, and all that polls of ses committed before, is durable.
 // With a part it commits only that. It returns the partitions that are not the session's to commit any more; if that is
 // all of them, the error says why: ErrRevoked, or what the leadership says.
 //
 // Errors: also ErrNotRegistered, ErrUnknownPoll, topology.ErrInvalid, and those of the Appender.
-func (s *Service) commit(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (refused []delivery, err error) {
+func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
 	if isEventID(ack.ID) {
-		return nil, s.ackEvent(ctx, ses, ack.ID, part)
+		return nil, cm.events.ackEvent(ctx, ses, ack.ID, part)
 	}
 	g := ses.group
 	g.mu.Lock()
 	if ack.Kind == core.AckLast && !ses.explicit.Load() {
-		if err := ses.awaitOpen(ctx); err != nil {
+		if err := ses.awaitReceived(ctx); err != nil {
 			g.mu.Unlock()
 			return nil, err
 		}
 	}
-	s.reassignOpen(ses)
-	refused, err = s.commitNow(ses, core.CallerFrom(ctx).Conn, ack, part)
-	maps.DeleteFunc(ses.touched, func(l *offsets.Log, _ struct{}) bool { return l.IsDeleted() })
-	logs := slices.Collect(maps.Keys(ses.touched))
+	cm.assigner.reassignUnacked(ses)
+	rejected, err = cm.commitInMemory(ses, core.CallerFrom(ctx).Conn, ack, part)
+	maps.DeleteFunc(ses.unflushed, func(l *offsets.Log, _ struct{}) bool { return l.IsDeleted() })
+	logs := slices.Collect(maps.Keys(ses.unflushed))
 	g.mu.Unlock()
 	if err != nil || len(logs) == 0 {
-		return refused, err
+		return rejected, err
 	}
-	err = s.positions.Flush(ctx, logs)
+	err = cm.store.Flush(ctx, logs)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err != nil && offsets.IsPermanent(err) {
@@ -50,35 +62,35 @@ func (s *Service) commit(ctx context.Context, ses *session, ack core.Ack, part c
 	}
 	for _, l := range logs {
 		if !l.HasPending() { // it is written, or was given up, which the error says once
-			delete(ses.touched, l)
+			delete(ses.unflushed, l)
 		}
 	}
-	return refused, err
+	return rejected, err
 }
 
-// commitNow is the part of commit that happens in memory. The caller holds group.mu and has called reassignOpen.
-func (s *Service) commitNow(ses *session, conn core.Conn, ack core.Ack, part core.PartialCommit) (refused []delivery, err error) {
-	a := ses.open
+// commitInMemory is the part of commit that happens in memory. The caller holds group.mu and has called reassignUnacked.
+func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
+	a := ses.latest
 	switch {
 	case ack.Kind == core.AckID && part.IsWhole():
-		a = ses.openAnswer(ack.ID)
+		a = ses.response(ack.ID)
 	case ack.Kind == core.AckID:
-		a = ses.answerWith(ack.ID)
+		a = ses.responseContaining(ack.ID)
 	}
 	switch {
-	case ses.gone:
+	case ses.closed:
 		return nil, core.ErrNotRegistered
 	case ack.Kind == core.AckNone:
-		ses.giveBack()
+		ses.releaseAll()
 		return nil, nil
 	case ses.lacksAck(ack) && part.IsWhole():
 		return nil, errBareCommit
 	case ses.lacksAck(ack):
-		open := ses.answersOpen()
+		open := ses.responses()
 		if len(open) == 0 {
-			return nil, errNothingOpen
+			return nil, errNothingUnacked
 		}
-		return nil, s.commitPart(ses, open[len(open)-1], part)
+		return nil, cm.commitPartial(ses, open[len(open)-1], part)
 	case ack.Kind == core.AckID && a == nil:
 		switch n := ses.numberOf(ack.ID); {
 		case n > 0 && (n == ses.committed || n == ses.empty):
@@ -89,55 +101,84 @@ func (s *Service) commitNow(ses *session, conn core.Conn, ack core.Ack, part cor
 		return nil, core.ErrUnknownPoll
 	case ack.Kind == core.AckLast && a != nil && a.stale && part.IsWhole():
 		return nil, core.ErrRevoked // it has registered since, and is given that again
-	case ack.Kind == core.AckLast && a != nil && !a.reached(conn):
-		return nil, errNotReached
+	case ack.Kind == core.AckLast && a != nil && !a.received(conn):
+		return nil, errNotReceived
 	case ses.lost && a == nil:
 		ses.lost = false
 		return nil, core.ErrRevoked
 	case !part.IsWhole():
-		return nil, s.commitPart(ses, a, part)
+		return nil, cm.commitPartial(ses, a, part)
 	case a == nil:
 		return nil, nil
 	}
-	return s.commitOpen(ses, a, offsets.ByCommit)
+	return cm.commitResponses(ses, a, offsets.ByCommit)
 }
 
-// isOlder tells whether the consumer has polled after the answer with that id, which this broker gave it. The caller holds
-// group.mu.
-func (ses *session) isOlder(id string) bool {
-	n := ses.numberOf(id)
-	return n > 0 && n < ses.polls
+// commitResponses commits the open responses of ses up to a, in memory, and closes them. It returns the
+// deliveries that ses no longer holds, and an error if that is all of them. The caller holds
+// group.mu and has called reassignUnacked.
+func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reason) (rejected []delivery, err error) {
+	list := ses.responses()
+	n := slices.Index(list, a) + 1
+	if n == 0 {
+		return nil, nil
+	}
+	if n == len(list) {
+		ses.prefetched, ses.latest = nil, nil
+	} else {
+		ses.prefetched = slices.Clone(ses.prefetched[n:])
+	}
+	var last error
+	done := 0
+	for _, a := range list[:n] {
+		for i := range a.deliveries {
+			d := &a.deliveries[i]
+			if err := cm.checkHeld(d, ses); err != nil {
+				d.rewind()
+				rejected, last = append(rejected, *d), err
+				continue
+			}
+			cm.commitOffset(ses, d, d.to, why)
+			done++
+		}
+	}
+	cm.metrics.committed(why, done, len(rejected))
+	if done == 0 {
+		return rejected, last
+	}
+	ses.committed = a.number
+	return rejected, nil
 }
 
-// commitPart commits a part of what ses has open, up to the answer last: all that part names, or nothing. The rest stays open. The
+// commitPartial commits a part of what ses has open, up to the answer last: all that part names, or nothing. The rest stays open. The
 // caller holds group.mu.
-func (s *Service) commitPart(ses *session, last *answer, part core.PartialCommit) error {
-	list := ses.answersOpen()
-	open := byPlace(list[:slices.Index(list, last)+1])
+func (cm *committer) commitPartial(ses *session, last *response, part core.PartialCommit) error {
+	list := ses.responses()
+	open := byPartition(list[:slices.Index(list, last)+1])
 	if len(open) == 0 {
-		return errNothingOpen
+		return errNothingUnacked
 	}
 	var again []*delivery // that are dealt with
 	for _, p := range part.Records {
-		d := last.again(&p)
+		d := last.retryAt(&p)
 		if d == nil {
-			return ses.notOpen(&p)
+			return ses.notDeliveredError(&p)
 		}
-		if err := s.holds(d, ses); err != nil {
+		if err := cm.checkHeld(d, ses); err != nil {
 			return err
 		}
 		again = append(again, d)
 	}
 	for _, p := range part.Offsets {
-		at := open[openPlace{p.Topic, p.Partition}]
+		at := open[topicPartition{p.Topic, p.Partition}]
 		if at != nil && part.Records != nil {
 			at.retried = nil
 		}
 		if at == nil || len(at.all()) == 0 {
-			return ses.notOpen(&p)
+			return ses.notDeliveredError(&p)
 		}
 		for _, d := range at.all() {
-			if err := s.holds(d, ses); err != nil {
+			if err := cm.checkHeld(d, ses); err != nil {
 				return err
 			}
 		}
@@ -152,27 +193,126 @@ func (s *Service) commitPart(ses *session, last *answer, part core.PartialCommit
 		}
 	}
 	for _, d := range again {
-		s.commitTo(ses, d, d.to, offsets.ByCommit)
+		cm.commitOffset(ses, d, d.to, offsets.ByCommit)
 	}
 	for _, p := range part.Offsets {
-		if d := open[openPlace{p.Topic, p.Partition}].run; d != nil && p.Offset >= d.cursor.committed {
-			s.commitTo(ses, d, min(p.Offset, d.to), offsets.ByCommit)
+		if d := open[topicPartition{p.Topic, p.Partition}].run; d != nil && p.Offset >= d.cursor.committed {
+			cm.commitOffset(ses, d, min(p.Offset, d.to), offsets.ByCommit)
 		}
 	}
-	s.metrics.committed(offsets.ByCommit, len(part.Offsets)+len(part.Records), 0)
+	cm.metrics.committed(offsets.ByCommit, len(part.Offsets)+len(part.Records), 0)
 	return nil
 }
 
-// notOpen is why nothing can be committed of a partition of which nothing is open.
-func (ses *session) notOpen(p *core.PartitionOffset) error {
+// commitOffset moves the position under d, which holds, to offset: forward, or wherever a reset says. The caller holds
+// group.mu.
+func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Offset, why offsets.Reason) {
+	if d.retry != nil {
+		cm.commitRetry(ses, d)
+		return
+	}
+	if offset <= d.cursor.committed && d.cursor.stored && why != offsets.ByReset {
+		return
+	}
+	d.sub.commitTo(d.partition, d.cursor, offset)
+	l := cm.store.Set(d.sub.offsets, d.partition, ses.group.name, offsets.Change{Entry: offsets.Entry{
+		Offset: offset, Version: d.version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: why, Member: ses.id, Epoch: ses.group.epoch,
+	}})
+	ses.markUnflushed(l)
+}
+
+// checkHeld tells whether d is still the session's to commit. It is not when records were given back or changed hands since,
+// another member owns the partition now, or it is led by another broker or under another version: then they come again, and to
+// try once more is no use (ErrRevoked). Nor is it while this broker cannot tell (topology.ErrUnavailable). The caller holds
+// group.mu.
+func (cm *committer) checkHeld(d *delivery, ses *session) error {
+	sub := d.sub
+	if ses.closed || !d.isCurrent() {
+		return core.ErrRevoked
+	}
+	v, err := cm.cluster.lease(d.start)
+	switch {
+	case errors.Is(err, topology.ErrNotLeader), err == nil && v != d.cursor.version:
+		return fmt.Errorf("%w (%s/%d has another leader since, which delivers its records again)", core.ErrRevoked, sub.name, d.partition)
+	case err != nil:
+		return fmt.Errorf("commit %s/%d: %w", sub.name, d.partition, err)
+	case sub.owners.of(d.partition) != ses.member.id:
+		return core.ErrRevoked
+	}
+	return nil
+}
+
+// commitIfReceived commits the last answer that this broker gave ses itself, in memory, if that has reached the consumer for
+// certain.
+func (cm *committer) commitIfReceived(ses *session) {
+	g := ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	a := ses.latest
+	if a == nil || !a.received(nil) {
+		return
+	}
+	cm.assigner.reassignUnacked(ses)
+	if ses.latest == a && !ses.closed {
+		_, _ = cm.commitResponses(ses, a, offsets.ByPoll)
+	}
+}
+
+// commitRetry ends the retry that d, which holds, is about, unless it was refused again. The caller holds group.mu.
+func (cm *committer) commitRetry(ses *session, d *delivery) {
+	offset := d.to - 1
+	if !d.isRetryInFlight() {
+		return // refused since, and perhaps delivered anew
+	}
+	delete(d.cursor.retries, offset)
+	d.sub.moveTo(d.partition, d.cursor, d.cursor.next)
+	l := d.sub.offsets.Lookup(d.partition)
+	if l == nil {
+		return
+	}
+	if r := l.Retry(ses.group.name, offset); r != nil && !r.Done {
+		cm.store.SettleRetry(l, ses.group.name, r)
+	}
+	ses.markUnflushed(l)
+}
+
+// storeCursor stores the committed offset of c if the group has none on p, because every retry needs
+// one beside it. The caller holds group.mu.
+func (cm *committer) storeCursor(sub *subscription, p topology.Partition, c *cursor) {
+	if !c.stored {
+		c.stored = true
+		cm.store.Set(sub.offsets, p, sub.group.name, offsets.Change{Entry: offsets.Entry{
+			Offset: c.committed, Timestamp: cm.cfg.Now().UnixMilli(), Reason: offsets.ByRegister, Epoch: sub.group.epoch,
+		}})
+	}
+}
+
+// recordAck notes which broker has sent the ack of an answer. The caller holds group.mu.
+func (cm *committer) recordAck(ctx context.Context, ses *session) {
+	ses.ackedBy, ses.ackedAt = peerOf(ctx), cm.cfg.Now()
+}
+
+// errNothingUnacked means that a commit names positions, and this consumer has nothing open: it was committed before, or given back
+// as when it was idle for too long.
+var errNothingUnacked = fmt.Errorf("%w: nothing is open at this consumer", core.ErrUnknownPoll)
+
+// isOlder tells whether the consumer has polled after the answer with that id, which this broker gave it. The caller holds
+// group.mu.
+func (ses *session) isOlder(id string) bool {
+	n := ses.numberOf(id)
+	return n > 0 && n < ses.polls
+}
+
+// notDeliveredError is why nothing can be committed of a partition of which nothing is open.
+func (ses *session) notDeliveredError(p *core.PartitionOffset) error {
 	if slices.Contains(ses.topics, p.Topic) { // it was given back, as when another member has the partition by now
 		return fmt.Errorf("%w: nothing of %s/%d is open at this consumer", core.ErrUnknownPoll, p.Topic, p.Partition)
 	}
 	return fmt.Errorf("%w commit: this consumer is not registered for topic %.250q", topology.ErrInvalid, p.Topic)
 }
 
-// again is the delivery of the record at p, which came again in a; nil when it did not.
-func (a *answer) again(p *core.PartitionOffset) *delivery {
+// retryAt is the delivery of the record at p, which came again in a; nil when it did not.
+func (a *response) retryAt(p *core.PartitionOffset) *delivery {
 	for i := range a.deliveries {
 		if d := &a.deliveries[i]; d.retry != nil && d.to-1 == p.Offset && d.partition == p.Partition && d.sub.name == p.Topic {
 			return d
@@ -181,19 +321,19 @@ func (a *answer) again(p *core.PartitionOffset) *delivery {
 	return nil
 }
 
-// openPlace names a partition in an answer.
-type openPlace struct {
+// topicPartition names a partition in an answer.
+type topicPartition struct {
 	topic     string
 	partition topology.Partition
 }
 
-// openAt is what an answer delivers of one partition.
-type openAt struct {
+// partitionDeliveries is what an answer delivers of one partition.
+type partitionDeliveries struct {
 	run     *delivery   // nil when there are only retries
 	retried []*delivery // one record each
 }
 
-func (o *openAt) all() []*delivery {
+func (o *partitionDeliveries) all() []*delivery {
 	if o.run == nil {
 		return o.retried
 	}
@@ -201,7 +341,7 @@ func (o *openAt) all() []*delivery {
 }
 
 // bounds are the offsets that a commit may name.
-func (o *openAt) bounds() (from, to topology.Offset) {
+func (o *partitionDeliveries) bounds() (from, to topology.Offset) {
 	from, to = math.MaxInt64, 0
 	if o.run != nil {
 		from, to = o.run.cursor.committed, o.run.to
@@ -212,37 +352,11 @@ func (o *openAt) bounds() (from, to topology.Offset) {
 	return from, to
 }
 
-// goodbye ends a session, even if its commit fails. With commit set, it first durably commits the
-// response that ack refers to; in explicit mode that requires a poll id. done is AckUnknown if a
-// peer did not confirm the commit, in which case the records may be redelivered.
-func (s *Service) goodbye(ctx context.Context, ses *session, commit bool, ack core.Ack) (done core.AckResult, err error) {
-	switch {
-	case ses.lacksAck(ack):
-	case commit && s.around(ctx, ses):
-		if failed := s.commitLast(ctx, ses, ack); failed != nil {
-			s.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("a consumer left, and what it had is delivered again")
-			done = core.AckUnknown
-		}
-	case commit:
-		_, err = s.commit(ctx, ses, ack, core.PartialCommit{})
-		err = ignoreConflict(err) // it is another's by now
+// partitionNames are topic/partition of deliveries.
+func partitionNames(list []delivery) []string {
+	out := make([]string, 0, len(list))
+	for i := range list {
+		out = append(out, fmt.Sprintf("%s/%d", list[i].sub.name, list[i].partition))
 	}
-	s.leave(ses, "goodbye")
-	s.sayGoodbye(ctx, ses)
-	return done, err
-}
-
-// commitLast is commitAround for a consumer that leaves: a broker that does not answer holds nothing up for long.
-func (s *Service) commitLast(ctx context.Context, ses *session, ack core.Ack) error {
-	var unsettled error
-	if ack.Kind == core.AckLast {
-		soon, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
-		_, unsettled = s.settlePeers(soon, ses, settleRequest{Durable: true})
-		cancel()
-		if errors.Is(unsettled, errAlone) {
-			return unsettled // this broker's last response may have been superseded
-		}
-	}
-	_, err := s.commitAnswer(ctx, ses, ack, core.PartialCommit{})
-	return errors.Join(unsettled, ignoreConflict(err))
+	return out
 }

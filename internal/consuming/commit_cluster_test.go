@@ -10,8 +10,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// commitAt commits through a broker, and tells the status.
-func (m *member3) commit(body string, query string) int {
+// commit commits through a broker, and tells the status.
+func (m *clusterBroker) commit(body string, query string) int {
 	m.t.Helper()
 	return m.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c"+query, "", body).status
 }
@@ -25,7 +25,7 @@ func TestCommitsInParts(t *testing.T) {
 	for asked := range 3 { // 0 leads, 1 hands the answer on
 		for _, polled := range []int{0, 1} {
 			t.Run(fmt.Sprintf("polled at %d, committed at %d", polled, asked), func(t *testing.T) {
-				r := newRing(t)
+				r := newTestCluster(t)
 				topic := r.topics.create("t", 1)
 				m := r.brokers[asked]
 				r.brokers[0].register("c", "g", earliest, "t")
@@ -61,7 +61,7 @@ func TestCommitsInParts(t *testing.T) {
 
 // A commit that failed is no success when it is asked for again, as long as the answer is open.
 func TestCommitAgainAfterAFailure(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	r.brokers[1].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1", "2")
@@ -90,7 +90,7 @@ func TestCommitAgainAfterAFailure(t *testing.T) {
 
 // A broker may have handed on an answer and not know that the consumer polled others since, which commits then are about.
 func TestCommitAfterPollsElsewhere(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1", "2")
@@ -117,7 +117,7 @@ func TestRegisteredAgain(t *testing.T) {
 		for registered := range 3 {
 			for next := range 3 {
 				t.Run(fmt.Sprintf("polled at %d, registered at %d, then asks %d", polled, registered, next), func(t *testing.T) {
-					r := newRing(t)
+					r := newTestCluster(t)
 					topic := r.topics.create("t", 1)
 					r.brokers[0].register("c", "g", earliest, "t")
 					r.brokers[0].produce(topic, 0, "1", "2")
@@ -150,7 +150,7 @@ func TestRegisteredAgain(t *testing.T) {
 
 // One that registers again, as after a 409 of one broker, and names its answers, gets nothing twice.
 func TestRegisteredAgainWithAck(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1", "2")
@@ -163,11 +163,11 @@ func TestRegisteredAgainWithAck(t *testing.T) {
 }
 
 // A nack of the last answer that does not name it finds that, whichever broker gave it, handed it on and is asked.
-func TestNackOfTheLastAnswer(t *testing.T) {
+func TestNackOfTheLastResponse(t *testing.T) {
 	for asked := range 3 { // 0 leads, the others hand the answer on
 		for polled := range 3 {
 			t.Run(fmt.Sprintf("polled at %d, nacked at %d", polled, asked), func(t *testing.T) {
-				r := newRing(t)
+				r := newTestCluster(t)
 				topic := r.topics.create("t", 1)
 				r.brokers[0].register("c", "g", earliest, "t")
 				r.brokers[0].produce(topic, 0, "1", "2")
@@ -189,7 +189,7 @@ func TestNackOfTheLastAnswer(t *testing.T) {
 }
 
 func TestRejectedCommitFailsAgain(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic, b := r.topics.create("t", 1), r.brokers[0]
 	b.register("c", "g", earliest, "t")
 	b.produce(topic, 0, "1")

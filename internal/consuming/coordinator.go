@@ -8,86 +8,88 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
+// Coordinator implements core.Groups and core.Offsets. It finds the session of a request and
+// decides whether this broker serves it alone or with its peers.
+type Coordinator struct {
+	*env
+	assigner   *assigner
+	commits    *committer
+	members    *membership
+	registrar  *registrar
+	dispatcher *dispatcher
+	acks       *ackRouter
+	proxy      *pollProxy
+	admin      *Admin
+}
+
 // Join implements core.Groups.
-func (s *Service) Join(ctx context.Context, c core.Caller, r core.JoinRequest) (known bool, err error) {
-	return s.register(core.WithCaller(ctx, c), registration{JoinRequest: r})
+func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.JoinRequest) (known bool, err error) {
+	return co.registrar.register(core.WithCaller(ctx, c), registration{JoinRequest: r})
 }
 
 // Heartbeat implements core.Groups.
-func (s *Service) Heartbeat(ctx context.Context, c core.Caller, consumer core.Consumer) (uint64, error) {
+func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, consumer core.Consumer) (uint64, error) {
 	ctx = core.WithCaller(ctx, c)
-	ses, leave, err := s.session(ctx, consumer)
+	ses, leave, err := co.session(ctx, consumer)
 	if err != nil {
 		return 0, err
 	}
 	defer leave()
-	return s.assignmentOf(ses), nil
+	return co.assigner.hash(ses), nil
+}
+
+// Touch counts a request that is not for this package as a sign of life of the consumer that its connection registered,
+// if there is one (docs/wire.md, 5: GET /status on the consumer port).
+func (co *Coordinator) Touch(c core.Caller) {
+	if ses, err := co.members.find("", c.Conn); err == nil {
+		ses.liveness.record(co.cfg.Now(), true, 0)
+	}
 }
 
 // Poll implements core.Groups.
-func (s *Service) Poll(ctx context.Context, c core.Caller, r core.PollRequest, respond core.Responder[core.PollResult]) error {
+func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollRequest, respond core.Responder[core.PollResult]) error {
 	ctx = core.WithCaller(ctx, c)
-	ses, leave, err := s.session(ctx, r.Consumer)
+	ses, leave, err := co.session(ctx, r.Consumer)
 	if err != nil {
-		s.metrics.polled("unregistered", 0)
+		co.metrics.polled("unregistered", 0)
 		return err
 	}
 	defer leave()
 	q := &pollQuery{PollRequest: r}
-	q.Clamp(s.cfg.limits())
+	q.Clamp(co.cfg.limits())
 	if c.Via == nil && ses.explicit.Load() { // only implicit-mode clients expect one batch per partition
 		q.Batching = cmp.Or(q.Batching, core.BatchesAll)
 	}
 	if ses.lacksAck(q.Ack) {
 		q.Ack.Kind = core.AckNone
 	}
-	var p polled
+	var p pollResult
 	switch {
 	case c.Via != nil:
-		p, err = s.pollForPeer(ctx, *c.Via, ses, q)
-		err = s.respond(respond, ses, &p, err)
-	case !s.around(ctx, ses):
-		p, err = s.poll(ctx, ses, q)
-		err = s.respond(respond, ses, &p, err)
-	case q.Local || s.asksAll(ses, q):
-		defer s.cameHere(ses)()
-		err = s.pollLocal(ctx, ses, q, respond)
+		p, err = co.proxy.servePeer(ctx, *c.Via, ses, q)
+		err = co.dispatcher.respond(respond, ses, &p, err)
+	case !co.shouldProxy(ctx, ses):
+		p, err = co.dispatcher.poll(ctx, ses, q)
+		err = co.dispatcher.respond(respond, ses, &p, err)
+	case q.Local || co.proxy.pollsAllDirectly(ses, q):
+		defer co.proxy.trackDirectPoll(ses)()
+		err = co.proxy.pollLocal(ctx, ses, q, respond)
 	default:
-		defer s.cameHere(ses)()
-		err = s.pollAround(ctx, ses, q, respond)
+		defer co.proxy.trackDirectPoll(ses)()
+		err = co.proxy.pollAll(ctx, ses, q, respond)
 	}
 	if err != nil && ctx.Err() != nil {
-		s.metrics.polled("cancelled", 0)
+		co.metrics.polled("cancelled", 0)
 	} else if err != nil {
-		s.metrics.polled("error", 0)
+		co.metrics.polled("error", 0)
 	}
 	return err
 }
 
-// pollForPeer serves a poll that another broker proxied.
-func (s *Service) pollForPeer(ctx context.Context, from topology.Ordinal, ses *session, q *pollQuery) (polled, error) {
-	if q.Sequence != 0 {
-		ctx = context.WithValue(ctx, turnKey{}, turn{from, q.Sequence})
-	}
-	ses.standing.end() // the consumer now polls through that broker
-	switch {
-	case q.StreamStart != 0 && !ses.counts(q.StreamStart):
-		return polled{outcome: core.PollSuperseded}, nil
-	case q.AckOnly:
-		acked, err := s.pollAck(ctx, ses, q.Ack)
-		return polled{outcome: core.PollEmpty, ack: acked}, err
-	case !q.AcksByID && !s.awaitQuiet(ctx, ses, q):
-		return polled{outcome: core.PollEmpty}, nil
-	case q.AcksByID && s.isLate(ctx, ses, q.Ack.Prefetched):
-		return polled{outcome: core.PollSuperseded}, nil
-	}
-	return s.poll(ctx, ses, q)
-}
-
 // Commit implements core.Offsets.
-func (s *Service) Commit(ctx context.Context, c core.Caller, r core.CommitRequest) (rejected []string, err error) {
+func (co *Coordinator) Commit(ctx context.Context, c core.Caller, r core.CommitRequest) (rejected []string, err error) {
 	ctx = core.WithCaller(ctx, c)
-	ses, leave, err := s.session(ctx, r.Consumer)
+	ses, leave, err := co.session(ctx, r.Consumer)
 	if err != nil {
 		return nil, err
 	}
@@ -95,20 +97,20 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, r core.CommitReques
 	if ses.lacksAck(r.Ack) && r.Part.IsWhole() {
 		return nil, errBareCommit
 	}
-	if s.around(ctx, ses) {
-		return s.commitAround(ctx, ses, r.Ack, r.Part)
+	if co.shouldProxy(ctx, ses) {
+		return co.acks.commit(ctx, ses, r.Ack, r.Part)
 	}
-	list, err := s.commit(ctx, ses, r.Ack, r.Part)
-	return names(list), err
+	list, err := co.commits.commit(ctx, ses, r.Ack, r.Part)
+	return partitionNames(list), err
 }
 
 // Nack implements core.Offsets.
-func (s *Service) Nack(ctx context.Context, c core.Caller, consumer core.Consumer, r core.NackRequest) error {
+func (co *Coordinator) Nack(ctx context.Context, c core.Caller, consumer core.Consumer, r core.NackRequest) error {
 	if err := r.Validate(); err != nil {
 		return err
 	}
 	ctx = core.WithCaller(ctx, c)
-	ses, leave, err := s.session(ctx, consumer)
+	ses, leave, err := co.session(ctx, consumer)
 	if err != nil {
 		return err
 	}
@@ -116,18 +118,18 @@ func (s *Service) Nack(ctx context.Context, c core.Caller, consumer core.Consume
 	if r.Ack == "" && len(r.Records) == 0 && ses.explicit.Load() {
 		return errBareNack
 	}
-	if s.around(ctx, ses) {
-		return s.nackAround(ctx, ses, r)
+	if co.shouldProxy(ctx, ses) {
+		return co.acks.nack(ctx, ses, r)
 	}
-	return s.nack(ctx, ses, r)
+	return co.commits.nack(ctx, ses, r)
 }
 
 // Committed implements core.Offsets.
-func (s *Service) Committed(ctx context.Context, _ core.Caller, group string) (list []core.PartitionOffset, err error) {
+func (co *Coordinator) Committed(ctx context.Context, _ core.Caller, group string) (list []core.PartitionOffset, err error) {
 	if err := topology.CheckName("group", group); err != nil {
 		return nil, err
 	}
-	stored, err := s.storedPositions(ctx, group)
+	stored, err := co.admin.listOffsets(ctx, group)
 	for _, p := range stored {
 		list = append(list, core.PartitionOffset{Topic: p.Topic.Name, Partition: p.Partition, Offset: p.Offset})
 	}
@@ -135,15 +137,72 @@ func (s *Service) Committed(ctx context.Context, _ core.Caller, group string) (l
 }
 
 // Leave implements core.Groups.
-func (s *Service) Leave(ctx context.Context, c core.Caller, consumer core.Consumer, commit bool, last core.Ack) (core.AckResult, error) {
-	if consumer.ID == "" && c.Conn != nil && s.forgetLapsed(c.Conn, nil) {
+func (co *Coordinator) Leave(ctx context.Context, c core.Caller, consumer core.Consumer, commit bool, last core.Ack) (core.AckResult, error) {
+	if consumer.ID == "" && c.Conn != nil && co.members.forgetExpired(c.Conn, nil) {
 		return "", nil
 	}
 	ctx = core.WithCaller(ctx, c)
-	ses, leave, err := s.session(ctx, consumer)
+	ses, leave, err := co.session(ctx, consumer)
 	if err != nil {
 		return "", err
 	}
 	defer leave()
-	return s.goodbye(ctx, ses, commit, last)
+	return co.leave(ctx, ses, commit, last)
+}
+
+// leave ends a session, even if its commit fails. With commit set, it first durably commits the
+// response that ack refers to; in explicit mode that requires a poll id. done is AckUnknown if a
+// peer did not confirm the commit, in which case the records may be redelivered.
+func (co *Coordinator) leave(ctx context.Context, ses *session, commit bool, ack core.Ack) (done core.AckResult, err error) {
+	switch {
+	case ses.lacksAck(ack):
+	case commit && co.shouldProxy(ctx, ses):
+		if failed := co.acks.commitOnLeave(ctx, ses, ack); failed != nil {
+			co.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("a consumer left, and what it had is delivered again")
+			done = core.AckUnknown
+		}
+	case commit:
+		_, err = co.commits.commit(ctx, ses, ack, core.PartialCommit{})
+		err = ignoreConflict(err) // it is another's by now
+	}
+	co.members.remove(ses, "goodbye")
+	co.registrar.announceLeave(ctx, ses)
+	return done, err
+}
+
+// session finds the consumer of a request and keeps it from expiring until leave is called. One that lapsed is registered
+// again.
+func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *session, leave func(), err error) {
+	id, conn := c.ID, core.CallerFrom(ctx).Conn
+	for recalled := false; ; {
+		ses, err = co.members.find(id, conn)
+		switch {
+		case err == nil && ses.conn != nil && ses.client != c.Client:
+			return nil, nil, unknownConsumer("") // a proxy reused the connection for another client
+		case err == nil:
+			if leave, ok := co.members.enter(ctx, ses); ok {
+				return ses, leave, nil
+			}
+		case id != "" && !recalled:
+			recalled = true
+			if err := co.registrar.fetchMember(ctx, id); err != nil {
+				return nil, nil, err
+			}
+		case id != "" || conn == nil:
+			return nil, nil, unknownConsumer(id)
+		default:
+			if err := co.members.revive(ctx, conn, co.registrar.register); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+}
+
+// shouldProxy tells whether a request is to be served with what other brokers lead too.
+func (co *Coordinator) shouldProxy(ctx context.Context, ses *session) bool {
+	return !co.cfg.Cluster.Standalone && ses.conn == nil && !fromPeer(ctx)
+}
+
+func (c *Config) limits() core.FetchLimits {
+	return core.FetchLimits{Wait: c.MaxWait, MaxBytes: c.MaxBytes, MaxRecords: c.MaxRecords}
 }

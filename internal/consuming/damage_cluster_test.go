@@ -9,8 +9,8 @@ import (
 
 // Section 7, P4: what is damaged on the disk of the leader comes from another replica, and is never passed over, unless no
 // replica has it.
-func TestDamagedRecordsComeFromOthers(t *testing.T) {
-	r := newRing(t)
+func TestDamagedRecordsComeFromReplicas(t *testing.T) {
+	r := newTestCluster(t)
 	m := r.brokers[0]
 	topic := r.topics.create("t", 1)
 	m.register("c", "g", earliest, "t")
@@ -43,7 +43,7 @@ func TestDamagedRecordsComeFromOthers(t *testing.T) {
 // of the group for a position that it lacks.
 func TestDamagedPositionsComeFromOthers(t *testing.T) {
 	for _, missing := range []bool{false, true} {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic := r.topics.create("t", 1)
 		r.brokers[0].register("c", "g", latest, "t")
 		r.brokers[0].produce(topic, 0, "0")

@@ -16,7 +16,7 @@ import (
 )
 
 // wantMemoryReleased fails the test if a reservation outlives its request.
-func (w *world) wantMemoryReleased() {
+func (w *testBroker) wantMemoryReleased() {
 	w.t.Helper()
 	for deadline := time.Now().Add(5 * time.Second); w.s.reservedMemory() != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -61,7 +61,7 @@ func (c *stalledClient) SetWriteDeadline(at time.Time) error {
 }
 
 // stall starts a request and returns once it is blocked.
-func (w *world) stall(wg *sync.WaitGroup, request string, resume <-chan struct{}) *stalledClient {
+func (w *testBroker) stall(wg *sync.WaitGroup, request string, resume <-chan struct{}) *stalledClient {
 	method, target, _ := strings.Cut(request, " ")
 	c := &stalledClient{ResponseRecorder: httptest.NewRecorder(), resume: resume}
 	c.ctx, c.disconnect = context.WithCancel(w.t.Context())
@@ -83,12 +83,12 @@ func TestEveryReaderReservesMemory(t *testing.T) {
 		for broker, route := range []string{"local", "proxied"} {
 			t.Run(route+" "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					r := newRing(t)
+					r := newTestCluster(t)
 					r.set(func() { r.brokers[1].bare = true })
 					w := r.brokers[broker]
 					w.produce(r.topics.create("t", 1), 0, value)
 					w.register("c", "g", earliest, "t")
-					m := []*fetch.Budget{w.s.reader.Memory, w.s.proxyMemory}[broker]
+					m := []*fetch.Budget{w.s.reader.Memory, w.s.peers.memory}[broker]
 					others := occupy(m, m.Limit)
 					var wg sync.WaitGroup
 					defer wg.Wait()
@@ -116,7 +116,7 @@ func TestEveryReaderReservesMemory(t *testing.T) {
 
 func TestPollWithoutMemoryIsRejectedAndSkipsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		w.produce(w.topics.create("t", 1), 0, "1")
 		w.register("c", "g", earliest, "t")
 		others := occupy(w.s.reader.Memory, w.s.reader.Memory.Limit)
@@ -131,7 +131,7 @@ func TestPollWithoutMemoryIsRejectedAndSkipsNothing(t *testing.T) {
 
 func TestStalledReadersDoNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(c *Config) { c.AnswerMemory = 8 << 20 })
+		w := newTestBroker(t, func(c *Config) { c.ResponseMemory = 8 << 20 })
 		w.produce(w.topics.create("large", 1), 0, strings.Repeat("x", 200_000))
 		w.produce(w.topics.create("small", 1), 0, "1")
 		const large = "/v1/topic/large/partitions/0/records"
@@ -147,8 +147,8 @@ func TestStalledReadersDoNotStarveOthers(t *testing.T) {
 		for range 32 {
 			w.stall(&wg, "GET "+large, resume)
 		}
-		if w.s.queuedForMemory() == 0 || w.s.reservedMemory() > w.s.reader.Memory.Limit {
-			t.Errorf("%d requests queued, %d bytes reserved", w.s.queuedForMemory(), w.s.reservedMemory())
+		if w.s.Fetcher.queuedForMemory() == 0 || w.s.reservedMemory() > w.s.reader.Memory.Limit {
+			t.Errorf("%d requests queued, %d bytes reserved", w.s.Fetcher.queuedForMemory(), w.s.reservedMemory())
 		}
 		began := time.Now()
 		if rep := w.do(t.Context(), "GET", "/v1/topic/small/partitions/0/records", "", ""); rep.status != http.StatusOK || time.Since(began) != 0 {

@@ -11,28 +11,28 @@ import (
 
 // metrics of the package; docs/metrics.md describes them. All methods work on the metrics of a nil Registerer too.
 type metrics struct {
-	polls      *prometheus.CounterVec
-	wait       prometheus.Histogram
-	records    prometheus.Counter
-	bytes      prometheus.Counter
-	answers    prometheus.Counter
-	cut        prometheus.Counter
-	commits    *prometheus.CounterVec
-	refused    prometheus.Counter
-	writes     *prometheus.CounterVec
-	shots      prometheus.Counter
-	resets     prometheus.Counter
-	lost       prometheus.Counter
-	rebalances prometheus.Counter
-	moved      prometheus.Counter
-	events     prometheus.Counter
-	eventBytes prometheus.Counter
-	ended      *prometheus.CounterVec
-	nacks      prometheus.Counter
-	dead       prometheus.Counter
-	dropped    prometheus.Counter
-	cycles     prometheus.Counter
-	timeouts   prometheus.Counter
+	polls         *prometheus.CounterVec
+	wait          prometheus.Histogram
+	records       prometheus.Counter
+	bytes         prometheus.Counter
+	responseBytes prometheus.Counter
+	aborted       prometheus.Counter
+	commits       *prometheus.CounterVec
+	rejected      prometheus.Counter
+	writes        *prometheus.CounterVec
+	snapshots     prometheus.Counter
+	resets        prometheus.Counter
+	lost          prometheus.Counter
+	rebalances    prometheus.Counter
+	moved         prometheus.Counter
+	events        prometheus.Counter
+	eventBytes    prometheus.Counter
+	ended         *prometheus.CounterVec
+	nacks         prometheus.Counter
+	dead          prometheus.Counter
+	dropped       prometheus.Counter
+	cycles        prometheus.Counter
+	timeouts      prometheus.Counter
 }
 
 func newMetrics(r prometheus.Registerer, s *Service) *metrics {
@@ -51,21 +51,21 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 			Namespace: "skein", Subsystem: "consume", Name: "poll_wait_seconds", Help: "How long polls that asked for it waited for records.",
 			Buckets: []float64{.001, .005, .01, .05, .1, .5, 1, 5, 10, 30},
 		}),
-		records:    counter("records_total", "Records delivered to groups, those delivered again included."),
-		bytes:      counter("record_bytes_total", "Bytes of those records before they are encoded."),
-		answers:    counter("answer_bytes_total", "Bytes of bodies of answers to polls and reads that were written to their end."),
-		cut:        counter("answers_cut_total", "Answers that were not written to their end: the client went or was too slow. Their records are delivered again."),
-		commits:    vector("commits_total", "Positions moved in memory, by what moved them: poll, commit.", "by"),
-		refused:    counter("commits_refused_total", "Positions not moved because the partition was another member's or origin's by then."),
-		writes:     vector("position_writes_total", "Writes to positions logs by result: ok, error. One may hold positions of many groups.", "result"),
-		shots:      counter("snapshots_total", "Positions logs that were written anew."),
-		resets:     counter("resets_total", "Positions found outside their log and moved."),
-		lost:       counter("damaged_records_total", "Records skipped because they are damaged on disk, counted once for each group."),
-		rebalances: counter("rebalances_total", "Assignments of a topic's partitions computed because members came or went."),
-		events:     counter("stream_events_total", "Records sent in streams."),
-		eventBytes: counter("stream_bytes_total", "Bytes sent in streams."),
-		ended:      vector("streams_ended_total", "Streams that ended, by why: client, slow, draining, superseded, topic, error.", "why"),
-		moved:      counter("moved_partitions_total", "Partitions that went from one member to another."),
+		records:       counter("records_total", "Records delivered to groups, those delivered again included."),
+		bytes:         counter("record_bytes_total", "Bytes of those records before they are encoded."),
+		responseBytes: counter("answer_bytes_total", "Bytes of bodies of answers to polls and reads that were written to their end."),
+		aborted:       counter("answers_cut_total", "Answers that were not written to their end: the client went or was too slow. Their records are delivered again."),
+		commits:       vector("commits_total", "Positions moved in memory, by what moved them: poll, commit.", "by"),
+		rejected:      counter("commits_refused_total", "Positions not moved because the partition was another member's or origin's by then."),
+		writes:        vector("position_writes_total", "Writes to positions logs by result: ok, error. One may hold positions of many groups.", "result"),
+		snapshots:     counter("snapshots_total", "Positions logs that were written anew."),
+		resets:        counter("resets_total", "Positions found outside their log and moved."),
+		lost:          counter("damaged_records_total", "Records skipped because they are damaged on disk, counted once for each group."),
+		rebalances:    counter("rebalances_total", "Assignments of a topic's partitions computed because members came or went."),
+		events:        counter("stream_events_total", "Records sent in streams."),
+		eventBytes:    counter("stream_bytes_total", "Bytes sent in streams."),
+		ended:         vector("streams_ended_total", "Streams that ended, by why: client, slow, draining, superseded, topic, error.", "why"),
+		moved:         counter("moved_partitions_total", "Partitions that went from one member to another."),
 	}
 	plain := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "skein", Name: name, Help: help})
@@ -80,31 +80,29 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 	}
 	r.MustRegister(m.nacks, m.dead, m.dropped, m.cycles, m.timeouts, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "skein", Name: "group_retries", Help: "Records awaiting redelivery on the partitions that this broker leads.",
-	}, func() float64 { return float64(s.positions.PendingRetries()) }))
+	}, func() float64 { return float64(s.store.PendingRetries()) }))
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "skein", Name: "dead_letters_stuck", Help: "Dead letters whose last write attempt failed, on the partitions that this broker leads.",
-	}, func() float64 { return float64(s.positions.StuckLetters()) }))
-	r.MustRegister(m.polls, m.wait, m.records, m.bytes, m.answers, m.cut, m.commits, m.refused, m.writes, m.shots, m.resets, m.lost, m.rebalances, m.moved, m.events, m.eventBytes, m.ended,
+	}, func() float64 { return float64(s.store.StuckLetters()) }))
+	r.MustRegister(m.polls, m.wait, m.records, m.bytes, m.responseBytes, m.aborted, m.commits, m.rejected, m.writes, m.snapshots, m.resets, m.lost, m.rebalances, m.moved, m.events, m.eventBytes, m.ended,
 		gauge("groups", "Groups with live members.", func() float64 {
-			s.mu.RLock()
-			defer s.mu.RUnlock()
-			return float64(len(s.groups))
+			groups, _ := s.members.counts()
+			return float64(groups)
 		}),
 		gauge("members", "Registrations of consumers that are live.", func() float64 {
-			s.mu.RLock()
-			defer s.mu.RUnlock()
-			return float64(len(s.stateless) + len(s.conns))
+			_, sessions := s.members.counts()
+			return float64(sessions)
 		}),
 		gauge("waiting_polls", "Polls that wait for records now.", func() float64 {
 			n := int32(0)
-			for _, g := range s.liveGroups() {
+			for _, g := range s.members.liveGroups() {
 				n += g.waiting.Load()
 			}
 			return float64(n)
 		}),
-		gauge("streams", "Streams that are open.", func() float64 { return float64(s.streams.Load()) }),
+		gauge("streams", "Streams that are open.", func() float64 { return float64(s.Streamer.open.Load()) }),
 		gauge("answers_in_flight_bytes", "Bytes reserved for responses that are being built or written.", func() float64 { return float64(s.reservedMemory()) }),
-		gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.", func() float64 { return float64(s.queuedForMemory()) }),
+		gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.", func() float64 { return float64(s.Fetcher.queuedForMemory()) }),
 	)
 	return m
 }
@@ -121,24 +119,24 @@ func (m *metrics) delivered(records, bytes int) {
 	m.bytes.Add(float64(bytes))
 }
 
-func (m *metrics) answered(bytes int, err error) {
+func (m *metrics) responded(bytes int, err error) {
 	if err == nil {
-		m.answers.Add(float64(bytes))
+		m.responseBytes.Add(float64(bytes))
 	}
 }
 
-func (m *metrics) cutOff() { m.cut.Inc() }
+func (m *metrics) responseAborted() { m.aborted.Inc() }
 
-func (m *metrics) committed(why offsets.Reason, done, refused int) {
+func (m *metrics) committed(why offsets.Reason, done, rejected int) {
 	by := "poll"
 	if why == offsets.ByCommit {
 		by = "commit"
 	}
 	m.commits.WithLabelValues(by).Add(float64(done))
-	m.refused.Add(float64(refused))
+	m.rejected.Add(float64(rejected))
 }
 
-func (m *metrics) positionWrite(err error) {
+func (m *metrics) offsetWrite(err error) {
 	if err != nil {
 		m.writes.WithLabelValues("error").Inc()
 		return
@@ -146,7 +144,7 @@ func (m *metrics) positionWrite(err error) {
 	m.writes.WithLabelValues("ok").Inc()
 }
 
-func (m *metrics) snapshot() { m.shots.Inc() }
+func (m *metrics) snapshot() { m.snapshots.Inc() }
 
 func (m *metrics) reset() { m.resets.Inc() }
 

@@ -20,7 +20,7 @@ import (
 type model struct {
 	t         *rapid.T
 	steps     []string
-	w         *world
+	w         *testBroker
 	topic     topology.Topic
 	delivered map[topology.Partition]map[int]bool
 	produced  map[topology.Partition]int
@@ -46,20 +46,20 @@ func TestNothingIsSkipped(t *testing.T) {
 }
 
 // The same with consumers that refuse much of what they get.
-func TestNothingRefusedIsLost(t *testing.T) {
+func TestNothingNackedIsLost(t *testing.T) {
 	checkModel(t, 30, "produce", "poll", "poll", "poll", "nack", "nack", "nack", "time", "time", "commit", "join", "join", "restart", "snapshot")
 }
 
 func checkModel(t *testing.T, least int, steps ...string) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := &model{
-			t: rt, w: newWorld(t), steps: steps, delivered: map[topology.Partition]map[int]bool{}, produced: map[topology.Partition]int{},
+			t: rt, w: newTestBroker(t), steps: steps, delivered: map[topology.Partition]map[int]bool{}, produced: map[topology.Partition]int{},
 			members: map[string]string{}, now: time.UnixMilli(1_700_000_000_000), last: map[string][]place3{}, waiting: map[place3]time.Time{}, owed: map[place3]bool{},
 		}
 		m.w.cfg.Now = func() time.Time { return m.now }
 		m.w.cfg.SnapshotAfter = 6
 		m.w.open()
-		if _, err := m.w.s.PatchGroup(context.Background(), "g", []byte(`{"maxDeliveries":0}`)); err != nil {
+		if _, err := m.w.s.Admin.PatchGroup(context.Background(), "g", []byte(`{"maxDeliveries":0}`)); err != nil {
 			rt.Fatal(err)
 		}
 		m.topic = m.w.topics.create("t", 3)
@@ -111,10 +111,10 @@ func (m *model) step() {
 		}
 	case "time":
 		m.now = m.now.Add(time.Hour)
-		m.w.s.positions.RecheckRetries()
+		m.w.s.store.RecheckRetries()
 		m.tellDue()
 	case "snapshot":
-		m.w.s.positions.Compact(context.Background())
+		m.w.s.store.Compact(context.Background())
 	case "flush":
 		m.w.flush()
 	case "restart":
@@ -122,16 +122,16 @@ func (m *model) step() {
 			m.w.kv.forget()
 		}
 		m.w.restart()
-		m.w.s.askSettings(context.Background())
+		m.w.s.settings.fetchMissing(context.Background())
 		clear(m.members)
 	}
 }
 
-// tellDue does what Run does when retries are due.
+// retriesDue does what Run does when retries are due.
 func (m *model) tellDue() {
-	due, _ := m.w.s.positions.TakeDue(m.now.UnixMilli())
+	due, _ := m.w.s.store.TakeDue(m.now.UnixMilli())
 	for _, w := range due {
-		m.w.s.tellDue(w)
+		m.w.s.feeds.retriesDue(w)
 	}
 }
 
@@ -201,7 +201,7 @@ func (m *model) poll(id string) {
 	}
 }
 
-func (m *model) take(c chunk) (taken []place3) {
+func (m *model) take(c jsonBatch) (taken []place3) {
 	p := topology.Partition(slices.IndexFunc([]topology.Partition{0, 1, 2}, func(p topology.Partition) bool {
 		return c.Token == strconv.FormatInt(int64(m.topic.PartitionToken(p)), 10)
 	}))
@@ -247,7 +247,7 @@ func (m *model) drain() {
 	}
 	clear(m.members)
 	m.now = m.now.Add(time.Hour)
-	m.w.s.positions.RecheckRetries()
+	m.w.s.store.RecheckRetries()
 	m.tellDue()
 	for {
 		list := m.w.poll("last").chunks(m.w.t)
@@ -263,7 +263,7 @@ func (m *model) drain() {
 		m.t.Fatalf("offset %d of partition %d was refused and did not come again", at.offset, at.partition)
 	}
 	for p := range topology.Partition(3) {
-		if l := m.w.s.positions.Topic(m.topic).Lookup(p); l != nil && l.RetryEntries("g") != 0 {
+		if l := m.w.s.store.Topic(m.topic).Lookup(p); l != nil && l.RetryEntries("g") != 0 {
 			m.t.Fatalf("%d retries are left on partition %d", l.RetryEntries("g"), p)
 		}
 	}
@@ -281,8 +281,8 @@ func (m *model) drain() {
 
 // Members that poll, commit, come and go at the same time get everything, and every record of a partition in order
 // between two changes of its owner. Mostly for the race detector.
-func TestMembersAtTheSameTime(t *testing.T) {
-	w := newWorld(t)
+func TestMembersConcurrently(t *testing.T) {
+	w := newTestBroker(t)
 	stop := w.run()
 	topic := w.topics.create("t", 12)
 	const records = 60
@@ -333,8 +333,8 @@ func TestMembersAtTheSameTime(t *testing.T) {
 			case <-done:
 				return
 			default:
-				w.s.Groups(context.Background())
-				w.s.Group(context.Background(), "g")
+				w.s.Admin.Groups(context.Background())
+				w.s.Admin.Group(context.Background(), "g")
 			}
 		}
 	})

@@ -20,11 +20,11 @@ import (
 func TestNackThroughAnyBroker(t *testing.T) {
 	for name, ack := range map[string]bool{"with ack": true, "without ack": false} {
 		t.Run(name, func(t *testing.T) {
-			r := newRing(t)
+			r := newTestCluster(t)
 			topic := r.topics.create("t", 3)
 			r.brokers[0].register("c", "g", earliest, "t")
 			r.produceAll(topic, "v")
-			refused := map[string]int{}
+			rejected := map[string]int{}
 			for i := range 3 {
 				got, id := r.brokers[1].pollRecords("c", "none")
 				if len(got) != 1 {
@@ -48,11 +48,11 @@ func TestNackThroughAnyBroker(t *testing.T) {
 					}
 					r.quiet("c")
 				}
-				refused[got[0]]++
+				rejected[got[0]]++
 				r.quiet("c")
 				mustStatus(t, r.brokers[i].do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", ""), 204)
 			}
-			wantOnce(t, refused, 3)
+			wantOnce(t, rejected, 3)
 			if got, _ := r.brokers[0].pollRecords("c", "none"); len(got) != 0 {
 				t.Errorf("got %v", got)
 			}
@@ -63,7 +63,7 @@ func TestNackThroughAnyBroker(t *testing.T) {
 // P8: a nack that was answered is there whoever leads next, and one that no leader can store is not answered as if it were.
 func TestNackSurvivesItsLeader(t *testing.T) {
 	now := time.Now()
-	r := newRing(t, func(c *Config) { c.Now = func() time.Time { return now } })
+	r := newTestCluster(t, func(c *Config) { c.Now = func() time.Time { return now } })
 	topic := r.topics.create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0", "1", "2")
@@ -79,7 +79,7 @@ func TestNackSurvivesItsLeader(t *testing.T) {
 	r.brokers[0].wantRecords(got)
 	r.brokers[2].flush()
 	now = now.Add(2 * time.Hour)
-	r.brokers[2].s.positions.RecheckRetries()
+	r.brokers[2].s.store.RecheckRetries()
 	r.lead(0, 1)
 	got, id = r.brokers[0].pollRecords("c", "none")
 	r.brokers[0].wantRecords(got, "1=1x2")
@@ -93,7 +93,7 @@ func TestNackSurvivesItsLeader(t *testing.T) {
 	r.logs.mu.Unlock()
 	mustStatus(t, r.brokers[0].nack("c", id, "1h", "t/0@1"), 204)
 	r.lead(0, 0)
-	if detail, _ := r.brokers[2].s.Group(t.Context(), "g"); detail.Partitions[0].Retries != 1 {
+	if detail, _ := r.brokers[2].s.Admin.Group(t.Context(), "g"); detail.Partitions[0].Retries != 1 {
 		t.Errorf("broker 2 shows %+v", detail.Partitions)
 	}
 	got, _ = r.brokers[2].pollRecords("c", "none")
@@ -103,7 +103,7 @@ func TestNackSurvivesItsLeader(t *testing.T) {
 // A long poll through another broker is woken when a retry is due, and by one that a broker sends back.
 func TestRetryWakesLongPolls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		topic := r.topics.create("t", 1)
 		stop := r.run()
 		defer stop()
@@ -123,14 +123,14 @@ func TestRetryWakesLongPolls(t *testing.T) {
 			done <- got
 		}()
 		time.Sleep(time.Second)
-		if err := r.brokers[1].s.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t"}); err != nil {
+		if err := r.brokers[1].s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t"}); err != nil {
 			t.Fatal(err)
 		}
 		r.brokers[2].wantRecords(<-done, "0=0x2")
-		if err := r.brokers[1].s.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t", Offset: 1}); !errors.Is(err, topology.ErrGone) {
+		if err := r.brokers[1].s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t", Offset: 1}); !errors.Is(err, topology.ErrGone) {
 			t.Errorf("redelivery of what is not there: %v", err)
 		}
-		if err := r.brokers[1].s.Redeliver(t.Context(), "nobody", topology.RedeliverRequest{Topic: "t"}); !errors.Is(err, topology.ErrUnknownGroup) {
+		if err := r.brokers[1].s.Admin.Redeliver(t.Context(), "nobody", topology.RedeliverRequest{Topic: "t"}); !errors.Is(err, topology.ErrUnknownGroup) {
 			t.Errorf("redelivery to a group that is unknown: %v", err)
 		}
 	})
@@ -139,13 +139,13 @@ func TestRetryWakesLongPolls(t *testing.T) {
 // Settings are known to all brokers, survive those who decided, and are deleted with the group.
 func TestSettingsOfGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRing(t)
+		r := newTestCluster(t)
 		stop := r.run()
 		defer func() { stop() }()
 		time.Sleep(2 * time.Second)
 		groups := []string{"a", "b", "c", "d", "e", "f"}
 		for i, g := range groups {
-			set, err := r.brokers[i%3].s.PatchGroup(t.Context(), g, fmt.Appendf(nil, `{"maxDeliveries":%d}`, 10+i))
+			set, err := r.brokers[i%3].s.Admin.PatchGroup(t.Context(), g, fmt.Appendf(nil, `{"maxDeliveries":%d}`, 10+i))
 			if err != nil || set.MaxDeliveries != 10+i || set.RetryDelay != topology.Duration(time.Second) {
 				t.Fatalf("group %s: %+v, %v", g, set, err)
 			}
@@ -154,10 +154,10 @@ func TestSettingsOfGroups(t *testing.T) {
 			t.Helper()
 			for _, m := range r.brokers {
 				for i, g := range groups {
-					if set, known := m.s.settingsOf(g); !known || set.MaxDeliveries != 10+i {
+					if set, known := m.s.settings.get(g); !known || set.MaxDeliveries != 10+i {
 						t.Errorf("broker %d has %+v of group %s (known %v)", m.self, set, g, known)
 					}
-					if set, err := m.s.GroupSettings(t.Context(), g); err != nil || set.MaxDeliveries != 10+i {
+					if set, err := m.s.Admin.GroupSettings(t.Context(), g); err != nil || set.MaxDeliveries != 10+i {
 						t.Errorf("broker %d says %+v of group %s: %v", m.self, set, g, err)
 					}
 				}
@@ -180,16 +180,16 @@ func TestSettingsOfGroups(t *testing.T) {
 		for body, want := range map[string]string{
 			`{"maxDeliveries":-1}`: "must be between 0", `{"retryDelay":"10m"}`: "must be between retryDelay", `{"deadLetterTopic":"__x"}`: "reserved", `{"x":1}`: "one of maxDeliveries",
 		} {
-			if _, err := r.brokers[0].s.PatchGroup(t.Context(), "a", []byte(body)); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			if _, err := r.brokers[0].s.Admin.PatchGroup(t.Context(), "a", []byte(body)); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", body, err)
 			}
 		}
-		if err := r.brokers[0].s.DeleteGroup(t.Context(), "a"); err != nil {
+		if err := r.brokers[0].s.Admin.DeleteGroup(t.Context(), "a"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		for _, m := range r.brokers {
-			if set, _ := m.s.settingsOf("a"); set.MaxDeliveries != 5 {
+			if set, _ := m.s.settings.get("a"); set.MaxDeliveries != 5 {
 				t.Errorf("broker %d has %+v of a deleted group", m.self, set)
 			}
 		}
@@ -198,7 +198,7 @@ func TestSettingsOfGroups(t *testing.T) {
 
 // The form of stored chunks tells what is left out, and a retry is an item of one record.
 func TestItemsOfRetries(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2", "3")
@@ -214,7 +214,7 @@ func TestItemsOfRetries(t *testing.T) {
 	}
 	// The same in the other forms: each run of records that follow one another is an item.
 	rep = w.poll("c", "ack=none")
-	var plain []chunk
+	var plain []jsonBatch
 	if err := json.Unmarshal(rep.body, &plain); err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func TestItemsOfRetries(t *testing.T) {
 
 // What is sent back to a group comes in its stream, also below what the client says that it has got.
 func TestRetriesInStreams(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("orders", 3)
 	addrs := r.listen3()
 	defer r.run()()
@@ -241,7 +241,7 @@ func TestRetriesInStreams(t *testing.T) {
 	s.values(9)
 	again := func(offset topology.Offset) {
 		t.Helper()
-		if err := r.brokers[2].s.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "orders", Partition: 1, Offset: offset}); err != nil {
+		if err := r.brokers[2].s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "orders", Partition: 1, Offset: offset}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -262,7 +262,7 @@ func TestRetriesInStreams(t *testing.T) {
 
 // P2: a record that its leader does not hold yet is not gone. It comes again once it is there.
 func TestRetryThatItsLeaderLacks(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 1)
 	m := r.brokers[0]
 	m.register("c", "g", earliest, "t")

@@ -65,7 +65,7 @@ func (g *graveyard) count() int {
 func withGraveyard(g *graveyard) func(*Config) { return func(c *Config) { c.DeadLetters = g } }
 
 // nack refuses records of an answer: "topic/partition@offset".
-func (w *world) nack(id, ack, delay string, records ...string) reply {
+func (w *testBroker) nack(id, ack, delay string, records ...string) reply {
 	w.t.Helper()
 	n := core.NackRequest{Ack: ack, Delay: delay, Reason: "because"}
 	for _, r := range records {
@@ -86,7 +86,7 @@ func (w *world) nack(id, ack, delay string, records ...string) reply {
 }
 
 // records are those of an answer in the form of whole records: "offset=value" and how often they were delivered, if more than once.
-func (w *world) records(r reply) []string {
+func (w *testBroker) records(r reply) []string {
 	w.t.Helper()
 	if r.status == 204 {
 		return nil
@@ -119,14 +119,14 @@ func (w *world) records(r reply) []string {
 }
 
 // pollRecords polls whole records with an explicit ack, and returns the id of the answer.
-func (w *world) pollRecords(id, ack string, extra ...string) (got []string, answer string) {
+func (w *testBroker) pollRecords(id, ack string, extra ...string) (got []string, reply string) {
 	w.t.Helper()
 	q := strings.Join(append([]string{"consumerId=" + id, "ack=" + ack}, extra...), "&")
 	r := w.do(context.Background(), "POST", "/v1/consumer/poll?"+q, codec.RecordsType, "")
 	return w.records(r), r.header.Get(pollIDHeader)
 }
 
-func (w *world) wantRecords(got []string, want ...string) {
+func (w *testBroker) wantRecords(got []string, want ...string) {
 	w.t.Helper()
 	if !slices.Equal(got, want) {
 		w.t.Errorf("got %v, want %v", got, want)
@@ -143,7 +143,7 @@ func mustStatus(t testing.TB, r reply, want int) {
 // A record that is refused comes again after its delay, counted, by itself; the group goes on meanwhile, and the position too.
 func TestNack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		topic := w.topics.create("t", 1)
 		stop := w.run()
 		defer stop()
@@ -152,7 +152,7 @@ func TestNack(t *testing.T) {
 		got, id := w.pollRecords("c", "none")
 		w.wantRecords(got, "0=0", "1=1", "2=2", "3=3")
 		mustStatus(t, w.nack("c", id, "", "t/0@1"), 204)
-		if detail, _ := w.s.Group(t.Context(), "g"); detail.Partitions[0].Retries != 1 {
+		if detail, _ := w.s.Admin.Group(t.Context(), "g"); detail.Partitions[0].Retries != 1 {
 			t.Errorf("the description shows %+v", detail.Partitions)
 		}
 		// Before the ack what else was delivered comes again, and the one that waits does not.
@@ -183,15 +183,15 @@ func TestNack(t *testing.T) {
 		if at := w.committed("g", topic, 0); at != 5 {
 			t.Errorf("committed up to %d", at)
 		}
-		if detail, _ := w.s.Group(t.Context(), "g"); detail.Partitions[0].Retries != 0 || detail.Partitions[0].Lag != 0 {
+		if detail, _ := w.s.Admin.Group(t.Context(), "g"); detail.Partitions[0].Retries != 0 || detail.Partitions[0].Lag != 0 {
 			t.Errorf("the description shows %+v", detail.Partitions)
 		}
 	})
 }
 
 // Everything that is no record of the open answer is refused, and nothing of the request is done then.
-func TestNackIsRefused(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.MaxRetries = 3 })
+func TestNackIsRejected(t *testing.T) {
+	w := newTestBroker(t, func(c *Config) { c.MaxRetries = 3 })
 	topic := w.topics.create("t", 3)
 	w.register("c", "g", earliest, "t")
 	mustStatus(t, w.nack("nobody", "", "", "t/0@0"), 409)
@@ -217,7 +217,7 @@ func TestNackIsRefused(t *testing.T) {
 	if r := w.nack("c", id, ""); r.status != 429 || !strings.Contains(r.detail(), "the limit is 3") { // all four
 		t.Errorf("nack of all: %d %s", r.status, r.body)
 	}
-	if n := w.s.positions.Topic(topic).Partition(0).PendingRetries("g"); n != 0 {
+	if n := w.s.store.Topic(topic).Partition(0).PendingRetries("g"); n != 0 {
 		t.Errorf("%d records wait", n)
 	}
 	mustStatus(t, w.nack("c", id, "1h", "t/0@0", "t/0@1", "t/0@2"), 204)
@@ -247,7 +247,7 @@ func TestNackIsRefused(t *testing.T) {
 
 // A consumer that its connection stands for refuses records over that connection, and loses what it has open with it.
 func TestNackByConnection(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	ctx, closed := w.conn()
 	if r := w.do(ctx, "POST", "/v1/consumer/register", "", `{"id":"c","group":"g","topics":["t"],"onNewGroup":1}`); r.status != 200 {
@@ -269,7 +269,7 @@ func TestNackByConnection(t *testing.T) {
 
 // What was given to another member since, and even committed there, is 409 and not a record that was never there.
 func TestNackOfWhatAnotherMemberHas(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2", "3")
@@ -289,8 +289,8 @@ func TestNackOfWhatAnotherMemberHas(t *testing.T) {
 }
 
 // owner is who owns a partition.
-func (w *world) owner(group, topic string, p int) string {
-	detail, _ := w.s.Group(context.Background(), group)
+func (w *testBroker) owner(group, topic string, p int) string {
+	detail, _ := w.s.Admin.Group(context.Background(), group)
 	for _, at := range detail.Partitions {
 		if at.Topic == topic && int(at.Partition) == p {
 			return at.Owner
@@ -303,7 +303,7 @@ func (w *world) owner(group, topic string, p int) string {
 // its ack does not get the record at once, and nobody skips it.
 func TestNackSurvivesRestarts(t *testing.T) {
 	for _, cut := range []bool{false, true} {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		topic := w.topics.create("t", 1)
 		w.register("c", "g", earliest, "t")
 		w.produce(topic, 0, "0", "1", "2")
@@ -342,8 +342,8 @@ func TestNackSurvivesRestarts(t *testing.T) {
 }
 
 // A retry that is dealt with before the position has passed its record is not delivered with the others again.
-func TestRetryBeforeThePosition(t *testing.T) {
-	w := newWorld(t)
+func TestRetryBeforeTheOffset(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")
@@ -358,18 +358,18 @@ func TestRetryBeforeThePosition(t *testing.T) {
 	w.register("c", "g", earliest, "t")
 	got, id = w.pollRecords("c", "none")
 	w.wantRecords(got, "0=0", "2=2")
-	if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 0 {
+	if n := w.s.store.Topic(topic).Lookup(0).PendingRetries("g"); n != 0 {
 		t.Errorf("%d wait", n)
 	}
 	w.pollRecords("c", id)
-	if n := w.s.positions.Topic(topic).Lookup(0).RetryEntries("g"); n != 0 {
+	if n := w.s.store.Topic(topic).Lookup(0).RetryEntries("g"); n != 0 {
 		t.Errorf("%d are kept behind the position", n)
 	}
 }
 
 // A commit that lists those of the records which came again that are dealt with says nothing of the others, and nothing of the position.
 func TestCommitOfRecordsThatCameAgain(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")
@@ -381,7 +381,7 @@ func TestCommitOfRecordsThatCameAgain(t *testing.T) {
 		t.Helper()
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", body), want)
 		w.flush()
-		if at, n := w.committed("g", topic, 0), w.s.positions.Topic(topic).Partition(0).PendingRetries("g"); at != position || n != waiting {
+		if at, n := w.committed("g", topic, 0), w.s.store.Topic(topic).Partition(0).PendingRetries("g"); at != position || n != waiting {
 			t.Errorf("%s: the position is %d, want %d; %d records wait, want %d", body, at, position, n, waiting)
 		}
 	}
@@ -395,7 +395,7 @@ func TestCommitOfRecordsThatCameAgain(t *testing.T) {
 
 // A partial commit settles retries like other records.
 func TestPartialCommitOfRetries(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")
@@ -430,14 +430,14 @@ func TestPartialCommitOfRetries(t *testing.T) {
 }
 
 // Brokers tell each other, and themselves, again and again what groups have set. What was seen before a change takes nothing back.
-func TestLateNewsOfSettings(t *testing.T) {
-	w := newWorld(t)
-	late := w.s.ledSettings(allSettings())
-	if _, err := w.s.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":3}`)); err != nil {
+func TestStaleSettings(t *testing.T) {
+	w := newTestBroker(t)
+	late := w.s.settings.snapshots(settingsPartitions())
+	if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":3}`)); err != nil {
 		t.Fatal(err)
 	}
-	w.s.takeSettings(late)
-	if set, known := w.s.settingsOf("g"); !known || set.MaxDeliveries != 3 {
+	w.s.settings.merge(late)
+	if set, known := w.s.settings.get("g"); !known || set.MaxDeliveries != 3 {
 		t.Errorf("%+v, %v", set, known)
 	}
 }
@@ -447,11 +447,11 @@ func TestLateNewsOfSettings(t *testing.T) {
 func TestDeadLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{fail: topology.ErrUnknownTopic}
-		w := newWorld(t, withGraveyard(yard))
+		w := newTestBroker(t, withGraveyard(yard))
 		topic := w.topics.create("t", 1)
 		stop := w.run()
 		defer stop()
-		if _, err := w.s.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":2,"retryDelay":"10ms"}`)); err != nil {
+		if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":2,"retryDelay":"10ms"}`)); err != nil {
 			t.Fatal(err)
 		}
 		w.register("c", "g", earliest, "t")
@@ -468,7 +468,7 @@ func TestDeadLetters(t *testing.T) {
 		for _, why := range []error{topology.ErrUnknownTopic, topology.ErrNotLeader, topology.ErrDiskFull} {
 			yard.set(func() { yard.fail = fmt.Errorf("write: %w", why) })
 			time.Sleep(5 * time.Second)
-			if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 1 {
+			if n := w.s.store.Topic(topic).Lookup(0).PendingRetries("g"); n != 1 {
 				t.Errorf("%d wait while the dead letter is not stored", n)
 			}
 		}
@@ -476,7 +476,7 @@ func TestDeadLetters(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		yard.set(func() { yard.lost = nil })
 		time.Sleep(5 * time.Second)
-		if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 0 || yard.count() != 1 {
+		if n := w.s.store.Topic(topic).Lookup(0).PendingRetries("g"); n != 0 || yard.count() != 1 {
 			t.Errorf("%d wait, %d dead letters", n, yard.count())
 		}
 		got, _ = w.pollRecords("c", id)
@@ -495,7 +495,7 @@ func TestDeadLetters(t *testing.T) {
 			}
 		}
 		// Sent back it is delivered as the first time; refused again it is another dead letter.
-		if err := w.s.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t"}); err != nil {
+		if err := w.s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t"}); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
@@ -516,10 +516,10 @@ func TestDeadLetters(t *testing.T) {
 func TestDeadLettersOfAGroupWithoutMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{fail: errors.New("nobody leads")}
-		w := newWorld(t, withGraveyard(yard))
+		w := newTestBroker(t, withGraveyard(yard))
 		topic := w.topics.create("t", 1)
 		stop := w.run()
-		if _, err := w.s.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":1}`)); err != nil {
+		if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":1}`)); err != nil {
 			t.Fatal(err)
 		}
 		w.register("c", "g", earliest, "t")
@@ -545,13 +545,13 @@ func TestDeadLettersOfAGroupWithoutMembers(t *testing.T) {
 }
 
 // With maxDeliveries 1 a record is a dead letter before the answer with it is acknowledged: nobody gets it again.
-func TestDeadLetterBeforeThePosition(t *testing.T) {
+func TestDeadLetterBeforeTheOffset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{}
-		w := newWorld(t, withGraveyard(yard))
+		w := newTestBroker(t, withGraveyard(yard))
 		topic := w.topics.create("t", 1)
 		stop := w.run()
-		if _, err := w.s.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":1,"deadLetterTopic":"bad"}`)); err != nil {
+		if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":1,"deadLetterTopic":"bad"}`)); err != nil {
 			t.Fatal(err)
 		}
 		w.register("c", "g", earliest, "t")
@@ -572,7 +572,7 @@ func TestDeadLetterBeforeThePosition(t *testing.T) {
 
 // A seek and the deletion of a group drop what waits; a topic that is deleted takes it along.
 func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	begin := func() {
 		t.Helper()
@@ -580,13 +580,13 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 		_, id := w.pollRecords("c", "none")
 		mustStatus(t, w.nack("c", id, "0", "t/0@1"), 204)
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId=c&ack="+id, "", ""), 200)
-		if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 1 {
+		if n := w.s.store.Topic(topic).Lookup(0).PendingRetries("g"); n != 1 {
 			t.Fatalf("%d wait", n)
 		}
 	}
 	w.produce(topic, 0, "0", "1", "2")
 	begin()
-	if _, err := w.s.Seek(t.Context(), "g", topology.SeekRequest{Topic: "t", To: topology.SeekEarliest}); err != nil {
+	if _, err := w.s.Admin.Seek(t.Context(), "g", topology.SeekRequest{Topic: "t", To: topology.SeekEarliest}); err != nil {
 		t.Fatal(err)
 	}
 	w.restart()
@@ -594,13 +594,13 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 	got, _ := w.pollRecords("c", "none")
 	w.wantRecords(got, "0=0", "1=1", "2=2")
 	begin()
-	if _, err := w.s.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":9}`)); err != nil {
+	if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":9}`)); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.s.DeleteGroup(t.Context(), "g"); err != nil {
+	if err := w.s.Admin.DeleteGroup(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
-	if set, err := w.s.GroupSettings(t.Context(), "g"); err != nil || set.MaxDeliveries != 5 {
+	if set, err := w.s.Admin.GroupSettings(t.Context(), "g"); err != nil || set.MaxDeliveries != 5 {
 		t.Errorf("settings of a deleted group: %+v, %v", set, err)
 	}
 	w.flush()
@@ -628,7 +628,7 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 
 // A record that waits and is removed by retention, or damaged, is dropped and counted: the group goes on.
 func TestRetryOfARecordThatIsGone(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0")
@@ -644,14 +644,14 @@ func TestRetryOfARecordThatIsGone(t *testing.T) {
 	w.wantRecords(got, "2=2x2")
 	got, _ = w.pollRecords("c", id)
 	w.wantRecords(got)
-	if n := w.s.positions.Topic(topic).Lookup(0).RetryEntries("g"); n != 0 {
+	if n := w.s.store.Topic(topic).Lookup(0).RetryEntries("g"); n != 0 {
 		t.Errorf("%d wait", n)
 	}
 }
 
 // Snapshots hold what waits, and a view that an earlier version left behind is built again from the log.
-func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.SnapshotAfter = 4 })
+func TestRetriesInSnapshotsAndOldCaches(t *testing.T) {
+	w := newTestBroker(t, func(c *Config) { c.SnapshotAfter = 4 })
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	for i := range 8 {
@@ -663,7 +663,7 @@ func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
 		_, id = w.pollRecords("c", "none", "maxRecords=1")
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", ""), 204)
 		w.produce(topic, 0, "x")
-		w.s.positions.Compact(t.Context())
+		w.s.store.Compact(t.Context())
 	}
 	positions := topic.Log(0).Positions()
 	if w.logs.Info(positions).Start == 0 {
@@ -673,7 +673,7 @@ func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
 		t.Helper()
 		w.restart()
 		w.committed("g", topic, 0)
-		if n := w.s.positions.Topic(topic).Lookup(0).PendingRetries("g"); n != 2 {
+		if n := w.s.store.Topic(topic).Lookup(0).PendingRetries("g"); n != 2 {
 			t.Errorf("%d wait", n)
 		}
 	}
@@ -698,7 +698,7 @@ func TestRetriesInSnapshotsAndOldViews(t *testing.T) {
 func TestRetryOfALostTail(t *testing.T) {
 	for name, grows := range map[string]bool{"looked for at once": false, "looked for later": true} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestBroker(t)
 			topic := w.topics.create("t", 1)
 			w.produce(topic, 0, "0")
 			w.produce(topic, 0, "1")

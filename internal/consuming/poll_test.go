@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func (w *world) want(r reply, values ...string) {
+func (w *testBroker) want(r reply, values ...string) {
 	w.t.Helper()
 	if got := r.values(w.t); !slices.Equal(got, values) {
 		w.t.Errorf("got %v, want %v", got, values)
@@ -22,7 +22,7 @@ func (w *world) want(r reply, values ...string) {
 
 // docs/wire.md, 5.2: polling again commits, one chunk for each partition and poll.
 func TestPollingAgainCommits(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, `1`, `2`)
@@ -50,8 +50,8 @@ func TestPollingAgainCommits(t *testing.T) {
 }
 
 // docs/design.md, section 7: ack names the answer, none gives it back.
-func TestReceipts(t *testing.T) {
-	w := newWorld(t)
+func TestPollIDs(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	for _, v := range []string{`1`, `2`, `3`} {
@@ -89,7 +89,7 @@ func TestReceipts(t *testing.T) {
 
 // F14.2: what was not written to its end counts as not delivered.
 func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, `1`)
@@ -105,8 +105,8 @@ func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
 }
 
 // docs/design.md, section 7; docs/wire.md, 5.2: an origin is a connection or an id, another one rewinds.
-func TestAnotherOriginRewinds(t *testing.T) {
-	w := newWorld(t)
+func TestAnotherSessionRewinds(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	for _, v := range []string{`1`, `2`, `3`} {
 		w.produce(topic, 0, v)
@@ -143,8 +143,8 @@ func TestAnotherOriginRewinds(t *testing.T) {
 	w.want(poll(two), "t@1=2")
 }
 
-func TestPollsAndCommitsOfStrangers(t *testing.T) {
-	w := newWorld(t)
+func TestPollsAndCommitsOfUnknownConsumers(t *testing.T) {
+	w := newTestBroker(t)
 	conn, closed := w.conn()
 	defer closed()
 	for _, path := range []string{"poll", "commit", "goodbye", "poll?consumerId=x", "commit?consumerId=x", "goodbye?consumer_id=x"} {
@@ -156,7 +156,7 @@ func TestPollsAndCommitsOfStrangers(t *testing.T) {
 
 // docs/wire.md, 5.2: at most one chunk for each partition, visited round robin across polls, up to maxBytes.
 func TestPollsGoRoundThePartitions(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	a, b := w.topics.create("a", 3), w.topics.create("b", 1)
 	w.register("c", "g", earliest, "a", "b")
 	value := `"` + strings.Repeat("x", 998) + `"`
@@ -194,12 +194,12 @@ func TestPollsGoRoundThePartitions(t *testing.T) {
 }
 
 // docs/wire.md, 5.2: clients that take what they get count on one chunk at a time where few records wait, and keep up where many do.
-func TestManyWaitingChunksComeTogether(t *testing.T) {
-	w := newWorld(t)
+func TestManyWaitingBatchesComeTogether(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 2)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 1, `"of another partition"`)
-	const written = manyWaiting + 44
+	const written = backlogThreshold + 44
 	for i := range written {
 		w.produce(topic, 0, strconv.Itoa(i))
 	}
@@ -216,7 +216,7 @@ func TestManyWaitingChunksComeTogether(t *testing.T) {
 }
 
 func TestBoundsOfAPoll(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, `1`, `2`, `3`, `4`, `5`)
@@ -238,7 +238,7 @@ func TestBoundsOfAPoll(t *testing.T) {
 // docs/design.md, section 7: a member that does not own the partition now can not move its position, and the new owner
 // begins at the committed one.
 func TestPartitionsThatChangeHands(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 12)
 	for p := range topology.Partition(12) {
 		w.produce(topic, p, `1`)
@@ -265,7 +265,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 	}
 	for p := range topology.Partition(12) {
 		want := topology.Offset(0)
-		if slices.ContainsFunc(kept, func(c chunk) bool { return c.Token == fmt.Sprint(int64(topic.PartitionToken(p))) }) {
+		if slices.ContainsFunc(kept, func(c jsonBatch) bool { return c.Token == fmt.Sprint(int64(topic.PartitionToken(p))) }) {
 			want = 1
 		}
 		if at := max(0, w.committed("g", topic, p)); at != want {
@@ -294,7 +294,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 }
 
 func TestAMemberWithoutPartitions(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("a", "g", earliest, "t")
@@ -310,8 +310,8 @@ func TestAMemberWithoutPartitions(t *testing.T) {
 }
 
 // Goodbye commits what the last answer delivered.
-func TestGoodbyeCommits(t *testing.T) {
-	w := newWorld(t)
+func TestLeaveCommits(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("a", "g", earliest, "t")
@@ -327,7 +327,7 @@ func TestGoodbyeCommits(t *testing.T) {
 
 // Commits of polls are gathered: until they are written, a crash delivers again; it never skips.
 func TestCommitsOfPollsAreWrittenLater(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
@@ -344,7 +344,7 @@ func TestCommitsOfPollsAreWrittenLater(t *testing.T) {
 
 // A manual commit is durable when it is answered, together with what polls committed before.
 func TestManualCommitsAreDurable(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 2)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
@@ -365,8 +365,8 @@ func TestManualCommitsAreDurable(t *testing.T) {
 	}
 }
 
-func TestCommitByReceiptAndByOffset(t *testing.T) {
-	w := newWorld(t)
+func TestCommitByPollIDAndByOffset(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 2)
 	w.produce(topic, 0, `1`, `2`, `3`)
 	w.register("c", "g", earliest, "t")
@@ -409,7 +409,7 @@ func TestCommitByReceiptAndByOffset(t *testing.T) {
 
 // A commit whose log fails is refused, and written when the log is back.
 func TestCommitsThatFail(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
@@ -419,7 +419,7 @@ func TestCommitsThatFail(t *testing.T) {
 	if r.status != 503 || r.header.Get("Retry-After") == "" {
 		t.Errorf("commit without a log: %d %s", r.status, r.body)
 	}
-	if err := w.s.positions.FlushDirty(t.Context()); !errors.Is(err, topology.ErrUnavailable) {
+	if err := w.s.store.FlushDirty(t.Context()); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("flush: %v", err)
 	}
 	w.logs.failAppend = nil
@@ -432,8 +432,8 @@ func TestCommitsThatFail(t *testing.T) {
 
 // What a poll has committed in memory, and nobody can write any more since the leadership was lost, is not confirmed by a commit that
 // finds nothing left to write.
-func TestCommitsAfterPositionsWereGivenUp(t *testing.T) {
-	w := newWorld(t)
+func TestCommitsAfterOffsetsWereGivenUp(t *testing.T) {
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
@@ -442,7 +442,7 @@ func TestCommitsAfterPositionsWereGivenUp(t *testing.T) {
 		t.Fatalf("the ack: %v", r.header)
 	}
 	w.logs.failAppend = func(topology.LogID) error { return fmt.Errorf("append: %w", topology.ErrNotLeader) }
-	if err := w.s.positions.FlushDirty(t.Context()); !errors.Is(err, topology.ErrNotLeader) {
+	if err := w.s.store.FlushDirty(t.Context()); !errors.Is(err, topology.ErrNotLeader) {
 		t.Errorf("flush: %v", err)
 	}
 	w.logs.failAppend = nil
@@ -459,7 +459,7 @@ func TestCommitsAfterPositionsWereGivenUp(t *testing.T) {
 
 // P8: without the lease nothing is served, and the answer says why.
 func TestPollsWithoutLeadership(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
@@ -480,7 +480,7 @@ func TestPollsWithoutLeadership(t *testing.T) {
 }
 
 func TestPollsThatCannotRead(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 2)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 1, `2`)
@@ -502,7 +502,7 @@ func TestPollsThatCannotRead(t *testing.T) {
 
 // docs/design.md, section 5: damage is skipped and named.
 func TestDamagedRecordsAreSkipped(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`, `3`)
@@ -528,9 +528,9 @@ func TestDamagedRecordsAreSkipped(t *testing.T) {
 
 // P9: a position below the start of the log is out of range, not a lost record: the group goes on with the oldest record there is, also
 // where it would begin with the latest.
-func TestPositionsBelowTheLog(t *testing.T) {
+func TestOffsetsBelowTheLog(t *testing.T) {
 	for _, policy := range []string{earliest, "", latest} {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		topic := w.topics.create("t", 1)
 		for i := range 5 {
 			w.produce(topic, 0, fmt.Sprint(i))
@@ -551,8 +551,8 @@ func TestPositionsBelowTheLog(t *testing.T) {
 
 // A poll that asks for all chunks has as many of a partition as fit: one at the tail would fall behind if each record, stored
 // alone, took a poll. Through another broker too.
-func TestPollsOfAllChunks(t *testing.T) {
-	r := newRing(t)
+func TestPollsOfAllBatches(t *testing.T) {
+	r := newTestCluster(t)
 	topic := r.topics.create("t", 3)
 	r.brokers[0].register("c", "g", earliest, "t")
 	for i := range 40 {

@@ -6,68 +6,95 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// A stream is an answer that goes on: records of a topic as server-sent events (docs/http-api.md, "Stream"). Its handler
-// writes; for each broker that has something there is a loop that fetches and hands over one batch of items at a time, and
-// goes on only when that is written. So a client that reads slowly holds one batch for each broker, and a stream with
-// nothing to tell holds no buffer. What is read from where is in streamfree.go and streamgroup.go.
+// Streamer implements core.Streams.
+type Streamer struct {
+	*env
+	commits    *committer
+	probes     *prober
+	members    *membership
+	registrar  *registrar
+	dispatcher *dispatcher
+	peers      *forwarder
+	fetcher    *Fetcher
 
-// StreamConfig tunes streams. Any zero field means its default.
-type StreamConfig struct {
-	Most       int           // at one time; default 1,000
-	Partitions int           // of one without a group; default 256
-	Heartbeat  time.Duration // between signs of life of one with nothing to tell; default 15s
+	open     atomic.Int64  // streams
+	rotation atomic.Uint32 // selects the first partition of FetchEvents
+
+	mu           sync.RWMutex
+	groupStreams map[string]*groupStream // by streamKey
 }
 
-func (c *StreamConfig) fill() {
-	setDefault(&c.Most, 1000)
-	setDefault(&c.Partitions, 256)
-	setDefault(&c.Heartbeat, 15*time.Second)
+// Stream implements core.Streams.
+func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamRequest, sink core.StreamSink) error {
+	ctx = core.WithCaller(ctx, c)
+	if err := checkPartitions(&q.Topic, q.Partitions...); err != nil {
+		return err
+	}
+	if len(q.Partitions) > s.cfg.Streams.Partitions {
+		return fmt.Errorf("%w stream: topic %q has %d partitions, and a stream has %d at most (stream-partitions): name those to read, partition=0&partition=1…",
+			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
+	}
+	if n := s.open.Add(1); n > int64(s.cfg.Streams.Max) {
+		s.open.Add(-1)
+		return fmt.Errorf("%w (max-streams %d)", errTooManyStreams, s.cfg.Streams.Max)
+	}
+	free := sync.OnceFunc(func() { s.open.Add(-1) })
+	defer free()
+	st := &stream{
+		releaseSlot: free, s: s, out: sink, encoding: q.Encoding, conn: c.Conn, topic: q.Topic,
+		heartbeat: cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
+	}
+	if q.Group != "" {
+		return s.streamGroup(ctx, st, &q)
+	}
+	return s.streamPartitions(ctx, st, &q)
 }
 
-// errStreams means that no further stream fits. HTTP 429.
-var errStreams = fmt.Errorf("as many streams are open as this broker allows: %w", topology.ErrBusy)
+// errTooManyStreams means that no further stream fits. HTTP 429.
+var errTooManyStreams = fmt.Errorf("as many streams are open as this broker allows: %w", topology.ErrBusy)
 
 const (
 	streamBatch = 256 << 10 // bytes of records that a loop hands over at a time
 	// streamWait is how long a broker that is asked for more waits for it. It is below what calls between brokers may take.
 	streamWait = 25 * time.Second
-	// streamLook is how often a stream looks who leads, which brokers are up, and whether its topic still is.
-	streamLook = 500 * time.Millisecond
-	// streamPause is how long a loop leaves a broker alone that cannot serve it now.
-	streamPause = 200 * time.Millisecond
-	// streamStart is how long a stream may take to find out where it begins, while leaders change.
-	streamStart = 3 * time.Second
+	// streamCheckInterval is how often a stream looks who leads, which brokers are up, and whether its topic still is.
+	streamCheckInterval = 500 * time.Millisecond
+	// streamRetryDelay is how long a loop leaves a broker alone that cannot serve it now.
+	streamRetryDelay = 200 * time.Millisecond
+	// streamOpenTimeout is how long a stream may take to find out where it begins, while leaders change.
+	streamOpenTimeout = 3 * time.Second
 )
 
 // stream is one that is open. Its handler is the only one to write.
 type stream struct {
-	s         *Service
-	out       core.StreamSink
-	encoding  core.Encoding
-	conn      core.Conn // nil outside requests of a server
-	topic     topology.Topic
-	heartbeat time.Duration
-	batches   chan batchOfStream
-	end       chan string // why a loop ends the stream; holds one
-	place     streamPlacer
-	free      func() // gives its place among max-streams back
-	resumed   bool   // the client has an id already that holds until the first event
+	s           *Streamer
+	out         core.StreamSink
+	encoding    core.Encoding
+	conn        core.Conn // nil outside requests of a server
+	topic       topology.Topic
+	heartbeat   time.Duration
+	batches     chan eventBatch
+	end         chan string // why a loop ends the stream; holds one
+	tracker     streamTracker
+	releaseSlot func() // gives its place among max-streams back
+	resumed     bool   // the client has an id already that holds until the first event
 }
 
-// batchOfStream is what a loop hands over. body holds until done gets an element, which tells whether it is written.
-type batchOfStream struct {
+// eventBatch is what a loop hands over. body holds until done gets an element, which tells whether it is written.
+type eventBatch struct {
 	body []byte
 	done chan<- bool
 }
 
-// streamPlacer knows where a stream stands. Calls may overlap.
-type streamPlacer interface {
+// streamTracker knows where a stream stands. Calls may overlap.
+type streamTracker interface {
 	// take advances past a record and reports whether to send it.
 	take(it core.Event) bool
 	// moved notes that nothing below next is to come.
@@ -89,7 +116,7 @@ const (
 // run writes what loops hand over, until the client goes, the broker stops or a loop ends the stream. loops is called
 // once the head of the answer is written, with a context that ends with the stream, and must return soon after that.
 func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why string) {
-	if st.out.Open(st.place.appendID, st.s.metrics.streamedBytes, st.resumed) != nil {
+	if st.out.Open(st.tracker.appendID, st.s.metrics.streamedBytes, st.resumed) != nil {
 		return endClient
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -105,12 +132,12 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 			err := st.write(b.body)
 			b.done <- err == nil
 			if err != nil {
-				return whyCut(ctx, err)
+				return writeFailureReason(ctx, err)
 			}
 			beat.Reset(st.heartbeat)
 		case <-beat.C:
 			if err := st.out.Comment(""); err != nil {
-				return whyCut(ctx, err)
+				return writeFailureReason(ctx, err)
 			}
 			beat.Reset(st.heartbeat)
 		case why := <-st.end:
@@ -125,8 +152,8 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 	}
 }
 
-// whyCut tells a client that went from one that does not read.
-func whyCut(ctx context.Context, err error) string {
+// writeFailureReason tells a client that went from one that does not read.
+func writeFailureReason(ctx context.Context, err error) string {
 	var t interface{ Timeout() bool }
 	if ctx.Err() == nil && errors.As(err, &t) && t.Timeout() {
 		return endSlow
@@ -145,16 +172,16 @@ func (st *stream) write(body []byte) error {
 		body = rest
 		switch it.Kind {
 		case core.EventRecord, core.EventRetry:
-			if !st.place.take(it) {
+			if !st.tracker.take(it) {
 				continue
 			}
 			records++
 			err = st.out.Record(it.Data)
 		case core.EventAdvance:
-			st.place.moved(it.Partition, it.Offset)
+			st.tracker.moved(it.Partition, it.Offset)
 		case core.EventSkipped:
 			from, reason := it.Skipped()
-			st.place.moved(it.Partition, it.Offset)
+			st.tracker.moved(it.Partition, it.Offset)
 			err = st.out.Skipped(core.LostRange{Topic: st.topic.Name, Partition: it.Partition, From: from, To: it.Offset}, reason)
 		}
 		if err != nil {
@@ -169,7 +196,7 @@ func (st *stream) write(body []byte) error {
 func (st *stream) deliver(ctx context.Context, body []byte) bool {
 	done := make(chan bool, 1)
 	select {
-	case st.batches <- batchOfStream{body, done}:
+	case st.batches <- eventBatch{body, done}:
 		return <-done
 	case <-ctx.Done():
 		return false
@@ -184,28 +211,8 @@ func (st *stream) finish(why string) {
 	}
 }
 
-// Stream implements core.Streams.
-func (s *Service) Stream(ctx context.Context, c core.Caller, q core.StreamRequest, sink core.StreamSink) error {
-	ctx = core.WithCaller(ctx, c)
-	if err := checkPartitions(&q.Topic, q.Partitions...); err != nil {
-		return err
-	}
-	if len(q.Partitions) > s.cfg.Streams.Partitions {
-		return fmt.Errorf("%w stream: topic %q has %d partitions, and a stream has %d at most (stream-partitions): name those to read, partition=0&partition=1…",
-			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
-	}
-	if n := s.streams.Add(1); n > int64(s.cfg.Streams.Most) {
-		s.streams.Add(-1)
-		return fmt.Errorf("%w (max-streams %d)", errStreams, s.cfg.Streams.Most)
-	}
-	free := sync.OnceFunc(func() { s.streams.Add(-1) })
-	defer free()
-	st := &stream{
-		free: free, s: s, out: sink, encoding: q.Encoding, conn: c.Conn, topic: q.Topic,
-		heartbeat: cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), batches: make(chan batchOfStream), end: make(chan string, 1),
-	}
-	if q.Group != "" {
-		return s.streamGroup(ctx, st, &q)
-	}
-	return s.streamFree(ctx, st, &q)
+// topicExists tells whether the topic still is.
+func (st *stream) topicExists() bool {
+	_, ok := st.s.cfg.Topics.ByID(st.topic.ID)
+	return ok || st.topic.ID == topology.TopicsTopic.ID
 }

@@ -14,7 +14,7 @@ import (
 
 // A group stream with ackMode=explicit commits only what its client acknowledges:
 //
-//  1. The stream polls every broker with ack=none and keeps all written responses open (ahead.go).
+//  1. The stream polls every broker with ack=none and keeps all written responses open (delivery.go).
 //     It stops polling a broker whose share of the ackWindow is full.
 //  2. The client passes an event id as the ack of a commit. Like a poll id, the event id starts with
 //     a broker ordinal, so any broker routes the commit to the one that serves the stream.
@@ -30,74 +30,6 @@ var (
 	errUnknownEvent = fmt.Errorf("%w: ack names no event of this consumer's current stream; unacknowledged records are redelivered", topology.ErrConflict)
 	errEventsMoved  = fmt.Errorf("%w: a partition changed its consumer or leader, so its records may be redelivered; other partitions are unaffected", topology.ErrConflict)
 )
-
-// streamOfEvent returns the stream of ses that sent an event id, and the number of the event.
-func (s *Service) streamOfEvent(ses *session, id string) (*groupStream, int64, error) {
-	s.mu.RLock()
-	g := s.groupStreams[streamKey(ses.group.name, ses.id)]
-	s.mu.RUnlock()
-	if g != nil && g.window != nil {
-		if event, ok := g.window.event(id); ok {
-			return g, event, nil
-		}
-	}
-	return nil, 0, errUnknownEvent
-}
-
-// ackEvent durably commits an event and all earlier events of its stream.
-func (s *Service) ackEvent(ctx context.Context, ses *session, id string, part core.PartialCommit) error {
-	if !part.IsWhole() {
-		return fmt.Errorf("%w commit: an event id cannot be combined with a body", topology.ErrInvalid)
-	}
-	g, event, err := s.streamOfEvent(ses, id)
-	if err != nil {
-		return err
-	}
-	first := g.window.ack(event)
-	if err := g.commitAcked(ctx); err != nil {
-		return err
-	}
-	if g.window.rejectedSince(first) {
-		return errEventsMoved
-	}
-	return nil
-}
-
-// nackEvent nacks the record of a single event. If all earlier events are acknowledged, the event
-// also leaves the window; otherwise it leaves with the next ack that covers it.
-func (s *Service) nackEvent(ctx context.Context, ses *session, n core.NackRequest) error {
-	if len(n.Records) > 0 {
-		return fmt.Errorf("%w nack: an event id cannot be combined with records", topology.ErrInvalid)
-	}
-	g, event, err := s.streamOfEvent(ses, n.Ack)
-	if err != nil {
-		return err
-	}
-	source, run, oldest, ok := g.window.unacked(event)
-	if !ok {
-		return fmt.Errorf("%w: event %s is already acknowledged or nacked", topology.ErrConflict, n.Ack)
-	}
-	n.Ack = run.pollID
-	n.Records = []core.NackRecord{{Topic: g.st.topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
-	if source == s.self() {
-		err = s.nack(ctx, ses, n)
-	} else {
-		err = s.nackAt(ctx, source, ses, n)
-	}
-	if isRevoked(err) {
-		err = errEventsMoved
-	} else if err != nil {
-		return err
-	}
-	if oldest {
-		if err != nil {
-			g.window.remove(source, event, true)
-		}
-		g.window.ack(event)
-		_ = g.commitAcked(ctx) // the nack has its result, and the stream retries the commit
-	}
-	return err
-}
 
 // commitAcked commits all acknowledged events. After a transient error they stay in the window.
 func (g *groupStream) commitAcked(ctx context.Context) error {
@@ -170,17 +102,85 @@ func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, p
 	s, ses := g.st.s, g.session()
 	var rejected []string
 	switch {
-	case source == s.self():
+	case source == s.cluster.self():
 		var list []delivery
-		list, err = s.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
-		rejected = names(list)
-	case !s.isUp(source):
+		list, err = s.commits.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
+		rejected = partitionNames(list)
+	case !s.cluster.isUp(source):
 		return core.ErrRevoked
 	default:
-		rejected, err = s.commitAt(ctx, source, ses, pollID, part)
+		rejected, err = s.peers.commit(ctx, source, ses, pollID, part)
 	}
 	if err == nil && len(rejected) > 0 {
 		return core.ErrRevoked
+	}
+	return err
+}
+
+// streamOfEvent returns the stream of ses that sent an event id, and the number of the event.
+func (s *Streamer) streamOfEvent(ses *session, id string) (*groupStream, int64, error) {
+	s.mu.RLock()
+	g := s.groupStreams[streamKey(ses.group.name, ses.id)]
+	s.mu.RUnlock()
+	if g != nil && g.window != nil {
+		if event, ok := g.window.event(id); ok {
+			return g, event, nil
+		}
+	}
+	return nil, 0, errUnknownEvent
+}
+
+// ackEvent durably commits an event and all earlier events of its stream.
+func (s *Streamer) ackEvent(ctx context.Context, ses *session, id string, part core.PartialCommit) error {
+	if !part.IsWhole() {
+		return fmt.Errorf("%w commit: an event id cannot be combined with a body", topology.ErrInvalid)
+	}
+	g, event, err := s.streamOfEvent(ses, id)
+	if err != nil {
+		return err
+	}
+	first := g.window.ack(event)
+	if err := g.commitAcked(ctx); err != nil {
+		return err
+	}
+	if g.window.rejectedSince(first) {
+		return errEventsMoved
+	}
+	return nil
+}
+
+// nackEvent nacks the record of a single event. If all earlier events are acknowledged, the event
+// also leaves the window; otherwise it leaves with the next ack that covers it.
+func (s *Streamer) nackEvent(ctx context.Context, ses *session, n core.NackRequest) error {
+	if len(n.Records) > 0 {
+		return fmt.Errorf("%w nack: an event id cannot be combined with records", topology.ErrInvalid)
+	}
+	g, event, err := s.streamOfEvent(ses, n.Ack)
+	if err != nil {
+		return err
+	}
+	source, run, oldest, ok := g.window.unacked(event)
+	if !ok {
+		return fmt.Errorf("%w: event %s is already acknowledged or nacked", topology.ErrConflict, n.Ack)
+	}
+	n.Ack = run.pollID
+	n.Records = []core.NackRecord{{Topic: g.st.topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
+	if source == s.cluster.self() {
+		err = s.commits.nack(ctx, ses, n)
+	} else {
+		err = s.peers.nack(ctx, source, ses, n)
+	}
+	if isRevoked(err) {
+		err = errEventsMoved
+	} else if err != nil {
+		return err
+	}
+	if oldest {
+		if err != nil {
+			g.window.remove(source, event, true)
+		}
+		g.window.ack(event)
+		_ = g.commitAcked(ctx) // the nack has its result, and the stream retries the commit
 	}
 	return err
 }

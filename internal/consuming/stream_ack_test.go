@@ -27,7 +27,7 @@ func (p pipedResponse) Write(b []byte) (int, error) { return p.body.Write(b) }
 
 // pipeStream opens a stream without a network, for use in a synctest bubble. Like a buffering proxy,
 // the reader accepts everything at once.
-func (w *world) pipeStream(target, lastEventID string) (_ *reader, disconnect func()) {
+func (w *testBroker) pipeStream(target, lastEventID string) (_ *reader, disconnect func()) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	req := httptest.NewRequestWithContext(ctx, "GET", target, nil)
 	req.Header.Set("Last-Event-ID", lastEventID)
@@ -56,7 +56,7 @@ func (r *reader) arrived() (list []event) {
 	return list
 }
 
-func (w *world) wantAck(status int, verb, id, body string) {
+func (w *testBroker) wantAck(status int, verb, id, body string) {
 	w.t.Helper()
 	if rep := w.do(w.t.Context(), "POST", "/v1/consumer/"+verb+"?consumerId=c&ack="+id, "", body); rep.status != status {
 		w.t.Fatalf("%s %s: %d %s, want %d", verb, id, rep.status, rep.body, status)
@@ -65,7 +65,7 @@ func (w *world) wantAck(status int, verb, id, body string) {
 
 func TestExplicitStreamWindowAndReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		topic := w.topics.create("t", 1)
 		w.produce(topic, 0, "0", "1", "2", "3", "4", "5")
 		r, _ := w.pipeStream(explicitStream+"&maxUnacked=3", "")
@@ -93,7 +93,7 @@ func TestExplicitStreamWindowAndReconnect(t *testing.T) {
 func TestExplicitStreamNack(t *testing.T) {
 	for broker := range 2 { // the leader, and a broker that proxies
 		synctest.Test(t, func(t *testing.T) {
-			ring := newRing(t)
+			ring := newTestCluster(t)
 			defer ring.run()()
 			w, other := ring.brokers[broker], ring.brokers[2]
 			w.produce(ring.topics.create("t", 1), 0, "0", "1")
@@ -116,11 +116,11 @@ func TestExplicitStreamNack(t *testing.T) {
 // Source brokers merge old open responses, after which those cannot be committed by id alone.
 func TestExplicitStreamAckFarBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newTestBroker(t)
 		topic := w.topics.create("t", 1)
 		r, _ := w.pipeStream(explicitStream, "")
 		var ids []string
-		for range 2 * mostAhead {
+		for range 2 * maxPrefetched {
 			w.produce(topic, 0, "1")
 			ids = append(ids, r.next().id)
 		}
@@ -144,10 +144,10 @@ func TestExplicitStreamRandomSequences(t *testing.T) {
 }
 
 func runExplicitStream(t *testing.T, rng *rand.Rand) {
-	ring := newRing(t, func(c *Config) { c.RejoinGrace = time.Second })
+	ring := newTestCluster(t, func(c *Config) { c.RejoinGrace = time.Second })
 	defer ring.run()()
 	topic := ring.topics.create("t", 6)
-	broker := func() *member3 { return ring.brokers[rng.IntN(3)] }
+	broker := func() *clusterBroker { return ring.brokers[rng.IntN(3)] }
 	target := fmt.Sprint(explicitStream, "&maxUnacked=", 1+rng.IntN(8))
 	r, disconnect := broker().pipeStream(target, "")
 	var queue []event
@@ -198,7 +198,7 @@ func runExplicitStream(t *testing.T, rng *rand.Rand) {
 }
 
 func TestExplicitStreamRejectsBadParameters(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	w.topics.create("t", 1)
 	for query, want := range map[string]string{
 		"group=g&ackMode=explicit":                   "requires a consumerId",
@@ -214,7 +214,7 @@ func TestExplicitStreamRejectsBadParameters(t *testing.T) {
 
 func TestEventSourceSurvivesTransientErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, func(c *Config) { c.Streams.Most = 2 })
+		w := newTestBroker(t, func(c *Config) { c.Streams.Max = 2 })
 		want := func(agent, query, last string, status int, text string) {
 			t.Helper()
 			req := httptest.NewRequest("GET", "/v1/topic/t/stream"+query, nil)

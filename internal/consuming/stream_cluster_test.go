@@ -15,7 +15,7 @@ import (
 )
 
 // listen3 serves all brokers of r.
-func (r *ring) listen3() (addrs []string) {
+func (r *testCluster) listen3() (addrs []string) {
 	for _, m := range r.brokers {
 		addrs = append(addrs, m.listen())
 	}
@@ -24,7 +24,7 @@ func (r *ring) listen3() (addrs []string) {
 
 // A stream goes through any broker, also one that has nothing of the topic, and over a change of leaders.
 func TestStreamThroughAnyBroker(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("orders", 6)
 	r.set(func() { r.brokers[1].bare, r.leaders[1] = true, 2 })
 	addrs := r.listen3()
@@ -72,7 +72,7 @@ func TestStreamThroughAnyBroker(t *testing.T) {
 
 // The end is where the leader says: a follower may not know of it yet.
 func TestStreamBeginsWhereItsLeaderStands(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("orders", 3)
 	r.produceAll(topic, "a")
 	r.set(func() { r.brokers[0].bare, r.leaders[0] = true, 1 })
@@ -96,7 +96,7 @@ func TestStreamBeginsWhereItsLeaderStands(t *testing.T) {
 }
 
 // settled waits until the group has committed all of a topic.
-func (r *ring) settled(group string, t topology.Topic) {
+func (r *testCluster) settled(group string, t topology.Topic) {
 	r.t.Helper()
 	deadline := time.Now().Add(15 * time.Second)
 	for {
@@ -118,10 +118,10 @@ func (r *ring) settled(group string, t topology.Topic) {
 	}
 }
 
-func (r *ring) members(group string) int {
+func (r *testCluster) members(group string) int {
 	n := 0
 	for _, m := range r.brokers {
-		for _, g := range m.s.liveGroups() {
+		for _, g := range m.s.members.liveGroups() {
 			g.mu.Lock()
 			if g.name == group {
 				n = max(n, len(g.members))
@@ -134,7 +134,7 @@ func (r *ring) members(group string) int {
 
 // Streams of one group share its partitions, whichever broker each goes through, and commit what their clients have.
 func TestStreamsOfAGroup(t *testing.T) {
-	r := newRing(t)
+	r := newTestCluster(t)
 	topic := r.topics.create("orders", 6)
 	addrs := r.listen3()
 	defer r.run()()
@@ -214,7 +214,7 @@ func TestStreamsOfAGroup(t *testing.T) {
 
 // Who connects again with the id of the last event gets nothing twice, though it was not committed yet.
 func TestStreamOfAGroupResumes(t *testing.T) {
-	r := newRing(t, func(cfg *Config) { cfg.RejoinGrace = 3 * time.Second })
+	r := newTestCluster(t, func(cfg *Config) { cfg.RejoinGrace = 3 * time.Second })
 	topic := r.topics.create("orders", 3)
 	addrs := r.listen3()
 	defer r.run()()
@@ -249,7 +249,7 @@ func TestStreamOfAGroupResumes(t *testing.T) {
 // What has come to the machine of a client is not committed before the client had time to read it: one that dies before that has not
 // got it, and the next member does.
 func TestStreamOfAClientThatDiesBeforeItReads(t *testing.T) {
-	r := newRing(t, func(cfg *Config) {
+	r := newTestCluster(t, func(cfg *Config) {
 		cfg.Now = func() time.Time { return time.Unix(1_700_000_000, 0) } // no time passes
 		cfg.RejoinGrace = time.Millisecond
 	})
@@ -291,8 +291,8 @@ func TestStreamOfAClientThatDiesBeforeItReads(t *testing.T) {
 }
 
 // A record that was refused comes in a stream of the group, with the number of its delivery, whoever has refused it.
-func TestStreamShowsRefusedRecords(t *testing.T) {
-	r := newRing(t)
+func TestStreamShowsNackedRecords(t *testing.T) {
+	r := newTestCluster(t)
 	topic := r.topics.create("orders", 3)
 	r.produceAll(topic, "a")
 	addrs := r.listen3()

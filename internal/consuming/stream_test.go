@@ -189,7 +189,7 @@ func (r *reader) ended() (comment string) {
 }
 
 func TestStreamWithoutGroup(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("orders", 3)
 	w.produce(topic, 0, "0", "1")
 	w.produce(topic, 2, "{\n\"a\":\r\n2}")
@@ -220,8 +220,8 @@ func TestStreamWithoutGroup(t *testing.T) {
 	r6.want("0@0=0", "0@1=1", "0@2=2", "0@3=3", "0@4=4", "1@0=10", `2@0={ "a":  2}`)
 }
 
-func TestStreamRefusals(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Streams.Partitions, c.Streams.Most = 6, 1 })
+func TestStreamRejections(t *testing.T) {
+	w := newTestBroker(t, func(c *Config) { c.Streams.Partitions, c.Streams.Max = 6, 1 })
 	topic := w.topics.create("orders", 6)
 	w.topics.create("wide", 12)
 	w.produce(topic, 0, "0")
@@ -282,7 +282,7 @@ func TestStreamRefusals(t *testing.T) {
 }
 
 func TestStreamSkipsWhatIsGone(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("orders", 1)
 	w.produce(topic, 0, "0", "1")
 	w.produce(topic, 0, "2")
@@ -319,7 +319,7 @@ func TestStreamSkipsWhatIsGone(t *testing.T) {
 }
 
 func TestStreamHeartbeatsAndDrain(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	w.topics.create("orders", 3)
 	// A read timeout must not end a stream: the client sends nothing more.
 	s, err := httpd.New(httpd.Config{Addr: "127.0.0.1:0", Handler: w.h, DrainTimeout: 5 * time.Second, ReadTimeout: 50 * time.Millisecond})
@@ -364,7 +364,7 @@ func TestStreamHeartbeatsAndDrain(t *testing.T) {
 }
 
 func TestStreamOverHTTP2(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	topic := w.topics.create("orders", 1)
 	addr := w.listen()
 	tr := &http.Transport{}
@@ -387,7 +387,7 @@ func TestStreamOverHTTP2(t *testing.T) {
 
 // A client that does not read holds one batch, and is cut off; others are not held up.
 func TestStreamToOneThatDoesNotRead(t *testing.T) {
-	w := newWorld(t).withWriteTimeout(time.Second)
+	w := newTestBroker(t).withWriteTimeout(time.Second)
 	topic := w.topics.create("orders", 1)
 	w.fill(topic, 64, 4, 64<<10)
 	addr := w.listen()
@@ -408,7 +408,7 @@ func TestStreamToOneThatDoesNotRead(t *testing.T) {
 		t.Errorf("streams hold %d bytes", held)
 	}
 	deadline := time.Now().Add(10 * time.Second)
-	for w.s.streams.Load() > 1 {
+	for w.s.Streamer.open.Load() > 1 {
 		if time.Now().After(deadline) {
 			t.Fatal("the one that does not read is not cut off")
 		}

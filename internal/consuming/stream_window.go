@@ -26,7 +26,7 @@ const eventIDMarker = ".s"
 func isEventID(id string) bool { return strings.Contains(id, eventIDMarker) }
 
 // ackWindow numbers the events of an explicit-mode stream from 1 and remembers the records behind
-// those that are not committed yet. It is the streamPlacer of such a stream.
+// those that are not committed yet. It is the streamTracker of such a stream.
 type ackWindow struct {
 	prefix string // of event ids: "<broker>.s<random>-"
 	limit  int    // on pending events per source
@@ -184,7 +184,7 @@ func (w *ackWindow) rejectedSince(event int64) bool {
 	return w.rejected >= event
 }
 
-// take implements streamPlacer.
+// take implements streamTracker.
 func (w *ackWindow) take(core.Event) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -192,10 +192,10 @@ func (w *ackWindow) take(core.Event) bool {
 	return true
 }
 
-// moved implements streamPlacer.
+// moved implements streamTracker.
 func (w *ackWindow) moved(topology.Partition, topology.Offset) {}
 
-// appendID implements streamPlacer.
+// appendID implements streamTracker.
 func (w *ackWindow) appendID(b []byte) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,20 +18,20 @@ type subscription struct {
 	binding sync.Mutex // held while the subscription is bound; taken before group.mu
 
 	// Under group.mu.
-	bound     bool
-	topic     topology.Topic // this and the next two hold while bound
-	positions *offsets.Topic
-	feed      *feed
+	bound   bool
+	topic   topology.Topic // this and the next two hold while bound
+	offsets *offsets.Topic
+	feed    *feed
 
-	before  before
-	since   time.Time        // when the first member registered, by the clock of the broker that it came to
-	begins  core.ResetPolicy // where the group begins on partitions that nothing was decided for when it was bound
-	fresh   bool             // the topic did not exist when the group registered for it, so all of it is new to the group
-	policy  core.ResetPolicy // of the first member that registered
-	open    []uint64
-	cursors map[topology.Partition]*cursor
-	members int // that registered for it
-	owners  owners
+	history       topicHistory
+	since         time.Time        // when the first member registered, by the clock of the broker that it came to
+	initialPolicy core.ResetPolicy // where the group begins on partitions that nothing was decided for when it was bound
+	fresh         bool             // the topic did not exist when the group registered for it, so all of it is new to the group
+	policy        core.ResetPolicy // of the first member that registered
+	unacked       []uint64
+	cursors       map[topology.Partition]*cursor
+	members       int // that registered for it
+	owners        owners
 }
 
 // feed is what the store tells a subscription about the topic it is bound to.
@@ -46,12 +46,12 @@ type feed struct {
 type cursor struct {
 	committed topology.Offset // <= next
 	next      topology.Offset
-	origin    *session         // that read last; nil when it is gone, or nobody did
-	turn      uint64           // grows whenever open records are given back or change hands: older deliveries are void
+	holder    *session         // that read last; nil when it is gone, or nobody did
+	epoch     uint64           // grows whenever open records are given back or change hands: older deliveries are void
 	version   topology.Version // generation under which it was made
 	stored    bool             // the group has a stored position here
 
-	out map[topology.Offset]*offsets.Retry // retries that are open at origin, as they were delivered last; nil when there were none
+	retries map[topology.Offset]*offsets.Retry // retries that are open at origin, as they were delivered last; nil when there were none
 }
 
 func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time) *subscription {
@@ -62,15 +62,15 @@ func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time)
 // notes which partitions have records.
 func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 	words := (t.Partitions + 63) / 64
-	sub.topic, sub.positions = t, tp
+	sub.topic, sub.offsets = t, tp
 	sub.feed = &feed{sub: sub, size: t.Partitions, ready: make([]atomic.Uint64, words)}
-	sub.open = make([]uint64, words)
+	sub.unacked = make([]uint64, words)
 	sub.cursors = map[topology.Partition]*cursor{}
 	sub.owners.reset()
 	sub.bound = true
-	sub.begins = sub.policy
+	sub.initialPolicy = sub.policy
 	if sub.fresh {
-		sub.begins = core.ResetEarliest
+		sub.initialPolicy = core.ResetEarliest
 	}
 	sub.fresh = false
 }
@@ -97,40 +97,40 @@ func (sub *subscription) cursor(s *offsets.Store, p topology.Partition, version 
 	if c != nil && c.version == version {
 		return c
 	}
-	pos, ok := s.Get(sub.positions, p, sub.group.name)
+	pos, ok := s.Get(sub.offsets, p, sub.group.name)
 	turn := uint64(0)
 	if c != nil {
-		turn = c.turn + 1
+		turn = c.epoch + 1
 	}
-	// Without a position the group stands at the beginning: see Service.bind.
-	c = &cursor{committed: pos.Offset, next: pos.Offset, stored: ok, version: version, turn: turn}
+	// Without a position the group stands at the beginning: see binder.bind.
+	c = &cursor{committed: pos.Offset, next: pos.Offset, stored: ok, version: version, epoch: turn}
 	sub.cursors[p] = c
-	sub.open[p/64] &^= 1 << (p % 64)
+	sub.unacked[p/64] &^= 1 << (p % 64)
 	return c
 }
 
 // rewind gives back what is open at p. The caller holds group.mu.
 func (sub *subscription) rewind(p topology.Partition, c *cursor) {
-	c.turn++
-	c.origin = nil
-	if c.next != c.committed || len(c.out) > 0 {
-		c.next, c.out = c.committed, nil
+	c.epoch++
+	c.holder = nil
+	if c.next != c.committed || len(c.retries) > 0 {
+		c.next, c.retries = c.committed, nil
 		sub.feed.set(p)
 	}
-	sub.open[p/64] &^= 1 << (p % 64)
+	sub.unacked[p/64] &^= 1 << (p % 64)
 }
 
 // moveTo notes that the group reads on at next. The caller holds group.mu.
 func (sub *subscription) moveTo(p topology.Partition, c *cursor, next topology.Offset) {
 	c.next = next
-	if next != c.committed || len(c.out) > 0 {
-		sub.open[p/64] |= 1 << (p % 64)
+	if next != c.committed || len(c.retries) > 0 {
+		sub.unacked[p/64] |= 1 << (p % 64)
 	} else {
-		sub.open[p/64] &^= 1 << (p % 64)
+		sub.unacked[p/64] &^= 1 << (p % 64)
 	}
 }
 
-// commitTo moves the committed position to offset, at most next. The caller holds group.mu.
+// commitOffset moves the committed position to offset, at most next. The caller holds group.mu.
 func (sub *subscription) commitTo(p topology.Partition, c *cursor, offset topology.Offset) {
 	c.committed = offset
 	c.stored = true
@@ -172,4 +172,20 @@ func (f *feed) advanced(p topology.Partition) {
 			}
 		}
 	}
+}
+
+func (sub *subscription) isBound() bool {
+	sub.group.mu.Lock()
+	defer sub.group.mu.Unlock()
+	return sub.bound
+}
+
+// seek makes the group read p from offset to on. The caller holds group.mu.
+func (sub *subscription) seek(p topology.Partition, to topology.Offset) {
+	if c := sub.cursors[p]; c != nil {
+		sub.rewind(p, c)
+		c.next = to
+		sub.commitTo(p, c, to)
+	}
+	sub.feed.set(p)
 }

@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -60,147 +59,37 @@ type heldPartition struct {
 	cursor    *cursor
 }
 
-// heldPartitions omits partitions whose leadership has changed. The caller holds group.mu.
-func (s *Service) heldPartitions(ses *session) (held []heldPartition) {
-	for _, sub := range ses.subs {
-		for p, c := range sub.cursors {
-			if c.origin != ses || c.next == c.committed && len(c.out) == 0 {
-				continue
-			}
-			if v, err := s.serve(sub.topic.PartitionToken(p)); err == nil && v == c.version {
-				held = append(held, heldPartition{sub, p, c})
-			}
-		}
-	}
-	return held
-}
-
-// countTimeout accounts for the records that ses held when it timed out or crashed, and releases
-// them for redelivery. It does nothing without countTimeouts. The caller holds group.mu.
-func (s *Service) countTimeout(ses *session) {
-	group := ses.group.name
-	set, _ := s.settingsOf(group)
-	if !set.CountTimeouts {
-		return
-	}
-	now := s.cfg.Now().UnixMilli()
-	held := s.heldPartitions(ses)
-	fresh := make([]int, len(held)) // records that are neither retries nor nacked
-	total := 0
-	for i, h := range held {
-		c := h.cursor
-		_, excluded := h.sub.positions.Partition(h.partition).Due(group, now)
-		fresh[i] = int(c.next-c.committed) - len(within(excluded, c.committed, c.next))
-		total += fresh[i] + len(c.out)
-	}
-	for i, h := range held {
-		l, c := h.sub.positions.Partition(h.partition), h.cursor
-		suspect := func(offset topology.Offset, deliveries int) {
-			if total == 1 && (ses.isolation.probing || deliveries+1 != set.MaxDeliveries) {
-				deliveries = min(deliveries+1, offsets.MaxDeliveries)
-				s.metrics.timeouts.Inc()
-			}
-			s.storeCursor(h.sub, h.partition, c)
-			s.positions.SetRetry(l, group, offset, &offsets.Retry{Offset: offset, Deliveries: deliveries, Due: now, FailedAt: now, Reason: timeoutReason})
-		}
-		for offset, r := range c.out {
-			if l.Retry(group, offset) == r {
-				suspect(offset, r.Deliveries)
-			}
-		}
-		if total == 1 && fresh[i] == 1 && l.RetryEntries(group) < s.cfg.MaxRetries {
-			offset := c.committed
-			for l.Retry(group, offset) != nil {
-				offset++
-			}
-			suspect(offset, 0)
-		} else if fresh[i] > 0 {
-			l.SetSuspects(group, c.next, max(1, total/probeFanout))
-		}
-		h.sub.rewind(h.partition, c)
-	}
-}
-
-// sessionFailed is called before ses is removed because of a timeout or a lost connection.
-func (s *Service) sessionFailed(ses *session) {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	ses.isolation.failed = true
-	s.countTimeout(ses)
-}
-
 func (ses *session) hasFailed() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	return ses.isolation.failed
 }
 
-// registeredAgain notes which responses predate a repeated registration. That alone is no sign of a
+// markReregistered notes which responses predate a repeated registration. That alone is no sign of a
 // crash, since clients also register as a heartbeat.
-func (ses *session) registeredAgain() {
+func (ses *session) markReregistered() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	for _, a := range ses.answersOpen() {
+	for _, a := range ses.responses() {
 		ses.isolation.beforeRegister = a.number
 	}
-}
-
-// countRestart is called before a poll releases the responses that ack leaves unacknowledged. If
-// they predate the last registration, the consumer has restarted. The caller holds group.mu.
-func (s *Service) countRestart(ses *session, ack core.Ack) {
-	if len(ack.Prefetched) > 0 || ack.Kind == core.AckID {
-		return
-	}
-	if open := ses.answersOpen(); len(open) > 0 && open[0].number <= ses.isolation.beforeRegister {
-		s.countTimeout(ses)
-	}
-}
-
-// nextProbe returns the next suspects to deliver to ses, or nil. The caller holds group.mu.
-func (s *Service) nextProbe(ses *session) *probe {
-	group, now := ses.group.name, s.cfg.Now().UnixMilli()
-	for _, sub := range ses.subs {
-		if s.reassign(sub); !sub.bound {
-			continue
-		}
-		for _, l := range sub.positions.Loaded() {
-			p := l.Source.Partition
-			if sub.owners.of(p) != ses.id || !s.positions.IsLed(l) {
-				continue
-			}
-			due, _ := l.Due(group, now)
-			for _, r := range due {
-				if dead, _ := s.isDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
-					return &probe{sub: sub, partition: p, records: 1, retry: r}
-				}
-			}
-			if size := l.ProbeSize(group); size > 0 {
-				return &probe{sub: sub, partition: p, records: size}
-			}
-		}
-	}
-	return nil
 }
 
 // isolate decides whether c collects a normal response, a probe or nothing. The caller must call
 // done when it has finished collecting.
 func (c *collector) isolate(ctx context.Context) (done func()) {
-	s, ses := c.s, c.ses
+	dp, ses := c.dp, c.ses
 	g, iso := ses.group, &ses.isolation
-	set, _ := s.settingsOf(g.name)
-	if c.isolating = set.CountTimeouts; !c.isolating {
-		return func() {}
-	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	next := s.nextProbe(ses)
+	next := dp.probes.nextProbe(ses)
 	if iso.claimed = (time.Time{}); next != nil {
-		iso.claimed = s.cfg.Now().Add(probeClaim)
+		iso.claimed = dp.cfg.Now().Add(probeClaim)
 	}
-	wait := (next != nil || iso.probing) && len(s.heldPartitions(ses)) > 0
+	wait := (next != nil || iso.probing) && len(dp.probes.heldPartitions(ses)) > 0
 	if claims := iso.peerClaims; !wait && (next != nil || claims != iso.released) {
 		g.mu.Unlock()
-		wait = s.waitsForPeers(ctx, ses, next != nil)
+		wait = dp.probes.waitsForPeers(ctx, ses, next != nil)
 		g.mu.Lock()
 		if wait = wait || claims != iso.peerClaims; !wait && next == nil {
 			iso.released = claims
@@ -243,22 +132,134 @@ type probeCall struct {
 	Proxy  topology.Ordinal `json:"proxy"` // the broker that forwarded the poll, or noPeer
 }
 
+// prober counts session timeouts as failed deliveries and isolates the records that cause them.
+type prober struct {
+	*env
+	settings *settingsStore
+	assigner *assigner
+	commits  *committer
+}
+
+// heldPartitions omits partitions whose leadership has changed. The caller holds group.mu.
+func (pb *prober) heldPartitions(ses *session) (held []heldPartition) {
+	for _, sub := range ses.subs {
+		for p, c := range sub.cursors {
+			if c.holder != ses || c.next == c.committed && len(c.retries) == 0 {
+				continue
+			}
+			if v, err := pb.cluster.lease(sub.topic.PartitionToken(p)); err == nil && v == c.version {
+				held = append(held, heldPartition{sub, p, c})
+			}
+		}
+	}
+	return held
+}
+
+// countTimeout accounts for the records that ses held when it timed out or crashed, and releases
+// them for redelivery. It does nothing without countTimeouts. The caller holds group.mu.
+func (pb *prober) countTimeout(ses *session) {
+	group := ses.group.name
+	set, _ := pb.settings.get(group)
+	if !set.CountTimeouts {
+		return
+	}
+	now := pb.cfg.Now().UnixMilli()
+	held := pb.heldPartitions(ses)
+	fresh := make([]int, len(held)) // records that are neither retries nor nacked
+	total := 0
+	for i, h := range held {
+		c := h.cursor
+		_, excluded := h.sub.offsets.Partition(h.partition).Due(group, now)
+		fresh[i] = int(c.next-c.committed) - len(within(excluded, c.committed, c.next))
+		total += fresh[i] + len(c.retries)
+	}
+	for i, h := range held {
+		l, c := h.sub.offsets.Partition(h.partition), h.cursor
+		suspect := func(offset topology.Offset, deliveries int) {
+			if total == 1 && (ses.isolation.probing || deliveries+1 != set.MaxDeliveries) {
+				deliveries = min(deliveries+1, offsets.MaxDeliveries)
+				pb.metrics.timeouts.Inc()
+			}
+			pb.commits.storeCursor(h.sub, h.partition, c)
+			pb.store.SetRetry(l, group, offset, &offsets.Retry{Offset: offset, Deliveries: deliveries, Due: now, FailedAt: now, Reason: timeoutReason})
+		}
+		for offset, r := range c.retries {
+			if l.Retry(group, offset) == r {
+				suspect(offset, r.Deliveries)
+			}
+		}
+		if total == 1 && fresh[i] == 1 && l.RetryEntries(group) < pb.cfg.MaxRetries {
+			offset := c.committed
+			for l.Retry(group, offset) != nil {
+				offset++
+			}
+			suspect(offset, 0)
+		} else if fresh[i] > 0 {
+			l.SetSuspects(group, c.next, max(1, total/probeFanout))
+		}
+		h.sub.rewind(h.partition, c)
+	}
+}
+
+// sessionFailed is called before ses is removed because of a timeout or a lost connection.
+func (pb *prober) sessionFailed(ses *session) {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	ses.isolation.failed = true
+	pb.countTimeout(ses)
+}
+
+// countRestart is called before a poll releases the responses that ack leaves unacknowledged. If
+// they predate the last registration, the consumer has restarted. The caller holds group.mu.
+func (pb *prober) countRestart(ses *session, ack core.Ack) {
+	if len(ack.Prefetched) > 0 || ack.Kind == core.AckID {
+		return
+	}
+	if open := ses.responses(); len(open) > 0 && open[0].number <= ses.isolation.beforeRegister {
+		pb.countTimeout(ses)
+	}
+}
+
+// nextProbe returns the next suspects to deliver to ses, or nil. The caller holds group.mu.
+func (pb *prober) nextProbe(ses *session) *probe {
+	group, now := ses.group.name, pb.cfg.Now().UnixMilli()
+	for _, sub := range ses.subs {
+		if pb.assigner.reassign(sub); !sub.bound {
+			continue
+		}
+		for _, l := range sub.offsets.Loaded() {
+			p := l.Source.Partition
+			if sub.owners.of(p) != ses.id || !pb.store.IsLed(l) {
+				continue
+			}
+			due, _ := l.Due(group, now)
+			for _, r := range due {
+				if dead, _ := pb.settings.isDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
+					return &probe{sub: sub, partition: p, records: 1, retry: r}
+				}
+			}
+			if size := l.ProbeSize(group); size > 0 {
+				return &probe{sub: sub, partition: p, records: size}
+			}
+		}
+	}
+	return nil
+}
+
 // waitsForPeers reports whether another broker objects to a delivery to ses. Unreachable brokers
 // are ignored, so that they cannot stall the consumer.
-func (s *Service) waitsForPeers(ctx context.Context, ses *session, claim bool) (wait bool) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.TellTimeout)
+func (pb *prober) waitsForPeers(ctx context.Context, ses *session, claim bool) (wait bool) {
+	ctx, cancel := context.WithTimeout(ctx, pb.cfg.PeerTimeout)
 	defer cancel()
 	call := probeCall{Group: ses.group.name, Member: ses.id, Claim: claim, Proxy: peerOf(ctx)}
-	s.each(ctx, s.call(callProbe), call, func(_ topology.Ordinal, response []byte, err error) {
+	pb.cluster.broadcast(ctx, pb.cluster.call(callProbe), call, func(_ topology.Ordinal, response []byte, err error) {
 		wait = wait || err == nil && string(response) == "true"
 	})
 	return wait
 }
 
-func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, call probeCall) ([]byte, error) {
-	s.mu.RLock()
-	g := s.groups[call.Group]
-	s.mu.RUnlock()
+// objects reports whether a peer must hold back its response to a member of g, which may be nil.
+func (pb *prober) objects(g *group, from topology.Ordinal, call probeCall) bool {
 	var m *member
 	if g != nil {
 		g.mu.Lock()
@@ -267,24 +268,24 @@ func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, call pro
 	}
 	// A forwarded poll can outlive the client's request. A probe sent to it would never be read, and
 	// could be blamed for a later failure.
-	proxied := call.Claim && call.Proxy == s.cfg.Cluster.Self
+	proxied := call.Claim && call.Proxy == pb.cfg.Cluster.Self
 	if m == nil {
-		return json.Marshal(proxied)
+		return proxied
 	}
 	wait := false
 	for _, ses := range m.sessions {
 		iso := &ses.isolation
-		claims := s.cfg.Now().Before(iso.claimed)
-		holds := iso.collecting || len(s.heldPartitions(ses)) > 0
+		claims := pb.cfg.Now().Before(iso.claimed)
+		holds := iso.collecting || len(pb.heldPartitions(ses)) > 0
 		switch {
 		case !call.Claim:
 			wait = wait || claims || holds && iso.probing
-		case claims && s.cfg.Cluster.Self < from: // the lower ordinal probes first
+		case claims && pb.cfg.Cluster.Self < from: // the lower ordinal probes first
 			wait = true
 		default:
 			iso.peerClaims++
-			wait = wait || holds || proxied && ses.awaiting == 0 && ses.stream == 0
+			wait = wait || holds || proxied && ses.awaiting == 0 && ses.streamStart == 0
 		}
 	}
-	return json.Marshal(wait)
+	return wait
 }

@@ -17,7 +17,7 @@ func TestTimeoutsCountOnlyWhenEnabled(t *testing.T) {
 	for enabled, want := range map[bool][]string{false: {"0=0", "0=0", "0=0"}, true: {"0=0", "0=0x2", "1=1"}} {
 		synctest.Test(t, func(t *testing.T) {
 			yard := &graveyard{}
-			w := newWorld(t, withGraveyard(yard), func(c *Config) { c.IdleTimeout = 2 * time.Second })
+			w := newTestBroker(t, withGraveyard(yard), func(c *Config) { c.IdleTimeout = 2 * time.Second })
 			w.produce(w.topics.create("t", 1), 0, "0", "1")
 			w.configureGroup("g", fmt.Sprintf(`{"maxDeliveries":2,"countTimeouts":%t}`, enabled))
 			for _, record := range want {
@@ -38,7 +38,7 @@ func TestTimeoutsCountOnlyWhenEnabled(t *testing.T) {
 }
 
 func TestOrderlyReleaseIsNoTimeout(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	w.produce(w.topics.create("t", 1), 0, "0", "1")
 	w.configureGroup("g", `{"countTimeouts":true}`)
 	for range 2 {
@@ -56,7 +56,7 @@ func TestOrderlyReleaseIsNoTimeout(t *testing.T) {
 }
 
 func TestClosedConnectionCountsAsCrash(t *testing.T) {
-	w := newWorld(t)
+	w := newTestBroker(t)
 	w.produce(w.topics.create("t", 1), 0, "0")
 	w.configureGroup("g", `{"countTimeouts":true}`)
 	for _, want := range []string{"0=0", "0=0x2", "0=0x3"} {
@@ -68,8 +68,8 @@ func TestClosedConnectionCountsAsCrash(t *testing.T) {
 }
 
 func TestCountTimeoutsRequiresFeatureLevel(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
-	if _, err := w.s.PatchGroup(t.Context(), "g", []byte(`{"countTimeouts":true}`)); err == nil {
+	w := newTestBroker(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
+	if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"countTimeouts":true}`)); err == nil {
 		t.Error("countTimeouts was accepted although an older broker would drop it")
 	}
 }
@@ -83,7 +83,7 @@ func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, 0))
 				yard := &graveyard{}
-				r := newRing(t, withGraveyard(yard), func(c *Config) { c.IdleTimeout, c.MaxRetries = 4*time.Second, 10 })
+				r := newTestCluster(t, withGraveyard(yard), func(c *Config) { c.IdleTimeout, c.MaxRetries = 4*time.Second, 10 })
 				defer r.run()()
 				topic, w := r.topics.create("t", 6), r.brokers[0]
 				pending, poisons := map[string]bool{}, 0
@@ -149,7 +149,7 @@ func TestStreamDisconnectCountsAsCrash(t *testing.T) {
 		for _, away := range []time.Duration{time.Second, 10 * time.Second} {
 			synctest.Test(t, func(t *testing.T) {
 				yard := &graveyard{}
-				r := newRing(t, withGraveyard(yard), func(c *Config) { c.RejoinGrace = 5 * time.Second })
+				r := newTestCluster(t, withGraveyard(yard), func(c *Config) { c.RejoinGrace = 5 * time.Second })
 				defer r.run()()
 				w := r.brokers[broker]
 				w.produce(r.topics.create("t", 1), 0, "0", "1")

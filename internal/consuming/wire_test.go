@@ -14,9 +14,9 @@ const (
 	nextHeader         = "Skein-Next-Offset"
 	topicIDHeader      = "Skein-Topic-Id"
 	reasonTopicChanged = "topic-changed"
-	named              = "named"
-	onlyAck            = "onlyAck"
-	turnParam          = "turn"
+	acksByIDParam      = "named"
+	ackOnlyParam       = "onlyAck"
+	sequenceParam      = "turn"
 	registerLimit      = 1 << 20
 	binaryRecordHead   = 8 + 4
 	rawBlockHead       = 3

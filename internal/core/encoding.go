@@ -35,13 +35,13 @@ type RecordRun struct {
 	Deliveries int // how often they were delivered by now, this one included, where they come again; else 0
 }
 
-// Mark is a place in an answer.
+// Mark is a position in a Buffer.
 type Mark struct {
 	Bytes int
 	Items int
 }
 
-// BatchEncoder is a form that takes chunks as they are stored.
+// BatchEncoder is an Encoder that takes record batches as stored. Its Append is never called.
 type BatchEncoder interface {
 	Encoder
 	// AppendBatch adds r. It keeps nothing of it. false says that r does not fit into what the form can say: nothing
@@ -49,7 +49,7 @@ type BatchEncoder interface {
 	AppendBatch(r *BatchRun) bool
 }
 
-// BatchRun is what an answer delivers of one chunk: the records in [first, next) but for the excluded ones.
+// BatchRun selects the records in [First, Next) of one stored batch, except the excluded ones.
 type BatchRun struct {
 	Topic       *topology.Topic
 	Partition   topology.Partition

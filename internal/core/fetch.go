@@ -58,7 +58,7 @@ type FetchResult struct {
 	LogStart, HighWatermark topology.Offset
 }
 
-// Start is where a read without a group begins, and how far it goes.
+// Start is where a fetch or a stream without a group begins.
 type Start struct {
 	Kind   StartKind
 	Offset topology.Offset // for FromOffset
@@ -66,8 +66,10 @@ type Start struct {
 	Last   int64           // for FromEnd
 }
 
+// StartKind selects the field of Start that applies.
 type StartKind uint8
 
+// Kinds of Start.
 const (
 	FromStart StartKind = iota
 	FromOffset
@@ -75,7 +77,7 @@ const (
 	FromEnd
 )
 
-// LostRange is a range of offsets that was skipped because the disk does not hold it any more.
+// LostRange is a range of offsets that was skipped because no replica can read it.
 type LostRange struct {
 	Topic     string
 	Partition topology.Partition

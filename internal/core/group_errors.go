@@ -11,10 +11,12 @@ type GroupError string
 // Error implements error.
 func (e GroupError) Error() string { return string(e) }
 
+// WithHint returns e as a HintedError.
 func (e GroupError) WithHint(format string, args ...any) error {
 	return HintedError{e, fmt.Sprintf(format, args...)}
 }
 
+// Errors of group operations.
 const (
 	ErrNotRegistered         GroupError = "Consumer not registered"
 	ErrRegisteredDifferently GroupError = "Consumer already registered with different parameters"
@@ -44,5 +46,6 @@ var ErrStalePoll = fmt.Errorf("%w (it has polled since)", ErrUnknownPoll)
 // consumer, or the consumer no longer holds the records.
 var ErrPeerConflict = errors.New("conflict at a peer")
 
+// RegisterUsage is the hint for a failed or missing registration.
 const RegisterUsage = `register with ?consumerId=ID&group=GROUP&topic=TOPIC&ackMode=explicit, ` +
 	`or with the body {"id":"ID","group":"GROUP","topics":["TOPIC"],"ackMode":"explicit"}`

@@ -79,6 +79,7 @@ const DefaultGroup = "default"
 // who was heard of.
 const minIdleTimeout = 10 * time.Second
 
+// Validate checks r and fills in the default group.
 func (r *JoinRequest) Validate(maxTopics int) error {
 	if r.Group == "" {
 		r.Group = DefaultGroup
@@ -106,18 +107,20 @@ func (r *JoinRequest) Validate(maxTopics int) error {
 	return nil
 }
 
-// ResetPolicy says where a group begins on a partition that it has no position on, or whose position is above the end of the log.
+// ResetPolicy selects a group's offset on a partition where it has none, or one beyond the log.
 type ResetPolicy uint8
 
+// Reset policies. Brokers exchange these numbers.
 const (
 	ResetDefault  ResetPolicy = iota // the consumer named none: latest, with the exception of resolve
 	ResetLatest                      // what comes from now on
 	ResetEarliest                    // all there is
 )
 
-// Batching says how many chunks of a partition an answer may hold.
+// Batching limits the record batches per partition in a poll response.
 type Batching string
 
+// Values of Batching.
 const (
 	BatchesAuto Batching = ""    // one, or as many as fit where many records wait
 	BatchesOne  Batching = "one" // at a time
@@ -127,6 +130,7 @@ const (
 // PollOutcome says how a poll ended.
 type PollOutcome string
 
+// Poll outcomes.
 const (
 	PollRecords    PollOutcome = "records"
 	PollEmpty      PollOutcome = "empty"

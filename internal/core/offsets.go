@@ -29,7 +29,7 @@ type CommitRequest struct {
 	Part     PartialCommit
 }
 
-// Ack says what a poll or commit means for the answer before it.
+// Ack states which earlier responses a poll or commit acknowledges.
 type Ack struct {
 	Kind AckKind
 	ID   string // for AckID
@@ -38,17 +38,20 @@ type Ack struct {
 	Prefetched []string
 }
 
+// AckKind selects the response that an Ack refers to.
 type AckKind uint8
 
+// Kinds of Ack.
 const (
 	AckLast AckKind = iota // commit the last answer, if it was written to its end
 	AckNone                // commit nothing and deliver again what is open
 	AckID                  // commit the answer with this id, and nothing else
 )
 
-// AckResult tells a client what became of its ack, in the header Skein-Ack.
+// AckResult reports the effect of an Ack.
 type AckResult string
 
+// Ack results.
 const (
 	AckCommitted AckResult = "committed"
 	AckPartial   AckResult = "partial"  // some partitions belong to another member or origin by now, and come again there
@@ -56,23 +59,24 @@ const (
 	AckUnknown   AckResult = "unknown"  // it is not the open answer of this consumer: nothing was committed
 )
 
-// PartialCommit is a commit of a part: the records before the offset of each of Positions are consumed, those that came again among them.
-// Unless Records is nil: then of those that came again the ones at its offsets are, in the answer that is named, and no others.
+// PartialCommit commits the records below each of Offsets. If Records is nil, that includes
+// redelivered records. Otherwise only the redelivered records that it lists are committed.
 type PartialCommit struct {
 	Offsets []PartitionOffset `json:"positions"`
 	Records []PartitionOffset `json:"records"`
 }
 
-// IsWhole tells whether p names nothing, so that it is about all of an answer.
+// IsWhole reports whether p is empty, and so stands for the whole response.
 func (p *PartialCommit) IsWhole() bool { return len(p.Offsets) == 0 && len(p.Records) == 0 }
 
+// PartitionOffset is an offset in a partition.
 type PartitionOffset struct {
 	Topic     string             `json:"topic"`
 	Partition topology.Partition `json:"partition"`
 	Offset    topology.Offset    `json:"offset"`
 }
 
-// NackRequest refuses records of an open answer: they are delivered again later.
+// NackRequest schedules records of an unacknowledged response for redelivery.
 type NackRequest struct {
 	Ack     string       `json:"ack,omitempty"`     // id of the answer; "" for the last one
 	Records []NackRecord `json:"records,omitempty"` // none: all of the answer
@@ -80,6 +84,7 @@ type NackRequest struct {
 	Reason  string       `json:"reason,omitempty"`
 }
 
+// NackRecord identifies one record of a NackRequest.
 type NackRecord struct {
 	Topic     string             `json:"topic"`
 	Partition topology.Partition `json:"partition"`

@@ -22,6 +22,8 @@ const (
 	SkipOutside = "outside" // the position was above the end of the partition
 )
 
+// EventHeaderSize is the size of kind:1 | partition:4 | offset:8 | length:4, all big-endian.
+// Brokers exchange stream data as a sequence of events, each a header followed by its data.
 const EventHeaderSize = 1 + 4 + 8 + 4
 
 // Event is one item. data aliases what it was decoded from.
@@ -32,6 +34,7 @@ type Event struct {
 	Data      []byte
 }
 
+// ErrMalformedEvents reports a truncated or invalid sequence of events.
 var ErrMalformedEvents = errors.New("malformed items of a stream")
 
 // NextEvent decodes the item at the front of b and returns the rest.
@@ -56,6 +59,7 @@ func (it *Event) Skipped() (from topology.Offset, reason string) {
 	return topology.Offset(binary.BigEndian.Uint64(it.Data)), string(it.Data[8:])
 }
 
+// BeginEvent appends an event header. If data follows, the caller must call EndEvent.
 func BeginEvent(b []byte, kind byte, p topology.Partition, offset topology.Offset) []byte {
 	b = append(b, kind)
 	b = binary.BigEndian.AppendUint32(b, uint32(p))
@@ -69,10 +73,12 @@ func EndEvent(b []byte, start int) []byte {
 	return b
 }
 
+// AppendAdvance appends an EventAdvance.
 func AppendAdvance(b []byte, p topology.Partition, next topology.Offset) []byte {
 	return BeginEvent(b, EventAdvance, p, next)
 }
 
+// AppendSkipped appends an EventSkipped for the offsets in [from, to).
 func AppendSkipped(b []byte, p topology.Partition, from, to topology.Offset, reason string) []byte {
 	start := len(b)
 	b = BeginEvent(b, EventSkipped, p, to)

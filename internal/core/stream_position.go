@@ -46,6 +46,7 @@ const (
 	MaxUncommittedPartitions = 256
 )
 
+// TopicPrefix returns the part of a topic id that a StreamPosition carries.
 func TopicPrefix(id uuid.UUID) [4]byte { return [4]byte(id[:4]) }
 
 // Append appends the text of id to b. scratch is used for what comes in between, and handed back.
@@ -76,6 +77,7 @@ func (id *StreamPosition) Append(b, scratch []byte) (_, _ []byte) {
 	return base64.RawURLEncoding.AppendEncode(b, raw), raw
 }
 
+// String returns the event id.
 func (id *StreamPosition) String() string {
 	b, _ := id.Append(nil, nil)
 	return string(b)

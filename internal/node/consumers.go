@@ -10,21 +10,21 @@ import (
 func (n *node) makeConsumers() (err error) {
 	c := cluster{n}
 	view := consuming.Cluster{
-		Self: n.members.Self(), Lease: c, Leaders: c, Begins: c, Peers: c, Remote: c,
+		Self: n.members.Self(), Lease: c, Leaders: c, Generations: c, Peers: c, Remote: c,
 		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c},
 	}
 	var logs consuming.Logs = consumedLogs{ledLogs{n.store, n}}
 	if n.isSingleNode() {
-		view.Standalone, view.Lease, view.Begins, logs = true, soleLeader{c}, soleLeader{c}, n.store
+		view.Standalone, view.Lease, view.Generations, logs = true, soleLeader{c}, soleLeader{c}, n.store
 	}
 	n.consumers, err = consuming.New(consuming.Config{
 		Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
 		Cluster:     view,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
-		AnswerMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
-		HoldTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval,
+		ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
+		RetryTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval,
 		Streams: consuming.StreamConfig{
-			Most: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
+			Max: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
 		},
 		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n.producer, n.catalogue},
 		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel,
@@ -36,7 +36,7 @@ func (n *node) makeConsumers() (err error) {
 func (n *node) consumerAPI() *consumehttp.API {
 	s := n.consumers
 	return consumehttp.New(consumehttp.Config{
-		Groups: s, Offsets: s, Fetcher: s, Streams: s,
+		Groups: s.Coordinator, Offsets: s.Coordinator, Fetcher: s.Fetcher, Streams: s.Streamer,
 		Compress: n.cfg.PollCompression == "zstd",
 	})
 }

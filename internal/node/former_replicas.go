@@ -29,7 +29,7 @@ type formerReplicas struct {
 func (n *node) trimFormerReplicas(ctx context.Context) error {
 	c := cluster{n}
 	copies := formerReplicas{
-		store: n.store, topics: n.catalogue.List, ends: n.consumers.Ends, log: n.log,
+		store: n.store, topics: n.catalogue.List, ends: n.consumers.Admin.Ends, log: n.log,
 		old: func(start token.Token) bool {
 			_, err := c.Leader(start)
 			return err == nil && !c.Copies(start)

@@ -70,7 +70,7 @@ func (n *node) registerLag(r *httpd.Router) {
 // selects all groups.
 func (n *node) standings(ctx context.Context, group string) ([]native.Standing, error) {
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
-	list, err := n.consumers.Progress(ctx, group)
+	list, err := n.consumers.Admin.Progress(ctx, group)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (v lagView) TopicEnds(ctx context.Context, name string) ([]int64, bool) {
 	if !ok {
 		return nil, false
 	}
-	reported := v.n.consumers.Ends(ctx, t)
+	reported := v.n.consumers.Admin.Ends(ctx, t)
 	ends := make([]int64, t.Partitions)
 	for p := range ends {
 		of := topology.Partition(p)
@@ -131,7 +131,7 @@ func (v lagView) Groups(ctx context.Context) []string { return v.n.lag.Groups(ct
 
 func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 	var names []string
-	for _, g := range v.n.consumers.Groups(ctx) {
+	for _, g := range v.n.consumers.Admin.Groups(ctx) {
 		if slices.Contains(g.Topics, topic) {
 			names = append(names, g.Name)
 		}

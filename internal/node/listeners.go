@@ -131,7 +131,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
 	status := adminhttp.Status(adminhttp.StatusConsumer, n.cfg.ConsumerPort, nil)
 	consume.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		n.consumers.Touch(httpd.CallerOf(r))
+		n.consumers.Coordinator.Touch(httpd.CallerOf(r))
 		status.ServeHTTP(w, r)
 	})
 	n.listeners.routes = append(client.Routes(), metrics.Routes()...)

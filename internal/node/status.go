@@ -119,7 +119,7 @@ func (h history) Leader(start token.Token) (topology.Generation, bool) {
 
 func (n *node) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
-		Topics: n.catalogue, Logs: n.store, Groups: n.consumers, Ownership: history{n}, Members: n.members,
+		Topics: n.catalogue, Logs: n.store, Groups: n.consumers.Admin, Ownership: history{n}, Members: n.members,
 		Broker: admin.Broker{
 			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
 			Ports: admin.Ports{
@@ -136,7 +136,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Ranges:      cluster{n}.ranges,
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
-		Ends:        n.consumers.Ends,
+		Ends:        n.consumers.Admin.Ends,
 		PeerLogs:    adminhttp.Forwarder(n.gossip.Forward).Logs,
 		Recover:     n.owner.Recover,
 		Levels:      n.levels,

@@ -42,6 +42,7 @@ func (t *Slot) Acquire(ctx context.Context, far bool) error {
 	}
 }
 
+// Release frees the slot if it is held.
 func (t *Slot) Release() {
 	if t.held {
 		t.held = false

@@ -66,7 +66,7 @@ func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ int, from
 
 // Section 7: older stretches come from a replica that has them. A reader that takes one chunk, or less, at a time has each of them
 // sent about once.
-func TestPiecesOfOthersAreNotFetchedForEachRead(t *testing.T) {
+func TestRemoteRangesAreFetchedOnce(t *testing.T) {
 	const end = 4000
 	logs, far := &holedLogs{end: end}, &fakeRemote{}
 	l := logReader{logs: logs, remote: far, cache: &remoteCache{}}
@@ -92,7 +92,7 @@ func TestPiecesOfOthersAreNotFetchedForEachRead(t *testing.T) {
 }
 
 // What is kept is bounded, gives way to what is newer, and is never more than asked for nor beyond what is missing.
-func TestKeptPiecesAreBounded(t *testing.T) {
+func TestRemoteCacheIsBounded(t *testing.T) {
 	var p remoteCache
 	chunks := func(from topology.Offset, n int) []data.Chunk {
 		r, _, _ := (&fakeRemote{}).ReadRemote(t.Context(), topology.LogID{}, 1, from, from+topology.Offset(n*chunkRecords), n*chunkSize, nil)
@@ -130,7 +130,7 @@ func TestKeptPiecesAreBounded(t *testing.T) {
 }
 
 // A turn is not held while another broker is waited for, and none is left when that fails.
-func TestTurnsAreNotHeldForOthers(t *testing.T) {
+func TestRemoteReadReleasesItsSlot(t *testing.T) {
 	turns := make(Semaphore, 1)
 	turn := Slot{Semaphore: turns}
 	far := &fakeRemote{hook: func() {
@@ -157,7 +157,7 @@ func TestTurnsAreNotHeldForOthers(t *testing.T) {
 
 // Section 7: a consumer that is far behind does not disturb those at the tail: they need no turn, and whoever is gone waits for
 // none.
-func TestTheTailNeedsNoTurn(t *testing.T) {
+func TestTheTailNeedsNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := make(Semaphore, 1)
 		busy := Slot{Semaphore: turns}

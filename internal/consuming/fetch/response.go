@@ -89,6 +89,7 @@ type Scratch struct {
 	CatchUp      bool      // the response is expected to be large
 }
 
+// NewScratch returns scratch space that is not charged to a budget. The caller must release it.
 func NewScratch() *Scratch { return scratches.Get().(*Scratch) }
 
 // Release returns w to the pool and shrinks the reservation to the size of the response.

@@ -28,6 +28,7 @@ type Entry struct {
 // Reason says what moved a position. The numbers are stored.
 type Reason uint8
 
+// Reasons for a change of offset.
 const (
 	ByRegister Reason = 1 // a group met the topic: the reset policy decided
 	ByPoll     Reason = 2 // a poll committed the answer before it

@@ -24,7 +24,7 @@ func drawPosition(t *rapid.T) Entry {
 	}
 }
 
-func TestPositionsSurviveTheirEncoding(t *testing.T) {
+func TestEntriesSurviveTheirEncoding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPosition(t)
 		b := AppendEntry(nil, p)
@@ -41,7 +41,7 @@ func TestPositionsSurviveTheirEncoding(t *testing.T) {
 }
 
 // The stored form must stay readable: these bytes were written by version 1.
-func TestPositionFormatIsPinned(t *testing.T) {
+func TestEntryFormatIsPinned(t *testing.T) {
 	p := Entry{Offset: 300, Version: 7, Timestamp: 1700000000000, Reason: ByCommit, Member: "c1", Epoch: 4}
 	const want = "0103ac020780d095ffbc3104026331"
 	if got := hex.EncodeToString(AppendEntry(nil, p)); got != want {
@@ -49,7 +49,7 @@ func TestPositionFormatIsPinned(t *testing.T) {
 	}
 }
 
-func TestWrongPositionsAreRefused(t *testing.T) {
+func TestCorruptEntriesAreRejected(t *testing.T) {
 	good := AppendEntry(nil, Entry{Offset: 5, Version: 1, Timestamp: 9, Reason: ByPoll, Member: "m"})
 	for name, b := range map[string][]byte{
 		"empty":               nil,

@@ -117,6 +117,7 @@ func (s *Store) overlay(list *[]GroupOffset, name string) {
 	Sort(*list)
 }
 
+// Sort orders list by group, topic and partition.
 func Sort(list []GroupOffset) {
 	slices.SortFunc(list, func(a, b GroupOffset) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic.Name, b.Topic.Name), cmp.Compare(a.Partition, b.Partition))

@@ -83,12 +83,14 @@ func newLog(t topology.Topic, p topology.Partition, under topology.Version) *Log
 	}
 }
 
+// Get returns the offset of group, including changes that are not yet durable.
 func (l *Log) Get(group string) (Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.getLocked(group)
 }
 
+// Has reports whether group has an offset.
 func (l *Log) Has(group string) bool {
 	_, ok := l.Get(group)
 	return ok
@@ -163,6 +165,7 @@ func (l *Log) set(key string, c Change) {
 	l.dropPassed(key, &c)
 }
 
+// HasPending reports whether l has changes to flush.
 func (l *Log) HasPending() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

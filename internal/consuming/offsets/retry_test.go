@@ -9,7 +9,7 @@ import (
 )
 
 // What earlier versions make of retries: they take them for positions that they cannot read, and pass over them.
-func TestRetriesAreNoPositions(t *testing.T) {
+func TestRetriesAreNotOffsets(t *testing.T) {
 	b := appendRetry(nil, &Retry{Deliveries: 3, Due: 5, FailedAt: 4, Reason: "why"})
 	if _, err := DecodeEntry(b); !errors.Is(err, errCorruptEntry) {
 		t.Errorf("a retry is read as a position: %v", err)

@@ -10,9 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// The settings of groups are records of the positions logs of the topic of topics, which nobody consumes in groups: the group
-// says in which partition, and so who decides. Other brokers are told at once and again every few seconds.
-
 // settingsFormat is the version of the encoding of settings, its first byte. JSON follows, of what the group has set.
 const settingsFormat = 3
 
@@ -22,6 +19,7 @@ const maxSettings = 4 << 10
 // errSettings means bytes that are no settings of a version known here.
 var errSettings = errors.New("corrupt group settings")
 
+// EncodeSettings returns the stored encoding of c.
 func EncodeSettings(c *topology.GroupSettingsChange) []byte {
 	b, err := json.Marshal(c)
 	if err != nil {

@@ -103,6 +103,7 @@ func (s *Store) loaded(of topology.LogID) *Log {
 	return tp.Lookup(of.Partition)
 }
 
+// Lookup returns the log of p, or nil if it is empty or not loaded.
 func (tp *Topic) Lookup(p topology.Partition) *Log {
 	tp.mu.RLock()
 	defer tp.mu.RUnlock()

@@ -4,6 +4,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
+// JSONType is the media type of PollJSON and FetchJSON.
 const JSONType = "application/json"
 
 // Encodings of polls.

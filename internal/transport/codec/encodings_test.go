@@ -22,7 +22,7 @@ import (
 )
 
 // docs/wire.md, 5.2.1, byte for byte.
-func TestBinaryAnswersArePinned(t *testing.T) {
+func TestBinaryResponsesArePinned(t *testing.T) {
 	topic := topology.Topic{Name: "t1", Partitions: 3}
 	f := PollBinary.New(&core.Buffer{})
 	f.Append(&core.RecordRun{Topic: &topic, Partition: 1, Version: 7, Records: []recordbatch.Record{
@@ -45,7 +45,7 @@ func TestBinaryAnswersArePinned(t *testing.T) {
 
 // Any decoder of zstd reads the frames, with blocks of all sizes and both settings; empty and null values are left out,
 // offsets stay right (docs/wire.md, 0.15).
-func TestBinaryAnswersDecode(t *testing.T) {
+func TestBinaryResponsesDecode(t *testing.T) {
 	for _, compress := range []bool{false, true} {
 		rapid.Check(t, func(t *rapid.T) {
 			topic := topology.Topic{Name: rapid.StringMatching(`[a-z]{1,249}`).Draw(t, "topic"), Partitions: 12}

@@ -21,6 +21,7 @@ type BinaryItem struct {
 	Times   []int64
 }
 
+// TB is the part of testing.TB that property tests also provide.
 type TB interface {
 	Helper()
 	Fatalf(format string, args ...any)
@@ -104,6 +105,7 @@ func (it *BatchItem) Values(t testing.TB) []string {
 	return list
 }
 
+// ParseBatches decodes a response in the codec.PollBatches encoding.
 func ParseBatches(t testing.TB, b []byte) []BatchItem {
 	t.Helper()
 	take := func(n int) []byte {

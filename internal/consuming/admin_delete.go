@@ -1,0 +1,104 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// DeleteGroup removes all positions of a group, what waits to be delivered to it again, and its settings. It returns once that
+// is committed.
+//
+// Errors: topology.ErrConflict while the group has live members, topology.ErrUnknownGroup, and those of the Appender.
+func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
+	if ad.members.liveMembers(name) > 0 {
+		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
+	}
+	found := false // by an attempt before too
+	err := ad.cluster.retry(ctx, func() error {
+		once, err := ad.deleteOnce(ctx, name)
+		found = found || once
+		return err
+	})
+	if err == nil && !found {
+		err = fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+	}
+	return err
+}
+
+// deleteOnce is an attempt of DeleteGroup. found tells whether there was something to remove.
+func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err error) {
+	if err := ad.cluster.checkLeadersUp(); err != nil {
+		return false, fmt.Errorf("delete group %q: %w", name, err)
+	}
+	err = ad.deleteLocal(ctx, name)
+	found = err == nil
+	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
+		return false, err
+	}
+	err = nil
+	ad.cluster.broadcast(ctx, ad.cluster.call(callDeleteGroup), name, func(peer topology.Ordinal, _ []byte, failed error) {
+		switch {
+		case failed == nil:
+			found = true
+		case !errors.Is(failed, topology.ErrUnknownGroup):
+			err = fmt.Errorf("delete group %q at broker %d: %w", name, peer, failed)
+		}
+	})
+	return found, err
+}
+
+// deleteLocal is DeleteGroup for the partitions that this broker leads.
+func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
+	stored, err := ad.store.List(ctx, name, true)
+	if err != nil {
+		return err
+	}
+	for _, p := range stored {
+		if _, err := ad.store.Load(ad.store.Topic(p.Topic), p.Partition); err != nil {
+			return err
+		}
+	}
+	logs, err := ad.deleteOffsets(name, stored)
+	if err != nil {
+		return err
+	}
+	found, err := ad.settings.delete(ctx, name)
+	if err != nil {
+		return err
+	}
+	if len(stored) == 0 && !found {
+		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+	}
+	if len(logs) == 0 {
+		return nil
+	}
+	return ad.store.Flush(ctx, logs)
+}
+
+// deleteOffsets removes stored in memory, unless the group has members; none can come meanwhile.
+func (ad *Admin) deleteOffsets(name string, stored []offsets.GroupOffset) ([]*offsets.Log, error) {
+	if ad.members.liveMembers(name) == 0 {
+		ad.members.evictDisconnected(name)
+	}
+	g, unlock := ad.members.lockGroup(name)
+	defer unlock()
+	if g != nil {
+		return nil, fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
+	}
+	logs := make([]*offsets.Log, 0, len(stored))
+	for _, p := range stored {
+		logs = append(logs, ad.store.Set(ad.store.Topic(p.Topic), p.Partition, name, offsets.Change{Deleted: true}))
+	}
+	return logs, nil
+}
+
+func (ad *Admin) handleDeleteGroup(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
+	if err := topology.CheckName("group", name); err != nil {
+		return nil, err
+	}
+	return nil, ad.deleteLocal(ctx, name)
+}

@@ -1,0 +1,312 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Admin inspects and changes consumer groups across the cluster.
+type Admin struct {
+	*env
+	idle     *idleClock
+	settings *settingsStore
+	assigner *assigner
+	members  *membership
+
+	reloads atomic.Int32 // calls of Progress that must still load all partitions
+}
+
+// groupView gathers what Group shows.
+type groupView struct {
+	ad         *Admin
+	at         map[topology.LogID]offsets.GroupOffset
+	topics     map[string]topology.Topic
+	hasOffsets map[string]bool // topics with a stored position: the others of their partitions are at the beginning
+	owners     map[topology.LogID]string
+	ends       logBounds
+}
+
+// live adds the members of g and who owns what.
+func (v *groupView) live(g *group, detail *topology.GroupDetail) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	subs := g.sortedSubs()
+	for _, sub := range subs {
+		v.ad.assigner.reassign(sub)
+	}
+	detail.Epoch = g.epoch
+	v.owners = map[topology.LogID]string{}
+	count := map[string]int{}
+	for _, sub := range subs {
+		if !sub.bound {
+			continue
+		}
+		v.topics[sub.name] = sub.topic
+		for p := range topology.Partition(sub.topic.Partitions) {
+			if owner := sub.owners.of(p); owner != "" {
+				v.owners[sub.topic.Log(p)] = owner
+				count[owner]++
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(g.members)) {
+		m := g.members[id]
+		view := topology.GroupMember{ID: id, Topics: slices.Sorted(maps.Keys(m.topics)), Partitions: count[id]}
+		for _, ses := range slices.Concat(m.sessions, m.disconnected) {
+			if view.Registered.IsZero() || ses.registered.Before(view.Registered) {
+				view.Registered = ses.registered
+			}
+			if seen := ses.liveness.last(); seen.After(view.LastSeen) {
+				view.LastSeen = seen
+			}
+		}
+		detail.Members = append(detail.Members, view)
+	}
+}
+
+func (v *groupView) partitions() []topology.GroupPartition {
+	list := []topology.GroupPartition{}
+	for _, name := range slices.Sorted(maps.Keys(v.topics)) {
+		t := v.topics[name]
+		for p := range topology.Partition(t.Partitions) {
+			log := t.Log(p)
+			info := v.ends.info(log)
+			view := topology.GroupPartition{
+				Topic: name, Partition: p, Token: t.PartitionToken(p), Start: info.Start, End: info.HighWatermark, Owner: v.owners[log],
+				Retries: v.at[log].Retries, DeadLetterStatus: v.at[log].Letters,
+			}
+			pos, stored := v.at[log]
+			if stored || v.hasOffsets[name] {
+				view.Committed = &pos.Offset
+				view.Lag = lag(info, pos.Offset)
+			}
+			if stored {
+				updated := time.UnixMilli(pos.Timestamp).UTC()
+				view.Updated = &updated
+			}
+			list = append(list, view)
+		}
+	}
+	return list
+}
+
+// lag counts the records from a position to the end.
+func lag(log data.LogInfo, at topology.Offset) int64 {
+	return max(0, int64(log.HighWatermark-max(at, log.Start)))
+}
+
+// topicsOf lists the topics of positions, each once.
+func topicsOf(list []offsets.GroupOffset) (topics []topology.Topic) {
+	seen := map[uuid.UUID]bool{}
+	for i := range list {
+		if t := list[i].Topic; !seen[t.ID] {
+			seen[t.ID] = true
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+func emptyNotNil[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
+// Groups lists the groups that have members or stored positions, sorted by name. Where stored positions cannot be read,
+// which is logged, it lists what has members.
+func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
+	stored, err := ad.listOffsets(ctx, "")
+	if err != nil {
+		ad.log.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
+	}
+	type seen struct {
+		topics  map[string]bool
+		members int
+		lag     int64
+	}
+	groups := map[string]*seen{}
+	of := func(name string) *seen {
+		if groups[name] == nil {
+			groups[name] = &seen{topics: map[string]bool{}}
+		}
+		return groups[name]
+	}
+	ends := ad.logBounds(ctx, topicsOf(stored))
+	sizes := map[uuid.UUID]int64{}
+	for _, p := range stored {
+		g := of(p.Group)
+		if !g.topics[p.Topic.Name] { // on partitions without a stored position it is at the beginning
+			g.topics[p.Topic.Name] = true
+			g.lag += ends.records(p.Topic, sizes)
+		}
+		info := ends.info(p.Topic.Log(p.Partition))
+		g.lag += lag(info, p.Offset) - lag(info, 0)
+	}
+	for _, live := range ad.members.liveGroups() {
+		g := of(live.name)
+		live.mu.Lock()
+		g.members = len(live.members)
+		for name := range live.subs {
+			g.topics[name] = true
+		}
+		live.mu.Unlock()
+	}
+	list := make([]topology.GroupSummary, 0, len(groups))
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		g := groups[name]
+		list = append(list, topology.GroupSummary{
+			Name: name, Members: g.members, Topics: emptyNotNil(slices.Sorted(maps.Keys(g.topics))), Lag: max(0, g.lag),
+		})
+	}
+	return list
+}
+
+// Group describes a group: its members, and where it stands on each partition of the topics that it has positions on or
+// members for. ok is false when it has neither. Positions that cannot be read, which is logged, are left out.
+func (ad *Admin) Group(ctx context.Context, name string) (_ topology.GroupDetail, ok bool) {
+	stored, err := ad.listOffsets(ctx, name)
+	if err != nil && ctx.Err() == nil { // else nobody waits for it any more
+		ad.log.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
+	}
+	v := groupView{ad: ad, at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{}}
+	for _, p := range stored {
+		v.at[p.Topic.Log(p.Partition)] = p
+		v.topics[p.Topic.Name] = p.Topic
+		v.hasOffsets[p.Topic.Name] = true
+	}
+	detail := topology.GroupDetail{Name: name, Members: []topology.GroupMember{}}
+	live := ad.members.group(name)
+	if live == nil && len(stored) == 0 {
+		return detail, false
+	}
+	if live != nil {
+		v.live(live, &detail)
+	}
+	v.ends = ad.logBounds(ctx, slices.Collect(maps.Values(v.topics)))
+	detail.Partitions = v.partitions()
+	return detail, true
+}
+
+// GroupSettings is what holds for a group, by whoever decides; while that one cannot be asked, what is known of it here.
+//
+// Errors: topology.ErrInvalid, topology.ErrUnavailable.
+func (ad *Admin) GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.GroupSettings{}, err
+	}
+	c, err := ad.settings.patch(ctx, group, nil)
+	if err == nil {
+		return c.Over(topology.DefaultGroupSettings(group)), nil
+	}
+	if have, known := ad.settings.get(group); known {
+		return have, nil
+	}
+	return topology.GroupSettings{}, fmt.Errorf("settings of group %q: %w", group, err)
+}
+
+// PatchGroup applies a JSON patch to a group's settings and returns them once they are on a quorum.
+//
+// Errors: topology.ErrInvalid, and those of Leadership and Appender.
+func (ad *Admin) PatchGroup(ctx context.Context, group string, body []byte) (topology.GroupSettings, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.GroupSettings{}, err
+	}
+	var requested topology.GroupSettingsChange
+	if err := requested.Patch(body); err != nil {
+		return topology.GroupSettings{}, err
+	}
+	if requested.CountTimeouts != nil && *requested.CountTimeouts {
+		if err := topology.RequireLevel(ad.cfg.FeatureLevel(), topology.Level2, "countTimeouts"); err != nil {
+			return topology.GroupSettings{}, err
+		}
+	}
+	ad.idle.touch(group)
+	c, err := ad.settings.patch(ctx, group, body)
+	if err != nil {
+		return topology.GroupSettings{}, fmt.Errorf("settings of group %q: %w", group, err)
+	}
+	return c.Over(topology.DefaultGroupSettings(group)), nil
+}
+
+// offsetInfo is where a group stands on a partition, for display.
+type offsetInfo struct {
+	Group     string             `json:"group"`
+	Topic     uuid.UUID          `json:"topic"`
+	Partition topology.Partition `json:"partition"`
+	Offset    topology.Offset    `json:"offset"`
+	Version   topology.Version   `json:"version"`
+	Timestamp int64              `json:"timestamp"`
+	Retries   int                `json:"retries,omitempty"`
+	topology.DeadLetterStatus
+}
+
+// listOffsets lists the positions of a group, of all groups if name is empty, on topics that exist. It takes the
+// views in the local database, brought up to those in memory.
+func (ad *Admin) listOffsets(ctx context.Context, name string) ([]offsets.GroupOffset, error) {
+	list, err := ad.store.List(ctx, name, false)
+	if err != nil {
+		return list, err
+	}
+	list = append(list, ad.listPeerOffsets(ctx, name)...)
+	offsets.Sort(list)
+	return list, nil
+}
+
+// listPeerOffsets asks the other brokers for the positions on what they lead. Who does not answer is left out.
+func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.GroupOffset {
+	ctx, cancel := context.WithTimeout(client, ad.cfg.PeerTimeout)
+	defer cancel()
+	var list []offsets.GroupOffset
+	ad.cluster.broadcast(ctx, ad.cluster.call(callListOffsets), name, func(peer topology.Ordinal, reply []byte, err error) {
+		var infos []offsetInfo
+		if err == nil {
+			err = json.Unmarshal(reply, &infos)
+		}
+		if err != nil && client.Err() == nil { // else nobody waits for it any more
+			ad.log.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
+		}
+		for _, i := range infos {
+			t, ok := ad.cfg.Topics.ByID(i.Topic)
+			if !ok || i.Partition < 0 || int(i.Partition) >= t.Partitions || i.Offset < 0 || ad.cluster.leads(t, i.Partition) {
+				continue
+			}
+			list = append(list, offsets.GroupOffset{
+				Group: i.Group, Topic: t, Partition: i.Partition, Entry: offsets.Entry{Offset: i.Offset, Version: i.Version, Timestamp: i.Timestamp},
+				Retries: i.Retries, Letters: i.DeadLetterStatus,
+			})
+		}
+	})
+	// Two brokers may take themselves for the leader for a moment.
+	offsets.Sort(list)
+	return slices.CompactFunc(list, func(a, b offsets.GroupOffset) bool {
+		return a.Group == b.Group && a.Topic.ID == b.Topic.ID && a.Partition == b.Partition
+	})
+}
+
+func (ad *Admin) handleListOffsets(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
+	list, err := ad.store.List(ctx, name, false)
+	if err != nil {
+		return nil, err
+	}
+	infos := make([]offsetInfo, 0, len(list))
+	for _, p := range list {
+		infos = append(infos, offsetInfo{
+			Group: p.Group, Topic: p.Topic.ID, Partition: p.Partition, Offset: p.Offset, Version: p.Version, Timestamp: p.Timestamp,
+			Retries: p.Retries, DeadLetterStatus: p.Letters,
+		})
+	}
+	return json.Marshal(infos)
+}

@@ -1,0 +1,125 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// callEnds is the call between brokers about where logs begin and end, for display: []uuid.UUID of topics → []topicBounds of
+// those that have something that is led there.
+const callEnds = "consumers/ends"
+
+// topicBounds tells where the logs of a topic begin and end that a broker leads and that have records, or had.
+type topicBounds struct {
+	Topic uuid.UUID         `json:"topic"`
+	Logs  []partitionBounds `json:"logs"`
+}
+
+type partitionBounds struct {
+	Partition topology.Partition `json:"partition"`
+	Start     topology.Offset    `json:"start"`
+	End       topology.Offset    `json:"end"` // high watermark
+}
+
+// logBounds is where logs begin and end, by those who lead them. What nobody has told is as this broker knows it, which is
+// behind where it copies the log, and nothing where it does not.
+type logBounds struct {
+	logs     Logs
+	reported map[topology.LogID]partitionBounds
+}
+
+// info is where a log begins and ends: Start and HighWatermark count.
+func (e logBounds) info(log topology.LogID) data.LogInfo {
+	info := e.logs.Info(log)
+	if l, ok := e.reported[log]; ok && l.End >= info.HighWatermark {
+		info.Start, info.HighWatermark = l.Start, l.End
+	}
+	return info
+}
+
+// records counts the records of a topic, once for all who ask with the same known.
+func (e logBounds) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
+	n, ok := known[t.ID]
+	if !ok {
+		for p := range topology.Partition(t.Partitions) {
+			n += lag(e.info(t.Log(p)), 0)
+		}
+		known[t.ID] = n
+	}
+	return n
+}
+
+// Ends tells where the logs of t begin and end that others lead (Start and HighWatermark), by those who answer until ctx
+// ends.
+func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo {
+	known := map[topology.Partition]data.LogInfo{}
+	for log, l := range ad.logBounds(ctx, []topology.Topic{t}).reported {
+		known[log.Partition] = data.LogInfo{Start: l.Start, End: l.End, HighWatermark: l.End}
+	}
+	return known
+}
+
+// logBounds asks who leads the logs of topics where they begin and end.
+func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBounds {
+	e := logBounds{logs: ad.cfg.Logs, reported: map[topology.LogID]partitionBounds{}}
+	known := make(map[uuid.UUID]topology.Topic, len(topics))
+	ids := make([]uuid.UUID, 0, len(topics))
+	for _, t := range topics {
+		if _, twice := known[t.ID]; !twice && !ad.cluster.leadsAll(t) {
+			known[t.ID] = t
+			ids = append(ids, t.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return e
+	}
+	ctx, cancel := context.WithTimeout(ctx, ad.cfg.PeerTimeout)
+	defer cancel()
+	ad.cluster.broadcast(ctx, ad.cluster.call(callEnds), ids, func(peer topology.Ordinal, reply []byte, err error) {
+		var list []topicBounds
+		if err == nil {
+			err = json.Unmarshal(reply, &list)
+		}
+		if err != nil {
+			ad.log.Debug().Err(err).Int("peer", int(peer)).Msg("ends of logs are shown as far as they are known here: their leader does not tell them")
+		}
+		for _, of := range list {
+			t, ok := known[of.Topic]
+			for _, l := range of.Logs {
+				// Two brokers may take themselves for the leader for a moment.
+				if log := t.Log(l.Partition); ok && l.Partition >= 0 && int(l.Partition) < t.Partitions && l.Start >= 0 && l.End >= l.Start && l.End >= e.reported[log].End {
+					e.reported[log] = l
+				}
+			}
+		}
+	})
+	return e
+}
+
+func (ad *Admin) handleEnds(_ context.Context, _ topology.Ordinal, ids []uuid.UUID) ([]byte, error) {
+	list := []topicBounds{}
+	for _, id := range ids {
+		t, ok := ad.cfg.Topics.ByID(id)
+		if !ok {
+			continue
+		}
+		of := topicBounds{Topic: id}
+		for p := range topology.Partition(t.Partitions) {
+			if !ad.cluster.leads(t, p) {
+				continue
+			}
+			if info := ad.cfg.Logs.Info(t.Log(p)); info.HighWatermark > 0 {
+				of.Logs = append(of.Logs, partitionBounds{Partition: p, Start: info.Start, End: info.HighWatermark})
+			}
+		}
+		if len(of.Logs) > 0 {
+			list = append(list, of)
+		}
+	}
+	return json.Marshal(list)
+}

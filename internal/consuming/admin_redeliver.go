@@ -1,0 +1,112 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Redeliver sends a record back to a group: it is delivered once more, counted from the beginning, whatever the position is. It
+// returns once that is on a majority. Of a record that waits already only the count and the time change.
+//
+// Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrGone when the record
+// is not stored any more, topology.ErrBusy, and those of leadership and Appender.
+func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
+	if err := topology.CheckName("group", group); err != nil {
+		return err
+	}
+	if err := topology.CheckTopicName(r.Topic, false); err != nil {
+		return err
+	}
+	t, ok := ad.cfg.Topics.Lookup(r.Topic)
+	if !ok {
+		return fmt.Errorf("redeliver: %w: %q", topology.ErrUnknownTopic, r.Topic)
+	}
+	if err := checkPartitions(&t, r.Partition); err != nil {
+		return err
+	}
+	if r.Offset < 0 {
+		return fmt.Errorf("%w offset %d: must be 0 or greater", topology.ErrInvalid, r.Offset)
+	}
+	if ad.cluster.leads(t, r.Partition) {
+		return ad.redeliverLocal(ctx, group, t, r)
+	}
+	leader, err := ad.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition))
+	if err != nil {
+		return fmt.Errorf("redeliver %s/%d: %w", t.Name, r.Partition, err)
+	}
+	body, err := json.Marshal(redeliverCall{Group: group, Request: r})
+	if err != nil {
+		return err
+	}
+	if _, err := ad.cfg.Cluster.Peers.Call(ctx, leader, callRedeliver, body); err != nil {
+		return fmt.Errorf("redeliver %s/%d at broker %d: %w", t.Name, r.Partition, leader, err)
+	}
+	return nil
+}
+
+// redeliverCall is a Redeliver of a record on a partition that the receiver leads.
+type redeliverCall struct {
+	Group   string                    `json:"group"`
+	Request topology.RedeliverRequest `json:"request"`
+}
+
+func (ad *Admin) handleRedeliver(ctx context.Context, _ topology.Ordinal, c redeliverCall) ([]byte, error) {
+	if err := topology.CheckName("group", c.Group); err != nil {
+		return nil, err
+	}
+	t, ok := ad.cfg.Topics.Lookup(c.Request.Topic)
+	if !ok || c.Request.Partition < 0 || int(c.Request.Partition) >= t.Partitions {
+		return nil, fmt.Errorf("%w redeliver: partition %d of topic %.250q", topology.ErrInvalid, c.Request.Partition, c.Request.Topic)
+	}
+	return nil, ad.redeliverLocal(ctx, c.Group, t, c.Request)
+}
+
+func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {
+	tp := ad.store.Topic(t)
+	if _, err := ad.store.Load(tp, r.Partition); err != nil {
+		return fmt.Errorf("redeliver: %w", err)
+	}
+	info := ad.cfg.Logs.Info(t.Log(r.Partition))
+	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
+		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
+	}
+	l := tp.Partition(r.Partition)
+	if _, ok := l.Get(group); !ok {
+		if !ad.knowsTopic(group, tp) {
+			return fmt.Errorf("redeliver: group %q has not consumed topic %q: %w", group, t.Name, topology.ErrUnknownGroup)
+		}
+		ad.store.Set(tp, r.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: info.Start, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}})
+	}
+	if l.Retry(group, r.Offset) == nil && l.RetryEntries(group) >= ad.cfg.MaxRetries {
+		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.RetryEntries(group), group, t.Name, r.Partition, ad.cfg.MaxRetries, errRetryLimit)
+	}
+	ad.idle.touch(group)
+	now := ad.cfg.Now().UnixMilli()
+	ad.store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Due: now, FailedAt: now})
+	if err := ad.store.Flush(ctx, []*offsets.Log{l}); err != nil {
+		return fmt.Errorf("redeliver: %w", err)
+	}
+	return nil
+}
+
+// knowsTopic tells whether a group has a position on some partition of a topic that this broker leads, or has members.
+func (ad *Admin) knowsTopic(group string, tp *offsets.Topic) bool {
+	for _, l := range tp.Loaded() {
+		if _, ok := l.Get(group); ok {
+			return true
+		}
+	}
+	g := ad.members.group(group)
+	if g == nil {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	sub := g.subs[tp.Topic.Name]
+	return sub != nil && sub.bound
+}

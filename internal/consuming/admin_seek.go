@@ -1,0 +1,349 @@
+package consuming
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// Seek moves a group's committed offsets on a topic, discards its pending retries there, and returns
+// once that is durable. A dry run only reports the changes, and is allowed while members are live.
+//
+// Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict while the group has live members and the
+// request does not force it, and those of the Appender.
+func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	t, partitions, err := ad.checkSeek(group, &r)
+	if err != nil {
+		return nil, err
+	}
+	return ad.seekAtLeaders(ctx, group, t, partitions, r)
+}
+
+// seekCall is a seek on partitions that the receiver leads.
+type seekCall struct {
+	Group      string               `json:"group"`
+	Partitions []topology.Partition `json:"partitions"`
+	Request    topology.SeekRequest `json:"request"`
+	// Shifted holds the targets of a relative seek, resolved beforehand so that a retry is idempotent.
+	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
+}
+
+// checkSeek validates and normalizes r, and returns the partitions that it applies to.
+func (ad *Admin) checkSeek(group string, r *topology.SeekRequest) (topology.Topic, []topology.Partition, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.Topic{}, nil, err
+	}
+	if err := topology.CheckTopicName(r.Topic, false); err != nil {
+		return topology.Topic{}, nil, err
+	}
+	if err := normalizeSeek(r); err != nil {
+		return topology.Topic{}, nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
+	}
+	t, ok := ad.cfg.Topics.Lookup(r.Topic)
+	if !ok {
+		return t, nil, fmt.Errorf("seek: %w: %q", topology.ErrUnknownTopic, r.Topic)
+	}
+	if r.Partition == nil {
+		all := make([]topology.Partition, t.Partitions)
+		for p := range all {
+			all[p] = topology.Partition(p)
+		}
+		return t, all, nil
+	}
+	return t, []topology.Partition{*r.Partition}, checkPartitions(&t, *r.Partition)
+}
+
+// normalizeSeek validates the target of r and rewrites it in the spelling that all brokers accept.
+func normalizeSeek(r *topology.SeekRequest) (err error) {
+	r.To, err = units.ParseEnum(r.To, topology.SeekEarliest, topology.SeekLatest, topology.SeekOffset, topology.SeekShift, topology.SeekTime)
+	switch {
+	case err != nil:
+		return fmt.Errorf(`"to": %w`, err)
+	case r.To == topology.SeekOffset && (r.Offset == nil || *r.Offset < 0):
+		return errors.New(`"offset" must be 0 or greater; use {"to":"shift","shift":-5} for a relative seek`)
+	case (r.To == topology.SeekShift) != (r.Shift != nil):
+		return errors.New(`"to":"shift" and "shift" must be used together`)
+	case r.To == topology.SeekTime:
+		when, err := units.ParseTime(r.Time, time.UTC)
+		if err != nil {
+			return err
+		}
+		r.Time = strconv.FormatInt(when.UnixMilli(), 10)
+	}
+	return nil
+}
+
+// seekAtLeaders runs a seek on each partition's leader, waiting up to RetryTimeout for elections. A seek
+// that fails may have moved some partitions. Unless it is relative, it is safe to repeat.
+func (ad *Admin) seekAtLeaders(ctx context.Context, group string, t topology.Topic, partitions []topology.Partition, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	if err := ad.rejectIfLive(group, r.Force || r.DryRun); err != nil {
+		return nil, err
+	}
+	call := seekCall{Group: group, Partitions: partitions, Request: r}
+	if r.To == topology.SeekShift && !r.DryRun {
+		preview := r
+		preview.DryRun = true
+		plan, err := ad.seekAtLeaders(ctx, group, t, partitions, preview)
+		if err != nil {
+			return nil, err
+		}
+		call.Shifted = map[topology.Partition]topology.Offset{}
+		for _, c := range plan {
+			call.Shifted[c.Partition] = *cmp.Or(c.Requested, &c.To)
+		}
+	}
+	changes := make([]topology.PositionChange, 0, len(partitions))
+	err := ad.cluster.retry(ctx, func() error {
+		done, rest, err := ad.seekOnce(ctx, t, call)
+		changes, call.Partitions = append(changes, done...), rest
+		return err
+	})
+	if err != nil && len(changes) > 0 && !r.DryRun {
+		err = fmt.Errorf("moved %d partitions, but partitions %v may not have moved: %w", len(changes), call.Partitions, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(changes, func(a, b topology.PositionChange) int { return int(a.Partition) - int(b.Partition) })
+	return changes, nil
+}
+
+// seekOnce asks the leaders of partitions once, all at the same time. rest are those that are not moved for certain; then
+// there is an error.
+func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) (done []topology.PositionChange, rest []topology.Partition, err error) {
+	byLeader := map[topology.Ordinal][]topology.Partition{}
+	for _, p := range call.Partitions {
+		leader := ad.cfg.Cluster.Self
+		if !ad.cluster.leads(t, p) {
+			var unknown error
+			if leader, unknown = ad.cfg.Cluster.Leaders.Leader(t.PartitionToken(p)); unknown != nil {
+				rest, err = append(rest, p), fmt.Errorf("seek on %s/%d: %w", t.Name, p, unknown)
+				continue
+			}
+		}
+		byLeader[leader] = append(byLeader[leader], p)
+	}
+	var (
+		wg sync.WaitGroup
+		mu sync.Mutex
+	)
+	for leader, list := range byLeader {
+		wg.Go(func() {
+			call := call
+			call.Partitions = list
+			part, failed := ad.seekAt(ctx, leader, call, t)
+			mu.Lock()
+			defer mu.Unlock()
+			if failed == nil {
+				done = append(done, part...)
+				return
+			}
+			rest = append(rest, list...)
+			if err == nil || isRetryable(err) {
+				err = failed // rather what does not pass
+			}
+		})
+	}
+	wg.Wait()
+	return done, rest, err
+}
+
+func (ad *Admin) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall, t topology.Topic) ([]topology.PositionChange, error) {
+	if leader == ad.cfg.Cluster.Self {
+		return ad.seekLocal(ctx, t, c)
+	}
+	body, err := json.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	name := callSeek
+	if c.Request.DryRun {
+		name = callPreviewSeek
+	}
+	reply, err := ad.cfg.Cluster.Peers.Call(ctx, leader, name, body)
+	if err != nil && !isRetryable(err) {
+		return nil, err
+	}
+	if err != nil {
+		return nil, fmt.Errorf("seek on %s at broker %d: %w", t.Name, leader, err)
+	}
+	var changes []topology.PositionChange
+	if err := json.Unmarshal(reply, &changes); err != nil {
+		return nil, fmt.Errorf("seek on %s at broker %d: %w: %w", t.Name, leader, topology.ErrOutcomeUnknown, err)
+	}
+	for i := range changes { // an older broker does not report clamping
+		if c.Request.To == topology.SeekOffset && changes[i].To != *c.Request.Offset {
+			changes[i].Requested = c.Request.Offset
+		}
+	}
+	return changes, nil
+}
+
+func (ad *Admin) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall) ([]byte, error) {
+	t, all, err := ad.checkSeek(c.Group, &c.Request)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range c.Partitions {
+		if !slices.Contains(all, p) {
+			return nil, fmt.Errorf("%w partition: %d of topic %q", topology.ErrInvalid, p, t.Name)
+		}
+	}
+	changes, err := ad.seekLocal(ctx, t, c)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(changes)
+}
+
+// seekLocal is Seek on partitions that this broker leads.
+func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
+	group, partitions, r := call.Group, call.Partitions, call.Request
+	tp := ad.store.Topic(t)
+	list, err := ad.store.LoadTopic(tp)
+	if err != nil {
+		return nil, err
+	}
+	led := make(map[topology.Partition]bool, len(list))
+	for _, p := range list {
+		led[p] = true
+	}
+	if (r.Partition != nil || r.To == topology.SeekShift) && !slices.ContainsFunc(list, func(p topology.Partition) bool {
+		_, ok := ad.store.Get(tp, p, group)
+		return ok
+	}) {
+		return nil, fmt.Errorf("%w seek: group %q has no committed offsets on topic %q; seek all partitions to an absolute target first", topology.ErrInvalid, group, t.Name)
+	}
+	changes := make([]topology.PositionChange, 0, len(partitions))
+	for _, p := range partitions {
+		if !led[p] {
+			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
+		}
+		info := ad.cfg.Logs.Info(t.Log(p))
+		from, stored := ad.store.Get(tp, p, group)
+		to, err := ad.seekTarget(t.Log(p), info, from.Offset, &call)
+		if err != nil {
+			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
+		}
+		c := topology.PositionChange{Topic: t.Name, Partition: p, To: min(max(to, info.Start), info.HighWatermark)}
+		if stored {
+			c.From = &from.Offset
+		}
+		if c.To != to {
+			c.Requested = &to
+		}
+		changes = append(changes, c)
+	}
+	if r.DryRun {
+		return changes, nil
+	}
+	if err := ad.moveAll(ctx, group, tp, changes, r.Force); err != nil {
+		return nil, err
+	}
+	return changes, nil
+}
+
+// seekTarget returns the offset that c asks for on log, which may lie outside it. from is the
+// group's committed offset.
+func (ad *Admin) seekTarget(log topology.LogID, info data.LogInfo, from topology.Offset, c *seekCall) (topology.Offset, error) {
+	switch r := &c.Request; r.To {
+	case topology.SeekLatest:
+		return info.HighWatermark, nil
+	case topology.SeekOffset:
+		if r.Partition != nil && (*r.Offset < info.Start || *r.Offset > info.HighWatermark) {
+			return 0, fmt.Errorf("%w offset %d: must be between %d and %d", topology.ErrInvalid, *r.Offset, info.Start, info.HighWatermark)
+		}
+		return *r.Offset, nil
+	case topology.SeekShift:
+		if target, ok := c.Shifted[log.Partition]; ok {
+			return target, nil
+		}
+		from = max(from, info.Start)
+		return from + min(topology.Offset(*r.Shift), math.MaxInt64-from), nil
+	case topology.SeekTime:
+		when, err := units.ParseTime(r.Time, time.UTC)
+		if err != nil || info.HighWatermark == 0 {
+			return 0, err
+		}
+		at, err := ad.cfg.Logs.OffsetForTime(log, when)
+		return min(max(at, info.Start), info.HighWatermark), err
+	}
+	return info.Start, nil
+}
+
+// moveAll carries out changes, and fills in where the group stood.
+func (ad *Admin) moveAll(ctx context.Context, name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) error {
+	logs, err := ad.moveInMemory(name, tp, changes, force)
+	if err != nil {
+		return err
+	}
+	return ad.store.Flush(ctx, logs)
+}
+
+// moveInMemory is the part of moveAll that no member may come in between: one that read the old position before would
+// commit over the new one.
+func (ad *Admin) moveInMemory(name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
+	g, unlock := ad.members.lockGroup(name)
+	defer unlock()
+	if g != nil {
+		return ad.moveLive(g, tp, changes, force)
+	}
+	return ad.moveEach(name, tp, changes, nil), nil
+}
+
+// moveLive is moveAll for a group with members: they read on where the seek goes.
+func (ad *Admin) moveLive(g *group, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if n := g.live(); n > 0 && !force {
+		return nil, liveMembersError(g.name, n)
+	}
+	sub := g.subs[tp.Topic.Name]
+	if sub != nil && (!sub.bound || sub.topic.ID != tp.Topic.ID) {
+		sub = nil
+	}
+	logs := ad.moveEach(g.name, tp, changes, sub)
+	g.wakeAll()
+	return logs, nil
+}
+
+func (ad *Admin) moveEach(name string, tp *offsets.Topic, changes []topology.PositionChange, sub *subscription) []*offsets.Log {
+	now := ad.cfg.Now().UnixMilli()
+	logs := make([]*offsets.Log, 0, len(changes))
+	for i := range changes {
+		c := &changes[i]
+		if before, ok := ad.store.Get(tp, c.Partition, name); ok {
+			c.From = &before.Offset
+		}
+		logs = append(logs, ad.store.Set(tp, c.Partition, name, offsets.Change{Entry: offsets.Entry{Offset: c.To, Timestamp: now, Reason: offsets.BySeek}}))
+		if sub != nil {
+			sub.seek(c.Partition, c.To)
+		}
+	}
+	return logs
+}
+
+// rejectIfLive refuses what a group with members does not allow.
+func (ad *Admin) rejectIfLive(group string, force bool) error {
+	if n := ad.members.liveMembers(group); n > 0 && !force {
+		return liveMembersError(group, n)
+	}
+	return nil
+}
+
+// liveMembersError refuses to move positions under members: one that has read from the old position would commit over the new one.
+func liveMembersError(group string, members int) error {
+	return fmt.Errorf(`%w: group %q has live members (%d); stop them or set "force": true`, topology.ErrConflict, group, members)
+}

@@ -1,0 +1,57 @@
+package consuming
+
+import (
+	"errors"
+	"math"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func TestRelativeSeekAndDryRun(t *testing.T) {
+	r := newTestCluster(t)
+	topic, w := r.topics.create("t", 3), r.brokers[0]
+	for range 10 {
+		r.produceAll(topic, "1")
+	}
+	request := topology.SeekRequest{Topic: "t", To: topology.SeekShift, Shift: new(int64(1))}
+	if _, err := w.s.Admin.Seek(t.Context(), "g", request); !errors.Is(err, topology.ErrInvalid) {
+		t.Fatalf("relative seek of an unknown group: %v", err)
+	}
+	w.register("c", "g", earliest, "t")
+	for _, step := range []struct {
+		shift           int64
+		dryRun, clamped bool
+		to, committed   topology.Offset
+	}{
+		{shift: 4, dryRun: true, to: 4},
+		{shift: 4, to: 4, committed: 4},
+		{shift: -1, to: 3, committed: 3},
+		{shift: math.MaxInt64, dryRun: true, clamped: true, to: 10, committed: 3},
+		{shift: -5, clamped: true},
+	} {
+		lost := false
+		r.set(func() {
+			r.late = func(to topology.Ordinal, name string) error {
+				if name == callSeek && step.dryRun {
+					t.Error("a dry run used the call that older brokers execute")
+				}
+				if name == callSeek && to == 1 && !lost { // the retry must not shift again
+					lost = true
+					return errors.New("response lost")
+				}
+				return nil
+			}
+		})
+		request.Shift, request.DryRun, request.Force = &step.shift, step.dryRun, !step.dryRun
+		changes, err := w.s.Admin.Seek(t.Context(), "g", request)
+		if err != nil || len(changes) != 3 || (len(request.Warnings(changes)) == 1) != step.clamped {
+			t.Fatalf("%+v: %+v, %v", step, changes, err)
+		}
+		for i, c := range changes {
+			if got := r.brokers[i].committed("g", topic, c.Partition); c.To != step.to || got != step.committed {
+				t.Errorf("%+v: partition %d reported %d and committed %d", step, i, c.To, got)
+			}
+		}
+	}
+}

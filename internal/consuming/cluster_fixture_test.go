@@ -1,0 +1,414 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httptrace"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/consumehttp"
+)
+
+// testCluster is three services over one replicated store, and what they see of each other.
+type testCluster struct {
+	t       testing.TB
+	topics  *fakeTopics
+	logs    *fakeLogs
+	brokers []*clusterBroker
+
+	mu      sync.Mutex
+	leaders [3]topology.Ordinal // of the thirds of the ring; -1: nobody
+	version [3]topology.Version
+	begins  map[topology.LogID]topology.Offset
+	down    map[topology.Ordinal]bool
+	fault   func(to topology.Ordinal, name string) error                   // before a call or forwarded request
+	slow    func(from, to topology.Ordinal, r *http.Request) time.Duration // until a request is sent
+	late    func(to topology.Ordinal, name string) error                   // after it; errHeld: the answer is on the way until held is closed
+	held    chan struct{}
+	sent    func(name string, body []byte) // sees each call
+}
+
+var errHeld = errors.New("the answer is held")
+
+// clusterBroker is one broker of a ring.
+type clusterBroker struct {
+	*testBroker
+	r    *testCluster
+	self topology.Ordinal
+
+	// under testCluster.mu
+	unleased bool // it has lost its lease
+	partial  bool // it has not all of the internal logs
+	missing  map[topology.LogID]data.OffsetRange
+	ends     map[topology.LogID]topology.Offset  // where its store has a log end that is longer
+	broken   map[topology.LogID]data.OffsetRange // what its disk has damaged
+	silent   bool                                // its remote reads fail
+	lost     bool                                // they say that nobody has what is asked for
+	ignorant bool                                // it has not heard of any topic
+	bare     bool                                // it is no replica of anything
+	copied   map[topology.LogID]topology.Offset  // unless empty: it is none any more, and has what lies below
+}
+
+// knownTopics is the catalogue as one broker knows it.
+type knownTopics struct {
+	*fakeTopics
+	m *clusterBroker
+}
+
+func (k knownTopics) Lookup(name string) (topology.Topic, bool) {
+	k.m.r.mu.Lock()
+	ignorant := k.m.ignorant
+	k.m.r.mu.Unlock()
+	if ignorant {
+		return topology.Topic{}, false
+	}
+	return k.fakeTopics.Lookup(name)
+}
+
+// Find implements TopicFinder: somebody else knows.
+func (k knownTopics) Find(_ context.Context, name string) (topology.Topic, error) {
+	if t, ok := k.fakeTopics.Lookup(name); ok {
+		return t, nil
+	}
+	return topology.Topic{}, topology.ErrUnknownTopic
+}
+
+func newTestCluster(t testing.TB, change ...func(*Config)) *testCluster {
+	r := &testCluster{
+		t: t, topics: &fakeTopics{}, logs: newFakeLogs(), leaders: [3]topology.Ordinal{0, 1, 2}, version: [3]topology.Version{1, 1, 1},
+		begins: map[topology.LogID]topology.Offset{}, down: map[topology.Ordinal]bool{},
+	}
+	for i := range 3 {
+		m := &clusterBroker{r: r, self: topology.Ordinal(i), missing: map[topology.LogID]data.OffsetRange{}, broken: map[topology.LogID]data.OffsetRange{}}
+		m.testBroker = &testBroker{t: t, topics: r.topics, logs: r.logs, kv: newFakeKV()}
+		m.cfg = Config{RetryTimeout: 300 * time.Millisecond, AckGrace: time.Millisecond, Topics: knownTopics{r.topics, m}, Logs: m, Appender: m, KV: m.kv, Leadership: m, Cluster: Cluster{
+			Self: m.self, Lease: m, Leaders: m, Generations: m, Peers: m, Gossiper: gossiper{m}, Forwarder: consumehttp.PeerClient{Transport: m}, Remote: m,
+		}}
+		for _, fn := range change {
+			fn(&m.cfg)
+		}
+		r.brokers = append(r.brokers, m)
+		m.open()
+	}
+	t.Cleanup(func() {
+		for _, m := range r.brokers {
+			m.s.cancelParkedPolls()
+		}
+		for _, m := range r.brokers {
+			m.wantMemoryReleased()
+		}
+	})
+	return r
+}
+
+// open makes a service on what its database and the logs hold.
+func (m *clusterBroker) open() {
+	cfg := m.cfg
+	cfg.Registerer = prometheus.NewRegistry()
+	s, err := New(cfg)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	router := m.router(s)
+	m.r.set(func() { m.s, m.h = s, router })
+}
+
+func (r *testCluster) set(fn func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fn()
+}
+
+// lead gives a third of the ring to another broker, and tells all.
+func (r *testCluster) lead(third int, to topology.Ordinal) {
+	r.set(func() {
+		r.leaders[third] = to
+		r.version[third]++
+		r.logs.mu.Lock()
+		defer r.logs.mu.Unlock()
+		for id, l := range r.logs.logs {
+			r.begins[id] = l.end
+		}
+	})
+	for _, m := range r.brokers {
+		m.s.LeadershipChanged()
+	}
+}
+
+// run has all services run until stop is called.
+func (r *testCluster) run() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	for _, m := range r.brokers {
+		wg.Go(func() {
+			if err := m.s.Run(ctx); err != nil {
+				r.t.Error(err)
+			}
+		})
+	}
+	return func() { cancel(); wg.Wait() }
+}
+
+func third(start token.Token) int { return token.Index(3, start) }
+
+func (m *clusterBroker) Lead(start token.Token) (topology.Version, error) {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	return m.leadLocked(start)
+}
+
+func (m *clusterBroker) leadLocked(start token.Token) (topology.Version, error) {
+	switch i := third(start); m.r.leaders[i] {
+	case m.self:
+		return m.r.version[i], nil
+	case -1:
+		return 0, topology.ErrUnavailable
+	}
+	return 0, topology.ErrNotLeader
+}
+
+func (m *clusterBroker) Serve(start token.Token) (topology.Version, error) {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	v, err := m.leadLocked(start)
+	if err == nil && m.unleased {
+		return 0, topology.ErrUnavailable
+	}
+	return v, err
+}
+
+func (m *clusterBroker) Leader(start token.Token) (topology.Ordinal, error) {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	if l := m.r.leaders[third(start)]; l >= 0 {
+		return l, nil
+	}
+	return 0, topology.ErrUnavailable
+}
+
+func (m *clusterBroker) Replicas() []topology.Ordinal { return []topology.Ordinal{0, 1, 2} }
+
+func (m *clusterBroker) Copies(token.Token) bool {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	return !m.bare && len(m.copied) == 0
+}
+
+func (m *clusterBroker) Begin(log topology.LogID, _ token.Token) (topology.Offset, bool) {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	return m.r.begins[log], !m.partial
+}
+
+func (m *clusterBroker) Live() []topology.Ordinal {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	var list []topology.Ordinal
+	for _, o := range m.r.brokers {
+		if o != m && !m.r.down[o.self] && !m.r.down[m.self] {
+			list = append(list, o.self)
+		}
+	}
+	return list
+}
+
+func (m *clusterBroker) reach(to topology.Ordinal, name string, late bool) error {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	fn := m.r.fault
+	if late {
+		fn = m.r.late
+	}
+	if m.r.down[to] || m.r.down[m.self] {
+		return errors.New("connection refused")
+	}
+	if fn == nil {
+		return nil
+	}
+	return fn(to, name)
+}
+
+func (m *clusterBroker) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
+	if err := m.reach(to, name, false); err != nil {
+		return nil, err
+	}
+	m.r.mu.Lock()
+	sent, peer := m.r.sent, m.r.brokers[to].s
+	m.r.mu.Unlock()
+	if sent != nil {
+		sent(name, body)
+	}
+	reply, err := peerHandlers(peer)[name](ctx, m.self, slices.Clone(body))
+	if late := m.reach(to, name, true); late != nil {
+		return nil, late
+	}
+	return reply, err
+}
+
+func (m *clusterBroker) Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
+	if err := m.reach(to, r.URL.Path, false); err != nil {
+		return nil, err
+	}
+	m.r.mu.Lock()
+	slow := m.r.slow
+	m.r.mu.Unlock()
+	if slow != nil && !pause(ctx, slow(m.self, to, r)) {
+		return nil, ctx.Err()
+	}
+	if trace := httptrace.ContextClientTrace(ctx); trace != nil {
+		trace.WroteRequest(httptrace.WroteRequestInfo{})
+	}
+	rec := httptest.NewRecorder()
+	ctx, _, closed := httpd.WithConn(ctx)
+	defer closed()
+	m.r.mu.Lock()
+	peer := m.r.brokers[to].h
+	m.r.mu.Unlock()
+	peer.ServeHTTP(rec, r.Clone(httpd.WithPeer(ctx, m.self)))
+	m.r.mu.Lock()
+	held := m.r.held
+	m.r.mu.Unlock()
+	if err := m.reach(to, r.URL.Path, true); errors.Is(err, errHeld) {
+		<-held
+		return rec.Result(), nil
+	} else if err != nil {
+		return nil, err
+	}
+	return rec.Result(), ctx.Err()
+}
+
+func (m *clusterBroker) ReadRemote(_ context.Context, log topology.LogID, _ int, from, to topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
+	m.r.mu.Lock()
+	silent, lost := m.silent, m.lost
+	m.r.mu.Unlock()
+	if lost {
+		return data.ReadResult{Next: to, Damaged: []data.OffsetRange{{From: from, To: to}}}, buf, nil
+	}
+	if silent {
+		return data.ReadResult{Next: from}, buf, nil
+	}
+	r, buf, err := m.r.logs.Read(log, from, 1, buf)
+	r.Next = min(to, r.Next)
+	r.Chunks = slices.DeleteFunc(r.Chunks, func(c data.Chunk) bool { return c.Header.BaseOffset >= r.Next })
+	return r, buf, err
+}
+
+func (m *clusterBroker) Append(ctx context.Context, id topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
+	if _, err := m.Lead(start); err != nil {
+		return 0, err
+	}
+	return m.r.logs.Append(ctx, id, start, records)
+}
+
+// Read hides what this broker lacks.
+func (m *clusterBroker) Read(id topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	r, buf, err := m.r.logs.Read(id, from, maxBytes, buf)
+	m.r.mu.Lock()
+	gap, ok := m.missing[id]
+	end, short := m.ends[id]
+	broken, damaged := m.broken[id]
+	m.r.mu.Unlock()
+	if short && from >= end {
+		return data.ReadResult{Next: from}, buf, nil
+	}
+	if damaged {
+		gap, ok = broken, true
+	}
+	if err != nil || !ok || r.Next <= gap.From || from >= gap.To {
+		return r, buf, err
+	}
+	r.Chunks = slices.DeleteFunc(r.Chunks, func(c data.Chunk) bool { return c.Header.BaseOffset >= gap.From && c.Header.BaseOffset < gap.To })
+	if hole := (data.OffsetRange{From: max(from, gap.From), To: gap.To}); damaged {
+		r.Damaged = []data.OffsetRange{hole}
+	} else {
+		r.Missing = []data.OffsetRange{hole}
+	}
+	r.Next = max(r.Next, gap.To)
+	return r, buf, nil
+}
+
+func (m *clusterBroker) Info(id topology.LogID) data.LogInfo {
+	m.r.mu.Lock()
+	bare := m.bare
+	end, copied := m.copied[id]
+	m.r.mu.Unlock()
+	if bare {
+		return data.LogInfo{}
+	}
+	info := m.r.logs.Info(id)
+	if copied {
+		info.End, info.HighWatermark = end, end
+	}
+	return info
+}
+
+func (m *clusterBroker) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
+	return m.r.logs.OffsetForTime(id, t)
+}
+
+func (m *clusterBroker) SetStart(id topology.LogID, start topology.Offset) error {
+	return m.r.logs.SetStart(id, start)
+}
+
+func (m *clusterBroker) OnAdvance(fn func(topology.LogID, topology.Offset)) { m.r.logs.OnAdvance(fn) }
+
+// produceAll puts one record into each partition.
+func (r *testCluster) produceAll(t topology.Topic, value string) {
+	for p := range topology.Partition(t.Partitions) {
+		r.brokers[0].produce(t, p, fmt.Sprintf(`"%s-%d"`, value, p))
+	}
+}
+
+// drain polls with explicit acks through the broker that next names, until n polls bring nothing, and counts what came.
+func (r *testCluster) drain(id string, next func(i int) *clusterBroker, acks bool, n int) map[string]int {
+	r.t.Helper()
+	got := map[string]int{}
+	ack := "ack=none"
+	for i, empty := 0, 0; empty < n; i++ {
+		extra := []string{}
+		if acks {
+			extra = append(extra, ack)
+		}
+		rep := next(i).poll(id, extra...)
+		if rep.status != 200 && rep.status != 204 {
+			r.t.Fatalf("poll %d: %d %s", i, rep.status, rep.body)
+		}
+		values := rep.values(r.t)
+		if ack = "ack=none"; rep.header.Get(pollIDHeader) != "" {
+			ack = "ack=" + rep.header.Get(pollIDHeader)
+		}
+		if empty++; len(values) > 0 {
+			empty = 0
+		}
+		for _, v := range values {
+			got[v[strings.Index(v, "=")+1:]]++
+		}
+	}
+	return got
+}
+
+func wantOnce(t testing.TB, got map[string]int, want int) {
+	t.Helper()
+	if len(got) != want {
+		t.Errorf("%d different records came, want %d: %v", len(got), want, got)
+	}
+	for v, n := range got {
+		if n != 1 {
+			t.Errorf("%s came %d times", v, n)
+		}
+	}
+}

@@ -1,0 +1,259 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ackRouter takes acks, commits and nacks to the broker that delivered the records. A poll id names
+// that broker. Requests without one involve all brokers (commit_implicit.go).
+type ackRouter struct {
+	*env
+	assigner   *assigner
+	commits    *committer
+	members    *membership
+	registrar  *registrar
+	dispatcher *dispatcher
+	peers      *forwarder
+}
+
+// commit is commit for an answer of whichever broker. It returns what was refused, as topic/partition.
+//
+// The session keeps what it has handed on until all of that is committed: a commit of a part, or one that failed, is followed
+// by another one, which must not find that nothing is open.
+func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (rejected []string, err error) {
+	switch {
+	case q.Kind == core.AckNone:
+		if err := ar.releaseEverywhere(ctx, ses); err != nil {
+			return nil, err
+		}
+	case ses.lacksAck(q) && !p.IsWhole():
+		return nil, ar.commitByLeader(ctx, ses, p)
+	case q.Kind == core.AckLast && p.IsWhole():
+		if _, err := ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
+			return nil, fmt.Errorf("commit: %w", err)
+		}
+	}
+	return ar.commitResponse(ctx, ses, q, p)
+}
+
+// commitResponse is commit for what this broker knows of.
+func (ar *ackRouter) commitResponse(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (rejected []string, err error) {
+	if q.Kind == core.AckLast && p.IsWhole() && ses.relayedIsStale() {
+		return nil, core.ErrRevoked
+	}
+	id, peer, remote, err := ar.locate(ctx, ses, q, q.Kind == core.AckNone)
+	if err == nil && remote && id != "" {
+		rejected, err = ar.peers.commit(ctx, peer, ses, id, p)
+		older := q.Kind == core.AckLast && errors.Is(err, core.ErrStalePoll) // it polled through other brokers since
+		if older || err == nil && p.IsWhole() {
+			ses.forgetRelayed(id)
+		}
+		if !older {
+			return rejected, err
+		}
+		remote, err = false, nil
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case remote:
+		return nil, errNotReceived
+	case q.Kind == core.AckLast && !p.IsWhole() && !ses.hasDirectResponse():
+		return nil, ar.settlePartial(ctx, ses.id, p)
+	}
+	list, err := ar.commits.commit(ctx, ses, q, p)
+	return partitionNames(list), err
+}
+
+// commitOnLeave is commit for a consumer that leaves: a broker that does not answer holds nothing up for long.
+func (ar *ackRouter) commitOnLeave(ctx context.Context, ses *session, ack core.Ack) error {
+	var unsettled error
+	if ack.Kind == core.AckLast {
+		soon, cancel := context.WithTimeout(ctx, ar.cfg.PeerTimeout)
+		_, unsettled = ar.settlePeers(soon, ses, settleRequest{Durable: true})
+		cancel()
+		if errors.Is(unsettled, errNoQuorum) {
+			return unsettled // this broker's last response may have been superseded
+		}
+	}
+	_, err := ar.commitResponse(ctx, ses, ack, core.PartialCommit{})
+	return errors.Join(unsettled, ignoreConflict(err))
+}
+
+// commitByLeader commits the offsets of an explicit-mode consumer that named no poll id. Each
+// partition's leader holds the open deliveries, so the commit is atomic per leader only.
+func (ar *ackRouter) commitByLeader(ctx context.Context, ses *session, all core.PartialCommit) error {
+	parts, err := ar.splitByLeader(ses, all)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for leader, part := range parts {
+		if leader == ar.cfg.Cluster.Self {
+			_, err := ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, part)
+			errs = append(errs, err)
+			continue
+		}
+		_, err := ar.peers.commit(ctx, leader, ses, "", part)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// splitByLeader groups the offsets of a commit by the broker that leads their partition.
+func (ar *ackRouter) splitByLeader(ses *session, all core.PartialCommit) (map[topology.Ordinal]core.PartialCommit, error) {
+	parts := map[topology.Ordinal]core.PartialCommit{}
+	for i, p := range slices.Concat(all.Offsets, all.Records) {
+		t, ok := ar.cfg.Topics.Lookup(p.Topic)
+		if !ok || p.Partition < 0 || int(p.Partition) >= t.Partitions {
+			return nil, ses.notDeliveredError(&p)
+		}
+		leader, err := ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(p.Partition))
+		if err != nil {
+			return nil, fmt.Errorf("commit %s/%d: %w", p.Topic, p.Partition, err)
+		}
+		part, ok := parts[leader]
+		if !ok && all.Records != nil {
+			part.Records = []core.PartitionOffset{} // empty and nil differ: see partial
+		}
+		if i < len(all.Offsets) {
+			part.Offsets = append(part.Offsets, p)
+		} else {
+			part.Records = append(part.Records, p)
+		}
+		parts[leader] = part
+	}
+	return parts, nil
+}
+
+// applyAck applies the ack of a poll across all brokers. Afterwards no earlier response can be
+// committed implicitly (commit_supersede.go). direct lists the peers that the client also polls.
+func (ar *ackRouter) applyAck(ctx context.Context, ses *session, q core.Ack) (_ core.AckResult, direct []topology.Ordinal, _ error) {
+	switch {
+	case q.Kind == core.AckLast:
+		direct, err := ar.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
+		if errors.Is(err, errNoQuorum) {
+			ses.markStale()
+		}
+		acked, err := ar.routeAck(ctx, ses, q)
+		return acked, direct, err
+	case q.Kind == core.AckNone && len(q.Prefetched) == 0:
+		return "", nil, ar.releaseEverywhere(ctx, ses)
+	}
+	acked, err := ar.routeAck(ctx, ses, q)
+	ar.supersedeEverywhere(ctx, ses, acked)
+	return acked, nil, err
+}
+
+// routeAck commits the response that q refers to at the broker that produced it.
+func (ar *ackRouter) routeAck(ctx context.Context, ses *session, q core.Ack) (core.AckResult, error) {
+	id, peer, remote, err := ar.locate(ctx, ses, q, true)
+	switch {
+	case err != nil:
+		return "", err
+	case remote:
+		if id == "" {
+			return "", nil
+		}
+		return ar.peers.ack(ctx, peer, ses, id, prefetchedFrom(q, peer)), nil
+	case q.Kind == core.AckNone:
+		return "", nil // the polls say so
+	}
+	return ar.dispatcher.ackOnly(ctx, ses, q)
+}
+
+// locate finds out which answer an ack is about. remote tells that another broker gave it: peer, under id; id is empty
+// when nobody has that answer. With forget the session forgets what it has handed on, as it does for a poll.
+func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forget bool) (id string, peer topology.Ordinal, remote bool, err error) {
+	g := ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if q.Kind == core.AckLast {
+		if err := ses.awaitRelayed(ctx); err != nil {
+			return "", 0, false, err
+		}
+	}
+	if ses.relayed != nil && ses.relayed.stale && q.Kind == core.AckLast {
+		ses.relayed = nil
+	}
+	a := ses.relayed
+	if forget {
+		ses.relayed = nil
+	}
+	switch {
+	case q.Kind == core.AckLast && a != nil && !a.received(core.CallerFrom(ctx).Conn):
+		return "", 0, true, nil
+	case q.Kind == core.AckLast && a != nil:
+		id = a.id
+	case q.Kind == core.AckID:
+		id = q.ID
+	default:
+		return "", 0, false, nil
+	}
+	peer, ok := brokerOf(id)
+	if !ok || peer == ar.cfg.Cluster.Self {
+		return "", 0, false, nil
+	}
+	return id, peer, true, nil
+}
+
+// errNotReceived means that a commit does not name the answer that it is about, and as far as the broker knows the client
+// does not have that yet.
+var errNotReceived = fmt.Errorf("commit: the last answer is not known to be with the client yet; ack names it: %w", topology.ErrUnavailable)
+
+// ignoreConflict leaves out that the records are another's by now.
+func ignoreConflict(err error) error {
+	if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrUnknownPoll) || errors.Is(err, core.ErrPeerConflict) {
+		return nil
+	}
+	return err
+}
+
+// awaitRelayed is awaitReceived for the answer that was handed on. The caller holds group.mu, which is released meanwhile.
+func (ses *session) awaitRelayed(ctx context.Context) error {
+	g := ses.group
+	if a := ses.relayed; a != nil && a.state == writing {
+		g.mu.Unlock()
+		err := waitDone(ctx, a.done, writeGrace)
+		g.mu.Lock()
+		if err != nil {
+			return err
+		}
+	}
+	if a := ses.relayed; a != nil && a.state == written && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
+		g.mu.Unlock()
+		a.waitReceived(ctx, receiveGrace)
+		g.mu.Lock()
+	}
+	return nil
+}
+
+// hasDirectResponse reports whether this broker's latest open response went directly to the consumer. For a
+// proxied response, only the proxying broker knows whether it arrived.
+func (ses *session) hasDirectResponse() bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.latest != nil && !ses.latest.proxied
+}
+
+// relayedIsStale tells whether the last answer of another broker that this one handed on was for who had the consumer id before.
+func (ses *session) relayedIsStale() bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.relayed != nil && ses.relayed.stale
+}
+
+// forgetRelayed forgets the answer of another broker under that id, if it is the last one.
+func (ses *session) forgetRelayed(id string) {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if ses.relayed != nil && ses.relayed.id == id {
+		ses.relayed = nil
+	}
+}

@@ -1,0 +1,107 @@
+package consuming
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// In implicit mode, a request without an ack refers to the consumer's last response. No broker sees
+// all of a consumer's polls, so each keeps its own candidate (session.open or session.handed), and
+// such a request commits the candidates of all brokers. That is safe under one invariant:
+//
+//	every candidate is either the last response or already acknowledged.
+//
+// A poll without an ack preserves it, because it acknowledges the response before it. A poll with
+// an ack may leave earlier responses unacknowledged, so it supersedes them before it reads:
+//
+//  1. The broker drops its own candidate.
+//  2. It advances session.epoch and has its peers drop theirs.
+//  3. A peer that misses the call sees the newer life in the next settleRequest or its reply, and
+//     marks its candidate stale instead of committing it.
+//
+// Relying on the poll itself is not enough: it stops at the first broker that has records. Polls
+// with local=true are exempt, because that client keeps a separate last response for each broker.
+
+// supersede stops requests without an ack from referring to the responses delivered so far. They
+// stay open, so their poll ids remain valid until a poll releases them. The caller does not hold
+// group.mu.
+func (ses *session) supersede() {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	ses.prefetched, ses.latest, ses.relayed = ses.responses(), nil, nil
+}
+
+// supersedeRequest is the body of callSupersede.
+type supersedeRequest struct {
+	ID    string `json:"id"`
+	Epoch int64  `json:"life"`
+}
+
+// markOvertaken records that the consumer polled another broker after this one's open response.
+func (ses *session) markOvertaken() {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if ses.latest != nil {
+		ses.latest.overtaken = true
+	}
+}
+
+// isOvertaken reports whether this broker's candidate is known not to be the last response.
+func (ses *session) isOvertaken() bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.relayed == nil && ses.latest != nil && ses.latest.overtaken
+}
+
+// advanceEpoch starts a new life of ses at this broker and returns it.
+func (ar *ackRouter) advanceEpoch(ses *session) int64 {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	ses.epoch = max(ses.epoch+1, ar.cfg.Now().UnixMilli())
+	return ses.epoch
+}
+
+// release supersedes the open responses of ses at this broker and has their records redelivered.
+func (ar *ackRouter) release(ctx context.Context, ses *session) error {
+	ses.supersede()
+	_, err := ar.dispatcher.applyAck(ctx, ses, core.Ack{Kind: core.AckNone})
+	return err
+}
+
+// releaseEverywhere is release at every broker.
+func (ar *ackRouter) releaseEverywhere(ctx context.Context, ses *session) error {
+	ar.advanceEpoch(ses)
+	// A client that disconnects must not cancel the release. For failures, see step 3.
+	_, _ = ar.settlePeers(context.WithoutCancel(ctx), ses, settleRequest{Release: true})
+	return ar.release(ctx, ses)
+}
+
+// supersedeEverywhere is supersede at every broker. A consumer that keeps polling one broker costs
+// no calls after the first, unless its ack suggests that it missed a response.
+func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acked core.AckResult) {
+	if ses.explicit.Load() {
+		return
+	}
+	ses.supersede()
+	if ses.soleEntry.Swap(true) && acked != core.AckRepeated && acked != core.AckUnknown {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ar.cfg.PeerTimeout)
+	defer cancel()
+	ar.cluster.broadcast(ctx, ar.cluster.call(callSupersede), supersedeRequest{ses.id, ar.advanceEpoch(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
+		if err != nil { // see step 3, which also covers brokers that predate this call
+			ar.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("cannot supersede responses at a peer")
+		}
+	})
+}
+
+func (ar *ackRouter) handleSupersede(_ context.Context, _ topology.Ordinal, r supersedeRequest) ([]byte, error) {
+	if ses, err := ar.members.find(r.ID, nil); err == nil {
+		ses.soleEntry.Store(false)
+		ses.observeEpoch(r.Epoch)
+		ses.supersede()
+	}
+	return nil, nil
+}

@@ -1,0 +1,92 @@
+package consuming
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+)
+
+// askFirst makes the next poll of consumer c at m start with the given leader.
+func (m *clusterBroker) askFirst(leader int) {
+	ses, err := m.s.members.find("c", nil)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	switch self := int(m.self); {
+	case leader == self:
+		ses.rotation = 2
+	case leader > self:
+		ses.rotation = leader - 1
+	default:
+		ses.rotation = leader
+	}
+}
+
+// The consumer declines a response from partition 0 and then accepts one from partition 1. Whichever
+// brokers the three requests go to, partition 0 must stay uncommitted.
+func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
+	for _, decline := range []string{"ack=none", "ack=2.expired-1", "ack=none&ahead=2.expired-1"} {
+		for _, accept := range []string{"commit", "goodbye", "poll"} {
+			for route := range 27 {
+				t.Run(fmt.Sprintf("%s/%s/%d", decline, accept, route), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						r := newTestCluster(t)
+						first, second, third := r.brokers[route/9], r.brokers[route/3%3], r.brokers[route%3]
+						topic := r.topics.create("t", 3)
+						first.register("c", "g", earliest, "t")
+						first.produce(topic, 0, "0")
+						first.want(first.poll("c", "ack=none"), "t@0=0")
+						first.produce(topic, 1, "1")
+						second.askFirst(1)
+						second.want(second.poll("c", decline), "t@0=1")
+						if rep := third.do(t.Context(), "POST", "/v1/consumer/"+accept+"?consumerId=c", "", ""); rep.status >= 300 {
+							t.Errorf("%d %s", rep.status, rep.body)
+						}
+						if accept == "commit" {
+							third.poll("c") // must not fall back to the response before the committed one
+						}
+						r.expectOffset(topic, 0, 0)
+						if accept != "poll" { // a poll may defer its commit: see directPollGrace
+							r.expectOffset(topic, 1, 1)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestReleaseThatABrokerMissed(t *testing.T) {
+	for _, release := range []string{"poll", "commit"} {
+		for entry := range 3 {
+			r := newTestCluster(t)
+			topic, b := r.topics.create("t", 1), r.brokers[0]
+			b.register("c", "g", earliest, "t")
+			b.produce(topic, 0, "0")
+			b.want(b.poll("c"), "t@0=0")
+			restore := r.dropCallsTo(0)
+			r.brokers[1].mustCall(204, release, "ack=none", "")
+			restore()
+			r.brokers[entry].commit("", "")
+			r.expectOffset(topic, 0, 0)
+		}
+	}
+}
+
+func TestBareNackReachesTheLastResponse(t *testing.T) {
+	for entry := range 3 {
+		r := newTestCluster(t)
+		topic := r.topics.create("t", 3)
+		r.brokers[0].register("c", "g", earliest, "t")
+		r.brokers[0].produce(topic, 0, "0")
+		r.brokers[0].want(r.brokers[0].poll("c"), "t@0=0")
+		b := r.brokers[1]
+		b.produce(topic, 1, "1")
+		b.want(b.poll("c"), "t@0=1")
+		r.brokers[entry].mustCall(204, "nack", "", `{"delay":"0"}`)
+		b.mustCall(204, "commit", "", "")
+		b.want(b.poll("c", "local=true"), "t@0=1")
+	}
+}

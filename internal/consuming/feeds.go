@@ -1,0 +1,161 @@
+package consuming
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// feedIndex notifies subscriptions when their partitions have new records.
+type feedIndex struct {
+	*env
+
+	byTopic feeds
+	unbound atomic.Int64  // subscriptions whose topic does not exist yet
+	rebind  chan struct{} // signaled when such a topic may have been created
+}
+
+// advanced is what the store calls when the high watermark of log has moved.
+func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
+	fs := fi.byTopic.of(log.Topic)
+	for _, f := range fs {
+		if !fi.isFollower(f, log.Partition) {
+			f.advanced(log.Partition)
+		}
+	}
+	if len(fs) == 0 && fi.unbound.Load() > 0 {
+		notify(fi.rebind)
+	}
+	fi.reader.Advanced(log)
+}
+
+// isFollower tells whether partition p is led by another broker, so that nobody here waits for its records.
+func (fi *feedIndex) isFollower(f *feed, p topology.Partition) bool {
+	_, err := fi.cfg.Leadership.Lead(token.At(f.size, int(p)))
+	return errors.Is(err, topology.ErrNotLeader)
+}
+
+// ignore forgets that p, which is led elsewhere, may have records, until LeadershipChanged looks.
+func (fi *feedIndex) ignore(f *feed, p topology.Partition, start token.Token) {
+	f.clear(p)
+	if _, err := fi.cluster.lease(start); !errors.Is(err, topology.ErrNotLeader) {
+		f.set(p) // it came meanwhile, and was looked at before this cleared it
+	}
+}
+
+// markNonEmpty notes the partitions that have records. Polls find out whether those are new to the group.
+func (fi *feedIndex) markNonEmpty(f *feed, t topology.Topic) {
+	for p := range topology.Partition(t.Partitions) {
+		if fi.cfg.Logs.Info(t.Log(p)).HighWatermark > 0 {
+			f.advanced(p)
+		}
+	}
+}
+
+// retriesDue lets those who consume the partition look.
+func (fi *feedIndex) retriesDue(w offsets.RetryQueue) {
+	for _, f := range fi.byTopic.of(w.Log.Source.Topic) {
+		if f.sub.group.name == w.Group {
+			f.advanced(w.Log.Source.Partition)
+		}
+	}
+}
+
+// attach lets sub deliver t.
+func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Topic) {
+	g := sub.group
+	g.mu.Lock()
+	if g.subs[sub.name] != sub {
+		g.mu.Unlock()
+		return
+	}
+	if sub.bound {
+		fi.byTopic.remove(sub.topic.ID, sub.feed)
+		sub.unbind()
+	} else {
+		fi.unbound.Add(-1)
+	}
+	sub.bind(t, tp)
+	f := sub.feed
+	fi.byTopic.add(t.ID, f)
+	g.wakeAll()
+	g.mu.Unlock()
+	fi.markNonEmpty(f, t)
+}
+
+// detachIfDeleted takes sub off a topic that does not exist any more, or not under that id.
+func (fi *feedIndex) detachIfDeleted(sub *subscription) {
+	g := sub.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !sub.bound || g.subs[sub.name] != sub {
+		return
+	}
+	if t, ok := fi.cfg.Topics.Lookup(sub.name); ok && t.ID == sub.topic.ID {
+		return
+	}
+	fi.byTopic.remove(sub.topic.ID, sub.feed)
+	sub.unbind()
+	fi.unbound.Add(1)
+	g.wakeAll()
+}
+
+// detach forgets a subscription that no member has any more. The caller holds the group's mu.
+func (fi *feedIndex) detach(sub *subscription) {
+	if sub.bound {
+		fi.byTopic.remove(sub.topic.ID, sub.feed)
+		sub.unbind()
+	} else {
+		fi.unbound.Add(-1)
+	}
+}
+
+// feeds finds who wants to know that a log advanced. Reading takes no lock.
+type feeds struct {
+	mu      sync.Mutex
+	byTopic sync.Map // uuid.UUID to *atomic.Pointer[[]*feed]; changed under mu
+}
+
+func (fs *feeds) of(topic uuid.UUID) []*feed {
+	v, ok := fs.byTopic.Load(topic)
+	if !ok {
+		return nil
+	}
+	list := v.(*atomic.Pointer[[]*feed]).Load()
+	if list == nil {
+		return nil
+	}
+	return *list
+}
+
+func (fs *feeds) add(topic uuid.UUID, f *feed) {
+	fs.change(topic, func(list []*feed) []*feed { return append(list, f) })
+}
+
+func (fs *feeds) remove(topic uuid.UUID, f *feed) {
+	fs.change(topic, func(list []*feed) []*feed { return slices.DeleteFunc(list, func(o *feed) bool { return o == f }) })
+}
+
+func (fs *feeds) change(topic uuid.UUID, fn func([]*feed) []*feed) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	v, _ := fs.byTopic.LoadOrStore(topic, new(atomic.Pointer[[]*feed]))
+	p := v.(*atomic.Pointer[[]*feed])
+	var old []*feed
+	if list := p.Load(); list != nil {
+		old = slices.Clone(*list)
+	}
+	list := fn(old)
+	if len(list) == 0 {
+		fs.byTopic.Delete(topic)
+		return
+	}
+	p.Store(&list)
+}

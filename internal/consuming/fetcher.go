@@ -1,0 +1,155 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Fetcher implements core.Fetcher.
+type Fetcher struct {
+	*env
+	peers *forwarder
+}
+
+// FindTopic implements core.Fetcher.
+func (fe *Fetcher) FindTopic(ctx context.Context, _ core.Caller, topic string) (topology.Topic, error) {
+	if err := topology.CheckTopicName(topic, true); err != nil {
+		return topology.Topic{}, err
+	}
+	t, ok := fe.cfg.Topics.Lookup(topic)
+	if !ok && topic == topology.TopicsTopic.Name {
+		t, ok = topology.TopicsTopic, true
+	}
+	if finder, is := fe.cfg.Topics.(TopicFinder); !ok && is {
+		return finder.Find(ctx, topic)
+	} else if !ok {
+		return topology.Topic{}, fmt.Errorf("%w: %q", topology.ErrUnknownTopic, topic)
+	}
+	return t, nil
+}
+
+// Fetch implements core.Fetcher. It needs no lease, because committed records never change (P8).
+func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest, respond core.Responder[core.FetchResult]) error {
+	ctx = core.WithCaller(ctx, c)
+	q.Clamp(fe.cfg.limits())
+	t, p := q.Topic, q.Partition
+	if err := checkPartitions(&t, p); err != nil {
+		return err
+	}
+	if sent, err := fe.fetchFromLeader(ctx, q, respond); sent || err != nil {
+		return err
+	}
+	log := t.Log(p)
+	from, err := fe.reader.Resolve(ctx, log, &q.Start)
+	var out *topology.OutOfRange
+	if errors.As(err, &out) && q.Start.Offset > out.End && !fe.cluster.leads(t, p) {
+		// Whoever leads may have more; that is the only one to know that there is none.
+		err = fmt.Errorf("%w: its leader does not answer, and this broker knows of no record from offset %d on", topology.ErrUnavailable, out.End)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s/%d: %w", t.Name, p, err)
+	}
+	if err := fe.reader.WaitFor(ctx, log, from, q.Wait); err != nil {
+		return err
+	}
+	if q.Wait > 0 { // long enough for the topic to be deleted, and another to get its name
+		if now, err := fe.FindTopic(ctx, c, t.Name); err != nil {
+			return err
+		} else if now.ID != t.ID {
+			return fmt.Errorf("%w: %q was deleted while the read waited; there is another of that name now", topology.ErrUnknownTopic, t.Name)
+		}
+	}
+	res, body, err := fe.reader.ReadPage(ctx, &q, from)
+	if err != nil {
+		return fmt.Errorf("read %s/%d at %d: %w", t.Name, p, from, err)
+	}
+	defer body.Release()
+	fe.metrics.responded(respond(res))
+	return nil
+}
+
+// ListOffsets implements core.Fetcher.
+func (fe *Fetcher) ListOffsets(ctx context.Context, c core.Caller, t topology.Topic, partitions []topology.Partition, start core.Start) (list []core.PartitionPosition, _ error) {
+	if err := checkPartitions(&t, partitions...); err != nil {
+		return nil, err
+	}
+	ctx = core.WithCaller(ctx, c)
+	for _, p := range partitions {
+		at, err := fe.reader.Resolve(ctx, t.Log(p), &start)
+		if err != nil {
+			return nil, fmt.Errorf("partition %d: %w", p, err)
+		}
+		list = append(list, core.PartitionPosition{Partition: p, Next: at})
+	}
+	return list, nil
+}
+
+// MemoryContended implements core.Fetcher.
+func (fe *Fetcher) MemoryContended() bool { return fe.queuedForMemory() > 0 }
+
+// queuedForMemory returns the number of requests that wait for memory.
+func (fe *Fetcher) queuedForMemory() int64 {
+	return fe.reader.Memory.Queued() + fe.peers.memory.Queued()
+}
+
+// fetchFromLeader proxies a read to the leader if this broker is not a replica or may be behind, and
+// reports whether it did. Without a live leader, this broker serves what it has.
+func (fe *Fetcher) fetchFromLeader(ctx context.Context, q core.FetchRequest, respond core.Responder[core.FetchResult]) (sent bool, _ error) {
+	c, t, p := fe.cfg.Cluster, &q.Topic, q.Partition
+	if fromPeer(ctx) {
+		return false, nil
+	}
+	info := fe.cfg.Logs.Info(t.Log(p))
+	replica := c.Leaders.Copies(t.PartitionToken(p))
+	if replica && !needsLeader(info, &q.Start, q.Wait) {
+		return false, nil
+	}
+	leader, err := c.Leaders.Leader(t.PartitionToken(p))
+	if err != nil || leader == c.Self || !slices.Contains(c.Peers.Live(), leader) {
+		return false, nil
+	}
+	var res core.FetchResult
+	mem, err := fe.peers.withBudget(ctx, &q.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
+		res, err = c.Forwarder.Fetch(ctx, leader, q, reserve)
+		return res.Len(), err
+	})
+	if errors.Is(err, topology.ErrUnavailable) && replica && info.End > 0 && q.Start.Kind != core.FromOffset {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("read %s/%d: %w", t.Name, p, err)
+	}
+	defer mem.Release()
+	fe.metrics.responded(respond(&res))
+	return true, nil
+}
+
+func checkPartitions(t *topology.Topic, partitions ...topology.Partition) error {
+	for _, p := range partitions {
+		if p < 0 || int(p) >= t.Partitions {
+			return fmt.Errorf("%w partition %d: topic %q has partitions 0 to %d", topology.ErrInvalid, p, t.Name, t.Partitions-1)
+		}
+	}
+	return nil
+}
+
+// followerLag is more than a healthy follower needs to learn of a new high watermark.
+const followerLag = time.Second
+
+// needsLeader reports whether a follower could miss an acknowledged record at the start of a read.
+func needsLeader(info data.LogInfo, q *core.Start, wait time.Duration) bool {
+	switch {
+	case info.HighWatermark <= info.Start, q.Kind == core.FromEnd, q.Kind == core.FromTime:
+		return true
+	case q.Kind == core.FromOffset:
+		return q.Offset > info.HighWatermark || q.Offset == info.HighWatermark && wait < followerLag
+	}
+	return false
+}

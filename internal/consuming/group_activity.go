@@ -1,0 +1,111 @@
+package consuming
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// idleClock tracks when groups were last active on this broker (see group_expiry.go).
+type idleClock struct {
+	*env
+
+	mu       sync.Mutex // no other lock is acquired under it
+	clock    time.Duration
+	started  time.Duration            // clock when this process loaded it
+	readings map[string]time.Duration // never earlier than the group's last activity
+	touched  map[string]struct{}      // active since the last tick
+
+}
+
+// touch restarts the retention period of a group.
+func (ic *idleClock) touch(name string) {
+	if ic.cfg.GroupRetention <= 0 {
+		return
+	}
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	ic.touched[name] = struct{}{}
+}
+
+// load restores the idle clock and the readings. With expiry disabled it deletes them, since
+// they would be out of date by the time it is enabled again.
+func (ic *idleClock) load() error {
+	if ic.cfg.GroupRetention <= 0 {
+		return ic.store.DeletePrefix([]byte(activityPrefix))
+	}
+	readings := map[string]time.Duration{}
+	err := ic.cfg.KV.Scan([]byte(activityPrefix), func(key, value []byte) error {
+		if len(value) != 8 {
+			return fmt.Errorf("corrupt entry %q", key)
+		}
+		readings[string(key[len(activityPrefix):])] = time.Duration(binary.BigEndian.Uint64(value))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	ic.clock, ic.started, ic.readings = readings[""], readings[""], readings
+	delete(readings, "")
+	return nil
+}
+
+// advance updates the readings and then the clock, in the database before memory.
+func (ic *idleClock) advance(elapsed time.Duration) error {
+
+	ic.mu.Lock()
+	clock := ic.clock + elapsed
+	changes := map[string]time.Duration{} // 0 deletes the reading
+	for name, reading := range ic.readings {
+		if clock-reading > ic.cfg.GroupRetention {
+			changes[name] = 0
+		}
+	}
+	for name := range ic.touched {
+		if ic.readings[name] > clock {
+			delete(ic.touched, name)
+		} else { // a reading ahead of the clock saves an active group a write on every tick
+			changes[name] = clock + ic.cfg.GroupRetention/20
+		}
+	}
+	ic.mu.Unlock()
+
+	keys := append(slices.Collect(maps.Keys(changes)), "")
+	changes[""] = clock
+	for part := range slices.Chunk(keys, readingsPerUpdate) {
+		err := ic.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
+			for _, name := range part {
+				if key := []byte(activityPrefix + name); changes[name] == 0 {
+					del(key)
+				} else {
+					put(key, binary.BigEndian.AppendUint64(nil, uint64(changes[name])))
+				}
+			}
+		})
+		if err != nil {
+			return fmt.Errorf("save group activity: %w", err)
+		}
+	}
+
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	ic.clock = clock
+	maps.Copy(ic.readings, changes)
+	maps.DeleteFunc(ic.readings, func(name string, reading time.Duration) bool { return name == "" || reading == 0 })
+	return nil
+}
+
+// hasExpired reports whether the last activity of a group is older than the retention period.
+func (ic *idleClock) hasExpired(name string) bool {
+	retention := ic.cfg.GroupRetention
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	_, touched := ic.touched[name]
+	return retention > 0 && !touched &&
+		ic.clock-ic.readings[name] > retention && ic.clock-ic.started > min(retention, ic.cfg.IdleTimeout)
+}

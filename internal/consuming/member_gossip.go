@@ -1,0 +1,222 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// memberInfo is what brokers tell each other of a consumer that names its id in each request. One that its connection
+// stands for registers with each broker itself, and is a member only where it can be served.
+type memberInfo struct {
+	ID         string           `json:"id"`
+	Group      string           `json:"group"`
+	Topics     []string         `json:"topics"`
+	Policy     core.ResetPolicy `json:"policy"`
+	Registered int64            `json:"registered"`         // its first registration, ms since the epoch; names it, since each later one is higher
+	SeenMS     int64            `json:"seenMs"`             // ms since the sender has had a request of it; -1 when it never had one
+	AgeMS      int64            `json:"ageMs"`              // ms since any broker had, as far as the sender knows
+	IdleMS     int64            `json:"idleMs,omitempty"`   // ms without a request after which it leaves; 0: as each broker's configuration says
+	Epoch      int64            `json:"life,omitempty"`     // names its last registration, see session.observeEpoch
+	Renewed    bool             `json:"anew,omitempty"`     // it has just registered with the sender, see session.markStale
+	Explicit   bool             `json:"explicit,omitempty"` // ackMode=explicit
+}
+
+func (m *memberInfo) check(maxTopics int) error {
+	r := core.JoinRequest{ID: m.ID, Group: m.Group, Topics: m.Topics, IdleTimeout: m.idle()}
+	if err := r.Validate(maxTopics); err != nil {
+		return err
+	}
+	if m.Policy > core.ResetEarliest || m.Registered < 0 || m.SeenMS < -1 || m.AgeMS < 0 {
+		return fmt.Errorf("%w member %q: policy %d, registered %d, seen %d, age %d", topology.ErrInvalid, m.ID, m.Policy, m.Registered, m.SeenMS, m.AgeMS)
+	}
+	return nil
+}
+
+func (m *memberInfo) idle() time.Duration {
+	return time.Duration(min(m.IdleMS, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
+}
+
+// info describes ses for other brokers.
+func (ses *session) info(now time.Time) memberInfo {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	m := memberInfo{
+		ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Registered: ses.registered.UnixMilli(), Epoch: ses.epoch,
+		Explicit: ses.explicit.Load(),
+	}
+	ses.liveness.describe(&m, now)
+	return m
+}
+
+// membersPerCall bounds what one call tells.
+const membersPerCall = 200
+
+func (ses *session) registeredMS() int64 {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.registered.UnixMilli()
+}
+
+// merge takes what another broker tells of a session that is alike: the first registration counts everywhere, and it lives
+// as long as any broker has requests of it. The caller holds membership.mu.
+func (ses *session) merge(r *registration) {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if r.registered.Before(ses.registered) {
+		ses.registered = r.registered
+	}
+	ses.liveness.seenElsewhere(r.alive)
+	if r.renewed {
+		ses.liveness.setTimeout(r.IdleTimeout)
+	}
+}
+
+// run keeps the other brokers up to what this one knows of members, until ctx ends. It begins with what they know. Then,
+// each GossipInterval, it tells all of them who was heard of here, where that is news, and compares with each of them a
+// digest of all members: who missed something, as a registration while it was cut off, is told of all and asked for all.
+// So what brokers send each other in quiet times does not grow with the members that others hear of.
+func (rg *registrar) run(ctx context.Context) {
+	asked := map[topology.Ordinal]bool{}
+	tick := time.NewTicker(rg.cfg.GossipInterval)
+	defer tick.Stop()
+	for {
+		live := rg.cfg.Cluster.Peers.Live()
+		for peer := range asked {
+			if !slices.Contains(live, peer) {
+				delete(asked, peer) // ask again when it is back: it may know what this broker missed
+			}
+		}
+		for _, peer := range live {
+			if !asked[peer] {
+				asked[peer] = rg.fetchMembers(ctx, peer) == nil
+			}
+		}
+		rg.reportLiveness(ctx)
+		rg.compareMembers(ctx)
+		select {
+		case <-tick.C:
+		case <-rg.peerUp:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// reportLiveness tells the other brokers of the members that were heard of here since they were told.
+func (rg *registrar) reportLiveness(ctx context.Context) {
+	now := rg.cfg.Now()
+	due := func(ses *session) bool {
+		return ses.liveness.takeReport(now, rg.cfg.GossipInterval, rg.cfg.IdleTimeout)
+	}
+	for part := range slices.Chunk(rg.memberInfos(due), membersPerCall) {
+		if ctx.Err() != nil {
+			return
+		}
+		rg.cluster.notifyAll(ctx, rg.cfg.Cluster.Gossiper.SendConsumerGroups, part, rg.members.applyLeaves)
+	}
+}
+
+// compareMembers exchanges all members with the brokers that know others.
+func (rg *registrar) compareMembers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
+	defer cancel()
+	var differ []topology.Ordinal
+	rg.cluster.broadcast(ctx, rg.cluster.call(callDigest), rg.digest(), func(peer topology.Ordinal, reply []byte, err error) {
+		if same := false; err == nil && json.Unmarshal(reply, &same) == nil && !same {
+			differ = append(differ, peer)
+		}
+	})
+	for _, peer := range differ {
+		rg.exchange(ctx, peer)
+	}
+}
+
+// exchange tells a broker of all members, and asks it for all of its own.
+func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
+	for part := range slices.Chunk(rg.memberInfos(nil), membersPerCall) {
+		body, err := json.Marshal(part)
+		if err != nil {
+			panic(fmt.Sprintf("consuming: members are not JSON: %v", err)) // plain structs
+		}
+		reply, err := rg.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, body)
+		if err != nil {
+			rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("a broker that knows other members was not told of all")
+			return
+		}
+		rg.members.applyLeaves(reply)
+	}
+	if err := rg.fetchMembers(ctx, peer); err != nil {
+		rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("a broker that knows other members did not tell them")
+	}
+}
+
+// digest hashes the id, registration time and ack mode of every member known here.
+func (rg *registrar) digest() string {
+	sum := uint64(0) // in whatever order
+	for _, ses := range rg.members.sessionsByID() {
+		sum += assign.Mix(uint64(token.OfString(ses.id)) ^ assign.Mix(uint64(ses.registeredMS())))
+		if ses.explicit.Load() {
+			sum += assign.Mix(uint64(token.OfString(ses.id)))
+		}
+	}
+	return strconv.FormatUint(sum, 16)
+}
+
+func (rg *registrar) handleDigest(_ context.Context, _ topology.Ordinal, digest string) ([]byte, error) {
+	return json.Marshal(digest == rg.digest())
+}
+
+// memberInfos describes the members that which selects, or all if it is nil, sorted by id. It omits
+// connection-bound members.
+func (rg *registrar) memberInfos(which func(*session) bool) []memberInfo {
+	sessions := rg.members.sessionsByID()
+	slices.SortFunc(sessions, func(a, b *session) int { return strings.Compare(a.id, b.id) })
+	list := []memberInfo{}
+	for _, ses := range sessions {
+		if which == nil || which(ses) {
+			list = append(list, ses.info(rg.cfg.Now()))
+		}
+	}
+	return list
+}
+
+func (rg *registrar) fetchMembers(ctx context.Context, peer topology.Ordinal) error {
+	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
+	defer cancel()
+	reply, err := rg.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, []byte("null"))
+	if err != nil {
+		return err
+	}
+	_, err = rg.adoptAll(ctx, reply)
+	return err
+}
+
+func (rg *registrar) handleMembers(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	if string(body) == "null" {
+		return json.Marshal(rg.memberInfos(nil))
+	}
+	list, err := rg.adoptAll(ctx, body)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(rg.members.departed(list))
+}
+
+func (rg *registrar) handleMember(_ context.Context, _ topology.Ordinal, id string) ([]byte, error) {
+	ses, err := rg.members.find(id, nil)
+	if err != nil {
+		return []byte("null"), nil
+	}
+	return json.Marshal(ses.info(rg.cfg.Now()))
+}

@@ -1,0 +1,301 @@
+package consuming
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// membership is the table of groups and sessions on this broker. It does no I/O.
+type membership struct {
+	*env
+	idle   *idleClock
+	feeds  *feedIndex
+	probes *prober
+
+	mu           sync.RWMutex
+	groups       map[string]*group // those with members
+	byID         map[string]*session
+	byConn       map[core.Conn]*session
+	expired      map[core.Conn]*expiredSession // idle connections that rejoin with their next request
+	disconnected map[*session]time.Time        // end of the rejoin grace period
+	tombstones   map[string]tombstone          // by consumer id
+}
+
+// find is the session that a request speaks for: that of the consumer id, if it names one, else that of its connection.
+func (ms *membership) find(id string, conn core.Conn) (*session, error) {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	var ses *session
+	if id != "" {
+		ses = ms.byID[id]
+	} else if conn != nil {
+		ses = ms.byConn[conn]
+	}
+	if ses == nil {
+		return nil, core.ErrNotRegistered
+	}
+	return ses, nil
+}
+
+// enter keeps a session from expiring while a request of it is served. ok is false when it is gone already. Where another
+// broker has sent the request on, that one tells the others that the consumer lives.
+func (ms *membership) enter(ctx context.Context, ses *session) (leave func(), ok bool) {
+	g := ses.group
+	direct := !fromPeer(ctx)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if ses.closed {
+		return nil, false
+	}
+	ses.liveness.record(ms.cfg.Now(), direct, 1)
+	return func() { ses.liveness.record(ms.cfg.Now(), direct, -1) }, true
+}
+
+// group returns the group with the given name, or nil if it has no members.
+func (ms *membership) group(name string) *group {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	return ms.groups[name]
+}
+
+// lockGroup is like group, but no consumer joins or leaves until unlock is called.
+func (ms *membership) lockGroup(name string) (g *group, unlock func()) {
+	ms.mu.RLock()
+	return ms.groups[name], ms.mu.RUnlock
+}
+
+func (ms *membership) liveGroups() []*group {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	list := make([]*group, 0, len(ms.groups))
+	for _, g := range ms.groups {
+		list = append(list, g)
+	}
+	slices.SortFunc(list, func(a, b *group) int { return strings.Compare(a.name, b.name) })
+	return list
+}
+
+// liveMembers is live for a group by name.
+func (ms *membership) liveMembers(name string) int {
+	g := ms.group(name)
+	if g == nil {
+		return 0
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.live()
+}
+
+func (ms *membership) subscriptions() []*subscription {
+	var all []*subscription
+	for _, g := range ms.liveGroups() {
+		g.mu.Lock()
+		all = append(all, g.sortedSubs()...)
+		g.mu.Unlock()
+	}
+	return all
+}
+
+// sessionsByID returns the sessions that are not bound to a connection, in no particular order.
+func (ms *membership) sessionsByID() []*session {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	return slices.Collect(maps.Values(ms.byID))
+}
+
+// counts returns the number of live groups and sessions.
+func (ms *membership) counts() (groups, sessions int) {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	return len(ms.groups), len(ms.byID) + len(ms.byConn)
+}
+
+// touchGroups marks all groups that have members as active.
+func (ms *membership) touchGroups() {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	for name := range ms.groups {
+		ms.idle.touch(name)
+	}
+	for _, l := range ms.expired { // the next poll on the connection rejoins the group
+		ms.idle.touch(l.Group)
+	}
+}
+
+// admit puts a session of r into the maps, unless there is one alike: then it returns nil. old is the session that it
+// takes the place of.
+func (ms *membership) admit(r registration) (ses, old *session, err error) {
+	now := ms.cfg.Now()
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if r.Conn != nil {
+		old = ms.byConn[r.Conn]
+	} else {
+		old = ms.byID[r.ID]
+	}
+	registered, ok := ms.registeredAt(&r, now)
+	if !ok {
+		return nil, nil, nil
+	}
+	l := ms.expired[r.Conn]
+	if r.expired != nil && l != r.expired { // somebody else was faster
+		if old == nil {
+			return nil, nil, core.ErrNotRegistered
+		}
+		return nil, nil, nil
+	}
+	if old != nil {
+		alike := old.id == r.ID && old.client == r.Client && old.group.name == r.Group && slices.Equal(old.topics, r.Topics)
+		if alike && r.Explicit {
+			old.requireExplicitAcks()
+		}
+		switch {
+		case alike && r.fromPeer:
+			old.merge(&r)
+			old.observeEpoch(r.epoch)
+			if r.renewed {
+				old.markStale()
+				old.markReregistered()
+			}
+			return nil, nil, nil
+		case alike && !r.Explicit && old.explicit.Load():
+			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q uses ackMode=explicit: pass that again, or send goodbye first to change the mode", r.ID)
+		case alike:
+			old.liveness.record(now, true, 0)
+			old.markReregistered()
+			old.liveness.setTimeout(r.IdleTimeout)
+			return nil, nil, nil
+		case r.fromPeer && !r.registered.After(old.registered): // the last one counts, wherever it came to
+			return nil, nil, nil
+		case r.Conn == nil && !r.fromPeer:
+			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q is in group %q with topics %.500s. Consumer ids are unique across all groups: "+
+				"choose another id, or send goodbye for this one first", r.ID, old.group.name, strings.Join(old.topics, ", "))
+		}
+	} else if len(ms.byID)+len(ms.byConn) >= ms.cfg.MaxConsumers {
+		return nil, nil, consumerLimitError(ms.cfg.MaxConsumers)
+	}
+	g := ms.groups[r.Group]
+	if g == nil {
+		g = newGroup(r.Group)
+		ms.groups[r.Group] = g
+	}
+	ses = &session{
+		id: r.ID, group: g, conn: r.Conn, client: r.Client, topics: slices.Clone(r.Topics), policy: r.Policy, registered: registered,
+		liveness:  liveness{timeout: r.IdleTimeout},
+		unacked:   unacked{pollIDPrefix: ms.newPollIDPrefix()},
+		pollState: pollState{gate: make(chan struct{}, 1), wake: make(chan struct{}, 1)},
+	}
+	ses.explicit.Store(r.Explicit)
+	g.mu.Lock()
+	ms.feeds.unbound.Add(int64(g.add(ses)))
+	ms.reconnect(ses)
+	if r.fromPeer {
+		ses.epoch = r.epoch
+		ses.liveness.seenElsewhere(r.seen)
+	} else {
+		ses.liveness.record(now, true, 0)
+	}
+	if r.expired != nil {
+		ses.resume(r.expired)
+	}
+	g.mu.Unlock()
+	if l != nil {
+		delete(ms.expired, r.Conn)
+		if l.cancelOnClose != nil {
+			l.cancelOnClose()
+		}
+	}
+	if r.Conn != nil {
+		ms.byConn[r.Conn] = ses
+	} else {
+		ms.byID[r.ID] = ses
+	}
+	return ses, old, nil
+}
+
+// newPollIDPrefix is what the poll ids of a session begin with. It names the broker first, so that any other one
+// knows who gave an answer.
+func (ms *membership) newPollIDPrefix() string {
+	var b [6]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return fmt.Sprintf("%d.%x", ms.cfg.Cluster.Self, b)
+}
+
+// remove ends a session, whyever. What it has open is delivered to another member, or to this one when it is back.
+func (ms *membership) remove(ses *session, why string) {
+	ms.mu.Lock()
+	gone, off := ms.detach(ses)
+	ms.mu.Unlock()
+	ms.afterDetach(ses, why, gone, off)
+}
+
+// afterDetach does what follows detach, without a lock.
+func (ms *membership) afterDetach(ses *session, why string, gone bool, off func()) {
+	if off != nil {
+		off()
+	}
+	ses.parked.cancelAll()
+	if !gone {
+		ms.log.Debug().Str("group", ses.group.name).Str("consumer", ses.id).Str("reason", why).Msg("consumer left")
+	}
+}
+
+// detach takes ses out of the maps and out of its group. gone tells that it was before; off takes back the callback of
+// its connection. The caller holds mu.
+func (ms *membership) detach(ses *session) (gone bool, off func()) {
+	g := ses.group
+	if ses.conn == nil {
+		if ms.byID[ses.id] == ses {
+			delete(ms.byID, ses.id)
+		}
+	} else if ms.byConn[ses.conn] == ses {
+		delete(ms.byConn, ses.conn)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	gone = ses.closed
+	for _, sub := range g.remove(ses) {
+		ms.feeds.detach(sub)
+	}
+	ms.dropEmpty(g)
+	return gone, ses.cancelOnClose
+}
+
+// dropEmpty forgets a group without members. The caller holds membership.mu and group.mu.
+func (ms *membership) dropEmpty(g *group) {
+	if len(g.members) == 0 && ms.groups[g.name] == g {
+		delete(ms.groups, g.name)
+		ms.idle.touch(g.name)
+	}
+}
+
+// unknownConsumer explains why no session matches a request with the given consumer id.
+func unknownConsumer(id string) error {
+	if id == "" {
+		return core.ErrNotRegistered.WithHint("the request has no consumerId, and this client has not registered this connection. "+
+			"A JSON registration without ackMode=explicit is valid only on its own connection. "+
+			"To use any connection, %s, and pass consumerId in every request", core.RegisterUsage)
+	}
+	return core.ErrNotRegistered.WithHint("consumer %.255q left, timed out or never registered by id "+
+		"(a JSON registration without ackMode=explicit is valid only on its own connection, without consumerId); %s", id, core.RegisterUsage)
+}
+
+// consumerLimitError reports that Config.MaxConsumers, which is its value, has been reached.
+type consumerLimitError int
+
+// Error implements error.
+func (e consumerLimitError) Error() string {
+	return fmt.Sprintf("too many consumers are registered: the limit is %d; reuse consumer ids, or send goodbye for unused ones", int(e))
+}
+
+// Unwrap marks the error as retryable.
+func (consumerLimitError) Unwrap() error { return topology.ErrBusy }

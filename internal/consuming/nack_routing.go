@@ -1,0 +1,128 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// nack is nack for answers of whichever broker.
+func (ar *ackRouter) nack(ctx context.Context, ses *session, n core.NackRequest) error {
+	if n.Ack == "" && len(n.Records) > 0 {
+		return ar.nackByLeader(ctx, ses, n)
+	}
+	if n.Ack == "" {
+		return ar.nackLast(ctx, ses, n)
+	}
+	return ar.nackByID(ctx, ses, n)
+}
+
+// nackByID has the broker that gave the answer with that id do it.
+func (ar *ackRouter) nackByID(ctx context.Context, ses *session, n core.NackRequest) error {
+	peer, ok := brokerOf(n.Ack)
+	if !ok || peer == ar.cfg.Cluster.Self {
+		return ar.commits.nack(ctx, ses, n)
+	}
+	return ar.peers.nack(ctx, peer, ses, n)
+}
+
+// nackLast nacks the consumer's last response, whichever broker delivered it. If this broker holds
+// an earlier response, the client may mean either one. Both are nacked, so that neither is skipped.
+func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequest) error {
+	done, err := ar.nackLastLocal(ctx, ses, n)
+	if err != nil || done && !ses.isOvertaken() {
+		return err
+	}
+	body, err := json.Marshal(settleRequest{ID: ses.id, Nack: &n})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ar.cfg.AppendTimeout)
+	defer cancel()
+	failed := error(core.ErrUnknownPoll)
+	if done {
+		failed = nil
+	}
+	for _, peer := range ar.cfg.Cluster.Peers.Live() {
+		reply, err := ar.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body)
+		switch {
+		case err != nil:
+			failed = fmt.Errorf("nack: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+		case string(reply) == "true":
+			return nil
+		}
+	}
+	return failed
+}
+
+// nackLastLocal refuses all of the last answer, if this broker gave that to the consumer or handed it on.
+func (ar *ackRouter) nackLastLocal(ctx context.Context, ses *session, n core.NackRequest) (done bool, err error) {
+	id, peer, remote, err := ar.locate(ctx, ses, core.Ack{Kind: core.AckLast}, false)
+	switch {
+	case err != nil:
+		return false, err
+	case remote && id == "":
+		return false, core.ErrUnknownPoll // it is not known to be with the client
+	case remote:
+		n.Ack = id
+		err := ar.peers.nack(ctx, peer, ses, n)
+		if errors.Is(err, core.ErrStalePoll) { // it polled through other brokers since
+			ses.forgetRelayed(id)
+			return false, nil
+		}
+		return err == nil, err
+	case !ses.hasDirectResponse():
+		return false, nil
+	}
+	err = ar.commits.nack(ctx, ses, n)
+	return err == nil, err
+}
+
+// nackByLeader has each record refused by who leads its partition: that one has the answer with it.
+func (ar *ackRouter) nackByLeader(ctx context.Context, ses *session, n core.NackRequest) error {
+	parts := map[topology.Ordinal]*core.NackRequest{}
+	for _, r := range n.Records {
+		t, ok := ar.cfg.Topics.Lookup(r.Topic)
+		if !ok || r.Partition < 0 || int(r.Partition) >= t.Partitions {
+			return fmt.Errorf("%w nack: offset %d of %.250s/%d is not among this consumer's unacknowledged records", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
+		}
+		leader := ar.cfg.Cluster.Self
+		if !ar.cluster.leads(t, r.Partition) {
+			var err error
+			if leader, err = ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition)); err != nil {
+				return fmt.Errorf("nack of %s/%d: %w", t.Name, r.Partition, err)
+			}
+		}
+		if parts[leader] == nil {
+			parts[leader] = &core.NackRequest{Delay: n.Delay, Reason: n.Reason}
+		}
+		parts[leader].Records = append(parts[leader].Records, r)
+	}
+	var (
+		wg     sync.WaitGroup
+		mu     sync.Mutex
+		failed error
+	)
+	for leader, part := range parts {
+		wg.Go(func() {
+			var err error
+			if leader == ar.cfg.Cluster.Self {
+				err = ar.commits.nack(ctx, ses, *part)
+			} else {
+				err = ar.peers.nack(ctx, leader, ses, *part)
+			}
+			if err != nil {
+				mu.Lock()
+				failed = err
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	return failed
+}

@@ -1,0 +1,84 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// The calls between brokers about members. Bodies are JSON.
+const (
+	callDigest = "consumers/digest" // digest of all members that a broker knows → whether those known here have the same
+	callMember = "consumers/member" // id → member, or null
+
+	callSupersede = "consumers/supersede" // supersedeRequest → nothing
+)
+
+// The calls between brokers about positions. Bodies are JSON.
+const (
+	callListOffsets = "consumers/positions"    // name of a group, or "" for all → []offsetInfo on what is led there
+	callSeek        = "consumers/seek"         // seekCall → []topology.PositionChange
+	callPreviewSeek = "consumers/preview-seek" // callSeek for a dry run, which an older broker would execute
+	callDeleteGroup = "consumers/delete"       // name of a group → nothing; topology.ErrUnknownGroup where it has no positions
+	callRedeliver   = "consumers/redeliver"    // redeliverCall → nothing
+
+	callSettings      = "consumers/settings"       // settingsCall → topology.GroupSettingsChange, of a group whose settings lie here
+	callKnownSettings = "consumers/known-settings" // []settingsSnapshot → nothing; null → []settingsSnapshot
+)
+
+// Calls returns the handlers of the named calls between brokers.
+func (s *Service) Calls() map[string]Handler {
+	return map[string]Handler{
+		callMember:        decoded(s.registrar.handleMember),
+		callDigest:        decoded(s.registrar.handleDigest),
+		callSupersede:     decoded(s.acks.handleSupersede),
+		callHistory:       decoded(s.binder.handleHistory),
+		callProbe:         decoded(s.handleProbe),
+		callListOffsets:   decoded(s.Admin.handleListOffsets),
+		callEnds:          decoded(s.Admin.handleEnds),
+		callSeek:          decoded(s.Admin.handleSeek),
+		callPreviewSeek:   decoded(s.Admin.handleSeek),
+		callDeleteGroup:   decoded(s.Admin.handleDeleteGroup),
+		callRedeliver:     decoded(s.Admin.handleRedeliver),
+		callExpire:        decoded(s.expiry.handleExpire),
+		callSettings:      decoded(s.settings.handleSettings),
+		callKnownSettings: decoded(s.settings.handleSnapshots),
+	}
+}
+
+// OnConsumerInfoFromPeer receives Gossiper.SendConsumerGroups.
+func (s *Service) OnConsumerInfoFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return s.registrar.handleMembers(ctx, from, body)
+}
+
+// OnRegisterFromPeer receives Gossiper.SendConsumerRegister.
+func (s *Service) OnRegisterFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return decoded(s.registrar.handleRegister)(ctx, from, body)
+}
+
+// OnCommitFromPeer receives Gossiper.SendConsumerCommit.
+func (s *Service) OnCommitFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return decoded(s.acks.handleSettle)(ctx, from, body)
+}
+
+// OnUnregisterFromPeer receives Gossiper.SendConsumerUnregister.
+func (s *Service) OnUnregisterFromPeer(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+	return decoded(s.members.handleLeave)(ctx, from, body)
+}
+
+// decoded adapts a handler that takes a decoded JSON request.
+func decoded[T any](fn func(context.Context, topology.Ordinal, T) ([]byte, error)) Handler {
+	return func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error) {
+		var request T
+		if err := json.Unmarshal(body, &request); err != nil {
+			return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
+		}
+		return fn(ctx, from, request)
+	}
+}
+
+func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, call probeCall) ([]byte, error) {
+	return json.Marshal(s.probes.objects(s.members.group(call.Group), from, call))
+}

@@ -1,0 +1,105 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// readRetry is a retry that was read for an answer.
+type readRetry struct {
+	retry   *offsets.Retry
+	version topology.Version
+}
+
+// fillRetries takes the retries that are due, each as a delivery of its own.
+func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress) {
+	for _, r := range cl.due {
+		if c.full {
+			t.more = true
+			return
+		}
+		if ctx.Err() != nil {
+			t.more = true
+			return
+		}
+		err := c.appendRetry(ctx, cl, t, r)
+		switch {
+		case errors.Is(err, fetch.ErrNoRecord):
+			if l := cl.offsets.Lookup(cl.partition); l != nil && l.Retry(c.ses.group.name, r.Offset) == r {
+				c.dp.redelivery.dropRetry(l, c.ses.group.name, &cl.topic, r)
+			}
+		case err != nil:
+			c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
+			t.failed = true
+		}
+	}
+}
+
+func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress, r *offsets.Retry) error {
+	if c.records <= 0 || c.bytes <= 0 {
+		c.full, t.more = true, true
+		return nil
+	}
+	var (
+		cost    int
+		version topology.Version
+	)
+	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
+		chunk, err := c.dp.reader.BatchAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
+		if err != nil {
+			return err
+		}
+		cost, version = len(chunk.Bytes), chunk.Header.Version
+		if cost > c.bytes && !c.isEmpty() || !c.work.Reserve(cost, cost+fetch.MaxRecordEnvelope) || !f.AppendBatch(&core.BatchRun{
+			Topic: &cl.topic, Partition: cl.partition, Version: version, First: r.Offset, Next: r.Offset + 1, Deliveries: r.NextDelivery(), Batch: chunk.Bytes,
+		}) {
+			c.full, t.more = true, true
+			return nil
+		}
+	} else {
+		record, v, err := c.dp.reader.RecordAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
+		if err != nil {
+			return err
+		}
+		one := []recordbatch.Record{*record}
+		n, b := c.fitting(one, t.many)
+		if n == 0 {
+			c.full, t.more = true, true
+			return nil
+		}
+		before := c.body.Mark()
+		c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: v, Deliveries: r.NextDelivery(), Records: one})
+		if c.body.Mark() == before {
+			return fetch.ErrNoRecord // a form that cannot show it: it would come again and again
+		}
+		cost, version = b, v
+	}
+	t.retries = append(t.retries, readRetry{r, version})
+	t.bytes += cost
+	c.bytes -= cost
+	c.records--
+	return nil
+}
+
+// recordRetries makes the retries that were taken deliveries. The caller holds group.mu, and the claim holds.
+func (c *collector) recordRetries(cl *claim, t *readProgress) {
+	cur := cl.cursor
+	for _, a := range t.retries {
+		if cur.retries == nil {
+			cur.retries = map[topology.Offset]*offsets.Retry{}
+		}
+		cur.retries[a.retry.Offset] = a.retry
+		c.response.deliveries = append(c.response.deliveries, delivery{
+			sub: cl.sub, partition: cl.partition, start: cl.topic.PartitionToken(cl.partition), cursor: cur, epoch: cl.epoch,
+			to: a.retry.Offset + 1, version: a.version, retry: a.retry,
+		})
+	}
+	cl.sub.moveTo(cl.partition, cur, cur.next)
+}

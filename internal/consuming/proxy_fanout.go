@@ -1,0 +1,189 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// branch is what one broker has for a poll.
+type branch struct {
+	peer    topology.Ordinal
+	local   bool
+	polled  pollResult // local
+	remote  peerResult // not local
+	err     error
+	records bool
+}
+
+// fanout is one poll and how its branches are asked.
+type fanout struct {
+	px   *pollProxy
+	ses  *session
+	q    pollQuery
+	tail bool // nobody is asked first
+}
+
+// fanoutStatus is what the branches say that brought nothing.
+type fanoutStatus struct{ unreached bool }
+
+// run asks whoever leads what the consumer owns, and asks anew when that changes while the poll waits. unreached tells
+// that some of that could not be asked for.
+func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, unreached bool) {
+	for until := a.px.cfg.Now().Add(a.q.Wait); ; {
+		peers, missing := a.px.leadersFor(a.ses)
+		a.q.waitUnavailable = len(peers) > 0
+		a.q.leadersChanged = func() bool {
+			now, lacks := a.px.leadersFor(a.ses)
+			return lacks != missing || !slices.Equal(now, peers)
+		}
+		b, left := a.pollAll(ctx, peers)
+		if rest := until.Sub(a.px.cfg.Now()); b.polled.leadersChanged && rest > 0 && ctx.Err() == nil {
+			if a.ses.isNewest(b.polled.number) {
+				a.q.Wait = rest
+				continue
+			}
+			b.polled = pollResult{outcome: core.PollSuperseded}
+		}
+		return b, peers, missing || left.unreached
+	}
+}
+
+// pollAll asks one broker, and then, if that has nothing, all of them at once: the first to have records counts. Without any
+// records it is the local branch.
+func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch, fanoutStatus) {
+	g := a.ses.group
+	g.mu.Lock()
+	turn, tail := a.ses.rotation%(len(peers)+1), a.ses.atTail
+	a.ses.rotation++
+	g.mu.Unlock()
+	began := time.Now()
+	var first branch
+	if a.tail = tail && len(peers) > 0 && a.q.Wait > 0; !a.tail {
+		first = a.pollOne(ctx, peers, turn, 0)
+	}
+	switch {
+	case a.tail:
+	case first.records, len(peers) == 0 && a.q.Wait == 0, ctx.Err() != nil, first.local && first.polled.outcome == core.PollSuperseded:
+		return first, fanoutStatus{}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var left fanoutStatus
+	results := make(chan branch)
+	n := 0
+	for i := range len(peers) + 1 {
+		if i == turn && a.q.Wait == 0 {
+			left.add(&first)
+			continue
+		}
+		n++
+		go func() { results <- a.pollOne(ctx, peers, i, a.q.Wait) }()
+	}
+	best, over := first, false // over: a newer poll of the consumer has come
+	for range n {
+		b := <-results
+		switch {
+		case b.records && (best.records || over): // its records are given back
+			a.drop(&b)
+			continue
+		case b.records:
+			best = b
+			a.recordTail(&b, time.Since(began))
+			cancel()
+		case b.local && b.polled.outcome == core.PollSuperseded && !best.records:
+			over = true
+			cancel()
+		case b.local && (b.polled.leadersChanged || b.polled.outcome == core.PollDraining) && !best.records:
+			cancel()
+		}
+		left.add(&b)
+		if b.local && !best.records {
+			best = b
+		}
+	}
+	if !best.records && !best.local {
+		best = branch{local: true, polled: pollResult{outcome: core.PollEmpty}}
+	}
+	if first.local && best.local && a.q.Wait > 0 {
+		best.polled.damaged = append(first.polled.damaged, best.polled.damaged...) // each part is told once
+	}
+	return best, left
+}
+
+// At the tail an answer is small and comes after a while.
+const (
+	tailBytes = 64 << 10
+	tailWait  = 500 * time.Microsecond
+)
+
+// recordTail notes whether the consumer is at the tail: then its next poll asks all at once and waits, since whoever is asked
+// first has nothing most of the time.
+func (a *fanout) recordTail(b *branch, took time.Duration) {
+	bytes := b.remote.Len()
+	if b.local {
+		bytes = b.polled.body.Mark().Bytes
+	}
+	g := a.ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	a.ses.atTail = bytes < tailBytes && took > tailWait
+}
+
+// pollOne asks the broker whose turn it is: this one is the last.
+func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int, wait time.Duration) branch {
+	q := a.q
+	q.Wait = wait
+	if turn == len(peers) {
+		b := branch{local: true}
+		b.polled, b.err = a.px.dispatcher.poll(ctx, a.ses, &q)
+		b.records = b.err == nil && b.polled.outcome == core.PollRecords
+		return b
+	}
+	b := branch{peer: peers[turn]}
+	for until := a.px.cfg.Now().Add(wait); ; {
+		old := false
+		if wait > 0 && q.AcksByID { // else when a poll began says what was delivered before it: see awaitDirectPolls
+			b.remote, old, b.err = a.px.peers.longPoll(ctx, b.peer, a.ses, &q, q.Wait)
+		} else {
+			a.ses.parked.cancel(b.peer) // what it may be about to bring, this poll gives back and brings itself
+			b.remote, b.err = a.px.peers.poll(ctx, b.peer, a.ses, &q)
+		}
+		b.records = b.err == nil && b.remote.Outcome == core.PollRecords
+		if rest := until.Sub(a.px.cfg.Now()); old && !b.records && rest > 0 && ctx.Err() == nil {
+			q.Wait = rest // that was over before this poll
+			continue
+		}
+		q.Wait = until.Sub(a.px.cfg.Now()) - pollRetryDelay
+		passing := errors.Is(b.err, topology.ErrUnavailable) || b.err == nil && b.remote.Outcome == core.PollNotLeader
+		passing = passing || errors.Is(b.err, topology.ErrBusy)
+		if !passing || q.Wait <= 0 || !pause(ctx, pollRetryDelay) {
+			return b
+		}
+	}
+}
+
+// pollRetryDelay is how long a poll that waits leaves a broker alone that cannot serve what it leads, as for a moment after it
+// has begun to lead.
+const pollRetryDelay = 500 * time.Millisecond
+
+// drop gives back what a branch has that is not delivered.
+func (a *fanout) drop(b *branch) {
+	if !b.local {
+		b.remote.release()
+		a.px.peers.reportDropped(a.ses, b.remote.ID)
+	} else {
+		a.px.dispatcher.markWritten(a.ses, b.polled.response, false)
+		b.polled.body.Release()
+	}
+}
+
+func (l *fanoutStatus) add(b *branch) {
+	if !b.local && !b.records && (b.err != nil || b.remote.Outcome == core.PollNotLeader) {
+		l.unreached = true
+	}
+}

@@ -1,0 +1,191 @@
+package consuming
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// forwarder sends the requests of consumers to peers, with deadlines and bounded memory.
+type forwarder struct {
+	*env
+
+	// memory is separate from the budget for local responses, so that brokers never wait for each
+	// other in a cycle.
+	memory   *fetch.Budget
+	sequence atomic.Int64 // of the last proxied poll
+}
+
+// forwardGrace is how long an answer of another broker may take beyond the wait that was asked for.
+const forwardGrace = 2 * time.Second
+
+// peerResult is a peer's response to a poll.
+type peerResult struct {
+	core.PollResult
+	mem *fetch.Reservation // covers the payload
+}
+
+// release frees the memory reserved for a response of fetch.
+func (a *peerResult) release() { a.mem.Release() }
+
+// withBudget runs a repeatable request for records at a peer, within the budget for proxied responses.
+// request returns the size of its response. The caller must release the reservation.
+//
+// A long poll cannot hold memory while it waits, and an unread response would be buffered outside
+// the budget. A response that does not fit is therefore discarded, and requested again once its
+// size is reserved. limits is adjusted before each attempt.
+func (fw *forwarder) withBudget(ctx context.Context, limits *core.FetchLimits, request func(ctx context.Context, reserve func(int) error) (int, error)) (held *fetch.Reservation, err error) {
+	maxBytes := limits.MaxBytes
+	queueErr := fw.memory.Run(ctx, func(mem *fetch.Reservation) bool {
+		if mem.Held() > 0 {
+			limits.Wait = 0
+		}
+		limits.MaxBytes = fw.memory.ResponseBytes(maxBytes)
+		ctx, cancel := context.WithTimeout(ctx, limits.Wait+forwardGrace)
+		defer cancel()
+		var size int
+		size, err = request(ctx, func(size int) error {
+			if !mem.Grow(size, size > fetch.SmallResponse) {
+				return fetch.ErrNoMemory
+			}
+			return nil
+		})
+		if err != nil {
+			mem.Release()
+			return !errors.Is(err, fetch.ErrNoMemory)
+		}
+		mem.Resize(size)
+		held = mem
+		return true
+	})
+	return held, cmp.Or(queueErr, err)
+}
+
+// poll polls a peer for ses, releasing the responses there that the client has not prefetched.
+func (fw *forwarder) poll(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery) (peerResult, error) {
+	r := q.PollRequest
+	r.Ack = core.Ack{Kind: core.AckNone, Prefetched: prefetchedFrom(q.Ack, peer)}
+	a, err := fw.pollOnce(ctx, peer, ses, r)
+	if errors.Is(err, core.ErrPeerConflict) {
+		fw.introduce(ctx, peer, ses)
+		return fw.pollOnce(ctx, peer, ses, r)
+	}
+	return a, err
+}
+
+// pollOnce sends r to a peer. The caller must release a response that has records.
+func (fw *forwarder) pollOnce(ctx context.Context, peer topology.Ordinal, ses *session, r core.PollRequest) (a peerResult, err error) {
+	r.Consumer = core.Consumer{ID: ses.id}
+	a.mem, err = fw.withBudget(ctx, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
+		r.Sequence = fw.nextSequence()
+		a.PollResult, err = fw.cfg.Cluster.Forwarder.Poll(ctx, peer, r, reserve)
+		return a.Len(), err
+	})
+	return a, err
+}
+
+// ack commits the answer with that id at the broker that gave it, as the next poll there would. Where that fails its
+// records are delivered again.
+func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *session, id string, ahead []string) core.AckResult {
+	ctx, cancel := context.WithTimeout(ctx, forwardGrace)
+	defer cancel()
+	a, err := fw.cfg.Cluster.Forwarder.Poll(ctx, peer, core.PollRequest{
+		Consumer: core.Consumer{ID: ses.id}, Ack: core.Ack{Kind: core.AckID, ID: id, Prefetched: ahead}, AckOnly: true, Sequence: fw.nextSequence(),
+	}, nil)
+	if err != nil || a.Ack == "" {
+		fw.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("an ack did not reach the broker that gave the answer")
+		return core.AckUnknown
+	}
+	return a.Ack
+}
+
+// commit forwards a commit to peer. The poll id may be empty if part names offsets.
+func (fw *forwarder) commit(ctx context.Context, peer topology.Ordinal, ses *session, id string, part core.PartialCommit) (rejected []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+forwardGrace)
+	defer cancel()
+	r := core.CommitRequest{Consumer: core.Consumer{ID: ses.id}, Part: part}
+	if id != "" {
+		r.Ack = core.Ack{Kind: core.AckID, ID: id}
+	}
+	return fw.cfg.Cluster.Forwarder.Commit(ctx, peer, r)
+}
+
+// nack is nack at another broker.
+func (fw *forwarder) nack(ctx context.Context, peer topology.Ordinal, ses *session, n core.NackRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+forwardGrace)
+	defer cancel()
+	return fw.cfg.Cluster.Forwarder.Nack(ctx, peer, core.Consumer{ID: ses.id}, n)
+}
+
+// introduce tells another broker of ses, which it does not know.
+func (fw *forwarder) introduce(ctx context.Context, peer topology.Ordinal, ses *session) {
+	body, err := json.Marshal(ses.info(fw.cfg.Now()))
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, fw.cfg.PeerTimeout)
+	defer cancel()
+	_, _ = fw.cfg.Cluster.Gossiper.SendConsumerRegister(ctx, peer, body) // the poll that follows says what came of it
+}
+
+// reportDropped has the broker that gave an answer take it back at once, since it was not handed on: another one may ask for the consumer
+// next, and would wait for its ack.
+func (fw *forwarder) reportDropped(ses *session, id string) {
+	g := ses.group
+	g.mu.Lock()
+	alone := len(ses.sequences) == 0 // no other broker has asked for it, so the next poll comes from here too
+	g.mu.Unlock()
+	peer, ok := brokerOf(id)
+	if alone || !ok {
+		return
+	}
+	body, err := json.Marshal(settleRequest{ID: ses.id, Dropped: id})
+	if err != nil {
+		return
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), fw.cfg.PeerTimeout)
+		defer cancel()
+		_, _ = fw.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body) // else the next poll takes it back
+	}()
+}
+
+// nextSequence numbers a poll for another broker. It goes on growing after a restart.
+func (fw *forwarder) nextSequence() int64 {
+	for {
+		last := fw.sequence.Load()
+		next := max(last+1, fw.cfg.Now().UnixNano())
+		if fw.sequence.CompareAndSwap(last, next) {
+			return next
+		}
+	}
+}
+
+// prefetchedFrom is the id of ahead that names an answer of that broker, as a list for another ack.
+func prefetchedFrom(a core.Ack, peer topology.Ordinal) []string {
+	for i, id := range a.Prefetched {
+		if of, ok := brokerOf(id); ok && of == peer {
+			return a.Prefetched[i : i+1]
+		}
+	}
+	return nil
+}
+
+// brokerOf is the broker that gave the answer with that id.
+func brokerOf(id string) (topology.Ordinal, bool) {
+	for i := range len(id) {
+		if id[i] == '.' {
+			n, err := strconv.ParseUint(id[:i], 10, 31)
+			return topology.Ordinal(n), err == nil
+		}
+	}
+	return 0, false
+}

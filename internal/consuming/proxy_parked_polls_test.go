@@ -1,0 +1,202 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// At the tail a poll goes on with what waits at the other brokers, instead of asking each of them anew.
+func TestPollsAtTheTailStay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.create("t", 3)
+		asked := map[topology.Ordinal]int{}
+		r.set(func() {
+			r.fault = func(to topology.Ordinal, name string) error {
+				if name == "/v1/consumer/poll" {
+					asked[to]++
+				}
+				return nil
+			}
+		})
+		r.brokers[0].register("c", "g", earliest, "t")
+		const rounds = 20
+		ack := "ack=none"
+		for i := range rounds {
+			done := make(chan reply)
+			go func() { done <- r.brokers[0].poll("c", "wait=5s", ack) }()
+			time.Sleep(20 * time.Millisecond)
+			r.brokers[1].produce(topic, 1, strconv.Itoa(i))
+			rep := <-done
+			r.brokers[0].want(rep, fmt.Sprintf("t@%d=%d", i, i))
+			ack = "ack=" + rep.header.Get(pollIDHeader)
+		}
+		r.set(func() {
+			// One is told of the ack and polled in each round; of the other one poll waits all the time.
+			if asked[1] < rounds || asked[1] > 2*rounds+4 || asked[2] > 4 {
+				t.Errorf("the broker with the records is asked %d times, the other one %d times", asked[1], asked[2])
+			}
+		})
+
+		// Whoever does not come again leaves nothing that waits.
+		time.Sleep(2 * parkTimeout)
+		ses, err := r.brokers[0].s.members.find("c", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ses.parked.mu.Lock()
+		defer ses.parked.mu.Unlock()
+		if n := len(ses.parked.byPeer); n > 0 {
+			t.Errorf("%d polls wait on", n)
+		}
+	})
+}
+
+// A poll of another broker that comes late, behind a newer one, does not give back what that has delivered.
+func TestDelayedPollOfAnotherBroker(t *testing.T) {
+	r := newTestCluster(t)
+	topic := r.topics.create("t", 1)
+	r.brokers[0].register("c", "g", earliest, "t")
+	r.brokers[0].produce(topic, 0, "0")
+	poll := func(n int, ack string) *http.Response {
+		v := url.Values{"consumerId": {"c"}, "ack": {ack}, sequenceParam: {strconv.Itoa(n)}}
+		req := httptest.NewRequestWithContext(httpd.WithPeer(context.Background(), 1), http.MethodPost, "/v1/consumer/poll?"+v.Encode(), nil)
+		req.Header.Set("Accept", "application/json")
+		rec := httptest.NewRecorder()
+		r.brokers[0].h.ServeHTTP(rec, req)
+		return rec.Result()
+	}
+	first := poll(7, "none")
+	if first.StatusCode != 200 {
+		t.Fatalf("poll: %s", first.Status)
+	}
+	for _, late := range []int{6, 7} {
+		if rep := poll(late, "none"); rep.StatusCode != 204 || rep.Header.Get("Skein-Reason") != string(core.PollSuperseded) {
+			t.Errorf("poll %d behind 7: %s %v", late, rep.Status, rep.Header)
+		}
+	}
+	if rep := poll(8, first.Header.Get(pollIDHeader)); rep.Header.Get(ackHeader) != string(core.AckCommitted) {
+		t.Errorf("the ack of poll 7: %v", rep.Header)
+	}
+}
+
+// What a poll that was left waiting has read is not delivered once a later poll has given it back and delivered it.
+func TestNoResponseOfAPollThatWasOvertaken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.create("t", 3)
+		r.brokers[0].register("c", "g", earliest, "t")
+		got := map[string]int{}
+		take := func(rep reply) (ack string) {
+			for _, v := range rep.values(t) {
+				got[v]++
+			}
+			if rep.header.Get(pollIDHeader) == "" {
+				return "ack=none"
+			}
+			return "ack=" + rep.header.Get(pollIDHeader)
+		}
+		// At the tail, records of broker 2 come, and a poll is left waiting at broker 1.
+		done := make(chan reply)
+		go func() { done <- r.brokers[0].poll("c", "wait=5s", "ack=none") }()
+		time.Sleep(20 * time.Millisecond)
+		held := make(chan struct{})
+		r.set(func() {
+			r.late = func(to topology.Ordinal, name string) error {
+				if to == 1 && name == "/v1/consumer/poll" {
+					return errHeld
+				}
+				return nil
+			}
+			r.held = held
+		})
+		r.brokers[2].produce(topic, 2, "2")
+		ack := take(<-done)
+		r.brokers[1].produce(topic, 1, "1") // its answer is on the way for long
+		synctest.Wait()
+		r.set(func() { r.late, r.held = nil, nil })
+		ack = take(r.brokers[0].poll("c", ack)) // asks one broker after the other, without a wait
+		ack = take(r.brokers[0].poll("c", ack))
+		ack = take(r.brokers[0].poll("c", ack))
+		go func() { done <- r.brokers[0].poll("c", "wait=50ms", ack) }()
+		synctest.Wait()
+		close(held)
+		take(<-done)
+		wantOnce(t, got, 2)
+	})
+}
+
+// A poll that was left waiting before it was sent does not come late and take back what the consumer was given through another broker.
+func TestAPollThatIsNotSentYetIsNotLeftWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.create("t", 3)
+		r.brokers[0].register("c", "g", earliest, "t")
+		r.set(func() {
+			r.fault = func(to topology.Ordinal, name string) error { // that would end what it has left waiting
+				if to == 0 && name == "/v1/consumer/poll" {
+					return errors.New("it cannot be asked")
+				}
+				return nil
+			}
+			r.slow = func(from, to topology.Ordinal, r *http.Request) time.Duration {
+				if from == 0 && to == 1 && r.URL.Query().Has("wait") {
+					return 100 * time.Millisecond
+				}
+				return 0
+			}
+		})
+		done := make(chan reply)
+		go func() { done <- r.brokers[0].poll("c", "wait=5s", "ack=none") }()
+		time.Sleep(20 * time.Millisecond)
+		r.brokers[2].produce(topic, 2, "2")
+		first := <-done
+		r.brokers[1].produce(topic, 1, "1")
+		second := r.brokers[2].poll("c", "wait=1s", "ack="+first.header.Get(pollIDHeader))
+		r.brokers[2].want(second, "t@0=1")
+		time.Sleep(200 * time.Millisecond) // by then it would have come
+		third := r.brokers[2].poll("c", "ack="+second.header.Get(pollIDHeader))
+		if got := third.header.Get(ackHeader); got != string(core.AckCommitted) {
+			t.Errorf("the ack of what came through another broker: %q, and %s", got, third.body)
+		}
+	})
+}
+
+// An ack that waits behind a poll is not dropped when another poll comes meanwhile, which may have been sent long before it.
+func TestAnAckCountsThoughAnotherPollHasCome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.create("t", 1)
+		r.brokers[0].register("c", "g", earliest, "t")
+		r.brokers[0].produce(topic, 0, "0")
+		first := r.brokers[1].poll("c", "ack=none")
+		r.brokers[1].want(first, "t@0=0")
+		ses, err := r.brokers[0].s.members.find("c", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ses.gate <- struct{}{} // a poll that reads
+		done := make(chan reply)
+		go func() { done <- r.brokers[2].poll("c", "ack="+first.header.Get(pollIDHeader)) }()
+		synctest.Wait()
+		ses.group.mu.Lock()
+		ses.polls++ // another one comes
+		ses.group.mu.Unlock()
+		<-ses.gate
+		if got := (<-done).header.Get(ackHeader); got != string(core.AckCommitted) {
+			t.Errorf("the ack is %q", got)
+		}
+	})
+}

@@ -1,0 +1,129 @@
+package consuming
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// pollProxy lets a consumer poll any broker. That broker serves the partitions that it leads and
+// polls the leaders of the others, always with an explicit ack. For clients that send no poll ids,
+// it remembers whether a proxied response was written completely.
+type pollProxy struct {
+	*env
+	assigner   *assigner
+	commits    *committer
+	binder     *binder
+	dispatcher *dispatcher
+	peers      *forwarder
+	acks       *ackRouter
+}
+
+// pollAll is a poll served by all brokers that lead what the consumer owns. They take turns in being asked first, so
+// that none of them is left out where another one always has records.
+func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
+	responded := ses.awaits()
+	defer responded()
+	acked, direct, err := px.acks.applyAck(ctx, ses, q.Ack)
+	px.recordDirectPeers(ses, direct)
+	if err != nil {
+		return err
+	}
+	for _, sub := range ses.unboundSubs() {
+		if err := px.binder.bindIfNew(ctx, sub); err != nil {
+			return err
+		}
+	}
+	a := fanout{px: px, ses: ses, q: *q}
+	a.q.Ack, a.q.AcksByID = core.Ack{Kind: core.AckNone, Prefetched: q.Ack.Prefetched}, q.Ack.Kind != core.AckLast
+	b, peers, unreached := a.run(ctx)
+	responded()
+	b.polled.ack = acked
+	switch {
+	case b.records && !b.local:
+		b.remote.Ack = acked
+		px.relay(ctx, ses, &b.remote, respond)
+		return nil
+	case b.local && (b.err != nil || b.records):
+		return px.dispatcher.respond(respond, ses, &b.polled, b.err)
+	default:
+		if unreached {
+			if b.polled.outcome == core.PollEmpty || b.polled.outcome == core.PollUnassigned {
+				b.polled.outcome = core.PollNotLeader
+			}
+		} else if b.polled.outcome == core.PollUnassigned && len(peers) > 0 {
+			b.polled.outcome = core.PollEmpty
+		}
+		return px.dispatcher.respond(respond, ses, &b.polled, b.err)
+	}
+}
+
+// pollLocal is a poll of a client that asks each broker itself: it gets what this one leads. The answer before it may still
+// be another broker's, as where the client has just begun to do so.
+func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
+	responded := ses.awaits()
+	defer responded()
+	acked := core.AckResult("")
+	if id, peer, remote, err := px.acks.locate(ctx, ses, q.Ack, true); err != nil {
+		return err
+	} else if remote {
+		if id != "" {
+			acked = px.peers.ack(ctx, peer, ses, id, prefetchedFrom(q.Ack, peer))
+		}
+		q.Ack = core.Ack{Kind: core.AckNone, Prefetched: q.Ack.Prefetched}
+	}
+	p, err := px.dispatcher.poll(ctx, ses, q)
+	responded()
+	if acked != "" {
+		p.ack = acked
+	}
+	return px.dispatcher.respond(respond, ses, &p, err)
+}
+
+// leadersFor lists the other brokers that lead what the member of ses owns. missing tells that some partition has no leader
+// that is up.
+func (px *pollProxy) leadersFor(ses *session) (peers []topology.Ordinal, missing bool) {
+	live := px.cfg.Cluster.Peers.Live()
+	for _, start := range px.assigner.ownedTokens(ses) {
+		leader, err := px.cfg.Cluster.Leaders.Leader(start)
+		switch {
+		case err != nil:
+			missing = true
+		case leader == px.cfg.Cluster.Self || slices.Contains(peers, leader):
+		case slices.Contains(live, leader):
+			peers = append(peers, leader)
+		default:
+			missing = true
+		}
+	}
+	slices.Sort(peers)
+	return peers, missing
+}
+
+// relay writes the answer of another broker, and remembers whether that came to its end.
+func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, respond core.Responder[core.PollResult]) {
+	defer from.release()
+	g := ses.group
+	a := &response{id: from.ID, conn: core.CallerFrom(ctx).Conn, done: make(chan struct{}), stale: ses.explicit.Load()}
+	g.mu.Lock()
+	ses.relayed = a
+	g.mu.Unlock()
+	complete := false
+	defer func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if complete {
+			a.state = written
+		} else if ses.relayed == a {
+			ses.relayed = nil // the next poll gives it back
+		}
+		close(a.done)
+	}()
+	from.Assignment = px.assigner.hash(ses)
+	px.metrics.polled(core.PollRecords, 0)
+	if complete = px.dispatcher.send(respond, ses, &from.PollResult); !complete {
+		px.peers.reportDropped(ses, from.ID)
+	}
+}

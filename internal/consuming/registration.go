@@ -1,0 +1,206 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// registrar registers consumers and keeps the membership of all brokers in agreement.
+type registrar struct {
+	*env
+	members *membership
+	binder  *binder
+
+	peerUp chan struct{} // signaled when a peer has come up
+}
+
+// registration is what a consumer asks for.
+type registration struct {
+	core.JoinRequest
+	expired *expiredSession // not nil when the broker registers it again by itself
+
+	// What another broker tells of a member.
+	fromPeer   bool
+	renewed    bool      // it has just registered there, so it may have begun anew
+	registered time.Time // its first registration
+	epoch      int64     // names its last one, see session.observeEpoch
+	seen       time.Time // its last request that any broker knows of
+	alive      time.Time // its last request to the broker that tells; zero when there was none
+}
+
+// register makes a consumer a member of its group and returns once it is known where the group begins on each topic
+// that exists. known tells that it was registered alike before; then nothing changes.
+func (rg *registrar) register(ctx context.Context, r registration) (known bool, err error) {
+	if err := r.Validate(rg.cfg.MaxTopics); err != nil {
+		return false, err
+	}
+	if r.Explicit && !r.fromPeer { // a Level1 broker would drop the mode and commit implicitly
+		if err := topology.RequireLevel(rg.cfg.FeatureLevel(), topology.Level2, "ackMode=explicit"); err != nil {
+			return false, err
+		}
+	}
+	ses, old, err := rg.members.admit(r)
+	if err != nil {
+		return false, err
+	}
+	if ses == nil {
+		if r.Conn != nil || r.fromPeer {
+			return true, nil
+		}
+		return true, rg.announce(ctx, r.ID)
+	}
+	if old != nil {
+		rg.members.remove(old, "replaced")
+	}
+	if r.Conn != nil {
+		cancel := r.Conn.OnClose(func() { rg.members.disconnect(ses) })
+		ses.group.mu.Lock()
+		ses.cancelOnClose = cancel
+		ses.group.mu.Unlock()
+	}
+	if err := rg.binder.bindAll(ctx, ses.subs); err != nil {
+		rg.members.remove(ses, "not registered")
+		return false, err
+	}
+	if r.Conn == nil && !r.fromPeer {
+		if err := rg.announce(ctx, r.ID); err != nil {
+			rg.members.remove(ses, "not registered")
+			return false, err
+		}
+	}
+	rg.log.Debug().Str("group", r.Group).Str("consumer", r.ID).Strs("topics", r.Topics).Bool("told", r.fromPeer).Msg("consumer registered")
+	return false, nil
+}
+
+// announce has a member that names its id in each request, and has registered here, begin anew: at the other brokers, and then here. Until most
+// of them know of it nobody is told that there is a later registration: the consumer may have given it up, and have registered elsewhere.
+func (rg *registrar) announce(ctx context.Context, id string) error {
+	ses, err := rg.members.find(id, nil)
+	if err != nil {
+		return nil // it has left since
+	}
+	info := ses.info(rg.cfg.Now())
+	info.Renewed, info.Epoch = true, max(info.Epoch+1, rg.cfg.Now().UnixMilli())
+	if err := rg.replicate(ctx, &info); err != nil {
+		return err
+	}
+	ses.observeEpoch(info.Epoch)
+	return nil
+}
+
+// replicate tells the other brokers of a registration, as the consumer may ask any of them next. The error is topology.ErrUnavailable when fewer than
+// most know of it after RetryTimeout: the others would take what the process before was given for dealt with.
+func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
+	return rg.cluster.retry(ctx, func() error {
+		if !rg.cluster.isQuorum(rg.sendRegistration(ctx, info)) {
+			return fmt.Errorf("%w: this broker does not reach most of the others, so they would not know of the registration; try another one", topology.ErrUnavailable)
+		}
+		return nil
+	})
+}
+
+// registerAttempts is how often a broker that counts as up is told of a registration. By then it counts as down, or is cut off from this one only: see ackRouter.settlePeers.
+const registerAttempts = 3
+
+// sendRegistration tells the brokers that are up of a registration, and again those that do not answer. It returns those that know of it.
+func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (reported []topology.Ordinal) {
+	for range registerAttempts {
+		missed := false
+		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), rg.cfg.PeerTimeout)
+		rg.cluster.broadcast(call, rg.cfg.Cluster.Gossiper.SendConsumerRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
+			if err == nil {
+				reported = append(reported, peer)
+			}
+			missed = missed || err != nil
+		})
+		cancel()
+		if !missed || ctx.Err() != nil { // nobody waits for it any more
+			break
+		}
+	}
+	return reported
+}
+
+func (rg *registrar) handleRegister(ctx context.Context, _ topology.Ordinal, m memberInfo) ([]byte, error) {
+	return nil, rg.adopt(ctx, m)
+}
+
+// announceLeave tells the other brokers that ses has left.
+func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
+	if ses.conn != nil {
+		return
+	}
+	g := leaveNotice{ID: ses.id, At: max(rg.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
+	rg.members.addTombstone(g)
+	rg.cluster.notifyAll(ctx, rg.cfg.Cluster.Gossiper.SendConsumerUnregister, g, nil)
+}
+
+// fetchMember asks the other brokers for a consumer that is unknown here, as after a restart. The error is topology.ErrUnavailable when too few answer
+// to say that there is none: who is told so registers again, and begins anew.
+func (rg *registrar) fetchMember(ctx context.Context, id string) error {
+	if fromPeer(ctx) || len(id) > offsets.MaxMemberName {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
+	defer cancel()
+	body, err := json.Marshal(id)
+	if err != nil {
+		return err
+	}
+	var responded []topology.Ordinal
+	for _, peer := range rg.cfg.Cluster.Peers.Live() {
+		reply, err := rg.cfg.Cluster.Peers.Call(ctx, peer, callMember, body)
+		var m *memberInfo
+		if err != nil || json.Unmarshal(reply, &m) != nil {
+			continue
+		}
+		responded = append(responded, peer)
+		if m != nil && m.ID == id && rg.adopt(ctx, *m) == nil {
+			return nil
+		}
+	}
+	if !rg.cluster.isQuorum(responded) {
+		return fmt.Errorf("consumer %q is not known here: %w", id, errNoQuorum)
+	}
+	return nil
+}
+
+// adopt takes over what another broker tells of a member.
+func (rg *registrar) adopt(ctx context.Context, m memberInfo) error {
+	if err := m.check(rg.cfg.MaxTopics); err != nil {
+		return err
+	}
+	if m.AgeMS >= effectiveTimeout(m.idle(), rg.cfg.IdleTimeout).Milliseconds() {
+		return nil
+	}
+	now := rg.cfg.Now()
+	r := registration{
+		JoinRequest: core.JoinRequest{ID: m.ID, Group: m.Group, Topics: m.Topics, Policy: m.Policy, IdleTimeout: m.idle(), Explicit: m.Explicit},
+		fromPeer:    true, renewed: m.Renewed, epoch: m.Epoch, registered: time.UnixMilli(m.Registered), seen: now.Add(-time.Duration(m.AgeMS) * time.Millisecond),
+	}
+	if m.SeenMS >= 0 {
+		r.alive = now.Add(-time.Duration(m.SeenMS) * time.Millisecond)
+	}
+	_, err := rg.register(ctx, r)
+	return err
+}
+
+// adoptAll takes over all members that can be, and returns those it was told of.
+func (rg *registrar) adoptAll(ctx context.Context, body []byte) ([]memberInfo, error) {
+	var list []memberInfo
+	if err := json.Unmarshal(body, &list); err != nil {
+		return nil, fmt.Errorf("%w members: %w", topology.ErrInvalid, err)
+	}
+	for _, m := range list {
+		if err := rg.adopt(ctx, m); err != nil {
+			rg.log.Debug().Err(err).Str("consumer", m.ID).Msg("a member that another broker tells of is not registered here")
+		}
+	}
+	return list, nil
+}

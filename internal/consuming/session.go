@@ -1,0 +1,257 @@
+package consuming
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// session is one registration of a consumer. Its delivery, poll and routing state changes together
+// with the cursors of the group, so group.mu guards it.
+type session struct {
+	// Immutable.
+	id     string
+	group  *group
+	member *member
+	conn   core.Conn // nil unless the consumer is bound to a connection
+	client string    // with conn: the client that a reverse proxy reported, or ""
+	topics []string  // as registered
+	policy core.ResetPolicy
+	subs   []*subscription // in the order of topics, without duplicates
+
+	// Self-synchronized.
+	explicit atomic.Bool // ackMode=explicit; never reset
+	liveness liveness
+	parked   parkedPolls
+
+	// Guarded by group.mu.
+	registered    time.Time // first registration at any broker
+	epoch         int64     // Unix ms, strictly increasing; advanced by a registration or a superseding poll
+	closed        bool      // the consumer left, expired or lost its connection
+	cancelOnClose func()    // cancels the close callback of conn
+	isolation     isolation
+	unacked
+	pollState
+	routing
+}
+
+// pollState admits one poll of a session at a time. The newest poll wins.
+type pollState struct {
+	gate        chan struct{}              // held while a poll reads or waits
+	wake        chan struct{}              // signaled when records may be available
+	polls       uint64                     // number of the newest poll
+	sequences   map[topology.Ordinal]int64 // newest PollRequest.Sequence of each peer
+	streamStart int64                      // start of the newest stream in Unix ns, or 0
+	sleeping    bool                       // a poll is waiting on wake
+	catchingUp  bool                       // the last local response was large
+	scanFrom    scanPosition               // where the next poll starts its scan
+}
+
+// routing records how a consumer spreads its polls over the brokers.
+type routing struct {
+	lastDirectPoll   time.Time        // last poll that the client sent to this broker
+	polling          int              // such polls in progress
+	awaiting         int              // those of them that have no result yet
+	lastParallelPoll time.Time        // when the client was last seen polling this broker and a peer at once
+	allDirectAt      time.Time        // when all peers last reported that the client polls them directly
+	atTail           bool             // the last response was small and had to be waited for
+	rotation         int              // selects the broker to ask first
+	ackedBy          topology.Ordinal // the peer that forwarded the last ack, or noPeer
+	ackedAt          time.Time
+	soleEntry        atomic.Bool // no peer has reported a request since this broker superseded their responses
+}
+
+// scanPosition is a partition in the order of a session's topics.
+type scanPosition struct {
+	topic     int
+	partition int
+}
+
+// unboundSubs are those of the subscriptions of ses whose topic may still come to exist.
+func (ses *session) unboundSubs() []*subscription {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	var list []*subscription
+	for _, sub := range ses.subs {
+		if !sub.bound {
+			list = append(list, sub)
+		}
+	}
+	return list
+}
+
+// signal lets a poll of the session that waits look again. An element that is there already will do that too.
+func (ps *pollState) signal() {
+	notify(ps.wake)
+}
+
+type sequenceKey struct{}
+
+// pollSequence is the number of a poll that another broker sent.
+type pollSequence struct {
+	from   topology.Ordinal
+	number int64
+}
+
+// acceptSequence tells whether no later poll of the same broker has come. The caller holds group.mu.
+func (ps *pollState) acceptSequence(ctx context.Context) bool {
+	t, ok := ctx.Value(sequenceKey{}).(pollSequence)
+	if !ok {
+		return true
+	}
+	if t.number <= ps.sequences[t.from] {
+		return false
+	}
+	if ps.sequences == nil {
+		ps.sequences = map[topology.Ordinal]int64{}
+	}
+	ps.sequences[t.from] = t.number
+	return true
+}
+
+// isNewest tells whether no poll of ses has come here after that number.
+func (ses *session) isNewest(number uint64) bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.polls == number
+}
+
+// isNewestStream tells whether a stream that began then is the newest of ses, as far as this broker knows.
+func (ses *session) isNewestStream(began int64) bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	ses.streamStart = max(ses.streamStart, began)
+	return began == ses.streamStart
+}
+
+// markStale has polls and commits that name no answer leave out what is open at ses: a process that was killed and started
+// again registers, and does not know what the one before had been given. The caller holds no lock of the group.
+func (ses *session) markStale() {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	for _, a := range ses.responses() {
+		a.stale = true
+	}
+	if ses.relayed != nil {
+		ses.relayed.stale = true
+	}
+	ses.soleEntry.Store(false)
+	ses.lastDirectPoll = time.Time{} // it may ask another broker now
+}
+
+// observeEpoch has ses begin anew if a registration is later than those that are known here. A broker that could not be told of it learns of it with the
+// next request of another one, before that commits what the process before had been given.
+func (ses *session) observeEpoch(epoch int64) {
+	ses.group.mu.Lock()
+	later := epoch > ses.epoch
+	ses.epoch = max(ses.epoch, epoch)
+	ses.group.mu.Unlock()
+	if later {
+		ses.markStale()
+	}
+}
+
+func (ses *session) currentEpoch() int64 {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.epoch
+}
+
+// lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow.
+func (ses *session) lacksAck(a core.Ack) bool { return a.Kind == core.AckLast && ses.explicit.Load() }
+
+// liveness tracks the requests of a consumer, to decide when its session expires.
+type liveness struct {
+	mu       sync.Mutex    // no other lock is acquired under it
+	timeout  time.Duration // requested by the consumer; 0 selects the broker's
+	lastSeen time.Time     // last known request to any broker
+	direct   time.Time     // last request that the client sent to this broker; zero if none
+	reported time.Time     // the value of direct that peers last received
+	active   int           // requests in progress
+	own      int           // those of them that were not proxied
+}
+
+// record notes a request that starts (delta 1), ends (-1) or has no duration (0).
+func (l *liveness) record(now time.Time, direct bool, delta int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastSeen, l.active = now, l.active+delta
+	if direct {
+		l.direct, l.own = now, l.own+delta
+	}
+}
+
+// seenElsewhere notes a request that a peer reported.
+func (l *liveness) seenElsewhere(at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if at.After(l.lastSeen) {
+		l.lastSeen = at
+	}
+}
+
+func (l *liveness) setTimeout(d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.timeout = d
+}
+
+func (l *liveness) last() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastSeen
+}
+
+// isIdle reports whether the session has timed out. limit is the broker's timeout.
+func (l *liveness) isIdle(now time.Time, limit time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.active == 0 && l.lastSeen.Before(now.Add(-effectiveTimeout(l.timeout, limit)))
+}
+
+// refresh counts the requests in progress as seen now. The caller holds mu.
+func (l *liveness) refresh(now time.Time) {
+	if l.active > 0 {
+		l.lastSeen = now
+	}
+	if l.own > 0 {
+		l.direct = now
+	}
+}
+
+// describe fills in the liveness fields of m.
+func (l *liveness) describe(m *memberInfo, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refresh(now)
+	m.IdleMS, m.AgeMS, m.SeenMS = l.timeout.Milliseconds(), max(0, now.Sub(l.lastSeen).Milliseconds()), -1
+	if !l.direct.IsZero() {
+		m.SeenMS = max(0, now.Sub(l.direct).Milliseconds())
+	}
+}
+
+// takeReport reports whether peers are due an update, and marks it as sent. Updates are frequent
+// enough that no peer expires the session. One more follows when the consumer goes quiet, so that
+// all brokers expire it at the same time.
+func (l *liveness) takeReport(now time.Time, interval, limit time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refresh(now)
+	if !l.direct.After(l.reported) || now.Sub(l.direct) < interval && now.Sub(l.reported) < effectiveTimeout(l.timeout, limit)/4 {
+		return false
+	}
+	l.reported = l.direct
+	return true
+}
+
+// effectiveTimeout is idle, unless that is 0 or more than most.
+func effectiveTimeout(idle, limit time.Duration) time.Duration {
+	if idle == 0 {
+		return limit
+	}
+	return min(idle, limit)
+}

@@ -1,0 +1,484 @@
+package consuming
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// A group stream is a group member that polls every live broker and reads ahead (delivery.go). In
+// implicit mode, a later poll commits what the TCP peer has acknowledged, whether or not the client
+// has processed it. Explicit mode is described in stream_ack.go.
+
+// groupStream is a stream with a group.
+type groupStream struct {
+	st         *stream
+	reg        registration
+	cancel     func()        // ends it, because another stream of the same consumer came
+	superseded chan struct{} // closed when one has
+	started    int64         // ns since the epoch: the newest stream of a consumer is the one that counts
+	renewing   sync.Mutex
+	window     *ackWindow // nil in implicit mode
+
+	mu       sync.Mutex
+	ses      *session                                             // under mu
+	leave    func()                                               // under mu: lets ses expire again
+	id       core.StreamPosition                                  // under mu: what is delivered and not committed
+	scratch  []byte                                               // under mu
+	received map[topology.Partition]core.PartitionPosition        // under mu: what the client says that it has got before
+	open     map[topology.Ordinal]map[topology.Partition]struct{} // under mu: by who delivered it
+	running  map[topology.Ordinal]struct{}                        // under mu
+}
+
+const (
+	// ackWait is how long a poll waits while something is not committed yet, and about how long that takes.
+	ackWait = time.Second
+	// readTime is how long a client has to read what its machine has, until it is committed.
+	readTime = 200 * time.Millisecond
+	// ackPause is how long a loop lets a client confirm when it has not for ackWait.
+	ackPause = 250 * time.Millisecond
+	// goodbyeTimeout bounds how long a stream that ends says goodbye.
+	goodbyeTimeout = 5 * time.Second
+)
+
+// awaitReconnect gives a client that went the time to come back, through any broker, as one does whose connection broke. It tells
+// whether it has not: a goodbye that overtakes the next stream would have what that one got delivered once more.
+func (g *groupStream) awaitReconnect(ctx context.Context, ses *session) (gone bool) {
+	g.st.releaseSlot()
+	timer := time.NewTimer(g.st.s.cfg.RejoinGrace)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-core.CallerFrom(ctx).Draining:
+	case <-g.superseded:
+		return false
+	}
+	return ses.isNewestStream(g.started)
+}
+
+func randomConsumerID() string {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return "stream-" + hex.EncodeToString(b[:])
+}
+
+func streamKey(group, consumer string) string { return group + "\x00" + consumer }
+
+// join registers the consumer and keeps it from expiring.
+func (g *groupStream) join(ctx context.Context) error {
+	s := g.st.s
+	for {
+		if _, err := s.registrar.register(ctx, g.reg); err != nil {
+			return err
+		}
+		ses, err := s.members.find(g.reg.ID, nil)
+		if err == nil {
+			if leave, ok := s.members.enter(ctx, ses); ok {
+				ses.isNewestStream(g.started) // marks the session as streaming before any peer is polled
+				g.mu.Lock()
+				g.ses, g.leave = ses, sync.OnceFunc(leave)
+				g.mu.Unlock()
+				return nil
+			}
+		}
+		if !pause(ctx, 10*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+}
+
+// rejoin registers the consumer again when ses is gone, as after a goodbye of a stream before this one.
+func (g *groupStream) rejoin(ctx context.Context, ses *session) error {
+	g.renewing.Lock()
+	defer g.renewing.Unlock()
+	g.mu.Lock()
+	renewed, leave := g.ses != ses, g.leave
+	g.mu.Unlock()
+	if renewed {
+		return nil
+	}
+	leave()
+	return g.join(ctx)
+}
+
+func (g *groupStream) session() *session {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.ses
+}
+
+// loops polls this broker and all that are up, until ctx ends.
+func (g *groupStream) loops(ctx context.Context) {
+	s := g.st.s
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { g.poll(ctx, s.cluster.self(), g.pollLocal) })
+	tick := time.NewTicker(streamCheckInterval)
+	defer tick.Stop()
+	for {
+		for _, peer := range s.cfg.Cluster.Peers.Live() {
+			g.mu.Lock()
+			_, is := g.running[peer]
+			g.running[peer] = struct{}{}
+			g.mu.Unlock()
+			if !is {
+				running.Go(func() {
+					g.poll(ctx, peer, func(ctx context.Context, q *pollQuery) (streamBatchResult, error) { return g.pollPeer(ctx, peer, q) })
+				})
+			}
+		}
+		select {
+		case <-tick.C:
+			if !g.st.topicExists() {
+				g.st.finish(endTopic)
+			}
+			if g.window != nil {
+				if !g.session().isNewestStream(g.started) { // with a full window, no poll would notice
+					g.st.finish(endSuperseded)
+				}
+				_ = g.commitAcked(ctx) // retries acks that failed; the client has had the error
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// streamBatchResult is what a poll of a stream has brought.
+type streamBatchResult struct {
+	id     string
+	body   []byte
+	reason core.PollOutcome
+	done   func(complete bool) // to be called when there is a body
+}
+
+// poll is the loop that polls one broker.
+func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(context.Context, *pollQuery) (streamBatchResult, error)) {
+	s := g.st.s
+	var (
+		open  string    // the newest answer that was written and is not committed
+		since time.Time // when the first of those was written
+		sure  string    // of those, the newest that the machine of the client had at some time; "": not known yet
+		had   time.Time // that time
+	)
+	for ctx.Err() == nil {
+		q := pollQuery{PollRequest: core.PollRequest{
+			FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch},
+			Encoding:    g.st.encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone},
+		}}
+		q.Clamp(s.cfg.limits())
+		if g.window != nil {
+			free := g.window.awaitCapacity(ctx, o)
+			if free == 0 {
+				return
+			}
+			q.MaxRecords = min(q.MaxRecords, free)
+		}
+		acks := false
+		if g.window == nil && open != "" && g.confirmed(ctx, since) {
+			if sure == "" {
+				sure, had = open, s.cfg.Now()
+			}
+			acks = s.cfg.Now().Sub(had) >= readTime
+		}
+		if acks {
+			q.Ack = core.Ack{Kind: core.AckID, ID: sure}
+		}
+		if open != "" && !(acks && sure == open) {
+			if q.Ack.Prefetched = []string{open}; g.window == nil {
+				q.Wait = min(q.Wait, ackWait)
+			}
+		}
+		asked := s.cfg.Now()
+		p, err := ask(ctx, &q)
+		if acks && err == nil {
+			if sure == open {
+				g.committed(o)
+				open = ""
+			}
+			sure, since = "", asked
+		}
+		switch {
+		case ctx.Err() != nil:
+			if p.done != nil {
+				p.done(false)
+			}
+			return
+		case err != nil:
+			s.log.Debug().Err(err).Int("peer", int(o)).Str("consumer", g.reg.ID).Msg("a poll of a stream failed")
+			if !s.cluster.isUp(o) {
+				g.mu.Lock()
+				delete(g.running, o)
+				g.mu.Unlock()
+				return
+			}
+			pause(ctx, streamRetryDelay)
+		case p.reason == core.PollSuperseded:
+			g.st.finish(endSuperseded)
+			g.cancel() // no further poll may come in the way of the one that counts
+			return
+		case p.done != nil:
+			ok := g.deliver(ctx, o, &p)
+			p.done(ok)
+			if !ok {
+				return
+			}
+			if open == "" {
+				since = s.cfg.Now()
+			}
+			open = p.id
+		case s.cfg.Now().Sub(asked) < streamRetryDelay/4: // it has not waited, as where it cannot serve now
+			pause(ctx, streamRetryDelay)
+		}
+	}
+}
+
+// deliver records a response of source as uncommitted, writes it, and reports whether that succeeded.
+func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *streamBatchResult) bool {
+	if g.window == nil {
+		g.wrote(source, p.body)
+		return g.st.deliver(ctx, p.body)
+	}
+	g.window.writing.Lock()
+	defer g.window.writing.Unlock()
+	g.window.add(source, p.id, p.body)
+	return ctx.Err() == nil && g.st.deliver(ctx, p.body) // a dropped batch must not be followed by another
+}
+
+// confirmed tells whether the machine of the client has all that was written. Where it has not for long it is waited for:
+// on a connection that is never quiet nothing would be committed.
+func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
+	conn := g.st.conn
+	if conn == nil || conn.Received() {
+		return true
+	}
+	if g.st.s.cfg.Now().Sub(since) < ackWait {
+		return false
+	}
+	for range ackPause / (10 * time.Millisecond) {
+		if !pause(ctx, 10*time.Millisecond) {
+			return false
+		}
+		if conn.Received() {
+			return true
+		}
+	}
+	return false
+}
+
+// pollLocal polls this broker.
+func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchResult, error) {
+	s, ses := g.st.s, g.session()
+	if !ses.isNewestStream(g.started) {
+		return streamBatchResult{reason: core.PollSuperseded}, nil
+	}
+	p, err := s.dispatcher.poll(ctx, ses, q)
+	switch {
+	case errors.Is(err, core.ErrNotRegistered):
+		if err := g.rejoin(ctx, ses); err != nil && ctx.Err() == nil && !errors.Is(err, topology.ErrUnavailable) {
+			s.log.Debug().Err(err).Str("consumer", g.reg.ID).Msg("the consumer of a stream is not registered any more")
+			g.st.finish(endError)
+		}
+		return streamBatchResult{}, err
+	case err != nil:
+		return streamBatchResult{}, err
+	case p.outcome == core.PollRecords:
+		if err := s.dispatcher.stillLeading(p.response); err != nil {
+			s.dispatcher.markWritten(ses, p.response, false)
+			p.body.Release()
+			return streamBatchResult{reason: core.PollNotLeader}, nil
+		}
+		_, parts := p.body.Finish()
+		return streamBatchResult{id: p.id, body: withDamage(parts[0], p.damaged), reason: p.outcome, done: func(complete bool) {
+			s.dispatcher.markWritten(ses, p.response, complete)
+			p.body.Release()
+		}}, nil
+	}
+	return streamBatchResult{reason: p.outcome}, nil
+}
+
+// withDamage puts in front of items what was skipped.
+func withDamage(b []byte, list []core.LostRange) []byte {
+	if len(list) == 0 {
+		return b
+	}
+	var head []byte
+	for _, d := range list {
+		head = core.AppendSkipped(head, d.Partition, d.From, d.To, core.SkipDamaged)
+	}
+	return append(head, b...)
+}
+
+// pollPeer polls another broker.
+func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (streamBatchResult, error) {
+	s, r := g.st.s, q.PollRequest
+	r.StreamStart = g.started
+	r.AcksByID = g.window != nil // a peer that does not know the ack mode must not commit implicitly
+	a, err := s.peers.pollOnce(ctx, peer, g.session(), r)
+	if errors.Is(err, core.ErrPeerConflict) {
+		s.peers.introduce(ctx, peer, g.session())
+	}
+	if err != nil || a.Outcome != core.PollRecords {
+		return streamBatchResult{reason: a.Outcome}, err
+	}
+	if a.ContentType != r.Encoding.MediaType || core.CheckEvents(a.Parts[0]) != nil {
+		a.release()
+		return streamBatchResult{}, fmt.Errorf("answer of broker %d: %w", peer, core.ErrMalformedEvents)
+	}
+	return streamBatchResult{id: a.ID, body: a.Parts[0], reason: core.PollRecords, done: func(bool) { a.release() }}, nil
+}
+
+// wrote notes that a batch of a broker is about to be written.
+func (g *groupStream) wrote(o topology.Ordinal, body []byte) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.open[o] == nil {
+		g.open[o] = map[topology.Partition]struct{}{}
+	}
+	for len(body) > 0 {
+		it, rest, err := core.NextEvent(body)
+		if err != nil {
+			return
+		}
+		g.open[o][it.Partition] = struct{}{}
+		body = rest
+	}
+}
+
+// committed notes that all that a broker has delivered is committed.
+func (g *groupStream) committed(o topology.Ordinal) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for p := range g.open[o] {
+		if i, ok := g.id.Find(p); ok {
+			g.id.Partitions = slices.Delete(g.id.Partitions, i, i+1)
+		}
+	}
+	clear(g.open[o])
+}
+
+// take implements streamTracker. What the client says that it has got is left out once, where the group goes on inside of it.
+func (g *groupStream) take(it core.Event) bool {
+	if it.Kind == core.EventRetry {
+		return true
+	}
+	p, offset := it.Partition, it.Offset
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	show := true
+	if h, ok := g.received[p]; ok {
+		if show = offset < h.From || offset >= h.Next; show {
+			delete(g.received, p)
+		}
+	}
+	i, ok := g.id.Find(p)
+	switch {
+	case ok:
+		g.id.Partitions[i].From = min(g.id.Partitions[i].From, offset)
+		g.id.Partitions[i].Next = max(g.id.Partitions[i].Next, offset+1)
+	case len(g.id.Partitions) < core.MaxUncommittedPartitions:
+		g.id.Partitions = slices.Insert(g.id.Partitions, i, core.PartitionPosition{Partition: p, From: offset, Next: offset + 1})
+	}
+	return show
+}
+
+// moved implements streamTracker.
+func (g *groupStream) moved(topology.Partition, topology.Offset) {}
+
+// appendID implements streamTracker.
+func (g *groupStream) appendID(b []byte) []byte {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	b, g.scratch = g.id.Append(b, g.scratch)
+	return b
+}
+
+func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.StreamRequest) error {
+	g := &groupStream{
+		st: st, id: core.StreamPosition{Group: true, Topic: core.TopicPrefix(st.topic.ID)}, received: map[topology.Partition]core.PartitionPosition{},
+		open: map[topology.Ordinal]map[topology.Partition]struct{}{}, running: map[topology.Ordinal]struct{}{},
+	}
+	if st.resumed = q.Resume != nil; st.resumed {
+		for _, p := range q.Resume.Partitions {
+			g.received[p.Partition] = p
+		}
+	}
+	consumer := q.Consumer
+	if consumer == "" {
+		if q.Resume != nil {
+			consumer = q.Resume.Consumer
+		}
+		if topology.CheckName("consumer id", consumer) != nil {
+			consumer = randomConsumerID()
+		}
+		g.id.Consumer = consumer
+	}
+	ctx, cancel := context.WithCancel(request)
+	defer cancel()
+	g.cancel = cancel
+	g.started = s.cfg.Now().UnixNano()
+	g.superseded = make(chan struct{})
+	if st.tracker = g; q.Explicit {
+		g.window = newAckWindow(s.cluster.self(), min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked))
+		st.tracker = g.window
+	}
+	s.takeOver(q.Group, consumer, g)
+	defer s.unregister(q.Group, consumer, g)
+	g.reg.JoinRequest = core.JoinRequest{ID: consumer, Group: q.Group, Topics: []string{st.topic.Name}, Policy: q.Policy, Explicit: q.Explicit}
+	if err := g.join(ctx); err != nil {
+		return err
+	}
+	why := st.run(ctx, g.loops)
+	select {
+	case <-g.superseded:
+		why = endSuperseded
+	case why = <-st.end: // it came together with the end of ctx
+	default:
+	}
+	s.metrics.streamEnded(why)
+	g.mu.Lock()
+	ses, leave := g.ses, g.leave
+	g.mu.Unlock()
+	leave()
+	if why == endClient && !g.awaitReconnect(request, ses) || why == endSuperseded {
+		return nil // the member goes on with another request
+	}
+	bye, done := context.WithTimeout(context.WithoutCancel(request), goodbyeTimeout)
+	defer done()
+	if why == endClient {
+		s.probes.sessionFailed(ses)
+	}
+	s.members.remove(ses, "its stream ended")
+	s.registrar.announceLeave(bye, ses)
+	return nil
+}
+
+// takeOver makes g the stream of its consumer at this broker, and ends the one before.
+func (s *Streamer) takeOver(group, consumer string, g *groupStream) {
+	key := streamKey(group, consumer)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if old := s.groupStreams[key]; old != nil {
+		close(old.superseded)
+		old.cancel()
+	}
+	s.groupStreams[key] = g
+}
+
+func (s *Streamer) unregister(group, consumer string, g *groupStream) {
+	key := streamKey(group, consumer)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.groupStreams[key] == g {
+		delete(s.groupStreams, key)
+	}
+}

@@ -1,0 +1,362 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// A stream without a group reads a partition from this broker's disk while that has more of it, and then from whoever leads
+// it: there a record can be read first. Where this broker has nothing of a partition it comes from its leader at once.
+
+// partitionStream is where a stream without a group stands.
+type partitionStream struct {
+	st *stream
+
+	mu      sync.Mutex
+	id      core.StreamPosition // under mu
+	scratch []byte              // under mu
+	sources []topology.Ordinal  // under mu: who is asked for each place of id
+	running map[topology.Ordinal]*sourceLoop
+	recheck chan struct{} // holds one element when it is to be looked who is to be asked
+}
+
+// sourceLoop is the loop that asks one broker.
+type sourceLoop struct {
+	changed chan struct{} // holds one element when what it has to ask for has changed
+}
+
+// loops asks all that have something for the stream, until ctx ends.
+func (f *partitionStream) loops(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	tick := time.NewTicker(streamCheckInterval)
+	defer tick.Stop()
+	for {
+		for _, o := range f.assign() {
+			l := &sourceLoop{changed: make(chan struct{}, 1)}
+			f.mu.Lock()
+			f.running[o] = l
+			f.mu.Unlock()
+			running.Go(func() { f.readLoop(ctx, o, l) })
+		}
+		select {
+		case <-f.recheck:
+		case <-tick.C:
+			if !f.st.topicExists() {
+				f.st.finish(endTopic)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// assign decides who is asked for each partition. It tells the loops whose part has changed, and returns the brokers that
+// have none.
+func (f *partitionStream) assign() (start []topology.Ordinal) {
+	s, t := f.st.s, &f.st.topic
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	changed := map[topology.Ordinal]bool{}
+	if len(f.running) == 0 {
+		changed[s.cluster.self()] = true
+	}
+	for i := range f.id.Partitions {
+		p := &f.id.Partitions[i]
+		o := f.sources[i]
+		if o == s.cluster.self() && s.cfg.Logs.Info(t.Log(p.Partition)).HighWatermark > p.Next {
+			continue // this broker has more of it
+		}
+		if to, err := s.sourceOf(t, p.Partition); err == nil && to != o {
+			changed[o], changed[to] = true, true
+			f.sources[i] = to
+		}
+	}
+	for o := range changed {
+		if l := f.running[o]; l != nil {
+			notify(l.changed)
+		} else {
+			start = append(start, o)
+		}
+	}
+	return start
+}
+
+// part is what one broker is asked for now.
+func (f *partitionStream) part(o topology.Ordinal) core.StreamPosition {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	id := core.StreamPosition{Topic: f.id.Topic}
+	for i, src := range f.sources {
+		if src == o {
+			id.Partitions = append(id.Partitions, f.id.Partitions[i])
+		}
+	}
+	return id
+}
+
+// readLoop is the loop that asks one broker.
+func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *sourceLoop) {
+	for turn := 0; ctx.Err() == nil; turn++ {
+		var err error
+		if o == f.st.s.cluster.self() {
+			err = f.readLocal(ctx, l, turn)
+		} else {
+			err = f.readPeer(ctx, o, l)
+		}
+		if err != nil {
+			pause(ctx, streamRetryDelay)
+		}
+	}
+}
+
+// readLocal hands over what this broker has, or waits for more.
+func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int) error {
+	s, t := f.st.s, &f.st.topic
+	wake, stop := s.reader.WatchTopic(t.ID)
+	defer stop()
+	for {
+		part := f.part(s.cluster.self())
+		b, err := s.readLocal(ctx, t, f.st.encoding, part.Partitions, streamBatch, turn)
+		if b != nil {
+			f.st.deliver(ctx, b.Bytes)
+			b.Release()
+		}
+		f.caughtUp()
+		if b != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		select {
+		case <-wake:
+		case <-l.changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// caughtUp has the manager hand on to their leaders the partitions that this broker has no more of.
+func (f *partitionStream) caughtUp() {
+	if len(f.st.s.cfg.Cluster.Peers.Live()) > 0 {
+		notify(f.recheck)
+	}
+}
+
+// readPeer hands over what another broker has. It waits there for more, unless what it is to be asked for changes.
+func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, l *sourceLoop) error {
+	s := f.st.s
+	part := f.part(o)
+	if len(part.Partitions) == 0 {
+		select {
+		case <-l.changed:
+		case <-ctx.Done():
+		}
+		return nil
+	}
+	asked, cancel := context.WithCancel(ctx)
+	defer cancel()
+	got := make(chan error, 1)
+	var events []byte
+	var mem *fetch.Reservation
+	defer func() { mem.Release() }()
+	go func() {
+		var err error
+		r := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch}, Topic: f.st.topic, Partitions: part.Partitions}
+		mem, err = s.peers.withBudget(asked, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
+			events, err = s.cfg.Cluster.Forwarder.FetchEvents(ctx, o, r, reserve)
+			return len(events), err
+		})
+		got <- err
+	}()
+	select {
+	case err := <-got:
+		if err != nil {
+			return err
+		}
+	case <-l.changed:
+		cancel()
+		<-got
+		return nil
+	case <-ctx.Done():
+		cancel()
+		<-got
+		return nil
+	}
+	if len(events) > 0 {
+		f.st.deliver(ctx, events)
+	}
+	return nil
+}
+
+// take implements streamTracker.
+func (f *partitionStream) take(it core.Event) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i, ok := f.id.Find(it.Partition)
+	if !ok || it.Offset < f.id.Partitions[i].Next {
+		return false
+	}
+	f.id.Partitions[i].Next = it.Offset + 1
+	return true
+}
+
+// moved implements streamTracker.
+func (f *partitionStream) moved(p topology.Partition, next topology.Offset) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if i, ok := f.id.Find(p); ok {
+		f.id.Partitions[i].Next = next
+	}
+}
+
+// appendID implements streamTracker.
+func (f *partitionStream) appendID(b []byte) []byte {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	b, f.scratch = f.id.Append(b, f.scratch)
+	return b
+}
+
+// streamPartitions serves a stream without a group.
+func (s *Streamer) streamPartitions(ctx context.Context, st *stream, q *core.StreamRequest) error {
+	places, err := s.startOffsets(ctx, &st.topic, q)
+	if err != nil {
+		return err
+	}
+	f := &partitionStream{st: st, id: core.StreamPosition{Topic: core.TopicPrefix(st.topic.ID), Partitions: places}, running: map[topology.Ordinal]*sourceLoop{}, recheck: make(chan struct{}, 1)}
+	f.sources = make([]topology.Ordinal, len(places))
+	for i := range f.sources {
+		f.sources[i] = s.cluster.self()
+	}
+	st.tracker = f
+	s.metrics.streamEnded(st.run(ctx, f.loops))
+	return nil
+}
+
+// startOffsets finds out where a stream begins on each of its partitions.
+func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.StreamRequest) ([]core.PartitionPosition, error) {
+	places := make([]core.PartitionPosition, 0, len(q.Partitions))
+	var open []topology.Partition
+	for _, p := range q.Partitions {
+		if q.Resume != nil {
+			if i, ok := q.Resume.Find(p); ok {
+				places = append(places, q.Resume.Partitions[i])
+				continue
+			}
+		}
+		open = append(open, p)
+	}
+	for until := s.cfg.Now().Add(streamOpenTimeout); len(open) > 0; {
+		found, err := s.resolveOffsets(ctx, t, open, &q.Start)
+		if err == nil {
+			places = append(places, found...)
+			break
+		}
+		if !errors.Is(err, topology.ErrUnavailable) || s.cfg.Now().After(until) || !pause(ctx, streamRetryDelay) {
+			return nil, fmt.Errorf("stream of %s: %w", t.Name, err)
+		}
+	}
+	slices.SortFunc(places, func(a, b core.PartitionPosition) int { return int(a.Partition) - int(b.Partition) })
+	return places, nil
+}
+
+// resolveOffsets asks whoever leads each of the partitions where from is. While nobody does, this broker tells what it knows.
+func (s *Streamer) resolveOffsets(ctx context.Context, t *topology.Topic, list []topology.Partition, from *core.Start) ([]core.PartitionPosition, error) {
+	byPeer := map[topology.Ordinal][]topology.Partition{}
+	for _, p := range list {
+		o, err := s.sourceOf(t, p)
+		if err != nil {
+			return nil, err
+		}
+		byPeer[o] = append(byPeer[o], p)
+	}
+	var out []core.PartitionPosition
+	for o, part := range byPeer {
+		var places []core.PartitionPosition
+		var err error
+		if o == s.cluster.self() {
+			places, err = s.fetcher.ListOffsets(ctx, core.CallerFrom(ctx), *t, part, *from)
+		} else {
+			call, cancel := context.WithTimeout(ctx, forwardGrace)
+			places, err = s.cfg.Cluster.Forwarder.ListOffsets(call, o, *t, part, *from)
+			cancel()
+		}
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, places...)
+	}
+	return out, nil
+}
+
+// sourceOf is who is to be asked for the newest records of p.
+func (s *Streamer) sourceOf(t *topology.Topic, p topology.Partition) (topology.Ordinal, error) {
+	c := s.cfg.Cluster
+	leader, err := c.Leaders.Leader(t.PartitionToken(p))
+	if err == nil && (leader == c.Self || slices.Contains(c.Peers.Live(), leader)) {
+		return leader, nil
+	}
+	if s.cfg.Logs.Info(t.Log(p)).End > 0 {
+		return c.Self, nil
+	}
+	return 0, fmt.Errorf("%w: nobody leads partition %d of topic %q now", topology.ErrUnavailable, p, t.Name)
+}
+
+// FetchEvents implements core.Streams.
+func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.EventsRequest, respond core.Responder[core.Payload]) error {
+	ctx = core.WithCaller(ctx, c)
+	r.Clamp(core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch})
+	t := &r.Topic
+	wake, stop := s.reader.WatchTopic(t.ID)
+	defer stop()
+	over := time.NewTimer(r.Wait)
+	defer over.Stop()
+	for {
+		b, err := s.readLocal(ctx, t, r.Encoding, r.Partitions, r.MaxBytes, int(s.rotation.Add(1)))
+		if b != nil {
+			defer b.Release()
+			s.metrics.responded(respond(new(b.Payload())))
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("stream of %s: %w", t.Name, err)
+		}
+		select {
+		case <-wake:
+			continue
+		case <-over.C:
+		case <-core.CallerFrom(ctx).Draining:
+		case <-ctx.Done():
+		}
+		s.metrics.responded(respond(&core.Payload{}))
+		return nil
+	}
+}
+
+// readLocal reads about maxBytes of items from places, starting with a different partition each turn.
+// The buffer is nil if there are no items; otherwise the caller must release it, even after an error.
+func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Encoding, places []core.PartitionPosition, maxBytes, turn int) (b *fetch.Response, err error) {
+	var ready []core.PartitionPosition
+	for i := range places {
+		p := places[(i+turn)%len(places)]
+		info := s.cfg.Logs.Info(t.Log(p.Partition))
+		if p.Next < info.HighWatermark || p.Next > info.End && s.cluster.leads(*t, p.Partition) && s.cluster.holdsLease(t, p.Partition) {
+			ready = append(ready, p)
+		}
+	}
+	if len(ready) == 0 {
+		return nil, nil
+	}
+	return s.reader.ReadEvents(ctx, t, e, ready, maxBytes)
+}
