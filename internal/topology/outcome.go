@@ -24,6 +24,10 @@ var (
 	// ErrGenerationClosed means that the caller acted under a generation that is sealed or closed: look the range up again
 	// and retry at its new leader. Nothing was written, and nothing will be. HTTP 503.
 	ErrGenerationClosed = errors.New("generation closed")
+	// ErrUnauthenticated means that credentials are missing, wrong or expired. HTTP 401.
+	ErrUnauthenticated = errors.New("not authenticated")
+	// ErrForbidden means that the principal lacks a permission. HTTP 403.
+	ErrForbidden = errors.New("permission denied")
 	// ErrOutcomeUnknown means that the write may or may not be stored: retry with the same idempotency key. HTTP 504.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 )

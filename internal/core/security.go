@@ -1,0 +1,137 @@
+package core
+
+import (
+	"context"
+	"crypto/x509"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Well-known principals. Others are "User:NAME" for a password or API token, "Cert:NAME" for a
+// client certificate and "OIDC:SUBJECT" for a JWT, so that no issuer can impersonate another.
+const (
+	// Anonymous names a caller without credentials in ACLs and quotas.
+	Anonymous = "User:ANONYMOUS"
+	// Superuser is the bootstrap user, which ACLs and quotas do not restrict.
+	Superuser = "User:admin"
+	// AnyPrincipal matches every authenticated principal, but not Anonymous.
+	AnyPrincipal = "*"
+)
+
+// Credentials are what a client presented. A password or token takes precedence over a certificate.
+type Credentials struct {
+	User, Password string
+	Token          string            // API token or JWT
+	Certificate    *x509.Certificate // verified by the TLS handshake
+	RemoteAddr     string            // for the failed-login limit and the audit log
+}
+
+// Authenticator verifies credentials.
+type Authenticator interface {
+	// Authenticate returns the principal, or "" for empty credentials. Repeating a successful call
+	// is cheap, so transports call it for each request and periodically for open streams.
+	Authenticate(ctx context.Context, cr Credentials) (principal string, err error)
+}
+
+// ResourceType is the kind of object that an ACL protects.
+type ResourceType string
+
+// Resource types. The cluster has an empty name.
+const (
+	ResourceTopic   ResourceType = "topic"
+	ResourceGroup   ResourceType = "group"
+	ResourceCluster ResourceType = "cluster"
+)
+
+// Operation is an action on a resource, as in Kafka.
+type Operation string
+
+// Operations. Read, write, delete and alter imply describe.
+const (
+	OpAll      Operation = "all"
+	OpRead     Operation = "read"
+	OpWrite    Operation = "write"
+	OpCreate   Operation = "create"
+	OpDelete   Operation = "delete"
+	OpAlter    Operation = "alter"
+	OpDescribe Operation = "describe"
+)
+
+// ACL allows or denies one operation. A matching deny overrides every allow.
+type ACL struct {
+	Principal string       `json:"principal"`
+	Resource  ResourceType `json:"resource"`
+	Name      string       `json:"name,omitempty"` // "*" matches all names
+	Prefix    bool         `json:"prefix,omitempty"`
+	Operation Operation    `json:"operation"`
+	Deny      bool         `json:"deny,omitempty"`
+}
+
+// Quota limits one principal on each broker. Zero means unlimited. The quota of AnyPrincipal is
+// the default for each principal without its own.
+type Quota struct {
+	Principal             string `json:"principal"`
+	ProduceBytesPerSecond int64  `json:"produceBytesPerSecond,omitempty"`
+	FetchBytesPerSecond   int64  `json:"fetchBytesPerSecond,omitempty"`
+	Connections           int    `json:"connections,omitempty"`
+}
+
+// Policy is an immutable snapshot of the ACLs and quotas.
+type Policy struct {
+	ACLs   []ACL
+	Quotas []Quota
+}
+
+// Authorizer checks permissions.
+type Authorizer interface {
+	// Authorize returns nil if the operation is permitted, and audits a denial.
+	Authorize(c Caller, op Operation, resource ResourceType, name string) error
+	// Permits is like Authorize, but does not audit. It filters lists.
+	Permits(c Caller, op Operation, resource ResourceType, name string) bool
+}
+
+// UserInfo describes a user, without credentials.
+type UserInfo struct {
+	Name    string    `json:"name"`
+	Updated time.Time `json:"updated"`
+}
+
+// TokenInfo describes an API token, without its secret.
+type TokenInfo struct {
+	ID          string    `json:"id"`
+	User        string    `json:"user"`
+	Description string    `json:"description,omitempty"`
+	Expires     time.Time `json:"expires"`
+}
+
+// SecurityAdmin manages users, API tokens, ACLs and quotas.
+type SecurityAdmin interface {
+	ListUsers(ctx context.Context, c Caller) ([]UserInfo, error)
+	// PutUser creates a user or changes its password.
+	PutUser(ctx context.Context, c Caller, name, password string) error
+	// DeleteUser also removes the user's tokens, ACLs and quota.
+	DeleteUser(ctx context.Context, c Caller, name string) error
+
+	ListTokens(ctx context.Context, c Caller) ([]TokenInfo, error)
+	// CreateToken returns the secret, which cannot be retrieved again.
+	CreateToken(ctx context.Context, c Caller, user, description string, ttl time.Duration) (_ TokenInfo, secret string, _ error)
+	RevokeToken(ctx context.Context, c Caller, id string) error
+
+	ListACLs(ctx context.Context, c Caller) ([]ACL, error)
+	AddACLs(ctx context.Context, c Caller, acls []ACL) error
+	RemoveACLs(ctx context.Context, c Caller, acls []ACL) error
+
+	ListQuotas(ctx context.Context, c Caller) ([]Quota, error)
+	// PutQuota replaces a principal's quota. A quota without limits removes it.
+	PutQuota(ctx context.Context, c Caller, q Quota) error
+}
+
+// Throttled is the error for an exceeded quota or login limit. It matches topology.ErrBusy.
+type Throttled struct {
+	Limit      string // such as "produce quota"
+	RetryAfter time.Duration
+}
+
+func (t *Throttled) Error() string { return t.Limit + " exceeded" }
+func (t *Throttled) Unwrap() error { return topology.ErrBusy }
