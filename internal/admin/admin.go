@@ -63,27 +63,12 @@ type Broker struct {
 	Disk    uuid.UUID // id of its database (O12)
 	Run     uuid.UUID // id of this process start (O15)
 	Started time.Time
-	Ports   Ports
-	Dir     string // data directory
-	Flush   string // flush policy: "always", "interval"
+	Ports   func() map[string]int // bound ports by listener name
+	Dir     string                // data directory
+	Flush   string                // flush policy: "always", "interval"
 
 	DrainRate    int64 // bytes per second
 	DrainTimeout time.Duration
-}
-
-// Ports are the listening ports; 0 means disabled.
-type Ports struct {
-	Client         int
-	Producer       int
-	Consumer       int
-	Metrics        int
-	ProducerBinary int
-}
-
-func (p Ports) named() map[string]int {
-	return map[string]int{
-		"client": p.Client, "producer": p.Producer, "consumer": p.Consumer, "metrics": p.Metrics, "producerBinary": p.ProducerBinary,
-	}
 }
 
 // Check is one condition of readiness.

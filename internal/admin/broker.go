@@ -29,7 +29,7 @@ func (a *Admin) Status() topology.BrokerStatus {
 	b, reasons := &a.cfg.Broker, a.reasons()
 	s := topology.BrokerStatus{
 		Ordinal: a.cfg.Members.Self(), Ready: len(reasons) == 0, Reasons: reasons,
-		Version: b.Version, Disk: &b.Disk, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports.named(),
+		Version: b.Version, Disk: &b.Disk, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports(),
 	}
 	s.StopRequested = a.cfg.StopRequested != nil && a.cfg.StopRequested()
 	if a.cfg.Ranges != nil {

@@ -34,9 +34,8 @@ func (n *node) makeConsumers() (err error) {
 }
 
 func (n *node) consumerAPI() *consumehttp.API {
-	s := n.consumers
 	return consumehttp.New(consumehttp.Config{
-		Groups: s.Coordinator, Offsets: s.Coordinator, Fetcher: s.Fetcher, Streams: s.Streamer,
+		Groups: n.core.Groups, Offsets: n.core.Offsets, Fetcher: n.core.Fetcher, Streams: n.core.Streams,
 		Compress: n.cfg.PollCompression == "zstd",
 	})
 }

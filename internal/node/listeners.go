@@ -34,7 +34,7 @@ type listeners struct {
 func (n *node) openListeners() (err error) {
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
-		Appender: n.producer, Budget: n.coalescer.Budget(), MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
+		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})
 	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{
 		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID,
@@ -83,9 +83,7 @@ func (n *node) openListeners() (err error) {
 		return err
 	}
 	n.cfg.ProducerBinaryPort = portOf(n.listeners.binary.Addr())
-	if err := n.registerRoutes(client, produce, consume, metrics); err != nil {
-		return err
-	}
+	n.registerRoutes(client, produce, consume, metrics)
 	for router, h := range handlers {
 		h.Handler = router.Public(policy)
 	}
@@ -94,13 +92,7 @@ func (n *node) openListeners() (err error) {
 
 func portOf(boundAddr string) int { return int(netip.MustParseAddrPort(boundAddr).Port()) }
 
-func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) error {
-	n.rollout = &rolloutGate{n: n}
-	service, err := n.makeAdmin()
-	if err != nil {
-		return err
-	}
-	n.rollout.localStatus = service.Status
+func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	for _, r := range []*httpd.Router{client, produce} {
 		n.listeners.produceAPI.Register(r)
 	}
@@ -108,7 +100,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 		n.consumerAPI().Register(r)
 	}
 	adminAPI := &adminhttp.API{
-		Metadata: service, Topics: service, Groups: service, Cluster: service,
+		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Members: n.members, Forward: n.gossip.Forward, OpenAPI: api.OpenAPI,
 		Gatherer: n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
 	}
@@ -117,7 +109,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 	n.registerLag(client)
 	n.gossip.HandleForward(fromPeers(client))
 	n.gossip.HandleCall(statusCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
-		return json.Marshal(service.Status())
+		return json.Marshal(n.admin.Status())
 	})
 	for name, h := range n.catalogue.Calls() {
 		n.gossip.HandleCall(name, h)
@@ -135,14 +127,13 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) e
 		status.ServeHTTP(w, r)
 	})
 	n.listeners.routes = append(client.Routes(), metrics.Routes()...)
-	return nil
 }
 
 func (n *node) openBinary() error {
 	var err error
 	n.listeners.binary, err = polar.NewServer(polar.Config{
 		Addr:     n.cfg.Addr(n.cfg.ProducerBinaryPort),
-		Appender: n.producer, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
+		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 		Logger: n.log, Registerer: n.registry,
 	})

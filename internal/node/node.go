@@ -12,8 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -48,6 +50,8 @@ type node struct {
 	catalogue  *topics.Catalogue
 	consumers  *consuming.Service
 	lag        *native.Monitor // nil if disabled
+	admin      *admin.Admin
+	core       core.Broker
 	listeners  listeners
 	loaded     chan struct{} // closed once the catalogue is loaded
 	rollout    *rolloutGate
@@ -85,7 +89,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeServices, n.makeLag, n.openListeners, n.openGossip,
+		n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err

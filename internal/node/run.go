@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/localdb"
 	"golang.org/x/sync/errgroup"
@@ -35,7 +36,8 @@ type Config struct {
 type Endpoints struct {
 	ClientAddr, MetricsAddr, BinaryAddr string // HOST:PORT
 
-	Routes []string // "METHOD /path" patterns of the client and metrics listeners
+	Core   core.Broker // the same operations, for callers in this process
+	Routes []string    // "METHOD /path" patterns of the client and metrics listeners
 }
 
 // Run runs a broker until ctx ends, the broker is decommissioned, or a component fails. With a
@@ -94,7 +96,7 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 		Int64("memoryLimit", memoryLimit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
 	if cfg.Opened != nil {
 		l := &n.listeners
-		cfg.Opened(Endpoints{ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(), Routes: l.routes})
+		cfg.Opened(Endpoints{ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(), Core: n.core, Routes: l.routes})
 	}
 	if err = n.serve(ctx); err == nil {
 		err = n.drainErr

@@ -122,9 +122,11 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Topics: n.catalogue, Logs: n.store, Groups: n.consumers.Admin, Ownership: history{n}, Members: n.members,
 		Broker: admin.Broker{
 			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
-			Ports: admin.Ports{
-				Client: n.cfg.ClientPort, Producer: n.cfg.ProducerPort, Consumer: n.cfg.ConsumerPort,
-				Metrics: n.cfg.MetricsPort, ProducerBinary: n.cfg.ProducerBinaryPort,
+			Ports: func() map[string]int {
+				return map[string]int{
+					"client": n.cfg.ClientPort, "producer": n.cfg.ProducerPort, "consumer": n.cfg.ConsumerPort,
+					"metrics": n.cfg.MetricsPort, "producerBinary": n.cfg.ProducerBinaryPort,
+				}
 			},
 			Dir: n.cfg.DataDir, Flush: n.flush().String(),
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,

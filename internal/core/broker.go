@@ -1,0 +1,15 @@
+package core
+
+// Broker bundles all operations of one broker.
+type Broker struct {
+	Appender Appender
+	Fetcher  Fetcher
+	Streams  Streams
+	Groups   Groups
+	Offsets  Offsets
+	Metadata Metadata
+
+	TopicAdmin   TopicAdmin
+	GroupAdmin   GroupAdmin
+	ClusterAdmin ClusterAdmin
+}

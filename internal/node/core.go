@@ -1,0 +1,19 @@
+package node
+
+import "github.com/skeinmq/skein/internal/core"
+
+// makeCore collects the services behind the core interfaces. Transports receive only n.core.
+func (n *node) makeCore() (err error) {
+	n.rollout = &rolloutGate{n: n}
+	if n.admin, err = n.makeAdmin(); err != nil {
+		return err
+	}
+	n.rollout.localStatus = n.admin.Status
+	n.core = core.Broker{
+		Appender: n.producer,
+		Fetcher:  n.consumers.Fetcher, Streams: n.consumers.Streamer,
+		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator,
+		Metadata: n.admin, TopicAdmin: n.admin, GroupAdmin: n.admin, ClusterAdmin: n.admin,
+	}
+	return nil
+}
