@@ -10,20 +10,21 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// budget counts the bytes that requests and rounds hold.
+// Budget counts reserved bytes against Limit, which must not change after first use. It is safe for
+// concurrent use.
 type Budget struct {
 	Limit   int64
 	used    atomic.Int64
-	waiting atomic.Int32 // goroutines in wait
+	waiting atomic.Int32 // goroutines in Wait
 
 	mu    sync.Mutex
-	freed chan struct{} // under mu: closed when bytes are released while somebody waits
+	freed chan struct{} // under mu: closed by Release while there are waiters
 }
 
-// reserve takes n bytes, or nothing and returns topology.ErrBusy.
+// Reserve takes n bytes, or nothing and returns topology.ErrBusy.
 func (b *Budget) Reserve(n int64) error { return b.Grow(0, n) }
 
-// grow is reserve for a caller that already holds some bytes. The only holder may exceed the limit,
+// Grow is Reserve for a caller that already holds some bytes. The only holder may exceed the limit,
 // since no retry could do better.
 func (b *Budget) Grow(held, n int64) error {
 	for {
@@ -37,7 +38,7 @@ func (b *Budget) Grow(held, n int64) error {
 	}
 }
 
-// release gives n bytes back.
+// Release returns n bytes to the budget.
 func (b *Budget) Release(n int64) {
 	if n == 0 {
 		return
@@ -54,7 +55,7 @@ func (b *Budget) Release(n int64) {
 	b.mu.Unlock()
 }
 
-// wait is reserve that waits up to limit for bytes to be released.
+// Wait is Reserve, but waits until limit expires or ctx ends for bytes to be released.
 func (b *Budget) Wait(ctx context.Context, n int64, limit time.Duration) error {
 	err := b.Reserve(n)
 	if err == nil {

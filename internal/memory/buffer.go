@@ -19,23 +19,23 @@ var (
 	largeBodies = sync.Pool{New: func() any { return &Buffer{body: true} }}
 )
 
-// buffer holds the bytes of a chunk or of a request. Whoever has been given it and may still read it holds a reference;
-// the last to let go gives it back.
+// Buffer holds a record batch or a request body. Every reader holds a reference, and the last
+// Release recycles it.
 type Buffer struct {
 	Bytes  []byte
 	refs   atomic.Int32
-	body   bool    // it is one of the pools of bodies
-	parent *Buffer // that b is a piece of, and on which this one holds a reference; nil: b is all
+	body   bool    // belongs to a body pool
+	parent *Buffer // the buffer that Bytes is a slice of, or nil
 }
 
-// newBuffer is a buffer with one reference.
+// NewBuffer returns a buffer with one reference. Its Bytes may hold stale data.
 func NewBuffer() *Buffer {
 	b := buffers.Get().(*Buffer)
 	b.refs.Store(1)
 	return b
 }
 
-// newBody is a buffer with one reference.
+// NewBody returns an empty buffer with one reference, from the pool for bodies of that length.
 func NewBody(length int64) *Buffer {
 	pool := &smallBodies
 	if length > smallBody {
@@ -49,10 +49,10 @@ func NewBody(length int64) *Buffer {
 // Retain adds a reference.
 func (b *Buffer) Retain() { b.refs.Add(1) }
 
-// shared tells whether somebody else may still read b.
+// Shared reports whether b has other references.
 func (b *Buffer) Shared() bool { return b.refs.Load() > 1 }
 
-// drop lets one reference go.
+// Release drops one reference.
 func (b *Buffer) Release() {
 	switch n := b.refs.Add(-1); {
 	case n < 0:
@@ -68,7 +68,8 @@ func (b *Buffer) Release() {
 	}
 }
 
-// piece is b[from:to] as a buffer with one reference, which holds b until it is let go.
+// Slice returns b.Bytes[from:to] as a buffer with one reference, which retains b until it is
+// released.
 func (b *Buffer) Slice(from, to int) *Buffer {
 	b.Retain()
 	p := &Buffer{Bytes: b.Bytes[from:to:to], parent: b}
@@ -76,7 +77,7 @@ func (b *Buffer) Slice(from, to int) *Buffer {
 	return p
 }
 
-// recycleBody keeps a body that nobody reads any more.
+// recycleBody returns an unreferenced body to the pool for its size.
 func recycleBody(b *Buffer) {
 	b.Bytes = b.Bytes[:0]
 	switch n := cap(b.Bytes); {

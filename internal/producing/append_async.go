@@ -11,7 +11,7 @@ import (
 // uses, which is cheaper than resetting a whole request.
 type asyncRequest struct {
 	request
-	only group
+	only partitionGroup
 }
 
 var asyncRequests = sync.Pool{New: func() any { return new(asyncRequest) }}
@@ -25,14 +25,14 @@ func (p *Producer) appendAsync(ctx context.Context, in *core.AppendRequest) erro
 	co, g, w := p.cfg.Coalescer, &req.only, &req.only.w
 	defer func() {
 		req.release()
-		req.in, w.records, g.anywhere = nil, nil, false
+		req.in, w.records, g.keyless = nil, nil, false
 		asyncRequests.Put(req)
 	}()
 	req.in = in
 	if err := p.prepare(ctx, &req.request); err != nil {
 		return err
 	}
-	req.direct(g, req.records[0].Key)
+	req.setDestination(g, req.records[0].Key)
 	if err := co.checkLeader(g); err != nil {
 		return err
 	}
@@ -63,13 +63,13 @@ var ackLists = sync.Pool{New: func() any { return new(ackList) }}
 // maxPooledAcks keeps long lists out of the pool.
 const maxPooledAcks = 4 << 10
 
-// acksOf returns the list of stream in the filling group commit. l.mu must be held.
-func (l *lane) acksOf(stream *core.AppendStream) *ackList {
-	a := l.acks[stream]
+// acksOf returns the list of stream in the filling group commit. pl.mu must be held.
+func (pl *pipeline) acksOf(stream *core.AppendStream) *ackList {
+	a := pl.acks[stream]
 	if a == nil {
 		a = ackLists.Get().(*ackList)
-		a.stream, l.acks[stream] = stream, a
-		l.filling.acks = append(l.filling.acks, a)
+		a.stream, pl.acks[stream] = stream, a
+		pl.filling.acks = append(pl.filling.acks, a)
 	}
 	return a
 }

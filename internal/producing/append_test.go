@@ -12,10 +12,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func TestHTTPAnswerTimeout(t *testing.T) { // 504: the outcome is not known
+func TestHTTPResponseTimeout(t *testing.T) { // 504: the outcome is not known
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := newHTTPDoor(t, CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *ProducerConfig) { cfg.AnswerTimeout = 20 * time.Millisecond })
+	d := newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *ProducerConfig) { cfg.ResponseTimeout = 20 * time.Millisecond })
 	if w := d.do(fixture.Call{Body: "x"}); w.Code != 504 || !strings.HasPrefix(fixture.Detail(w), "outcome unknown") {
 		t.Errorf("%d %s", w.Code, fixture.Detail(w))
 	}
@@ -27,7 +27,7 @@ func TestHTTPAnswerTimeout(t *testing.T) { // 504: the outcome is not known
 }
 
 func TestAppendInProcess(t *testing.T) {
-	d := newHTTPDoor(t, CoalescerConfig{}, nil)
+	d := newTestProducer(t, CoalescerConfig{}, nil)
 	records := core.Records{{Key: []byte("a"), Value: []byte("1")}, {Key: []byte("b"), Value: []byte("2")}, {Key: []byte("a"), Value: []byte("3")}}
 	for _, retry := range []bool{false, true} {
 		res, err := d.producer.Append(t.Context(), core.Caller{}, &core.AppendRequest{Topic: "new", Records: records, IdempotencyKey: "k", WantReceipts: true})
@@ -57,7 +57,7 @@ func TestAppendInProcess(t *testing.T) {
 
 func TestPipelinedAppendsAreAcknowledgedInOrder(t *testing.T) {
 	const n = 100
-	d, acks := newHTTPDoor(t, CoalescerConfig{}, nil), make(chan core.AppendAck, n)
+	d, acks := newTestProducer(t, CoalescerConfig{}, nil), make(chan core.AppendAck, n)
 	r := &core.AppendRequest{Topic: "a", Partition: 3, HasPartition: true, Records: make(core.Records, 2), SameKey: true}
 	r.Stream = &core.AppendStream{OnAcks: func(list []core.AppendAck) {
 		for _, a := range list {

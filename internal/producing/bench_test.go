@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func benchCoalescer(b *testing.B) (*running, *fixture.NullStore) {
+func benchCoalescer(b *testing.B) (*testCoalescer, *fixture.NullStore) {
 	store := fixture.NewNullStore()
 	r := runCoalescer(b, CoalescerConfig{Replicator: fixture.Replicate(store)})
 	return r, store
@@ -35,7 +35,7 @@ func BenchmarkCoalescer(b *testing.B) {
 					}
 					p := topology.Partition(next.Add(1) % 12)
 					records[i][0] = recordbatch.Record{Timestamp: 1, Key: values[i][:8], Value: values[i]}
-					*w = write{place: placeOf(fixture.TopicA, p), requests: 1, records: records[i][:], bytes: int64(size.Bytes + recordOverhead)}
+					*w = write{destination: destinationIn(&fixture.TopicA, p), requests: 1, records: records[i][:], bytes: int64(size.Bytes + recordOverhead)}
 					if err := r.put(w); err != nil {
 						b.Error(err)
 						return

@@ -21,16 +21,16 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// world is a cluster of Coalescers over one set of logs that all see alike. It must be used in a bubble of synctest.
-type world struct {
+// testCluster is a cluster of Coalescers over one set of logs that all see alike. It must be used in a bubble of synctest.
+type testCluster struct {
 	t     testing.TB
 	rng   *rand.Rand
-	nodes []*worldNode
+	nodes []*testBroker
 
 	mu        sync.Mutex
 	gens      []topology.Route // under mu: the latest of each range; Here is not set
 	changed   chan struct{}
-	logs      map[topology.LogID][]byte // under mu: chunks back to back
+	logs      map[topology.LogID][]byte // under mu: batches back to back
 	out       int                       // under mu: batches that are not released
 	restarted bool                      // under mu: broker 1 did
 
@@ -47,7 +47,7 @@ type appendFault int
 const (
 	appendFine    appendFault = iota
 	appendClosed              // the generation is closed first, the next leader is elected, and nothing is in the log
-	appendUnable              // refused for now
+	appendUnable              // rejected for now
 	appendInDoubt             // stored, but no majority answers until the time is over
 )
 
@@ -63,19 +63,19 @@ const (
 	forwardHangs                   // never answered
 )
 
-type worldNode struct {
+type testBroker struct {
 	fixture.NoGaps
 	opening  atomic.Bool // its generations are not open for replication yet
-	w        *world
+	w        *testCluster
 	self     topology.Ordinal
 	co       *Coalescer
 	producer *Producer
 	stop     func()
 }
 
-// newWorld makes n brokers, each of which leads its range.
-func newWorld(t testing.TB, n int, seed uint64) *world {
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
+// newTestCluster makes n brokers, each of which leads its range.
+func newTestCluster(t testing.TB, n int, seed uint64) *testCluster {
+	w := &testCluster{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
 	for i, r := range token.Ranges(n) {
 		w.gens = append(w.gens, topology.Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
 	}
@@ -86,8 +86,8 @@ func newWorld(t testing.TB, n int, seed uint64) *world {
 }
 
 // start makes a process of a broker.
-func (w *world) start(self topology.Ordinal) *worldNode {
-	n := &worldNode{w: w, self: self}
+func (w *testCluster) start(self topology.Ordinal) *testBroker {
+	n := &testBroker{w: w, self: self}
 	co, err := newTestCoalescer(CoalescerConfig{Replicator: n, Router: n, Forwarder: n, Self: self, Size: len(w.gens), Logs: n, Linger: -1, MemoryBudget: 8 << 20})
 	if err != nil {
 		w.t.Fatal(err)
@@ -108,7 +108,7 @@ func (w *world) start(self topology.Ordinal) *worldNode {
 }
 
 // end stops all brokers and checks that nothing is held any more.
-func (w *world) end() {
+func (w *testCluster) end() {
 	for _, n := range w.nodes {
 		n.stop()
 	}
@@ -134,19 +134,19 @@ func (w *world) end() {
 	}
 }
 
-func (w *world) find(start token.Token) int {
+func (w *testCluster) find(start token.Token) int {
 	return slices.IndexFunc(w.gens, func(r topology.Route) bool { return r.Generation.Contains(start) })
 }
 
 // seal closes the generation of a range; open makes the next one.
-func (w *world) seal(i int) {
+func (w *testCluster) seal(i int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.gens[i].Sealed = true
 	w.change()
 }
 
-func (w *world) open(i int, leader topology.Ordinal) {
+func (w *testCluster) open(i int, leader topology.Ordinal) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := &w.gens[i]
@@ -156,12 +156,12 @@ func (w *world) open(i int, leader topology.Ordinal) {
 	w.change()
 }
 
-func (w *world) change() {
+func (w *testCluster) change() {
 	close(w.changed)
 	w.changed = make(chan struct{})
 }
 
-func (n *worldNode) Route(start token.Token) (topology.Route, bool) {
+func (n *testBroker) Route(start token.Token) (topology.Route, bool) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	r := n.w.gens[n.w.find(start)]
@@ -169,7 +169,7 @@ func (n *worldNode) Route(start token.Token) (topology.Route, bool) {
 	return r, true
 }
 
-func (n *worldNode) Changed() <-chan struct{} {
+func (n *testBroker) Changed() <-chan struct{} {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	return n.w.changed
@@ -177,7 +177,7 @@ func (n *worldNode) Changed() <-chan struct{} {
 
 // Append implements Replicator. It keeps the batches for a while, as a slow follower would make it do, and checks that
 // they do not change.
-func (n *worldNode) Append(ctx context.Context, gen topology.GenerationID, round []*data.Append) {
+func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, round []*data.Append) {
 	w := n.w
 	for _, a := range round {
 		if _, err := recordbatch.Check(a.Batch); err != nil {
@@ -239,7 +239,7 @@ func (n *worldNode) Append(ctx context.Context, gen topology.GenerationID, round
 }
 
 // release gives a batch back after a while. w.mu is held.
-func (n *worldNode) release(batch []byte) {
+func (n *testBroker) release(batch []byte) {
 	was := slices.Clone(batch)
 	after := time.Duration(n.w.rng.IntN(2000)) * time.Millisecond
 	if n.w.rng.IntN(2) == 0 {
@@ -257,7 +257,7 @@ func (n *worldNode) release(batch []byte) {
 }
 
 // Forward implements Forwarder.
-func (n *worldNode) Forward(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
+func (n *testBroker) Forward(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
 	w := n.w
 	w.mu.Lock()
 	fault := forwardFine
@@ -270,9 +270,9 @@ func (n *worldNode) Forward(ctx context.Context, to topology.Ordinal, frame [][]
 	for _, piece := range frame {
 		whole = append(whole, piece...)
 	}
-	answers := make(chan []byte, 1)
+	responses := make(chan []byte, 1)
 	deliver := func() {
-		if err := peer.co.Receive(whole, func(a []byte) { answers <- a }); err != nil {
+		if err := peer.co.Receive(whole, func(a []byte) { responses <- a }); err != nil {
 			w.t.Errorf("receive: %v", err)
 		}
 	}
@@ -301,28 +301,28 @@ func (n *worldNode) Forward(ctx context.Context, to topology.Ordinal, frame [][]
 	deliver()
 	release()
 	select {
-	case a := <-answers:
+	case a := <-responses:
 		return a, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (w *world) intN(n int) int {
+func (w *testCluster) intN(n int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.rng.IntN(n)
 }
 
-func (n *worldNode) Info(log topology.LogID) data.LogInfo {
+func (n *testBroker) Info(log topology.LogID) data.LogInfo {
 	n.w.endsMu.Lock()
 	defer n.w.endsMu.Unlock()
 	return data.LogInfo{End: n.w.ends[log], HighWatermark: n.w.ends[log]}
 }
 
-func (n *worldNode) OffsetForTime(topology.LogID, time.Time) (topology.Offset, error) { return 0, nil }
+func (n *testBroker) OffsetForTime(topology.LogID, time.Time) (topology.Offset, error) { return 0, nil }
 
-func (n *worldNode) Read(log topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
+func (n *testBroker) Read(log topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	res := data.ReadResult{Next: from}
@@ -337,20 +337,20 @@ func (n *worldNode) Read(log topology.LogID, from topology.Offset, _ int, buf []
 	return res, buf, nil
 }
 
-func (n *worldNode) ReadTo(log topology.LogID, from, _ topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+func (n *testBroker) ReadTo(log topology.LogID, from, _ topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
 	return n.Read(log, from, maxBytes, buf)
 }
 
-func (n *worldNode) Stretches(log topology.LogID) []data.Stretch {
+func (n *testBroker) Stretches(log topology.LogID) []data.Stretch {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	return fixture.Stretches(n.w.logs[log])
 }
 
-func (n *worldNode) Begin(topology.LogID) (topology.Offset, bool) { return 0, !n.opening.Load() }
+func (n *testBroker) Begin(topology.LogID) (topology.Offset, bool) { return 0, !n.opening.Load() }
 
 // values are those of a log, in order.
-func (w *world) values(log topology.LogID) []string {
+func (w *testCluster) values(log topology.LogID) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var all []string
@@ -373,8 +373,8 @@ func (w *world) values(log topology.LogID) []string {
 }
 
 // put puts one record at a broker and returns how to wait for it.
-func (n *worldNode) put(p topology.Partition, value string) func() error {
-	wr := &write{place: placeOf(fixture.TopicA, p), requests: 1, now: n.co.now(), records: []recordbatch.Record{{Timestamp: 5, Value: []byte(value)}}}
+func (n *testBroker) put(p topology.Partition, value string) func() error {
+	wr := &write{destination: destinationIn(&fixture.TopicA, p), requests: 1, now: n.co.now(), records: []recordbatch.Record{{Timestamp: 5, Value: []byte(value)}}}
 	wr.bytes = bytesOf(wr.records)
 	if err := n.co.budget.Reserve(wr.bytes); err != nil {
 		return func() error { return err }
@@ -391,8 +391,8 @@ func (n *worldNode) put(p topology.Partition, value string) func() error {
 }
 
 // Producers at all brokers write to all partitions while frames and answers are lost, come late, leaders change and
-// restart: what was acknowledged is there once, what was refused is not there, what is unknown is there at most once, and
-// the records of one producer in one partition are in order (docs/design.md §6; F15).
+// restart: what was acknowledged is there once, what was rejected is not there, what is unknown is there at most once, and
+// the records of one producer in one partition are in order (docs/internals/design.md §6; F15).
 func TestClusterUnderFaults(t *testing.T) {
 	for seed := range uint64(60) {
 		if t.Failed() {
@@ -403,7 +403,7 @@ func TestClusterUnderFaults(t *testing.T) {
 }
 
 func underFaults(t *testing.T, seed uint64) {
-	w := newWorld(t, 3, seed)
+	w := newTestCluster(t, 3, seed)
 	defer w.end()
 	quiet := false
 	w.appendFault = func(topology.Ordinal) appendFault {
@@ -431,7 +431,7 @@ func underFaults(t *testing.T, seed uint64) {
 	for producer := range 6 {
 		all.Go(func() {
 			var waits sync.WaitGroup
-			var last *worldNode
+			var last *testBroker
 			for i := range 80 {
 				w.mu.Lock()
 				n := w.nodes[producer%3]
@@ -470,11 +470,11 @@ func underFaults(t *testing.T, seed uint64) {
 	quiet = true
 	w.mu.Unlock()
 	time.Sleep(10 * time.Second) // late frames
-	checkWorld(t, w, seed, results)
+	checkCluster(t, w, seed, results)
 }
 
 // restart replaces a broker by a new process, and elects other leaders for its ranges.
-func (w *world) restart(o topology.Ordinal) {
+func (w *testCluster) restart(o topology.Ordinal) {
 	w.mu.Lock()
 	w.restarted = true
 	old := w.nodes[o]
@@ -495,7 +495,7 @@ func (w *world) restart(o topology.Ordinal) {
 	old.stop()
 }
 
-func checkWorld(t *testing.T, w *world, seed uint64, results map[string]error) {
+func checkCluster(t *testing.T, w *testCluster, seed uint64, results map[string]error) {
 	t.Helper()
 	stored := map[string]int{}
 	for p := range topology.Partition(12) {

@@ -15,33 +15,35 @@ import (
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
-// CoalescerConfig tunes a Coalescer. Replicator, Router, Forwarder, Logs, Known and Learn are required; any other zero field means its default.
+// CoalescerConfig configures a Coalescer. Replicator, Router, Forwarder, Logs, Known and Learn are required; any other zero field means its default.
 type CoalescerConfig struct {
 	Replicator Replicator
 	Router     Router
-	Forwarder  Forwarder        // nil: records for ranges that another broker leads are refused
+	Forwarder  Forwarder
 	Self       topology.Ordinal // this broker
-	Size       int              // brokers of the cluster: there is a lane for each range of its ring (R2), until Resize; default 1
-	Grows      bool             // there may be other brokers later, although Size is 1
-	// Known tells whether a topic lives, by its id; records of one that was deleted meanwhile are refused instead of
-	// written (T3). nil: all live. Internal logs are not asked for.
+	Size       int              // initial number of brokers, each range getting a pipeline (R2); default 1
+	Grows      bool             // brokers may join later even if Size is 1
+	// Known reports whether a topic exists. Records of a deleted topic are rejected (T3). It is not
+	// called for internal logs.
 	Known func(topic uuid.UUID) bool
-	// Learn asks other brokers for a topic that is not known here, by its id and name: records for it were forwarded.
-	// topology.ErrUnknownTopic means that it was deleted or never was. nil: nobody can be asked.
+	// Learn fetches an unknown topic from other brokers. topology.ErrUnknownTopic means that it was
+	// deleted or never existed.
 	Learn     func(ctx context.Context, topic uuid.UUID, name string) error
-	Logs      dedup.LogReader  // where the chunks of producers are read from after a restart; nil: they are not
-	Producers int              // clients that number their batches which are remembered, each in each partition; default 50000
-	Now       func() time.Time // clock of append times and of record timestamps; default time.Now
+	Logs      dedup.LogReader  // source of deduplication state after a restart or failover
+	Producers int              // producer and partition pairs tracked for deduplication; default 50000
+	Now       func() time.Time // clock for append times and default timestamps; default time.Now
 
-	Linger         time.Duration // longest wait for further requests when several are in flight; default 500µs, negative: none
-	ChunkBytes     int           // a chunk closes at this many bytes, not compressed; default 64 KiB
-	RoundBytes     int64         // a round that holds this much takes no further request; default 4 MiB
-	MemoryBudget   int64         // what requests and rounds may hold, in bytes; default 64 MiB
-	ProduceTimeout time.Duration // how long a request waits for a range that is between generations, from when it came; default 4s
-	SealerThreads  int           // goroutines that compress closed chunks while the round fills; default GOMAXPROCS
+	Linger         time.Duration // longest wait to fill a group commit under load; default 500µs, negative disables
+	BatchBytes     int           // uncompressed size at which a batch closes; default 64 KiB
+	CommitBytes    int64         // size at which a group commit closes; default 4 MiB
+	MemoryBudget   int64         // bytes for request bodies and pending writes; default 64 MiB
+	ProduceTimeout time.Duration // how long after its arrival a request waits for a writable range; default 4s
+	SealerThreads  int           // goroutines that compress closed batches; default GOMAXPROCS
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -54,11 +56,11 @@ func (c *CoalescerConfig) setDefaults() {
 	if c.Linger == 0 {
 		c.Linger = 500 * time.Microsecond
 	}
-	if c.ChunkBytes <= 0 {
-		c.ChunkBytes = 64 << 10
+	if c.BatchBytes <= 0 {
+		c.BatchBytes = 64 << 10
 	}
-	if c.RoundBytes <= 0 {
-		c.RoundBytes = 4 << 20
+	if c.CommitBytes <= 0 {
+		c.CommitBytes = 4 << 20
 	}
 	if c.MemoryBudget <= 0 {
 		c.MemoryBudget = 64 << 20
@@ -77,29 +79,29 @@ func (c *CoalescerConfig) setDefaults() {
 	}
 }
 
-// Coalescer gathers records into chunks and writes them in rounds, in a lane for each range of the ring. Use
-// NewCoalescer, then Run once. Everything else may be called from any goroutine, also before Run: requests then wait for
-// it.
+// Coalescer gathers records into batches and writes them in group commits, with one pipeline per
+// range. Call Run once. All other methods are safe for concurrent use, and writes queued before Run
+// wait for it.
 type Coalescer struct {
 	cfg       CoalescerConfig
 	log       zerolog.Logger
 	metrics   *coalescerMetrics
 	budget    memory.Budget
-	workspace memory.Budget // for what request bodies expand to; see recordList
-	inFlight  atomic.Int64  // requests, and frames of other brokers, that are in a round
-	lent      lent
+	workspace memory.Budget // for decoded records; see recordList
+	inFlight  atomic.Int64  // requests and forwarded frames in group commits
+	lent      lentBuffers
 
-	lanes     atomic.Pointer[lanes]
-	sizes     chan int // holds one: how many brokers there are now
+	pipelines atomic.Pointer[pipelineSet]
+	sizes     chan int // the latest cluster size; capacity 1
 	payoffs   payoffs
-	keyless   keyless
-	producers *dedup.Sequences
+	keyless   stickyPartitions
+	sequences *dedup.Sequences
 
-	seals chan *chunk   // closed chunks of rounds that fill
-	helps chan *sealing // rounds whose last chunks are being sealed
+	seals    chan *batch   // closed batches to seal
+	sealJobs chan *sealJob // group commits whose last batches are being sealed
 
-	door  atomic.Pointer[Producer] // that knows idempotency keys; nil until there is one
-	tasks tasks
+	producer atomic.Pointer[Producer] // owns the idempotency keys; nil before NewProducer
+	tasks    tasks
 }
 
 // NewCoalescer checks cfg and fills its defaults. It starts nothing.
@@ -109,45 +111,46 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 	}
 	cfg.setDefaults()
 	c := &Coalescer{
-		cfg:   cfg,
-		log:   cfg.Logger.With().Str("component", "producing").Logger(),
-		seals: make(chan *chunk, 4*cfg.SealerThreads),
-		helps: make(chan *sealing, cfg.SealerThreads),
-		sizes: make(chan int, 1),
+		cfg:      cfg,
+		log:      cfg.Logger.With().Str("component", "producing").Logger(),
+		seals:    make(chan *batch, 4*cfg.SealerThreads),
+		sealJobs: make(chan *sealJob, cfg.SealerThreads),
+		sizes:    make(chan int, 1),
 	}
 	c.budget.Limit = cfg.MemoryBudget
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
-	c.producers = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
-	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.producers)
-	c.lanes.Store(&lanes{})
-	c.relane(cfg.Size)
+	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
+	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.sequences)
+	c.pipelines.Store(&pipelineSet{})
+	c.rebuildPipelines(cfg.Size)
 	return c, nil
 }
 
-// Run writes rounds until ctx ends. Then it refuses further requests, writes what it has taken, and returns nil.
+// Run writes group commits until ctx ends. It then rejects new writes, finishes the queued ones and
+// returns nil.
 func (c *Coalescer) Run(ctx context.Context) error {
 	var sealers sync.WaitGroup
 	stop := make(chan struct{})
 	for range c.cfg.SealerThreads {
-		sealers.Go(func() { c.sealUntil(stop) })
+		sealers.Go(func() { c.runSealer(stop) })
 	}
-	c.runLanes(ctx)
+	c.runPipelines(ctx)
 	c.tasks.end()
 	close(stop)
 	sealers.Wait()
 	return nil
 }
 
-// write is the records of one request for one log, and where they went.
+// write holds the records of one request for one log.
 type write struct {
-	place
+	destination
 	records  []recordbatch.Record
-	bytes    int64       // size of records, about
+	bytes    int64       // approximate size of records
 	now      int64       // append time, ms
-	held     int64       // bytes of the budget that go over to the round
-	source   *recordList // if set, its reservation for the encoded records moves to the round
-	requests int         // 1, or 0 for a further log of a request counted already
-	idem     *dedup.Mark
+	held     int64       // bytes of the budget that move to the group commit
+	source   *recordList // if set, its reservation for the encoded records moves to the group commit
+	requests int         // 1 for a request's first write, 0 for the others
+	mark     *dedup.Mark
 	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 
 	stream *core.AppendStream // set for an asynchronous append
@@ -155,28 +158,28 @@ type write struct {
 	acks   *ackList // set by put if stream is
 
 	span span   // set by put
-	at   *chunk // used by put
+	at   *batch // the batch that put is filling
 }
 
-// put adds the records of w, at least one, to the round that fills in the lane of its range. It does not wait for the
-// write: w.span.done does. Calls for one log from one goroutine keep their order. The records are copied.
+// put copies the records of w, at least one, into the filling group commit of their range. Wait on
+// w.span.done for the outcome. Calls from one goroutine keep their order within a log.
 //
-// Errors: topology.ErrShuttingDown. Then nothing was added and w.held is still the caller's.
+// After topology.ErrShuttingDown nothing was added, and the caller still owns w.held.
 func (c *Coalescer) put(w *write) error {
 	for {
-		if err := c.lane(w.start).put(w); !errors.Is(err, errRetired) {
+		if err := c.pipeline(w.start).put(w); !errors.Is(err, errRetired) {
 			return err
 		}
 	}
 }
 
-// now is the append time of a request, in ms.
+// now returns the append time in ms.
 func (c *Coalescer) now() int64 { return c.cfg.Now().UnixMilli() }
 
 // checkLeader rejects a group whose range has no known leader. A range between generations passes,
 // and its pipeline holds the records.
-func (c *Coalescer) checkLeader(g *group) error {
-	if g.anywhere {
+func (c *Coalescer) checkLeader(g *partitionGroup) error {
+	if g.keyless {
 		return nil
 	}
 	if _, ok := c.cfg.Router.Route(g.w.start); !ok {
@@ -186,9 +189,9 @@ func (c *Coalescer) checkLeader(g *group) error {
 }
 
 // putGroup queues the records of g, and picks a partition if they have no key.
-func (c *Coalescer) putGroup(g *group, t *topology.Topic) error {
-	if g.anywhere {
-		return c.putAnywhere(&g.w, t)
+func (c *Coalescer) putGroup(g *partitionGroup, t *topology.Topic) error {
+	if g.keyless {
+		return c.putKeyless(&g.w, t)
 	}
 	return c.put(&g.w)
 }
@@ -196,21 +199,45 @@ func (c *Coalescer) putGroup(g *group, t *topology.Topic) error {
 // Budget returns the produce memory budget, which transports charge for request bodies.
 func (c *Coalescer) Budget() *memory.Budget { return &c.budget }
 
-// OnAppended tells of a chunk that is in a log of this broker now or has been given its place there, whether this broker
-// leads it or follows. h is that of the batch. Calls for one log come in the order of their offsets.
+// OnAppended reports a batch that was assigned its offsets in a local log, on a leader or a
+// follower. Calls for one log must be in offset order.
 func (c *Coalescer) OnAppended(log topology.LogID, h recordbatch.Header, _ []byte) {
-	c.producers.Appended(log, h)
+	c.sequences.Appended(log, h)
 	if h.Idempotent() {
-		if p := c.door.Load(); p != nil {
-			p.idem.Appended(log, h)
+		if p := c.producer.Load(); p != nil {
+			p.keys.Appended(log, h)
 		}
 	}
 }
 
-// OnCut tells that a log of this broker ends at end now: what it held above is gone.
+// OnCut reports that a local log was truncated at end.
 func (c *Coalescer) OnCut(log topology.LogID, end topology.Offset) {
-	c.producers.Truncate(log, end)
-	if p := c.door.Load(); p != nil {
-		p.idem.Truncate(log, end)
+	c.sequences.Truncate(log, end)
+	if p := c.producer.Load(); p != nil {
+		p.keys.Truncate(log, end)
+	}
+}
+
+// awaitLeader returns the route of start's range. While the range is between generations it waits
+// until deadline, and then fails with topology.ErrUnavailable. It fails with topology.ErrNotLeader
+// if no generation is known.
+func (c *Coalescer) awaitLeader(ctx context.Context, start token.Token, deadline time.Time) (topology.Route, error) {
+	for held := false; ; held = true {
+		changed := c.cfg.Router.Changed()
+		route, ok := c.cfg.Router.Route(start)
+		if !ok {
+			return route, topology.ErrNotLeader
+		}
+		if !route.Sealed && (route.Here || route.Generation.Leader != c.cfg.Self) {
+			return route, nil
+		}
+		if !held {
+			c.metrics.held.Inc()
+		}
+		left := time.Until(deadline)
+		if left <= 0 || ctx.Err() != nil {
+			return route, errBetweenGenerations(&destination{start: start})
+		}
+		wait.For(changed, min(maxRetryDelay, left))
 	}
 }

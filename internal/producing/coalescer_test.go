@@ -27,7 +27,7 @@ import (
 )
 
 func writeOf(topic topology.Topic, p topology.Partition, values ...string) *write {
-	w := &write{place: placeOf(topic, p), requests: 1, now: 1000}
+	w := &write{destination: destinationIn(&topic, p), requests: 1, now: 1000}
 	for _, v := range values {
 		w.records = append(w.records, recordbatch.Record{Timestamp: 1000, Value: []byte(v)})
 	}
@@ -35,7 +35,7 @@ func writeOf(topic topology.Topic, p topology.Partition, values ...string) *writ
 	return w
 }
 
-func TestRequestsOneAfterTheOtherNeverShareAChunk(t *testing.T) { // docs/wire.md 0.13
+func TestRequestsOneAfterTheOtherNeverShareABatch(t *testing.T) { // docs/wire.md 0.13
 	r := runCoalescer(t, CoalescerConfig{})
 	for i := range 5 {
 		offset, err := r.putOne(t, fixture.TopicA, 3, fmt.Sprint(i))
@@ -51,7 +51,7 @@ func TestRequestsOneAfterTheOtherNeverShareAChunk(t *testing.T) { // docs/wire.m
 	}
 }
 
-func TestRoundFillsWhileAnotherIsWritten(t *testing.T) { // docs/design.md §6, rounds
+func TestGroupCommitFillsWhileAnotherIsWritten(t *testing.T) { // docs/internals/design.md §6, group commits
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
 	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
@@ -96,16 +96,16 @@ func TestRoundFillsWhileAnotherIsWritten(t *testing.T) { // docs/design.md §6, 
 // Producers that each wait for their answers, many records in several partitions: all stored once, in order, with the
 // offsets that were answered.
 func TestOrderAndOffsets(t *testing.T) {
-	checkOrder(t, runCoalescer(t, CoalescerConfig{ChunkBytes: 2 << 10, Linger: 50 * time.Microsecond}))
+	checkOrder(t, runCoalescer(t, CoalescerConfig{BatchBytes: 2 << 10, Linger: 50 * time.Microsecond}))
 }
 
-// The ring changes all the time: other lanes take over, and the records of a log stay in order.
+// The ring changes all the time: other pipelines take over, and the records of a log stay in order.
 func TestOrderWhileTheRingChanges(t *testing.T) {
-	r := runCoalescer(t, CoalescerConfig{ChunkBytes: 2 << 10, Linger: 50 * time.Microsecond})
-	resized, seen := 0, map[*lane]bool{}
+	r := runCoalescer(t, CoalescerConfig{BatchBytes: 2 << 10, Linger: 50 * time.Microsecond})
+	resized, seen := 0, map[*pipeline]bool{}
 	r.store.Before = func([]*data.Append) {
-		resized++ // the store commits one round at a time
-		for _, l := range r.lanes.Load().all {
+		resized++ // the store commits one group commit at a time
+		for _, l := range r.pipelines.Load().all {
 			seen[l] = true
 		}
 		r.Resize(1 + resized*5%7)
@@ -117,7 +117,7 @@ func TestOrderWhileTheRingChanges(t *testing.T) {
 }
 
 // checkOrder has several producers write at once, and checks where their records are.
-func checkOrder(t *testing.T, r *running) {
+func checkOrder(t *testing.T, r *testCoalescer) {
 	t.Helper()
 	type place struct {
 		p      topology.Partition
@@ -174,10 +174,10 @@ func checkOrder(t *testing.T, r *running) {
 	}
 }
 
-func TestChunksCloseAtTheirSize(t *testing.T) {
+func TestBatchesCloseAtTheirSize(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), ChunkBytes: 1000, SealerThreads: 1})
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), BatchBytes: 1000, SealerThreads: 1})
 	if err := r.put(writeOf(fixture.TopicA, 0, "opens the gate")); err != nil {
 		t.Fatal(err)
 	}
@@ -198,15 +198,15 @@ func TestChunksCloseAtTheirSize(t *testing.T) {
 		h, _ := recordbatch.ParseHeader(c)
 		sizes = append(sizes, h.Records)
 	}
-	if want := []int32{3, 3, 3, 1, 1, 3}; !slices.Equal(sizes, want) || w.span.chunks != len(want) {
-		t.Errorf("chunks of %v records, span of %d chunks; want %v", sizes, w.span.chunks, want)
+	if want := []int32{3, 3, 3, 1, 1, 3}; !slices.Equal(sizes, want) || w.span.batches != len(want) {
+		t.Errorf("chunks of %v records, span of %d chunks; want %v", sizes, w.span.batches, want)
 	}
 }
 
-func TestRoundsAreBounded(t *testing.T) {
+func TestGroupCommitsAreBounded(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), RoundBytes: 1000})
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), CommitBytes: 1000})
 	if err := r.put(writeOf(fixture.TopicA, 0, "opens the gate")); err != nil {
 		t.Fatal(err)
 	}
@@ -228,13 +228,13 @@ func TestRoundsAreBounded(t *testing.T) {
 	}
 }
 
-func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; docs/wire.md 7.1
+func TestKeylessStayForABatchAndRotate(t *testing.T) { // docs/internals/design.md §6; docs/wire.md 7.1
 	store, g := fixture.NewStore(), fixture.NewGate(t)
-	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), ChunkBytes: 1000})
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), BatchBytes: 1000})
 	one := func(values ...string) *write {
 		w := writeOf(fixture.TopicA, 0, values...)
 		w.log, w.start = topology.LogID{}, 0
-		if err := r.putAnywhere(w, &fixture.TopicA); err != nil {
+		if err := r.putKeyless(w, &fixture.TopicA); err != nil {
 			t.Fatal(err)
 		}
 		return w
@@ -251,7 +251,7 @@ func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; do
 			t.Fatalf("request %d went to partition %d, want %d", i, w.log.Partition, want)
 		}
 	}
-	// At once: together until the chunk closes.
+	// At once: together until the batch closes.
 	store.Before = g.Before
 	one("opens the gate")
 	<-g.Entered
@@ -269,7 +269,7 @@ func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; do
 	// Only where this broker leads.
 	for p := range topology.Partition(12) {
 		if p != 8 {
-			r.leads.Set(fixture.TopicA.PartitionToken(p), topology.ErrNotLeader)
+			r.routes.Set(fixture.TopicA.PartitionToken(p), topology.ErrNotLeader)
 		}
 	}
 	for range 3 {
@@ -278,8 +278,8 @@ func TestKeylessStayForAChunkAndRotate(t *testing.T) { // docs/design.md §6; do
 			t.Errorf("went to partition %d, which another broker leads", w.log.Partition)
 		}
 	}
-	r.leads.SetAll(topology.ErrNotLeader)
-	if err := r.putAnywhere(writeOf(fixture.TopicA, 0, "x"), &fixture.TopicA); !errors.Is(err, topology.ErrNotLeader) {
+	r.routes.SetAll(topology.ErrNotLeader)
+	if err := r.putKeyless(writeOf(fixture.TopicA, 0, "x"), &fixture.TopicA); !errors.Is(err, topology.ErrNotLeader) {
 		t.Errorf("with no partition led: %v", err)
 	}
 }
@@ -299,7 +299,7 @@ func TestOutcomes(t *testing.T) {
 		}
 	}
 	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Known: func(id uuid.UUID) bool { return id != deleted.ID }})
-	r.leads.Set(other.PartitionToken(1), topology.ErrNotLeader)
+	r.routes.Set(other.PartitionToken(1), topology.ErrNotLeader)
 	for _, c := range []struct {
 		name  string
 		topic topology.Topic
@@ -356,7 +356,7 @@ func TestPartOfARequestWrittenIsUnknown(t *testing.T) {
 		}
 		return nil
 	}
-	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), ChunkBytes: 100})
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), BatchBytes: 100})
 	w := writeOf(fixture.TopicA, 0, numbered(strings.Repeat("x", 90), 3)...)
 	if err := r.put(w); err != nil {
 		t.Fatal(err)
@@ -407,7 +407,7 @@ func TestAppendForInternalLogs(t *testing.T) {
 func TestRunWritesWhatItHasTaken(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), RoundBytes: 500})
+	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), CommitBytes: 500})
 	var writes []*write
 	for i := range 10 {
 		w := writeOf(fixture.TopicA, 0, strings.Repeat("x", 200)+fmt.Sprint(i))
@@ -509,17 +509,17 @@ func TestLingerEndsAfterItsTime(t *testing.T) {
 	})
 }
 
-// docs/design.md §6: while a range is between generations its requests are held for a bounded time.
+// docs/internals/design.md §6: while a range is between generations its requests are held for a bounded time.
 func TestHoldBetweenGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := runCoalescer(t, CoalescerConfig{})
 		start := fixture.TopicA.PartitionToken(0)
-		r.leads.Set(start, topology.ErrUnavailable)
+		r.routes.Set(start, topology.ErrUnavailable)
 		began := time.Now()
 		if _, err := r.putOne(t, fixture.TopicA, 0, "x"); !errors.Is(err, topology.ErrUnavailable) || isUnknown(err) || time.Since(began) != 4*time.Second {
 			t.Errorf("%v after %s, want unavailable after 4s", err, time.Since(began))
 		}
-		time.AfterFunc(100*time.Millisecond, func() { r.leads.Set(start, nil) })
+		time.AfterFunc(100*time.Millisecond, func() { r.routes.Set(start, nil) })
 		began = time.Now()
 		if _, err := r.putOne(t, fixture.TopicA, 0, "x"); err != nil || time.Since(began) != 100*time.Millisecond {
 			t.Errorf("%v after %s", err, time.Since(began))
@@ -569,8 +569,8 @@ func TestCoalescerMetrics(t *testing.T) {
 func TestPutMatchesANaiveLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		store := fixture.NewStore()
-		c, err := newTestCoalescer(CoalescerConfig{Replicator: fixture.Replicate(store), Router: &fixture.Router{}, ChunkBytes: rapid.IntRange(50, 2000).Draw(t, "chunk"),
-			RoundBytes: int64(rapid.IntRange(100, 5000).Draw(t, "round"))})
+		c, err := newTestCoalescer(CoalescerConfig{Replicator: fixture.Replicate(store), Router: &fixture.Router{}, BatchBytes: rapid.IntRange(50, 2000).Draw(t, "chunk"),
+			CommitBytes: int64(rapid.IntRange(100, 5000).Draw(t, "round"))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -606,9 +606,9 @@ func TestPutMatchesANaiveLog(t *testing.T) {
 		}
 		for p, values := range naive {
 			var got [][]byte
-			for _, chunk := range store.Logs[fixture.TopicA.Log(p)] {
+			for _, batch := range store.Logs[fixture.TopicA.Log(p)] {
 				var d recordbatch.Decoder
-				records, err := d.Decode(chunk)
+				records, err := d.Decode(batch)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -623,7 +623,7 @@ func TestPutMatchesANaiveLog(t *testing.T) {
 	})
 }
 
-// Many open chunks are sealed by several goroutines when the round is cut.
+// Many open batches are sealed by several goroutines when the group commit is cut.
 func TestSealingIsShared(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
@@ -656,7 +656,7 @@ func TestSealingIsShared(t *testing.T) {
 // All parts share a registry, as in a broker, and their metrics follow the rules of Prometheus.
 func TestMetricsTogether(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
-	d := newHTTPDoor(t, CoalescerConfig{Registerer: reg}, func(cfg *ProducerConfig) { cfg.Registerer = reg })
+	d := newTestProducer(t, CoalescerConfig{Registerer: reg}, func(cfg *ProducerConfig) { cfg.Registerer = reg })
 	_, err := polar.NewServer(polar.Config{Addr: "127.0.0.1:0", Appender: d.producer, Budget: d.Budget(), Registerer: reg})
 	if err != nil {
 		t.Fatal(err)
@@ -678,7 +678,7 @@ func TestMetricsTogether(t *testing.T) {
 }
 
 func TestTopicStatesAreBounded(t *testing.T) {
-	m := recent[topicState]{}
+	m := topicCache[stickyPartition]{}
 	for i := range maxTopicStates + 10 {
 		m.of(uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)))
 	}

@@ -1,368 +1,213 @@
 package producing
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
 
 const (
-	firstPause = 5 * time.Millisecond // between two attempts when nothing is heard of the routes
-	maxPause   = 100 * time.Millisecond
-	// grace is what an attempt may take at least: that of a round whose time is over, or nearly, when its turn comes and
-	// whose range can be written.
-	grace = 250 * time.Millisecond
-	// ownSlack is how long a chunk of our own may have waited, in ms, before its base timestamp is not its append time any
-	// more. That of a chunk from elsewhere never is: it is of another clock.
-	ownSlack = 100
+	minRetryDelay = 5 * time.Millisecond // between attempts, unless a route changes
+	maxRetryDelay = 100 * time.Millisecond
+	// minAttemptTime is the least time that an attempt gets, even at or past its deadline.
+	minAttemptTime = 250 * time.Millisecond
+	// localTimeSlack is how long, in ms, the base timestamp of a locally built batch can serve as
+	// its append time. Other batches come from another clock and get no slack.
+	localTimeSlack = 100
 )
 
-// way is those chunks of a round that go the same way now.
-type way struct {
-	here   bool
-	gen    topology.GenerationID // that the leader is known to lead
-	to     topology.Ordinal      // if not here
-	chunks []*chunk              // in order
+// leaderBatches holds the batches of an attempt that go to the same leader and generation.
+type leaderBatches struct {
+	here    bool
+	gen     topology.GenerationID
+	to      topology.Ordinal // the leader, unless here
+	batches []*batch         // in order
 }
 
-// deliver has the chunks of r written, by this broker where it leads and else by the leader, and sets the results of all.
-// What a closed generation did not take, and what the leader could not take or perhaps has not got, is tried again, in
-// order, in the generation that follows: until the time of the round is over. Then a chunk that no attempt can have
-// written is refused, and the outcome of the others is unknown.
+// deliver writes the batches of gc, locally or through their leaders, and sets every result.
+// Batches that a generation rejected or a leader may not have received are retried in order until
+// the produce timeout. After that, a batch is rejected if no attempt can have written it, and its
+// outcome is unknown otherwise.
 //
-// Nothing of the next round is tried before, so the records of a key stay in order whatever happens.
-func (l *lane) deliver(r *round) {
-	todo := r.chunks(l.todo[:0])
+// The next group commit starts only afterwards, so the records of a key stay in order.
+func (pl *pipeline) deliver(gc *groupCommit) {
+	todo := gc.batches(pl.todo[:0])
 	all := len(todo)
-	for _, ch := range todo {
-		l.c.metrics.chunkBytes.Observe(float64(len(ch.sealed.Bytes)))
+	for _, rb := range todo {
+		pl.c.metrics.batchBytes.Observe(float64(len(rb.sealed.Bytes)))
 	}
-	deadline := r.since.Add(l.c.cfg.ProduceTimeout)
-	delay, held := firstPause, false
+	deadline := gc.since.Add(pl.c.cfg.ProduceTimeout)
+	delay, held := minRetryDelay, false
 	for {
-		changed := l.c.cfg.Router.Changed() // before the routes are read
-		until := deadline
-		if now := time.Now(); until.Sub(now) < grace {
-			until = now.Add(grace)
-		}
-		l.direct(todo)
-		l.more = false
-		for i := range l.groups {
-			if g := &l.groups[i]; g.here {
-				l.appendHere(g, until)
+		changed := pl.c.cfg.Router.Changed() // before the routes are read
+		until := attemptDeadline(deadline)
+		pl.groupByLeader(todo)
+		pl.more = false
+		for i := range pl.groups {
+			if g := &pl.groups[i]; g.here {
+				pl.appendLocal(g, until)
 			} else {
-				l.forward(g, until)
+				pl.forward(g, until)
 			}
 		}
-		todo = slices.DeleteFunc(todo, func(ch *chunk) bool { return ch.settled })
+		todo = slices.DeleteFunc(todo, func(rb *batch) bool { return rb.settled })
 		if len(todo) == 0 {
 			break
 		}
 		if !time.Now().Before(deadline) {
-			l.giveUp(todo)
+			pl.giveUp(todo)
 			break
 		}
-		if l.more {
+		if pl.more {
 			continue
 		}
 		if !held {
 			held = true
-			l.c.metrics.held.Add(float64(r.requests))
+			pl.c.metrics.held.Add(float64(gc.requests))
 		}
-		l.refuseInbound()
+		pl.rejectQueuedInbound()
 		wait.For(changed, min(delay, time.Until(deadline)))
-		delay = min(2*delay, maxPause)
-		l.c.metrics.retried.Add(float64(len(todo)))
+		delay = min(2*delay, maxRetryDelay)
+		pl.c.metrics.retried.Add(float64(len(todo)))
 	}
-	if all <= keepRequest {
-		clear(l.todo[:cap(l.todo)])
-		l.todo = todo[:0]
+	if all <= maxPooledRecords {
+		clear(pl.todo[:cap(pl.todo)])
+		pl.todo = todo[:0]
 	} else {
-		l.todo = nil
+		pl.todo = nil
 	}
 }
 
-// direct puts those chunks that can be tried now into l.groups, and settles those that need not be tried.
-func (l *lane) direct(todo []*chunk) {
-	l.groups = l.groups[:0]
-	var at *place
+// attemptDeadline extends deadline to at least minAttemptTime from now.
+func attemptDeadline(deadline time.Time) time.Time {
+	if least := time.Now().Add(minAttemptTime); least.After(deadline) {
+		return least
+	}
+	return deadline
+}
+
+// groupByLeader puts the batches that can be attempted now into pl.groups, and rejects those that
+// never can.
+func (pl *pipeline) groupByLeader(todo []*batch) {
+	pl.groups = pl.groups[:0]
+	var at *destination
 	var route topology.Route
 	var known, ok bool
-	for _, ch := range todo {
-		if ch.place != at {
-			at = ch.place
-			route, ok = l.c.cfg.Router.Route(at.start)
-			known = at.internal || l.c.cfg.Known(at.log.Topic)
+	for _, rb := range todo {
+		if rb.dest != at {
+			at = rb.dest
+			route, ok = pl.c.cfg.Router.Route(at.start)
+			known = at.internal || pl.c.cfg.Known(at.log.Topic)
 		}
 		switch {
 		case at.pinned != 0 && !(ok && route.Here && !route.Sealed && route.Generation.Version == at.pinned):
-			l.refuse(ch, errMoved)
+			pl.reject(rb, errMoved)
 		case !known:
-			l.refuse(ch, fmt.Errorf("%w: the topic was deleted during the request", topology.ErrUnknownTopic))
-		case ch.from != nil && ch.asked != route.Generation.Version:
-			// It was on its way for long: its origin may have sent it again since, or given it up and sent what comes after it, to
-			// who led in between. If it has not, it does so now.
-			l.refuse(ch, errNotHere)
+			pl.reject(rb, fmt.Errorf("%w: the topic was deleted during the request", topology.ErrUnknownTopic))
+		case rb.from != nil && rb.sentFor != route.Generation.Version:
+			// The frame was delayed. Its sender may since have resent it, or abandoned it and sent
+			// later batches to an intermediate leader. Otherwise the sender retries now.
+			pl.reject(rb, errNotHere)
 		case ok && route.Here && !route.Sealed:
-			l.send(way{here: true, gen: route.Generation.ID()}, ch)
-		case ch.from != nil:
-			l.refuse(ch, errNotHere)
-		case !ok && ch.doubt:
-			ch.err = topology.ErrNotLeader // one was known before
+			pl.addToGroup(leaderBatches{here: true, gen: route.Generation.ID()}, rb)
+		case rb.from != nil:
+			pl.reject(rb, errNotHere)
+		case !ok && rb.inDoubt:
+			rb.err = topology.ErrNotLeader // a leader was known earlier, so keep trying
 		case !ok:
-			l.refuse(ch, topology.ErrNotLeader)
-		case route.Sealed || route.Generation.Leader == l.c.cfg.Self:
-			ch.err = nil // as giveUp has it
+			pl.reject(rb, topology.ErrNotLeader)
+		case route.Sealed || route.Generation.Leader == pl.c.cfg.Self:
+			rb.err = nil // giveUp supplies the error
 			if at.internal {
-				l.refuse(ch, errBetween(at))
+				pl.reject(rb, errBetweenGenerations(at))
 			}
 		case at.internal:
-			l.refuse(ch, topology.ErrNotLeader)
+			pl.reject(rb, topology.ErrNotLeader)
 		default:
-			l.send(way{gen: route.Generation.ID(), to: route.Generation.Leader}, ch)
+			pl.addToGroup(leaderBatches{gen: route.Generation.ID(), to: route.Generation.Leader}, rb)
 		}
 	}
 }
 
-func errBetween(at *place) error {
+func errBetweenGenerations(at *destination) error {
 	return fmt.Errorf("%w: the range of token %d is between generations", topology.ErrUnavailable, at.start)
 }
 
-// send adds ch to the group that goes the way of g.
-func (l *lane) send(g way, ch *chunk) {
-	for i := range l.groups {
-		if o := &l.groups[i]; o.here == g.here && o.gen == g.gen && o.to == g.to {
-			o.chunks = append(o.chunks, ch)
+// addToGroup adds rb to the group with the leader and generation of g.
+func (pl *pipeline) addToGroup(g leaderBatches, rb *batch) {
+	for i := range pl.groups {
+		if o := &pl.groups[i]; o.here == g.here && o.gen == g.gen && o.to == g.to {
+			o.batches = append(o.batches, rb)
 			return
 		}
 	}
-	if n := len(l.groups); n < cap(l.groups) {
-		l.groups = l.groups[:n+1]
-		g.chunks = l.groups[n].chunks[:0]
+	if n := len(pl.groups); n < cap(pl.groups) {
+		pl.groups = pl.groups[:n+1]
+		g.batches = pl.groups[n].batches[:0]
 	} else {
-		l.groups = append(l.groups, way{})
+		pl.groups = append(pl.groups, leaderBatches{})
 	}
-	g.chunks = append(g.chunks, ch)
-	l.groups[len(l.groups)-1] = g
+	g.batches = append(g.batches, rb)
+	pl.groups[len(pl.groups)-1] = g
 }
 
-// settle sets what became of ch.
-func (l *lane) settle(ch *chunk, base topology.Offset, version topology.Version, err error) {
-	ch.settled, ch.base, ch.version, ch.err = true, base, version, err
+// settle sets the final result of rb.
+func (pl *pipeline) settle(rb *batch, base topology.Offset, version topology.Version, err error) {
+	rb.settled, rb.base, rb.version, rb.err = true, base, version, err
 	if err != nil {
-		l.tally.failed++
+		pl.stats.failed++
 	}
-	ch.sealed.Release()
-	ch.sealed = nil
-	if ch.from != nil {
-		ch.from.settle(ch)
+	rb.sealed.Release()
+	rb.sealed = nil
+	if rb.from != nil {
+		rb.from.settle(rb)
 	}
 }
 
-// written settles ch as stored here.
-func (l *lane) written(ch *chunk, base topology.Offset, version topology.Version) {
-	t := &l.tally
-	t.chunks++
-	t.stored += int64(len(ch.sealed.Bytes))
-	if !ch.place.internal {
-		t.records += int64(ch.records)
-		t.bytes += ch.bytes
+// settleWritten settles rb as written locally.
+func (pl *pipeline) settleWritten(rb *batch, base topology.Offset, version topology.Version) {
+	t := &pl.stats
+	t.batches++
+	t.stored += int64(len(rb.sealed.Bytes))
+	if !rb.dest.internal {
+		t.records += int64(rb.records)
+		t.bytes += rb.bytes
 	}
-	l.settle(ch, base, version, nil)
+	pl.settle(rb, base, version, nil)
 }
 
-// refuse settles ch as not written, unless an earlier attempt may have written it.
-func (l *lane) refuse(ch *chunk, err error) {
-	if ch.doubt && ch.from == nil && !isUnknown(err) {
-		err = fmt.Errorf("%w: a write attempt got no response, and the retry failed: %w", topology.ErrOutcomeUnknown, err)
+// reject settles rb as not written, or as unknown if an earlier attempt may have written it.
+func (pl *pipeline) reject(rb *batch, err error) {
+	if rb.inDoubt && rb.from == nil && !isUnknown(err) {
+		err = errRetryFailed(err)
 	}
-	if ch.signed && ch.from == nil {
-		l.origin.broken = true
+	if rb.sequenced && rb.from == nil {
+		pl.sequencer.broken = true
 	}
-	l.settle(ch, 0, 0, err)
+	pl.settle(rb, 0, 0, err)
 }
 
-// giveUp refuses what could not be written in time.
-func (l *lane) giveUp(todo []*chunk) {
+// giveUp rejects the batches that are unsettled at the deadline.
+func (pl *pipeline) giveUp(todo []*batch) {
 	var last, whole error
-	doubt := false
-	for i, ch := range todo {
-		err := ch.err
+	inDoubt := false
+	for i, rb := range todo {
+		err := rb.err
 		if err == nil {
-			err = errBetween(ch.place)
+			err = errBetweenGenerations(rb.dest)
 		}
-		if ch.err != nil && ch.err == last && ch.doubt == doubt && i > 0 {
-			err = whole // the very same error for all
+		if rb.err != nil && rb.err == last && rb.inDoubt == inDoubt && i > 0 {
+			err = whole // share one error value
 		} else {
-			last, doubt = ch.err, ch.doubt
-			if ch.doubt {
-				err = fmt.Errorf("%w: the write was not confirmed within %s: %w", topology.ErrOutcomeUnknown, l.c.cfg.ProduceTimeout, err)
+			last, inDoubt = rb.err, rb.inDoubt
+			if rb.inDoubt {
+				err = fmt.Errorf("%w: the write was not confirmed within %s: %w", topology.ErrOutcomeUnknown, pl.c.cfg.ProduceTimeout, err)
 			}
 			whole = err
 		}
-		l.refuse(ch, err)
+		pl.reject(rb, err)
 	}
-}
-
-// notTaken tells whether the generation did not take a chunk that goes into the next one.
-func notTaken(err error) bool {
-	return errors.Is(err, topology.ErrGenerationClosed) || errors.Is(err, topology.ErrNotLeader)
-}
-
-// appendHere writes the chunks of g in a generation that this broker leads.
-func (l *lane) appendHere(g *way, until time.Time) {
-	n := l.prepare(g)
-	if n == 0 {
-		return
-	}
-	ctx, cancel := context.WithDeadline(context.Background(), until)
-	defer cancel()
-	l.c.cfg.Replicator.Append(ctx, g.gen, l.pointers)
-	unknown := false
-	for i, ch := range l.pending {
-		a := l.pointers[i]
-		if ch.signed {
-			l.c.producers.Settle(ch.place.log, ch.producer(), a.Base, a.Version, a.Err)
-		}
-		switch {
-		case a.Err == nil:
-			l.written(ch, a.Base, g.gen.Version)
-		case l.mayRetry(i):
-			ch.err = fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err)
-		case notTaken(a.Err) && ch.place.pinned != 0:
-			l.refuse(ch, errMoved)
-		case notTaken(a.Err):
-			l.refuse(ch, fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err))
-		default:
-			unknown = unknown || isUnknown(a.Err)
-			l.refuse(ch, a.Err)
-		}
-	}
-	clear(l.pending)
-	if unknown { // the Replicator may look at them still
-		l.appends, l.pointers = nil, nil
-		return
-	}
-	clear(l.appends[:n])
-	clear(l.pointers)
-}
-
-// mayRetry tells whether chunk i of those that were appended can be written again later: it is our own, and was not
-// taken, by the closed generation or for now. Should a later chunk of its log be written, it would come out of order.
-func (l *lane) mayRetry(i int) bool {
-	ch, err := l.pending[i], l.pointers[i].Err
-	if ch.from != nil || ch.place.internal || ch.place.pinned != 0 {
-		return false
-	}
-	if !notTaken(err) && (!errors.Is(err, topology.ErrUnavailable) || isUnknown(err)) {
-		return false
-	}
-	for j := i + 1; j < len(l.pending); j++ {
-		if l.pending[j].place.log == ch.place.log && l.pointers[j].Err == nil {
-			return false
-		}
-	}
-	return true
-}
-
-// prepare makes appends of the chunks of g that are to be written, and tells how many. A chunk that another broker sent,
-// or that this one sent to another leader before, may be stored already. Chunks of a log behind one that cannot be taken
-// now are not taken either.
-func (l *lane) prepare(g *way) int {
-	if cap(l.appends) < len(g.chunks) {
-		l.appends = make([]data.Append, 2*len(g.chunks))
-	}
-	l.appends = l.appends[:cap(l.appends)]
-	l.pointers, l.pending, l.blocked = l.pointers[:0], l.pending[:0], l.blocked[:0]
-	now := l.c.now()
-	for k, ch := range g.chunks {
-		log := ch.place.log
-		if len(l.blocked) > 0 && slices.Contains(l.blocked, log) {
-			l.later(ch, dedup.ErrBehind)
-			continue
-		}
-		if ch.signed {
-			stored, err := l.c.producers.Admit(log, ch.producer(), g.gen, ch.doubt)
-			if errors.Is(err, dedup.ErrGap) && ch.from == nil {
-				l.unsign(g.chunks[k:], log)
-				for _, o := range g.chunks[k:] {
-					if o.place.log == log {
-						o.sealed = l.own(o.sealed)
-						l.sign(o)
-					}
-				}
-				stored, err = l.c.producers.Admit(log, ch.producer(), g.gen, false)
-			}
-			switch {
-			case err != nil:
-				l.unable(ch, err)
-				continue
-			case stored != nil:
-				l.c.metrics.duplicates.Inc()
-				ch.repeated = true
-				l.settle(ch, stored.Base, stored.Version, nil)
-				continue
-			}
-		}
-		ch.sealed = l.own(ch.sealed)
-		slack := int64(0)
-		if ch.from == nil {
-			slack = ownSlack
-		}
-		recordbatch.SetAppendTime(ch.sealed.Bytes, now, slack)
-		n := len(l.pending)
-		l.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: ch.sealed.Bytes, Internal: ch.place.internal}
-		l.pointers = append(l.pointers, &l.appends[n])
-		l.pending = append(l.pending, ch)
-		l.c.lent.lend(ch.sealed)
-	}
-	return len(l.pending)
-}
-
-// unable says that ch cannot be taken now because of err, and keeps what comes after it in its log behind it.
-func (l *lane) unable(ch *chunk, err error) {
-	if ch.from == nil && errors.Is(err, dedup.ErrStale) {
-		l.refuse(ch, err) // it is in doubt, and will stay so
-		return
-	}
-	l.blocked = append(l.blocked, ch.place.log)
-	l.later(ch, err)
-}
-
-// later leaves ch for another attempt, of the broker that sent it or of this one.
-func (l *lane) later(ch *chunk, err error) {
-	if ch.from != nil {
-		l.refuse(ch, err)
-		return
-	}
-	ch.err = err
-}
-
-// own is b, or a copy of it when somebody may still read it and it is to be written into.
-func (l *lane) own(b *memory.Buffer) *memory.Buffer {
-	if !b.Shared() {
-		return b
-	}
-	c := memory.NewBuffer()
-	c.Bytes = append(c.Bytes[:0], b.Bytes...)
-	b.Release()
-	return c
-}
-
-// producer is what the batch of ch, which is signed, says.
-func (ch *chunk) producer() dedup.Batch {
-	h, err := recordbatch.ParseHeader(ch.sealed.Bytes)
-	if err != nil {
-		panic("producing: a sealed chunk has no header: " + err.Error())
-	}
-	return dedup.BatchOf(h)
 }

@@ -30,12 +30,12 @@ func (p *pair) Forward(ctx context.Context, _ topology.Ordinal, frame [][]byte, 
 		whole = append(whole, piece...)
 	}
 	release()
-	answer := make(chan []byte, 1)
-	if err := p.peer.Receive(whole, func(a []byte) { answer <- a }); err != nil {
+	response := make(chan []byte, 1)
+	if err := p.peer.Receive(whole, func(a []byte) { response <- a }); err != nil {
 		return nil, err
 	}
 	select {
-	case a := <-answer:
+	case a := <-response:
 		return a, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("forward: %w", ctx.Err())
@@ -69,7 +69,7 @@ func BenchmarkForward(b *testing.B) {
 					}
 					p := topology.Partition(next.Add(1) % 12)
 					records[i][0] = recordbatch.Record{Timestamp: 1, Key: values[i][:8], Value: values[i]}
-					*w = write{place: placeOf(fixture.TopicA, p), requests: 1, records: records[i][:], bytes: int64(size.Bytes + recordOverhead)}
+					*w = write{destination: destinationIn(&fixture.TopicA, p), requests: 1, records: records[i][:], bytes: int64(size.Bytes + recordOverhead)}
 					if err := r.put(w); err != nil {
 						b.Error(err)
 						return

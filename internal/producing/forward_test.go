@@ -22,7 +22,7 @@ import (
 )
 
 // led is a partition of topicA that a broker of w leads.
-func (w *world) led(o topology.Ordinal) topology.Partition {
+func (w *testCluster) led(o topology.Ordinal) topology.Partition {
 	for p := range topology.Partition(fixture.TopicA.Partitions) {
 		if w.gens[w.find(fixture.TopicA.PartitionToken(p))].Generation.Leader == o {
 			return p
@@ -32,7 +32,7 @@ func (w *world) led(o topology.Ordinal) topology.Partition {
 }
 
 // ledNext is another partition that a broker leads.
-func (w *world) ledNext(o topology.Ordinal, after topology.Partition) topology.Partition {
+func (w *testCluster) ledNext(o topology.Ordinal, after topology.Partition) topology.Partition {
 	for p := after + 1; ; p = (p + 1) % topology.Partition(fixture.TopicA.Partitions) {
 		if w.gens[w.find(fixture.TopicA.PartitionToken(p))].Generation.Leader == o {
 			return p
@@ -40,8 +40,8 @@ func (w *world) ledNext(o topology.Ordinal, after topology.Partition) topology.P
 	}
 }
 
-// signedChunk is a sealed chunk of a producer with one record for each value.
-func signedChunk(p topology.Partition, c dedup.Batch, values ...string) *chunk {
+// sequencedBatch is a sealed batch of a producer with one record for each value.
+func sequencedBatch(p topology.Partition, c dedup.Batch, values ...string) *batch {
 	var b recordbatch.Builder
 	b.Reset(1000)
 	for _, v := range values {
@@ -50,12 +50,12 @@ func signedChunk(p topology.Partition, c dedup.Batch, values ...string) *chunk {
 	buf := memory.NewBuffer()
 	buf.Bytes = b.Seal(nil)
 	recordbatch.SetProducer(buf.Bytes, c.ProducerID, c.Epoch, c.Sequence)
-	at := placeOf(fixture.TopicA, p)
-	return &chunk{place: &at, sealed: buf, records: len(values), signed: true}
+	at := destinationIn(&fixture.TopicA, p)
+	return &batch{dest: &at, sealed: buf, records: len(values), sequenced: true}
 }
 
 // version is that of the range of start.
-func (w *world) version(start token.Token) topology.Version {
+func (w *testCluster) version(start token.Token) topology.Version {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.gens[w.find(start)].Generation.Version
@@ -63,21 +63,21 @@ func (w *world) version(start token.Token) topology.Version {
 
 func joined(pieces [][]byte) []byte { return bytes.Join(pieces, nil) }
 
-// send has a broker take chunks and waits for the answer.
-func (n *worldNode) send(t *testing.T, chunks ...*chunk) []chunkResult {
+// send has a broker take batches and waits for the answer.
+func (n *testBroker) send(t *testing.T, batches ...*batch) []batchResult {
 	t.Helper()
-	answers := make(chan []byte, 2)
-	if err := n.co.Receive(joined(encodeForward(chunks, n.w.version(chunks[0].place.start))), func(a []byte) { answers <- a }); err != nil {
+	responses := make(chan []byte, 2)
+	if err := n.co.Receive(joined(encodeForward(batches, n.w.version(batches[0].dest.start))), func(a []byte) { responses <- a }); err != nil {
 		t.Fatal(err)
 	}
-	results, err := decodeAnswer(<-answers)
-	if err != nil || len(results) != len(chunks) {
+	results, err := decodeResults(<-responses)
+	if err != nil || len(results) != len(batches) {
 		t.Fatalf("%v, %v", results, err)
 	}
 	return results
 }
 
-func codes(results []chunkResult) string {
+func codes(results []batchResult) string {
 	var s []string
 	for _, r := range results {
 		s = append(s, fmt.Sprint(r.code, "@", r.base))
@@ -85,36 +85,36 @@ func codes(results []chunkResult) string {
 	return strings.Join(s, " ")
 }
 
-// What a leader answers to forwarded chunks (docs/design.md §6: only a sequence that is remembered exactly is a duplicate;
-// an older unknown one is an error, a gap is refused).
-func TestLeaderKnowsChunksAgain(t *testing.T) {
+// What a leader answers to forwarded batches (docs/internals/design.md §6: only a sequence that is remembered exactly is a duplicate;
+// an older unknown one is an error, a gap is rejected).
+func TestLeaderKnowsBatchesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p, other := w.nodes[0], w.led(0), w.led(1)
-		at := func(epoch int16, seq int32, values ...string) *chunk {
-			return signedChunk(p, dedup.Batch{ProducerID: 9, Epoch: epoch, Sequence: seq}, values...)
+		at := func(epoch int16, seq int32, values ...string) *batch {
+			return sequencedBatch(p, dedup.Batch{ProducerID: 9, Epoch: epoch, Sequence: seq}, values...)
 		}
-		again := func(c *chunk) *chunk { c.doubt = true; return c }
+		again := func(c *batch) *batch { c.inDoubt = true; return c }
 		n.send(t, again(at(0, 0, "makes the leader scan its log")))
 		synctest.Wait()
 		for _, c := range []struct {
 			name string
-			send []*chunk
+			send []*batch
 			want string
 		}{
-			{"two chunks", []*chunk{at(0, 0, "a", "b"), at(0, 2, "c")}, "0@0 0@2"},
-			{"both again", []*chunk{again(at(0, 0, "a", "b")), again(at(0, 2, "c"))}, "1@0 1@2"},
-			{"an old one and a new one", []*chunk{again(at(0, 2, "c")), at(0, 3, "d")}, "1@2 0@3"},
-			{"twice in one frame", []*chunk{at(0, 4, "e"), again(at(0, 4, "e")), at(0, 5, "f")}, "0@4 5@0 6@0"},
-			{"a gap", []*chunk{at(0, 7, "x")}, "7@0"},
-			{"and what follows waits", []*chunk{at(0, 7, "x"), at(0, 5, "f")}, "7@0 6@0"},
-			{"the gap is filled", []*chunk{at(0, 5, "f"), at(0, 6, "g"), at(0, 7, "h")}, "0@5 0@6 0@7"},
-			{"as many records, but not the same", []*chunk{again(at(0, 6, "g", "h"))}, "8@0"},
-			{"the very first", []*chunk{again(at(0, 0, "a", "b"))}, "1@0"},
-			{"a new epoch begins anew", []*chunk{at(1, 0, "i")}, "0@8"},
-			{"the old epoch is over", []*chunk{at(0, 8, "x")}, "8@0"},
-			{"another leads the second", []*chunk{at(1, 1, "x"), signedChunk(other, dedup.Batch{ProducerID: 9}, "x")}, "2@0 2@0"},
+			{"two chunks", []*batch{at(0, 0, "a", "b"), at(0, 2, "c")}, "0@0 0@2"},
+			{"both again", []*batch{again(at(0, 0, "a", "b")), again(at(0, 2, "c"))}, "1@0 1@2"},
+			{"an old one and a new one", []*batch{again(at(0, 2, "c")), at(0, 3, "d")}, "1@2 0@3"},
+			{"twice in one frame", []*batch{at(0, 4, "e"), again(at(0, 4, "e")), at(0, 5, "f")}, "0@4 5@0 6@0"},
+			{"a gap", []*batch{at(0, 7, "x")}, "7@0"},
+			{"and what follows waits", []*batch{at(0, 7, "x"), at(0, 5, "f")}, "7@0 6@0"},
+			{"the gap is filled", []*batch{at(0, 5, "f"), at(0, 6, "g"), at(0, 7, "h")}, "0@5 0@6 0@7"},
+			{"as many records, but not the same", []*batch{again(at(0, 6, "g", "h"))}, "8@0"},
+			{"the very first", []*batch{again(at(0, 0, "a", "b"))}, "1@0"},
+			{"a new epoch begins anew", []*batch{at(1, 0, "i")}, "0@8"},
+			{"the old epoch is over", []*batch{at(0, 8, "x")}, "8@0"},
+			{"another leads the second", []*batch{at(1, 1, "x"), sequencedBatch(other, dedup.Batch{ProducerID: 9}, "x")}, "2@0 2@0"},
 		} {
 			if got := codes(n.send(t, c.send...)); got != c.want {
 				t.Errorf("%s: answered %s, want %s", c.name, got, c.want)
@@ -126,38 +126,38 @@ func TestLeaderKnowsChunksAgain(t *testing.T) {
 	})
 }
 
-// A process that has just started knows the chunks of producers again from the tail of the log: what may be stored waits
+// A process that has just started knows the batches of producers again from the tail of the log: what may be stored waits
 // until that is read, what is new does not.
 func TestProducersAreReadBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(0)
 		for i := range int32(8) {
-			w.nodes[0].send(t, signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: i}, fmt.Sprint(i)))
+			w.nodes[0].send(t, sequencedBatch(p, dedup.Batch{ProducerID: 9, Sequence: i}, fmt.Sprint(i)))
 		}
 		w.nodes[0].stop()
 		w.nodes[0] = w.start(0)
 		n := w.nodes[0]
-		again := signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: 7}, "7")
-		again.doubt = true
-		if got := codes(n.send(t, again, signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: 8}, "8"))); got != "6@0 6@0" {
+		again := sequencedBatch(p, dedup.Batch{ProducerID: 9, Sequence: 7}, "7")
+		again.inDoubt = true
+		if got := codes(n.send(t, again, sequencedBatch(p, dedup.Batch{ProducerID: 9, Sequence: 8}, "8"))); got != "6@0 6@0" {
 			t.Errorf("at first: %s", got)
 		}
 		synctest.Wait()
-		if got := codes(n.send(t, again, signedChunk(p, dedup.Batch{ProducerID: 9, Sequence: 8}, "8"))); got != "1@7 0@8" {
+		if got := codes(n.send(t, again, sequencedBatch(p, dedup.Batch{ProducerID: 9, Sequence: 8}, "8"))); got != "1@7 0@8" {
 			t.Errorf("once read: %s", got)
 		}
-		if got := codes(n.send(t, signedChunk(w.ledNext(0, p), dedup.Batch{ProducerID: 9, Sequence: 100}, "x"))); got != "0@0" {
+		if got := codes(n.send(t, sequencedBatch(w.ledNext(0, p), dedup.Batch{ProducerID: 9, Sequence: 100}, "x"))); got != "0@0" {
 			t.Errorf("in another log: %s", got)
 		}
 	})
 }
 
 // A range that cannot be written holds up nobody but itself.
-func TestBlockedLaneIsAlone(t *testing.T) {
+func TestBlockedPipelineIsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n := w.nodes[0]
 		blocked, free, forwarded := w.led(0), w.led(1), w.led(2)
@@ -193,7 +193,7 @@ func TestHeldOutcomes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 3, 1)
+				w := newTestCluster(t, 3, 1)
 				defer w.end()
 				w.forwardFault = func(_, _ topology.Ordinal) forwardFault { return c.fault }
 				began := time.Now()
@@ -201,7 +201,7 @@ func TestHeldOutcomes(t *testing.T) {
 				if isUnknown(err) != c.unknown || !errors.Is(err, topology.ErrUnavailable) || !strings.Contains(err.Error(), "the range leader, broker 1, is not responding") {
 					t.Errorf("%v", err)
 				}
-				if took := time.Since(began); took < 4*time.Second || took > 4*time.Second+grace {
+				if took := time.Since(began); took < 4*time.Second || took > 4*time.Second+minAttemptTime {
 					t.Errorf("took %s", took)
 				}
 			})
@@ -209,10 +209,10 @@ func TestHeldOutcomes(t *testing.T) {
 	}
 }
 
-// What the replicas cannot take for now is tried again; what they never take is refused in time (503).
+// What the replicas cannot take for now is tried again; what they never take is rejected in time (503).
 func TestUnavailableIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		left := 3
 		w.appendFault = func(topology.Ordinal) appendFault {
@@ -260,7 +260,7 @@ func TestReleaseOnce(t *testing.T) {
 // A leader that hangs holds up nothing once another one has taken over.
 func TestHungLeaderIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
 		i := w.find(fixture.TopicA.PartitionToken(p))
@@ -279,12 +279,12 @@ func TestHungLeaderIsLeft(t *testing.T) {
 	})
 }
 
-// A generation that closes while a round is written: the round goes on in the next one, here or at another broker, before
+// A generation that closes while a group commit is written: the group commit goes on in the next one, here or at another broker, before
 // what came later; nothing is written twice.
 func TestLeaderChangesInMidRound(t *testing.T) {
 	for next := range topology.Ordinal(3) {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, 3, uint64(next))
+			w := newTestCluster(t, 3, uint64(next))
 			defer w.end()
 			p := w.led(0)
 			i := w.find(fixture.TopicA.PartitionToken(p))
@@ -316,47 +316,47 @@ func TestLeaderChangesInMidRound(t *testing.T) {
 }
 
 // A broker takes from others only what its memory budget allows, and gives it back.
-func TestReceivedChunksAreBounded(t *testing.T) {
+func TestReceivedBatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
 		if err := n.co.budget.Reserve(8 << 20); err != nil {
 			t.Fatal(err)
 		}
-		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != "3@0" {
+		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3}, "x"))); got != "3@0" {
 			t.Errorf("past the budget: %s", got)
 		}
 		n.co.budget.Release(8 << 20)
-		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != "0@0" {
+		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3}, "x"))); got != "0@0" {
 			t.Errorf("within the budget: %s", got)
 		}
 		n.stop()
-		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3, Sequence: 1}, "x"))); got != "4@0" {
+		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3, Sequence: 1}, "x"))); got != "4@0" {
 			t.Errorf("shut down: %s", got)
 		}
 	})
 }
 
-// T2, T3: a leader that does not know the topic of a chunk asks for it; one that was deleted is refused.
+// T2, T3: a leader that does not know the topic of a batch asks for it; one that was deleted is rejected.
 func TestUnknownTopicIsLearnt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
 		known := false
 		n.co.cfg.Known = func(uuid.UUID) bool { return known }
-		if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != "9@0" {
+		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3}, "x"))); got != "9@0" {
 			t.Errorf("nobody to ask: %s", got)
 		}
-		var answer error
+		var response error
 		n.co.cfg.Learn = func(_ context.Context, id uuid.UUID, name string) error {
 			if id != fixture.TopicA.ID || name != "a" {
 				t.Errorf("asked for %s %s", id, name)
 			}
 			time.Sleep(time.Second)
-			known = answer == nil
-			return answer
+			known = response == nil
+			return response
 		}
 		for _, c := range []struct {
 			err  error
@@ -366,8 +366,8 @@ func TestUnknownTopicIsLearnt(t *testing.T) {
 			{errors.New("nobody answers"), "10@0"},
 			{nil, "0@0"},
 		} {
-			answer = c.err
-			if got := codes(n.send(t, signedChunk(p, dedup.Batch{ProducerID: 3}, "x"))); got != c.want {
+			response = c.err
+			if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3}, "x"))); got != c.want {
 				t.Errorf("%v: answered %s, want %s", c.err, got, c.want)
 			}
 		}
@@ -377,7 +377,7 @@ func TestUnknownTopicIsLearnt(t *testing.T) {
 // Internal logs are written by their leader only: nothing is held, forwarded or written again.
 func TestInternalLogsStayLocal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n := w.nodes[0]
 		appendTo := func(p topology.Partition) error {
@@ -408,12 +408,12 @@ func TestInternalLogsStayLocal(t *testing.T) {
 // Records without a key go to partitions that this broker leads, and elsewhere only when it leads none.
 func TestKeylessGoElsewhereWhenNothingIsLed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n := w.nodes[0]
 		put := func() topology.Ordinal {
 			wr := &write{requests: 1, records: []recordbatch.Record{{Value: []byte("x")}}, bytes: 100}
-			if err := n.co.putAnywhere(wr, &fixture.TopicA); err != nil {
+			if err := n.co.putKeyless(wr, &fixture.TopicA); err != nil {
 				t.Fatal(err)
 			}
 			<-wr.span.done()
@@ -438,7 +438,7 @@ func TestKeylessGoElsewhereWhenNothingIsLed(t *testing.T) {
 	})
 }
 
-func TestLanesAreTheRanges(t *testing.T) { // R2
+func TestPipelinesAreTheRanges(t *testing.T) { // R2
 	for n := range 25 {
 		co, err := newTestCoalescer(CoalescerConfig{Replicator: fixture.Replicate(fixture.NewStore()), Router: &fixture.Router{}, Size: n + 1})
 		if err != nil {
@@ -446,7 +446,7 @@ func TestLanesAreTheRanges(t *testing.T) { // R2
 		}
 		for i, r := range token.Ranges(n + 1) {
 			for _, tok := range []token.Token{r.Start, r.Start + 1, r.End - 1} {
-				if got := slices.Index(co.lanes.Load().all, co.lane(tok)); got != i {
+				if got := slices.Index(co.pipelines.Load().all, co.pipeline(tok)); got != i {
 					t.Errorf("of %d: token %d is in lane %d, want %d", n+1, tok, got, i)
 				}
 			}
@@ -455,10 +455,10 @@ func TestLanesAreTheRanges(t *testing.T) { // R2
 }
 
 func FuzzForwardFrame(f *testing.F) {
-	one := signedChunk(3, dedup.Batch{ProducerID: 77, Epoch: 2, Sequence: 5}, "a", "b")
-	two := signedChunk(4, dedup.Batch{ProducerID: 77, Epoch: 2, Sequence: 0}, strings.Repeat("x", 300))
-	two.doubt = true
-	f.Add(joined(encodeForward([]*chunk{one, two, one}, 7)))
+	one := sequencedBatch(3, dedup.Batch{ProducerID: 77, Epoch: 2, Sequence: 5}, "a", "b")
+	two := sequencedBatch(4, dedup.Batch{ProducerID: 77, Epoch: 2, Sequence: 0}, strings.Repeat("x", 300))
+	two.inDoubt = true
+	f.Add(joined(encodeForward([]*batch{one, two, one}, 7)))
 	f.Add(joined(encodeForward(nil, 0)))
 	f.Add([]byte{1, 0, 0, 0, 1, 255, 255, 255, 255, 0})
 	f.Fuzz(func(t *testing.T, frame []byte) {
@@ -469,48 +469,48 @@ func FuzzForwardFrame(f *testing.F) {
 			}
 			return
 		}
-		var chunks []*chunk
+		var batches []*batch
 		for _, r := range received {
-			chunks = append(chunks, &chunk{place: r.place, sealed: &memory.Buffer{Bytes: r.batch}, doubt: r.again, bytes: int64(r.bytes)})
+			batches = append(batches, &batch{dest: r.dest, sealed: &memory.Buffer{Bytes: r.batch}, inDoubt: r.again, bytes: int64(r.bytes)})
 		}
-		twice, again, err := decodeForward(joined(encodeForward(chunks, version)))
+		twice, again, err := decodeForward(joined(encodeForward(batches, version)))
 		if err != nil || len(twice) != len(received) || again != version {
 			t.Fatalf("encoded again: %d chunks, %v", len(twice), err)
 		}
 		for i := range twice {
 			a, b := &received[i], &twice[i]
-			if a.place.log != b.place.log || a.place.start != b.place.start || a.again != b.again || a.bytes != b.bytes || !bytes.Equal(a.batch, b.batch) {
+			if a.dest.log != b.dest.log || a.dest.start != b.dest.start || a.again != b.again || a.bytes != b.bytes || !bytes.Equal(a.batch, b.batch) {
 				t.Fatalf("chunk %d: %+v, encoded again %+v", i, a, b)
 			}
 		}
 	})
 }
 
-func FuzzForwardAnswer(f *testing.F) {
-	f.Add(encodeAnswer([]chunkResult{{codeWritten, 7, 2}, {codeGap, 0, 0}}))
+func FuzzForwardResponse(f *testing.F) {
+	f.Add(encodeResults([]batchResult{{codeWritten, 7, 2}, {codeGap, 0, 0}}))
 	f.Add([]byte{2, 255, 255, 255, 255})
-	f.Fuzz(func(t *testing.T, answer []byte) {
-		results, err := decodeAnswer(answer)
-		if err == nil && !bytes.Equal(encodeAnswer(results), answer) {
-			t.Errorf("%x encodes as %x", answer, encodeAnswer(results))
+	f.Fuzz(func(t *testing.T, response []byte) {
+		results, err := decodeResults(response)
+		if err == nil && !bytes.Equal(encodeResults(results), response) {
+			t.Errorf("%x encodes as %x", response, encodeResults(results))
 		}
 	})
 }
 
 func FuzzKeyedFrame(f *testing.F) {
-	kw := &keyedWrite{place: placeOf(fixture.TopicA, 5), records: []recordbatch.Record{{Key: []byte("k"), Value: []byte("v"), Timestamp: core.NoTimestamp},
+	kw := &idempotentWrite{destination: destinationIn(&fixture.TopicA, 5), records: []recordbatch.Record{{Key: []byte("k"), Value: []byte("v"), Timestamp: core.NoTimestamp},
 		{Timestamp: 5, Headers: []recordbatch.RecordHeader{{Key: "h", Value: []byte("x")}}}}}
 	kw.mark.Key, kw.mark.Request, kw.mark.Time = dedup.Digest{1}, dedup.Digest{2}, 1234
-	f.Add(encodeKeyed(kw))
-	f.Add(encodeKeyedAnswer(keyedResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
+	f.Add(encodeIdempotent(kw))
+	f.Add(encodeIdempotentResult(idempotentResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		_, _, _ = decodeKeyedAnswer(frame)
-		kw, err := decodeKeyed(t.Context(), frame, testList())
+		_, _, _ = decodeIdempotentResult(frame)
+		kw, err := decodeIdempotent(t.Context(), frame, testList())
 		if err != nil {
 			return
 		}
-		again, err := decodeKeyed(t.Context(), encodeKeyed(kw), testList())
-		if err != nil || len(again.records) != len(kw.records) || again.place != kw.place || again.mark.Key != kw.mark.Key {
+		again, err := decodeIdempotent(t.Context(), encodeIdempotent(kw), testList())
+		if err != nil || len(again.records) != len(kw.records) || again.destination != kw.destination || again.mark.Key != kw.mark.Key {
 			t.Fatalf("%v: %+v, encoded again %+v", err, kw, again)
 		}
 		for i := range kw.records {

@@ -37,19 +37,19 @@ func (c *fakeClock) add(d time.Duration) {
 	c.t = c.t.Add(d)
 }
 
-// idemDoor is a door with idempotency over a store that may have been filled by an earlier one.
-func idemDoor(t testing.TB, store *fixture.Store, clock *fakeClock, change func(*ProducerConfig)) *httpDoor {
+// idempotentProducer is a endpoint with idempotency over a store that may have been filled by an earlier one.
+func idempotentProducer(t testing.TB, store *fixture.Store, clock *fakeClock, change func(*ProducerConfig)) *testProducer {
 	t.Helper()
-	return newHTTPDoor(t, CoalescerConfig{Replicator: fixture.Replicate(store), Now: clock.now, ChunkBytes: 500}, change)
+	return newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Now: clock.now, BatchBytes: 500}, change)
 }
 
 func newClock() *fakeClock { return &fakeClock{t: time.UnixMilli(1_000_000_000)} }
 
-func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
+func TestIdempotencyKey(t *testing.T) { // docs/internals/design.md §6
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: one", "Accept: application/json", "Content-Type: application/x-ndjson"},
-		Body: "1\n2\n\"" + strings.Repeat("x", 600) + "\"\n4\n"} // in three chunks
+		Body: "1\n2\n\"" + strings.Repeat("x", 600) + "\"\n4\n"} // in three batches
 	first := d.do(c)
 	if first.Code != 200 || first.Header().Get(headerDuplicate) != "" {
 		t.Fatalf("first: %d %v", first.Code, first.Header())
@@ -96,8 +96,8 @@ func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
 		t.Errorf("%d records stored, want 8", records)
 	}
 	// The next run reads the keys from the log.
-	d.running.stop()
-	d = idemDoor(t, store, clock, nil)
+	d.testCoalescer.stop()
+	d = idempotentProducer(t, store, clock, nil)
 	again("after a restart")
 	changed := c
 	changed.Body = "1\n"
@@ -113,7 +113,7 @@ func TestIdempotencyKey(t *testing.T) { // docs/design.md §6
 
 func TestIdempotencyHeadersAreHidden(t *testing.T) {
 	store := fixture.NewStore()
-	d := idemDoor(t, store, newClock(), nil)
+	d := idempotentProducer(t, store, newClock(), nil)
 	if w := d.do(fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x", "Skein-Header: a=1"}, Body: "v"}); w.Code != 200 {
 		t.Fatal(w.Code)
 	}
@@ -133,7 +133,7 @@ func TestIdempotencyHeadersAreHidden(t *testing.T) {
 
 func TestIdempotencyWithoutKeyGoesByIdempotencyKey(t *testing.T) {
 	store := fixture.NewStore()
-	d := idemDoor(t, store, newClock(), nil)
+	d := idempotentProducer(t, store, newClock(), nil)
 	for i := range 5 {
 		w := d.do(fixture.Call{Headers: []string{"Idempotency-Key: same"}, Body: "v"})
 		if w.Code != 200 || (w.Header().Get(headerDuplicate) == "true") != (i > 0) {
@@ -149,7 +149,7 @@ func TestIdempotencyWithoutKeyGoesByIdempotencyKey(t *testing.T) {
 func TestIdempotencyAtOnce(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := idemDoor(t, store, newClock(), nil)
+	d := idempotentProducer(t, store, newClock(), nil)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x", "Accept: application/json"}, Body: "v"}
 	type result struct {
 		body      string
@@ -190,7 +190,7 @@ func TestIdempotencyAtOnce(t *testing.T) {
 
 func TestIdempotencyAfterFailures(t *testing.T) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x"}, Body: "v"}
 	var fail error
 	store.Fail = func(*data.Append) error { return fail }
@@ -212,7 +212,7 @@ func TestIdempotencyAfterFailures(t *testing.T) {
 	want("repeated although the log cannot be written", 200, true, 1)
 
 	store.ReadErr = errors.New("broken")
-	d = idemDoor(t, store, newClock(), nil) // a restart drops the keys in memory
+	d = idempotentProducer(t, store, newClock(), nil) // a restart drops the keys in memory
 	want("the keys cannot be read", 503, false, 1)
 	store.ReadErr, fail = nil, nil
 	want("and then they can", 200, true, 1)
@@ -221,7 +221,7 @@ func TestIdempotencyAfterFailures(t *testing.T) {
 // A request of which one partition failed is completed by its repetition; no record is stored twice.
 func TestIdempotencySeveralPartitions(t *testing.T) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	bad := fixture.TopicA.PartitionOf(token.OfString("k4"))
 	failing := true
 	store.Fail = func(a *data.Append) error {
@@ -278,8 +278,8 @@ func TestIdempotencySeveralPartitions(t *testing.T) {
 
 func TestIdempotencyBounds(t *testing.T) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.Keys, cfg.Idempotency.TotalKeys = 5, 8 })
-	idem := d.producer.idem
+	d := idempotentProducer(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.Keys, cfg.Idempotency.TotalKeys = 5, 8 })
+	idem := d.producer.keys
 	do := func(partitionKey, key string) bool {
 		t.Helper()
 		clock.add(time.Millisecond)
@@ -323,7 +323,7 @@ func TestIdempotencyBounds(t *testing.T) {
 
 func TestIdempotencyLoadsOnlyWhatEarlierRunsWrote(t *testing.T) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	clock.add(2 * dedup.ClockSlack)
 	for i := range 50 {
 		d.do(fixture.Call{Query: "?partitionKey=k", Body: fmt.Sprint(i)})
@@ -336,10 +336,10 @@ func TestIdempotencyLoadsOnlyWhatEarlierRunsWrote(t *testing.T) {
 	}
 }
 
-// A request that is refused after a part of it was claimed leaves no trace: the key can be used in that partition.
-func TestIdempotencyRefusedRequestsClaimNothing(t *testing.T) {
+// A request that is rejected after a part of it was claimed leaves no trace: the key can be used in that partition.
+func TestIdempotencyRejectedRequestsClaimNothing(t *testing.T) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	a, b := fixture.KeyOf(t, fixture.TopicA, 3), fixture.KeyOf(t, fixture.TopicA, 9)
 	line := func(key string) string { return fmt.Sprintf("{\"key\":%q,\"value\":1}\n", key) }
 	c := fixture.Call{Headers: []string{"Idempotency-Key: x", "Content-Type: " + typeRecords}}
@@ -356,28 +356,28 @@ func TestIdempotencyRefusedRequestsClaimNothing(t *testing.T) {
 		t.Errorf("stored %v", got)
 	}
 	do("the partition where it was new", line(a), 200)
-	d.running.stop()
+	d.testCoalescer.stop()
 	c.Headers[0] = "Idempotency-Key: y"
 	for range 2 { // the second does not wait for the first
 		do("shutting down", line(a)+line(b), 503)
 	}
 }
 
-// hastyDoor has started again over records with the keys 0 to 4, and gives nobody the time that it takes to read them.
-func hastyDoor(t *testing.T) (*httpDoor, *fixture.Store) {
+// slowLoadingProducer has started again over records with the keys 0 to 4, and gives nobody the time that it takes to read them.
+func slowLoadingProducer(t *testing.T) (*testProducer, *fixture.Store) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	for i := range 5 {
 		d.do(fixture.Call{Query: "?partitionKey=k", Headers: []string{fmt.Sprint("Idempotency-Key: ", i)}, Body: "v"})
 	}
-	d.running.stop()
-	d = idemDoor(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.LoadWait = time.Millisecond })
+	d.testCoalescer.stop()
+	d = idempotentProducer(t, store, clock, func(cfg *ProducerConfig) { cfg.Idempotency.LoadWait = time.Millisecond })
 	store.ReadDelay, d.cfg.ProduceTimeout = 2*time.Millisecond, time.Nanosecond
 	return d, store
 }
 
 func TestIdempotencyLoadIsBounded(t *testing.T) {
-	d, _ := hastyDoor(t)
+	d, _ := slowLoadingProducer(t)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: 2"}, Body: "v"}
 	if w := d.do(c); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(fixture.Detail(w), "are being read") {
 		t.Errorf("keys that cannot be read in time: %d %s", w.Code, fixture.Detail(w))
@@ -391,7 +391,7 @@ func TestIdempotencyLoadIsBounded(t *testing.T) {
 // Retention removes the beginning of what is being read, while requests wait for that: it goes on with what is left, and the partition
 // takes requests with a key again.
 func TestIdempotencyLoadGoesOnBehindRetention(t *testing.T) {
-	d, store := hastyDoor(t)
+	d, store := slowLoadingProducer(t)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: 4"}, Body: "v"}
 	if w := d.do(c); w.Code != 503 {
 		t.Fatalf("keys that cannot be read in time: %d %s", w.Code, fixture.Detail(w))

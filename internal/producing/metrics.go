@@ -8,10 +8,10 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
-// coalescerMetrics are about rounds and chunks, whichever door the records came through.
+// coalescerMetrics describe group commits and batches for all protocols.
 type coalescerMetrics struct {
 	records, bytes   prometheus.Counter
-	chunks           prometheus.Counter
+	batches          prometheus.Counter
 	stored           prometheus.Counter
 	failed           prometheus.Counter
 	held             prometheus.Counter
@@ -21,10 +21,10 @@ type coalescerMetrics struct {
 	duplicates       prometheus.Counter
 	forwarding       prometheus.Histogram
 	seconds, sealing prometheus.Histogram
-	roundBytes       prometheus.Histogram
-	roundRequests    prometheus.Histogram
-	roundLogs        prometheus.Histogram
-	chunkBytes       prometheus.Histogram
+	commitBytes      prometheus.Histogram
+	commitRequests   prometheus.Histogram
+	commitLogs       prometheus.Histogram
+	batchBytes       prometheus.Histogram
 }
 
 func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p *dedup.Sequences) *coalescerMetrics {
@@ -36,23 +36,23 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p
 	}
 	sizes := prometheus.ExponentialBuckets(256, 4, 9) // 256 B to 16 MiB
 	m := &coalescerMetrics{
-		records:       counter("skein_produce_records_total", "Records committed, excluding internal logs."),
-		bytes:         counter("skein_produce_bytes_total", "Bytes of keys, values and headers committed, excluding internal logs."),
-		chunks:        counter("skein_produce_chunks_total", "Record batches committed."),
-		stored:        counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
-		failed:        counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
-		held:          counter("skein_produce_held_requests_total", "Requests delayed because a range was between generations or its leader could not be reached."),
-		retried:       counter("skein_produce_retried_chunks_total", "Record batch retries after a generation change, a leader change or a lost response."),
-		forwarded:     counter("skein_produce_forwarded_chunks_total", "Record batches forwarded to a range leader, including retries."),
-		received:      counter("skein_produce_received_chunks_total", "Record batches received from other brokers, including retries."),
-		duplicates:    counter("skein_produce_duplicate_chunks_total", "Duplicate record batches that were dropped."),
-		forwarding:    histogram("skein_produce_forward_seconds", "Round-trip time of forwarding record batches to a range leader.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
-		seconds:       histogram("skein_produce_round_seconds", "Duration of a group commit.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
-		sealing:       histogram("skein_produce_seal_seconds", "Time spent encoding and compressing the last batches of a group commit.", prometheus.ExponentialBuckets(10e-6, 4, 8)),
-		roundBytes:    histogram("skein_produce_round_bytes", "Uncompressed bytes per group commit.", sizes),
-		roundRequests: histogram("skein_produce_round_requests", "Requests per group commit.", prometheus.ExponentialBuckets(1, 4, 8)),
-		roundLogs:     histogram("skein_produce_round_logs", "Partition logs per group commit.", prometheus.ExponentialBuckets(1, 2, 10)),
-		chunkBytes:    histogram("skein_produce_chunk_bytes", "Size of record batches, in bytes as stored (compressed).", sizes),
+		records:        counter("skein_produce_records_total", "Records committed, excluding internal logs."),
+		bytes:          counter("skein_produce_bytes_total", "Bytes of keys, values and headers committed, excluding internal logs."),
+		batches:        counter("skein_produce_chunks_total", "Record batches committed."),
+		stored:         counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
+		failed:         counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
+		held:           counter("skein_produce_held_requests_total", "Requests delayed because a range was between generations or its leader could not be reached."),
+		retried:        counter("skein_produce_retried_chunks_total", "Record batch retries after a generation change, a leader change or a lost response."),
+		forwarded:      counter("skein_produce_forwarded_chunks_total", "Record batches forwarded to a range leader, including retries."),
+		received:       counter("skein_produce_received_chunks_total", "Record batches received from other brokers, including retries."),
+		duplicates:     counter("skein_produce_duplicate_chunks_total", "Duplicate record batches that were dropped."),
+		forwarding:     histogram("skein_produce_forward_seconds", "Round-trip time of forwarding record batches to a range leader.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		seconds:        histogram("skein_produce_round_seconds", "Duration of a group commit.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		sealing:        histogram("skein_produce_seal_seconds", "Time spent encoding and compressing the last batches of a group commit.", prometheus.ExponentialBuckets(10e-6, 4, 8)),
+		commitBytes:    histogram("skein_produce_round_bytes", "Uncompressed bytes per group commit.", sizes),
+		commitRequests: histogram("skein_produce_round_requests", "Requests per group commit.", prometheus.ExponentialBuckets(1, 4, 8)),
+		commitLogs:     histogram("skein_produce_round_logs", "Partition logs per group commit.", prometheus.ExponentialBuckets(1, 2, 10)),
+		batchBytes:     histogram("skein_produce_chunk_bytes", "Size of record batches, in bytes as stored (compressed).", sizes),
 	}
 	heldBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_produce_held_bytes", Help: "Bytes of the memory budget held by request bodies and pending writes.",
@@ -64,26 +64,26 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p
 		Name: "skein_produce_producers", Help: "Producer and partition pairs tracked for deduplication.",
 	}, func() float64 { return float64(p.Len()) })
 	if r != nil {
-		r.MustRegister(remembered, m.records, m.bytes, m.chunks, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.roundBytes,
-			m.roundRequests, m.roundLogs, m.chunkBytes, heldBytes, workspaceBytes)
+		r.MustRegister(remembered, m.records, m.bytes, m.batches, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.commitBytes,
+			m.commitRequests, m.commitLogs, m.batchBytes, heldBytes, workspaceBytes)
 	}
 	return m
 }
 
-// tally is what came of one round.
-type tally struct {
-	records, bytes, chunks, stored, failed int64
+// commitStats counts the results of one group commit.
+type commitStats struct {
+	records, bytes, batches, stored, failed int64
 }
 
-func (m *coalescerMetrics) observe(r *round, t tally, began, sealed time.Time) {
+func (m *coalescerMetrics) observe(gc *groupCommit, t commitStats, began, sealed time.Time) {
 	m.records.Add(float64(t.records))
 	m.bytes.Add(float64(t.bytes))
-	m.chunks.Add(float64(t.chunks))
+	m.batches.Add(float64(t.batches))
 	m.stored.Add(float64(t.stored))
 	m.failed.Add(float64(t.failed))
 	m.sealing.Observe(sealed.Sub(began).Seconds())
 	m.seconds.Observe(time.Since(began).Seconds())
-	m.roundBytes.Observe(float64(r.bytes))
-	m.roundRequests.Observe(float64(r.requests))
-	m.roundLogs.Observe(float64(len(r.order)))
+	m.commitBytes.Observe(float64(gc.bytes))
+	m.commitRequests.Observe(float64(gc.requests))
+	m.commitLogs.Observe(float64(len(gc.order)))
 }

@@ -25,7 +25,7 @@ func (r *receipts) At(i int) core.Receipt {
 		g, i = &r.groups[r.slots[i].group], int(r.slots[i].index)
 	}
 	base, version := g.earlier.Base, g.earlier.Version
-	if !g.repeated {
+	if !g.stored {
 		base, version = g.w.span.offset(), g.w.span.version()
 	}
 	return core.Receipt{

@@ -21,7 +21,7 @@ import (
 //  2. If that fails, or the request turns out to be large, the list drops its records and its
 //     reservation and only adds up the cost of the rest. Above maxReservation it fails with 413.
 //  3. It waits for the exact cost, or fails with 429, and the parser runs again.
-//  4. The share for the encoded records moves to the round that writes them. The rest is released
+//  4. The share for the encoded records moves to the group commit that writes them. The rest is released
 //     once the response is sent.
 //
 // Nobody waits for workspace while holding some, so requests cannot deadlock. With a single pool
@@ -74,7 +74,7 @@ func (l *recordList) fill(ctx context.Context, extra int64, parse func() error) 
 	return parse()
 }
 
-// add accounts for r and appends it, unless the list is only counting.
+// Add accounts for r and appends it, unless the list is only counting.
 func (l *recordList) Add(r recordbatch.Record) error {
 	cost := recordStruct + encodedBound(&r) + r.Bytes()/4 // batch buffers grow by a quarter
 	if l.copied {
@@ -127,7 +127,7 @@ func (l *recordList) transfer(n int64) int64 {
 
 // release drops the records and returns what is left of the reservation.
 func (l *recordList) release() {
-	if cap(l.records) > keepRequest {
+	if cap(l.records) > maxPooledRecords {
 		l.records = nil
 	}
 	clear(l.records)

@@ -57,7 +57,7 @@ func TestRecordListWaitsEmptyHanded(t *testing.T) {
 }
 
 func TestStoredBatchReservesBeforeDecompressing(t *testing.T) {
-	d := batchDoor(t)
+	d := batchProducer(t)
 	req := new(request)
 	defer req.free()
 	req.workspace, req.in = &d.workspace, &core.AppendRequest{HasPartition: true, Batches: fixture.SealBatch(fixture.BatchTime, 0, 0, 0, strings.Repeat("x", 100_000))}

@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// tasks are goroutines that work for other brokers, few at a time. The zero value is ready.
+// tasks is a bounded set of background goroutines. The zero value is ready to use.
 type tasks struct {
 	mu      sync.Mutex
-	ctx     context.Context    // under mu: ends with the Coalescer; nil before the first
+	ctx     context.Context    // under mu: canceled by end; nil before the first task
 	cancel  context.CancelFunc // under mu
 	ended   bool               // under mu
 	running int                // under mu
 	all     sync.WaitGroup
 }
 
-// maxTasks bounds how many run at once. Each has something of the memory budget.
+// maxTasks limits concurrent tasks. Their frames are charged to the memory budget.
 const maxTasks = 1 << 10
 
-// start runs f on a goroutine of its own; false when there are too many, or the end has come.
+// start runs f in a goroutine. It returns false at the limit or after end.
 func (t *tasks) start(f func(ctx context.Context)) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,7 +41,7 @@ func (t *tasks) start(f func(ctx context.Context)) bool {
 	return true
 }
 
-// end has all of them stop and waits for it.
+// end cancels all tasks and waits for them.
 func (t *tasks) end() {
 	t.mu.Lock()
 	t.ended = true

@@ -11,28 +11,28 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Topics is the catalogue of topics. Lookup is on the hot path of every request: it must be quick and not block.
+// Topics is the topic catalog.
 type Topics interface {
-	// Lookup finds a live topic that this broker knows.
+	// Lookup finds a live topic locally. It is on the hot path and must not block.
 	Lookup(name string) (topology.Topic, bool)
-	// Ensure finds a topic, or creates it where that is allowed, and may take a while.
-	//
-	// Errors: topology.ErrUnknownTopic, topology.ErrInvalid (the name), and those of an append.
+	// Ensure finds a topic, or creates it if auto-creation is enabled. It may block. It returns
+	// topology.ErrUnknownTopic, topology.ErrInvalid for the name, and append errors.
 	Ensure(ctx context.Context, name string) (topology.Topic, error)
-	// Renew finds out what lives under the name of a topic that is deleted, as another broker says. Errors: as of Ensure.
+	// Renew resolves the name of a topic that another broker reports as deleted. It fails like
+	// Ensure.
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
-	// EffectiveMaxRecordBytes is the largest record of a topic: key, value and headers.
+	// EffectiveMaxRecordBytes returns the topic's limit on a record's key, value and headers
+	// together.
 	EffectiveMaxRecordBytes(t topology.Topic) int
 }
 
 // ensureTimeout bounds how long a request waits for its topic to be created.
 const ensureTimeout = 10 * time.Second
 
-// lookUp is the topic of a request if it is known here, and else one without an id: its records are read by the limits
-// that a new topic would have, and then create makes it, so that a request which is refused makes no topic. The name is
-// checked.
-func lookUp(topics Topics, name string) (topology.Topic, error) {
-	if t, ok := topics.Lookup(name); ok && !internalName(name) {
+// lookupTopic validates the name and returns the topic. For an unknown name it returns a
+// placeholder without an ID, which has the default limits.
+func lookupTopic(topics Topics, name string) (topology.Topic, error) {
+	if t, ok := topics.Lookup(name); ok && !isInternalTopic(name) {
 		return t, nil
 	}
 	if err := topology.CheckTopicName(name, false); err != nil {
@@ -47,7 +47,7 @@ func (p *Producer) checkTopicID(ctx context.Context, req *request) error {
 	if req.in.TopicID == uuid.Nil || req.in.TopicID == req.topic.ID {
 		return nil
 	}
-	err := p.cfg.Coalescer.known(ctx, &place{log: topology.LogID{Topic: req.in.TopicID}, name: req.in.Topic})
+	err := p.cfg.Coalescer.requireTopic(ctx, &destination{log: topology.LogID{Topic: req.in.TopicID}, name: req.in.Topic})
 	if err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
 		return err
 	}
@@ -62,8 +62,8 @@ func (p *Producer) checkTopicID(ctx context.Context, req *request) error {
 	return nil
 }
 
-// create finds out about a topic that lookUp did not know, or makes it.
-func create(ctx context.Context, topics Topics, t *topology.Topic) error {
+// ensureTopic replaces a placeholder from lookupTopic with the fetched or created topic.
+func ensureTopic(ctx context.Context, topics Topics, t *topology.Topic) error {
 	if t.ID != uuid.Nil {
 		return nil
 	}
@@ -75,16 +75,16 @@ func create(ctx context.Context, topics Topics, t *topology.Topic) error {
 		*t = made
 		return nil
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errors.Is(err, topology.ErrOutcomeUnknown):
-		// The record of the topic may be written, but no record of this request is: the cause is not in the chain.
+		// The topic may have been created, but no record was written, so the cause is not wrapped.
 		return fmt.Errorf("%w: topic %s could not be created in time: %s", topology.ErrUnavailable, t.Name, err.Error())
 	default:
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
 }
 
-// renewed is the answer to a request that failed with err, since its topic t is deleted as who leads its range says. A broker that
-// was away, or is not told yet, may have missed that it was made anew: then the same request finds it when it comes again.
-func renewed(ctx context.Context, topics Topics, t *topology.Topic, err error) error {
+// checkRecreated handles err, a leader's report that t is deleted. This broker may have missed that
+// the topic was recreated. In that case it returns a retryable error instead.
+func checkRecreated(ctx context.Context, topics Topics, t *topology.Topic, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	if now, gone := topics.Renew(ctx, t); gone == nil && now.ID != t.ID {
@@ -93,10 +93,10 @@ func renewed(ctx context.Context, topics Topics, t *topology.Topic, err error) e
 	return err
 }
 
-// internalName tells whether a name is reserved: nobody produces to such topics through a door.
-func internalName(name string) bool { return len(name) >= 2 && name[0] == '_' && name[1] == '_' }
+// isInternalTopic reports whether a name is reserved for internal logs.
+func isInternalTopic(name string) bool { return len(name) >= 2 && name[0] == '_' && name[1] == '_' }
 
-// errNoLeader is the refusal that published clients know.
+// errNoLeader wraps err with the text that published clients match on.
 func errNoLeader(err error, token int64) error {
 	return &noLeaderError{token: token, err: err}
 }
@@ -111,3 +111,50 @@ func (e *noLeaderError) Error() string {
 }
 
 func (e *noLeaderError) Unwrap() error { return e.err }
+
+// requireTopic fetches the topic from other brokers if it is unknown here.
+func (c *Coalescer) requireTopic(ctx context.Context, at *destination) error {
+	if c.cfg.Known(at.log.Topic) {
+		return nil
+	}
+	return c.fetchTopics(ctx, []*destination{at})
+}
+
+// resolveTopics calls then once the topics of the batches are known: at once, or after fetching
+// them from other brokers (T2, T3).
+func (c *Coalescer) resolveTopics(batches []*batch, then func(error)) {
+	var unknown []*destination
+	for _, rb := range batches {
+		at := rb.dest
+		if c.cfg.Known(at.log.Topic) || len(unknown) > 0 && unknown[len(unknown)-1].log.Topic == at.log.Topic {
+			continue
+		}
+		unknown = append(unknown, at)
+	}
+	switch {
+	case len(unknown) == 0:
+		then(nil)
+	case !c.tasks.start(func(ctx context.Context) { then(c.fetchTopics(ctx, unknown)) }):
+		then(topology.ErrBusy)
+	}
+}
+
+// fetchTopics fetches topics from other brokers.
+func (c *Coalescer) fetchTopics(ctx context.Context, topics []*destination) error {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.ProduceTimeout)
+	defer cancel()
+	asked := map[uuid.UUID]bool{}
+	for _, at := range topics {
+		if asked[at.log.Topic] {
+			continue
+		}
+		asked[at.log.Topic] = true
+		if err := c.cfg.Learn(ctx, at.log.Topic, at.name); err != nil {
+			if errors.Is(err, topology.ErrUnknownTopic) {
+				return topology.ErrUnknownTopic
+			}
+			return errLearning
+		}
+	}
+	return nil
+}

@@ -8,10 +8,10 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// digest is the front of a SHA-256: enough that two keys or two requests never share one.
+// Digest is a truncated SHA-256, long enough to rule out collisions.
 type Digest [16]byte
 
-// digestKey is the digest of an idempotency key.
+// DigestKey hashes an idempotency key.
 func DigestKey(key string) Digest {
 	sum := sha256.Sum256([]byte(key))
 	return Digest(sum[:16])
@@ -40,7 +40,7 @@ func DigestRequest(r *core.AppendRequest) Digest {
 	return Digest(d.h.Sum(d.buf[:0]))
 }
 
-// digester hashes the parts of a request, each with its length before it, so that no two requests hash alike.
+// digester length-prefixes each field, so that different requests never hash the same input.
 type digester struct {
 	h   hash.Hash
 	buf [sha256.Size]byte

@@ -14,15 +14,15 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// led is a log that this broker leads from an offset on, whether or not it holds what is below.
-type led struct {
+// leaderLog is a log that this broker leads from an offset on, whether or not it holds what is below.
+type leaderLog struct {
 	*data.Store
 	begin  topology.Offset
 	opened *bool // it is open for replication
 }
 
-func (led) Lost(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
-func (l led) Begin(topology.LogID) (topology.Offset, bool)               { return l.begin, *l.opened }
+func (leaderLog) Lost(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
+func (l leaderLog) Begin(topology.LogID) (topology.Offset, bool)               { return l.begin, *l.opened }
 
 // P2: a leader that lacks what others wrote before it leads knows neither its producers nor its keys until that was
 // fetched. So what others stored is not stored a second time.
@@ -68,7 +68,7 @@ func TestNothingIsKnownBeforeTheLogIsWhole(t *testing.T) {
 			}
 			store.SetHighWatermark(log, 4)
 			opened := false
-			logs := led{store, 4, &opened} // offsets below 4 were written by others
+			logs := leaderLog{store, 4, &opened} // offsets below 4 were written by others
 			gen := topology.GenerationID{Version: 3}
 			var tasks []func(context.Context)
 			p := NewSequences(logs, func(f func(context.Context)) bool { tasks = append(tasks, f); return true }, 100, zerolog.Nop())
@@ -134,7 +134,7 @@ func TestNothingIsKnownBeforeTheLogIsWhole(t *testing.T) {
 
 // lostPart is a log of which no broker holds the offsets from from up to to any more.
 type lostPart struct {
-	led
+	leaderLog
 	from, to topology.Offset
 }
 
@@ -166,7 +166,7 @@ func TestWhatIsLostIsNotWaitedFor(t *testing.T) {
 	}
 	write(1, 0)
 	opened := true
-	logs := lostPart{led{store, 50, &opened}, 1, 50}
+	logs := lostPart{leaderLog{store, 50, &opened}, 1, 50}
 	gen := topology.GenerationID{Version: 3}
 	for i, when := range []string{"at the end", "with a record behind it"} {
 		if i > 0 {
@@ -198,12 +198,12 @@ func TestWhatIsLostIsNotWaitedFor(t *testing.T) {
 
 // lateFill fills a log right after it was asked where a time lies in it.
 type lateFill struct {
-	led
+	leaderLog
 	fill func()
 }
 
 func (l *lateFill) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {
-	at, err := l.led.OffsetForTime(log, t)
+	at, err := l.leaderLog.OffsetForTime(log, t)
 	if l.fill != nil {
 		l.fill()
 		l.fill = nil
@@ -238,7 +238,7 @@ func TestKeysThatComeWhileTheyAreReadCount(t *testing.T) {
 	}
 	store.SetHighWatermark(log, 5)
 	opened := true
-	logs := &lateFill{led{store, 4, &opened}, func() {
+	logs := &lateFill{leaderLog{store, 4, &opened}, func() {
 		if err := store.Fill(log, batches[:4]); err != nil {
 			t.Error(err)
 		}

@@ -13,15 +13,15 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// IdempotencyConfig says how long idempotency keys are remembered. Zero fields mean their defaults.
+// KeysConfig configures Keys. Logs is required.
 type KeysConfig struct {
-	Logs   LogReader     // where the keys of earlier runs are read from; nil: they are not
+	Logs   LogReader
 	Window time.Duration // how long a key is remembered; default 10m
-	Keys   int           // how many keys of one partition are remembered; default 10000
-	// TotalKeys is how many keys of all partitions are held in memory, about 150 bytes each; default 200000. Beyond it the
-	// keys of partitions that are not in use are let go, and read from their logs when they are wanted again.
+	Keys   int           // keys remembered per partition; default 10000
+	// TotalKeys limits the keys in memory, at about 150 bytes each; default 200000. Beyond it, idle
+	// partitions are evicted and reloaded on demand.
 	TotalKeys int
-	LoadWait  time.Duration // how long a request waits for the keys of a partition to be read; default 10s
+	LoadWait  time.Duration // wait for a partition's keys to load; default 10s
 
 	Now        func() time.Time
 	Registerer prometheus.Registerer
@@ -47,36 +47,36 @@ func (c *KeysConfig) setDefaults() {
 	}
 }
 
-// idempotency remembers the keys of requests, per log. What it remembers is a function of the log: it is read back from
-// the hidden headers of the records, so it survives restarts, and is dropped when the outcome of a write is unknown.
+// Keys remembers idempotency keys per log. It rebuilds its state from hidden record headers after a
+// restart, a leader change or a write with an unknown outcome. It is safe for concurrent use.
 type Keys struct {
 	cfg     KeysConfig
-	started time.Time // before it, another run may have written keys
+	started time.Time // start of this incarnation
 
 	loads prometheus.Counter
 
 	mu      sync.Mutex
-	tables  map[topology.LogID]*idemTable // under mu
-	total   int                           // under mu: entries of all tables
-	evicted bool                          // under mu: some table of this run was let go
+	tables  map[topology.LogID]*keyTable // under mu
+	total   int                          // under mu: entries of all tables
+	evicted bool                         // under mu: a table has been evicted
 }
 
-// idemTable holds the keys of one log. The lock of idempotency guards it.
-type idemTable struct {
-	log      topology.LogID
-	entries  map[Digest]Entry
-	order    []idemAge // by age, from head on; may name keys that were replaced
-	head     int
-	pending  map[Digest]*Claim
-	loaded   bool
-	loading  chan struct{} // closed when whoever loads stops; nil when nobody does
-	scan     idemScan
-	epoch    int              // grows when all is dropped
-	version  topology.Version // of the generation in which it is used; another may have had another leader
-	given    topology.Offset  // end of the last chunk with keys that was given an offset here
-	givenIn  topology.Version // in that generation
-	rescan   bool             // all of the window is to be read, not only what earlier runs wrote
-	lastUsed time.Time
+// keyTable holds the keys of one log. Keys.mu guards it.
+type keyTable struct {
+	log         topology.LogID
+	entries     map[Digest]Entry
+	order       []keyAge // oldest first, from head on; may include replaced keys
+	head        int
+	pending     map[Digest]*Claim
+	loaded      bool
+	loading     chan struct{} // closed when the current load stops; nil if there is none
+	scan        keyScan
+	epoch       int              // incremented on each invalidation
+	version     topology.Version // the generation for which the table is valid
+	assignedEnd topology.Offset  // end of the last idempotent batch that was assigned offsets here
+	assignedIn  topology.Version // generation of that batch
+	rescan      bool             // load the entire window, including this incarnation's writes
+	lastUsed    time.Time
 }
 
 type Entry struct {
@@ -84,19 +84,18 @@ type Entry struct {
 	Base    topology.Offset // of the first record
 	records int
 	Version topology.Version
-	Time    int64 // when the request was taken, ms
+	Time    int64 // arrival of the request, in ms
 }
 
-type idemAge struct {
+type keyAge struct {
 	key  Digest
 	time int64
 }
 
-// idemPending is a request whose records are on their way into a log. Its owner must either have it called as the hook
-// of the round or abandon it.
+// Claim reserves a key for a write in progress. Its owner must call either Resolve or Abandon.
 type Claim struct {
 	d       *Keys
-	table   *idemTable
+	table   *keyTable
 	mark    *Mark
 	records int
 	done    chan struct{}
@@ -104,7 +103,7 @@ type Claim struct {
 
 func NewKeys(cfg KeysConfig) *Keys {
 	cfg.setDefaults()
-	d := &Keys{cfg: cfg, started: cfg.Now(), tables: map[topology.LogID]*idemTable{}}
+	d := &Keys{cfg: cfg, started: cfg.Now(), tables: map[topology.LogID]*keyTable{}}
 	d.loads = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "skein_produce_idempotency_loads_total",
 		Help: "Times the idempotency keys of a partition were read from its log.",
@@ -121,12 +120,12 @@ func NewKeys(cfg KeysConfig) *Keys {
 	return d
 }
 
-// claim asks what is known of the request of mark in a log, where it has that many records. version is that of the
-// generation in which this broker leads it. A request that is on its way
-// is waited for. Exactly one result is set: the entry of the earlier request, when this is a repetition of it, or a
-// pending that the caller now owns.
+// Claim looks up a request that has the given number of records in log, which this broker leads in
+// generation version. It returns either the entry of an earlier attempt or a claim that the caller
+// owns. It calls await to wait for an attempt in progress.
 //
-// Errors: ErrKeyReused; topology.ErrUnavailable when the keys of the log could not be read in time.
+// It fails with core.ErrKeyReused, with topology.ErrUnavailable if the keys do not load in time, or
+// with the error of await.
 func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.Version, mark *Mark, records int,
 	await func(done <-chan struct{}) error) (*Entry, *Claim, error) {
 	for {
@@ -134,12 +133,12 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 		t := d.table(log)
 		if t.version != version {
 			if t.version != 0 {
-				d.forget(t) // somebody else may have led meanwhile
+				d.invalidate(t) // another broker may have led in between
 			}
 			t.version = version
 		}
 		if !t.loaded {
-			if err := d.load(ctx, t); err != nil { // gives up d.mu
+			if err := d.load(ctx, t); err != nil { // releases d.mu
 				return nil, nil, err
 			}
 			continue
@@ -170,32 +169,32 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 	}
 }
 
-// table is that of a log; it is made on first use. d.mu is held.
-func (d *Keys) table(log topology.LogID) *idemTable {
+// table returns the table of a log, and creates it if necessary. d.mu must be held.
+func (d *Keys) table(log topology.LogID) *keyTable {
 	t := d.tables[log]
 	if t == nil {
-		t = &idemTable{log: log, entries: map[Digest]Entry{}, pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
+		t = &keyTable{log: log, entries: map[Digest]Entry{}, pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
 		d.tables[log] = t
 	}
 	t.lastUsed = d.cfg.Now()
 	return t
 }
 
-// abandon gives p up: nothing of it was or will be written.
+// Abandon releases a claim whose records will never be written.
 func (p *Claim) Abandon() {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
 	p.end()
 }
 
-// end lets those who wait for p look again. d.mu is held.
+// end removes the claim and wakes its waiters. d.mu must be held.
 func (p *Claim) end() {
 	delete(p.table.pending, p.mark.Key)
 	close(p.done)
 }
 
-// roundDone remembers the request, unless it was not written. With an unknown outcome only the log knows: all that is
-// remembered of it is dropped and will be read again.
+// Resolve records the outcome of the write. Only the log can settle an unknown outcome, so that
+// invalidates the table.
 func (p *Claim) Resolve(base topology.Offset, version topology.Version, err error) {
 	d := p.d
 	d.mu.Lock()
@@ -205,33 +204,32 @@ func (p *Claim) Resolve(base topology.Offset, version topology.Version, err erro
 	case err == nil:
 		e := Entry{request: p.mark.Request, Base: base, records: p.records, Version: version, Time: p.mark.Time}
 		d.add(p.table, p.mark.Key, e)
-		p.table.order = append(p.table.order, idemAge{p.mark.Key, e.Time})
+		p.table.order = append(p.table.order, keyAge{p.mark.Key, e.Time})
 		d.prune(p.table)
 	case errors.Is(err, topology.ErrOutcomeUnknown):
-		d.forget(p.table)
+		d.invalidate(p.table)
 	}
 }
 
-// add sets an entry without a place in the order. d.mu is held.
-func (d *Keys) add(t *idemTable, key Digest, e Entry) {
+// add sets an entry but does not update t.order. d.mu must be held.
+func (d *Keys) add(t *keyTable, key Digest, e Entry) {
 	before := len(t.entries)
 	t.entries[key] = e
 	d.total += len(t.entries) - before
 }
 
-// forget drops what is known of a log, to be read again. d.mu is held.
-func (d *Keys) forget(t *idemTable) {
+// invalidate empties t so that it is reloaded. d.mu must be held.
+func (d *Keys) invalidate(t *keyTable) {
 	d.total -= len(t.entries)
 	clear(t.entries)
 	t.order, t.head = nil, 0
 	t.loaded = false
 	t.rescan = true
 	t.epoch++
-	t.scan = idemScan{}
+	t.scan = keyScan{}
 }
 
-// cut forgets requests whose records are not in a log any more, as it ends at end (docs/design.md, section 6: what is
-// known follows the log).
+// Truncate forgets the requests that extend beyond the new end of a log.
 func (d *Keys) Truncate(log topology.LogID, end topology.Offset) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -246,22 +244,22 @@ func (d *Keys) Truncate(log topology.LogID, end topology.Offset) {
 		}
 	}
 	if t.loading != nil || !t.loaded {
-		d.forget(t)
+		d.invalidate(t)
 	}
 }
 
-// given notes how far a log will reach once a chunk with keys that was given its offset is stored: whoever reads the keys
-// back waits for it.
+// Appended records the end of an idempotent batch that was assigned offsets. A reload waits until
+// the log reaches it.
 func (d *Keys) Appended(log topology.LogID, h recordbatch.Header) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if t := d.tables[log]; t != nil {
-		t.given, t.givenIn = h.Next(), h.Version
+		t.assignedEnd, t.assignedIn = h.Next(), h.Version
 	}
 }
 
-// prune drops the entries of t that are too old or too many. d.mu is held.
-func (d *Keys) prune(t *idemTable) {
+// prune drops expired and excess entries. d.mu must be held.
+func (d *Keys) prune(t *keyTable) {
 	oldest := d.cfg.Now().Add(-d.cfg.Window).UnixMilli()
 	for t.head < len(t.order) {
 		age := t.order[t.head]
@@ -276,13 +274,13 @@ func (d *Keys) prune(t *idemTable) {
 		t.head++
 	}
 	if t.head > len(t.order)/2 {
-		t.order = append([]idemAge(nil), t.order[t.head:]...)
+		t.order = append([]keyAge(nil), t.order[t.head:]...)
 		t.head = 0
 	}
 }
 
-// sweep lets go of what nobody needs: keys that are too old, tables without keys, and tables beyond the total, those
-// first that were not used for longest.
+// Sweep drops expired keys and empty tables, then evicts the least recently used tables down to
+// TotalKeys.
 func (d *Keys) Sweep() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -290,11 +288,11 @@ func (d *Keys) Sweep() {
 	for log, t := range d.tables {
 		d.prune(t)
 		if d.idle(t) && len(t.entries) == 0 && t.loaded && now.Sub(t.lastUsed) > d.cfg.Window {
-			delete(d.tables, log) // nothing within the window: reading the log would find nothing either
+			delete(d.tables, log) // a reload would find nothing either
 		}
 	}
 	for d.total > d.cfg.TotalKeys {
-		var oldest *idemTable
+		var oldest *keyTable
 		for _, t := range d.tables {
 			if d.idle(t) && len(t.entries) > 0 && (oldest == nil || t.lastUsed.Before(oldest.lastUsed)) {
 				oldest = t
@@ -309,7 +307,7 @@ func (d *Keys) Sweep() {
 	}
 }
 
-func (d *Keys) idle(t *idemTable) bool { return len(t.pending) == 0 && t.loading == nil }
+func (d *Keys) idle(t *keyTable) bool { return len(t.pending) == 0 && t.loading == nil }
 
 // Len returns the number of keys in memory, and the number of logs tracked.
 func (d *Keys) Len() (keys, logs int) {

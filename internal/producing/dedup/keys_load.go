@@ -10,23 +10,24 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// idemScan is how far the keys of a log have been read. It goes on where an attempt that took too long stopped.
-type idemScan struct {
+// keyScan is the progress of loading a log's keys. It resumes after an attempt times out.
+type keyScan struct {
 	begun    bool
 	next, to topology.Offset
-	window   topology.Offset // where the window began when it was looked for
-	order    []idemAge
-	partial  map[Digest]Entry // requests of which the first records were read, not yet all
+	window   topology.Offset // first offset of the window when the scan began
+	order    []keyAge
+	partial  map[Digest]Entry // requests whose records are only partly read
 }
 
 const (
-	scanBytes = 1 << 20 // read at once
-	// clockSlack is how far the clock may have been set back before this run without a key of an earlier run being missed.
+	scanBytes = 1 << 20 // bytes per read
+	// ClockSlack is how far the clock may step back across a restart without a key being missed.
 	ClockSlack = time.Minute
 )
 
-// load reads the keys of t from its log, or waits for who does. It is called with d.mu held and returns without it.
-func (d *Keys) load(ctx context.Context, t *idemTable) error {
+// load reads the keys of t from its log, or waits for a load in progress. It is called with d.mu
+// held and releases it.
+func (d *Keys) load(ctx context.Context, t *keyTable) error {
 	if loading := t.loading; loading != nil {
 		d.mu.Unlock()
 		timer := time.NewTimer(d.cfg.LoadWait)
@@ -43,8 +44,8 @@ func (d *Keys) load(ctx context.Context, t *idemTable) error {
 	scan := t.scan
 	full, epoch := t.rescan, t.epoch
 	least := topology.Offset(0)
-	if t.givenIn == t.version {
-		least = t.given
+	if t.assignedIn == t.version {
+		least = t.assignedEnd
 	}
 	d.mu.Unlock()
 
@@ -55,13 +56,13 @@ func (d *Keys) load(ctx context.Context, t *idemTable) error {
 	close(t.loading)
 	t.loading = nil
 	if t.epoch != epoch {
-		return d.notLoaded(t) // what was read may not be all by now
+		return d.notLoaded(t) // invalidated during the scan
 	}
 	for _, f := range found {
 		if _, newer := t.entries[f.key]; !newer {
 			d.add(t, f.key, f.entry)
 		}
-		scan.order = append(scan.order, idemAge{f.key, f.entry.Time})
+		scan.order = append(scan.order, keyAge{f.key, f.entry.Time})
 	}
 	t.scan = scan
 	if err != nil {
@@ -72,19 +73,19 @@ func (d *Keys) load(ctx context.Context, t *idemTable) error {
 	}
 	t.order = append(scan.order, t.order[t.head:]...)
 	t.head = 0
-	t.scan = idemScan{}
+	t.scan = keyScan{}
 	t.loaded = true
 	d.prune(t)
 	return nil
 }
 
-func (d *Keys) notLoaded(t *idemTable) error {
+func (d *Keys) notLoaded(t *keyTable) error {
 	return fmt.Errorf("%w: the idempotency keys of partition %d are being read from its log", topology.ErrUnavailable, t.log.Partition)
 }
 
-// missing ends a scan that met a part which is not here yet. It begins anew then: where the window begins was judged by what was here, and
-// what is fetched may belong to it from further below.
-func (d *Keys) missing(log topology.LogID, s *idemScan, at topology.Offset) error {
+// restartScan abandons a scan that hit a gap. The window was located from local data, and the
+// missing records may extend it downward.
+func (d *Keys) restartScan(log topology.LogID, s *keyScan, at topology.Offset) error {
 	s.begun = false
 	return fmt.Errorf("%w: the idempotency keys of partition %d from offset %d on are being fetched from another broker", topology.ErrUnavailable, log.Partition, at)
 }
@@ -94,8 +95,8 @@ type foundKey struct {
 	entry Entry
 }
 
-// read goes on with a scan, until it is done, ctx ends or it has taken as long as a request may wait.
-func (d *Keys) read(ctx context.Context, log topology.LogID, s *idemScan, full bool, least topology.Offset) ([]foundKey, error) {
+// read continues a scan until it completes, ctx ends or LoadWait expires.
+func (d *Keys) read(ctx context.Context, log topology.LogID, s *keyScan, full bool, least topology.Offset) ([]foundKey, error) {
 	if !s.begun {
 		if err := d.begin(log, s, full, least); err != nil {
 			return nil, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
@@ -107,20 +108,20 @@ func (d *Keys) read(ctx context.Context, log topology.LogID, s *idemScan, full b
 	var decoder recordbatch.Decoder
 	until := time.Now().Add(d.cfg.LoadWait)
 	for s.next < s.to && ctx.Err() == nil && time.Now().Before(until) {
-		if next := passLost(d.cfg.Logs, log, s.next); next > s.next {
+		if next := skipLost(d.cfg.Logs, log, s.next); next > s.next {
 			s.next = next
 			continue
 		}
 		info := d.cfg.Logs.Info(log)
-		if s.next < info.Start { // retention has removed that since
+		if s.next < info.Start { // removed by retention
 			s.next = info.Start
 			continue
 		}
 		if s.next >= info.HighWatermark {
 			if begin, err := beginOf(d.cfg.Logs, log); err != nil || max(info.End, s.next) < begin {
-				return found, d.missing(log, s, info.End)
+				return found, d.restartScan(log, s, info.End)
 			}
-			return found, nil // the rest is not on a majority yet, as far as is known
+			return found, nil // the rest is not known to be on a quorum yet
 		}
 		var res data.ReadResult
 		var err error
@@ -128,12 +129,12 @@ func (d *Keys) read(ctx context.Context, log topology.LogID, s *idemScan, full b
 			return found, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
 		}
 		if len(res.Missing) > 0 {
-			return found, d.missing(log, s, res.Missing[0].From)
+			return found, d.restartScan(log, s, res.Missing[0].From)
 		}
 		for i := range res.Chunks {
 			c := &res.Chunks[i]
 			if c.Header.Idempotent() {
-				found = s.take(found, c, &decoder)
+				found = s.collect(found, c, &decoder)
 			}
 		}
 		if res.Next <= s.next {
@@ -144,19 +145,20 @@ func (d *Keys) read(ctx context.Context, log topology.LogID, s *idemScan, full b
 	if s.next < s.to {
 		return found, nil
 	}
-	// What was missing may have come since the window was looked for, and then belongs to it.
+	// A gap may have been filled since the scan began, extending the window.
 	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.cfg.Window))
 	if err != nil {
 		return found, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
 	}
 	if from < s.window {
-		return found, d.missing(log, s, from)
+		return found, d.restartScan(log, s, from)
 	}
 	return found, nil
 }
 
-// begin finds what of the log is to be read: what was written within the window and, unless full, before this run.
-func (d *Keys) begin(log topology.LogID, s *idemScan, full bool, least topology.Offset) error {
+// begin sets the offsets to scan: the window, limited to earlier incarnations' writes unless full
+// is set.
+func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.Offset) error {
 	led, err := beginOf(d.cfg.Logs, log)
 	if err != nil {
 		return err
@@ -184,15 +186,16 @@ func (d *Keys) begin(log topology.LogID, s *idemScan, full bool, least topology.
 	return nil
 }
 
-// take collects the marks of one chunk. A request counts once all its records have been seen, one after the other.
-func (s *idemScan) take(found []foundKey, c *data.Chunk, decoder *recordbatch.Decoder) []foundKey {
+// collect gathers the marks of one batch. A request counts once all its records have been seen
+// consecutively.
+func (s *keyScan) collect(found []foundKey, c *data.Chunk, decoder *recordbatch.Decoder) []foundKey {
 	records, err := decoder.Decode(c.Bytes)
 	if err != nil {
-		return found // what cannot be decoded is reported by the store
+		return found // the store reports corrupt batches
 	}
 	for i := range records {
 		r := &records[i]
-		value, ok := r.Hidden(idemHeader)
+		value, ok := r.Hidden(markHeader)
 		if !ok {
 			continue
 		}

@@ -8,13 +8,14 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// LogReader reads logs; data.Store satisfies it.
+// LogReader reads the local logs and reports which of their records are missing after a failover.
 type LogReader interface {
-	// Info tells the bounds of a log.
+	// Info returns the bounds of a log.
 	Info(log topology.LogID) data.LogInfo
-	// OffsetForTime is the first chunk appended at t or later, or the end of the log.
+	// OffsetForTime returns the offset of the first batch appended at or after t, or the end of the
+	// log.
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
-	// Read reads whole chunks from an offset on, at least one. buf is grown and handed back.
+	// Read returns at least one complete batch from an offset on. It grows and returns buf.
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	// ReadTo is Read up to a given offset, which may lie above the high watermark.
 	ReadTo(log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
@@ -27,8 +28,8 @@ type LogReader interface {
 	Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool)
 }
 
-// beginOf is where what others have written to a log ends: all below must be here before it is said to be known. Error:
-// topology.ErrUnavailable while the generation that this broker leads is not open for replication, so that nobody can tell.
+// beginOf returns the end of the previous leaders' writes, which a scan must reach. It fails with
+// topology.ErrUnavailable until the generation is open for replication.
 func beginOf(logs LogReader, log topology.LogID) (topology.Offset, error) {
 	begin, ok := logs.Begin(log)
 	if !ok {
@@ -37,8 +38,8 @@ func beginOf(logs LogReader, log topology.LogID) (topology.Offset, error) {
 	return begin, nil
 }
 
-// passLost is the first offset from at on that may still come. Nobody waits for what is lost.
-func passLost(logs LogReader, log topology.LogID, at topology.Offset) topology.Offset {
+// skipLost returns the first offset at or after at that is not permanently lost.
+func skipLost(logs LogReader, log topology.LogID, at topology.Offset) topology.Offset {
 	for {
 		to, lost := logs.Lost(log, at)
 		if !lost || to <= at {
@@ -48,6 +49,6 @@ func passLost(logs LogReader, log topology.LogID, at topology.Offset) topology.O
 	}
 }
 
-// tailFrom is where the tail of a log begins of which from is the first chunk of some time or later, as far as this broker
-// holds the log: with the record before it, which is older. Where that is missing, what is missing may belong to the tail.
+// tailFrom returns where to start scanning, given the first local offset of a time window. It
+// includes the preceding record: if that one is missing, the gap may belong to the window.
 func tailFrom(from, end topology.Offset) topology.Offset { return max(min(from, end)-1, 0) }

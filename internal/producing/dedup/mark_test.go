@@ -16,9 +16,9 @@ func TestMarksSurviveTheLog(t *testing.T) {
 		m.Request = DigestKey(rapid.String().Draw(t, "request"))
 		r := recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "a"}}}
 		m.Apply(&r, index, total)
-		value, ok := r.Hidden(idemHeader)
+		value, ok := r.Hidden(markHeader)
 		p, ok2 := parseMark(value)
-		if want := (idemPart{m.Key, m.Request, m.Time, index, total}); !ok || !ok2 || p != want {
+		if want := (storedMark{m.Key, m.Request, m.Time, index, total}); !ok || !ok2 || p != want {
 			t.Fatalf("%+v, want %+v", p, want)
 		}
 	})

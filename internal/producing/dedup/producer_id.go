@@ -5,17 +5,17 @@ import (
 	"math/rand/v2"
 )
 
-// Producer ids tell who made them by their highest bits, so that none of one kind is one of another. All are above 0.
+// The high bits of a producer ID keep the three kinds apart. All IDs are positive.
 const (
-	brokerIDBit = 1 << 62      // of brokers, for what they forward
-	keyIDBit    = 1 << 61      // of an Idempotency-Key of stored batches; producerOfLane is not set
-	MaxClientID = keyIDBit - 1 // of clients
+	brokerIDBit = 1 << 62      // forwarded batches
+	keyIDBit    = 1 << 61      // derived from an idempotency key; brokerIDBit is clear
+	MaxClientID = keyIDBit - 1 // clients use 1 to MaxClientID
 )
 
-// ofLane tells whether a broker made a producer id.
+// IsBrokerID reports whether id came from NewBrokerID.
 func IsBrokerID(id int64) bool { return id&brokerIDBit != 0 }
 
-// ofKey tells whether a producer id stands for an Idempotency-Key.
+// IsKeyID reports whether id came from KeyID.
 func IsKeyID(id int64) bool { return id&(brokerIDBit|keyIDBit) == keyIDBit }
 
 // NewBrokerID returns a random producer ID for forwarded batches.

@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	rememberChunks = 128              // of each lane in each log
-	rememberClient = MaxInFlight + 8  // of each client: those of its last request, of which only the first may be stored
-	keepChunks     = 5                // of a lane, of those that are older than producerTail
-	producerTail   = time.Minute      // an origin tries for a shorter time
-	producerAge    = 10 * time.Minute // after which a lane, or a key, that sent nothing is forgotten
-	clientAge      = 24 * time.Hour   // after which a client is
+	brokerHistory    = 128              // batches remembered per forwarding pipeline and log
+	clientHistory    = MaxInFlight + 8  // per client: covers its last request, which may be partly stored
+	minBrokerHistory = 5                // batches of a pipeline kept beyond producerTail
+	producerTail     = time.Minute      // longer than a broker retries
+	producerAge      = 10 * time.Minute // idle expiry of pipelines and keys
+	clientAge        = 24 * time.Hour   // idle expiry of clients
 )
 
 // MaxInFlight is the most batches of one log in a request or forwarded frame. That many are always
 // recognized if the response is lost.
-const MaxInFlight = rememberChunks / 2
+const MaxInFlight = brokerHistory / 2
 
 // Errors of Sequences.Admit.
 var (
@@ -37,9 +37,9 @@ var (
 	ErrStale   = fmt.Errorf("%w: the write attempt is older than the deduplication window", topology.ErrOutcomeUnknown)
 )
 
-// producers know the last chunks of those who sign theirs, per log, so that one that comes twice is stored once. What is
-// known is a function of the log: OnAppended adds to it, on leaders and followers, OnCut takes from it, and what other
-// brokers wrote or a run before this one is read back from the tail of the log.
+// Sequences remembers each producer's latest batches per log, so that a repeated batch is stored
+// once. Appended and Truncate keep it current on leaders and followers. Writes that this
+// incarnation did not see are loaded from the log's tail. It is safe for concurrent use.
 type Sequences struct {
 	logs  LogReader
 	start func(func(context.Context)) bool
@@ -47,124 +47,125 @@ type Sequences struct {
 
 	mu      sync.Mutex
 	tables  map[topology.LogID]*producerTable // under mu
-	sweepAt int                               // under mu: how many tables there are when those without producers go
-	lanes   ages                              // under mu
-	clients ages                              // under mu
-	keys    ages                              // under mu
+	sweepAt int                               // under mu: table count that triggers a sweep
+	brokers lru                               // under mu
+	clients lru                               // under mu
+	keys    lru                               // under mu
 }
 
-// producerTable is what is known of one log.
+// producerTable is the producer state of one log.
 type producerTable struct {
 	producers map[int64]*producer
-	whole     topology.Version // generation at whose beginning the tail of the log was known
+	loadedFor topology.Version // generation for which the tail has been loaded
 	reading   bool
-	from, to  topology.Offset // all that was written between was noted
+	from, to  topology.Offset // every batch in this range was observed
 }
 
-// producer is who signed some chunks of a log.
+// producer is the state of one producer ID in one log.
 type producer struct {
-	id     int64
-	table  *producerTable
-	place  *list.Element // in ages
-	epoch  int16
-	next   int32         // sequence that follows the last chunk
-	chunks []StoredBatch // oldest first, of this epoch
-	seen   time.Time
+	id      int64
+	table   *producerTable
+	element *list.Element // position in its lru
+	epoch   int16
+	next    int32         // sequence that follows the last batch
+	batches []StoredBatch // oldest first, of this epoch
+	seen    time.Time
 }
 
-// produced is what the header of a chunk says of its producer.
+// Batch identifies a record batch by its producer.
 type Batch struct {
 	ProducerID int64
 	Epoch      int16
 	Sequence   int32
 	Records    int32
-	digest     uint32 // of what was sent; only with an Idempotency-Key
+	digest     uint32 // content hash; only for IDs from KeyID
 }
 
 // BatchOf returns the identity of the batch with header h.
 func BatchOf(h recordbatch.Header) Batch {
 	p := Batch{ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence, Records: h.Records}
 	if IsKeyID(p.ProducerID) {
-		p.digest = h.Digest() // a leader changes the checksum
+		p.digest = h.Digest() // the checksum would not do, because the leader rewrites it
 	}
 	return p
 }
 
-// after is the sequence that follows n records from seq on: it wraps to 0.
-func after(seq, n int32) int32 { return int32((int64(seq) + int64(n)) & math.MaxInt32) }
+// nextSequence returns the sequence n records after seq, wrapping to 0.
+func nextSequence(seq, n int32) int32 { return int32((int64(seq) + int64(n)) & math.MaxInt32) }
 
-// beyond tells whether a sequence comes after another, which it is less than half of all sequences away from.
-func beyond(seq, other int32) bool { return seq != other && (seq-other)&math.MaxInt32 < 1<<30 }
+// isAfter reports whether seq follows other by less than half the sequence space.
+func isAfter(seq, other int32) bool { return seq != other && (seq-other)&math.MaxInt32 < 1<<30 }
 
-// storedChunk is a chunk of a producer that is in the log, or on its way there.
+// StoredBatch is a batch that is in the log or being written.
 type StoredBatch struct {
 	seq, records int32
-	digest       uint32 // with an Idempotency-Key it tells another request from this one
-	noted        time.Time
-	stored       bool            // base and version are set
-	majority     bool            // it is on a majority for sure
+	digest       uint32 // detects a reused idempotency key
+	added        time.Time
+	stored       bool            // Base and Version are set
+	majority     bool            // known to be on a quorum
 	Base         topology.Offset // if stored
 	Version      topology.Version
-	gen          topology.GenerationID // that it was given to, unless stored
+	gen          topology.GenerationID // the generation that admitted it, until stored
 }
 
 func NewSequences(logs LogReader, start func(func(context.Context)) bool, most int, log zerolog.Logger) *Sequences {
 	return &Sequences{
 		logs: logs, start: start, log: log, tables: map[topology.LogID]*producerTable{},
-		lanes: ages{age: producerAge, most: math.MaxInt}, clients: ages{age: clientAge, most: most}, keys: ages{age: producerAge, most: most},
+		brokers: lru{age: producerAge, limit: math.MaxInt}, clients: lru{age: clientAge, limit: most}, keys: lru{age: producerAge, limit: most},
 	}
 }
 
-// admit tells what is known of a chunk that is about to be given to generation gen, which this broker leads: the chunk as
-// it is stored, on a majority, when it is a repetition. Otherwise, without an error, it is new, and settle must follow.
-// again says that an earlier attempt may have stored it: then the log is looked at first.
+// Admit checks a batch before it is appended in gen, which this broker leads. For a duplicate on a
+// quorum it returns the stored batch. For a new batch it returns nil, and Settle must follow. again
+// means that an earlier attempt may have stored the batch, so the log's tail must be loaded first.
 //
-// Errors: errPending (an earlier attempt is under way), errBehind (the log must be read first), errGap, errStale.
+// It fails with ErrPending (an attempt is in progress), ErrBehind (the tail is loading), ErrGap,
+// ErrStale or core.ErrKeyReused.
 func (p *Sequences) Admit(log topology.LogID, c Batch, gen topology.GenerationID, again bool) (*StoredBatch, error) {
-	s, err := p.judge(log, c, gen, again, nil)
-	if errors.Is(err, errUnseen) {
-		s, err = p.judge(log, c, gen, again, p.look(log))
+	s, err := p.decide(log, c, gen, again, nil)
+	if errors.Is(err, errNeedSnapshot) {
+		s, err = p.decide(log, c, gen, again, p.snapshot(log))
 	}
 	return s, err
 }
 
-// errUnseen means that the log must be looked at, to tell the fate of a chunk that was stored.
-var errUnseen = errors.New("the log has not been scanned")
+// errNeedSnapshot means that the decision requires a logSnapshot.
+var errNeedSnapshot = errors.New("the log has not been scanned")
 
-// seenLog is how a log was seen.
-type seenLog struct {
+// logSnapshot holds the bounds and generations of a log.
+type logSnapshot struct {
 	info      data.LogInfo
 	stretches []data.Stretch
 }
 
-// look waits for the disk where that is slow, so mu is not held: whoever appends to any log notes it under mu.
-func (p *Sequences) look(log topology.LogID) *seenLog {
-	return &seenLog{info: p.logs.Info(log), stretches: p.logs.Stretches(log)}
+// snapshot may wait for the disk, so it must run without p.mu, which appends to every log take.
+func (p *Sequences) snapshot(log topology.LogID) *logSnapshot {
+	return &logSnapshot{info: p.logs.Info(log), stretches: p.logs.Stretches(log)}
 }
 
-// judge is admit for a log that was seen so; errUnseen if it was not, and must be.
-func (p *Sequences) judge(log topology.LogID, c Batch, gen topology.GenerationID, again bool, seen *seenLog) (*StoredBatch, error) {
+// decide implements Admit. If it needs seen and that is nil, it returns errNeedSnapshot.
+func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationID, again bool, seen *logSnapshot) (*StoredBatch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.table(log)
-	if again && !p.isWhole(log, t, gen) {
+	if again && !p.ensureLoaded(log, t, gen) {
 		return nil, ErrBehind
 	}
-	pr := p.of(t, c.ProducerID)
+	pr := p.touch(t, c.ProducerID)
 	pr.forgetOthers(gen)
 	switch {
 	case c.Epoch < pr.epoch:
 		return nil, ErrStale
 	case c.Epoch > pr.epoch:
-		pr.begin(c.Epoch, c.Sequence)
+		pr.beginEpoch(c.Epoch, c.Sequence)
 	}
-	for i := range pr.chunks {
-		s := &pr.chunks[i]
+	for i := range pr.batches {
+		s := &pr.batches[i]
 		if s.seq != c.Sequence || s.records != c.Records {
 			continue
 		}
 		if seen == nil && s.stored && !s.majority {
-			return nil, errUnseen
+			return nil, errNeedSnapshot
 		}
 		switch s.fate(gen, seen) {
 		case fateStored:
@@ -174,14 +175,14 @@ func (p *Sequences) judge(log topology.LogID, c Batch, gen topology.GenerationID
 			found := *s
 			return &found, nil
 		case fatePending:
-			return nil, ErrPending // F15: answered when the original is on a majority
+			return nil, ErrPending // F15: acknowledged only once the original is on a quorum
 		}
 		pr.drop(func(o *StoredBatch) bool { return o.seq == c.Sequence })
 		break
 	}
 	switch {
-	case len(pr.chunks) == 0 || c.Sequence == pr.next:
-	case beyond(c.Sequence, pr.next):
+	case len(pr.batches) == 0 || c.Sequence == pr.next:
+	case isAfter(c.Sequence, pr.next):
 		return nil, ErrGap
 	default:
 		return nil, ErrStale
@@ -190,23 +191,24 @@ func (p *Sequences) judge(log topology.LogID, c Batch, gen topology.GenerationID
 	return nil, nil
 }
 
-// fate is what became of a chunk that was given to a log.
+// fate is the state of an admitted batch.
 type fate int
 
 const (
-	fatePending fate = iota // it may still come to be stored, or to be on a majority
-	fateStored              // it is on a majority
-	fateGone                // its generation ended before it
+	fatePending fate = iota // may still be stored or reach a quorum
+	fateStored              // on a quorum
+	fateGone                // beyond the end of its generation
 )
 
-// fate tells what became of s, as seen in generation gen, which this broker leads. What was given an offset in an older
-// generation is in the log if the stretch of that generation reaches so far.
-func (s *StoredBatch) fate(gen topology.GenerationID, seen *seenLog) fate {
+// fate returns the state of s as seen by the leader of gen. A batch of an older generation survives
+// only within that generation's offset range. seen is required if s is stored but not known to be
+// on a quorum.
+func (s *StoredBatch) fate(gen topology.GenerationID, seen *logSnapshot) fate {
 	switch {
 	case s.majority:
 		return fateStored
 	case !s.stored:
-		return fatePending // of gen: others were forgotten
+		return fatePending // admitted by gen; forgetOthers dropped the rest
 	}
 	end := s.Base + topology.Offset(s.records)
 	if s.Version < gen.Version {
@@ -220,8 +222,8 @@ func (s *StoredBatch) fate(gen topology.GenerationID, seen *seenLog) fate {
 	return fateStored
 }
 
-// within tells whether the records of s, which end at end, lie in the stretch of its generation.
-func (l *seenLog) within(s *StoredBatch, end topology.Offset) bool {
+// within reports whether s, which ends at end, lies in its generation's offset range.
+func (l *logSnapshot) within(s *StoredBatch, end topology.Offset) bool {
 	for i, st := range l.stretches {
 		if st.Version != s.Version || s.Base < st.First {
 			continue
@@ -233,32 +235,32 @@ func (l *seenLog) within(s *StoredBatch, end topology.Offset) bool {
 	return false
 }
 
-// add notes a chunk behind those that are known.
+// add appends a batch to the history.
 func (pr *producer) add(s StoredBatch) {
-	s.noted = pr.seen
-	pr.chunks = append(pr.chunks, s)
+	s.added = pr.seen
+	pr.batches = append(pr.batches, s)
 	pr.trim()
-	pr.next = after(s.seq, s.records)
+	pr.next = nextSequence(s.seq, s.records)
 }
 
-// forgetOthers drops chunks that were given to another generation than gen and are not known to be stored: that one is
-// closed, so they never will be.
+// forgetOthers drops unstored batches of generations other than gen. Those are closed and will
+// never store them.
 func (pr *producer) forgetOthers(gen topology.GenerationID) {
 	pr.drop(func(s *StoredBatch) bool { return !s.stored && s.gen != gen })
 }
 
-// drop forgets the first chunk that gone says is gone, and all after it.
+// drop forgets the first batch that matches gone, and all later ones.
 func (pr *producer) drop(gone func(*StoredBatch) bool) {
-	for i := range pr.chunks {
-		if gone(&pr.chunks[i]) {
-			pr.next = pr.chunks[i].seq
-			pr.chunks = pr.chunks[:i]
+	for i := range pr.batches {
+		if gone(&pr.batches[i]) {
+			pr.next = pr.batches[i].seq
+			pr.batches = pr.batches[:i]
 			return
 		}
 	}
 }
 
-// settle tells what became of a chunk that admit let pass.
+// Settle records the outcome of a batch that Admit accepted as new.
 func (p *Sequences) Settle(log topology.LogID, c Batch, base topology.Offset, version topology.Version, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -266,8 +268,8 @@ func (p *Sequences) Settle(log topology.LogID, c Batch, base topology.Offset, ve
 	if pr == nil || pr.epoch != c.Epoch {
 		return
 	}
-	for i := range pr.chunks {
-		s := &pr.chunks[i]
+	for i := range pr.batches {
+		s := &pr.batches[i]
 		if s.seq != c.Sequence || s.records != c.Records {
 			continue
 		}
@@ -276,46 +278,46 @@ func (p *Sequences) Settle(log topology.LogID, c Batch, base topology.Offset, ve
 			s.stored, s.majority, s.Base, s.Version = true, true, base, version
 		case !errors.Is(err, topology.ErrOutcomeUnknown):
 			pr.drop(func(o *StoredBatch) bool { return o.seq == c.Sequence })
-		} // else it may yet come
+		} // with an unknown outcome it may still be stored
 		return
 	}
 }
 
-// appended notes a chunk that is in the log.
+// Appended records a batch that is in the log.
 func (p *Sequences) Appended(log topology.LogID, h recordbatch.Header) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.table(log)
 	if t.to != h.BaseOffset {
-		t.from = h.BaseOffset // what was written before was not seen here, or not all of it
+		t.from = h.BaseOffset // earlier batches were missed
 	}
 	t.to = h.Next()
 	if h.ProducerID > 0 {
-		p.of(t, h.ProducerID).note(BatchOf(h), h)
+		p.touch(t, h.ProducerID).observe(BatchOf(h), h)
 	}
 }
 
-// note is appended for one producer.
-func (pr *producer) note(c Batch, h recordbatch.Header) {
+// observe records a stored batch of this producer.
+func (pr *producer) observe(c Batch, h recordbatch.Header) {
 	if c.Epoch < pr.epoch {
 		return
 	}
 	if c.Epoch > pr.epoch {
-		pr.begin(c.Epoch, 0)
+		pr.beginEpoch(c.Epoch, 0)
 	}
-	for i := range pr.chunks {
-		if s := &pr.chunks[i]; s.seq == c.Sequence && s.records == c.Records {
+	for i := range pr.batches {
+		if s := &pr.batches[i]; s.seq == c.Sequence && s.records == c.Records {
 			s.stored, s.Base, s.Version = true, h.BaseOffset, h.Version
 			return
 		}
 	}
-	if len(pr.chunks) > 0 && c.Sequence != pr.next && !beyond(c.Sequence, pr.next) {
-		return // older than what is remembered
+	if len(pr.batches) > 0 && c.Sequence != pr.next && !isAfter(c.Sequence, pr.next) {
+		return // older than the history
 	}
 	pr.add(StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, stored: true, Base: h.BaseOffset, Version: h.Version})
 }
 
-// cut forgets what lies at end or above it: it is not in the log any more (F15).
+// Truncate forgets the batches that extend beyond the new end of a log (F15).
 func (p *Sequences) Truncate(log topology.LogID, end topology.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,20 +8,21 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// What is remembered of producers is bounded: by age, by number (but for lanes), and by chunks of each.
+// Producer state is bounded by age, by batches per producer and, except for brokers' pipelines, by
+// the number of producers.
 
-// ages are producers of one kind, those that were seen last at the back.
-type ages struct {
+// lru lists the producers of one kind, least recently seen first.
+type lru struct {
 	list.List               // of *producer
-	age       time.Duration // after which one is forgotten
-	most      int
+	age       time.Duration // idle expiry
+	limit     int
 }
 
-// kind is that of a producer id.
-func (p *Sequences) kind(id int64) *ages {
+// kind returns the list for a producer ID.
+func (p *Sequences) kind(id int64) *lru {
 	switch {
 	case IsBrokerID(id):
-		return &p.lanes
+		return &p.brokers
 	case IsKeyID(id):
 		return &p.keys
 	default:
@@ -29,7 +30,7 @@ func (p *Sequences) kind(id int64) *ages {
 	}
 }
 
-// table is that of a log; it is made on first use. p.mu is held.
+// table returns the table of a log, and creates it if necessary. p.mu must be held.
 func (p *Sequences) table(log topology.LogID) *producerTable {
 	t := p.tables[log]
 	if t == nil {
@@ -43,9 +44,9 @@ func (p *Sequences) table(log topology.LogID) *producerTable {
 	return t
 }
 
-// sweep forgets producers that sent nothing for long, and logs without any. p.mu is held.
+// sweep drops expired producers and empty tables. p.mu must be held.
 func (p *Sequences) sweep() {
-	p.lanes.forgetOld()
+	p.brokers.forgetOld()
 	p.clients.forgetOld()
 	p.keys.forgetOld()
 	for log, t := range p.tables {
@@ -55,30 +56,30 @@ func (p *Sequences) sweep() {
 	}
 }
 
-// of is a producer in a log; it is made on first use, and others that are too old or too many are forgotten then. p.mu is
-// held.
-func (p *Sequences) of(t *producerTable, id int64) *producer {
+// touch returns a producer and marks it as recently seen. Creating one evicts expired and excess
+// producers. p.mu must be held.
+func (p *Sequences) touch(t *producerTable, id int64) *producer {
 	kind := p.kind(id)
 	pr := t.producers[id]
 	if pr == nil {
 		kind.forgetOld()
-		if kind.Len() >= kind.most {
+		if kind.Len() >= kind.limit {
 			kind.forget(kind.Front())
 		}
 		if t.producers == nil {
 			t.producers = map[int64]*producer{}
 		}
 		pr = &producer{id: id, table: t, epoch: -1}
-		pr.place = kind.PushBack(pr)
+		pr.element = kind.PushBack(pr)
 		t.producers[id] = pr
 	} else {
-		kind.MoveToBack(pr.place)
+		kind.MoveToBack(pr.element)
 	}
 	pr.seen = time.Now()
 	return pr
 }
 
-// known is a producer in a log, if it is remembered. p.mu is held.
+// known returns a producer, or nil. p.mu must be held.
 func (p *Sequences) known(log topology.LogID, id int64) *producer {
 	if t := p.tables[log]; t != nil {
 		return t.producers[id]
@@ -86,40 +87,41 @@ func (p *Sequences) known(log topology.LogID, id int64) *producer {
 	return nil
 }
 
-// remembered counts clients and keys.
+// Len returns the number of producer and log pairs of clients and keys.
 func (p *Sequences) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.clients.Len() + p.keys.Len()
 }
 
-// forgetOld forgets those that sent nothing for long.
-func (a *ages) forgetOld() {
+// forgetOld drops expired producers.
+func (a *lru) forgetOld() {
 	for at := a.Front(); at != nil && time.Since(at.Value.(*producer).seen) > a.age; at = a.Front() {
 		a.forget(at)
 	}
 }
 
-func (a *ages) forget(at *list.Element) {
+func (a *lru) forget(at *list.Element) {
 	pr := a.Remove(at).(*producer)
 	delete(pr.table.producers, pr.id)
 }
 
-// begin begins an epoch: what was remembered is of no use any more.
-func (pr *producer) begin(epoch int16, next int32) {
-	pr.epoch, pr.next, pr.chunks = epoch, next, nil
+// beginEpoch discards the history.
+func (pr *producer) beginEpoch(epoch int16, next int32) {
+	pr.epoch, pr.next, pr.batches = epoch, next, nil
 }
 
-// trim forgets the oldest chunks: those that are too many, and of a lane but for a few those that nobody tries to write
-// any more. How long a client tries nobody knows, but it sends one request after the other.
+// trim drops the oldest batches above the limit. For a pipeline it also drops all but a few of
+// those that are too old to be retried. A client may retry indefinitely, but sends one request at a
+// time.
 func (pr *producer) trim() {
-	most := rememberClient
+	most := clientHistory
 	if IsBrokerID(pr.id) {
-		most = rememberChunks
+		most = brokerHistory
 	}
-	old, n := 0, len(pr.chunks)
-	for n-old > most || IsBrokerID(pr.id) && n-old > keepChunks && pr.seen.Sub(pr.chunks[old].noted) > producerTail {
+	old, n := 0, len(pr.batches)
+	for n-old > most || IsBrokerID(pr.id) && n-old > minBrokerHistory && pr.seen.Sub(pr.batches[old].added) > producerTail {
 		old++
 	}
-	pr.chunks = slices.Delete(pr.chunks, 0, old)
+	pr.batches = slices.Delete(pr.batches, 0, old)
 }

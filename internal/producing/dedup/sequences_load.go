@@ -11,30 +11,31 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// isWhole tells whether all is known that the log can tell of earlier attempts. If not it has the tail of the log read:
-// those who ask come again. p.mu is held.
-func (p *Sequences) isWhole(log topology.LogID, t *producerTable, gen topology.GenerationID) bool {
-	if t.whole == gen.Version {
+// ensureLoaded reports whether the log's tail is loaded for gen. If not, it starts loading, and the
+// caller retries. p.mu must be held.
+func (p *Sequences) ensureLoaded(log topology.LogID, t *producerTable, gen topology.GenerationID) bool {
+	if t.loadedFor == gen.Version {
 		return true
 	}
 	if !t.reading {
-		t.reading = p.start(func(ctx context.Context) { p.read(ctx, log, t, gen) })
+		t.reading = p.start(func(ctx context.Context) { p.load(ctx, log, t, gen) })
 	}
 	return false
 }
 
-// saw tells whether a part of a log was written under the eyes of this process, as on a follower that takes over.
-func (p *Sequences) saw(t *producerTable, begin, end topology.Offset) bool {
+// observed reports whether Appended saw every batch in a range, as on a follower that became
+// leader.
+func (p *Sequences) observed(t *producerTable, begin, end topology.Offset) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return t.from <= begin && t.to >= end
 }
 
-// read reads the tail of a log for a table.
-func (p *Sequences) read(ctx context.Context, log topology.LogID, t *producerTable, gen topology.GenerationID) {
+// load scans the tail of a log into t.
+func (p *Sequences) load(ctx context.Context, log topology.LogID, t *producerTable, gen topology.GenerationID) {
 	begin, end, err := p.tail(log)
 	var heads []recordbatch.Header
-	if err == nil && !p.saw(t, begin, end) {
+	if err == nil && !p.observed(t, begin, end) {
 		heads, err = p.readTail(ctx, log, begin, end)
 	}
 	p.mu.Lock()
@@ -46,37 +47,37 @@ func (p *Sequences) read(ctx context.Context, log topology.LogID, t *producerTab
 		return
 	}
 	for _, h := range heads {
-		p.of(t, h.ProducerID).merge(h)
+		p.touch(t, h.ProducerID).merge(h)
 	}
-	t.whole = gen.Version
+	t.loadedFor = gen.Version
 }
 
-// merge notes a chunk that was read from the log, in order with those that are known from elsewhere.
+// merge inserts a batch from the log into the history, in sequence order.
 func (pr *producer) merge(h recordbatch.Header) {
 	c := BatchOf(h)
-	if c.Epoch != pr.epoch || len(pr.chunks) == 0 {
-		pr.note(c, h)
+	if c.Epoch != pr.epoch || len(pr.batches) == 0 {
+		pr.observe(c, h)
 		return
 	}
-	i := len(pr.chunks)
-	for i > 0 && !beyond(c.Sequence, pr.chunks[i-1].seq) {
-		if i--; pr.chunks[i].seq == c.Sequence {
-			pr.note(c, h)
+	i := len(pr.batches)
+	for i > 0 && !isAfter(c.Sequence, pr.batches[i-1].seq) {
+		if i--; pr.batches[i].seq == c.Sequence {
+			pr.observe(c, h)
 			return
 		}
 	}
-	pr.chunks = slices.Insert(pr.chunks, i, StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, noted: pr.seen, stored: true, Base: h.BaseOffset, Version: h.Version})
+	pr.batches = slices.Insert(pr.batches, i, StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, added: pr.seen, stored: true, Base: h.BaseOffset, Version: h.Version})
 	pr.trim()
-	last := &pr.chunks[len(pr.chunks)-1]
-	pr.next = after(last.seq, last.records)
+	last := &pr.batches[len(pr.batches)-1]
+	pr.next = nextSequence(last.seq, last.records)
 }
 
-// tailBytes is how much of the end of a log belongs to its tail, however old it is: what clients try to write again after
-// all brokers were away for a while.
+// tailBytes is the least amount of log that is scanned, regardless of age. It covers client retries
+// after a long outage.
 const tailBytes = 32 << 20
 
-// tail is where the tail of a log lies, which is to be known before a producer is told that a chunk is new: what was
-// appended within the last minute, by the clocks of those who led, and the last tailBytes.
+// tail returns the offsets that must be known before a batch is declared new: the last producerTail
+// by the leaders' clocks, and at least tailBytes. It includes batches above the high watermark.
 func (p *Sequences) tail(log topology.LogID) (begin, end topology.Offset, err error) {
 	info := p.logs.Info(log)
 	from, err := p.logs.OffsetForTime(log, time.Now().Add(-producerTail))
@@ -90,16 +91,16 @@ func (p *Sequences) tail(log topology.LogID) (begin, end topology.Offset, err er
 	if err != nil {
 		return 0, 0, err
 	}
-	// A leader may lack the end of what others wrote (P2): it is read once it is here.
+	// A new leader may lack the end of its predecessor's writes (P2). The scan must include it.
 	return max(tailFrom(from, info.End), info.Start), max(info.End, led), nil
 }
 
-// readTail is the headers of the signed chunks of a part of a log, oldest first.
+// readTail returns the headers of the batches with a producer ID in a range, oldest first.
 func (p *Sequences) readTail(ctx context.Context, log topology.LogID, next, to topology.Offset) ([]recordbatch.Header, error) {
 	var heads []recordbatch.Header
 	var buf []byte
 	for {
-		if next = passLost(p.logs, log, next); next >= to {
+		if next = skipLost(p.logs, log, next); next >= to {
 			return heads, nil
 		}
 		var res data.ReadResult
@@ -111,7 +112,7 @@ func (p *Sequences) readTail(ctx context.Context, log topology.LogID, next, to t
 		for i := range res.Chunks {
 			h := &res.Chunks[i].Header
 			if h.BaseOffset > next {
-				return nil, topology.ErrUnavailable // a part is not here: it is being repaired (P6)
+				return nil, topology.ErrUnavailable // a gap is being repaired (P6)
 			}
 			next = h.Next()
 			if h.ProducerID > 0 {

@@ -15,21 +15,21 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// What is remembered of a producer is bounded: a chunk that is too old to know is an error, not a duplicate.
-func TestChunksOfAProducerAreBounded(t *testing.T) {
+// What is remembered of a producer is bounded: a batch that is too old to know is an error, not a duplicate.
+func TestBatchesOfAProducerAreBounded(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		id          int64
 		most, later int32
 	}{
-		{"lane", brokerIDBit | 9, rememberChunks, keepChunks},
-		{"client", 9, rememberClient, rememberClient}, // may try for as long as it likes
+		{"lane", brokerIDBit | 9, brokerHistory, minBrokerHistory},
+		{"client", 9, clientHistory, clientHistory}, // may try for as long as it likes
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := NewSequences(fixture.NewStore(), nil, 100, zerolog.Nop())
 				log, gen := fixture.TopicA.Log(0), topology.GenerationID{Version: 1}
-				p.table(log).whole = gen.Version
+				p.table(log).loadedFor = gen.Version
 				put := func(seq int32) {
 					at := Batch{ProducerID: c.id, Sequence: seq, Records: 1}
 					if s, err := p.Admit(log, at, gen, false); s != nil || err != nil {
@@ -58,7 +58,7 @@ func TestChunksOfAProducerAreBounded(t *testing.T) {
 	}
 }
 
-// Clients are remembered up to a number, those that came last, and for a time; lanes are not pushed out by them.
+// Clients are remembered up to a number, those that came last, and for a time; pipelines are not pushed out by them.
 func TestProducersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewSequences(fixture.NewStore(), nil, 100, zerolog.Nop())
@@ -83,13 +83,13 @@ func TestProducersAreBounded(t *testing.T) {
 		if !known(0, 1) || known(1, 2) || !known(0, 3) || !known(1, 101) || !known(0, brokerIDBit|1) {
 			t.Errorf("known are %v and %v", p.tables[fixture.TopicA.Log(0)].producers, p.tables[fixture.TopicA.Log(1)].producers)
 		}
-		if p.clients.Len() != 100 || p.lanes.Len() != 1 {
-			t.Errorf("%d clients and %d lanes", p.clients.Len(), p.lanes.Len())
+		if p.clients.Len() != 100 || p.brokers.Len() != 1 {
+			t.Errorf("%d clients and %d lanes", p.clients.Len(), p.brokers.Len())
 		}
 		time.Sleep(producerAge + time.Second)
 		p.sweep()
-		if p.clients.Len() != 100 || p.lanes.Len() != 0 {
-			t.Errorf("%d clients and %d lanes after the time of lanes", p.clients.Len(), p.lanes.Len())
+		if p.clients.Len() != 100 || p.brokers.Len() != 0 {
+			t.Errorf("%d clients and %d lanes after the time of lanes", p.clients.Len(), p.brokers.Len())
 		}
 		time.Sleep(clientAge)
 		put(0, 500, 0)
@@ -97,13 +97,13 @@ func TestProducersAreBounded(t *testing.T) {
 			t.Errorf("%d clients after their time", p.clients.Len())
 		}
 		p.sweep()
-		if len(p.tables) != 1 || p.lanes.Len() != 0 {
-			t.Errorf("%d tables and %d lanes after a sweep", len(p.tables), p.lanes.Len())
+		if len(p.tables) != 1 || p.brokers.Len() != 0 {
+			t.Errorf("%d tables and %d lanes after a sweep", len(p.tables), p.brokers.Len())
 		}
 	})
 }
 
-// tailLog is a log of chunks of one record and 1 KiB, the offsets of which are those of a producer, and counts reads.
+// tailLog is a log of batches of one record and 1 KiB, the offsets of which are those of a producer, and counts reads.
 type tailLog struct {
 	fixture.NoGaps
 	end    topology.Offset
@@ -197,10 +197,10 @@ func TestSequencesWrap(t *testing.T) {
 	for _, c := range []struct {
 		seq, n, want int32
 	}{{0, 5, 5}, {2147483647, 1, 0}, {2147483640, 10, 2}} {
-		if got := after(c.seq, c.n); got != c.want {
+		if got := nextSequence(c.seq, c.n); got != c.want {
 			t.Errorf("after(%d, %d) = %d, want %d", c.seq, c.n, got, c.want)
 		}
-		if !beyond(c.want, c.seq) || beyond(c.seq, c.want) || beyond(c.seq, c.seq) {
+		if !isAfter(c.want, c.seq) || isAfter(c.seq, c.want) || isAfter(c.seq, c.seq) {
 			t.Errorf("order of %d and %d", c.seq, c.want)
 		}
 	}
@@ -217,7 +217,7 @@ func TestCutRollsProducersBack(t *testing.T) {
 	for i := range 4 {
 		p.Appended(log, head(int32(2*i), topology.Offset(100+2*i)))
 	}
-	p.table(log).whole = gen.Version
+	p.table(log).loadedFor = gen.Version
 	p.Truncate(log, 104)
 	if s, err := p.Admit(log, Batch{ProducerID: 5, Epoch: 0, Sequence: 4, Records: 2}, gen, true); s != nil || err != nil {
 		t.Errorf("what was cut: %+v, %v; want it to be new", s, err)
@@ -245,7 +245,7 @@ func TestDuplicateWaitsForTheMajority(t *testing.T) {
 	log := fixture.TopicA.Log(1)
 	logs := &hwLog{hw: 10, end: 12}
 	p := NewSequences(logs, nil, 100, zerolog.Nop())
-	p.table(log).whole = 3
+	p.table(log).loadedFor = 3
 	p.Appended(log, recordbatch.Header{ProducerID: 5, Records: 2, LastOffsetDelta: 1, BaseOffset: 10, Version: 3})
 	gen := topology.GenerationID{Version: 3}
 	if _, err := p.Admit(log, Batch{ProducerID: 5, Epoch: 0, Sequence: 0, Records: 2}, gen, true); !errors.Is(err, ErrPending) {
@@ -261,7 +261,7 @@ func TestDuplicateWaitsForTheMajority(t *testing.T) {
 	// The next generation began below it: it is gone, and what came after it too.
 	logs.hw, logs.end = 20, 20
 	p = NewSequences(logs, nil, 100, zerolog.Nop())
-	p.table(log).whole = 4
+	p.table(log).loadedFor = 4
 	p.Appended(log, recordbatch.Header{ProducerID: 5, Records: 2, LastOffsetDelta: 1, BaseOffset: 19, Version: 3})
 	if s, err := p.Admit(log, Batch{ProducerID: 5, Epoch: 0, Sequence: 0, Records: 2}, topology.GenerationID{Version: 4}, true); s != nil || err != nil {
 		t.Errorf("beyond the end of its generation: %+v, %v; want it to be new", s, err)

@@ -9,10 +9,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// addMessages adds a record for each length-prefixed message in b, with key, timestamp and headers alike. Values
-// alias b. limit is the largest record; an empty message is rejected. what names the place in errors ("frame", "body").
+// DecodeMessages adds a record for each length-prefixed message in b, with the key, timestamp and
+// headers of like. Values alias b. It rejects empty messages and records above limit. what names
+// the input in errors.
 //
-// It is the layout of the messages of a PRODUCE and of the body application/vnd.polar.producer.frames.
+// Both PRODUCE frames and application/vnd.polar.producer.frames bodies use this layout.
 func DecodeMessages(to core.RecordSink, b []byte, like recordbatch.Record, limit int, what string) error {
 	base := like.Bytes()
 	for n := 1; len(b) > 0; n++ {

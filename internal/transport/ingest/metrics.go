@@ -9,13 +9,13 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// outcome of a request, as a label.
+// Outcome is the result of a request, as a metric label.
 type Outcome int
 
 const (
 	Written Outcome = iota
 	Duplicate
-	Invalid      // malformed, too large, unknown topic, conflict: the request is at fault
+	Invalid      // client error: malformed, too large, unknown topic or conflict
 	NotLeader    // not written
 	Busy         // not written
 	Unavailable  // not written
@@ -29,7 +29,7 @@ const (
 var outcomeNames = [NumOutcomes]string{"written", "duplicate", "invalid", "not_leader", "busy", "unavailable",
 	"shutting_down", "disk_full", "unknown", "error"}
 
-// outcomeOf is the label for an error that answers a request.
+// OutcomeOf classifies the result of a request.
 func OutcomeOf(err error) Outcome {
 	switch {
 	case err == nil:
@@ -53,7 +53,7 @@ func OutcomeOf(err error) Outcome {
 	}
 }
 
-// isClientFault tells whether sending the same request again would fail the same way.
+// isClientFault reports whether an identical retry would fail the same way.
 func isClientFault(err error) bool {
 	for _, fault := range []error{topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrTooLarge, topology.ErrConflict,
 		core.ErrKeyReused, httpd.ErrEncoding, httpd.ErrBodyTimeout} {
@@ -64,10 +64,10 @@ func isClientFault(err error) bool {
 	return false
 }
 
-// doorCounters are the counters of one door by outcome.
+// Counters counts the requests of one protocol by outcome.
 type Counters [NumOutcomes]prometheus.Counter
 
-// newRequestMetrics registers the counters, or takes those that another door registered.
+// NewCounters registers the request metric, unless another protocol has. r may be nil.
 func NewCounters(r prometheus.Registerer, protocol string) *Counters {
 	vec := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "skein_produce_requests_total",

@@ -28,7 +28,7 @@ func BenchmarkBinary(b *testing.B) {
 
 func benchmarkBinary(b *testing.B, size int, keyed bool) {
 	store := fixture.NewNullStore()
-	d := runBinary(b, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+	d := startServer(b, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
 	values := fixture.Payloads(size)
 	const conns, window = 4, 256
 	b.SetBytes(int64(size))

@@ -16,62 +16,62 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// conn is one connection: a reader that parses frames in place and puts their records into the Coalescer in
-// order, and a writer that sends the answers of a round in one write. There is nothing per message but an entry in the
-// list of answers.
+// conn is a client connection with two goroutines. The reader parses frames in place and appends
+// their records in order. The writer sends the responses of a group commit in one write. Nothing is
+// allocated per message.
 type conn struct {
 	s   *Server
 	nc  net.Conn
-	ctx context.Context // ends when the server drains: the reader waits for nothing then
+	ctx context.Context // canceled when the server drains, which ends the reader's waits
 
-	// Only the reader uses these.
-	buf        []byte // buf[at:] was read and is not parsed
+	// Owned by the reader.
+	buf        []byte // buf[at:] is unparsed input
 	at         int
-	held       int64 // of the memory budget, for a large buffer
+	held       int64 // bytes of the memory budget reserved for a large buffer
 	reading    deadline
-	frames     uint64    // begun
-	framesThen uint64    // when the deadline was set
+	frames     uint64    // frames started
+	framesThen uint64    // value of frames when the deadline was set
 	frameSince time.Time // when the deadline was set
 	caller     core.Caller
 	request    core.AppendRequest // reused, which also saves allocating an unchanged topic name
 	body       produceBody        // the source of request
 
-	pending atomic.Int64  // frames taken and not answered
-	room    chan struct{} // one token: pending fell
-	work    chan struct{} // one token: there is something to write, or no more will come
+	pending  atomic.Int64  // frames awaiting a response
+	capacity chan struct{} // signals that pending fell
+	work     chan struct{} // signals the writer: responses are ready, or the reader has ended
 
 	mu       sync.Mutex
-	ready    []core.AppendAck // under mu: of rounds that are done
-	direct   []byte           // under mu: frames that answer at once
-	directN  int              // under mu: how many
-	ended    bool             // under mu: the reader takes no further frame
-	dead     bool             // under mu: the client is gone, nothing is written
+	ready    []core.AppendAck // under mu: outcomes of finished group commits
+	direct   []byte           // under mu: encoded immediate responses
+	directN  int              // under mu: number of responses in direct
+	ended    bool             // under mu: the reader has stopped
+	dead     bool             // under mu: the client is gone; responses are discarded
 	draining bool             // under mu: the read deadline stays in the past
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn) *conn {
 	c := &conn{
 		s: s, nc: nc, ctx: ctx,
-		buf:  make([]byte, 0, minReadBuffer),
-		room: make(chan struct{}, 1),
-		work: make(chan struct{}, 1),
+		buf:      make([]byte, 0, minReadBuffer),
+		capacity: make(chan struct{}, 1),
+		work:     make(chan struct{}, 1),
 	}
 	c.request = core.AppendRequest{
 		Records: &c.body, SameKey: true,
-		Stream: &core.AppendStream{MemoryWait: s.cfg.BusyTimeout, OnAcks: c.answer},
+		Stream: &core.AppendStream{MemoryWait: s.cfg.BusyTimeout, OnAcks: c.onAcks},
 	}
 	return c
 }
 
-// errEnd ends a connection after what is in flight has been answered. The client was told why.
+// errEnd closes a connection once its pending responses are sent.
 var errEnd = errors.New("end of connection")
 
-// serve runs the connection to its end.
+// serve runs the connection until it closes.
 func (c *conn) serve() {
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		c.writeAnswers()
+		c.writeResponses()
 	}()
 	err := c.readFrames()
 	if err != nil && !errors.Is(err, errEnd) && !errors.Is(err, io.EOF) && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -83,11 +83,12 @@ func (c *conn) serve() {
 	c.mu.Unlock()
 	notify(c.work)
 	<-written
-	c.hangUp(errors.Is(err, io.EOF))
+	c.closeGracefully(errors.Is(err, io.EOF))
 }
 
-// hangUp closes the connection so that the client gets the last answers: closing with unread bytes would reset it.
-func (c *conn) hangUp(atEnd bool) {
+// closeGracefully discards input before closing. Unread input would reset the connection and lose
+// the last responses.
+func (c *conn) closeGracefully(atEnd bool) {
 	defer func() { _ = c.nc.Close() }()
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if atEnd || !ok || c.isDead() || half.CloseWrite() != nil {
@@ -97,7 +98,7 @@ func (c *conn) hangUp(atEnd bool) {
 	_, _ = io.CopyN(io.Discard, c.nc, 1<<20)
 }
 
-// stopReading has the reader take no further frame.
+// stopReading stops the reader from receiving further frames.
 func (c *conn) stopReading() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,14 +106,14 @@ func (c *conn) stopReading() {
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
 }
 
-// kill ends the connection whatever is in flight.
+// kill closes the connection without waiting for pending responses.
 func (c *conn) kill() {
 	c.mu.Lock()
 	c.dead = true
 	c.mu.Unlock()
 	_ = c.nc.Close()
 	notify(c.work)
-	notify(c.room)
+	notify(c.capacity)
 }
 
 func (c *conn) isDead() bool {
@@ -121,7 +122,7 @@ func (c *conn) isDead() bool {
 	return c.dead
 }
 
-// notify leaves a token, unless there is one.
+// notify signals ch without blocking.
 func notify(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
@@ -129,7 +130,7 @@ func notify(ch chan struct{}) {
 	}
 }
 
-// readFrames takes frames until the connection ends or the server drains.
+// readFrames handles frames until the connection ends or the server drains.
 func (c *conn) readFrames() error {
 	c.setDeadline(deadlineStartup)
 	for started := false; ; {
@@ -138,20 +139,20 @@ func (c *conn) readFrames() error {
 		}
 		h, err := parseFrameHeader(c.buf[c.at:])
 		if err != nil {
-			return c.refuseAndEnd(h.stream, err.Error())
+			return c.rejectAndClose(h.stream, err.Error())
 		}
 		switch {
 		case started:
-			err = c.frame(h)
+			err = c.handleFrame(h)
 		case h.op == opStartup && h.length == 0 && h.version == frameVersion:
 			started = true
 			c.setDeadline(deadlineNone)
 			c.at += frameHeaderSize
-			c.answerDirect(h.stream, opReady, 0, "")
+			c.respondNow(h.stream, opReady, 0, "")
 		case h.op == opStartup && h.version != frameVersion:
-			err = c.refuseAndEnd(h.stream, fmt.Sprintf("Unsupported protocol version %d; expected %d", h.version, frameVersion))
+			err = c.rejectAndClose(h.stream, fmt.Sprintf("Unsupported protocol version %d; expected %d", h.version, frameVersion))
 		default:
-			err = c.refuseAndEnd(h.stream, "Invalid first message")
+			err = c.rejectAndClose(h.stream, "Invalid first message")
 		}
 		if err != nil {
 			return err
@@ -159,53 +160,53 @@ func (c *conn) readFrames() error {
 	}
 }
 
-// refuseAndEnd answers with an error after which the stream cannot go on.
-func (c *conn) refuseAndEnd(stream uint16, text string) error {
-	c.refuse(stream, codeServer, text, ingest.Invalid)
+// rejectAndClose responds with an error that ends the connection.
+func (c *conn) rejectAndClose(stream uint16, text string) error {
+	c.reject(stream, codeServer, text, ingest.Invalid)
 	return errEnd
 }
 
-// frame takes one frame, whose header is h and is still in the buffer.
-func (c *conn) frame(h frameHeader) error {
+// handleFrame handles the frame at the front of the buffer, whose header is h.
+func (c *conn) handleFrame(h frameHeader) error {
 	c.frames++
-	if err := c.waitRoom(); err != nil {
+	if err := c.awaitCapacity(); err != nil {
 		return err
 	}
 	limit := c.s.cfg.MaxRequestBytes
 	switch {
 	case h.version != frameVersion:
-		c.refuse(h.stream, codeServer, fmt.Sprintf("Unsupported protocol version %d; expected %d", h.version, frameVersion), ingest.Invalid)
+		c.reject(h.stream, codeServer, fmt.Sprintf("Unsupported protocol version %d; expected %d", h.version, frameVersion), ingest.Invalid)
 		return c.skip(h)
 	case h.op == opHeartbeat:
-		c.answerDirect(h.stream, opReady, 0, "")
+		c.respondNow(h.stream, opReady, 0, "")
 		return c.skip(h)
 	case h.op != opProduce:
-		c.refuse(h.stream, codeServer, "Only producer operations are supported", ingest.Invalid)
+		c.reject(h.stream, codeServer, "Only producer operations are supported", ingest.Invalid)
 		return c.skip(h)
 	case uint64(h.length) > uint64(limit):
-		c.refuse(h.stream, codeServer, fmt.Sprintf("The frame has %d bytes; the limit is %d", h.length, limit), ingest.Invalid)
+		c.reject(h.stream, codeServer, fmt.Sprintf("The frame has %d bytes; the limit is %d", h.length, limit), ingest.Invalid)
 		return c.skip(h)
 	}
 	size := frameHeaderSize + int(h.length)
 	if err := c.need(size); err != nil {
 		if errors.Is(err, topology.ErrBusy) {
-			code, text := binaryError(err)
-			c.refuse(h.stream, code, text, ingest.Busy)
+			code, text := encodeError(err)
+			c.reject(h.stream, code, text, ingest.Busy)
 			return c.skip(h)
 		}
 		return err
 	}
 	body := c.buf[c.at+frameHeaderSize : c.at+size]
 	if err := c.produce(h, body); err != nil {
-		code, text := binaryError(err)
-		c.refuse(h.stream, code, text, ingest.OutcomeOf(err))
+		code, text := encodeError(err)
+		c.reject(h.stream, code, text, ingest.OutcomeOf(err))
 	}
 	c.at += size
 	return nil
 }
 
-// produce puts the records of one PRODUCE into the round that fills. An error means that nothing was written and is the
-// answer.
+// produce queues the records of a PRODUCE. After an error nothing was written, and the caller
+// responds.
 func (c *conn) produce(h frameHeader, body []byte) (err error) {
 	defer func() { c.body = produceBody{} }() // it would pin a large read buffer
 	if c.body, err = parseProduce(h.flags, body); err != nil {
@@ -223,16 +224,16 @@ func (c *conn) produce(h frameHeader, body []byte) (err error) {
 	return err
 }
 
-// waitRoom waits while too many frames are not answered.
-func (c *conn) waitRoom() error {
+// awaitCapacity blocks while MaxPending frames await a response.
+func (c *conn) awaitCapacity() error {
 	for c.pending.Load() >= int64(c.s.cfg.MaxPending) {
 		if c.isDead() {
 			return net.ErrClosed
 		}
 		select {
-		case <-c.room:
+		case <-c.capacity:
 		case <-c.ctx.Done():
-			return errEnd // the frame is not taken
+			return errEnd // the frame is not accepted
 		}
 	}
 	return nil

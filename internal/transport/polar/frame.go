@@ -31,11 +31,11 @@ const (
 	opHeartbeat       opcode = 6
 )
 
-// errorCode is the first byte of the body of an ERROR.
+// errorCode is the first byte of an ERROR body.
 type errorCode uint8
 
 const (
-	codeServer         errorCode = 0 // also malformed requests; and unknown outcomes, whose text begins "outcome unknown:"
+	codeServer         errorCode = 0 // includes malformed requests and unknown outcomes
 	codeRouting        errorCode = 1 // not written
 	codeLeaderNotFound errorCode = 2 // not written
 )
@@ -53,7 +53,7 @@ type frameHeader struct {
 	length  uint32
 }
 
-// errChecksum means that the CRC of a header is wrong. What it says, its length too, cannot be trusted.
+// errChecksum means that a header is corrupt, so even its length cannot be trusted.
 var errChecksum = errors.New("frame header checksum mismatch")
 
 // parseFrameHeader reads the header at the front of b, which has frameHeaderSize bytes or more. With errChecksum the
@@ -86,7 +86,8 @@ func appendEmptyFrame(dst []byte, op opcode, stream uint16) []byte {
 	return appendFrameHeader(dst, frameHeader{version: frameVersion, stream: stream, op: op})
 }
 
-// appendErrorFrame appends an ERROR. Its body is cut to what published clients can take: 1 to 512 bytes.
+// appendErrorFrame appends an ERROR. Published clients require a body of 1 to 512 bytes, so the
+// text is truncated.
 func appendErrorFrame(dst []byte, stream uint16, code errorCode, text string) []byte {
 	text = clip(text, maxErrorBody-1)
 	dst = appendFrameHeader(dst, frameHeader{version: frameVersion, stream: stream, op: opError, length: uint32(1 + len(text))})
@@ -94,7 +95,7 @@ func appendErrorFrame(dst []byte, stream uint16, code errorCode, text string) []
 	return append(dst, text...)
 }
 
-// clip cuts s to at most n bytes, not within a character.
+// clip truncates s to at most n bytes at a character boundary.
 func clip(s string, n int) string {
 	if len(s) <= n {
 		return s
@@ -111,12 +112,12 @@ func clip(s string, n int) string {
 type produceBody struct {
 	timestamp int64 // ms since the epoch; only if timed
 	timed     bool
-	key       []byte // nil: none
+	key       []byte // nil if absent
 	topic     []byte
-	messages  []byte // the rest
+	messages  []byte
 }
 
-// parseProduce reads the body of a PRODUCE with these flags up to the messages, which eachMessage reads.
+// parseProduce parses a PRODUCE body up to the messages, which Decode parses.
 func parseProduce(flags uint8, body []byte) (produceBody, error) {
 	var p produceBody
 	if flags&^flagTimestamp != 0 {
@@ -151,7 +152,7 @@ func parseProduce(flags uint8, body []byte) (produceBody, error) {
 	return p, nil
 }
 
-// cutShort splits b after a field with one byte of length before it.
+// cutShort splits b after a field with a one-byte length prefix.
 func cutShort(b []byte) (field, rest []byte, ok bool) {
 	if len(b) == 0 || len(b)-1 < int(b[0]) {
 		return nil, nil, false

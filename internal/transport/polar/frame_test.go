@@ -86,7 +86,7 @@ func TestErrorBodiesFitPublishedClients(t *testing.T) { // docs/wire.md 0.4
 	}
 }
 
-// produceBodies are bodies of a PRODUCE that are refused, with what the refusal says (docs/wire.md 4.3).
+// produceBodies are bodies of a PRODUCE that are rejected, with what the rejection says (docs/wire.md 4.3).
 var produceBodies = []struct {
 	name  string
 	flags uint8

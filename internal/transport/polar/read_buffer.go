@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// Sizes of the read buffer of a connection. It begins small, so that idle connections cost little, grows while reads
-// fill it, and is given back after a pause. Only a frame larger than maxReadBuffer makes it grow further, on account of
-// the memory budget.
+// The read buffer starts small so that idle connections are cheap, doubles while reads fill it, and
+// shrinks when idle. Only a larger frame grows it beyond maxReadBuffer, and the excess is charged
+// to the memory budget.
 const (
 	minReadBuffer = 4 << 10
 	maxReadBuffer = 128 << 10
-	idleBuffer    = 2 * time.Second // pause after which a large buffer is given back
+	idleBuffer    = 2 * time.Second // idle time after which the buffer shrinks
 )
 
-// deadline says what the read deadline of a connection is for.
+// deadline is the purpose of the current read deadline.
 type deadline int
 
 const (
 	deadlineNone deadline = iota
 	deadlineStartup
-	deadlineFrame // a begun frame must arrive
-	deadlineIdle  // a large buffer is given back
+	deadlineFrame // a started frame must complete
+	deadlineIdle  // the buffer shrinks
 )
 
 // need reads until n bytes are in the buffer after c.at.
@@ -32,7 +32,7 @@ const (
 // frame does not arrive in time, topology.ErrBusy when there is no memory for it.
 func (c *conn) need(n int) error {
 	for len(c.buf)-c.at < n {
-		if err := c.makeRoom(n); err != nil {
+		if err := c.ensureSpace(n); err != nil {
 			return err
 		}
 		if err := c.read(); err != nil {
@@ -75,9 +75,9 @@ func (c *conn) read() error {
 	}
 }
 
-// makeRoom makes the buffer able to take more of the n bytes that are needed after c.at. It grows only when what it has
-// is full of one frame, so that memory follows the bytes that came, not those that were announced.
-func (c *conn) makeRoom(n int) error {
+// ensureSpace frees buffer space for the n bytes needed after c.at. The buffer grows only when a
+// single frame fills it, so memory follows the bytes received instead of the declared length.
+func (c *conn) ensureSpace(n int) error {
 	if c.at == len(c.buf) {
 		c.buf, c.at = c.buf[:0], 0
 	}
@@ -102,7 +102,7 @@ func (c *conn) makeRoom(n int) error {
 	return nil
 }
 
-// resize moves what is not parsed to a buffer of that size, and gives memory back that a large one held.
+// resize moves the unparsed input to a new buffer and releases any excess reservation.
 func (c *conn) resize(size int) {
 	rest := c.buf[c.at:]
 	c.buf = append(make([]byte, 0, max(size, len(rest))), rest...)
@@ -128,8 +128,8 @@ func (c *conn) skip(h frameHeader) error {
 	}
 }
 
-// setDeadline sets the read deadline. That for a frame runs from when the frame began; while frames flow it is renewed
-// now and then, as that costs something.
+// setDeadline sets the read deadline. A frame's deadline runs from its start. Setting one is
+// costly, so it is renewed only occasionally while frames flow.
 func (c *conn) setDeadline(d deadline) {
 	var t time.Time
 	switch d {

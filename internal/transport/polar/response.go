@@ -13,14 +13,14 @@ import (
 // maxKeptAcks bounds the acknowledgment buffers that a connection keeps after a burst.
 const maxKeptAcks = 1 << 10
 
-// refuse answers a frame with an error.
-func (c *conn) refuse(stream uint16, code errorCode, text string, kind ingest.Outcome) {
+// reject responds to a frame with an error.
+func (c *conn) reject(stream uint16, code errorCode, text string, kind ingest.Outcome) {
 	c.s.counters[kind].Inc()
-	c.answerDirect(stream, opError, code, text)
+	c.respondNow(stream, opError, code, text)
 }
 
-// answerDirect sends an answer that waits for no round.
-func (c *conn) answerDirect(stream uint16, op opcode, code errorCode, text string) {
+// respondNow queues a response that does not depend on a group commit.
+func (c *conn) respondNow(stream uint16, op opcode, code errorCode, text string) {
 	c.pending.Add(1)
 	c.mu.Lock()
 	if op == opError {
@@ -33,16 +33,17 @@ func (c *conn) answerDirect(stream uint16, op opcode, code errorCode, text strin
 	notify(c.work)
 }
 
-// answer takes the list of a round that is done. The round loop calls it.
-func (c *conn) answer(acks []core.AppendAck) {
+// onAcks queues the outcomes of a group commit for the writer.
+func (c *conn) onAcks(acks []core.AppendAck) {
 	c.mu.Lock()
 	c.ready = append(c.ready, acks...)
 	c.mu.Unlock()
 	notify(c.work)
 }
 
-// writeAnswers sends answers until the reader has ended and all it took is answered, or the client is gone.
-func (c *conn) writeAnswers() {
+// writeResponses runs until the reader has ended and every frame has its response, or the client is
+// gone.
+func (c *conn) writeResponses() {
 	var acks []core.AppendAck
 	var out []byte
 	for {
@@ -73,7 +74,7 @@ func (c *conn) writeAnswers() {
 			c.send(out)
 		}
 		c.pending.Add(int64(-n))
-		notify(c.room)
+		notify(c.capacity)
 		if cap(out) > maxReadBuffer {
 			out = nil
 		}
@@ -83,7 +84,7 @@ func (c *conn) writeAnswers() {
 	}
 }
 
-// send writes; a client that does not take its answers in time is gone.
+// send writes out, and disconnects a client that does not read it in time.
 func (c *conn) send(out []byte) {
 	_ = c.nc.SetWriteDeadline(time.Now().Add(c.s.cfg.FrameTimeout))
 	if _, err := c.nc.Write(out); err != nil {
@@ -91,9 +92,9 @@ func (c *conn) send(out []byte) {
 	}
 }
 
-// encode appends the answers of the list to dst and counts their outcomes.
+// appendAcks appends a response for each acknowledgment to dst and counts the outcomes.
 func appendAcks(dst []byte, acks []core.AppendAck, counts *[ingest.NumOutcomes]int) []byte {
-	var failed error // the last one, and what it is to a client
+	var failed error // the previous error; its encoding follows
 	var code errorCode
 	var text string
 	var kind ingest.Outcome
@@ -104,9 +105,9 @@ func appendAcks(dst []byte, acks []core.AppendAck, counts *[ingest.NumOutcomes]i
 			counts[ingest.Written]++
 			continue
 		}
-		if err != failed { // the very same error needs no second look
+		if err != failed { // frames of one batch share their error
 			failed = err
-			code, text = binaryError(err)
+			code, text = encodeError(err)
 			kind = ingest.OutcomeOf(err)
 		}
 		dst = appendErrorFrame(dst, uint16(a.Tag), code, text)
@@ -115,9 +116,9 @@ func appendAcks(dst []byte, acks []core.AppendAck, counts *[ingest.NumOutcomes]i
 	return dst
 }
 
-// binaryError is what an error is to a client of the binary protocol (docs/design.md, section 6): codes 2 and 1 mean
-// not written, an unknown outcome says so at the beginning of its text.
-func binaryError(err error) (errorCode, string) {
+// encodeError maps an error to its code and text. Codes 1 and 2 mean not written. The text of an
+// unknown outcome starts with "outcome unknown:".
+func encodeError(err error) (errorCode, string) {
 	text := err.Error()
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):

@@ -16,19 +16,19 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// Config tunes a Server. Addr, Coalescer and Topics are required; any other zero field means its default.
+// Config configures a Server. Addr, Coalescer and Topics are required; any other zero field means its default.
 type Config struct {
 	Addr            string // host:port to bind; port 0 takes a free one
 	Appender        core.Appender
 	Budget          *memory.Budget // the produce budget, charged for large read buffers
 	MaxRequestBytes int            // largest body of a frame; default 16 MiB
 	MaxConnections  int            // further connections are closed at once; default 10000
-	Room            *httpd.Room    // shared with other servers; further connections are treated likewise. nil: no such bound
-	MaxPending      int            // frames of a connection that are not answered yet; beyond, it is not read; default 65536
+	Room            *httpd.Room    // connection limit shared with other servers; may be nil
+	MaxPending      int            // frames awaiting a response before reading pauses; default 65536
 	StartupTimeout  time.Duration  // from connecting to the first frame; default 10s
-	FrameTimeout    time.Duration  // for a begun frame to arrive, and for answers to be taken; default 30s
-	BusyTimeout     time.Duration  // how long a connection is not read for want of memory before its frame is refused; default 1s
-	DrainTimeout    time.Duration  // from the end of the context of Run to closing what is not answered; default 25s
+	FrameTimeout    time.Duration  // for receiving a started frame and for sending responses; default 30s
+	BusyTimeout     time.Duration  // wait for memory before a frame is rejected; default 1s
+	DrainTimeout    time.Duration  // wait for pending responses at shutdown; default 25s
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -112,7 +112,7 @@ func (s *Server) Listen() error {
 	return nil
 }
 
-// Addr is the address that is bound, "" before Listen.
+// Addr returns the bound address, or "" before Listen.
 func (s *Server) Addr() string {
 	if s.ln == nil {
 		return ""
@@ -120,8 +120,8 @@ func (s *Server) Addr() string {
 	return s.ln.Addr().String()
 }
 
-// Run serves until ctx ends. Then it reads no further frame, answers those it has taken, closes, and returns nil. The
-// Coalescer must run until then. An error means that the port could not be bound or accepting failed.
+// Run serves until ctx ends. It then stops reading, sends the pending responses and closes the
+// connections. The Appender must outlive it. It fails only if the port cannot be bound.
 func (s *Server) Run(ctx context.Context) error {
 	if err := s.Listen(); err != nil {
 		return err

@@ -27,8 +27,8 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// binaryDoor is a running Server.
-type binaryDoor struct {
+// testServer is a running Server.
+type testServer struct {
 	*producingtest.Service
 	server *Server
 	queued atomic.Int64
@@ -36,7 +36,7 @@ type binaryDoor struct {
 }
 
 // Append counts the requests that the service has queued.
-func (d *binaryDoor) Append(ctx context.Context, c core.Caller, r *core.AppendRequest) (core.AppendResult, error) {
+func (d *testServer) Append(ctx context.Context, c core.Caller, r *core.AppendRequest) (core.AppendResult, error) {
 	res, err := d.Producer.Append(ctx, c, r)
 	if err == nil {
 		d.queued.Add(1)
@@ -44,9 +44,9 @@ func (d *binaryDoor) Append(ctx context.Context, c core.Caller, r *core.AppendRe
 	return res, err
 }
 
-func runBinary(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *binaryDoor {
+func startServer(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *testServer {
 	t.Helper()
-	d := &binaryDoor{Service: producingtest.Start(t, cc)}
+	d := &testServer{Service: producingtest.Start(t, cc)}
 	cfg := Config{Addr: "127.0.0.1:0", Appender: d, Budget: d.Budget()}
 	if change != nil {
 		change(&cfg)
@@ -69,7 +69,7 @@ type client struct {
 	net.Conn
 }
 
-func (d *binaryDoor) dial(t testing.TB) *client {
+func (d *testServer) dial(t testing.TB) *client {
 	t.Helper()
 	nc, err := net.Dial("tcp", d.server.Addr())
 	if err != nil {
@@ -81,7 +81,7 @@ func (d *binaryDoor) dial(t testing.TB) *client {
 }
 
 // started is a connection after the handshake.
-func (d *binaryDoor) started(t testing.TB) *client {
+func (d *testServer) started(t testing.TB) *client {
 	t.Helper()
 	c := d.dial(t)
 	c.send(unhex(t, hexStartup))
@@ -107,21 +107,21 @@ func (c *client) bytes(n int) []byte {
 	return b
 }
 
-// answer is one frame from the server.
-type answer struct {
+// response is one frame from the server.
+type response struct {
 	stream uint16
 	op     opcode
 	code   errorCode
 	text   string
 }
 
-func (c *client) answer() answer {
+func (c *client) response() response {
 	c.t.Helper()
 	h, err := parseFrameHeader(c.bytes(frameHeaderSize))
 	if err != nil || h.version != 1 || h.flags != 0 {
 		c.t.Fatalf("answer with header %+v, %v", h, err)
 	}
-	a := answer{stream: h.stream, op: h.op}
+	a := response{stream: h.stream, op: h.op}
 	switch {
 	case h.op == opError && h.length >= 1 && h.length <= 512:
 		b := c.bytes(int(h.length))
@@ -153,7 +153,7 @@ func produceFrame(stream uint16, key, topic string, messages ...string) []byte {
 }
 
 func TestBinaryProduce(t *testing.T) { // docs/wire.md 4.1 to 4.3
-	d := runBinary(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(1234) }}, nil)
+	d := startServer(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(1234) }}, nil)
 	topic := fixture.NewTopic("t", 12)
 	c := d.started(t)
 	c.send(unhex(t, hexProduce))
@@ -161,7 +161,7 @@ func TestBinaryProduce(t *testing.T) { // docs/wire.md 4.1 to 4.3
 		t.Fatalf("PRODUCE is answered with % x", got)
 	}
 	c.send(unhex(t, hexTimed))
-	if got, want := c.answer(), (answer{stream: 8, op: opProduceResponse}); got != want {
+	if got, want := c.response(), (response{stream: 8, op: opProduceResponse}); got != want {
 		t.Fatalf("answered %+v", got)
 	}
 	log := topic.Log(topic.PartitionOf(token.OfString("k1")))
@@ -171,11 +171,11 @@ func TestBinaryProduce(t *testing.T) { // docs/wire.md 4.1 to 4.3
 		t.Fatalf("stored %+v", records)
 	}
 	c.send(frameOf(3, opHeartbeat, ""))
-	if got, want := c.answer(), (answer{stream: 3, op: opReady}); got != want {
+	if got, want := c.response(), (response{stream: 3, op: opReady}); got != want {
 		t.Fatalf("HEARTBEAT is answered with %+v", got)
 	}
 	c.send(produceFrame(65535, "", "t", "a", "b", "c"))
-	if got, want := c.answer(), (answer{stream: 65535, op: opProduceResponse}); got != want {
+	if got, want := c.response(), (response{stream: 65535, op: opProduceResponse}); got != want {
 		t.Fatalf("answered %+v", got)
 	}
 	n := 0
@@ -189,8 +189,8 @@ func TestBinaryProduce(t *testing.T) { // docs/wire.md 4.1 to 4.3
 	d.stop()
 }
 
-func TestBinaryOrderOnAConnection(t *testing.T) { // docs/design.md §6, order
-	d := runBinary(t, producing.CoalescerConfig{ChunkBytes: 4 << 10}, nil)
+func TestBinaryOrderOnAConnection(t *testing.T) { // docs/internals/design.md §6, order
+	d := startServer(t, producing.CoalescerConfig{BatchBytes: 4 << 10}, nil)
 	c := d.started(t)
 	const frames = 2000
 	var all []byte
@@ -209,7 +209,7 @@ func TestBinaryOrderOnAConnection(t *testing.T) { // docs/design.md §6, order
 	}()
 	answered := map[uint16]bool{}
 	for range frames {
-		a := c.answer()
+		a := c.response()
 		if a.op != opProduceResponse || answered[a.stream] {
 			t.Fatalf("answer %+v, again: %v", a, answered[a.stream])
 		}
@@ -227,10 +227,10 @@ func TestBinaryOrderOnAConnection(t *testing.T) { // docs/design.md §6, order
 	}
 }
 
-func TestBinaryAnswersOfARoundGoInOneWrite(t *testing.T) {
+func TestBinaryResponsesOfAGroupCommitGoInOneWrite(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
 	c := d.started(t)
 	c.send(produceFrame(1, "k", "a", "opens the gate"))
 	<-g.Entered
@@ -239,14 +239,14 @@ func TestBinaryAnswersOfARoundGoInOneWrite(t *testing.T) {
 	}
 	fixture.Until(t, "all are taken", func() bool { return d.queued.Load() == 51 })
 	close(g.Open)
-	c.answer()
+	c.response()
 	b := make([]byte, 4096)
 	if n, err := c.Read(b); n != 50*frameHeaderSize || err != nil {
 		t.Errorf("read %d bytes, %v; want 50 answers at once", n, err)
 	}
 }
 
-func TestBinaryErrors(t *testing.T) { // docs/design.md §6, outcomes
+func TestBinaryErrors(t *testing.T) { // docs/internals/design.md §6, outcomes
 	store := fixture.NewStore()
 	store.Fail = func(a *data.Append) error {
 		switch a.Log.Partition {
@@ -261,7 +261,7 @@ func TestBinaryErrors(t *testing.T) { // docs/design.md §6, outcomes
 		}
 		return nil
 	}
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), ProduceTimeout: time.Millisecond}, nil)
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), ProduceTimeout: time.Millisecond}, nil)
 	d.Router.Set(fixture.TopicA.PartitionToken(4), topology.ErrNotLeader)
 	d.Router.Set(fixture.TopicA.PartitionToken(5), topology.ErrUnavailable)
 	c := d.started(t)
@@ -282,30 +282,30 @@ func TestBinaryErrors(t *testing.T) { // docs/design.md §6, outcomes
 			want.text = fmt.Sprintf("Leader for token %d could not be found", token.OfString(key))
 		}
 		c.send(produceFrame(9, key, "a", "x"))
-		if got, want := c.answer(), (answer{9, opError, want.code, want.text}); got != want {
+		if got, want := c.response(), (response{9, opError, want.code, want.text}); got != want {
 			t.Errorf("answered %+v, want %+v", got, want)
 		}
 	}
 	c.send(produceFrame(1, fixture.KeyOf(t, fixture.TopicA, 6), "a", "x"))
-	if got := c.answer(); got.op != opProduceResponse {
+	if got := c.response(); got.op != opProduceResponse {
 		t.Errorf("after errors: %+v", got)
 	}
 }
 
 // What is malformed but leaves the framing alone is answered, and the connection goes on (docs/wire.md 4.2, 4.3).
-func TestBinaryRefusals(t *testing.T) {
-	d := runBinary(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxRequestBytes = 100 })
+func TestBinaryRejections(t *testing.T) {
+	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxRequestBytes = 100 })
 	d.Topics.Limit = 20
 	c := d.started(t)
 	refused := func(name string, frame []byte, text string) {
 		t.Helper()
 		c.send(frame)
 		stream := binary.BigEndian.Uint16(frame[2:])
-		if got := c.answer(); got.op != opError || got.stream != stream || got.code != codeServer || !strings.Contains(got.text, text) {
+		if got := c.response(); got.op != opError || got.stream != stream || got.code != codeServer || !strings.Contains(got.text, text) {
 			t.Errorf("%s: answered %+v, want an error on stream %d with %q", name, got, stream, text)
 		}
 		c.send(produceFrame(77, "k", "a", "x"))
-		if got := c.answer(); got.op != opProduceResponse || got.stream != 77 {
+		if got := c.response(); got.op != opProduceResponse || got.stream != 77 {
 			t.Fatalf("%s: the next frame is answered with %+v", name, got)
 		}
 	}
@@ -333,18 +333,18 @@ func TestBinaryRefusals(t *testing.T) {
 	refused("topic that may not be created", produceFrame(3, "k", "new", "x"), "unknown topic")
 
 	c.send(frameOf(6, opHeartbeat, "body"))
-	if got := c.answer(); got.op != opReady || got.stream != 6 {
+	if got := c.response(); got.op != opReady || got.stream != 6 {
 		t.Errorf("HEARTBEAT with a body: %+v", got)
 	}
 	c.send(produceFrame(1, "\xff\xfe\x00", "a", "x")) // keys are bytes here
-	if got := c.answer(); got.op != opProduceResponse {
+	if got := c.response(); got.op != opProduceResponse {
 		t.Errorf("a key that is no UTF-8: %+v", got)
 	}
 }
 
 // What leaves the framing in doubt is answered, and the connection ends (docs/wire.md 4.2).
 func TestBinaryEnds(t *testing.T) {
-	d := runBinary(t, producing.CoalescerConfig{}, func(cfg *Config) {
+	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
 		cfg.StartupTimeout, cfg.FrameTimeout = 300*time.Millisecond, 300*time.Millisecond
 	})
 	wrongCRC := produceFrame(9, "k", "a", "x")
@@ -377,7 +377,7 @@ func TestBinaryEnds(t *testing.T) {
 			}
 			_, _ = c.Write(e.send)
 			if e.want != "" {
-				if got := c.answer(); got.op != opError || got.code != codeServer || !strings.Contains(got.text, e.want) {
+				if got := c.response(); got.op != opError || got.code != codeServer || !strings.Contains(got.text, e.want) {
 					t.Errorf("answered %+v, want %q", got, e.want)
 				}
 			}
@@ -387,24 +387,24 @@ func TestBinaryEnds(t *testing.T) {
 }
 
 func TestBinaryPauseBetweenFrames(t *testing.T) {
-	d := runBinary(t, producing.CoalescerConfig{}, func(cfg *Config) {
+	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
 		cfg.StartupTimeout, cfg.FrameTimeout = 300*time.Millisecond, 300*time.Millisecond
 	})
 	c := d.started(t)
 	time.Sleep(400 * time.Millisecond) // no deadline runs between frames
 	c.send(produceFrame(1, "k", "a", "x"))
-	if got := c.answer(); got.op != opProduceResponse {
+	if got := c.response(); got.op != opProduceResponse {
 		t.Errorf("after a pause and all that: %+v", got)
 	}
 }
 
 func TestBinaryLargeFrames(t *testing.T) {
-	d := runBinary(t, producing.CoalescerConfig{MemoryBudget: 8 << 20}, nil)
+	d := startServer(t, producing.CoalescerConfig{MemoryBudget: 8 << 20}, nil)
 	d.Topics.Limit = 4 << 20
 	c := d.started(t)
 	for i, size := range []int{1, 3000, 5000, 130 << 10, 3 << 20, 10, 200 << 10, 1} {
 		c.send(produceFrame(uint16(i), "k", "a", strings.Repeat("x", size), "y"))
-		if got := c.answer(); got.op != opProduceResponse || got.stream != uint16(i) {
+		if got := c.response(); got.op != opProduceResponse || got.stream != uint16(i) {
 			t.Fatalf("message of %d bytes: %+v", size, got)
 		}
 	}
@@ -422,7 +422,7 @@ func TestBinaryLargeFrames(t *testing.T) {
 // A connection that was busy gives its buffer back when it pauses.
 func TestBinaryBufferIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &binaryDoor{Service: producingtest.Start(t, producing.CoalescerConfig{})}
+		d := &testServer{Service: producingtest.Start(t, producing.CoalescerConfig{})}
 		s, err := NewServer(Config{Addr: "none", Appender: d, Budget: d.Budget()})
 		if err != nil {
 			t.Fatal(err)
@@ -435,7 +435,7 @@ func TestBinaryBufferIsGivenBack(t *testing.T) {
 		}
 		c.at = len(c.buf) // all was used
 		began := time.Now()
-		if err := errors.Join(c.makeRoom(1), c.read()); err != nil || cap(c.buf) != minReadBuffer || time.Since(began) != idleBuffer {
+		if err := errors.Join(c.ensureSpace(1), c.read()); err != nil || cap(c.buf) != minReadBuffer || time.Since(began) != idleBuffer {
 			t.Errorf("buffer of %d bytes after a pause of %s, %v", cap(c.buf), time.Since(began), err)
 		}
 		time.AfterFunc(time.Hour, func() { _, _ = far.Write([]byte{1}) })
@@ -445,25 +445,25 @@ func TestBinaryBufferIsGivenBack(t *testing.T) {
 	})
 }
 
-func TestBinaryBusy(t *testing.T) { // memory budget: first not read, then refused as not written
+func TestBinaryBusy(t *testing.T) { // memory budget: first not read, then rejected as not written
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 1000}, func(cfg *Config) {
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 1000}, func(cfg *Config) {
 		cfg.BusyTimeout = 20 * time.Millisecond
 	})
 	c := d.started(t)
 	c.send(produceFrame(1, "k", "a", strings.Repeat("x", 900)))
 	<-g.Entered
 	c.send(produceFrame(2, "k", "a", strings.Repeat("x", 900)))
-	if got := c.answer(); got.op != opError || got.stream != 2 || got.code != codeRouting || !strings.Contains(got.text, "memory budget") {
+	if got := c.response(); got.op != opError || got.stream != 2 || got.code != codeRouting || !strings.Contains(got.text, "memory budget") {
 		t.Errorf("past the budget: %+v", got)
 	}
 	close(g.Open)
-	if got := c.answer(); got.op != opProduceResponse || got.stream != 1 {
+	if got := c.response(); got.op != opProduceResponse || got.stream != 1 {
 		t.Errorf("the first: %+v", got)
 	}
 	c.send(produceFrame(3, "k", "a", strings.Repeat("x", 900)))
-	if got := c.answer(); got.op != opProduceResponse {
+	if got := c.response(); got.op != opProduceResponse {
 		t.Errorf("when there is room again: %+v", got)
 	}
 }
@@ -471,7 +471,7 @@ func TestBinaryBusy(t *testing.T) { // memory budget: first not read, then refus
 func TestBinaryPendingIsBounded(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *Config) { cfg.MaxPending = 10 })
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *Config) { cfg.MaxPending = 10 })
 	c := d.started(t)
 	for i := range 30 {
 		c.send(produceFrame(uint16(i), "k", "a", "x"))
@@ -488,7 +488,7 @@ func TestBinaryPendingIsBounded(t *testing.T) {
 	fixture.Until(t, "ten are taken", func() bool { return pending() == 10 })
 	close(g.Open)
 	for range 30 {
-		if got := c.answer(); got.op != opProduceResponse {
+		if got := c.response(); got.op != opProduceResponse {
 			t.Fatalf("%+v", got)
 		}
 		if n := pending(); n > 10 {
@@ -501,7 +501,7 @@ func TestBinaryDrain(t *testing.T) { // docs/wire.md 4.2, 6
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
 	reg := prometheus.NewRegistry()
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *Config) { cfg.Registerer = reg })
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *Config) { cfg.Registerer = reg })
 	c, idle := d.started(t), d.started(t)
 	c.send(produceFrame(1, "k", "a", "x"))
 	<-g.Entered
@@ -520,7 +520,7 @@ func TestBinaryDrain(t *testing.T) { // docs/wire.md 4.2, 6
 	}
 	close(g.Open)
 	for _, stream := range []uint16{1, 2} {
-		if got := c.answer(); got.op != opProduceResponse || got.stream != stream {
+		if got := c.response(); got.op != opProduceResponse || got.stream != stream {
 			t.Errorf("answered %+v", got)
 		}
 	}
@@ -535,7 +535,7 @@ func TestBinaryDrain(t *testing.T) { // docs/wire.md 4.2, 6
 func TestBinaryDrainEnds(t *testing.T) { // a client that does not take its answers does not hold up the stop
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *Config) { cfg.DrainTimeout = 30 * time.Millisecond })
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, func(cfg *Config) { cfg.DrainTimeout = 30 * time.Millisecond })
 	c := d.started(t)
 	c.send(produceFrame(1, "k", "a", "x"))
 	<-g.Entered
@@ -544,7 +544,7 @@ func TestBinaryDrainEnds(t *testing.T) { // a client that does not take its answ
 }
 
 func TestBinaryConnectionLimit(t *testing.T) {
-	d := runBinary(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxConnections = 1 })
+	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxConnections = 1 })
 	c := d.started(t)
 	d.dial(t).eof()
 	_ = c.Close()
@@ -559,7 +559,7 @@ func TestBinaryConnectionLimit(t *testing.T) {
 func TestBinaryClientGone(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := runBinary(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+	d := startServer(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
 	c := d.started(t)
 	c.send(produceFrame(1, "k", "a", "x"))
 	<-g.Entered
@@ -583,7 +583,7 @@ func FuzzBinaryStream(f *testing.F) {
 	wrong := produceFrame(9, "k", "a", "x")
 	wrong[12] ^= 1
 	f.Add(wrong)
-	d := runBinary(f, producing.CoalescerConfig{Linger: -1}, func(cfg *Config) { cfg.MaxRequestBytes = 1 << 16 })
+	d := startServer(f, producing.CoalescerConfig{Linger: -1}, func(cfg *Config) { cfg.MaxRequestBytes = 1 << 16 })
 	d.Topics.EnsureErr = topology.ErrUnknownTopic
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > 1<<17 {
@@ -602,23 +602,23 @@ func FuzzBinaryStream(f *testing.F) {
 			_, _ = far.Write(b)
 			c.stopReading() // net.Pipe cannot close one way
 		}()
-		answers, err := io.ReadAll(far)
+		responses, err := io.ReadAll(far)
 		if err != nil && !errors.Is(err, io.ErrClosedPipe) {
 			t.Fatal(err)
 		}
 		<-ended
-		for n := 0; len(answers) > 0; n++ {
-			if len(answers) < frameHeaderSize {
-				t.Fatalf("half an answer: % x", answers)
+		for n := 0; len(responses) > 0; n++ {
+			if len(responses) < frameHeaderSize {
+				t.Fatalf("half an answer: % x", responses)
 			}
-			h, err := parseFrameHeader(answers)
-			if err != nil || int(h.length) > len(answers)-frameHeaderSize || h.op != opError && h.length != 0 {
+			h, err := parseFrameHeader(responses)
+			if err != nil || int(h.length) > len(responses)-frameHeaderSize || h.op != opError && h.length != 0 {
 				t.Fatalf("answer %d: %+v, %v", n, h, err)
 			}
 			if n > len(b)/frameHeaderSize+1 {
 				t.Fatalf("more answers than frames")
 			}
-			answers = answers[frameHeaderSize+int(h.length):]
+			responses = responses[frameHeaderSize+int(h.length):]
 		}
 		if n := c.pending.Load(); n != 0 {
 			t.Fatalf("%d frames are not answered", n)
@@ -626,11 +626,11 @@ func FuzzBinaryStream(f *testing.F) {
 	})
 }
 func TestBinaryExpansionIsLimited(t *testing.T) {
-	d := runBinary(t, producing.CoalescerConfig{MemoryBudget: 2 << 20}, nil)
+	d := startServer(t, producing.CoalescerConfig{MemoryBudget: 2 << 20}, nil)
 	c := d.started(t)
 	for n, want := range map[int]opcode{100_000: opError, 25_000: opProduceResponse} {
 		c.send(produceFrame(1, strings.Repeat("k", 255), "a", slices.Repeat([]string{"1"}, n)...))
-		if got := c.answer(); got.op != want || want == opError && !strings.Contains(got.text, "send fewer records") {
+		if got := c.response(); got.op != want || want == opError && !strings.Contains(got.text, "send fewer records") {
 			t.Errorf("%d messages: %+v", n, got)
 		}
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 )
 
-// BenchmarkBatchDoor posts the same 64 records of 1 KiB as text, as a compressed batch and as a plain one, over 16
+// BenchmarkBatchEndpoint posts the same 64 records of 1 KiB as text, as a compressed batch and as a plain one, over 16
 // connections.
-func BenchmarkBatchDoor(b *testing.B) {
+func BenchmarkBatchRequest(b *testing.B) {
 	const lines = 64
 	values := fixture.Payloads(1 << 10)[:lines]
 	seal := func(packed bool) []byte {
@@ -38,8 +38,8 @@ func BenchmarkBatchDoor(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			store := fixture.NewNullStore()
-			d := newHTTPDoor(b, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
-			addr := serveDoor(b, d, true, nil).addr
+			d := newTestHandler(b, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+			addr := startServer(b, d, true, nil).addr
 			b.SetBytes(lines << 10)
 			var left atomic.Int64
 			left.Store(int64(b.N))

@@ -32,8 +32,8 @@ func BenchmarkHTTP(b *testing.B) {
 
 func benchmarkHTTP(b *testing.B, fast bool, size, lines int, keyed bool) {
 	store := fixture.NewNullStore()
-	d := newHTTPDoor(b, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
-	addr := serveDoor(b, d, fast, nil).addr
+	d := newTestHandler(b, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+	addr := startServer(b, d, fast, nil).addr
 	values := fixture.Payloads(size)
 	const conns = 64
 	b.SetBytes(int64(size * lines))

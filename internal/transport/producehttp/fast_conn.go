@@ -17,25 +17,25 @@ import (
 
 const (
 	fastBuffer = 4 << 10 // per connection; a head that does not fit is left to net/http
-	// When draining begins, a connection that has not sent anything yet may still do so for drainGrace, and one between
-	// two requests for idleGrace: its next request may be on the way, and is answered with Connection: close.
+	// When draining starts, a new connection has drainGrace to send a request and an idle one has
+	// idleGrace, since a request may be in transit. The response carries Connection: close.
 	drainGrace = 500 * time.Millisecond
 	idleGrace  = 150 * time.Millisecond
-	// maxSkip is how much of a body that is not wanted is read so that the connection can go on, as net/http does.
+	// maxSkip is how much of a rejected body is discarded to keep the connection, as in net/http.
 	maxSkip = 256 << 10
-	// largeAnswer is how large an answer must be for the client to get a deadline to take it.
-	largeAnswer   = 16 << 10
-	answerTimeout = 30 * time.Second
+	// largeResponse is the size above which a response gets a write deadline.
+	largeResponse   = 16 << 10
+	responseTimeout = 30 * time.Second
 )
 
 // States of a connection, for draining.
 const (
 	fastNew    int32 = iota // nothing was read yet
 	fastIdle                // between two requests
-	fastActive              // at a request
+	fastActive              // serving a request
 )
 
-// fastConn is one connection of the FastPath, with a goroutine of its own.
+// fastConn is a FastPath connection, served by one goroutine.
 type fastConn struct {
 	l      *fastListener
 	p      *Handler
@@ -43,12 +43,12 @@ type fastConn struct {
 	caller core.Caller
 	state  atomic.Int32
 
-	buf        []byte // buf[at:end] is read and not used
+	buf        []byte // buf[at:end] is unparsed input
 	at, end    int
 	lineBreaks int // CR or LF bytes that may still be skipped before the next request
 	head       fastHead
-	name       string // of the last topic
-	out        []byte // answer
+	name       string // the previous topic, cached to save an allocation
+	out        []byte // response buffer
 	deadline   time.Time
 	setAt      time.Time
 	writer     memoryWriter
@@ -58,8 +58,9 @@ func newFastConn(l *fastListener, nc net.Conn) *fastConn {
 	return &fastConn{l: l, p: l.f.cfg.Handler, nc: nc}
 }
 
-// drain has the connection end soon, unless it is at a request: then the answer ends it. It never closes, since bytes
-// of a request may have been read that the state does not tell of yet; a request sets deadlines of its own.
+// drain shortens the read deadline of an inactive connection; an active one closes after its
+// response. It never closes the socket, because the state may lag behind a read that has started a
+// request. A request sets its own deadlines.
 func (c *fastConn) drain() {
 	switch c.state.Load() {
 	case fastNew:
@@ -69,7 +70,7 @@ func (c *fastConn) drain() {
 	}
 }
 
-// serve answers plain produce requests until another one comes, or the connection ends.
+// serve handles plain produce requests until another kind arrives or the connection ends.
 func (c *fastConn) serve() {
 	c.buf = make([]byte, fastBuffer)
 	handOver := false
@@ -93,13 +94,14 @@ func (c *fastConn) serve() {
 			c.l.handOver(c.nc, c.buf[c.at:c.end])
 			return
 		}
-		if !c.request() {
+		if !c.serveRequest() {
 			return
 		}
 	}
 }
 
-// readHead reads until it is told what comes next. A head that does not fit into the buffer is left to net/http.
+// readHead reads until it can classify the next request. A head that exceeds the buffer goes to
+// net/http.
 func (c *fastConn) readHead() (verdict, error) {
 	for c.skipLineBreaks(); c.at == c.end; c.skipLineBreaks() {
 		c.at, c.end = 0, 0
@@ -128,7 +130,7 @@ func (c *fastConn) readHead() (verdict, error) {
 		switch {
 		case n > 0:
 		case err == io.EOF:
-			return headOther, nil // net/http has an answer for half a head
+			return headOther, nil // net/http responds to a truncated head
 		case err != nil:
 			return 0, err
 		}
@@ -162,12 +164,12 @@ func (c *fastConn) awaitRequest() error {
 	} else {
 		c.state.Store(fastIdle)
 	}
-	// While requests come, the deadline is renewed now and then only.
+	// Renew the deadline only occasionally on a busy connection.
 	if now := time.Now(); c.deadline.IsZero() || now.Sub(c.setAt) > idle/16 {
 		c.setAt, c.deadline = now, now.Add(idle)
 		_ = c.nc.SetReadDeadline(c.deadline)
 	}
-	if c.l.f.isDraining() { // it may have looked before the state or the deadline was set
+	if c.l.f.isDraining() { // drain may have run before the state or deadline was set
 		c.drain()
 	}
 	n, err := c.nc.Read(c.buf)
@@ -182,14 +184,14 @@ func (c *fastConn) awaitRequest() error {
 	return err
 }
 
-// setDeadline bounds the reads of the request under way.
+// setDeadline bounds the reads of the current request.
 func (c *fastConn) setDeadline(d time.Duration) {
 	c.deadline = time.Time{}
 	_ = c.nc.SetReadDeadline(time.Now().Add(d))
 }
 
-// request carries out the request whose head was read, and answers it. It tells whether the connection goes on.
-func (c *fastConn) request() bool {
+// serveRequest handles the request whose head was read, and reports whether to keep the connection.
+func (c *fastConn) serveRequest() bool {
 	h := &c.head
 	req := newRequest()
 	defer req.free()
@@ -206,12 +208,12 @@ func (c *fastConn) request() bool {
 	}
 	c.p.finish(req, err)
 	keep = keep && !h.close && !c.l.f.isDraining()
-	keep = c.answer(req, err, keep) && keep
+	keep = c.respond(req, err, keep) && keep
 	c.lineBreaks = maxLineBreaks
 	return keep
 }
 
-// readFields takes everything but the body from the head.
+// readFields parses the path, query and header fields into req.
 func (c *fastConn) readFields(req *request) error {
 	h := &c.head
 	if string(h.topic) != c.name {
@@ -236,8 +238,8 @@ func (c *fastConn) readFields(req *request) error {
 	return req.setIdempotencyKey([]string{string(h.key)})
 }
 
-// readBody reads the body, in the buffer of the connection if it fits, else into a pooled one. keep is false
-// when the connection cannot go on.
+// readBody reads the body into the connection's buffer if it fits, or else into a pooled one. keep
+// is false if the connection must close.
 func (c *fastConn) readBody(req *request) (keep bool, err error) {
 	length := c.head.length
 	if c.at+int(length) <= len(c.buf) {
@@ -278,7 +280,7 @@ func (c *fastConn) bodyInPlace(req *request) error {
 	return nil
 }
 
-// fastBody reads what is left of a body, first from the buffer of the connection.
+// fastBody reads the rest of a body, starting with the buffered bytes.
 type fastBody struct {
 	c    *fastConn
 	left int64
@@ -295,7 +297,7 @@ func (b *fastBody) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// skipBody reads a body that is not wanted, unless it is large; false when the connection cannot go on.
+// skipBody discards a body of up to maxSkip bytes, and reports whether the connection is reusable.
 func (c *fastConn) skipBody(length int64) bool {
 	if length > maxSkip {
 		return false
@@ -310,13 +312,13 @@ func (c *fastConn) skipBody(length int64) bool {
 	return err == nil
 }
 
-// handedConn is a connection of which some bytes were read before it was handed over.
+// handedConn replays the bytes that were read before the handover to net/http.
 type handedConn struct {
 	net.Conn
 	read []byte
 }
 
-// NetConn is the connection below.
+// NetConn returns the underlying connection.
 func (c *handedConn) NetConn() net.Conn { return c.Conn }
 
 func (c *handedConn) Read(b []byte) (int, error) {
@@ -330,7 +332,7 @@ func (c *handedConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// ReadFrom keeps the way of file contents to the socket without a copy.
+// ReadFrom preserves sendfile.
 func (c *handedConn) ReadFrom(r io.Reader) (int64, error) {
 	if rf, ok := c.Conn.(io.ReaderFrom); ok {
 		return rf.ReadFrom(r)
@@ -338,7 +340,7 @@ func (c *handedConn) ReadFrom(r io.Reader) (int64, error) {
 	return io.Copy(struct{ io.Writer }{c.Conn}, r)
 }
 
-// CloseWrite lets the server end a connection gently.
+// CloseWrite preserves half-close.
 func (c *handedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

@@ -9,13 +9,13 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// verdict is what the front of a connection's bytes turns out to be.
+// verdict classifies the buffered input of a connection.
 type verdict int
 
 const (
-	headMore  verdict = iota // not told yet: read on
-	headPlain                // a plain produce request, whose head is whole
-	headOther                // anything else: net/http knows what to do
+	headMore  verdict = iota // incomplete
+	headPlain                // the complete head of a plain produce request
+	headOther                // anything else; goes to net/http
 )
 
 // fastHead is the head of a plain produce request. All slices alias the bytes it was parsed from.
@@ -38,10 +38,11 @@ const (
 	fastProto  = " HTTP/1.1"
 )
 
-// parseHead looks at the front of b. It takes nothing but what it understands fully: a POST of a produce path with a
-// valid topic name, HTTP/1.1, one Host, one Content-Length above 0 that is at most limit, and no header that changes how
-// the body is sent or how the connection goes on. So net/http, which gets all else, would read the same from it.
-// Requests from browsers, with query aliases or with derived record headers also go to net/http.
+// parseHead classifies the front of b. It accepts only requests that net/http would parse
+// identically: an HTTP/1.1 POST to a produce path with a valid topic name, one Host, one
+// Content-Length from 1 to limit, and no header that changes the body framing or connection
+// handling. Requests from browsers, with query aliases or with derived record headers also go to
+// net/http.
 func (h *fastHead) parseHead(b []byte, limit int64) verdict {
 	*h = fastHead{headers: h.headers[:0]}
 	if n := min(len(b), len(fastMethod)); string(b[:n]) != fastMethod[:n] {
@@ -86,7 +87,7 @@ func headLine(b []byte) (line, rest []byte, v verdict) {
 	return b[:i-1], b[i+1:], headPlain
 }
 
-// requestLine reads the first line, whose front is fastMethod.
+// requestLine parses the first line, which starts with fastMethod.
 func (h *fastHead) requestLine(line []byte) bool {
 	target, ok := bytes.CutSuffix(line[len(fastMethod):], []byte(fastProto))
 	if !ok {
@@ -103,7 +104,7 @@ func (h *fastHead) requestLine(line []byte) bool {
 	return ok && topology.CheckTopicName(view(h.topic), false) == nil && httpd.KnownQuery(view(query), queryParameters)
 }
 
-// field takes one header field; false when it is none that is understood here.
+// field parses one header field. It returns false if the field requires net/http.
 func (h *fastHead) field(line []byte, hosts *int) bool {
 	i := bytes.IndexByte(line, ':')
 	if i <= 0 {
@@ -125,54 +126,54 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 	}
 	switch len(name) {
 	case len("Host"):
-		if is(name, "host") {
+		if equalFold(name, "host") {
 			*hosts++
 			return plainHost(value)
 		}
 	case len("Accept"):
-		if is(name, "accept") {
-			return once(&h.accept, value)
+		if equalFold(name, "accept") {
+			return setOnce(&h.accept, value)
 		}
-		return !is(name, "expect") && !is(name, "origin")
+		return !equalFold(name, "expect") && !equalFold(name, "origin")
 	case len("Traceparent"):
-		return !is(name, "traceparent")
+		return !equalFold(name, "traceparent")
 	case len("Upgrade"):
-		return !is(name, "upgrade") && !is(name, "trailer")
+		return !equalFold(name, "upgrade") && !equalFold(name, "trailer")
 	case len("Connection"):
-		if is(name, "connection") {
-			h.close = h.close || is(value, "close")
-			return is(value, "close") || is(value, "keep-alive")
+		if equalFold(name, "connection") {
+			h.close = h.close || equalFold(value, "close")
+			return equalFold(value, "close") || equalFold(value, "keep-alive")
 		}
 	case len("Content-Type"):
-		if is(name, "content-type") {
-			return once(&h.contentType, value) && !hasPrefix(value, "application/cloudevents")
+		if equalFold(name, "content-type") {
+			return setOnce(&h.contentType, value) && !hasPrefix(value, "application/cloudevents")
 		}
-		if is(name, "skein-header") {
+		if equalFold(name, "skein-header") {
 			h.headers = append(h.headers, value)
 			return len(h.headers) <= recordjson.MaxHeaders
 		}
 	case len("Content-Length"):
-		if is(name, "content-length") {
+		if equalFold(name, "content-length") {
 			return h.contentLength(value)
 		}
-		return !is(name, "sec-fetch-site")
+		return !equalFold(name, "sec-fetch-site")
 	case len("Idempotency-Key"):
-		if is(name, "idempotency-key") {
-			return len(value) > 0 && once(&h.key, value)
+		if equalFold(name, "idempotency-key") {
+			return len(value) > 0 && setOnce(&h.key, value)
 		}
 	case len("Content-Encoding"):
-		if is(name, "skein-cluster-id") {
-			return len(value) > 0 && once(&h.clusterID, value)
+		if equalFold(name, "skein-cluster-id") {
+			return len(value) > 0 && setOnce(&h.clusterID, value)
 		}
-		return !is(name, "content-encoding") && !is(name, "proxy-connection")
+		return !equalFold(name, "content-encoding") && !equalFold(name, "proxy-connection")
 	case len("Transfer-Encoding"):
-		return !is(name, "transfer-encoding")
+		return !equalFold(name, "transfer-encoding")
 	}
-	return true // it changes nothing
+	return true // irrelevant to produce
 }
 
-// once sets a field that may come once; an empty one counts as none.
-func once(dst *[]byte, value []byte) bool {
+// setOnce sets a field, and returns false if it is repeated.
+func setOnce(dst *[]byte, value []byte) bool {
 	if *dst != nil {
 		return false
 	}
@@ -195,8 +196,8 @@ func (h *fastHead) contentLength(value []byte) bool {
 	return true
 }
 
-// is tells whether b is word, which is in lower case, in whatever case.
-func is(b []byte, word string) bool {
+// equalFold reports whether b equals the lower-case word, ignoring ASCII case.
+func equalFold(b []byte, word string) bool {
 	if len(b) != len(word) {
 		return false
 	}
@@ -213,10 +214,10 @@ func is(b []byte, word string) bool {
 
 // hasPrefix reports whether b begins with the lower-case prefix, in any case.
 func hasPrefix(b []byte, prefix string) bool {
-	return len(b) >= len(prefix) && is(b[:len(prefix)], prefix)
+	return len(b) >= len(prefix) && equalFold(b[:len(prefix)], prefix)
 }
 
-// plainHost tells whether a host is one that nobody could object to.
+// plainHost reports whether b has only characters that are certainly valid in a host.
 func plainHost(b []byte) bool {
 	for _, c := range b {
 		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '.' && c != '-' && c != ':' && c != '_' && c != '[' && c != ']' {
@@ -226,7 +227,7 @@ func plainHost(b []byte) bool {
 	return len(b) > 0
 }
 
-// fieldNameBytes are those of a token (RFC 9110).
+// fieldNameBytes is the set of token characters (RFC 9110).
 var fieldNameBytes = func() (set [256]bool) {
 	for c := range set {
 		set[c] = c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
@@ -237,5 +238,5 @@ var fieldNameBytes = func() (set [256]bool) {
 	return set
 }()
 
-// view is b as a string, without a copy: it must not outlive b.
+// view returns b as a string without copying. The string must not outlive b.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

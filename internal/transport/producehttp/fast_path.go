@@ -13,34 +13,34 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// FastConfig tunes a FastPath. Handler is required; any other zero field means its default. The timeouts should be
-// those of the HTTP server.
+// FastConfig configures a FastPath. Handler is required. The timeouts should match the HTTP
+// server's.
 type FastConfig struct {
 	Handler           *Handler
 	ClusterID         func() uuid.UUID // requests with another Skein-Cluster-Id go to net/http; nil: all with that header
 	ReadHeaderTimeout time.Duration    // from the first byte of a request to the end of its head; default 10s
 	ReadTimeout       time.Duration    // from there to the end of the body; default 2m
 	IdleTimeout       time.Duration    // between two requests; default 2m
-	DrainTimeout      time.Duration    // from the end of the context of Run to closing what still runs; default 25s
+	DrainTimeout      time.Duration    // wait for active requests at shutdown; default 25s
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-// FastPath serves plain produce requests of HTTP/1.1 without net/http, which costs twice the CPU. It sits between a
-// listener and an HTTP server (httpd.Config.Wrap) and reads each connection first. A request that it does not understand
-// to the last byte it leaves alone: the server gets the connection with what was read of it, and keeps it. So answers are
-// the server's own, or the same.
+// FastPath serves plain HTTP/1.1 produce requests without net/http, which costs twice the CPU. It
+// sits between a listener and an HTTP server (httpd.Config.Wrap) and reads each connection first.
+// At the first request that it does not fully understand, it hands the connection and the buffered
+// bytes to the server for good. Clients see the same responses either way.
 //
 // One FastPath may wrap several listeners. Run must run as long as the servers do.
 type FastPath struct {
-	cfg     FastConfig
-	log     zerolog.Logger
-	given   prometheus.Counter
-	ctx     context.Context // ends when what still runs is to be closed
-	cancel  context.CancelFunc
-	clock   dateClock
-	drained chan struct{} // closed when draining begins
+	cfg        FastConfig
+	log        zerolog.Logger
+	handedOver prometheus.Counter
+	ctx        context.Context // canceled when the drain timeout expires
+	cancel     context.CancelFunc
+	clock      dateClock
+	drained    chan struct{} // closed when draining begins
 
 	mu       sync.Mutex
 	draining bool                   // under mu
@@ -69,7 +69,7 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 		conns:   map[*fastConn]struct{}{},
 	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	f.given = prometheus.NewCounter(prometheus.CounterOpts{
+	f.handedOver = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "skein_produce_http_handed_over_connections_total",
 		Help: "Connections moved from the produce fast path to the general HTTP server.",
 	})
@@ -81,13 +81,12 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 		return float64(len(f.conns))
 	})
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(f.given, open)
+		cfg.Registerer.MustRegister(f.handedOver, open)
 	}
 	return f, nil
 }
 
-// Run returns when ctx has ended and all connections that the FastPath has kept have: requests under way are answered,
-// the others closed.
+// Run waits for ctx to end, finishes the active requests and closes all fast-path connections.
 func (f *FastPath) Run(ctx context.Context) error {
 	<-ctx.Done()
 	f.drain()
@@ -103,7 +102,7 @@ func (f *FastPath) Run(ctx context.Context) error {
 	return nil
 }
 
-// drain has all connections close as soon as they have answered the request they are at.
+// drain makes every connection close after its current request.
 func (f *FastPath) drain() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -117,18 +116,18 @@ func (f *FastPath) drain() {
 	}
 }
 
-// Wrap takes the connections of ln first; those it does not keep come out of the listener that it returns.
+// Wrap intercepts the connections of ln. The returned listener yields those that are handed over.
 func (f *FastPath) Wrap(ln net.Listener) net.Listener {
 	return &fastListener{Listener: ln, f: f, handed: make(chan net.Conn), closed: make(chan struct{}), ended: make(chan struct{})}
 }
 
-// fastListener gives on what the FastPath leaves.
+// fastListener yields the connections that the FastPath hands over.
 type fastListener struct {
 	net.Listener
 	f      *FastPath
 	handed chan net.Conn
 	closed chan struct{}
-	ended  chan struct{} // closed when the goroutine that accepts has ended, or will not start
+	ended  chan struct{} // closed when the accept loop has ended or will never start
 	start  sync.Once
 	stop   sync.Once
 }
@@ -144,25 +143,25 @@ func (l *fastListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. Connections that the FastPath has kept end when they have answered.
+// Close implements net.Listener. Fast-path connections close after their current request.
 func (l *fastListener) Close() error {
 	l.end()
 	err := l.Listener.Close()
 	l.start.Do(func() { close(l.ended) })
-	<-l.ended // the listener below is closed, so this does not take long
+	<-l.ended // brief, since the underlying listener is closed
 	l.f.drain()
 	return err
 }
 
 func (l *fastListener) end() { l.stop.Do(func() { close(l.closed) }) }
 
-// accept takes connections from below until it is closed.
+// accept serves connections until the underlying listener closes.
 func (l *fastListener) accept() {
 	defer close(l.ended)
 	defer l.end()
 	ingest.Accept(l.Listener, l.closed, l.f.log, func(nc net.Conn) {
 		c := newFastConn(l, nc)
-		if !l.f.begin(c) {
+		if !l.f.track(c) {
 			_ = nc.Close()
 			return
 		}
@@ -173,8 +172,8 @@ func (l *fastListener) accept() {
 	})
 }
 
-// begin counts the goroutine of c; false when no further one may start.
-func (f *FastPath) begin(c *fastConn) bool {
+// track registers c and its goroutine. It returns false while draining.
+func (f *FastPath) track(c *fastConn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.draining {
@@ -200,9 +199,9 @@ func (f *FastPath) isDraining() bool {
 	}
 }
 
-// handOver gives a connection to the server, with the bytes that were read of it.
+// handOver passes a connection and its buffered bytes to the server.
 func (l *fastListener) handOver(nc net.Conn, read []byte) {
-	l.f.given.Inc()
+	l.f.handedOver.Inc()
 	_ = nc.SetReadDeadline(time.Time{})
 	if len(read) > 0 {
 		nc = &handedConn{Conn: nc, read: read}

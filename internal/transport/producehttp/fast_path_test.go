@@ -25,17 +25,17 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// served is a door behind a real server, with the fast path before it or without.
-type served struct {
-	*httpDoor
+// testServer is a endpoint behind a real server, with the fast path before it or without.
+type testServer struct {
+	*testHandler
 	fast *FastPath
 	addr string
 	stop func()
 }
 
-func serveDoor(t testing.TB, d *httpDoor, fast bool, change func(*FastConfig, *httpd.Config)) *served {
+func startServer(t testing.TB, d *testHandler, fast bool, change func(*FastConfig, *httpd.Config)) *testServer {
 	t.Helper()
-	s := &served{httpDoor: d}
+	s := &testServer{testHandler: d}
 	fc := FastConfig{Handler: d.handler}
 	hc := httpd.Config{Name: "produce", Addr: "127.0.0.1:0", Handler: d.router}
 	if change != nil {
@@ -73,7 +73,7 @@ func serveDoor(t testing.TB, d *httpDoor, fast bool, change func(*FastConfig, *h
 	return s
 }
 
-func (s *served) dial(t testing.TB) net.Conn {
+func (s *testServer) dial(t testing.TB) net.Conn {
 	t.Helper()
 	nc, err := net.Dial("tcp", s.addr)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *served) dial(t testing.TB) net.Conn {
 }
 
 // talk sends raw bytes, ends its side, and returns all that comes back.
-func (s *served) talk(t testing.TB, raw string) string {
+func (s *testServer) talk(t testing.TB, raw string) string {
 	t.Helper()
 	nc := s.dial(t)
 	go func() {
@@ -184,9 +184,9 @@ var rawRequests = []struct{ name, raw string }{
 
 var dateField = regexp.MustCompile(`Date: [^\r]*\r\n`)
 
-// pickyDoor is a door that behaves the same each time it is made.
-func pickyDoor(t testing.TB) *httpDoor {
-	d := newHTTPDoor(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(42) }}, func(cfg *Config) { cfg.MaxRequestBytes = 200000 })
+// deterministicHandler is a endpoint that behaves the same each time it is made.
+func deterministicHandler(t testing.TB) *testHandler {
+	d := newTestHandler(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(42) }}, func(cfg *Config) { cfg.MaxRequestBytes = 200000 })
 	one := fixture.NewTopic("a", 1)
 	d.Topics.Known["a"] = one
 	d.Topics.Limit = 100000
@@ -210,12 +210,12 @@ func pickyDoor(t testing.TB) *httpDoor {
 	return d
 }
 
-func TestFastPathAnswersAsTheServer(t *testing.T) {
+func TestFastPathResponsesAsTheServer(t *testing.T) {
 	for _, c := range rawRequests {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			slow := serveDoor(t, pickyDoor(t), false, nil)
-			fast := serveDoor(t, pickyDoor(t), true, nil)
+			slow := startServer(t, deterministicHandler(t), false, nil)
+			fast := startServer(t, deterministicHandler(t), true, nil)
 			want := dateField.ReplaceAllString(slow.talk(t, c.raw), "Date: x\r\n")
 			got := dateField.ReplaceAllString(fast.talk(t, c.raw), "Date: x\r\n")
 			if strings.HasPrefix(c.name, "half a") { // where the bytes end, it does not matter whether the end is announced
@@ -236,7 +236,7 @@ func TestFastPathAnswersAsTheServer(t *testing.T) {
 
 // Requests that come in pieces of any size are the same requests.
 func TestFastPathInPieces(t *testing.T) {
-	s := serveDoor(t, pickyDoor(t), true, nil)
+	s := startServer(t, deterministicHandler(t), true, nil)
 	raw := post(messages+"?partitionKey=k", "Accept: application/json\r\n", "1") + post(messages, "", strings.Repeat("x", 5000)) + post(messages, "", "3")
 	for _, size := range []int{1, 7, 100, 4095, 4096, 4097} {
 		nc := s.dial(t)
@@ -251,24 +251,24 @@ func TestFastPathInPieces(t *testing.T) {
 		}()
 		r := bufio.NewReader(nc)
 		for i := range 3 {
-			answer, err := http.ReadResponse(r, nil)
+			response, err := http.ReadResponse(r, nil)
 			if err != nil {
 				t.Fatalf("pieces of %d: answer %d: %v", size, i, err)
 			}
-			body, err := io.ReadAll(answer.Body)
-			if err != nil || answer.StatusCode != 200 || i > 0 && string(body) != "OK" {
-				t.Fatalf("pieces of %d: answer %d: %d %q, %v", size, i, answer.StatusCode, body, err)
+			body, err := io.ReadAll(response.Body)
+			if err != nil || response.StatusCode != 200 || i > 0 && string(body) != "OK" {
+				t.Fatalf("pieces of %d: answer %d: %d %q, %v", size, i, response.StatusCode, body, err)
 			}
 		}
 		_ = nc.Close()
 	}
-	if n := testutil.ToFloat64(s.fast.given); n != 0 {
+	if n := testutil.ToFloat64(s.fast.handedOver); n != 0 {
 		t.Errorf("%v connections were handed over", n)
 	}
 }
 
 func TestFastPathHandsOverHTTP2(t *testing.T) {
-	s := serveDoor(t, pickyDoor(t), true, nil)
+	s := startServer(t, deterministicHandler(t), true, nil)
 	protocols := new(http.Protocols)
 	protocols.SetUnencryptedHTTP2(true)
 	c := &http.Client{Transport: &http.Transport{Protocols: protocols}}
@@ -285,7 +285,7 @@ func TestFastPathHandsOverHTTP2(t *testing.T) {
 }
 
 func TestFastPathTimeouts(t *testing.T) {
-	s := serveDoor(t, pickyDoor(t), true, func(f *FastConfig, h *httpd.Config) {
+	s := startServer(t, deterministicHandler(t), true, func(f *FastConfig, h *httpd.Config) {
 		f.ReadHeaderTimeout, f.ReadTimeout, f.IdleTimeout = 300*time.Millisecond, 300*time.Millisecond, 300*time.Millisecond
 		h.ReadHeaderTimeout, h.ReadTimeout, h.IdleTimeout = f.ReadHeaderTimeout, f.ReadTimeout, f.IdleTimeout
 	})
@@ -318,8 +318,8 @@ func TestFastPathTimeouts(t *testing.T) {
 func TestFastPathBusy(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := newHTTPDoor(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 100000}, nil)
-	s := serveDoor(t, d, true, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 100000}, nil)
+	s := startServer(t, d, true, nil)
 	first := s.dial(t)
 	if _, err := io.WriteString(first, post(messages, "", strings.Repeat("x", 90000))); err != nil {
 		t.Fatal(err)
@@ -336,28 +336,28 @@ func TestFastPathBusy(t *testing.T) {
 			t.Fatal(err)
 		}
 		go func() { _, _ = io.WriteString(second, post(messages, "", strings.Repeat("x", size))) }()
-		answer, err := http.ReadResponse(r, nil)
+		response, err := http.ReadResponse(r, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.ReadAll(answer.Body)
-		if answer.StatusCode != 429 || answer.Header.Get("Retry-After") != "1" || answer.Close != (size == 500000) {
-			t.Errorf("%d bytes: %d %v, close %v", size, answer.StatusCode, answer.Header, answer.Close)
+		_, _ = io.ReadAll(response.Body)
+		if response.StatusCode != 429 || response.Header.Get("Retry-After") != "1" || response.Close != (size == 500000) {
+			t.Errorf("%d bytes: %d %v, close %v", size, response.StatusCode, response.Header, response.Close)
 		}
 		d.Budget().Release(15000)
 	}
 	close(g.Open)
-	answer, err := http.ReadResponse(bufio.NewReader(first), nil)
-	if err != nil || answer.StatusCode != 200 {
-		t.Errorf("the first: %v, %v", answer, err)
+	response, err := http.ReadResponse(bufio.NewReader(first), nil)
+	if err != nil || response.StatusCode != 200 {
+		t.Errorf("the first: %v, %v", response, err)
 	}
 }
 
 func TestFastPathDrain(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := newHTTPDoor(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
-	s := serveDoor(t, d, true, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+	s := startServer(t, d, true, nil)
 	busy, idle, fresh := s.dial(t), s.dial(t), s.dial(t)
 	if _, err := io.WriteString(idle, post(messages+"?partitionKey=%ff", "", "x")); err != nil {
 		t.Fatal(err)
@@ -390,9 +390,9 @@ func TestFastPathDrain(t *testing.T) {
 	if _, err := io.WriteString(fresh, post(messages, "", "y")); err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.ReadResponse(bufio.NewReader(fresh), nil)
-	if err != nil || answer.StatusCode != 503 || !answer.Close || answer.Header.Get("Retry-After") == "" {
-		t.Errorf("a first request while draining: %v, %v", answer, err)
+	response, err := http.ReadResponse(bufio.NewReader(fresh), nil)
+	if err != nil || response.StatusCode != 503 || !response.Close || response.Header.Get("Retry-After") == "" {
+		t.Errorf("a first request while draining: %v, %v", response, err)
 	}
 	_ = fresh.Close()
 	select {
@@ -401,9 +401,9 @@ func TestFastPathDrain(t *testing.T) {
 	default:
 	}
 	close(g.Open)
-	answer, err = http.ReadResponse(bufio.NewReader(busy), nil)
-	if err != nil || answer.StatusCode != 200 || !answer.Close {
-		t.Errorf("the request under way: %v, %v", answer, err)
+	response, err = http.ReadResponse(bufio.NewReader(busy), nil)
+	if err != nil || response.StatusCode != 200 || !response.Close {
+		t.Errorf("the request under way: %v, %v", response, err)
 	}
 	_ = busy.Close()
 	<-stopped
@@ -412,8 +412,8 @@ func TestFastPathDrain(t *testing.T) {
 func TestFastPathDrainEnds(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := newHTTPDoor(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
-	s := serveDoor(t, d, true, func(f *FastConfig, h *httpd.Config) {
+	d := newTestHandler(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store)}, nil)
+	s := startServer(t, d, true, func(f *FastConfig, h *httpd.Config) {
 		f.DrainTimeout, h.DrainTimeout = 30*time.Millisecond, 30*time.Millisecond
 	})
 	nc := s.dial(t)
@@ -472,7 +472,7 @@ func fragment(r *http.Request) string {
 	return ""
 }
 
-// keyReader reads the key of the first record of a chunk.
+// keyReader reads the key of the first record of a batch.
 type keyReader struct{ d recordbatch.Decoder }
 
 func (k *keyReader) keys(batch []byte) (string, error) {

@@ -12,25 +12,25 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 )
 
-// answer writes the response to req exactly as net/http would. It returns false if the connection is gone.
-func (c *fastConn) answer(req *request, err error, keep bool) bool {
+// respond writes the response to req exactly as net/http would. It returns false if the connection is gone.
+func (c *fastConn) respond(req *request, err error, keep bool) bool {
 	var failed error
 	switch {
 	case err != nil:
-		c.out = c.appendFields(c.appendRefusal(c.out, req, err), req, err, keep)
+		c.out = c.appendFields(c.appendErrorHead(c.out, req, err), req, err, keep)
 		_, failed = c.Write(c.writer.body.Bytes())
 	case !req.WantReceipts:
 		c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Type: text/html; charset=utf-8\r\n"...)
 		c.out = c.appendFields(c.out, req, nil, keep)
-		_, failed = c.Write([]byte(answerOK))
+		_, failed = c.Write([]byte(bodyOK))
 	default:
 		large := false
 		failed = req.writeReceipts(c, func(length int) {
 			c.out = append(c.out, "HTTP/1.1 200 OK\r\nContent-Length: "...)
 			c.out = strconv.AppendInt(c.out, int64(length), 10)
 			c.out = c.appendFields(append(c.out, "\r\nContent-Type: application/json\r\n"...), req, nil, keep)
-			if large = length > largeAnswer || req.result.Receipts.Reserved() > largeAnswer; large {
-				_ = c.nc.SetWriteDeadline(time.Now().Add(answerTimeout))
+			if large = length > largeResponse || req.result.Receipts.Reserved() > largeResponse; large {
+				_ = c.nc.SetWriteDeadline(time.Now().Add(responseTimeout))
 			}
 		})
 		if large {
@@ -41,7 +41,7 @@ func (c *fastConn) answer(req *request, err error, keep bool) bool {
 		c.out, c.writer.body = nil, bytes.Buffer{}
 	}
 	if failed == nil && !keep {
-		c.hangUp()
+		c.closeGracefully()
 	}
 	return failed == nil
 }
@@ -81,8 +81,9 @@ func (c *fastConn) appendFields(out []byte, req *request, err error, keep bool) 
 	return append(out, "\r\n\r\n"...)
 }
 
-// hangUp says that nothing follows, and reads on for a moment: closing with unread bytes would cut the answer.
-func (c *fastConn) hangUp() {
+// closeGracefully half-closes and briefly discards input. Closing with unread input would truncate
+// the response.
+func (c *fastConn) closeGracefully() {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
@@ -91,13 +92,14 @@ func (c *fastConn) hangUp() {
 	_, _ = io.CopyN(io.Discard, c.nc, maxSkip)
 }
 
-// appendRefusal appends the status line and fields of a refusal; its body is in c.writer.
-func (c *fastConn) appendRefusal(out []byte, req *request, err error) []byte {
+// appendErrorHead appends the status line and fields of an error response, and leaves its body in
+// c.writer.
+func (c *fastConn) appendErrorHead(out []byte, req *request, err error) []byte {
 	w := &c.writer
 	w.reset()
 	req.addLeader(w.header)
 	req.addWarnings(w)
-	refuse(w, err)
+	writeError(w, err)
 	if w.status == http.StatusInternalServerError {
 		c.l.f.log.Error().Err(err).Str("topic", c.name).Msg("request failed")
 	}
@@ -111,7 +113,7 @@ func (c *fastConn) appendRefusal(out []byte, req *request, err error) []byte {
 	return append(out, fields.Bytes()...)
 }
 
-// memoryWriter is a ResponseWriter that keeps the answer.
+// memoryWriter is a ResponseWriter that buffers the response.
 type memoryWriter struct {
 	header http.Header
 	status int
@@ -127,7 +129,7 @@ func (w *memoryWriter) Header() http.Header         { return w.header }
 func (w *memoryWriter) WriteHeader(status int)      { w.status = status }
 func (w *memoryWriter) Write(b []byte) (int, error) { return w.body.Write(b) }
 
-// dateClock makes the Date of answers, once a second.
+// dateClock caches the Date header for a second.
 type dateClock struct{ last atomic.Pointer[dateText] }
 
 type dateText struct {

@@ -43,7 +43,7 @@ func (p *Handler) Register(r *httpd.Router) {
 	})
 	r.HandleFunc("POST /v1/topic/messages", func(w http.ResponseWriter, _ *http.Request) {
 		p.counters[ingest.Invalid].Inc()
-		httpd.Refuse(w, http.StatusBadRequest, "Invalid topic") // of an empty name the router leaves nothing
+		httpd.Refuse(w, http.StatusBadRequest, "Invalid topic") // the router collapses an empty topic name
 	})
 }
 

@@ -23,8 +23,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func TestHTTPProduceAnswers(t *testing.T) { // docs/wire.md 3.1
-	d := newHTTPDoor(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(42) }}, nil)
+func TestHTTPProduceResponses(t *testing.T) { // docs/wire.md 3.1
+	d := newTestHandler(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(42) }}, nil)
 	w := d.do(fixture.Call{Query: "?partitionKey=123", Body: `{"productId":123,"units":-5}`})
 	if w.Code != 200 || w.Body.String() != "OK" || w.Header().Get("Content-Type") != "text/html; charset=utf-8" || w.Header().Get("Content-Length") != "2" {
 		t.Fatalf("answered %d %v %q", w.Code, w.Header(), w.Body)
@@ -63,7 +63,7 @@ func TestHTTPBodies(t *testing.T) {
 		{"frames", "application/vnd.polar.producer.frames", "\x00\x00\x00\x01a\x00\x00\x00\x02bc", []string{"a", "bc"}},
 		{"records", "application/vnd.skein.records+json", "{\"value\":1}\n{\"value\":{\"$text\":\"x\"}}", []string{"1", "x"}},
 	} {
-		d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+		d := newTestHandler(t, producing.CoalescerConfig{}, nil)
 		if w := d.do(fixture.Call{Query: "?partitionKey=k", Headers: []string{"Content-Type: " + c.contentType}, Body: c.body}); w.Code != 200 {
 			t.Errorf("%s: %d %s", c.name, w.Code, w.Body)
 			continue
@@ -75,8 +75,8 @@ func TestHTTPBodies(t *testing.T) {
 	}
 }
 
-func TestHTTPRefusals(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{ProduceTimeout: time.Millisecond}, func(cfg *Config) { cfg.MaxRequestBytes = 2000 })
+func TestHTTPRejections(t *testing.T) {
+	d := newTestHandler(t, producing.CoalescerConfig{ProduceTimeout: time.Millisecond}, func(cfg *Config) { cfg.MaxRequestBytes = 2000 })
 	d.Topics.Limit = 1000
 	for p, err := range map[topology.Partition]error{0: topology.ErrNotLeader, 1: topology.ErrUnavailable} {
 		d.Router.Set(fixture.TopicA.PartitionToken(p), err)
@@ -168,7 +168,7 @@ func TestHTTPRefusals(t *testing.T) {
 }
 
 func TestHTTPShuttingDown(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{}, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := d.Producer.Run(ctx); err != nil {
@@ -182,7 +182,7 @@ func TestHTTPShuttingDown(t *testing.T) {
 func TestHTTPBusy(t *testing.T) { // memory budget
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
-	d := newHTTPDoor(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 1000}, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{Replicator: fixture.Replicate(store), MemoryBudget: 1000}, nil)
 	first := make(chan int)
 	go func() { first <- d.do(fixture.Call{Body: strings.Repeat("x", 900)}).Code }()
 	<-g.Entered
@@ -200,7 +200,7 @@ func TestHTTPBusy(t *testing.T) { // memory budget
 }
 
 func TestHTTPContentEncodings(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxRequestBytes = 100000 })
+	d := newTestHandler(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxRequestBytes = 100000 })
 	text := strings.Repeat("compress me ", 8000)
 	pack := func(encoding, s string) string {
 		var b bytes.Buffer
@@ -249,7 +249,7 @@ func TestHTTPContentEncodings(t *testing.T) {
 
 // Several partitions in one request: each record goes by its key, receipts come in the order of the request.
 func TestHTTPSeveralPartitions(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{}, nil)
 	var body strings.Builder
 	type line struct {
 		key, value string
@@ -327,9 +327,9 @@ func TestAcceptsJSON(t *testing.T) {
 	}
 }
 
-// A body that does not come is answered in time, by the server's own deadline; one that ends early is refused.
+// A body that does not come is answered in time, by the server's own deadline; one that ends early is rejected.
 func TestHTTPBrokenBodies(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{}, nil)
 	for _, c := range []struct {
 		name   string
 		body   io.Reader

@@ -37,9 +37,9 @@ func compressed[W io.WriteCloser](open func(io.Writer) W, s string) string {
 }
 
 // servePublic serves a single-partition topic "a" as a node does: the fast path, then the public router.
-func servePublic(t *testing.T, fast bool) *served {
-	d := pickyDoor(t)
-	return serveDoor(t, d, fast, func(_ *FastConfig, c *httpd.Config) {
+func servePublic(t *testing.T, fast bool) *testServer {
+	d := deterministicHandler(t)
+	return startServer(t, d, fast, func(_ *FastConfig, c *httpd.Config) {
 		c.Handler = d.router.Public(httpd.Policy{Parameters: map[string][]string{produceRoute: queryParameters}})
 	})
 }
@@ -137,7 +137,7 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 }
 
 func TestRetryWithNewTraceIsDuplicate(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{}, nil)
 	d.do(fixture.Call{Headers: []string{"Idempotency-Key: k", "traceparent: 1"}, Body: "1"})
 	if w := d.do(fixture.Call{Headers: []string{"Idempotency-Key: k", "traceparent: 2"}, Body: "1"}); w.Header().Get(headerDuplicate) != "true" {
 		t.Errorf("retry: %d %s", w.Code, w.Body)
@@ -145,7 +145,7 @@ func TestRetryWithNewTraceIsDuplicate(t *testing.T) {
 }
 
 func TestTopicIDNeverCreatesTopic(t *testing.T) {
-	d := newHTTPDoor(t, producing.CoalescerConfig{}, nil)
+	d := newTestHandler(t, producing.CoalescerConfig{}, nil)
 	w := d.do(fixture.Call{Path: "/v1/topic/new/messages", Query: "?topicId=" + uuid.Max.String(), Body: "1"})
 	if _, created := d.Topics.Lookup("new"); w.Code != 404 || created {
 		t.Errorf("status %d, created %v", w.Code, created)
@@ -153,7 +153,7 @@ func TestTopicIDNeverCreatesTopic(t *testing.T) {
 }
 
 func TestFastPathLeavesOtherClustersToTheServer(t *testing.T) {
-	s := serveDoor(t, pickyDoor(t), true, func(f *FastConfig, c *httpd.Config) {
+	s := startServer(t, deterministicHandler(t), true, func(f *FastConfig, c *httpd.Config) {
 		f.ClusterID, c.Handler = func() uuid.UUID { return uuid.Max }, http.NotFoundHandler()
 	})
 	for id, want := range map[uuid.UUID]string{uuid.Max: "200 OK", {1}: "404 Not Found"} {

@@ -17,16 +17,16 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// httpDoor is a Handler in front of a produce service.
-type httpDoor struct {
+// testHandler is a Handler in front of a produce service.
+type testHandler struct {
 	*producingtest.Service
 	handler *Handler
 	router  *httpd.Router
 }
 
-func newHTTPDoor(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *httpDoor {
+func newTestHandler(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *testHandler {
 	t.Helper()
-	d := &httpDoor{Service: producingtest.Start(t, cc), router: httpd.NewRouter()}
+	d := &testHandler{Service: producingtest.Start(t, cc), router: httpd.NewRouter()}
 	cfg := Config{Appender: d.Producer, Budget: d.Budget()}
 	if change != nil {
 		change(&cfg)
@@ -36,4 +36,4 @@ func newHTTPDoor(t testing.TB, cc producing.CoalescerConfig, change func(*Config
 	return d
 }
 
-func (d *httpDoor) do(c fixture.Call) *httptest.ResponseRecorder { return c.Do(d.router) }
+func (d *testHandler) do(c fixture.Call) *httptest.ResponseRecorder { return c.Do(d.router) }

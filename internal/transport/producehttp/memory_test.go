@@ -21,7 +21,7 @@ func TestExpansionAboveTheLimitIsRejected(t *testing.T) {
 		{"repeated key", "?partitionKey=" + strings.Repeat("k", 255), typeLines, "", strings.Repeat("1\n", 100_000)},
 		{"repeated header", "", typeLines, header, strings.Repeat("1\n", 1000)},
 	} {
-		d := newHTTPDoor(t, producing.CoalescerConfig{MemoryBudget: 1 << 20}, nil)
+		d := newTestHandler(t, producing.CoalescerConfig{MemoryBudget: 1 << 20}, nil)
 		w := d.do(fixture.Call{Query: c.query, Headers: []string{"Content-Type: " + c.media, c.header}, Body: c.body})
 		if w.Code != 413 || !strings.Contains(fixture.Detail(w), "send fewer records") {
 			t.Errorf("%s: %d %s", c.name, w.Code, w.Body)
@@ -47,7 +47,7 @@ func TestLongReceiptListIsComplete(t *testing.T) {
 
 // A large request is decoded twice, and the first pass reuses the decoder's memory.
 func TestSecondPassKeepsJSONRecordsIntact(t *testing.T) {
-	d := pickyDoor(t)
+	d := deterministicHandler(t)
 	var body, want strings.Builder
 	for i := range 40_000 {
 		fmt.Fprintf(&body, `{"value":{"$text":"\t%d"},"headers":{"h":%[1]d}}`, i)

@@ -23,7 +23,7 @@ func nextLine(b []byte) (line, rest []byte) {
 	return line, rest
 }
 
-// isBlank tells whether a line has nothing but spaces and tabs.
+// isBlank reports whether a line has only spaces and tabs.
 func isBlank(line []byte) bool {
 	for _, c := range line {
 		if c != ' ' && c != '\t' {
@@ -33,7 +33,7 @@ func isBlank(line []byte) bool {
 	return true
 }
 
-// addLines adds a record for each line of b that is not blank, with the key, timestamp and headers
+// decodeLines adds a record for each line of b that is not blank, with the key, timestamp and headers
 // of like. Values alias b. Errors name the line, counted from 1.
 func decodeLines(to core.RecordSink, b []byte, like recordbatch.Record, limit int, requireJSON bool) error {
 	base, whole := like.Bytes(), b

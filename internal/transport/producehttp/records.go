@@ -15,7 +15,7 @@ import (
 // Limits of a record besides its size.
 const maxKeyBytes = 255
 
-// addRecords makes one pass over the body.
+// Decode makes one pass over the body.
 func (r *request) Decode(to core.RecordSink, limit int) error {
 	like := recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers}
 	if len(r.headers) == 0 {

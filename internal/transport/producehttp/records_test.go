@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -113,4 +114,23 @@ func parseMessages(b []byte, like recordbatch.Record, limit int, what string) ([
 	var l fixture.Sink
 	err := ingest.DecodeMessages(&l, b, like, limit, what)
 	return l, err
+}
+
+// Digests are stored in the log. If they changed, a retry across an upgrade would get a 422.
+func TestRequestDigestIsStable(t *testing.T) {
+	for want, call := range map[string]fixture.Call{
+		"80064f4846b2782ef24f5dad292b3aab": {},
+		"8139d1106c4b50e1aac4ce2ed7166140": {Query: "?partitionKey=k&timestamp=5000&partition=2", Headers: []string{"Content-Type: " + typeLines, "Skein-Header: h=v"}},
+	} {
+		d := newTestHandler(t, producing.CoalescerConfig{}, nil)
+		call.Body, call.Headers = "1", append(call.Headers, "Idempotency-Key: x")
+		d.do(call)
+		var stored []byte
+		for log := range d.Store.Logs {
+			stored, _ = d.Store.Records(t, log)[0].Hidden("__skein.idem")
+		}
+		if got := fmt.Sprintf("%x", stored); !strings.Contains(got, want) {
+			t.Errorf("mark %s lacks digest %s", got, want)
+		}
+	}
 }

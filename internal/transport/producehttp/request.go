@@ -80,7 +80,7 @@ func (r *request) free() {
 	requests.Put(r)
 }
 
-// read takes everything but the body from an HTTP request.
+// read parses the path, query and header fields of hr.
 func (r *request) read(hr *http.Request) error {
 	r.Topic = hr.PathValue("topic")
 	if err := topology.CheckTopicName(r.Topic, false); err != nil {
@@ -109,7 +109,7 @@ func first(values []string) string {
 	return values[0]
 }
 
-// acceptsJSON tells whether an Accept header names application/json and does not rule it out.
+// acceptsJSON reports whether an Accept header lists application/json with a nonzero weight.
 func acceptsJSON(accept string) bool {
 	for accept != "" {
 		var part string

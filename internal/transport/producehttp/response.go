@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	// answerOK and its type are what published clients expect of a success, to the byte.
-	answerOK     = "OK"
-	typeAnswerOK = "text/html; charset=utf-8"
+	// Published clients expect exactly this body and content type on success.
+	bodyOK = "OK"
+	typeOK = "text/html; charset=utf-8"
 
 	headerDuplicate = "Skein-Duplicate"
 	headerLeader    = "Skein-Leader"
 )
 
-// Reasons of refusals, of the header Skein-Reason.
+// Values of the Skein-Reason header.
 const (
 	reasonStale = "stale-sequence"
 	reasonGap   = "sequence-gap"
 )
 
-// Values of response headers, shared by all answers.
+// Header values shared by all responses.
 var (
-	valueTypeOK   = []string{typeAnswerOK}
+	valueTypeOK   = []string{typeOK}
 	valueTypeJSON = []string{"application/json"}
-	valueLengthOK = []string{strconv.Itoa(len(answerOK))}
+	valueLengthOK = []string{strconv.Itoa(len(bodyOK))}
 	valueTrue     = []string{"true"}
 )
 
-// answer writes the response to req.
+// respond writes the response to req.
 func respond(w http.ResponseWriter, req *request, err error) {
 	h := w.Header()
 	req.addLeader(h)
 	req.addWarnings(w)
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
 	if req.result.Duplicate {
@@ -48,13 +48,13 @@ func respond(w http.ResponseWriter, req *request, err error) {
 	}
 	if !req.WantReceipts {
 		h["Content-Type"], h["Content-Length"] = valueTypeOK, valueLengthOK
-		_, _ = w.Write([]byte(answerOK))
+		_, _ = w.Write([]byte(bodyOK))
 		return
 	}
 	_ = req.writeReceipts(w, func(length int) {
 		h["Content-Type"], h["Content-Length"] = valueTypeJSON, []string{strconv.Itoa(length)}
-		if length > largeAnswer || req.result.Receipts.Reserved() > largeAnswer { // a client that stops reading must not keep its memory reservation
-			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+		if length > largeResponse || req.result.Receipts.Reserved() > largeResponse { // a client that stops reading must not keep its memory reservation
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
 		}
 	})
 }
@@ -65,8 +65,8 @@ func (r *request) addWarnings(w http.ResponseWriter) {
 	}
 }
 
-// refuse writes the error response for err.
-func refuse(w http.ResponseWriter, err error) {
+// writeError writes the error response for err.
+func writeError(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		httpd.RefuseError(w, err)

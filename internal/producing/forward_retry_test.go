@@ -15,18 +15,18 @@ import (
 )
 
 // forget drops the producer state of an idle broker, as if it had missed all writes.
-func (n *worldNode) forget() {
+func (n *testBroker) forget() {
 	synctest.Wait()
-	n.co.producers = dedup.NewSequences(n, n.co.tasks.start, n.co.cfg.Producers, n.co.log)
+	n.co.sequences = dedup.NewSequences(n, n.co.tasks.start, n.co.cfg.Producers, n.co.log)
 }
 
-// putMany puts one request of k records, each of which fills a chunk: a small one, as what is compressed does not belong
+// putMany puts one request of k records, each of which fills a batch: a small one, as what is compressed does not belong
 // to a bubble.
-func (n *worldNode) putMany(t *testing.T, p topology.Partition, k int) func() error {
+func (n *testBroker) putMany(t *testing.T, p topology.Partition, k int) func() error {
 	t.Helper()
-	n.co.cfg.ChunkBytes = 1
-	at := placeOf(fixture.TopicA, p)
-	wr := &write{place: at, requests: 1, bytes: 100}
+	n.co.cfg.BatchBytes = 1
+	at := destinationIn(&fixture.TopicA, p)
+	wr := &write{destination: at, requests: 1, bytes: 100}
 	for i := range k {
 		wr.records = append(wr.records, recordbatch.Record{Value: fmt.Appendf(nil, "%03d", i)})
 	}
@@ -40,22 +40,22 @@ func (n *worldNode) putMany(t *testing.T, p topology.Partition, k int) func() er
 }
 
 // A frame that was on its way for long, or waited at its leader, is taken only in the generation it was sent for. Its
-// origin may have sent the chunk again since, or given it up and sent later records, to who led in between
-// (docs/design.md §6: a retry inside the cluster must not write twice, and records of a key stay in order).
+// origin may have sent the batch again since, or given it up and sent later records, to who led in between
+// (docs/internals/design.md §6: a retry inside the cluster must not write twice, and records of a key stay in order).
 func TestLateFrameIsSentBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
 		log, i := fixture.TopicA.Log(p), w.find(fixture.TopicA.PartitionToken(p))
-		late := joined(encodeForward([]*chunk{signedChunk(p, dedup.Batch{ProducerID: 9}, "given up")}, 1))
+		late := joined(encodeForward([]*batch{sequencedBatch(p, dedup.Batch{ProducerID: 9}, "given up")}, 1))
 		w.open(i, 1)
 		if err := w.nodes[1].put(p, "after it")(); err != nil {
 			t.Fatal(err)
 		}
 		w.open(i, 0)
-		if err := n.co.Receive(late, func(answer []byte) {
-			results, err := decodeAnswer(answer)
+		if err := n.co.Receive(late, func(response []byte) {
+			results, err := decodeResults(response)
 			if got := codes(results); err != nil || got != "2@0" {
 				t.Errorf("the late frame: %s, %v; want it refused as not led here", got, err)
 			}
@@ -70,17 +70,17 @@ func TestLateFrameIsSentBack(t *testing.T) {
 }
 
 // What a broker may have sent before is looked for in the log by a leader that did not see all of it.
-func TestRepeatedChunkIsLookedFor(t *testing.T) {
+func TestRepeatedBatchIsLookedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
-		a := signedChunk(p, dedup.Batch{ProducerID: 9}, "a")
+		a := sequencedBatch(p, dedup.Batch{ProducerID: 9}, "a")
 		if got := codes(n.send(t, a)); got != "0@0" {
 			t.Errorf("at first: %s", got)
 		}
 		n.forget()
-		a.doubt = true
+		a.inDoubt = true
 		for _, want := range []string{"6@0", "1@0"} { // the log is read first
 			if got := codes(n.send(t, a)); got != want {
 				t.Errorf("repeated: %s, want %s", got, want)
@@ -90,20 +90,20 @@ func TestRepeatedChunkIsLookedFor(t *testing.T) {
 	})
 }
 
-// A leader that knows older chunks of a producer and missed some since refuses the next ones as a gap. They are written
-// nevertheless, all that one round has of the log, and in order.
-func TestChunksAfterAGapAreSignedAnew(t *testing.T) {
+// A leader that knows older batches of a producer and missed some since rejects the next ones as a gap. They are written
+// nevertheless, all that one group commit has of the log, and in order.
+func TestBatchesAfterAGapAreSignedAnew(t *testing.T) {
 	for name, here := range map[string]bool{"at the leader": false, "at the origin, which leads now": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 3, 1)
+				w := newTestCluster(t, 3, 1)
 				defer w.end()
 				n, p := w.nodes[1], w.led(0)
 				log, i := fixture.TopicA.Log(p), w.find(fixture.TopicA.PartitionToken(p))
 				if err := n.put(p, "first")(); err != nil {
 					t.Fatal(err)
 				}
-				n.co.lane(fixture.TopicA.PartitionToken(p)).origin.next[log] += 100 // others stored these
+				n.co.pipeline(fixture.TopicA.PartitionToken(p)).sequencer.next[log] += 100 // others stored these
 				if here {
 					w.forwardFault = func(_, _ topology.Ordinal) forwardFault { return forwardUnsent }
 					time.AfterFunc(100*time.Millisecond, func() { w.open(i, 1) })
@@ -119,25 +119,25 @@ func TestChunksAfterAGapAreSignedAnew(t *testing.T) {
 	}
 }
 
-// A round from which everything that other brokers forwarded was sent back begins anew with the next request: it is held
+// A group commit from which everything that other brokers forwarded was sent back begins anew with the next request: it is held
 // as long as any other.
-func TestEmptiedRoundBeginsAnew(t *testing.T) {
+func TestEmptiedGroupCommitBeginsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
 		i := w.find(fixture.TopicA.PartitionToken(p))
 		w.seal(i)
 		held := n.put(p, "held")
-		synctest.Wait() // its round is cut
-		ch := signedChunk(p, dedup.Batch{ProducerID: 9}, "x")
-		answers := make(chan []byte, 1)
-		ch.from = &inbound{reply: func(a []byte) { answers <- a }, results: make([]chunkResult, 1), left: 1}
+		synctest.Wait() // its group commit is cut
+		ch := sequencedBatch(p, dedup.Batch{ProducerID: 9}, "x")
+		responses := make(chan []byte, 1)
+		ch.from = &inbound{reply: func(a []byte) { responses <- a }, results: make([]batchResult, 1), left: 1}
 		if err := n.co.budget.Reserve(int64(len(ch.sealed.Bytes))); err != nil {
 			t.Fatal(err)
 		}
-		n.co.enter([]*chunk{ch})
-		if results, err := decodeAnswer(<-answers); err != nil || codes(results) != "2@0" {
+		n.co.putSealed([]*batch{ch})
+		if results, err := decodeResults(<-responses); err != nil || codes(results) != "2@0" {
 			t.Errorf("the chunk that waited: %v, %v", results, err)
 		}
 		w.open(i, 0)
@@ -153,10 +153,10 @@ func TestEmptiedRoundBeginsAnew(t *testing.T) {
 	})
 }
 
-// A leader that cannot tell in time what became of a chunk may be asked again as long as the request may wait.
+// A leader that cannot tell in time what became of a batch may be asked again as long as the request may wait.
 func TestUnknownAtTheLeaderIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(0)
 		doubts := 2
@@ -166,7 +166,7 @@ func TestUnknownAtTheLeaderIsAskedAgain(t *testing.T) {
 			}
 			return appendFine
 		}
-		waits := []func() error{w.nodes[0].put(p, "its own")} // in the first round
+		waits := []func() error{w.nodes[0].put(p, "its own")} // in the first group commit
 		time.Sleep(10 * time.Millisecond)
 		waits = append(waits, w.nodes[2].put(p, "early")) // both in the second, which ends with the time of this one
 		time.Sleep(3500 * time.Millisecond)
@@ -187,7 +187,7 @@ func TestUnknownAtTheLeaderIsAskedAgain(t *testing.T) {
 // Records without a key wait for no range as long as another one can be written.
 func TestKeylessPassBySealedRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		for i := range 2 { // one of them is that of the broker itself
 			w.seal(w.find(fixture.TopicA.PartitionToken(w.led(topology.Ordinal(i)))))
@@ -195,7 +195,7 @@ func TestKeylessPassBySealedRanges(t *testing.T) {
 		began := time.Now()
 		for range 12 {
 			wr := &write{requests: 1, records: []recordbatch.Record{{Value: []byte("x")}}, bytes: 100}
-			if err := w.nodes[0].co.putAnywhere(wr, &fixture.TopicA); err != nil {
+			if err := w.nodes[0].co.putKeyless(wr, &fixture.TopicA); err != nil {
 				t.Fatal(err)
 			}
 			<-wr.span.done()
@@ -209,12 +209,12 @@ func TestKeylessPassBySealedRanges(t *testing.T) {
 	})
 }
 
-// A frame may hold many chunks of one log. When its answer is lost all of them are known again, by who leads now too.
-func TestAllChunksOfAFrameAreKnownAgain(t *testing.T) {
+// A frame may hold many batches of one log. When its answer is lost all of them are known again, by who leads now too.
+func TestAllBatchesOfAFrameAreKnownAgain(t *testing.T) {
 	for name, next := range map[string]topology.Ordinal{"same leader": 0, "next leader": 2, "next leader, from its log": 2} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 3, 1)
+				w := newTestCluster(t, 3, 1)
 				defer w.end()
 				n, p := w.nodes[1], w.led(0)
 				log, i := fixture.TopicA.Log(p), w.find(fixture.TopicA.PartitionToken(p))

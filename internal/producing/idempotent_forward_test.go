@@ -17,8 +17,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// post sends a request to the HTTP door of a broker.
-func (n *worldNode) post(query, key, body string, headers ...string) *httptest.ResponseRecorder {
+// post sends a request to the HTTP endpoint of a broker.
+func (n *testBroker) post(query, key, body string, headers ...string) *httptest.ResponseRecorder {
 	r := httpd.NewRouter()
 	handlerOf(n.producer).Register(r)
 	hr := httptest.NewRequest(http.MethodPost, "/v1/topic/a/messages"+query, strings.NewReader(body))
@@ -36,10 +36,10 @@ func (n *worldNode) post(query, key, body string, headers ...string) *httptest.R
 }
 
 // An idempotency key is known at the leader of its partition, whichever broker the request and its repetition come to, and
-// whoever leads by then (docs/design.md §6).
+// whoever leads by then (docs/internals/design.md §6).
 func TestKeysAtAnyBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
 		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, p)
@@ -75,7 +75,7 @@ func TestKeysAtAnyBroker(t *testing.T) {
 // A request with records for ranges of several leaders is one request still: each part is written once.
 func TestKeyOverSeveralLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		var body strings.Builder
 		for i := range 30 {
@@ -104,7 +104,7 @@ func TestKeyOverSeveralLeaders(t *testing.T) {
 func TestKeysUnderFaults(t *testing.T) {
 	for seed := range uint64(15) {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, 3, seed)
+			w := newTestCluster(t, 3, seed)
 			defer w.end()
 			w.appendFault = func(topology.Ordinal) appendFault {
 				if w.rng.IntN(40) == 0 {
@@ -158,7 +158,7 @@ func TestKeysUnderFaults(t *testing.T) {
 // A key is held while its range is between generations, for the produce timeout.
 func TestKeyIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
 		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, p)
@@ -178,8 +178,8 @@ func TestKeyIsHeld(t *testing.T) {
 			t.Errorf("answers lost: %d %s", a.Code, a.Body)
 		}
 		w.forwardFault = nil
-		if err := w.nodes[0].co.Receive([]byte{frameKeyed, 1, 2}, func(a []byte) {
-			if _, code, err := decodeKeyedAnswer(a); err != nil || code != codeInvalid {
+		if err := w.nodes[0].co.Receive([]byte{frameIdempotent, 1, 2}, func(a []byte) {
+			if _, code, err := decodeIdempotentResult(a); err != nil || code != codeInvalid {
 				t.Errorf("malformed: code %d, %v", code, err)
 			}
 		}); err != nil {
@@ -188,10 +188,10 @@ func TestKeyIsHeld(t *testing.T) {
 	})
 }
 
-// The records of a request with an idempotency key go into one chunk of each partition, here and at another leader: a
+// The records of a request with an idempotency key go into one batch of each partition, here and at another leader: a
 // failover cannot leave a part of them, which a repetition would store a second time.
-func TestKeyedRequestIsOneChunk(t *testing.T) {
-	d := newHTTPDoor(t, CoalescerConfig{}, nil)
+func TestKeyedRequestIsOneBatch(t *testing.T) {
+	d := newTestProducer(t, CoalescerConfig{}, nil)
 	line := `"` + strings.Repeat("x", 1000) + `"`
 	body := strings.Repeat(line+"\n", 300)
 	lines := "Content-Type: application/x-ndjson"
@@ -211,10 +211,10 @@ func TestKeyedRequestIsOneChunk(t *testing.T) {
 		t.Errorf("300 KB without a key are %d chunks", n)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(1)
-		if r := w.nodes[0].post(fmt.Sprintf("?partition=%d", p), "key", strings.Repeat("1\n", 40_000), lines); r.Code != 200 { // more than a chunk
+		if r := w.nodes[0].post(fmt.Sprintf("?partition=%d", p), "key", strings.Repeat("1\n", 40_000), lines); r.Code != 200 { // more than a batch
 			t.Fatalf("%d %s", r.Code, r.Body)
 		}
 		if h, err := recordbatch.Check(w.logs[fixture.TopicA.Log(p)]); err != nil || h.Records != 40_000 {

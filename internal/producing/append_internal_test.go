@@ -16,7 +16,7 @@ import (
 // larger than a record of a client may be; and nothing of it goes into topics that no client may write to.
 func TestWrite(t *testing.T) {
 	store, clock := fixture.NewStore(), newClock()
-	d := idemDoor(t, store, clock, nil)
+	d := idempotentProducer(t, store, clock, nil)
 	d.topics.Limit = 100
 	record := recordbatch.Record{
 		Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000), Headers: []recordbatch.RecordHeader{{Key: "why", Value: []byte(strings.Repeat("w", 500))}},

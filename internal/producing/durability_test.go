@@ -77,7 +77,7 @@ func TestWithTheStore(t *testing.T) { // P5, P7
 	var want []string
 	for run := range 4 {
 		store := disk.open(t)
-		d := newHTTPDoor(t, CoalescerConfig{Replicator: fixture.Replicate(store), Logs: gapless{Store: store}, Now: clock.now}, nil)
+		d := newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Logs: gapless{Store: store}, Now: clock.now}, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
@@ -103,7 +103,7 @@ func TestWithTheStore(t *testing.T) { // P5, P7
 			t.Fatalf("run %d: the log holds %q, want %q", run, got, want)
 		}
 		clock.add(10 * time.Second)
-		d.running.stop()
+		d.testCoalescer.stop()
 		if run == 1 { // the power fails
 			cancel()
 			<-done

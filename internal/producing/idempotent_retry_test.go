@@ -14,7 +14,7 @@ import (
 // generations.
 func TestKeysAreWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		query := "?partitionKey=" + fixture.KeyOf(t, fixture.TopicA, w.led(0))
 		for _, n := range w.nodes[:2] { // at the leader and at another broker
@@ -27,7 +27,7 @@ func TestKeysAreWaitedFor(t *testing.T) {
 			w.open(w.find(fixture.TopicA.PartitionToken(w.led(0))), 0) // keys are read again
 			w.nodes[0].opening.Store(true)
 			began = time.Now()
-			if r := n.post(query, "key", "x"); r.Code != 503 || time.Since(began) < 4*time.Second || time.Since(began) > 4*time.Second+grace {
+			if r := n.post(query, "key", "x"); r.Code != 503 || time.Since(began) < 4*time.Second || time.Since(began) > 4*time.Second+minAttemptTime {
 				t.Errorf("broker %d, never open: %d %s after %s", n.self, r.Code, r.Body, time.Since(began))
 			}
 		}
@@ -37,7 +37,7 @@ func TestKeysAreWaitedFor(t *testing.T) {
 // A request with a key waits no longer than any other, however often its range changes hands.
 func TestKeyedRequestHasOneDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		p := w.led(0)
 		i := w.find(fixture.TopicA.PartitionToken(p))
@@ -50,7 +50,7 @@ func TestKeyedRequestHasOneDeadline(t *testing.T) {
 		}
 		began := time.Now()
 		r := w.nodes[0].post("?partitionKey="+fixture.KeyOf(t, fixture.TopicA, p), "key", "x")
-		if took := time.Since(began); r.Code != 503 || took > 4*time.Second+2*grace {
+		if took := time.Since(began); r.Code != 503 || took > 4*time.Second+2*minAttemptTime {
 			t.Errorf("%d %s after %s", r.Code, r.Body, took)
 		}
 	})
@@ -59,7 +59,7 @@ func TestKeyedRequestHasOneDeadline(t *testing.T) {
 // What the replicas cannot take for now is tried again for a request with a key too.
 func TestKeyedUnavailableIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		left := 0
 		w.appendFault = func(topology.Ordinal) appendFault {
@@ -86,7 +86,7 @@ func TestKeyedUnavailableIsTriedAgain(t *testing.T) {
 // A request of which a part is written is no request that was not written, whatever became of the rest.
 func TestPartlyWrittenIsUnknownToOthers(t *testing.T) {
 	for _, rest := range []error{errMoved, errNotHere, topology.ErrUnavailable, topology.ErrDiskFull, topology.ErrGenerationClosed} {
-		if got := codeOf(partly(rest)); got != codeUnknown {
+		if got := codeOf(errPartial(rest)); got != codeUnknown {
 			t.Errorf("code %d where the rest is: %v", got, rest)
 		}
 	}

@@ -16,31 +16,31 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// Stored batches: a client that knows the partition makes the chunks itself, and they are stored as they came. Each is
-// checked once, where it comes in; from there it goes into a round of the leader like a chunk that another broker
-// forwarded, and the table of producers tells whether it was there before.
+// A client that knows the partition may encode record batches itself. The receiving broker
+// validates each batch once. It then joins the leader's group commit like a forwarded batch, is
+// deduplicated by producer sequence, and is stored without re-encoding.
 
 // noProducer is the producer ID of a batch that is not deduplicated.
 const noProducer = -1
 
-// batch is one of a request, and what became of it.
-type batch struct {
+// clientBatch is one encoded batch of a request, and its outcome.
+type clientBatch struct {
 	head      recordbatch.Header
 	partition topology.Partition
-	from, to  int   // where it lies in the body
+	from, to  int   // byte range in the body
 	bytes     int64 // keys, values and headers of its records
 
 	code    resultCode
 	stored  bool // base and version are set
-	doubt   bool // an attempt to write it may have succeeded
+	inDoubt bool // a write attempt may have succeeded
 	base    topology.Offset
 	version topology.Version
 }
 
-// inspectors unpack and check batches.
+// inspectors decompress and validate batches.
 var inspectors = sync.Pool{New: func() any { return new(recordbatch.Decoder) }}
 
-// parseBatches checks the body of req, batch by batch. limit is the largest record.
+// parseBatches validates each batch of req. limit is the largest record.
 func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) error {
 	if !req.in.HasPartition {
 		return core.Invalid("request: record batches require a partition")
@@ -75,13 +75,14 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		case err != nil:
 			return core.Invalid("batch %d of the body: %w", n, err)
 		}
-		req.batches = append(req.batches, batch{head: h, partition: req.in.Partition, from: at, to: at + h.Size(), bytes: size})
+		req.batches = append(req.batches, clientBatch{head: h, partition: req.in.Partition, from: at, to: at + h.Size(), bytes: size})
 		at += h.Size()
 	}
 	return nil
 }
 
-// checkProducer refuses a batch whose producer is no client's, or another one than that of the first batch.
+// checkProducer rejects a producer ID that is outside the client range or differs from the first
+// batch's.
 func checkProducer(h recordbatch.Header, req *request) error {
 	switch {
 	case h.ProducerID == noProducer:
@@ -101,8 +102,8 @@ func checkProducer(h recordbatch.Header, req *request) error {
 	return nil
 }
 
-// checkTimes refuses a batch with times that no other form of request could have. They are data, by whatever clock: retention
-// and reads by time go by when the leader appends the batch.
+// checkTimes applies the timestamp range of the other encodings. Timestamps are only data:
+// retention and time lookups use the leader's append time.
 func checkTimes(h recordbatch.Header) error {
 	if h.BaseTimestamp >= 0 && max(h.BaseTimestamp, h.MaxTimestamp) <= recordjson.MaxTimestamp {
 		return nil
@@ -110,11 +111,11 @@ func checkTimes(h recordbatch.Header) error {
 	return fmt.Errorf("base timestamp %d and highest timestamp %d: must be 0 to %d", h.BaseTimestamp, h.MaxTimestamp, int64(recordjson.MaxTimestamp))
 }
 
-// storeBatches has the batches of req stored by the leader of their partition, whoever that is in the end: until the time
-// of req is over.
+// storeBatches writes the batches of req through the partition's leader, and retries until the
+// request's deadline.
 func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	co := p.cfg.Coalescer
-	at := placeIn(&req.topic, req.in.Partition)
+	at := destinationIn(&req.topic, req.in.Partition)
 	body := req.in.Buffer
 	if body == nil {
 		body = memory.NewBody(int64(len(req.in.Batches)))
@@ -124,12 +125,12 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	}
 	defer body.Release()
 	if req.in.IdempotencyKey != "" {
-		signByKey(req, body.Bytes)
+		sequenceByKey(req, body.Bytes)
 	}
 	first := true
-	for delay := firstPause; ; {
+	for delay := minRetryDelay; ; {
 		changed := co.cfg.Router.Changed()
-		route, err := co.settled(ctx, at.start, req.deadline)
+		route, err := co.awaitLeader(ctx, at.start, req.deadline)
 		if errors.Is(err, topology.ErrNotLeader) {
 			err = errNoLeader(err, int64(at.start))
 		}
@@ -154,19 +155,20 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		}
 		co.metrics.retried.Inc()
 		wait.For(changed, min(delay, left))
-		limit := maxPause
+		limit := maxRetryDelay
 		if !route.Here && (errors.Is(err, core.ErrSequenceGap) || errors.Is(err, topology.ErrBusy)) {
-			limit = farPause
+			limit = maxResendDelay
 		}
 		delay = min(2*delay, limit)
 	}
 }
 
-// farPause is the longest one before batches, which may be many bytes, are sent to a leader again that could have taken them.
-const farPause = time.Second
+// maxResendDelay caps the backoff before large batches are resent to a leader that is busy or saw a
+// gap.
+const maxResendDelay = time.Second
 
-// signByKey has the batches of a request with an Idempotency-Key known again by it.
-func signByKey(req *request, body []byte) {
+// sequenceByKey derives a producer ID and sequences for the batches from the idempotency key.
+func sequenceByKey(req *request, body []byte) {
 	id := dedup.KeyID(req.in.IdempotencyKey)
 	seq := int32(0)
 	for i := range req.batches {
@@ -177,44 +179,45 @@ func signByKey(req *request, body []byte) {
 	}
 }
 
-// tryBatches has the leader store what is left, and sets what became of it. An error means that nobody was asked, or, when
-// it is topology.ErrOutcomeUnknown, that the answer did not come in time.
-func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, at *place, route topology.Route, first bool) error {
-	left := make([]*batch, 0, len(req.batches))
-	chunks := make([]*chunk, 0, len(req.batches))
+// tryBatches makes one attempt to write the remaining batches and records their results. An error
+// means that no attempt was made or, if it is topology.ErrOutcomeUnknown, that the attempt timed
+// out.
+func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, at *destination, route topology.Route, first bool) error {
+	left := make([]*clientBatch, 0, len(req.batches))
+	batches := make([]*batch, 0, len(req.batches))
 	size := int64(0)
 	for i := range req.batches {
 		b := &req.batches[i]
 		if b.stored {
 			continue
 		}
-		signed := b.head.ProducerID != noProducer
+		sequenced := b.head.ProducerID != noProducer
 		var sealed *memory.Buffer
 		if first || !route.Here {
 			sealed = body.Slice(b.from, b.to)
-		} else { // an earlier attempt may still be reading, and the log writes the offset into what it is given
+		} else { // an earlier attempt may still read the bytes, and the log writes the offset into them
 			sealed = memory.NewBuffer()
 			sealed.Bytes = append(sealed.Bytes[:0], body.Bytes[b.from:b.to]...)
 		}
-		chunks = append(chunks, &chunk{
-			place: at, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
-			signed: signed, doubt: signed, // the client may have sent it before, to anybody
-			index: len(left), asked: route.Generation.Version,
+		batches = append(batches, &batch{
+			dest: at, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
+			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
+			index: len(left), sentFor: route.Generation.Version,
 		})
 		left = append(left, b)
 		size += int64(b.to - b.from)
 	}
-	var results []chunkResult
+	var results []batchResult
 	var err error
 	if route.Here {
-		results, err = p.enterBatches(ctx, req, chunks, size)
+		results, err = p.commitBatches(ctx, req, batches, size)
 	} else {
-		results, err = p.cfg.Coalescer.sendBatches(req, chunks, route)
+		results, err = p.cfg.Coalescer.forwardBatches(req, batches, route)
 	}
 	if err != nil {
 		for _, b := range left {
 			b.code = codeUnavailable
-			b.doubt = b.doubt || isUnknown(err)
+			b.inDoubt = b.inDoubt || isUnknown(err)
 		}
 		return err
 	}
@@ -225,68 +228,47 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 		case r.code <= codeDuplicate:
 			b.stored, b.base, b.version = true, r.base, r.version
 		case r.code == codeUnknown || r.code == codePending || r.code >= resultCodes:
-			b.doubt = true
+			b.inDoubt = true
 		}
 	}
 	return nil
 }
 
-// enterBatches puts chunks, of size bytes, into the round that fills here, and waits for their fate.
-func (p *Producer) enterBatches(ctx context.Context, req *request, chunks []*chunk, size int64) ([]chunkResult, error) {
+// commitBatches adds batches of size bytes in total to the local group commit and waits for the
+// results.
+func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*batch, size int64) ([]batchResult, error) {
 	co := p.cfg.Coalescer
-	in := &inbound{here: make(chan struct{}), results: make([]chunkResult, len(chunks)), left: len(chunks)}
-	for _, ch := range chunks {
-		ch.from = in
+	in := &inbound{here: make(chan struct{}), results: make([]batchResult, len(batches)), left: len(batches)}
+	for _, rb := range batches {
+		rb.from = in
 	}
-	// What req holds of the budget goes over to the round; for a further attempt it is taken anew.
+	// The request's reservation moves to the group commit. A retry reserves again.
 	if req.in.Reserved < size {
 		if err := co.budget.Reserve(size - req.in.Reserved); err != nil {
-			for _, ch := range chunks {
-				ch.sealed.Release()
+			for _, rb := range batches {
+				rb.sealed.Release()
 			}
 			return nil, err
 		}
 		req.in.Reserved = size
 	}
 	req.in.Reserved -= size
-	co.enter(chunks)
+	co.putSealed(batches)
 	if err := p.waitDone(ctx, req.draining, in.here); err != nil {
 		return nil, err
 	}
 	return in.results, nil
 }
 
-// sendBatches sends chunks to the leader in one frame, and waits for its answer.
-func (c *Coalescer) sendBatches(req *request, chunks []*chunk, route topology.Route) ([]chunkResult, error) {
+// forwardBatches sends batches to the leader in one frame and waits for the results.
+func (c *Coalescer) forwardBatches(req *request, batches []*batch, route topology.Route) ([]batchResult, error) {
 	to := route.Generation.Leader
 	release := func() {
-		for _, ch := range chunks {
-			ch.sealed.Release()
+		for _, rb := range batches {
+			rb.sealed.Release()
 		}
 	}
-	ctx, cancel := context.WithDeadline(context.Background(), later(req.deadline, time.Now().Add(grace)))
-	defer cancel()
-	watched := make(chan struct{})
-	watcher := time.AfterFunc(watchAfter, func() {
-		defer close(watched)
-		if chunks[0].signed { // the others cannot be sent again
-			c.lane(chunks[0].place.start).watch(ctx, cancel, to, chunks[0].place)
-		}
-	})
-	c.metrics.forwarded.Add(float64(len(chunks)))
-	began := time.Now()
-	answer, err := c.cfg.Forwarder.Forward(ctx, to, encodeForward(chunks, route.Generation.Version), release)
-	cancel()
-	if !watcher.Stop() {
-		<-watched
-	}
-	c.metrics.forwarding.Observe(time.Since(began).Seconds())
-	var results []chunkResult
-	if err == nil {
-		if results, err = decodeAnswer(answer); err == nil && len(results) != len(chunks) {
-			err = fmt.Errorf("%w: %d results for %d batches", errFrame, len(results), len(chunks))
-		}
-	}
+	results, err := c.roundTrip(to, route.Generation.Version, batches, attemptDeadline(req.deadline), release)
 	if err == nil {
 		return results, nil
 	}
@@ -294,24 +276,24 @@ func (c *Coalescer) sendBatches(req *request, chunks []*chunk, route topology.Ro
 	if errors.Is(err, ErrNotSent) {
 		code = codeNotHere
 	}
-	results = make([]chunkResult, len(chunks))
+	results = make([]batchResult, len(batches))
 	for i := range results {
 		results[i].code = code
 	}
 	return results, nil
 }
 
-// batchesLeft is without an error when all batches are stored. Else it is why the first of the others is not, and whether
-// to try again.
+// batchesLeft returns the error of the first batch that is not stored, if any, and whether to
+// retry.
 func (r *request) batchesLeft(leader topology.Ordinal) (again bool, err error) {
-	var first *batch
+	var first *clientBatch
 	for i := range r.batches {
 		b := &r.batches[i]
 		switch {
 		case !b.stored && first == nil:
 			first = b
 		case b.stored && first != nil && first.head.ProducerID == noProducer:
-			// What is not stored would come behind what is.
+			// A retry would store the batches out of order.
 			return false, r.batchError(first, leader)
 		}
 	}
@@ -322,22 +304,22 @@ func (r *request) batchesLeft(leader topology.Ordinal) (again bool, err error) {
 	return again, r.batchError(first, leader)
 }
 
-// batchError is why b is not stored.
-func (r *request) batchError(b *batch, leader topology.Ordinal) error {
+// batchError returns the reason why b is not stored.
+func (r *request) batchError(b *clientBatch, leader topology.Ordinal) error {
 	h := &b.head
 	switch {
 	case b.code == codeStale && dedup.IsKeyID(h.ProducerID):
-		return core.ErrKeyReused // of what the key stands for, another part is known
+		return core.ErrKeyReused // the key already covers other batches
 	case b.code == codeStale:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrStaleSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case b.code == codeGap:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrSequenceGap, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
-	errs := answerErrors{to: leader}
+	errs := resultErrors{to: leader}
 	return errs.of(b.code)
 }
 
-// batchesFailed is the outcome of a request of which err is the last that was heard.
+// batchesFailed returns the outcome of a request whose last attempt failed with err.
 func (r *request) batchesFailed(err error) error {
 	if isUnknown(err) || errors.Is(err, core.ErrStaleSequence) || errors.Is(err, core.ErrKeyReused) {
 		return err
@@ -345,18 +327,18 @@ func (r *request) batchesFailed(err error) error {
 	written := false
 	for i := range r.batches {
 		b := &r.batches[i]
-		if b.doubt && !b.stored {
-			return fmt.Errorf("%w: a write attempt got no response, and the retry failed: %w", topology.ErrOutcomeUnknown, err)
+		if b.inDoubt && !b.stored {
+			return errRetryFailed(err)
 		}
 		written = written || b.stored
 	}
 	if written {
-		return partly(err)
+		return errPartial(err)
 	}
 	return err
 }
 
-// leaderOf is who leads the partition that a request names, as far as it is known here.
+// leaderOf returns the leader of the requested partition, if known.
 func (p *Producer) leaderOf(req *request) (topology.Ordinal, bool) {
 	if !req.in.HasPartition || req.in.Partition < 0 || int(req.in.Partition) >= req.topic.Partitions {
 		return 0, false

@@ -20,21 +20,17 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func placeOf(topic topology.Topic, p topology.Partition) place {
-	return place{log: topic.Log(p), start: topic.PartitionToken(p), name: topic.Name, partitions: topic.Partitions}
-}
-
-// running is a Coalescer that runs until the test ends.
-type running struct {
+// testCoalescer is a Coalescer that runs until the test ends.
+type testCoalescer struct {
 	*Coalescer
-	store *fixture.Store
-	leads *fixture.Router
-	stop  func()
+	store  *fixture.Store
+	routes *fixture.Router
+	stop   func()
 }
 
 // newTestCoalescer fills the missing dependencies of cfg with fakes.
-func newTestCoalescer(cfg CoalescerConfig) (r *running, err error) {
-	r = &running{store: fixture.NewStore(), leads: &fixture.Router{}}
+func newTestCoalescer(cfg CoalescerConfig) (r *testCoalescer, err error) {
+	r = &testCoalescer{store: fixture.NewStore(), routes: &fixture.Router{}}
 	if cfg.Replicator == nil {
 		cfg.Replicator = fixture.Replicate(r.store)
 	}
@@ -45,7 +41,7 @@ func newTestCoalescer(cfg CoalescerConfig) (r *running, err error) {
 		}
 	}
 	var peers fixture.NoPeers
-	cfg.Router, cfg.Logs = cmp.Or[Router](cfg.Router, r.leads), cmp.Or[dedup.LogReader](cfg.Logs, r.store)
+	cfg.Router, cfg.Logs = cmp.Or[Router](cfg.Router, r.routes), cmp.Or[dedup.LogReader](cfg.Logs, r.store)
 	cfg.Forwarder, cfg.Learn = cmp.Or[Forwarder](cfg.Forwarder, peers), peers.Learn
 	if cfg.Known == nil {
 		cfg.Known = peers.Known
@@ -54,7 +50,7 @@ func newTestCoalescer(cfg CoalescerConfig) (r *running, err error) {
 	return r, err
 }
 
-func runCoalescer(t testing.TB, cfg CoalescerConfig) *running {
+func runCoalescer(t testing.TB, cfg CoalescerConfig) *testCoalescer {
 	t.Helper()
 	r, err := newTestCoalescer(cfg)
 	if err != nil {
@@ -65,9 +61,9 @@ func runCoalescer(t testing.TB, cfg CoalescerConfig) *running {
 }
 
 // putOne puts one record and waits for it.
-func (r *running) putOne(t testing.TB, topic topology.Topic, p topology.Partition, value string) (topology.Offset, error) {
+func (r *testCoalescer) putOne(t testing.TB, topic topology.Topic, p topology.Partition, value string) (topology.Offset, error) {
 	t.Helper()
-	w := &write{place: placeOf(topic, p), requests: 1, now: r.now(),
+	w := &write{destination: destinationIn(&topic, p), requests: 1, now: r.now(),
 		records: []recordbatch.Record{{Timestamp: 5, Value: []byte(value)}}}
 	w.bytes = bytesOf(w.records)
 	if err := r.put(w); err != nil {
@@ -85,18 +81,18 @@ func numbered(prefix string, n int) []string {
 	return list
 }
 
-// httpDoor is a Producer behind a router.
-type httpDoor struct {
-	*running
+// testProducer is a Producer behind a router.
+type testProducer struct {
+	*testCoalescer
 	producer *Producer
 	topics   *fixture.Topics
 	handler  *producehttp.Handler
 	router   *httpd.Router
 }
 
-func newHTTPDoor(t testing.TB, cc CoalescerConfig, change func(*ProducerConfig)) *httpDoor {
+func newTestProducer(t testing.TB, cc CoalescerConfig, change func(*ProducerConfig)) *testProducer {
 	t.Helper()
-	d := &httpDoor{running: runCoalescer(t, cc), topics: fixture.NewTopics(fixture.TopicA), router: httpd.NewRouter()}
+	d := &testProducer{testCoalescer: runCoalescer(t, cc), topics: fixture.NewTopics(fixture.TopicA), router: httpd.NewRouter()}
 	cfg := ProducerConfig{Coalescer: d.Coalescer, Topics: d.topics}
 	if change != nil {
 		change(&cfg)
@@ -111,7 +107,7 @@ func newHTTPDoor(t testing.TB, cc CoalescerConfig, change func(*ProducerConfig))
 	return d
 }
 
-func (d *httpDoor) do(c fixture.Call) *httptest.ResponseRecorder { return c.Do(d.router) }
+func (d *testProducer) do(c fixture.Call) *httptest.ResponseRecorder { return c.Do(d.router) }
 
 func handlerOf(p *Producer) *producehttp.Handler {
 	return producehttp.NewHandler(producehttp.Config{

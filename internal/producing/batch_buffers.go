@@ -7,8 +7,8 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 )
 
-// Buffers and builders belong to chunks in flight, not to logs: nothing is kept for a log that is idle. Large ones are
-// left to the collector.
+// keepBytes is the largest builder that is pooled. Builders belong to batches in flight, so an idle
+// log holds no memory.
 const keepBytes = 256 << 10
 
 var builders = sync.Pool{New: func() any { return new(recordbatch.Builder) }}
@@ -22,14 +22,14 @@ func freeBuilder(b *recordbatch.Builder) {
 	}
 }
 
-// lent are the buffers that the Replicator holds, by their first byte.
-type lent struct {
+// lentBuffers tracks the buffers that the Replicator holds, by the address of their first byte.
+type lentBuffers struct {
 	mu  sync.Mutex
 	out map[*byte]*memory.Buffer // under mu
 }
 
-// lend adds a reference that Release takes back.
-func (l *lent) lend(b *memory.Buffer) {
+// lend adds a reference, which Coalescer.Release drops.
+func (l *lentBuffers) lend(b *memory.Buffer) {
 	b.Retain()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -39,8 +39,8 @@ func (l *lent) lend(b *memory.Buffer) {
 	l.out[&b.Bytes[0]] = b
 }
 
-// Release takes back a batch that Replicator.Append was given. Calls may overlap. It panics when the batch was not given
-// out, or was taken back before: somebody may be writing into it.
+// Release returns a batch that was passed to Replicator.Append. It is safe for concurrent use. It
+// panics on an unknown or already released batch, whose memory may be in use again.
 func (c *Coalescer) Release(batch []byte) {
 	l := &c.lent
 	l.mu.Lock()

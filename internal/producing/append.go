@@ -16,22 +16,23 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// ProducerConfig tunes a Producer. Coalescer and Topics are required; any other zero field means its default.
+// ProducerConfig configures a Producer. Coalescer and Topics are required.
 type ProducerConfig struct {
 	Coalescer       *Coalescer
 	Topics          Topics
-	MaxRequestBytes int64         // largest body, as sent and once decoded; default 16 MiB
-	AnswerTimeout   time.Duration // after which a request that is not written yet is answered with 504; default 30s
+	MaxRequestBytes int64         // largest client batch after decompression; default 16 MiB
+	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-// Producer is the HTTP door: it carries out produce requests, whoever has parsed them off a connection.
+// Producer implements core.Appender. It resolves topics, partitions records, deduplicates requests
+// and passes the writes to the Coalescer.
 type Producer struct {
 	cfg     ProducerConfig
-	idem    *dedup.Keys
+	keys    *dedup.Keys
 	timers  sync.Pool // of *time.Timer
 	closing atomic.Bool
 }
@@ -44,31 +45,31 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 	if cfg.MaxRequestBytes <= 0 {
 		cfg.MaxRequestBytes = 16 << 20
 	}
-	if cfg.AnswerTimeout <= 0 {
-		cfg.AnswerTimeout = 30 * time.Second
+	if cfg.ResponseTimeout <= 0 {
+		cfg.ResponseTimeout = 30 * time.Second
 	}
 	co := cfg.Coalescer
 	cfg.Idempotency.Logs, cfg.Idempotency.Now, cfg.Idempotency.Registerer = co.cfg.Logs, co.cfg.Now, cfg.Registerer
 	cfg.Idempotency.Shared = co.cfg.Size > 1 || co.cfg.Grows
 	p := &Producer{
 		cfg:  cfg,
-		idem: dedup.NewKeys(cfg.Idempotency),
+		keys: dedup.NewKeys(cfg.Idempotency),
 	}
-	co.door.Store(p)
+	co.producer.Store(p)
 	return p, nil
 }
 
-// sweepEvery is how often idempotency keys that are too old are let go.
+// sweepEvery is the interval between evictions of idempotency keys.
 const sweepEvery = 30 * time.Second
 
-// Run keeps the idempotency keys within their bounds until ctx ends. From then on new requests are refused with 503.
+// Run evicts idempotency keys until ctx ends. Later requests fail with topology.ErrShuttingDown.
 func (p *Producer) Run(ctx context.Context) error {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			p.idem.Sweep()
+			p.keys.Sweep()
 		case <-ctx.Done():
 			p.closing.Store(true)
 			return nil
@@ -85,7 +86,7 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 	req.in, req.draining = in, c.Draining
 	err := p.run(ctx, req)
 	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && in.TopicID == uuid.Nil {
-		err = renewed(ctx, p.cfg.Topics, &req.topic, err)
+		err = checkRecreated(ctx, p.cfg.Topics, &req.topic, err)
 	}
 	res := core.AppendResult{Duplicate: req.duplicate}
 	res.Leader, res.HasLeader = p.leaderOf(req)
@@ -103,7 +104,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if p.closing.Load() {
 		return topology.ErrShuttingDown
 	}
-	if req.topic, err = lookUp(p.cfg.Topics, req.in.Topic); err != nil {
+	if req.topic, err = lookupTopic(p.cfg.Topics, req.in.Topic); err != nil {
 		return err
 	}
 	if err := p.checkTopicID(ctx, req); err != nil {
@@ -119,7 +120,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := create(ctx, p.cfg.Topics, &req.topic); err != nil {
+	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic); err != nil {
 		return err
 	}
 	req.now = p.cfg.Coalescer.now()
@@ -148,13 +149,13 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	}
 	err := p.putAll(ctx, req)
 	if req.in.IdempotencyKey != "" {
-		p.sendAll(ctx, req)
+		p.forwardGroups(ctx, req)
 	}
 	return p.await(ctx, req, err)
 }
 
-// claimAll finds out which groups are repetitions. Groups are in the order of their partitions, so two requests that
-// claim the same key wait for each other in one direction only.
+// claimAll claims the idempotency key in each group's log, or finds the group to be a duplicate.
+// Claims are taken in partition order, so two requests with the same key cannot deadlock.
 func (p *Producer) claimAll(ctx context.Context, req *request) error {
 	req.mark.Key, req.mark.Request, req.mark.Time = dedup.DigestKey(req.in.IdempotencyKey), dedup.DigestRequest(req.in), req.now
 	for i := range req.groups {
@@ -166,38 +167,38 @@ func (p *Producer) claimAll(ctx context.Context, req *request) error {
 			}
 			return err
 		}
-		if g.elsewhere {
+		if g.remote {
 			continue
 		}
 		if entry != nil {
 			g.earlier, req.duplicate = *entry, true
-			g.repeated = true
+			g.stored = true
 			continue
 		}
 		g.pending = pending
-		g.w.idem, g.w.claim = &req.mark, pending
+		g.w.mark, g.w.claim = &req.mark, pending
 	}
 	return nil
 }
 
-// claim finds out whether g is a repetition, or that another broker must. While the range is between generations, or what
-// its leader must know of the log is being read, it waits until the time of req is over.
-func (p *Producer) claim(ctx context.Context, req *request, g *group) (*dedup.Entry, *dedup.Claim, error) {
+// claim claims the key for g, or marks g as led by another broker. It retries until the request's
+// deadline while the range is between generations or the keys are loading.
+func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (*dedup.Entry, *dedup.Claim, error) {
 	co := p.cfg.Coalescer
-	for delay := firstPause; ; delay = min(2*delay, maxPause) {
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		changed := co.cfg.Router.Changed()
-		route, err := co.settled(ctx, g.w.start, req.deadline)
+		route, err := co.awaitLeader(ctx, g.w.start, req.deadline)
 		switch {
 		case errors.Is(err, topology.ErrNotLeader):
 			return nil, nil, errNoLeader(err, int64(g.token))
 		case err != nil:
 			return nil, nil, err
 		case !route.Here:
-			g.elsewhere = true
+			g.remote = true
 			return nil, nil, nil
 		}
 		g.w.pinned = route.Generation.Version
-		entry, pending, err := p.idem.Claim(ctx, g.w.log, route.Generation.Version, &req.mark, len(g.w.records),
+		entry, pending, err := p.keys.Claim(ctx, g.w.log, route.Generation.Version, &req.mark, len(g.w.records),
 			func(done <-chan struct{}) error { return p.waitDone(ctx, req.draining, done) })
 		left := time.Until(req.deadline)
 		if !errors.Is(err, topology.ErrUnavailable) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
@@ -207,16 +208,16 @@ func (p *Producer) claim(ctx context.Context, req *request, g *group) (*dedup.En
 	}
 }
 
-// putAll hands the groups to the Coalescer. After an error the groups from there on were not.
+// putAll queues the local groups. After an error, the remaining groups are not queued.
 func (p *Producer) putAll(ctx context.Context, req *request) error {
 	co := p.cfg.Coalescer
 	counted := 1
 	for i := range req.groups {
 		g := &req.groups[i]
-		if g.elsewhere {
+		if g.remote {
 			continue
 		}
-		if g.repeated {
+		if g.stored {
 			req.stamp(g, g.earlier.Time)
 			continue
 		}
@@ -229,18 +230,19 @@ func (p *Producer) putAll(ctx context.Context, req *request) error {
 			}
 			return err
 		}
-		g.put = true
+		g.queued = true
 		req.in.Reserved, counted = 0, 0
 	}
 	return nil
 }
 
-// await waits for what was put and tells what became of the request. failed is the error of what was not put, if any.
+// await waits for the queued groups and returns the outcome of the request. failed is the error of
+// putAll.
 func (p *Producer) await(ctx context.Context, req *request, failed error) error {
 	written, unknown := false, error(nil)
 	for i := range req.groups {
 		g := &req.groups[i]
-		if g.repeated {
+		if g.stored {
 			written = true
 		}
 		switch {
@@ -250,15 +252,15 @@ func (p *Producer) await(ctx context.Context, req *request, failed error) error 
 		case failed == nil:
 			failed = g.failed
 		}
-		if !g.put {
+		if !g.queued {
 			continue
 		}
 		if err := p.waitDone(ctx, req.draining, g.w.span.done()); err != nil {
-			req.lost = true
+			req.inUse = true
 			return err
 		}
 		err := g.w.span.err()
-		if g.w.pinned != 0 && codeOf(err).retry() && !isUnknown(err) { // nothing of it is written
+		if g.w.pinned != 0 && codeOf(err).retry() && !isUnknown(err) { // nothing was written
 			p.sendGroup(ctx, req, g)
 			err = g.failed
 			req.duplicate = req.duplicate || g.duplicate
@@ -276,17 +278,19 @@ func (p *Producer) await(ctx context.Context, req *request, failed error) error 
 	case unknown != nil:
 		return unknown
 	case failed != nil && written:
-		return partly(failed)
+		return errPartial(failed)
 	default:
 		return failed
 	}
 }
 
-// await waits for done, up to limit. The end of ctx alone does not end the wait: net/http cancels it too when a client
-// has sent all it wants to send and closes its side, and such a client still wants the answer. Only a server that is
-// shutting down and has cancelled its requests does.
+// waitDone waits for done, up to ResponseTimeout. An error means that the outcome is unknown.
+//
+// If the caller has a draining channel, the end of ctx counts only once its listener is shutting
+// down. An HTTP server also cancels ctx when a client half-closes, and that client still expects a
+// response.
 func (p *Producer) waitDone(ctx context.Context, draining, done <-chan struct{}) error {
-	limit := p.cfg.AnswerTimeout
+	limit := p.cfg.ResponseTimeout
 	timer, ok := p.timers.Get().(*time.Timer)
 	if ok {
 		timer.Reset(limit)
@@ -301,17 +305,17 @@ func (p *Producer) waitDone(ctx context.Context, draining, done <-chan struct{})
 	case <-done:
 		return nil
 	case <-timer.C:
-		return unknownAfter(limit)
+		return errTimedOut(limit)
 	case <-ctx.Done():
 	}
 	if draining == nil {
-		return unknownGone(ctx.Err())
+		return errCanceled(ctx.Err())
 	}
 	select {
 	case <-done:
 		return nil
 	case <-timer.C:
-		return unknownAfter(limit)
+		return errTimedOut(limit)
 	case <-draining:
 	}
 	timer.Reset(lastWait)
@@ -319,9 +323,9 @@ func (p *Producer) waitDone(ctx context.Context, draining, done <-chan struct{})
 	case <-done:
 		return nil
 	case <-timer.C:
-		return unknownGone(ctx.Err())
+		return errCanceled(ctx.Err())
 	}
 }
 
-// lastWait is how long a cancelled request waits once its server shuts down.
+// lastWait is how long a canceled request still waits during shutdown.
 const lastWait = time.Second

@@ -23,12 +23,12 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// batchDoor is a door whose clock stands where aBatch is made.
-func batchDoor(t testing.TB) *httpDoor {
-	return newHTTPDoor(t, CoalescerConfig{Now: func() time.Time { return time.UnixMilli(fixture.BatchTime) }}, func(c *ProducerConfig) { c.MaxRequestBytes = 1 << 20 })
+// batchProducer is a endpoint whose clock stands where aBatch is made.
+func batchProducer(t testing.TB) *testProducer {
+	return newTestProducer(t, CoalescerConfig{Now: func() time.Time { return time.UnixMilli(fixture.BatchTime) }}, func(c *ProducerConfig) { c.MaxRequestBytes = 1 << 20 })
 }
 
-func (d *httpDoor) batches(query string, body []byte, headers ...string) *httptest.ResponseRecorder {
+func (d *testProducer) batches(query string, body []byte, headers ...string) *httptest.ResponseRecorder {
 	return d.do(fixture.Call{Query: query, Body: string(body), Headers: append([]string{"Content-Type: " + typeBatches, "Accept: application/json"}, headers...)})
 }
 
@@ -50,7 +50,7 @@ func receiptsOf(t testing.TB, w *httptest.ResponseRecorder) []batchReceipt {
 
 // What a client sent is stored as it came but for offset and generation, and answered batch by batch.
 func TestBatchesAreStoredAsTheyCame(t *testing.T) {
-	d := batchDoor(t)
+	d := batchProducer(t)
 	packed := fixture.SealBatch(fixture.BatchTime, 7, 3, 100, slices.Repeat([]string{strings.Repeat("x", 50)}, 40)...)
 	if h, _ := recordbatch.ParseHeader(packed); !h.Compressed() {
 		t.Fatal("the batch is not compressed")
@@ -79,9 +79,9 @@ func TestBatchesAreStoredAsTheyCame(t *testing.T) {
 	fixture.Until(t, "nothing of the budget is held at rest", func() bool { return d.budget.Used() == 0 })
 }
 
-// F15.3: what is remembered exactly is answered as the first time, an older one is refused, a gap is held and refused.
+// F15.3: what is remembered exactly is answered as the first time, an older one is rejected, a gap is held and rejected.
 func TestSequencesOfClients(t *testing.T) {
-	d := batchDoor(t)
+	d := batchProducer(t)
 	d.cfg.ProduceTimeout = 50 * time.Millisecond
 	send := func(epoch int16, seq int32, values ...string) *httptest.ResponseRecorder {
 		return d.batches("?partition=0", fixture.SealBatch(fixture.BatchTime, 9, epoch, seq, values...))
@@ -113,7 +113,7 @@ func TestSequencesOfClients(t *testing.T) {
 
 // A gap is held: what comes in time before it lets it pass.
 func TestGapIsHeld(t *testing.T) {
-	d := batchDoor(t)
+	d := batchProducer(t)
 	send := func(seq int32, value string) *httptest.ResponseRecorder {
 		return d.batches("?partition=0", fixture.SealBatch(fixture.BatchTime, 9, 0, seq, value))
 	}
@@ -129,7 +129,7 @@ func TestGapIsHeld(t *testing.T) {
 
 // An Idempotency-Key stands for batches as for other bodies.
 func TestKeyOfBatches(t *testing.T) {
-	d := batchDoor(t)
+	d := batchProducer(t)
 	body := slices.Concat([]byte(fixture.Batch(0, "x", "y")), []byte(fixture.Batch(0, "z")))
 	first := receiptsOf(t, d.batches("?partition=3", body, "Idempotency-Key: k"))
 	again := d.batches("?partition=3", body, "Idempotency-Key: k")
@@ -149,8 +149,8 @@ func TestKeyOfBatches(t *testing.T) {
 	}
 }
 
-func TestBatchesThatAreRefused(t *testing.T) {
-	d := batchDoor(t)
+func TestBatchesThatAreRejected(t *testing.T) {
+	d := batchProducer(t)
 	d.topics.Limit = 1000
 	good := []byte(fixture.Batch(0, "x"))
 	change := func(f func(b *recordbatch.Builder)) []byte {
@@ -228,7 +228,7 @@ const day = 24 * time.Hour
 func TestAppendTimeOfBatches(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	for name, off := range map[string]time.Duration{"a day behind": -day, "a day ahead": day, "a millisecond ahead": 1, "years behind": -4000 * day} {
-		d := newHTTPDoor(t, CoalescerConfig{Now: func() time.Time { return now }}, nil)
+		d := newTestProducer(t, CoalescerConfig{Now: func() time.Time { return now }}, nil)
 		log := fixture.TopicA.Log(4)
 		made := now.Add(off).UnixMilli()
 		sent := fixture.SealBatch(made, 7, 3, 100, slices.Repeat([]string{strings.Repeat("x", 50)}, 40)...)
@@ -243,17 +243,17 @@ func TestAppendTimeOfBatches(t *testing.T) {
 		if w := d.batches("?partition=4", fixture.SealBatch(made, 0, 0, 0, "y", "Z"), "Idempotency-Key: k"); w.Code != 422 {
 			t.Errorf("%s: other batches with the key: %d %s", name, w.Code, w.Body)
 		}
-		chunks := d.store.Logs[log]
-		if len(chunks) != 2 {
-			t.Fatalf("%s: %d chunks are stored", name, len(chunks))
+		batches := d.store.Logs[log]
+		if len(batches) != 2 {
+			t.Fatalf("%s: %d chunks are stored", name, len(batches))
 		}
-		for _, c := range chunks {
+		for _, c := range batches {
 			h, err := recordbatch.Check(c)
 			if err != nil || h.AppendTime() != now.UnixMilli() || h.BaseTimestamp != made {
 				t.Errorf("%s: %+v, %v", name, h, err)
 			}
 		}
-		if !bytes.Equal(chunks[0][recordbatch.HeaderSize:], sent[recordbatch.HeaderSize:]) {
+		if !bytes.Equal(batches[0][recordbatch.HeaderSize:], sent[recordbatch.HeaderSize:]) {
 			t.Errorf("%s: other records are stored than were sent", name)
 		}
 		for _, r := range d.store.Records(t, log) {
@@ -266,7 +266,7 @@ func TestAppendTimeOfBatches(t *testing.T) {
 
 // Records of any form go to the partition that the request names; the key is stored.
 func TestPartitionOfARequest(t *testing.T) {
-	d := newHTTPDoor(t, CoalescerConfig{}, nil)
+	d := newTestProducer(t, CoalescerConfig{}, nil)
 	for _, c := range []fixture.Call{
 		{Query: "?partition=5&partitionKey=k", Body: "1"},
 		{Query: "?partition=5", Body: "2\n3", Headers: []string{"Content-Type: application/x-ndjson"}},
@@ -305,7 +305,7 @@ func TestBatchesUnderFaults(t *testing.T) {
 }
 
 func batchesUnderFaults(t *testing.T, seed uint64) {
-	w := newWorld(t, 3, seed)
+	w := newTestCluster(t, 3, seed)
 	defer w.end()
 	quiet := false
 	w.appendFault = func(topology.Ordinal) appendFault {
@@ -391,20 +391,20 @@ func batchesUnderFaults(t *testing.T, seed uint64) {
 	}
 }
 
-func (n *worldNode) batches(query string, body []byte) *httptest.ResponseRecorder {
+func (n *testBroker) batches(query string, body []byte) *httptest.ResponseRecorder {
 	return n.post(query, "", string(body), "Content-Type: "+typeBatches)
 }
 
-// Ids of lanes, of keys and of clients are never those of each other.
+// Ids of pipelines, of keys and of clients are never those of each other.
 func TestProducerIDsAreApart(t *testing.T) {
 	for range 1000 {
-		if id := newOrigin().id; id <= dedup.MaxClientID || !dedup.IsBrokerID(id) || dedup.IsKeyID(id) {
+		if id := newSequencer().id; id <= dedup.MaxClientID || !dedup.IsBrokerID(id) || dedup.IsKeyID(id) {
 			t.Fatalf("lane %x", id)
 		}
 	}
 	for i := range 1000 {
-		req := &request{in: &core.AppendRequest{IdempotencyKey: fmt.Sprint(i)}, batches: []batch{{to: recordbatch.HeaderSize}}}
-		signByKey(req, make([]byte, recordbatch.HeaderSize))
+		req := &request{in: &core.AppendRequest{IdempotencyKey: fmt.Sprint(i)}, batches: []clientBatch{{to: recordbatch.HeaderSize}}}
+		sequenceByKey(req, make([]byte, recordbatch.HeaderSize))
 		if id := req.batches[0].head.ProducerID; id <= dedup.MaxClientID || dedup.IsBrokerID(id) || !dedup.IsKeyID(id) {
 			t.Fatalf("key %x", id)
 		}
@@ -414,12 +414,12 @@ func TestProducerIDsAreApart(t *testing.T) {
 	}
 }
 
-// FuzzBatches: whatever the body, it is refused for a reason of the client's, or each of its batches is stored as it came.
+// FuzzBatches: whatever the body, it is rejected for a reason of the client's, or each of its batches is stored as it came.
 func FuzzBatches(f *testing.F) {
 	f.Add([]byte(fixture.Batch(5, "x", "y")))
 	f.Add([]byte(fixture.Batch(5, "x") + string(fixture.SealBatch(fixture.BatchTime, 5, 0, 1, "y"))))
 	f.Add([]byte(fixture.Batch(0, strings.Repeat("x", 2000))))
-	d := batchDoor(f)
+	d := batchProducer(f)
 	d.cfg.ProduceTimeout = 5 * time.Millisecond // how long a gap is held
 	f.Fuzz(func(t *testing.T, body []byte) {
 		log := fixture.TopicA.Log(0)

@@ -1,0 +1,168 @@
+package producing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// isGenerationOver reports whether a batch was rejected because its generation has ended.
+func isGenerationOver(err error) bool {
+	return errors.Is(err, topology.ErrGenerationClosed) || errors.Is(err, topology.ErrNotLeader)
+}
+
+// appendLocal writes the batches of g in a generation that this broker leads.
+func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
+	n := pl.prepare(g)
+	if n == 0 {
+		return
+	}
+	ctx, cancel := context.WithDeadline(context.Background(), until)
+	defer cancel()
+	pl.c.cfg.Replicator.Append(ctx, g.gen, pl.pointers)
+	unknown := false
+	for i, rb := range pl.pending {
+		a := pl.pointers[i]
+		if rb.sequenced {
+			pl.c.sequences.Settle(rb.dest.log, rb.producer(), a.Base, a.Version, a.Err)
+		}
+		switch {
+		case a.Err == nil:
+			pl.settleWritten(rb, a.Base, g.gen.Version)
+		case pl.mayRetry(i):
+			rb.err = fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err)
+		case isGenerationOver(a.Err) && rb.dest.pinned != 0:
+			pl.reject(rb, errMoved)
+		case isGenerationOver(a.Err):
+			pl.reject(rb, fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err))
+		default:
+			unknown = unknown || isUnknown(a.Err)
+			pl.reject(rb, a.Err)
+		}
+	}
+	clear(pl.pending)
+	if unknown { // the Replicator may still read them
+		pl.appends, pl.pointers = nil, nil
+		return
+	}
+	clear(pl.appends[:n])
+	clear(pl.pointers)
+}
+
+// mayRetry reports whether pending batch i can be retried. It must be built here and rejected for a
+// transient reason, and no later batch of its log may have been written.
+func (pl *pipeline) mayRetry(i int) bool {
+	rb, err := pl.pending[i], pl.pointers[i].Err
+	if rb.from != nil || rb.dest.internal || rb.dest.pinned != 0 {
+		return false
+	}
+	if !isGenerationOver(err) && (!errors.Is(err, topology.ErrUnavailable) || isUnknown(err)) {
+		return false
+	}
+	for j := i + 1; j < len(pl.pending); j++ {
+		if pl.pending[j].dest.log == rb.dest.log && pl.pointers[j].Err == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// prepare builds the appends for g and returns their number. It drops duplicates among the batches
+// that carry a sequence. A batch that must wait blocks the later batches of its log.
+func (pl *pipeline) prepare(g *leaderBatches) int {
+	if cap(pl.appends) < len(g.batches) {
+		pl.appends = make([]data.Append, 2*len(g.batches))
+	}
+	pl.appends = pl.appends[:cap(pl.appends)]
+	pl.pointers, pl.pending, pl.blocked = pl.pointers[:0], pl.pending[:0], pl.blocked[:0]
+	now := pl.c.now()
+	for k, rb := range g.batches {
+		log := rb.dest.log
+		if len(pl.blocked) > 0 && slices.Contains(pl.blocked, log) {
+			pl.postpone(rb, dedup.ErrBehind)
+			continue
+		}
+		if rb.sequenced {
+			stored, err := pl.c.sequences.Admit(log, rb.producer(), g.gen, rb.inDoubt)
+			if errors.Is(err, dedup.ErrGap) && rb.from == nil {
+				pl.clearSequences(g.batches[k:], log)
+				for _, o := range g.batches[k:] {
+					if o.dest.log == log {
+						o.sealed = pl.exclusive(o.sealed)
+						pl.assignSequence(o)
+					}
+				}
+				stored, err = pl.c.sequences.Admit(log, rb.producer(), g.gen, false)
+			}
+			switch {
+			case err != nil:
+				pl.blockLog(rb, err)
+				continue
+			case stored != nil:
+				pl.c.metrics.duplicates.Inc()
+				rb.duplicate = true
+				pl.settle(rb, stored.Base, stored.Version, nil)
+				continue
+			}
+		}
+		rb.sealed = pl.exclusive(rb.sealed)
+		slack := int64(0)
+		if rb.from == nil {
+			slack = localTimeSlack
+		}
+		recordbatch.SetAppendTime(rb.sealed.Bytes, now, slack)
+		n := len(pl.pending)
+		pl.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal}
+		pl.pointers = append(pl.pointers, &pl.appends[n])
+		pl.pending = append(pl.pending, rb)
+		pl.c.lent.lend(rb.sealed)
+	}
+	return len(pl.pending)
+}
+
+// blockLog postpones rb and the later batches of its log.
+func (pl *pipeline) blockLog(rb *batch, err error) {
+	if rb.from == nil && errors.Is(err, dedup.ErrStale) {
+		pl.reject(rb, err) // its outcome will stay unknown
+		return
+	}
+	pl.blocked = append(pl.blocked, rb.dest.log)
+	pl.postpone(rb, err)
+}
+
+// postpone leaves rb for a retry by its sender or by this pipeline.
+func (pl *pipeline) postpone(rb *batch, err error) {
+	if rb.from != nil {
+		pl.reject(rb, err)
+		return
+	}
+	rb.err = err
+}
+
+// exclusive returns a buffer that is safe to modify: b, or a copy if b is shared.
+func (pl *pipeline) exclusive(b *memory.Buffer) *memory.Buffer {
+	if !b.Shared() {
+		return b
+	}
+	c := memory.NewBuffer()
+	c.Bytes = append(c.Bytes[:0], b.Bytes...)
+	b.Release()
+	return c
+}
+
+// producer returns the producer ID, epoch and sequence of a sequenced batch.
+func (rb *batch) producer() dedup.Batch {
+	h, err := recordbatch.ParseHeader(rb.sealed.Bytes)
+	if err != nil {
+		panic("producing: a sealed chunk has no header: " + err.Error())
+	}
+	return dedup.BatchOf(h)
+}

@@ -1,0 +1,198 @@
+package producing
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/memory"
+)
+
+// inbound collects the results for the batches of one forwarded frame or local client request.
+type inbound struct {
+	reply func(response []byte)
+	here  chan struct{} // closed instead of calling reply, for a local client
+
+	mu      sync.Mutex
+	results []batchResult // under mu
+	left    int           // under mu: unsettled batches
+}
+
+// settle records the result of rb. The last result triggers the response.
+func (in *inbound) settle(rb *batch) {
+	code := codeOf(rb.err)
+	if rb.err == nil && rb.duplicate {
+		code = codeDuplicate
+	}
+	in.set(rb.index, batchResult{code, rb.base, rb.version})
+}
+
+func (in *inbound) set(i int, r batchResult) {
+	in.mu.Lock()
+	in.results[i] = r
+	in.left--
+	done := in.left == 0
+	in.mu.Unlock()
+	switch {
+	case !done:
+	case in.here != nil:
+		close(in.here)
+	default:
+		in.reply(encodeResults(in.results))
+	}
+}
+
+// Receive handles a frame from another broker's Forwarder. It neither blocks nor retains the frame.
+// reply is called exactly once, possibly before Receive returns, and must not block. A pipeline
+// sends one frame at a time, so calls for its frames do not overlap. For a malformed frame Receive
+// returns an error and does not call reply.
+func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
+	if len(frame) > 0 && frame[0] == frameIdempotent {
+		return c.receiveIdempotent(frame, reply)
+	}
+	received, version, err := decodeForward(frame)
+	if err != nil {
+		return fmt.Errorf("forwarded batches: %w", err)
+	}
+	c.metrics.received.Add(float64(len(received)))
+	in := &inbound{reply: reply, results: make([]batchResult, len(received)), left: len(received)}
+	if len(received) == 0 {
+		reply(encodeResults(nil))
+		return nil
+	}
+	batches := make([]*batch, 0, len(received))
+	held := int64(0)
+	for i := range received {
+		r := &received[i]
+		size := int64(len(r.batch))
+		err := c.checkLocal(r.dest)
+		if err == nil {
+			err = c.budget.Reserve(size)
+		}
+		if err != nil { // reject the whole frame, to keep each log in order
+			c.budget.Release(held)
+			for _, rb := range batches {
+				rb.sealed.Release()
+			}
+			for j := range received {
+				in.set(j, batchResult{code: codeOf(err)})
+			}
+			return nil
+		}
+		held += size
+		rb := &batch{dest: r.dest, sealed: memory.NewBuffer(), records: int(r.head.Records), sequenced: r.head.ProducerID > 0, inDoubt: r.again, from: in, index: i, sentFor: version}
+		rb.sealed.Bytes = append(rb.sealed.Bytes[:0], r.batch...)
+		rb.bytes = int64(r.bytes)
+		batches = append(batches, rb)
+	}
+	c.resolveTopics(batches, func(err error) {
+		if err == nil {
+			c.putSealed(batches)
+			return
+		}
+		c.budget.Release(held)
+		for _, rb := range batches {
+			rb.settled, rb.err = true, err
+			rb.sealed.Release()
+			in.settle(rb)
+		}
+	})
+	return nil
+}
+
+// checkLocal returns errNotHere unless this broker can write to the destination now.
+func (c *Coalescer) checkLocal(at *destination) error {
+	if route, ok := c.cfg.Router.Route(at.start); !ok || !route.Here || route.Sealed {
+		return errNotHere
+	}
+	return nil
+}
+
+// putSealed adds sealed batches to the filling group commits, which take over their reservation.
+func (c *Coalescer) putSealed(batches []*batch) {
+	for len(batches) > 0 {
+		pl, n := c.pipeline(batches[0].dest.start), 1
+		for n < len(batches) && c.pipeline(batches[n].dest.start) == pl {
+			n++
+		}
+		if pl.putSealed(batches[:n]) {
+			batches = batches[n:]
+		}
+	}
+}
+
+// putSealed adds sealed batches to the filling group commit, or rejects them if the pipeline has
+// stopped. It does nothing and returns false if the pipeline is retired.
+func (pl *pipeline) putSealed(batches []*batch) bool {
+	pl.mu.Lock()
+	gc, err := pl.open()
+	if err != nil {
+		pl.mu.Unlock()
+		if errors.Is(err, errRetired) {
+			return false
+		}
+		pl.rejectUnqueued(batches, err)
+		return true
+	}
+	gc.begin()
+	gc.requests++
+	pl.c.inFlight.Add(1)
+	size := sealedBytes(batches)
+	gc.held += size
+	gc.bytes += size
+	gc.inbound = append(gc.inbound, batches...)
+	wake := pl.ready(gc)
+	pl.mu.Unlock()
+	if wake {
+		pl.signal()
+	}
+	return true
+}
+
+func sealedBytes(batches []*batch) int64 {
+	n := int64(0)
+	for _, rb := range batches {
+		n += int64(len(rb.sealed.Bytes))
+	}
+	return n
+}
+
+// rejectUnqueued settles inbound batches that are in no group commit, and releases their
+// reservation.
+func (pl *pipeline) rejectUnqueued(batches []*batch, err error) {
+	pl.c.budget.Release(sealedBytes(batches))
+	for _, rb := range batches {
+		rb.settled, rb.err = true, err
+		rb.sealed.Release()
+		rb.from.settle(rb)
+	}
+}
+
+// rejectQueuedInbound rejects the inbound batches that wait behind a stalled group commit and
+// cannot be written here. Their senders find the next leader themselves.
+func (pl *pipeline) rejectQueuedInbound() {
+	var back []*batch
+	pl.mu.Lock()
+	for _, gc := range append(pl.full[:len(pl.full):len(pl.full)], pl.filling) {
+		kept := gc.inbound[:0]
+		for _, rb := range gc.inbound {
+			if pl.c.checkLocal(rb.dest) == nil {
+				kept = append(kept, rb)
+			} else {
+				back = append(back, rb)
+				size := int64(len(rb.sealed.Bytes))
+				gc.held -= size
+				gc.bytes -= size
+			}
+		}
+		clear(gc.inbound[len(kept):])
+		gc.inbound = kept
+		if gc.empty() { // its timeout restarts with the next request
+			pl.c.inFlight.Add(int64(-gc.requests))
+			gc.since, gc.requests = time.Time{}, 0
+		}
+	}
+	pl.mu.Unlock()
+	pl.rejectUnqueued(back, errNotHere)
+}

@@ -1,0 +1,218 @@
+package producing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+// Only the leader of a partition knows its idempotency keys. Other brokers forward the records with
+// the key, and the leader detects duplicates. Requests and responses may be lost, so the sender
+// retries until its deadline, which the key makes safe.
+
+// idempotentWrite holds the records for one log of a request with an idempotency key.
+type idempotentWrite struct {
+	destination
+	draining <-chan struct{} // see core.Caller
+	mark     dedup.Mark
+	records  []recordbatch.Record // may have core.NoTimestamp
+}
+
+// idempotentResult is the result of an idempotentWrite.
+type idempotentResult struct {
+	base      topology.Offset
+	version   topology.Version
+	time      int64 // timestamp given to records without one, in ms
+	duplicate bool
+}
+
+// forwardGroups writes the groups of req that other brokers lead.
+func (p *Producer) forwardGroups(ctx context.Context, req *request) {
+	if slices.ContainsFunc(req.groups, func(g partitionGroup) bool { return g.remote }) {
+		p.forwardConcurrently(ctx, req)
+	}
+}
+
+func (p *Producer) forwardConcurrently(ctx context.Context, req *request) {
+	var all sync.WaitGroup
+	for i := range req.groups {
+		if g := &req.groups[i]; g.remote {
+			all.Go(func() { p.sendGroup(ctx, req, g) })
+		}
+	}
+	all.Wait()
+	for i := range req.groups {
+		req.duplicate = req.duplicate || req.groups[i].duplicate
+	}
+}
+
+// sendGroup writes g through its leader and records the outcome.
+func (p *Producer) sendGroup(ctx context.Context, req *request, g *partitionGroup) {
+	iw := &idempotentWrite{destination: g.w.destination, records: g.w.records, draining: req.draining}
+	iw.mark.Key, iw.mark.Request, iw.mark.Time = req.mark.Key, req.mark.Request, req.mark.Time
+	res, err := p.writeAtLeader(ctx, iw, req.deadline)
+	if err != nil {
+		g.failed = err
+		return
+	}
+	req.stamp(g, res.time)
+	g.stored, g.duplicate = true, res.duplicate
+	g.earlier = dedup.Entry{Base: res.base, Version: res.version, Time: res.time}
+}
+
+// writeAtLeader writes iw through the current leader. It makes at least one attempt and retries
+// until deadline.
+func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadline time.Time) (idempotentResult, error) {
+	co := p.cfg.Coalescer
+	var frame []byte
+	inDoubt := false
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+		changed := co.cfg.Router.Changed()
+		route, err := co.awaitLeader(ctx, iw.start, deadline)
+		var res idempotentResult
+		again := err == nil
+		switch {
+		case err != nil:
+		case route.Here:
+			if res, err = p.writeLocal(ctx, iw); err == nil {
+				return res, nil
+			}
+			again = codeOf(err).retry()
+		default:
+			if frame == nil {
+				frame = encodeIdempotent(iw)
+			}
+			var code resultCode
+			if res, code, err = co.forwardIdempotent(route.Generation.Leader, frame, attemptDeadline(deadline)); err == nil {
+				return res, nil
+			}
+			again = code.retry() || code == codeUnknown
+			inDoubt = inDoubt || code == codeUnknown
+		}
+		left := time.Until(deadline)
+		if !again || left <= 0 || ctx.Err() != nil {
+			if inDoubt && !isUnknown(err) && !errors.Is(err, core.ErrKeyReused) {
+				err = errRetryFailed(err)
+			}
+			return res, err
+		}
+		co.metrics.retried.Inc()
+		wait.For(changed, min(delay, left))
+	}
+}
+
+// forwardIdempotent sends an encoded idempotentWrite to a leader. Every failure code comes with an
+// error.
+func (c *Coalescer) forwardIdempotent(to topology.Ordinal, frame []byte, deadline time.Time) (idempotentResult, resultCode, error) {
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	response, err := c.cfg.Forwarder.Forward(ctx, to, [][]byte{frame}, func() {})
+	var res idempotentResult
+	var code resultCode
+	if err == nil {
+		res, code, err = decodeIdempotentResult(response)
+	}
+	if err != nil {
+		code = codeUnknown
+		if errors.Is(err, ErrNotSent) {
+			code = codeStopping
+		}
+		return res, code, fmt.Errorf("%w: the range leader, broker %d, is not responding: %w", topology.ErrUnavailable, to, err)
+	}
+	errs := resultErrors{to: to}
+	return res, code, errs.of(code)
+}
+
+// writeLocal writes iw unless it is a duplicate. It returns errNotHere and the errors of Keys.Claim
+// and put.
+func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempotentResult, error) {
+	co := p.cfg.Coalescer
+	route, ok := co.cfg.Router.Route(iw.start)
+	if !ok || !route.Here || route.Sealed {
+		return idempotentResult{}, errNotHere
+	}
+	mark := &dedup.Mark{Key: iw.mark.Key, Request: iw.mark.Request, Time: iw.mark.Time}
+	await := func(done <-chan struct{}) error { return p.waitDone(ctx, iw.draining, done) }
+	entry, pending, err := p.keys.Claim(ctx, iw.log, route.Generation.Version, mark, len(iw.records), await)
+	if err != nil {
+		return idempotentResult{}, err
+	}
+	if entry != nil {
+		return idempotentResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}, nil
+	}
+	at := iw.destination
+	at.pinned = route.Generation.Version
+	w := &write{destination: at, records: iw.records, bytes: bytesOf(iw.records), now: co.now(), requests: 1, mark: mark, claim: pending}
+	stamped := make([]recordbatch.Record, len(iw.records))
+	for i, rec := range iw.records {
+		if rec.Timestamp == core.NoTimestamp {
+			rec.Timestamp = mark.Time
+		}
+		stamped[i] = rec
+	}
+	w.records = stamped
+	if err := co.put(w); err != nil {
+		pending.Abandon()
+		return idempotentResult{}, err
+	}
+	if err := await(w.span.done()); err != nil {
+		return idempotentResult{}, err
+	}
+	if err := w.span.err(); err != nil {
+		return idempotentResult{}, err
+	}
+	return idempotentResult{base: w.span.offset(), version: w.span.version(), time: mark.Time}, nil
+}
+
+// serveIdempotent executes a forwarded idempotentWrite and returns the response.
+func (p *Producer) serveIdempotent(ctx context.Context, frame []byte) []byte {
+	list := &recordList{workspace: &p.cfg.Coalescer.workspace, copied: true}
+	defer list.release()
+	iw, err := decodeIdempotent(ctx, frame, list)
+	var res idempotentResult
+	if err == nil {
+		err = p.cfg.Coalescer.requireTopic(ctx, &iw.destination)
+	}
+	if err == nil {
+		res, err = p.writeLocal(ctx, iw)
+	}
+	if err != nil && codeOf(err) == codeFailed {
+		p.cfg.Logger.Error().Err(err).Str("component", "producing").Msg("forwarded request failed")
+	}
+	return encodeIdempotentResult(res, codeOf(err))
+}
+
+// receiveIdempotent is Receive for an idempotentWrite.
+func (c *Coalescer) receiveIdempotent(frame []byte, reply func([]byte)) error {
+	reject := func(err error) error {
+		reply(encodeIdempotentResult(idempotentResult{}, codeOf(err)))
+		return nil
+	}
+	p := c.producer.Load()
+	if p == nil {
+		return reject(topology.ErrShuttingDown)
+	}
+	size := int64(len(frame))
+	if err := c.budget.Reserve(size); err != nil {
+		return reject(err)
+	}
+	own := append([]byte(nil), frame...)
+	started := c.tasks.start(func(ctx context.Context) {
+		defer c.budget.Release(size)
+		reply(p.serveIdempotent(ctx, own))
+	})
+	if !started {
+		c.budget.Release(size)
+		return reject(topology.ErrBusy)
+	}
+	return nil
+}

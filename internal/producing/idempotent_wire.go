@@ -1,0 +1,124 @@
+package producing
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/cursor"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// encodeIdempotent encodes iw as a frame:
+//
+//	3:1 | topic id:16 | partitions:2 | length of name:1 | name | partition:2 | key:16 | request:16 | time:8 | records:4 |
+//	batches, not compressed, one after the other
+func encodeIdempotent(iw *idempotentWrite) []byte {
+	b := append(make([]byte, 0, 1<<10+bytesOf(iw.records)), frameIdempotent)
+	b = append(b, iw.log.Topic[:]...)
+	b = binary.BigEndian.AppendUint16(b, uint16(iw.partitions))
+	b = append(b, byte(len(iw.name)))
+	b = append(b, iw.name...)
+	b = binary.BigEndian.AppendUint16(b, uint16(iw.log.Partition))
+	b = append(b, iw.mark.Key[:]...)
+	b = append(b, iw.mark.Request[:]...)
+	b = binary.BigEndian.AppendUint64(b, uint64(iw.mark.Time))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(iw.records)))
+	builder := newBuilder()
+	defer freeBuilder(builder)
+	builder.SetCompression(false)
+	defer builder.SetCompression(true)
+	builder.Reset(iw.mark.Time)
+	for i := range iw.records {
+		if !fits(builder, &iw.records[i], keepBytes) {
+			b = builder.Seal(b)
+			builder.Reset(iw.mark.Time)
+		}
+		builder.Append(&iw.records[i])
+	}
+	return builder.Seal(b)
+}
+
+// decodeIdempotent reads a frame with a keyed write into list. The result aliases the frame.
+//
+// Errors: errFrame and those of recordList.fill.
+func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*idempotentWrite, error) {
+	r := &cursor.BigEndian{Rest: frame}
+	if kind := r.Uint8(); kind != frameIdempotent {
+		return nil, fmt.Errorf("%w: kind %d", errFrame, kind)
+	}
+	topic, err := readTopic(r)
+	if err != nil {
+		return nil, err
+	}
+	at, err := topic.at(int(r.Uint16()))
+	if err != nil {
+		return nil, err
+	}
+	iw := &idempotentWrite{destination: *at}
+	copy(iw.mark.Key[:], r.Bytes(len(iw.mark.Key)))
+	copy(iw.mark.Request[:], r.Bytes(len(iw.mark.Request)))
+	iw.mark.Time = int64(r.Uint64())
+	n := r.Count(1)
+	if r.Failed || n == 0 {
+		return nil, fmt.Errorf("%w: no records", errFrame)
+	}
+	if err := list.fill(ctx, 0, func() error { return list.addPlainBatches(r.Rest) }); err != nil {
+		return nil, err
+	}
+	iw.records = list.records
+	if len(iw.records) != n {
+		return nil, fmt.Errorf("%w: %d records, expected %d", errFrame, len(iw.records), n)
+	}
+	return iw, nil
+}
+
+// encodeIdempotentResult encodes the response to an idempotentWrite:
+//
+//	4:1 | code:1 | base offset:8 | version:4 | time:8
+func encodeIdempotentResult(r idempotentResult, code resultCode) []byte {
+	if code == codeWritten && r.duplicate {
+		code = codeDuplicate
+	}
+	b := append(make([]byte, 0, 22), frameIdempotentResult, byte(code))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.base))
+	b = binary.BigEndian.AppendUint32(b, uint32(r.version))
+	return binary.BigEndian.AppendUint64(b, uint64(r.time))
+}
+
+// decodeIdempotentResult parses the response to an idempotentWrite. Errors wrap errFrame.
+func decodeIdempotentResult(response []byte) (res idempotentResult, code resultCode, err error) {
+	r := &cursor.BigEndian{Rest: response}
+	kind := r.Uint8()
+	code = resultCode(r.Uint8())
+	res = idempotentResult{base: topology.Offset(r.Uint64()), version: topology.Version(r.Uint32()), time: int64(r.Uint64()), duplicate: code == codeDuplicate}
+	if kind != frameIdempotentResult || r.Failed || len(r.Rest) > 0 || res.base < 0 {
+		return idempotentResult{}, codeUnknown, fmt.Errorf("%w: invalid response to an idempotent write", errFrame)
+	}
+	return res, code, nil
+}
+
+// addPlainBatches adds the records of consecutive uncompressed batches. They alias b.
+func (l *recordList) addPlainBatches(b []byte) error {
+	var d recordbatch.Decoder
+	for len(b) > 0 {
+		h, err := recordbatch.Check(b)
+		if err != nil || h.Compressed() {
+			return fmt.Errorf("%w: expected an uncompressed batch after %d records", errFrame, l.count)
+		}
+		records, err := d.Decode(b)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errFrame, err)
+		}
+		for _, r := range records {
+			r.Headers = slices.Clone(r.Headers) // the decoder reuses them
+			if err := l.Add(r); err != nil {
+				return err
+			}
+		}
+		b = b[h.Size():]
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package producing
+
+import (
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// route groups the records in partition order. Keyless records stay together. They go to the
+// partition of the idempotency key if there is one, or else to any.
+func (r *request) route() {
+	first := r.records[0].Key
+	one := r.in.SameKey || r.in.HasPartition
+	if !one {
+		one = true
+		for i := range r.records[1:] {
+			if string(r.records[i+1].Key) != string(first) {
+				one = false
+				break
+			}
+		}
+	}
+	if !one {
+		r.routeEach()
+		return
+	}
+	g := r.addGroup()
+	r.setDestination(g, first)
+	g.w.records = r.records
+	g.w.bytes = bytesOf(r.records)
+}
+
+// addGroup appends an empty group.
+func (r *request) addGroup() *partitionGroup {
+	if len(r.groups) < cap(r.groups) {
+		r.groups = r.groups[:len(r.groups)+1]
+	} else {
+		r.groups = append(r.groups, partitionGroup{})
+	}
+	g := &r.groups[len(r.groups)-1]
+	*g = partitionGroup{}
+	return g
+}
+
+// setDestination routes g by the requested partition, the key or the idempotency key.
+func (r *request) setDestination(g *partitionGroup, key []byte) {
+	switch {
+	case r.in.HasPartition:
+		g.w.destination = destinationIn(&r.topic, r.in.Partition)
+		g.token = g.w.start
+		return
+	case key != nil:
+		g.token = token.Of(key)
+	case r.in.IdempotencyKey != "":
+		g.token = token.OfString(r.in.IdempotencyKey)
+	default:
+		g.keyless = true
+		return
+	}
+	g.w.destination = destinationIn(&r.topic, r.topic.PartitionOf(g.token))
+}
+
+// destinationIn returns the destination of a partition of t.
+func destinationIn(t *topology.Topic, p topology.Partition) destination {
+	return destination{log: t.Log(p), start: t.PartitionToken(p), name: t.Name, partitions: t.Partitions}
+}
+
+// checkPartition rejects a partition that the topic does not have.
+func (r *request) checkPartition() error {
+	if !r.in.HasPartition || r.in.Partition >= 0 && int(r.in.Partition) < r.topic.Partitions {
+		return nil
+	}
+	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.in.Partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
+}
+
+// routeEach groups records with different keys by partition.
+func (r *request) routeEach() {
+	const nowhere = -1 // any partition
+	r.slots = slices.Grow(r.slots[:0], len(r.records))[:len(r.records)]
+	counts := map[int32]int{}
+	for i := range r.records {
+		var g partitionGroup
+		r.setDestination(&g, r.records[i].Key)
+		p := int32(g.w.log.Partition)
+		if g.keyless {
+			p = nowhere
+		}
+		r.slots[i].group = p // replaced by the group index below
+		counts[p]++
+	}
+	places := make([]int32, 0, len(counts))
+	for p := range counts {
+		places = append(places, p)
+	}
+	slices.Sort(places)
+
+	r.sorted = slices.Grow(r.sorted[:0], len(r.records))[:len(r.records)]
+	index, at := make(map[int32]int32, len(places)), 0
+	for i, p := range places {
+		g := r.addGroup()
+		g.w.records = r.sorted[at : at : at+counts[p]]
+		at += counts[p]
+		index[p] = int32(i)
+	}
+	for i := range r.records {
+		rec := &r.records[i]
+		n := index[r.slots[i].group]
+		g := &r.groups[n]
+		if len(g.w.records) == 0 {
+			r.setDestination(g, rec.Key)
+		}
+		g.w.records = append(g.w.records, *rec)
+		r.slots[i] = slot{group: n, index: int32(len(g.w.records) - 1)}
+	}
+	for i := range r.groups {
+		r.groups[i].w.bytes = bytesOf(r.groups[i].w.records)
+	}
+}

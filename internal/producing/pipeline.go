@@ -1,0 +1,336 @@
+package producing
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// pipeline is the unit of ordering. It writes the records of all partitions that start in one
+// range, one group commit at a time. Pipelines are independent, so an unwritable range delays no
+// other.
+type pipeline struct {
+	c     *Coalescer
+	after []*pipeline   // predecessors for its range, which must end before it writes
+	done  chan struct{} // closed once every queued write is settled
+	wake  chan struct{} // signals the commit loop
+
+	mu      sync.Mutex
+	stopped bool                            // under mu: the loop is about to end or has ended
+	retired bool                            // under mu: replaced after a ring change
+	full    []*groupCommit                  // under mu: closed group commits, oldest first
+	filling *groupCommit                    // under mu: accepts writes
+	acks    map[*core.AppendStream]*ackList // under mu: index of filling.acks
+	waits   waitState                       // under mu
+	target  int                             // under mu: request count that ends the linger
+
+	// Owned by the commit loop.
+	lastInFlight int // requests in flight when the last group commit finished
+	lastDone     time.Time
+	reported     map[error]time.Time // when each kind of failure was last logged
+	sequencer    sequencer
+	stats        commitStats // of the current group commit
+	todo         []*batch
+	groups       []leaderBatches
+	more         bool // a full frame was settled, and more batches wait
+	appends      []data.Append
+	pointers     []*data.Append
+	pending      []*batch // parallel to appends
+	blocked      []topology.LogID
+}
+
+// waitState is the event that the commit loop waits for.
+type waitState int
+
+const (
+	waitNothing waitState = iota // busy
+	waitRequest                  // any request
+	waitLinger                   // enough requests or bytes
+)
+
+func newPipeline(c *Coalescer) *pipeline {
+	return &pipeline{c: c, acks: map[*core.AppendStream]*ackList{}, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newGroupCommit(), sequencer: newSequencer()}
+}
+
+// put implements Coalescer.put.
+func (pl *pipeline) put(w *write) error {
+	pl.mu.Lock()
+	gc, err := pl.open()
+	if err != nil {
+		pl.mu.Unlock()
+		return err
+	}
+	b := pl.batchesOf(gc, &w.destination)
+	wake := pl.admit(gc, w)
+	pl.mu.Unlock()
+	pl.fill(gc, b, wake, w)
+	return nil
+}
+
+// open returns the group commit that accepts writes. pl.mu must be held.
+func (pl *pipeline) open() (*groupCommit, error) {
+	if pl.retired {
+		return nil, errRetired
+	}
+	if pl.stopped {
+		return nil, topology.ErrShuttingDown
+	}
+	if gc := pl.filling; gc.bytes >= pl.c.cfg.CommitBytes {
+		pl.full = append(pl.full, gc)
+		pl.filling = newGroupCommit()
+		clear(pl.acks)
+	}
+	return pl.filling, nil
+}
+
+// batchesOf returns the batch list of a destination in gc. pl.mu must be held.
+func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
+	id := batchKey{at.log, at.pinned}
+	b := gc.logs[id]
+	if b == nil {
+		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic)}
+		gc.logs[id] = b
+		gc.order = append(gc.order, b)
+	}
+	return b
+}
+
+// admit accounts for w in gc. The caller must then call fill with wake. pl.mu must be held.
+func (pl *pipeline) admit(gc *groupCommit, w *write) (wake bool) {
+	gc.begin()
+	gc.requests += w.requests
+	pl.c.inFlight.Add(int64(w.requests))
+	gc.bytes += w.bytes
+	gc.held += w.held
+	if w.source != nil {
+		gc.reserved += w.source.transfer(w.bytes)
+	}
+	gc.writers.Add(1)
+	if w.stream != nil {
+		w.acks = pl.acksOf(w.stream)
+	}
+	if w.claim != nil {
+		gc.claimed = append(gc.claimed, w)
+	}
+	return pl.ready(gc)
+}
+
+// fill copies the records of w into b and passes the batches that close to the sealers.
+func (pl *pipeline) fill(gc *groupCommit, b *logBatches, wake bool, w *write) {
+	c := pl.c
+	var few [4]*batch
+	for _, rb := range b.append(gc, w, c.cfg.BatchBytes, few[:0]) {
+		gc.sealing.Add(1)
+		select {
+		case c.seals <- rb:
+		default: // the sealers are busy
+			rb.seal()
+			gc.sealing.Done()
+		}
+	}
+	if w.stream != nil {
+		w.acks.add(w)
+	}
+	gc.writers.Done()
+	if wake {
+		pl.signal()
+	}
+}
+
+// ready reports whether gc should wake the commit loop. pl.mu must be held.
+func (pl *pipeline) ready(gc *groupCommit) bool {
+	switch pl.waits {
+	case waitRequest:
+		return true
+	case waitLinger:
+		return len(pl.full) > 0 || gc.requests >= pl.target || gc.bytes >= pl.lingerBytes(gc)
+	default:
+		return false
+	}
+}
+
+// lingerBytes returns the size at which lingering stops paying. Batches of 32 KiB are as efficient
+// as larger ones.
+func (pl *pipeline) lingerBytes(gc *groupCommit) int64 {
+	return min(int64(pl.c.cfg.BatchBytes)/2*int64(max(2, len(gc.order))), pl.c.cfg.CommitBytes)
+}
+
+func (pl *pipeline) signal() {
+	select {
+	case pl.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run is the commit loop. It returns once ctx has ended and every queued write is settled.
+func (pl *pipeline) run(ctx context.Context) {
+	defer close(pl.done)
+	for _, o := range pl.after {
+		<-o.done
+	}
+	pl.after = nil
+	timer := time.NewTimer(time.Hour)
+	timer.Stop()
+	for {
+		gc := pl.next(ctx, timer)
+		if gc == nil {
+			return
+		}
+		gc.writers.Wait()
+		pl.commit(gc)
+	}
+}
+
+// next waits for a non-empty group commit and closes it. It returns nil once the pipeline is
+// stopped and drained.
+func (pl *pipeline) next(ctx context.Context, timer *time.Timer) *groupCommit {
+	pl.mu.Lock()
+	defer pl.mu.Unlock()
+	if ctx.Err() != nil {
+		pl.stopped = true
+	}
+	for len(pl.full) == 0 && pl.filling.empty() {
+		if pl.stopped {
+			return nil
+		}
+		pl.await(ctx, waitRequest, nil)
+	}
+	if pl.linger(timer) {
+		pl.await(ctx, waitLinger, timer)
+		timer.Stop()
+	}
+	if len(pl.full) > 0 {
+		gc := pl.full[0]
+		pl.full = append(pl.full[:0], pl.full[1:]...)
+		return gc
+	}
+	gc := pl.filling
+	pl.filling = newGroupCommit()
+	clear(pl.acks)
+	return gc
+}
+
+// await releases pl.mu while it waits for a signal, the optional timer or the end of ctx.
+func (pl *pipeline) await(ctx context.Context, what waitState, timer *time.Timer) {
+	select {
+	case <-pl.wake: // stale signal
+	default:
+	}
+	pl.waits = what
+	pl.mu.Unlock()
+	var expired <-chan time.Time
+	if timer != nil {
+		expired = timer.C
+	}
+	ended := false
+	select {
+	case <-pl.wake:
+	case <-expired:
+	case <-ctx.Done():
+		ended = true
+	}
+	pl.mu.Lock()
+	pl.waits = waitNothing
+	if ended {
+		pl.stopped = true
+	}
+}
+
+// linger reports whether to wait for more requests, and if so sets the timer and target. Clients
+// acknowledged by the last group commit send again at once, so a short wait yields fewer, larger
+// batches. They may send to any pipeline, so each waits for its share of all requests in flight. A
+// lone request, or the first after an idle period, does not wait. pl.mu must be held.
+func (pl *pipeline) linger(timer *time.Timer) bool {
+	limit := pl.c.cfg.Linger
+	if pl.stopped || limit <= 0 || len(pl.full) > 0 {
+		return false
+	}
+	gc := pl.filling
+	target := 0
+	if time.Since(pl.lastDone) <= 2*limit {
+		target = pl.lastInFlight
+	}
+	if n := len(pl.c.pipelines.Load().all); n > 1 {
+		target = max(target, int(pl.c.inFlight.Load())/n)
+	}
+	if target <= 1 || gc.requests >= target || gc.bytes >= pl.lingerBytes(gc) {
+		return false
+	}
+	pl.target = target
+	timer.Reset(limit)
+	return true
+}
+
+// commit seals the open batches, delivers gc and notifies its waiters.
+func (pl *pipeline) commit(gc *groupCommit) {
+	c := pl.c
+	began := time.Now()
+	c.sealOpen(gc)
+	gc.sealing.Wait()
+	sealed := time.Now()
+	pl.stats = commitStats{}
+	pl.deliver(gc)
+	c.metrics.observe(gc, pl.stats, began, sealed)
+	pl.logFailures(gc)
+
+	pl.mu.Lock()
+	pl.lastInFlight = gc.requests + pl.filling.requests // before their clients can send again
+	c.inFlight.Add(int64(-gc.requests))
+	pl.mu.Unlock()
+	c.unstick(gc)
+	pl.lastDone = time.Now()
+
+	c.budget.Release(gc.held)
+	c.workspace.Release(gc.reserved)
+	for _, w := range gc.claimed {
+		w.claim.Resolve(w.span.offset(), w.span.version(), w.span.err())
+	}
+	close(gc.done)
+	for _, a := range gc.acks {
+		a.deliver()
+	}
+}
+
+// failureLogInterval is the minimum time between log lines for one kind of failure.
+const failureLogInterval = time.Minute
+
+// failureKind classifies an error for rate-limited logging.
+func failureKind(err error) error {
+	for _, kind := range []error{topology.ErrDiskFull, topology.ErrOutcomeUnknown, topology.ErrShuttingDown, topology.ErrUnavailable} {
+		if errors.Is(err, kind) {
+			return kind
+		}
+	}
+	return nil
+}
+
+// logFailures logs the write failures that concern the operator. It is rate-limited, because
+// conditions such as a full disk persist. Clients and metrics see every failure.
+func (pl *pipeline) logFailures(gc *groupCommit) {
+	var failed *logBatches
+	logs := 0
+	for _, b := range gc.order {
+		if err := b.first.err; err != nil && !errors.Is(err, topology.ErrNotLeader) && !errors.Is(err, topology.ErrUnknownTopic) {
+			failed = b
+			logs++
+		}
+	}
+	if failed == nil {
+		return
+	}
+	kind, now := failureKind(failed.first.err), time.Now()
+	if last, said := pl.reported[kind]; said && now.Sub(last) < failureLogInterval {
+		return
+	}
+	if pl.reported == nil {
+		pl.reported = map[error]time.Time{}
+	}
+	pl.reported[kind] = now
+	pl.c.log.Warn().Err(failed.first.err).Stringer("topic", failed.log.Topic).Int32("partition", int32(failed.log.Partition)).
+		Int("logs", logs).Msg("failed to write records")
+}

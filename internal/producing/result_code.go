@@ -1,0 +1,115 @@
+package producing
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// resultCode is the outcome of a forwarded batch. The values are part of the peer protocol.
+type resultCode byte
+
+const (
+	codeWritten     resultCode = 0
+	codeDuplicate   resultCode = 1  // stored by an earlier attempt
+	codeNotHere     resultCode = 2  // another broker leads, or the range is between generations
+	codeBusy        resultCode = 3  // out of memory budget
+	codeStopping    resultCode = 4  // the broker is shutting down
+	codePending     resultCode = 5  // an earlier attempt is in progress or not on a quorum yet
+	codeBehind      resultCode = 6  // an earlier batch was rejected, or the log must be scanned first
+	codeGap         resultCode = 7  // earlier sequences are missing
+	codeStale       resultCode = 8  // older than the deduplication window
+	codeNoTopic     resultCode = 9  // the topic was deleted or never existed
+	codeLearning    resultCode = 10 // the topic is not known yet
+	codeFull        resultCode = 11
+	codeUnavailable resultCode = 12
+	codeUnknown     resultCode = 13 // outcome unknown
+	codeFailed      resultCode = 14 // the leader logs the cause
+	codeKeyReused   resultCode = 15
+	codeInvalid     resultCode = 16
+	resultCodes     resultCode = 17
+)
+
+// retry reports whether the sender should retry.
+func (c resultCode) retry() bool {
+	switch c {
+	case codeNotHere, codeBusy, codeStopping, codePending, codeBehind, codeLearning, codeUnavailable:
+		return true
+	default:
+		return false
+	}
+}
+
+// Reasons for a leader to reject a batch.
+var (
+	errNotHere  = fmt.Errorf("%w: this broker does not lead the range", topology.ErrNotLeader)
+	errMoved    = fmt.Errorf("%w: the generation has changed", errNotHere)
+	errLearning = fmt.Errorf("%w: the topic is not known yet", topology.ErrUnavailable)
+	errFrame    = errors.New("malformed frame")
+)
+
+// codeOf maps an error to its wire code.
+func codeOf(err error) resultCode {
+	for _, c := range []struct {
+		err  error
+		code resultCode
+	}{
+		{dedup.ErrStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // these take precedence
+		{errNotHere, codeNotHere}, {dedup.ErrPending, codePending}, {dedup.ErrBehind, codeBehind}, {dedup.ErrGap, codeGap},
+		{errLearning, codeLearning}, {core.ErrKeyReused, codeKeyReused},
+		{topology.ErrGenerationClosed, codeNotHere}, {topology.ErrNotLeader, codeNotHere}, {topology.ErrBusy, codeBusy},
+		{topology.ErrShuttingDown, codeStopping}, {topology.ErrUnknownTopic, codeNoTopic}, {topology.ErrDiskFull, codeFull},
+		{topology.ErrUnavailable, codeUnavailable}, {topology.ErrInvalid, codeInvalid}, {errFrame, codeInvalid},
+	} {
+		if errors.Is(err, c.err) {
+			return c.code
+		}
+	}
+	if err == nil {
+		return codeWritten
+	}
+	return codeFailed
+}
+
+// resultErrors maps wire codes to errors. Batches with the same code share one error value.
+type resultErrors struct {
+	to   topology.Ordinal
+	made [resultCodes]error
+}
+
+func (a *resultErrors) of(code resultCode) error {
+	if code <= codeDuplicate {
+		return nil
+	}
+	if code >= resultCodes { // from a newer release
+		code = codeUnknown
+	}
+	if a.made[code] != nil {
+		return a.made[code]
+	}
+	reason := map[resultCode]error{
+		codeNotHere: topology.ErrUnavailable, codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
+		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
+		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
+		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame,
+	}[code]
+	switch {
+	case reason == nil:
+		a.made[code] = fmt.Errorf("the range leader, broker %d, could not write the records", a.to)
+	case code == codeNotHere:
+		a.made[code] = fmt.Errorf("%w: broker %d does not lead the range now", reason, a.to)
+	default:
+		a.made[code] = fmt.Errorf("%w: reported by the range leader, broker %d", reason, a.to)
+	}
+	return a.made[code]
+}
+
+// batchResult is the outcome of one forwarded batch.
+type batchResult struct {
+	code    resultCode
+	base    topology.Offset
+	version topology.Version
+}
