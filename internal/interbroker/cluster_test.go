@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // changing is a Discoverer whose list changes.
@@ -157,17 +158,17 @@ func TestCloseAtAnyMoment(t *testing.T) {
 }
 
 func TestBackoffGrowsToItsBound(t *testing.T) {
-	var b backoff
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	last := time.Duration(0)
 	for i := range 20 {
-		d := b.delay()
+		d := backoff.NextWithin()
 		if d < backoffMin/2 || d > backoffMax || i > 6 && d < backoffMax/2 {
 			t.Fatalf("wait %d is %s after %s", i, d, last)
 		}
 		last = d
 	}
-	b.reset()
-	if d := b.delay(); d > backoffMin {
+	backoff.Reset()
+	if d := backoff.NextWithin(); d > backoffMin {
 		t.Errorf("after a success the wait is %s", d)
 	}
 }

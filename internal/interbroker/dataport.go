@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // dataMagic are the first bytes in each direction of a data connection; a frame with the hello follows.
@@ -40,7 +41,7 @@ func purposeOf(name string) Purpose {
 
 // keepData keeps a dialed connection of a purpose to one run of a peer until ctx ends.
 func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Purpose) {
-	var wait backoff
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	for ctx.Err() == nil {
 		began := time.Now()
 		c, err := g.dialData(ctx, info, p)
@@ -55,14 +56,9 @@ func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Pur
 			g.log.Debug().Err(err).Int("peer", int(info.Ordinal)).Stringer("purpose", p).Msg("data connection")
 		}
 		if time.Since(began) > g.cfg.FailureTimeout {
-			wait.reset()
+			backoff.Reset()
 		}
-		t := time.NewTimer(wait.delay())
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-		}
-		t.Stop()
+		wait.Sleep(ctx, backoff.NextWithin())
 	}
 }
 

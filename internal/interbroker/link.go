@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Reasons for which a peer is down, in logs and metrics.
@@ -85,7 +86,7 @@ const leftPatience = 10
 
 // run dials until the broker has left the list of brokers and does not answer, or everything ends.
 func (l *link) run() {
-	var wait backoff
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	down := time.Now()
 	defer l.g.metrics.forget(l.to)
 	l.g.metrics.peer(l.to, false)
@@ -100,7 +101,7 @@ func (l *link) run() {
 				if asRefusal(err) == nil { // a refusal is logged already
 					l.g.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")
 				}
-				if !l.pause(wait.delay()) {
+				if !l.pause(backoff.NextWithin()) {
 					return
 				}
 				continue
@@ -110,8 +111,8 @@ func (l *link) run() {
 		next = l.serve(next)
 		down = time.Now()
 		if time.Since(began) > l.g.cfg.FailureTimeout {
-			wait.reset()
-		} else if next == nil && !l.pause(wait.delay()) {
+			backoff.Reset()
+		} else if next == nil && !l.pause(backoff.NextWithin()) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/socket"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // maxAccepted bounds the connections that are accepted and open, of both ports. A cluster of hundreds needs fewer.
@@ -57,7 +58,7 @@ func (g *gossiper) bound(i int) string {
 
 // accept serves each connection in a goroutine of its own, until the listener is closed.
 func (g *gossiper) accept(ln net.Listener, serve func(*accepted)) {
-	var wait backoff
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	for {
 		nc, err := ln.Accept()
 		if err != nil {
@@ -65,13 +66,10 @@ func (g *gossiper) accept(ln net.Listener, serve func(*accepted)) {
 				return
 			}
 			g.log.Warn().Err(err).Str("address", ln.Addr().String()).Msg("accept")
-			select {
-			case <-time.After(wait.delay()):
-			case <-g.ctx.Done():
-			}
+			wait.Sleep(g.ctx, backoff.NextWithin())
 			continue
 		}
-		wait.reset()
+		backoff.Reset()
 		c := &accepted{Conn: g.tune(nc)}
 		if !g.track(c) {
 			_ = nc.Close()

@@ -6,7 +6,6 @@ import (
 	"container/list"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -291,21 +290,10 @@ func (g *gossiper) Close() {
 	g.work.close()
 }
 
-// backoff grows from one failure to the next, with jitter so that brokers do not dial in step.
-type backoff struct{ next time.Duration }
-
 const (
 	backoffMin = 50 * time.Millisecond
 	backoffMax = 2 * time.Second
 )
-
-func (b *backoff) reset() { b.next = 0 }
-
-// delay is how long to wait now: half of the step for certain, the other half by chance.
-func (b *backoff) delay() time.Duration {
-	b.next = min(max(2*b.next, backoffMin), backoffMax)
-	return b.next/2 + rand.N(b.next/2+1)
-}
 
 // tracker counts goroutines, and starts none once it is closed.
 type tracker struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // partitionsOf is how many partitions a topic has; 0 when nobody knows.
@@ -364,7 +365,7 @@ func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p to
 	for from := p.From; from < p.To; {
 		res, b, err := r.cfg.Streams.Stream(ctx, p.Source, id, from, p.To, readBytes, buf)
 		buf = b
-		if errors.Is(err, topology.ErrBusy) && pause(ctx, busyPause) == nil {
+		if errors.Is(err, topology.ErrBusy) && wait.Sleep(ctx, busyPause) {
 			continue
 		}
 		if err != nil {

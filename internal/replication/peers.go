@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/skeinmq/skein/internal/cursor"
 )
 
 // outgoing is a frame on its way out.
@@ -158,9 +160,9 @@ func decodeOwned(kind byte, payload []byte) (Message, error) {
 	in.buf = append(in.buf[:0], payload...)
 	in.ref.holders.Store(1)
 	in.msg.ref = &in.ref
-	rd := reader{b: in.buf}
+	rd := reader{cursor.BigEndian{Rest: in.buf}}
 	in.msg.decode(&rd)
-	if rd.bad || len(rd.b) > 0 {
+	if rd.Failed || len(rd.Rest) > 0 {
 		in.ref.Release()
 		return nil, ErrMalformed
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 const (
@@ -323,8 +324,8 @@ func (r *Runner) throttle(ctx context.Context, bytes int64) error {
 	for bytes > 0 {
 		rate := max(r.cfg.RepairRate, r.cfg.DrainRate())
 		step := min(bytes, rate)
-		if err := pause(ctx, time.Duration(float64(step)/float64(rate)*float64(time.Second))); err != nil {
-			return err
+		if !wait.Sleep(ctx, time.Duration(float64(step)/float64(rate)*float64(time.Second))) {
+			return ctx.Err()
 		}
 		bytes -= step
 	}
@@ -406,17 +407,5 @@ func (s *repairState) poke() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
-	}
-}
-
-// pause waits, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // roomPause is how long a round waits before it looks again whether there is room for it.
@@ -16,7 +17,7 @@ const roomPause = time.Millisecond
 // of the followers, which have done with rounds that it has yet to write. It returns no round if there was no room in time.
 func (r *Runner) await(ctx context.Context, gen topology.GenerationID, round []*data.Append) []*data.Append {
 	for !r.fits(gen, round) {
-		if pause(ctx, roomPause) == nil {
+		if wait.Sleep(ctx, roomPause) {
 			continue
 		}
 		for _, a := range round {
@@ -30,7 +31,7 @@ func (r *Runner) await(ctx context.Context, gen topology.GenerationID, round []*
 // watchRoom tells the Core when the own disk fills up, and when there is room again.
 func (r *Runner) watchRoom(ctx context.Context) {
 	full := false
-	for pause(ctx, r.core.cfg.FailureTimeout/4) == nil {
+	for wait.Sleep(ctx, r.core.cfg.FailureTimeout/4) {
 		if now := r.cfg.Store.Admit(1) != nil; now != full {
 			full = now
 			r.step(RoomChanged{Full: full})

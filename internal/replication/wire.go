@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/cursor"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -124,93 +125,66 @@ func Encode(b []byte, m Message) []byte {
 	return b
 }
 
-// reader takes fields off the front of a payload. What is not there is zero, and sets bad.
-type reader struct {
-	b   []byte
-	bad bool
-}
-
-func (r *reader) take(n int) []byte {
-	if len(r.b) < n {
-		r.bad, r.b = true, nil
-		return nil
-	}
-	t := r.b[:n]
-	r.b = r.b[n:]
-	return t
-}
-
-func (r *reader) u64() uint64 {
-	if t := r.take(8); t != nil {
-		return be.Uint64(t)
-	}
-	return 0
-}
-
-func (r *reader) u32() uint32 {
-	if t := r.take(4); t != nil {
-		return be.Uint32(t)
-	}
-	return 0
-}
+// reader decodes and validates the fields of a payload.
+type reader struct{ cursor.BigEndian }
 
 func (r *reader) bool() bool {
-	t := r.take(1)
+	t := r.Bytes(1)
 	if t != nil && t[0] > 1 {
-		r.bad = true
+		r.Failed = true
 	}
 	return t != nil && t[0] == 1
 }
 
 // offset is never negative.
 func (r *reader) offset() topology.Offset {
-	o := topology.Offset(r.u64())
+	o := topology.Offset(r.Uint64())
 	if o < 0 {
-		r.bad = true
+		r.Failed = true
 	}
 	return o
 }
 
 func (r *reader) id() (id uuid.UUID) {
-	copy(id[:], r.take(16))
+	copy(id[:], r.Bytes(16))
 	return id
 }
 
 func (r *reader) gen() topology.GenerationID {
-	return topology.GenerationID{Start: token.Token(r.u64()), Version: topology.Version(r.u32())}
+	return topology.GenerationID{Start: token.Token(r.Uint64()), Version: topology.Version(r.Uint32())}
 }
 
 func (r *reader) log() topology.LogID {
-	l := topology.LogID{Topic: r.id(), Partition: topology.Partition(r.u32())}
+	l := topology.LogID{Topic: r.id(), Partition: topology.Partition(r.Uint32())}
 	if l.Partition < 0 {
-		r.bad = true
+		r.Failed = true
 	}
 	return l
 }
 
 func (r *reader) reason() Reason {
-	t := r.take(1)
+	t := r.Bytes(1)
 	if t == nil {
 		return ReasonNone
 	}
 	if Reason(t[0]) >= reasons {
-		r.bad = true
+		r.Failed = true
 	}
 	return Reason(t[0])
 }
 
 // entries is how many entries of that size follow, to the end.
 func (r *reader) entries(size int) int {
-	if r.bad || len(r.b)%size != 0 {
-		r.bad = true
+	if r.Failed || len(r.Rest)%size != 0 {
+		r.Failed = true
 		return 0
 	}
-	return len(r.b) / size
+	return len(r.Rest) / size
 }
 
 // Decode reads a payload. The batches of chunks alias it. Errors: ErrMalformed.
 func Decode(kind byte, payload []byte) (Message, error) {
-	r := reader{b: payload}
+	r := reader{cursor.BigEndian{Rest: payload}}
 	var m Message
 	switch kind {
 	case kindAppend:
@@ -218,7 +192,7 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		a.decode(&r)
 		m = a
 	case kindAck:
-		a := &Ack{Gen: r.gen(), Seq: r.u64(), Why: r.reason()}
+		a := &Ack{Gen: r.gen(), Seq: r.Uint64(), Why: r.reason()}
 		if n := r.entries(refusalSize); n > 0 {
 			a.Refused = make([]Refusal, n)
 			for i := range a.Refused {
@@ -227,9 +201,9 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		}
 		m = a
 	case kindBegin:
-		m = &Begin{Gen: r.gen(), Run: r.id(), Session: r.u64()}
+		m = &Begin{Gen: r.gen(), Run: r.id(), Session: r.Uint64()}
 	case kindEnds:
-		e := &Ends{Gen: r.gen(), Session: r.u64(), Why: r.reason(), Disk: r.id()}
+		e := &Ends{Gen: r.gen(), Session: r.Uint64(), Why: r.reason(), Disk: r.id()}
 		if n := r.entries(endSize); n > 0 {
 			e.Logs = make([]LogMark, n)
 			for i := range e.Logs {
@@ -238,7 +212,7 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		}
 		m = e
 	case kindHeartbeat:
-		h := &Heartbeat{Gen: r.gen(), Run: r.id(), Sent: int64(r.u64())}
+		h := &Heartbeat{Gen: r.gen(), Run: r.id(), Sent: int64(r.Uint64())}
 		if n := r.entries(markSize); n > 0 {
 			h.Marks = make([]Mark, n)
 			for i := range h.Marks {
@@ -247,11 +221,11 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		}
 		m = h
 	case kindHeartbeatAck:
-		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.u64()), Why: r.reason(), Full: r.bool()}
+		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Why: r.reason(), Full: r.bool()}
 	default:
 		return nil, fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}
-	if r.bad || len(r.b) > 0 {
+	if r.Failed || len(r.Rest) > 0 {
 		return nil, fmt.Errorf("%w: kind %d of %d bytes", ErrMalformed, kind, len(payload))
 	}
 	return m, nil
@@ -259,24 +233,24 @@ func Decode(kind byte, payload []byte) (Message, error) {
 
 // decode reads chunks into m, whose Chunks are used again.
 func (m *AppendChunks) decode(r *reader) {
-	m.Gen, m.Run, m.Seq = r.gen(), r.id(), r.u64()
-	n := int64(r.u32())
-	if m.Chunks = m.Chunks[:0]; r.bad || n*chunkSize > int64(len(r.b)) {
-		r.bad = true
+	m.Gen, m.Run, m.Seq = r.gen(), r.id(), r.Uint64()
+	n := int64(r.Uint32())
+	if m.Chunks = m.Chunks[:0]; r.Failed || n*chunkSize > int64(len(r.Rest)) {
+		r.Failed = true
 		return
 	}
-	heads := reader{b: r.take(int(n) * chunkSize)}
+	heads := reader{cursor.BigEndian{Rest: r.Bytes(int(n) * chunkSize)}}
 	for range n {
-		c := WireChunk{Log: heads.log(), Partitions: int(heads.u32())}
-		flags := heads.take(1)[0]
+		c := WireChunk{Log: heads.log(), Partitions: int(heads.Uint32())}
+		flags := heads.Bytes(1)[0]
 		c.Internal = flags&flagInternal != 0
 		c.Base, c.HighWatermark, c.Start = heads.offset(), heads.offset(), heads.offset()
-		size := heads.u32()
-		if flags&^flagInternal != 0 || heads.bad || uint64(size) > uint64(len(r.b)) {
-			r.bad = true
+		size := heads.Uint32()
+		if flags&^flagInternal != 0 || heads.Failed || uint64(size) > uint64(len(r.Rest)) {
+			r.Failed = true
 			return
 		}
-		c.Batch = r.take(int(size))
+		c.Batch = r.Bytes(int(size))
 		m.Chunks = append(m.Chunks, c)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // The calls between brokers. Bodies are JSON.
@@ -83,7 +84,7 @@ func (c *Catalogue) do(ctx context.Context, r request) (result, error) {
 		case !retriable(err):
 			return res, err
 		}
-		if rest := time.Until(until); rest < pause || !sleep(ctx, pause) {
+		if rest := time.Until(until); rest < pause || !wait.Sleep(ctx, pause) {
 			if unknown && !errors.Is(err, topology.ErrOutcomeUnknown) {
 				return result{}, fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
 			}
@@ -98,18 +99,6 @@ var errNoAnswer = fmt.Errorf("%w: the topic's leader did not respond", topology.
 func retriable(err error) bool {
 	return !errors.Is(err, topology.ErrOutcomeUnknown) && (errors.Is(err, topology.ErrNotLeader) ||
 		errors.Is(err, topology.ErrGenerationClosed) || errors.Is(err, topology.ErrUnavailable))
-}
-
-// sleep waits for d. It tells whether ctx still holds.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // attempt carries r out here, or has the leader do it.

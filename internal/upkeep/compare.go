@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // stepBytes is how much of a log a broker reads for one question.
@@ -298,8 +299,8 @@ func (c *comparison) sum(ctx context.Context, s *subject, o topology.Ordinal, fr
 			pause = again
 		}
 		if pause > 0 {
-			if err := sleep(ctx, pause); err != nil {
-				return all, err
+			if !wait.Sleep(ctx, pause) {
+				return all, ctx.Err()
 			}
 		}
 		if some && part.To > part.From {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Options bound a Verify.
@@ -49,8 +50,8 @@ func Verify(ctx context.Context, s Source, opt Options) (Report, error) {
 		if len(r.Findings) == 0 || time.Now().After(until) {
 			break
 		}
-		if err := sleep(ctx, again); err != nil {
-			return r, err
+		if !wait.Sleep(ctx, again) {
+			return r, ctx.Err()
 		}
 	}
 	open := v.open()
@@ -66,15 +67,4 @@ func Verify(ctx context.Context, s Source, opt Options) (Report, error) {
 
 func order(kind string) int {
 	return slices.Index([]string{kindCluster, kindBroker, kindRing, kindGeneration, kindReplica, kindRecords}, kind)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -19,5 +19,14 @@ func (b *Backoff) Next(retryAfter time.Duration) time.Duration {
 	return delay + rand.N(delay/4+1)
 }
 
+// NextWithin is like Next, but jitters downward by up to half, so the delay never exceeds Max.
+func (b *Backoff) NextWithin() time.Duration {
+	b.last = max(b.Min, min(2*b.last, b.Max))
+	return b.last/2 + rand.N(b.last/2+1)
+}
+
+// AtMax reports whether the delays have stopped growing.
+func (b *Backoff) AtMax() bool { return b.last == b.Max }
+
 // Reset restarts the delays at Min.
 func (b *Backoff) Reset() { b.last = 0 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Config says which StatefulSet a Source follows, and how. StatefulSet is required; the rest is found in a pod by itself.
@@ -69,19 +69,16 @@ func New(cfg Config) (*Source, error) {
 // API server reports some failures after responding 200.
 func (s *Source) Run(ctx context.Context, set func(discovery.Cluster)) {
 	defer s.api.close()
-	var wait backoff
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	for ctx.Err() == nil {
-		err := s.follow(ctx, set, &wait)
+		err := s.follow(ctx, set, &backoff)
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
 			s.trouble(err)
 		}
-		select {
-		case <-time.After(wait.delay()):
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, backoff.NextWithin())
 	}
 }
 
@@ -97,7 +94,7 @@ func (s *Source) Ask(ctx context.Context) (discovery.Cluster, error) {
 }
 
 // follow reads the StatefulSet and watches it until the watch ends. A normal end returns nil.
-func (s *Source) follow(ctx context.Context, set func(discovery.Cluster), wait *backoff) error {
+func (s *Source) follow(ctx context.Context, set func(discovery.Cluster), backoff *wait.Backoff) error {
 	state, err := s.api.get(ctx)
 	if err != nil {
 		return err
@@ -118,8 +115,8 @@ func (s *Source) follow(ctx context.Context, set func(discovery.Cluster), wait *
 	switch {
 	case accepted.IsZero() || ctx.Err() != nil:
 	case time.Since(accepted) >= backoffMax:
-		wait.reset()
-	case wait.next == backoffMax:
+		backoff.Reset()
+	case backoff.AtMax():
 		s.log.Warn().Err(err).Msg("StatefulSet watch keeps ending early; retrying with backoff")
 	}
 	return err
@@ -172,18 +169,7 @@ func (s *Source) once(reason string, e *zerolog.Event, message string) {
 	e.Msg(message)
 }
 
-// backoff grows from one failure to the next, with jitter so that brokers do not ask in step.
-type backoff struct{ next time.Duration }
-
 const (
 	backoffMin = 100 * time.Millisecond
 	backoffMax = 10 * time.Second
 )
-
-func (b *backoff) reset() { b.next = 0 }
-
-// delay is how long to wait now: half of the step for certain, the other half by chance.
-func (b *backoff) delay() time.Duration {
-	b.next = min(max(2*b.next, backoffMin), backoffMax)
-	return b.next/2 + rand.N(b.next/2+1)
-}

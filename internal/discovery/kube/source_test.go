@@ -19,6 +19,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // server is an API server that knows one StatefulSet, prod/skein. Its fields other than mu are guarded by it.
@@ -358,9 +359,12 @@ func TestFailedWatchKeepsBackoff(t *testing.T) {
 	s.events <- event("ADDED", object(1, 90, 3)) // from a stale cache
 	s.events <- event("ERROR", `{"code":410,"message":"too old resource version"}`)
 	var sizes []int
-	wait := backoff{next: backoffMax}
-	err = source.follow(t.Context(), func(c discovery.Cluster) { sizes = append(sizes, c.Size()) }, &wait)
-	if err == nil || wait.next != backoffMax || !slices.Equal(sizes, []int{6}) {
-		t.Errorf("error %v, backoff %v, sizes %v; want 410, %v, [6]", err, wait.next, sizes, backoffMax)
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
+	for !backoff.AtMax() {
+		backoff.NextWithin()
+	}
+	err = source.follow(t.Context(), func(c discovery.Cluster) { sizes = append(sizes, c.Size()) }, &backoff)
+	if err == nil || !backoff.AtMax() || !slices.Equal(sizes, []int{6}) {
+		t.Errorf("error %v, backoff %v, sizes %v; want 410, %v, [6]", err, backoff, sizes, backoffMax)
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/skeinmq/skein/internal/lag"
 )
 
 // Limits on reading consumers' backlogs. Kafka always returns at least one whole record batch.
@@ -63,7 +63,7 @@ func (w *watch) written(ctx context.Context, at lag.Place) time.Time {
 
 // watchBacklogs scans twice per refresh, so that a gap is known before it can affect a status.
 func (w *watch) watchBacklogs(ctx context.Context) {
-	for sleep(ctx, w.OffsetRefresh/2) {
+	for wait.Sleep(ctx, w.OffsetRefresh/2) {
 		if health := w.state(); health.Up && health.Ready {
 			w.scanBacklogs(ctx)
 		}

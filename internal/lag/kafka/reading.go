@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -62,7 +63,7 @@ func (w *watch) readCommits(ctx context.Context) {
 			w.out.Observe(lag.Skipped{Reason: "reading", Count: 1})
 			w.log.Warn().Err(err).Msg("cannot read the offsets topic; retrying")
 		}
-		if !sleep(ctx, w.OffsetRefresh) {
+		if !wait.Sleep(ctx, w.OffsetRefresh) {
 			return
 		}
 	}

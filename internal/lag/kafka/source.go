@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -81,7 +82,7 @@ func (s *Source) Run(ctx context.Context, out lag.Sink) error {
 
 	// Topics and ends come first, so that commits find something to be compared with.
 	for !w.lookAtTopics(ctx) || !w.lookAtEnds(ctx) {
-		if !sleep(ctx, min(w.OffsetRefresh, firstRetry)) {
+		if !wait.Sleep(ctx, min(w.OffsetRefresh, firstRetry)) {
 			return nil
 		}
 	}
@@ -150,18 +151,6 @@ func (w *watch) state() lag.Health {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.health
-}
-
-// sleep waits for d. It is false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }
 
 // partly tells whether an answer misses only the part of some brokers.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -30,7 +31,7 @@ type topic struct {
 
 // watchEnds looks at the ends of all partitions on one timer, and at the list of topics on another.
 func (w *watch) watchEnds(ctx context.Context) {
-	for sleep(ctx, w.OffsetRefresh) {
+	for wait.Sleep(ctx, w.OffsetRefresh) {
 		if w.dueForTopics() && !w.lookAtTopics(ctx) {
 			continue
 		}

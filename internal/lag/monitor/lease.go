@@ -11,10 +11,10 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
-
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // skeinLease is a lease in partition 0 of a topic. It implements [lag.Lease], for one call of Hold at a time.
@@ -65,7 +65,7 @@ func (l *skeinLease) Hold(ctx context.Context, work func(held context.Context, m
 		if err != nil && ctx.Err() == nil && !failing {
 			l.log.Warn().Err(err).Msg("cannot acquire notifier lease from Skein; retrying")
 		}
-		if failing = err != nil; failing && !sleep(ctx, l.step) {
+		if failing = err != nil; failing && !wait.Sleep(ctx, l.step) {
 			return ctx.Err()
 		}
 	}
@@ -299,20 +299,8 @@ func (t *tenure) giveBack(ctx context.Context) {
 		if t.read(ctx, 0) == nil && t.holder == t.me && !t.over {
 			_, _ = t.claim(ctx, true) // over is set if it counts; a claim that was under way as the work ended may come in between
 		}
-		if t.holder != t.me || t.over || !sleep(ctx, t.step/10) {
+		if t.holder != t.me || t.over || !wait.Sleep(ctx, t.step/10) {
 			return
 		}
-	}
-}
-
-// sleep waits for d. It is false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	wait := time.NewTimer(d)
-	defer wait.Stop()
-	select {
-	case <-wait.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // fakeTopic is a partition as a Skein cluster keeps it.
@@ -256,7 +256,7 @@ func TestLeaseIsHeldOnce(t *testing.T) {
 									left = map[string]bool{next: true}
 									mu.Unlock()
 								}
-								sleep(now, time.Duration(draw(30))*time.Second)
+								wait.Sleep(now, time.Duration(draw(30))*time.Second)
 							}
 						})
 						end()

@@ -19,12 +19,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
-	"golang.org/x/sync/errgroup"
-
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/notify"
 	"github.com/skeinmq/skein/internal/lag/web"
+	"github.com/skeinmq/skein/internal/wait"
+	"golang.org/x/sync/errgroup"
 )
 
 // Monitor watches the clusters of a settings file. Run it once.
@@ -216,12 +216,7 @@ func (m *Monitor) watch(ctx context.Context, cluster string, s lag.Source, out l
 		}
 		out.Observe(lag.Health{Err: err})
 		m.log.Error().Err(err).Str("cluster", cluster).Dur("pause", pause).Msg("cluster monitoring failed; retrying")
-		wait := time.NewTimer(pause)
-		select {
-		case <-wait.C:
-		case <-ctx.Done():
-			wait.Stop()
-		}
+		wait.Sleep(ctx, pause)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/go-zookeeper/zk"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Lease is a lock in ZooKeeper: of all monitors with the same servers and path, one holds it. It implements [lag.Lease].
@@ -40,7 +41,7 @@ func (l *Lease) Hold(ctx context.Context, work func(held context.Context, memo l
 			return err
 		}
 		l.log.Warn().Err(err).Msg("cannot acquire notifier lease from ZooKeeper; retrying")
-		if !sleep(ctx, l.settings.Timeout) {
+		if !wait.Sleep(ctx, l.settings.Timeout) {
 			return ctx.Err()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/go-zookeeper/zk"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/wait"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -78,7 +79,7 @@ func (o *Offsets) Run(ctx context.Context, out lag.Sink) error {
 			return nil
 		}
 		o.log.Warn().Err(err).Msg("cannot resolve ZooKeeper servers; retrying") // its names do not resolve
-		sleep(ctx, o.settings.Refresh)
+		wait.Sleep(ctx, o.settings.Refresh)
 	}
 	return nil
 }
@@ -99,7 +100,7 @@ func (o *Offsets) watch(ctx context.Context, s *session, out lag.Sink) {
 			reached = err == nil
 			o.log.Warn().Err(err).Bool("reached", reached).Msg("ZooKeeper connection state changed")
 		}
-		if !sleep(ctx, o.settings.Refresh) {
+		if !wait.Sleep(ctx, o.settings.Refresh) {
 			return
 		}
 	}

@@ -2,7 +2,6 @@ package zookeeper
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -74,15 +73,3 @@ func (s *session) end() {
 type quiet struct{ log zerolog.Logger }
 
 func (q quiet) Printf(format string, args ...any) { q.log.Debug().Msgf(format, args...) }
-
-// sleep waits for d. It is false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}
