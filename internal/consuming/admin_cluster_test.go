@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Section 7: a group is deleted with all its positions, or the one who asks is told that it is not.
@@ -124,7 +125,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 			c.cut(r)
 			if c.heals != nil {
 				healed := make(chan struct{})
-				go func() { defer close(healed); pause(t.Context(), 100*time.Millisecond); c.heals(r) }()
+				go func() { defer close(healed); wait.Sleep(t.Context(), 100*time.Millisecond); c.heals(r) }()
 				defer func() { <-healed }()
 			}
 			changes, err := r.brokers[0].s.Admin.Seek(t.Context(), "g", latest)

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // clusterView reports leadership and sends calls to peers.
@@ -171,7 +172,7 @@ const retryDelay = 50 * time.Millisecond
 func (cv *clusterView) retry(ctx context.Context, fn func() error) error {
 	for until := cv.cfg.Now().Add(cv.cfg.RetryTimeout); ; {
 		err := fn()
-		if err == nil || !isRetryable(err) || !cv.cfg.Now().Before(until) || !pause(ctx, retryDelay) {
+		if err == nil || !isRetryable(err) || !cv.cfg.Now().Before(until) || !wait.Sleep(ctx, retryDelay) {
 			return err
 		}
 	}
@@ -186,16 +187,4 @@ func isRetryable(err error) bool {
 		}
 	}
 	return true
-}
-
-// pause waits for d. It tells whether ctx still holds.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // testCluster is three services over one replicated store, and what they see of each other.
@@ -266,7 +267,7 @@ func (m *clusterBroker) Forward(ctx context.Context, to topology.Ordinal, r *htt
 	m.r.mu.Lock()
 	slow := m.r.slow
 	m.r.mu.Unlock()
-	if slow != nil && !pause(ctx, slow(m.self, to, r)) {
+	if slow != nil && !wait.Sleep(ctx, slow(m.self, to, r)) {
 		return nil, ctx.Err()
 	}
 	if trace := httptrace.ContextClientTrace(ctx); trace != nil {

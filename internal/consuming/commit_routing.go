@@ -220,7 +220,7 @@ func (ses *session) awaitRelayed(ctx context.Context) error {
 	g := ses.group
 	if a := ses.relayed; a != nil && a.state == writing {
 		g.mu.Unlock()
-		err := waitDone(ctx, a.done, writeGrace)
+		err := a.awaitWritten(ctx)
 		g.mu.Lock()
 		if err != nil {
 			return err

@@ -299,7 +299,7 @@ func (ses *session) awaitReceived(ctx context.Context) error {
 	g := ses.group
 	if a := ses.latest; a != nil && a.state == writing {
 		g.mu.Unlock()
-		err := waitDone(ctx, a.done, writeGrace)
+		err := a.awaitWritten(ctx)
 		g.mu.Lock()
 		if err != nil {
 			return err
@@ -340,13 +340,11 @@ func (ses *session) recordResult(number uint64, records bool) {
 	}
 }
 
-// waitDone waits for done, at most for d. Only the end of ctx is an error.
-func waitDone(ctx context.Context, done <-chan struct{}, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
+// awaitWritten waits up to writeGrace for the transport to finish a. Only the end of ctx is an error.
+func (a *response) awaitWritten(ctx context.Context) error {
 	select {
-	case <-done:
-	case <-t.C:
+	case <-a.done:
+	case <-time.After(writeGrace):
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // With Config.GroupRetention set, groups without members are deleted:
@@ -66,7 +67,7 @@ func (ex *expirer) run(ctx context.Context) {
 	interval := min(max(ex.cfg.GroupRetention/50, 50*time.Millisecond), 10*time.Second)
 	for tick := 1; ctx.Err() == nil; tick++ {
 		var elapsed time.Duration
-		if pause(ctx, interval) && ex.cluster.isFullyUp() {
+		if wait.Sleep(ctx, interval) && ex.cluster.isFullyUp() {
 			elapsed = interval
 		}
 		ex.members.touchGroups()

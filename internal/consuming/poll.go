@@ -179,7 +179,7 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 		a = ses.response(ack.ID)
 	}
 	defer ses.keepPrefetched(ack.Prefetched)
-	defer dp.probes.countRestart(ses, ack)
+	defer dp.countRestart(ses, ack)
 	switch {
 	case ack.Kind == core.AckID && a != nil, ack.Kind == core.AckLast && a != nil && a.received(core.CallerFrom(ctx).Conn):
 		dp.commits.recordAck(ctx, ses)
@@ -366,5 +366,16 @@ func (w *waiter) sleep(ctx context.Context, now core.PollOutcome, limit time.Dur
 		return false, core.PollDraining, nil
 	case <-ctx.Done():
 		return false, now, ctx.Err()
+	}
+}
+
+// countRestart is called before a poll releases the responses that ack leaves unacknowledged. If
+// they predate the last registration, the consumer has restarted. The caller holds group.mu.
+func (dp *dispatcher) countRestart(ses *session, ack core.Ack) {
+	if len(ack.Prefetched) > 0 || ack.Kind == core.AckID {
+		return
+	}
+	if open := ses.responses(); len(open) > 0 && open[0].number <= ses.isolation.beforeRegister {
+		dp.probes.countTimeout(ses)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
-	"strings"
-	"sync"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -546,13 +544,6 @@ func (c *collector) finish(ctx context.Context) (*response, core.PollOutcome, er
 	return nil, core.PollEmpty, nil
 }
 
-func (c *collector) recordDamage(cl *claim, ranges []data.OffsetRange) {
-	for _, r := range ranges {
-		c.damaged = append(c.damaged, core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To})
-		c.dp.logDamage(c.ses.group.name, cl.topic.Name, cl.partition, r)
-	}
-}
-
 // backlogThreshold is above how many waiting records of a partition a poll needs more than one chunk of it. Published clients count on one at a
 // time where little was written; with no more than that, they would never reach the end of a log of small chunks.
 const backlogThreshold = 256
@@ -631,34 +622,33 @@ func contains(offsets []topology.Offset, at topology.Offset) bool {
 	return ok
 }
 
-// logDamage says once for a group and range that records are skipped.
-func (dp *dispatcher) logDamage(group, topic string, p topology.Partition, r data.OffsetRange) {
-	key := strings.Join([]string{group, topic, fmt.Sprintf("%d:%d-%d", p, r.From, r.To)}, "\x00")
-	if !dp.logged.first(key) {
-		return
+// fillRetries takes the retries that are due, each as a delivery of its own.
+func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress) {
+	for _, r := range cl.due {
+		if c.full {
+			t.more = true
+			return
+		}
+		if ctx.Err() != nil {
+			t.more = true
+			return
+		}
+		err := c.appendRetry(ctx, cl, t, r)
+		switch {
+		case errors.Is(err, fetch.ErrNoRecord):
+			if l := cl.offsets.Lookup(cl.partition); l != nil && l.Retry(c.ses.group.name, r.Offset) == r {
+				c.dp.redelivery.dropRetry(l, c.ses.group.name, &cl.topic, r)
+			}
+		case err != nil:
+			c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
+			t.failed = true
+		}
 	}
-	dp.metrics.damaged(int64(r.To - r.From))
-	dp.log.Error().Str("group", group).Str("topic", topic).Int32("partition", int32(p)).Int64("from", int64(r.From)).
-		Int64("to", int64(r.To)).Msg("damaged records are skipped: they are not delivered to the group")
 }
 
-// seenSet remembers what was said already, up to a bound; then it forgets all.
-type seenSet struct {
-	mu   sync.Mutex
-	keys map[string]struct{} // under mu
-}
-
-func (o *seenSet) first(key string) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if _, ok := o.keys[key]; ok {
-		return false
+func (c *collector) recordDamage(cl *claim, ranges []data.OffsetRange) {
+	for _, r := range ranges {
+		c.damaged = append(c.damaged, core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To})
+		c.dp.logDamage(c.ses.group.name, cl.topic.Name, cl.partition, r)
 	}
-	if o.keys == nil || len(o.keys) >= maxSeen {
-		o.keys = map[string]struct{}{}
-	}
-	o.keys[key] = struct{}{}
-	return true
 }
-
-const maxSeen = 10_000

@@ -2,8 +2,6 @@ package consuming
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -16,30 +14,6 @@ import (
 type readRetry struct {
 	retry   *offsets.Retry
 	version topology.Version
-}
-
-// fillRetries takes the retries that are due, each as a delivery of its own.
-func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress) {
-	for _, r := range cl.due {
-		if c.full {
-			t.more = true
-			return
-		}
-		if ctx.Err() != nil {
-			t.more = true
-			return
-		}
-		err := c.appendRetry(ctx, cl, t, r)
-		switch {
-		case errors.Is(err, fetch.ErrNoRecord):
-			if l := cl.offsets.Lookup(cl.partition); l != nil && l.Retry(c.ses.group.name, r.Offset) == r {
-				c.dp.redelivery.dropRetry(l, c.ses.group.name, &cl.topic, r)
-			}
-		case err != nil:
-			c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
-			t.failed = true
-		}
-	}
 }
 
 func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress, r *offsets.Retry) error {

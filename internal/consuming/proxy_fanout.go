@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // branch is what one broker has for a poll.
@@ -135,9 +136,9 @@ func (a *fanout) recordTail(b *branch, took time.Duration) {
 }
 
 // pollOne asks the broker whose turn it is: this one is the last.
-func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int, wait time.Duration) branch {
+func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int, timeout time.Duration) branch {
 	q := a.q
-	q.Wait = wait
+	q.Wait = timeout
 	if turn == len(peers) {
 		b := branch{local: true}
 		b.polled, b.err = a.px.dispatcher.poll(ctx, a.ses, &q)
@@ -145,9 +146,9 @@ func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 		return b
 	}
 	b := branch{peer: peers[turn]}
-	for until := a.px.cfg.Now().Add(wait); ; {
+	for until := a.px.cfg.Now().Add(timeout); ; {
 		old := false
-		if wait > 0 && q.AcksByID { // else when a poll began says what was delivered before it: see awaitDirectPolls
+		if timeout > 0 && q.AcksByID { // else when a poll began says what was delivered before it: see awaitDirectPolls
 			b.remote, old, b.err = a.px.peers.longPoll(ctx, b.peer, a.ses, &q, q.Wait)
 		} else {
 			a.ses.parked.cancel(b.peer) // what it may be about to bring, this poll gives back and brings itself
@@ -161,7 +162,7 @@ func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 		q.Wait = until.Sub(a.px.cfg.Now()) - pollRetryDelay
 		passing := errors.Is(b.err, topology.ErrUnavailable) || b.err == nil && b.remote.Outcome == core.PollNotLeader
 		passing = passing || errors.Is(b.err, topology.ErrBusy)
-		if !passing || q.Wait <= 0 || !pause(ctx, pollRetryDelay) {
+		if !passing || q.Wait <= 0 || !wait.Sleep(ctx, pollRetryDelay) {
 			return b
 		}
 	}

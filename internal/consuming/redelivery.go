@@ -7,6 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // redelivery wakes polls when retries become due, and dead-letters the exhausted ones.
@@ -74,7 +75,7 @@ func (rv *redelivery) run(ctx context.Context) {
 // loadRetries loads the retries of the partitions that this broker leads, until ctx ends, so that
 // the dead letters of groups without members are also written.
 func (rv *redelivery) loadRetries(ctx context.Context) {
-	for pause(ctx, loadRetriesDelay) {
+	for wait.Sleep(ctx, loadRetriesDelay) {
 		if err := rv.store.LoadRetries(ctx); err != nil && ctx.Err() == nil {
 			rv.log.Warn().Err(err).Msg("failed to load pending retries; will retry")
 			continue

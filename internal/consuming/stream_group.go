@@ -13,6 +13,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // A group stream is a group member that polls every live broker and reads ahead (delivery.go). In
@@ -90,7 +91,7 @@ func (g *groupStream) join(ctx context.Context) error {
 				return nil
 			}
 		}
-		if !pause(ctx, 10*time.Millisecond) {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -221,7 +222,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 				g.mu.Unlock()
 				return
 			}
-			pause(ctx, streamRetryDelay)
+			wait.Sleep(ctx, streamRetryDelay)
 		case p.reason == core.PollSuperseded:
 			g.st.finish(endSuperseded)
 			g.cancel() // no further poll may come in the way of the one that counts
@@ -237,7 +238,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			}
 			open = p.id
 		case s.cfg.Now().Sub(asked) < streamRetryDelay/4: // it has not waited, as where it cannot serve now
-			pause(ctx, streamRetryDelay)
+			wait.Sleep(ctx, streamRetryDelay)
 		}
 	}
 }
@@ -265,7 +266,7 @@ func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
 		return false
 	}
 	for range ackPause / (10 * time.Millisecond) {
-		if !pause(ctx, 10*time.Millisecond) {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return false
 		}
 		if conn.Received() {

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // A stream without a group reads a partition from this broker's disk while that has more of it, and then from whoever leads
@@ -113,7 +114,7 @@ func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *s
 			err = f.readPeer(ctx, o, l)
 		}
 		if err != nil {
-			pause(ctx, streamRetryDelay)
+			wait.Sleep(ctx, streamRetryDelay)
 		}
 	}
 }
@@ -263,7 +264,7 @@ func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.
 			places = append(places, found...)
 			break
 		}
-		if !errors.Is(err, topology.ErrUnavailable) || s.cfg.Now().After(until) || !pause(ctx, streamRetryDelay) {
+		if !errors.Is(err, topology.ErrUnavailable) || s.cfg.Now().After(until) || !wait.Sleep(ctx, streamRetryDelay) {
 			return nil, fmt.Errorf("stream of %s: %w", t.Name, err)
 		}
 	}

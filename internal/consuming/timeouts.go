@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -207,17 +206,6 @@ func (pb *prober) sessionFailed(ses *session) {
 	defer ses.group.mu.Unlock()
 	ses.isolation.failed = true
 	pb.countTimeout(ses)
-}
-
-// countRestart is called before a poll releases the responses that ack leaves unacknowledged. If
-// they predate the last registration, the consumer has restarted. The caller holds group.mu.
-func (pb *prober) countRestart(ses *session, ack core.Ack) {
-	if len(ack.Prefetched) > 0 || ack.Kind == core.AckID {
-		return
-	}
-	if open := ses.responses(); len(open) > 0 && open[0].number <= ses.isolation.beforeRegister {
-		pb.countTimeout(ses)
-	}
 }
 
 // nextProbe returns the next suspects to deliver to ses, or nil. The caller holds group.mu.

@@ -1,5 +1,5 @@
 // Package fetch reads committed records into responses. It bounds the memory of all responses
-// (memory_budget.go), keeps catch-up reads from delaying tail reads (catchup.go), and takes ranges
+// (memory_budget.go), keeps catch-up reads from delaying tail reads (Slot), and takes ranges
 // that are missing locally from other replicas (reader.go). It knows nothing of groups, and the
 // caller supplies the encoding.
 package fetch

@@ -243,3 +243,21 @@ func (l *Log) Durable() map[string]Entry {
 	defer l.mu.Unlock()
 	return maps.Clone(l.entries)
 }
+
+// dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
+// or the group's deletion drops all of them. The caller holds mu.
+func (l *Log) dropPassed(group string, c *Change) {
+	rs := l.retries[group]
+	all := c.Deleted || c.Reason == BySeek
+	if all || c.Offset >= l.suspects[group].end {
+		delete(l.suspects, group)
+	}
+	if rs == nil || !all && rs.done == 0 {
+		return
+	}
+	for _, o := range rs.sorted() {
+		if all || rs.byOffset[o].Done && o < c.Offset {
+			l.setRetry(group, o, nil)
+		}
+	}
+}

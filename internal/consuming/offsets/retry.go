@@ -235,24 +235,6 @@ func (l *Log) indexRetry(group string, offset topology.Offset, r *Retry) {
 	}
 }
 
-// dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
-// or the group's deletion drops all of them. The caller holds mu.
-func (l *Log) dropPassed(group string, c *Change) {
-	rs := l.retries[group]
-	all := c.Deleted || c.Reason == BySeek
-	if all || c.Offset >= l.suspects[group].end {
-		delete(l.suspects, group)
-	}
-	if rs == nil || !all && rs.done == 0 {
-		return
-	}
-	for _, o := range rs.sorted() {
-		if all || rs.byOffset[o].Done && o < c.Offset {
-			l.setRetry(group, o, nil)
-		}
-	}
-}
-
 // SetSuspects marks the records of group below end for redelivery in probes of the given size.
 func (l *Log) SetSuspects(group string, end topology.Offset, probeSize int) {
 	l.mu.Lock()

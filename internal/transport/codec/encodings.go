@@ -12,8 +12,6 @@ var (
 	PollJSON        = core.Encoding{MediaType: JSONType, New: newJSONEncoder}
 	PollRecordsJSON = core.Encoding{MediaType: RecordsType, New: newRecordsEncoder}
 	PollBatches     = core.Encoding{MediaType: BatchType, New: newBatchEncoder}
-	PollBinary      = core.Encoding{MediaType: BinaryType, New: func(b *core.Buffer) core.Encoder { return newBinaryEncoder(b, false) }}
-	PollBinaryZstd  = core.Encoding{MediaType: BinaryType, New: func(b *core.Buffer) core.Encoder { return newBinaryEncoder(b, true) }}
 )
 
 // Encodings of fetches and streams.

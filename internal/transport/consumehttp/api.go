@@ -147,3 +147,11 @@ func firstType(accept string) string {
 func forwardedClient(r *http.Request) string {
 	return cmp.Or(r.Header.Get("X-Forwarded-For"), r.Header.Get("Forwarded"), r.Header.Get("X-Real-Ip"))
 }
+
+// unlessCanceled replaces the error of a request whose client has disconnected.
+func unlessCanceled(r *http.Request, err error) error {
+	if err != nil && r.Context().Err() != nil {
+		return &statusError{http.StatusServiceUnavailable, "the client is gone"}
+	}
+	return err
+}

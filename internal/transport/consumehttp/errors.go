@@ -48,11 +48,3 @@ func rejectWithHint(w http.ResponseWriter, status int, err error) {
 	}
 	httpd.Refuse(w, status, err.Error())
 }
-
-// unlessCanceled replaces the error of a request whose client has disconnected.
-func unlessCanceled(r *http.Request, err error) error {
-	if err != nil && r.Context().Err() != nil {
-		return &statusError{http.StatusServiceUnavailable, "the client is gone"}
-	}
-	return err
-}

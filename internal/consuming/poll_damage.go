@@ -1,0 +1,42 @@
+package consuming
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// logDamage says once for a group and range that records are skipped.
+func (dp *dispatcher) logDamage(group, topic string, p topology.Partition, r data.OffsetRange) {
+	key := strings.Join([]string{group, topic, fmt.Sprintf("%d:%d-%d", p, r.From, r.To)}, "\x00")
+	if !dp.logged.first(key) {
+		return
+	}
+	dp.metrics.damaged(int64(r.To - r.From))
+	dp.log.Error().Str("group", group).Str("topic", topic).Int32("partition", int32(p)).Int64("from", int64(r.From)).
+		Int64("to", int64(r.To)).Msg("damaged records are skipped: they are not delivered to the group")
+}
+
+// seenSet remembers what was said already, up to a bound; then it forgets all.
+type seenSet struct {
+	mu   sync.Mutex
+	keys map[string]struct{} // under mu
+}
+
+const maxSeen = 10_000
+
+func (o *seenSet) first(key string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if _, ok := o.keys[key]; ok {
+		return false
+	}
+	if o.keys == nil || len(o.keys) >= maxSeen {
+		o.keys = map[string]struct{}{}
+	}
+	o.keys[key] = struct{}{}
+	return true
+}
