@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -22,6 +23,10 @@ const (
 	ReasonUnavailable  = "unavailable"
 	ReasonShuttingDown = "shutting-down"
 	ReasonDiskFull     = "disk-full"
+
+	ReasonUnauthenticated = "unauthenticated"
+	ReasonForbidden       = "forbidden"
+	ReasonThrottled       = "throttled"
 )
 
 // ErrEncoding means a Content-Encoding that is not understood here. RefuseError answers 415.
@@ -100,15 +105,28 @@ func SetRetry(h http.Header, after time.Duration, reason string) {
 //	topology.ErrTooLarge        413     topology.ErrShuttingDown     503, Retry-After
 //	ErrEncoding                 415     topology.ErrOutcomeUnknown   504
 //	topology.ErrNotLeader       421     topology.ErrDiskFull         507, Retry-After
+//	topology.ErrForbidden       403     topology.ErrUnauthenticated  401, WWW-Authenticate
+//	*core.Throttled             429, with its own Retry-After
 //
 // A context error is 504 too: the work was given up and may or may not be done. ErrOutcomeUnknown is looked for first,
 // since it often wraps what made it unknown. Anything else is 500 "internal error"; its text goes to the log of the
 // server, once, and not to the client.
 func RefuseError(w http.ResponseWriter, err error) {
 	detail := err.Error()
+	throttled, _ := errors.AsType[*core.Throttled](err)
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		Refuse(w, http.StatusGatewayTimeout, detail)
+	case errors.Is(err, topology.ErrUnauthenticated):
+		w.Header().Set(ReasonHeader, ReasonUnauthenticated)
+		w.Header().Set("WWW-Authenticate", `Basic realm="skein", charset="UTF-8"`)
+		w.Header().Add("WWW-Authenticate", `Bearer realm="skein"`)
+		Refuse(w, http.StatusUnauthorized, detail)
+	case errors.Is(err, topology.ErrForbidden):
+		w.Header().Set(ReasonHeader, ReasonForbidden)
+		Refuse(w, http.StatusForbidden, detail)
+	case throttled != nil:
+		RefuseRetry(w, http.StatusTooManyRequests, detail, throttled.RetryAfter, ReasonThrottled)
 	case errors.Is(err, topology.ErrInvalid):
 		Refuse(w, http.StatusBadRequest, detail)
 	case errors.Is(err, topology.ErrUnknownTopic), errors.Is(err, topology.ErrUnknownGroup):

@@ -39,7 +39,8 @@ func (e *RemoteError) Error() string {
 // ofRequest tells a refusal that lies in what was asked for, not in the peer.
 func (e *RemoteError) ofRequest() bool {
 	switch e.Unwrap() {
-	case topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrConflict, topology.ErrTooLarge, topology.ErrGone:
+	case topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrConflict, topology.ErrTooLarge, topology.ErrGone,
+		topology.ErrUnauthenticated, topology.ErrForbidden:
 		return true
 	}
 	return false
@@ -75,6 +76,8 @@ var sentinels = []struct {
 	{"disk-full", http.StatusInsufficientStorage, topology.ErrDiskFull},
 	{"unavailable", http.StatusServiceUnavailable, topology.ErrUnavailable},
 	{"invalid", http.StatusBadRequest, topology.ErrInvalid},
+	{"unauthenticated", http.StatusUnauthorized, topology.ErrUnauthenticated},
+	{"forbidden", http.StatusForbidden, topology.ErrForbidden},
 }
 
 // codeOf names the sentinel in the chain of err, and its status.

@@ -35,7 +35,7 @@ func (a *API) proxy(w http.ResponseWriter, r *http.Request, to topology.Ordinal)
 		return err
 	}
 	defer resp.Body.Close()
-	for _, h := range []string{"Content-Type", "Content-Length", "Retry-After", httpd.ReasonHeader} {
+	for _, h := range []string{"Content-Type", "Content-Length", "Retry-After", "WWW-Authenticate", httpd.ReasonHeader} {
 		if v := resp.Header.Get(h); v != "" {
 			w.Header().Set(h, v)
 		}

@@ -8,7 +8,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
@@ -87,7 +89,7 @@ func (a *peerResponse) damaged() (ranges []core.LostRange) {
 }
 
 func (a *peerResponse) copyTo(w http.ResponseWriter) {
-	for _, name := range []string{"Content-Type", "Cache-Control", topicIDHeader, "Retry-After", httpd.ReasonHeader} {
+	for _, name := range []string{"Content-Type", "Cache-Control", topicIDHeader, "Retry-After", "Www-Authenticate", httpd.ReasonHeader} {
 		if v := a.header.Values(name); len(v) > 0 {
 			w.Header()[name] = v
 		}
@@ -107,6 +109,10 @@ func (a *peerResponse) asError() error {
 	if a.status == http.StatusServiceUnavailable {
 		return fmt.Errorf("%s: %w", p.Detail, topology.ErrUnavailable)
 	}
+	if a.header.Get(httpd.ReasonHeader) == httpd.ReasonThrottled {
+		seconds, _ := strconv.Atoi(a.header.Get("Retry-After"))
+		return &core.Throttled{Limit: strings.TrimSuffix(p.Detail, " exceeded"), RetryAfter: time.Duration(seconds) * time.Second}
+	}
 	return &statusError{a.status, p.Detail}
 }
 
@@ -122,6 +128,8 @@ func (e *statusError) Error() string { return e.detail }
 // Is maps the status back to the error that the peer reported.
 func (e *statusError) Is(target error) bool {
 	return e.status == http.StatusBadRequest && target == topology.ErrInvalid ||
+		e.status == http.StatusUnauthorized && target == topology.ErrUnauthenticated ||
+		e.status == http.StatusForbidden && target == topology.ErrForbidden ||
 		e.status == http.StatusConflict && target == core.ErrPeerConflict ||
 		e.status == http.StatusTooManyRequests && target == topology.ErrBusy
 }

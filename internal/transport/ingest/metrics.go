@@ -56,7 +56,7 @@ func OutcomeOf(err error) Outcome {
 // isClientFault reports whether an identical retry would fail the same way.
 func isClientFault(err error) bool {
 	for _, fault := range []error{topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrTooLarge, topology.ErrConflict,
-		core.ErrKeyReused, httpd.ErrEncoding, httpd.ErrBodyTimeout} {
+		core.ErrKeyReused, httpd.ErrEncoding, httpd.ErrBodyTimeout, topology.ErrUnauthenticated, topology.ErrForbidden} {
 		if errors.Is(err, fault) {
 			return true
 		}
