@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"math/rand/v2"
+	"net/http"
 	"time"
 )
 
@@ -13,7 +14,7 @@ type backoff struct {
 	failures    int
 }
 
-// next is the pause before the next attempt, at least what the error of the last one asks for.
+// next returns the delay before the next attempt. After a 429 it is at least Retry-After.
 func (b *backoff) next(err error) time.Duration {
 	first, most := b.first, b.most
 	if first == 0 {
@@ -25,8 +26,10 @@ func (b *backoff) next(err error) time.Duration {
 	d := min(first<<min(b.failures, 20), most)
 	b.failures++
 	d = d/2 + rand.N(d/2+1)
-	if asked := retryAfter(err); asked > 0 {
-		// A broker says whole seconds. Others may serve sooner, so that is taken as a hint of how busy it is.
+	if asked := retryAfter(err); isStatus(err, http.StatusTooManyRequests) {
+		d += asked
+	} else if asked > 0 {
+		// Another broker may take over sooner, so the delay is only a hint.
 		d = max(d, min(asked, most)/4)
 	}
 	return d

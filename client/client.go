@@ -40,18 +40,29 @@ const (
 
 // Config configures a [Client]. Servers is required. Zero values select the defaults.
 type Config struct {
-	// Servers lists bootstrap brokers or proxies as "host", "host:port", "http://host:port" or, for
-	// a TLS-terminating proxy, "https://host:port". The default port is 9250, or 443 for https. One
-	// reachable server is enough; list several to start while some brokers are down.
+	// Servers lists bootstrap brokers or proxies as "host", "host:port", "http://host:port" or
+	// "https://host:port". The default port is 9250, or 443 for https. One reachable server is
+	// enough; list several to start while some brokers are down.
 	Servers []string
 	// ClientID identifies this process in generated consumer IDs. The default combines the host
 	// name, the process ID and a random suffix.
 	ClientID string
-	// Via defaults to Direct. An https server forces Through, because direct connections to brokers
-	// are not encrypted.
+	// Via defaults to Direct. If any server is https, direct connections use TLS too, and brokers
+	// without TLS are reached through Servers.
 	Via Via
-	// TLS configures connections to https servers. If nil, the system roots are used.
+	// TLS configures connections to https servers and their brokers, including a client
+	// certificate. If nil, the system roots are used.
 	TLS *tls.Config
+
+	// User and Password authenticate with HTTP Basic. Set at most one of User, Token and TokenFile.
+	// They require https servers. To send them unencrypted, leave TLS nil and start every server
+	// that is not on loopback with "http://".
+	User, Password string
+	// Token is an API token or a JWT.
+	Token string
+	// TokenFile holds a token and is read for each request, so the token can be replaced at any
+	// time, as Kubernetes does with a projected service-account token.
+	TokenFile string
 
 	DialTimeout    time.Duration // default 3s
 	RequestTimeout time.Duration // per request, excluding the wait of a long poll; default 30s
@@ -80,6 +91,7 @@ type Client struct {
 	cfg       Config
 	log       *slog.Logger
 	transport *http.Transport
+	creds     credentials
 	meta      metadata
 	links     links
 	identity  identity
@@ -109,9 +121,6 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Via != Direct && cfg.Via != Through {
 		return nil, invalid("Via: %d; must be Direct or Through", cfg.Via)
 	}
-	if slices.ContainsFunc(seeds, func(s string) bool { return strings.HasPrefix(s, overTLS) }) {
-		cfg.Via = Through
-	}
 	if cfg.DialTimeout < 0 || cfg.RequestTimeout < 0 || cfg.MaxAnswerBytes < 0 {
 		return nil, invalid("DialTimeout, RequestTimeout, MaxAnswerBytes: must not be negative; 0 selects the default")
 	}
@@ -121,6 +130,9 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, log: cfg.Logger, consumers: map[*Consumer]struct{}{}}
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)
+	}
+	if err := c.creds.init(cfg, seeds); err != nil {
+		return nil, err
 	}
 	c.transport = newTransport(cfg)
 	c.tasks.init()
@@ -163,7 +175,7 @@ func (c *Client) closeConsumers() {
 }
 
 // Ping tries each server once and returns nil as soon as one is ready. Otherwise the error explains
-// why none was.
+// why none was. It does not verify credentials.
 func (c *Client) Ping(ctx context.Context) error {
 	var failed []error
 	for range c.candidates() {
@@ -182,6 +194,8 @@ func (c *Client) Ping(ctx context.Context) error {
 // overTLS begins the addresses that are reached so. All others are host:port.
 const overTLS = "https://"
 
+func isTLS(addr string) bool { return strings.HasPrefix(addr, overTLS) }
+
 // parseServers are the addresses, each as host:port, with overTLS in front where it is to be so.
 func parseServers(servers []string) ([]string, error) {
 	if len(servers) == 0 {
@@ -189,6 +203,9 @@ func parseServers(servers []string) ([]string, error) {
 	}
 	seeds := make([]string, 0, len(servers))
 	for _, s := range servers {
+		if at := strings.LastIndex(s, "@"); at >= 0 { // do not echo a password
+			return nil, invalid(`Servers: %q; must be "host" or "host:port", without a user or a path`, "..."+s[at:])
+		}
 		host, prefix, port := strings.TrimSpace(s), "", strconv.Itoa(DefaultPort)
 		if scheme, rest, found := strings.Cut(host, "://"); found {
 			switch strings.ToLower(scheme) {

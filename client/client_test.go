@@ -428,7 +428,7 @@ func FuzzAnswers(f *testing.F) {
 	f.Add([]byte(`[{"partition":0,"offset":7,"records":2,"generation":1,"duplicate":true}]`))
 	l := &lane{topic: &producerTopic{name: "a"}}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if set, err := parseBrokers(b); err == nil && len(set.ordinals) != len(set.names) {
+		if set, err := parseBrokers(b, false); err == nil && len(set.ordinals) != len(set.names) {
 			t.Errorf("%+v", set)
 		}
 		if topic, err := parseTopic("a", b); err == nil && len(topic.leaders) != topic.partitions {

@@ -151,7 +151,7 @@ func (k *Consumer) tell(f func([]TopicPartition), list []TopicPartition) {
 // isFatal reports whether retrying after err is pointless.
 func (k *Consumer) isFatal(err error) bool {
 	return errors.Is(err, ErrInvalid) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrClosed) || isStatus(err, http.StatusConflict) ||
-		errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrTopicChanged)
+		errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrTopicChanged) || isDenied(err)
 }
 
 // register makes this a member of its group, at that broker, which tells the others. It changes nothing for one that is known.

@@ -32,6 +32,12 @@ var (
 	// ErrTopicChanged means that the topic's name now belongs to a new topic. Such an error also
 	// matches ErrUnknownTopic. See Config.PinTopics.
 	ErrTopicChanged = errors.New("the topic was deleted and re-created")
+	// ErrUnauthenticated means that credentials are missing, wrong, expired or revoked (status 401).
+	// The client does not retry.
+	ErrUnauthenticated = errors.New("unauthenticated")
+	// ErrForbidden means that the ACLs do not permit the operation (status 403). The client does
+	// not retry.
+	ErrForbidden = errors.New("forbidden")
 )
 
 func invalid(format string, args ...any) error {
@@ -68,6 +74,10 @@ func (e *Error) Is(target error) bool {
 		return e.Status != http.StatusInternalServerError && e.Status != http.StatusGatewayTimeout && e.Status != http.StatusBadGateway
 	case ErrOutcomeUnknown:
 		return !e.Is(ErrNotWritten)
+	case ErrUnauthenticated:
+		return e.Status == http.StatusUnauthorized
+	case ErrForbidden:
+		return e.Status == http.StatusForbidden
 	case ErrTooLarge:
 		return e.Status == http.StatusRequestEntityTooLarge
 	case ErrUnknownTopic:

@@ -43,8 +43,9 @@ type discovery struct {
 	Self       *int32   `json:"self"`
 }
 
-// parseBrokers reads the body of GET /v1/brokers.
-func parseBrokers(body []byte) (*brokerSet, error) {
+// parseBrokers reads the body of GET /v1/brokers. With secure, all addresses use TLS: the
+// configuration decides this, so that no response can downgrade a connection.
+func parseBrokers(body []byte, secure bool) (*brokerSet, error) {
 	var d discovery
 	if err := json.Unmarshal(body, &d); err != nil {
 		return nil, fmt.Errorf("client: decode the GET /v1/brokers response: %w", err)
@@ -55,6 +56,9 @@ func parseBrokers(body []byte) (*brokerSet, error) {
 	s := &brokerSet{ordinals: d.Ordinals, names: d.Names, addrs: make(map[int32]string, len(d.Names))}
 	for i, o := range d.Ordinals {
 		s.addrs[o] = net.JoinHostPort(d.Names[i], strconv.Itoa(d.ClientPort))
+		if secure {
+			s.addrs[o] = overTLS + s.addrs[o]
+		}
 	}
 	return s, nil
 }
@@ -249,7 +253,10 @@ func (c *Client) askBrokers(ctx context.Context) (*brokerSet, error) {
 		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, within: lookTime})
 		if err == nil {
 			c.meta.noteClock(a.header.Get("Date"), time.Now())
-			return parseBrokers(a.body)
+			return parseBrokers(a.body, slices.ContainsFunc(c.links.seeds, isTLS))
+		}
+		if isDenied(err) {
+			return nil, err
 		}
 		if first == nil {
 			first = err

@@ -174,7 +174,7 @@ var errMadeAgain = fmt.Errorf("client: %w: the topic was re-created with a diffe
 func (l *lane) isMade(ctx context.Context) bool {
 	_ = l.p.c.lookUpTopic(l.topic.name).wait(ctx)
 	_, err := l.p.c.ensureTopic(ctx, l.topic.name)
-	return err == nil || !errors.Is(err, ErrUnknownTopic) && !errors.Is(err, ErrInvalid)
+	return err == nil || !errors.Is(err, ErrUnknownTopic) && !errors.Is(err, ErrInvalid) && !isDenied(err)
 }
 
 // isAnother tells whether the topic has another number of partitions by now.

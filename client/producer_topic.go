@@ -123,7 +123,7 @@ func (t *producerTopic) resolve() {
 			return
 		}
 		var failed []parkedRecord
-		final := errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrClusterMismatch) || p.life.Err() != nil
+		final := isDenied(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrClusterMismatch) || p.life.Err() != nil
 		p.mu.Lock()
 		t.trouble = err
 		n := len(t.parked)

@@ -245,7 +245,7 @@ func (r *reader) try(ctx context.Context) ([][]Record, error) {
 // ask sends one read, to the leader if it is known. The first response pins the topic id.
 func (r *reader) ask(ctx context.Context, q url.Values, wait time.Duration) (*answer, error) {
 	to := anySeed
-	if t, err := r.c.topic(ctx, r.topic); errors.Is(err, ErrTopicChanged) {
+	if t, err := r.c.topic(ctx, r.topic); errors.Is(err, ErrTopicChanged) || isDenied(err) {
 		return nil, err
 	} else if err == nil && int(r.partition) < t.partitions {
 		r.cachedID = cmp.Or(r.cachedID, t.id)

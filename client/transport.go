@@ -165,6 +165,9 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 		Proto:         "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}).WithContext(ctx)
 	maps.Copy(req.Header, r.header)
+	if value := c.creds.authorization(); value != "" {
+		req.Header.Set("Authorization", value)
+	}
 	if id := c.ClusterID(); id != "" {
 		req.Header.Set(headerClusterID, id)
 	}

@@ -25,7 +25,9 @@ type Config struct {
 	URLs      []*url.URL        // results of ParseBroker; if set, Brokers is ignored
 	Timeout   time.Duration     // per attempt, in addition to a long poll's wait; default 15s
 	Warn      func(text string) // called for each Skein-Warning header, possibly concurrently; may be nil
-	Transport http.RoundTripper // optional
+	Transport http.RoundTripper // optional; overrides Credentials.TLS
+
+	Credentials Credentials // the caller validates them with Check
 
 	// Unpinned lets the client follow a cluster that is re-created at the same addresses.
 	Unpinned bool
@@ -56,13 +58,19 @@ func New(cfg Config) (_ *Client, err error) {
 		cfg.Transport = &http.Transport{
 			Proxy:               http.ProxyFromEnvironment,
 			DialContext:         (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}).DialContext,
+			TLSClientConfig:     cfg.Credentials.TLS,
 			TLSHandshakeTimeout: 5 * time.Second,
 			MaxIdleConnsPerHost: 256,
 			IdleConnTimeout:     90 * time.Second,
 			DisableCompression:  true,
 		}
 	}
-	return &Client{cfg: cfg, http: &http.Client{Transport: cfg.Transport}}, nil
+	c := &Client{cfg: cfg, http: &http.Client{Transport: cfg.Transport}}
+	if cfg.Credentials.hasSecret() || cfg.Credentials.TLS != nil {
+		// net/http would resend the Authorization header and the body after a redirect to http.
+		c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	}
+	return c, nil
 }
 
 // Close closes idle connections.
@@ -219,6 +227,13 @@ func (c *Client) build(ctx context.Context, base *url.URL, r request) (*http.Req
 	}
 	if id := c.ClusterID(); id != "" {
 		req.Header.Set(clusterIDHeader, id)
+	}
+	authorization, err := c.cfg.Credentials.Authorization()
+	if err != nil {
+		return nil, err
+	}
+	if authorization != "" {
+		req.Header.Set("Authorization", authorization)
 	}
 	req.Header.Set("User-Agent", "skein-cli")
 	return req, nil

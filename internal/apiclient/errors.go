@@ -2,6 +2,7 @@ package apiclient
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -102,13 +103,20 @@ func IsTopicGone(err error) bool {
 	return ok && (e.Status == http.StatusNotFound || e.Reason == "topic-changed")
 }
 
+// IsTLSFailure reports whether a broker does not speak TLS or has an untrusted certificate.
+func IsTLSFailure(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	header, ok := errors.AsType[tls.RecordHeaderError](err)
+	return untrusted || ok && header.Conn != nil || errors.Is(err, http.ErrSchemeMismatch)
+}
+
 // connError distinguishes a failed dial from a broken connection and from cancellation.
 func connError(parent context.Context, base *url.URL, err error, timeout time.Duration) error {
 	if parent.Err() != nil {
 		return parent.Err()
 	}
 	var op *net.OpError
-	sent := !(errors.As(err, &op) && op.Op == "dial")
+	sent := !(errors.As(err, &op) && op.Op == "dial") && !IsTLSFailure(err)
 	var ue *url.Error
 	if errors.As(err, &ue) {
 		err = ue.Err
