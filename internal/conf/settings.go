@@ -90,6 +90,8 @@ type Settings struct {
 	AllowedOrigins      []string      // web origins that may use the whole API; "*" is all
 	StreamOrigins       []string      // of web pages that may read streams; "*" is all
 
+	Auth Auth
+
 	// The process.
 
 	LogLevel        string        // debug, info, warn or error

@@ -12,4 +12,6 @@ type Broker struct {
 	TopicAdmin   TopicAdmin
 	GroupAdmin   GroupAdmin
 	ClusterAdmin ClusterAdmin
+
+	SecurityAdmin SecurityAdmin
 }
