@@ -1,0 +1,127 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+)
+
+// load reads and validates the files. It returns previous if they have not changed.
+func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
+	var contents [3][]byte
+	for i, path := range []string{c.CertFile, c.KeyFile, c.CAFile} {
+		if path == "" {
+			continue
+		}
+		if contents[i], err = os.ReadFile(path); err != nil {
+			return nil, err
+		}
+		contents[i] = bytes.TrimPrefix(contents[i], []byte("\ufeff"))
+	}
+	certPEM, keyPEM, caPEM := contents[0], contents[1], contents[2]
+	s := &snapshot{digest: sha256.Sum256(bytes.Join(contents[:], []byte{0}))}
+	if previous != nil && previous.digest == s.digest {
+		return previous, nil
+	}
+
+	if s.chain, err = parseCertificates(certPEM); err != nil {
+		return nil, fmt.Errorf("%s: %w", c.CertFile, err)
+	}
+	if leaf, now := s.chain[0], time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+		return nil, fmt.Errorf("%s: certificate is only valid from %s to %s", c.CertFile,
+			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	}
+	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", c.KeyFile, err)
+	}
+	roots := x509.NewCertPool()
+	s.config = &tls.Config{
+		Certificates: []tls.Certificate{pair}, RootCAs: roots, ClientCAs: roots,
+		MinVersion: tls.VersionTLS12, CipherSuites: cipherSuites, DynamicRecordSizingDisabled: true,
+	}
+	if c.CAFile != "" {
+		if s.cas, err = parseCertificates(caPEM); err != nil {
+			return nil, fmt.Errorf("%s: %w", c.CAFile, err)
+		}
+		for _, ca := range s.cas {
+			roots.AddCert(ca)
+		}
+		s.config.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	if c.PeerName != "" {
+		if err := c.checkOwnPeerChain(s.chain, roots); err != nil {
+			return nil, fmt.Errorf("%s: %w", c.CertFile, err)
+		}
+		s.config.MinVersion = tls.VersionTLS13
+		s.config.ClientAuth = tls.RequireAndVerifyClientCert
+		s.config.ServerName = c.PeerName
+		s.config.SessionTicketsDisabled = true
+		s.config.VerifyConnection = func(state tls.ConnectionState) error { return c.checkPeerName(state.PeerCertificates[0]) }
+	}
+	s.configH2 = s.config.Clone()
+	s.configH2.NextProtos = []string{"h2", "http/1.1", "http/1.0"}
+	return s, nil
+}
+
+// cipherSuites are the TLS 1.2 suites that HTTP/2 permits (RFC 9113, section 9.2.2).
+var cipherSuites = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
+// checkPeerName requires an exact match, because a wildcard may have been issued for another purpose.
+func (c Config) checkPeerName(leaf *x509.Certificate) error {
+	if !slices.Contains(leaf.DNSNames, c.PeerName) {
+		return fmt.Errorf("not a broker certificate: it lacks the DNS name %q", c.PeerName)
+	}
+	return nil
+}
+
+// checkOwnPeerChain rejects a certificate that brokers with the same CA file would reject.
+func (c Config) checkOwnPeerChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, cert := range chain[1:] {
+		opts.Intermediates.AddCert(cert)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		opts.KeyUsages = []x509.ExtKeyUsage{usage}
+		if _, err := chain[0].Verify(opts); err != nil {
+			return fmt.Errorf("must be issued by a CA in %s for both serverAuth and clientAuth: %w", c.CAFile, err)
+		}
+	}
+	return c.checkPeerName(chain[0])
+}
+
+// parseCertificates rejects damaged blocks, which package pem skips, so that a partly written
+// bundle does not drop a CA.
+func parseCertificates(text []byte) ([]*x509.Certificate, error) {
+	var list []*x509.Certificate
+	undecoded := bytes.Count(text, []byte("-----BEGIN"))
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		undecoded--
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		cert, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, cert)
+	}
+	switch {
+	case undecoded > 0:
+		return nil, errors.New("truncated or malformed PEM block")
+	case len(list) == 0:
+		return nil, errors.New("no PEM certificate found")
+	}
+	return list, nil
+}
