@@ -15,10 +15,18 @@ func WithPeer(ctx context.Context, from topology.Ordinal) context.Context {
 	return context.WithValue(ctx, peerKey{}, &from)
 }
 
+// Revoked returns the denial that ended the context of a running request, or nil.
+func Revoked(ctx context.Context) error {
+	if ctx.Err() != nil && context.Cause(ctx) != ctx.Err() {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
 // CallerOf returns the origin of r.
 func CallerOf(r *http.Request) core.Caller {
 	ctx := r.Context()
-	c := core.Caller{Draining: Draining(ctx)}
+	c := core.Caller{Principal: core.CallerFrom(ctx).Principal, Draining: Draining(ctx)}
 	c.Via, _ = ctx.Value(peerKey{}).(*topology.Ordinal)
 	if conn := ConnOf(ctx); conn != nil {
 		c.Conn = conn

@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 )
@@ -11,6 +12,7 @@ import (
 type Conn struct {
 	id       uint64
 	received func() bool
+	nc       net.Conn // nil outside a Server
 
 	mu     sync.Mutex
 	closed bool           // under mu

@@ -42,7 +42,7 @@ func (o Origins) share(w http.ResponseWriter, r *http.Request) bool {
 		}
 	}
 	h.Set("Access-Control-Allow-Origin", origin)
-	h.Set("Access-Control-Expose-Headers", "*") // a wildcard, because credentials are not allowed
+	h.Set("Access-Control-Expose-Headers", "*")
 	return true
 }
 

@@ -14,6 +14,8 @@ type Policy struct {
 	Origins Origins
 	// StreamOrigins may use only the event stream.
 	StreamOrigins Origins
+	// Protect wraps the handler of each route with authentication. It is nil if that is off.
+	Protect func(route string, h http.Handler) http.Handler
 }
 
 const streamPath = "/v1/topic/{topic}/stream"
@@ -27,9 +29,19 @@ func (r *Router) Public(p Policy) *Router {
 		if path == streamPath {
 			origins = slices.Concat(origins, p.StreamOrigins)
 		}
+		// An EventSource authenticates with a cookie, which only origins listed by name may use.
+		cookies := p.Protect != nil && path == streamPath && !slices.Contains(origins, "*")
+		allowCookies := func(h http.Header) {
+			if cookies && h.Get("Access-Control-Allow-Origin") != "" {
+				h.Set("Access-Control-Allow-Credentials", "true")
+			}
+		}
 		for method, h := range t.methods {
 			pattern := method + " " + path
 			names, checked := p.Parameters[pattern]
+			if p.Protect != nil {
+				h = p.Protect(pattern, h)
+			}
 			public.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
 				if checked {
 					req = resolveQuery(w, req, names)
@@ -37,12 +49,14 @@ func (r *Router) Public(p Policy) *Router {
 				if !origins.share(w, req) && writes(path, req) && p.Origins.rejectWrite(w, req) {
 					return
 				}
+				allowCookies(w.Header())
 				h.ServeHTTP(w, req)
 			})
 		}
 		if t.methods[http.MethodOptions] == nil {
 			public.HandleFunc("OPTIONS "+path, func(w http.ResponseWriter, req *http.Request) {
 				origins.preflight(w, req)
+				allowCookies(w.Header())
 				t.ServeHTTP(w, req)
 			})
 		}

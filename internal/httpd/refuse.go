@@ -29,6 +29,12 @@ const (
 	ReasonThrottled       = "throttled"
 )
 
+// Challenges of a 401 response. RefuseError offers both, unless the caller has set one.
+const (
+	basicChallenge  = `Basic realm="skein", charset="UTF-8"`
+	BearerChallenge = `Bearer realm="skein"`
+)
+
 // ErrEncoding means a Content-Encoding that is not understood here. RefuseError answers 415.
 var ErrEncoding = errors.New("unsupported content encoding")
 
@@ -119,8 +125,10 @@ func RefuseError(w http.ResponseWriter, err error) {
 		Refuse(w, http.StatusGatewayTimeout, detail)
 	case errors.Is(err, topology.ErrUnauthenticated):
 		w.Header().Set(ReasonHeader, ReasonUnauthenticated)
-		w.Header().Set("WWW-Authenticate", `Basic realm="skein", charset="UTF-8"`)
-		w.Header().Add("WWW-Authenticate", `Bearer realm="skein"`)
+		if h := w.Header(); h.Get("WWW-Authenticate") == "" {
+			h.Add("WWW-Authenticate", basicChallenge)
+			h.Add("WWW-Authenticate", BearerChallenge)
+		}
 		Refuse(w, http.StatusUnauthorized, detail)
 	case errors.Is(err, topology.ErrForbidden):
 		w.Header().Set(ReasonHeader, ReasonForbidden)

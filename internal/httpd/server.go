@@ -207,6 +207,7 @@ func (s *Server) connContext(ctx context.Context, nc net.Conn) context.Context {
 		received = t.received
 	}
 	c := newConn(received)
+	c.nc = nc
 	s.mu.Lock()
 	s.conns[nc] = c
 	s.mu.Unlock()

@@ -107,5 +107,5 @@ func (c cluster) Call(ctx context.Context, to topology.Ordinal, name string, bod
 
 // Forward proxies a client request to a peer.
 func (c cluster) Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
-	return c.n.gossip.Forward(ctx, to, r)
+	return c.n.proxy(ctx, to, r)
 }

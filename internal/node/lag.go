@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
@@ -105,12 +106,21 @@ func (n *node) allLed() bool {
 // lagView implements web.Cluster across all brokers.
 type lagView struct{ n *node }
 
-func (v lagView) Topics(context.Context) []string {
+// visible returns the names that the caller may describe.
+func (v lagView) visible(ctx context.Context, resource core.ResourceType, names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return v.hides(ctx, resource, name) })
+}
+
+func (v lagView) hides(ctx context.Context, resource core.ResourceType, name string) bool {
+	return v.n.guard != nil && !v.n.guard.Authorizer.Permits(core.CallerFrom(ctx), core.OpDescribe, resource, name)
+}
+
+func (v lagView) Topics(ctx context.Context) []string {
 	var names []string
 	for _, t := range v.n.catalogue.List() {
 		names = append(names, t.Name)
 	}
-	return names
+	return v.visible(ctx, core.ResourceTopic, names)
 }
 
 func (v lagView) TopicEnds(ctx context.Context, name string) ([]int64, bool) {
@@ -127,7 +137,9 @@ func (v lagView) TopicEnds(ctx context.Context, name string) ([]int64, bool) {
 	return ends, true
 }
 
-func (v lagView) Groups(ctx context.Context) []string { return v.n.lag.Groups(ctx) }
+func (v lagView) Groups(ctx context.Context) []string {
+	return v.visible(ctx, core.ResourceGroup, v.n.lag.Groups(ctx))
+}
 
 func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 	var names []string
@@ -136,11 +148,17 @@ func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 			names = append(names, g.Name)
 		}
 	}
-	return names
+	return v.visible(ctx, core.ResourceGroup, names)
 }
 
 func (v lagView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
-	return v.n.lag.Group(ctx, group)
+	g, ok := v.n.lag.Group(ctx, group)
+	hidden := func(p lag.PartitionStatus) bool { return v.hides(ctx, core.ResourceTopic, p.Topic) }
+	if slices.ContainsFunc(g.Partitions, hidden) {
+		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Members: g.Members, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
+		lag.Summarize(&g, false)
+	}
+	return g, ok
 }
 
 func (v lagView) Forget(_ context.Context, group, topic string) { v.n.lag.Forget(group, topic) }

@@ -6,13 +6,13 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/api"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/polar"
@@ -37,13 +37,16 @@ func (n *node) openListeners() (err error) {
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})
 	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{
-		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID,
+		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID, Guard: n.guard,
 		DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err
 	}
 	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins}
+	if n.guard != nil {
+		policy.Protect = n.guard.Protect
+	}
 	if policy.Parameters, err = api.QueryParameters(); err != nil {
 		return err
 	}
@@ -101,7 +104,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	}
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
-		Members: n.members, Forward: n.gossip.Forward, OpenAPI: api.OpenAPI,
+		Members: n.members, Forward: n.proxy, OpenAPI: api.OpenAPI,
 		Gatherer: n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
 	}
 	adminAPI.Register(client)
@@ -126,13 +129,14 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 		n.consumers.Coordinator.Touch(httpd.CallerOf(r))
 		status.ServeHTTP(w, r)
 	})
-	n.listeners.routes = append(client.Routes(), metrics.Routes()...)
+	n.listeners.routes = slices.Concat(client.Routes(), produce.Routes(), consume.Routes(), metrics.Routes())
 }
 
 func (n *node) openBinary() error {
 	var err error
 	n.listeners.binary, err = polar.NewServer(polar.Config{
 		Addr:     n.cfg.Addr(n.cfg.ProducerBinaryPort),
+		Guard:    n.guard,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 		Logger: n.log, Registerer: n.registry,
@@ -147,17 +151,6 @@ func (n *node) discoveryPorts() discovery.Ports {
 	return discovery.Ports{
 		Producer: n.cfg.ProducerPort, ProducerBinary: n.cfg.ProducerBinaryPort, Consumer: n.cfg.ConsumerPort, Client: n.cfg.ClientPort,
 	}
-}
-
-// fromPeers serves requests that peers proxy to this broker with the client router.
-func fromPeers(router http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if from, ok := interbroker.ForwardedBy(r); ok {
-			r.Header.Del(interbroker.ForwardedHeader)
-			r = r.WithContext(httpd.WithPeer(r.Context(), from))
-		}
-		router.ServeHTTP(w, r)
-	})
 }
 
 // runListeners serves until ctx ends or the broker is decommissioned. It then waits for the

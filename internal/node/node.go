@@ -25,6 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/topics"
+	"github.com/skeinmq/skein/internal/transport/guard"
 )
 
 // node holds the components of one broker. Call openNode, serve once, then close.
@@ -53,6 +54,7 @@ type node struct {
 	admin      *admin.Admin
 	core       core.Broker
 	listeners  listeners
+	guard      *guard.Guard  // nil if authentication is off
 	loaded     chan struct{} // closed once the catalogue is loaded
 	rollout    *rolloutGate
 	stopping   atomic.Bool // shutdown has begun, so readiness fails

@@ -37,7 +37,7 @@ type Endpoints struct {
 	ClientAddr, MetricsAddr, BinaryAddr string // HOST:PORT
 
 	Core   core.Broker // the same operations, for callers in this process
-	Routes []string    // "METHOD /path" patterns of the client and metrics listeners
+	Routes []string    // "METHOD /path" patterns of each HTTP listener
 }
 
 // Run runs a broker until ctx ends, the broker is decommissioned, or a component fails. With a

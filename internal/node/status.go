@@ -14,7 +14,6 @@ import (
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 // statusCall names the peer call that returns a topology.BrokerStatus.
@@ -139,7 +138,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Admin.Ends,
-		PeerLogs:    adminhttp.Forwarder(n.gossip.Forward).Logs,
+		PeerLogs:    n.peerLogs,
 		Recover:     n.owner.Recover,
 		Levels:      n.levels,
 		Upgrade:     n.upgrade,

@@ -148,8 +148,11 @@ func forwardedClient(r *http.Request) string {
 	return cmp.Or(r.Header.Get("X-Forwarded-For"), r.Header.Get("Forwarded"), r.Header.Get("X-Real-Ip"))
 }
 
-// unlessCanceled replaces the error of a request whose client has disconnected.
+// unlessCanceled replaces the error of a request whose client has disconnected or lost access.
 func unlessCanceled(r *http.Request, err error) error {
+	if denial := httpd.Revoked(r.Context()); err != nil && denial != nil {
+		return denial
+	}
 	if err != nil && r.Context().Err() != nil {
 		return &statusError{http.StatusServiceUnavailable, "the client is gone"}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
@@ -68,6 +69,9 @@ var errEnd = errors.New("end of connection")
 
 // serve runs the connection until it closes.
 func (c *conn) serve() {
+	_, identity, closed := httpd.WithConn(c.ctx)
+	defer closed()
+	c.caller.Conn = identity
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
@@ -145,6 +149,11 @@ func (c *conn) readFrames() error {
 		case started:
 			err = c.handleFrame(h)
 		case h.op == opStartup && h.length == 0 && h.version == frameVersion:
+			if err := c.authenticate(); err != nil {
+				code, text := encodeError(err)
+				c.reject(h.stream, code, text, ingest.OutcomeOf(err))
+				return errEnd
+			}
 			started = true
 			c.setDeadline(deadlineNone)
 			c.at += frameHeaderSize

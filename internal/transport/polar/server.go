@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
@@ -20,6 +21,7 @@ import (
 type Config struct {
 	Addr            string // host:port to bind; port 0 takes a free one
 	Appender        core.Appender
+	Guard           *guard.Guard   // nil if authentication is off
 	Budget          *memory.Budget // the produce budget, charged for large read buffers
 	MaxRequestBytes int            // largest body of a frame; default 16 MiB
 	MaxConnections  int            // further connections are closed at once; default 10000

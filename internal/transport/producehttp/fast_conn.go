@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/guard"
 )
 
 const (
@@ -41,6 +42,7 @@ type fastConn struct {
 	p      *Handler
 	nc     net.Conn
 	caller core.Caller
+	login  *fastLogin
 	state  atomic.Int32
 
 	buf        []byte // buf[at:end] is unparsed input
@@ -73,6 +75,9 @@ func (c *fastConn) drain() {
 // serve handles plain produce requests until another kind arrives or the connection ends.
 func (c *fastConn) serve() {
 	c.buf = make([]byte, fastBuffer)
+	_, identity, closed := httpd.WithConn(c.l.f.ctx)
+	defer closed()
+	c.caller.Conn = identity
 	handOver := false
 	defer func() {
 		if v := recover(); v != nil {
@@ -90,6 +95,7 @@ func (c *fastConn) serve() {
 		}
 		if v == headOther || !c.sameCluster() {
 			handOver = true
+			closed() // net/http counts the connection from here on
 			c.l.f.forget(c)
 			c.l.handOver(c.nc, c.buf[c.at:c.end])
 			return
@@ -199,9 +205,12 @@ func (c *fastConn) serveRequest() bool {
 	c.at += h.size
 	keep := true
 	if err == nil {
-		keep, err = c.readBody(req)
+		buffered := int64(c.end-c.at) >= h.length
+		if keep, err = c.readBody(req); err == nil && !buffered {
+			err = c.admit() // access may have been revoked during the upload
+		}
 	} else {
-		keep = c.skipBody(h.length)
+		keep = !guard.Disconnects(err) && c.skipBody(h.length)
 	}
 	if err == nil {
 		err = c.p.produce(c.l.f.ctx, c.caller, req)
@@ -213,13 +222,16 @@ func (c *fastConn) serveRequest() bool {
 	return keep
 }
 
-// readFields parses the path, query and header fields into req.
+// readFields admits the request, then parses the path, query and header fields into req.
 func (c *fastConn) readFields(req *request) error {
 	h := &c.head
 	if string(h.topic) != c.name {
 		c.name = string(h.topic)
 	}
 	req.Topic = c.name
+	if err := c.admit(); err != nil {
+		return err
+	}
 	if err := req.readQuery(view(h.query)); err != nil {
 		return err
 	}

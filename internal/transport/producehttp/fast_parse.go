@@ -20,16 +20,17 @@ const (
 
 // fastHead is the head of a plain produce request. All slices alias the bytes it was parsed from.
 type fastHead struct {
-	size        int // bytes of the head, with the empty line
-	topic       []byte
-	query       []byte
-	length      int64 // of the body, > 0
-	contentType []byte
-	accept      []byte
-	key         []byte // Idempotency-Key
-	headers     [][]byte
-	clusterID   []byte // Skein-Cluster-Id
-	close       bool   // the client wants the connection closed
+	size          int // bytes of the head, with the empty line
+	topic         []byte
+	query         []byte
+	length        int64 // of the body, > 0
+	contentType   []byte
+	accept        []byte
+	key           []byte // Idempotency-Key
+	headers       [][]byte
+	authorization []byte
+	clusterID     []byte // Skein-Cluster-Id
+	close         bool   // the client wants the connection closed
 }
 
 const (
@@ -151,6 +152,10 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		if equalFold(name, "skein-header") {
 			h.headers = append(h.headers, value)
 			return len(h.headers) <= recordjson.MaxHeaders
+		}
+	case len("Authorization"):
+		if equalFold(name, "authorization") {
+			return len(value) > 0 && setOnce(&h.authorization, value)
 		}
 	case len("Content-Length"):
 		if equalFold(name, "content-length") {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
@@ -17,6 +18,7 @@ import (
 // server's.
 type FastConfig struct {
 	Handler           *Handler
+	Guard             *guard.Guard     // nil if authentication is off
 	ClusterID         func() uuid.UUID // requests with another Skein-Cluster-Id go to net/http; nil: all with that header
 	ReadHeaderTimeout time.Duration    // from the first byte of a request to the end of its head; default 10s
 	ReadTimeout       time.Duration    // from there to the end of the body; default 2m

@@ -1,0 +1,93 @@
+// Package guard authenticates clients for the transports, and checks the permission of a route
+// before its body is read.
+//
+// Operations in core are authorized again there, including resources that only the body names. For
+// routes that do not go through core, the check here is the only one.
+package guard
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// recheckInterval is how often open requests and binary connections are admitted again.
+const recheckInterval = time.Second
+
+// Authorizer checks permissions and the connection quota, and audits failed logins.
+type Authorizer interface {
+	core.Authorizer
+	AdmitConn(c core.Caller) error
+	LoginFailed(cr core.Credentials)
+}
+
+// Guard admits clients. All fields are required. Transports have a nil *Guard if authentication is
+// off.
+type Guard struct {
+	Authenticator core.Authenticator
+	Authorizer    Authorizer
+	Policy        func() (*core.Policy, error)
+}
+
+// Admit authenticates cr, checks p on the named resource, and returns c with its principal.
+func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p Permission, name string) (_ core.Caller, err error) {
+	if c.Principal, err = g.Authenticator.Authenticate(ctx, cr); err != nil {
+		if errors.Is(err, topology.ErrUnauthenticated) {
+			g.Authorizer.LoginFailed(cr)
+		}
+		return c, err
+	}
+	if err := g.Authorizer.AdmitConn(c); err != nil {
+		return c, err
+	}
+	switch {
+	case p.PathValue != "" || p.Resource == core.ResourceCluster:
+		err = g.Authorizer.Authorize(c, p.Operation, p.Resource, name)
+	case c.Principal == "" && !g.anonymousHasGrant():
+		err = g.Authorizer.Authorize(c, core.OpDescribe, core.ResourceCluster, "") // denies and audits
+	}
+	return c, err
+}
+
+// Disconnects reports whether an error from Admit should also close the client's connection.
+func Disconnects(err error) bool {
+	return errors.Is(err, topology.ErrUnauthenticated) || errors.Is(err, topology.ErrBusy)
+}
+
+// anonymousHasGrant reports whether any ACL allows something without credentials. Such a grant
+// would be useless without discovery, so anonymous clients then count as authenticated.
+func (g *Guard) anonymousHasGrant() bool {
+	policy, err := g.Policy()
+	return err == nil && slices.ContainsFunc(policy.ACLs, func(a core.ACL) bool {
+		return a.Principal == core.Anonymous && !a.Deny
+	})
+}
+
+// Watch repeats Admit until ctx ends or stop is called, and passes the first error to revoke.
+// It costs one timer, and no goroutine, for a request that ends before the first check.
+func (g *Guard) Watch(ctx context.Context, c core.Caller, cr core.Credentials, p Permission, name string, revoke func(error)) (stop func()) {
+	stopped := make(chan struct{})
+	timer := time.AfterFunc(recheckInterval, func() {
+		for tick := time.Tick(recheckInterval); ; {
+			if _, err := g.Admit(ctx, c, cr, p, name); err != nil {
+				revoke(err)
+				return
+			}
+			select {
+			case <-tick:
+			case <-stopped:
+				return
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() {
+		timer.Stop()
+		close(stopped)
+	}
+}

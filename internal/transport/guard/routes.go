@@ -1,0 +1,125 @@
+package guard
+
+import "github.com/skeinmq/skein/internal/core"
+
+// Permission is what a route requires. Without an operation, any principal is admitted.
+type Permission struct {
+	Public    bool // credentials are ignored
+	Operation core.Operation
+	Resource  core.ResourceType
+	// PathValue is the path wildcard that names the topic or group. If it is empty, only core checks
+	// the operation, because that takes the body, the consumer's registration or the topic catalog.
+	PathValue string
+}
+
+var (
+	// Authenticated admits any principal, and anonymous clients if an ACL grants them anything.
+	Authenticated = Permission{}
+	// Produce is the permission to append to a topic.
+	Produce = topic(core.OpWrite)
+
+	public  = Permission{Public: true}
+	create  = Permission{Operation: core.OpCreate, Resource: core.ResourceTopic}
+	consume = Permission{Operation: core.OpRead, Resource: core.ResourceGroup}
+)
+
+func topic(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceTopic, PathValue: "topic"}
+}
+
+func group(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceGroup, PathValue: "group"}
+}
+
+func burrowGroup(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceGroup, PathValue: "consumer"}
+}
+
+func cluster(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceCluster}
+}
+
+const streamRoute = "GET /v1/topic/{topic}/stream"
+
+// Routes declares the permission of every HTTP route on every port. Lists of topics and groups
+// contain only the entries that the caller may describe. It must not be modified.
+var Routes = map[string]Permission{
+	"GET /healthz/live":    public,
+	"GET /healthz/ready":   public,
+	"GET /metrics":         public,
+	"GET /v1/openapi.yaml": public,
+	"GET /status":          Authenticated,
+	"GET /v1/brokers":      Authenticated,
+
+	"POST /v1/topic/{topic}/messages": Produce,
+	"GET /v1/topic/{topic}/messages":  Authenticated, // always 405
+	"POST /v1/topic/messages":         Authenticated, // always 400
+
+	"GET /v1/topic/{topic}/partitions/{partition}/records": topic(core.OpRead),
+	streamRoute: topic(core.OpRead),
+
+	"PUT /v1/consumer/register":   consume,
+	"POST /v1/consumer/register":  consume,
+	"POST /v1/consumer/poll":      consume,
+	"POST /v1/consumer/commit":    consume,
+	"POST /v1/consumer/nack":      consume,
+	"POST /v1/consumer/heartbeat": consume,
+	"POST /v1/consumer/goodbye":   consume,
+
+	"GET /v1/topics":            Authenticated,
+	"POST /v1/topics":           create,
+	"GET /v1/topics/{topic}":    topic(core.OpDescribe),
+	"PUT /v1/topics/{topic}":    create, // or describe, if the topic exists
+	"PATCH /v1/topics/{topic}":  topic(core.OpAlter),
+	"DELETE /v1/topics/{topic}": topic(core.OpDelete),
+
+	"GET /v1/groups":                    Authenticated,
+	"GET /v1/groups/{group}":            group(core.OpDescribe),
+	"GET /v1/groups/{group}/lag":        group(core.OpDescribe),
+	"GET /v1/groups/{group}/config":     group(core.OpDescribe),
+	"PATCH /v1/groups/{group}/config":   group(core.OpAlter),
+	"POST /v1/groups/{group}/seek":      group(core.OpRead),
+	"POST /v1/groups/{group}/redeliver": group(core.OpRead),
+	"DELETE /v1/groups/{group}":         group(core.OpDelete),
+
+	"GET /v3/kafka":                    Authenticated,
+	"GET /v3/kafka/{cluster}":          Authenticated,
+	"GET /v3/kafka/{cluster}/topic":    Authenticated,
+	"GET /v3/kafka/{cluster}/consumer": Authenticated,
+
+	"GET /v3/kafka/{cluster}/topic/{topic}":                        topic(core.OpDescribe),
+	"GET /v3/kafka/{cluster}/topic/{topic}/consumers":              topic(core.OpDescribe),
+	"GET /v3/kafka/{cluster}/consumer/{consumer}":                  burrowGroup(core.OpDescribe),
+	"GET /v3/kafka/{cluster}/consumer/{consumer}/status":           burrowGroup(core.OpDescribe),
+	"GET /v3/kafka/{cluster}/consumer/{consumer}/lag":              burrowGroup(core.OpDescribe),
+	"DELETE /v3/kafka/{cluster}/consumer/{consumer}":               burrowGroup(core.OpDelete),
+	"DELETE /v3/kafka/{cluster}/consumer/{consumer}/topic/{topic}": burrowGroup(core.OpDelete),
+
+	"GET /v1/cluster":          cluster(core.OpDescribe),
+	"GET /v1/generations":      cluster(core.OpDescribe),
+	"POST /v1/cluster/recover": cluster(core.OpAlter),
+	"POST /v1/cluster/upgrade": cluster(core.OpAlter),
+
+	"GET /v1/brokers/{ordinal}":                              cluster(core.OpDescribe),
+	"GET /v1/brokers/{ordinal}/logs":                         cluster(core.OpDescribe),
+	"GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum": cluster(core.OpDescribe),
+
+	"GET /v1/whoami":          Authenticated,
+	"GET /v1/users":           cluster(core.OpAlter),
+	"PUT /v1/users/{user}":    cluster(core.OpAlter),
+	"DELETE /v1/users/{user}": cluster(core.OpAlter),
+	"GET /v1/tokens":          cluster(core.OpAlter),
+	"POST /v1/tokens":         cluster(core.OpAlter),
+	"DELETE /v1/tokens/{id}":  cluster(core.OpAlter),
+	"GET /v1/acls":            cluster(core.OpAlter),
+	"POST /v1/acls":           cluster(core.OpAlter),
+	"POST /v1/acls/remove":    cluster(core.OpAlter),
+	"GET /v1/quotas":          cluster(core.OpAlter),
+	"PUT /v1/quotas":          cluster(core.OpAlter),
+
+	// Profiles reveal the command line and slow the broker down.
+	"GET /debug/pprof":           cluster(core.OpAlter),
+	"GET /debug/pprof/{profile}": cluster(core.OpAlter),
+	"GET /debug/pprof/symbol":    cluster(core.OpAlter),
+	"POST /debug/pprof/symbol":   cluster(core.OpAlter),
+}
