@@ -2,9 +2,12 @@ package httpd
 
 import (
 	"context"
+	"crypto/x509"
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"github.com/skeinmq/skein/internal/certs"
 )
 
 // Conn is the identity of one client connection. All requests that come over it have the same *Conn, on HTTP/2 the
@@ -28,6 +31,14 @@ func newConn(received func() bool) *Conn { return &Conn{id: lastConn.Add(1), rec
 // client has not cut it: then the client has it, unless it failed by itself. It waits for nothing, and is false where
 // that cannot be known.
 func (c *Conn) Received() bool { return c.received != nil && c.received() }
+
+// Certificate returns the client's verified certificate, or nil. c may be nil.
+func (c *Conn) Certificate() *x509.Certificate {
+	if c == nil {
+		return nil
+	}
+	return certs.ClientCertificate(c.nc)
+}
 
 // ID numbers the connections of this process, from 1.
 func (c *Conn) ID() uint64 { return c.id }

@@ -1,8 +1,8 @@
 package polar
 
 import (
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
 
@@ -13,7 +13,7 @@ func (c *conn) authenticate() (err error) {
 	if g == nil {
 		return nil
 	}
-	cr := core.Credentials{RemoteAddr: c.nc.RemoteAddr().String(), Certificate: httpd.ClientCertificate(c.nc)}
+	cr := core.Credentials{RemoteAddr: c.nc.RemoteAddr().String(), Certificate: certs.ClientCertificate(c.nc)}
 	if c.caller, err = g.Admit(c.ctx, c.caller, cr, guard.Authenticated, ""); err != nil {
 		return err
 	}

@@ -1,8 +1,8 @@
 package producehttp
 
 import (
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
 
@@ -22,7 +22,7 @@ func (c *fastConn) admit() (err error) {
 	}
 	if c.login == nil || c.login.header != string(c.head.authorization) {
 		c.login = &fastLogin{header: string(c.head.authorization)}
-		cr := core.Credentials{RemoteAddr: c.nc.RemoteAddr().String(), Certificate: httpd.ClientCertificate(c.nc)}
+		cr := core.Credentials{RemoteAddr: c.nc.RemoteAddr().String(), Certificate: certs.ClientCertificate(c.nc)}
 		c.login.credentials, c.login.err = guard.ParseAuthorization(cr, c.login.header)
 	}
 	if c.login.err != nil {
