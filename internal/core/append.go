@@ -29,10 +29,13 @@ type AppendRequest struct {
 	Topic string
 	// TopicID, if set, is the ID that the topic must have. Such a request never creates a topic.
 	TopicID uuid.UUID
+	// MustExist disables auto-creation for this request.
+	MustExist bool
 	// Partition overrides routing by key if HasPartition is set.
 	Partition    topology.Partition
 	HasPartition bool
-	// IdempotencyKey, if set, makes a retry return the result of the first attempt.
+	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
+	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
 
 	Records RecordSource

@@ -83,7 +83,7 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 		return core.AppendResult{}, p.appendAsync(ctx, in)
 	}
 	req := requests.Get().(*request)
-	req.in, req.draining = in, c.Draining
+	req.in, req.principal, req.draining = in, c.Principal, c.Draining
 	err := p.run(ctx, req)
 	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && in.TopicID == uuid.Nil {
 		err = checkRecreated(ctx, p.cfg.Topics, &req.topic, err)
@@ -120,7 +120,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic); err != nil {
+	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, req.in.MustExist); err != nil {
 		return err
 	}
 	req.now = p.cfg.Coalescer.now()
@@ -157,7 +157,8 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 // claimAll claims the idempotency key in each group's log, or finds the group to be a duplicate.
 // Claims are taken in partition order, so two requests with the same key cannot deadlock.
 func (p *Producer) claimAll(ctx context.Context, req *request) error {
-	req.mark.Key, req.mark.Request, req.mark.Time = dedup.DigestKey(req.in.IdempotencyKey), dedup.DigestRequest(req.in), req.now
+	key := dedup.ScopeKey(req.principal, req.in.IdempotencyKey)
+	req.mark.Key, req.mark.Request, req.mark.Time = dedup.DigestKey(key), dedup.DigestRequest(req.in), req.now
 	for i := range req.groups {
 		g := &req.groups[i]
 		entry, pending, err := p.claim(ctx, req, g)

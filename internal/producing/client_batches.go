@@ -126,6 +126,8 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	defer body.Release()
 	if req.in.IdempotencyKey != "" {
 		sequenceByKey(req, body.Bytes)
+	} else if req.principal != "" && req.batches[0].head.ProducerID != noProducer {
+		scopeProducer(req, body.Bytes)
 	}
 	first := true
 	for delay := minRetryDelay; ; {
@@ -169,13 +171,23 @@ const maxResendDelay = time.Second
 
 // sequenceByKey derives a producer ID and sequences for the batches from the idempotency key.
 func sequenceByKey(req *request, body []byte) {
-	id := dedup.KeyID(req.in.IdempotencyKey)
+	id := dedup.KeyID(dedup.ScopeKey(req.principal, req.in.IdempotencyKey))
 	seq := int32(0)
 	for i := range req.batches {
 		b := &req.batches[i]
 		recordbatch.SetProducer(body[b.from:b.to], id, 0, seq)
 		b.head.ProducerID, b.head.ProducerEpoch, b.head.BaseSequence = id, 0, seq
 		seq += b.head.Records
+	}
+}
+
+// scopeProducer gives the batches a producer ID that is specific to the principal. The parsed
+// headers keep the client's ID for error messages.
+func scopeProducer(req *request, body []byte) {
+	id := dedup.ScopeProducerID(req.principal, req.batches[0].head.ProducerID)
+	for i := range req.batches {
+		b := &req.batches[i]
+		recordbatch.SetProducer(body[b.from:b.to], id, b.head.ProducerEpoch, b.head.BaseSequence)
 	}
 }
 

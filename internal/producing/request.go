@@ -17,9 +17,10 @@ import (
 type request struct {
 	recordList
 
-	in       *core.AppendRequest // valid until Append returns
-	draining <-chan struct{}     // see core.Caller
-	slack    int                 // bytes by which records may exceed the topic's limit
+	in        *core.AppendRequest // valid until Append returns
+	principal string              // scopes idempotency keys and producer IDs
+	draining  <-chan struct{}     // see core.Caller
+	slack     int                 // bytes by which records may exceed the topic's limit
 
 	topic    topology.Topic
 	now      int64

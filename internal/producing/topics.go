@@ -18,6 +18,8 @@ type Topics interface {
 	// Ensure finds a topic, or creates it if auto-creation is enabled. It may block. It returns
 	// topology.ErrUnknownTopic, topology.ErrInvalid for the name, and append errors.
 	Ensure(ctx context.Context, name string) (topology.Topic, error)
+	// Find is like Ensure, but never creates the topic.
+	Find(ctx context.Context, name string) (topology.Topic, error)
 	// Renew resolves the name of a topic that another broker reports as deleted. It fails like
 	// Ensure.
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
@@ -63,13 +65,17 @@ func (p *Producer) checkTopicID(ctx context.Context, req *request) error {
 }
 
 // ensureTopic replaces a placeholder from lookupTopic with the fetched or created topic.
-func ensureTopic(ctx context.Context, topics Topics, t *topology.Topic) error {
+func ensureTopic(ctx context.Context, topics Topics, t *topology.Topic, mustExist bool) error {
 	if t.ID != uuid.Nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
-	made, err := topics.Ensure(ctx, t.Name)
+	resolve := topics.Ensure
+	if mustExist {
+		resolve = topics.Find
+	}
+	made, err := resolve(ctx, t.Name)
 	switch {
 	case err == nil:
 		*t = made
