@@ -1,0 +1,100 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/time/rate"
+)
+
+const (
+	auditLinesPerSecond = 10
+	auditBurst          = 100
+	maxNameBytes        = 255 // of an unvalidated name in a log line or error
+)
+
+// auditLog records denials, failed logins and administrative changes. Anonymous denials have their
+// own limit, so that a client without credentials cannot crowd out the denials of users.
+type auditLog struct {
+	log                               zerolog.Logger
+	denials, anonymousDenials, logins floodLimit
+}
+
+func newAuditLog(log zerolog.Logger) *auditLog {
+	a := &auditLog{log: log.Level(zerolog.InfoLevel)}
+	for _, f := range []*floodLimit{&a.denials, &a.anonymousDenials, &a.logins} {
+		f.lines = rate.NewLimiter(auditLinesPerSecond, auditBurst)
+	}
+	return a
+}
+
+type floodLimit struct {
+	lines      *rate.Limiter
+	suppressed atomic.Int64 // since the last line
+}
+
+// warn starts a line. Above the limit it returns the nil event, which discards its fields.
+func (a *auditLog) warn(f *floodLimit) *zerolog.Event {
+	if !f.lines.Allow() {
+		f.suppressed.Add(1)
+		return nil
+	}
+	e := a.log.Warn()
+	if n := f.suppressed.Swap(0); n > 0 {
+		e.Int64("suppressed", n)
+	}
+	return e
+}
+
+func (a *auditLog) denied(c core.Caller, op core.Operation, resource core.ResourceType, name string) {
+	limit := &a.denials
+	if c.Principal == "" {
+		limit = &a.anonymousDenials
+	}
+	withSubject(a.warn(limit), c, name).Str("operation", string(op)).Str("resource", string(resource)).Msg("access denied")
+}
+
+// changed records a permitted change. It omits the text of err, which may quote a secret.
+func (a *auditLog) changed(c core.Caller, action, name string, detail any, err error) {
+	outcome := "failed"
+	switch {
+	case err == nil:
+		outcome = "ok"
+	case errors.Is(err, topology.ErrOutcomeUnknown), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		outcome = "unknown"
+	}
+	e := withSubject(a.log.Info(), c, name).Str("action", action).Str("outcome", outcome)
+	if detail != nil && !errors.Is(err, topology.ErrInvalid) {
+		e.Interface("detail", detail)
+	}
+	e.Msg("administrative change")
+}
+
+// LoginFailed audits rejected credentials. It omits the user name, where clients often put a token
+// or password by mistake.
+func (g *Guard) LoginFailed(cr core.Credentials) {
+	method := "password"
+	if cr.Token != "" {
+		method = "token"
+	} else if cr.User == "" && cr.Certificate != nil {
+		method = "certificate"
+	}
+	g.audit.warn(&g.audit.logins).Str("method", method).Str("remote", cr.RemoteAddr).Msg("login failed")
+}
+
+func withSubject(e *zerolog.Event, c core.Caller, name string) *zerolog.Event {
+	e.Str("principal", principalOf(c))
+	if c.Via != nil {
+		e.Int("via", int(*c.Via))
+	}
+	if name != "" {
+		e.Str("name", truncate(name))
+	}
+	return e
+}
+
+func truncate(name string) string { return name[:min(len(name), maxNameBytes)] }

@@ -1,0 +1,137 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+type groupAdmin struct {
+	g      *Guard
+	next   core.GroupAdmin
+	topics core.Fetcher
+}
+
+func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
+	gr, err := w.g.requireList(c, core.ResourceGroup)
+	if err != nil {
+		return nil, err
+	}
+	list, err := w.next.ListGroups(ctx, c)
+	list = without(list, func(s topology.GroupSummary) bool { return !gr.on(core.ResourceGroup, s.Name).has(core.OpDescribe) })
+	for i := range list {
+		s := &list[i]
+		if !slices.ContainsFunc(s.Topics, gr.hidesTopic) {
+			continue
+		}
+		s.Topics, s.Lag = without(s.Topics, gr.hidesTopic), 0
+		visible, _ := w.DescribeGroup(ctx, c, s.Name) // a group that is gone by now has no lag
+		for _, p := range visible.Partitions {
+			s.Lag += p.Lag
+		}
+	}
+	return list, err
+}
+
+func (w groupAdmin) DescribeGroup(ctx context.Context, c core.Caller, group string) (topology.GroupDetail, error) {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, group)
+	if err != nil {
+		return topology.GroupDetail{}, err
+	}
+	d, err := w.next.DescribeGroup(ctx, c, group)
+	d.Partitions = without(d.Partitions, func(p topology.GroupPartition) bool { return gr.hidesTopic(p.Topic) })
+	d.Members = slices.Clone(d.Members)
+	for i := range d.Members {
+		d.Members[i].Topics = without(d.Members[i].Topics, gr.hidesTopic)
+	}
+	return d, err
+}
+
+func (w groupAdmin) SeekGroup(ctx context.Context, c core.Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	if err := w.g.authorizeConsume(c, group, r.Topic); err != nil {
+		return nil, err
+	}
+	res, err := w.next.SeekGroup(ctx, c, group, r)
+	if !r.DryRun {
+		w.g.audit.changed(c, "seek-group", group, r, err)
+	}
+	return res, err
+}
+
+func (w groupAdmin) DeleteGroup(ctx context.Context, c core.Caller, group string) error {
+	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, group); err != nil {
+		return err
+	}
+	err := w.next.DeleteGroup(ctx, c, group)
+	w.g.audit.changed(c, "delete-group", group, nil, err)
+	return err
+}
+
+func (w groupAdmin) GroupSettings(ctx context.Context, c core.Caller, group string) (topology.GroupSettings, error) {
+	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, group); err != nil {
+		return topology.GroupSettings{}, err
+	}
+	return w.next.GroupSettings(ctx, c, group)
+}
+
+func (w groupAdmin) UpdateGroup(ctx context.Context, c core.Caller, group string, patch []byte) (topology.GroupSettings, error) {
+	if err := w.authorizePatch(ctx, c, group, patch); err != nil {
+		return topology.GroupSettings{}, err
+	}
+	res, err := w.next.UpdateGroup(ctx, c, group, patch)
+	w.g.audit.changed(c, "update-group", group, res, err)
+	return res, err
+}
+
+// authorizePatch checks a change of settings. The broker writes dead letters on its own authority,
+// so a caller who chooses their topic must be permitted to copy the group's records there. The
+// default topic and topology.DeadLetterCycleTopic are the broker's choice and need no permission.
+func (w groupAdmin) authorizePatch(ctx context.Context, c core.Caller, group string, patch []byte) error {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceGroup, group); err != nil {
+		return err
+	}
+	var change topology.GroupSettingsChange
+	if err := change.Patch(patch); err != nil || change.DeadLetterTopic == nil {
+		return err
+	}
+	target := *change.DeadLetterTopic
+	if err := w.g.Authorize(c, core.OpWrite, core.ResourceTopic, target); err != nil {
+		return err
+	}
+	_, err := w.topics.FindTopic(ctx, c, target)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		err = w.g.Authorize(c, core.OpCreate, core.ResourceTopic, target)
+	}
+	if err != nil {
+		return err
+	}
+	d, err := w.next.DescribeGroup(ctx, c, group)
+	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
+		return err
+	}
+	var sources []string
+	for _, p := range d.Partitions {
+		sources = append(sources, p.Topic)
+	}
+	for _, m := range d.Members {
+		sources = append(sources, m.Topics...)
+	}
+	for _, topic := range sources {
+		if !w.g.Permits(c, core.OpRead, core.ResourceTopic, topic) {
+			return w.g.deny(c, core.OpRead, "every topic of group", group) // the topic may be hidden
+		}
+	}
+	return nil
+}
+
+func (w groupAdmin) Redeliver(ctx context.Context, c core.Caller, group string, r topology.RedeliverRequest) error {
+	if err := w.g.authorizeConsume(c, group, r.Topic); err != nil {
+		return err
+	}
+	err := w.next.Redeliver(ctx, c, group, r)
+	w.g.audit.changed(c, "redeliver", group, r, err)
+	return err
+}

@@ -1,0 +1,156 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/time/rate"
+)
+
+// Config configures a Guard.
+type Config struct {
+	// Policy returns the current policy, and the same pointer until it changes. It is called for
+	// every request. While it fails, only the superuser is served.
+	Policy func() (*core.Policy, error)
+	// AutoCreate states whether producing to a missing topic creates it.
+	AutoCreate bool
+	// Audit receives the audit log, regardless of its level.
+	Audit zerolog.Logger
+}
+
+// Guard implements core.Authorizer and wraps the core interfaces.
+type Guard struct {
+	cfg   Config
+	audit *auditLog
+
+	index    atomic.Pointer[index]
+	indexing sync.Mutex // lets one request rebuild the index
+
+	produced, fetched byteMeter
+	conns             connCounter
+}
+
+// New returns a Guard. It needs no goroutine of its own.
+func New(cfg Config) *Guard {
+	return &Guard{
+		cfg: cfg, audit: newAuditLog(cfg.Audit),
+		produced: byteMeter{name: "produce quota", buckets: map[string]*rate.Limiter{}},
+		fetched:  byteMeter{name: "fetch quota", buckets: map[string]*rate.Limiter{}},
+		conns:    connCounter{open: map[string]map[core.Conn]bool{}},
+	}
+}
+
+// Wrap returns b with every operation checked.
+func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
+	members := consumers{g, b.Groups, b.Offsets, subs}
+	return core.Broker{
+		Appender:     appender{g, b.Appender},
+		Fetcher:      fetcher{g, b.Fetcher},
+		Streams:      streams{g, b.Streams},
+		Groups:       members,
+		Offsets:      members,
+		Metadata:     metadata{g, b.Metadata},
+		TopicAdmin:   topicAdmin{g, b.TopicAdmin},
+		GroupAdmin:   groupAdmin{g, b.GroupAdmin, b.Fetcher},
+		ClusterAdmin: clusterAdmin{g, b.ClusterAdmin},
+	}
+}
+
+// Authorize implements core.Authorizer. Without a policy it returns topology.ErrUnavailable.
+func (g *Guard) Authorize(c core.Caller, op core.Operation, resource core.ResourceType, name string) error {
+	_, err := g.require(c, op, resource, name)
+	return err
+}
+
+// Permits implements core.Authorizer.
+func (g *Guard) Permits(c core.Caller, op core.Operation, resource core.ResourceType, name string) bool {
+	gr, err := g.grantsOf(c)
+	return err == nil && gr.on(resource, name).has(op)
+}
+
+// require is like Authorize, and also returns the caller's grants.
+func (g *Guard) require(c core.Caller, op core.Operation, resource core.ResourceType, name string) (grants, error) {
+	gr, err := g.grantsOf(c)
+	if err == nil && !gr.on(resource, name).has(op) {
+		err = g.deny(c, op, resource, name)
+	}
+	return gr, err
+}
+
+// requireList returns the grants that filter a list. An anonymous caller without any ACL is asked
+// for credentials, because an empty list would mislead.
+func (g *Guard) requireList(c core.Caller, resource core.ResourceType) (grants, error) {
+	gr, err := g.grantsOf(c)
+	if err == nil && c.Principal == "" && gr.own == nil {
+		err = g.deny(c, core.OpDescribe, resource, "*")
+	}
+	return gr, err
+}
+
+func (g *Guard) authorizeRead(c core.Caller, topics ...string) error {
+	for _, topic := range topics {
+		if err := g.Authorize(c, core.OpRead, core.ResourceTopic, topic); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (g *Guard) authorizeConsume(c core.Caller, group string, topics ...string) error {
+	if err := g.Authorize(c, core.OpRead, core.ResourceGroup, group); err != nil {
+		return err
+	}
+	return g.authorizeRead(c, topics...)
+}
+
+// deny audits a denial and returns its error.
+func (g *Guard) deny(c core.Caller, op core.Operation, resource core.ResourceType, name string) error {
+	g.audit.denied(c, op, resource, name)
+	kind := topology.ErrForbidden
+	if c.Principal == "" {
+		kind = topology.ErrUnauthenticated
+	}
+	if resource == core.ResourceCluster {
+		return fmt.Errorf("%w: %s needs %s on the cluster", kind, principalOf(c), op)
+	}
+	return fmt.Errorf("%w: %s needs %s on %s %q", kind, principalOf(c), op, resource, truncate(name))
+}
+
+var errNoPolicy = fmt.Errorf("%w: this broker has not loaded the current ACLs", topology.ErrUnavailable)
+
+func (g *Guard) grantsOf(c core.Caller) (grants, error) {
+	if c.Principal == core.Superuser { // needs no policy, so that it can recover a lost quorum
+		return grants{superuser: true}, nil
+	}
+	p, err := g.cfg.Policy()
+	if err != nil || p == nil {
+		return grants{}, errNoPolicy
+	}
+	x := g.index.Load()
+	if x == nil || x.source != p {
+		x = g.reindex(p)
+	}
+	gr := x.grantsOf(principalOf(c))
+	if c.Via != nil {
+		gr.quota = core.Quota{}
+	}
+	return gr, nil
+}
+
+func (g *Guard) reindex(p *core.Policy) *index {
+	g.indexing.Lock()
+	defer g.indexing.Unlock()
+	x := g.index.Load()
+	if x == nil || x.source != p {
+		x = newIndex(p)
+		g.index.Store(x)
+	}
+	return x
+}
+
+func principalOf(c core.Caller) string { return cmp.Or(c.Principal, core.Anonymous) }
