@@ -14,7 +14,7 @@ import (
 // a logical OR and need no ordering between registrations:
 //
 //  1. A registration succeeds once a majority of brokers knows it, including its mode.
-//  2. A restarted broker fetches the member, with its mode, before serving it (recall).
+//  2. A restarted broker fetches the member, with its mode, before serving it (fetchMember).
 //  3. A broker that missed the change learns of it from the majority that it consults before an
 //     implicit commit (settlePeers), or from the periodic member digest.
 

@@ -8,7 +8,7 @@ import (
 )
 
 // In implicit mode, a request without an ack refers to the consumer's last response. No broker sees
-// all of a consumer's polls, so each keeps its own candidate (session.open or session.handed), and
+// all of a consumer's polls, so each keeps its own candidate (session.latest or session.relayed), and
 // such a request commits the candidates of all brokers. That is safe under one invariant:
 //
 //	every candidate is either the last response or already acknowledged.
@@ -18,7 +18,7 @@ import (
 //
 //  1. The broker drops its own candidate.
 //  2. It advances session.epoch and has its peers drop theirs.
-//  3. A peer that misses the call sees the newer life in the next settleRequest or its reply, and
+//  3. A peer that misses the call sees the newer epoch in the next settleRequest or its reply, and
 //     marks its candidate stale instead of committing it.
 //
 // Relying on the poll itself is not enough: it stops at the first broker that has records. Polls
@@ -55,7 +55,7 @@ func (ses *session) isOvertaken() bool {
 	return ses.relayed == nil && ses.latest != nil && ses.latest.overtaken
 }
 
-// advanceEpoch starts a new life of ses at this broker and returns it.
+// advanceEpoch starts a new epoch of ses at this broker and returns it.
 func (ar *ackRouter) advanceEpoch(ses *session) int64 {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()

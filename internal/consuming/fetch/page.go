@@ -18,7 +18,7 @@ const LocalWriteWait = time.Second // less than the timeout of a proxied request
 // Resolve returns the offset at which a read begins, or *topology.OutOfRange. The end of the log is in range.
 //
 // Two followers form a quorum, so a producer can have its receipt before the leader's own write
-// finishes. place waits for that write if the read may begin in it.
+// finishes. Resolve waits for that write if the read may begin in it.
 func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, q *core.Start) (topology.Offset, error) {
 	acked := rd.cfg.Logs.HighWatermark(log)
 	needed := acked
