@@ -9,15 +9,15 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// DeleteGroup removes all positions of a group, what waits to be delivered to it again, and its settings. It returns once that
-// is committed.
+// DeleteGroup durably deletes a group's committed offsets, pending retries and settings.
 //
-// Errors: topology.ErrConflict while the group has live members, topology.ErrUnknownGroup, and those of the Appender.
+// Errors: topology.ErrConflict while the group has live members, topology.ErrUnknownGroup, and
+// those of the Appender.
 func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 	if ad.members.liveMembers(name) > 0 {
 		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
-	found := false // by an attempt before too
+	found := false // by any attempt
 	err := ad.cluster.retry(ctx, func() error {
 		once, err := ad.deleteOnce(ctx, name)
 		found = found || once
@@ -29,7 +29,7 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 	return err
 }
 
-// deleteOnce is an attempt of DeleteGroup. found tells whether there was something to remove.
+// deleteOnce is one attempt of DeleteGroup. found reports whether any broker had the group.
 func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err error) {
 	if err := ad.cluster.checkLeadersUp(); err != nil {
 		return false, fmt.Errorf("delete group %q: %w", name, err)
@@ -79,7 +79,7 @@ func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 	return ad.store.Flush(ctx, logs)
 }
 
-// deleteOffsets removes stored in memory, unless the group has members; none can come meanwhile.
+// deleteOffsets deletes stored in memory unless the group has members. It blocks joins meanwhile.
 func (ad *Admin) deleteOffsets(name string, stored []offsets.GroupOffset) ([]*offsets.Log, error) {
 	if ad.members.liveMembers(name) == 0 {
 		ad.members.evictDisconnected(name)

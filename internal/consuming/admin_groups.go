@@ -27,17 +27,17 @@ type Admin struct {
 	reloads atomic.Int32 // calls of Progress that must still load all partitions
 }
 
-// groupView gathers what Group shows.
+// groupView collects the data for Admin.Group.
 type groupView struct {
 	ad         *Admin
 	at         map[topology.LogID]offsets.GroupOffset
 	topics     map[string]topology.Topic
-	hasOffsets map[string]bool // topics with a stored position: the others of their partitions are at the beginning
+	hasOffsets map[string]bool // by topic; its partitions without an offset are at the log start
 	owners     map[topology.LogID]string
 	ends       logBounds
 }
 
-// live adds the members of g and who owns what.
+// live adds the members of g and their assignments.
 func (v *groupView) live(g *group, detail *topology.GroupDetail) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -101,12 +101,12 @@ func (v *groupView) partitions() []topology.GroupPartition {
 	return list
 }
 
-// lag counts the records from a position to the end.
+// lag returns the number of records between at and the high watermark.
 func lag(log data.LogInfo, at topology.Offset) int64 {
 	return max(0, int64(log.HighWatermark-max(at, log.Start)))
 }
 
-// topicsOf lists the topics of positions, each once.
+// topicsOf returns the distinct topics in list.
 func topicsOf(list []offsets.GroupOffset) (topics []topology.Topic) {
 	seen := map[uuid.UUID]bool{}
 	for i := range list {
@@ -125,8 +125,8 @@ func emptyNotNil[T any](list []T) []T {
 	return list
 }
 
-// Groups lists the groups that have members or stored positions, sorted by name. Where stored positions cannot be read,
-// which is logged, it lists what has members.
+// Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
+// be read, it logs the error and lists the groups with members.
 func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	stored, err := ad.listOffsets(ctx, "")
 	if err != nil {
@@ -148,7 +148,7 @@ func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	sizes := map[uuid.UUID]int64{}
 	for _, p := range stored {
 		g := of(p.Group)
-		if !g.topics[p.Topic.Name] { // on partitions without a stored position it is at the beginning
+		if !g.topics[p.Topic.Name] { // partitions without an offset count from the log start
 			g.topics[p.Topic.Name] = true
 			g.lag += ends.records(p.Topic, sizes)
 		}
@@ -174,11 +174,12 @@ func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	return list
 }
 
-// Group describes a group: its members, and where it stands on each partition of the topics that it has positions on or
-// members for. ok is false when it has neither. Positions that cannot be read, which is logged, are left out.
+// Group describes a group's members and its progress on every topic that it subscribes to or has
+// offsets for. ok is false if it has neither members nor offsets. Unreadable offsets are logged and
+// omitted.
 func (ad *Admin) Group(ctx context.Context, name string) (_ topology.GroupDetail, ok bool) {
 	stored, err := ad.listOffsets(ctx, name)
-	if err != nil && ctx.Err() == nil { // else nobody waits for it any more
+	if err != nil && ctx.Err() == nil {
 		ad.log.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
 	}
 	v := groupView{ad: ad, at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{}}
@@ -200,7 +201,8 @@ func (ad *Admin) Group(ctx context.Context, name string) (_ topology.GroupDetail
 	return detail, true
 }
 
-// GroupSettings is what holds for a group, by whoever decides; while that one cannot be asked, what is known of it here.
+// GroupSettings returns a group's effective settings from the broker that owns them, or the cached
+// settings if that broker is unavailable.
 //
 // Errors: topology.ErrInvalid, topology.ErrUnavailable.
 func (ad *Admin) GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error) {
@@ -241,7 +243,7 @@ func (ad *Admin) PatchGroup(ctx context.Context, group string, body []byte) (top
 	return c.Over(topology.DefaultGroupSettings(group)), nil
 }
 
-// offsetInfo is where a group stands on a partition, for display.
+// offsetInfo is a committed offset in the response to callListOffsets.
 type offsetInfo struct {
 	Group     string             `json:"group"`
 	Topic     uuid.UUID          `json:"topic"`
@@ -253,8 +255,8 @@ type offsetInfo struct {
 	topology.DeadLetterStatus
 }
 
-// listOffsets lists the positions of a group, of all groups if name is empty, on topics that exist. It takes the
-// views in the local database, brought up to those in memory.
+// listOffsets returns a group's committed offsets on existing topics, from this broker and its
+// peers. An empty name selects all groups.
 func (ad *Admin) listOffsets(ctx context.Context, name string) ([]offsets.GroupOffset, error) {
 	list, err := ad.store.List(ctx, name, false)
 	if err != nil {
@@ -265,7 +267,7 @@ func (ad *Admin) listOffsets(ctx context.Context, name string) ([]offsets.GroupO
 	return list, nil
 }
 
-// listPeerOffsets asks the other brokers for the positions on what they lead. Who does not answer is left out.
+// listPeerOffsets returns the offsets on partitions that peers lead, omitting unreachable peers.
 func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.GroupOffset {
 	ctx, cancel := context.WithTimeout(client, ad.cfg.PeerTimeout)
 	defer cancel()
@@ -275,7 +277,7 @@ func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.
 		if err == nil {
 			err = json.Unmarshal(reply, &infos)
 		}
-		if err != nil && client.Err() == nil { // else nobody waits for it any more
+		if err != nil && client.Err() == nil {
 			ad.log.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}
 		for _, i := range infos {
@@ -289,7 +291,7 @@ func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.
 			})
 		}
 	})
-	// Two brokers may take themselves for the leader for a moment.
+	// Two brokers may briefly both claim leadership.
 	offsets.Sort(list)
 	return slices.CompactFunc(list, func(a, b offsets.GroupOffset) bool {
 		return a.Group == b.Group && a.Topic.ID == b.Topic.ID && a.Partition == b.Partition

@@ -10,11 +10,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// callEnds is the call between brokers about where logs begin and end, for display: []uuid.UUID of topics → []topicBounds of
-// those that have something that is led there.
+// callEnds fetches log bounds for display. The request is a []uuid.UUID of topics and the response
+// a []topicBounds.
 const callEnds = "consumers/ends"
 
-// topicBounds tells where the logs of a topic begin and end that a broker leads and that have records, or had.
+// topicBounds holds the bounds of the partitions that a broker leads, except those never written.
 type topicBounds struct {
 	Topic uuid.UUID         `json:"topic"`
 	Logs  []partitionBounds `json:"logs"`
@@ -26,14 +26,14 @@ type partitionBounds struct {
 	End       topology.Offset    `json:"end"` // high watermark
 }
 
-// logBounds is where logs begin and end, by those who lead them. What nobody has told is as this broker knows it, which is
-// behind where it copies the log, and nothing where it does not.
+// logBounds holds log bounds as reported by the leaders. For other logs it falls back to the local
+// bounds, which lag on a follower and are zero on a broker that is not a replica.
 type logBounds struct {
 	logs     Logs
 	reported map[topology.LogID]partitionBounds
 }
 
-// info is where a log begins and ends: Start and HighWatermark count.
+// info returns the bounds of log. Only Start and HighWatermark are meaningful.
 func (e logBounds) info(log topology.LogID) data.LogInfo {
 	info := e.logs.Info(log)
 	if l, ok := e.reported[log]; ok && l.End >= info.HighWatermark {
@@ -42,7 +42,7 @@ func (e logBounds) info(log topology.LogID) data.LogInfo {
 	return info
 }
 
-// records counts the records of a topic, once for all who ask with the same known.
+// records returns the number of records in t, memoized in known.
 func (e logBounds) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
 	n, ok := known[t.ID]
 	if !ok {
@@ -54,8 +54,8 @@ func (e logBounds) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
 	return n
 }
 
-// Ends tells where the logs of t begin and end that others lead (Start and HighWatermark), by those who answer until ctx
-// ends.
+// Ends returns the Start and HighWatermark of the partitions of t that peers lead. It omits peers
+// that do not respond in time.
 func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo {
 	known := map[topology.Partition]data.LogInfo{}
 	for log, l := range ad.logBounds(ctx, []topology.Topic{t}).reported {
@@ -64,7 +64,7 @@ func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partit
 	return known
 }
 
-// logBounds asks who leads the logs of topics where they begin and end.
+// logBounds fetches the bounds of the topics' partitions from their leaders.
 func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBounds {
 	e := logBounds{logs: ad.cfg.Logs, reported: map[topology.LogID]partitionBounds{}}
 	known := make(map[uuid.UUID]topology.Topic, len(topics))
@@ -91,7 +91,7 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 		for _, of := range list {
 			t, ok := known[of.Topic]
 			for _, l := range of.Logs {
-				// Two brokers may take themselves for the leader for a moment.
+				// Two brokers may briefly both claim leadership.
 				if log := t.Log(l.Partition); ok && l.Partition >= 0 && int(l.Partition) < t.Partitions && l.Start >= 0 && l.End >= l.Start && l.End >= e.reported[log].End {
 					e.reported[log] = l
 				}

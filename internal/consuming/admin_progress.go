@@ -9,31 +9,33 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Progress is where a group stands on a partition that this broker leads.
+// Progress describes a group's committed offset on a partition that this broker leads.
 type Progress struct {
 	Group     string
 	Topic     topology.Topic
 	Partition topology.Partition
 	Offset    topology.Offset // the next record for the group
-	Committed int64           // when it came there, ms since the epoch
-	Reached   topology.Offset // End at that moment; 0 when not known
-	CaughtUp  int64           // when a commit left nothing to read last, ms since the epoch; 0 when not known
-	Start     topology.Offset // of the log, at the same moment as End
-	End       topology.Offset // its high watermark
-	Member    string          // that owns the partition; "" when none does
+	Committed int64           // time of the commit, Unix ms
+	Reached   topology.Offset // End at the time of the commit; 0 if unknown
+	CaughtUp  int64           // time of the last commit with zero lag, Unix ms; 0 if unknown
+	Start     topology.Offset // log start, sampled together with End
+	End       topology.Offset // high watermark
+	Member    string          // owner of the partition, or ""
 }
 
-// reloads is how often after a change of leaders the positions on all that is led here are loaded, because some may not be whole at first.
+// progressReloads is how many calls of Progress load all offsets after a leadership change. One is
+// not enough, because some offset logs may be incomplete at first.
 const progressReloads = 3
 
-// Progress lists where groups stand on what this broker leads, or one group unless only is empty. It looks at partitions that have positions, and
-// at the others of their topics; one without groups costs nothing, but for a look at all after a change of leaders.
+// Progress lists the progress of the group named only, or of all groups if it is empty, on the
+// partitions that this broker leads. Topics without committed offsets cost nothing, except for the
+// full scans after a leadership change.
 func (ad *Admin) Progress(ctx context.Context, only string) ([]Progress, error) {
 	if left := ad.reloads.Load(); left > 0 {
 		if err := ad.store.LoadAll(ctx); err != nil {
 			return nil, fmt.Errorf("load committed offsets: %w", err)
 		}
-		if only == "" { // somebody may ask for one group often, all at once
+		if only == "" { // a burst of single-group queries must not use up the reloads
 			ad.reloads.CompareAndSwap(left, left-1)
 		}
 	}
@@ -47,13 +49,13 @@ func (ad *Admin) Progress(ctx context.Context, only string) ([]Progress, error) 
 	return list, nil
 }
 
-// progressOn appends where groups, or only one, stand on the partitions of one topic.
+// progressOn appends the results of Progress for one topic.
 func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []Progress {
 	t := tp.Topic
 	if !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) }) {
 		return list
 	}
-	known := make([]bool, t.Partitions) // where positions are, if there are any; a new leader may not have them yet
+	known := make([]bool, t.Partitions) // offsets are loaded; a new leader may lack them
 	for p := range known {
 		_, err := ad.store.Load(tp, topology.Partition(p))
 		known[p] = err == nil
@@ -78,7 +80,7 @@ func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []P
 	}
 	for group, at := range committed {
 		member := ad.ownersOf(group, t.Name)
-		began := int64(0) // when the group came to the topic: it is at the beginning of partitions without a position
+		began := int64(0) // oldest commit time; used for partitions without an offset
 		for _, p := range at {
 			if began == 0 || p.Timestamp < began {
 				began = p.Timestamp
@@ -102,7 +104,7 @@ func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []P
 	return list
 }
 
-// ownersOf tells which member of a group owns a partition of a topic, as of the last time that it was computed.
+// ownersOf returns a lookup of partition owners in the group's last computed assignment.
 func (ad *Admin) ownersOf(group, topic string) func(topology.Partition) string {
 	g := ad.members.group(group)
 	nobody := func(topology.Partition) string { return "" }

@@ -10,11 +10,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Redeliver sends a record back to a group: it is delivered once more, counted from the beginning, whatever the position is. It
-// returns once that is on a majority. Of a record that waits already only the count and the time change.
+// Redeliver schedules a record for delivery to a group, regardless of the committed offset, and
+// returns once that is on a quorum. It resets the delivery count and due time of a pending retry.
 //
-// Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrGone when the record
-// is not stored any more, topology.ErrBusy, and those of leadership and Appender.
+// Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrGone
+// if the record is no longer stored, topology.ErrBusy, and those of Leadership and Appender.
 func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
 	if err := topology.CheckName("group", group); err != nil {
 		return err
@@ -94,7 +94,8 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	return nil
 }
 
-// knowsTopic tells whether a group has a position on some partition of a topic that this broker leads, or has members.
+// knowsTopic reports whether a group subscribes to the topic or has an offset for it on this
+// broker.
 func (ad *Admin) knowsTopic(group string, tp *offsets.Topic) bool {
 	for _, l := range tp.Loaded() {
 		if _, ok := l.Get(group); ok {

@@ -120,8 +120,8 @@ func (ad *Admin) seekAtLeaders(ctx context.Context, group string, t topology.Top
 	return changes, nil
 }
 
-// seekOnce asks the leaders of partitions once, all at the same time. rest are those that are not moved for certain; then
-// there is an error.
+// seekOnce calls the partitions' leaders concurrently. rest lists the partitions that may not have
+// moved; if there are any, err is set.
 func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) (done []topology.PositionChange, rest []topology.Partition, err error) {
 	byLeader := map[topology.Ordinal][]topology.Partition{}
 	for _, p := range call.Partitions {
@@ -152,7 +152,7 @@ func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) 
 			}
 			rest = append(rest, list...)
 			if err == nil || isRetryable(err) {
-				err = failed // rather what does not pass
+				err = failed // prefer a permanent error
 			}
 		})
 	}
@@ -283,7 +283,7 @@ func (ad *Admin) seekTarget(log topology.LogID, info data.LogInfo, from topology
 	return info.Start, nil
 }
 
-// moveAll carries out changes, and fills in where the group stood.
+// moveAll durably applies changes and fills in their previous offsets.
 func (ad *Admin) moveAll(ctx context.Context, name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) error {
 	logs, err := ad.moveInMemory(name, tp, changes, force)
 	if err != nil {
@@ -292,8 +292,8 @@ func (ad *Admin) moveAll(ctx context.Context, name string, tp *offsets.Topic, ch
 	return ad.store.Flush(ctx, logs)
 }
 
-// moveInMemory is the part of moveAll that no member may come in between: one that read the old position before would
-// commit over the new one.
+// moveInMemory applies changes while joins are blocked. A member that read the old offset would
+// otherwise commit over the new one.
 func (ad *Admin) moveInMemory(name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
 	g, unlock := ad.members.lockGroup(name)
 	defer unlock()
@@ -303,7 +303,7 @@ func (ad *Admin) moveInMemory(name string, tp *offsets.Topic, changes []topology
 	return ad.moveEach(name, tp, changes, nil), nil
 }
 
-// moveLive is moveAll for a group with members: they read on where the seek goes.
+// moveLive applies changes to a group with members, which resume at the new offsets.
 func (ad *Admin) moveLive(g *group, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -335,7 +335,6 @@ func (ad *Admin) moveEach(name string, tp *offsets.Topic, changes []topology.Pos
 	return logs
 }
 
-// rejectIfLive refuses what a group with members does not allow.
 func (ad *Admin) rejectIfLive(group string, force bool) error {
 	if n := ad.members.liveMembers(group); n > 0 && !force {
 		return liveMembersError(group, n)
@@ -343,7 +342,7 @@ func (ad *Admin) rejectIfLive(group string, force bool) error {
 	return nil
 }
 
-// liveMembersError refuses to move positions under members: one that has read from the old position would commit over the new one.
+// liveMembersError rejects a seek because a live member could overwrite the new offsets.
 func liveMembersError(group string, members int) error {
 	return fmt.Errorf(`%w: group %q has live members (%d); stop them or set "force": true`, topology.ErrConflict, group, members)
 }

@@ -18,31 +18,31 @@ type assigner struct {
 	assign func(topic string, partitions int, members []string) []int32 // replaced in tests
 }
 
-// owners says who of the members of a group owns which partition of a topic. It is computed when a poll or commit asks
-// for it, so members that come in quick succession cost one computation. Under group.mu, which is not held while it is
-// computed: that takes long for many members and partitions, and the store waits for the lock.
+// owners is a group's partition assignment for one topic. It is computed lazily by a poll or
+// commit, so a burst of joins costs one computation. group.mu guards it but is released during the
+// computation, which can be slow and would block the record store's callbacks.
 type owners struct {
-	changes   uint64        // grows when members come or go; begins above current
-	current   uint64        // changes of the members below
+	changes   uint64        // counts membership changes; starts above current
+	current   uint64        // value of changes that the assignment reflects
 	computing chan struct{} // closed when the computation in flight ends; nil when there is none
 	members   []string      // sorted
-	byIndex   []int32       // by partition: index in members, or nobody
+	byIndex   []int32       // by partition: index in members, or assign.Unassigned
 	masks     map[string][]uint64
 }
 
-// changed notes that members came or went. The caller holds group.mu.
+// changed records a membership change. The caller holds group.mu.
 func (o *owners) changed() { o.changes++ }
 
-// stale tells whether members came or went since the owners were computed. The caller holds group.mu.
+// stale reports whether the assignment predates a membership change. The caller holds group.mu.
 func (o *owners) stale() bool { return o.current != o.changes }
 
-// reset forgets the owners. The caller holds group.mu.
+// reset discards the assignment. The caller holds group.mu.
 func (o *owners) reset() {
 	o.changes++
 	o.members, o.byIndex, o.masks = nil, nil, nil
 }
 
-// of is the id of the member that owns p, "" when there is none, as of the last computation. The caller holds group.mu.
+// of returns the owner of p in the last computed assignment, or "". The caller holds group.mu.
 func (o *owners) of(p topology.Partition) string {
 	return ownerOf(o.byIndex, o.members, p)
 }
@@ -54,7 +54,7 @@ func ownerOf(byIndex []int32, members []string, p topology.Partition) string {
 	return members[byIndex[p]]
 }
 
-// mask has the bits of the partitions that member owns; nil when there are none. The caller holds group.mu.
+// mask returns a bitset of the partitions that member owns, or nil. The caller holds group.mu.
 func (o *owners) mask(member string) []uint64 {
 	if m, ok := o.masks[member]; ok {
 		return m
@@ -80,8 +80,8 @@ func (o *owners) mask(member string) []uint64 {
 	return mask
 }
 
-// install takes over owners that were computed, and returns how many partitions went from one member to another. What is
-// open at those is given back, so the new owner begins at the committed position. The caller holds group.mu.
+// install applies an assignment and returns the number of partitions that moved between members. It
+// rewinds them, so new owners start at the committed offset. The caller holds group.mu.
 func (sub *subscription) install(members []string, byIndex []int32, changes uint64) (moved int) {
 	o := &sub.owners
 	for p, c := range sub.cursors {
@@ -98,9 +98,9 @@ func (sub *subscription) install(members []string, byIndex []int32, changes uint
 	return moved
 }
 
-// reassign brings the owners of sub up to the members that its group has now, or had at some time since. The caller holds
-// group.mu and must not rely on what it saw under it before: while owners are computed, by this caller or by another, it
-// is released. It returns after two computations at most.
+// reassign updates the assignment of sub to reflect at least the membership at the time of the
+// call, which takes at most two computations. The caller holds group.mu and must recheck its state
+// afterwards, because the lock is released during any computation.
 func (as *assigner) reassign(sub *subscription) {
 	g := sub.group
 	for wanted := sub.owners.changes; sub.bound && sub.owners.current < wanted; {
@@ -123,7 +123,7 @@ func (as *assigner) reassign(sub *subscription) {
 			}()
 			return as.assign(sub.name, partitions, members)
 		}()
-		if sub.feed == feed { // else it is bound to another topic by now
+		if sub.feed == feed { // otherwise sub was rebound meanwhile
 			moved := sub.install(members, byIndex, changes)
 			as.metrics.reassigned(moved)
 			as.logMoved(sub, moved)
@@ -138,7 +138,7 @@ func (as *assigner) logMoved(sub *subscription, moved int) {
 	}
 }
 
-// reassignUnacked is reassign for all that ses has open.
+// reassignUnacked calls reassign for every subscription with an open delivery to ses.
 func (as *assigner) reassignUnacked(ses *session) {
 	for _, a := range ses.responses() {
 		for i := range a.deliveries {
@@ -147,7 +147,7 @@ func (as *assigner) reassignUnacked(ses *session) {
 	}
 }
 
-// hash is a hash of the partitions that the member of ses owns, as this broker computes them: the same at all brokers
+// hash returns a hash of the partitions assigned to the member of ses. It is equal on all brokers
 // that know the same members and topics.
 func (as *assigner) hash(ses *session) uint64 {
 	g := ses.group
@@ -178,7 +178,7 @@ func (as *assigner) hash(ses *session) uint64 {
 	return sum.Sum64()
 }
 
-// ownedTokens are the start tokens of the partitions that the member of ses owns, each once.
+// ownedTokens returns the distinct start tokens of the partitions assigned to the member of ses.
 func (as *assigner) ownedTokens(ses *session) []token.Token {
 	g := ses.group
 	g.mu.Lock()

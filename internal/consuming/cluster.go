@@ -23,10 +23,10 @@ type clusterView struct {
 	log zerolog.Logger
 }
 
-// noPeer stands for a request that no other broker has sent.
+// noPeer marks a request that came directly from a client.
 const noPeer topology.Ordinal = -1
 
-// peerOf is the broker that has sent a request on, or noPeer.
+// peerOf returns the broker that forwarded the request, or noPeer.
 func peerOf(ctx context.Context) topology.Ordinal {
 	if via := core.CallerFrom(ctx).Via; via != nil {
 		return *via
@@ -34,21 +34,19 @@ func peerOf(ctx context.Context) topology.Ordinal {
 	return noPeer
 }
 
-// fromPeer tells whether a request was sent on by another broker.
+// fromPeer reports whether another broker forwarded the request.
 func fromPeer(ctx context.Context) bool { return core.CallerFrom(ctx).Via != nil }
 
-// self is the ordinal of this broker; 0 for one alone.
 func (cv *clusterView) self() topology.Ordinal {
 	return cv.cfg.Cluster.Self
 }
 
-// leads tells whether this broker leads a partition, and so knows the positions on it.
+// leads reports whether this broker leads p, and therefore owns its committed offsets.
 func (cv *clusterView) leads(t topology.Topic, p topology.Partition) bool {
 	_, err := cv.cfg.Leadership.Lead(t.PartitionToken(p))
 	return err == nil
 }
 
-// leadsAll tells whether nobody has to be asked about a topic.
 func (cv *clusterView) leadsAll(t topology.Topic) bool {
 	for p := range topology.Partition(t.Partitions) {
 		if !cv.leads(t, p) {
@@ -58,24 +56,24 @@ func (cv *clusterView) leadsAll(t topology.Topic) bool {
 	return true
 }
 
-// lease is the version under which this broker leads the range that contains start, if members of groups may be served
-// now (P8).
+// lease returns the generation version of the range that contains start, or an error unless this
+// broker may serve groups on it now (P8).
 func (cv *clusterView) lease(start token.Token) (topology.Version, error) {
 	return cv.cfg.Cluster.Lease.Serve(start)
 }
 
-// holdsLease tells whether what this broker knows of p is all there is.
+// holdsLease reports whether this broker's state for p is authoritative.
 func (cv *clusterView) holdsLease(t *topology.Topic, p topology.Partition) bool {
 	_, err := cv.lease(t.PartitionToken(p))
 	return err == nil
 }
 
-// isUp tells whether a broker is this one, or up.
+// isUp reports whether o is this broker or a live peer.
 func (cv *clusterView) isUp(o topology.Ordinal) bool {
 	return o == cv.cfg.Cluster.Self || slices.Contains(cv.cfg.Cluster.Peers.Live(), o)
 }
 
-// isQuorum tells whether these brokers and this one are most of those that are a replica of something.
+// isQuorum reports whether others and this broker form a majority of all replica brokers.
 func (cv *clusterView) isQuorum(others []topology.Ordinal) bool {
 	all := cv.cfg.Cluster.Leaders.Replicas()
 	n := 0
@@ -87,10 +85,10 @@ func (cv *clusterView) isQuorum(others []topology.Ordinal) bool {
 	return 2*n > len(all) || len(all) == 0
 }
 
-// errNoQuorum means that too few brokers have answered to know whether a consumer has registered again since.
+// errNoQuorum means that too few brokers responded to rule out a newer registration.
 var errNoQuorum = fmt.Errorf("%w: most of the other brokers do not answer", topology.ErrUnavailable)
 
-// checkLeadersUp is an error unless each partition is led by this broker or one that is up: the positions on others would stay.
+// checkLeadersUp fails unless every partition has a live leader, so that all offsets are reachable.
 func (cv *clusterView) checkLeadersUp() error {
 	live := cv.cfg.Cluster.Peers.Live()
 	for _, t := range cv.cfg.Topics.List() {
@@ -130,7 +128,7 @@ func (cv *clusterView) call(name string) peerCall {
 	}
 }
 
-// broadcast calls all brokers that are up, and hands their answers to take, one at a time.
+// broadcast calls all live peers concurrently and passes their responses to take, one at a time.
 func (cv *clusterView) broadcast(ctx context.Context, send peerCall, v any, take func(peer topology.Ordinal, reply []byte, err error)) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -165,7 +163,7 @@ func (cv *clusterView) notifyAll(ctx context.Context, send peerCall, v any, onRe
 	})
 }
 
-// retryDelay is how long a seek waits before it asks again who leads a partition.
+// retryDelay is the pause between the attempts of retry.
 const retryDelay = 50 * time.Millisecond
 
 // retry calls fn until it succeeds or fails for good, for up to RetryTimeout.
@@ -178,8 +176,8 @@ func (cv *clusterView) retry(ctx context.Context, fn func() error) error {
 	}
 }
 
-// isRetryable tells whether a seek that failed with err may succeed soon. What it does is the same however often it is done, so
-// an unknown outcome is a reason to try again too.
+// isRetryable reports whether an idempotent operation should be retried after err. That includes
+// unknown outcomes.
 func isRetryable(err error) bool {
 	for _, final := range []error{topology.ErrInvalid, topology.ErrConflict, topology.ErrUnknownTopic, topology.ErrUnknownGroup} {
 		if errors.Is(err, final) {

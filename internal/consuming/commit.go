@@ -29,11 +29,12 @@ type eventAcker interface {
 	nackEvent(ctx context.Context, ses *session, n core.NackRequest) error
 }
 
-// commit commits the open answer of ses and returns once that, and all that polls of ses committed before, is durable.
-// With a part it commits only that. It returns the partitions that are not the session's to commit any more; if that is
-// all of them, the error says why: ErrRevoked, or what the leadership says.
+// commit commits the response that ack refers to, or part of it, and returns once that and the
+// session's earlier commits are durable. It returns the deliveries that ses no longer holds. If
+// that is all of them, the error is core.ErrRevoked or a lease error.
 //
-// Errors: also ErrNotRegistered, ErrUnknownPoll, topology.ErrInvalid, and those of the Appender.
+// Other errors: core.ErrNotRegistered, core.ErrUnknownPoll, topology.ErrInvalid, and those of the
+// Appender.
 func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
 	if isEventID(ack.ID) {
 		return nil, cm.events.ackEvent(ctx, ses, ack.ID, part)
@@ -58,10 +59,10 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err != nil && offsets.IsPermanent(err) {
-		ses.lost, ses.committed = true, 0 // the records come again, so the same commit once more is no success
+		ses.lost, ses.committed = true, 0 // records will be redelivered, so a repeated commit must fail
 	}
 	for _, l := range logs {
-		if !l.HasPending() { // it is written, or was given up, which the error says once
+		if !l.HasPending() { // written, or discarded and reported in err
 			delete(ses.unflushed, l)
 		}
 	}
@@ -100,7 +101,7 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 		}
 		return nil, core.ErrUnknownPoll
 	case ack.Kind == core.AckLast && a != nil && a.stale && part.IsWhole():
-		return nil, core.ErrRevoked // it has registered since, and is given that again
+		return nil, core.ErrRevoked // the consumer re-registered; the records are redelivered
 	case ack.Kind == core.AckLast && a != nil && !a.received(conn):
 		return nil, errNotReceived
 	case ses.lost && a == nil:
@@ -150,7 +151,7 @@ func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reas
 	return rejected, nil
 }
 
-// commitPartial commits a part of what ses has open, up to the answer last: all that part names, or nothing. The rest stays open. The
+// commitPartial atomically commits part of the open responses up to last. The rest stays open. The
 // caller holds group.mu.
 func (cm *committer) commitPartial(ses *session, last *response, part core.PartialCommit) error {
 	list := ses.responses()
@@ -158,7 +159,7 @@ func (cm *committer) commitPartial(ses *session, last *response, part core.Parti
 	if len(open) == 0 {
 		return errNothingUnacked
 	}
-	var again []*delivery // that are dealt with
+	var again []*delivery // retries to commit
 	for _, p := range part.Records {
 		d := last.retryAt(&p)
 		if d == nil {
@@ -204,8 +205,8 @@ func (cm *committer) commitPartial(ses *session, last *response, part core.Parti
 	return nil
 }
 
-// commitOffset moves the position under d, which holds, to offset: forward, or wherever a reset says. The caller holds
-// group.mu.
+// commitOffset commits d up to offset. Only a reset can move the offset backwards. The caller holds
+// group.mu and has called checkHeld.
 func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Offset, why offsets.Reason) {
 	if d.retry != nil {
 		cm.commitRetry(ses, d)
@@ -221,10 +222,9 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 	ses.markUnflushed(l)
 }
 
-// checkHeld tells whether d is still the session's to commit. It is not when records were given back or changed hands since,
-// another member owns the partition now, or it is led by another broker or under another version: then they come again, and to
-// try once more is no use (ErrRevoked). Nor is it while this broker cannot tell (topology.ErrUnavailable). The caller holds
-// group.mu.
+// checkHeld returns nil if ses may still commit d. core.ErrRevoked is final: the records were
+// released, or the partition has a new owner, leader or generation, and they will be redelivered.
+// topology.ErrUnavailable means that this broker has no lease now. The caller holds group.mu.
 func (cm *committer) checkHeld(d *delivery, ses *session) error {
 	sub := d.sub
 	if ses.closed || !d.isCurrent() {
@@ -242,8 +242,7 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 	return nil
 }
 
-// commitIfReceived commits the last answer that this broker gave ses itself, in memory, if that has reached the consumer for
-// certain.
+// commitIfReceived commits the last direct response in memory if the client is known to have it.
 func (cm *committer) commitIfReceived(ses *session) {
 	g := ses.group
 	g.mu.Lock()
@@ -258,11 +257,12 @@ func (cm *committer) commitIfReceived(ses *session) {
 	}
 }
 
-// commitRetry ends the retry that d, which holds, is about, unless it was refused again. The caller holds group.mu.
+// commitRetry settles the retry in d unless it was nacked again. The caller holds group.mu and has
+// called checkHeld.
 func (cm *committer) commitRetry(ses *session, d *delivery) {
 	offset := d.to - 1
 	if !d.isRetryInFlight() {
-		return // refused since, and perhaps delivered anew
+		return // nacked since, and possibly redelivered
 	}
 	delete(d.cursor.retries, offset)
 	d.sub.moveTo(d.partition, d.cursor, d.cursor.next)
@@ -287,31 +287,30 @@ func (cm *committer) storeCursor(sub *subscription, p topology.Partition, c *cur
 	}
 }
 
-// recordAck notes which broker has sent the ack of an answer. The caller holds group.mu.
+// recordAck records which broker forwarded the latest ack. The caller holds group.mu.
 func (cm *committer) recordAck(ctx context.Context, ses *session) {
 	ses.ackedBy, ses.ackedAt = peerOf(ctx), cm.cfg.Now()
 }
 
-// errNothingUnacked means that a commit names positions, and this consumer has nothing open: it was committed before, or given back
-// as when it was idle for too long.
+// errNothingUnacked means that a commit names offsets, but all deliveries were already committed or
+// released, for example after an idle timeout.
 var errNothingUnacked = fmt.Errorf("%w: nothing is open at this consumer", core.ErrUnknownPoll)
 
-// isOlder tells whether the consumer has polled after the answer with that id, which this broker gave it. The caller holds
-// group.mu.
+// isOlder reports whether id names a local poll before the latest one. The caller holds group.mu.
 func (ses *session) isOlder(id string) bool {
 	n := ses.numberOf(id)
 	return n > 0 && n < ses.polls
 }
 
-// notDeliveredError is why nothing can be committed of a partition of which nothing is open.
+// notDeliveredError returns the error for a commit on a partition without open deliveries.
 func (ses *session) notDeliveredError(p *core.PartitionOffset) error {
-	if slices.Contains(ses.topics, p.Topic) { // it was given back, as when another member has the partition by now
+	if slices.Contains(ses.topics, p.Topic) { // released, for example by a rebalance
 		return fmt.Errorf("%w: nothing of %s/%d is open at this consumer", core.ErrUnknownPoll, p.Topic, p.Partition)
 	}
 	return fmt.Errorf("%w commit: this consumer is not registered for topic %.250q", topology.ErrInvalid, p.Topic)
 }
 
-// retryAt is the delivery of the record at p, which came again in a; nil when it did not.
+// retryAt returns the redelivery of record p in a, or nil.
 func (a *response) retryAt(p *core.PartitionOffset) *delivery {
 	for i := range a.deliveries {
 		if d := &a.deliveries[i]; d.retry != nil && d.to-1 == p.Offset && d.partition == p.Partition && d.sub.name == p.Topic {
@@ -321,13 +320,12 @@ func (a *response) retryAt(p *core.PartitionOffset) *delivery {
 	return nil
 }
 
-// topicPartition names a partition in an answer.
 type topicPartition struct {
 	topic     string
 	partition topology.Partition
 }
 
-// partitionDeliveries is what an answer delivers of one partition.
+// partitionDeliveries holds the open deliveries of one partition.
 type partitionDeliveries struct {
 	run     *delivery   // nil when there are only retries
 	retried []*delivery // one record each
@@ -340,7 +338,7 @@ func (o *partitionDeliveries) all() []*delivery {
 	return append(slices.Clone(o.retried), o.run)
 }
 
-// bounds are the offsets that a commit may name.
+// bounds returns the inclusive range of offsets that a commit may name.
 func (o *partitionDeliveries) bounds() (from, to topology.Offset) {
 	from, to = math.MaxInt64, 0
 	if o.run != nil {
@@ -352,7 +350,7 @@ func (o *partitionDeliveries) bounds() (from, to topology.Offset) {
 	return from, to
 }
 
-// partitionNames are topic/partition of deliveries.
+// partitionNames formats each delivery as topic/partition.
 func partitionNames(list []delivery) []string {
 	out := make([]string, 0, len(list))
 	for i := range list {

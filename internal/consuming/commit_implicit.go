@@ -14,28 +14,29 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// settleRequest asks a broker to commit what it has handed to a consumer last, if the consumer has it for certain: it asks
-// elsewhere now, without naming the answer.
+// settleRequest asks a peer to commit its last response to a consumer, if the consumer is known to
+// have received it. It is sent for client requests that have no poll id.
 type settleRequest struct {
 	ID      string              `json:"id"`
-	Epoch   int64               `json:"life,omitempty"`    // its last registration that the sender knows of, see session.observeEpoch
-	Durable bool                `json:"durable"`           // answer once that is on a majority
-	Part    *core.PartialCommit `json:"part,omitempty"`    // only these positions of it, as the body of a commit has them; answered with true if it is here
-	Nack    *core.NackRequest   `json:"nack,omitempty"`    // refuse it, and do not commit; answered likewise
-	Release bool                `json:"back,omitempty"`    // give back what is open instead: the consumer asks for it again, or wants no more of it
-	Dropped string              `json:"dropped,omitempty"` // this answer of the broker that is asked was not handed on; nothing is committed
+	Epoch   int64               `json:"life,omitempty"`    // see session.observeEpoch
+	Durable bool                `json:"durable"`           // respond once the commit is on a quorum
+	Part    *core.PartialCommit `json:"part,omitempty"`    // commit only this part; returns true if the peer had it
+	Nack    *core.NackRequest   `json:"nack,omitempty"`    // nack instead; returns true likewise
+	Release bool                `json:"back,omitempty"`    // release the open responses instead
+	Dropped string              `json:"dropped,omitempty"` // poll id that was never relayed; commits nothing
 }
 
-// settleResponse is the answer to a settleRequest that is about the whole last answer.
+// settleResponse is the result of a settleRequest for a whole response.
 type settleResponse struct {
-	Direct bool  `json:"itself,omitempty"` // the consumer asks this broker itself at the same time
-	Epoch  int64 `json:"life,omitempty"`   // its last registration that this broker knows of
+	Direct bool  `json:"itself,omitempty"` // the consumer also polls this broker directly
+	Epoch  int64 `json:"life,omitempty"`   // latest session epoch known to this broker
 
 	Explicit *memberInfo `json:"explicit,omitempty"` // the member, if it is in explicit mode; nothing was committed
 }
 
-// settlePeers has all other brokers settle what they gave ses. It returns those that the consumer asks itself at the same time, and the error of one
-// that could not. Most brokers know of each registration (replicate), so if most answer, ses has begun anew by now when its consumer has.
+// settlePeers has all peers settle their responses to ses, and returns those that the consumer also
+// polls directly. Every registration reaches a majority (replicate), so ses has the latest epoch
+// afterwards unless the error is errNoQuorum.
 func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequest) (direct []topology.Ordinal, failed error) {
 	r.ID, r.Epoch = ses.id, ses.currentEpoch()
 	timeout := ar.cfg.PeerTimeout
@@ -75,7 +76,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	return direct, fmt.Errorf("%w: %w", errNoQuorum, failed)
 }
 
-// settlePartial has the broker that handed out the last answer of a consumer commit a part of it.
+// settlePartial commits part of a consumer's last response at the peer that delivered it.
 func (ar *ackRouter) settlePartial(ctx context.Context, id string, part core.PartialCommit) error {
 	body, err := json.Marshal(settleRequest{ID: id, Durable: true, Part: &part})
 	if err != nil {
@@ -127,7 +128,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, from topology.Ordinal, r 
 	if r.Part != nil {
 		return ar.settlePartialLocal(ctx, ses, *r.Part)
 	}
-	direct := !r.Durable && ar.observeParallelPoll(ses) // a commit may well go elsewhere while a poll waits here
+	direct := !r.Durable && ar.observeParallelPoll(ses) // a commit elsewhere does not imply parallel polls
 	if !r.Durable && !direct {
 		ses.markOvertaken()
 	}
@@ -137,7 +138,8 @@ func (ar *ackRouter) handleSettle(ctx context.Context, from topology.Ordinal, r 
 	return json.Marshal(settleResponse{Direct: direct, Epoch: ses.currentEpoch()})
 }
 
-// settlePartialLocal commits a part of the last answer that this broker handed to ses. It answers false when there is none.
+// settlePartialLocal commits part of this broker's last response to ses. It responds with false if
+// there is none.
 func (ar *ackRouter) settlePartialLocal(ctx context.Context, ses *session, part core.PartialCommit) ([]byte, error) {
 	if part.IsWhole() {
 		return nil, fmt.Errorf("%w commit: it names no positions", topology.ErrInvalid)
@@ -161,7 +163,7 @@ func (ar *ackRouter) settlePartialLocal(ctx context.Context, ses *session, part 
 	return []byte("true"), err
 }
 
-// settleLocal commits the last answer that this broker handed to ses, if that has reached the consumer for certain.
+// settleLocal commits this broker's last response to ses if the client is known to have it.
 func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool) error {
 	id, peer, remote, err := ar.locate(ctx, ses, core.Ack{Kind: core.AckLast}, !durable)
 	switch {
@@ -182,7 +184,7 @@ func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool
 		return nil
 	}
 	if !durable && ar.directPollWindow(ses, ar.cfg.Now()) > 0 {
-		return nil // its next poll here settles
+		return nil // the next direct poll commits it
 	}
 	g := ses.group
 	g.mu.Lock()
@@ -210,7 +212,7 @@ func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool
 	return nil
 }
 
-// releaseDropped gives back the last answer of ses, if it is that one.
+// releaseDropped releases the latest response of ses if it has the given poll id.
 func (ar *ackRouter) releaseDropped(ses *session, id string) {
 	g := ses.group
 	g.mu.Lock()
@@ -220,8 +222,8 @@ func (ar *ackRouter) releaseDropped(ses *session, id string) {
 	}
 }
 
-// observeParallelPoll notes that the consumer asks another broker, and tells whether it asks this one at the same time as a rule. One that sends a request
-// after the other is never seen to wait for an answer here then.
+// observeParallelPoll records a poll at another broker and reports whether the consumer polls
+// brokers in parallel. A sequential client never has a poll waiting here at that moment.
 func (ar *ackRouter) observeParallelPoll(ses *session) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
@@ -231,8 +233,9 @@ func (ar *ackRouter) observeParallelPoll(ses *session) bool {
 	return ses.pollsInParallel(ar.cfg.Now())
 }
 
-// directPollWindow is how much longer the consumer counts as one that polls this broker itself; 0 or less when it does not. since is
-// when it began to ask another one: where it has polled this one after that, it does both at the same time.
+// directPollWindow returns how much longer the consumer counts as polling this broker directly, or
+// a value <= 0. since is the start of its poll at another broker; a later direct poll shows that it
+// polls both in parallel.
 func (ar *ackRouter) directPollWindow(ses *session, since time.Time) time.Duration {
 	g := ses.group
 	g.mu.Lock()
@@ -244,7 +247,7 @@ func (ar *ackRouter) directPollWindow(ses *session, since time.Time) time.Durati
 	case ses.pollsInParallel(now):
 		return ses.lastDirectPoll.Add(directPollGrace).Sub(now) // above 0
 	case ses.latest == nil || ses.latest.proxied:
-		return 0 // nothing can be taken back
+		return 0 // no direct response to protect
 	case ses.lastDirectPoll.After(since):
 		return max(directPollGrace, ar.cfg.MaxWait)
 	}

@@ -22,10 +22,9 @@ type ackRouter struct {
 	peers      *forwarder
 }
 
-// commit is commit for an answer of whichever broker. It returns what was refused, as topic/partition.
-//
-// The session keeps what it has handed on until all of that is committed: a commit of a part, or one that failed, is followed
-// by another one, which must not find that nothing is open.
+// commit commits a response from any broker and returns the rejected partitions as topic/partition.
+// The session remembers a relayed response until it is fully committed, so that the commit that
+// follows a partial or failed one still finds it.
 func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (rejected []string, err error) {
 	switch {
 	case q.Kind == core.AckNone:
@@ -42,7 +41,7 @@ func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p cor
 	return ar.commitResponse(ctx, ses, q, p)
 }
 
-// commitResponse is commit for what this broker knows of.
+// commitResponse commits the response that q resolves to on this broker.
 func (ar *ackRouter) commitResponse(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (rejected []string, err error) {
 	if q.Kind == core.AckLast && p.IsWhole() && ses.relayedIsStale() {
 		return nil, core.ErrRevoked
@@ -71,7 +70,7 @@ func (ar *ackRouter) commitResponse(ctx context.Context, ses *session, q core.Ac
 	return partitionNames(list), err
 }
 
-// commitOnLeave is commit for a consumer that leaves: a broker that does not answer holds nothing up for long.
+// commitOnLeave is commit for a leaving consumer, with a short timeout for settling at peers.
 func (ar *ackRouter) commitOnLeave(ctx context.Context, ses *session, ack core.Ack) error {
 	var unsettled error
 	if ack.Kind == core.AckLast {
@@ -120,7 +119,7 @@ func (ar *ackRouter) splitByLeader(ses *session, all core.PartialCommit) (map[to
 		}
 		part, ok := parts[leader]
 		if !ok && all.Records != nil {
-			part.Records = []core.PartitionOffset{} // empty and nil differ: see partial
+			part.Records = []core.PartitionOffset{} // empty and nil differ: see core.PartialCommit
 		}
 		if i < len(all.Offsets) {
 			part.Offsets = append(part.Offsets, p)
@@ -163,13 +162,13 @@ func (ar *ackRouter) routeAck(ctx context.Context, ses *session, q core.Ack) (co
 		}
 		return ar.peers.ack(ctx, peer, ses, id, prefetchedFrom(q, peer)), nil
 	case q.Kind == core.AckNone:
-		return "", nil // the polls say so
+		return "", nil // each forwarded poll carries AckNone
 	}
 	return ar.dispatcher.ackOnly(ctx, ses, q)
 }
 
-// locate finds out which answer an ack is about. remote tells that another broker gave it: peer, under id; id is empty
-// when nobody has that answer. With forget the session forgets what it has handed on, as it does for a poll.
+// locate resolves an ack. If remote is set, it refers to response id of peer; id is empty if the
+// client is not known to have received it. forget clears session.relayed, as a poll requires.
 func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forget bool) (id string, peer topology.Ordinal, remote bool, err error) {
 	g := ses.group
 	g.mu.Lock()
@@ -203,11 +202,10 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 	return id, peer, true, nil
 }
 
-// errNotReceived means that a commit does not name the answer that it is about, and as far as the broker knows the client
-// does not have that yet.
+// errNotReceived rejects a commit without a poll id while receipt of the response is unconfirmed.
 var errNotReceived = fmt.Errorf("commit: the last answer is not known to be with the client yet; ack names it: %w", topology.ErrUnavailable)
 
-// ignoreConflict leaves out that the records are another's by now.
+// ignoreConflict drops the errors that mean that the consumer no longer holds the records.
 func ignoreConflict(err error) error {
 	if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrUnknownPoll) || errors.Is(err, core.ErrPeerConflict) {
 		return nil
@@ -215,7 +213,8 @@ func ignoreConflict(err error) error {
 	return err
 }
 
-// awaitRelayed is awaitReceived for the answer that was handed on. The caller holds group.mu, which is released meanwhile.
+// awaitRelayed is awaitReceived for the relayed response. The caller holds group.mu, which is
+// released while waiting.
 func (ses *session) awaitRelayed(ctx context.Context) error {
 	g := ses.group
 	if a := ses.relayed; a != nil && a.state == writing {
@@ -242,14 +241,14 @@ func (ses *session) hasDirectResponse() bool {
 	return ses.latest != nil && !ses.latest.proxied
 }
 
-// relayedIsStale tells whether the last answer of another broker that this one handed on was for who had the consumer id before.
+// relayedIsStale reports whether the relayed response can no longer be committed implicitly.
 func (ses *session) relayedIsStale() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	return ses.relayed != nil && ses.relayed.stale
 }
 
-// forgetRelayed forgets the answer of another broker under that id, if it is the last one.
+// forgetRelayed clears the relayed response if it has the given poll id.
 func (ses *session) forgetRelayed(id string) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()

@@ -24,30 +24,30 @@ type Config struct {
 	KV         offsets.KV // keys begin with p/, r/ or a/
 	Leadership offsets.Leadership
 	Cluster    Cluster
-	// DeadLetters takes what is refused too often; nil: it waits.
+	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
 	DeadLetters DeadLetters
 	// GroupRetention is how long a group without members is kept; 0 means forever.
 	GroupRetention time.Duration
 	// FeatureLevel returns the cluster's feature level; nil means the latest.
 	FeatureLevel func() topology.FeatureLevel
 
-	IdleTimeout    time.Duration    // a consumer without a request for this long leaves; default 2m
-	RejoinGrace    time.Duration    // how long the partitions of a consumer wait for it whose connection closed; default: not at all
+	IdleTimeout    time.Duration    // inactivity after which a consumer expires; default 2m
+	RejoinGrace    time.Duration    // how long a disconnected consumer keeps its partitions; default 0
 	MaxWait        time.Duration    // longest wait of a poll or read for data; default 30s
-	MaxBytes       int              // bytes of records in an answer, unless it asks for less; default 2 MiB
-	MaxRecords     int              // records in an answer, unless it asks for less; default 100,000
-	CommitInterval time.Duration    // how long commits of polls are gathered before they are written; default 200ms
+	MaxBytes       int              // limit on record bytes per response; default 2 MiB
+	MaxRecords     int              // limit on records per response; default 100,000
+	CommitInterval time.Duration    // flush interval for commits made by polls; default 200ms
 	ResponseMemory int64            // budget for responses, and half as much again for proxied ones; default 64 MiB
 	MaxRecordBytes int              // of topics without their own limit; default 1 MiB
-	MaxConsumers   int              // registrations at one time; default 20,000
+	MaxConsumers   int              // concurrent registrations; default 20,000
 	MaxTopics      int              // topics of one registration; default 10,000
 	AppendTimeout  time.Duration    // a commit that is not durable by then has an unknown outcome; default 10s
-	RetryTimeout   time.Duration    // how long a seek waits for a leader, and a registration for most brokers; default 4s
-	SnapshotAfter  int              // records in a positions log after which it is written anew; default 4,096
-	GossipInterval time.Duration    // between tellings of members to the other brokers; default 3s, or less where IdleTimeout is short
-	MaxRetries     int              // records of a group and partition that wait to be delivered again; default 1,000
-	PeerTimeout    time.Duration    // how long a registration waits until the other brokers know it; default 1s
-	AckGrace       time.Duration    // how long a poll of another broker waits for the ack of what a third one handed on; default 500ms
+	RetryTimeout   time.Duration    // wait for a leader (seek) or a quorum (registration); default 4s
+	SnapshotAfter  int              // offset log records between snapshots; default 4,096
+	GossipInterval time.Duration    // between member digests; default min(3s, IdleTimeout/4)
+	MaxRetries     int              // pending retries per group and partition; default 1,000
+	PeerTimeout    time.Duration    // for broadcasts to peers; default 1s
+	AckGrace       time.Duration    // a proxied poll's wait for an ack via another proxy; default 500ms
 	Now            func() time.Time // default time.Now
 
 	Logger     zerolog.Logger        // the zero Logger discards
@@ -95,16 +95,15 @@ func setDefault[T ~int | ~int64](field *T, value T) {
 	}
 }
 
-// A stream is an answer that goes on: records of a topic as server-sent events (docs/http-api.md, "Stream"). Its handler
-// writes; for each broker that has something there is a loop that fetches and hands over one batch of items at a time, and
-// goes on only when that is written. So a client that reads slowly holds one batch for each broker, and a stream with
-// nothing to tell holds no buffer. What is read from where is in stream_partitions.go and stream_group.go.
-
-// StreamConfig tunes streams. Any zero field means its default.
+// StreamConfig configures streams. A zero field selects its default.
+//
+// A stream has one fetch loop per source broker, which waits until its batch of events is written
+// before fetching more. A slow client therefore holds one batch per broker, and an idle stream
+// holds no buffer.
 type StreamConfig struct {
-	Max        int           // at one time; default 1,000
-	Partitions int           // of one without a group; default 256
-	Heartbeat  time.Duration // between signs of life of one with nothing to tell; default 15s
+	Max        int           // concurrent streams; default 1,000
+	Partitions int           // limit per stream without a group; default 256
+	Heartbeat  time.Duration // interval on an idle stream; default 15s
 }
 
 func (c *StreamConfig) applyDefaults() {
@@ -113,35 +112,38 @@ func (c *StreamConfig) applyDefaults() {
 	setDefault(&c.Heartbeat, 15*time.Second)
 }
 
-// TopicFinder is what Topics of a cluster may be too: Find asks whoever knows where a topic is not known here (T2).
+// TopicFinder is an optional extension of Config.Topics that asks the cluster for a topic that is
+// unknown locally (T2).
 type TopicFinder interface {
 	Find(ctx context.Context, name string) (topology.Topic, error)
 }
 
-// Lease is Leadership with a lease that holds now (P8): only then members of groups are served. Errors:
-// topology.ErrNotLeader when another broker leads, topology.ErrUnavailable when there is no lease, or not yet.
+// Lease checks that this broker holds the leader's lease, which serving groups requires (P8).
+//
+// Errors: topology.ErrNotLeader if another broker leads, topology.ErrUnavailable without a lease.
 type Lease interface {
 	Serve(start token.Token) (topology.Version, error)
 }
 
-// Leaders tells who leads the range that contains start; topology.ErrUnavailable while nobody does.
+// Leaders locates the range that contains start. Leader returns topology.ErrUnavailable while the
+// range has no leader.
 type Leaders interface {
 	Leader(start token.Token) (topology.Ordinal, error)
-	// Replicas are all who are a replica of some range as far as this broker has heard, also those that are down.
+	// Replicas returns every broker known to replicate any range, including brokers that are down.
 	Replicas() []topology.Ordinal
-	// Copies tells whether this broker is one of the replicas of that range. Others may hold what they copied before, and hear
-	// of nothing new.
+	// Copies reports whether this broker replicates the range. A former replica may still have old
+	// records but receives no new ones.
 	Copies(start token.Token) bool
 }
 
-// Peers carries calls to the other brokers. Errors of Call keep their identity (errors.Is) where they are those of package
-// topology; with any other error nobody knows whether the other broker has carried the call out.
+// Peers sends calls to other brokers. Call preserves the errors of package topology for errors.Is.
+// After any other error the outcome is unknown.
 type Peers interface {
-	Live() []topology.Ordinal // the other brokers that are up, as far as this one knows
+	Live() []topology.Ordinal // peers believed to be up
 	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 }
 
-// Handler answers a call of another broker.
+// Handler serves a call from a peer.
 type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
 
 // Cluster is this broker's view of the cluster. All interfaces are required.
@@ -187,6 +189,6 @@ type Gossiper interface {
 type Logs interface {
 	fetch.Logs
 	SetStart(log topology.LogID, start topology.Offset) error
-	// OnAdvance has fn called after the high watermark of a log has moved. It is called before the store runs.
+	// OnAdvance registers a high watermark callback. It must be called before the store runs.
 	OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset))
 }

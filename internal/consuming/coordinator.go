@@ -38,8 +38,8 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, consumer co
 	return co.assigner.hash(ses), nil
 }
 
-// Touch counts a request that is not for this package as a sign of life of the consumer that its connection registered,
-// if there is one (docs/wire.md, 5: GET /status on the consumer port).
+// Touch counts an unrelated request, such as GET /status on the consumer port, as a heartbeat of
+// the consumer that is bound to the caller's connection.
 func (co *Coordinator) Touch(c core.Caller) {
 	if ses, err := co.members.find("", c.Conn); err == nil {
 		ses.liveness.record(co.cfg.Now(), true, 0)
@@ -163,15 +163,15 @@ func (co *Coordinator) leave(ctx context.Context, ses *session, commit bool, ack
 		}
 	case commit:
 		_, err = co.commits.commit(ctx, ses, ack, core.PartialCommit{})
-		err = ignoreConflict(err) // it is another's by now
+		err = ignoreConflict(err)
 	}
 	co.members.remove(ses, "goodbye")
 	co.registrar.announceLeave(ctx, ses)
 	return done, err
 }
 
-// session finds the consumer of a request and keeps it from expiring until leave is called. One that lapsed is registered
-// again.
+// session finds the consumer of a request and keeps it from expiring until leave is called. An
+// expired connection-bound consumer is registered again.
 func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *session, leave func(), err error) {
 	id, conn := c.ID, core.CallerFrom(ctx).Conn
 	for recalled := false; ; {
@@ -198,7 +198,7 @@ func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *sessi
 	}
 }
 
-// shouldProxy tells whether a request is to be served with what other brokers lead too.
+// shouldProxy reports whether a request also covers partitions that peers lead.
 func (co *Coordinator) shouldProxy(ctx context.Context, ses *session) bool {
 	return !co.cfg.Cluster.Standalone && ses.conn == nil && !fromPeer(ctx)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// delivery is a run of records of one partition in an answer.
+// delivery is a run of records from one partition in a response.
 type delivery struct {
 	sub       *subscription
 	partition topology.Partition
@@ -22,25 +22,26 @@ type delivery struct {
 	to        topology.Offset // [cursor.committed, to) is delivered and not committed
 	version   topology.Version
 
-	retry    *offsets.Retry               // not nil: it is the record before to alone, which comes again; the position does not move
+	retry    *offsets.Retry               // if set, redelivers only record to-1; the committed offset stays
 	excluded []topology.Offset            // ascending: offsets that are not part of it
-	nacked   map[topology.Offset]struct{} // under group.mu: refused in this answer; nil when there are none
+	nacked   map[topology.Offset]struct{} // under group.mu; may be nil
 }
 
-// response is one answer to a poll. A session has at most one that is open, unless the client reads ahead (delivery.go).
+// response is the result of one poll. It is open until it is committed or released. A session has
+// at most one open response unless the client prefetches.
 type response struct {
-	id         string // what an ack names
+	id         string // poll id
 	number     uint64
-	oldest     uint64 // number of the first answer that was put together with it (mergeOldest); 0: none was
+	oldest     uint64 // first response merged into this one (mergeOldest), or 0
 	deliveries []delivery
-	conn       core.Conn        // it is written to; nil outside requests of a server
-	proxied    bool             // another broker hands it on to the client, and says with an ack what became of it
-	proxy      topology.Ordinal // that one; noPeer when there is none
-	created    time.Time        // when it was
+	conn       core.Conn        // destination; nil for in-process callers
+	proxied    bool             // a peer relays it and reports the outcome with an ack
+	proxy      topology.Ordinal // that peer, or noPeer
+	created    time.Time
 
 	// Under group.mu.
 	state responseState
-	done  chan struct{} // closed when the state is not writing any more
+	done  chan struct{} // closed when writing ends
 	stale bool          // only an ack can commit it: it belongs to an earlier session.epoch, or to explicit mode
 
 	overtaken bool // the consumer has since polled another broker
@@ -50,20 +51,20 @@ type responseState uint8
 
 const (
 	writing responseState = iota
-	written               // to its end
+	written               // completely
 )
 
-// received tells whether the client has a, as far as the broker can know: it was written to its end, and the request that
-// asks now comes over the same connection, or the one before has handed over all of it (F14.2), and the client has not begun
-// anew since. The caller holds group.mu.
+// received reports whether the client is known to have a. That requires a direct response that is
+// fully written and not stale, and either a request on the same connection or confirmation of all
+// bytes on the original one (F14.2). The caller holds group.mu.
 func (a *response) received(conn core.Conn) bool {
 	return a.state == written && !a.proxied && !a.stale && (a.conn == conn || a.conn == nil || a.conn.Received())
 }
 
-// pollID is the receipt of poll number n of a session.
+// pollID returns the id of the session's nth poll.
 func (u *unacked) pollID(n uint64) string { return u.pollIDPrefix + "-" + strconv.FormatUint(n, 10) }
 
-// numberOf is the inverse of pollID; 0 when id is of no poll of this session.
+// numberOf is the inverse of pollID. It returns 0 if id does not belong to this session.
 func (u *unacked) numberOf(id string) uint64 {
 	if len(id) <= len(u.pollIDPrefix)+1 || id[:len(u.pollIDPrefix)] != u.pollIDPrefix || id[len(u.pollIDPrefix)] != '-' {
 		return 0
@@ -75,7 +76,7 @@ func (u *unacked) numberOf(id string) uint64 {
 	return n
 }
 
-// releaseAll ends what the session has open without a commit: its records are delivered again. The caller holds group.mu.
+// releaseAll releases all open responses for redelivery. The caller holds group.mu.
 func (u *unacked) releaseAll() {
 	list := u.responses()
 	u.latest, u.prefetched = nil, nil
@@ -86,15 +87,15 @@ func (u *unacked) releaseAll() {
 	}
 }
 
-// rewind lets the records of d be delivered again, unless they changed hands since. The caller holds group.mu.
+// rewind resets the partition to its committed offset if d is current. The caller holds group.mu.
 func (d *delivery) rewind() {
 	if d.isCurrent() {
 		d.sub.rewind(d.partition, d.cursor)
 	}
 }
 
-// release lets the records of d, which is current, be delivered again, and leaves open what else is open of its partition. The
-// caller holds group.mu.
+// release makes the records of d, which must be current, available for redelivery. Other deliveries
+// of the partition stay open. The caller holds group.mu.
 func (d *delivery) release() {
 	c := d.cursor
 	if d.retry != nil {
@@ -108,12 +109,13 @@ func (d *delivery) release() {
 	d.sub.feed.set(d.partition)
 }
 
-// isRetryInFlight tells whether the retry of d is open as d has it, and was not refused or delivered anew since. The caller holds group.mu.
+// isRetryInFlight reports whether d is a retry that has not been nacked or redelivered since. The
+// caller holds group.mu.
 func (d *delivery) isRetryInFlight() bool {
 	return d.retry != nil && d.cursor.retries[d.to-1] == d.retry
 }
 
-// isCurrent tells whether the records of d were not given back and did not change hands since. The caller holds group.mu.
+// isCurrent reports whether d has been neither rewound nor reassigned. The caller holds group.mu.
 func (d *delivery) isCurrent() bool {
 	return d.sub.bound && d.sub.cursors[d.partition] == d.cursor && d.cursor.epoch == d.epoch
 }
@@ -137,15 +139,15 @@ type unacked struct {
 	unflushed    map[*offsets.Log]struct{} // logs that the next durable commit must flush
 }
 
-// A client may read ahead of what it has consumed: a poll with ahead=ID keeps open what was delivered up to that answer, which
-// is the newest one that the client has, and goes on behind it. So a session has a list of open answers, and an ack commits
-// those up to the one it names. What was delivered after ID never reached the client and is delivered again.
+// A client prefetches by polling with ahead=ID, where ID is the newest response that it has.
+// Responses up to ID stay open and the poll continues after them. Later responses never arrived and
+// are redelivered. An ack commits all open responses up to the one that it names.
 
-// maxPrefetched bounds the answers that a session has open one by one; of more than that the oldest are put together, so that
-// they hold no more than one delivery for each partition.
+// maxPrefetched limits the open responses of a session. Beyond it the oldest are merged, leaving
+// one run per partition.
 const maxPrefetched = 32
 
-// answers are those that the session has open, oldest first. The caller holds group.mu.
+// responses returns the open responses, oldest first. The caller holds group.mu.
 func (u *unacked) responses() []*response {
 	if u.latest == nil {
 		return u.prefetched
@@ -153,7 +155,7 @@ func (u *unacked) responses() []*response {
 	return append(u.prefetched[:len(u.prefetched):len(u.prefetched)], u.latest)
 }
 
-// response is the open answer with that id, nil when there is none. The caller holds group.mu.
+// response returns the open response with the given id, or nil. The caller holds group.mu.
 func (u *unacked) response(id string) *response {
 	for _, a := range u.responses() {
 		if a.id == id {
@@ -163,8 +165,8 @@ func (u *unacked) response(id string) *response {
 	return nil
 }
 
-// responseContaining is the open answer that has what the one with that id had: that one, or the one that it was put together with. The caller
-// holds group.mu.
+// responseContaining is like response, but also finds the response into which id was merged. The
+// caller holds group.mu.
 func (u *unacked) responseContaining(id string) *response {
 	n := u.numberOf(id)
 	for _, a := range u.responses() {
@@ -175,7 +177,7 @@ func (u *unacked) responseContaining(id string) *response {
 	return nil
 }
 
-// newestOf is the highest number of answers of the session with ids; 0 when there is none.
+// newestOf returns the highest poll number among the ids that belong to this session, or 0.
 func (u *unacked) newestOf(ids []string) (newest uint64) {
 	for _, id := range ids {
 		newest = max(newest, u.numberOf(id))
@@ -183,8 +185,9 @@ func (u *unacked) newestOf(ids []string) (newest uint64) {
 	return newest
 }
 
-// keepPrefetched keeps open what the client has, up to one of ids, and gives back the rest. Whoever has an answer has all that are
-// open and older: an answer that did not arrive was given back by the poll after it. The caller holds group.mu.
+// keepPrefetched keeps responses up to the newest of ids open and releases the rest. A client that
+// has a response also has all older open ones, because the poll after a lost response releases it.
+// The caller holds group.mu.
 func (u *unacked) keepPrefetched(ids []string) {
 	newest := u.newestOf(ids)
 	list, keep := u.responses(), 0
@@ -198,14 +201,14 @@ func (u *unacked) keepPrefetched(ids []string) {
 	u.mergeOldest()
 }
 
-// releaseResponse gives back a, which is none of the open answers any more: the group reads on where those end that are older.
-// The caller holds group.mu.
+// releaseResponse releases a, which was already removed from the open responses. Reading resumes
+// after the older open ones. The caller holds group.mu.
 func (u *unacked) releaseResponse(a *response) {
 	kept := byPartition(u.prefetched)
 	for i := range a.deliveries {
 		d := &a.deliveries[i]
 		at := kept[topicPartition{d.sub.name, d.partition}]
-		if d.isCurrent() && (d.retry != nil || at != nil && at.run == nil) { // what is kept of the partition stays open
+		if d.isCurrent() && (d.retry != nil || at != nil && at.run == nil) { // keep the partition's other deliveries open
 			d.release()
 			continue
 		}
@@ -224,7 +227,7 @@ func (u *unacked) releaseResponse(a *response) {
 	}
 }
 
-// mergeOldest puts the oldest answers together where there are too many. The id of the newer one names both.
+// mergeOldest enforces maxPrefetched. A merged response has the id of the newer one.
 func (u *unacked) mergeOldest() {
 	for len(u.prefetched) > maxPrefetched {
 		older, newer := u.prefetched[0], u.prefetched[1]
@@ -239,7 +242,7 @@ func (u *unacked) mergeOldest() {
 	}
 }
 
-// byPartition finds the newest delivery of each partition in answers, which are in their order, and all retries.
+// byPartition returns each partition's newest run and all its retries. responses is oldest first.
 func byPartition(responses []*response) map[topicPartition]*partitionDeliveries {
 	found := map[topicPartition]*partitionDeliveries{}
 	for _, a := range responses {
@@ -261,8 +264,8 @@ func byPartition(responses []*response) map[topicPartition]*partitionDeliveries 
 	return found
 }
 
-// extendLastDelivery makes the newest open delivery of a partition end at to: what lies between has no records, and is passed once what
-// is open before it is committed. It tells whether there is one. The caller holds group.mu.
+// extendLastDelivery extends the newest open delivery of p over a range without records, so that
+// committing it skips the range. It reports whether there was one. The caller holds group.mu.
 func (u *unacked) extendLastDelivery(sub *subscription, p topology.Partition, c *cursor, to topology.Offset) bool {
 	list := u.responses()
 	for i := len(list) - 1; i >= 0; i-- {
@@ -277,7 +280,7 @@ func (u *unacked) extendLastDelivery(sub *subscription, p topology.Partition, c 
 	return false
 }
 
-// markUnflushed notes that l has a change that a commit of the session is to wait for. The caller holds group.mu.
+// markUnflushed makes the session's next durable commit flush l. The caller holds group.mu.
 func (u *unacked) markUnflushed(l *offsets.Log) {
 	if u.unflushed == nil {
 		u.unflushed = map[*offsets.Log]struct{}{}
@@ -285,16 +288,16 @@ func (u *unacked) markUnflushed(l *offsets.Log) {
 	u.unflushed[l] = struct{}{}
 }
 
-// writeGrace is how long a poll or commit waits for the answer before it to be written to its end. A client that has read it all
-// may be faster with its next request than the goroutine that wrote it.
+// writeGrace is how long a poll or commit waits for the write of the previous response to finish.
+// The client's next request can arrive before the writing goroutine has returned.
 const writeGrace = time.Second
 
-// receiveGrace is how long a poll or commit over another connection waits for the client's machine to confirm the answer before it:
-// confirmations may be put off for 40 ms, and longer by slow networks.
+// receiveGrace is how long a request on a different connection waits for the TCP ACK of the
+// previous response. Delayed ACKs take 40 ms, and longer on slow networks.
 const receiveGrace = 300 * time.Millisecond
 
-// awaitReceived gives the open answer of ses some time to reach the client, whose next request may be faster than what tells of
-// that. Only the end of ctx is an error. The caller holds group.mu, which is released meanwhile.
+// awaitReceived waits briefly for confirmation that the client has the latest response. It fails
+// only if ctx ends. The caller holds group.mu, which is released while waiting.
 func (ses *session) awaitReceived(ctx context.Context) error {
 	g := ses.group
 	if a := ses.latest; a != nil && a.state == writing {
@@ -313,7 +316,7 @@ func (ses *session) awaitReceived(ctx context.Context) error {
 	return nil
 }
 
-// waitReceived waits until the connection of a, which is written, has handed over all of it, at most for d.
+// waitReceived waits up to d for the client's TCP stack to confirm a, which is fully written.
 func (a *response) waitReceived(ctx context.Context, d time.Duration) {
 	end := time.NewTimer(d)
 	defer end.Stop()
@@ -330,7 +333,7 @@ func (a *response) waitReceived(ctx context.Context, d time.Duration) {
 	}
 }
 
-// recordResult notes the number of the answer that a poll gives.
+// recordResult records whether the given poll returned no records.
 func (ses *session) recordResult(number uint64, records bool) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()

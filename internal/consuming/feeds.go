@@ -22,7 +22,7 @@ type feedIndex struct {
 	rebind  chan struct{} // signaled when such a topic may have been created
 }
 
-// advanced is what the store calls when the high watermark of log has moved.
+// advanced is the store's high watermark callback.
 func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
 	fs := fi.byTopic.of(log.Topic)
 	for _, f := range fs {
@@ -36,21 +36,21 @@ func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
 	fi.reader.Advanced(log)
 }
 
-// isFollower tells whether partition p is led by another broker, so that nobody here waits for its records.
+// isFollower reports whether another broker leads p, in which case no local poll waits for it.
 func (fi *feedIndex) isFollower(f *feed, p topology.Partition) bool {
 	_, err := fi.cfg.Leadership.Lead(token.At(f.size, int(p)))
 	return errors.Is(err, topology.ErrNotLeader)
 }
 
-// ignore forgets that p, which is led elsewhere, may have records, until LeadershipChanged looks.
+// ignore clears the ready bit of p, which a peer leads, until LeadershipChanged sets it again.
 func (fi *feedIndex) ignore(f *feed, p topology.Partition, start token.Token) {
 	f.clear(p)
 	if _, err := fi.cluster.lease(start); !errors.Is(err, topology.ErrNotLeader) {
-		f.set(p) // it came meanwhile, and was looked at before this cleared it
+		f.set(p) // leadership arrived concurrently; restore the bit
 	}
 }
 
-// markNonEmpty notes the partitions that have records. Polls find out whether those are new to the group.
+// markNonEmpty marks all non-empty partitions ready. Polls check whether the records are new.
 func (fi *feedIndex) markNonEmpty(f *feed, t topology.Topic) {
 	for p := range topology.Partition(t.Partitions) {
 		if fi.cfg.Logs.Info(t.Log(p)).HighWatermark > 0 {
@@ -59,7 +59,7 @@ func (fi *feedIndex) markNonEmpty(f *feed, t topology.Topic) {
 	}
 }
 
-// retriesDue lets those who consume the partition look.
+// retriesDue wakes the group's consumers of the partition.
 func (fi *feedIndex) retriesDue(w offsets.RetryQueue) {
 	for _, f := range fi.byTopic.of(w.Log.Source.Topic) {
 		if f.sub.group.name == w.Group {
@@ -68,7 +68,7 @@ func (fi *feedIndex) retriesDue(w offsets.RetryQueue) {
 	}
 }
 
-// attach lets sub deliver t.
+// attach binds sub to t and starts notifying it.
 func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Topic) {
 	g := sub.group
 	g.mu.Lock()
@@ -90,7 +90,7 @@ func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Top
 	fi.markNonEmpty(f, t)
 }
 
-// detachIfDeleted takes sub off a topic that does not exist any more, or not under that id.
+// detachIfDeleted unbinds sub if its topic was deleted or re-created.
 func (fi *feedIndex) detachIfDeleted(sub *subscription) {
 	g := sub.group
 	g.mu.Lock()
@@ -107,7 +107,7 @@ func (fi *feedIndex) detachIfDeleted(sub *subscription) {
 	g.wakeAll()
 }
 
-// detach forgets a subscription that no member has any more. The caller holds the group's mu.
+// detach removes a subscription that has no members left. The caller holds group.mu.
 func (fi *feedIndex) detach(sub *subscription) {
 	if sub.bound {
 		fi.byTopic.remove(sub.topic.ID, sub.feed)
@@ -117,7 +117,7 @@ func (fi *feedIndex) detach(sub *subscription) {
 	}
 }
 
-// feeds finds who wants to know that a log advanced. Reading takes no lock.
+// feeds maps topics to their feeds. Reads are lock-free.
 type feeds struct {
 	mu      sync.Mutex
 	byTopic sync.Map // uuid.UUID to *atomic.Pointer[[]*feed]; changed under mu

@@ -50,7 +50,7 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 	from, err := fe.reader.Resolve(ctx, log, &q.Start)
 	var out *topology.OutOfRange
 	if errors.As(err, &out) && q.Start.Offset > out.End && !fe.cluster.leads(t, p) {
-		// Whoever leads may have more; that is the only one to know that there is none.
+		// Only the leader can confirm that the offset is past the end.
 		err = fmt.Errorf("%w: its leader does not answer, and this broker knows of no record from offset %d on", topology.ErrUnavailable, out.End)
 	}
 	if err != nil {
@@ -59,7 +59,7 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 	if err := fe.reader.WaitFor(ctx, log, from, q.Wait); err != nil {
 		return err
 	}
-	if q.Wait > 0 { // long enough for the topic to be deleted, and another to get its name
+	if q.Wait > 0 { // the topic may have been re-created during the wait
 		if now, err := fe.FindTopic(ctx, c, t.Name); err != nil {
 			return err
 		} else if now.ID != t.ID {

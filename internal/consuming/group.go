@@ -7,32 +7,32 @@ import (
 	"sync/atomic"
 )
 
-// group is a consumer group with live members. It is made with its first member and ends with its last; what stays are
-// its positions.
+// group is the in-memory state of a consumer group. It exists only while the group has members;
+// committed offsets outlive it.
 type group struct {
 	name    string
-	waiting atomic.Int32 // polls that wait, so that an advance looks for them only when there are some
+	waiting atomic.Int32 // number of blocked polls; wakeups are skipped at 0
 
 	mu      sync.Mutex
-	epoch   uint64                   // grows with each change of who is a member of what
+	epoch   uint64                   // incremented when members or their topics change
 	members map[string]*member       // by id
-	subs    map[string]*subscription // by name of the topic; only those that some member registered for
+	subs    map[string]*subscription // by topic name; each has at least one member
 }
 
-// member is a consumer of a group. Several origins may act for one member: connections that registered with its id.
+// member is a consumer in a group. It has several sessions if several connections share its id.
 type member struct {
 	id           string
 	sessions     []*session
-	disconnected []*session     // ended a moment ago, and may be back soon: see membership_reconnect.go
-	topics       map[string]int // how many sessions registered for each, those that are away too
+	disconnected []*session     // within RejoinGrace: see membership_reconnect.go
+	topics       map[string]int // sessions per topic, including disconnected ones
 }
 
 func newGroup(name string) *group {
 	return &group{name: name, members: map[string]*member{}, subs: map[string]*subscription{}}
 }
 
-// add makes ses a session of its member and returns how many subscriptions are new. The caller holds mu and has filled
-// in what identifies ses.
+// add adds ses to its member and returns the number of new subscriptions. The caller holds mu and
+// has set the identity fields of ses.
 func (g *group) add(ses *session) (begun int) {
 	m := g.members[ses.id]
 	if m == nil {
@@ -66,8 +66,7 @@ func (g *group) add(ses *session) (begun int) {
 	return begun
 }
 
-// remove ends ses: what it has open is given back. It returns the subscriptions that no member has any more. The caller
-// holds mu.
+// remove ends ses and returns the subscriptions left without members. The caller holds mu.
 func (g *group) remove(ses *session) (ended []*subscription) {
 	if ses.closed {
 		return nil
@@ -76,7 +75,7 @@ func (g *group) remove(ses *session) (ended []*subscription) {
 	return g.withdraw(ses)
 }
 
-// end is the part of remove after which ses is no origin any more. Its topics still count. The caller holds mu.
+// end closes ses and releases its responses, but keeps its subscriptions. The caller holds mu.
 func (g *group) end(ses *session) {
 	ses.closed = true
 	ses.releaseAll()
@@ -86,7 +85,7 @@ func (g *group) end(ses *session) {
 	ses.signal()
 }
 
-// withdraw is the rest of remove: the topics of ses do not count any more. The caller holds mu.
+// withdraw drops the subscriptions of a closed session. The caller holds mu.
 func (g *group) withdraw(ses *session) (ended []*subscription) {
 	m := ses.member
 	if len(m.sessions) == 0 && len(m.disconnected) == 0 {
@@ -112,13 +111,13 @@ func (g *group) withdraw(ses *session) (ended []*subscription) {
 	return ended
 }
 
-// changed notes that members came or went, and lets every poll that waits look again. The caller holds mu.
+// changed records a membership change and wakes waiting polls. The caller holds mu.
 func (g *group) changed() {
 	g.epoch++
 	g.wakeAll()
 }
 
-// wakeAll lets every poll that waits look again. The caller holds mu.
+// wakeAll wakes all waiting polls. The caller holds mu.
 func (g *group) wakeAll() {
 	for _, m := range g.members {
 		for _, ses := range m.sessions {
@@ -127,7 +126,7 @@ func (g *group) wakeAll() {
 	}
 }
 
-// wakeSiblings lets the polls of the other sessions of the member look again: ses gave records back. The caller holds mu.
+// wakeSiblings wakes the member's other sessions after ses released records. The caller holds mu.
 func (ses *session) wakeSiblings() {
 	for _, o := range ses.member.sessions {
 		if o != ses {
@@ -136,7 +135,7 @@ func (ses *session) wakeSiblings() {
 	}
 }
 
-// subscribers are the ids of the members that registered for topic, sorted. The caller holds mu.
+// subscribers returns the sorted ids of the members subscribed to topic. The caller holds mu.
 func (g *group) subscribers(topic string) []string {
 	var ids []string
 	for id, m := range g.members {
@@ -157,7 +156,7 @@ func (g *group) sortedSubs() []*subscription {
 	return list
 }
 
-// live counts the members that are not away. The caller holds mu.
+// live counts the members that have an open session. The caller holds mu.
 func (g *group) live() (n int) {
 	for _, m := range g.members {
 		if len(m.sessions) > 0 {

@@ -11,17 +11,16 @@ import (
 // Unassigned is the owner of a partition of a group without members.
 const Unassigned int32 = -1
 
-// Partitions says which member of a group gets which partition of a topic: element p of the result is the index in members
-// of the owner of partition p, or nobody if there are no members. It is a pure function of its arguments, so all
-// brokers compute the same one without talking to one another (docs/design.md, section 7). members must be sorted and
-// without repetition.
+// Partitions assigns a topic's partitions to members, which must be sorted and distinct. Element p
+// of the result is the index of the owner of partition p, or Unassigned if there are no members. It
+// is a pure function, so brokers agree without coordination (docs/internals/design.md, section 7).
 //
-// Balanced: the counts of two members differ by at most one. Sticky: each pair of a member and a partition has a fixed
-// random score, and the pairs are taken in the order of their scores, as long as the member has room. So nearly every
-// partition sits with a member it has a good score with, whoever else is there, and a join or leave moves little more
-// than it must: 1.0 to 1.7 times the least possible where each member has three partitions or more, about 2.5 times
-// where there is hardly more than one for each. The name of the topic goes into the scores, so that what does not
-// divide evenly falls on different members for different topics.
+// The result is balanced: partition counts differ by at most one. It is also sticky: every (member,
+// partition) pair has a fixed pseudorandom score, and pairs are taken in score order while the
+// member has capacity. A join or leave moves 1.0 to 1.7 times the minimum number of partitions if
+// each member has three or more, and about 2.5 times if each has barely more than one.
+//
+// Scores depend on the topic name, so the remainders of different topics go to different members.
 func Partitions(topic string, partitions int, members []string) []int32 {
 	owners := make([]int32, partitions)
 	for p := range owners {
@@ -38,8 +37,8 @@ func Partitions(topic string, partitions int, members []string) []int32 {
 		remaining: partitions,
 	}
 	a.hash(topic, members)
-	// All pairs in the order of their scores, made piece by piece: the first piece has about two pairs for each
-	// partition, and mostly places three partitions of four; the rest look at ever more members.
+	// Generate pairs in score bands of doubling width. The first band has about two pairs per
+	// partition and typically places three quarters of the partitions.
 	bound := uint64(0)
 	for share := 2.0; a.remaining > 0; share *= 2 {
 		upto := uint64(math.MaxUint64)
@@ -57,11 +56,11 @@ func Partitions(topic string, partitions int, members []string) []int32 {
 	return owners
 }
 
-// assignment is the state of one call of assign.
+// assignment is the state of one call of Partitions.
 type assignment struct {
 	owners     []int32
 	load       []int    // partitions of each member so far
-	quota      int      // that each member gets
+	quota      int      // minimum partitions per member
 	extra      int      // members that may still get one more
 	remaining  int      // partitions without an owner
 	members    []uint64 // hashes
@@ -69,7 +68,7 @@ type assignment struct {
 	pairs      []pair
 }
 
-// pair is a member that a partition could go to.
+// pair is a candidate assignment.
 type pair struct {
 	score     uint64
 	partition int32
@@ -88,7 +87,7 @@ func (a *assignment) hash(topic string, members []string) {
 	}
 }
 
-// place takes the pairs with scores in [from, upto) in their order; upto of MaxUint64 is included.
+// place assigns the pairs with scores in [from, upto), in order. MaxUint64 is an inclusive bound.
 func (a *assignment) place(from, upto uint64) {
 	a.pairs = a.pairs[:0]
 	for p, owner := range a.owners {

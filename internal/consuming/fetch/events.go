@@ -11,7 +11,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// minPartitionShare is what a partition may have of a batch at least, so that many of them do not make each a read of one chunk.
+// minPartitionShare is a partition's minimum share of a response in bytes. It avoids tiny reads
+// when many partitions are ready.
 const minPartitionShare = 32 << 10
 
 // ReadEvents reads about maxBytes of events from the given partitions, in order. The response is
@@ -54,7 +55,7 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 	return b, cmp.Or(ctx.Err(), failed)
 }
 
-// readPartitionEvents appends items of one partition, until room is used up or there is no more.
+// readPartitionEvents appends up to about room bytes of events from one partition.
 func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, room int, work *Scratch, b *Response) error {
 	log := t.Log(p.Partition)
 	for end := len(b.Bytes) + room; len(b.Bytes) < end; {
@@ -86,7 +87,8 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 	return nil
 }
 
-// appendEvents appends the records of r and what it has skipped. It tells whether all of them fit below end; a first one does.
+// appendEvents appends the records and skipped ranges of r, and reports whether all fit. The last
+// record may extend past end.
 func appendEvents(t *topology.Topic, p *core.PartitionPosition, r *data.ReadResult, end int, work *Scratch, b *Response) bool {
 	damaged := r.Damaged
 	skipTo := func(limit topology.Offset) {
@@ -105,7 +107,7 @@ func appendEvents(t *topology.Topic, p *core.PartitionPosition, r *data.ReadResu
 		if errors.Is(err, ErrNoMemory) {
 			return false
 		}
-		if err != nil { // its checksum holds, so it was stored like this
+		if err != nil { // the checksum is valid, so the batch was stored corrupt
 			b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, max(p.Next, h.BaseOffset), h.Next(), core.SkipDamaged)
 			p.Next = h.Next()
 			continue

@@ -101,7 +101,7 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, w
 	defer turn.Release()
 	r, err := rd.Read(ctx, work, p.topic, p.partition, p.next, min(*bytes, ReadBytes), &turn)
 	if (errors.Is(err, ErrGap) || errors.Is(err, ErrNoMemory)) && p.count > 0 {
-		p.full = true // the next read tells
+		p.full = true // leave the error to the next read
 		return nil
 	}
 	if err != nil {
@@ -127,7 +127,7 @@ type page struct {
 	topic     *topology.Topic
 	partition topology.Partition
 	info      data.LogInfo
-	next      topology.Offset // where to go on
+	next      topology.Offset // next offset to read
 	damaged   []data.OffsetRange
 	count     int // records
 	full      bool

@@ -12,13 +12,14 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Logs is the store of records. Reads see what lies below the high watermark. A log never written has a zero LogInfo.
+// Logs is the record store. Reads stop at the high watermark. An unwritten log has a zero LogInfo.
 type Logs interface {
 	Info(log topology.LogID) data.LogInfo
 	// HighWatermark is the highest one known. It exceeds that of Info while the local write lags the quorum.
 	HighWatermark(log topology.LogID) topology.Offset
-	// Read returns whole chunks, the first of which holds from, up to maxBytes but at least one, and nothing at the end.
-	// buf is grown as needed and handed back. A from outside the log gives *topology.OutOfRange.
+	// Read returns whole record batches, starting with the one that contains from: up to maxBytes
+	// but at least one, or none at the end of the log. It grows and returns buf. An offset outside
+	// the log yields *topology.OutOfRange.
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 }
@@ -69,14 +70,15 @@ func (rd *Reader) KeepRemote(log topology.LogID, from topology.Offset, batches [
 	rd.logs.cache.keep(log, from, batches)
 }
 
-// Remote reads chunks of a log that other replicas hold: whole ones in [from, to), below the high watermark, the first of
-// which holds from. Next is where to go on; it is from when nobody who holds it answers now. What nobody holds any more is
-// Damaged.
+// Remote reads whole committed batches in [from, to) from other replicas, starting with the one
+// that contains from. Next is the offset to resume at, and equals from if no replica with the
+// records responds. Ranges that no replica has are reported as Damaged.
 type Remote interface {
 	ReadRemote(ctx context.Context, log topology.LogID, partitions int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }
 
-// Read is readLog into the buffer of w. It also fails with ErrNoMemory.
+// Read reads batches into the buffer of w, filling gaps from other replicas. Its errors include
+// ErrGap and ErrNoMemory.
 func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p topology.Partition, from topology.Offset, maxBytes int, turn *Slot) (Result, error) {
 	// A read returns at least one batch, which can be as large as the topic's largest record.
 	largest := rd.cfg.MaxRecordBytes
@@ -93,7 +95,8 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 	return r, err
 }
 
-// ErrGap means that records are not on this broker, and no replica that has them answers now. They are not lost.
+// ErrGap means that records are missing locally and no replica that has them is reachable. They are
+// not lost.
 var ErrGap = fmt.Errorf("a part of the log is not on this broker and no other one sends it now: %w", topology.ErrUnavailable)
 
 // Result is a read of a log, and whether it came from another replica.
@@ -102,17 +105,18 @@ type Result struct {
 	Remote bool
 }
 
-// logReader reads logs, and takes what this broker never held (P2) or what its disk has damaged from other replicas.
+// logReader reads logs, fetching missing (P2) or damaged ranges from other replicas.
 type logReader struct {
 	logs   Logs
-	remote Remote // nil: there are none
+	remote Remote // nil without other replicas
 	cache  *remoteCache
 }
 
-// read is Logs.Read. What this broker lacks is passed over only where the others say that nobody has it (P4); ErrGap while
-// they do not. The turn is given up while it waits for another broker.
+// read is like Logs.Read, but skips a locally missing range only if the other replicas confirm that
+// it is lost (P4). Until then it returns ErrGap.
 //
-// What comes from others comes in pieces of ReadBytes at least. What maxBytes leaves of one is kept for the next read.
+// A remote read releases the slot while it waits, requests at least ReadBytes, and caches the
+// excess over maxBytes.
 func (l logReader) read(ctx context.Context, log topology.LogID, partitions int, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
 	r, buf, err := l.logs.Read(log, from, maxBytes, buf)
 	if err != nil || l.remote == nil {
@@ -144,13 +148,13 @@ func (l logReader) read(ctx context.Context, log topology.LogID, partitions int,
 	}
 	r.Missing = nil
 	if some := fit(r.Chunks, hole.To, maxBytes); len(some) > 0 && len(some) < len(r.Chunks) {
-		l.cache.keep(log, from, r.Chunks) // the first ones too: a poll may take a part of a chunk
+		l.cache.keep(log, from, r.Chunks) // all of them: a poll may take only part of a batch
 		r.Chunks, r.Next = some, some[len(some)-1].Header.Next()
 	}
 	return Result{r, true}, buf, nil
 }
 
-// firstHole is the first range that a read went past.
+// firstHole returns the first missing or damaged range in r.
 func firstHole(r *data.ReadResult) (hole data.OffsetRange, ok bool) {
 	for _, list := range [][]data.OffsetRange{r.Missing, r.Damaged} {
 		for _, h := range list {
@@ -178,30 +182,30 @@ func upTo(r data.ReadResult, end topology.Offset) data.ReadResult {
 	return cut
 }
 
-// Those that are far behind get large answers, one after the other, and what is at the tail is small. So whoever reads much is
-// worked on in turns: few at a time, a piece of a log each, first come first served. What is small never waits for a turn, and
-// finds a processor and the disk free soon, however many drain.
+// A FIFO semaphore limits catch-up reads so that they do not delay tail reads. A large response
+// holds a slot for one read at a time. Small responses need none, so CPU and disk stay available to
+// them however many consumers are catching up.
 
-// CatchUpBytes is how large an answer is of a consumer that counts as far behind. An answer is gathered without turns up to there,
-// unless the one before it was as large.
+// CatchUpBytes is the response size from which reads need a slot. If the previous response was this
+// large, they need one from the start.
 const CatchUpBytes = 128 << 10
 
-// ReadBytes is how much is read of a log at a time.
+// ReadBytes is the size of one log read.
 const ReadBytes = 256 << 10
 
-// Semaphore are the pieces that may be worked on at one time.
+// Semaphore limits concurrent catch-up reads.
 type Semaphore chan struct{}
 
-// newSemaphore leaves a processor to the others, where there are several.
+// newSemaphore leaves one processor for other work, if there are several.
 func newSemaphore() Semaphore { return make(Semaphore, max(1, runtime.GOMAXPROCS(0)-1)) }
 
-// Slot is the turn of one answer. The zero value has none and needs none.
+// Slot is one response's hold on a Semaphore. The zero value never blocks.
 type Slot struct {
 	Semaphore Semaphore
 	held      bool
 }
 
-// Acquire waits for a turn when far says that one is needed.
+// Acquire waits for a slot if far is set, which marks a catch-up read.
 func (t *Slot) Acquire(ctx context.Context, far bool) error {
 	if !far || t.Semaphore == nil {
 		return nil

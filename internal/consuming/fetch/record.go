@@ -9,10 +9,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ErrNoRecord means that a record is lost for good: the log begins behind it, it is damaged everywhere, or was never there.
+// ErrNoRecord means that a record is permanently unavailable: it is below the log start, is damaged
+// on all replicas, or never existed.
 var ErrNoRecord = topology.ErrGone
 
-// BatchAt reads the chunk that holds the record at an offset. ErrNoRecord when that is lost for good; ErrGap and others pass.
+// BatchAt reads the batch that contains an offset. Errors other than ErrNoRecord are transient.
 func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
 	r, err := rd.Read(ctx, work, t, p, at, 1, &Slot{})
 	var out *topology.OutOfRange
@@ -35,7 +36,7 @@ func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Par
 	return data.Chunk{}, ErrNoRecord
 }
 
-// RecordAt reads one record, and the generation that it is of. It holds until work is used again.
+// RecordAt returns one record and its generation version. The record is valid until work is reused.
 func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (*recordbatch.Record, topology.Version, error) {
 	chunk, err := rd.BatchAt(ctx, t, p, at, work)
 	if err != nil {
@@ -45,7 +46,7 @@ func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Pa
 	if errors.Is(err, ErrNoMemory) {
 		return nil, 0, err
 	}
-	if err != nil { // its checksum holds, so it was stored like this
+	if err != nil { // the checksum is valid, so the batch was stored corrupt
 		return nil, 0, ErrNoRecord
 	}
 	for i := range records {

@@ -7,24 +7,23 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// maxCachedRanges is how many pieces of other replicas are kept at most.
 const maxCachedRanges = 16
 
-// remoteCache are what was fetched last from other replicas and not used at once: the next poll does not fetch it again. Chunks below
-// the high watermark stay as they are, so a piece is never wrong.
+// remoteCache is an LRU cache of batches fetched from other replicas but not yet delivered.
+// Committed batches are immutable, so entries need no invalidation.
 type remoteCache struct {
 	mu   sync.Mutex
-	list []*cachedRange // under mu: the one that was used last at the end
+	list []*cachedRange // under mu; most recently used last
 }
 
-// cachedRange is a run of chunks in memory of its own, which nobody changes.
+// cachedRange is an immutable copy of a run of batches.
 type cachedRange struct {
 	log     topology.LogID
-	batches []data.Chunk // each begins where the one before ends
+	batches []data.Chunk // contiguous
 }
 
-// keep keeps a copy of those of chunks that hold records from an offset on, in place of what was kept there. A piece that is large
-// for its chunk, which is fetched whole, is not kept.
+// keep caches a copy of the contiguous batches starting at from, replacing any entry that contains
+// that offset. It ignores oversized runs.
 func (p *remoteCache) keep(log topology.LogID, from topology.Offset, chunks []data.Chunk) {
 	for len(chunks) > 0 && chunks[0].Header.Next() <= from {
 		chunks = chunks[1:]
@@ -57,7 +56,7 @@ func (p *remoteCache) keep(log topology.LogID, from topology.Offset, chunks []da
 	p.list = append(p.list, &cachedRange{log: log, batches: list})
 }
 
-// find is the index of the piece that holds an offset, -1 if there is none. The caller holds mu.
+// find returns the index of the entry that contains at, or -1. The caller holds mu.
 func (p *remoteCache) find(log topology.LogID, at topology.Offset) int {
 	for i, k := range p.list {
 		if k.log == log && k.batches[0].Header.BaseOffset <= at && at < k.batches[len(k.batches)-1].Header.Next() {
@@ -67,7 +66,7 @@ func (p *remoteCache) find(log topology.LogID, at topology.Offset) int {
 	return -1
 }
 
-// read gives the chunks from an offset on, below to, as many as fit into maxBytes and at least one; none if they are not kept.
+// read returns cached batches in [from, to), limited as by fit. A miss returns none.
 func (p *remoteCache) read(log topology.LogID, from, to topology.Offset, maxBytes int) (r data.ReadResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +87,7 @@ func (p *remoteCache) read(log topology.LogID, from, to topology.Offset, maxByte
 	return r
 }
 
-// fit is as many of chunks, below to, as fit into maxBytes, and at least one.
+// fit returns the batches that start below to and fit in maxBytes. The first may exceed maxBytes.
 func fit(chunks []data.Chunk, to topology.Offset, maxBytes int) []data.Chunk {
 	size := 0
 	for i := range chunks {

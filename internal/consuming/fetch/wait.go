@@ -37,7 +37,7 @@ func (rd *Reader) WaitFor(ctx context.Context, log topology.LogID, from topology
 
 // waiters wakes the readers that wait for new records, by log or by topic.
 type waiters[K comparable] struct {
-	waiting atomic.Int64 // so that an advance looks for them only when there are some
+	waiting atomic.Int64 // lets advanced skip the lock when there are no waiters
 	mu      sync.Mutex
 	byKey   map[K]map[chan struct{}]struct{} // under mu
 }
