@@ -26,17 +26,17 @@ type settingsStore struct {
 	mu    sync.Mutex // held while settings are changed, until they are durable
 }
 
-// settingsPartition is where the settings of a group lie.
+// settingsPartition returns the metadata partition that stores the settings of group.
 func settingsPartition(group string) topology.Partition {
 	return topology.TopicsTopic.PartitionOf(token.OfString(group))
 }
 
-// settingsCache are what this broker has heard of what others decide.
+// settingsCache holds the latest snapshot of each settings partition.
 type settingsCache struct {
 	mu         sync.RWMutex
-	partitions map[topology.Partition]settingsSnapshot // under mu; none for a partition: nothing was heard of it
+	partitions map[topology.Partition]settingsSnapshot // under mu; absent until received
 
-	sequence atomic.Uint64 // at what this broker decides, counted when they begin
+	sequence atomic.Uint64 // numbers local snapshots; taken before they are read
 }
 
 func (k *settingsCache) of(group string) (c topology.GroupSettingsChange, known bool) {
@@ -46,25 +46,25 @@ func (k *settingsCache) of(group string) (c topology.GroupSettingsChange, known 
 	return all.Groups[group], known
 }
 
-// settingsCall asks whoever decides for the settings of a group, and changes them first if there is a patch.
+// settingsCall asks the leader for a group's settings, after applying Patch if it is set.
 type settingsCall struct {
 	Group string          `json:"group"`
 	Patch json.RawMessage `json:"patch,omitempty"`
 }
 
-// settingsSnapshot are all settings in some partitions, as the one says who decides there.
+// settingsSnapshot holds all settings in one partition, as reported by its leader.
 type settingsSnapshot struct {
 	Partition topology.Partition                      `json:"partition"`
 	Groups    map[string]topology.GroupSettingsChange `json:"groups"`
-	Version   topology.Version                        `json:"version"` // of the generation in which that one decides
-	Sequence  uint64                                  `json:"look"`    // its number there: what was seen earlier may arrive later
+	Version   topology.Version                        `json:"version"` // the leader's generation
+	Sequence  uint64                                  `json:"look"`    // orders snapshots within a generation
 }
 
 func (t *settingsSnapshot) before(o *settingsSnapshot) bool {
 	return t.Version < o.Version || t.Version == o.Version && t.Sequence < o.Sequence
 }
 
-// merge tells whether list says something new.
+// merge stores the snapshots that are not outdated and reports whether anything changed.
 func (k *settingsCache) merge(list []settingsSnapshot) (news bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -82,7 +82,6 @@ func (k *settingsCache) merge(list []settingsSnapshot) (news bool) {
 	return news
 }
 
-// settingsPartitions are the partitions that settings of groups lie in.
 func settingsPartitions() []topology.Partition {
 	list := make([]topology.Partition, topology.TopicsTopic.Partitions)
 	for i := range list {
@@ -91,14 +90,15 @@ func settingsPartitions() []topology.Partition {
 	return list
 }
 
-// settingsInterval is how often those who decide tell the others of all settings again, and settingsRetryDelay how often a broker
-// asks while it has not heard of all of them.
+// Leaders rebroadcast all settings every settingsInterval. A broker requests missing ones every
+// settingsRetryDelay.
 const (
 	settingsInterval   = 10 * time.Second
 	settingsRetryDelay = time.Second
 )
 
-// get is what holds for a group, as far as this broker knows. known is false while it has not heard of any.
+// get returns a group's effective settings from the cache. known is false until the first snapshot
+// of its partition arrives.
 func (ss *settingsStore) get(group string) (_ topology.GroupSettings, known bool) {
 	c, known := ss.known.of(group)
 	return c.Over(topology.DefaultGroupSettings(group)), known
@@ -148,7 +148,7 @@ func (ss *settingsStore) handleSettings(ctx context.Context, _ topology.Ordinal,
 	return json.Marshal(c)
 }
 
-// patchLocal is patch where this broker decides.
+// patchLocal is patch on the leader of the settings partition.
 func (ss *settingsStore) patchLocal(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
 	p := settingsPartition(group)
 	tp := ss.store.Topic(topology.TopicsTopic)
@@ -171,7 +171,7 @@ func (ss *settingsStore) patchLocal(ctx context.Context, group string, patch []b
 	return c, ss.write(ctx, tp, p, group, offsets.Change{Settings: offsets.EncodeSettings(&c), Deleted: c == topology.GroupSettingsChange{}})
 }
 
-// write writes settings of a group, or that it has none, and has all brokers know. The caller holds mu.
+// write durably stores or deletes a group's settings, then broadcasts them. The caller holds mu.
 func (ss *settingsStore) write(ctx context.Context, tp *offsets.Topic, p topology.Partition, group string, c offsets.Change) error {
 	l := ss.store.Set(tp, p, group+offsets.SettingsSuffix, c)
 	if err := ss.store.Flush(ctx, []*offsets.Log{l}); err != nil {
@@ -183,7 +183,7 @@ func (ss *settingsStore) write(ctx context.Context, tp *offsets.Topic, p topolog
 	return nil
 }
 
-// delete removes what a group has set, where this broker decides, and tells whether there was something.
+// delete removes a group's settings if this broker leads them, and reports whether any existed.
 func (ss *settingsStore) delete(ctx context.Context, group string) (found bool, err error) {
 	p := settingsPartition(group)
 	if !ss.cluster.leads(topology.TopicsTopic, p) {
@@ -205,7 +205,7 @@ func (ss *settingsStore) delete(ctx context.Context, group string) (found bool, 
 	return true, ss.write(ctx, tp, p, group, offsets.Change{Deleted: true})
 }
 
-// snapshots are the settings in those of partitions that this broker leads and has loaded.
+// snapshots returns a snapshot of each given partition that this broker leads and can load.
 func (ss *settingsStore) snapshots(partitions []topology.Partition) []settingsSnapshot {
 	tp := ss.store.Topic(topology.TopicsTopic)
 	var list []settingsSnapshot
@@ -232,15 +232,14 @@ func (ss *settingsStore) snapshots(partitions []topology.Partition) []settingsSn
 	return list
 }
 
-// merge takes over what whoever decides tells of settings.
 func (ss *settingsStore) merge(list []settingsSnapshot) {
 	if ss.known.merge(list) {
-		ss.store.RecheckRetries() // retries may be dead letters now, or not any more
+		ss.store.RecheckRetries() // the delivery limit may have changed
 	}
 }
 
 func (ss *settingsStore) handleSnapshots(_ context.Context, from topology.Ordinal, list []settingsSnapshot) ([]byte, error) {
-	if list == nil { // a question
+	if list == nil { // null requests this broker's snapshots
 		return json.Marshal(ss.snapshots(settingsPartitions()))
 	}
 	for _, t := range list {
@@ -262,7 +261,7 @@ func (ss *settingsStore) handleSnapshots(_ context.Context, from topology.Ordina
 	return nil, nil
 }
 
-// run keeps what is known of settings up to date until ctx ends.
+// run broadcasts settings and fetches missing ones until ctx ends.
 func (ss *settingsStore) run(ctx context.Context) {
 	tick := time.NewTicker(settingsRetryDelay)
 	defer tick.Stop()
@@ -284,7 +283,7 @@ func (ss *settingsStore) run(ctx context.Context) {
 	}
 }
 
-// fetchMissing asks for what is not known yet.
+// fetchMissing loads uncached settings partitions from their leaders.
 func (ss *settingsStore) fetchMissing(ctx context.Context) {
 	var lacks []topology.Partition
 	ss.known.mu.RLock()

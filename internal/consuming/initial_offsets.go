@@ -17,12 +17,14 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// initSparse stores where a group begins on the partitions led here, unless it has been there before.
+// initSparse stores the initial offsets of a group that is new to the topic, on a standalone
+// broker. The first partition is written last and marks completion. Others are omitted if they
+// start at the beginning.
 func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic, led []topology.Partition, pol core.ResetPolicy, fresh bool) error {
 	if len(led) == 0 {
 		return nil
 	}
-	var logs []*offsets.Log // of what is known, but perhaps not committed since an earlier attempt, and of what is decided now
+	var logs []*offsets.Log // includes offsets that an earlier attempt may not have flushed
 	known := make(map[topology.Partition]bool, len(led))
 	decided := false
 	for i, p := range led {
@@ -58,13 +60,16 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 	return bd.store.Flush(ctx, []*offsets.Log{bd.store.Set(tp, led[0], name, first)})
 }
 
-// initEach stores where a group that registered at since begins on each of partitions that it has no position on. They must be
-// covered. Positions that are known are stored too where they are not yet. A group that was on the topic before begins at the beginning
-// whatever decide says. While that is not known it is not decided where decide leaves out records: errNoInitialOffset.
+// initEach stores missing initial offsets for a group that registered at since, and flushes pending
+// ones. The partitions must be loaded.
+//
+// A group that consumed the topic earlier starts at the log start, regardless of decide. While that
+// history is unknown, partitions on which decide would skip records get no offset, and the error is
+// errNoInitialOffset.
 func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp *offsets.Topic, partitions []topology.Partition, decide func(topology.LogID) topology.Offset) error {
 	was := sync.OnceValues(func() (bool, error) { return bd.consumedEarlier(ctx, name, tp.Topic, since) })
 	if slices.Contains(partitions, 0) {
-		_, _ = was() // before there is a position
+		_, _ = was() // evaluate before partition 0 gets an offset
 	}
 	undecided := error(nil)
 	logs := make([]*offsets.Log, 0, len(partitions))
@@ -97,7 +102,8 @@ func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp
 	return errors.Join(undecided, bd.store.Flush(ctx, logs))
 }
 
-// loadPartition loads the positions of a claim, and decides where the group begins if nobody has. It waits for disk and log.
+// loadPartition loads the offsets for a claim and stores an initial offset if needed. It blocks on
+// I/O.
 func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
 	if _, err := bd.store.Load(cl.offsets, cl.partition); err != nil || bd.cfg.Cluster.Standalone {
 		return err
@@ -115,11 +121,11 @@ func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
 	return nil
 }
 
-// clockSkew is how far the clocks of brokers may be apart.
+// clockSkew is the tolerated difference between broker clocks.
 const clockSkew = time.Second
 
-// offsetAtRegistration is where a group begins on a log that was not led by anybody who knew of the group when it registered: what
-// came since then is for it.
+// offsetAtRegistration returns the initial offset for a partition that was not initialized when the
+// group registered. Records produced since then are not skipped.
 func (bd *binder) offsetAtRegistration(log topology.LogID, pol core.ResetPolicy, since time.Time) topology.Offset {
 	info := bd.cfg.Logs.Info(log)
 	at := initialOffset(pol, info)
@@ -133,8 +139,8 @@ func (bd *binder) offsetAtRegistration(log topology.LogID, pol core.ResetPolicy,
 	return max(info.Start, min(at, registered))
 }
 
-// initialOffset is where a group with this policy begins on a log. Where no policy is named, a log that holds a single record
-// is delivered from its beginning: programs often produce one record first and subscribe then (docs/wire.md, 0.14).
+// initialOffset applies a reset policy to a log. The default policy includes a log's only record,
+// because programs often produce one record and then subscribe (wire compatibility rule 14).
 func initialOffset(p core.ResetPolicy, log data.LogInfo) topology.Offset {
 	switch {
 	case p == core.ResetEarliest, p == core.ResetDefault && log.HighWatermark <= 1:
@@ -144,8 +150,8 @@ func initialOffset(p core.ResetPolicy, log data.LogInfo) topology.Offset {
 	}
 }
 
-// resetOffset is where a group goes on whose position is above the end of the log (P9): at that end when it asked for that by name,
-// else at the first record there is.
+// resetOffset returns where to resume from an offset past the end of the log (P9): at the end if
+// the policy is explicitly latest, otherwise at the start.
 func resetOffset(p core.ResetPolicy, start, highWatermark topology.Offset) topology.Offset {
 	if p == core.ResetLatest {
 		return highWatermark
@@ -153,11 +159,12 @@ func resetOffset(p core.ResetPolicy, start, highWatermark topology.Offset) topol
 	return start
 }
 
-// A broker that is alone stores where a group begins on the first partition of a topic, and on others only where that is not
-// their beginning (binder.initSparse). When it has become one of several, whoever leads a partition without a position cannot tell a
-// group that was there before, and has all of that still to read, from one that is new: the leader of the first partition can.
+// A standalone broker stores initial offsets sparsely (binder.initSparse). After it grows into a
+// cluster, a missing offset may mean either a new group or an existing group that has yet to read
+// the partition. Only the leader of partition 0 can distinguish the two.
 
-// callHistory asks the leader of the first partition of a topic whether a group was there before it registered: historyCall → true or false.
+// callHistory asks the leader of partition 0 whether a group consumed the topic before its current
+// registration: historyCall → bool.
 const callHistory = "consumers/before"
 
 type historyCall struct {
@@ -166,16 +173,16 @@ type historyCall struct {
 	Since int64     `json:"since"` // when it registered, ms since the epoch
 }
 
-// errNoInitialOffset means that it is not known where a group begins, as whoever can tell does not answer.
+// errNoInitialOffset means that the group's history on the topic is unavailable.
 var errNoInitialOffset = fmt.Errorf("where the group begins is not known yet: %w", topology.ErrUnavailable)
 
-// topicHistory tells whether the group of a subscription was on a topic before it registered.
+// topicHistory caches the result of consumedEarlierLocal.
 type topicHistory struct {
-	topic    uuid.UUID // zero: it is not known
+	topic    uuid.UUID // zero until cached
 	consumed bool
 }
 
-// consumedEarlier tells whether a group was on a topic before it registered at since.
+// consumedEarlier reports whether a group had offsets on t before it registered at since.
 func (bd *binder) consumedEarlier(ctx context.Context, group string, t topology.Topic, since time.Time) (bool, error) {
 	c := historyCall{Group: group, Topic: t.ID, Since: since.UnixMilli()}
 	if bd.cluster.leads(t, 0) {
@@ -202,8 +209,8 @@ func (bd *binder) consumedEarlier(ctx context.Context, group string, t topology.
 	return was, nil
 }
 
-// consumedEarlierLocal is consumedEarlier at the leader of the first partition. What it finds first counts as long as the group has members there: a
-// position tells when it was committed last, and not since when there is one.
+// consumedEarlierLocal is consumedEarlier on the leader of partition 0. The first result is cached
+// while the group has members, because an offset records only its latest commit time.
 func (bd *binder) consumedEarlierLocal(t topology.Topic, c *historyCall) (bool, error) {
 	tp := bd.store.Topic(t)
 	if _, err := bd.store.Load(tp, 0); err != nil {

@@ -16,19 +16,19 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// memberInfo is what brokers tell each other of a consumer that names its id in each request. One that its connection
-// stands for registers with each broker itself, and is a member only where it can be served.
+// memberInfo is the gossiped state of a consumer that registered by id. Connection-bound consumers
+// are not gossiped: they register with each broker.
 type memberInfo struct {
 	ID         string           `json:"id"`
 	Group      string           `json:"group"`
 	Topics     []string         `json:"topics"`
 	Policy     core.ResetPolicy `json:"policy"`
-	Registered int64            `json:"registered"`         // its first registration, ms since the epoch; names it, since each later one is higher
-	SeenMS     int64            `json:"seenMs"`             // ms since the sender has had a request of it; -1 when it never had one
-	AgeMS      int64            `json:"ageMs"`              // ms since any broker had, as far as the sender knows
-	IdleMS     int64            `json:"idleMs,omitempty"`   // ms without a request after which it leaves; 0: as each broker's configuration says
-	Epoch      int64            `json:"life,omitempty"`     // names its last registration, see session.observeEpoch
-	Renewed    bool             `json:"anew,omitempty"`     // it has just registered with the sender, see session.markStale
+	Registered int64            `json:"registered"`         // first registration, Unix ms; increases on each rejoin
+	SeenMS     int64            `json:"seenMs"`             // ms since its last request to the sender; -1 if none
+	AgeMS      int64            `json:"ageMs"`              // ms since its last known request to any broker
+	IdleMS     int64            `json:"idleMs,omitempty"`   // idle timeout; 0 selects each broker's default
+	Epoch      int64            `json:"life,omitempty"`     // see session.observeEpoch
+	Renewed    bool             `json:"anew,omitempty"`     // just registered with the sender; see session.markStale
 	Explicit   bool             `json:"explicit,omitempty"` // ackMode=explicit
 }
 
@@ -59,7 +59,6 @@ func (ses *session) info(now time.Time) memberInfo {
 	return m
 }
 
-// membersPerCall bounds what one call tells.
 const membersPerCall = 200
 
 func (ses *session) registeredMS() int64 {
@@ -68,8 +67,8 @@ func (ses *session) registeredMS() int64 {
 	return ses.registered.UnixMilli()
 }
 
-// merge takes what another broker tells of a session that is alike: the first registration counts everywhere, and it lives
-// as long as any broker has requests of it. The caller holds membership.mu.
+// merge applies a peer's report of the same registration. The earliest registration time and the
+// latest activity win. The caller holds membership.mu.
 func (ses *session) merge(r *registration) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
@@ -82,10 +81,10 @@ func (ses *session) merge(r *registration) {
 	}
 }
 
-// run keeps the other brokers up to what this one knows of members, until ctx ends. It begins with what they know. Then,
-// each GossipInterval, it tells all of them who was heard of here, where that is news, and compares with each of them a
-// digest of all members: who missed something, as a registration while it was cut off, is told of all and asked for all.
-// So what brokers send each other in quiet times does not grow with the members that others hear of.
+// run gossips membership until ctx ends. It fetches all members from each peer that comes up. Every
+// GossipInterval it reports new local activity and compares a digest with each peer. Full lists are
+// exchanged only if the digests differ, so a broker's steady-state traffic does not grow with the
+// members that other brokers serve.
 func (rg *registrar) run(ctx context.Context) {
 	asked := map[topology.Ordinal]bool{}
 	tick := time.NewTicker(rg.cfg.GossipInterval)
@@ -94,7 +93,7 @@ func (rg *registrar) run(ctx context.Context) {
 		live := rg.cfg.Cluster.Peers.Live()
 		for peer := range asked {
 			if !slices.Contains(live, peer) {
-				delete(asked, peer) // ask again when it is back: it may know what this broker missed
+				delete(asked, peer) // fetch again when it returns
 			}
 		}
 		for _, peer := range live {
@@ -113,7 +112,7 @@ func (rg *registrar) run(ctx context.Context) {
 	}
 }
 
-// reportLiveness tells the other brokers of the members that were heard of here since they were told.
+// reportLiveness broadcasts the members whose activity on this broker is due for a report.
 func (rg *registrar) reportLiveness(ctx context.Context) {
 	now := rg.cfg.Now()
 	due := func(ses *session) bool {
@@ -127,7 +126,7 @@ func (rg *registrar) reportLiveness(ctx context.Context) {
 	}
 }
 
-// compareMembers exchanges all members with the brokers that know others.
+// compareMembers exchanges member lists with the peers whose digest differs.
 func (rg *registrar) compareMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
 	defer cancel()
@@ -142,7 +141,7 @@ func (rg *registrar) compareMembers(ctx context.Context) {
 	}
 }
 
-// exchange tells a broker of all members, and asks it for all of its own.
+// exchange sends all members to peer and fetches its members.
 func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
 	for part := range slices.Chunk(rg.memberInfos(nil), membersPerCall) {
 		body, err := json.Marshal(part)
@@ -163,7 +162,7 @@ func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
 
 // digest hashes the id, registration time and ack mode of every member known here.
 func (rg *registrar) digest() string {
-	sum := uint64(0) // in whatever order
+	sum := uint64(0) // order-independent
 	for _, ses := range rg.members.sessionsByID() {
 		sum += assign.Mix(uint64(token.OfString(ses.id)) ^ assign.Mix(uint64(ses.registeredMS())))
 		if ses.explicit.Load() {

@@ -30,7 +30,7 @@ type membership struct {
 	tombstones   map[string]tombstone          // by consumer id
 }
 
-// find is the session that a request speaks for: that of the consumer id, if it names one, else that of its connection.
+// find returns the session for id, or for conn if id is empty.
 func (ms *membership) find(id string, conn core.Conn) (*session, error) {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
@@ -46,8 +46,8 @@ func (ms *membership) find(id string, conn core.Conn) (*session, error) {
 	return ses, nil
 }
 
-// enter keeps a session from expiring while a request of it is served. ok is false when it is gone already. Where another
-// broker has sent the request on, that one tells the others that the consumer lives.
+// enter keeps ses from expiring until leave is called. ok is false if it is already closed. For a
+// forwarded request, the forwarding broker gossips the activity.
 func (ms *membership) enter(ctx context.Context, ses *session) (leave func(), ok bool) {
 	g := ses.group
 	direct := !fromPeer(ctx)
@@ -84,7 +84,6 @@ func (ms *membership) liveGroups() []*group {
 	return list
 }
 
-// liveMembers is live for a group by name.
 func (ms *membership) liveMembers(name string) int {
 	g := ms.group(name)
 	if g == nil {
@@ -131,8 +130,8 @@ func (ms *membership) touchGroups() {
 	}
 }
 
-// admit puts a session of r into the maps, unless there is one alike: then it returns nil. old is the session that it
-// takes the place of.
+// admit adds a session for r and returns it with the session that it replaces, if any. It returns
+// nil if r matches an existing session or is outdated.
 func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	now := ms.cfg.Now()
 	ms.mu.Lock()
@@ -147,7 +146,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 		return nil, nil, nil
 	}
 	l := ms.expired[r.Conn]
-	if r.expired != nil && l != r.expired { // somebody else was faster
+	if r.expired != nil && l != r.expired { // a concurrent request revived or removed it
 		if old == nil {
 			return nil, nil, core.ErrNotRegistered
 		}
@@ -174,7 +173,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 			old.markReregistered()
 			old.liveness.setTimeout(r.IdleTimeout)
 			return nil, nil, nil
-		case r.fromPeer && !r.registered.After(old.registered): // the last one counts, wherever it came to
+		case r.fromPeer && !r.registered.After(old.registered): // the latest registration wins
 			return nil, nil, nil
 		case r.Conn == nil && !r.fromPeer:
 			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q is in group %q with topics %.500s. Consumer ids are unique across all groups: "+
@@ -222,15 +221,15 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	return ses, old, nil
 }
 
-// newPollIDPrefix is what the poll ids of a session begin with. It names the broker first, so that any other one
-// knows who gave an answer.
+// newPollIDPrefix returns a random prefix for a session's poll ids. It starts with the broker's
+// ordinal, so that any broker can route an ack.
 func (ms *membership) newPollIDPrefix() string {
 	var b [6]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return fmt.Sprintf("%d.%x", ms.cfg.Cluster.Self, b)
 }
 
-// remove ends a session, whyever. What it has open is delivered to another member, or to this one when it is back.
+// remove ends a session and releases its unacknowledged records for redelivery.
 func (ms *membership) remove(ses *session, why string) {
 	ms.mu.Lock()
 	gone, off := ms.detach(ses)
@@ -238,7 +237,7 @@ func (ms *membership) remove(ses *session, why string) {
 	ms.afterDetach(ses, why, gone, off)
 }
 
-// afterDetach does what follows detach, without a lock.
+// afterDetach completes detach. The caller holds no lock.
 func (ms *membership) afterDetach(ses *session, why string, gone bool, off func()) {
 	if off != nil {
 		off()
@@ -249,8 +248,8 @@ func (ms *membership) afterDetach(ses *session, why string, gone bool, off func(
 	}
 }
 
-// detach takes ses out of the maps and out of its group. gone tells that it was before; off takes back the callback of
-// its connection. The caller holds mu.
+// detach removes ses from the tables and its group. gone reports that it was already closed; off
+// cancels its connection's close callback. The caller holds mu.
 func (ms *membership) detach(ses *session) (gone bool, off func()) {
 	g := ses.group
 	if ses.conn == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// expireIdle lets those go that have sent no request for too long.
+// expireIdle removes idle sessions, and expired disconnections and tombstones.
 func (ms *membership) expireIdle() {
 	now := ms.cfg.Now()
 	var idle []*session
@@ -30,7 +30,7 @@ func (ms *membership) expireIdle() {
 	ms.expireTombstones()
 }
 
-// expireSession lets ses go if it was idle for too long at now, and keeps the registration of a connection.
+// expireSession removes ses if it is still idle. A connection-bound session can be revived later.
 func (ms *membership) expireSession(ses *session, now time.Time) {
 	ms.mu.Lock()
 	if !ses.liveness.isIdle(now, ms.cfg.IdleTimeout) {
@@ -53,17 +53,17 @@ func (ms *membership) expireSession(ses *session, now time.Time) {
 	}
 }
 
-// expiredSession is the registration of a connection whose consumer left because it was idle. Clients that register for a
-// connection when they open it, and never again, are served on when they are back: the next poll or commit over the
-// connection registers it as before. Meanwhile its partitions belong to others.
+// expiredSession keeps the registration of a connection-bound consumer that timed out. Some clients
+// register only when they connect, so the next poll or commit on the connection registers it again.
+// Its partitions are reassigned in the meantime.
 type expiredSession struct {
 	registration
-	hadUnacked    bool            // it had records open, which were given back
+	hadUnacked    bool            // expiry released unacknowledged records
 	fresh         map[string]bool // topics that did not exist yet
-	cancelOnClose func()          // under membership.mu: takes the callback of the connection back
+	cancelOnClose func()          // under membership.mu
 }
 
-// snapshotSession is what is kept of ses, which is about to leave. The caller holds group.mu.
+// snapshotSession captures the state needed to revive ses. The caller holds group.mu.
 func snapshotSession(ses *session) *expiredSession {
 	l := &expiredSession{
 		registration: registration{JoinRequest: core.JoinRequest{ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Conn: ses.conn, Client: ses.client}},
@@ -80,7 +80,7 @@ func snapshotSession(ses *session) *expiredSession {
 	return l
 }
 
-// resume makes ses, which was added just now, go on where l left. The caller holds group.mu.
+// resume restores the state of l into a new session. The caller holds group.mu.
 func (ses *session) resume(l *expiredSession) {
 	ses.lost = l.hadUnacked
 	for _, sub := range ses.subs {
@@ -90,8 +90,8 @@ func (ses *session) resume(l *expiredSession) {
 	}
 }
 
-// keepExpired remembers l until its connection closes or registers, if there is room. The caller holds membership.mu and then calls
-// watch without it.
+// keepExpired stores l, up to MaxConsumers entries, until its connection closes or registers. The
+// caller holds membership.mu and calls forgetOnClose after releasing it.
 func (ms *membership) keepExpired(l *expiredSession) {
 	if len(ms.expired) < ms.cfg.MaxConsumers {
 		ms.expired[l.Conn] = l
@@ -111,7 +111,7 @@ func (ms *membership) forgetOnClose(l *expiredSession) {
 	}
 }
 
-// forgetExpired forgets l, or whatever is kept of conn if l is nil. It tells whether there was something.
+// forgetExpired removes l, or any entry for conn if l is nil, and reports whether it did.
 func (ms *membership) forgetExpired(conn core.Conn, l *expiredSession) bool {
 	ms.mu.Lock()
 	known := ms.expired[conn]
@@ -128,12 +128,12 @@ func (ms *membership) forgetExpired(conn core.Conn, l *expiredSession) bool {
 	return true
 }
 
-// revive registers conn again if its consumer has lapsed, else it returns ErrNotRegistered.
+// revive registers the expired consumer of conn again, or returns core.ErrNotRegistered.
 func (ms *membership) revive(ctx context.Context, conn core.Conn, register func(context.Context, registration) (bool, error)) error {
 	ms.mu.RLock()
 	l, live := ms.expired[conn], ms.byConn[conn] != nil
 	ms.mu.RUnlock()
-	if live { // since the caller looked
+	if live { // registered concurrently
 		return nil
 	}
 	if l == nil {

@@ -5,13 +5,12 @@ import (
 	"time"
 )
 
-// A connection that closes may be back at once: a client that was restarted, a network that broke. For Config.RejoinGrace
-// its member stays in the group with its partitions, which nobody is given meanwhile; what it had open is given back. When
-// a consumer of that id registers again, over whatever, nothing has moved. A goodbye moves the partitions at once.
-//
-// A consumer that names its id in each request needs none of this: it is a member until it says goodbye or is idle.
+// A client may reconnect right after a restart or a network failure. When a connection closes, its
+// unacknowledged records are released, but the member keeps its partitions for Config.RejoinGrace.
+// Registering the same id in that time causes no rebalance. A goodbye rebalances at once. Consumers
+// that register by id do not depend on a connection and need no grace period.
 
-// disconnect lets ses go whose connection has closed, now or after the grace.
+// disconnect ends a session whose connection closed, and starts its grace period if there is one.
 func (ms *membership) disconnect(ses *session) {
 	ms.probes.sessionFailed(ses)
 	ms.mu.Lock()
@@ -39,14 +38,16 @@ func (ms *membership) disconnect(ses *session) {
 	}
 }
 
-// reconnect ends what is away of the member of ses, which has registered. The caller holds membership.mu and group.mu.
+// reconnect drops the disconnected sessions of a member that has registered again. The caller holds
+// membership.mu and group.mu.
 func (ms *membership) reconnect(ses *session) {
 	for _, old := range slices.Clone(ses.member.disconnected) {
 		ms.withdraw(old)
 	}
 }
 
-// withdraw takes a session that is away out of its group. The caller holds membership.mu and group.mu.
+// withdraw removes a disconnected session from its group. The caller holds membership.mu and
+// group.mu.
 func (ms *membership) withdraw(ses *session) {
 	delete(ms.disconnected, ses)
 	m := ses.member
@@ -56,12 +57,12 @@ func (ms *membership) withdraw(ses *session) {
 	}
 }
 
-// expireDisconnected hands the partitions of those around that did not come back by now.
+// expireDisconnected removes the sessions whose grace period has ended.
 func (ms *membership) expireDisconnected(now time.Time) {
 	ms.evict(func(_ *session, until time.Time) bool { return !now.Before(until) })
 }
 
-// evictDisconnected is expireDisconnected for a group whose members are all away, whenever that ends.
+// evictDisconnected removes a group's disconnected sessions without waiting for the grace period.
 func (ms *membership) evictDisconnected(group string) {
 	ms.evict(func(ses *session, _ time.Time) bool { return ses.group.name == group })
 }

@@ -13,10 +13,10 @@ import (
 type leaveNotice struct {
 	ID     string `json:"id"`
 	At     int64  `json:"at"`               // ms since the epoch
-	Failed bool   `json:"failed,omitempty"` // the consumer did not leave in order; see sessionFailed
+	Failed bool   `json:"failed,omitempty"` // not a clean leave; see sessionFailed
 }
 
-// tombstone is a goodbye that is remembered, so that no broker that did not hear of it brings the member back.
+// tombstone records a leave, so that gossip from a broker that missed it cannot revive the member.
 type tombstone struct {
 	at     int64
 	until  time.Time
@@ -30,7 +30,7 @@ func (g *leaveNotice) check() error {
 	return topology.CheckName("consumer id", g.ID)
 }
 
-// applyLeaves lets those go that another broker knows to be gone.
+// applyLeaves applies the leave notices in a peer's response.
 func (ms *membership) applyLeaves(reply []byte) {
 	var gone []leaveNotice
 	if json.Unmarshal(reply, &gone) != nil {
@@ -43,7 +43,7 @@ func (ms *membership) applyLeaves(reply []byte) {
 	}
 }
 
-// applyLeave ends the registrations that a goodbye to another broker is about.
+// applyLeave records a leave and ends the session, unless it registered later.
 func (ms *membership) applyLeave(g leaveNotice) {
 	ms.addTombstone(g)
 	if ses, err := ms.find(g.ID, nil); err == nil && ses.registeredMS() <= g.At {
@@ -62,7 +62,7 @@ func (ms *membership) handleLeave(_ context.Context, _ topology.Ordinal, g leave
 	return nil, nil
 }
 
-// departed lists the goodbyes of members that another broker takes for live.
+// departed returns leave notices for the members in list that have left.
 func (ms *membership) departed(list []memberInfo) []leaveNotice {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
@@ -75,7 +75,8 @@ func (ms *membership) departed(list []memberInfo) []leaveNotice {
 	return gone
 }
 
-// addTombstone remembers a goodbye, if there is room: without it a member may come back for as long as one that is idle stays.
+// addTombstone records a leave, up to MaxConsumers entries. Without a tombstone, gossip may revive
+// the member for one idle timeout.
 func (ms *membership) addTombstone(g leaveNotice) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
@@ -85,7 +86,7 @@ func (ms *membership) addTombstone(g leaveNotice) {
 	ms.tombstones[g.ID] = tombstone{at: g.At, failed: g.Failed, until: ms.cfg.Now().Add(2 * ms.cfg.IdleTimeout)}
 }
 
-// expireTombstones forgets goodbyes that no broker can bring a member back from any more.
+// expireTombstones drops the tombstones of members that have timed out on all brokers by now.
 func (ms *membership) expireTombstones() {
 	now := ms.cfg.Now()
 	ms.mu.Lock()
@@ -97,8 +98,8 @@ func (ms *membership) expireTombstones() {
 	}
 }
 
-// registeredAt is when r counts as registered: behind each goodbye of its id that is known. ok is false for what another
-// broker tells of a member that has said goodbye since. The caller holds mu.
+// registeredAt returns the registration time of r, ordered after any tombstone for its id. ok is
+// false for gossip about a member that has since left. The caller holds mu.
 func (ms *membership) registeredAt(r *registration, now time.Time) (at time.Time, ok bool) {
 	t, gone := ms.tombstones[r.ID]
 	gone = gone && r.Conn == nil

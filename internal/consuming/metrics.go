@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// metrics of the package; docs/metrics.md describes them. All methods work on the metrics of a nil Registerer too.
+// metrics are documented in docs/metrics.md. They also work with a nil Registerer.
 type metrics struct {
 	polls         *prometheus.CounterVec
 	wait          prometheus.Histogram

@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// nackTarget is one record that a nack is about.
+// nackTarget is one record to nack.
 type nackTarget struct {
 	d      *delivery
 	offset topology.Offset
@@ -19,9 +19,10 @@ type nackTarget struct {
 	reason string
 }
 
-// findDelivery is the last delivery in answers, oldest first, that has a record; nil when none has. The caller holds group.mu.
+// findDelivery returns the newest delivery of a record, or nil. responses is oldest first. The
+// caller holds group.mu.
 func findDelivery(responses []*response, topic string, p topology.Partition, offset topology.Offset) (last *delivery) {
-	passed := false // by a run: each begins where an older one of its partition ends
+	passed := false // an older run covers offset; later runs start after it
 	for _, a := range responses {
 		for i := range a.deliveries {
 			d := &a.deliveries[i]
@@ -40,14 +41,14 @@ func findDelivery(responses []*response, topic string, p topology.Partition, off
 	return last
 }
 
-// has tells whether d delivers the record at offset and it is not committed, as far as that can be told where d does not hold any
-// more. A retry that was refused in this answer is still one of it. The caller holds group.mu.
+// has reports whether d contains the uncommitted record at offset. A nacked retry still counts. If
+// d is not current, its lower bound is unknown and is not checked. The caller holds group.mu.
 func (d *delivery) has(offset topology.Offset) bool {
 	_, rejected := d.nacked[offset]
 	switch {
 	case d.retry != nil && offset != d.to-1, offset >= d.to, contains(d.excluded, offset):
 		return false
-	case !d.isCurrent(): // the position says nothing about it: it may be of what another member was given since
+	case !d.isCurrent(): // the committed offset may be another member's
 		return true
 	case d.retry != nil:
 		return d.isRetryInFlight() || rejected
@@ -55,7 +56,7 @@ func (d *delivery) has(offset topology.Offset) bool {
 	return d.cursor.committed <= offset
 }
 
-// errRetryLimit is topology.ErrBusy under a text that does not speak of memory.
+// errRetryLimit matches topology.ErrBusy without its message about memory.
 var errRetryLimit error = retryLimitError{}
 
 type retryLimitError struct{}
@@ -66,10 +67,12 @@ func (retryLimitError) Error() string { return "too many pending retries" }
 // Is makes it a topology.ErrBusy, HTTP 429.
 func (retryLimitError) Is(target error) bool { return target == topology.ErrBusy }
 
-// nack refuses records of an open answer of ses, all that are named or none, and returns once that is on a majority.
+// nack schedules records of open responses for redelivery, all or none, and returns once that is on
+// a quorum.
 //
-// Errors: ErrNotRegistered, ErrUnknownPoll, ErrRevoked, topology.ErrInvalid for a record that is not in the answer,
-// topology.ErrBusy when too many wait, and those of leadership and Appender.
+// Errors: core.ErrNotRegistered, core.ErrUnknownPoll, core.ErrRevoked, topology.ErrInvalid for a
+// record that was not delivered, topology.ErrBusy at the retry limit, and those of Leadership and
+// Appender.
 func (cm *committer) nack(ctx context.Context, ses *session, n core.NackRequest) error {
 	if isEventID(n.Ack) {
 		return cm.events.nackEvent(ctx, ses, n)
@@ -126,8 +129,8 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	return slices.Collect(maps.Keys(logs)), nil
 }
 
-// nackTargets finds the records that a nack is about in answers, oldest first, and refuses it when one of them is not the consumer's
-// to refuse. Without names those of the last answer are meant. The caller holds group.mu.
+// nackTargets resolves the records of n in responses, oldest first, and fails unless ses holds all
+// of them. A nack without records selects the last response. The caller holds group.mu.
 func (cm *committer) nackTargets(ses *session, responses []*response, n core.NackRequest) ([]nackTarget, error) {
 	if len(n.Records) == 0 {
 		return cm.wholeResponse(ses, responses, n)
@@ -153,7 +156,8 @@ func (cm *committer) nackTargets(ses *session, responses []*response, n core.Nac
 	return list, nil
 }
 
-// wholeResponse lists all records of the last of answers, up to what may wait. The caller holds group.mu.
+// wholeResponse returns all records of the last response, or fails if a run exceeds the retry
+// limit. The caller holds group.mu.
 func (cm *committer) wholeResponse(ses *session, responses []*response, n core.NackRequest) ([]nackTarget, error) {
 	var list []nackTarget
 	older, a := byPartition(responses[:len(responses)-1]), responses[len(responses)-1]
@@ -181,13 +185,12 @@ func (cm *committer) wholeResponse(ses *session, responses []*response, n core.N
 	return list, nil
 }
 
-// retryLimitExceeded says that no more records may wait.
 func (cm *committer) retryLimitExceeded(group string, d *delivery, n int) error {
 	return fmt.Errorf("nack: %d records of group %q would await redelivery on %s/%d and the limit is %d (max-retries): %w; commit, or wait for redeliveries",
 		n, group, d.sub.name, d.partition, cm.cfg.MaxRetries, errRetryLimit)
 }
 
-// checkRetryLimit refuses what would make more records wait than may.
+// checkRetryLimit rejects a nack that would exceed MaxRetries on any partition.
 func (cm *committer) checkRetryLimit(group string, list []nackTarget) error {
 	added := map[*offsets.Log]int{}
 	for i := range list {
@@ -227,7 +230,7 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget) *offsets.Log {
 		delay = set.Delay(r.Deliveries)
 	}
 	if set.MaxDeliveries > 0 && r.Deliveries >= set.MaxDeliveries {
-		delay = 0 // it is not delivered again
+		delay = 0 // dead-letter it at once
 	}
 	r.Due = now + delay.Milliseconds()
 	if d.nacked == nil {

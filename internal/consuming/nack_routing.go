@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// nack is nack for answers of whichever broker.
+// nack routes a nack to the brokers that delivered its records.
 func (ar *ackRouter) nack(ctx context.Context, ses *session, n core.NackRequest) error {
 	if n.Ack == "" && len(n.Records) > 0 {
 		return ar.nackByLeader(ctx, ses, n)
@@ -22,7 +22,7 @@ func (ar *ackRouter) nack(ctx context.Context, ses *session, n core.NackRequest)
 	return ar.nackByID(ctx, ses, n)
 }
 
-// nackByID has the broker that gave the answer with that id do it.
+// nackByID routes a nack to the broker named in its poll id.
 func (ar *ackRouter) nackByID(ctx context.Context, ses *session, n core.NackRequest) error {
 	peer, ok := brokerOf(n.Ack)
 	if !ok || peer == ar.cfg.Cluster.Self {
@@ -60,14 +60,14 @@ func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequ
 	return failed
 }
 
-// nackLastLocal refuses all of the last answer, if this broker gave that to the consumer or handed it on.
+// nackLastLocal nacks the whole last response if this broker delivered or relayed it.
 func (ar *ackRouter) nackLastLocal(ctx context.Context, ses *session, n core.NackRequest) (done bool, err error) {
 	id, peer, remote, err := ar.locate(ctx, ses, core.Ack{Kind: core.AckLast}, false)
 	switch {
 	case err != nil:
 		return false, err
 	case remote && id == "":
-		return false, core.ErrUnknownPoll // it is not known to be with the client
+		return false, core.ErrUnknownPoll // receipt is unconfirmed
 	case remote:
 		n.Ack = id
 		err := ar.peers.nack(ctx, peer, ses, n)
@@ -83,7 +83,7 @@ func (ar *ackRouter) nackLastLocal(ctx context.Context, ses *session, n core.Nac
 	return err == nil, err
 }
 
-// nackByLeader has each record refused by who leads its partition: that one has the answer with it.
+// nackByLeader nacks each record at its partition's leader, which holds the open delivery.
 func (ar *ackRouter) nackByLeader(ctx context.Context, ses *session, n core.NackRequest) error {
 	parts := map[topology.Ordinal]*core.NackRequest{}
 	for _, r := range n.Records {

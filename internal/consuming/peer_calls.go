@@ -8,23 +8,23 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// The calls between brokers about members. Bodies are JSON.
+// Peer calls for membership. Bodies are JSON.
 const (
-	callDigest = "consumers/digest" // digest of all members that a broker knows → whether those known here have the same
+	callDigest = "consumers/digest" // member digest → whether it matches
 	callMember = "consumers/member" // id → member, or null
 
 	callSupersede = "consumers/supersede" // supersedeRequest → nothing
 )
 
-// The calls between brokers about positions. Bodies are JSON.
+// Peer calls for offsets and settings. Bodies are JSON.
 const (
-	callListOffsets = "consumers/positions"    // name of a group, or "" for all → []offsetInfo on what is led there
+	callListOffsets = "consumers/positions"    // group, or "" for all → []offsetInfo
 	callSeek        = "consumers/seek"         // seekCall → []topology.PositionChange
 	callPreviewSeek = "consumers/preview-seek" // callSeek for a dry run, which an older broker would execute
-	callDeleteGroup = "consumers/delete"       // name of a group → nothing; topology.ErrUnknownGroup where it has no positions
+	callDeleteGroup = "consumers/delete"       // group → nothing, or topology.ErrUnknownGroup
 	callRedeliver   = "consumers/redeliver"    // redeliverCall → nothing
 
-	callSettings      = "consumers/settings"       // settingsCall → topology.GroupSettingsChange, of a group whose settings lie here
+	callSettings      = "consumers/settings"       // settingsCall → topology.GroupSettingsChange
 	callKnownSettings = "consumers/known-settings" // []settingsSnapshot → nothing; null → []settingsSnapshot
 )
 

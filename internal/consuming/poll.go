@@ -34,27 +34,26 @@ type pollQuery struct {
 	waitUnavailable bool        // keep waiting while local partitions are unavailable
 }
 
-// streamBatchResult is what a poll yields.
+// pollResult is the result of a local poll.
 type pollResult struct {
 	outcome        core.PollOutcome
 	ack            core.AckResult
-	id             string          // names the answer, for ack
+	id             string          // poll id
 	response       *response       // with records only
 	body           *fetch.Response // with records only; to be released
 	damaged        []core.LostRange
 	waited         time.Duration
-	retryNow       bool // the wait was used up, so asking again at once is fine
-	leadersChanged bool // the wait was not used up: others are to be asked now
+	retryNow       bool // the client may poll again without a delay
+	leadersChanged bool // the wait ended early because the leaders changed
 	number         uint64
 
-	reassigned bool // the wait was not used up: the client is to hear that its partitions are others now
+	reassigned bool // the wait ended early because the assignment changed
 }
 
-// poll settles the open answer of ses as q.ack says and gathers the next one in q.encoding, waiting for
-// records up to q.wait. The caller writes the answer and then calls answered.
+// poll applies q.Ack and builds the next response, waiting up to q.Wait for records. The caller
+// must call markWritten for a response with records, usually through respond.
 //
-// Errors: ErrNotRegistered when the session ends meanwhile, those of ctx, and those that keep positions or records from
-// being read.
+// Errors: core.ErrNotRegistered if the session ends meanwhile, those of ctx, and read errors.
 func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pollResult, error) {
 	number, err := dp.enterGate(ctx, ses)
 	if errors.Is(err, errSuperseded) {
@@ -109,13 +108,12 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	return p, err
 }
 
-// errSuperseded means that a newer poll of the session has come.
 var errSuperseded = errors.New("a newer poll of the consumer has come")
 
-// enterGate lets the newest poll of ses in: an older one that waits ends now. It returns the number of this poll.
-// errSuperseded when a newer one was faster: it must not give back what that one has delivered.
+// enterGate interrupts an older poll of ses, acquires ses.gate and returns this poll's number. It
+// returns errSuperseded if a newer poll has arrived, whose deliveries this one must not release.
 func (dp *dispatcher) enterGate(ctx context.Context, ses *session) (number uint64, err error) {
-	if ctx.Err() != nil { // who asked has given it up, and may have polled elsewhere since
+	if ctx.Err() != nil { // the client may have polled elsewhere since
 		return 0, ctx.Err()
 	}
 	g := ses.group
@@ -142,8 +140,8 @@ func (dp *dispatcher) enterGate(ctx context.Context, ses *session) (number uint6
 	return number, nil
 }
 
-// ackOnly settles the open answer of ses as a poll does, without reading on. What an ack names is committed while it is open, also where
-// another poll of the consumer has come since or waits: one that was sent before the answer reached the consumer may come late.
+// ackOnly applies an ack without reading. An ack by id bypasses the gate, so that a delayed poll,
+// sent before the client had the response, cannot supersede it.
 func (dp *dispatcher) ackOnly(ctx context.Context, ses *session, q core.Ack) (core.AckResult, error) {
 	if q.Kind == core.AckID {
 		return dp.applyAck(ctx, ses, q)
@@ -159,7 +157,7 @@ func (dp *dispatcher) ackOnly(ctx context.Context, ses *session, q core.Ack) (co
 	return dp.applyAck(ctx, ses, q)
 }
 
-// applyAck commits the open answer of ses or gives it back, as ack says.
+// applyAck commits or releases the open responses of ses according to ack.
 func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) (core.AckResult, error) {
 	g := ses.group
 	g.mu.Lock()
@@ -192,11 +190,11 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 		case n == 0:
 			return core.AckUnknown, nil
 		case n == ses.empty && len(ses.responses()) == 0:
-			return core.AckCommitted, nil // it had nothing
+			return core.AckCommitted, nil // the response was empty
 		case n == ses.empty, n == ses.committed:
 			return core.AckRepeated, nil
 		case ses.responseContaining(ack.ID) != nil:
-			return core.AckPartial, nil // it is committed with those that it was put together with
+			return core.AckPartial, nil // merged into a newer response and committed with it
 		}
 		return core.AckUnknown, nil
 	default:
@@ -204,8 +202,8 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 	}
 }
 
-// gather puts records of the partitions that ses owns into p.body, and makes them its open answer. Without records there
-// is no body: a poll that waits holds no buffer.
+// gather fills p.body from the partitions that ses owns and opens the response. Without records it
+// leaves no body, so a waiting poll holds no buffer.
 func (dp *dispatcher) gather(ctx context.Context, ses *session, number uint64, q *pollQuery, p *pollResult) (core.PollOutcome, error) {
 	for _, sub := range ses.unboundSubs() {
 		if err := dp.binder.bindIfNew(ctx, sub); err != nil {
@@ -273,7 +271,7 @@ func (dp *dispatcher) send(respond core.Responder[core.PollResult], ses *session
 	return err == nil
 }
 
-// markWritten notes whether an answer was written to its end. If not, its records are given back.
+// markWritten records the end of the write of a, and releases its records if it was incomplete.
 func (dp *dispatcher) markWritten(ses *session, a *response, complete bool) {
 	g := ses.group
 	g.mu.Lock()
@@ -286,7 +284,7 @@ func (dp *dispatcher) markWritten(ses *session, a *response, complete bool) {
 	close(a.done)
 }
 
-// stillLeading checks the lease of all that a holds, just before it is written (P8).
+// stillLeading checks the lease of every partition in a just before it is written (P8).
 func (dp *dispatcher) stillLeading(a *response) error {
 	for i := range a.deliveries {
 		d := &a.deliveries[i]
@@ -311,8 +309,7 @@ type waiter struct {
 	waited  time.Duration
 }
 
-// begin announces that a poll will wait unless it finds something. It comes before the poll looks, so that an advance
-// after the look is noticed.
+// begin registers the poll as a waiter. It must precede the read so that no wakeup is lost.
 func (w *waiter) begin(waits bool) {
 	if !waits || w.waiting {
 		return
@@ -337,8 +334,7 @@ func (w *waiter) end() {
 	g.waiting.Add(-1)
 }
 
-// sleep waits until something may have come, and no longer than for most. again is false when the poll ends, with the
-// outcome returned.
+// sleep waits up to limit for a wakeup. If again is false, the poll ends with the returned outcome.
 func (w *waiter) sleep(ctx context.Context, now core.PollOutcome, limit time.Duration) (again bool, _ core.PollOutcome, err error) {
 	started := w.dp.cfg.Now()
 	rest := w.until.Sub(started)

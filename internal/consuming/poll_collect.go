@@ -15,8 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// collector gathers records for one answer: it claims one partition after the other, reads it without a lock, and notes
-// the delivery if the claim still holds then.
+// collector builds one response. It claims each partition in turn, reads it without a lock, and
+// records the delivery if the claim is still valid.
 type collector struct {
 	dp     *dispatcher
 	ses    *session
@@ -25,11 +25,11 @@ type collector struct {
 	scan   scan
 	work   *fetch.Scratch
 
-	bytes    int // of records that still fit
-	records  int // that still fit
+	bytes    int // remaining record bytes
+	records  int // remaining records
 	batching core.Batching
 	slot     fetch.Slot
-	average  int // bytes of a record as it is stored, by the chunk read last; 0: none yet
+	average  int // stored bytes per record in the last batch read, or 0
 	full     bool
 
 	isolating bool   // the group counts timeouts, so suspects are delivered only in probes
@@ -42,15 +42,15 @@ type collector struct {
 	failed   error // why some partition could not be read
 }
 
-// scan is the place of a collector in the round over the partitions of its session, which begins where the last poll
-// ended and passes each partition once.
+// scan is a round-robin iterator over a session's partitions. It starts where the last poll ended
+// and visits each partition once.
 type scan struct {
 	start scanPosition
 	round int // topics passed
 	next  int // partition to look at
 }
 
-// claim is the right to read a partition at from, until its turn is over.
+// claim is the right to read a partition at from. A change of the cursor's epoch revokes it.
 type claim struct {
 	sub       *subscription
 	feed      *feed
@@ -61,9 +61,9 @@ type claim struct {
 	epoch     uint64
 	from      topology.Offset
 	stored    bool
-	due       []*offsets.Retry  // that are delivered first
-	excluded  []topology.Offset // that are not delivered with the others
-	load      bool              // the positions of the partition must be loaded first; nothing is claimed
+	due       []*offsets.Retry  // delivered first
+	excluded  []topology.Offset // skipped by the normal read
+	load      bool              // nothing is claimed; load the offsets first
 	after     scanPosition
 }
 
@@ -88,14 +88,14 @@ func (c *collector) collect(ctx context.Context) {
 	if c.isolating = settings.CountTimeouts; c.isolating {
 		defer c.isolate(ctx)()
 	}
-	var loaded scanPosition // that was loaded just now
+	var loaded scanPosition // the partition loaded last
 	for !c.full && ctx.Err() == nil {
 		cl, ok := c.claim()
 		if !ok {
 			return
 		}
 		if cl.load {
-			err := offsets.ErrStale // it was led under another version by the time it was loaded, again
+			err := offsets.ErrStale // if the generation changed again during the load
 			if cl.after != loaded {
 				loaded, err = cl.after, c.dp.binder.loadPartition(ctx, &cl)
 			}
@@ -109,7 +109,7 @@ func (c *collector) collect(ctx context.Context) {
 	}
 }
 
-// claim takes the next partition that may have something for the session.
+// claim claims the next partition that may have records for the session.
 func (c *collector) claim() (claim, bool) {
 	g := c.ses.group
 	g.mu.Lock()
@@ -152,7 +152,7 @@ func (c *collector) claim() (claim, bool) {
 	return claim{}, false
 }
 
-// fail notes why a partition cannot be read. What passes by itself in a cluster is no failure: the client asks again.
+// fail records a read error. Transient cluster errors do not fail the poll; the client polls again.
 func (c *collector) fail(err error) {
 	if errors.Is(err, fetch.ErrNoMemory) {
 		c.full = true
@@ -165,8 +165,8 @@ func (c *collector) fail(err error) {
 	c.failed = err
 }
 
-// nextCandidate is the first partition from p on that is in mask and may have something, or is open at some origin; a
-// large number when there is none.
+// nextCandidate returns the first partition >= p in mask that is ready or has unacknowledged
+// records, or a number above any partition.
 func (sub *subscription) nextCandidate(mask []uint64, p int) int {
 	for w := p / 64; w < len(mask); w++ {
 		word := mask[w] & (sub.feed.ready[w].Load() | sub.unacked[w])
@@ -180,8 +180,8 @@ func (sub *subscription) nextCandidate(mask []uint64, p int) int {
 	return 1 << 30
 }
 
-// claimPartition claims p for the session: what another origin has open there is given back, and the session reads from
-// the committed position. The caller holds group.mu.
+// claimPartition claims p. If another session holds it, its deliveries are released and reading
+// restarts at the committed offset. The caller holds group.mu.
 func (c *collector) claimPartition(sub *subscription, p topology.Partition) (claim, bool) {
 	if c.probe != nil && (c.probe.sub != sub || c.probe.partition != p) {
 		return claim{}, false
@@ -205,7 +205,7 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 		sub.rewind(p, cur)
 		cur.holder = c.ses
 	} else if (cur.next != cur.committed || len(cur.retries) > 0) && !sub.feed.isSet(p) {
-		return claim{}, false // open in this very answer, or given to this origin already
+		return claim{}, false // already delivered to this session, and nothing is new
 	}
 	sub.feed.clear(p)
 	cl.cursor, cl.epoch, cl.from, cl.stored = cur, cur.epoch, cur.next, cur.stored
@@ -213,21 +213,21 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 	return cl, true
 }
 
-// readProgress is what was read under a claim.
+// readProgress tracks the read of one claim.
 type readProgress struct {
-	next    topology.Offset  // the group reads on here
+	next    topology.Offset  // next offset to read
 	version topology.Version // of the last record
 	records int
 	bytes   int
-	size    core.Mark // of the body before
-	reset   bool      // the position was outside the log, and the group begins at base
+	size    core.Mark // end of the body before this read
+	reset   bool      // the offset was out of range and was reset to base
 	base    topology.Offset
 	failed  bool // there may be more, but it cannot be read
 
-	retries []readRetry // retries
-	more    bool        // there are more that are due
+	retries []readRetry
+	more    bool // more retries are due
 
-	many bool // as many chunks as fit may come, not one
+	many bool // more than one record batch is allowed
 }
 
 // read fills the body from one partition.
@@ -261,9 +261,9 @@ func (c *collector) fill(ctx context.Context, cl *claim, log topology.LogID, t *
 	return nil
 }
 
-// readOnce reads once. It tells whether there may be more for this answer.
+// readOnce performs one read and reports whether to continue with this partition.
 func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID, t *readProgress) (more bool, _ error) {
-	// The pooled buffers stay pinned during the wait for a turn.
+	// The pooled buffers stay pinned during the wait for a slot.
 	if c.work.CatchUp && !c.work.Reserve(0, max(fetch.ReadBytes, c.bytes)) {
 		return false, fetch.ErrNoMemory
 	}
@@ -295,10 +295,10 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	return whole && !c.full && (t.records == 0 || t.many) && t.next != before, nil
 }
 
-// readBytes is how much to read at a time: no more than the answer has room for, as far as that is known.
+// readBytes estimates the read size that fills the rest of the response.
 func (c *collector) readBytes(many bool) int {
 	if !many {
-		return 1 // the chunk that holds the position
+		return 1 // exactly one batch
 	}
 	limit := min(max(c.bytes, 1), fetch.ReadBytes)
 	if guess := max(c.average, defaultRecordSize); c.records < limit/guess {
@@ -307,11 +307,11 @@ func (c *collector) readBytes(many bool) int {
 	return limit
 }
 
-// defaultRecordSize is the bytes of a record of which nothing is known.
+// defaultRecordSize is the minimum record size that readBytes assumes.
 const defaultRecordSize = 1 << 10
 
-// reset moves on from a position outside the log (P9). What retention has left is delivered, whatever the policy: that says where a
-// group begins, not what it may miss.
+// reset handles an out-of-range offset (P9). After retention, reading resumes at the log start
+// regardless of the policy, so that no retained record is skipped.
 func (c *collector) reset(cl *claim, t *readProgress, out *topology.OutOfRange) {
 	to := out.Start
 	if cl.stored && t.next > out.Start {
@@ -327,7 +327,7 @@ func (c *collector) reset(cl *claim, t *readProgress, out *topology.OutOfRange) 
 	}
 }
 
-// appendRecords takes records of chunks as long as they fit. It tells whether all of them did.
+// appendRecords appends records until the response is full, and reports whether all of them fit.
 func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgress) bool {
 	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
 		return c.appendBatches(f, cl, batches, t)
@@ -339,7 +339,7 @@ func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgre
 			return false
 		}
 		h := batches[i].Header
-		if err != nil { // its checksum holds, so it was stored like this
+		if err != nil { // the checksum is valid, so the batch was stored corrupt
 			c.recordDamage(cl, []data.OffsetRange{{From: max(t.next, h.BaseOffset), To: h.Next()}})
 			t.next = h.Next()
 			continue
@@ -382,7 +382,8 @@ func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgre
 	return true
 }
 
-// appendBatches is appendRecords for a form that takes chunks as they are stored. Their records are counted by their headers.
+// appendBatches is appendRecords for encodings that copy stored batches. It counts records from the
+// batch headers.
 func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data.Chunk, t *readProgress) bool {
 	for i := range batches {
 		h, size := batches[i].Header, len(batches[i].Bytes)
@@ -396,7 +397,7 @@ func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data
 			return false
 		}
 		next, excluded := selectRange(first, h.Next(), c.records, cl.excluded)
-		if n = int(next-first) - len(excluded); n == 0 { // all that is left waits to be delivered again
+		if n = int(next-first) - len(excluded); n == 0 { // all remaining records are excluded
 			t.version, t.next = h.Version, next
 			continue
 		}
@@ -420,7 +421,7 @@ func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data
 	return true
 }
 
-// isEmpty tells whether the answer holds no record, so that the next one goes in whatever its size.
+// isEmpty reports whether the response has no records. The first is exempt from the byte limit.
 func (c *collector) isEmpty() bool { return len(c.response.deliveries) == 0 && c.body.Empty() }
 
 // fitting returns how many of records go into the response, and their cost, and reserves their
@@ -444,7 +445,7 @@ func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost in
 	return n, cost
 }
 
-// recordDelivery makes what was read a delivery, if the claim still holds. Otherwise it is taken out of the body.
+// recordDelivery turns a read into a delivery, or discards it if the claim was revoked.
 func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark topology.Offset) {
 	g := c.ses.group
 	g.mu.Lock()
@@ -471,13 +472,13 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark top
 		to: t.next, version: t.version, excluded: cl.excluded,
 	}
 	if t.reset {
-		if cur.next != cur.committed { // what is open before is no part of the log any more
+		if cur.next != cur.committed { // the open deliveries are no longer in the log
 			sub.rewind(cl.partition, cur)
 			cur.holder = c.ses
 			d.epoch = cur.epoch
 		}
-		// Nothing can be read at the position it had, and a log that lost its tail grows past that position again:
-		// so the new one holds at once, also where it lies before the old one.
+		// Commit the reset at once, even backwards. A log that lost its tail would otherwise grow
+		// past the old offset again.
 		cur.next = t.base
 		c.dp.commits.commitOffset(c.ses, &d, t.base, offsets.ByReset)
 	}
@@ -489,11 +490,11 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark top
 		return
 	}
 	if t.records == 0 {
-		// Nothing to deliver on the way, so there is nothing to wait for either.
+		// Only skipped records, so no ack is needed.
 		cur.next = t.next
 		c.dp.commits.commitOffset(c.ses, &d, t.next, offsets.BySkip)
 		if t.next != highWatermark && !t.failed && len(t.retries) == 0 {
-			c.ses.signal() // a poll that waits goes on behind what it skipped
+			c.ses.signal() // a long poll continues after the skipped range
 		}
 		return
 	}
@@ -503,15 +504,15 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark top
 	c.ses.scanFrom = cl.after
 }
 
-// discard takes what was read under a claim that does not hold any more out of the body. The claim has hidden from the
-// others that there are records, so whoever owns the partition now looks again. The caller holds group.mu.
+// discard removes the records of a revoked claim from the body. Claiming cleared the ready bit, so
+// it restores the bit and wakes the owner. The caller holds group.mu.
 func (c *collector) discard(cl *claim, t *readProgress) {
 	c.body.Truncate(t.size)
 	cl.feed.set(cl.partition)
 	cl.sub.wakeOwner(cl.partition, c.ses)
 }
 
-// finish makes what was gathered the open answer of the session.
+// finish makes the collected deliveries the session's latest open response.
 func (c *collector) finish(ctx context.Context) (*response, core.PollOutcome, error) {
 	g := c.ses.group
 	g.mu.Lock()
@@ -544,17 +545,18 @@ func (c *collector) finish(ctx context.Context) (*response, core.PollOutcome, er
 	return nil, core.PollEmpty, nil
 }
 
-// backlogThreshold is above how many waiting records of a partition a poll needs more than one chunk of it. Published clients count on one at a
-// time where little was written; with no more than that, they would never reach the end of a log of small chunks.
+// backlogThreshold is the lag in records above which a poll returns several batches per partition.
+// Published clients expect one batch at low volume, but at that rate would never catch up on a log
+// of small batches.
 const backlogThreshold = 256
 
 func allowsManyBatches(c core.Batching, waiting topology.Offset) bool {
 	return c == core.BatchesAll || c == core.BatchesAuto && waiting > backlogThreshold
 }
 
-// needsInitialOffset tells whether it was never decided where the group of sub begins on p, which is covered under version. In a
-// cluster that is stored for each partition, so that none of the brokers has to know what the others have decided. The
-// caller holds group.mu.
+// needsInitialOffset reports whether the group has no offset on p, which is loaded in version. A
+// cluster stores one for every partition, so leaders need not coordinate. The caller holds
+// group.mu.
 func (dp *dispatcher) needsInitialOffset(sub *subscription, p topology.Partition, version topology.Version) bool {
 	if dp.cfg.Cluster.Standalone {
 		return false
@@ -588,7 +590,7 @@ func (c *collector) claimRetries(cl *claim) {
 	})
 }
 
-// upToExcluded is how many of records, the first of which is not excluded, come before one that is.
+// upToExcluded counts the records before the first excluded one. records[0] must not be excluded.
 func upToExcluded(records []recordbatch.Record, excluded []topology.Offset) int {
 	if len(excluded) == 0 {
 		return len(records)
@@ -600,8 +602,8 @@ func upToExcluded(records []recordbatch.Record, excluded []topology.Offset) int 
 	return n
 }
 
-// selectRange is how far an answer goes from first on that has room for so many records, and which of those up to there are not
-// part of it. It ends at end at the latest.
+// selectRange returns the range [first, next), next <= end, that holds up to capacity deliverable
+// records, and the excluded offsets within it.
 func selectRange(first, end topology.Offset, capacity int, excluded []topology.Offset) (next topology.Offset, out []topology.Offset) {
 	next = min(end, first+topology.Offset(capacity))
 	for out = within(excluded, first, next); next < end && int(next-first)-len(out) < capacity; out = within(excluded, first, next) {
@@ -622,7 +624,7 @@ func contains(offsets []topology.Offset, at topology.Offset) bool {
 	return ok
 }
 
-// fillRetries takes the retries that are due, each as a delivery of its own.
+// fillRetries appends the due retries, each as a separate delivery.
 func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress) {
 	for _, r := range cl.due {
 		if c.full {

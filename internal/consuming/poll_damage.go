@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// logDamage says once for a group and range that records are skipped.
+// logDamage logs and counts a damaged range once per group.
 func (dp *dispatcher) logDamage(group, topic string, p topology.Partition, r data.OffsetRange) {
 	key := strings.Join([]string{group, topic, fmt.Sprintf("%d:%d-%d", p, r.From, r.To)}, "\x00")
 	if !dp.logged.first(key) {
@@ -20,7 +20,7 @@ func (dp *dispatcher) logDamage(group, topic string, p topology.Partition, r dat
 		Int64("to", int64(r.To)).Msg("damaged records are skipped: they are not delivered to the group")
 }
 
-// seenSet remembers what was said already, up to a bound; then it forgets all.
+// seenSet deduplicates log messages. It is cleared when it reaches maxSeen.
 type seenSet struct {
 	mu   sync.Mutex
 	keys map[string]struct{} // under mu

@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// readRetry is a retry that was read for an answer.
+// readRetry is a retry that was appended to a response.
 type readRetry struct {
 	retry   *offsets.Retry
 	version topology.Version
@@ -51,7 +51,7 @@ func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress,
 		before := c.body.Mark()
 		c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: v, Deliveries: r.NextDelivery(), Records: one})
 		if c.body.Mark() == before {
-			return fetch.ErrNoRecord // a form that cannot show it: it would come again and again
+			return fetch.ErrNoRecord // not representable in this encoding; it would retry forever
 		}
 		cost, version = b, v
 	}
@@ -62,7 +62,8 @@ func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress,
 	return nil
 }
 
-// recordRetries makes the retries that were taken deliveries. The caller holds group.mu, and the claim holds.
+// recordRetries turns the appended retries into deliveries. The caller holds group.mu and has
+// validated the claim.
 func (c *collector) recordRetries(cl *claim, t *readProgress) {
 	cur := cl.cursor
 	for _, a := range t.retries {

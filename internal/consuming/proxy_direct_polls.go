@@ -10,16 +10,18 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Published clients that go by an id ask all brokers at the same time, each for what it leads. Were the others asked on their behalf too, each poll
-// would cost four requests between brokers, and what comes of them would collide with what the client is given there itself. So a broker
-// that sees a consumer do that tells the others, and each gives it what it leads and no more.
+// Published clients that register by id poll all brokers in parallel. Proxying those polls would
+// cost four peer requests each, and the results would conflict with the direct responses. A broker
+// that detects parallel polls reports that to its peers, and each then serves only the partitions
+// that it leads.
 
 const (
-	parallelPollMemory = time.Minute // how long a consumer counts as one that asks brokers at the same time, after it was seen to
-	directReportTTL    = time.Second // how long a broker goes by what the others have told of that
+	parallelPollMemory = time.Minute // how long a detected parallel poll is remembered
+	directReportTTL    = time.Second // how long the peers' reports of direct polls are trusted
 )
 
-// awaits notes that the consumer waits for an answer of this broker, until answered is called; more calls of that do nothing.
+// awaits marks the consumer as waiting on this broker until responded, which is idempotent, is
+// called.
 func (ses *session) awaits() (responded func()) {
 	g := ses.group
 	g.mu.Lock()
@@ -32,17 +34,18 @@ func (ses *session) awaits() (responded func()) {
 	})
 }
 
-// pollsInParallel tells whether the consumer asks this broker itself and others at the same time. The caller holds group.mu.
+// pollsInParallel reports whether the consumer polls this broker and others concurrently. The
+// caller holds group.mu.
 func (r *routing) pollsInParallel(now time.Time) bool {
 	return now.Sub(r.lastParallelPoll) < parallelPollMemory && now.Sub(r.lastDirectPoll) < directPollGrace
 }
 
-// directPollGrace is how long a consumer that does not name answers, and has polled a broker itself, counts as one that does so again:
-// it may ask each broker for what that leads, and work through several answers at the same time. What the others ask for it
-// meanwhile would take back what it was just given.
+// directPollGrace is how long an implicit-mode consumer is expected back after a direct poll. It
+// may be processing responses from several brokers, and a proxied poll in that time would release
+// the records that it just received.
 const directPollGrace = 2 * time.Second
 
-// trackDirectPoll notes that the consumer polls this broker itself, until left is called.
+// trackDirectPoll records a direct poll in progress until left is called.
 func (px *pollProxy) trackDirectPoll(ses *session) (left func()) {
 	g := ses.group
 	g.mu.Lock()
@@ -56,7 +59,7 @@ func (px *pollProxy) trackDirectPoll(ses *session) (left func()) {
 	}
 }
 
-// recordDirectPeers notes which other brokers the consumer asks itself.
+// recordDirectPeers records whether direct covers all peers that lead the consumer's partitions.
 func (px *pollProxy) recordDirectPeers(ses *session, direct []topology.Ordinal) {
 	if len(direct) == 0 {
 		return
@@ -70,16 +73,17 @@ func (px *pollProxy) recordDirectPeers(ses *session, direct []topology.Ordinal) 
 	ses.allDirectAt = px.cfg.Now()
 }
 
-// pollsAllDirectly tells whether the consumer asks all brokers itself, so that a poll without a wait or an ack is for what this one leads.
+// pollsAllDirectly reports whether q can skip proxying: it has no wait or ack, and the consumer
+// polls every leader itself.
 func (px *pollProxy) pollsAllDirectly(ses *session, q *pollQuery) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	return q.Wait == 0 && q.Ack.Kind == core.AckLast && px.cfg.Now().Sub(ses.allDirectAt) < directReportTTL
 }
 
-// awaitDirectPolls holds a poll that another broker has sent on, and that names no answer, until the consumer does not poll this one
-// itself any more. It answers false when the wait of q does not last that long. What it was given here, and has reached it, is
-// committed then: it has asked on since.
+// awaitDirectPolls delays a proxied poll without an ack until the consumer stops polling this
+// broker directly. It returns false if q.Wait is too short. Otherwise it commits the last direct
+// response if the client received it, since the client has polled again.
 func (px *pollProxy) awaitDirectPolls(ctx context.Context, ses *session, q *pollQuery) bool {
 	since := px.cfg.Now()
 	for rest := px.acks.directPollWindow(ses, since); rest > 0; rest = px.acks.directPollWindow(ses, since) {

@@ -13,31 +13,30 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// The views of positions logs in the local database. Keys:
+// Key prefixes of the offset cache in the local database:
 //
 //	p/ | topic id:16 | partition:4                    value: applied:8, the first offset of the positions log not in the view
 //	p/ | topic id:16 | partition:4 | name of a group  value: its position, as in the log
-//
 //	r/ | topic id:16 | partition:4 | other key        value: what the log has under that key: a retry, or settings (retry.go)
 //
-// The topic is the one consumed, not its positions topic; integers are big-endian. Names of groups are not empty, so the
-// first key is that of no group. The entries of a partition and its applied offset change in one transaction. They may
-// be behind the log by what one period of saving brings, and are caught up when they are loaded.
+// The topic id is that of the consumed topic. Integers are big-endian. Group names are never empty,
+// so the first key is unambiguous. A partition's entries and applied offset change in one
+// transaction. They may lag the log by one save interval, and Load replays the difference.
 //
-// Earlier versions know no keys of r/. Bit 62 of applied says that those entries are as new as the others: an offset
-// without it is of such a version, and what it lacks is read from the log. To those versions one with it lies beyond the
-// end of the log, and they build the view from the log alone.
+// Older versions do not maintain r/ keys. Bit 62 of applied marks those keys as current; without it
+// the state is rebuilt from the log. To an older version a marked offset is past the end of the
+// log, so it rebuilds too.
 const (
 	CachePrefix = "p/"
 	AuxPrefix   = "r/"
 )
 
-// withAux marks an applied offset that is one of the entries of r/ too.
+// withAux marks an applied offset that also covers the r/ entries.
 const withAux = 1 << 62
 
 func topicPrefix(prefix string, topic uuid.UUID) []byte { return append([]byte(prefix), topic[:]...) }
 
-// CacheKey is where the local database has the entry of a log with that key; "" stands for the applied offset.
+// CacheKey returns the database key for an entry of log. An empty key selects the applied offset.
 func CacheKey(log topology.LogID, key string) []byte {
 	prefix := CachePrefix
 	if !isGroupKey(key) {
@@ -50,7 +49,7 @@ func logPrefix(prefix string, log topology.LogID) []byte {
 	return binary.BigEndian.AppendUint32(topicPrefix(prefix, log.Topic), uint32(log.Partition))
 }
 
-// parseCacheKey is the inverse of CacheKey for both prefixes. It tells whether key is one.
+// parseCacheKey is the inverse of CacheKey for both prefixes.
 func parseCacheKey(key []byte) (log topology.LogID, group string, ok bool) {
 	const head = len(CachePrefix) + 16 + 4
 	if len(key) < head || string(key[:len(CachePrefix)]) != CachePrefix && string(key[:len(AuxPrefix)]) != AuxPrefix {
@@ -61,7 +60,7 @@ func parseCacheKey(key []byte) (log topology.LogID, group string, ok bool) {
 	return log, string(key[head:]), true
 }
 
-// parseApplied is the inverse of delta.appliedValue. whole tells that the entries of r/ are that new too.
+// parseApplied is the inverse of delta.appliedValue. whole reports whether withAux is set.
 func parseApplied(value []byte) (at topology.Offset, whole, ok bool) {
 	if len(value) != 8 || value[0]&0x80 != 0 {
 		return 0, false, false
@@ -116,7 +115,8 @@ func (s *Store) readCache(l *Log) error {
 	})
 }
 
-// SaveCache brings the local database up to the views in memory. Nothing is synchronous, since the logs have it all.
+// SaveCache writes changed entries to the local database. It does not fsync, because the cache can
+// be rebuilt from the logs.
 func (s *Store) SaveCache() error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
@@ -127,7 +127,7 @@ func (s *Store) SaveCache() error {
 	t := transaction{kv: s.cfg.KV}
 	for _, l := range logs {
 		if _, ok := s.cfg.Topics.ByID(l.Source.Topic); !ok {
-			continue // it was forgotten, or will be
+			continue // the topic was deleted
 		}
 		if d, ok := l.takeDelta(); ok {
 			t.add(d)
@@ -145,13 +145,13 @@ func (s *Store) SaveCache() error {
 	return fmt.Errorf("save offset cache: %w", t.err)
 }
 
-// Bounds of one transaction, well below what the local database takes at once.
+// Limits for one transaction, well below those of the local database.
 const (
 	transactionKeys  = 400
 	transactionBytes = 64 << 10
 )
 
-// transaction gathers deltas until they are worth a transaction. After an error it does nothing more.
+// transaction batches deltas into database transactions. It writes nothing after an error.
 type transaction struct {
 	kv     KV
 	deltas []delta
@@ -190,8 +190,8 @@ func (t *transaction) commit() {
 	t.deltas, t.keys, t.bytes = t.deltas[:0], 0, 0
 }
 
-// addLarge stores a delta that is too large for one transaction: the view counts as absent in the meantime, so that a
-// crash in between leaves it to be built from the log.
+// addLarge stores a delta in several transactions. The applied offset is absent in between, so a
+// crash forces a rebuild from the log.
 func (t *transaction) addLarge(d delta) {
 	t.commit()
 	update := func(fn func(put func(key, value []byte), del func(key []byte))) {
@@ -214,13 +214,13 @@ func (t *transaction) addLarge(d delta) {
 	d.log.savedDelta(d, t.err == nil)
 }
 
-// entryOverhead is about what an entry takes besides its key and the text in it; maxEntryBytes is the most with them.
+// Estimated bytes per entry: without its key and strings, and the maximum with them.
 const (
 	entryOverhead = 96
 	maxEntryBytes = entryOverhead + 2*255 + core.MaxNackReason
 )
 
-// bytes is about what c takes besides its key.
+// bytes estimates the stored size of c without its key.
 func (c *Change) bytes() int {
 	n := entryOverhead + len(c.Member) + len(c.Settings)
 	if c.retry != nil {
@@ -229,12 +229,12 @@ func (c *Change) bytes() int {
 	return n
 }
 
-// delta is what the local database lacks of a view.
+// delta holds the changes of a Log that are not yet cached.
 type delta struct {
 	log     *Log
 	changes map[string]Change
 	applied topology.Offset
-	bytes   int // about what the changes take
+	bytes   int // estimated size of changes
 }
 
 func (d delta) appliedValue() []byte {

@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Set moves group on partition p, which must be covered, in memory at once and in the log at the next flush.
+// Set applies c in memory and queues it for the next flush. Partition p must be loaded.
 func (s *Store) Set(tp *Topic, p topology.Partition, group string, c Change) *Log {
 	l := tp.Partition(p)
 	if !c.Deleted && c.Settings == nil {
@@ -25,7 +25,7 @@ func (s *Store) Set(tp *Topic, p topology.Partition, group string, c Change) *Lo
 	return l
 }
 
-// markDirty has the changes of l written at the next flush.
+// markDirty queues l for FlushDirty.
 func (s *Store) markDirty(l *Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,12 +39,12 @@ func (s *Store) markDirty(l *Log) {
 // Dirty is signaled when there are changes for FlushDirty.
 func (s *Store) Dirty() <-chan struct{} { return s.kick }
 
-// flushWidth bounds how many positions logs are written at the same time. They share rounds of the appender, so the
-// number of calls in flight is the number of logs that a flush of the disk serves.
+// flushWidth limits concurrent writes to offsets logs. They share the appender's group commits, so
+// it is also the number of logs that one fsync can serve.
 const flushWidth = 64
 
-// Flush writes the changes of logs and returns when they are committed. It waits for a write of another caller that
-// holds them instead of writing again. A change that fails stays pending. The error is that of one of the logs.
+// Flush returns once the pending changes of logs are committed, joining writes that are already in
+// flight. It returns the first error; see Write for what happens to failed changes.
 func (s *Store) Flush(ctx context.Context, logs []*Log) error {
 	if len(logs) == 1 {
 		return s.Write(ctx, logs[0], false)
@@ -70,7 +70,7 @@ func (s *Store) Flush(ctx context.Context, logs []*Log) error {
 	return nil
 }
 
-// FlushDirty writes all changes that wait. Those that fail wait for the next time.
+// FlushDirty writes all pending changes. Failed ones stay queued.
 func (s *Store) FlushDirty(ctx context.Context) error {
 	s.mu.Lock()
 	logs := make([]*Log, 0, len(s.dirty))
@@ -96,7 +96,7 @@ func (s *Store) FlushDirty(ctx context.Context) error {
 	return err
 }
 
-// FlushOrRetry writes the commits that wait. What fails is tried again after the next interval.
+// FlushOrRetry calls FlushDirty. After a failure it logs the error and signals Dirty again.
 func (s *Store) FlushOrRetry(ctx context.Context) {
 	err := s.FlushDirty(ctx)
 	if err == nil {
@@ -117,12 +117,12 @@ type attempt struct {
 	err     error
 }
 
-// Write commits the changes made to l before the call. Whoever comes first writes for all who wait. With whole it
-// writes the positions of all groups, so that what came before in the log is not needed any more.
+// Write commits the changes made to l before the call. The first caller writes for all waiters. If
+// whole is set it writes a snapshot, which makes the earlier log obsolete.
 //
-// Errors: ErrStale, and those of the Appender. Changes that failed are pending again, unless newer ones have replaced
-// them; where the outcome is unknown they may also be in the log, which does no harm. An error that IsPermanent ends l: it has changes that
-// nobody will write.
+// Errors: ErrStale and those of the Appender. Failed changes become pending again unless newer ones
+// replaced them; writing them twice after an unknown outcome is harmless. A permanent error
+// (IsPermanent) retires l and discards its changes.
 func (s *Store) Write(ctx context.Context, l *Log, whole bool) error {
 	l.mu.Lock()
 	mine := l.seq
@@ -156,7 +156,7 @@ func (s *Store) Write(ctx context.Context, l *Log, whole bool) error {
 	return a.err
 }
 
-// begin makes the changes that wait into an attempt. The caller holds mu.
+// begin moves the pending changes into a new attempt. The caller holds mu.
 func (l *Log) begin(whole bool) *attempt {
 	a := &attempt{changes: l.pending, upto: l.seq, done: make(chan struct{})}
 	l.pending = nil
@@ -179,13 +179,13 @@ func (l *Log) begin(whole bool) *attempt {
 	return a
 }
 
-// runAttempt appends the changes of a, and takes them into the view once they are committed.
+// runAttempt appends the changes of a and applies them once they are committed.
 func (s *Store) runAttempt(ctx context.Context, l *Log, a *attempt, whole bool) {
 	base, err := s.append(ctx, l, a)
 	next := base + topology.Offset(len(a.changes))
 	if err == nil && base != l.applied {
-		// Before these there are records that an earlier attempt of unknown outcome has left. applied is ours to
-		// read: it changes under an attempt only.
+		// An earlier attempt with an unknown outcome left records before these. Reading applied
+		// needs no lock, because only the current attempt changes it.
 		err = s.replay(l, base)
 	}
 	l.mu.Lock()
@@ -204,7 +204,7 @@ func (s *Store) runAttempt(ctx context.Context, l *Log, a *attempt, whole bool) 
 	switch {
 	case err == nil || l.retired != nil:
 	case IsPermanent(err):
-		// Who asks later whether these changes are written must hear that they are not, though nothing is pending.
+		// Later flushes must fail too, although nothing is pending.
 		l.retired, l.pending = err, nil
 	default:
 		l.restore(a)
@@ -219,7 +219,7 @@ func (s *Store) runAttempt(ctx context.Context, l *Log, a *attempt, whole bool) 
 	s.cfg.OnWrite(err)
 }
 
-// afterWrite does what follows a write at [base, next) of l that succeeded.
+// afterWrite handles truncation, caching and snapshot scheduling after a write at [base, next).
 func (s *Store) afterWrite(l *Log, base, next topology.Offset, groups int, whole bool) {
 	if whole {
 		s.truncate(l, base)
@@ -256,7 +256,7 @@ func (s *Store) append(ctx context.Context, l *Log, a *attempt) (topology.Offset
 		}
 		records = append(records, r)
 	}
-	// The write goes on for the others who wait for it when this caller goes away.
+	// Other callers wait for this write, so it must survive cancellation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.AppendTimeout)
 	defer cancel()
 	base, err := s.cfg.Appender.Append(ctx, l.id, l.start, records)
@@ -264,15 +264,15 @@ func (s *Store) append(ctx context.Context, l *Log, a *attempt) (topology.Offset
 		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.Source.Topic, l.Source.Partition, err)
 	}
 	if !s.IsLed(l) {
-		// It is in the log, but perhaps behind what another leader wrote, which this view lacks.
+		// The write may follow another leader's records, which l has not applied.
 		return 0, ErrStale
 	}
 	return base, nil
 }
 
-// keys are those of a in the order in which they are written: retries that begin, then positions, then retries that end. A large
-// attempt may be cut in between when the leadership ends; so no position passes a record whose retry is not there, and no
-// retry ends for a position that did not move.
+// keys returns the write order: new retries, then offsets, then deleted retries. A leadership
+// change may commit only a prefix of a large attempt. In this order no offset passes a record whose
+// retry is missing, and no retry is deleted before its offset has moved.
 func (a *attempt) keys() []string {
 	rank := func(key string) int {
 		c := a.changes[key]
@@ -299,8 +299,8 @@ func (l *Log) restore(a *attempt) {
 	}
 }
 
-// Compact writes the positions of all groups again where the log has grown, and lets the log start there. The
-// snapshot consists of ordinary records, so a crash between the steps leaves a log that means the same.
+// Compact snapshots and truncates the logs that have grown. A snapshot consists of ordinary
+// records, so a crash between the two steps is harmless.
 func (s *Store) Compact(ctx context.Context) {
 	s.mu.Lock()
 	logs := make([]*Log, 0, len(s.grown))
@@ -319,7 +319,7 @@ func (s *Store) Compact(ctx context.Context) {
 	}
 }
 
-// truncate lets the positions log begin at its snapshot, which is committed (P9).
+// truncate moves the log start to a committed snapshot (P9).
 func (s *Store) truncate(l *Log, base topology.Offset) {
 	if err := s.cfg.Logs.SetStart(l.id, base); err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
 		s.log.Warn().Err(err).Stringer("topic", l.Source.Topic).Int32("partition", int32(l.Source.Partition)).Msg("failed to truncate offsets log")

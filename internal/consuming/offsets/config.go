@@ -38,15 +38,17 @@ type Logs interface {
 	SetStart(log topology.LogID, start topology.Offset) error
 }
 
-// Topics is the catalogue of topics. All calls are cheap and may overlap; deleted topics are not found.
+// Topics is the topic catalog. Calls are cheap and safe for concurrent use. It omits deleted
+// topics.
 type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
 	ByID(id uuid.UUID) (topology.Topic, bool)
 	List() []topology.Topic
 }
 
-// Appender stores records in an internal log and returns the offset of the first once they are committed. Records of
-// one call stay together and calls for one log keep their order. Calls for many logs at the same time share a round.
+// Appender writes records to an internal log and returns the first offset once they are committed.
+// The records of a call are contiguous, calls for one log are ordered, and concurrent calls share a
+// group commit.
 type Appender interface {
 	Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
 }
@@ -58,14 +60,16 @@ type KV interface {
 	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
 }
 
-// Leadership tells under which version this broker leads the range that contains start, so that it may append to the
-// internal logs there. Errors: topology.ErrNotLeader, topology.ErrUnavailable.
+// Leadership returns the generation version in which this broker leads the range that contains
+// start, and may therefore append to its internal logs.
+//
+// Errors: topology.ErrNotLeader, topology.ErrUnavailable.
 type Leadership interface {
 	Lead(start token.Token) (topology.Version, error)
 }
 
-// Generations tells where the stretch of log begins that this broker leads now, by the decision before it. whole tells that
-// this broker holds all of log below that, or that what it lacks is lost for good.
+// Generations returns the offset at which this leader's generation begins in log. whole reports
+// that every earlier record is either stored locally or permanently lost.
 type Generations interface {
 	Begin(log topology.LogID, start token.Token) (begin topology.Offset, whole bool)
 }

@@ -11,45 +11,45 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Entry is where a group stands on a partition, and who moved it there.
+// Entry is a group's committed offset on a partition, with its metadata.
 type Entry struct {
 	Offset    topology.Offset  // first offset that is not consumed
 	Version   topology.Version // generation of the record before offset; 0 when there is none or it is not known
 	Timestamp int64            // when it was committed, ms since the epoch
 	Reason    Reason
-	Member    string // that committed; "" when no member did
+	Member    string // committing member, or ""
 	Epoch     uint64 // of the group, as the committing broker counts it
 
-	// For the lag monitor, and not stored: known to the broker that took the commit, as long as it leads the partition.
+	// For lag monitoring. These are not stored, so a leadership change loses them.
 	End      topology.Offset // the high watermark at that moment; 0 when not known
-	CaughtUp int64           // when a commit left nothing to read last, ms; 0 when not known
+	CaughtUp int64           // time of the last commit with zero lag, Unix ms; 0 if unknown
 }
 
-// Reason says what moved a position. The numbers are stored.
+// Reason is the cause of an offset change. Its values are stored.
 type Reason uint8
 
 // Reasons for a change of offset.
 const (
-	ByRegister Reason = 1 // a group met the topic: the reset policy decided
-	ByPoll     Reason = 2 // a poll committed the answer before it
-	ByCommit   Reason = 3 // a commit or goodbye asked for it
+	ByRegister Reason = 1 // initial offset from the reset policy
+	ByPoll     Reason = 2 // a poll acknowledged an earlier response
+	ByCommit   Reason = 3 // a commit or goodbye request
 	BySeek     Reason = 4 // the admin API moved it
-	ByReset    Reason = 5 // the position was outside the log
-	BySkip     Reason = 6 // there was nothing to deliver: records that a form leaves out, or damage
+	ByReset    Reason = 5 // the offset was out of range
+	BySkip     Reason = 6 // skipped records that cannot be delivered
 )
 
-// errCorruptEntry means bytes that are no position of a version known here.
+// errCorruptEntry means that an entry is malformed or has an unknown format.
 var errCorruptEntry = errors.New("corrupt committed offset")
 
 // entryFormat is the version of the encoding, its first byte.
 const entryFormat = 1
 
-// AppendEntry appends the stored form of p, the value of a record in a positions log (docs/formats.md, "Positions"):
+// AppendEntry appends the encoding of p as a record value (docs/internals/formats.md):
 //
 //	format:1 = 1 | reason:1 | offset:uvarint | version:uvarint | timestamp:uvarint | epoch:uvarint | member length:uvarint | member
 //
-// Numbers are unsigned varints, least significant group first, in their shortest form. The key of the record is the name
-// of the group; a null value means that the group has no position any more.
+// Varints are unsigned, little-endian and minimal. The record key is the group name. A null value
+// deletes the offset.
 func AppendEntry(b []byte, p Entry) []byte {
 	b = append(b, entryFormat, byte(p.Reason))
 	b = binary.AppendUvarint(b, uint64(p.Offset))
@@ -60,8 +60,8 @@ func AppendEntry(b []byte, p Entry) []byte {
 	return append(b, p.Member...)
 }
 
-// DecodeEntry is the inverse of AppendEntry. It takes exactly what AppendEntry makes and returns errCorruptEntry
-// for anything else. The result does not alias b.
+// DecodeEntry is the strict inverse of AppendEntry: any other input yields errCorruptEntry. The
+// result does not alias b.
 func DecodeEntry(b []byte) (Entry, error) {
 	if len(b) < 2 || b[0] != entryFormat {
 		return Entry{}, fmt.Errorf("%w: expected format %d", errCorruptEntry, entryFormat)
@@ -82,5 +82,5 @@ func DecodeEntry(b []byte) (Entry, error) {
 	return p, nil
 }
 
-// MaxMemberName is the longest id of a consumer, in bytes (docs/design.md, section 9).
+// MaxMemberName is the maximum length of a consumer id in bytes.
 const MaxMemberName = 255

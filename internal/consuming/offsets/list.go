@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// GroupOffset is one entry of storedPositions.
+// GroupOffset is one result of List.
 type GroupOffset struct {
 	Group     string
 	Topic     topology.Topic
@@ -45,10 +45,10 @@ func (s *Store) List(ctx context.Context, name string, strict bool) ([]GroupOffs
 			topics[log.Topic] = t
 		}
 		if int(log.Partition) >= t.Partitions {
-			return nil // of a topic that is gone
+			return nil // the topic was deleted
 		}
 		if !s.leads(t, log.Partition) {
-			return nil // the view is of a time when this broker led it
+			return nil // cached under an earlier leadership
 		}
 		p, err := DecodeEntry(value)
 		if err != nil {
@@ -66,7 +66,7 @@ func (s *Store) List(ctx context.Context, name string, strict bool) ([]GroupOffs
 
 // countRetries fills in the pending retries and stuck dead letters of each entry.
 func (s *Store) countRetries(list []GroupOffset) error {
-	stored := map[string]int{} // by key of the view of the position beside
+	stored := map[string]int{} // by cache key of the group's offset
 	err := s.cfg.KV.Scan([]byte(AuxPrefix), func(key, value []byte) error {
 		log, k, ok := parseCacheKey(key)
 		if !ok {
@@ -93,7 +93,7 @@ func (s *Store) countRetries(list []GroupOffset) error {
 	return nil
 }
 
-// overlay puts positions in that are not written yet, as commits of polls for a moment.
+// overlay replaces the cached offsets of dirty logs with those in memory, and sorts the list.
 func (s *Store) overlay(list *[]GroupOffset, name string) {
 	s.mu.Lock()
 	dirty := slices.Collect(maps.Keys(s.dirty))

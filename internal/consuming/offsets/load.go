@@ -10,9 +10,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Load makes sure that the view of partition p covers its log under the generation that leads it now, and returns its
-// version. It reads the disk when it has to. Errors: those of Leadership, or what made the log or the local database
-// unreadable, wrapped in topology.ErrUnavailable: the positions are not known then, which is not the same as none.
+// Load loads the offsets of p for the current generation, if necessary, and returns its version.
+//
+// Errors: those of Leadership, or a read error wrapped in topology.ErrUnavailable. After an error
+// the offsets are unknown, not absent.
 func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) {
 	v, err := s.cfg.Leadership.Lead(tp.Topic.PartitionToken(p))
 	if err != nil {
@@ -27,7 +28,7 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 		return v, nil
 	}
 	if old := tp.Lookup(p); old != nil {
-		s.drop(old, ErrStale) // of an earlier generation: what it had not written is delivered again
+		s.drop(old, ErrStale) // from an earlier generation; unflushed commits are redelivered
 	}
 	l, err := s.loadLog(tp, p)
 	if err != nil {
@@ -44,10 +45,10 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 	return v, nil
 }
 
-// loadLog builds the view of partition p from the local database and the rest of the log. It is nil when there is no
-// positions log. A view that reaches beyond the log or ends before the log begins is not used: the log alone says it
-// all, since it begins with a snapshot or at 0. It covers the log up to where the generation begins that is led now, or it
-// is none (F14.1).
+// loadLog builds the state of p from the cache and the tail of its offsets log, or returns nil if
+// the log is empty. A cache whose applied offset is outside the log is discarded: the log starts at
+// 0 or with a snapshot, so it suffices. Loading fails unless the log is complete up to the start of
+// the current generation (F14.1).
 func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
 	of := tp.Topic.Log(p)
 	begin, whole := s.cfg.Generations.Begin(of.Positions(), tp.Topic.PartitionToken(p))
@@ -92,7 +93,7 @@ func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
 	return l, nil
 }
 
-// replay takes the records of the log in [applied, upto) into the view.
+// replay reads and applies the records in [l.applied, upto).
 func (s *Store) replay(l *Log, upto topology.Offset) error {
 	var (
 		buf     []byte
@@ -130,10 +131,10 @@ func (s *Store) replay(l *Log, upto topology.Offset) error {
 	return nil
 }
 
-// replayBytes is how much of a positions log is read at once.
+// replayBytes is the read size during replay.
 const replayBytes = 256 << 10
 
-// applyRecords takes those of records into the view that lie in [applied, upto). The caller holds l.mu.
+// applyRecords applies those records that lie in [l.applied, upto). The caller holds l.mu.
 func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology.Offset) {
 	for i := range records {
 		r := &records[i]
@@ -143,7 +144,7 @@ func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology
 		l.applied = r.Offset + 1
 		c, err := parseChange(string(r.Key), r.Value)
 		if err != nil {
-			// Written by a later version of the broker, or not by a broker: what is known of the group stays.
+			// Written by a newer broker, or corrupt. Keep the group's previous state.
 			s.log.Error().Err(err).Stringer("topic", l.Source.Topic).Int32("partition", int32(l.Source.Partition)).
 				Str("group", string(r.Key)).Int64("offset", int64(r.Offset)).Msg("skipping unreadable offsets log entry")
 			continue
@@ -152,8 +153,8 @@ func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology
 	}
 }
 
-// LoadTopic loads the positions on all partitions of a topic that this broker leads, and lists those. In a cluster those
-// that cannot be loaded now are left for later: a poll that comes to them decides where the group begins.
+// LoadTopic loads and returns the partitions of a topic that this broker leads. In a cluster it
+// skips those that fail to load; a later poll initializes them.
 func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 	led := make([]topology.Partition, 0, tp.Topic.Partitions)
 	for p := range topology.Partition(tp.Topic.Partitions) {
@@ -217,8 +218,8 @@ func (s *Store) loadCached(ctx context.Context, prefix string, strict bool) erro
 	return err
 }
 
-// refreshCache loads, once in a run, the positions that the local database does not know: those that were committed shortly
-// before a crash, on partitions that nobody has asked for since.
+// refreshCache loads the partitions whose cache may be out of date. In a cluster that is all that
+// this broker leads. A standalone broker only looks, once, for commits that a crash left uncached.
 func (s *Store) refreshCache(ctx context.Context, strict bool) error {
 	if !s.cfg.Standalone {
 		return s.loadLed(ctx, strict)

@@ -12,41 +12,41 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Log is the view of one positions log, and the changes that are to be written to it. Only the leader of the
-// partition writes to the log, one call at a time.
+// Log is the in-memory state of one offsets log, with its pending changes. Only the partition's
+// leader writes the log, one append at a time.
 type Log struct {
-	id         topology.LogID // of the positions log
-	Source     topology.LogID // the log that it keeps positions of
+	id         topology.LogID // of the offsets log
+	Source     topology.LogID // the consumed partition
 	partitions int            // partitions of the topic
 	start      token.Token    // of the partition
 	version    topology.Version
 
 	mu      sync.Mutex
-	retired error               // not nil when it is out of use: the topic or the leadership is gone
+	retired error               // set once the topic is deleted or leadership is lost
 	entries map[string]Entry    // by group: a function of the log below applied
-	aux     map[string]Change   // what else the log holds, by key; a function of the log below applied too
+	aux     map[string]Change   // retries and settings by key; also as of applied
 	applied topology.Offset     // <= high watermark of the log
-	pending map[string]Change   // newer than view and current
+	pending map[string]Change   // newer than entries, aux and current
 	seq     uint64              // numbers the changes
 	current *attempt            // the write in flight
-	unsaved map[string]struct{} // keys whose entry in the local database is older than view and kept
-	saved   topology.Offset     // applied as the local database has it; -1 when it has nothing
-	retries map[string]*retries // by group: kept with all that is newer; nil when there are none
+	unsaved map[string]struct{} // keys whose cached value is out of date
+	saved   topology.Offset     // cached value of applied, or -1
+	retries map[string]*retries // by group, including unwritten changes; may be nil
 
 	suspects      map[string]suspectRange // by group; not stored
 	expiringBelow atomic.Int64            // retention is waiting to remove the records below this offset
 	expiringAt    atomic.Int64            // when it last asked, ms since the epoch
 }
 
-// Change is a new position of a group, or its end; or the same of a retry or of settings, as the key says (retry.go).
+// Change sets or deletes an offset, a retry or settings, depending on its key (retry.go).
 type Change struct {
 	Entry
 	retry    *Retry
 	Settings []byte // as stored
-	Deleted  bool   // there is none any more
+	Deleted  bool
 }
 
-// value is the stored form of c, which is not gone.
+// value encodes c, which must not be a deletion.
 func (c *Change) value() []byte {
 	switch {
 	case c.retry != nil:
@@ -57,7 +57,7 @@ func (c *Change) value() []byte {
 	return AppendEntry(nil, c.Entry)
 }
 
-// parseChange reads what the record of a positions log with that key and value says; a null value is the end of what was there.
+// parseChange decodes a record of an offsets log. A null value is a deletion.
 func parseChange(key string, value []byte) (Change, error) {
 	if value == nil {
 		return Change{Deleted: true}, nil
@@ -96,7 +96,7 @@ func (l *Log) Has(group string) bool {
 	return ok
 }
 
-// getLocked is position for a caller that holds mu.
+// getLocked is Get for a caller that holds mu.
 func (l *Log) getLocked(group string) (Entry, bool) {
 	if c, ok := l.pending[group]; ok {
 		return c.Entry, !c.Deleted
@@ -110,7 +110,7 @@ func (l *Log) getLocked(group string) (Entry, bool) {
 	return p, ok
 }
 
-// Entries is groups, or only one of them unless group is empty.
+// Entries returns the offset of group, or of all groups if it is empty.
 func (l *Log) Entries(group string) map[string]Entry {
 	if group == "" {
 		return l.groups()
@@ -121,7 +121,7 @@ func (l *Log) Entries(group string) map[string]Entry {
 	return nil
 }
 
-// groups lists the groups with a position.
+// groups returns the offsets of all groups, including changes that are not yet durable.
 func (l *Log) groups() map[string]Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +144,7 @@ func (l *Log) groups() map[string]Entry {
 	return all
 }
 
-// set makes a change to a position, or to settings. A position remembers when its group had nothing to read last.
+// set queues a change to an offset or to settings, and maintains Entry.CaughtUp.
 func (l *Log) set(key string, c Change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -172,14 +172,14 @@ func (l *Log) HasPending() bool {
 	return len(l.pending) > 0 && l.retired == nil
 }
 
-// IsDeleted tells whether the topic is gone, and with it what there was to commit.
+// IsDeleted reports whether the topic was deleted, which leaves nothing to commit.
 func (l *Log) IsDeleted() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return errors.Is(l.retired, topology.ErrUnknownTopic)
 }
 
-// retire makes l refuse what comes, with why, and waits for the write in flight.
+// retire makes later writes fail with why, and waits for the write in flight.
 func (l *Log) retire(why error) {
 	l.mu.Lock()
 	l.retired = why
@@ -191,7 +191,7 @@ func (l *Log) retire(why error) {
 	}
 }
 
-// apply takes one record of the log into the view. The caller holds mu, or is the only one to know l.
+// apply applies one committed record. The caller holds mu, or l is not yet shared.
 func (l *Log) apply(key string, c Change) {
 	switch {
 	case isGroupKey(key) && c.Deleted:
@@ -212,7 +212,7 @@ func (l *Log) apply(key string, c Change) {
 	l.unsaved[key] = struct{}{}
 }
 
-// isNewer tells whether there is a change of key that the view lacks. The caller holds mu, or is the only one to know l.
+// isNewer reports whether key has an unapplied change. The caller holds mu, or l is not yet shared.
 func (l *Log) isNewer(key string) bool {
 	_, waits := l.pending[key]
 	if l.current != nil && !waits {
@@ -221,7 +221,7 @@ func (l *Log) isNewer(key string) bool {
 	return waits
 }
 
-// LookupAux is what the log holds under a key that is not that of a position, or will.
+// LookupAux returns the retry or settings under key, including changes that are not yet durable.
 func (l *Log) LookupAux(key string) (Change, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,37 +14,37 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Retry is a record that a consumer refused (nack) or that was sent back: it is delivered to its group once more, by
-// itself, when it is due. Meanwhile the group reads past it.
+// Retry schedules one record for redelivery after a nack or a redeliver request. Normal reads skip
+// the record, and it is delivered separately when due.
 type Retry struct {
 	Offset     topology.Offset
-	Deliveries int    // that ended with a refusal
+	Deliveries int    // failed deliveries so far
 	Due        int64  // ms since the epoch
-	FailedAt   int64  // when it was refused last, ms since the epoch
-	Done       bool   // dealt with, and kept so that the group reads past it until its position has passed it
-	Reason     string // of the last refusal
+	FailedAt   int64  // time of the last failure, ms since the epoch
+	Done       bool   // settled; kept so that reads skip it until the committed offset passes it
+	Reason     string // of the last failure
 }
 
-// NextDelivery is which delivery of the record the next one is. One that was sent back counts from the beginning, but its first one is
-// not told as such: more than one says that an item is a record by itself, apart from where the group reads on.
+// NextDelivery returns the delivery count to report. It is at least 2, even after a redeliver
+// request reset the count, because clients recognize an out-of-order record by a count above 1.
 func (r *Retry) NextDelivery() int { return max(2, r.Deliveries+1) }
 
-// retryFormat is the version of the encoding of a retry, its first byte. It differs from entryFormat, so that brokers of
-// versions that know no retries say that they cannot read it, and pass over it.
+// retryFormat is the first byte of an encoded retry. It differs from entryFormat so that brokers
+// without retry support log and skip the record.
 const retryFormat = 2
 
-// errRetry means bytes that are no retry of a version known here.
+// errRetry means that a retry is malformed or has an unknown format.
 var errRetry = errors.New("corrupt retry")
 
 // MaxDeliveries is the value at which delivery counts saturate.
 const MaxDeliveries = 1 << 16
 
-// appendRetry appends the stored form of r, the value of a record in a positions log (docs/formats.md, "Retries"):
+// appendRetry appends the encoding of r as a record value (docs/internals/formats.md):
 //
 //	format:1 = 2 | flags:1 | deliveries:uvarint | due:uvarint | since:uvarint | reason length:uvarint | reason
 //
-// Bit 0 of flags says that it is done; the others are 0. The key of the record is that of retryKey; a null value means that
-// nothing waits there any more.
+// Bit 0 of flags is Done; the others are 0. The record key is retryKey. A null value deletes the
+// retry.
 func appendRetry(b []byte, r *Retry) []byte {
 	flags := byte(0)
 	if r.Done {
@@ -58,8 +58,8 @@ func appendRetry(b []byte, r *Retry) []byte {
 	return append(b, r.Reason...)
 }
 
-// decodeRetry is the inverse of appendRetry, but for the offset. It takes exactly what appendRetry makes and returns
-// errRetry for anything else. The result does not alias b.
+// decodeRetry is the strict inverse of appendRetry: any other input yields errRetry. It leaves
+// Offset unset. The result does not alias b.
 func decodeRetry(b []byte) (Retry, error) {
 	if len(b) < 2 || b[0] != retryFormat || b[1] > 1 {
 		return Retry{}, fmt.Errorf("%w: expected format %d and known flags", errRetry, retryFormat)
@@ -79,7 +79,7 @@ func decodeRetry(b []byte) (Retry, error) {
 	return r, nil
 }
 
-// What the keys of records in a positions log are. Names of groups have no control characters.
+// Record keys in an offsets log. Group names contain no control characters.
 //
 //	group                      its position
 //	group | 0x00 | offset:8    a retry of the record at that offset
@@ -93,7 +93,7 @@ func retryKey(group string, offset topology.Offset) string {
 	return string(binary.BigEndian.AppendUint64([]byte(group+retrySeparator), uint64(offset)))
 }
 
-// parseRetryKey is the inverse of retryKey. It tells whether key is one.
+// parseRetryKey is the inverse of retryKey.
 func parseRetryKey(key string) (group string, offset topology.Offset, ok bool) {
 	group, rest, found := strings.Cut(key, retrySeparator)
 	if !found || len(rest) != 8 || rest[0]&0x80 != 0 || group == "" {
@@ -102,19 +102,19 @@ func parseRetryKey(key string) (group string, offset topology.Offset, ok bool) {
 	return group, topology.Offset(binary.BigEndian.Uint64([]byte(rest))), true
 }
 
-// isGroupKey tells the key of a position from the others.
+// isGroupKey reports whether key is that of a committed offset.
 func isGroupKey(key string) bool { return !strings.ContainsAny(key, retrySeparator+SettingsSuffix) }
 
-// retries are those of one group on one partition, by what was written or is about to be. Under Log.mu.
+// retries indexes a group's retries on one partition, including unwritten ones. Log.mu guards it.
 type retries struct {
-	byOffset map[topology.Offset]*Retry      // which do not change: another one takes their place
+	byOffset map[topology.Offset]*Retry      // values are immutable
 	stuck    map[topology.Offset]stuckLetter // dead letters that could not be written; not stored
-	done     int                             // that only stay to be read past
-	next     int64                           // ms since the epoch: nobody has been told yet of those due from then on; noRetry when there are none
-	offsets  []topology.Offset               // all of them, ascending, and never changed; nil when it is to be made anew
+	done     int                             // entries with Done set
+	next     int64                           // earliest unannounced due time, Unix ms, or noRetry
+	offsets  []topology.Offset               // immutable sorted keys; nil when invalidated
 }
 
-// noRetry is later than all retries are due.
+// noRetry is later than any due time.
 const noRetry = math.MaxInt64
 
 func (rs *retries) set(r *Retry) {
@@ -143,7 +143,7 @@ func (rs *retries) remove(offset topology.Offset) {
 
 func (rs *retries) waiting() int { return len(rs.byOffset) - rs.done }
 
-// sorted are the offsets that normal reading leaves out.
+// sorted returns the offsets that normal reads skip, in ascending order.
 func (rs *retries) sorted() []topology.Offset {
 	if rs.offsets == nil && len(rs.byOffset) > 0 {
 		rs.offsets = make([]topology.Offset, 0, len(rs.byOffset))
@@ -155,7 +155,7 @@ func (rs *retries) sorted() []topology.Offset {
 	return rs.offsets
 }
 
-// markNotified notes that those who deliver know of all that is due now.
+// markNotified records that all retries due by now have been announced.
 func (rs *retries) markNotified(now int64) {
 	rs.next = noRetry
 	for _, r := range rs.byOffset {
@@ -165,7 +165,7 @@ func (rs *retries) markNotified(now int64) {
 	}
 }
 
-// Retry is what waits of group at offset; nil when nothing does.
+// Retry returns the retry of group at offset, or nil.
 func (l *Log) Retry(group string, offset topology.Offset) *Retry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -175,7 +175,7 @@ func (l *Log) Retry(group string, offset topology.Offset) *Retry {
 	return nil
 }
 
-// PendingRetries counts the records of group that wait to be delivered again, dead letters on their way included.
+// PendingRetries counts the unsettled retries of group, including unwritten dead letters.
 func (l *Log) PendingRetries(group string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,7 +185,7 @@ func (l *Log) PendingRetries(group string) int {
 	return 0
 }
 
-// Due lists the retries of group that are due, in the order of their offsets, and all offsets that normal reading leaves out.
+// Due returns the due retries of group in offset order, and all offsets that normal reads skip.
 func (l *Log) Due(group string, now int64) (due []*Retry, excluded []topology.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -205,7 +205,7 @@ func (l *Log) Due(group string, now int64) (due []*Retry, excluded []topology.Of
 	return due, excluded
 }
 
-// setRetry puts r, or nothing, in the place of what waits at its offset. The caller holds mu.
+// setRetry replaces the retry at offset, or deletes it if r is nil. The caller holds mu.
 func (l *Log) setRetry(group string, offset topology.Offset, r *Retry) {
 	if l.pending == nil {
 		l.pending = map[string]Change{}
@@ -215,7 +215,8 @@ func (l *Log) setRetry(group string, offset topology.Offset, r *Retry) {
 	l.indexRetry(group, offset, r)
 }
 
-// indexRetry is setRetry for what is in the log already. The caller holds mu, or is the only one to know l.
+// indexRetry updates the index without queuing a write. The caller holds mu, or l is not yet
+// shared.
 func (l *Log) indexRetry(group string, offset topology.Offset, r *Retry) {
 	rs := l.retries[group]
 	switch {
@@ -259,8 +260,8 @@ func (l *Log) RetryEntries(group string) int {
 	return 0
 }
 
-// SetRetry puts r, or nothing, in the place of what waits of group at an offset of l, in memory at once and in the log at the
-// next flush.
+// SetRetry replaces the retry of group at offset, or deletes it if r is nil. The change is visible
+// at once and durable after the next flush.
 func (s *Store) SetRetry(l *Log, group string, offset topology.Offset, r *Retry) {
 	l.mu.Lock()
 	gone := l.retired != nil
@@ -279,7 +280,7 @@ func (s *Store) SetRetry(l *Log, group string, offset topology.Offset, r *Retry)
 	}
 }
 
-// SettleRetry ends r: nothing waits any more. Where the group has not passed its offset yet, it stays to be read past.
+// SettleRetry deletes r, or marks it done if the committed offset has not passed it yet.
 func (s *Store) SettleRetry(l *Log, group string, r *Retry) {
 	if p, ok := l.Get(group); ok && r.Offset < p.Offset {
 		s.SetRetry(l, group, r.Offset, nil)

@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// RetryQueue are the retries of one group on one partition.
+// RetryQueue identifies the retries of one group on one partition.
 type RetryQueue struct {
 	Log   *Log
 	Group string
 }
 
-// TakeDue lists those that nobody was told of and that are due at now, and when the next ones are.
+// TakeDue returns the queues with newly due retries, and the next due time. Times are Unix ms.
 func (s *Store) TakeDue(now int64) (due []RetryQueue, next int64) {
 	s.mu.Lock()
 	logs := make([]*Log, 0, len(s.retrying))
@@ -38,7 +38,7 @@ func (s *Store) TakeDue(now int64) (due []RetryQueue, next int64) {
 	return due, next
 }
 
-// watch has somebody look when retries of l are due. The caller holds mu.
+// watch adds l to the retry schedule and signals RetriesChanged. The caller holds mu.
 func (s *Store) watch(l *Log) {
 	s.retrying[l] = struct{}{}
 	select {
@@ -47,7 +47,7 @@ func (s *Store) watch(l *Log) {
 	}
 }
 
-// unwatch forgets l unless it has retries by now.
+// unwatch removes l from the retry schedule if it is retired or still has no retries.
 func (s *Store) unwatch(l *Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *Store) unwatch(l *Log) {
 	}
 }
 
-// RecheckRetries has all retries looked at that are due, though those who deliver were told of them.
+// RecheckRetries makes TakeDue return every queue again.
 func (s *Store) RecheckRetries() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +72,7 @@ func (s *Store) RecheckRetries() {
 	}
 }
 
-// Reschedule has the retries of group on l looked at when it is at.
+// Reschedule makes TakeDue return w no later than at, in Unix ms.
 func (s *Store) Reschedule(w RetryQueue, at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

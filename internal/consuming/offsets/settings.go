@@ -10,13 +10,13 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// settingsFormat is the version of the encoding of settings, its first byte. JSON follows, of what the group has set.
+// settingsFormat is the first byte of encoded settings. The group's overrides follow as JSON.
 const settingsFormat = 3
 
-// maxSettings bounds what is read.
+// maxSettings limits the size of encoded settings in bytes.
 const maxSettings = 4 << 10
 
-// errSettings means bytes that are no settings of a version known here.
+// errSettings means that settings are malformed or have an unknown format.
 var errSettings = errors.New("corrupt group settings")
 
 // EncodeSettings returns the stored encoding of c.
@@ -38,7 +38,7 @@ func decodeSettings(b []byte) (c topology.GroupSettingsChange, err error) {
 	return c, nil
 }
 
-// StoredSettings is what a group has set, by its positions log, which may be nil.
+// StoredSettings returns the overrides of group in l, which may be nil.
 func StoredSettings(l *Log, group string) (c topology.GroupSettingsChange, err error) {
 	if l == nil {
 		return c, nil

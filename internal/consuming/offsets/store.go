@@ -14,8 +14,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Store keeps where groups stand, for all topics. What it holds of a partition is loaded when the partition is
-// first asked for. All methods may be called from any goroutine.
+// Store holds the committed offsets of all groups and topics. Partitions are loaded on demand. It
+// is safe for concurrent use.
 type Store struct {
 	cfg       Config
 	log       zerolog.Logger
@@ -24,21 +24,21 @@ type Store struct {
 	mu      sync.Mutex
 	byTopic map[uuid.UUID]*Topic // under mu
 	dirty   map[*Log]struct{}    // under mu: has changes that are not written
-	unsaved map[*Log]struct{}    // under mu: its view in the local database is behind
+	unsaved map[*Log]struct{}    // under mu: its cache is out of date
 	grown   map[*Log]struct{}    // under mu: is due for a snapshot
 	kick    chan struct{}        // one element when dirty is not empty
 
-	retrying  map[*Log]struct{} // under mu: has retries, or had
-	retryKick chan struct{}     // one element when some of those may be due sooner
+	retrying  map[*Log]struct{} // under mu: may have retries
+	retryKick chan struct{}     // see RetriesChanged
 
-	saveMu sync.Mutex // held while views are saved or dropped
+	saveMu sync.Mutex // held while the cache is saved or deleted
 }
 
-// Topic are the positions on the partitions of one topic.
+// Topic holds the offsets logs of one topic.
 type Topic struct {
 	Topic topology.Topic
-	// loadedIn[p] is the generation under which the view of p covers its log, 0 before it is loaded. A partition whose
-	// positions log is empty has no entry in logs.
+	// loadedIn[p] is the generation in which p was loaded, or 0. A partition whose offsets log is
+	// empty has no entry in logs.
 	loadedIn []atomic.Uint32
 
 	loading sync.Mutex // held while a partition is loaded
@@ -46,10 +46,10 @@ type Topic struct {
 	logs    map[topology.Partition]*Log // under mu
 }
 
-// ErrStale means that this broker has lost the partition, or the topic is gone, since its positions were loaded.
+// ErrStale means that the partition's leadership changed after its offsets were loaded.
 var ErrStale = fmt.Errorf("partition leadership changed: %w", topology.ErrUnavailable)
 
-// ErrCatchingUp means that this broker leads a partition and has not all of its positions log yet.
+// ErrCatchingUp means that this broker leads a partition but lacks part of its offsets log.
 var ErrCatchingUp = fmt.Errorf("the partition's committed offsets are still being replicated to this broker: %w", topology.ErrUnavailable)
 
 // New returns a Store with nothing loaded.
@@ -67,15 +67,14 @@ func New(cfg Config) *Store {
 	}
 }
 
-// Topic returns the positions on t, none of them loaded yet if t was not asked for before. They are not kept if t is gone.
+// Topic returns the state for t without loading anything. It is not retained if t was deleted.
 func (s *Store) Topic(t topology.Topic) *Topic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	tp := s.byTopic[t.ID]
 	if tp == nil {
 		tp = &Topic{Topic: t, loadedIn: make([]atomic.Uint32, t.Partitions), logs: map[topology.Partition]*Log{}}
-		// A topic that went meanwhile was forgotten before: it must not come back to stay. One that goes now is
-		// forgotten after this.
+		// Do not re-add a topic after ForgetTopic. A deletion after this check removes the entry.
 		if _, ok := s.cfg.Topics.ByID(t.ID); ok {
 			s.byTopic[t.ID] = tp
 		}
@@ -83,7 +82,7 @@ func (s *Store) Topic(t topology.Topic) *Topic {
 	return tp
 }
 
-// Get is where group stands on partition p, by what was written or is about to be. The partition must be covered.
+// Get returns the offset of group on p, including pending changes. The partition must be loaded.
 func (s *Store) Get(tp *Topic, p topology.Partition, group string) (Entry, bool) {
 	l := tp.Lookup(p)
 	if l == nil {
@@ -92,7 +91,7 @@ func (s *Store) Get(tp *Topic, p topology.Partition, group string) (Entry, bool)
 	return l.Get(group)
 }
 
-// loaded is the positions log on a log; nil when it is not loaded, or there is none.
+// loaded returns the offsets log of a partition, or nil if it is empty or not loaded.
 func (s *Store) loaded(of topology.LogID) *Log {
 	s.mu.Lock()
 	tp := s.byTopic[of.Topic]
@@ -110,7 +109,7 @@ func (tp *Topic) Lookup(p topology.Partition) *Log {
 	return tp.logs[p]
 }
 
-// Partition is the positions log of p, made if there is none.
+// Partition returns the log of p, creating it if necessary.
 func (tp *Topic) Partition(p topology.Partition) *Log {
 	tp.mu.Lock()
 	defer tp.mu.Unlock()
@@ -122,7 +121,7 @@ func (tp *Topic) Partition(p topology.Partition) *Log {
 	return l
 }
 
-// Loaded lists the loaded positions logs.
+// Loaded returns the logs that are in memory.
 func (tp *Topic) Loaded() []*Log {
 	tp.mu.RLock()
 	defer tp.mu.RUnlock()
@@ -133,7 +132,7 @@ func (tp *Topic) Loaded() []*Log {
 	return list
 }
 
-// invalidate has the positions that l held read anew when they are next asked for, should this broker lead them still.
+// invalidate makes the next Load read the partition of l again.
 func (s *Store) invalidate(l *Log) {
 	s.mu.Lock()
 	tp := s.byTopic[l.Source.Topic]
@@ -143,7 +142,7 @@ func (s *Store) invalidate(l *Log) {
 	}
 }
 
-// drop takes l out of use: its changes are forgotten, and whoever still writes to it gets why.
+// drop discards l and its pending changes. Later writes fail with why.
 func (s *Store) drop(l *Log, why error) {
 	l.retire(why)
 	s.mu.Lock()
@@ -154,8 +153,8 @@ func (s *Store) drop(l *Log, why error) {
 	delete(s.retrying, l)
 }
 
-// ForgetTopic drops all positions on a topic that was deleted, in memory and in the local database. It returns when no write
-// to its positions logs is in flight any more.
+// ForgetTopic drops a deleted topic's offsets from memory and the cache. It waits for writes in
+// flight.
 func (s *Store) ForgetTopic(topic uuid.UUID) error {
 	s.mu.Lock()
 	tp := s.byTopic[topic]
@@ -171,7 +170,7 @@ func (s *Store) ForgetTopic(topic uuid.UUID) error {
 	return errors.Join(s.DeletePrefix(topicPrefix(CachePrefix, topic)), s.DeletePrefix(topicPrefix(AuxPrefix, topic)))
 }
 
-// IsPermanent tells errors that end with the topic or the generation, so that trying again has no point.
+// IsPermanent reports whether err means that the topic or the generation ended, so retries fail.
 func IsPermanent(err error) bool {
 	return errors.Is(err, ErrStale) || errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrNotLeader)
 }
