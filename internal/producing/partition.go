@@ -4,12 +4,14 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // route groups the records in partition order. Keyless records stay together. They go to the
-// partition of the idempotency key if there is one, or else to any.
+// partition of the idempotency key if there is one, or else to that of the first keyed record, or
+// else to any.
 func (r *request) route() {
 	first := r.records[0].Key
 	one := r.in.SameKey || r.in.HasPartition
@@ -75,18 +77,22 @@ func (r *request) checkPartition() error {
 	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.in.Partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
 }
 
-// routeEach groups records with different keys by partition.
+// routeEach groups records with different keys by partition. Keyless records join the first keyed
+// record: as a separate group, they could land in another group's partition out of request order.
 func (r *request) routeEach() {
-	const nowhere = -1 // any partition
+	keyed := slices.IndexFunc(r.records, func(rec recordbatch.Record) bool { return rec.Key != nil })
+	routingKey := func(i int) []byte {
+		if r.records[i].Key == nil && r.in.IdempotencyKey == "" {
+			i = keyed
+		}
+		return r.records[i].Key
+	}
 	r.slots = slices.Grow(r.slots[:0], len(r.records))[:len(r.records)]
 	counts := map[int32]int{}
 	for i := range r.records {
 		var g partitionGroup
-		r.setDestination(&g, r.records[i].Key)
+		r.setDestination(&g, routingKey(i))
 		p := int32(g.w.log.Partition)
-		if g.keyless {
-			p = nowhere
-		}
 		r.slots[i].group = p // replaced by the group index below
 		counts[p]++
 	}
@@ -109,7 +115,7 @@ func (r *request) routeEach() {
 		n := index[r.slots[i].group]
 		g := &r.groups[n]
 		if len(g.w.records) == 0 {
-			r.setDestination(g, rec.Key)
+			r.setDestination(g, routingKey(i))
 		}
 		g.w.records = append(g.w.records, *rec)
 		r.slots[i] = slot{group: n, index: int32(len(g.w.records) - 1)}
