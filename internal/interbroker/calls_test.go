@@ -145,7 +145,8 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 	if _, err := nodes[0].Call(t.Context(), 1, "topics/fail", nil); !errors.As(err, &remote) || remote.Peer != 1 || remote.Status != 500 {
 		t.Errorf("a fault of the peer: %v", err)
 	}
-	if _, err := nodes[0].Call(t.Context(), 1, "topics/none", nil); !errors.As(err, &remote) || remote.Status != 501 {
+	if _, err := nodes[0].Call(t.Context(), 1, "topics/none", nil); !errors.As(err, &remote) || remote.Status != 501 ||
+		!errors.Is(err, topology.ErrConflict) || !strings.Contains(err.Error(), "update all brokers") {
 		t.Errorf("a call that is not there: %v", err)
 	}
 	if _, err := nodes[0].Call(t.Context(), 1, "no spaces", nil); !errors.Is(err, topology.ErrInvalid) {

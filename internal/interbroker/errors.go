@@ -131,6 +131,10 @@ func readError(name string, peer topology.Ordinal, status int, body []byte) erro
 	if err := json.Unmarshal(body, &p); err != nil || p.Detail == "" {
 		p.Detail = fmt.Sprintf("status %d: %q", status, body[:min(len(body), 200)])
 	}
+	if status == http.StatusNotImplemented { // a conflict, like a feature level that is too low
+		p.Code = "conflict"
+		p.Detail = fmt.Sprintf("broker %d runs an older release that does not support %s; update all brokers", peer, name)
+	}
 	remote := &RemoteError{Peer: peer, Status: status, Code: p.Code, Text: clip(p.Detail)}
 	if remote.ofRequest() {
 		return remote
