@@ -30,7 +30,7 @@ type ProduceRequest struct {
 	ContentType    string
 	Body           []byte
 	Key            string   // partition key of all records; optional
-	Timestamp      int64    // of all records, ms since the epoch; 0 means now
+	Timestamp      *int64   // of all records, ms since the epoch; nil means now
 	Headers        []Header // of all records
 	IdempotencyKey string   // optional
 	Compression    string   // content encoding: "", "gzip" or "zstd"
@@ -65,8 +65,8 @@ func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, 
 	if r.Partition != nil {
 		q.Set("partition", strconv.Itoa(*r.Partition))
 	}
-	if r.Timestamp != 0 {
-		q.Set("timestamp", strconv.FormatInt(r.Timestamp*1000, 10))
+	if r.Timestamp != nil {
+		q.Set("timestamp", strconv.FormatInt(*r.Timestamp*1000, 10))
 	}
 	h := http.Header{}
 	h.Set("Content-Type", r.ContentType)

@@ -30,6 +30,7 @@ func TestProduceInput(t *testing.T) {
 		"Latin-1":              {"--ndjson", "\"\xe9\"", "=\"\xe9\"[]", "not UTF-8", 0},
 		"CR line ends":         {"", "a\rb\r", "=a\rb[]", "carriage return", 0},
 		"CSV quotes":           {"-K,", `"k","x"`, `"k"="x"[]`, "does not parse CSV", 0},
+		"gzip":                 {"", "\x1f\x8b\ba\nb", "", "gzip -dc", 1},
 		"raw":                  {"--raw", "\xff\xfea\n", "=\xff\xfea[]", "", 0},
 		"whole":                {"--whole", "\ufeffa", "=\ufeffa[]", "", 0},
 		"blank keyed lines":    {"-K:", "k:x\n\n \r\n", "k=x[]", "", 0},
@@ -55,6 +56,18 @@ func TestProduceInput(t *testing.T) {
 			if got := strings.Join(stored, " "); got != c.stored {
 				t.Errorf("%s: stored %q, want %q", topic, got, c.stored)
 			}
+		}
+	}
+}
+
+func TestProduceKeepsTimestampZero(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.Create("t", 1)
+	for i, flags := range []string{"--records", "--records --idempotency-key a", "--whole --timestamp 0 --idempotency-key b"} {
+		r := run(t, b, `{"value":1,"timestamp":0}`, strings.Fields("produce t "+flags)...)
+		if stored := b.Stored("t", 0); len(stored) != i+1 || stored[i].Timestamp.UnixMilli() != 0 {
+			t.Fatalf("%s: no record with timestamp 0: %+v", flags, r)
 		}
 	}
 }

@@ -115,7 +115,7 @@ func (b *batch) request(idempotencyKey string) apiclient.ProduceRequest {
 			r.Headers = append(r.Headers, apiclient.Header{Key: h.Name, Value: string(h.Value)})
 		}
 		if !b.p.timestamp.IsZero() {
-			r.Timestamp = b.p.timestamp.UnixMilli()
+			r.Timestamp = new(b.p.timestamp.UnixMilli())
 		}
 	}
 	return r

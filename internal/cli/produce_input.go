@@ -99,6 +99,9 @@ func (in *input) readLines(ctx context.Context, f io.Reader, line inputLine) err
 			return nil
 		}
 		if line.number == 1 && !in.p.flags.raw {
+			if format := units.Compression(data); format != "" {
+				return fmt.Errorf("%s is compressed; pipe it through %s -dc, or use --whole to store it as one record", line.file, format)
+			}
 			in.checkFirstLine(line, data)
 		}
 		if err == nil && in.p.flags.records {

@@ -76,12 +76,13 @@ func (p *producer) parseLine(line inputLine, value []byte, add func(client.Recor
 
 // parseRecords parses the JSON record format that the HTTP API accepts and consume --json prints.
 func (p *producer) parseRecords(line inputLine, data []byte, add func(client.Record)) error {
-	err := p.decoder.Decode(data, recordbatch.Record{}, func(in recordbatch.Record) error {
+	const absent = -1
+	err := p.decoder.Decode(data, recordbatch.Record{Timestamp: absent}, func(in recordbatch.Record) error {
 		r := client.Record{Key: in.Key, Value: in.Value}
 		for _, h := range in.Headers {
 			r.Headers = append(r.Headers, client.Header{Name: h.Key, Value: h.Value})
 		}
-		if in.Timestamp != 0 && p.timestamp.IsZero() {
+		if in.Timestamp != absent && p.timestamp.IsZero() {
 			r.Timestamp = time.UnixMilli(in.Timestamp)
 			if warning := units.EpochWarning(in.Timestamp, time.Millisecond); warning != "" {
 				p.warnOnce("timestamp", line.where()+": timestamp "+warning)
