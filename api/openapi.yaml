@@ -21,7 +21,8 @@ info:
     Fixed path segments may be singular or plural, and `messages` and `records` are interchangeable. Query
     parameter names ignore case, `_`, `-` and `.`, and common aliases such as `key` and `groupId` work.
     Unknown parameters are ignored. They are reported in a `Skein-Warning` response header, as is other input
-    that is accepted but suspicious.
+    that is accepted but suspicious. However, a write gets 400 for a dry-run parameter that it does not
+    implement, and a DELETE for a `topic` or `partition` parameter.
 
     A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
     cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
@@ -221,7 +222,7 @@ paths:
         is removed after consumer-idle-timeout (2 minutes) of inactivity. A consumer that registers with a
         JSON body is bound to its connection, and is removed rejoin-grace after that closes. With
         `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique across all
-        groups. Registration is safe to repeat.
+        groups. Registration is safe to repeat. JSON fields have the aliases and warnings of query parameters.
 
         `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
         the start (earliest). The starting offsets are resolved and stored when the group first subscribes to
@@ -291,6 +292,7 @@ paths:
         like `ack=none` in explicit mode.
 
         The first media type in `Accept` selects the encoding. Unlisted types get the binary encoding.
+        Parameters other than `consumerId` may also be sent in a JSON or form body; the query takes precedence.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Wait"
@@ -353,8 +355,8 @@ paths:
       tags: [consume]
       summary: Commit offsets.
       description: >-
-        Responds once the offsets are durable. Without a body, commits the response named by `ack` or, in
-        implicit mode, the last response. With a body, commits only up to the given offsets. Explicit mode
+        Responds once the offsets are durable. Without offsets, commits the response named by `ack` or, in
+        implicit mode, the last response. With offsets in the body, commits only up to them. Explicit mode
         requires `ack` or a body.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
@@ -460,6 +462,7 @@ paths:
       operationId: goodbye
       tags: [consume]
       summary: Leave the consumer group.
+      description: A JSON or form body may also set `ack` and `commit`; the query takes precedence.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Ack"
@@ -1111,6 +1114,11 @@ paths:
       operationId: seekGroup
       tags: [groups]
       summary: Reset a group's committed offsets for one topic.
+      parameters:
+        - name: partition
+          in: query
+          description: The same as `partition` in the body. If both are set, they must match.
+          schema: { type: integer, minimum: 0 }
       requestBody:
         required: true
         content:
@@ -1132,7 +1140,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: The group has live members, and neither `force` nor `dryRun` is set.
+          description: The group has live members, and neither `force` nor `dryRun` is set; or a broker is too old for the request.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1900,6 +1908,7 @@ components:
             - { $ref: "#/components/schemas/StartPolicy" }
             - { type: integer, enum: [0, 1], description: "0 latest, 1 earliest." }
         ackMode: { $ref: "#/components/schemas/AckMode" }
+        idleTimeout: { type: string, description: The same as the query parameter. }
       description: "`consumerId`, `groupId` and `from` are aliases of `id`, `group` and `onNewGroup`."
     StartPolicy: { type: string, enum: [latest, earliest, startFromLatest, startFromEarliest] }
     AckMode:
@@ -1915,6 +1924,7 @@ components:
       type: object
       minProperties: 1
       properties:
+        ack: { type: string, description: "The poll ID or stream event ID, if the query has no `ack`." }
         positions:
           type: array
           items:

@@ -17,11 +17,15 @@ type Origins []string
 
 // Protect wraps a handler that is not a Router: the origins in o get CORS, and writes from other
 // origins are rejected.
+// Like Router.Public, it rejects writes that ask for a dry run.
 func (o Origins) Protect(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodOptions {
 			o.preflight(w, r)
 		} else if !o.share(w, r) && writes("", r) && o.rejectWrite(w, r) {
+			return
+		}
+		if writes("", r) && rejectSafeguards(w, r, nil) {
 			return
 		}
 		h.ServeHTTP(w, r)

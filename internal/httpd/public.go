@@ -37,6 +37,10 @@ func (r *Router) Public(p Policy) *Router {
 				if !origins.share(w, req) && writes(path, req) && p.Origins.rejectWrite(w, req) {
 					return
 				}
+				if writes(path, req) && rejectSafeguards(w, req, names) {
+					return
+				}
+				warnAboutHeaders(w, req.Header)
 				h.ServeHTTP(w, req)
 			})
 		}

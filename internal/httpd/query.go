@@ -36,7 +36,7 @@ var nameSeparators = strings.NewReplacer("_", "", "-", "", ".", "")
 func foldName(name string) string { return nameSeparators.Replace(strings.ToLower(name)) }
 
 // resolveQuery returns r with aliases replaced by the parameters in names, and warns about unknown
-// parameters. Values, and the pairs that it cannot resolve, reach the handler unchanged.
+// and repeated parameters. Values, and the pairs that it cannot resolve, reach the handler unchanged.
 func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.Request {
 	if KnownQuery(r.URL.RawQuery, names) {
 		return r
@@ -62,18 +62,36 @@ func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.
 	}
 	u := *r.URL
 	u.RawQuery = strings.Join(pairs, "&")
+	resolved := u.Query()
+	for _, name := range names {
+		if !isList(r, name) && len(slices.Compact(resolved[name])) > 1 {
+			Warn(w, fmt.Sprintf("query parameter %q has several values; only the first is used", name))
+		}
+	}
 	return withURL(r, &u)
 }
 
-// KnownQuery reports whether every parameter of a raw query is spelled exactly as one of names. It
-// does not allocate.
+// isList reports whether a parameter of r may be repeated.
+func isList(r *http.Request, name string) bool {
+	return name == "topic" || name == "ahead" || name == "partition" && r.Pattern == streamPath
+}
+
+// KnownQuery reports whether every parameter of a raw query is spelled exactly as one of names and
+// occurs once. It does not allocate.
 func KnownQuery(query string, names []string) bool {
+	var seen uint64 // bit i is names[i]
 	for query != "" {
 		var pair string
 		pair, query, _ = strings.Cut(query, "&")
-		if name, _, _ := strings.Cut(pair, "="); pair != "" && !slices.Contains(names, name) {
+		if pair == "" {
+			continue
+		}
+		name, _, _ := strings.Cut(pair, "=")
+		i := slices.Index(names, name)
+		if i < 0 || seen&(1<<i) != 0 {
 			return false
 		}
+		seen |= 1 << i
 	}
 	return true
 }

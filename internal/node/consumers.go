@@ -36,7 +36,7 @@ func (n *node) makeConsumers() (err error) {
 func (n *node) consumerAPI() *consumehttp.API {
 	return consumehttp.New(consumehttp.Config{
 		Groups: n.core.Groups, Offsets: n.core.Offsets, Fetcher: n.core.Fetcher, Streams: n.core.Streams,
-		Compress: n.cfg.PollCompression == "zstd",
+		Compress: n.cfg.PollCompression == "zstd", MaxIdleTimeout: n.cfg.ConsumerIdleTimeout,
 	})
 }
 

@@ -3,10 +3,11 @@ package adminhttp
 import (
 	"fmt"
 	"net/http"
+	"net/url"
+	"strconv"
 
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
 )
 
 func (a *API) listGroups(w http.ResponseWriter, r *http.Request) error {
@@ -21,13 +22,11 @@ func (a *API) describeGroup(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) seekGroup(w http.ResponseWriter, r *http.Request) error {
-	for param := range r.URL.Query() { // ignoring it would execute the seek
-		if _, err := units.ParseEnum(param, "dryRun"); err == nil {
-			return fmt.Errorf(`%w query parameter %q: set "dryRun": true in the body`, topology.ErrInvalid, param)
-		}
-	}
 	var body topology.SeekRequest
 	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	if err := readSeekPartition(r.URL.Query(), &body); err != nil {
 		return err
 	}
 	changes, err := a.Groups.SeekGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body)
@@ -38,6 +37,22 @@ func (a *API) seekGroup(w http.ResponseWriter, r *http.Request) error {
 		httpd.Warn(w, warning)
 	}
 	return respond(w, map[string]any{"positions": orEmpty(changes)}, nil)
+}
+
+// readSeekPartition applies a partition given in the query. Ignoring it would seek all partitions.
+func readSeekPartition(q url.Values, seek *topology.SeekRequest) error {
+	if q.Has("partitions") {
+		return fmt.Errorf(`%w query parameter "partitions": use "partition", once per request`, topology.ErrInvalid)
+	}
+	for _, value := range q["partition"] {
+		n, err := strconv.ParseUint(value, 10, 31)
+		p := topology.Partition(n)
+		if err != nil || seek.Partition != nil && *seek.Partition != p {
+			return fmt.Errorf("%w partition %.40q: must be a single partition number, the same in the query and the body", topology.ErrInvalid, value)
+		}
+		seek.Partition = &p
+	}
+	return nil
 }
 
 func (a *API) deleteGroup(w http.ResponseWriter, r *http.Request) error {

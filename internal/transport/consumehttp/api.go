@@ -36,8 +36,9 @@ type Config struct {
 	Fetcher core.Fetcher
 	Streams core.Streams
 
-	Compress     bool          // compress binary poll responses with zstd
-	WriteTimeout time.Duration // for a client to read one response; default 2m
+	Compress       bool          // compress binary poll responses with zstd
+	WriteTimeout   time.Duration // for a client to read one response; default 2m
+	MaxIdleTimeout time.Duration // the limit that Groups puts on idleTimeout; 0 disables the warning
 }
 
 // API serves the consumer routes.

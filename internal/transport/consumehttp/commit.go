@@ -12,22 +12,23 @@ import (
 )
 
 func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values) error {
-	ack, err := parseAck(q)
-	if err != nil {
-		return err
-	}
 	body, release, err := httpd.ReadBody(w, r, maxBodyBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
-	req := core.CommitRequest{Consumer: consumerOf(r, q), Ack: ack}
+	req := core.CommitRequest{Consumer: consumerOf(r, q)}
 	if len(body) > 0 {
-		if req.Part, err = parsePartial(body); err != nil {
+		var ack string
+		if req.Part, ack, err = parseCommit(body); err != nil {
 			// An unknown consumer takes precedence, because that error makes clients register again.
 			_, unknown := a.cfg.Groups.Heartbeat(r.Context(), httpd.CallerOf(r), req.Consumer)
 			return cmp.Or(unknown, err)
 		}
+		setOption(w, q, "ack", ack)
+	}
+	if req.Ack, err = parseAck(q); err != nil {
+		return err
 	}
 	rejected, err := a.cfg.Offsets.Commit(r.Context(), httpd.CallerOf(r), req)
 	if err != nil {
@@ -42,13 +43,26 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	return nil
 }
 
-func parsePartial(body []byte) (core.PartialCommit, error) {
-	var p core.PartialCommit
-	if err := httpd.DecodeJSON(body, &p); err != nil {
-		return p, fmt.Errorf(`commit: %w; allowed is {"positions":[{"topic":"t","partition":0,"offset":1}]}`, err)
+// parseCommit parses the body of a commit. Only a body with nothing but ack stands for the whole
+// response: a client that lists no positions has processed no records.
+func parseCommit(body []byte) (part core.PartialCommit, ack string, err error) {
+	var whole struct {
+		Ack string `json:"ack"`
 	}
-	if p.IsWhole() {
-		return p, fmt.Errorf("%w commit: it names no positions", topology.ErrInvalid)
+	if httpd.DecodeJSON(body, &whole) == nil && whole.Ack != "" {
+		return part, whole.Ack, nil
 	}
-	return p, nil
+	var partial struct {
+		Ack     string                 `json:"ack"`
+		Offsets []core.PartitionOffset `json:"positions"`
+		Records []core.PartitionOffset `json:"records"`
+	}
+	if err := httpd.DecodeJSON(body, &partial); err != nil {
+		return part, "", fmt.Errorf(`commit: %w; expected {"positions":[{"topic":"t","partition":0,"offset":1}]}`, err)
+	}
+	part = core.PartialCommit{Offsets: partial.Offsets, Records: partial.Records}
+	if part.IsWhole() {
+		return part, "", fmt.Errorf("%w commit: the body names no positions", topology.ErrInvalid)
+	}
+	return part, partial.Ack, nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -27,6 +28,9 @@ func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) e
 	known, err := a.cfg.Groups.Join(r.Context(), httpd.CallerOf(r), reg)
 	if err != nil {
 		return err
+	}
+	if limit := a.cfg.MaxIdleTimeout; limit > 0 && reg.IdleTimeout > limit {
+		httpd.Warn(w, fmt.Sprintf("idleTimeout %s exceeds consumer-idle-timeout; using %s", units.FormatDuration(reg.IdleTimeout), units.FormatDuration(limit)))
 	}
 	mode, text := implicitMode, "OK"
 	if reg.Explicit {
@@ -62,6 +66,24 @@ type registerBody struct {
 	OnNewGroup jsonPolicy `json:"onNewGroup"`
 	From       jsonPolicy `json:"from"` // alias of onNewGroup
 	AckMode    string     `json:"ackMode"`
+
+	idleTimeout string
+}
+
+// decode fills b from resolved fields. A singular "topic" may be a name or a list.
+func (b *registerBody) decode(fields httpd.Fields) error {
+	if topic := fields["topic"]; topic != nil && fields["topics"] == nil {
+		if topic[0] == '"' {
+			topic = fmt.Appendf(nil, "[%s]", topic)
+		}
+		fields["topics"] = topic
+	}
+	b.idleTimeout = fields.Text("idleTimeout")
+	text, err := json.Marshal(fields)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, b)
 }
 
 // jsonPolicy is a policy in a JSON body: a name, or 0 for latest and 1 for earliest.
@@ -95,21 +117,29 @@ func readRegistration(w http.ResponseWriter, r *http.Request, q url.Values) (cor
 	}
 	defer release()
 
-	var body registerBody
-	text, err := units.DecodeText(raw)
-	if err == nil {
-		err = json.Unmarshal(text, &body)
+	var fields httpd.Fields
+	malformed := json.Unmarshal(raw, &fields)
+	fields, err = fields.Resolve(w, "id", "consumerId", "group", "groupId", "topics", "topic", "onNewGroup", "from", "ackMode", "idleTimeout")
+	if err != nil {
+		return core.JoinRequest{}, err
 	}
+	var body registerBody
+	err = cmp.Or(malformed, body.decode(fields))
+	inBody := core.JoinRequest{ID: cmp.Or(body.ID, body.ConsumerID), Group: cmp.Or(body.Group, body.GroupID), Topics: body.Topics}
 	reg := core.JoinRequest{ID: consumerID(q), Group: cmp.Or(q.Get("group"), q.Get("groupId")), Topics: q["topic"]}
 	byQuery := reg.ID != "" || len(raw) == 0 && (q.Has("topic") || q.Has("group"))
 	switch {
 	case errors.Is(err, core.ErrResetPolicy):
 		return core.JoinRequest{}, err
-	case byQuery: // needs no body
+	case byQuery && err != nil && len(raw) > 0:
+		httpd.Warn(w, "all or part of the body was ignored: "+err.Error())
+	case byQuery:
+		warnIfOverridden(w, reg, inBody, "body")
 	case err != nil:
 		return core.JoinRequest{}, core.ErrJoinPayload.WithHint("%v; %s", err, core.RegisterUsage)
 	default:
-		reg = core.JoinRequest{ID: cmp.Or(body.ID, body.ConsumerID), Group: cmp.Or(body.Group, body.GroupID), Topics: body.Topics}
+		warnIfOverridden(w, inBody, reg, "query")
+		reg = inBody
 	}
 	if err := parseOptions(&reg, q, &body); err != nil {
 		return core.JoinRequest{}, err
@@ -124,6 +154,13 @@ func readRegistration(w http.ResponseWriter, r *http.Request, q url.Values) (cor
 	return reg, nil
 }
 
+// warnIfOverridden warns if the ignored part of a request names another group or other topics.
+func warnIfOverridden(w http.ResponseWriter, used, ignored core.JoinRequest, place string) {
+	if ignored.Group != "" && ignored.Group != used.Group || len(ignored.Topics) > 0 && !slices.Equal(ignored.Topics, used.Topics) {
+		httpd.Warn(w, "the group and topics in the "+place+" were ignored; put them next to the consumer id")
+	}
+}
+
 // parseOptions sets the optional fields of r. The query takes precedence over the body.
 func parseOptions(r *core.JoinRequest, q url.Values, body *registerBody) (err error) {
 	if r.Policy, err = parsePolicy(cmp.Or(q.Get("onNewGroup"), q.Get("from"))); err != nil {
@@ -133,7 +170,7 @@ func parseOptions(r *core.JoinRequest, q url.Values, body *registerBody) (err er
 	if r.Explicit, err = parseAckMode(cmp.Or(q.Get("ackMode"), body.AckMode)); err != nil {
 		return err
 	}
-	if v := q.Get("idleTimeout"); v != "" {
+	if v := cmp.Or(q.Get("idleTimeout"), body.idleTimeout); v != "" {
 		r.IdleTimeout, err = httpd.ParseWait(v)
 	}
 	return err
@@ -184,6 +221,9 @@ func policyOf(p topology.OffsetResetPolicy) (core.ResetPolicy, bool) {
 }
 
 func (a *API) handleLeave(w http.ResponseWriter, r *http.Request, q url.Values) error {
+	if err := readBodyOptions(w, r, q, "ack", "commit"); err != nil {
+		return err
+	}
 	ack, err := parseAck(q)
 	if err != nil {
 		return err

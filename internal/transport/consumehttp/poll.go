@@ -15,6 +15,9 @@ import (
 )
 
 func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) error {
+	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", "local"); err != nil {
+		return err
+	}
 	req, err := parsePoll(q)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package producehttp
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"unicode/utf8"
 
@@ -52,6 +53,8 @@ func (r *request) setContentType(contentType string) error {
 		r.kind = bodyEvents
 	}
 	switch {
+	case r.split == "" && r.kind == bodyOpaque:
+		r.checkOpaqueType()
 	case r.split == "":
 	case r.kind == bodyFrames, r.kind == bodyRecords, r.kind == bodyBatches:
 		return core.Invalid("split=%s: %s already delimits its records", r.split, r.media)
@@ -65,12 +68,37 @@ func (r *request) setContentType(contentType string) error {
 	return nil
 }
 
+// checkOpaqueType warns about a media type that the client probably expects the broker to parse.
+func (r *request) checkOpaqueType() {
+	switch {
+	case strings.HasPrefix(r.media, "multipart/"):
+		r.warn("the multipart body is one record, including its MIME boundaries; use curl --data-binary @FILE instead of -F, or split=none to silence this warning")
+	case strings.HasPrefix(r.media, "application/vnd.skein"), strings.HasPrefix(r.media, "application/vnd.polar."), strings.HasPrefix(r.media, "application/vnd.kafka."):
+		r.warn(fmt.Sprintf("unknown Content-Type %.60q, so the body is one record; did you mean %s?", r.media, typeRecords))
+	}
+}
+
+// checkCompressed handles a body that is compressed without a Content-Encoding. It cannot be split,
+// but it is a valid single value.
+func (r *request) checkCompressed() error {
+	text := fmt.Sprintf("the body is compressed; add Content-Encoding: %s, or split=none to store it as it is", units.Compression(r.body))
+	switch {
+	case r.kind == bodyTextLines, r.kind == bodyArray:
+		return core.Invalid("request: %s", text)
+	case r.media == "", r.media == typeForm, strings.Contains(r.media, "json"), strings.HasPrefix(r.media, "text/"):
+		r.warn(text) // accompanies the parse error of a JSON batch
+	}
+	return nil
+}
+
 // decodeText converts the body of a text format to UTF-8 without a byte order mark, and warns about
 // a body that is probably not split as intended. All other bodies stay as they are.
 func (p *Handler) decodeText(req *request) error {
 	switch {
 	case req.kind == bodyFrames, req.kind == bodyBatches, req.split == splitNone, len(req.body) == 0:
 		return nil
+	case units.Compression(req.body) != "":
+		return req.checkCompressed()
 	case req.kind == bodyOpaque, req.kind == bodyEvent:
 		return p.decodeSingle(req)
 	}

@@ -121,7 +121,7 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 			return false
 		}
 	}
-	if hasPrefix(name, "ce-") || hasPrefix(name, "skein-header-") {
+	if hasPrefix(name, "ce-") || hasPrefix(name, "skein-header-") || httpd.HeaderHint(view(name)) != "" {
 		return false
 	}
 	switch len(name) {
