@@ -17,7 +17,7 @@ an error that names the setting, the value, its source and the allowed values:
 
 The variable for ` + "`--data-dir`" + ` is ` + "`SKEIN_DATA_DIR`" + `, and so on. The broker ignores the service
 variables that Kubernetes injects, such as a ` + "`tcp://`" + ` URL in ` + "`SKEIN_PRODUCER_PORT`" + ` for a service
-named ` + "`skein-producer`" + `. At startup it logs the settings you supplied and any unknown ` + "`SKEIN_`" + `
+named ` + "`skein-producer`" + `. At startup it logs a warning about unknown ` + "`SKEIN_`" + `
 variables.
 
 Durations (` + "`50ms`, `1.5d`, `2w`" + `), sizes (` + "`64MiB`, `1Gi`, `10MB`" + `) and keywords use the same

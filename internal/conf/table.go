@@ -131,7 +131,7 @@ var table = slices.Concat(
 			func(s *Settings, word string) { s.FlushAlways = word == "always" }),
 		duration("flush-interval", "200ms", time.Millisecond, time.Hour, "With `flush=interval`, how long an acknowledged record may remain unsynced on each replica. Shorter "+
 			"intervals cost more I/O, because each flush syncs every modified log.", func(s *Settings) *time.Duration { return &s.FlushInterval }),
-		size("segment-bytes", "128MiB", topology.MinSegmentBytes, topology.MaxSegmentBytes, "Size at which a log rolls to a new segment file. Retention deletes whole segments.", func(s *Settings) *int64 { return &s.SegmentBytes }),
+		size("segment-bytes", "128MiB", topology.MinSegmentBytes, topology.MaxSegmentBytes, "Size at which a log rolls to a new segment file.", func(s *Settings) *int64 { return &s.SegmentBytes }),
 		duration("segment-age", "24h", topology.MinSegmentMS*time.Millisecond, 3650*day, "Age at which a log rolls to a new segment file, regardless of size.",
 			func(s *Settings) *time.Duration { return &s.SegmentAge }),
 		automatic("0 for the larger of 16MiB and 2 % of the disk", size("reserve-bytes", "0", 1<<20, 1<<50, "Disk space that producers cannot use, so that polls, offset commits and leader elections continue when the disk is full.",
