@@ -50,6 +50,10 @@ func (r *Router) Public(p Policy) *Router {
 					return
 				}
 				allowCookies(w.Header())
+				if writes(path, req) && rejectSafeguards(w, req, names) {
+					return
+				}
+				warnAboutHeaders(w, req.Header)
 				h.ServeHTTP(w, req)
 			})
 		}
