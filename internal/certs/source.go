@@ -63,7 +63,7 @@ func NewSource(cfg Config) (*Source, error) {
 }
 
 // Run reloads the files until ctx ends. Invalid files leave the previous version in use.
-func (s *Source) Run(ctx context.Context) error {
+func (s *Source) Run(ctx context.Context) {
 	failing := false
 	for wait.Sleep(ctx, reloadInterval) {
 		err := s.reload()
@@ -75,7 +75,6 @@ func (s *Source) Run(ctx context.Context) error {
 		}
 		failing = err != nil
 	}
-	return nil
 }
 
 func (s *Source) reload() error {

@@ -207,6 +207,7 @@ var table = slices.Concat(
 			"other pages get 403. Once this is set, same-origin pages must be listed too, which stops writes through DNS rebinding.",
 			func(s *Settings) *[]string { return &s.AllowedOrigins }),
 	),
+	tlsSettings,
 	authSettings,
 	section(process, everyone,
 		choice("log-level", "info", []string{"debug", "info", "warn", "error"}, "Minimum level of log messages.",

@@ -31,12 +31,12 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		}
 		if !l.s.enter() {
 			l.s.metrics.refused()
-			l.overflow.serve(c)
+			l.overflow.serve(l.s.secure(c))
 			continue
 		}
 		// Embedding the TCP connection keeps its way of sending files without a copy.
 		if tc, ok := c.(*net.TCPConn); ok {
-			return &countedConn{TCPConn: tc, quick: socket.Quick(tc), s: l.s}, nil
+			return l.s.secure(&countedConn{TCPConn: tc, quick: socket.Quick(tc), s: l.s}), nil
 		}
 		return nil, net.UnknownNetworkError(c.LocalAddr().Network())
 	}
@@ -59,16 +59,19 @@ type countedConn struct {
 	once  sync.Once
 	cut   atomic.Bool // by the client
 	lost  atomic.Bool // at the close there was more than the client had confirmed
+
+	closing sync.Once // sets lost
 }
 
 // Write implements net.Conn.
 func (c *countedConn) Write(b []byte) (int, error) { return c.quick.Write(b) }
 
+// recordDelivery records, as the connection starts to close, whether the client received everything.
+func (c *countedConn) recordDelivery() { c.closing.Do(func() { c.lost.Store(!c.received()) }) }
+
 // Close implements net.Conn.
 func (c *countedConn) Close() error {
-	if !c.received() {
-		c.lost.Store(true)
-	}
+	c.recordDelivery()
 	err := c.TCPConn.Close()
 	c.once.Do(func() {
 		c.s.open.Add(-1)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/certs"
 )
 
 // Config tunes a Server. Addr and Handler are required; any other zero field means its default.
@@ -23,6 +24,8 @@ type Config struct {
 	// Wrap replaces the bound listener before it is served, so that another protocol can take connections out of it.
 	// What it hands on must be comparable connections, each closed once. MaxConnections counts below it.
 	Wrap func(net.Listener) net.Listener
+	// TLS is applied below Wrap and above the connection limit.
+	TLS certs.Endpoint
 
 	MaxHeaderBytes    int           // request line and headers; default 64 KiB
 	ReadHeaderTimeout time.Duration // from the first byte of a request to the end of its headers; default 10s

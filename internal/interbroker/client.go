@@ -86,11 +86,10 @@ func (g *gossiper) newTransport() *http2.Transport {
 // dialHello connects to the gossip port of a peer at host and says hello. Errors: *refusal, by either side, or what the network said.
 func (g *gossiper) dialHello(ctx context.Context, to topology.Ordinal, host string) (*clientConn, hello, int, error) {
 	addr := discovery.Join(host, g.cfg.GossipPort)
-	nc, err := g.opt.Dial(ctx, addr)
+	nc, err := g.dial(ctx, to, addr)
 	if err != nil {
 		return nil, hello{}, 0, err
 	}
-	nc = g.tune(nc)
 	w := &watchedConn{Conn: nc, gone: make(chan struct{})}
 	stop := context.AfterFunc(ctx, func() { _ = w.Close() })
 	cc, err := g.transport.NewClientConn(w)

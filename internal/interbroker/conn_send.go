@@ -79,7 +79,7 @@ func (c *dataConn) Flush() {
 		c.mu.Unlock()
 		return
 	}
-	if c.out.try == nil || c.closed.Load() {
+	if c.out.writer.try == nil || c.closed.Load() {
 		c.wake.Signal()
 		c.mu.Unlock()
 		return
@@ -172,11 +172,11 @@ type outgoing struct {
 	arena []byte      // headers and small payloads of parts
 	open  int         // where the last part begins in arena, -1 when it is not there
 
-	try *tryWriter // nil: the connection cannot be written to without a wait
+	writer *socketWriter
 }
 
 func (o *outgoing) init(nc net.Conn) {
-	o.arena, o.open, o.try = make([]byte, 0, arenaBytes), -1, newTryWriter(nc)
+	o.arena, o.open, o.writer = make([]byte, 0, arenaBytes), -1, newSocketWriter(nc)
 }
 
 // send sends the frames. With try it stops where c does not take more at once, and returns false.
@@ -191,9 +191,8 @@ func (o *outgoing) send(c *dataConn, try bool) bool {
 		}
 		if o.err == nil {
 			c.metrics.write()
-			if !try {
-				_, o.err = o.bufs.WriteTo(c.nc)
-			} else if o.err = o.try.write(&o.bufs); o.err == nil && len(o.bufs) > 0 {
+			var done bool
+			if done, o.err = o.writer.write(&o.bufs, try); o.err == nil && !done {
 				return false
 			}
 		}

@@ -100,11 +100,10 @@ func (g *gossiper) dialData(ctx context.Context, info topology.BrokerInfo, p Pur
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.FailureTimeout)
 	defer cancel()
 	addr := discovery.Join(s.host, g.cfg.DataPort)
-	nc, err := g.opt.Dial(ctx, addr)
+	nc, err := g.dial(ctx, info.Ordinal, addr)
 	if err != nil {
 		return nil, err
 	}
-	nc = g.tune(nc)
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	in := newHelloReader(nc)
 	h := g.greet(info.Ordinal)

@@ -66,6 +66,7 @@ const (
 	reasonAdmission = ReasonAdmission
 	reasonMalformed = "malformed"
 	reasonTwice     = "twice" // another broker answers at the address of the peer
+	reasonTLS       = "tls"
 	reasonCrowd     = "crowd" // too many connections without a hello; those are cut without a word
 	reasonFrame     = "frame" // of log lines only
 )

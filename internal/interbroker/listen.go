@@ -70,14 +70,16 @@ func (g *gossiper) accept(ln net.Listener, serve func(*accepted)) {
 			continue
 		}
 		backoff.Reset()
-		c := &accepted{Conn: g.tune(nc)}
+		c := &accepted{Conn: g.secure(g.tune(nc))}
 		if !g.track(c) {
 			_ = nc.Close()
 			continue
 		}
 		if !g.work.start(func() {
 			defer g.untrack(c)
-			serve(c)
+			if g.handshake(c) {
+				serve(c)
+			}
 		}) {
 			g.untrack(c)
 		}

@@ -73,6 +73,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		m.refusals.WithLabelValues("them", reason)
 	}
 	m.refusals.WithLabelValues("us", reasonCrowd)
+	m.refusals.WithLabelValues("us", reasonTLS)
 	for p := Replication; p <= Streaming; p++ {
 		s := p.String()
 		m.broken.WithLabelValues(s)
@@ -149,7 +150,7 @@ func (m *metrics) brokenFrame(p Purpose) {
 // knownReason keeps peers from making labels.
 func knownReason(reason string) string {
 	switch reason {
-	case reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonCrowd:
+	case reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd:
 		return reason
 	}
 	return "other"

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -28,7 +29,9 @@ type Options struct {
 
 	LowestVersion, HighestVersion int // of the protocol; default lowestVersion and highestVersion
 
-	// Dial and Listen are how connections are made, here and in all of the package. TLS goes in here.
+	TLS certs.Endpoint // of both ports, in both directions
+
+	// Dial and Listen make every connection of this package, below TLS.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	Listen func(addr string) (net.Listener, error)
 }

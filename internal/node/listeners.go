@@ -66,7 +66,7 @@ func (n *node) openListeners() (err error) {
 		{&n.listeners.metrics, "metrics", &n.cfg.MetricsPort, metrics, nil, n.files.metrics},
 	} {
 		s, err := httpd.New(httpd.Config{
-			Name: l.name, Addr: n.cfg.Addr(*l.port), Wrap: l.wrap,
+			Name: l.name, Addr: n.cfg.Addr(*l.port), Wrap: l.wrap, TLS: n.tls.forListener(l.name),
 			Handler:        httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
 			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
@@ -135,7 +135,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 func (n *node) openBinary() error {
 	var err error
 	n.listeners.binary, err = polar.NewServer(polar.Config{
-		Addr:     n.cfg.Addr(n.cfg.ProducerBinaryPort),
+		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), TLS: n.tls.client,
 		Guard:    n.guard,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,

@@ -54,7 +54,8 @@ type node struct {
 	admin      *admin.Admin
 	core       core.Broker
 	listeners  listeners
-	guard      *guard.Guard  // nil if authentication is off
+	guard      *guard.Guard // nil if authentication is off
+	tls        tlsEndpoints
 	loaded     chan struct{} // closed once the catalogue is loaded
 	rollout    *rolloutGate
 	stopping   atomic.Bool // shutdown has begun, so readiness fails
@@ -90,7 +91,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		return nil, err
 	}
 	for _, step := range []func() error{
-		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
+		n.loadTLS, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
 		n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openGossip,
 	} {
 		if err := step(); err != nil {
@@ -115,7 +116,7 @@ func (n *node) serve(ctx context.Context) error {
 	}
 	close(n.loaded)
 	return layered(ctx,
-		n.essential(parallel(n.store.Run, n.watchDatabase)),
+		n.essential(parallel(n.store.Run, n.watchDatabase, n.reloadTLS)),
 		n.essential(n.replica.Run),
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.watchMembers)),
 		n.awaitStopBarrier,

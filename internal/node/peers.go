@@ -18,15 +18,19 @@ const (
 
 func (n *node) makeGossip() error {
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
-		Logger: n.log, Registerer: n.registry,
+		Logger: n.log, Registerer: n.registry, TLS: n.tls.peer,
 	})
 	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.receive)
 	return n.gossip.Init()
 }
 
-// openGossip binds the peer ports.
+// openGossip binds the peer ports. They bypass client authentication, so a broker that
+// authenticates clients and cannot have peers leaves them closed.
 func (n *node) openGossip() error {
 	n.gossip.RegisterHostUpDownListener(peerWatcher{n})
+	if n.cfg.Auth.Enabled() && !mayHavePeers(n.cfg) {
+		return nil
+	}
 	return n.gossip.AcceptConnections()
 }
 

@@ -87,7 +87,7 @@ func TestMetricsPage(t *testing.T) {
 
 // metricsOfACluster is what the brokers of a cluster expose once they have talked to each other.
 func metricsOfACluster(t *testing.T) map[string]metric {
-	c := harness.StartCluster(t, harness.ClusterOptions{})
+	c := harness.StartCluster(t, harness.ClusterOptions{Security: harness.NewSecurity(t)})
 	for i := range 20 {
 		c.Broker(0).MustProduce(t, "t", strconv.Itoa(i), "v")
 	}

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -41,6 +42,8 @@ type Options struct {
 	Netns   string            // network namespace to run in; default: that of the test
 	Wrapper []string          // command that becomes the broker, which it is given as its last arguments
 	NoReady bool              // do not wait until it is ready
+
+	Security *Security // enables TLS and authentication
 }
 
 // Broker is a running broker process.
@@ -56,6 +59,9 @@ type Broker struct {
 	done    chan struct{} // closed when the process has ended
 	waitErr error         // set before done
 	client  *http.Client
+
+	tls           *tls.Config // nil for plaintext
+	adminPassword string      // empty without authentication
 }
 
 // Start starts a broker and waits until it is ready. The end of the test kills it, and shows its log if it failed.
@@ -90,17 +96,21 @@ func Start(t testing.TB, o Options) *Broker {
 		log:  filepath.Join(logs, "stderr"),
 		out:  filepath.Join(logs, "stdout"),
 		done: make(chan struct{}),
-		client: &http.Client{
-			Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true},
-			Timeout:   60 * time.Second,
-		},
 	}
 	env := map[string]string{
 		"SKEIN_BROKERS":  o.Host,
 		"SKEIN_ORDINAL":  "0",
 		"SKEIN_DATA_DIR": o.Dir,
 	}
+	if o.Security != nil {
+		maps.Copy(env, o.Security.Env(t, o.Host))
+		b.tls, b.adminPassword = o.Security.ClientTLS(t, ""), o.Security.AdminPassword
+	}
 	maps.Copy(env, o.Env)
+	b.client = &http.Client{
+		Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true, TLSClientConfig: b.tls},
+		Timeout:   60 * time.Second,
+	}
 	b.cmd = exec.Command(binary, o.Args...)
 	if o.Netns != "" { // ip becomes the broker, so signals reach it
 		b.cmd = exec.Command("ip", append([]string{"netns", "exec", o.Netns, binary}, o.Args...)...)
@@ -291,8 +301,13 @@ func tail(text string, lines int) string {
 // Addr is host:port of one of the broker's ports.
 func (b *Broker) Addr(port int) string { return net.JoinHostPort(b.Host, strconv.Itoa(port)) }
 
-// URL is the http URL of a path, which begins with a slash and may have a query.
-func (b *Broker) URL(port int, path string) string { return "http://" + b.Addr(port) + path }
+// URL is the URL of a path, which begins with a slash and may have a query.
+func (b *Broker) URL(port int, path string) string {
+	if b.tls != nil {
+		return "https://" + b.Addr(port) + path
+	}
+	return "http://" + b.Addr(port) + path
+}
 
 var hosts atomic.Uint32
 

@@ -26,7 +26,8 @@ type ClusterOptions struct {
 	Stopped bool              // start none
 	Most    int               // unless 0: brokers follow a file that lists them, which Resize changes to up to so many
 
-	Prepare func(i int, o *Options) // changes how broker i is started, unless nil
+	Security *Security               // enables TLS and authentication
+	Prepare  func(i int, o *Options) // changes how broker i is started, unless nil
 }
 
 // Cluster is a number of brokers that know each other, with the default ports on one address each. Brokers may be
@@ -37,13 +38,14 @@ type Cluster struct {
 	Net     *Network // with Network
 	Proxies *Proxies // with Proxied
 
-	t       testing.TB
-	env     map[string]string
-	prepare func(int, *Options)
-	file    string                   // that lists the brokers; "" when they are fixed
-	size    atomic.Int32             // of the list
-	epoch   int                      // of file
-	brokers []atomic.Pointer[Broker] // by ordinal; nil: not running
+	t        testing.TB
+	env      map[string]string
+	security *Security
+	prepare  func(int, *Options)
+	file     string                   // that lists the brokers; "" when they are fixed
+	size     atomic.Int32             // of the list
+	epoch    int                      // of file
+	brokers  []atomic.Pointer[Broker] // by ordinal; nil: not running
 
 	mu      sync.Mutex
 	started []*Broker // under mu: all that ever ran
@@ -63,7 +65,7 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 		o.Size = 3
 	}
 	most := max(o.Size, o.Most)
-	c := &Cluster{t: t, env: o.Env, prepare: o.Prepare, brokers: make([]atomic.Pointer[Broker], most)}
+	c := &Cluster{t: t, env: o.Env, security: o.Security, prepare: o.Prepare, brokers: make([]atomic.Pointer[Broker], most)}
 	if o.Network {
 		c.Net = newNetwork(t, most)
 		c.Hosts = c.Net.hosts
@@ -198,7 +200,7 @@ func (c *Cluster) Start(t testing.TB, i int) *Broker {
 		env["SKEIN_BROKERS"], env["SKEIN_BROKERS_FILE"] = "", c.file
 	}
 	maps.Copy(env, c.env)
-	o := Options{Dir: c.Dirs[i], Host: c.Hosts[i], Env: env, NoReady: true}
+	o := Options{Dir: c.Dirs[i], Host: c.Hosts[i], Env: env, NoReady: true, Security: c.security}
 	if c.Net != nil {
 		o.Netns = c.Net.Namespace(i)
 	}

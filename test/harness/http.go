@@ -29,6 +29,7 @@ func (b *Broker) Do(method string, port int, path string, body []byte, header ..
 	for i := 0; i+1 < len(header); i += 2 {
 		req.Header.Add(header[i], header[i+1])
 	}
+	b.authorize(req)
 	r, err := b.client.Do(req)
 	if err != nil {
 		return Response{}, err

@@ -25,6 +25,8 @@ type SteadyOptions struct {
 	Size  int           // of a value; default 200
 	Only  []int         // ordinals to send to; default: all that run
 
+	Reconnect bool // use a new connection for each request
+
 	// Retry repeats each record under an Idempotency-Key, at one broker after the other, until it is stored or Deadline is
 	// over. Without it a record is sent once, and the next one goes to another broker after any answer but 200.
 	Retry    bool
@@ -131,7 +133,11 @@ func (s *Steady) Count(answer string) int {
 
 func (s *Steady) send(k int) {
 	key := fmt.Sprintf("%s-%d", s.o.Name, k)
-	client := &http.Client{Transport: &http.Transport{DialContext: (&net.Dialer{Timeout: time.Second}).DialContext}, Timeout: s.o.Timeout}
+	transport := &http.Transport{DialContext: (&net.Dialer{Timeout: time.Second}).DialContext, DisableKeepAlives: s.o.Reconnect}
+	if security := s.cluster.security; security != nil {
+		transport.TLSClientConfig = security.ClientTLS(s.cluster.t, "")
+	}
+	client := &http.Client{Transport: transport, Timeout: s.o.Timeout}
 	defer client.CloseIdleConnections()
 	target := k
 	// Senders do not beat in time with each other.
@@ -198,6 +204,7 @@ func (s *Steady) request(client *http.Client, b *Broker, key string, seq int, va
 	if s.o.Retry {
 		req.Header.Set("Idempotency-Key", fmt.Sprintf("%s#%d", key, seq))
 	}
+	b.authorize(req)
 	r, err := client.Do(req)
 	var body []byte
 	if err == nil {

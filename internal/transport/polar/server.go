@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/memory"
@@ -31,6 +32,8 @@ type Config struct {
 	FrameTimeout    time.Duration  // for receiving a started frame and for sending responses; default 30s
 	BusyTimeout     time.Duration  // wait for memory before a frame is rejected; default 1s
 	DrainTimeout    time.Duration  // wait for pending responses at shutdown; default 25s
+
+	TLS certs.Endpoint
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -78,6 +81,7 @@ func NewServer(cfg Config) (*Server, error) {
 		return nil, errors.New("polar: Addr, Appender and Budget are required")
 	}
 	cfg.setDefaults()
+	cfg.TLS.Rejection = string(appendErrorFrame(nil, 0, codeServer, "this port requires TLS"))
 	s := &Server{
 		cfg:      cfg,
 		log:      cfg.Logger.With().Str("component", "producing").Str("door", "binary").Logger(),
@@ -155,6 +159,9 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
 		s.refused.Inc()
 		_ = nc.Close()
 		return nil
+	}
+	if s.cfg.TLS.Enabled() {
+		nc = s.cfg.TLS.Server(nc)
 	}
 	c := newConn(ctx, s, nc)
 	s.conns[c] = struct{}{}
