@@ -30,6 +30,7 @@ func devCommand() *cobra.Command {
 	var (
 		dir     string
 		brokers int
+		secure  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "dev",
@@ -44,6 +45,7 @@ The flags and environment variables of "broker serve" also apply; see
 "broker serve --help".`,
 		Example: `  broker dev
   broker dev --brokers 1
+  broker dev --secure
   broker dev --data ./skein-data --flush interval`,
 		Args: cobra.NoArgs,
 	}
@@ -56,11 +58,12 @@ The flags and environment variables of "broker serve" also apply; see
 	})
 	cmd.Flags().StringVar(&dir, "data", "", "data directory, kept on exit (default: a temporary directory)")
 	cmd.Flags().IntVar(&brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on consecutive addresses from 127.0.0.1", maxDevBrokers))
+	cmd.Flags().BoolVar(&secure, "secure", false, "require TLS and authentication, with generated certificates and an admin password")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if brokers < 1 || brokers > maxDevBrokers {
 			return cli.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
 		}
-		return dev(cmd, dir, brokers)
+		return dev(cmd, dir, brokers, secure)
 	}
 	return cmd
 }
@@ -96,7 +99,7 @@ var devShows = []string{"bind", "client-port", "flush", "log-level"}
 // devHost is where the first broker listens unless told otherwise.
 const devHost = "127.0.0.1"
 
-func dev(cmd *cobra.Command, dir string, brokers int) error {
+func dev(cmd *cobra.Command, dir string, brokers int, secure bool) error {
 	cfg, err := conf.Load(cmd.Flags(), func(name string) (string, bool) {
 		if slices.ContainsFunc(devFixes, func(f string) bool { return name == "SKEIN_"+strings.ToUpper(strings.ReplaceAll(f, "-", "_")) }) {
 			return "", false
@@ -118,6 +121,11 @@ func dev(cmd *cobra.Command, dir string, brokers int) error {
 	hosts, err := devHosts(cfg.Bind, brokers)
 	if err != nil {
 		return err
+	}
+	if secure {
+		if err := secureDev(&cfg, hosts, filepath.Join(dir, "secrets")); err != nil {
+			return err
+		}
 	}
 	err = runDev(cmd.Context(), out, cfg, hosts, dir)
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -213,7 +221,11 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 // greet prints the brokers' addresses and example requests.
 func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 	host := hosts[0]
-	base := fmt.Sprintf("http://%s:%d", host, cfg.ClientPort)
+	scheme := "http"
+	if cfg.TLS.CertFile != "" {
+		scheme = "https"
+	}
+	base := fmt.Sprintf("%s://%s:%d", scheme, host, cfg.ClientPort)
 	where := host
 	if len(hosts) > 1 {
 		where = fmt.Sprintf("%s to %s, the same ports on each", host, hosts[len(hosts)-1])
@@ -226,13 +238,15 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
   produce (binary)                       %s:%d
   metrics                                http://%s:%d/metrics
 
-Try:
+`, where, dir, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort)
+	setup, curl := devCredentials(cfg, base)
+	fmt.Fprintf(w, `Try:
 
-  curl -d '{"productId":123,"units":-5}' '%s/v1/topic/product-stock/messages?partitionKey=123'
-  curl -X PUT '%s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&from=earliest&ackMode=explicit'
-  curl -i -X POST -H 'Accept: application/vnd.skein.records+json' '%s/v1/consumer/poll?consumerId=1&wait=5s'
+%[1]s  %[2]s -d '{"productId":123,"units":-5}' '%[3]s/v1/topic/product-stock/messages?partitionKey=123'
+  %[2]s -X PUT '%[3]s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&from=earliest&ackMode=explicit'
+  %[2]s -i -X POST -H 'Accept: application/vnd.skein.records+json' '%[3]s/v1/consumer/poll?consumerId=1&wait=5s'
 
 To acknowledge the record, add &ack=ID to the next poll, with the ID from Skein-Poll-Id.
 Press Ctrl-C to stop.
-`, where, dir, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort, base, base, base)
+`, setup, curl, base)
 }
