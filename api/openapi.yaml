@@ -26,6 +26,10 @@ info:
 
     A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
     cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
+
+    With authentication on, clients send an Authorization header or present a TLS client certificate; the
+    header takes precedence. Health checks, /metrics and this document are public. Any other route may return
+    429 with `Retry-After` and `Skein-Reason: throttled` for a quota or the login limit. See docs/security.md.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -38,7 +42,7 @@ servers:
     description: Consume routes.
   - url: http://127.0.0.1:9253
     description: Metrics.
-security: []
+security: [{}, { basic: [] }, { bearer: [] }]
 tags:
   - name: produce
     description: Append records to topics.
@@ -191,6 +195,8 @@ paths:
                     - { $ref: "#/components/schemas/Receipt" }
                     - { $ref: "#/components/schemas/BatchReceipt" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "408": { $ref: "#/components/responses/Timeout" }
         "409":
@@ -240,6 +246,8 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Registered" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: The cluster's feature level is too low for `ackMode=explicit`.
           content:
@@ -269,6 +277,8 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Registered" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: The cluster's feature level is too low for `ackMode=explicit`.
           content:
@@ -342,6 +352,8 @@ paths:
             Skein-Damaged: { $ref: "#/components/headers/Damaged" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/NotRegistered" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "429": { $ref: "#/components/responses/Busy" }
@@ -378,6 +390,8 @@ paths:
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: >-
             The consumer is not registered, `ack` does not name its latest response, or another member or
@@ -419,6 +433,8 @@ paths:
           headers:
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: >-
             The consumer is not registered, `ack` does not name an unacknowledged response, or another member
@@ -451,6 +467,8 @@ paths:
             Skein-Assignment: { $ref: "#/components/headers/Assignment" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/NotRegistered" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "500": { $ref: "#/components/responses/Internal" }
@@ -481,6 +499,8 @@ paths:
             text/html:
               schema: { type: string, const: OK }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/NotRegistered" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "500": { $ref: "#/components/responses/Internal" }
@@ -538,6 +558,8 @@ paths:
                   `Accept`.
                 type: string
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
           description: The topic does not have the id in `topicId` (reason `topic-changed`).
@@ -573,6 +595,7 @@ paths:
 
         A browser EventSource receives a transient error or an unknown topic as status 200 with one
         `unavailable` event, so that it reconnects.
+      security: [{}, { basic: [] }, { bearer: [] }, { cookie: [] }]
       parameters:
         - $ref: "#/components/parameters/Topic"
         - name: from
@@ -638,6 +661,8 @@ paths:
             text/event-stream:
               schema: { type: string }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "406":
           description: The Accept header excludes text/event-stream.
@@ -675,6 +700,8 @@ paths:
                     type: array
                     items: { $ref: "#/components/schemas/Topic" }
                 additionalProperties: false
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
     post:
       operationId: createTopic
       tags: [topics]
@@ -697,6 +724,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/Topic" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: The topic already exists with different settings, or the topic limit has been reached.
           content:
@@ -727,6 +756,8 @@ paths:
                   - type: object
                     required: [logs]
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
     put:
       operationId: ensureTopic
@@ -743,6 +774,8 @@ paths:
                   - type: object
                     required: [logs]
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
           description: The topic limit has been reached.
@@ -773,6 +806,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/Topic" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
@@ -788,6 +823,8 @@ paths:
       responses:
         "204": { description: Deleted. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "500": { $ref: "#/components/responses/Internal" }
@@ -813,6 +850,8 @@ paths:
                     type: array
                     items: { $ref: "#/components/schemas/GroupSummary" }
                 additionalProperties: false
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v1/groups/{group}:
     parameters:
@@ -827,6 +866,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupDetail" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
     delete:
       operationId: deleteGroup
@@ -835,6 +876,8 @@ paths:
       responses:
         "204": { description: Deleted. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
           description: The group has live members.
@@ -860,6 +903,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupLag" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
 
   /v3/kafka:
@@ -879,6 +924,8 @@ paths:
                     required: [clusters]
                     properties:
                       clusters: { type: array, items: { type: string } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v3/kafka/{cluster}:
     parameters:
@@ -899,6 +946,8 @@ paths:
                     required: [module]
                     properties:
                       module: { type: object }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -923,6 +972,8 @@ paths:
                     required: [topics]
                     properties:
                       topics: { type: array, items: { type: string } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -948,6 +999,8 @@ paths:
                     required: [offsets]
                     properties:
                       offsets: { type: array, items: { type: integer, minimum: 0 } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -973,6 +1026,8 @@ paths:
                     required: [consumers]
                     properties:
                       consumers: { type: array, items: { type: string } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -997,6 +1052,8 @@ paths:
                     required: [consumers]
                     properties:
                       consumers: { type: array, items: { type: string } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -1022,6 +1079,8 @@ paths:
                     required: [topics]
                     properties:
                       topics: { type: object, additionalProperties: { type: array, items: { type: object } } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -1038,6 +1097,8 @@ paths:
           description: The window was reset, or the group is unknown.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v3/kafka/{cluster}/consumer/{consumer}/status:
     parameters:
@@ -1059,6 +1120,8 @@ paths:
                     required: [status]
                     properties:
                       status: { $ref: "#/components/schemas/LagStatus" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -1084,6 +1147,8 @@ paths:
                     required: [status]
                     properties:
                       status: { $ref: "#/components/schemas/LagStatus" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
           content:
@@ -1106,6 +1171,8 @@ paths:
           description: The window was reset, or the group is unknown.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v1/groups/{group}/seek:
     parameters:
@@ -1138,6 +1205,8 @@ paths:
                     items: { $ref: "#/components/schemas/PositionChange" }
                 additionalProperties: false
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
           description: The group has live members, and neither `force` nor `dryRun` is set; or a broker is too old for the request.
@@ -1164,6 +1233,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupSettings" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
@@ -1184,6 +1255,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/GroupSettings" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: The cluster's feature level is too low for countTimeouts.
           content:
@@ -1212,6 +1285,8 @@ paths:
       responses:
         "204": { description: The record is queued for redelivery. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "410":
           description: The record is no longer stored.
@@ -1240,6 +1315,8 @@ paths:
               schema: { type: string }
           content:
             application/json: { schema: { $ref: "#/components/schemas/Brokers" } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v1/cluster:
     get:
@@ -1251,6 +1328,8 @@ paths:
           description: The cluster.
           content:
             application/json: { schema: { $ref: "#/components/schemas/Cluster" } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v1/cluster/upgrade:
     post:
@@ -1266,6 +1345,8 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/FeatureLevels" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: A broker is down or runs an older release.
           content:
@@ -1313,6 +1394,8 @@ paths:
                   gone: { type: array, items: { $ref: "#/components/schemas/GenerationID" }, description: Generations with no surviving replica. }
                 additionalProperties: false
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { description: This broker has no peers to recover from., content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
@@ -1334,6 +1417,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/Survey" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/brokers/{ordinal}/logs:
@@ -1359,6 +1444,8 @@ paths:
                   more: { type: boolean, description: Whether another page follows. }
                 additionalProperties: false
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum:
@@ -1383,6 +1470,8 @@ paths:
           content:
             application/json: { schema: { $ref: "#/components/schemas/Sum" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/generations:
@@ -1401,12 +1490,15 @@ paths:
             application/json:
               schema: { type: array, items: { $ref: "#/components/schemas/Generation" } }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 
   /v1/openapi.yaml:
     get:
       operationId: openapi
       tags: [cluster]
       summary: Get this OpenAPI document.
+      security: []
       responses:
         "200":
           description: The document as YAML.
@@ -1427,6 +1519,8 @@ paths:
               schema:
                 type: string
                 pattern: "^(Client discovery|Producer|Consumer) server listening on [0-9]+\n$"
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "503":
           description: The broker has just started and does not lead any range yet.
           headers:
@@ -1441,6 +1535,7 @@ paths:
       operationId: live
       tags: [cluster]
       summary: Check liveness (ports 9250 and 9253).
+      security: []
       responses:
         "200":
           description: The process is responsive.
@@ -1462,6 +1557,7 @@ paths:
             Also require that the broker has caught up with the other replicas since it started.
             From ten seconds after the start, this is waived while no other broker has caught up.
           schema: { type: boolean, default: false }
+      security: []
       responses:
         "400": { $ref: "#/components/responses/BadRequest" }
         "200":
@@ -1484,6 +1580,7 @@ paths:
       operationId: metrics
       tags: [cluster]
       summary: Get Prometheus metrics (port 9253 only).
+      security: []
       responses:
         "200":
           description: Metrics.
@@ -1494,6 +1591,21 @@ paths:
               schema: { type: string }
 
 components:
+  securitySchemes:
+    basic:
+      type: http
+      scheme: basic
+      description: A user name and password.
+    bearer:
+      type: http
+      scheme: bearer
+      description: An API token, or a JWT from the configured OIDC issuer.
+    cookie:
+      type: apiKey
+      in: cookie
+      name: skein_token
+      description: A bearer token for a browser EventSource. Only the stream route accepts it.
+
   parameters:
     Ordinal: { name: ordinal, in: path, required: true, description: The broker's ordinal., schema: { type: integer, minimum: 0 } }
     Topic:
@@ -1665,6 +1777,18 @@ components:
       schema: { type: string, const: no-store }
 
   responses:
+    Unauthenticated:
+      description: Credentials are missing, wrong, expired or revoked.
+      headers:
+        WWW-Authenticate:
+          description: The Basic and Bearer challenges. Browsers receive only Bearer.
+          schema: { type: string }
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    Forbidden:
+      description: The principal lacks a permission, or the browser's origin is not allowed.
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Registered:
       description: Registered.
       headers:

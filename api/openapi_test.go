@@ -11,6 +11,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/skeinmq/skein/api"
 	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/transport/guard"
 )
 
 func document(t *testing.T) *openapi3.T {
@@ -77,6 +78,11 @@ func TestRefusalsAreDescribedAlike(t *testing.T) {
 	for name, op := range operations(document(t)) {
 		has := func(status string) bool { return op.Responses.Value(status) != nil }
 		method, path, _ := strings.Cut(name, " ")
+		if public := op.Security != nil && len(*op.Security) == 0; public != guard.Routes[name].Public {
+			t.Errorf("%s: the document and guard.Routes disagree on whether it is public", name)
+		} else if !public && (!has("401") || !has("403")) {
+			t.Errorf("%s is not public, but lacks 401 or 403", name)
+		}
 		if strings.HasPrefix(path, "/v3/") {
 			continue // answers as those of Burrow are
 		}
