@@ -14,7 +14,7 @@ type backoff struct {
 	failures    int
 }
 
-// next returns the delay before the next attempt. After a 429 it is at least Retry-After.
+// next returns the delay before the next attempt. After a quota or rate limit it is at least Retry-After.
 func (b *backoff) next(err error) time.Duration {
 	first, most := b.first, b.most
 	if first == 0 {
@@ -26,10 +26,10 @@ func (b *backoff) next(err error) time.Duration {
 	d := min(first<<min(b.failures, 20), most)
 	b.failures++
 	d = d/2 + rand.N(d/2+1)
-	if asked := retryAfter(err); isStatus(err, http.StatusTooManyRequests) {
+	if asked := retryAfter(err); isStatus(err, http.StatusTooManyRequests) && reasonOf(err) != "busy" {
 		d += asked
 	} else if asked > 0 {
-		// Another broker may take over sooner, so the delay is only a hint.
+		// A full buffer or a failover usually clears sooner than the whole seconds in the header.
 		d = max(d, min(asked, most)/4)
 	}
 	return d

@@ -175,7 +175,7 @@ func (c *Client) closeConsumers() {
 }
 
 // Ping tries each server once and returns nil as soon as one is ready. Otherwise the error explains
-// why none was. It does not verify credentials.
+// why none was.
 func (c *Client) Ping(ctx context.Context) error {
 	var failed []error
 	for range c.candidates() {
