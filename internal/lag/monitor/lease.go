@@ -36,7 +36,7 @@ type skeinLease struct {
 func newSkeinLease(s SkeinLeaseSettings, log zerolog.Logger) (*skeinLease, error) {
 	l := &skeinLease{topic: cmp.Or(s.Topic, "monitor-lease"), timeout: cmp.Or(s.Timeout, 15*time.Second), log: log.With().Str("component", "lag-lease").Logger()}
 	l.step = min(l.timeout/5, 3*time.Second)
-	api, err := newAPIClient(s.Brokers, apiclient.Config{Timeout: l.step})
+	api, err := newAPIClient(s.Brokers, s.TLS, s.Auth, apiclient.Config{Timeout: l.step})
 	errs := []error{err}
 	if err := topology.CheckTopicName(l.topic, false); err != nil {
 		errs = append(errs, &lag.SettingError{Key: "topic", Err: err})

@@ -107,7 +107,7 @@ func leaseOver(t *testing.T, l *link) *skeinLease {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if lease.api, err = newAPIClient([]string{"a", "b"}, apiclient.Config{Timeout: lease.step, Transport: l}); err != nil {
+	if lease.api, err = newAPIClient([]string{"a", "b"}, nil, SkeinAuth{}, apiclient.Config{Timeout: lease.step, Transport: l}); err != nil {
 		t.Fatal(err)
 	}
 	return lease

@@ -73,6 +73,18 @@ type Cluster struct {
 type SkeinSettings struct {
 	Brokers []string      `yaml:"brokers"` // HOST[:PORT] or URL of some; required
 	Refresh time.Duration `yaml:"refresh"` // between two looks; default 10s
+
+	TLS  *lag.TLSSettings `yaml:"tls"`
+	Auth SkeinAuth        `yaml:"auth"`
+}
+
+// SkeinAuth holds a user and password, or a token, for a Skein cluster.
+type SkeinAuth struct {
+	Username     string `yaml:"username"`
+	Password     string `yaml:"password"`
+	PasswordFile string `yaml:"password-file"`
+	Token        string `yaml:"token"`
+	TokenFile    string `yaml:"token-file"` // read for each request
 }
 
 // SkeinLeaseSettings describe a lease that is kept in a topic of a Skein cluster.
@@ -80,6 +92,9 @@ type SkeinLeaseSettings struct {
 	Brokers []string      `yaml:"brokers"` // as in SkeinSettings; required
 	Topic   string        `yaml:"topic"`   // monitors with the same one share the lease; default monitor-lease
 	Timeout time.Duration `yaml:"timeout"` // of silence, after which another monitor takes the lease; default 15s
+
+	TLS  *lag.TLSSettings `yaml:"tls"`
+	Auth SkeinAuth        `yaml:"auth"`
 }
 
 // Notify is somebody to tell.

@@ -23,24 +23,43 @@ type skein struct {
 var _ lag.Dater = (*skein)(nil)
 
 func newSkein(s SkeinSettings) (*skein, error) {
-	api, err := newAPIClient(s.Brokers, apiclient.Config{Timeout: 10 * time.Second})
+	api, err := newAPIClient(s.Brokers, s.TLS, s.Auth, apiclient.Config{Timeout: 10 * time.Second})
 	return &skein{api: api, refresh: cmp.Or(s.Refresh, 10*time.Second)}, err
 }
 
-// newAPIClient validates the setting "brokers". All requests of the monitor are safe to repeat,
+// newAPIClient validates the connection settings. All requests of the monitor are safe to repeat,
 // and the monitor keeps running if the cluster is re-created.
-func newAPIClient(brokers []string, cfg apiclient.Config) (*apiclient.Client, error) {
+func newAPIClient(brokers []string, tls *lag.TLSSettings, auth SkeinAuth, cfg apiclient.Config) (*apiclient.Client, error) {
 	if len(brokers) == 0 {
 		return nil, &lag.SettingError{Key: "brokers", Err: errors.New("at least one HOST, HOST:PORT or URL is required")}
 	}
 	var errs []error
+	report := func(key string, err error) {
+		if err != nil {
+			errs = append(errs, &lag.SettingError{Key: key, Err: err})
+		}
+	}
 	for i, b := range brokers {
 		u, ok := apiclient.ParseBroker(b)
 		if !ok {
 			err := fmt.Errorf("invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(b))
-			errs = append(errs, &lag.SettingError{Key: fmt.Sprintf("brokers[%d]", i), Err: err})
+			report(fmt.Sprintf("brokers[%d]", i), err)
 		}
 		cfg.URLs = append(cfg.URLs, u)
+	}
+	cfg.Credentials = apiclient.Credentials{User: auth.Username, Password: auth.Password, Token: auth.Token, TokenFile: auth.TokenFile}
+	if tls != nil {
+		cfg.Credentials.TLS = tls.Config(func(key string, err error) { report("tls."+key, err) })
+	}
+	if auth.PasswordFile != "" {
+		var err error
+		if cfg.Credentials.Password, err = apiclient.ReadSecret(auth.PasswordFile); auth.Password != "" {
+			err = errors.New("cannot be combined with password")
+		}
+		report("auth.password-file", err)
+	}
+	if errs == nil {
+		report("auth", cfg.Credentials.Check(brokers))
 	}
 	if errs != nil {
 		return nil, errors.Join(errs...)
