@@ -328,7 +328,7 @@ func TestDeleteAsks(t *testing.T) {
 	for answer, deleted := range map[string]bool{"y\n": true, "Yes\n": true, "n\n": false, "\n": false, "": false} {
 		b.Create("orders", 1)
 		var out, errs strings.Builder
-		c := root(Options{In: strings.NewReader(answer), Out: &out, Err: &errs, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return true }})
+		c := root(Options{In: strings.NewReader(answer), Out: &out, Err: &errs, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return true }})
 		c.SetArgs([]string{"topics", "delete", "orders"})
 		err := c.Execute()
 		topics := mustRun(t, b, "", "topics", "list")

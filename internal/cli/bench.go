@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -152,7 +153,7 @@ func (a *app) consumeConfig(c *cobra.Command, f *benchFlags) (bench.ConsumeConfi
 	if f.format, err = units.ParseEnum(f.format, bench.Library, bench.PollBinary, bench.PollRecords); err != nil {
 		return bench.ConsumeConfig{}, fmt.Errorf("--format: %w", err)
 	}
-	config := bench.ConsumeConfig{Topic: f.topic, Group: f.group, Format: f.format, MaxByte: int(f.maxBytes), Servers: servers(a.broker)}
+	config := bench.ConsumeConfig{Topic: f.topic, Group: f.group, Format: f.format, MaxByte: int(f.maxBytes)}
 	for range f.members {
 		client, err := a.client(c)
 		if err != nil {
@@ -160,6 +161,7 @@ func (a *app) consumeConfig(c *cobra.Command, f *benchFlags) (bench.ConsumeConfi
 		}
 		config.Clients = append(config.Clients, client)
 	}
+	config.Servers, config.Credentials = servers(a.broker), a.credentials
 	return config, nil
 }
 
@@ -194,6 +196,16 @@ func (a *app) prepare(ctx context.Context, c *cobra.Command, f *benchFlags) (add
 		return nil, explain(err, "discovery")
 	}
 	return produceAddrs(d, client.Host(), f.protocol == bench.Binary), nil
+}
+
+// produceCredentials returns the credentials for the addresses from prepare. Those have no scheme,
+// so a secret that is sent to --broker over TLS needs a TLS configuration to stay encrypted.
+func (a *app) produceCredentials() apiclient.Credentials {
+	cr := a.credentials
+	if cr.TLS == nil && cr.User+cr.Token+cr.TokenFile != "" && a.usesTLS() {
+		cr.TLS = &tls.Config{}
+	}
+	return cr
 }
 
 // produceAddrs are the produce ports of all brokers. A broker that is alone is reached where it was asked.

@@ -40,6 +40,7 @@ Each key uses one connection, so 'bench consume --check' can verify its order.`,
 			if config.Addrs, err = a.prepare(ctx, c, f); err != nil {
 				return err
 			}
+			config.Credentials = a.produceCredentials()
 			p, err := bench.NewProducer(config)
 			if err != nil {
 				return Usage(c, err)
@@ -147,6 +148,7 @@ broker. Use --protocol client --format client to measure the Go client library.`
 			if produce.Addrs, err = a.prepare(ctx, c, f); err != nil {
 				return err
 			}
+			produce.Credentials = a.produceCredentials()
 			e, err := bench.NewEndToEnd(produce, consume)
 			if err != nil {
 				return Usage(c, err)

@@ -34,6 +34,7 @@ func Commands(o Options) []*cobra.Command {
 	a := &app{Options: o.withDefaults()}
 	commands := []*cobra.Command{
 		a.produceCommand(), a.consumeCommand(), a.topicsCommand(), a.groupsCommand(), a.clusterCommand(), a.benchCommand(),
+		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.whoamiCommand(), a.contextsCommand(),
 	}
 	for _, c := range commands {
 		a.share(c)
@@ -71,7 +72,11 @@ func isTerminal(v any) bool {
 // app holds what all commands share. Flags are parsed into it, so one app runs one command.
 type app struct {
 	Options
-	broker   string
+	connectionFlags connection
+	contextFlag     string
+	broker          string                // set by connect
+	credentials     apiclient.Credentials // set by connect
+
 	timeout  time.Duration
 	patience time.Duration // how long what fails is tried again; 0 is for ever
 	warned   sync.Map      // keys of the warnings already printed
@@ -82,13 +87,10 @@ type app struct {
 // share adds what all client commands have: flags, and a quiet end when nobody reads their output any more.
 func (a *app) share(top *cobra.Command) {
 	endWithPipe(top)
-	broker := a.Getenv("SKEIN_BROKER")
-	if broker == "" {
-		broker = apiclient.DefaultBroker
-	}
 	f := top.PersistentFlags()
 	top.SetGlobalNormalizationFunc(flagAliases)
-	f.StringVarP(&a.broker, "broker", "b", broker, "comma-separated `HOST:PORT` addresses or URLs (alias --brokers, env SKEIN_BROKER)")
+	a.connectionFlags.register(f)
+	f.StringVar(&a.contextFlag, "context", "", "`NAME` of the context to connect with (env SKEIN_CONTEXT)")
 	f.Var(newDurationFlag(&a.timeout, 15*time.Second), "timeout", "timeout for each request")
 }
 
@@ -113,9 +115,12 @@ func endWithPipe(c *cobra.Command) {
 	}
 }
 
-// client makes the client that the flags ask for.
+// client creates an API client from the flags, the environment and the selected context.
 func (a *app) client(c *cobra.Command) (*apiclient.Client, error) {
-	client, err := apiclient.New(apiclient.Config{Brokers: a.broker, Timeout: a.timeout, Warn: a.warn})
+	if err := a.connect(c); err != nil {
+		return nil, err
+	}
+	client, err := apiclient.New(apiclient.Config{Brokers: a.broker, Credentials: a.credentials, Timeout: a.timeout, Warn: a.warn})
 	if err != nil {
 		return nil, usagef(c, "--broker: %w", err)
 	}
@@ -220,4 +225,26 @@ func (a *app) printJSON(v any) error {
 	out.WriteByte('\n')
 	_, err = a.Out.Write(out.Bytes())
 	return err
+}
+
+// listCommand returns "broker GROUP list", which prints a table or the broker's JSON.
+func listCommand[T any](a *app, group string, list func(*apiclient.Client, context.Context) ([]T, json.RawMessage, error), format func([]T) *table) *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List " + group,
+		Example: "  broker " + group + " list --json",
+		Args:    cobra.NoArgs,
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			items, raw, err := list(client, ctx)
+			if err != nil {
+				return explain(err, group)
+			}
+			if asJSON {
+				return a.printJSON(raw)
+			}
+			return format(items).write(a.Out)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
 }

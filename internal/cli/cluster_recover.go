@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/upkeep"
 	"github.com/spf13/cobra"
@@ -115,8 +114,14 @@ func (a *app) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) err
 		return err
 	}
 	fmt.Fprint(out, "\nNothing was changed. If any of these disks can be restored, start its broker instead. If they are permanently lost, run:\n\n  broker cluster recover")
-	if a.broker != a.Getenv("SKEIN_BROKER") && a.broker != apiclient.DefaultBroker {
-		fmt.Fprint(out, " --broker ", a.broker)
+	n := a.connectionFlags
+	for _, flag := range [][2]string{
+		{"context", a.contextFlag}, {"broker", n.Broker}, {"ca-file", n.CAFile}, {"cert-file", n.CertFile},
+		{"key-file", n.KeyFile}, {"user", n.User}, {"password-file", n.PasswordFile}, {"token-file", n.TokenFile},
+	} {
+		if flag[1] != "" {
+			fmt.Fprintf(out, " --%s %s", flag[0], flag[1])
+		}
 	}
 	for _, r := range away {
 		fmt.Fprintf(out, " --lost %d=%s", r.Ordinal, r.Disk)

@@ -280,7 +280,7 @@ func TestConsumeFollowsUntilASignal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := stocked(t)
 			var out, errs strings.Builder
-			c := root(Options{Out: &locked{w: &out}, Err: &errs, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false }})
+			c := root(Options{Out: &locked{w: &out}, Err: &errs, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return false }})
 			c.SetArgs(append([]string{"consume", "orders", "--follow", "-f", "%v\n"}, args...))
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
@@ -307,7 +307,7 @@ func TestConsumeFollowsUntilASignal(t *testing.T) {
 func TestConsumeGroupDoesNotCommitWhatIsNotPrinted(t *testing.T) {
 	t.Parallel()
 	b := stocked(t)
-	c := root(Options{Out: brokenPipe{}, Err: &strings.Builder{}, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false }})
+	c := root(Options{Out: brokenPipe{}, Err: &strings.Builder{}, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return false }})
 	c.SetArgs([]string{"consume", "orders", "-g", "g"})
 	if err := c.ExecuteContext(context.Background()); err != nil {
 		t.Errorf("a closed pipe gives %v, want a quiet end", err)
@@ -327,7 +327,7 @@ func TestClosedPipe(t *testing.T) {
 	t.Parallel()
 	b := stocked(t)
 	for _, args := range [][]string{{"consume", "orders"}, {"topics", "list"}, {"topics", "describe", "orders", "--json"}, {"cluster", "status"}} {
-		c := root(Options{Out: brokenPipe{}, Err: io.Discard, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false }})
+		c := root(Options{Out: brokenPipe{}, Err: io.Discard, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return false }})
 		c.SetArgs(args)
 		if err := c.ExecuteContext(t.Context()); err != nil {
 			t.Errorf("%v: %v", args, err)

@@ -37,6 +37,8 @@ func explain(err error, what string) error {
 	switch {
 	case err == nil:
 		return nil
+	case apiclient.IsTLSFailure(err):
+		return fmt.Errorf("%w\nCheck that the broker uses TLS, that --ca-file holds its CA, and that its certificate names this host", err)
 	case errors.As(err, &conn) && !conn.Sent:
 		return fmt.Errorf("%w\nStart a broker with 'broker dev', or set its address with --broker HOST:PORT or SKEIN_BROKER", err)
 	case errors.Is(err, context.Canceled):
@@ -56,6 +58,10 @@ func hintFor(e *apiclient.Error, what string) string {
 		kind, name = "topic", "NAME"
 	}
 	switch e.Status {
+	case http.StatusUnauthorized:
+		return "Check your credentials: --user with --password-file, --token-file, --cert-file or --context"
+	case http.StatusForbidden:
+		return "See 'broker whoami'; an administrator can grant access with 'broker acls add'"
 	case http.StatusNotFound:
 		switch kind {
 		case "topic":

@@ -18,8 +18,11 @@ import (
 )
 
 // library creates the client that produces and consumes records, from cfg and the common flags.
+// It must be called after connect.
 func (a *app) library(cfg client.Config) (*client.Client, error) {
 	cfg.Servers, cfg.RequestTimeout, cfg.Proxy = servers(a.broker), a.timeout, http.ProxyFromEnvironment
+	cr := a.credentials
+	cfg.TLS, cfg.User, cfg.Password, cfg.Token, cfg.TokenFile = cr.TLS, cr.User, cr.Password, cr.Token, cr.TokenFile
 	cfg.Logger = slog.New(&notes{app: a, told: &toldNotes{at: map[string]time.Time{}}})
 	lib, err := client.New(cfg)
 	if err != nil {
@@ -120,7 +123,8 @@ func (n *notes) Handle(_ context.Context, r slog.Record) error {
 		n.app.note("%s:%s: %s", capital(r.Message), rest, firstLine(plain(failure)))
 	case r.Level >= slog.LevelWarn:
 		n.app.note("%s:%s", capital(r.Message), rest)
-	case failure != nil && !errors.Is(failure, context.Canceled) && !errors.Is(failure, client.ErrClosed):
+	case failure != nil && !errors.Is(failure, context.Canceled) && !errors.Is(failure, client.ErrClosed) &&
+		!errors.Is(failure, client.ErrUnauthenticated) && !errors.Is(failure, client.ErrForbidden):
 		n.again(firstLine(plain(failure)))
 	}
 	return nil

@@ -139,3 +139,8 @@ func mask(s string) string {
 	s = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`).ReplaceAllString(s, "UUID")
 	return regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`).ReplaceAllString(s, "TIME")
 }
+
+// brokerEnv returns an environment in which only SKEIN_BROKER is set.
+func brokerEnv(addr string) func(string) string {
+	return func(name string) string { return map[string]string{"SKEIN_BROKER": addr}[name] }
+}

@@ -143,6 +143,11 @@ func (a *app) produce(c *cobra.Command, f produceFlags, topic string, files []st
 	}
 	defer p.lib.Close()
 	ctx := c.Context()
+	if a.usesTLS() { // the library would retry an untrusted certificate until --retry-for expires
+		if _, err := p.client.Discover(ctx); apiclient.IsTLSFailure(err) {
+			return explain(err, "discovery")
+		}
+	}
 
 	a.patience = f.retryFor
 	err = p.run(ctx, files)

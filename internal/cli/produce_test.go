@@ -260,7 +260,7 @@ func TestProduceShowsProgressOnATerminal(t *testing.T) {
 		}
 		out.Close()
 	}()
-	c := root(Options{In: in, Err: &locked{w: &errs}, Getenv: func(string) string { return b.URL }, Terminal: func(v any) bool { return v != any(in) }})
+	c := root(Options{In: in, Err: &locked{w: &errs}, Getenv: brokerEnv(b.URL), Terminal: func(v any) bool { return v != any(in) }})
 	c.SetArgs([]string{"produce", "t"})
 	if err := c.ExecuteContext(context.Background()); err != nil {
 		t.Fatal(err)
@@ -550,7 +550,7 @@ func TestProduceWithoutReaderOfReceipts(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	c := root(Options{
-		In: strings.NewReader("a\nb\n"), Out: brokenPipe{}, Err: io.Discard, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return false },
+		In: strings.NewReader("a\nb\n"), Out: brokenPipe{}, Err: io.Discard, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return false },
 	})
 	c.SetArgs([]string{"produce", "t", "--receipts"})
 	if err := c.ExecuteContext(t.Context()); ExitCode(err) != 1 || !strings.Contains(err.Error(), "the remaining input was not sent") {

@@ -67,7 +67,7 @@ func TestInterruptedQuestion(t *testing.T) {
 	in, typing := io.Pipe()
 	defer typing.Close()
 	var errs strings.Builder
-	c := root(Options{In: in, Out: io.Discard, Err: &errs, Getenv: func(string) string { return b.URL }, Terminal: func(any) bool { return true }})
+	c := root(Options{In: in, Out: io.Discard, Err: &errs, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return true }})
 	c.SetArgs([]string{"topics", "delete", "orders"})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

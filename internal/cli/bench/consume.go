@@ -39,6 +39,8 @@ type ConsumeConfig struct {
 	Checker *Checker
 	Arrived func(at time.Time, values [][]byte) // nil, or called for each run of records; calls may overlap
 	Follow  bool                                // go on until ctx ends
+
+	Credentials apiclient.Credentials // for Servers
 }
 
 // Consumer is a running group. Its counters may be read while it runs.

@@ -3,7 +3,6 @@ package bench
 import (
 	"context"
 	"fmt"
-	"net/http"
 
 	"github.com/skeinmq/skein/client"
 )
@@ -14,7 +13,7 @@ const mostRecords = 10_000
 // libraryMember is a member that is a consumer of the client library, with connections of its own. It commits as that does by
 // itself: an answer once all of it was taken.
 func (c *Consumer) libraryMember(ctx context.Context, i int) error {
-	lib, err := client.New(client.Config{Servers: c.cfg.Servers, Proxy: http.ProxyFromEnvironment})
+	lib, err := newClient(c.cfg.Servers, c.cfg.Credentials)
 	if err != nil {
 		return err
 	}

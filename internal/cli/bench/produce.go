@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/wait"
 )
 
@@ -34,6 +35,8 @@ type ProduceConfig struct {
 	Connections int
 	InFlight    int // records without an answer, over all connections (binary, client)
 	Batch       int // records in a request; without keys in a binary frame
+
+	Credentials apiclient.Credentials // the binary protocol uses only TLS
 }
 
 // Producer is a running load. Its counters may be read while it runs.

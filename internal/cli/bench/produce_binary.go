@@ -44,7 +44,7 @@ type flight struct {
 
 // dialBinary connects and shakes hands.
 func dialBinary(ctx context.Context, p *Producer, addr string) (sender, error) {
-	nc, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
+	nc, err := p.dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the binary produce port %s: %w", addr, err)
 	}

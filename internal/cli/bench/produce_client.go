@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 
@@ -27,7 +26,7 @@ type libraryConn struct {
 }
 
 func newLibrary(p *Producer) (sender, error) {
-	c, err := client.New(client.Config{Servers: p.cfg.Addrs, Proxy: http.ProxyFromEnvironment})
+	c, err := newClient(p.cfg.Addrs, p.cfg.Credentials)
 	if err != nil {
 		return nil, err
 	}

@@ -22,17 +22,22 @@ const requestTimeout = 30 * time.Second
 type httpConn struct {
 	p    *Producer
 	addr string
+	auth string // the Authorization header, if any
 	nc   net.Conn
 	in   *bufio.Reader
 	hist Histogram
 }
 
 func dialHTTP(ctx context.Context, p *Producer, addr string) (sender, error) {
-	nc, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
+	auth, err := p.cfg.Credentials.Authorization()
+	if err != nil {
+		return nil, err
+	}
+	nc, err := p.dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the produce port %s: %w", addr, err)
 	}
-	return &httpConn{p: p, addr: addr, nc: nc, in: bufio.NewReaderSize(nc, 4<<10)}, nil
+	return &httpConn{p: p, addr: addr, auth: auth, nc: nc, in: bufio.NewReaderSize(nc, 4<<10)}, nil
 }
 
 func (c *httpConn) close() { c.nc.Close() }
@@ -76,6 +81,9 @@ func (c *httpConn) request(dst []byte, key string, body []byte) []byte {
 	}
 	dst = append(dst, " HTTP/1.1\r\nHost: "...)
 	dst = append(dst, c.addr...)
+	if c.auth != "" {
+		dst = append(append(dst, "\r\nAuthorization: "...), c.auth...)
+	}
 	if c.p.cfg.Protocol == NDJSON {
 		dst = append(dst, "\r\nContent-Type: application/x-ndjson"...)
 	}

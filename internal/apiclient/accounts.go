@@ -1,0 +1,99 @@
+package apiclient
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+// WhoAmI returns the principal that the client authenticates as.
+func (c *Client) WhoAmI(ctx context.Context) (string, error) {
+	v, err := get[struct{ Principal string }](ctx, c, "/v1/whoami")
+	return v.Principal, err
+}
+
+// Users lists the users.
+func (c *Client) Users(ctx context.Context) ([]core.UserInfo, json.RawMessage, error) {
+	list, raw, err := getRaw[struct{ Users []core.UserInfo }](ctx, c, "/v1/users")
+	return list.Users, raw, err
+}
+
+// PutUser creates a user or changes its password.
+func (c *Client) PutUser(ctx context.Context, name, password string) error {
+	if !utf8.ValidString(password) { // JSON encoding would alter it
+		return errors.New("the password must be UTF-8 text")
+	}
+	_, err := c.Call(ctx, http.MethodPut, "/v1/users/"+url.PathEscape(name), map[string]string{"password": password}, nil)
+	return err
+}
+
+// DeleteUser deletes a user with its tokens, ACLs and quota.
+func (c *Client) DeleteUser(ctx context.Context, name string) error {
+	_, err := c.Call(ctx, http.MethodDelete, "/v1/users/"+url.PathEscape(name), nil, nil)
+	return err
+}
+
+// Tokens lists the API tokens.
+func (c *Client) Tokens(ctx context.Context) ([]core.TokenInfo, json.RawMessage, error) {
+	list, raw, err := getRaw[struct{ Tokens []core.TokenInfo }](ctx, c, "/v1/tokens")
+	return list.Tokens, raw, err
+}
+
+// NewToken is an API token with its secret, which cannot be retrieved again.
+type NewToken struct {
+	core.TokenInfo
+	Secret string `json:"secret"`
+}
+
+// CreateToken creates an API token for user.
+func (c *Client) CreateToken(ctx context.Context, user, description string, ttl time.Duration) (token NewToken, err error) {
+	body := map[string]string{"user": user, "description": description, "ttl": ttl.String()}
+	_, err = c.Call(ctx, http.MethodPost, "/v1/tokens", body, &token)
+	return token, err
+}
+
+// RevokeToken revokes an API token.
+func (c *Client) RevokeToken(ctx context.Context, id string) error {
+	_, err := c.Call(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil, nil)
+	return err
+}
+
+type aclList struct {
+	ACLs []core.ACL `json:"acls"`
+}
+
+// ACLs lists the ACLs.
+func (c *Client) ACLs(ctx context.Context) ([]core.ACL, json.RawMessage, error) {
+	list, raw, err := getRaw[aclList](ctx, c, "/v1/acls")
+	return list.ACLs, raw, err
+}
+
+// AddACLs adds the ACLs that do not exist yet.
+func (c *Client) AddACLs(ctx context.Context, acls []core.ACL) error {
+	_, err := c.Call(ctx, http.MethodPost, "/v1/acls", aclList{acls}, nil)
+	return err
+}
+
+// RemoveACLs removes exact matches.
+func (c *Client) RemoveACLs(ctx context.Context, acls []core.ACL) error {
+	_, err := c.Call(ctx, http.MethodPost, "/v1/acls/remove", aclList{acls}, nil)
+	return err
+}
+
+// Quotas lists the quotas.
+func (c *Client) Quotas(ctx context.Context) ([]core.Quota, json.RawMessage, error) {
+	list, raw, err := getRaw[struct{ Quotas []core.Quota }](ctx, c, "/v1/quotas")
+	return list.Quotas, raw, err
+}
+
+// PutQuota replaces a principal's quota. A quota without limits removes it.
+func (c *Client) PutQuota(ctx context.Context, q core.Quota) error {
+	_, err := c.Call(ctx, http.MethodPut, "/v1/quotas", q, nil)
+	return err
+}

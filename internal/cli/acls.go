@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/units"
+	"github.com/spf13/cobra"
+)
+
+func (a *app) aclsCommand() *cobra.Command {
+	return Group("acls", "Manage access control lists",
+		`An operation needs a matching allow and no matching deny. A PRINCIPAL is a user name,
+Cert:NAME, OIDC:SUBJECT, ANONYMOUS, or '*' for everyone who is authenticated.`,
+		listCommand(a, "acls", (*apiclient.Client).ACLs, aclTable),
+		a.aclChangeCommand("add", "Allow or deny operations", (*apiclient.Client).AddACLs),
+		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", removeACLs))
+}
+
+// principalArg expands a plain user name to its principal.
+func principalArg(arg string) string {
+	if arg == core.AnyPrincipal || strings.Contains(arg, ":") {
+		return arg
+	}
+	return "User:" + arg
+}
+
+func aclTable(acls []core.ACL) *table {
+	t := newTable("PRINCIPAL", "EFFECT", "OPERATION", "RESOURCE", "MATCH", "NAME")
+	for _, acl := range acls {
+		effect, match := "allow", "literal"
+		if acl.Deny {
+			effect = "deny"
+		}
+		if acl.Prefix {
+			match = "prefix"
+		}
+		t.row(acl.Principal, effect, string(acl.Operation), string(acl.Resource), match, acl.Name)
+	}
+	return t
+}
+
+// removeACLs fails if an ACL does not exist, so that a typo cannot pass for a revocation.
+func removeACLs(client *apiclient.Client, ctx context.Context, acls []core.ACL) error {
+	existing, _, err := client.ACLs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, acl := range acls {
+		if !slices.Contains(existing, acl) {
+			return fmt.Errorf("nothing was removed: %s has no such ACL for %s on %s %q; see 'broker acls list'", acl.Principal, acl.Operation, acl.Resource, acl.Name)
+		}
+	}
+	return client.RemoveACLs(ctx, acls)
+}
+
+func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client, context.Context, []core.ACL) error) *cobra.Command {
+	var f aclFlags
+	c := &cobra.Command{
+		Use: verb + " PRINCIPAL", Short: short,
+		Example: fmt.Sprintf(`  broker acls %s shop --producer --topic orders
+  broker acls %[1]s billing --consumer --topic orders --group billing
+  broker acls %[1]s Cert:etl --operation all --topic etl. --prefix`, verb),
+		Args: cobra.ExactArgs(1),
+	}
+	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		acls, err := f.expand(principalArg(args[0]))
+		if err != nil {
+			return Usage(c, err)
+		}
+		if err := apply(client, ctx, acls); err != nil {
+			return explain(err, "acls")
+		}
+		return aclTable(acls).write(a.Out)
+	})
+	fs := c.Flags()
+	fs.StringSliceVarP(&f.topics, "topic", "t", nil, "topic `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
+	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
+	fs.BoolVar(&f.prefix, "prefix", false, "treat topic and group names as prefixes")
+	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe or all (repeatable)")
+	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics")
+	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics and groups")
+	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
+	return c
+}
+
+type aclFlags struct {
+	topics, groups, operations []string
+	producer, consumer         bool
+	cluster, prefix, deny      bool
+}
+
+func (f aclFlags) check() error {
+	switch {
+	case len(f.topics)+len(f.groups) == 0 && !f.cluster:
+		return errors.New("--topic, --group or --cluster is required")
+	case (f.producer || f.consumer) == (len(f.operations) > 0):
+		return errors.New("use either --operation or the shortcuts --producer and --consumer")
+	case f.cluster && len(f.operations) == 0:
+		return errors.New("--cluster needs --operation")
+	case f.consumer && (len(f.topics) == 0 || len(f.groups) == 0):
+		return errors.New("--consumer needs --topic and --group; to read without a group, use --operation read")
+	case f.producer && !f.consumer && len(f.groups) > 0:
+		return errors.New("--producer does not apply to --group")
+	}
+	for _, name := range slices.Concat(f.topics, f.groups) {
+		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.prefix) {
+			return fmt.Errorf("invalid name %q: use a full name, a prefix with --prefix, or '*' alone", name)
+		}
+	}
+	return nil
+}
+
+// expand returns one ACL for each resource and operation.
+func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	add := func(op core.Operation, resource core.ResourceType, names ...string) {
+		for _, name := range names {
+			acls = append(acls, core.ACL{Principal: principal, Resource: resource, Name: name, Prefix: f.prefix && name != "", Operation: op, Deny: f.deny})
+		}
+	}
+	if f.producer {
+		add(core.OpWrite, core.ResourceTopic, f.topics...)
+		add(core.OpCreate, core.ResourceTopic, f.topics...)
+	}
+	if f.consumer {
+		f.operations = []string{string(core.OpRead)}
+	}
+	for _, text := range f.operations {
+		op, err := units.ParseEnum(text, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAll)
+		if err != nil {
+			return nil, fmt.Errorf("--operation: %w", err)
+		}
+		add(op, core.ResourceTopic, f.topics...)
+		add(op, core.ResourceGroup, f.groups...)
+		if f.cluster {
+			add(op, core.ResourceCluster, "")
+		}
+	}
+	return acls, nil
+}
