@@ -76,6 +76,7 @@ func TestGolden(t *testing.T) {
 		"kustomization":  func() ([]byte, error) { return Kustomization(kustomization) },
 		"chart":          func() ([]byte, error) { return Chart(chart, "skein", "prod", nil) },
 		"chart-with-all": func() ([]byte, error) { return Chart(chart, "orders", "prod", values(t, all)) },
+		"chart-secured":  func() ([]byte, error) { return Chart(chart, "skein", "prod", values(t, managed)) },
 		"chart-least": func() ([]byte, error) {
 			return Chart(chart, "skein", "prod", values(t, "{replicas: 1, networkPolicy: false, disruptionBudget: false}"))
 		},
@@ -150,6 +151,8 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"drainSeconds: 10m":                       "drainSeconds",
 		"service: {type: Headless}":               "type",
 		"spread: {zones: Always}":                 "zones",
+		"security: {tlsSecret: a}":                "security.enabled",
+		"security: {mode: strict}":                "mode",
 		"name: Skein":                             "name",
 		"serviceMonitor: {enabled: 'yes please'}": "enabled",
 	} {

@@ -25,6 +25,40 @@ settings: {}
 # Additional container environment variables.
 env: []
 
+# TLS, mutual TLS between brokers, authentication and ACLs. See docs/security.md.
+security:
+  enabled: false
+  # "optional" also admits plaintext and anonymous clients, to migrate a running cluster.
+  mode: required
+
+  # Existing Secrets to use instead of generated ones. Argo CD and `helm template` would generate
+  # new ones each time: set adminSecret, and either the two TLS Secrets or certManager.
+  adminSecret: ""    # key: password
+  tlsSecret: ""      # keys: tls.crt, tls.key, ca.crt
+  peerTLSSecret: ""  # keys: tls.crt, tls.key, ca.crt
+  # A Secret whose ca.crt verifies client certificates. Without it, they are not used.
+  clientCASecret: ""
+
+  # Further names for the certificate that clients see, such as a load balancer's.
+  extraDNSNames: []
+  extraIPAddresses: []
+  clusterDomain: cluster.local
+
+  # Have cert-manager issue and renew the certificates.
+  certManager:
+    enabled: false
+    # Issuer of the certificate that clients see. Defaults to a private CA, as brokers always use.
+    issuerRef: {}
+
+  # Let pods log in with projected service-account tokens.
+  serviceAccountTokens:
+    enabled: false
+    # From `kubectl get --raw /.well-known/openid-configuration`.
+    # Defaults to https://kubernetes.default.svc.<clusterDomain>.
+    issuer: ""
+    # Defaults to <name>.<namespace>.
+    audience: ""
+
 storage:
   # Volume size per broker and storage class (empty for the default). Both are immutable.
   size: 20Gi
@@ -52,6 +86,10 @@ service:
 
 # Restrict the inter-broker ports to broker pods.
 networkPolicy: true
+# Also restrict the other ports, with lists of NetworkPolicy peers. An empty list allows everyone.
+networkPolicyFrom:
+  clients: []
+  metrics: []
 
 # Let node drains evict only one broker at a time.
 disruptionBudget: true

@@ -1,5 +1,7 @@
 {{- if .Values.networkPolicy }}
-# Restricts the inter-broker ports to broker pods. Client and metrics ports stay open.
+{{- $from := .Values.networkPolicyFrom | default dict }}
+{{- $restricted := or $from.clients $from.metrics }}
+# Restricts the inter-broker ports to broker pods.{{ if not $restricted }} Client and metrics ports stay open.{{ end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -16,8 +18,25 @@ spec:
         - port: client
         - port: producer
         - port: consumer
+        {{- if not $restricted }}
         - port: metrics
+        {{- end }}
         - port: binary
+      {{- with $from.clients }}
+      from:
+        {{- toYaml . | nindent 8 }}
+        - podSelector: # the CLI under kubectl exec
+            matchLabels:
+              {{- include "skein.selector" $ | nindent 14 }}
+      {{- end }}
+    {{- if $restricted }}
+    - ports:
+        - port: metrics
+      {{- with $from.metrics }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     - from:
         - podSelector:
             matchLabels:

@@ -1,4 +1,6 @@
 {{- $replicas := include "skein.replicas" . -}}
+{{- $secrets := include "skein.secrets" . | fromYaml -}}
+{{- include "skein.checkSecurity" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -7,6 +9,9 @@ metadata:
     {{- include "skein.labels" . | nindent 4 }}
   annotations:
     skein/chart-replicas: {{ quote $replicas }}
+    {{- with include "skein.security" . }}
+    skein/security: {{ . }}
+    {{- end }}
 spec:
   {{- with $replicas }}
   replicas: {{ . }}
@@ -94,6 +99,7 @@ spec:
               value: /data
             {{- $grace := printf "%ds" (int .Values.drainSeconds) }}
             {{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" }}
+            {{- $settings = include "skein.securitySettings" . | fromYaml | merge $settings }}
             {{- range $name, $value := .Values.settings }}
             {{- $_ := set $settings $name $value }}
             {{- end }}
@@ -157,6 +163,23 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+            {{- range $dir, $_ := $secrets }}
+            - name: {{ $dir }}
+              mountPath: /etc/skein/{{ $dir }}
+              readOnly: true
+            {{- end }}
+      {{- with $secrets }}
+      volumes:
+        {{- range $dir, $secret := . }}
+        - name: {{ $dir }}
+          secret:
+            secretName: {{ quote $secret }}
+            defaultMode: 288 # 0440
+            {{- if eq $dir "client-ca" }}
+            items: [{key: ca.crt, path: ca.crt}]
+            {{- end }}
+        {{- end }}
+      {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

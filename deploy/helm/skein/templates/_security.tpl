@@ -1,0 +1,107 @@
+{{/*
+The security mode, "required" or "optional", or nothing if security is disabled.
+
+With --reuse-values from chart 0.1.0, values.yaml does not apply. Every template therefore allows
+for missing security values and supplies the defaults itself.
+*/}}
+{{- define "skein.security" -}}
+{{- if (.Values.security).enabled }}{{ .Values.security.mode | default "required" }}{{ end -}}
+{{- end }}
+
+{{/*
+Rejects values that would leave a cluster open by mistake, and upgrades that skip the optional mode:
+during such a rollout, old and new pods could not connect to each other.
+*/}}
+{{- define "skein.checkSecurity" -}}
+{{- $mode := include "skein.security" . -}}
+{{- $s := .Values.security | default dict -}}
+{{- if and (not $mode) (or $s.adminSecret $s.tlsSecret $s.peerTLSSecret $s.clientCASecret ($s.certManager).enabled ($s.serviceAccountTokens).enabled) -}}
+  {{- fail "the security values have no effect without security.enabled=true" -}}
+{{- end -}}
+{{- if and ($s.certManager).issuerRef (not ($s.certManager).enabled) -}}
+  {{- fail "security.certManager.issuerRef needs security.certManager.enabled=true" -}}
+{{- end -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "skein.name" .) -}}
+{{- $was := dig "metadata" "annotations" "skein/security" "" $live -}}
+{{- if and (eq $was "required") (not $mode) -}}
+  {{- fail "this upgrade would disable TLS and authentication. Set security.enabled=true. To disable them, roll out security.mode=optional first" -}}
+{{- end -}}
+{{- if and (eq $mode "required") (not $was) (dig "spec" "replicas" 0 $live) -}}
+  {{- fail "the running brokers do not use TLS yet. Roll out security.mode=optional first, then security.mode=required; see docs/security.md" -}}
+{{- end -}}
+{{- end }}
+
+{{/* The Secret for each directory in /etc/skein, as YAML. */}}
+{{- define "skein.secrets" -}}
+{{- if include "skein.security" . -}}
+{{- $name := include "skein.name" . -}}
+admin: {{ .Values.security.adminSecret | default (print $name "-admin") | quote }}
+tls: {{ .Values.security.tlsSecret | default (print $name "-tls") | quote }}
+peer-tls: {{ .Values.security.peerTLSSecret | default (print $name "-peer-tls") | quote }}
+{{- with .Values.security.clientCASecret }}
+client-ca: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The settings that the security values imply, as YAML. */}}
+{{- define "skein.securitySettings" -}}
+{{- with $mode := include "skein.security" . -}}
+auth: {{ $mode }}
+admin-password-file: /etc/skein/admin/password
+tls-mode: {{ $mode }}
+tls-cert-file: /etc/skein/tls/tls.crt
+tls-key-file: /etc/skein/tls/tls.key
+peer-tls-mode: {{ $mode }}
+peer-tls-cert-file: /etc/skein/peer-tls/tls.crt
+peer-tls-key-file: /etc/skein/peer-tls/tls.key
+peer-tls-ca-file: /etc/skein/peer-tls/ca.crt
+{{- if $.Values.security.clientCASecret }}
+tls-client-ca-file: /etc/skein/client-ca/ca.crt
+{{- end }}
+{{- $tokens := $.Values.security.serviceAccountTokens | default dict }}
+{{- if $tokens.enabled }}
+{{- $issuer := $tokens.issuer | default (print "https://kubernetes.default.svc." ($.Values.security.clusterDomain | default "cluster.local")) }}
+oidc-issuer: {{ quote $issuer }}
+oidc-audience: {{ $tokens.audience | default (printf "%s.%s" (include "skein.name" $) $.Release.Namespace) | quote }}
+{{- /* Only the API server may receive the broker's own token. */}}
+{{- if or (not $tokens.issuer) (has $issuer (list "https://kubernetes.default.svc" "https://kubernetes.default.svc.cluster.local")) }}
+oidc-ca-file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt
+oidc-token-file: /var/run/secrets/kubernetes.io/serviceaccount/token
+{{- end }}
+{{- end }}
+# For the CLI under kubectl exec, which could read these files in any case.
+ca-file: /etc/skein/tls/ca.crt
+user: admin
+password-file: /etc/skein/admin/password
+{{- end }}
+{{- end }}
+
+{{/*
+The certificates that the chart must provide, as YAML keyed by Secret name. Wildcards cover every
+pod, so scaling needs no new certificate. The loopback names serve kubectl exec and port-forward.
+*/}}
+{{- define "skein.certificates" -}}
+{{- if include "skein.security" . -}}
+{{- $name := include "skein.name" . -}}
+{{- $s := .Values.security -}}
+{{- if not $s.tlsSecret }}
+{{- $ns := .Release.Namespace }}
+{{- $names := list $name "localhost" }}
+{{- range list $ns (print $ns ".svc") (print $ns ".svc." ($s.clusterDomain | default "cluster.local")) }}
+{{- $names = concat $names (list (print $name "." .) (print "*." $name "-brokers." .)) }}
+{{- end }}
+{{ $name }}-tls:
+  dnsNames: {{ concat $names ($s.extraDNSNames | default list) | toJson }}
+  ipAddresses: {{ concat (list "127.0.0.1") ($s.extraIPAddresses | default list) | toJson }}
+  usages: [digital signature, server auth]
+  issuerRef: {{ toJson ($s.certManager).issuerRef }}
+{{- end }}
+{{- if not $s.peerTLSSecret }}
+{{ $name }}-peer-tls:
+  dnsNames: [{{ dig "peer-tls-name" "peer.skein.internal" (.Values.settings | default dict) | quote }}]
+  ipAddresses: []
+  usages: [digital signature, server auth, client auth]
+{{- end }}
+{{- end }}
+{{- end }}
