@@ -15,9 +15,9 @@ import (
 
 // Key prefixes of the offset cache in the local database:
 //
-//	p/ | topic id:16 | partition:4                    value: applied:8, the first offset of the positions log not in the view
-//	p/ | topic id:16 | partition:4 | name of a group  value: its position, as in the log
-//	r/ | topic id:16 | partition:4 | other key        value: what the log has under that key: a retry, or settings (retry.go)
+//	p/ | topic id:16 | partition:4                    value: applied:8, the first uncached offset of the log
+//	p/ | topic id:16 | partition:4 | name of a group  value: its committed offset, as in the log
+//	r/ | topic id:16 | partition:4 | other key        value: a retry or settings (retry.go)
 //
 // The topic id is that of the consumed topic. Integers are big-endian. Group names are never empty,
 // so the first key is unambiguous. A partition's entries and applied offset change in one

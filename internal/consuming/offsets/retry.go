@@ -81,9 +81,9 @@ func decodeRetry(b []byte) (Retry, error) {
 
 // Record keys in an offsets log. Group names contain no control characters.
 //
-//	group                      its position
+//	group                      its committed offset
 //	group | 0x00 | offset:8    a retry of the record at that offset
-//	group | 0x01               the settings of a group; only in the positions logs of the topic of topics
+//	group | 0x01               the settings of a group; only in the metadata topic's offsets logs
 const (
 	retrySeparator = "\x00"
 	SettingsSuffix = "\x01"
