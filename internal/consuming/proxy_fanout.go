@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// branch is what one broker has for a poll.
+// branch is one broker's result for a proxied poll.
 type branch struct {
 	peer    topology.Ordinal
 	local   bool
@@ -21,19 +21,19 @@ type branch struct {
 	records bool
 }
 
-// fanout is one poll and how its branches are asked.
+// fanout runs one poll across brokers.
 type fanout struct {
 	px   *pollProxy
 	ses  *session
 	q    pollQuery
-	tail bool // nobody is asked first
+	tail bool // poll all brokers at once, without trying one first
 }
 
-// fanoutStatus is what the branches say that brought nothing.
+// fanoutStatus summarizes the branches that returned no records.
 type fanoutStatus struct{ unreached bool }
 
-// run asks whoever leads what the consumer owns, and asks anew when that changes while the poll waits. unreached tells
-// that some of that could not be asked for.
+// run polls the leaders of the consumer's partitions, and restarts if they change during the wait.
+// unreached reports that some partitions were unavailable.
 func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, unreached bool) {
 	for until := a.px.cfg.Now().Add(a.q.Wait); ; {
 		peers, missing := a.px.leadersFor(a.ses)
@@ -54,8 +54,8 @@ func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, u
 	}
 }
 
-// pollAll asks one broker, and then, if that has nothing, all of them at once: the first to have records counts. Without any
-// records it is the local branch.
+// pollAll tries one broker and, if it has no records, all of them concurrently. It returns the
+// first branch with records, or else the local branch.
 func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch, fanoutStatus) {
 	g := a.ses.group
 	g.mu.Lock()
@@ -85,11 +85,11 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch,
 		n++
 		go func() { results <- a.pollOne(ctx, peers, i, a.q.Wait) }()
 	}
-	best, over := first, false // over: a newer poll of the consumer has come
+	best, over := first, false // over: superseded by a newer poll
 	for range n {
 		b := <-results
 		switch {
-		case b.records && (best.records || over): // its records are given back
+		case b.records && (best.records || over):
 			a.drop(&b)
 			continue
 		case b.records:
@@ -111,19 +111,19 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch,
 		best = branch{local: true, polled: pollResult{outcome: core.PollEmpty}}
 	}
 	if first.local && best.local && a.q.Wait > 0 {
-		best.polled.damaged = append(first.polled.damaged, best.polled.damaged...) // each part is told once
+		best.polled.damaged = append(first.polled.damaged, best.polled.damaged...) // the second poll does not report it again
 	}
 	return best, left
 }
 
-// At the tail an answer is small and comes after a while.
+// A response smaller than tailBytes that took longer than tailWait is a tail read.
 const (
 	tailBytes = 64 << 10
 	tailWait  = 500 * time.Microsecond
 )
 
-// recordTail notes whether the consumer is at the tail: then its next poll asks all at once and waits, since whoever is asked
-// first has nothing most of the time.
+// recordTail records whether the consumer is at the tail. If so, its next poll skips the attempt at
+// a single broker, which would usually be empty.
 func (a *fanout) recordTail(b *branch, took time.Duration) {
 	bytes := b.remote.Len()
 	if b.local {
@@ -135,7 +135,7 @@ func (a *fanout) recordTail(b *branch, took time.Duration) {
 	a.ses.atTail = bytes < tailBytes && took > tailWait
 }
 
-// pollOne asks the broker whose turn it is: this one is the last.
+// pollOne polls peers[turn], or this broker if turn is len(peers).
 func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int, timeout time.Duration) branch {
 	q := a.q
 	q.Wait = timeout
@@ -148,15 +148,15 @@ func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 	b := branch{peer: peers[turn]}
 	for until := a.px.cfg.Now().Add(timeout); ; {
 		old := false
-		if timeout > 0 && q.AcksByID { // else when a poll began says what was delivered before it: see awaitDirectPolls
+		if timeout > 0 && q.AcksByID { // implicit acks depend on a poll's start time: see awaitDirectPolls
 			b.remote, old, b.err = a.px.peers.longPoll(ctx, b.peer, a.ses, &q, q.Wait)
 		} else {
-			a.ses.parked.cancel(b.peer) // what it may be about to bring, this poll gives back and brings itself
+			a.ses.parked.cancel(b.peer) // this poll releases and rereads its records
 			b.remote, b.err = a.px.peers.poll(ctx, b.peer, a.ses, &q)
 		}
 		b.records = b.err == nil && b.remote.Outcome == core.PollRecords
 		if rest := until.Sub(a.px.cfg.Now()); old && !b.records && rest > 0 && ctx.Err() == nil {
-			q.Wait = rest // that was over before this poll
+			q.Wait = rest // the parked poll ended before this one's deadline
 			continue
 		}
 		q.Wait = until.Sub(a.px.cfg.Now()) - pollRetryDelay
@@ -168,11 +168,11 @@ func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 	}
 }
 
-// pollRetryDelay is how long a poll that waits leaves a broker alone that cannot serve what it leads, as for a moment after it
-// has begun to lead.
+// pollRetryDelay is a long poll's pause before retrying a broker that cannot serve its partitions,
+// such as a new leader.
 const pollRetryDelay = 500 * time.Millisecond
 
-// drop gives back what a branch has that is not delivered.
+// drop releases the records of a branch that will not be delivered.
 func (a *fanout) drop(b *branch) {
 	if !b.local {
 		b.remote.release()

@@ -24,7 +24,7 @@ type forwarder struct {
 	sequence atomic.Int64 // of the last proxied poll
 }
 
-// forwardGrace is how long an answer of another broker may take beyond the wait that was asked for.
+// forwardGrace is how long a peer may take to respond, beyond the requested wait.
 const forwardGrace = 2 * time.Second
 
 // peerResult is a peer's response to a poll.
@@ -33,7 +33,7 @@ type peerResult struct {
 	mem *fetch.Reservation // covers the payload
 }
 
-// release frees the memory reserved for a response of fetch.
+// release frees the memory reserved for the payload.
 func (a *peerResult) release() { a.mem.Release() }
 
 // withBudget runs a repeatable request for records at a peer, within the budget for proxied responses.
@@ -92,8 +92,7 @@ func (fw *forwarder) pollOnce(ctx context.Context, peer topology.Ordinal, ses *s
 	return a, err
 }
 
-// ack commits the answer with that id at the broker that gave it, as the next poll there would. Where that fails its
-// records are delivered again.
+// ack commits response id at peer, as a poll there would. On failure the records are redelivered.
 func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *session, id string, ahead []string) core.AckResult {
 	ctx, cancel := context.WithTimeout(ctx, forwardGrace)
 	defer cancel()
@@ -118,14 +117,13 @@ func (fw *forwarder) commit(ctx context.Context, peer topology.Ordinal, ses *ses
 	return fw.cfg.Cluster.Forwarder.Commit(ctx, peer, r)
 }
 
-// nack is nack at another broker.
 func (fw *forwarder) nack(ctx context.Context, peer topology.Ordinal, ses *session, n core.NackRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+forwardGrace)
 	defer cancel()
 	return fw.cfg.Cluster.Forwarder.Nack(ctx, peer, core.Consumer{ID: ses.id}, n)
 }
 
-// introduce tells another broker of ses, which it does not know.
+// introduce registers ses with a peer that does not know it.
 func (fw *forwarder) introduce(ctx context.Context, peer topology.Ordinal, ses *session) {
 	body, err := json.Marshal(ses.info(fw.cfg.Now()))
 	if err != nil {
@@ -133,15 +131,15 @@ func (fw *forwarder) introduce(ctx context.Context, peer topology.Ordinal, ses *
 	}
 	ctx, cancel := context.WithTimeout(ctx, fw.cfg.PeerTimeout)
 	defer cancel()
-	_, _ = fw.cfg.Cluster.Gossiper.SendConsumerRegister(ctx, peer, body) // the poll that follows says what came of it
+	_, _ = fw.cfg.Cluster.Gossiper.SendConsumerRegister(ctx, peer, body) // the next poll reports any failure
 }
 
-// reportDropped has the broker that gave an answer take it back at once, since it was not handed on: another one may ask for the consumer
-// next, and would wait for its ack.
+// reportDropped asks a peer to release a response that was not relayed. A poll through another
+// broker would otherwise wait for its ack.
 func (fw *forwarder) reportDropped(ses *session, id string) {
 	g := ses.group
 	g.mu.Lock()
-	alone := len(ses.sequences) == 0 // no other broker has asked for it, so the next poll comes from here too
+	alone := len(ses.sequences) == 0 // no peer has proxied a poll, so expect the next one here
 	g.mu.Unlock()
 	peer, ok := brokerOf(id)
 	if alone || !ok {
@@ -154,11 +152,11 @@ func (fw *forwarder) reportDropped(ses *session, id string) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), fw.cfg.PeerTimeout)
 		defer cancel()
-		_, _ = fw.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body) // else the next poll takes it back
+		_, _ = fw.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body) // on failure, the next poll releases it
 	}()
 }
 
-// nextSequence numbers a poll for another broker. It goes on growing after a restart.
+// nextSequence numbers a proxied poll. It is based on the clock, so it increases across restarts.
 func (fw *forwarder) nextSequence() int64 {
 	for {
 		last := fw.sequence.Load()
@@ -169,7 +167,7 @@ func (fw *forwarder) nextSequence() int64 {
 	}
 }
 
-// prefetchedFrom is the id of ahead that names an answer of that broker, as a list for another ack.
+// prefetchedFrom returns the id in a.Prefetched that peer issued, as a list of at most one.
 func prefetchedFrom(a core.Ack, peer topology.Ordinal) []string {
 	for i, id := range a.Prefetched {
 		if of, ok := brokerOf(id); ok && of == peer {
@@ -179,7 +177,7 @@ func prefetchedFrom(a core.Ack, peer topology.Ordinal) []string {
 	return nil
 }
 
-// brokerOf is the broker that gave the answer with that id.
+// brokerOf returns the broker that issued a poll id or event id.
 func brokerOf(id string) (topology.Ordinal, bool) {
 	for i := range len(id) {
 		if id[i] == '.' {

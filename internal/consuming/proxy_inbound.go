@@ -28,16 +28,16 @@ func (px *pollProxy) servePeer(ctx context.Context, from topology.Ordinal, ses *
 	return px.dispatcher.poll(ctx, ses, q)
 }
 
-// A consumer that names its answers may ask another broker each time. What such a broker asks for it says with its first poll that all that is
-// open did not arrive. But a poll may be late: sent for a request that was answered with records of somebody else, and overtaken by those
-// that the consumer has made through a third broker since. It must not take back what that one has just handed on. Only the
-// consumer knows which of them came first, and says so with its next ack, so that is waited for.
+// A consumer that acks by id may poll a different broker each time. A proxied poll releases the
+// open responses, but it can arrive late: its request was already served from another leader, and
+// the consumer has since polled through a second proxy. It must not release what that proxy has
+// just relayed. Only the consumer's next ack reveals the order, so the poll waits for it.
 
-// ackCheckInterval is how often it looks whether the ack has come.
+// ackCheckInterval is how often isOvertaken checks for the ack.
 const ackCheckInterval = 5 * time.Millisecond
 
-// isOvertaken waits until it is known whether a poll of another broker comes behind what a third one was given. Then it is of no use. What is named
-// in ahead is with the consumer, and stays open: nobody waits for the ack of that.
+// isOvertaken waits up to AckGrace to learn whether a poll through another broker has made this one
+// obsolete. It does not wait for the responses in ahead, which the client has and which stay open.
 func (px *pollProxy) isOvertaken(ctx context.Context, ses *session, ahead []string) bool {
 	from, began := peerOf(ctx), px.cfg.Now()
 	waits := func() (wait, late bool) {

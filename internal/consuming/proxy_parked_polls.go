@@ -12,42 +12,42 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// A consumer at the tail polls again within a moment, wherever the last records came from. The polls of the other brokers,
-// which still wait then, are not ended for that but left for its next poll to go on with. What one brings while no poll of
-// the consumer waits for it is given back, as that of any branch that is not delivered.
+// A consumer at the tail polls again almost immediately. When one broker returns records, the long
+// polls at the others are therefore parked instead of canceled, and the next poll resumes them.
+// Records that arrive while a poll is parked are released.
 
-// parkedPolls are the polls of other brokers that wait for one session.
+// parkedPolls holds a session's outstanding long polls at peers.
 type parkedPolls struct {
 	mu     sync.Mutex
 	byPeer map[topology.Ordinal]*parkedPoll // under mu
 }
 
-// parkedPoll is one of them.
+// parkedPoll is one long poll at a peer.
 type parkedPoll struct {
-	key    string // polls alike go on with it
+	key    string // see parkKey
 	cancel context.CancelFunc
-	done   chan struct{} // closed when the answer is there
-	sent   atomic.Bool   // the request is on its way
+	done   chan struct{} // closed when result and err are set
+	sent   atomic.Bool   // the request has been written
 	result peerResult    // once done
 	err    error         // once done
 
 	// Under parkedPolls.mu.
-	waited bool        // a poll waits for it
-	ended  bool        // the answer is there, or about to be
-	expiry *time.Timer // ends it when no poll comes; nil while one waits
+	waited bool        // a client's poll is waiting for it
+	ended  bool        // result and err are set; done is about to close
+	expiry *time.Timer // cancels it unless resumed; nil while waited
 }
 
-// parkTimeout is how long a poll of another broker is left waiting for the next poll of its consumer.
+// parkTimeout is how long a parked poll waits to be resumed.
 const parkTimeout = 250 * time.Millisecond
 
-// parkKey tells what polls have in common that may go on with each other.
+// parkKey returns the parameters that must match for q to resume a parked poll.
 func parkKey(peer topology.Ordinal, q *pollQuery) string {
 	return strings.Join([]string{q.Encoding.MediaType, strconv.Itoa(q.MaxBytes), strconv.Itoa(q.MaxRecords), strings.Join(prefetchedFrom(q.Ack, peer), ",")}, "\x00")
 }
 
-// park lets p wait on for the next poll, for a moment. One that is not sent yet ends: the consumer may ask another broker next, and a
-// request that comes after that would take back what it was given there.
-// ended tells that the answer is there, and nobody takes it.
+// park keeps p running for parkTimeout. An unsent request is canceled instead: it could arrive
+// after the consumer's next poll elsewhere and release those records. ended reports that p already
+// has a result, which the caller must discard.
 func (st *parkedPolls) park(peer topology.Ordinal, p *parkedPoll) (ended bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -61,7 +61,7 @@ func (st *parkedPolls) park(peer topology.Ordinal, p *parkedPoll) (ended bool) {
 	return false
 }
 
-// drop ends p.
+// drop cancels and removes p.
 func (st *parkedPolls) drop(peer topology.Ordinal, p *parkedPoll) {
 	p.cancel()
 	st.mu.Lock()
@@ -69,14 +69,14 @@ func (st *parkedPolls) drop(peer topology.Ordinal, p *parkedPoll) {
 	st.forget(peer, p)
 }
 
-// forget takes p out. The caller holds mu.
+// forget removes p. The caller holds mu.
 func (st *parkedPolls) forget(peer topology.Ordinal, p *parkedPoll) {
 	if st.byPeer[peer] == p {
 		delete(st.byPeer, peer)
 	}
 }
 
-// cancel ends what waits at one broker: no poll goes on with it.
+// cancel drops the poll at peer, if any.
 func (st *parkedPolls) cancel(peer topology.Ordinal) {
 	st.mu.Lock()
 	p := st.byPeer[peer]
@@ -86,7 +86,7 @@ func (st *parkedPolls) cancel(peer topology.Ordinal) {
 	}
 }
 
-// cancelAll ends all that wait: the session is gone, or another broker polls for it.
+// cancelAll drops all polls, when the session ends or moves to another proxy.
 func (st *parkedPolls) cancelAll() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -99,7 +99,7 @@ func (st *parkedPolls) cancelAll() {
 	clear(st.byPeer)
 }
 
-// longPoll is poll for a poll that waits, up to wait. old tells that it went on with a poll that was there.
+// longPoll polls peer for up to wait. old reports that it resumed a parked poll.
 func (fw *forwarder) longPoll(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery, wait time.Duration) (a peerResult, old bool, err error) {
 	p, old := fw.resumeOrStart(peer, ses, q)
 	over := time.NewTimer(wait)
@@ -118,7 +118,7 @@ func (fw *forwarder) longPoll(ctx context.Context, peer topology.Ordinal, ses *s
 	return peerResult{PollResult: core.PollResult{Outcome: core.PollEmpty}}, old, ctx.Err()
 }
 
-// resumeOrStart finds the poll to go on with, or begins one.
+// resumeOrStart resumes a matching parked poll or starts a new one.
 func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQuery) (p *parkedPoll, old bool) {
 	key := parkKey(peer, q)
 	st := &ses.parked
@@ -129,7 +129,7 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 			p.waited, p.expiry = true, nil
 			return p, true
 		}
-		p.cancel() // the new one takes its place at the other broker too
+		p.cancel() // the new poll also supersedes it at the peer
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p = &parkedPoll{key: key, cancel: cancel, done: make(chan struct{}), waited: true}
@@ -148,7 +148,7 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 		if !p.waited {
 			p.result.release()
 		}
-		lost := p.expiry != nil // nobody waits for it
+		lost := p.expiry != nil // it completed while parked
 		if lost {
 			p.expiry.Stop()
 			st.forget(peer, p)

@@ -21,8 +21,8 @@ type pollProxy struct {
 	acks       *ackRouter
 }
 
-// pollAll is a poll served by all brokers that lead what the consumer owns. They take turns in being asked first, so
-// that none of them is left out where another one always has records.
+// pollAll serves a poll from all leaders of the consumer's partitions. The first broker to try
+// rotates, so that a busy one cannot starve the others.
 func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
 	responded := ses.awaits()
 	defer responded()
@@ -60,8 +60,8 @@ func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, re
 	}
 }
 
-// pollLocal is a poll of a client that asks each broker itself: it gets what this one leads. The answer before it may still
-// be another broker's, as where the client has just begun to do so.
+// pollLocal serves only local partitions, for a client that polls each broker directly. Its ack may
+// still refer to a peer's response if the client has just switched.
 func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
 	responded := ses.awaits()
 	defer responded()
@@ -82,8 +82,8 @@ func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, 
 	return px.dispatcher.respond(respond, ses, &p, err)
 }
 
-// leadersFor lists the other brokers that lead what the member of ses owns. missing tells that some partition has no leader
-// that is up.
+// leadersFor returns the live peers that lead partitions assigned to ses. missing reports a
+// partition without a live leader.
 func (px *pollProxy) leadersFor(ses *session) (peers []topology.Ordinal, missing bool) {
 	live := px.cfg.Cluster.Peers.Live()
 	for _, start := range px.assigner.ownedTokens(ses) {
@@ -102,7 +102,7 @@ func (px *pollProxy) leadersFor(ses *session) (peers []topology.Ordinal, missing
 	return peers, missing
 }
 
-// relay writes the answer of another broker, and remembers whether that came to its end.
+// relay sends a peer's response to the client and records whether the write completed.
 func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, respond core.Responder[core.PollResult]) {
 	defer from.release()
 	g := ses.group
@@ -117,7 +117,7 @@ func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, 
 		if complete {
 			a.state = written
 		} else if ses.relayed == a {
-			ses.relayed = nil // the next poll gives it back
+			ses.relayed = nil // the next poll releases it
 		}
 		close(a.done)
 	}()

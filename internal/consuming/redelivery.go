@@ -22,8 +22,8 @@ type redelivery struct {
 // retryBatchWindow batches notifications for retries that become due at about the same time.
 const retryBatchWindow = 5 * time.Millisecond
 
-// loadRetriesDelay is how long after a change of leaders retries are looked for that no member has asked for: what members poll is loaded
-// before.
+// loadRetriesDelay postpones the background load after a leadership change, so that the partitions
+// that members poll load first.
 const loadRetriesDelay = 5 * time.Second
 
 // run wakes polls when retries become due and starts dead-letter passes, until ctx ends.
@@ -93,7 +93,7 @@ func (rv *redelivery) dropRetry(l *offsets.Log, group string, t *topology.Topic,
 	rv.metrics.retryDropped()
 	rv.log.Warn().Str("group", group).Str("topic", t.Name).Int32("partition", int32(l.Source.Partition)).Int64("offset", int64(r.Offset)).
 		Msg("dropped pending retry: the record is no longer readable")
-	if r.Offset >= rv.cfg.Logs.Info(l.Source).HighWatermark { // the log has lost its end: what comes there is another record
+	if r.Offset >= rv.cfg.Logs.Info(l.Source).HighWatermark { // the log lost its tail, so the offset will be reused
 		rv.store.SetRetry(l, group, r.Offset, nil)
 		return
 	}

@@ -20,22 +20,22 @@ type registrar struct {
 	peerUp chan struct{} // signaled when a peer has come up
 }
 
-// registration is what a consumer asks for.
+// registration is a join from a client, a peer or an expired connection.
 type registration struct {
 	core.JoinRequest
-	expired *expiredSession // not nil when the broker registers it again by itself
+	expired *expiredSession // set when reviving an expired session
 
-	// What another broker tells of a member.
+	// Set for a member that a peer reported.
 	fromPeer   bool
-	renewed    bool      // it has just registered there, so it may have begun anew
+	renewed    bool      // just registered there, so it may have restarted
 	registered time.Time // its first registration
-	epoch      int64     // names its last one, see session.observeEpoch
+	epoch      int64     // see session.observeEpoch
 	seen       time.Time // its last request that any broker knows of
-	alive      time.Time // its last request to the broker that tells; zero when there was none
+	alive      time.Time // its last request to the reporting peer, or zero
 }
 
-// register makes a consumer a member of its group and returns once it is known where the group begins on each topic
-// that exists. known tells that it was registered alike before; then nothing changes.
+// register adds a consumer to its group and initializes the group's offsets on existing topics.
+// known reports that an identical registration already existed.
 func (rg *registrar) register(ctx context.Context, r registration) (known bool, err error) {
 	if err := r.Validate(rg.cfg.MaxTopics); err != nil {
 		return false, err
@@ -78,8 +78,9 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 	return false, nil
 }
 
-// announce has a member that names its id in each request, and has registered here, begin anew: at the other brokers, and then here. Until most
-// of them know of it nobody is told that there is a later registration: the consumer may have given it up, and have registered elsewhere.
+// announce starts a new epoch for a consumer that registered here by id. The local session adopts
+// it only after a majority has it, so that a failed registration does not spread by gossip: the
+// consumer may have given up and registered elsewhere.
 func (rg *registrar) announce(ctx context.Context, id string) error {
 	ses, err := rg.members.find(id, nil)
 	if err != nil {
@@ -94,8 +95,9 @@ func (rg *registrar) announce(ctx context.Context, id string) error {
 	return nil
 }
 
-// replicate tells the other brokers of a registration, as the consumer may ask any of them next. The error is topology.ErrUnavailable when fewer than
-// most know of it after RetryTimeout: the others would take what the process before was given for dealt with.
+// replicate sends a registration to the peers, since the consumer may contact any of them next. It
+// returns topology.ErrUnavailable without a majority after RetryTimeout. Uninformed brokers could
+// otherwise implicitly commit records that went to the consumer's previous process.
 func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
 	return rg.cluster.retry(ctx, func() error {
 		if !rg.cluster.isQuorum(rg.sendRegistration(ctx, info)) {
@@ -105,10 +107,12 @@ func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
 	})
 }
 
-// registerAttempts is how often a broker that counts as up is told of a registration. By then it counts as down, or is cut off from this one only: see ackRouter.settlePeers.
+// registerAttempts limits the attempts to reach a live peer. After them the peer is either
+// considered down or partitioned from this broker only: see ackRouter.settlePeers.
 const registerAttempts = 3
 
-// sendRegistration tells the brokers that are up of a registration, and again those that do not answer. It returns those that know of it.
+// sendRegistration broadcasts a registration, repeating it if any peer fails. It returns the peers
+// that accepted it, possibly with duplicates.
 func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (reported []topology.Ordinal) {
 	for range registerAttempts {
 		missed := false
@@ -120,7 +124,7 @@ func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (re
 			missed = missed || err != nil
 		})
 		cancel()
-		if !missed || ctx.Err() != nil { // nobody waits for it any more
+		if !missed || ctx.Err() != nil {
 			break
 		}
 	}
@@ -131,7 +135,7 @@ func (rg *registrar) handleRegister(ctx context.Context, _ topology.Ordinal, m m
 	return nil, rg.adopt(ctx, m)
 }
 
-// announceLeave tells the other brokers that ses has left.
+// announceLeave records a tombstone for ses and notifies the peers.
 func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
 	if ses.conn != nil {
 		return
@@ -141,8 +145,9 @@ func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
 	rg.cluster.notifyAll(ctx, rg.cfg.Cluster.Gossiper.SendConsumerUnregister, g, nil)
 }
 
-// fetchMember asks the other brokers for a consumer that is unknown here, as after a restart. The error is topology.ErrUnavailable when too few answer
-// to say that there is none: who is told so registers again, and begins anew.
+// fetchMember asks peers for a consumer that is unknown here, for example after a restart. Without
+// a majority it returns topology.ErrUnavailable, because a false "not registered" would make the
+// client register again and start a new epoch.
 func (rg *registrar) fetchMember(ctx context.Context, id string) error {
 	if fromPeer(ctx) || len(id) > offsets.MaxMemberName {
 		return nil
@@ -171,7 +176,7 @@ func (rg *registrar) fetchMember(ctx context.Context, id string) error {
 	return nil
 }
 
-// adopt takes over what another broker tells of a member.
+// adopt registers or refreshes a member that a peer reported, unless it has timed out.
 func (rg *registrar) adopt(ctx context.Context, m memberInfo) error {
 	if err := m.check(rg.cfg.MaxTopics); err != nil {
 		return err
@@ -191,7 +196,7 @@ func (rg *registrar) adopt(ctx context.Context, m memberInfo) error {
 	return err
 }
 
-// adoptAll takes over all members that can be, and returns those it was told of.
+// adoptAll adopts the members in body and returns all of them. Individual failures are only logged.
 func (rg *registrar) adoptAll(ctx context.Context, body []byte) ([]memberInfo, error) {
 	var list []memberInfo
 	if err := json.Unmarshal(body, &list); err != nil {

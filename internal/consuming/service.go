@@ -52,7 +52,7 @@ type Service struct {
 	expiry     *expirer
 }
 
-// New checks cfg and makes a Service. It listens to cfg.Logs from now on, and starts nothing.
+// New validates cfg and returns a Service. It subscribes to cfg.Logs but starts no goroutines.
 func New(cfg Config) (*Service, error) {
 	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
@@ -118,10 +118,10 @@ func New(cfg Config) (*Service, error) {
 
 // Periods of Run.
 const (
-	sweepInterval  = time.Second           // expiry, new topics, views, snapshots
-	unbindInterval = 10 * time.Second      // topics that are gone: ForgetTopic tells sooner
-	bindInterval   = 50 * time.Millisecond // new topics at the earliest, since looking for them costs a look at all groups
-	finalTimeout   = 10 * time.Second      // for what is left to write at the end
+	sweepInterval  = time.Second           // session expiry, new topics, snapshots and cache saves
+	unbindInterval = 10 * time.Second      // check for deleted topics; a fallback for ForgetTopic
+	bindInterval   = 50 * time.Millisecond // minimum between checks for new topics, which scan all groups
+	finalTimeout   = 10 * time.Second      // for the flush at shutdown
 )
 
 func newStorage(cfg *Config, m *metrics) (*fetch.Reader, *offsets.Store) {
@@ -138,7 +138,7 @@ func newStorage(cfg *Config, m *metrics) (*fetch.Reader, *offsets.Store) {
 	})
 }
 
-// notify puts an element into a channel that holds one, unless there is one.
+// notify signals c, which has capacity 1, without blocking.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -152,9 +152,9 @@ func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 	return s.redelivery.beforeRetain(log, start)
 }
 
-// Run writes the commits of polls, lets idle consumers go, binds consumers to topics that come to exist, and keeps the
-// views and positions logs small, until ctx ends. Then it writes the commits that are left and the views. End ctx after
-// the doors are drained and before the Appender stops.
+// Run flushes commits, expires idle consumers, binds new topics and compacts offsets logs until ctx
+// ends. It then flushes the remaining commits and saves the cache. Cancel ctx after the listeners
+// have drained and before the Appender stops.
 func (s *Service) Run(ctx context.Context) error {
 	var spreading sync.WaitGroup
 	spreading.Go(func() { s.registrar.run(ctx) })
@@ -168,9 +168,9 @@ func (s *Service) Run(ctx context.Context) error {
 	unbind := time.NewTicker(unbindInterval)
 	defer unbind.Stop()
 	var (
-		commit <-chan time.Time // runs while commits wait
-		bind   <-chan time.Time // runs while a topic may have come
-		bound  time.Time        // when new topics were looked for last
+		commit <-chan time.Time // set while a flush is scheduled
+		bind   <-chan time.Time // set while a check for new topics is scheduled
+		bound  time.Time        // time of the last such check
 	)
 	for {
 		select {
@@ -221,8 +221,8 @@ func (s *Service) shutdown() error {
 	return nil
 }
 
-// ForgetTopic drops the positions of all groups on a topic that was deleted. It returns when nothing is being written to
-// its positions logs any more, so their data may be removed then (T3).
+// ForgetTopic drops all offsets on a deleted topic. It waits for writes to its offsets logs, so
+// that their data can be removed afterwards (T3).
 func (s *Service) ForgetTopic(topic uuid.UUID) error {
 	for _, f := range s.feeds.byTopic.of(topic) {
 		s.feeds.detachIfDeleted(f.sub)
@@ -238,8 +238,8 @@ func (s *Service) LeadershipChanged() {
 	s.binder.wakeAll()
 }
 
-// PeerUp tells that another broker has come up: it may lead what polls wait for, and know members that this one does not,
-// or lack some. It returns at once.
+// PeerUp reports that a peer has come up. It wakes waiting polls and triggers membership gossip. It
+// does not block.
 func (s *Service) PeerUp() {
 	notify(s.registrar.peerUp)
 	s.LeadershipChanged()
@@ -248,7 +248,6 @@ func (s *Service) PeerUp() {
 // reservedMemory returns the bytes reserved for local and proxied responses.
 func (s *Service) reservedMemory() int64 { return s.reader.Memory.Used() + s.peers.memory.Used() }
 
-// cancelParkedPolls ends what waits for any session.
 func (s *Service) cancelParkedPolls() {
 	for _, ses := range s.members.sessionsByID() {
 		ses.parked.cancelAll()

@@ -71,7 +71,7 @@ type scanPosition struct {
 	partition int
 }
 
-// unboundSubs are those of the subscriptions of ses whose topic may still come to exist.
+// unboundSubs returns the subscriptions of ses that are still waiting for their topic.
 func (ses *session) unboundSubs() []*subscription {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
@@ -84,7 +84,7 @@ func (ses *session) unboundSubs() []*subscription {
 	return list
 }
 
-// signal lets a poll of the session that waits look again. An element that is there already will do that too.
+// signal wakes the session's waiting poll. Signals coalesce.
 func (ps *pollState) signal() {
 	notify(ps.wake)
 }
@@ -97,7 +97,8 @@ type pollSequence struct {
 	number int64
 }
 
-// acceptSequence tells whether no later poll of the same broker has come. The caller holds group.mu.
+// acceptSequence rejects a proxied poll unless it is the newest from its sender. The caller holds
+// group.mu.
 func (ps *pollState) acceptSequence(ctx context.Context) bool {
 	t, ok := ctx.Value(sequenceKey{}).(pollSequence)
 	if !ok {
@@ -113,14 +114,14 @@ func (ps *pollState) acceptSequence(ctx context.Context) bool {
 	return true
 }
 
-// isNewest tells whether no poll of ses has come here after that number.
+// isNewest reports whether number is the latest poll of ses at this broker.
 func (ses *session) isNewest(number uint64) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	return ses.polls == number
 }
 
-// isNewestStream tells whether a stream that began then is the newest of ses, as far as this broker knows.
+// isNewestStream records a stream's start time and reports whether it is the latest known for ses.
 func (ses *session) isNewestStream(began int64) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
@@ -128,8 +129,8 @@ func (ses *session) isNewestStream(began int64) bool {
 	return began == ses.streamStart
 }
 
-// markStale has polls and commits that name no answer leave out what is open at ses: a process that was killed and started
-// again registers, and does not know what the one before had been given. The caller holds no lock of the group.
+// markStale excludes the open responses of ses from implicit commits, because a restarted consumer
+// has not seen what its previous process received. The caller does not hold group.mu.
 func (ses *session) markStale() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
@@ -140,11 +141,11 @@ func (ses *session) markStale() {
 		ses.relayed.stale = true
 	}
 	ses.soleEntry.Store(false)
-	ses.lastDirectPoll = time.Time{} // it may ask another broker now
+	ses.lastDirectPoll = time.Time{} // the client may switch brokers
 }
 
-// observeEpoch has ses begin anew if a registration is later than those that are known here. A broker that could not be told of it learns of it with the
-// next request of another one, before that commits what the process before had been given.
+// observeEpoch marks ses stale if epoch is newer than its own. A broker that missed a registration
+// learns of it this way, before a peer's request can commit the previous process's records.
 func (ses *session) observeEpoch(epoch int64) {
 	ses.group.mu.Lock()
 	later := epoch > ses.epoch
@@ -248,7 +249,7 @@ func (l *liveness) takeReport(now time.Time, interval, limit time.Duration) bool
 	return true
 }
 
-// effectiveTimeout is idle, unless that is 0 or more than most.
+// effectiveTimeout caps the requested idle timeout at limit. 0 selects limit.
 func effectiveTimeout(idle, limit time.Duration) time.Duration {
 	if idle == 0 {
 		return limit

@@ -57,64 +57,66 @@ func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamReque
 	return s.streamPartitions(ctx, st, &q)
 }
 
-// errTooManyStreams means that no further stream fits. HTTP 429.
+// errTooManyStreams means that StreamConfig.Max was reached. It maps to HTTP 429.
 var errTooManyStreams = fmt.Errorf("as many streams are open as this broker allows: %w", topology.ErrBusy)
 
 const (
-	streamBatch = 256 << 10 // bytes of records that a loop hands over at a time
-	// streamWait is how long a broker that is asked for more waits for it. It is below what calls between brokers may take.
+	streamBatch = 256 << 10 // record bytes per eventBatch
+	// streamWait is the long-poll wait of a fetch loop. It is below the timeout for peer calls.
 	streamWait = 25 * time.Second
-	// streamCheckInterval is how often a stream looks who leads, which brokers are up, and whether its topic still is.
+	// streamCheckInterval is how often a stream rechecks leaders, live peers and its topic.
 	streamCheckInterval = 500 * time.Millisecond
-	// streamRetryDelay is how long a loop leaves a broker alone that cannot serve it now.
+	// streamRetryDelay is the pause before retrying an unavailable broker.
 	streamRetryDelay = 200 * time.Millisecond
-	// streamOpenTimeout is how long a stream may take to find out where it begins, while leaders change.
+	// streamOpenTimeout bounds the retries to resolve start offsets during a leader change.
 	streamOpenTimeout = 3 * time.Second
 )
 
-// stream is one that is open. Its handler is the only one to write.
+// stream is an open stream. Only the goroutine in run writes to out.
 type stream struct {
 	s           *Streamer
 	out         core.StreamSink
 	encoding    core.Encoding
-	conn        core.Conn // nil outside requests of a server
+	conn        core.Conn // nil for in-process callers
 	topic       topology.Topic
 	heartbeat   time.Duration
 	batches     chan eventBatch
-	end         chan string // why a loop ends the stream; holds one
+	end         chan string // reason to end the stream; capacity 1
 	tracker     streamTracker
-	releaseSlot func() // gives its place among max-streams back
-	resumed     bool   // the client has an id already that holds until the first event
+	releaseSlot func() // stops counting it toward max-streams
+	resumed     bool   // the client's last id stays valid until the first event
 }
 
-// eventBatch is what a loop hands over. body holds until done gets an element, which tells whether it is written.
+// eventBatch passes events from a fetch loop to the writer. body must stay valid until done reports
+// whether it was written.
 type eventBatch struct {
 	body []byte
 	done chan<- bool
 }
 
-// streamTracker knows where a stream stands. Calls may overlap.
+// streamTracker tracks a stream's position. It is safe for concurrent use.
 type streamTracker interface {
 	// take advances past a record and reports whether to send it.
 	take(it core.Event) bool
-	// moved notes that nothing below next is to come.
+	// moved records that p continues at next.
 	moved(p topology.Partition, next topology.Offset)
-	// appendID appends the id of an event that is shown now.
+	// appendID appends the id of the current event.
 	appendID(b []byte) []byte
 }
 
-// How streams end, as metrics tell it.
+// Reasons for the end of a stream, used as metric labels.
 const (
-	endClient     = "client"     // the client went
-	endSlow       = "slow"       // it did not read
-	endDraining   = "draining"   // this broker stops
-	endSuperseded = "superseded" // another request of the same consumer came
-	endTopic      = "topic"      // the topic is gone
+	endClient     = "client"     // the client disconnected
+	endSlow       = "slow"       // the client stopped reading
+	endDraining   = "draining"   // this broker is shutting down
+	endSuperseded = "superseded" // by a newer request of the same consumer
+	endTopic      = "topic"      // the topic was deleted
 	endError      = "error"
 )
 
-// run writes what loops hand over, until the client goes, the broker stops or a loop ends the stream. loops is called
-// once the head of the answer is written, with a context that ends with the stream, and must return soon after that.
+// run writes event batches until the client disconnects, the broker drains or a fetch loop ends the
+// stream. It starts loops after the response header is written; loops must return promptly when its
+// context ends.
 func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why string) {
 	if st.out.Open(st.tracker.appendID, st.s.metrics.streamedBytes, st.resumed) != nil {
 		return endClient
@@ -152,7 +154,7 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 	}
 }
 
-// writeFailureReason tells a client that went from one that does not read.
+// writeFailureReason distinguishes a slow client from a disconnected one.
 func writeFailureReason(ctx context.Context, err error) string {
 	var t interface{ Timeout() bool }
 	if ctx.Err() == nil && errors.As(err, &t) && t.Timeout() {
@@ -161,7 +163,7 @@ func writeFailureReason(ctx context.Context, err error) string {
 	return endClient
 }
 
-// write writes the items of a batch. Each part of it has the time of an answer.
+// write sends the events in body to the sink and flushes it.
 func (st *stream) write(body []byte) error {
 	records := 0
 	for len(body) > 0 {
@@ -192,7 +194,7 @@ func (st *stream) write(body []byte) error {
 	return st.out.Flush()
 }
 
-// deliver passes items to the handler, waits, and reports whether they were written.
+// deliver passes events to the writer, waits, and reports whether they were written.
 func (st *stream) deliver(ctx context.Context, body []byte) bool {
 	done := make(chan bool, 1)
 	select {
@@ -203,7 +205,7 @@ func (st *stream) deliver(ctx context.Context, body []byte) bool {
 	}
 }
 
-// finish ends the stream for a reason.
+// finish ends the stream. The first reason wins.
 func (st *stream) finish(why string) {
 	select {
 	case st.end <- why:
@@ -211,7 +213,6 @@ func (st *stream) finish(why string) {
 	}
 }
 
-// topicExists tells whether the topic still is.
 func (st *stream) topicExists() bool {
 	_, ok := st.s.cfg.Topics.ByID(st.topic.ID)
 	return ok || st.topic.ID == topology.TopicsTopic.ID

@@ -24,35 +24,36 @@ import (
 type groupStream struct {
 	st         *stream
 	reg        registration
-	cancel     func()        // ends it, because another stream of the same consumer came
-	superseded chan struct{} // closed when one has
-	started    int64         // ns since the epoch: the newest stream of a consumer is the one that counts
+	cancel     func()        // ends the stream when it is superseded
+	superseded chan struct{} // closed by takeOver
+	started    int64         // Unix ns; a consumer's newest stream wins
 	renewing   sync.Mutex
 	window     *ackWindow // nil in implicit mode
 
 	mu       sync.Mutex
 	ses      *session                                             // under mu
 	leave    func()                                               // under mu: lets ses expire again
-	id       core.StreamPosition                                  // under mu: what is delivered and not committed
+	id       core.StreamPosition                                  // under mu: delivered but uncommitted ranges
 	scratch  []byte                                               // under mu
-	received map[topology.Partition]core.PartitionPosition        // under mu: what the client says that it has got before
-	open     map[topology.Ordinal]map[topology.Partition]struct{} // under mu: by who delivered it
+	received map[topology.Partition]core.PartitionPosition        // under mu: ranges in the client's Last-Event-ID
+	open     map[topology.Ordinal]map[topology.Partition]struct{} // under mu: uncommitted partitions by source
 	running  map[topology.Ordinal]struct{}                        // under mu
 }
 
 const (
-	// ackWait is how long a poll waits while something is not committed yet, and about how long that takes.
+	// ackWait limits a poll's wait while records are uncommitted, and so sets the commit delay.
 	ackWait = time.Second
-	// readTime is how long a client has to read what its machine has, until it is committed.
+	// readTime is the delay between the TCP ACK and the commit, for the client to read its socket.
 	readTime = 200 * time.Millisecond
-	// ackPause is how long a loop lets a client confirm when it has not for ackWait.
+	// ackPause is how long a loop pauses for a TCP ACK after ackWait without one.
 	ackPause = 250 * time.Millisecond
-	// goodbyeTimeout bounds how long a stream that ends says goodbye.
+	// goodbyeTimeout bounds the leave announcement at the end of a stream.
 	goodbyeTimeout = 5 * time.Second
 )
 
-// awaitReconnect gives a client that went the time to come back, through any broker, as one does whose connection broke. It tells
-// whether it has not: a goodbye that overtakes the next stream would have what that one got delivered once more.
+// awaitReconnect waits RejoinGrace for a disconnected client to reconnect through any broker, and
+// returns true if it did not. Leaving at once could race with the next stream and cause its records
+// to be redelivered.
 func (g *groupStream) awaitReconnect(ctx context.Context, ses *session) (gone bool) {
 	g.st.releaseSlot()
 	timer := time.NewTimer(g.st.s.cfg.RejoinGrace)
@@ -97,7 +98,8 @@ func (g *groupStream) join(ctx context.Context) error {
 	}
 }
 
-// rejoin registers the consumer again when ses is gone, as after a goodbye of a stream before this one.
+// rejoin registers the consumer again after ses was closed, for example by an earlier stream's
+// leave.
 func (g *groupStream) rejoin(ctx context.Context, ses *session) error {
 	g.renewing.Lock()
 	defer g.renewing.Unlock()
@@ -117,7 +119,7 @@ func (g *groupStream) session() *session {
 	return g.ses
 }
 
-// loops polls this broker and all that are up, until ctx ends.
+// loops polls this broker and all live peers until ctx ends.
 func (g *groupStream) loops(ctx context.Context) {
 	s := g.st.s
 	var running sync.WaitGroup
@@ -154,7 +156,7 @@ func (g *groupStream) loops(ctx context.Context) {
 	}
 }
 
-// streamBatchResult is what a poll of a stream has brought.
+// streamBatchResult is the result of one poll by a stream.
 type streamBatchResult struct {
 	id     string
 	body   []byte
@@ -166,10 +168,10 @@ type streamBatchResult struct {
 func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(context.Context, *pollQuery) (streamBatchResult, error)) {
 	s := g.st.s
 	var (
-		open  string    // the newest answer that was written and is not committed
+		open  string    // id of the newest written, uncommitted response
 		since time.Time // when the first of those was written
-		sure  string    // of those, the newest that the machine of the client had at some time; "": not known yet
-		had   time.Time // that time
+		sure  string    // newest of those confirmed by TCP, or ""
+		had   time.Time // when it was confirmed
 	)
 	for ctx.Err() == nil {
 		q := pollQuery{PollRequest: core.PollRequest{
@@ -225,7 +227,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			wait.Sleep(ctx, streamRetryDelay)
 		case p.reason == core.PollSuperseded:
 			g.st.finish(endSuperseded)
-			g.cancel() // no further poll may come in the way of the one that counts
+			g.cancel() // further polls would disturb the newer request
 			return
 		case p.done != nil:
 			ok := g.deliver(ctx, o, &p)
@@ -237,7 +239,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 				since = s.cfg.Now()
 			}
 			open = p.id
-		case s.cfg.Now().Sub(asked) < streamRetryDelay/4: // it has not waited, as where it cannot serve now
+		case s.cfg.Now().Sub(asked) < streamRetryDelay/4: // returned without waiting; avoid a busy loop
 			wait.Sleep(ctx, streamRetryDelay)
 		}
 	}
@@ -255,8 +257,8 @@ func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *s
 	return ctx.Err() == nil && g.st.deliver(ctx, p.body) // a dropped batch must not be followed by another
 }
 
-// confirmed tells whether the machine of the client has all that was written. Where it has not for long it is waited for:
-// on a connection that is never quiet nothing would be committed.
+// confirmed reports whether the client's TCP stack has acknowledged all written bytes. After
+// ackWait it pauses for that, because a busy connection would otherwise never commit.
 func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
 	conn := g.st.conn
 	if conn == nil || conn.Received() {
@@ -276,7 +278,6 @@ func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
 	return false
 }
 
-// pollLocal polls this broker.
 func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchResult, error) {
 	s, ses := g.st.s, g.session()
 	if !ses.isNewestStream(g.started) {
@@ -307,7 +308,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 	return streamBatchResult{reason: p.outcome}, nil
 }
 
-// withDamage puts in front of items what was skipped.
+// withDamage prepends a skip event for each damaged range.
 func withDamage(b []byte, list []core.LostRange) []byte {
 	if len(list) == 0 {
 		return b
@@ -319,7 +320,6 @@ func withDamage(b []byte, list []core.LostRange) []byte {
 	return append(head, b...)
 }
 
-// pollPeer polls another broker.
 func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (streamBatchResult, error) {
 	s, r := g.st.s, q.PollRequest
 	r.StreamStart = g.started
@@ -338,7 +338,7 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 	return streamBatchResult{id: a.ID, body: a.Parts[0], reason: core.PollRecords, done: func(bool) { a.release() }}, nil
 }
 
-// wrote notes that a batch of a broker is about to be written.
+// wrote marks the partitions in body as uncommitted at source o, before the write.
 func (g *groupStream) wrote(o topology.Ordinal, body []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -355,7 +355,7 @@ func (g *groupStream) wrote(o topology.Ordinal, body []byte) {
 	}
 }
 
-// committed notes that all that a broker has delivered is committed.
+// committed removes the partitions of source o from the event id once they are committed.
 func (g *groupStream) committed(o topology.Ordinal) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -367,7 +367,8 @@ func (g *groupStream) committed(o topology.Ordinal) {
 	clear(g.open[o])
 }
 
-// take implements streamTracker. What the client says that it has got is left out once, where the group goes on inside of it.
+// take implements streamTracker. If the group resumes within a range that the client reported as
+// received, the rest of that range is skipped once.
 func (g *groupStream) take(it core.Event) bool {
 	if it.Kind == core.EventRetry {
 		return true
@@ -442,7 +443,7 @@ func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.Stre
 	select {
 	case <-g.superseded:
 		why = endSuperseded
-	case why = <-st.end: // it came together with the end of ctx
+	case why = <-st.end: // raced with the end of ctx
 	default:
 	}
 	s.metrics.streamEnded(why)
@@ -451,7 +452,7 @@ func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.Stre
 	g.mu.Unlock()
 	leave()
 	if why == endClient && !g.awaitReconnect(request, ses) || why == endSuperseded {
-		return nil // the member goes on with another request
+		return nil // another request continues the membership
 	}
 	bye, done := context.WithTimeout(context.WithoutCancel(request), goodbyeTimeout)
 	defer done()
@@ -463,7 +464,7 @@ func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.Stre
 	return nil
 }
 
-// takeOver makes g the stream of its consumer at this broker, and ends the one before.
+// takeOver makes g its consumer's stream at this broker and ends the previous one.
 func (s *Streamer) takeOver(group, consumer string, g *groupStream) {
 	key := streamKey(group, consumer)
 	s.mu.Lock()

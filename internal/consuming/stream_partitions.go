@@ -14,27 +14,27 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// A stream without a group reads a partition from this broker's disk while that has more of it, and then from whoever leads
-// it: there a record can be read first. Where this broker has nothing of a partition it comes from its leader at once.
+// A stream without a group reads each partition locally until it runs out of local records. It then
+// switches to the leader, where new records are visible first.
 
-// partitionStream is where a stream without a group stands.
+// partitionStream is the state of a stream without a group.
 type partitionStream struct {
 	st *stream
 
 	mu      sync.Mutex
 	id      core.StreamPosition // under mu
 	scratch []byte              // under mu
-	sources []topology.Ordinal  // under mu: who is asked for each place of id
+	sources []topology.Ordinal  // under mu: source broker for each of id.Partitions
 	running map[topology.Ordinal]*sourceLoop
-	recheck chan struct{} // holds one element when it is to be looked who is to be asked
+	recheck chan struct{} // signaled to recompute sources
 }
 
-// sourceLoop is the loop that asks one broker.
+// sourceLoop is the handle of one broker's readLoop.
 type sourceLoop struct {
-	changed chan struct{} // holds one element when what it has to ask for has changed
+	changed chan struct{} // signaled when its partitions change
 }
 
-// loops asks all that have something for the stream, until ctx ends.
+// loops runs a readLoop for each source broker until ctx ends.
 func (f *partitionStream) loops(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -60,8 +60,8 @@ func (f *partitionStream) loops(ctx context.Context) {
 	}
 }
 
-// assign decides who is asked for each partition. It tells the loops whose part has changed, and returns the brokers that
-// have none.
+// assign selects the source of each partition. It notifies the affected loops and returns the
+// brokers that need a new one.
 func (f *partitionStream) assign() (start []topology.Ordinal) {
 	s, t := f.st.s, &f.st.topic
 	f.mu.Lock()
@@ -74,7 +74,7 @@ func (f *partitionStream) assign() (start []topology.Ordinal) {
 		p := &f.id.Partitions[i]
 		o := f.sources[i]
 		if o == s.cluster.self() && s.cfg.Logs.Info(t.Log(p.Partition)).HighWatermark > p.Next {
-			continue // this broker has more of it
+			continue // local records remain
 		}
 		if to, err := s.sourceOf(t, p.Partition); err == nil && to != o {
 			changed[o], changed[to] = true, true
@@ -91,7 +91,7 @@ func (f *partitionStream) assign() (start []topology.Ordinal) {
 	return start
 }
 
-// part is what one broker is asked for now.
+// part returns the positions of the partitions that are read from o.
 func (f *partitionStream) part(o topology.Ordinal) core.StreamPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -104,7 +104,7 @@ func (f *partitionStream) part(o topology.Ordinal) core.StreamPosition {
 	return id
 }
 
-// readLoop is the loop that asks one broker.
+// readLoop reads from broker o until ctx ends.
 func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *sourceLoop) {
 	for turn := 0; ctx.Err() == nil; turn++ {
 		var err error
@@ -119,7 +119,7 @@ func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *s
 	}
 }
 
-// readLocal hands over what this broker has, or waits for more.
+// readLocal delivers one batch of local events, waiting for it if necessary.
 func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int) error {
 	s, t := f.st.s, &f.st.topic
 	wake, stop := s.reader.WatchTopic(t.ID)
@@ -147,14 +147,14 @@ func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int
 	}
 }
 
-// caughtUp has the manager hand on to their leaders the partitions that this broker has no more of.
+// caughtUp triggers assign, which moves exhausted partitions to their leaders.
 func (f *partitionStream) caughtUp() {
 	if len(f.st.s.cfg.Cluster.Peers.Live()) > 0 {
 		notify(f.recheck)
 	}
 }
 
-// readPeer hands over what another broker has. It waits there for more, unless what it is to be asked for changes.
+// readPeer long-polls broker o and delivers the events. It returns early if its partitions change.
 func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, l *sourceLoop) error {
 	s := f.st.s
 	part := f.part(o)
@@ -245,7 +245,7 @@ func (s *Streamer) streamPartitions(ctx context.Context, st *stream, q *core.Str
 	return nil
 }
 
-// startOffsets finds out where a stream begins on each of its partitions.
+// startOffsets returns the first offset to read in each partition.
 func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.StreamRequest) ([]core.PartitionPosition, error) {
 	places := make([]core.PartitionPosition, 0, len(q.Partitions))
 	var open []topology.Partition
@@ -272,7 +272,7 @@ func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.
 	return places, nil
 }
 
-// resolveOffsets asks whoever leads each of the partitions where from is. While nobody does, this broker tells what it knows.
+// resolveOffsets resolves from at the source broker of each partition.
 func (s *Streamer) resolveOffsets(ctx context.Context, t *topology.Topic, list []topology.Partition, from *core.Start) ([]core.PartitionPosition, error) {
 	byPeer := map[topology.Ordinal][]topology.Partition{}
 	for _, p := range list {
@@ -301,7 +301,7 @@ func (s *Streamer) resolveOffsets(ctx context.Context, t *topology.Topic, list [
 	return out, nil
 }
 
-// sourceOf is who is to be asked for the newest records of p.
+// sourceOf returns the live leader of p, or else this broker if it has records of p.
 func (s *Streamer) sourceOf(t *topology.Topic, p topology.Partition) (topology.Ordinal, error) {
 	c := s.cfg.Cluster
 	leader, err := c.Leaders.Leader(t.PartitionToken(p))
@@ -345,8 +345,8 @@ func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.Events
 	}
 }
 
-// readLocal reads about maxBytes of items from places, starting with a different partition each turn.
-// The buffer is nil if there are no items; otherwise the caller must release it, even after an error.
+// readLocal reads about maxBytes of events from places; turn rotates the first partition. The
+// response is nil if there are none; otherwise the caller must release it, even after an error.
 func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Encoding, places []core.PartitionPosition, maxBytes, turn int) (b *fetch.Response, err error) {
 	var ready []core.PartitionPosition
 	for i := range places {

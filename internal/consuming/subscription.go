@@ -10,56 +10,56 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// subscription is what a group has of one topic: who of its members owns which partition, and how far each was read.
-// It is bound once the topic exists and the positions of the group on it are decided. Before that nothing is delivered.
+// subscription is a group's state for one topic: its assignment and its cursors. It delivers
+// nothing until it is bound, which requires the topic and the group's initial offsets.
 type subscription struct {
 	group   *group
 	name    string
-	binding sync.Mutex // held while the subscription is bound; taken before group.mu
+	binding sync.Mutex // held during binder.bind; taken before group.mu
 
 	// Under group.mu.
 	bound   bool
-	topic   topology.Topic // this and the next two hold while bound
+	topic   topology.Topic // topic, offsets and feed are valid while bound
 	offsets *offsets.Topic
 	feed    *feed
 
 	history       topicHistory
-	since         time.Time        // when the first member registered, by the clock of the broker that it came to
-	initialPolicy core.ResetPolicy // where the group begins on partitions that nothing was decided for when it was bound
-	fresh         bool             // the topic did not exist when the group registered for it, so all of it is new to the group
+	since         time.Time        // first member's registration, by its broker's clock
+	initialPolicy core.ResetPolicy // for partitions that binding left without an offset
+	fresh         bool             // the topic is newer than the subscription, so it is read from the start
 	policy        core.ResetPolicy // of the first member that registered
 	unacked       []uint64
 	cursors       map[topology.Partition]*cursor
-	members       int // that registered for it
+	members       int // subscribed members
 	owners        owners
 }
 
-// feed is what the store tells a subscription about the topic it is bound to.
+// feed tracks which partitions of a bound subscription may have new records.
 type feed struct {
 	sub   *subscription
 	size  int             // partitions of the topic
-	ready []atomic.Uint64 // bit p: partition p may have records to deliver. Set with or without a lock
+	ready []atomic.Uint64 // bitset by partition; needs no lock
 }
 
-// cursor is how far a group has come on a partition. The group reads at next; what lies in [committed, next) is open at
-// origin. Under group.mu.
+// cursor is a group's progress on a partition. Records in [committed, next) were delivered to
+// holder and are unacknowledged. group.mu guards it.
 type cursor struct {
 	committed topology.Offset // <= next
 	next      topology.Offset
-	holder    *session         // that read last; nil when it is gone, or nobody did
-	epoch     uint64           // grows whenever open records are given back or change hands: older deliveries are void
-	version   topology.Version // generation under which it was made
-	stored    bool             // the group has a stored position here
+	holder    *session         // the last reader, or nil after a rewind
+	epoch     uint64           // incremented by each rewind, which invalidates earlier deliveries
+	version   topology.Version // generation in which it was created
+	stored    bool             // the group has a stored offset
 
-	retries map[topology.Offset]*offsets.Retry // retries that are open at origin, as they were delivered last; nil when there were none
+	retries map[topology.Offset]*offsets.Retry // in flight to holder, as last delivered; may be nil
 }
 
 func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time) *subscription {
 	return &subscription{group: g, name: name, policy: p, since: since, owners: owners{changes: 1}}
 }
 
-// bind makes sub deliver t. The caller holds group.mu, has the feed listen to the store next, and then
-// notes which partitions have records.
+// bind attaches sub to t. The caller holds group.mu. It must then register the feed, and only after
+// that mark the non-empty partitions.
 func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 	words := (t.Partitions + 63) / 64
 	sub.topic, sub.offsets = t, tp
@@ -77,8 +77,8 @@ func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 
 func (f *feed) isSet(p topology.Partition) bool { return f.ready[p/64].Load()&(1<<(p%64)) != 0 }
 
-// unbind takes sub off its topic, which is gone: a topic of that name that comes later is new to the group. The caller
-// holds group.mu.
+// unbind detaches sub from its topic. A later topic of the same name is read from the start. The
+// caller holds group.mu.
 func (sub *subscription) unbind() {
 	sub.bound = false
 	sub.fresh = true
@@ -90,8 +90,8 @@ func (f *feed) set(p topology.Partition) { f.ready[p/64].Or(1 << (p % 64)) }
 
 func (f *feed) clear(p topology.Partition) { f.ready[p/64].And(^(uint64(1) << (p % 64))) }
 
-// cursor is that of p, made from the stored position if the group did not read p yet. The caller holds group.mu, sub is
-// bound and p covered under version.
+// cursor returns the cursor of p for version, creating it from the stored offset if necessary. The
+// caller holds group.mu; sub must be bound and p loaded in version.
 func (sub *subscription) cursor(s *offsets.Store, p topology.Partition, version topology.Version) *cursor {
 	c := sub.cursors[p]
 	if c != nil && c.version == version {
@@ -102,14 +102,14 @@ func (sub *subscription) cursor(s *offsets.Store, p topology.Partition, version 
 	if c != nil {
 		turn = c.epoch + 1
 	}
-	// Without a position the group stands at the beginning: see binder.bind.
+	// Without a stored offset the group starts at the beginning: see binder.bind.
 	c = &cursor{committed: pos.Offset, next: pos.Offset, stored: ok, version: version, epoch: turn}
 	sub.cursors[p] = c
 	sub.unacked[p/64] &^= 1 << (p % 64)
 	return c
 }
 
-// rewind gives back what is open at p. The caller holds group.mu.
+// rewind releases all unacknowledged records of p. The caller holds group.mu.
 func (sub *subscription) rewind(p topology.Partition, c *cursor) {
 	c.epoch++
 	c.holder = nil
@@ -120,7 +120,7 @@ func (sub *subscription) rewind(p topology.Partition, c *cursor) {
 	sub.unacked[p/64] &^= 1 << (p % 64)
 }
 
-// moveTo notes that the group reads on at next. The caller holds group.mu.
+// moveTo sets the next offset to read. The caller holds group.mu.
 func (sub *subscription) moveTo(p topology.Partition, c *cursor, next topology.Offset) {
 	c.next = next
 	if next != c.committed || len(c.retries) > 0 {
@@ -130,14 +130,14 @@ func (sub *subscription) moveTo(p topology.Partition, c *cursor, next topology.O
 	}
 }
 
-// commitOffset moves the committed position to offset, at most next. The caller holds group.mu.
+// commitTo sets the committed offset, which must not exceed c.next. The caller holds group.mu.
 func (sub *subscription) commitTo(p topology.Partition, c *cursor, offset topology.Offset) {
 	c.committed = offset
 	c.stored = true
 	sub.moveTo(p, c, c.next)
 }
 
-// wakeOwner lets the polls of the owner of p look again, but for that of by. The caller holds group.mu.
+// wakeOwner wakes the sessions of the owner of p, except by. The caller holds group.mu.
 func (sub *subscription) wakeOwner(p topology.Partition, by *session) {
 	if !sub.bound || sub.owners.stale() {
 		sub.group.wakeAll()
@@ -152,7 +152,7 @@ func (sub *subscription) wakeOwner(p topology.Partition, by *session) {
 	}
 }
 
-// advanced is told by the store that p has new records. It takes a lock only when somebody waits.
+// advanced marks p ready and wakes its owner. It takes group.mu only if a poll is waiting.
 func (f *feed) advanced(p topology.Partition) {
 	f.set(p)
 	sub, g := f.sub, f.sub.group
@@ -180,7 +180,7 @@ func (sub *subscription) isBound() bool {
 	return sub.bound
 }
 
-// seek makes the group read p from offset to on. The caller holds group.mu.
+// seek moves the cursor of p and releases its deliveries. The caller holds group.mu.
 func (sub *subscription) seek(p topology.Partition, to topology.Offset) {
 	if c := sub.cursors[p]; c != nil {
 		sub.rewind(p, c)

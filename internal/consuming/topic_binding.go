@@ -18,20 +18,17 @@ type binder struct {
 	members *membership
 }
 
-// bind binds sub to its topic if that exists: it decides where the group begins, waits until that is committed, and
-// lets sub deliver. It does nothing when sub is bound or the topic does not exist; then sub.fresh is set. It waits for
-// disk and log, so the caller holds no lock.
+// bind stores the group's initial offsets and attaches sub to its topic. If the topic does not
+// exist, it only sets sub.fresh. It blocks on I/O, so the caller holds no lock.
 //
-// Where a group begins on a partition without a stored position:
+// A partition without a stored offset starts at the beginning if the group has consumed the topic
+// before, or if the topic was created after the group subscribed. Otherwise the reset policy
+// applies, once for all partitions.
 //
-//   - when the group has a position on any other partition of the topic, or the topic came to exist after the group
-//     registered for it: at the beginning. When the group met the topic, this partition was empty, or its policy said so.
-//   - else the reset policy decides, once, for all partitions.
-//
-// What the policy decided is stored where it is not the beginning, and on the first partition in any case. So a position
-// that is not stored always means the beginning, and a topic costs one stored position for each group, not one for each
-// partition. The first partition is stored last, and its position says that the decision is complete: a crash in between
-// leaves positions of registrations only, which do not count as having been there.
+// A cluster stores an offset for every partition (initEach). A standalone broker omits those at the
+// beginning, except on the first partition (initSparse), so a topic can cost just one offset per
+// group. That offset is written last and marks completion. After a crash before it, the other
+// initial offsets do not count as earlier consumption.
 func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	sub.binding.Lock()
 	defer sub.binding.Unlock()
@@ -46,7 +43,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	if sub.fresh && bd.predates(t, sub.since) {
 		sub.fresh = false
 	}
-	fresh, pol, since := sub.fresh || sub.bound, sub.policy, sub.since // bound to a topic that is gone: the new one is fresh
+	fresh, pol, since := sub.fresh || sub.bound, sub.policy, sub.since // a re-created topic is fresh
 	g.mu.Unlock()
 	if done || !exists || ended {
 		return nil
@@ -65,7 +62,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 			decide = func(log topology.LogID) topology.Offset { return bd.offsetAtRegistration(log, pol, since) }
 		}
 		if err := bd.initEach(ctx, g.name, since, tp, led, decide); err != nil {
-			// It holds in memory and is tried again, or is decided where the partition is led then.
+			// The offsets stay pending in memory, or the partition's leader initializes them later.
 			bd.log.Warn().Err(err).Str("group", g.name).Str("topic", t.Name).Msg("where a group begins is not stored yet; trying again")
 		}
 	} else if err := bd.initSparse(ctx, g.name, tp, led, pol, fresh); err != nil {
@@ -75,11 +72,10 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	return nil
 }
 
-// bindWidth bounds how many subscriptions of a registration are bound at the same time. Each may wait for a flush of the
-// disk, which they share.
+// bindWidth limits the concurrent binds of one registration. Concurrent binds share an fsync.
 const bindWidth = 32
 
-// bindAll binds subs, and returns the error of one that cannot be.
+// bindAll binds subs concurrently and returns the first error.
 func (bd *binder) bindAll(ctx context.Context, subs []*subscription) error {
 	if len(subs) == 1 {
 		return bd.bind(ctx, subs[0])
@@ -105,7 +101,7 @@ func (bd *binder) bindAll(ctx context.Context, subs []*subscription) error {
 	return nil
 }
 
-// bindIfNew binds sub if its topic has come to exist since it was registered for.
+// bindIfNew binds sub if its topic now exists.
 func (bd *binder) bindIfNew(ctx context.Context, sub *subscription) error {
 	if _, ok := bd.cfg.Topics.Lookup(sub.name); !ok {
 		return nil
@@ -113,7 +109,7 @@ func (bd *binder) bindIfNew(ctx context.Context, sub *subscription) error {
 	return bd.bind(ctx, sub)
 }
 
-// bindNew binds the subscriptions whose topic has come to exist.
+// bindNew binds all unbound subscriptions whose topic now exists.
 func (bd *binder) bindNew(ctx context.Context) {
 	if bd.feeds.unbound.Load() == 0 {
 		return
@@ -128,7 +124,7 @@ func (bd *binder) bindNew(ctx context.Context) {
 	}
 }
 
-// unbindDeleted takes subscriptions off topics that do not exist any more.
+// unbindDeleted unbinds the subscriptions of deleted topics.
 func (bd *binder) unbindDeleted() {
 	for _, sub := range bd.members.subscriptions() {
 		bd.feeds.detachIfDeleted(sub)
@@ -152,8 +148,8 @@ func (bd *binder) wakeAll() {
 	}
 }
 
-// predates tells whether t was there when a group registered for it, although this broker has not heard of it before now: it
-// is not new to the group then.
+// predates reports whether t was created before a group registered at since. Such a topic is not
+// new to the group, even if this broker has only just learned of it.
 func (bd *binder) predates(t topology.Topic, since time.Time) bool {
 	return !t.Created.IsZero() && t.Created.Before(since.Add(-clockSkew))
 }

@@ -32,7 +32,7 @@ type RecordRun struct {
 	Version   topology.Version
 	Records   []recordbatch.Record
 
-	Deliveries int // how often they were delivered by now, this one included, where they come again; else 0
+	Deliveries int // delivery count including this one for a retry; otherwise 0
 }
 
 // Mark is a position in a Buffer.
@@ -44,8 +44,8 @@ type Mark struct {
 // BatchEncoder is an Encoder that takes record batches as stored. Its Append is never called.
 type BatchEncoder interface {
 	Encoder
-	// AppendBatch adds r. It keeps nothing of it. false says that r does not fit into what the form can say: nothing
-	// was added, and the next answer begins with it.
+	// AppendBatch adds r without retaining it. If r exceeds the limits of the encoding, it adds
+	// nothing and returns false, and the next response starts with r.
 	AppendBatch(r *BatchRun) bool
 }
 
@@ -55,9 +55,9 @@ type BatchRun struct {
 	Partition   topology.Partition
 	Version     topology.Version
 	First, Next topology.Offset
-	Deliveries  int               // how often its records were delivered by now, this one included; >= 1, and 1 unless they were refused before
-	Excluded    []topology.Offset // ascending, in [first, next): they are not part of the delivery
-	Batch       []byte            // one whole chunk
+	Deliveries  int               // delivery count including this one; above 1 only for a retry
+	Excluded    []topology.Offset // offsets in [First, Next) to skip, ascending
+	Batch       []byte            // one whole record batch
 }
 
 // Buffer is the memory of a response under construction.

@@ -36,10 +36,10 @@ type HintedError struct {
 // Unwrap returns the GroupError.
 func (e HintedError) Unwrap() error { return e.GroupError }
 
-// ErrUnknownPoll means that a commit names an answer that is not open.
+// ErrUnknownPoll means that an ack names a response that is unknown, committed or released.
 var ErrUnknownPoll = errors.New("the answer that ack names is not the last one of this consumer, or its records were given back since")
 
-// ErrStalePoll is ErrUnknownPoll where the consumer has polled again since.
+// ErrStalePoll is an ErrUnknownPoll caused by a later poll of the same consumer.
 var ErrStalePoll = fmt.Errorf("%w (it has polled since)", ErrUnknownPoll)
 
 // ErrPeerConflict means that a peer rejected a proxied request because it does not know the

@@ -75,8 +75,8 @@ type PollResult struct {
 // DefaultGroup is the group of consumers that name none.
 const DefaultGroup = "default"
 
-// minIdleTimeout is the shortest time without a request that a consumer may ask to leave after: brokers tell each other every few seconds
-// who was heard of.
+// minIdleTimeout is the shortest session timeout that a consumer may request. Brokers gossip
+// activity only every few seconds.
 const minIdleTimeout = 10 * time.Second
 
 // Validate checks r and fills in the default group.
@@ -112,9 +112,9 @@ type ResetPolicy uint8
 
 // Reset policies. Brokers exchange these numbers.
 const (
-	ResetDefault  ResetPolicy = iota // the consumer named none: latest, with the exception of resolve
-	ResetLatest                      // what comes from now on
-	ResetEarliest                    // all there is
+	ResetDefault  ResetPolicy = iota // like ResetLatest, but a log's only record is delivered
+	ResetLatest                      // the end of the log
+	ResetEarliest                    // the start of the log
 )
 
 // Batching limits the record batches per partition in a poll response.
@@ -122,9 +122,9 @@ type Batching string
 
 // Values of Batching.
 const (
-	BatchesAuto Batching = ""    // one, or as many as fit where many records wait
-	BatchesOne  Batching = "one" // at a time
-	BatchesAll  Batching = "all" // that fit
+	BatchesAuto Batching = ""    // one, or as many as fit if the consumer lags
+	BatchesOne  Batching = "one" // one per response
+	BatchesAll  Batching = "all" // as many as fit
 )
 
 // PollOutcome says how a poll ended.
@@ -135,7 +135,7 @@ const (
 	PollRecords    PollOutcome = "records"
 	PollEmpty      PollOutcome = "empty"
 	PollUnassigned PollOutcome = "unassigned" // the member owns no partition that is led here
-	PollNotLeader  PollOutcome = "not-leader" // the lease or leadership is gone, or never was here (P8)
-	PollSuperseded PollOutcome = "superseded" // a newer poll of the same origin came
-	PollDraining   PollOutcome = "draining"   // this broker is about to stop
+	PollNotLeader  PollOutcome = "not-leader" // a partition has no leader with a lease (P8)
+	PollSuperseded PollOutcome = "superseded" // a newer poll of the session arrived
+	PollDraining   PollOutcome = "draining"   // this broker is shutting down
 )

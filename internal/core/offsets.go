@@ -33,8 +33,8 @@ type CommitRequest struct {
 type Ack struct {
 	Kind AckKind
 	ID   string // for AckID
-	// Prefetched are the newest answers that the client has, of each broker: what was delivered up to them and not committed stays
-	// open, and is read on behind.
+	// Prefetched holds the newest poll id that the client has from each broker. Uncommitted
+	// responses up to those stay open, and reading continues after them.
 	Prefetched []string
 }
 
@@ -43,9 +43,9 @@ type AckKind uint8
 
 // Kinds of Ack.
 const (
-	AckLast AckKind = iota // commit the last answer, if it was written to its end
-	AckNone                // commit nothing and deliver again what is open
-	AckID                  // commit the answer with this id, and nothing else
+	AckLast AckKind = iota // commit the last response if the client received it
+	AckNone                // commit nothing; redeliver unacknowledged records
+	AckID                  // commit the open responses up to Ack.ID
 )
 
 // AckResult reports the effect of an Ack.
@@ -54,9 +54,9 @@ type AckResult string
 // Ack results.
 const (
 	AckCommitted AckResult = "committed"
-	AckPartial   AckResult = "partial"  // some partitions belong to another member or origin by now, and come again there
-	AckRepeated  AckResult = "repeated" // it was committed before
-	AckUnknown   AckResult = "unknown"  // it is not the open answer of this consumer: nothing was committed
+	AckPartial   AckResult = "partial"  // some partitions were revoked; their records are redelivered
+	AckRepeated  AckResult = "repeated" // already committed
+	AckUnknown   AckResult = "unknown"  // not an open response; nothing was committed
 )
 
 // PartialCommit commits the records below each of Offsets. If Records is nil, that includes
@@ -78,8 +78,8 @@ type PartitionOffset struct {
 
 // NackRequest schedules records of an unacknowledged response for redelivery.
 type NackRequest struct {
-	Ack     string       `json:"ack,omitempty"`     // id of the answer; "" for the last one
-	Records []NackRecord `json:"records,omitempty"` // none: all of the answer
+	Ack     string       `json:"ack,omitempty"`     // poll id; "" for the last response
+	Records []NackRecord `json:"records,omitempty"` // empty for the whole response
 	Delay   string       `json:"delay,omitempty"`   // "" for what the settings of the group say
 	Reason  string       `json:"reason,omitempty"`
 }
@@ -115,7 +115,7 @@ func checkNack(delay, reason string) error {
 	return nil
 }
 
-// ParseNackDelay reads a delay; given is false for none.
+// ParseNackDelay parses a retry delay. given is false if v is empty.
 func ParseNackDelay(v string) (d time.Duration, given bool, err error) {
 	if v == "" {
 		return 0, false, nil

@@ -7,26 +7,26 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Kinds of items.
+// Kinds of Event.
 const (
-	EventRecord  = 1 // the record at offset; bytes are its JSON, in one line
-	EventAdvance = 2 // the partition goes on at offset, with nothing to show before it
-	EventRetry   = 4 // as EventRecord, delivered by itself: where the partition goes on has nothing to do with it
-	EventSkipped = 3 // as EventAdvance, and what lies before it cannot be had; bytes are skipFrom:8 | reason
+	EventRecord  = 1 // Data is the record at Offset, as one line of JSON
+	EventAdvance = 2 // the partition continues at Offset
+	EventRetry   = 4 // a redelivered EventRecord, which does not move the position
+	EventSkipped = 3 // an EventAdvance over unavailable records; Data is from:8 | reason
 )
 
-// Reasons for a skip, as events tell them.
+// Reasons in an EventSkipped.
 const (
 	SkipDamaged = "damaged" // no broker can read it any more
 	SkipRemoved = "removed" // by retention
-	SkipOutside = "outside" // the position was above the end of the partition
+	SkipOutside = "outside" // the offset was past the end of the log
 )
 
 // EventHeaderSize is the size of kind:1 | partition:4 | offset:8 | length:4, all big-endian.
 // Brokers exchange stream data as a sequence of events, each a header followed by its data.
 const EventHeaderSize = 1 + 4 + 8 + 4
 
-// Event is one item. data aliases what it was decoded from.
+// Event is one decoded stream event. Data aliases the input.
 type Event struct {
 	Kind      byte
 	Partition topology.Partition
@@ -37,7 +37,7 @@ type Event struct {
 // ErrMalformedEvents reports a truncated or invalid sequence of events.
 var ErrMalformedEvents = errors.New("malformed items of a stream")
 
-// NextEvent decodes the item at the front of b and returns the rest.
+// NextEvent decodes the first event in b and returns the remaining bytes.
 func NextEvent(b []byte) (it Event, rest []byte, err error) {
 	if len(b) < EventHeaderSize {
 		return it, nil, ErrMalformedEvents
@@ -54,7 +54,7 @@ func NextEvent(b []byte) (it Event, rest []byte, err error) {
 	return it, b[size:], nil
 }
 
-// Skipped is what an EventSkipped tells.
+// Skipped decodes the data of an EventSkipped.
 func (it *Event) Skipped() (from topology.Offset, reason string) {
 	return topology.Offset(binary.BigEndian.Uint64(it.Data)), string(it.Data[8:])
 }
@@ -67,7 +67,7 @@ func BeginEvent(b []byte, kind byte, p topology.Partition, offset topology.Offse
 	return append(b, 0, 0, 0, 0)
 }
 
-// EndEvent fills in the length of the item that begins at start.
+// EndEvent fills in the length of the event that begins at start.
 func EndEvent(b []byte, start int) []byte {
 	binary.BigEndian.PutUint32(b[start+EventHeaderSize-4:], uint32(len(b)-start-EventHeaderSize))
 	return b
@@ -87,7 +87,7 @@ func AppendSkipped(b []byte, p topology.Partition, from, to topology.Offset, rea
 	return EndEvent(b, start)
 }
 
-// CheckEvents tells whether all of b is items.
+// CheckEvents verifies that b is a sequence of well-formed events.
 func CheckEvents(b []byte) error {
 	for len(b) > 0 {
 		_, rest, err := NextEvent(b)

@@ -13,14 +13,15 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// StreamPosition is where a stream stands, as the ids of its events say it: what a client sends back to go on there.
+// StreamPosition is the content of an event id, which a client sends back to resume a stream. It is
+// encoded as unpadded base64url of:
 //
 //	version:1 | topic:4 | count | partition, offset …                    of a stream without a group
 //	version:2 | topic:4 | length | consumer | count | partition, from, records …   of one with a group
 //
-// in base64url without padding. Numbers are uvarints, each as short as it can be. A partition is what lies between it and
-// the one before; topic is the beginning of the id of the topic. The second kind names what the client was sent and nobody
-// has committed yet; consumer is the id that the broker has made up, or nothing.
+// The version is one byte with the value shown. Other numbers are minimal uvarints. A partition is
+// stored as the gap from the previous one, and topic is a prefix of the topic id. With a group, the
+// ranges are those sent but not committed, and consumer is the broker-generated id, or empty.
 type StreamPosition struct {
 	Group      bool
 	Topic      [4]byte
@@ -31,7 +32,7 @@ type StreamPosition struct {
 // PartitionPosition is a partition in a StreamPosition.
 type PartitionPosition struct {
 	Partition topology.Partition
-	From      topology.Offset // with a group only: where what is not committed begins; <= next
+	From      topology.Offset // first uncommitted offset, <= Next; only with a group
 	Next      topology.Offset
 }
 
@@ -40,16 +41,17 @@ const (
 	positionWithGroup    = 2
 
 	maxConsumerID = 255
-	// maxStreamID bounds the ids that are looked at: it is what headers may have.
+	// maxStreamID limits the length of an event id to that of request headers.
 	maxStreamID = 64 << 10
-	// MaxUncommittedPartitions bounds the partitions in the id of a stream with a group. What is left out may come twice.
+	// MaxUncommittedPartitions limits the partitions in a group stream's event id. Records of
+	// omitted partitions may be delivered twice.
 	MaxUncommittedPartitions = 256
 )
 
 // TopicPrefix returns the part of a topic id that a StreamPosition carries.
 func TopicPrefix(id uuid.UUID) [4]byte { return [4]byte(id[:4]) }
 
-// Append appends the text of id to b. scratch is used for what comes in between, and handed back.
+// Append appends the encoded id to b. It also returns scratch for reuse.
 func (id *StreamPosition) Append(b, scratch []byte) (_, _ []byte) {
 	raw := scratch[:0]
 	if id.Group {
@@ -83,7 +85,7 @@ func (id *StreamPosition) String() string {
 	return string(b)
 }
 
-// ParseStreamPosition reads the text of an id. It is refused unless it is exactly what append makes.
+// ParseStreamPosition is the strict inverse of Append. It rejects non-canonical input.
 func ParseStreamPosition(text string) (StreamPosition, error) {
 	bad := fmt.Errorf("%w Last-Event-ID: it is not the id of an event of a stream", topology.ErrInvalid)
 	if len(text) > maxStreamID {
@@ -121,7 +123,7 @@ func ParseStreamPosition(text string) (StreamPosition, error) {
 	return id, nil
 }
 
-// Find finds a partition.
+// Find returns the index of p in Partitions, or its insertion point.
 func (id *StreamPosition) Find(p topology.Partition) (i int, ok bool) {
 	return slices.BinarySearchFunc(id.Partitions, p, func(a PartitionPosition, p topology.Partition) int { return int(a.Partition) - int(p) })
 }

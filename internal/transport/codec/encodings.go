@@ -29,5 +29,5 @@ func Passthrough(contentType string, body []byte) core.Payload {
 	return core.Payload{ContentType: contentType, Parts: [][]byte{body}}
 }
 
-// BatchType is the form of a read that hands out chunks as they are stored, back to back (docs/formats.md, "Chunk").
+// BatchType is the media type of concatenated record batches as stored (docs/internals/formats.md).
 const BatchType = "application/vnd.skein.recordbatch"

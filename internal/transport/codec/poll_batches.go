@@ -9,12 +9,12 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// itemsType is the form of a poll that hands out chunks as they are stored, which costs the broker no decoding. A client
-// asks for it with BatchType.
+// itemsType is the content type of a poll response with stored record batches, which the broker
+// need not decode. Clients request it with BatchType.
 const itemsType = BatchType + "; framing=items"
 
-// batchEncoder is a sequence of items (docs/formats.md, "Items of a poll"). Chunks of one partition and generation that
-// follow one another come in one item.
+// batchEncoder writes a sequence of items (docs/internals/formats.md). Consecutive record batches
+// of one partition and generation share an item.
 //
 //	topic length:1 | topic | partition:4 | generation:4 | first:8 | next:8 | deliveries:2 | excluded:2 | offset:8 each | length:4 | chunks
 type batchEncoder struct {
@@ -24,14 +24,14 @@ type batchEncoder struct {
 
 // batchItem is the item that may still grow.
 type batchItem struct {
-	head      int // where it begins in b
-	tail      int // where its length lies, in front of the chunks
+	head      int // index of its start in Bytes
+	tail      int // index of its length field
 	end       int // where it ends, unless the buffer was truncated since
 	topic     *topology.Topic
 	partition topology.Partition
 	version   topology.Version
 	next      topology.Offset
-	open      bool // another chunk may join it
+	open      bool // another batch may be appended
 }
 
 func newBatchEncoder(b *core.Buffer) core.Encoder { return &batchEncoder{Buffer: b} }
@@ -77,7 +77,7 @@ func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
 	return true
 }
 
-// joins tells whether r goes on where the last item ends, and is told of in the same way.
+// joins reports whether r can extend the last item.
 func (f *batchEncoder) joins(r *core.BatchRun) bool {
 	l := &f.last
 	return l.open && l.end == len(f.Bytes) && l.topic == r.Topic && l.partition == r.Partition && l.version == r.Version && l.next == r.First &&

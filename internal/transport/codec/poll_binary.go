@@ -21,9 +21,9 @@ var (
 	PollBinaryZstd = core.Encoding{MediaType: BinaryType, New: func(b *core.Buffer) core.Encoder { return newBinaryEncoder(b, true) }}
 )
 
-// binaryEncoder is the form of docs/wire.md, 5.2.1: a count of items, and for each the place of its records and a zstd
-// frame with their timestamps and values. Keys and headers have no place in it. Empty and null values are left out,
-// since clients stumble over them: the item ends before and the next one begins after them.
+// binaryEncoder writes the encoding of docs/wire.md, 5.2.1: an item count, then for each item its
+// location and a zstd frame of timestamps and values. It cannot represent keys or headers. Empty
+// and null values break clients, so they are skipped by starting a new item.
 type binaryEncoder struct {
 	*core.Buffer
 	compress bool
@@ -52,7 +52,7 @@ func (f *binaryEncoder) Append(r *core.RecordRun) int {
 		}
 		if n > 0 {
 			if len(f.Items) == math.MaxUint16 {
-				break // the count of items holds no more
+				break // the item count is 16 bits
 			}
 			f.item(r, records[:n])
 		}
@@ -85,7 +85,7 @@ func (f *binaryEncoder) item(r *core.RecordRun, records []recordbatch.Record) {
 	f.Bytes = b
 }
 
-// appendBinaryRecords appends records as the payload of an item has them before compression.
+// appendBinaryRecords appends the uncompressed payload of an item.
 func appendBinaryRecords(b []byte, records []recordbatch.Record) []byte {
 	for i := range records {
 		b = appendRecordHead(b, &records[i])
@@ -99,18 +99,18 @@ func appendRecordHead(b []byte, r *recordbatch.Record) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(len(r.Value)))
 }
 
-// FrameBytes is the size of DATA frames of HTTP/2 that every client takes.
+// FrameBytes is the HTTP/2 DATA frame size that every client accepts.
 const FrameBytes = 16 << 10
 
-// Finish cuts the answer so that no item has its head, the part with the topic, in two frames: the published Go client
-// reads the topic with a single Read, which a frame border would cut short (docs/wire.md, 5.2.1). A server that frames
-// each part by itself, in frames of 16 KiB, keeps that.
+// Finish splits the response so that no item header spans two HTTP/2 frames. The published Go
+// client reads the topic with a single Read, which stops at a frame boundary (docs/wire.md, 5.2.1).
+// The server must frame each part separately, in frames of FrameBytes.
 func (f *binaryEncoder) Finish() (string, [][]byte) {
 	binary.BigEndian.PutUint16(f.Bytes, uint16(len(f.Items)))
 	return BinaryType, splitAtFrames(f.Bytes, f.Items)
 }
 
-// splitAtFrames cuts an answer whose items begin at heads.
+// splitAtFrames splits b before each item header that would cross a frame boundary.
 func splitAtFrames(b []byte, heads []int) (parts [][]byte) {
 	start := 0
 	for _, h := range heads {
@@ -123,7 +123,7 @@ func splitAtFrames(b []byte, heads []int) (parts [][]byte) {
 	return append(parts, b[start:])
 }
 
-// binaryHeads finds where the items of an answer begin, as far as it is one.
+// binaryHeads returns the index of each item in b. It stops at malformed data.
 func binaryHeads(b []byte) (heads []int) {
 	if len(b) < 2 {
 		return nil
@@ -148,13 +148,13 @@ func binaryHeads(b []byte) (heads []int) {
 	return heads
 }
 
-// Frames of zstd (RFC 8878) that hold their content as it is, in raw blocks: any decoder reads them, and they cost
-// nothing but a copy. Layout:
+// An uncompressed zstd frame (RFC 8878) consists of raw blocks. Any decoder reads it, and writing
+// it costs only a copy:
 //
 //	magic:4 | descriptor:1 = 0x80 | window:1 = 128 KiB | content size:4 | blocks
 //
-// and a block is a header of 3 bytes, last:1 bit | type:2 bits = 0 | size:21 bits, and its content. Integers are little
-// endian. There is no dictionary and no checksum.
+// Each block has a 3-byte header (last:1 bit | type:2 bits = 0 | size:21 bits) before its content.
+// Integers are little-endian. There is no dictionary or checksum.
 const (
 	rawFrameHead  = 4 + 1 + 1 + 4
 	rawBlockHead  = 3
@@ -174,8 +174,8 @@ func appendRawBlockHead(b []byte, size int, last bool) []byte {
 	return append(b, byte(h), byte(h>>8), byte(h>>16))
 }
 
-// appendRecordsFrame appends the frame that holds records in the form of a binary poll. records is not empty and their
-// content is below 4 GiB.
+// appendRecordsFrame appends records as an uncompressed zstd frame. There must be at least one, and
+// they must total less than 4 GiB.
 func appendRecordsFrame(b []byte, records []recordbatch.Record) []byte {
 	content := 0
 	for i := range records {
@@ -197,8 +197,8 @@ func appendRecordsFrame(b []byte, records []recordbatch.Record) []byte {
 // rawBlocks writes content in raw blocks.
 type rawBlocks struct {
 	b    []byte
-	left int // content that is still to come
-	free int // in the block that was begun
+	left int // bytes remaining in the frame
+	free int // bytes remaining in the current block
 }
 
 func (w *rawBlocks) write(p []byte) {
@@ -215,7 +215,7 @@ func (w *rawBlocks) write(p []byte) {
 	}
 }
 
-// zstdEncoder compresses with all cores; its state is made when it is first used.
+// zstdEncoder is created on first use and allows one concurrent call per processor.
 var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(runtime.GOMAXPROCS(0)),
 		zstd.WithEncoderCRC(false), zstd.WithWindowSize(rawBlockBytes), zstd.WithLowerEncoderMem(true))

@@ -8,8 +8,8 @@ import (
 	"github.com/skeinmq/skein/internal/recordjson"
 )
 
-// jsonEncoder is the plain shape of docs/wire.md, 5.2.2: an array with one object for each chunk, which has the values of
-// its records. Tokens and offsets are strings.
+// jsonEncoder writes the plain JSON of docs/wire.md, 5.2.2: an array with one object of record
+// values per batch. Tokens and offsets are strings.
 type jsonEncoder struct {
 	*core.Buffer
 }
@@ -29,7 +29,7 @@ func (f *jsonEncoder) Append(r *core.RecordRun) int {
 	}
 	f.Items = append(f.Items, len(b))
 	b = append(b, `{"topic":"`...)
-	b = append(b, r.Topic.Name...) // names of topics need no escape
+	b = append(b, r.Topic.Name...) // topic names need no escaping
 	b = append(b, `","token":"`...)
 	b = strconv.AppendInt(b, int64(r.Topic.PartitionToken(r.Partition)), 10)
 	b = append(b, `","rangeIndex":0,"version":`...)
@@ -52,11 +52,11 @@ func (f *jsonEncoder) Finish() (string, [][]byte) {
 	return "application/json", [][]byte{f.Bytes}
 }
 
-// RecordsType is the form of whole records, with keys, headers and timestamps.
+// RecordsType is the media type of JSON records with keys, headers and timestamps.
 const RecordsType = "application/vnd.skein.records+json"
 
-// recordsEncoder is an array of objects like that of jsonEncoder, with whole records (docs/http-api.md). Numbers are plain,
-// but for tokens.
+// recordsEncoder is like jsonEncoder but writes whole records. Offsets are numbers; tokens are
+// strings.
 type recordsEncoder struct {
 	*core.Buffer
 }
@@ -67,7 +67,7 @@ func newRecordsEncoder(b *core.Buffer) core.Encoder {
 	return f
 }
 
-// recordOverhead is about what a record takes in JSON besides its bytes.
+// recordOverhead estimates the bytes that JSON adds to a record.
 const recordOverhead = 64
 
 func (f *recordsEncoder) Cost(r *recordbatch.Record) int { return r.Bytes() + recordOverhead }
@@ -112,8 +112,8 @@ func (f *recordsEncoder) Finish() (string, [][]byte) {
 //
 //	{"offset":7,"timestamp":1700000000000,"key":"k","headers":[["h","v"]],"value":{"a":1}}
 //
-// The key and the values of headers are text, {"$base64":"…"} where they are not UTF-8, or null. The value is as
-// recordjson.AppendValue says, and "text":true follows where it is a text and not JSON.
+// The key and header values are strings, null, or {"$base64":"…"} if they are not UTF-8.
+// recordjson.AppendValue encodes the value; "text":true marks one that is text rather than JSON.
 func appendRecord(b []byte, r *recordbatch.Record) []byte {
 	b = append(b, `{"offset":`...)
 	b = strconv.AppendInt(b, int64(r.Offset), 10)

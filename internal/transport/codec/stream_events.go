@@ -8,14 +8,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// EventsType is the form in which brokers hand each other what goes into streams: items back to back,
-//
-//	kind:1 | partition:4 | offset:8 | length:4 | bytes
-//
-// with integers in big-endian.
+// EventsType is the media type of stream events between brokers. See core.EventHeaderSize for the
+// layout.
 const EventsType = "application/vnd.skein.events"
 
-// eventEncoder makes the items of a poll of a group.
+// eventEncoder encodes records as stream events.
 type eventEncoder struct {
 	*core.Buffer
 }
@@ -38,11 +35,11 @@ func (f *eventEncoder) Finish() (string, [][]byte) { return EventsType, [][]byte
 
 func newEventEncoder(b *core.Buffer) core.Encoder { return &eventEncoder{Buffer: b} }
 
-// appendRecordEvent appends a record as recordsEncoder shows it, with where it lies:
+// appendRecordEvent appends an event with the record's JSON, extended by its location:
 //
 //	{"topic":"t","partition":0,"generation":1,"offset":7,…}
 //
-// deliveries is told when it is above 1; 0 is for records that are not delivered by themselves.
+// deliveries is 0 unless the record is a retry, and is included if it is above 1.
 func appendRecordEvent(b []byte, topic string, p topology.Partition, v topology.Version, deliveries int, r *recordbatch.Record) []byte {
 	start := len(b)
 	kind := byte(core.EventRecord)
@@ -52,7 +49,7 @@ func appendRecordEvent(b []byte, topic string, p topology.Partition, v topology.
 	b = core.BeginEvent(b, kind, p, r.Offset)
 	text := len(b)
 	b = append(b, `{"topic":"`...)
-	b = append(b, topic...) // names of topics need no escape
+	b = append(b, topic...) // topic names need no escaping
 	b = append(b, `","partition":`...)
 	b = strconv.AppendInt(b, int64(p), 10)
 	b = append(b, `,"generation":`...)
@@ -64,7 +61,7 @@ func appendRecordEvent(b []byte, topic string, p topology.Partition, v topology.
 	brace := len(b)
 	b = appendRecord(b, r)
 	b[brace] = ','
-	for i := text; i < len(b); i++ { // a line break in JSON is space, and would end the line of the event
+	for i := text; i < len(b); i++ { // JSON line breaks are whitespace, but would end the SSE line
 		if b[i] == '\n' || b[i] == '\r' {
 			b[i] = ' '
 		}

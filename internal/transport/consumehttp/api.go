@@ -16,17 +16,17 @@ import (
 	"github.com/skeinmq/skein/internal/units"
 )
 
-// Headers of answers to polls and commits (docs/http-api.md).
+// Response headers of polls and commits.
 const (
-	pollIDHeader   = "Skein-Poll-Id" // names the answer, for ack
-	ackHeader      = "Skein-Ack"     // what became of the ack of this request
-	damagedHeader  = "Skein-Damaged" // ranges that are lost: topic/partition:from-to, to excluded
-	rejectedHeader = "Skein-Refused" // partitions whose commit was refused: topic/partition
-	// assignmentHeader changes when other partitions are the consumer's.
+	pollIDHeader   = "Skein-Poll-Id" // identifies the response in a later ack
+	ackHeader      = "Skein-Ack"     // result of the request's ack
+	damagedHeader  = "Skein-Damaged" // lost ranges: topic/partition:from-to, to exclusive
+	rejectedHeader = "Skein-Refused" // rejected commits: topic/partition
+	// assignmentHeader changes when the consumer's assignment does.
 	assignmentHeader = "Skein-Assignment"
 )
 
-// maxBodyBytes bounds the body of a registration and of a commit.
+// maxBodyBytes limits the body of a registration, commit or nack.
 const maxBodyBytes = 1 << 20
 
 // Config configures an API. The four services are required.
@@ -50,7 +50,7 @@ func New(cfg Config) *API {
 	return &API{cfg}
 }
 
-// Register adds the paths of consumers to r (docs/wire.md, section 5; docs/http-api.md).
+// Register adds the consumer routes to r.
 func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("PUT /v1/consumer/register", handle(a.handleJoin))
 	r.HandleFunc("POST /v1/consumer/register", handle(a.handleJoin))
@@ -80,7 +80,7 @@ func consumerOf(r *http.Request, q url.Values) core.Consumer {
 	return core.Consumer{ID: consumerID(q), Client: forwardedClient(r)}
 }
 
-// parseQuery refuses what net/http would drop silently.
+// parseQuery rejects malformed parameters, which net/http would silently drop.
 func parseQuery(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -89,7 +89,7 @@ func parseQuery(r *http.Request) (url.Values, error) {
 	return q, nil
 }
 
-// consumerID is the id that a request names: consumerId, or the older spelling.
+// consumerID returns the consumerId parameter or its older spelling.
 func consumerID(q url.Values) string {
 	if id := q.Get("consumerId"); id != "" {
 		return id

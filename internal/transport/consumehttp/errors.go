@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// reject answers with the status of an error of this package, or of those all doors share.
+// reject writes the error response for err, falling back to the shared mapping in httpd.
 func reject(w http.ResponseWriter, err error) {
 	if response, ok := errors.AsType[*peerResponse](err); ok {
 		response.copyTo(w)

@@ -17,13 +17,14 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
-// nextHeader is the offset to go on at.
+// nextHeader carries the offset for the next read.
 const nextHeader = "Skein-Next-Offset"
 
-// defaultFetchRecords is how many records a read returns that does not say.
+// defaultFetchRecords is the default for maxRecords.
 const defaultFetchRecords = 1000
 
-// handleFetch serves reads of a partition without a group. They need no lease: what was read once stays (P8).
+// handleFetch reads a partition without a group. It needs no lease, because committed records never
+// change (P8).
 func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) error {
 	t, err := a.cfg.Fetcher.FindTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
 	if err != nil {

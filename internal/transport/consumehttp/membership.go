@@ -56,7 +56,7 @@ func (a *API) handleHeartbeat(w http.ResponseWriter, r *http.Request, q url.Valu
 	return nil
 }
 
-// registerBody is the JSON form of a registration.
+// registerBody is the JSON body of a registration.
 type registerBody struct {
 	ID         string     `json:"id"`
 	ConsumerID string     `json:"consumerId"` // alias of id
@@ -209,7 +209,7 @@ func invalidPolicy(value string) error {
 	return core.ErrResetPolicy.WithHint("onNewGroup (or from) is %.64q: must be earliest or latest; to start at an offset or a time, seek the group", value)
 }
 
-// policyOf is the policy of the number in the JSON form.
+// policyOf converts the numeric policy of a JSON registration.
 func policyOf(p topology.OffsetResetPolicy) (core.ResetPolicy, bool) {
 	switch p {
 	case topology.StartFromLatest:

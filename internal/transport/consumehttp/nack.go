@@ -33,8 +33,8 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 
 const nackUsage = `expected {"ack":"<Skein-Poll-Id>","records":[{"topic":"t","partition":0,"offset":1}],"delay":"5s","reason":"why"}`
 
-// parseNack reads the body of a nack. A list of records that is there and empty is refused: a program that has found nothing to
-// refuse would refuse all of the answer. So is a record that does not say where it is.
+// parseNack parses the body of a nack. It rejects incomplete records, and an empty list: a client
+// with nothing to nack would otherwise nack the whole response.
 func parseNack(body []byte) (n core.NackRequest, err error) {
 	if len(body) == 0 {
 		return n, nil

@@ -15,8 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// PeerTransport sends a request on to the door of another broker, where it comes with a context of WithPeer. The path
-// and query, the header and the body of r count. The body of the answer must be closed.
+// PeerTransport forwards the path, query, headers and body of r to a peer, which serves it with
+// core.Caller.Via set. The caller must close the response body.
 type PeerTransport interface {
 	Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error)
 }

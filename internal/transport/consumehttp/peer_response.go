@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
-// maxPeerResponse bounds an answer of another broker.
+// maxPeerResponse limits the size of a peer's response in bytes.
 const maxPeerResponse = 256 << 20
 
 // roundTrip sends a request to a peer and reads the whole response. If reserve is set, it must
@@ -50,8 +50,8 @@ func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method
 	return &peerResponse{resp.StatusCode, resp.Header, b}, nil
 }
 
-// readPeerBody reads an answer, at most one byte more than maxPeerResponse. One that tells its length, as polls do, is read into a
-// buffer of that size.
+// readPeerBody reads at most maxPeerResponse+1 bytes, into an exactly sized buffer if the length is
+// known.
 func readPeerBody(resp *http.Response) ([]byte, error) {
 	if resp.ContentLength < 0 || resp.ContentLength > maxPeerResponse {
 		return io.ReadAll(io.LimitReader(resp.Body, maxPeerResponse+1))
@@ -96,7 +96,7 @@ func (a *peerResponse) copyTo(w http.ResponseWriter) {
 	_, _ = w.Write(a.body)
 }
 
-// maxDetail bounds the text of a refusal that is handed on.
+// maxDetail limits the length of a relayed error detail.
 const maxDetail = 4096
 
 func (a *peerResponse) asError() error {
@@ -110,7 +110,7 @@ func (a *peerResponse) asError() error {
 	return &statusError{a.status, p.Detail}
 }
 
-// statusError is a refusal of another broker, which is handed on as it is.
+// statusError is an error with a fixed HTTP status, usually relayed from a peer.
 type statusError struct {
 	status int
 	detail string

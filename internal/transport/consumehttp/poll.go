@@ -47,17 +47,17 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}))
 }
 
-// ackOnlyParam in the query of a poll of another broker means that it wants no records.
+// ackOnlyParam carries core.PollRequest.AckOnly between brokers.
 const ackOnlyParam = "onlyAck"
 
-// acksByIDParam in it means that the consumer names the answers that it has dealt with.
+// acksByIDParam carries core.PollRequest.AcksByID between brokers.
 const acksByIDParam = "named"
 
-// sequenceParam in the query of a poll of another broker numbers those that it sends, so that one that is late, and was given up
-// long ago, does not give back what a later one has delivered.
+// sequenceParam orders a broker's proxied polls, so that a delayed one does not release the records
+// that a later one delivered.
 const sequenceParam = "turn"
 
-// streamStartParam in the query of a poll of another broker says when the stream began that it is for.
+// streamStartParam carries core.PollRequest.StreamStart between brokers.
 const streamStartParam = "streamBegan"
 
 func parsePoll(q url.Values) (p core.PollRequest, err error) {
@@ -79,7 +79,7 @@ func parsePoll(q url.Values) (p core.PollRequest, err error) {
 	return p, err
 }
 
-// maxPollID bounds the ids that are looked at.
+// maxPollID limits the length of a poll id.
 const maxPollID = 64
 
 func parseAck(q url.Values) (core.Ack, error) {
@@ -95,10 +95,10 @@ func parseAck(q url.Values) (core.Ack, error) {
 	}
 }
 
-// maxPrefetchedIDs is more than there are brokers.
+// maxPrefetchedIDs exceeds the number of brokers in any cluster.
 const maxPrefetchedIDs = 256
 
-// parsePrefetched reads ahead: the ids of the newest answers that the client has of each broker.
+// parsePrefetched parses the ahead parameter: the client's newest poll id from each broker.
 func parsePrefetched(q url.Values, a *core.Ack) error {
 	for _, v := range q["ahead"] {
 		for id := range strings.SplitSeq(v, ",") {
@@ -151,7 +151,7 @@ func setDamaged(h http.Header, ranges []core.LostRange) {
 	}
 }
 
-// writeEmptyPoll answers a poll that got nothing, with when to ask again and, where it is not plain, why.
+// writeEmptyPoll responds with 204 and, depending on the outcome, a retry delay and a reason.
 func writeEmptyPoll(w http.ResponseWriter, p *core.PollResult) {
 	h := w.Header()
 	switch p.Outcome {

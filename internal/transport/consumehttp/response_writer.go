@@ -12,18 +12,18 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
-// writePayload writes an answer to its end. The client has WriteTimeout to read it; no lock is held meanwhile.
+// writePayload writes a whole response within WriteTimeout. No lock is held meanwhile.
 //
-// On HTTP/2 the last byte is left for the end of the handler, which sends it with the end of the stream: a client that
-// stops at Content-Length resets the stream, and a reset that overtakes the result of a last flush would look like an
-// answer that was cut.
+// On HTTP/2 the last byte stays buffered until the handler returns, so it is sent with END_STREAM.
+// A client that stops at Content-Length resets the stream, and a reset that raced with the final
+// flush would make a complete response look aborted.
 func (a *API) writePayload(w http.ResponseWriter, r *http.Request, body core.Payload) (int, error) {
 	parts, length := body.Parts, body.Len()
 	h := w.Header()
 	h.Set("Content-Type", body.ContentType)
 	h.Set("Content-Length", strconv.Itoa(length))
 	out := a.newResponseWriter(w)
-	_ = out.rc.SetWriteDeadline(time.Now().Add(a.cfg.WriteTimeout)) // where there is no connection, there is nothing to bound
+	_ = out.rc.SetWriteDeadline(time.Now().Add(a.cfg.WriteTimeout)) // fails only without a connection
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	w.WriteHeader(http.StatusOK)
 	var held []byte

@@ -88,13 +88,13 @@ func (o *streamOutput) Send(head, tail []byte) error {
 	return o.write(tail)
 }
 
-// Parameters of the part of a stream that another broker asks for.
+// Parameters of stream requests between brokers.
 const (
-	resolveParam  = "resolve" // only where the stream begins is asked for
+	resolveParam  = "resolve" // return only the start offsets
 	positionParam = "at"      // a StreamPosition: where to read
 )
 
-// servePeerStream answers another broker that serves a stream: where it begins, or what comes next.
+// servePeerStream returns start offsets or the next events to a peer that serves a stream.
 func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 	t, err := a.cfg.Fetcher.FindTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
 	if err != nil {

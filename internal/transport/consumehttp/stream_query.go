@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sse"
 )
 
-// acceptsEvents tells whether a client takes events. One that does not say takes all.
+// acceptsEvents reports whether the Accept header is absent or allows an event stream.
 func acceptsEvents(accept []string) bool {
 	list := strings.Join(accept, ",")
 	if list == "" {
@@ -29,7 +29,7 @@ func acceptsEvents(accept []string) bool {
 	return false
 }
 
-// parseStream reads the query of a stream of t.
+// parseStream parses the query of a stream. last is the Last-Event-ID header.
 func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRequest, err error) {
 	sq.Topic, sq.Encoding = *t, codec.Events
 	if v := q.Get("heartbeat"); v != "" {
@@ -107,7 +107,7 @@ func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 	return nil
 }
 
-// parseStreamStart reads where a stream without a group begins: at the end, unless it says.
+// parseStreamStart parses the start of a stream without a group. The default is the end of the log.
 func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 	given := slices.DeleteFunc([]string{"offset", "time", "from"}, func(name string) bool { return !q.Has(name) })
 	if len(given) > 1 {
@@ -126,7 +126,7 @@ func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 	return parseStart(&sq.Start, given[0], q.Get(given[0]))
 }
 
-// parsePartitions reads a list of partitions: all of t when there is none. The result is ascending.
+// parsePartitions returns the listed partitions, sorted and distinct, or all of t if list is empty.
 func parsePartitions(list []string, t *topology.Topic) ([]topology.Partition, error) {
 	var out []topology.Partition
 	for _, text := range list {

@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 )
 
-// BinaryItem is an element of a binary answer, decoded as the published Go client does it.
+// BinaryItem is an item of a binary response, decoded as by the published Go client.
 type BinaryItem struct {
 	Token   int64
 	Version uint32
@@ -27,7 +27,7 @@ type TB interface {
 	Fatalf(format string, args ...any)
 }
 
-// ParseBinary reads an answer by docs/wire.md, 5.2.1.
+// ParseBinary decodes a response in the codec.PollBinary encoding (docs/wire.md, 5.2.1).
 func ParseBinary(t TB, body []byte) []BinaryItem {
 	t.Helper()
 	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
@@ -69,7 +69,7 @@ func ParseBinary(t TB, body []byte) []BinaryItem {
 	return items
 }
 
-// BatchItem is an item of an answer in the form of stored chunks, as docs/formats.md describes it.
+// BatchItem is an item of a codec.PollBatches response (docs/internals/formats.md).
 type BatchItem struct {
 	topic      string
 	Partition  int
@@ -81,7 +81,7 @@ type BatchItem struct {
 	chunks     []byte
 }
 
-// Values are the records of an item that are delivered: "topic/partition@offset=value".
+// Values returns the delivered records as "topic/partition@offset=value".
 func (it *BatchItem) Values(t testing.TB) []string {
 	t.Helper()
 	var list []string
