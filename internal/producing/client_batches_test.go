@@ -23,7 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// batchProducer is a endpoint whose clock stands where aBatch is made.
+// batchProducer is an endpoint whose clock stands where aBatch is made.
 func batchProducer(t testing.TB) *testProducer {
 	return newTestProducer(t, CoalescerConfig{Now: func() time.Time { return time.UnixMilli(fixture.BatchTime) }}, func(c *ProducerConfig) { c.MaxRequestBytes = 1 << 20 })
 }

@@ -37,7 +37,7 @@ func (c *fakeClock) add(d time.Duration) {
 	c.t = c.t.Add(d)
 }
 
-// idempotentProducer is a endpoint with idempotency over a store that may have been filled by an earlier one.
+// idempotentProducer is an endpoint with idempotency over a store that may have been filled by an earlier one.
 func idempotentProducer(t testing.TB, store *fixture.Store, clock *fakeClock, change func(*ProducerConfig)) *testProducer {
 	t.Helper()
 	return newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Now: clock.now, BatchBytes: 500}, change)

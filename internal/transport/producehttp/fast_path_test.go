@@ -25,7 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// testServer is a endpoint behind a real server, with the fast path before it or without.
+// testServer is an endpoint behind a real server, with the fast path before it or without.
 type testServer struct {
 	*testHandler
 	fast *FastPath
@@ -184,7 +184,7 @@ var rawRequests = []struct{ name, raw string }{
 
 var dateField = regexp.MustCompile(`Date: [^\r]*\r\n`)
 
-// deterministicHandler is a endpoint that behaves the same each time it is made.
+// deterministicHandler is an endpoint that behaves the same each time it is made.
 func deterministicHandler(t testing.TB) *testHandler {
 	d := newTestHandler(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(42) }}, func(cfg *Config) { cfg.MaxRequestBytes = 200000 })
 	one := fixture.NewTopic("a", 1)
@@ -210,11 +210,17 @@ func deterministicHandler(t testing.TB) *testHandler {
 	return d
 }
 
-func TestFastPathResponsesAsTheServer(t *testing.T) {
+func TestFastPathMatchesNetHTTP(t *testing.T) {
 	for _, c := range rawRequests {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			slow := startServer(t, deterministicHandler(t), false, nil)
+			slow := startServer(t, deterministicHandler(t), false, func(_ *FastConfig, h *httpd.Config) {
+				// talk half-closes the connection. net/http would cancel the request at a random point.
+				next := h.Handler
+				h.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					next.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
+				})
+			})
 			fast := startServer(t, deterministicHandler(t), true, nil)
 			want := dateField.ReplaceAllString(slow.talk(t, c.raw), "Date: x\r\n")
 			got := dateField.ReplaceAllString(fast.talk(t, c.raw), "Date: x\r\n")
