@@ -270,7 +270,7 @@ func (s *session) read() {
 		{op, of + "?offset=" + end + "&wait=10ms", nil, "", 200, `"records":[]`},
 		{op, of, []string{"Accept", asChunks}, "", 200, ""},
 		{op, of + "?offset=1000", nil, "", 416, `"highWatermark":` + end},
-		{op, of + "?offset=1&last=1", nil, "", 400, "allowed is one of"},
+		{op, of + "?offset=1&last=1", nil, "", 400, "use one of"},
 		{op, "/v1/topic/orders/partitions/3/records", nil, "", 400, "0 to 2"},
 		{op, "/v1/topic/nothing/partitions/0/records", nil, "", 404, "unknown topic"},
 	} {
@@ -281,7 +281,7 @@ func (s *session) read() {
 func (s *session) stream() {
 	const op = "GET /v1/topic/{topic}/stream"
 	for _, e := range []exchange{
-		{op, "/v1/topic/orders/stream?from=here", nil, "", 400, "earliest and latest"},
+		{op, "/v1/topic/orders/stream?from=here", nil, "", 400, "earliest or latest"},
 		{op, "/v1/topic/nothing/stream", nil, "", 404, "unknown topic"},
 		{op, "/v1/topic/orders/stream", []string{"Accept", asJSON}, "", 406, "text/event-stream"},
 		{op, "/v1/topic/orders/stream?partition=0&offset=1000000", nil, "", 416, "offset"},

@@ -86,7 +86,7 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 			err = json.Unmarshal(reply, &list)
 		}
 		if err != nil {
-			ad.log.Debug().Err(err).Int("peer", int(peer)).Msg("ends of logs are shown as far as they are known here: their leader does not tell them")
+			ad.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to fetch log bounds from leader; reporting local bounds")
 		}
 		for _, of := range list {
 			t, ok := known[of.Topic]

@@ -134,7 +134,7 @@ func (as *assigner) reassign(sub *subscription) {
 func (as *assigner) logMoved(sub *subscription, moved int) {
 	if moved > 0 {
 		as.log.Debug().Str("group", sub.group.name).Str("topic", sub.name).Uint64("epoch", sub.group.epoch).
-			Int("members", len(sub.owners.members)).Int("moved", moved).Msg("partitions change hands")
+			Int("members", len(sub.owners.members)).Int("moved", moved).Msg("partitions reassigned")
 	}
 }
 

@@ -86,7 +86,7 @@ func (cv *clusterView) isQuorum(others []topology.Ordinal) bool {
 }
 
 // errNoQuorum means that too few brokers responded to rule out a newer registration.
-var errNoQuorum = fmt.Errorf("%w: most of the other brokers do not answer", topology.ErrUnavailable)
+var errNoQuorum = fmt.Errorf("%w: a majority of brokers did not respond", topology.ErrUnavailable)
 
 // checkLeadersUp fails unless every partition has a live leader, so that all offsets are reachable.
 func (cv *clusterView) checkLeadersUp() error {

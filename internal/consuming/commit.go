@@ -184,7 +184,7 @@ func (cm *committer) commitPartial(ses *session, last *response, part core.Parti
 			}
 		}
 		if from, to := at.bounds(); p.Offset < from || p.Offset > to {
-			return fmt.Errorf("%w commit: offset %d of %s/%d; allowed are %d to %d, what was delivered",
+			return fmt.Errorf("%w commit: offset %d of %s/%d is outside the delivered range, %d to %d",
 				topology.ErrInvalid, p.Offset, p.Topic, p.Partition, from, to)
 		}
 		for _, d := range at.retried {
@@ -233,7 +233,7 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 	v, err := cm.cluster.lease(d.start)
 	switch {
 	case errors.Is(err, topology.ErrNotLeader), err == nil && v != d.cursor.version:
-		return fmt.Errorf("%w (%s/%d has another leader since, which delivers its records again)", core.ErrRevoked, sub.name, d.partition)
+		return fmt.Errorf("%w (the leader of %s/%d changed; its records will be redelivered)", core.ErrRevoked, sub.name, d.partition)
 	case err != nil:
 		return fmt.Errorf("commit %s/%d: %w", sub.name, d.partition, err)
 	case sub.owners.of(d.partition) != ses.member.id:
@@ -294,7 +294,7 @@ func (cm *committer) recordAck(ctx context.Context, ses *session) {
 
 // errNothingUnacked means that a commit names offsets, but all deliveries were already committed or
 // released, for example after an idle timeout.
-var errNothingUnacked = fmt.Errorf("%w: nothing is open at this consumer", core.ErrUnknownPoll)
+var errNothingUnacked = fmt.Errorf("%w: this consumer has no unacknowledged records", core.ErrUnknownPoll)
 
 // isOlder reports whether id names a local poll before the latest one. The caller holds group.mu.
 func (ses *session) isOlder(id string) bool {
@@ -305,7 +305,7 @@ func (ses *session) isOlder(id string) bool {
 // notDeliveredError returns the error for a commit on a partition without open deliveries.
 func (ses *session) notDeliveredError(p *core.PartitionOffset) error {
 	if slices.Contains(ses.topics, p.Topic) { // released, for example by a rebalance
-		return fmt.Errorf("%w: nothing of %s/%d is open at this consumer", core.ErrUnknownPoll, p.Topic, p.Partition)
+		return fmt.Errorf("%w: this consumer has no unacknowledged records on %s/%d", core.ErrUnknownPoll, p.Topic, p.Partition)
 	}
 	return fmt.Errorf("%w commit: this consumer is not registered for topic %.250q", topology.ErrInvalid, p.Topic)
 }

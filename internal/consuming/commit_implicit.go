@@ -142,7 +142,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, from topology.Ordinal, r 
 // there is none.
 func (ar *ackRouter) settlePartialLocal(ctx context.Context, ses *session, part core.PartialCommit) ([]byte, error) {
 	if part.IsWhole() {
-		return nil, fmt.Errorf("%w commit: it names no positions", topology.ErrInvalid)
+		return nil, fmt.Errorf("%w commit: no positions given", topology.ErrInvalid)
 	}
 	id, peer, remote, err := ar.locate(ctx, ses, core.Ack{Kind: core.AckLast}, false)
 	switch {

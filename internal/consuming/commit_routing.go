@@ -203,7 +203,7 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 }
 
 // errNotReceived rejects a commit without a poll id while receipt of the response is unconfirmed.
-var errNotReceived = fmt.Errorf("commit: the last answer is not known to be with the client yet; ack names it: %w", topology.ErrUnavailable)
+var errNotReceived = fmt.Errorf("commit: cannot confirm that the client received the last response; pass its Skein-Poll-Id as ack: %w", topology.ErrUnavailable)
 
 // ignoreConflict drops the errors that mean that the consumer no longer holds the records.
 func ignoreConflict(err error) error {

@@ -158,7 +158,7 @@ func (co *Coordinator) leave(ctx context.Context, ses *session, commit bool, ack
 	case ses.lacksAck(ack):
 	case commit && co.shouldProxy(ctx, ses):
 		if failed := co.acks.commitOnLeave(ctx, ses, ack); failed != nil {
-			co.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("a consumer left, and what it had is delivered again")
+			co.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("commit on leave failed; records may be redelivered")
 			done = core.AckUnknown
 		}
 	case commit:

@@ -51,7 +51,7 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 	var out *topology.OutOfRange
 	if errors.As(err, &out) && q.Start.Offset > out.End && !fe.cluster.leads(t, p) {
 		// Only the leader can confirm that the offset is past the end.
-		err = fmt.Errorf("%w: its leader does not answer, and this broker knows of no record from offset %d on", topology.ErrUnavailable, out.End)
+		err = fmt.Errorf("%w: the leader is unreachable and this broker has no records from offset %d", topology.ErrUnavailable, out.End)
 	}
 	if err != nil {
 		return fmt.Errorf("read %s/%d: %w", t.Name, p, err)
@@ -63,7 +63,7 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 		if now, err := fe.FindTopic(ctx, c, t.Name); err != nil {
 			return err
 		} else if now.ID != t.ID {
-			return fmt.Errorf("%w: %q was deleted while the read waited; there is another of that name now", topology.ErrUnknownTopic, t.Name)
+			return fmt.Errorf("%w: %q was deleted and re-created during the read", topology.ErrUnknownTopic, t.Name)
 		}
 	}
 	res, body, err := fe.reader.ReadPage(ctx, &q, from)

@@ -116,7 +116,7 @@ func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
 		return bd.offsetAtRegistration(log, pol, since)
 	})
 	if err != nil {
-		return fmt.Errorf("decide where group %q begins on %s/%d: %w", g.name, cl.topic.Name, cl.partition, err)
+		return fmt.Errorf("initialize the offset of group %q on %s/%d: %w", g.name, cl.topic.Name, cl.partition, err)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (bd *binder) offsetAtRegistration(log topology.LogID, pol core.ResetPolicy,
 }
 
 // initialOffset applies a reset policy to a log. The default policy includes a log's only record,
-// because programs often produce one record and then subscribe (wire compatibility rule 14).
+// because programs often produce one record and then subscribe (docs/wire.md, 0.14).
 func initialOffset(p core.ResetPolicy, log data.LogInfo) topology.Offset {
 	switch {
 	case p == core.ResetEarliest, p == core.ResetDefault && log.HighWatermark <= 1:
@@ -174,7 +174,7 @@ type historyCall struct {
 }
 
 // errNoInitialOffset means that the group's history on the topic is unavailable.
-var errNoInitialOffset = fmt.Errorf("where the group begins is not known yet: %w", topology.ErrUnavailable)
+var errNoInitialOffset = fmt.Errorf("the group's initial offset is not known yet: %w", topology.ErrUnavailable)
 
 // topicHistory caches the result of consumedEarlierLocal.
 type topicHistory struct {
@@ -242,7 +242,7 @@ func (bd *binder) handleHistory(_ context.Context, _ topology.Ordinal, c history
 	}
 	t, ok := bd.cfg.Topics.ByID(c.Topic)
 	if !ok {
-		return nil, fmt.Errorf("question about group %q: %w", c.Group, topology.ErrUnknownTopic)
+		return nil, fmt.Errorf("look up history of group %q: %w", c.Group, topology.ErrUnknownTopic)
 	}
 	was, err := bd.consumedEarlierLocal(t, &c)
 	if err != nil {

@@ -150,13 +150,13 @@ func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
 		}
 		reply, err := rg.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, body)
 		if err != nil {
-			rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("a broker that knows other members was not told of all")
+			rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to send members to peer")
 			return
 		}
 		rg.members.applyLeaves(reply)
 	}
 	if err := rg.fetchMembers(ctx, peer); err != nil {
-		rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("a broker that knows other members did not tell them")
+		rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to fetch members from peer")
 	}
 }
 

@@ -34,7 +34,7 @@ func (ms *membership) disconnect(ses *session) {
 	g.mu.Unlock()
 	ms.mu.Unlock()
 	if !gone {
-		ms.log.Debug().Str("group", g.name).Str("consumer", ses.id).Msg("connection closed: the partitions of the consumer wait for it")
+		ms.log.Debug().Str("group", g.name).Str("consumer", ses.id).Msg("connection closed; holding the consumer's partitions for the rejoin grace period")
 	}
 }
 
@@ -83,6 +83,6 @@ func (ms *membership) evict(which func(ses *session, until time.Time) bool) {
 	}
 	ms.mu.Unlock()
 	for _, ses := range left {
-		ms.afterDetach(ses, "connection closed, and not back in time", false, nil)
+		ms.afterDetach(ses, "rejoin grace period expired", false, nil)
 	}
 }

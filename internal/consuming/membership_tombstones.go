@@ -25,7 +25,7 @@ type tombstone struct {
 
 func (g *leaveNotice) check() error {
 	if g.At < 0 {
-		return fmt.Errorf("%w goodbye of a consumer at %d", topology.ErrInvalid, g.At)
+		return fmt.Errorf("%w leave notice: negative timestamp %d", topology.ErrInvalid, g.At)
 	}
 	return topology.CheckName("consumer id", g.ID)
 }

@@ -46,26 +46,26 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help}, fn)
 	}
 	m := &metrics{
-		polls: vector("polls_total", "Polls by how they ended: records, empty, unassigned, not-leader, superseded, draining, unregistered, cancelled, error.", "outcome"),
+		polls: vector("polls_total", "Polls by outcome: records, empty, unassigned, not-leader, superseded, draining, unregistered, cancelled, error.", "outcome"),
 		wait: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Namespace: "skein", Subsystem: "consume", Name: "poll_wait_seconds", Help: "How long polls that asked for it waited for records.",
+			Namespace: "skein", Subsystem: "consume", Name: "poll_wait_seconds", Help: "Time that long polls waited for records.",
 			Buckets: []float64{.001, .005, .01, .05, .1, .5, 1, 5, 10, 30},
 		}),
-		records:       counter("records_total", "Records delivered to groups, those delivered again included."),
-		bytes:         counter("record_bytes_total", "Bytes of those records before they are encoded."),
-		responseBytes: counter("answer_bytes_total", "Bytes of bodies of answers to polls and reads that were written to their end."),
-		aborted:       counter("answers_cut_total", "Answers that were not written to their end: the client went or was too slow. Their records are delivered again."),
-		commits:       vector("commits_total", "Positions moved in memory, by what moved them: poll, commit.", "by"),
-		rejected:      counter("commits_refused_total", "Positions not moved because the partition was another member's or origin's by then."),
-		writes:        vector("position_writes_total", "Writes to positions logs by result: ok, error. One may hold positions of many groups.", "result"),
-		snapshots:     counter("snapshots_total", "Positions logs that were written anew."),
-		resets:        counter("resets_total", "Positions found outside their log and moved."),
+		records:       counter("records_total", "Records delivered to groups, including redeliveries."),
+		bytes:         counter("record_bytes_total", "Bytes of records delivered to groups, before response encoding."),
+		responseBytes: counter("answer_bytes_total", "Body bytes of completely written poll and read responses."),
+		aborted:       counter("answers_cut_total", "Poll responses aborted because the client disconnected or was too slow. Their records are redelivered."),
+		commits:       vector("commits_total", "Offset commits applied in memory, by source: poll, commit.", "by"),
+		rejected:      counter("commits_refused_total", "Offset commits rejected because the consumer no longer held the partition."),
+		writes:        vector("position_writes_total", "Writes to offsets logs by result: ok, error. One write may hold the offsets of many groups.", "result"),
+		snapshots:     counter("snapshots_total", "Snapshots written to compact offsets logs."),
+		resets:        counter("resets_total", "Committed offsets that were reset because they were out of range."),
 		lost:          counter("damaged_records_total", "Records skipped because they are damaged on disk, counted once for each group."),
-		rebalances:    counter("rebalances_total", "Assignments of a topic's partitions computed because members came or went."),
+		rebalances:    counter("rebalances_total", "Partition assignments recomputed after a membership change."),
 		events:        counter("stream_events_total", "Records sent in streams."),
 		eventBytes:    counter("stream_bytes_total", "Bytes sent in streams."),
-		ended:         vector("streams_ended_total", "Streams that ended, by why: client, slow, draining, superseded, topic, error.", "why"),
-		moved:         counter("moved_partitions_total", "Partitions that went from one member to another."),
+		ended:         vector("streams_ended_total", "Ended streams by reason: client, slow, draining, superseded, topic, error.", "why"),
+		moved:         counter("moved_partitions_total", "Partitions moved between members by rebalances."),
 	}
 	plain := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "skein", Name: name, Help: help})
@@ -89,18 +89,18 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 			groups, _ := s.members.counts()
 			return float64(groups)
 		}),
-		gauge("members", "Registrations of consumers that are live.", func() float64 {
+		gauge("members", "Live consumer sessions.", func() float64 {
 			_, sessions := s.members.counts()
 			return float64(sessions)
 		}),
-		gauge("waiting_polls", "Polls that wait for records now.", func() float64 {
+		gauge("waiting_polls", "Polls that are waiting for records.", func() float64 {
 			n := int32(0)
 			for _, g := range s.members.liveGroups() {
 				n += g.waiting.Load()
 			}
 			return float64(n)
 		}),
-		gauge("streams", "Streams that are open.", func() float64 { return float64(s.Streamer.open.Load()) }),
+		gauge("streams", "Open streams.", func() float64 { return float64(s.Streamer.open.Load()) }),
 		gauge("answers_in_flight_bytes", "Bytes reserved for responses that are being built or written.", func() float64 { return float64(s.reservedMemory()) }),
 		gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.", func() float64 { return float64(s.Fetcher.queuedForMemory()) }),
 	)

@@ -108,7 +108,7 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	return p, err
 }
 
-var errSuperseded = errors.New("a newer poll of the consumer has come")
+var errSuperseded = errors.New("superseded by a newer poll")
 
 // enterGate interrupts an older poll of ses, acquires ses.gate and returns this poll's number. It
 // returns errSuperseded if a newer poll has arrived, whose deliveries this one must not release.

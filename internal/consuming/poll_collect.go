@@ -319,7 +319,7 @@ func (c *collector) reset(cl *claim, t *readProgress, out *topology.OutOfRange) 
 	}
 	c.dp.log.Warn().Str("group", c.ses.group.name).Str("topic", cl.topic.Name).Int32("partition", int32(cl.partition)).
 		Int64("position", int64(t.next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
-		Msg("the position of a group is outside the log: it continues elsewhere")
+		Msg("committed offset is out of range; resetting it")
 	c.dp.metrics.reset()
 	t.next = to
 	if t.records == 0 {

@@ -17,7 +17,7 @@ func (dp *dispatcher) logDamage(group, topic string, p topology.Partition, r dat
 	}
 	dp.metrics.damaged(int64(r.To - r.From))
 	dp.log.Error().Str("group", group).Str("topic", topic).Int32("partition", int32(p)).Int64("from", int64(r.From)).
-		Int64("to", int64(r.To)).Msg("damaged records are skipped: they are not delivered to the group")
+		Int64("to", int64(r.To)).Msg("skipping damaged records")
 }
 
 // seenSet deduplicates log messages. It is cleared when it reaches maxSeen.

@@ -565,7 +565,7 @@ func TestPollsOfAllBatches(t *testing.T) {
 	if got := rep.values(t); len(got) != 40 {
 		t.Errorf("a poll of all chunks has %d of 40 chunks", len(got))
 	}
-	if rep := r.brokers[0].poll("c", "chunks=some"); rep.status != 400 || !strings.Contains(rep.detail(), "one and all") {
+	if rep := r.brokers[0].poll("c", "chunks=some"); rep.status != 400 || !strings.Contains(rep.detail(), "one or all") {
 		t.Errorf("some chunks: %d %s", rep.status, rep.body)
 	}
 	for i := range 3 {

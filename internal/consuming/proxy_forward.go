@@ -100,7 +100,7 @@ func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *sessio
 		Consumer: core.Consumer{ID: ses.id}, Ack: core.Ack{Kind: core.AckID, ID: id, Prefetched: ahead}, AckOnly: true, Sequence: fw.nextSequence(),
 	}, nil)
 	if err != nil || a.Ack == "" {
-		fw.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("an ack did not reach the broker that gave the answer")
+		fw.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("failed to forward ack")
 		return core.AckUnknown
 	}
 	return a.Ack

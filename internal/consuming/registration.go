@@ -101,7 +101,7 @@ func (rg *registrar) announce(ctx context.Context, id string) error {
 func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
 	return rg.cluster.retry(ctx, func() error {
 		if !rg.cluster.isQuorum(rg.sendRegistration(ctx, info)) {
-			return fmt.Errorf("%w: this broker does not reach most of the others, so they would not know of the registration; try another one", topology.ErrUnavailable)
+			return fmt.Errorf("%w: this broker cannot replicate the registration to a majority; try another broker", topology.ErrUnavailable)
 		}
 		return nil
 	})
@@ -204,7 +204,7 @@ func (rg *registrar) adoptAll(ctx context.Context, body []byte) ([]memberInfo, e
 	}
 	for _, m := range list {
 		if err := rg.adopt(ctx, m); err != nil {
-			rg.log.Debug().Err(err).Str("consumer", m.ID).Msg("a member that another broker tells of is not registered here")
+			rg.log.Debug().Err(err).Str("consumer", m.ID).Msg("failed to register a member reported by a peer")
 		}
 	}
 	return list, nil

@@ -204,7 +204,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 func (s *Service) saveCache() {
 	if err := s.store.SaveCache(); err != nil {
-		s.log.Warn().Err(err).Msg("the views of positions are behind their logs; trying again")
+		s.log.Warn().Err(err).Msg("failed to save the offset cache; will retry")
 	}
 }
 
@@ -213,7 +213,7 @@ func (s *Service) shutdown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), finalTimeout)
 	defer cancel()
 	if err := s.store.FlushDirty(ctx); err != nil {
-		s.log.Warn().Err(err).Msg("commits of polls are not written: those records are delivered again")
+		s.log.Warn().Err(err).Msg("failed to flush committed offsets at shutdown; records will be redelivered")
 	}
 	if err := s.store.SaveCache(); err != nil {
 		return fmt.Errorf("consuming: %w", err)

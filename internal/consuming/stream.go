@@ -38,7 +38,7 @@ func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamReque
 		return err
 	}
 	if len(q.Partitions) > s.cfg.Streams.Partitions {
-		return fmt.Errorf("%w stream: topic %q has %d partitions, and a stream has %d at most (stream-partitions): name those to read, partition=0&partition=1…",
+		return fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
 	if n := s.open.Add(1); n > int64(s.cfg.Streams.Max) {
@@ -58,7 +58,7 @@ func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamReque
 }
 
 // errTooManyStreams means that StreamConfig.Max was reached. It maps to HTTP 429.
-var errTooManyStreams = fmt.Errorf("as many streams are open as this broker allows: %w", topology.ErrBusy)
+var errTooManyStreams = fmt.Errorf("too many open streams: %w", topology.ErrBusy)
 
 const (
 	streamBatch = 256 << 10 // record bytes per eventBatch
@@ -146,7 +146,7 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 			_ = st.out.Comment(why)
 			return why
 		case <-core.CallerFrom(ctx).Draining:
-			_ = st.out.Comment("this broker stops: connect again")
+			_ = st.out.Comment("broker is shutting down; reconnect")
 			return endDraining
 		case <-ctx.Done():
 			return endClient

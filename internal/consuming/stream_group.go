@@ -217,7 +217,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			}
 			return
 		case err != nil:
-			s.log.Debug().Err(err).Int("peer", int(o)).Str("consumer", g.reg.ID).Msg("a poll of a stream failed")
+			s.log.Debug().Err(err).Int("peer", int(o)).Str("consumer", g.reg.ID).Msg("stream poll failed")
 			if !s.cluster.isUp(o) {
 				g.mu.Lock()
 				delete(g.running, o)
@@ -287,7 +287,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 	switch {
 	case errors.Is(err, core.ErrNotRegistered):
 		if err := g.rejoin(ctx, ses); err != nil && ctx.Err() == nil && !errors.Is(err, topology.ErrUnavailable) {
-			s.log.Debug().Err(err).Str("consumer", g.reg.ID).Msg("the consumer of a stream is not registered any more")
+			s.log.Debug().Err(err).Str("consumer", g.reg.ID).Msg("failed to re-register stream consumer")
 			g.st.finish(endError)
 		}
 		return streamBatchResult{}, err
@@ -333,7 +333,7 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 	}
 	if a.ContentType != r.Encoding.MediaType || core.CheckEvents(a.Parts[0]) != nil {
 		a.release()
-		return streamBatchResult{}, fmt.Errorf("answer of broker %d: %w", peer, core.ErrMalformedEvents)
+		return streamBatchResult{}, fmt.Errorf("response from broker %d: %w", peer, core.ErrMalformedEvents)
 	}
 	return streamBatchResult{id: a.ID, body: a.Parts[0], reason: core.PollRecords, done: func(bool) { a.release() }}, nil
 }

@@ -311,7 +311,7 @@ func (s *Streamer) sourceOf(t *topology.Topic, p topology.Partition) (topology.O
 	if s.cfg.Logs.Info(t.Log(p)).End > 0 {
 		return c.Self, nil
 	}
-	return 0, fmt.Errorf("%w: nobody leads partition %d of topic %q now", topology.ErrUnavailable, p, t.Name)
+	return 0, fmt.Errorf("%w: partition %d of topic %q has no live leader", topology.ErrUnavailable, p, t.Name)
 }
 
 // FetchEvents implements core.Streams.

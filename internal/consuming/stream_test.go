@@ -234,22 +234,22 @@ func TestStreamRejections(t *testing.T) {
 		says        string
 	}{
 		{"/v1/topic/none/stream", "", 404, "none"},
-		{"/v1/topic/wide/stream", "", 400, "12 partitions, and a stream has 6"},
+		{"/v1/topic/wide/stream", "", 400, "12 partitions and the limit per stream is 6"},
 		{"/v1/topic/orders/stream?partition=6", "", 400, "0 to 5"},
 		{"/v1/topic/orders/stream?partition=x", "", 400, "0 to 5"},
-		{"/v1/topic/orders/stream?from=here", "", 400, "earliest and latest"},
-		{"/v1/topic/orders/stream?from=latest&time=0", "", 400, "allowed is one of"},
+		{"/v1/topic/orders/stream?from=here", "", 400, "earliest or latest"},
+		{"/v1/topic/orders/stream?from=latest&time=0", "", 400, "use one of"},
 		{"/v1/topic/orders/stream?offset=0", "", 400, "partition=0"},
 		{"/v1/topic/orders/stream?partition=0&offset=2", "", 416, "offset 2"},
-		{"/v1/topic/orders/stream?partition=0&offset=-1", "", 400, "whole numbers"},
+		{"/v1/topic/orders/stream?partition=0&offset=-1", "", 400, "non-negative integer"},
 		{"/v1/topic/orders/stream?time=noon", "", 400, "RFC 3339"},
-		{"/v1/topic/orders/stream?heartbeat=10ms", "", 400, "1s to 10m"},
+		{"/v1/topic/orders/stream?heartbeat=10ms", "", 400, "between 1s and 10m"},
 		{"/v1/topic/orders/stream", "rubbish!", 400, "Last-Event-ID"},
 		{"/v1/topic/orders/stream", other, 400, "another topic"},
 		{"/v1/topic/orders/stream", ofGroup, 400, "with a group"},
 		{"/v1/topic/orders/stream?group=g", free, 400, "without a group"},
-		{"/v1/topic/orders/stream?group=g&offset=1", "", 400, "offset and group"},
-		{"/v1/topic/orders/stream?group=g&from=x", "", 400, "earliest and latest"},
+		{"/v1/topic/orders/stream?group=g&offset=1", "", 400, "offset cannot be combined with group"},
+		{"/v1/topic/orders/stream?group=g&from=x", "", 400, "earliest or latest"},
 		{"/v1/topic/orders/stream?group=%00", "", 400, "group"},
 		{"/v1/topic/orders/stream?group=g&consumerId=" + strings.Repeat("c", 300), "", 400, "consumer id"},
 	} {
@@ -351,7 +351,7 @@ func TestStreamHeartbeatsAndDrain(t *testing.T) {
 	began := time.Now()
 	cancel()
 	for _, c := range []*reader{r, g} {
-		if why := c.ended(); !strings.Contains(why, "connect again") {
+		if why := c.ended(); !strings.Contains(why, "reconnect") {
 			t.Errorf("a drained stream ends with %q", why)
 		}
 	}

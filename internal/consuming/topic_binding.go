@@ -63,10 +63,10 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 		}
 		if err := bd.initEach(ctx, g.name, since, tp, led, decide); err != nil {
 			// The offsets stay pending in memory, or the partition's leader initializes them later.
-			bd.log.Warn().Err(err).Str("group", g.name).Str("topic", t.Name).Msg("where a group begins is not stored yet; trying again")
+			bd.log.Warn().Err(err).Str("group", g.name).Str("topic", t.Name).Msg("failed to store initial offsets; will retry")
 		}
 	} else if err := bd.initSparse(ctx, g.name, tp, led, pol, fresh); err != nil {
-		return fmt.Errorf("decide where group %q begins on topic %q: %w", g.name, t.Name, err)
+		return fmt.Errorf("initialize the offsets of group %q on topic %q: %w", g.name, t.Name, err)
 	}
 	bd.feeds.attach(sub, t, tp)
 	return nil
@@ -119,7 +119,7 @@ func (bd *binder) bindNew(ctx context.Context) {
 			continue
 		}
 		if err := bd.bind(ctx, sub); err != nil && ctx.Err() == nil {
-			bd.log.Warn().Err(err).Str("group", sub.group.name).Str("topic", sub.name).Msg("the topic is not delivered yet; trying again")
+			bd.log.Warn().Err(err).Str("group", sub.group.name).Str("topic", sub.name).Msg("failed to bind subscription to topic; will retry")
 		}
 	}
 }

@@ -37,10 +37,10 @@ type HintedError struct {
 func (e HintedError) Unwrap() error { return e.GroupError }
 
 // ErrUnknownPoll means that an ack names a response that is unknown, committed or released.
-var ErrUnknownPoll = errors.New("the answer that ack names is not the last one of this consumer, or its records were given back since")
+var ErrUnknownPoll = errors.New("ack does not name an open response of this consumer")
 
 // ErrStalePoll is an ErrUnknownPoll caused by a later poll of the same consumer.
-var ErrStalePoll = fmt.Errorf("%w (it has polled since)", ErrUnknownPoll)
+var ErrStalePoll = fmt.Errorf("%w (superseded by a later poll)", ErrUnknownPoll)
 
 // ErrPeerConflict means that a peer rejected a proxied request because it does not know the
 // consumer, or the consumer no longer holds the records.

@@ -88,7 +88,7 @@ func (r *JoinRequest) Validate(maxTopics int) error {
 		return ErrIncompleteJoin.WithHint("%s", RegisterUsage)
 	}
 	if r.IdleTimeout < 0 || r.IdleTimeout > 0 && r.IdleTimeout < minIdleTimeout {
-		return fmt.Errorf("%w idleTimeout: %v; allowed are those from %v", topology.ErrInvalid, r.IdleTimeout, minIdleTimeout)
+		return fmt.Errorf("%w idleTimeout %v: must be at least %v", topology.ErrInvalid, r.IdleTimeout, minIdleTimeout)
 	}
 	if err := topology.CheckName("consumer id", r.ID); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (r *JoinRequest) Validate(maxTopics int) error {
 		return err
 	}
 	if len(r.Topics) > maxTopics {
-		return fmt.Errorf("%w topics: %d of them; allowed are 1 to %d", topology.ErrInvalid, len(r.Topics), maxTopics)
+		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(r.Topics), maxTopics)
 	}
 	for _, name := range r.Topics {
 		if err := topology.CheckTopicName(name, false); err != nil {

@@ -80,7 +80,7 @@ type PartitionOffset struct {
 type NackRequest struct {
 	Ack     string       `json:"ack,omitempty"`     // poll id; "" for the last response
 	Records []NackRecord `json:"records,omitempty"` // empty for the whole response
-	Delay   string       `json:"delay,omitempty"`   // "" for what the settings of the group say
+	Delay   string       `json:"delay,omitempty"`   // "" for the group's retry delay
 	Reason  string       `json:"reason,omitempty"`
 }
 

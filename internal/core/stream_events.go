@@ -35,7 +35,7 @@ type Event struct {
 }
 
 // ErrMalformedEvents reports a truncated or invalid sequence of events.
-var ErrMalformedEvents = errors.New("malformed items of a stream")
+var ErrMalformedEvents = errors.New("malformed stream events")
 
 // NextEvent decodes the first event in b and returns the remaining bytes.
 func NextEvent(b []byte) (it Event, rest []byte, err error) {

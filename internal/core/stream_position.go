@@ -87,7 +87,7 @@ func (id *StreamPosition) String() string {
 
 // ParseStreamPosition is the strict inverse of Append. It rejects non-canonical input.
 func ParseStreamPosition(text string) (StreamPosition, error) {
-	bad := fmt.Errorf("%w Last-Event-ID: it is not the id of an event of a stream", topology.ErrInvalid)
+	bad := fmt.Errorf("%w Last-Event-ID: not a stream event id", topology.ErrInvalid)
 	if len(text) > maxStreamID {
 		return StreamPosition{}, bad
 	}

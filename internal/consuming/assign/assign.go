@@ -51,7 +51,7 @@ func Partitions(topic string, partitions int, members []string) []int32 {
 		}
 	}
 	if a.remaining > 0 {
-		panic("consuming: a partition has no owner although the members have room for all")
+		panic("assign: partition left unassigned although members have capacity")
 	}
 	return owners
 }

@@ -97,7 +97,7 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 
 // ErrGap means that records are missing locally and no replica that has them is reachable. They are
 // not lost.
-var ErrGap = fmt.Errorf("a part of the log is not on this broker and no other one sends it now: %w", topology.ErrUnavailable)
+var ErrGap = fmt.Errorf("records are missing on this broker and no other replica can supply them now: %w", topology.ErrUnavailable)
 
 // Result is a read of a log, and whether it came from another replica.
 type Result struct {

@@ -102,7 +102,7 @@ func (s *Store) FlushOrRetry(ctx context.Context) {
 	if err == nil {
 		return
 	}
-	s.log.Warn().Err(err).Msg("positions are not committed yet; trying again")
+	s.log.Warn().Err(err).Msg("failed to flush committed offsets; will retry")
 	select {
 	case s.kick <- struct{}{}:
 	default:

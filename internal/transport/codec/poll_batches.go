@@ -37,7 +37,7 @@ type batchItem struct {
 func newBatchEncoder(b *core.Buffer) core.Encoder { return &batchEncoder{Buffer: b} }
 
 func (f *batchEncoder) Append(*core.RecordRun) int {
-	panic("consuming: a form of stored chunks is given records")
+	panic("codec: Append called on a batch encoder")
 }
 
 func (f *batchEncoder) Cost(r *recordbatch.Record) int { return r.Bytes() }

@@ -220,7 +220,7 @@ var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(runtime.GOMAXPROCS(0)),
 		zstd.WithEncoderCRC(false), zstd.WithWindowSize(rawBlockBytes), zstd.WithLowerEncoderMem(true))
 	if err != nil {
-		panic("consuming: the options of the zstd encoder are refused: " + err.Error())
+		panic("codec: invalid zstd encoder options: " + err.Error())
 	}
 	return e
 })

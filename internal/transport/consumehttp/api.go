@@ -118,7 +118,7 @@ func parseCount(q url.Values, name string) (int, error) {
 	}
 	n, err := strconv.ParseUint(v, 10, 63)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("%w %s: %q; allowed are whole numbers from 1", topology.ErrInvalid, name, v)
+		return 0, fmt.Errorf("%w %s %q: must be a positive integer", topology.ErrInvalid, name, v)
 	}
 	return int(min(n, math.MaxInt)), nil
 }
@@ -152,7 +152,7 @@ func forwardedClient(r *http.Request) string {
 // unlessCanceled replaces the error of a request whose client has disconnected.
 func unlessCanceled(r *http.Request, err error) error {
 	if err != nil && r.Context().Err() != nil {
-		return &statusError{http.StatusServiceUnavailable, "the client is gone"}
+		return &statusError{http.StatusServiceUnavailable, "the client disconnected"}
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 func parseFetch(q url.Values) (r core.FetchRequest, err error) {
 	given := slices.DeleteFunc([]string{"offset", "time", "last"}, func(name string) bool { return !q.Has(name) })
 	if len(given) > 1 {
-		return r, fmt.Errorf("%w query: %s; allowed is one of offset, time and last", topology.ErrInvalid, strings.Join(given, " and "))
+		return r, fmt.Errorf("%w query: %s cannot be combined; use one of offset, time and last", topology.ErrInvalid, strings.Join(given, " and "))
 	}
 	if len(given) == 1 {
 		if err := parseStart(&r.Start, given[0], q.Get(given[0])); err != nil {
@@ -85,7 +85,7 @@ func parseStart(r *core.Start, name, v string) error {
 	}
 	n, err := strconv.ParseUint(v, 10, 63)
 	if err != nil {
-		return fmt.Errorf("%w %s: %q; allowed are whole numbers from 0", topology.ErrInvalid, name, v)
+		return fmt.Errorf("%w %s %q: must be a non-negative integer", topology.ErrInvalid, name, v)
 	}
 	if name == "offset" {
 		r.Kind, r.Offset = core.FromOffset, topology.Offset(n)
@@ -99,7 +99,7 @@ func parseStart(r *core.Start, name, v string) error {
 func parsePartition(text string, t *topology.Topic) (topology.Partition, error) {
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil || int(n) >= t.Partitions {
-		return 0, fmt.Errorf("%w partition: %q; topic %q has 0 to %d", topology.ErrInvalid, text, t.Name, t.Partitions-1)
+		return 0, fmt.Errorf("%w partition %q: topic %q has partitions 0 to %d", topology.ErrInvalid, text, t.Name, t.Partitions-1)
 	}
 	return topology.Partition(n), nil
 }

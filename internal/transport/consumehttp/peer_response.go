@@ -32,7 +32,7 @@ func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method
 	}
 	resp, err := c.Transport.Forward(ctx, peer, req)
 	if err != nil {
-		return nil, fmt.Errorf("ask broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+		return nil, fmt.Errorf("forward to broker %d: %w: %w", peer, topology.ErrUnavailable, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if reserve != nil && resp.StatusCode == http.StatusOK {
@@ -43,9 +43,9 @@ func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method
 	b, err := readPeerBody(resp)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("answer of broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+		return nil, fmt.Errorf("response from broker %d: %w: %w", peer, topology.ErrUnavailable, err)
 	case len(b) > maxPeerResponse, resp.ContentLength >= 0 && resp.ContentLength != int64(len(b)):
-		return nil, fmt.Errorf("answer of broker %d: %d bytes of %d: %w", peer, len(b), resp.ContentLength, topology.ErrUnavailable)
+		return nil, fmt.Errorf("response from broker %d: got %d of %d bytes: %w", peer, len(b), resp.ContentLength, topology.ErrUnavailable)
 	}
 	return &peerResponse{resp.StatusCode, resp.Header, b}, nil
 }

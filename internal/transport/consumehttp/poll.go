@@ -70,7 +70,7 @@ func parsePoll(q url.Values) (p core.PollRequest, err error) {
 	switch p.Batching = core.Batching(q.Get("chunks")); p.Batching {
 	case core.BatchesAuto, core.BatchesOne, core.BatchesAll:
 	default:
-		return p, fmt.Errorf("%w chunks: %q; allowed are one and all", topology.ErrInvalid, p.Batching)
+		return p, fmt.Errorf("%w chunks %q: must be one or all", topology.ErrInvalid, p.Batching)
 	}
 	if p.FetchLimits, err = parseLimits(q); err != nil {
 		return p, err
@@ -89,7 +89,7 @@ func parseAck(q url.Values) (core.Ack, error) {
 	case v == "none":
 		return core.Ack{Kind: core.AckNone}, nil
 	case v == "" || len(v) > maxPollID:
-		return core.Ack{}, fmt.Errorf("%w ack: allowed are the Skein-Poll-Id of an answer, and none", topology.ErrInvalid)
+		return core.Ack{}, fmt.Errorf("%w ack: must be a Skein-Poll-Id or none", topology.ErrInvalid)
 	default:
 		return core.Ack{Kind: core.AckID, ID: v}, nil
 	}
@@ -103,13 +103,13 @@ func parsePrefetched(q url.Values, a *core.Ack) error {
 	for _, v := range q["ahead"] {
 		for id := range strings.SplitSeq(v, ",") {
 			if id == "" || len(id) > maxPollID || len(a.Prefetched) == maxPrefetchedIDs {
-				return fmt.Errorf("%w ahead: %q; allowed are the Skein-Poll-Id of an answer of each broker, up to %d", topology.ErrInvalid, v, maxPrefetchedIDs)
+				return fmt.Errorf("%w ahead %q: must list one Skein-Poll-Id per broker, at most %d", topology.ErrInvalid, v, maxPrefetchedIDs)
 			}
 			a.Prefetched = append(a.Prefetched, id)
 		}
 	}
 	if len(a.Prefetched) > 0 && a.Kind == core.AckLast {
-		return fmt.Errorf("%w ahead: it goes with ack only, which says what is committed", topology.ErrInvalid)
+		return fmt.Errorf("%w ahead: requires the ack parameter", topology.ErrInvalid)
 	}
 	return nil
 }

@@ -32,11 +32,11 @@ func (a *API) handleStream(w http.ResponseWriter, r *http.Request) {
 func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodHead {
 		w.Header().Set("Allow", "GET, OPTIONS")
-		httpd.Refuse(w, http.StatusMethodNotAllowed, "HEAD is not allowed: a stream has no end. Allowed is GET")
+		httpd.Refuse(w, http.StatusMethodNotAllowed, "streams do not support HEAD; use GET")
 		return nil
 	}
 	if !acceptsEvents(r.Header.Values("Accept")) {
-		httpd.Refuse(w, http.StatusNotAcceptable, "a stream comes as "+sse.MediaType+" only")
+		httpd.Refuse(w, http.StatusNotAcceptable, "streams are served as "+sse.MediaType+" only")
 		return nil
 	}
 	t, err := a.cfg.Fetcher.FindTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
@@ -127,7 +127,7 @@ func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if n := len(id.Partitions); id.Group || id.Topic != core.TopicPrefix(t.ID) || n > 0 && int(id.Partitions[n-1].Partition) >= t.Partitions {
-		return fmt.Errorf("%w part of a stream: it is not of topic %q", topology.ErrInvalid, t.Name)
+		return fmt.Errorf("%w stream position: does not belong to topic %q", topology.ErrInvalid, t.Name)
 	}
 	limits, err := parseLimits(q)
 	if err != nil {

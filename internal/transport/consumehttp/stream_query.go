@@ -37,7 +37,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 			return sq, fmt.Errorf("heartbeat: %w", err)
 		}
 		if sq.Heartbeat < minHeartbeat || sq.Heartbeat > maxHeartbeat {
-			return sq, fmt.Errorf("%w heartbeat: %q; allowed are %s to %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
+			return sq, fmt.Errorf("%w heartbeat %q: must be between %s and %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
 		}
 	}
 	if last == "" {
@@ -58,7 +58,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 		}
 	}
 	if sq.Policy, err = parsePolicy(q.Get("from")); err != nil {
-		return sq, fmt.Errorf("%w from: %q; allowed are earliest and latest", topology.ErrInvalid, q.Get("from"))
+		return sq, fmt.Errorf("%w from %q: must be earliest or latest", topology.ErrInvalid, q.Get("from"))
 	}
 	switch {
 	case last == sse.AwaitedTopicID:
@@ -77,7 +77,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 		return sq, parseStreamGroup(&sq, q)
 	}
 	if sq.Resume != nil && sq.Resume.Group {
-		return sq, fmt.Errorf("%w Last-Event-ID: it is of a stream with a group; name the group, or connect without it", topology.ErrInvalid)
+		return sq, fmt.Errorf("%w Last-Event-ID: it belongs to a stream with a group; pass the group, or omit the id", topology.ErrInvalid)
 	}
 	if sq.Partitions, err = parsePartitions(q["partition"], t); err != nil {
 		return sq, err
@@ -88,11 +88,11 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 	for _, name := range []string{"offset", "time", "partition"} {
 		if q.Has(name) {
-			return fmt.Errorf("%w stream: %s and group; a group goes on where it stands, from=earliest or from=latest says where a new one begins", topology.ErrInvalid, name)
+			return fmt.Errorf("%w stream: %s cannot be combined with group; a group resumes at its committed offsets, and from=earliest or from=latest sets the start of a new group", topology.ErrInvalid, name)
 		}
 	}
 	if sq.Resume != nil && !sq.Resume.Group {
-		return fmt.Errorf("%w Last-Event-ID: it is of a stream without a group; connect without it", topology.ErrInvalid)
+		return fmt.Errorf("%w Last-Event-ID: it belongs to a stream without a group; omit the id", topology.ErrInvalid)
 	}
 	sq.Group, sq.Consumer = q.Get("group"), consumerID(q)
 	if sq.Group == "" {
@@ -111,7 +111,7 @@ func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 	given := slices.DeleteFunc([]string{"offset", "time", "from"}, func(name string) bool { return !q.Has(name) })
 	if len(given) > 1 {
-		return fmt.Errorf("%w stream: %s; allowed is one of offset, time and from", topology.ErrInvalid, strings.Join(given, " and "))
+		return fmt.Errorf("%w stream: %s cannot be combined; use one of offset, time and from", topology.ErrInvalid, strings.Join(given, " and "))
 	}
 	sq.Start = core.Start{Kind: core.FromEnd}
 	if sq.Policy == core.ResetEarliest {
@@ -121,7 +121,7 @@ func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 		return nil
 	}
 	if given[0] == "offset" && len(sq.Partitions) != 1 {
-		return fmt.Errorf("%w offset: it needs the one partition that it is of, partition=0", topology.ErrInvalid)
+		return fmt.Errorf("%w offset: requires exactly one partition, such as partition=0", topology.ErrInvalid)
 	}
 	return parseStart(&sq.Start, given[0], q.Get(given[0]))
 }

@@ -110,7 +110,7 @@ func ParseBatches(t testing.TB, b []byte) []BatchItem {
 	t.Helper()
 	take := func(n int) []byte {
 		if n > len(b) {
-			t.Fatalf("the answer ends early: %d bytes of %d", len(b), n)
+			t.Fatalf("truncated response: %d of %d bytes", len(b), n)
 		}
 		head := b[:n]
 		b = b[n:]
