@@ -16,7 +16,8 @@ const itemsType = BatchType + "; framing=items"
 // batchEncoder writes a sequence of items (docs/internals/formats.md). Consecutive record batches
 // of one partition and generation share an item.
 //
-//	topic length:1 | topic | partition:4 | generation:4 | first:8 | next:8 | deliveries:2 | excluded:2 | offset:8 each | length:4 | chunks
+//	topic length:1 | topic | partition:4 | generation:4 | first:8 | next:8 | deliveries:2 |
+//	excluded:2 | offset:8 each | length:4 | batches
 type batchEncoder struct {
 	*core.Buffer
 	last batchItem
