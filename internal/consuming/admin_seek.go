@@ -18,11 +18,12 @@ import (
 	"github.com/skeinmq/skein/internal/units"
 )
 
-// Seek moves a group's committed offsets on a topic, discards its pending retries there, and returns
-// once that is durable. A dry run only reports the changes, and is allowed while members are live.
+// Seek moves a group's committed offsets on a topic, discards its pending retries there, and
+// returns once that is durable. A dry run only reports the changes, and is allowed while members
+// are live.
 //
-// Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict while the group has live members and the
-// request does not force it, and those of the Appender.
+// Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict for an unforced seek
+// with live members, and those of the Appender.
 func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
 	t, partitions, err := ad.checkSeek(group, &r)
 	if err != nil {

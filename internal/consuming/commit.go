@@ -69,7 +69,8 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	return rejected, err
 }
 
-// commitInMemory is the part of commit that happens in memory. The caller holds group.mu and has called reassignUnacked.
+// commitInMemory applies a commit without flushing it. The caller holds group.mu and has called
+// reassignUnacked.
 func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
 	a := ses.latest
 	switch {

@@ -90,7 +90,8 @@ func (cm *committer) nack(ctx context.Context, ses *session, n core.NackRequest)
 	return nil
 }
 
-// nackInMemory is the part of nack that happens in memory. The caller holds group.mu, which is released meanwhile.
+// nackInMemory applies a nack and returns the logs to flush. The caller holds group.mu, which may
+// be released during the call.
 func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.NackRequest) ([]*offsets.Log, error) {
 	byLast := n.Ack == "" && len(n.Records) == 0
 	if byLast {

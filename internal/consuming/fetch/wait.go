@@ -12,7 +12,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// WaitFor returns when log has a record at from, or wait is over, or the server drains. Only the end of ctx is an error.
+// WaitFor blocks until log has a record at from, wait elapses or the server drains. It fails only
+// if ctx ends.
 func (rd *Reader) WaitFor(ctx context.Context, log topology.LogID, from topology.Offset, wait time.Duration) error {
 	if wait <= 0 || rd.cfg.Logs.Info(log).HighWatermark > from {
 		return nil
