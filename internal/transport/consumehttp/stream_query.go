@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sse"
 )
 
-// acceptsEvents tells whether a client takes events. One that does not say takes all.
+// acceptsEvents reports whether the Accept header is absent or allows an event stream.
 func acceptsEvents(accept []string) bool {
 	list := strings.Join(accept, ",")
 	if list == "" {
@@ -29,7 +29,7 @@ func acceptsEvents(accept []string) bool {
 	return false
 }
 
-// parseStream reads the query of a stream of t.
+// parseStream parses the query of a stream. last is the Last-Event-ID header.
 func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRequest, err error) {
 	sq.Topic, sq.Encoding = *t, codec.Events
 	if v := q.Get("heartbeat"); v != "" {
@@ -37,7 +37,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 			return sq, fmt.Errorf("heartbeat: %w", err)
 		}
 		if sq.Heartbeat < minHeartbeat || sq.Heartbeat > maxHeartbeat {
-			return sq, fmt.Errorf("%w heartbeat: %q; allowed are %s to %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
+			return sq, fmt.Errorf("%w heartbeat %q: must be between %s and %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
 		}
 	}
 	if last == "" {
@@ -58,7 +58,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 		}
 	}
 	if sq.Policy, err = parsePolicy(q.Get("from")); err != nil {
-		return sq, fmt.Errorf("%w from: %q; allowed are earliest and latest", topology.ErrInvalid, q.Get("from"))
+		return sq, fmt.Errorf("%w from %q: must be earliest or latest", topology.ErrInvalid, q.Get("from"))
 	}
 	switch {
 	case last == sse.AwaitedTopicID:
@@ -77,7 +77,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 		return sq, parseStreamGroup(&sq, q)
 	}
 	if sq.Resume != nil && sq.Resume.Group {
-		return sq, fmt.Errorf("%w Last-Event-ID: it is of a stream with a group; name the group, or connect without it", topology.ErrInvalid)
+		return sq, fmt.Errorf("%w Last-Event-ID: it belongs to a stream with a group; pass the group, or omit the id", topology.ErrInvalid)
 	}
 	if sq.Partitions, err = parsePartitions(q["partition"], t); err != nil {
 		return sq, err
@@ -88,11 +88,11 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 	for _, name := range []string{"offset", "time", "partition"} {
 		if q.Has(name) {
-			return fmt.Errorf("%w stream: %s and group; a group goes on where it stands, from=earliest or from=latest says where a new one begins", topology.ErrInvalid, name)
+			return fmt.Errorf("%w stream: %s cannot be combined with group; a group resumes at its committed offsets, and from=earliest or from=latest sets the start of a new group", topology.ErrInvalid, name)
 		}
 	}
 	if sq.Resume != nil && !sq.Resume.Group {
-		return fmt.Errorf("%w Last-Event-ID: it is of a stream without a group; connect without it", topology.ErrInvalid)
+		return fmt.Errorf("%w Last-Event-ID: it belongs to a stream without a group; omit the id", topology.ErrInvalid)
 	}
 	sq.Group, sq.Consumer = q.Get("group"), consumerID(q)
 	if sq.Group == "" {
@@ -107,11 +107,11 @@ func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 	return nil
 }
 
-// parseStreamStart reads where a stream without a group begins: at the end, unless it says.
+// parseStreamStart parses the start of a stream without a group. The default is the end of the log.
 func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 	given := slices.DeleteFunc([]string{"offset", "time", "from"}, func(name string) bool { return !q.Has(name) })
 	if len(given) > 1 {
-		return fmt.Errorf("%w stream: %s; allowed is one of offset, time and from", topology.ErrInvalid, strings.Join(given, " and "))
+		return fmt.Errorf("%w stream: %s cannot be combined; use one of offset, time and from", topology.ErrInvalid, strings.Join(given, " and "))
 	}
 	sq.Start = core.Start{Kind: core.FromEnd}
 	if sq.Policy == core.ResetEarliest {
@@ -121,12 +121,12 @@ func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 		return nil
 	}
 	if given[0] == "offset" && len(sq.Partitions) != 1 {
-		return fmt.Errorf("%w offset: it needs the one partition that it is of, partition=0", topology.ErrInvalid)
+		return fmt.Errorf("%w offset: requires exactly one partition, such as partition=0", topology.ErrInvalid)
 	}
 	return parseStart(&sq.Start, given[0], q.Get(given[0]))
 }
 
-// parsePartitions reads a list of partitions: all of t when there is none. The result is ascending.
+// parsePartitions returns the listed partitions, sorted and distinct, or all of t if list is empty.
 func parsePartitions(list []string, t *topology.Topic) ([]topology.Partition, error) {
 	var out []topology.Partition
 	for _, text := range list {
