@@ -22,12 +22,19 @@ Cert:NAME, OIDC:SUBJECT, ANONYMOUS, or '*' for everyone who is authenticated.`,
 		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", removeACLs))
 }
 
-// principalArg expands a plain user name to its principal.
+// principalArg returns the spelling that brokers list. A plain name is a user.
 func principalArg(arg string) string {
-	if arg == core.AnyPrincipal || strings.Contains(arg, ":") {
-		return arg
+	if arg != core.AnyPrincipal && !strings.Contains(arg, ":") {
+		arg = "User:" + arg
 	}
-	return "User:" + arg
+	if strings.EqualFold(arg, core.Anonymous) {
+		return core.Anonymous
+	}
+	kind, name, _ := strings.Cut(arg, ":")
+	if kind, err := units.ParseEnum(kind, "User", "Cert", "OIDC"); err == nil {
+		return kind + ":" + name
+	}
+	return arg
 }
 
 func aclTable(acls []core.ACL) *table {
