@@ -24,7 +24,7 @@ type Coordinator struct {
 
 // Join implements core.Groups.
 func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.JoinRequest) (known bool, err error) {
-	return co.registrar.register(core.WithCaller(ctx, c), registration{JoinRequest: r})
+	return co.registrar.register(core.WithCaller(ctx, c), registration{owner: c.Principal, JoinRequest: r})
 }
 
 // Heartbeat implements core.Groups.
@@ -177,6 +177,8 @@ func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *sessi
 	for recalled := false; ; {
 		ses, err = co.members.find(id, conn)
 		switch {
+		case err == nil && ses.owner != core.CallerFrom(ctx).Principal:
+			return nil, nil, unknownConsumer(id)
 		case err == nil && ses.conn != nil && ses.client != c.Client:
 			return nil, nil, unknownConsumer("") // a proxy reused the connection for another client
 		case err == nil:

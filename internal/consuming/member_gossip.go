@@ -20,6 +20,7 @@ import (
 // are not gossiped: they register with each broker.
 type memberInfo struct {
 	ID         string           `json:"id"`
+	Owner      string           `json:"owner,omitempty"`
 	Group      string           `json:"group"`
 	Topics     []string         `json:"topics"`
 	Policy     core.ResetPolicy `json:"policy"`
@@ -53,7 +54,7 @@ func (ses *session) info(now time.Time) memberInfo {
 	defer ses.group.mu.Unlock()
 	m := memberInfo{
 		ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Registered: ses.registered.UnixMilli(), Epoch: ses.epoch,
-		Explicit: ses.explicit.Load(),
+		Explicit: ses.explicit.Load(), Owner: ses.owner,
 	}
 	ses.liveness.describe(&m, now)
 	return m

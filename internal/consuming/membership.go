@@ -141,6 +141,9 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	} else {
 		old = ms.byID[r.ID]
 	}
+	if err := ms.checkOwner(&r, old); err != nil {
+		return nil, nil, err
+	}
 	registered, ok := ms.registeredAt(&r, now)
 	if !ok {
 		return nil, nil, nil
@@ -153,7 +156,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 		return nil, nil, nil
 	}
 	if old != nil {
-		alike := old.id == r.ID && old.client == r.Client && old.group.name == r.Group && slices.Equal(old.topics, r.Topics)
+		alike := old.id == r.ID && old.owner == r.owner && old.client == r.Client && old.group.name == r.Group && slices.Equal(old.topics, r.Topics)
 		if alike && r.Explicit {
 			old.requireExplicitAcks()
 		}
@@ -188,7 +191,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 		ms.groups[r.Group] = g
 	}
 	ses = &session{
-		id: r.ID, group: g, conn: r.Conn, client: r.Client, topics: slices.Clone(r.Topics), policy: r.Policy, registered: registered,
+		id: r.ID, owner: r.owner, group: g, conn: r.Conn, client: r.Client, topics: slices.Clone(r.Topics), policy: r.Policy, registered: registered,
 		liveness:  liveness{timeout: r.IdleTimeout},
 		unacked:   unacked{pollIDPrefix: ms.newPollIDPrefix()},
 		pollState: pollState{gate: make(chan struct{}, 1), wake: make(chan struct{}, 1)},

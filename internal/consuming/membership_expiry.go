@@ -66,7 +66,7 @@ type expiredSession struct {
 // snapshotSession captures the state needed to revive ses. The caller holds group.mu.
 func snapshotSession(ses *session) *expiredSession {
 	l := &expiredSession{
-		registration: registration{JoinRequest: core.JoinRequest{ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Conn: ses.conn, Client: ses.client}},
+		registration: registration{owner: ses.owner, JoinRequest: core.JoinRequest{ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Conn: ses.conn, Client: ses.client}},
 		hadUnacked:   len(ses.responses()) > 0 || ses.lost,
 	}
 	for _, sub := range ses.subs {

@@ -131,7 +131,7 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 		}
 		p.cancel() // the new poll also supersedes it at the peer
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.owner}))
 	p = &parkedPoll{key: key, cancel: cancel, done: make(chan struct{}), waited: true}
 	if st.byPeer == nil {
 		st.byPeer = map[topology.Ordinal]*parkedPoll{}

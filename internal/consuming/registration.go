@@ -22,6 +22,7 @@ type registrar struct {
 
 // registration is a join from a client, a peer or an expired connection.
 type registration struct {
+	owner string // principal
 	core.JoinRequest
 	expired *expiredSession // set when reviving an expired session
 
@@ -189,6 +190,7 @@ func (rg *registrar) adopt(ctx context.Context, m memberInfo) error {
 		JoinRequest: core.JoinRequest{ID: m.ID, Group: m.Group, Topics: m.Topics, Policy: m.Policy, IdleTimeout: m.idle(), Explicit: m.Explicit},
 		fromPeer:    true, renewed: m.Renewed, epoch: m.Epoch, registered: time.UnixMilli(m.Registered), seen: now.Add(-time.Duration(m.AgeMS) * time.Millisecond),
 	}
+	r.owner = m.Owner
 	if m.SeenMS >= 0 {
 		r.alive = now.Add(-time.Duration(m.SeenMS) * time.Millisecond)
 	}

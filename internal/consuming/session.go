@@ -15,6 +15,7 @@ import (
 type session struct {
 	// Immutable.
 	id     string
+	owner  string // the principal that registered it
 	group  *group
 	member *member
 	conn   core.Conn // nil unless the consumer is bound to a connection

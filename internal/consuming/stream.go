@@ -121,6 +121,12 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 	if st.out.Open(st.tracker.appendID, st.s.metrics.streamedBytes, st.resumed) != nil {
 		return endClient
 	}
+	defer func(request context.Context) {
+		if lostAccess(request) { // not a client failure, and no reconnect is expected
+			_ = st.out.Comment(context.Cause(request).Error())
+			why = endError
+		}
+	}(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { loops(ctx) })

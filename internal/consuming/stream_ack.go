@@ -120,7 +120,7 @@ func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, p
 // streamOfEvent returns the stream of ses that sent an event id, and the number of the event.
 func (s *Streamer) streamOfEvent(ses *session, id string) (*groupStream, int64, error) {
 	s.mu.RLock()
-	g := s.groupStreams[streamKey(ses.group.name, ses.id)]
+	g := s.groupStreams[streamKey(ses.owner, ses.group.name, ses.id)]
 	s.mu.RUnlock()
 	if g != nil && g.window != nil {
 		if event, ok := g.window.event(id); ok {

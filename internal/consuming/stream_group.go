@@ -73,7 +73,9 @@ func randomConsumerID() string {
 	return "stream-" + hex.EncodeToString(b[:])
 }
 
-func streamKey(group, consumer string) string { return group + "\x00" + consumer }
+func streamKey(owner, group, consumer string) string {
+	return owner + "\x00" + group + "\x00" + consumer
+}
 
 // join registers the consumer and keeps it from expiring.
 func (g *groupStream) join(ctx context.Context) error {
@@ -83,7 +85,7 @@ func (g *groupStream) join(ctx context.Context) error {
 			return err
 		}
 		ses, err := s.members.find(g.reg.ID, nil)
-		if err == nil {
+		if err == nil && ses.owner == g.reg.owner {
 			if leave, ok := s.members.enter(ctx, ses); ok {
 				ses.isNewestStream(g.started) // marks the session as streaming before any peer is polled
 				g.mu.Lock()
@@ -433,6 +435,7 @@ func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.Stre
 		g.window = newAckWindow(s.cluster.self(), min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked))
 		st.tracker = g.window
 	}
+	g.reg.owner = core.CallerFrom(ctx).Principal
 	s.takeOver(q.Group, consumer, g)
 	defer s.unregister(q.Group, consumer, g)
 	g.reg.JoinRequest = core.JoinRequest{ID: consumer, Group: q.Group, Topics: []string{st.topic.Name}, Policy: q.Policy, Explicit: q.Explicit}
@@ -466,7 +469,7 @@ func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.Stre
 
 // takeOver makes g its consumer's stream at this broker and ends the previous one.
 func (s *Streamer) takeOver(group, consumer string, g *groupStream) {
-	key := streamKey(group, consumer)
+	key := streamKey(g.reg.owner, group, consumer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old := s.groupStreams[key]; old != nil {
@@ -477,7 +480,7 @@ func (s *Streamer) takeOver(group, consumer string, g *groupStream) {
 }
 
 func (s *Streamer) unregister(group, consumer string, g *groupStream) {
-	key := streamKey(group, consumer)
+	key := streamKey(g.reg.owner, group, consumer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.groupStreams[key] == g {
