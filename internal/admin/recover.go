@@ -11,11 +11,11 @@ import (
 )
 
 // Recover implements core.ClusterAdmin.
-func (a *Admin) Recover(ctx context.Context, c core.Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error) {
+func (a *Admin) Recover(ctx context.Context, _ core.Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error) {
 	if a.cfg.Recover == nil {
 		return topology.Recovered{}, fmt.Errorf("%w: this broker has no peers", topology.ErrConflict)
 	}
-	ends, err := a.highestEnds(core.WithCaller(ctx, c), lost)
+	ends, err := a.highestEnds(ctx, lost)
 	if err != nil {
 		return topology.Recovered{}, err
 	}

@@ -22,6 +22,7 @@ var layers = [][]string{
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/memory"},
 	{"internal/core"},
+	{"internal/core/access"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/upkeep"},
 	{"internal/apiclient"},
 	{"internal/cli/bench"},

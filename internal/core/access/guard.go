@@ -49,15 +49,16 @@ func New(cfg Config) *Guard {
 func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 	members := consumers{g, b.Groups, b.Offsets, subs}
 	return core.Broker{
-		Appender:     appender{g, b.Appender},
-		Fetcher:      fetcher{g, b.Fetcher},
-		Streams:      streams{g, b.Streams},
-		Groups:       members,
-		Offsets:      members,
-		Metadata:     metadata{g, b.Metadata},
-		TopicAdmin:   topicAdmin{g, b.TopicAdmin},
-		GroupAdmin:   groupAdmin{g, b.GroupAdmin, b.Fetcher},
-		ClusterAdmin: clusterAdmin{g, b.ClusterAdmin},
+		Appender:      appender{g, b.Appender},
+		Fetcher:       fetcher{g, b.Fetcher},
+		Streams:       streams{g, b.Streams},
+		Groups:        members,
+		Offsets:       members,
+		Metadata:      metadata{g, b.Metadata},
+		TopicAdmin:    topicAdmin{g, b.TopicAdmin},
+		GroupAdmin:    groupAdmin{g, b.GroupAdmin, b.Fetcher},
+		ClusterAdmin:  clusterAdmin{g, b.ClusterAdmin},
+		SecurityAdmin: securityAdmin{g, b.SecurityAdmin},
 	}
 }
 

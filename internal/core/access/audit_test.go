@@ -1,0 +1,55 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+func TestAuditLimitsFloods(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGuard()
+		for range auditBurst + 7 {
+			_ = g.authorizeRead(core.Caller{}, "t")
+		}
+		_ = g.authorizeRead(alice, "t")
+		time.Sleep(time.Second)
+		_ = g.authorizeRead(core.Caller{}, "t")
+		log := g.log.String()
+		if strings.Count(log, "\n") != auditBurst+2 || !strings.Contains(log, alice.Principal) || !strings.Contains(log, `"suppressed":7`) {
+			t.Errorf("unexpected audit log:\n%s", log)
+		}
+	})
+}
+
+// leakyAccounts quotes its arguments in errors.
+type leakyAccounts struct{ core.SecurityAdmin }
+
+func (leakyAccounts) PutUser(_ context.Context, _ core.Caller, _, password string) error {
+	return errors.New(password)
+}
+
+func (leakyAccounts) RevokeToken(_ context.Context, _ core.Caller, id string) error {
+	return errors.New(id)
+}
+
+func (leakyAccounts) CreateToken(context.Context, core.Caller, string, string, time.Duration) (core.TokenInfo, string, error) {
+	return core.TokenInfo{ID: "id"}, "s3cret", nil
+}
+
+func TestAuditOmitsSecrets(t *testing.T) {
+	g := newTestGuard(allow("alter", "cluster", ""))
+	admin := securityAdmin{g.Guard, leakyAccounts{}}
+	_ = admin.PutUser(t.Context(), alice, "bob", "s3cret")
+	_ = admin.RevokeToken(t.Context(), alice, "s3cret")
+	_, _, _ = admin.CreateToken(t.Context(), alice, "bob", "", time.Hour)
+	g.LoginFailed(core.Credentials{User: "s3cret", Password: "s3cret", Token: "s3cret"})
+	if log := g.log.String(); strings.Contains(log, "s3cret") || strings.Count(log, "administrative change") != 3 || !strings.Contains(log, "login failed") {
+		t.Errorf("unexpected audit log:\n%s", log)
+	}
+}

@@ -1,0 +1,65 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// The services are nil, so an operation that reaches one panics.
+func TestEveryOperationIsDeniedByDefault(t *testing.T) {
+	unloaded := newTestGuard()
+	unloaded.policy.Store(nil)
+	for _, tc := range []struct {
+		g      *testGuard
+		caller core.Caller
+		want   error
+	}{
+		{newTestGuard(), core.Caller{}, topology.ErrUnauthenticated},
+		{newTestGuard(), alice, topology.ErrForbidden},
+		{newTestGuard(), core.Caller{Via: new(topology.Ordinal)}, topology.ErrUnauthenticated},
+		{unloaded, alice, topology.ErrUnavailable},
+	} {
+		for field, service := range reflect.ValueOf(tc.g.Wrap(core.Broker{}, nil)).Fields() {
+			for m := range field.Type.Methods() {
+				filtered := tc.want == topology.ErrForbidden && (m.Name == "ListTopics" || m.Name == "ListGroups")
+				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" {
+					continue
+				}
+				args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(tc.caller)}
+				for _, in := range slices.Collect(m.Type.Ins())[2:] {
+					arg := reflect.Zero(in)
+					if in.Kind() == reflect.Pointer {
+						arg = reflect.New(in.Elem())
+					}
+					args = append(args, arg)
+				}
+				out := service.MethodByName(m.Name).Call(args)
+				if err, _ := out[len(out)-1].Interface().(error); !errors.Is(err, tc.want) {
+					t.Errorf("%s.%s as %+v: got %v, want %v", field.Name, m.Name, tc.caller, err, tc.want)
+				}
+			}
+		}
+	}
+}
+
+func TestRevocationCancelsARunningOperation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, start := newTestGuard(allow("read", "topic", "t")), time.Now()
+		time.AfterFunc(2500*time.Millisecond, func() { g.policy.Store(&core.Policy{}) })
+		err := whilePermitted(t.Context(), func() error { return g.authorizeRead(alice, "t") }, func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		if took := time.Since(start); !errors.Is(err, topology.ErrForbidden) || took != 3*time.Second {
+			t.Errorf("got %v after %v, want a denial after 3s", err, took)
+		}
+	})
+}

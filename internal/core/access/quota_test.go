@@ -1,0 +1,145 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+type nopAppender struct{}
+
+func (nopAppender) Append(context.Context, core.Caller, *core.AppendRequest) (core.AppendResult, error) {
+	return core.AppendResult{}, nil
+}
+
+// newAppend returns a function that appends a request under a produce quota.
+func newAppend(perSecond int64) func(core.Caller, *core.AppendRequest) error {
+	g := newTestGuard(core.ACL{Principal: "*", Operation: "write", Resource: "topic", Name: "t"})
+	g.setQuota(core.Quota{ProduceBytesPerSecond: perSecond})
+	return func(c core.Caller, r *core.AppendRequest) error {
+		_, err := appender{g.Guard, nopAppender{}}.Append(context.Background(), c, r)
+		return err
+	}
+}
+
+func TestProduceQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		send, large := newAppend(1000), &core.AppendRequest{Topic: "t", BodyBytes: 4000}
+		proxied := core.Caller{Principal: alice.Principal, Via: new(topology.Ordinal)}
+		for _, c := range []core.Caller{alice, proxied, {Principal: "User:bob"}} {
+			if err := send(c, large); err != nil {
+				t.Fatalf("%+v: %v", c, err)
+			}
+		}
+		throttled, ok := errors.AsType[*core.Throttled](send(alice, large))
+		if !ok || throttled.RetryAfter != 3*time.Second {
+			t.Fatalf("got %#v, want a retry after 3s", throttled)
+		}
+		time.Sleep(throttled.RetryAfter)
+		if err := send(alice, large); err != nil {
+			t.Fatal(err)
+		}
+		start := time.Now()
+		large.Stream = &core.AppendStream{MemoryWait: time.Minute}
+		if err := send(alice, large); err != nil || time.Since(start) != 4*time.Second {
+			t.Errorf("pipelined append: got %v after %v, want success after 4s", err, time.Since(start))
+		}
+	})
+}
+
+func TestAppendDoesNotAllocate(t *testing.T) {
+	for _, quota := range []int64{0, 1 << 30} {
+		send, r := newAppend(quota), &core.AppendRequest{Topic: "t", BodyBytes: 1}
+		var err error
+		if n := testing.AllocsPerRun(100, func() { err = send(alice, r) }); n != 0 || err != nil {
+			t.Errorf("quota %d: %v allocations, error %v", quota, n, err)
+		}
+	}
+}
+
+func BenchmarkAppend(b *testing.B) {
+	for _, quota := range []int64{0, 1 << 30} {
+		b.Run(fmt.Sprint("quota=", quota), func(b *testing.B) {
+			send, r := newAppend(quota), &core.AppendRequest{Topic: "t", BodyBytes: 1}
+			for b.Loop() {
+				if err := send(alice, r); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
+func TestBucketsAreBoundedAndDebtSurvivesEviction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &newTestGuard().produced
+		m.admit(alice, 1, 1000)
+		for i := range maxBuckets + 10 {
+			m.admit(core.Caller{Principal: fmt.Sprint(i)}, 1, 1)
+		}
+		if len(m.buckets) != maxBuckets {
+			t.Errorf("got %d buckets, want %d", len(m.buckets), maxBuckets)
+		}
+		time.Sleep(sweepInterval)
+		if delay := m.admit(alice, 1, 1); delay != maxRetryAfter || len(m.buckets) != 1 {
+			t.Errorf("got delay %v and %d buckets, want only the one in debt", delay, len(m.buckets))
+		}
+	})
+}
+
+type nopSink struct{ core.StreamSink }
+
+func (nopSink) Record([]byte) error { return nil }
+func (nopSink) Flush() error        { return nil }
+
+func TestFetchQuotaPacesStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, start := newTestGuard(), time.Now()
+		g.setQuota(core.Quota{FetchBytesPerSecond: 1000})
+		sink := pacedSink{nopSink{}, t.Context(), g.Guard, alice}
+		for range 12 { // the burst and one overdraft are immediate
+			if err := sink.Record(make([]byte, 1000)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(start); took != 10*time.Second {
+			t.Errorf("took %v, want 10s", took)
+		}
+	})
+}
+
+type fakeConn struct {
+	core.Conn
+	close func()
+}
+
+func (c *fakeConn) OnClose(fn func()) func() {
+	c.close = fn
+	return func() {}
+}
+
+func TestConnectionQuota(t *testing.T) {
+	g, first, second := newTestGuard(), &fakeConn{}, &fakeConn{}
+	g.setQuota(core.Quota{Connections: 1})
+	expect := func(conn core.Conn, want error) {
+		t.Helper()
+		if err := g.AdmitConn(core.Caller{Principal: alice.Principal, Conn: conn}); !errors.Is(err, want) {
+			t.Fatalf("got %v, want %v", err, want)
+		}
+	}
+	expect(first, nil)
+	expect(first, nil)
+	expect(second, topology.ErrBusy)
+	first.close()
+	expect(second, nil)
+	second.close()
+	if len(g.conns.open) != 0 {
+		t.Errorf("still tracked: %v", g.conns.open)
+	}
+}
