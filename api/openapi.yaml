@@ -56,6 +56,8 @@ tags:
     description: Inspect and configure consumer groups, and reset or delete their offsets.
   - name: lag
     description: Burrow-compatible consumer group status.
+  - name: security
+    description: Manage users, API tokens, ACLs and quotas. Needs credentials and `alter` on the cluster.
   - name: cluster
     description: Brokers and their state.
 
@@ -1331,6 +1333,231 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
 
+  /v1/whoami:
+    get:
+      operationId: whoami
+      tags: [security]
+      summary: Get the caller's principal.
+      responses:
+        "200":
+          description: The principal, or `User:ANONYMOUS`.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Identity" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/users:
+    get:
+      operationId: listUsers
+      tags: [security]
+      summary: List users.
+      responses:
+        "200":
+          description: All users except `admin`.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/UserList" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/users/{user}:
+    parameters:
+      - name: user
+        in: path
+        required: true
+        description: 1 to 128 characters from `A-Z a-z 0-9 . _ @ + -`, starting with a letter or digit. `admin` and `anonymous` are reserved.
+        schema: { type: string }
+    put:
+      operationId: putUser
+      tags: [security]
+      summary: Create a user or change its password.
+      description: The user's API tokens stay valid.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Password" }
+      responses:
+        "204": { description: The change is committed. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+    delete:
+      operationId: deleteUser
+      tags: [security]
+      summary: Delete a user with its tokens, ACLs and quota.
+      responses:
+        "204": { description: The change is committed. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "404": { $ref: "#/components/responses/AccountNotFound" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/tokens:
+    get:
+      operationId: listTokens
+      tags: [security]
+      summary: List API tokens.
+      responses:
+        "200":
+          description: The unexpired tokens, without their secrets.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/APITokenList" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    post:
+      operationId: createToken
+      tags: [security]
+      summary: Create an API token.
+      description: A token has its user's permissions. Each user can have 100. Only `admin` can create one for `admin`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/APITokenRequest" }
+      responses:
+        "201":
+          description: The token and its secret, which cannot be retrieved again.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/APIToken" }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/tokens/{id}:
+    parameters:
+      - name: id
+        in: path
+        required: true
+        description: The token's ID.
+        schema: { type: string }
+    delete:
+      operationId: revokeToken
+      tags: [security]
+      summary: Revoke an API token.
+      responses:
+        "204": { description: The change is committed. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "404": { $ref: "#/components/responses/AccountNotFound" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/acls:
+    get:
+      operationId: listACLs
+      tags: [security]
+      summary: List ACLs.
+      responses:
+        "200":
+          description: All ACLs.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ACLList" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    post:
+      operationId: addACLs
+      tags: [security]
+      summary: Add ACLs.
+      description: Adds all or none, and ignores duplicates.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ACLList" }
+      responses:
+        "204": { description: The change is committed. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/acls/remove:
+    post:
+      operationId: removeACLs
+      tags: [security]
+      summary: Remove ACLs.
+      description: Removes nothing and returns 404 unless each ACL exactly matches a stored one.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ACLList" }
+      responses:
+        "204": { description: The change is committed. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "404": { $ref: "#/components/responses/AccountNotFound" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/quotas:
+    get:
+      operationId: listQuotas
+      tags: [security]
+      summary: List quotas.
+      responses:
+        "200":
+          description: All quotas.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/QuotaList" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: putQuota
+      tags: [security]
+      summary: Replace a principal's quota.
+      description: A quota without limits is removed.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Quota" }
+      responses:
+        "204": { description: The change is committed. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
   /v1/cluster/upgrade:
     post:
       operationId: upgradeCluster
@@ -1806,6 +2033,16 @@ components:
       description: The topic or group does not exist. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    AccountNotFound:
+      description: The user, token or ACL does not exist.
+      content:
+        application/problem+json:
+          schema: { $ref: "#/components/schemas/Problem" }
+    AccountsConflict:
+      description: Authentication is off, the cluster is at feature level 1, or a limit is reached (100 tokens per user, 2 MiB in total).
+      content:
+        application/problem+json:
+          schema: { $ref: "#/components/schemas/Problem" }
     Timeout:
       description: The body did not arrive in time. The request had no effect.
       content:
@@ -2421,6 +2658,94 @@ components:
         storage: { $ref: "#/components/schemas/Storage" }
         featureLevels: { $ref: "#/components/schemas/FeatureLevels" }
       additionalProperties: false
+    Principal:
+      type: string
+      description: >-
+        `User:NAME` or just `NAME` for an existing user, `Cert:NAME`, `OIDC:SUBJECT`, `User:ANONYMOUS`, or `*` for every
+        authenticated principal.
+    Identity:
+      type: object
+      additionalProperties: false
+      required: [principal]
+      properties:
+        principal: { $ref: "#/components/schemas/Principal" }
+    User:
+      type: object
+      additionalProperties: false
+      required: [name, updated]
+      properties:
+        name: { type: string }
+        updated: { type: string, format: date-time }
+    UserList:
+      type: object
+      additionalProperties: false
+      required: [users]
+      properties:
+        users: { type: array, items: { $ref: "#/components/schemas/User" } }
+    Password:
+      type: object
+      additionalProperties: false
+      required: [password]
+      properties:
+        password: { type: string, format: password, description: 1 to 1024 bytes without control characters. }
+    APITokenRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        user: { type: string, description: Defaults to the caller. }
+        description: { type: string, description: At most 512 bytes. }
+        ttl: { type: string, default: 30d, description: Lifetime of at most 3650d. }
+    APIToken:
+      type: object
+      additionalProperties: false
+      required: [id, user, expires]
+      properties:
+        id: { type: string }
+        user: { type: string }
+        description: { type: string }
+        expires: { type: string, format: date-time }
+        secret: { type: string, description: The bearer token. Returned only on creation. }
+    APITokenList:
+      type: object
+      additionalProperties: false
+      required: [tokens]
+      properties:
+        tokens: { type: array, items: { $ref: "#/components/schemas/APIToken" } }
+    ACL:
+      type: object
+      additionalProperties: false
+      required: [principal, resource, operation]
+      properties:
+        principal: { $ref: "#/components/schemas/Principal" }
+        resource: { type: string, enum: [topic, group, cluster] }
+        name: { type: string, description: "A topic or group name, or `*` for all. Omit it for the cluster." }
+        prefix: { type: boolean, description: Match all names that start with `name`. }
+        operation:
+          type: string
+          enum: [all, read, write, create, delete, alter, describe]
+          description: Groups have no `write` or `create`. The cluster has no `read`, `write` or `delete`.
+        deny: { type: boolean, description: A matching deny overrides every allow. }
+    ACLList:
+      type: object
+      additionalProperties: false
+      required: [acls]
+      properties:
+        acls: { type: array, items: { $ref: "#/components/schemas/ACL" } }
+    Quota:
+      type: object
+      additionalProperties: false
+      required: [principal]
+      properties:
+        principal: { $ref: "#/components/schemas/Principal" }
+        produceBytesPerSecond: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
+        fetchBytesPerSecond: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
+        connections: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
+    QuotaList:
+      type: object
+      additionalProperties: false
+      required: [quotas]
+      properties:
+        quotas: { type: array, items: { $ref: "#/components/schemas/Quota" } }
     FeatureLevels:
       type: object
       required: [active, required, supported]

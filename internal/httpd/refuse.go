@@ -137,7 +137,7 @@ func RefuseError(w http.ResponseWriter, err error) {
 		RefuseRetry(w, http.StatusTooManyRequests, detail, throttled.RetryAfter, ReasonThrottled)
 	case errors.Is(err, topology.ErrInvalid):
 		Refuse(w, http.StatusBadRequest, detail)
-	case errors.Is(err, topology.ErrUnknownTopic), errors.Is(err, topology.ErrUnknownGroup):
+	case errors.Is(err, topology.ErrUnknownTopic), errors.Is(err, topology.ErrUnknownGroup), errors.Is(err, topology.ErrNotFound):
 		Refuse(w, http.StatusNotFound, detail)
 	case errors.Is(err, topology.ErrGone):
 		Refuse(w, http.StatusGone, detail)

@@ -14,6 +14,7 @@ func (n *node) makeCore() (err error) {
 		Fetcher:  n.consumers.Fetcher, Streams: n.consumers.Streamer,
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator,
 		Metadata: n.admin, TopicAdmin: n.admin, GroupAdmin: n.admin, ClusterAdmin: n.admin,
+		SecurityAdmin: n.accounts,
 	}
 	return nil
 }

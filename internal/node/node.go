@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/core"
@@ -52,6 +53,7 @@ type node struct {
 	consumers  *consuming.Service
 	lag        *native.Monitor // nil if disabled
 	admin      *admin.Admin
+	accounts   *auth.Accounts
 	core       core.Broker
 	listeners  listeners
 	guard      *guard.Guard // nil if authentication is off
@@ -92,7 +94,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.loadTLS, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openGossip,
+		n.makeAccounts, n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -121,7 +123,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.watchMembers)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
-		n.essential(parallel(n.catalogue.Run, n.consumers.Run, n.runLag, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.runLag, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

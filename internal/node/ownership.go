@@ -141,7 +141,7 @@ func (n *node) awaitLead(ctx context.Context) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.Whole(token.Min) {
+		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.Whole(token.Min) && n.accounts.Ready() == nil {
 			return
 		}
 		select {

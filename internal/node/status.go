@@ -131,7 +131,10 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		CaughtUp: n.rollout.checkCaughtUp, StopRequested: n.rollout.stopRequested.Load,
-		Checks:      []admin.Check{{Name: "topics", Ready: n.topicsReady}, {Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving}},
+		Checks: []admin.Check{
+			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accounts.Ready},
+			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving},
+		},
 		StoredBytes: n.store.Bytes,
 		Founding:    n.owner.Founding,
 		Ranges:      cluster{n}.ranges,

@@ -109,8 +109,10 @@ func (c *Catalogue) ByID(id uuid.UUID) (topology.Topic, bool) {
 	return topology.Topic{}, false
 }
 
-// isInternal tells the log of topics, and its companion, which holds the settings of groups, from the logs of others.
-func isInternal(id uuid.UUID) bool { return id == topology.TopicsTopic.ID || id == groupsTopic }
+// isInternal reports whether id names the log of topics, group settings or accounts.
+func isInternal(id uuid.UUID) bool {
+	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID
+}
 
 var groupsTopic = topology.PositionsTopic(topology.TopicsTopic.ID)
 
@@ -141,9 +143,15 @@ func (c *Catalogue) EffectiveMaxRecordBytes(t topology.Topic) int {
 // internalSegmentBytes keeps the logs of topics and positions small: what they no longer need goes by whole segments.
 const internalSegmentBytes = 1 << 20
 
-// Policy is how the logs of a topic, or of its positions, are kept; false for an id that is unknown or deleted. The logs
-// of topics and positions have no bound of age or bytes.
+// accountsPolicy keeps at least eight records. Each one holds all accounts.
+var accountsPolicy = data.Policy{SegmentBytes: 4 << 20, RetentionBytes: 16 << 20}
+
+// Policy returns the storage policy of a topic or an internal log, and false for an unknown or
+// deleted ID. The logs of topics and committed offsets have no retention limit.
 func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
+	if id == topology.AccountsTopic.ID {
+		return accountsPolicy, true
+	}
 	v, ok := c.byID.Load(id)
 	if !ok {
 		return data.Policy{SegmentBytes: internalSegmentBytes, FreesRoom: id == topology.TopicsTopic.ID}, isInternal(id)

@@ -301,6 +301,9 @@ func (c *Catalogue) Partitions(id uuid.UUID) int {
 	if v, ok := c.byID.Load(id); ok {
 		return v.(*entry).Topic.Partitions
 	}
+	if id == topology.AccountsTopic.ID {
+		return topology.AccountsTopic.Partitions
+	}
 	if isInternal(id) {
 		return topology.TopicsTopic.Partitions
 	}

@@ -17,6 +17,7 @@ type API struct {
 	Topics   core.TopicAdmin
 	Groups   core.GroupAdmin
 	Cluster  core.ClusterAdmin
+	Security core.SecurityAdmin
 
 	Members  discovery.Discoverer
 	Forward  Forwarder
@@ -53,6 +54,7 @@ func (a *API) Register(r *httpd.Router) {
 	if a.OpenAPI != nil {
 		r.HandleFunc("GET /v1/openapi.yaml", a.openAPI)
 	}
+	a.registerSecurity(r)
 	a.registerHealth(r)
 }
 

@@ -1,0 +1,76 @@
+package auth
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+// document is the stored form of all accounts. A new field needs a feature level, because an older
+// broker would drop it with its next change.
+type document struct {
+	Users  map[string]user     `json:"users,omitempty"`
+	Tokens map[string]apiToken `json:"tokens,omitempty"` // by ID
+	ACLs   []core.ACL          `json:"acls,omitempty"`
+	Quotas []core.Quota        `json:"quotas,omitempty"`
+}
+
+type user struct {
+	SHA256  verifier  `json:"scramSha256"`
+	SHA512  verifier  `json:"scramSha512"`
+	Updated time.Time `json:"updated"`
+}
+
+type apiToken struct {
+	core.TokenInfo
+	Hash []byte `json:"sha256"` // of the secret, which is random and so needs no key derivation
+}
+
+func (t apiToken) expired() bool { return !time.Now().Before(t.Expires) }
+
+// editable returns a copy without the expired tokens.
+func (d *document) editable() document {
+	c := document{Users: map[string]user{}, Tokens: map[string]apiToken{}, ACLs: slices.Clone(d.ACLs), Quotas: slices.Clone(d.Quotas)}
+	maps.Copy(c.Users, d.Users)
+	for id, t := range d.Tokens {
+		if !t.expired() {
+			c.Tokens[id] = t
+		}
+	}
+	return c
+}
+
+// snapshot is an immutable, decoded document.
+type snapshot struct {
+	document
+	encoded []byte
+	digest  digest
+	policy  core.Policy
+}
+
+// openPolicy is what anonymous callers may do while authentication is optional.
+var openPolicy = core.Policy{ACLs: []core.ACL{
+	{Principal: core.Anonymous, Resource: core.ResourceTopic, Name: "*", Operation: core.OpAll},
+	{Principal: core.Anonymous, Resource: core.ResourceGroup, Name: "*", Operation: core.OpAll},
+	{Principal: core.Anonymous, Resource: core.ResourceCluster, Operation: core.OpAll},
+}}
+
+func newSnapshot(encoded []byte, optional bool) (*snapshot, error) {
+	s := &snapshot{encoded: encoded, digest: sha256.Sum256(encoded)}
+	if err := json.Unmarshal(encoded, &s.document); err != nil {
+		return nil, fmt.Errorf("decode accounts: %w", err)
+	}
+	s.policy = core.Policy{ACLs: s.ACLs, Quotas: s.Quotas}
+	if optional {
+		// Stored ACLs for Anonymous wait for required mode: Policy could not honor a deny while
+		// the accounts are unavailable.
+		named := slices.DeleteFunc(slices.Clone(s.ACLs), func(a core.ACL) bool { return a.Principal == core.Anonymous })
+		s.policy.ACLs = append(named, openPolicy.ACLs...)
+	}
+	return s, nil
+}

@@ -1,0 +1,136 @@
+package auth
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+var (
+	logID    = topology.AccountsTopic.Log(0)
+	logToken = topology.AccountsTopic.PartitionToken(0)
+
+	errConcurrent = fmt.Errorf("%w: another change to the accounts is in progress", topology.ErrUnavailable)
+	errIncomplete = fmt.Errorf("%w: the leader is missing part of the accounts log", topology.ErrUnavailable)
+)
+
+type digest = [sha256.Size]byte
+
+// emptyDocument is the content of a log without records.
+var emptyDocument = []byte("{}")
+
+// documentLog is the leader's side: a compare-and-swap register on a replicated log. Each record
+// holds the whole document, and its key is the offset at which the writer expected it. A record at
+// any other offset lost a race, for example with an append of unknown outcome, and is void.
+type documentLog struct {
+	cfg *Config
+
+	writing sync.Mutex // held during swap, so that reads do not wait for a quorum
+
+	mu         sync.Mutex
+	generation topology.Version // in which head was read
+	head       head
+}
+
+// head is the last valid document below offset next.
+type head struct {
+	document []byte
+	digest   digest
+	next     topology.Offset
+}
+
+// read returns the current document. It requires the leader's lease, so the result is never stale.
+func (l *documentLog) read() (head, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	generation, err := l.cfg.Cluster.Serve(logToken)
+	if err != nil {
+		return head{}, err
+	}
+	if _, ok := l.cfg.Log.Begin(logID); !ok {
+		return head{}, errIncomplete
+	}
+	h := l.head
+	if h.document == nil || generation != l.generation {
+		h = head{document: emptyDocument, digest: sha256.Sum256(emptyDocument)}
+	}
+	if h, err = l.advance(h); err != nil {
+		return head{}, err
+	}
+	l.head, l.generation = h, generation
+	return h, nil
+}
+
+// advance reads up to the high watermark. Only gaps after the last valid record matter.
+func (l *documentLog) advance(h head) (head, error) {
+	info := l.cfg.Log.Info(logID)
+	var decoder recordbatch.Decoder
+	var valid, lostTo, missingTo topology.Offset // end offsets
+	for h.next = max(h.next, info.Start); h.next < info.HighWatermark; {
+		res, _, err := l.cfg.Log.Read(logID, h.next, 1<<20, nil)
+		if err != nil {
+			return h, fmt.Errorf("%w: %w", errIncomplete, err)
+		}
+		if res.Next <= h.next {
+			return h, errIncomplete
+		}
+		for _, batch := range res.Chunks {
+			records, err := decoder.Decode(batch.Bytes)
+			if err != nil {
+				return h, fmt.Errorf("%w: %w", errIncomplete, err)
+			}
+			for _, r := range records {
+				if string(r.Key) == offsetKey(r.Offset) {
+					h.document, valid = slices.Clone(r.Value), r.Offset+1
+				}
+			}
+		}
+		for _, gap := range slices.Concat(res.Missing, res.Damaged) {
+			if to, _ := l.cfg.Log.Lost(logID, gap.From); to >= gap.To || len(l.cfg.Cluster.Replicas()) == 1 {
+				lostTo = max(lostTo, gap.To)
+			} else {
+				missingTo = max(missingTo, gap.To)
+			}
+		}
+		h.next = res.Next
+	}
+	if missingTo > valid {
+		return h, errIncomplete
+	}
+	if lostTo > valid {
+		l.cfg.Logger.Error().Msg("the latest account changes may be lost; review users, tokens and ACLs")
+	}
+	if valid > 0 {
+		h.digest = sha256.Sum256(h.document)
+	}
+	return h, nil
+}
+
+// swap replaces the document if it still has the digest old.
+func (l *documentLog) swap(ctx context.Context, old digest, document []byte) error {
+	if !l.writing.TryLock() {
+		return errConcurrent
+	}
+	defer l.writing.Unlock()
+	h, err := l.read()
+	if err != nil {
+		return err
+	}
+	if h.digest != old || l.cfg.Log.Info(logID).End > h.next {
+		return errConcurrent
+	}
+	record := recordbatch.Record{Key: []byte(offsetKey(h.next)), Value: document}
+	at, err := l.cfg.Appender.Append(ctx, logID, logToken, []recordbatch.Record{record})
+	if err == nil && at != h.next {
+		return errConcurrent
+	}
+	return err
+}
+
+func offsetKey(o topology.Offset) string { return strconv.FormatInt(int64(o), 10) }

@@ -1,0 +1,240 @@
+package auth
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"golang.org/x/sync/semaphore"
+)
+
+// Peer calls.
+const (
+	callRead    = "accounts/read"    // known digest -> the document, or nothing if unchanged
+	callSwap    = "accounts/swap"    // old digest and new document -> nothing
+	callRefresh = "accounts/refresh" // returns after the receiver has read from the leader
+)
+
+const (
+	refreshInterval = time.Second
+	retryInterval   = 50 * time.Millisecond
+	readTimeout     = 2 * time.Second
+	notifyTimeout   = time.Second
+	leaderTimeout   = 5 * time.Second // how long a change is retried
+	changeTimeout   = 15 * time.Second
+)
+
+var (
+	errNotLoaded = fmt.Errorf("%w: this broker has not loaded the users and ACLs yet", topology.ErrUnavailable)
+	errStale     = fmt.Errorf("%w: this broker cannot confirm that its users and ACLs are current", topology.ErrUnavailable)
+)
+
+// Handler serves a peer call.
+type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
+
+// store keeps this broker's copy of the document and sends changes to the leader.
+type store struct {
+	cfg      *Config
+	log      documentLog
+	handlers map[string]Handler
+
+	refreshing *semaphore.Weighted // orders reads, so that the copy never goes back in time
+	changing   *semaphore.Weighted
+	copy       atomic.Pointer[confirmed]
+}
+
+// confirmed is a snapshot that was current at or after the given time.
+type confirmed struct {
+	*snapshot
+	at time.Time
+}
+
+func newStore(cfg *Config) *store {
+	s := &store{
+		cfg: cfg, log: documentLog{cfg: cfg},
+		refreshing: semaphore.NewWeighted(1), changing: semaphore.NewWeighted(1),
+	}
+	s.handlers = map[string]Handler{callRead: s.handleRead, callSwap: s.handleSwap, callRefresh: s.handleRefresh}
+	return s
+}
+
+// current returns this broker's copy without blocking.
+func (s *store) current() (*snapshot, error) {
+	c := s.copy.Load()
+	switch {
+	case c == nil:
+		return nil, errNotLoaded
+	case time.Since(c.at) > s.cfg.MaxStaleness:
+		return nil, errStale
+	}
+	return c.snapshot, nil
+}
+
+// run refreshes the copy until ctx ends.
+func (s *store) run(ctx context.Context) {
+	for wasStale := false; ; {
+		pause := refreshInterval
+		_, err := s.refresh(ctx)
+		if err != nil {
+			pause = retryInterval
+		}
+		_, state := s.current()
+		stale := errors.Is(state, errStale)
+		if stale && !wasStale {
+			s.cfg.Logger.Error().Err(err).Msg("users and ACLs are stale; rejecting requests")
+		} else if wasStale && !stale {
+			s.cfg.Logger.Info().Msg("users and ACLs are current again")
+		}
+		if wasStale = stale; !wait.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// refresh reads the document from the leader. All errors match topology.ErrUnavailable.
+func (s *store) refresh(ctx context.Context) (_ *snapshot, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w: read the users and ACLs: %v", topology.ErrUnavailable, err)
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	if err := s.refreshing.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer s.refreshing.Release(1)
+
+	next := &confirmed{at: time.Now()}
+	var known []byte
+	if c := s.copy.Load(); c != nil {
+		next.snapshot, known = c.snapshot, c.digest[:]
+	}
+	encoded := emptyDocument // level 1 stores nothing, and its leader may be an older release
+	if s.cfg.FeatureLevel() != topology.Level1 {
+		if encoded, err = s.callLeader(ctx, callRead, known); err != nil {
+			return nil, err
+		}
+	}
+	if next.snapshot == nil || len(encoded) > 0 && !bytes.Equal(encoded, next.encoded) {
+		if next.snapshot, err = newSnapshot(encoded, s.cfg.Optional); err != nil {
+			return nil, err
+		}
+	}
+	s.copy.Store(next)
+	return next.snapshot, nil
+}
+
+func (s *store) callLeader(ctx context.Context, name string, body []byte) ([]byte, error) {
+	leader, err := s.cfg.Cluster.Leader(logToken)
+	if err != nil {
+		return nil, err
+	}
+	if leader == s.cfg.Self {
+		return s.handlers[name](ctx, leader, body)
+	}
+	return s.cfg.Cluster.Call(ctx, leader, name, body)
+}
+
+// change commits edit, which may run more than once, and waits briefly for the live brokers.
+func (s *store) change(ctx context.Context, edit func(*document) error) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	deadline := time.Now().Add(leaderTimeout)
+	if s.changing.Acquire(ctx, 1) != nil {
+		return errConcurrent
+	}
+	err := s.tryChange(ctx, edit)
+	for retriable(err) && time.Now().Before(deadline) && wait.Sleep(ctx, retryInterval) {
+		err = s.tryChange(ctx, edit)
+	}
+	s.changing.Release(1)
+	if err == nil {
+		s.notify(ctx)
+	}
+	return err
+}
+
+func (s *store) tryChange(ctx context.Context, edit func(*document) error) error {
+	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level2, "storing users, tokens, ACLs and quotas"); err != nil {
+		return err
+	}
+	old, err := s.refresh(ctx)
+	if err != nil {
+		return err
+	}
+	d := old.editable()
+	if err := edit(&d); err != nil {
+		return err
+	}
+	encoded, err := json.Marshal(d)
+	if err != nil || bytes.Equal(encoded, old.encoded) {
+		return err
+	}
+	if len(encoded) > maxDocumentBytes {
+		return fmt.Errorf("%w: users, tokens, ACLs and quotas would exceed their limit of %d MiB", topology.ErrConflict, maxDocumentBytes>>20)
+	}
+	_, err = s.callLeader(ctx, callSwap, append(old.digest[:], encoded...))
+	if err == nil || retriable(err) || isAny(err, topology.ErrConflict, topology.ErrDiskFull, topology.ErrOutcomeUnknown) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+}
+
+// retriable reports whether nothing was written and another attempt may succeed.
+func retriable(err error) bool {
+	return !errors.Is(err, topology.ErrOutcomeUnknown) &&
+		isAny(err, topology.ErrUnavailable, topology.ErrNotLeader, topology.ErrGenerationClosed, topology.ErrShuttingDown)
+}
+
+func isAny(err error, targets ...error) bool {
+	for _, target := range targets {
+		if errors.Is(err, target) {
+			return true
+		}
+	}
+	return false
+}
+
+// notify makes all live brokers refresh now. Failures are left to their periodic refresh.
+func (s *store) notify(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, peer := range s.cfg.Cluster.Live() {
+		wg.Go(func() { _, _ = s.cfg.Cluster.Call(ctx, peer, callRefresh, nil) })
+	}
+	_, _ = s.refresh(ctx)
+	wg.Wait()
+}
+
+func (s *store) handleRead(_ context.Context, _ topology.Ordinal, known []byte) ([]byte, error) {
+	h, err := s.log.read()
+	if err != nil || bytes.Equal(known, h.digest[:]) {
+		return nil, err
+	}
+	return h.document, nil
+}
+
+func (s *store) handleSwap(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	if !s.cfg.Enabled {
+		return nil, s.cfg.errDisabled()
+	}
+	if len(body) <= sha256.Size {
+		return nil, fmt.Errorf("%w accounts change: truncated", topology.ErrInvalid)
+	}
+	return nil, s.log.swap(ctx, digest(body), body[sha256.Size:])
+}
+
+func (s *store) handleRefresh(ctx context.Context, _ topology.Ordinal, _ []byte) ([]byte, error) {
+	_, err := s.refresh(ctx)
+	return nil, err
+}

@@ -1,0 +1,57 @@
+package auth
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+const superuserName = "admin"
+
+// superuser is the bootstrap user. It is never replicated, so it works without a quorum.
+type superuser struct {
+	path    string
+	content digest // of the file when it was last loaded
+	user    atomic.Pointer[user]
+}
+
+func (s *superuser) load() error {
+	content, err := os.ReadFile(s.path)
+	if err != nil {
+		// Omit the path, in case the password itself was given instead.
+		return fmt.Errorf("read admin-password-file: %w", errors.Unwrap(err))
+	}
+	sum := sha256.Sum256(content)
+	if sum == s.content {
+		return nil
+	}
+	if content, err = units.DecodeText(content); err != nil {
+		return fmt.Errorf("read admin-password-file: %w", err)
+	}
+	u, err := newUser(strings.TrimRight(string(content), "\r\n"))
+	if err != nil {
+		return fmt.Errorf("read admin-password-file: %w", err)
+	}
+	s.content = sum
+	s.user.Store(&u)
+	return nil
+}
+
+// watch reloads the file until ctx ends.
+func (s *superuser) watch(ctx context.Context, log zerolog.Logger) {
+	for failing := false; wait.Sleep(ctx, refreshInterval); {
+		err := s.load()
+		if err != nil && !failing {
+			log.Warn().Err(err).Msg("keeping the previous admin password")
+		}
+		failing = err != nil
+	}
+}

@@ -1,0 +1,145 @@
+package auth
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+const (
+	maxDocumentBytes = 2 << 20
+	maxPasswordBytes = 1024
+	maxNameBytes     = 512 // certificate names, JWT subjects, group names and token descriptions
+	maxJWTBytes      = 16 << 10
+	maxTokensPerUser = 100
+	defaultTokenTTL  = 30 * 24 * time.Hour
+	maxTokenTTL      = 3650 * 24 * time.Hour
+)
+
+// Principal types.
+const (
+	userPrefix = "User:"
+	certPrefix = "Cert:"
+	oidcPrefix = "OIDC:"
+)
+
+var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]*$`)
+
+// operations lists what can be granted on each resource type.
+var operations = map[core.ResourceType][]core.Operation{
+	core.ResourceTopic:   {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe},
+	core.ResourceGroup:   {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe},
+	core.ResourceCluster: {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe},
+}
+
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("%w %s", topology.ErrInvalid, fmt.Sprintf(format, args...))
+}
+
+// checkText does not quote the value, which may be a secret.
+func checkText(field, value string, minBytes, maxBytes int) error {
+	if len(value) < minBytes || len(value) > maxBytes || !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) {
+		return invalid("%s: must be %d to %d bytes of UTF-8 without line breaks or other control characters", field, minBytes, maxBytes)
+	}
+	return nil
+}
+
+// checkUserName accepts the names of stored users.
+func checkUserName(name string) error {
+	switch {
+	case len(name) > 128 || !userName.MatchString(name):
+		return invalid("user name: must be 1 to 128 characters from A-Z a-z 0-9 . _ @ + - and start with a letter or digit")
+	case strings.EqualFold(name, superuserName):
+		return invalid("user name %q: reserved for the superuser, whose password is in admin-password-file", name)
+	case strings.EqualFold(userPrefix+name, core.Anonymous):
+		return invalid("user name %q: reserved for clients without credentials", name)
+	}
+	return nil
+}
+
+// normalizePrincipal returns the canonical spelling. A bare name is a user.
+func normalizePrincipal(p string) (string, error) {
+	if p == core.AnyPrincipal {
+		return p, nil
+	}
+	kind, name, typed := strings.Cut(p, ":")
+	if !typed {
+		kind, name = "User", p
+	}
+	prefix, err := units.ParseEnum(kind+":", userPrefix, certPrefix, oidcPrefix)
+	switch {
+	case err != nil, name == "", name != strings.TrimSpace(name):
+		return "", invalid("principal %q: must be NAME, User:NAME, Cert:NAME, OIDC:SUBJECT or *", p)
+	case strings.HasSuffix(name, "*"):
+		return "", invalid("principal %q: patterns are not supported; * alone matches every authenticated principal", p)
+	case prefix != userPrefix:
+		return prefix + name, checkText("principal", name, 1, maxNameBytes)
+	case strings.EqualFold(prefix+name, core.Anonymous):
+		return core.Anonymous, nil
+	case name == superuserName:
+		return "", invalid("principal %q: ACLs and quotas do not apply to the superuser", p)
+	}
+	return prefix + name, checkUserName(name)
+}
+
+// checkExists rejects a misspelled user, whose deny or quota would silently have no effect.
+func (d *document) checkExists(principal string) error {
+	name, isUser := strings.CutPrefix(principal, userPrefix)
+	if _, ok := d.Users[name]; isUser && !ok && principal != core.Anonymous && principal != core.Superuser {
+		return invalid("user %q: does not exist; create it first", name)
+	}
+	return nil
+}
+
+func normalizeACLs(acls []core.ACL) (normalized []core.ACL, _ error) {
+	if len(acls) == 0 {
+		return nil, invalid("acls: the list is empty")
+	}
+	for i, a := range acls {
+		a, err := normalizeACL(a)
+		if err != nil {
+			return nil, fmt.Errorf("acls[%d]: %w", i, err)
+		}
+		normalized = append(normalized, a)
+	}
+	return normalized, nil
+}
+
+func normalizeACL(a core.ACL) (_ core.ACL, err error) {
+	if a.Principal, err = normalizePrincipal(a.Principal); err != nil {
+		return a, err
+	}
+	resource, err := units.ParseEnum(string(a.Resource), core.ResourceTopic, core.ResourceGroup, core.ResourceCluster)
+	if err != nil {
+		return a, invalid("resource %q: must be topic, group or cluster", a.Resource)
+	}
+	op, err := units.ParseEnum(string(a.Operation), operations[resource]...)
+	if err != nil {
+		return a, invalid("operation %q for a %s: must be one of %v", a.Operation, resource, operations[resource])
+	}
+	a.Resource, a.Operation = resource, op
+	switch {
+	case resource == core.ResourceCluster:
+		if a.Prefix || a.Name != "" && a.Name != "*" {
+			return a, invalid("cluster ACL: takes no name or prefix")
+		}
+		a.Name = ""
+		return a, nil
+	case a.Name == "":
+		return a, invalid("%s ACL: needs a name, or * for all", resource)
+	case a.Name == "*" && !a.Prefix:
+		return a, nil
+	case strings.HasSuffix(a.Name, "*"):
+		return a, invalid("name %q: patterns are not supported; use a prefix ACL without the *", a.Name)
+	case resource == core.ResourceTopic:
+		return a, topology.CheckTopicName(a.Name, true)
+	}
+	return a, checkText("group name", a.Name, 1, maxNameBytes)
+}

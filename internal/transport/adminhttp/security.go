@@ -1,0 +1,133 @@
+package adminhttp
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+func (a *API) registerSecurity(r *httpd.Router) {
+	r.HandleFunc("GET /v1/whoami", handle(whoami))
+	r.HandleFunc("GET /v1/users", handle(a.listUsers))
+	r.HandleFunc("PUT /v1/users/{user}", handle(a.putUser))
+	r.HandleFunc("DELETE /v1/users/{user}", handle(a.deleteUser))
+	r.HandleFunc("GET /v1/tokens", handle(a.listTokens))
+	r.HandleFunc("POST /v1/tokens", handle(a.createToken))
+	r.HandleFunc("DELETE /v1/tokens/{id}", handle(a.revokeToken))
+	r.HandleFunc("GET /v1/acls", handle(a.listACLs))
+	r.HandleFunc("POST /v1/acls", handle(a.addACLs))
+	r.HandleFunc("POST /v1/acls/remove", handle(a.removeACLs))
+	r.HandleFunc("GET /v1/quotas", handle(a.listQuotas))
+	r.HandleFunc("PUT /v1/quotas", handle(a.putQuota))
+}
+
+func whoami(w http.ResponseWriter, r *http.Request) error {
+	return respond(w, map[string]string{"principal": cmp.Or(httpd.CallerOf(r).Principal, core.Anonymous)}, nil)
+}
+
+func (a *API) listUsers(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Security.ListUsers(r.Context(), httpd.CallerOf(r))
+	return respond(w, map[string]any{"users": orEmpty(list)}, err)
+}
+
+func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
+	raw, release, err := httpd.ReadBody(w, r, maxBody)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var body struct {
+		Password string `json:"password"`
+	}
+	if httpd.DecodeJSON(raw, &body) != nil { // its error may quote the password
+		return fmt.Errorf(`%w body: expected a JSON object with only the string "password"`, topology.ErrInvalid)
+	}
+	return noContent(w, a.Security.PutUser(r.Context(), httpd.CallerOf(r), r.PathValue("user"), body.Password))
+}
+
+func (a *API) deleteUser(w http.ResponseWriter, r *http.Request) error {
+	return noContent(w, a.Security.DeleteUser(r.Context(), httpd.CallerOf(r), r.PathValue("user")))
+}
+
+func (a *API) listTokens(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Security.ListTokens(r.Context(), httpd.CallerOf(r))
+	return respond(w, map[string]any{"tokens": orEmpty(list)}, err)
+}
+
+func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
+	var body struct {
+		User        string `json:"user"`
+		Description string `json:"description"`
+		TTL         string `json:"ttl"`
+	}
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	var ttl time.Duration
+	if body.TTL != "" {
+		if ttl, err = units.ParseDuration(body.TTL); err != nil || ttl <= 0 {
+			return fmt.Errorf("%w ttl %q: must be a positive duration, such as 12h or 30d", topology.ErrInvalid, body.TTL)
+		}
+	}
+	caller := httpd.CallerOf(r)
+	user := strings.TrimPrefix(cmp.Or(body.User, caller.Principal), "User:")
+	info, secret, err := a.Security.CreateToken(r.Context(), caller, user, body.Description, ttl)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	httpd.WriteJSON(w, http.StatusCreated, struct {
+		core.TokenInfo
+		Secret string `json:"secret"`
+	}{info, secret})
+	return nil
+}
+
+func (a *API) revokeToken(w http.ResponseWriter, r *http.Request) error {
+	return noContent(w, a.Security.RevokeToken(r.Context(), httpd.CallerOf(r), r.PathValue("id")))
+}
+
+type aclList struct {
+	ACLs []core.ACL `json:"acls"`
+}
+
+func (a *API) listACLs(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Security.ListACLs(r.Context(), httpd.CallerOf(r))
+	return respond(w, aclList{orEmpty(list)}, err)
+}
+
+func (a *API) addACLs(w http.ResponseWriter, r *http.Request) error {
+	var body aclList
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	return noContent(w, a.Security.AddACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
+}
+
+func (a *API) removeACLs(w http.ResponseWriter, r *http.Request) error {
+	var body aclList
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	return noContent(w, a.Security.RemoveACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
+}
+
+func (a *API) listQuotas(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Security.ListQuotas(r.Context(), httpd.CallerOf(r))
+	return respond(w, map[string]any{"quotas": orEmpty(list)}, err)
+}
+
+func (a *API) putQuota(w http.ResponseWriter, r *http.Request) error {
+	var q core.Quota
+	if err := readJSON(w, r, &q); err != nil {
+		return err
+	}
+	return noContent(w, a.Security.PutQuota(r.Context(), httpd.CallerOf(r), q))
+}
