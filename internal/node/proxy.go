@@ -9,7 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 // principalHeader carries the percent-encoded principal of a proxied request. Only the peer port
@@ -44,9 +43,4 @@ func fromPeers(router http.Handler) http.Handler {
 		}
 		router.ServeHTTP(w, r)
 	})
-}
-
-// peerLogs lists a peer's logs for recovery, which needs all of them whoever requested it.
-func (n *node) peerLogs(ctx context.Context, peer topology.Ordinal) ([]topology.Holding, error) {
-	return adminhttp.Forwarder(n.proxy).Logs(core.WithCaller(ctx, core.Caller{Principal: core.Superuser}), peer)
 }

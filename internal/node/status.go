@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 // statusCall names the peer call that returns a topology.BrokerStatus.
@@ -141,7 +142,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Admin.Ends,
-		PeerLogs:    n.peerLogs,
+		PeerLogs:    adminhttp.Forwarder(n.proxy).Logs,
 		Recover:     n.owner.Recover,
 		Levels:      n.levels,
 		Upgrade:     n.upgrade,

@@ -1,0 +1,27 @@
+package node
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/interbroker"
+)
+
+func TestPeersReceiveThePrincipalWithoutCredentials(t *testing.T) {
+	for _, principal := range []string{"", "User:alice", "Cert:Zoë 100%\n "} {
+		r := httptest.NewRequest("GET", "/", nil)
+		r.Header = http.Header{"Authorization": {"Bearer secret"}, "Cookie": {"a=secret"}, principalHeader: {core.Superuser}}
+		r = forPeer(core.WithCaller(t.Context(), core.Caller{Principal: principal}), r).WithContext(t.Context())
+		r.Header.Set(interbroker.ForwardedHeader, "1")
+		var got core.Caller
+		fromPeers(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = httpd.CallerOf(r) })).ServeHTTP(nil, r)
+		if got.Principal != principal || got.Via == nil || strings.Contains(fmt.Sprint(r.Header), "secret") {
+			t.Errorf("%q arrived as %+v with %v", principal, got, r.Header)
+		}
+	}
+}
