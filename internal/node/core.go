@@ -16,5 +16,8 @@ func (n *node) makeCore() (err error) {
 		Metadata: n.admin, TopicAdmin: n.admin, GroupAdmin: n.admin, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts,
 	}
+	if n.cfg.Auth.Enabled() {
+		n.restrictAccess()
+	}
 	return nil
 }

@@ -1,0 +1,13 @@
+package node
+
+import (
+	"github.com/skeinmq/skein/internal/core/access"
+	"github.com/skeinmq/skein/internal/transport/guard"
+)
+
+// restrictAccess puts n.core behind the ACLs and quotas, and makes the transports authenticate.
+func (n *node) restrictAccess() {
+	acls := access.New(access.Config{Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit")})
+	n.core = acls.Wrap(n.core, n.consumers.Coordinator)
+	n.guard = &guard.Guard{Authenticator: n.accounts, Authorizer: acls, Policy: n.accounts.Policy}
+}
