@@ -42,6 +42,16 @@ type tlsConn struct {
 // NetConn returns the underlying connection.
 func (c *tlsConn) NetConn() net.Conn { return c.Conn }
 
+// Write implements net.Conn. TLS can fail a write on a healthy socket, which must not then report
+// the response as received.
+func (c *tlsConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if err != nil {
+		c.socket.cut.Store(true)
+	}
+	return n, err
+}
+
 // Close implements net.Conn.
 func (c *tlsConn) Close() error {
 	if c.Encrypted() {

@@ -1,0 +1,31 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/conf"
+)
+
+func TestExposureWarnings(t *testing.T) {
+	auth, hosts := conf.Auth{Mode: conf.AuthRequired}, []string{"a", "b", "c"}
+	required, optional := conf.TLS{CertFile: "crt"}, conf.TLS{CertFile: "crt", Optional: true}
+	for name, tc := range map[string]struct {
+		cfg  conf.Settings
+		want string
+	}{
+		"loopback":          {conf.Settings{Bind: "127.0.0.2"}, ""},
+		"all interfaces":    {conf.Settings{}, "without required authentication"},
+		"optional auth":     {conf.Settings{Auth: conf.Auth{Mode: conf.AuthOptional}, TLS: required}, "without required authentication"},
+		"optional TLS":      {conf.Settings{Auth: auth, TLS: optional}, "exposes passwords"},
+		"no peer TLS":       {conf.Settings{Auth: auth, TLS: required, StatefulSet: "skein"}, "peer ports"},
+		"optional peer TLS": {conf.Settings{Auth: auth, TLS: required, PeerTLS: optional, Hosts: hosts}, "peer ports"},
+		"secured broker":    {conf.Settings{Auth: auth, TLS: required}, ""},
+		"secured cluster":   {conf.Settings{Auth: auth, TLS: required, PeerTLS: required, Hosts: hosts}, ""},
+	} {
+		got := strings.Join(exposureWarnings(tc.cfg), "\n")
+		if !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
+			t.Errorf("%s: warnings %q, want %q", name, got, tc.want)
+		}
+	}
+}
