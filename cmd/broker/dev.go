@@ -230,7 +230,7 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 	if len(hosts) > 1 {
 		where = fmt.Sprintf("%s to %s, the same ports on each", host, hosts[len(hosts)-1])
 	}
-	fmt.Fprintf(w, `Skein runs on %s, data in %s
+	addresses := fmt.Sprintf(`Skein runs on %s, data in %s
 
   discovery, admin, produce and consume  %s
   produce (HTTP)                         %s:%d
@@ -240,7 +240,7 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 
 `, where, dir, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort)
 	setup, curl := devCredentials(cfg, base)
-	fmt.Fprintf(w, `Try:
+	examples := fmt.Sprintf(`Try:
 
 %[1]s  %[2]s -d '{"productId":123,"units":-5}' '%[3]s/v1/topic/product-stock/messages?partitionKey=123'
   %[2]s -X PUT '%[3]s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&from=earliest&ackMode=explicit'
@@ -249,4 +249,5 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 To acknowledge the record, add &ack=ID to the next poll, with the ID from Skein-Poll-Id.
 Press Ctrl-C to stop.
 `, setup, curl, base)
+	fmt.Fprint(w, addresses+examples)
 }
