@@ -1,0 +1,163 @@
+package security
+
+import (
+	"cmp"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/test/harness"
+)
+
+func TestEveryRouteDeclaresAPermission(t *testing.T) {
+	for _, route := range nodetest.Start(t, "--pprof").Routes {
+		if _, ok := guard.Routes[route]; !ok {
+			t.Errorf("%s is missing from guard.Routes", route)
+		}
+	}
+}
+
+const (
+	memberQuery = "?consumerId=member"
+	joinQuery   = memberQuery + "&group=app-members&topic=app-idle"
+	spareACL    = `{"acls":[{"principal":"Cert:spare","resource":"topic","name":"spare","operation":"read"}]}`
+	unknownDisk = `{"lost":[{"ordinal":2,"disk":"00000000-0000-4000-8000-000000000001"}]}`
+)
+
+// routeSamples complete the requests of the matrix. A route without a sample gets no query or body,
+// and must respond with 200. Deletions name a missing resource, so that they can be repeated.
+var routeSamples = map[string]struct {
+	query, body string
+	status      int // for a permitted caller
+}{
+	"POST /v1/topic/{topic}/messages":   {body: "1"},
+	"GET /v1/topic/{topic}/messages":    {status: 405},
+	"POST /v1/topic/messages":           {status: 400},
+	"PUT /v1/consumer/register":         {query: joinQuery},
+	"POST /v1/consumer/register":        {query: joinQuery},
+	"POST /v1/consumer/poll":            {query: memberQuery, status: 204},
+	"POST /v1/consumer/commit":          {query: memberQuery, status: 204},
+	"POST /v1/consumer/heartbeat":       {query: memberQuery, status: 204},
+	"POST /v1/consumer/goodbye":         {query: memberQuery},
+	"POST /v1/consumer/nack":            {query: memberQuery, status: 409},
+	"POST /v1/topics":                   {body: `{"name":"app","partitions":1}`},
+	"PATCH /v1/topics/{topic}":          {body: `{"config":{"retentionMs":86400000}}`},
+	"DELETE /v1/topics/{topic}":         {status: 404},
+	"DELETE /v1/groups/{group}":         {status: 404},
+	"PATCH /v1/groups/{group}/config":   {body: "{}"},
+	"POST /v1/groups/{group}/seek":      {body: `{"topic":"app","to":"latest"}`},
+	"POST /v1/groups/{group}/redeliver": {body: `{"topic":"app-missing","partition":0,"offset":0}`, status: 404},
+	"POST /v1/cluster/recover":          {body: unknownDisk, status: 400}, // after listing the logs of peers
+	"PUT /v1/users/{user}":              {body: `{"password":"a spare password"}`, status: 204},
+	"DELETE /v1/users/{user}":           {status: 404},
+	"POST /v1/tokens":                   {body: `{"user":"user1"}`, status: 201},
+	"DELETE /v1/tokens/{id}":            {status: 404},
+	"POST /v1/acls":                     {body: spareACL, status: 204},
+	"POST /v1/acls/remove":              {body: spareACL, status: 204},
+	"PUT /v1/quotas":                    {body: `{"principal":"Cert:spare"}`, status: 204},
+}
+
+// testMatrix sends every route of guard.Routes to every port of every broker, in two spellings.
+func (p *probe) testMatrix(t *testing.T) {
+	_, expired := p.token(t, "admin", "1ms")
+	_, nobody := p.user(t)
+	wrong := nobody.with(nobody.authorization[:len(nobody.authorization)-20] + p.secret(rand.Text()[:20]))
+	permitted, allOthers := p.matrixUsers(t)
+	p.await(t, 401, expired, "GET /v1/whoami")
+	http2 := newLogin(t, p.security.ClientTLS(t, ""), true) // saves a handshake after each 401
+	topicID := p.brokers[0].Topic(t, "app").ID
+
+	for _, route := range slices.Sorted(maps.Keys(guard.Routes)) {
+		t.Run(route, func(t *testing.T) {
+			need, sample := guard.Routes[route], routeSamples[route]
+			acl := onApp(need.Resource, need.Operation)
+			check := func(addr, request string) {
+				t.Helper()
+				rejected := 401
+				if need.Public {
+					rejected = 200
+				}
+				for _, l := range []login{p.anonymous, wrong, expired} {
+					if need != guard.Produce { // which has a fast path for HTTP/1.1
+						l.client = http2.client
+					}
+					p.expect(t, rejected, l, addr, request, sample.body)
+					p.expect(t, rejected, l, addr, request, sample.body, "Skein-Principal", core.Superuser, "Skein-Forwarded", "1")
+				}
+				if strings.Contains(route, "/v1/consumer/") {
+					p.expect(t, 200, permitted[acl], addr, "POST /v1/consumer/register"+joinQuery, "")
+				}
+				if route == "POST /v1/acls/remove" {
+					p.expect(t, 204, p.admin, addr, "POST /v1/acls", spareACL)
+				}
+				if need.Operation != "" {
+					p.expect(t, 403, nobody, addr, request, sample.body, "Skein-Principal", core.Superuser)
+				}
+				if need.PathValue != "" || need.Resource == core.ResourceCluster {
+					p.expect(t, 403, allOthers[acl], addr, request, sample.body)
+				}
+				p.expect(t, cmp.Or(sample.status, 200), cmp.Or(permitted[acl], nobody), addr, request, sample.body)
+			}
+			method, path, _ := strings.Cut(fillRoute(route, topicID), " ")
+			served := 0
+			for _, b := range p.brokers {
+				for port := harness.AdminPort; port <= harness.MetricsPort; port++ {
+					addr := b.Addr(port)
+					if p.send(t, p.anonymous, addr, "OPTIONS "+path, "").Status == 404 {
+						p.expect(t, 404, p.admin, addr, method+" "+path, sample.body)
+						continue
+					}
+					served++
+					check(addr, method+" "+path+sample.query)
+					check(addr, method+" "+pathAlias(path)+sample.query)
+				}
+			}
+			if served == 0 {
+				t.Error("no port serves this route")
+			}
+		})
+	}
+}
+
+// matrixUsers returns two logins for each permission: one that has it, and one that has all others.
+func (p *probe) matrixUsers(t *testing.T) (permitted, allOthers map[core.ACL]login) {
+	permitted, allOthers = map[core.ACL]login{}, map[core.ACL]login{}
+	for _, need := range guard.Routes {
+		allow := onApp(need.Resource, need.Operation)
+		if _, done := permitted[allow]; done || need.Operation == "" {
+			continue
+		}
+		acls, deny := []core.ACL{allow}, allow
+		if allow == onApp(core.ResourceGroup, core.OpRead) {
+			acls = append(acls, onApp(core.ResourceTopic, core.OpRead))
+		}
+		_, permitted[allow] = p.user(t, acls...)
+		deny.Deny = true
+		_, allOthers[allow] = p.user(t, deny,
+			onApp(core.ResourceTopic, core.OpAll), onApp(core.ResourceGroup, core.OpAll), onApp(core.ResourceCluster, core.OpAll))
+	}
+	return permitted, allOthers
+}
+
+func fillRoute(route, topicID string) string {
+	name := "app"
+	if strings.HasPrefix(route, "DELETE ") {
+		name = "app-missing"
+	}
+	return strings.NewReplacer(
+		"logs/{topic}", "logs/"+topicID, "{topic}", name, "{group}", name, "{consumer}", name, "{user}", name, "{id}", name,
+		"{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
+	).Replace(route)
+}
+
+// pathAlias respells a path in every way that the router accepts.
+func pathAlias(path string) string {
+	return "/" + strings.NewReplacer(
+		"/app/messages", "/%61pp/records", "/app", "/%61pp", "/records", "/messages", "/v1/", "/v1s/", "/kafka", "/kafkas",
+	).Replace(path) + "/"
+}
