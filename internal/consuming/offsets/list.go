@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/google/uuid"
@@ -93,27 +92,28 @@ func (s *Store) countRetries(list []GroupOffset) error {
 	return nil
 }
 
-// overlay replaces the cached offsets of dirty logs with those in memory, and sorts the list.
+// overlay replaces the cached offsets of loaded logs with those in memory, and sorts the list. The
+// cache lacks changes that are pending, being written, or written since it was saved.
 func (s *Store) overlay(list *[]GroupOffset, name string) {
-	s.mu.Lock()
-	dirty := slices.Collect(maps.Keys(s.dirty))
-	s.mu.Unlock()
-	newer := make(map[topology.LogID]bool, len(dirty))
-	for _, l := range dirty {
-		newer[l.Source] = true
-	}
-	*list = slices.DeleteFunc(*list, func(p GroupOffset) bool { return newer[p.Topic.Log(p.Partition)] })
-	for _, l := range dirty {
-		t, ok := s.cfg.Topics.ByID(l.Source.Topic)
-		if !ok || !s.leads(t, l.Source.Partition) {
+	var current []GroupOffset
+	loaded := map[topology.LogID]bool{}
+	for _, tp := range s.LoadedTopics() {
+		t, ok := s.cfg.Topics.ByID(tp.Topic.ID)
+		if !ok {
 			continue
 		}
-		for g, p := range l.groups() {
-			if name == "" || g == name {
-				*list = append(*list, GroupOffset{Group: g, Topic: t, Partition: l.Source.Partition, Entry: p})
+		for _, l := range tp.Loaded() {
+			if !s.IsLed(l) {
+				continue
+			}
+			loaded[l.Source] = true
+			for g, e := range l.Entries(name) {
+				current = append(current, GroupOffset{Group: g, Topic: t, Partition: l.Source.Partition, Entry: e})
 			}
 		}
 	}
+	*list = slices.DeleteFunc(*list, func(p GroupOffset) bool { return loaded[p.Topic.Log(p.Partition)] })
+	*list = append(*list, current...)
 	Sort(*list)
 }
 
