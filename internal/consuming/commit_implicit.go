@@ -77,8 +77,8 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 }
 
 // settlePartial commits part of a consumer's last response at the peer that delivered it.
-func (ar *ackRouter) settlePartial(ctx context.Context, id string, part core.PartialCommit) error {
-	body, err := json.Marshal(settleRequest{ID: id, Durable: true, Part: &part})
+func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.PartialCommit) error {
+	body, err := json.Marshal(settleRequest{ID: ses.id, Epoch: ses.currentEpoch(), Durable: true, Part: &part})
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func (ar *ackRouter) commitResponse(ctx context.Context, ses *session, q core.Ac
 	case remote:
 		return nil, errNotReceived
 	case q.Kind == core.AckLast && !p.IsWhole() && !ses.hasDirectResponse():
-		return nil, ar.settlePartial(ctx, ses.id, p)
+		return nil, ar.settlePartial(ctx, ses, p)
 	}
 	list, err := ar.commits.commit(ctx, ses, q, p)
 	return partitionNames(list), err
@@ -233,12 +233,12 @@ func (ses *session) awaitRelayed(ctx context.Context) error {
 	return nil
 }
 
-// hasDirectResponse reports whether this broker's latest open response went directly to the consumer. For a
-// proxied response, only the proxying broker knows whether it arrived.
+// hasDirectResponse reports whether this broker's latest open response went directly to the consumer
+// and is not stale. For a proxied response, only the proxying broker knows whether it arrived.
 func (ses *session) hasDirectResponse() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return ses.latest != nil && !ses.latest.proxied
+	return ses.latest != nil && !ses.latest.proxied && !ses.latest.stale
 }
 
 // relayedIsStale reports whether the relayed response can no longer be committed implicitly.

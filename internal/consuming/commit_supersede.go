@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"context"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -53,6 +54,14 @@ func (ses *session) isOvertaken() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	return ses.relayed == nil && ses.latest != nil && ses.latest.overtaken
+}
+
+// hasLastPerBroker reports whether the consumer polls each broker separately, and so keeps a last
+// response for each.
+func (ses *session) hasLastPerBroker(now time.Time) bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.latest != nil && ses.latest.local || ses.pollsInParallel(now)
 }
 
 // advanceEpoch starts a new epoch of ses at this broker and returns it.

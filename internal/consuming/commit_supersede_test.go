@@ -90,3 +90,53 @@ func TestBareNackReachesTheLastResponse(t *testing.T) {
 		b.want(b.poll("c", "local=true"), "t@0=1")
 	}
 }
+
+// Broker 0 misses the second poll, so it takes its own response for the last one.
+func TestBareNackAfterABrokerMissedAPoll(t *testing.T) {
+	for _, ack := range []string{"ack=none", "ack=2.expired-1", ""} {
+		for entry := range 3 {
+			t.Run(fmt.Sprintf("%s/%d", ack, entry), func(t *testing.T) {
+				r := newTestCluster(t)
+				topic, old, b := r.topics.create("t", 3), r.brokers[0], r.brokers[1]
+				old.register("c", "g", earliest, "t")
+				old.produce(topic, 0, "0")
+				old.want(old.poll("c"), "t@0=0")
+				b.produce(topic, 1, "1")
+				restore := r.dropCallsTo(0)
+				b.want(b.poll("c", ack), "t@0=1")
+				restore()
+				r.brokers[entry].mustCall(204, "nack", "", `{"delay":"0"}`)
+				b.want(b.poll("c", "local=true"), "t@0=1")
+				if ack != "" && entry != 0 && old.listed("g")[0].Retries != 0 {
+					t.Error("the superseded response was nacked")
+				}
+			})
+		}
+	}
+}
+
+func TestBareNackOfALocalPollStaysLocal(t *testing.T) {
+	r := newTestCluster(t)
+	topic, a, b := r.topics.create("t", 3), r.brokers[0], r.brokers[1]
+	a.register("c", "g", earliest, "t")
+	a.produce(topic, 0, "0")
+	b.produce(topic, 1, "1")
+	a.want(a.poll("c", "local=true"), "t@0=0")
+	b.want(b.poll("c", "local=true"), "t@0=1")
+	a.mustCall(204, "nack", "", `{"delay":"0"}`)
+	a.want(a.poll("c", "local=true"), "t@0=0")
+	b.want(b.poll("c", "local=true"))
+}
+
+func TestPartialCommitAfterABrokerMissedARelease(t *testing.T) {
+	r := newTestCluster(t)
+	topic, b := r.topics.create("t", 1), r.brokers[0]
+	b.register("c", "g", earliest, "t")
+	b.produce(topic, 0, "0")
+	b.want(b.poll("c"), "t@0=0")
+	restore := r.dropCallsTo(0)
+	r.brokers[1].mustCall(204, "commit", "ack=none", "")
+	restore()
+	r.brokers[2].mustCall(409, "commit", "", `{"positions":[{"topic":"t","partition":0,"offset":1}]}`)
+	r.expectOffset(topic, 0, 0)
+}

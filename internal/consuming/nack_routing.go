@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -31,15 +30,13 @@ func (ar *ackRouter) nackByID(ctx context.Context, ses *session, n core.NackRequ
 	return ar.peers.nack(ctx, peer, ses, n)
 }
 
-// nackLast nacks the consumer's last response, whichever broker delivered it. If this broker holds
-// an earlier response, the client may mean either one. Both are nacked, so that neither is skipped.
+// nackLast nacks the consumer's last response, whichever broker delivered it. A broker that missed
+// a later poll takes its own response for the last one, so the first match does not end the search:
+// every candidate is nacked. Peers skip those that they know to be superseded or overtaken.
 func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequest) error {
 	done, err := ar.nackLastLocal(ctx, ses, n)
-	if err != nil || done && !ses.isOvertaken() {
-		return err
-	}
-	body, err := json.Marshal(settleRequest{ID: ses.id, Nack: &n})
-	if err != nil {
+	found := done && !ses.isOvertaken()
+	if err != nil || found && ses.hasLastPerBroker(ar.cfg.Now()) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ar.cfg.AppendTimeout)
@@ -48,14 +45,17 @@ func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequ
 	if done {
 		failed = nil
 	}
-	for _, peer := range ar.cfg.Cluster.Peers.Live() {
-		reply, err := ar.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body)
+	r := settleRequest{ID: ses.id, Epoch: ses.currentEpoch(), Nack: &n}
+	ar.cluster.broadcast(ctx, ar.cfg.Cluster.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
 		switch {
 		case err != nil:
 			failed = fmt.Errorf("nack: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
 		case string(reply) == "true":
-			return nil
+			found = true
 		}
+	})
+	if found {
+		return nil // older brokers report a superseded response as an error
 	}
 	return failed
 }

@@ -222,7 +222,7 @@ func (dp *dispatcher) gather(ctx context.Context, ses *session, number uint64, q
 func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body *fetch.Response, mem *fetch.Reservation, p *pollResult) (core.PollOutcome, error) {
 	c := newCollector(dp, ses, number, body, q, mem)
 	c.response.conn, c.response.proxied, c.response.proxy, c.response.created = core.CallerFrom(ctx).Conn, fromPeer(ctx), peerOf(ctx), dp.cfg.Now()
-	c.response.stale = ses.explicit.Load()
+	c.response.stale, c.response.local = ses.explicit.Load(), q.Local
 	defer func() {
 		c.release()
 		if p.response != nil {
