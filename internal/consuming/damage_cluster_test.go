@@ -1,6 +1,8 @@
 package consuming
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -71,6 +73,50 @@ func TestDamagedPositionsComeFromOthers(t *testing.T) {
 		m.want(m.poll("c", "ack=none"), "t@1=1")
 		if got := m.committed("g", topic, 0); got != 1 {
 			t.Errorf("missing %v: the new leader has the position %d, want 1", missing, got)
+		}
+	}
+}
+
+// newDamagedCluster returns a cluster that has lost the first of the given records of topic t.
+func newDamagedCluster(t *testing.T, records int) *testCluster {
+	r := newTestCluster(t)
+	topic, m := r.topics.create("t", 1), r.brokers[0]
+	for i := range records {
+		m.produce(topic, 0, fmt.Sprint(i))
+	}
+	r.set(func() { m.broken[topic.Log(0)], m.lost = data.OffsetRange{To: 1}, true })
+	return r
+}
+
+func TestGroupStreamReportsDamage(t *testing.T) {
+	for _, mode := range []string{"implicit", "explicit"} {
+		for entry := range 2 {
+			for records := 1; records <= 2; records++ {
+				t.Run(fmt.Sprintf("%s/broker%d/records%d", mode, entry, records), func(t *testing.T) {
+					t.Parallel()
+					b := newDamagedCluster(t, records).brokers[entry]
+					s, _ := openStream(t, b.listen(), "/v1/topic/t/stream?group=g&consumerId=c&from=earliest&ackMode="+mode, "")
+					if e := s.next(); e.name != "skipped" || !strings.Contains(e.data, core.SkipDamaged) {
+						t.Fatalf("first event %+v, want skipped", e)
+					}
+					if records == 1 {
+						topic, _ := b.topics.Lookup("t")
+						b.produce(topic, 0, "1")
+					}
+					s.want("0@1=1")
+				})
+			}
+		}
+	}
+}
+
+func TestEmptyProxiedPollReportsDamage(t *testing.T) {
+	for first := range 2 {
+		b := newDamagedCluster(t, 1).brokers[1]
+		b.register("c", "g", earliest, "t")
+		b.askFirst(2 * first)
+		if got := b.poll("c").header.Values(damagedHeader); len(got) != 1 || got[0] != "t/0:0-1" {
+			t.Errorf("rotation %d: damaged %q, want t/0:0-1", first, got)
 		}
 	}
 }

@@ -79,6 +79,8 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 		limit := q.Wait
 		switch {
 		case err != nil || q.Wait == 0:
+		case q.StreamStart != 0 && len(p.damaged) > 0:
+			limit = 0 // a stream reports skipped records at once
 		case p.outcome == core.PollEmpty || p.outcome == core.PollUnassigned:
 			p.leadersChanged = q.leadersChanged != nil && q.leadersChanged()
 		case p.outcome == core.PollNotLeader && q.waitUnavailable:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -27,6 +28,21 @@ type fanout struct {
 	ses  *session
 	q    pollQuery
 	tail bool // poll all brokers at once, without trying one first
+
+	mu      sync.Mutex
+	damaged []core.LostRange // under mu until run returns: skipped by any branch
+}
+
+// recordDamage keeps the ranges that a branch skipped. Its broker may have committed past them, so
+// they are reported even if another branch provides the response.
+func (a *fanout) recordDamage(ranges []core.LostRange) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, r := range ranges {
+		if !slices.Contains(a.damaged, r) {
+			a.damaged = append(a.damaged, r)
+		}
+	}
 }
 
 // fanoutStatus summarizes the branches that returned no records.
@@ -110,9 +126,6 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch,
 	if !best.records && !best.local {
 		best = branch{local: true, polled: pollResult{outcome: core.PollEmpty}}
 	}
-	if first.local && best.local && a.q.Wait > 0 {
-		best.polled.damaged = append(first.polled.damaged, best.polled.damaged...) // the second poll does not report it again
-	}
 	return best, left
 }
 
@@ -142,6 +155,7 @@ func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 	if turn == len(peers) {
 		b := branch{local: true}
 		b.polled, b.err = a.px.dispatcher.poll(ctx, a.ses, &q)
+		a.recordDamage(b.polled.damaged)
 		b.records = b.err == nil && b.polled.outcome == core.PollRecords
 		return b
 	}
@@ -154,6 +168,7 @@ func (a *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 			a.ses.parked.cancel(b.peer) // this poll releases and rereads its records
 			b.remote, b.err = a.px.peers.poll(ctx, b.peer, a.ses, &q)
 		}
+		a.recordDamage(b.remote.Damaged)
 		b.records = b.err == nil && b.remote.Outcome == core.PollRecords
 		if rest := until.Sub(a.px.cfg.Now()); old && !b.records && rest > 0 && ctx.Err() == nil {
 			q.Wait = rest // the parked poll ended before this one's deadline

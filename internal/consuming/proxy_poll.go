@@ -40,10 +40,10 @@ func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, re
 	a.q.Ack, a.q.AcksByID = core.Ack{Kind: core.AckNone, Prefetched: q.Ack.Prefetched}, q.Ack.Kind != core.AckLast
 	b, peers, unreached := a.run(ctx)
 	responded()
-	b.polled.ack = acked
+	b.polled.ack, b.polled.damaged = acked, a.damaged
 	switch {
 	case b.records && !b.local:
-		b.remote.Ack = acked
+		b.remote.Ack, b.remote.Damaged = acked, a.damaged
 		px.relay(ctx, ses, &b.remote, respond)
 		return nil
 	case b.local && (b.err != nil || b.records):

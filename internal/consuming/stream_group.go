@@ -159,9 +159,9 @@ func (g *groupStream) loops(ctx context.Context) {
 // streamBatchResult is the result of one poll by a stream.
 type streamBatchResult struct {
 	id     string
-	body   []byte
+	body   []byte // without records, it may still hold skip events
 	reason core.PollOutcome
-	done   func(complete bool) // to be called when there is a body
+	done   func(complete bool) // to be called when there are records
 }
 
 // poll is the loop that polls one broker.
@@ -177,6 +177,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 		q := pollQuery{PollRequest: core.PollRequest{
 			FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch},
 			Encoding:    g.st.encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone},
+			StreamStart: g.started,
 		}}
 		q.Clamp(s.cfg.limits())
 		if g.window != nil {
@@ -239,6 +240,11 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 				since = s.cfg.Now()
 			}
 			open = p.id
+		case len(p.body) > 0: // skip events need no ack
+			if !g.st.deliver(ctx, p.body) {
+				return
+			}
+			wait.Sleep(ctx, streamRetryDelay) // a failing read may report the same range again
 		case s.cfg.Now().Sub(asked) < streamRetryDelay/4: // returned without waiting; avoid a busy loop
 			wait.Sleep(ctx, streamRetryDelay)
 		}
@@ -297,7 +303,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 		if err := s.dispatcher.stillLeading(p.response); err != nil {
 			s.dispatcher.markWritten(ses, p.response, false)
 			p.body.Release()
-			return streamBatchResult{reason: core.PollNotLeader}, nil
+			return streamBatchResult{body: withDamage(nil, p.damaged), reason: core.PollNotLeader}, nil
 		}
 		_, parts := p.body.Finish()
 		return streamBatchResult{id: p.id, body: withDamage(parts[0], p.damaged), reason: p.outcome, done: func(complete bool) {
@@ -305,7 +311,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 			p.body.Release()
 		}}, nil
 	}
-	return streamBatchResult{reason: p.outcome}, nil
+	return streamBatchResult{body: withDamage(nil, p.damaged), reason: p.outcome}, nil
 }
 
 // withDamage prepends a skip event for each damaged range.
@@ -322,20 +328,19 @@ func withDamage(b []byte, list []core.LostRange) []byte {
 
 func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (streamBatchResult, error) {
 	s, r := g.st.s, q.PollRequest
-	r.StreamStart = g.started
 	r.AcksByID = g.window != nil // a peer that does not know the ack mode must not commit implicitly
 	a, err := s.peers.pollOnce(ctx, peer, g.session(), r)
 	if errors.Is(err, core.ErrPeerConflict) {
 		s.peers.introduce(ctx, peer, g.session())
 	}
 	if err != nil || a.Outcome != core.PollRecords {
-		return streamBatchResult{reason: a.Outcome}, err
+		return streamBatchResult{body: withDamage(nil, a.Damaged), reason: a.Outcome}, err
 	}
 	if a.ContentType != r.Encoding.MediaType || core.CheckEvents(a.Parts[0]) != nil {
 		a.release()
 		return streamBatchResult{}, fmt.Errorf("response from broker %d: %w", peer, core.ErrMalformedEvents)
 	}
-	return streamBatchResult{id: a.ID, body: a.Parts[0], reason: core.PollRecords, done: func(bool) { a.release() }}, nil
+	return streamBatchResult{id: a.ID, body: withDamage(a.Parts[0], a.Damaged), reason: core.PollRecords, done: func(bool) { a.release() }}, nil
 }
 
 // wrote marks the partitions in body as uncommitted at source o, before the write.
