@@ -79,6 +79,8 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 		limit := q.Wait
 		switch {
 		case err != nil || q.Wait == 0:
+		case q.StreamStart != 0 && len(p.damaged) > 0:
+			limit = 0 // a stream reports skipped records at once
 		case p.outcome == core.PollEmpty || p.outcome == core.PollUnassigned:
 			p.leadersChanged = q.leadersChanged != nil && q.leadersChanged()
 		case p.outcome == core.PollNotLeader && q.waitUnavailable:
@@ -222,7 +224,7 @@ func (dp *dispatcher) gather(ctx context.Context, ses *session, number uint64, q
 func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body *fetch.Response, mem *fetch.Reservation, p *pollResult) (core.PollOutcome, error) {
 	c := newCollector(dp, ses, number, body, q, mem)
 	c.response.conn, c.response.proxied, c.response.proxy, c.response.created = core.CallerFrom(ctx).Conn, fromPeer(ctx), peerOf(ctx), dp.cfg.Now()
-	c.response.stale = ses.explicit.Load()
+	c.response.stale, c.response.local = ses.explicit.Load(), q.Local
 	defer func() {
 		c.release()
 		if p.response != nil {
