@@ -19,7 +19,7 @@ func (a *app) aclsCommand() *cobra.Command {
 Cert:NAME, OIDC:SUBJECT, ANONYMOUS, or '*' for everyone who is authenticated.`,
 		listCommand(a, "acls", (*apiclient.Client).ACLs, aclTable),
 		a.aclChangeCommand("add", "Allow or deny operations", (*apiclient.Client).AddACLs),
-		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", removeACLs))
+		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", (*apiclient.Client).RemoveACLs))
 }
 
 // principalArg returns the spelling that brokers list. A plain name is a user.
@@ -50,20 +50,6 @@ func aclTable(acls []core.ACL) *table {
 		t.row(acl.Principal, effect, string(acl.Operation), string(acl.Resource), match, acl.Name)
 	}
 	return t
-}
-
-// removeACLs fails if an ACL does not exist, so that a typo cannot pass for a revocation.
-func removeACLs(client *apiclient.Client, ctx context.Context, acls []core.ACL) error {
-	existing, _, err := client.ACLs(ctx)
-	if err != nil {
-		return err
-	}
-	for _, acl := range acls {
-		if !slices.Contains(existing, acl) {
-			return fmt.Errorf("nothing was removed: %s has no such ACL for %s on %s %q; see 'broker acls list'", acl.Principal, acl.Operation, acl.Resource, acl.Name)
-		}
-	}
-	return client.RemoveACLs(ctx, acls)
 }
 
 func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client, context.Context, []core.ACL) error) *cobra.Command {
