@@ -51,8 +51,11 @@ func TestFragmentsCompile(t *testing.T) {
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log"
+	"os"
 	"time"
 
 	"github.com/skeinmq/skein/client"
