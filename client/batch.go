@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Positions in the header of a stored batch, its bounds and attributes: docs/formats.md, "Chunk".
+// Positions in the header of a stored batch, its bounds and attributes: docs/internals/formats.md, "Chunk".
 const (
 	atBaseOffset      = 0
 	atLength          = 8

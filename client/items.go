@@ -7,7 +7,7 @@ import (
 	"mime"
 )
 
-// itemsMedia is the form of polls: items with chunks as they are stored (docs/formats.md, "Items of a poll").
+// itemsMedia is the form of polls: items with chunks as they are stored (docs/internals/formats.md, "Items of a poll").
 const itemsMedia = "application/vnd.skein.recordbatch"
 
 // item is a run of records of one partition in an answer to a poll.

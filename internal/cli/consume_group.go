@@ -26,7 +26,7 @@ const leaveTimeout = 5 * time.Second
 const endPatience = 30 * time.Second
 
 // readGroup reads as a member of the group. What is printed is committed, so the delivery is at least once
-// (docs/design.md, section 7).
+// (docs/internals/design.md, section 7).
 func (r *consumer) readGroup(ctx context.Context) (err error) {
 	if err := r.checkTopics(ctx); err != nil {
 		return err

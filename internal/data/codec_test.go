@@ -85,7 +85,7 @@ func TestJournalEntryRoundTrip(t *testing.T) {
 	})
 }
 
-// TestGolden pins the layouts of docs/formats.md.
+// TestGolden pins the layouts of docs/internals/formats.md.
 func TestGolden(t *testing.T) {
 	id := topology.LogID{Topic: uuid.MustParse("00112233-4455-6677-8899-aabbccddeeff"), Partition: 7}
 	entry := appendJournalEntry(nil, journalEntry{log: id, segment: 1000, pos: 4096, first: 1234, next: 1240, version: 3, size: 777})

@@ -20,7 +20,7 @@ type Datalog interface {
 
 var _ Datalog = (*Store)(nil)
 
-// Stretch is the part of a log that one generation wrote (docs/design.md, section 1), from First up to the next stretch.
+// Stretch is the part of a log that one generation wrote (docs/internals/design.md, section 1), from First up to the next stretch.
 type Stretch struct {
 	Version topology.Version
 	First   topology.Offset // as far as this log holds it: what the generation wrote first may lie in a gap

@@ -1,10 +1,10 @@
-// Package data is the store of a broker: logs of chunks on one disk (docs/design.md, section 5).
+// Package data is the store of a broker: logs of chunks on one disk (docs/internals/design.md, section 5).
 //
 // A log is one partition of one topic: segment files of chunks, each with a sparse index. Commit takes a round of chunks
 // for any number of logs and returns when it is durable by the flush policy (P5): with FlushAlways the chunks go to the
 // page cache of their segments, and one record with all of them goes to the commit journal, which is flushed once for
 // the whole round. A checkpoint flushes the segments later, in the background, and lets the journal file be used again.
-// docs/adr/0001-commit-journal.md tells why.
+// docs/internals/adr/0001-commit-journal.md tells why.
 //
 // Guarantees:
 //

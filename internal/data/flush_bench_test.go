@@ -12,7 +12,7 @@ import (
 )
 
 // BenchmarkFlushRound compares ways to make a round with chunks for 24 logs durable: the measurement of
-// docs/adr/0001-commit-journal.md. Set SKEIN_BENCH_DIR to measure another disk than that of the temporary folder.
+// docs/internals/adr/0001-commit-journal.md. Set SKEIN_BENCH_DIR to measure another disk than that of the temporary folder.
 func BenchmarkFlushRound(b *testing.B) {
 	const logs = 24
 	for _, size := range []int{1 << 10, 16 << 10, 64 << 10} {

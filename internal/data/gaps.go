@@ -41,7 +41,7 @@ func (l *log) place(p *part, replicated bool) (topology.Offset, error) {
 const maxOffset = 1 << 62
 
 // gapEntry is the entry of a gap in the journal: it has no bytes, and stands before the chunks that left it. Source of the
-// layout: docs/formats.md, "Commit journal".
+// layout: docs/internals/formats.md, "Commit journal".
 func gapEntry(id topology.LogID, gap OffsetRange, v topology.Version) journalEntry {
 	return journalEntry{log: id, segment: gap.From, first: gap.From, next: gap.To, version: v}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// The layout of index files. Source: docs/formats.md, "Index".
+// The layout of index files. Source: docs/internals/formats.md, "Index".
 const (
 	indexMagic      = 0x534b4958 // "SKIX"
 	indexVersion    = 1

@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// The layout of journal files. Source: docs/formats.md, "Commit journal".
+// The layout of journal files. Source: docs/internals/formats.md, "Commit journal".
 const (
 	journalMagic     = 0x534b4a46 // "SKJF", begins a file
 	recordMagic      = 0x534b4a52 // "SKJR", begins a record

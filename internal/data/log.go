@@ -93,7 +93,7 @@ type cursor struct {
 	pos    int64
 }
 
-// stretch is the part of a log that was written at one version (docs/design.md, section 1).
+// stretch is the part of a log that was written at one version (docs/internals/design.md, section 1).
 type stretch struct {
 	version topology.Version
 	from    topology.Offset

@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Keys of the KV. Source: docs/formats.md, "Notes".
+// Keys of the KV. Source: docs/internals/formats.md, "Notes".
 const (
 	keyPrefix = "n/"
 	keyRun    = "n/run"    // runMark of this run, or of the last one

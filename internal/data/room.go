@@ -21,7 +21,7 @@ type Room struct {
 	Full    bool  // produce is refused
 }
 
-// Reserve guards the reserve (docs/design.md, section 5). A part of the disk, the reserve, is kept from produce: half of it,
+// Reserve guards the reserve (docs/internals/design.md, section 5). A part of the disk, the reserve, is kept from produce: half of it,
 // 64 MiB at most, is held by a preallocated file, the rest must be free for produce to be admitted. Positions, topics and the database
 // live from what is free; when somebody else has filled the disk, the file is given up piece by piece, no more than is
 // needed for the next write, so that a writer who still fills the disk cannot take all of it. The last quarter is for what frees

@@ -15,7 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestFullDisk goes through the life of a small disk (P5, section 5 of docs/design.md): produce fills it up to the
+// TestFullDisk goes through the life of a small disk (P5, section 5 of docs/internals/design.md): produce fills it up to the
 // reserve, somebody else fills the rest, positions go on, room comes back, produce goes on without a restart.
 func TestFullDisk(t *testing.T) {
 	const capacity = 4 << 20

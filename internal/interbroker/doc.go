@@ -1,7 +1,7 @@
 // Package interbroker is how brokers talk to each other: it moves bytes and the values of package topology, and decides
 // nothing.
 //
-// Two ports. The gossip port speaks cleartext HTTP/2: the steps of ownership (docs/design.md, section 3), small calls of
+// Two ports. The gossip port speaks cleartext HTTP/2: the steps of ownership (docs/internals/design.md, section 3), small calls of
 // other packages by name, and whole client requests that are sent on to another broker. The data
 // port carries binary frames: replication, forwarded batches and parts of logs, one connection per purpose, so that none
 // holds up another.

@@ -1,4 +1,4 @@
-//lint:file-ignore SA1019 pings and connections one by one need golang.org/x/net/http2 (docs/dependencies.md)
+//lint:file-ignore SA1019 pings and connections one by one need golang.org/x/net/http2 (docs/internals/dependencies.md)
 
 package interbroker
 
@@ -295,7 +295,7 @@ func TestRefuseCutsAPeerOff(t *testing.T) {
 	w.together(a, b)
 }
 
-// docs/design.md, 9: a broker speaks the version before its own. Version 1 knows no digest in the hello.
+// docs/internals/design.md, 9: a broker speaks the version before its own. Version 1 knows no digest in the hello.
 func TestAnOlderVersionInteroperates(t *testing.T) {
 	for _, tc := range []struct {
 		name    string

@@ -1,4 +1,4 @@
-//lint:file-ignore SA1019 pings and connections one by one need golang.org/x/net/http2 (docs/dependencies.md)
+//lint:file-ignore SA1019 pings and connections one by one need golang.org/x/net/http2 (docs/internals/dependencies.md)
 
 package interbroker
 

@@ -1,5 +1,5 @@
 // Package ownership decides who leads which range of the ring, in generations that are closed exactly once
-// (docs/design.md, section 3). It decides and moves nothing.
+// (docs/internals/design.md, section 3). It decides and moves nothing.
 //
 // Machine is one broker's part in that, as a pure state machine (O6): Step takes an Event and tells with Effects what is
 // to be persisted, asked, answered, and done to the logs. It is a replica (register.go: promises, acceptances, copies and

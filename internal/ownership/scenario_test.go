@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// The scenarios are those of docs/protocol-scenarios.md, by their numbers.
+// The scenarios are those of docs/internals/protocol-scenarios.md, by their numbers.
 
 // F1, O12: a broker with a new disk neither promises nor accepts for a generation that names its old one.
 func TestF1NewDiskDoesNotVote(t *testing.T) {

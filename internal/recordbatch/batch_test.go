@@ -89,7 +89,7 @@ func TestVarintLen(t *testing.T) {
 }
 
 // TestEveryByteCounts: a flipped bit anywhere in a batch is noticed by Check, except in the fields that the log
-// vouches for (docs/formats.md, "Chunk").
+// vouches for (docs/internals/formats.md, "Chunk").
 func TestEveryByteCounts(t *testing.T) {
 	batch := goldenBatch(false)
 	for at := range batch {
@@ -364,7 +364,7 @@ func TestBuffersShrink(t *testing.T) {
 	}
 }
 
-func TestSetProducerOfASealedBatch(t *testing.T) { // docs/design.md §6: rerouted batches carry who produced them
+func TestSetProducerOfASealedBatch(t *testing.T) { // docs/internals/design.md §6: rerouted batches carry who produced them
 	build := func(set bool) []byte {
 		var b Builder
 		b.Reset(100)

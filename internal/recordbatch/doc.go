@@ -1,4 +1,4 @@
-// Package recordbatch is the codec of chunks: Kafka record batches of magic 2, as described in docs/formats.md, "Chunk".
+// Package recordbatch is the codec of chunks: Kafka record batches of magic 2, as described in docs/internals/formats.md, "Chunk".
 // A chunk is the unit of compression, checksum, write and, between brokers, replication. The package knows bytes only:
 // no disk, no network, no topics.
 //

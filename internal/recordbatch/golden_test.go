@@ -40,7 +40,7 @@ func goldenBatch(compressed bool) []byte {
 	return batch
 }
 
-// TestGolden pins the layout of docs/formats.md. Compressed bytes may change with the library that makes them, so the
+// TestGolden pins the layout of docs/internals/formats.md. Compressed bytes may change with the library that makes them, so the
 // stored ones need only stay readable; plain ones are compared byte by byte.
 func TestGolden(t *testing.T) {
 	for name, compressed := range map[string]bool{"plain": false, "zstd": true} {

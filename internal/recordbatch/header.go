@@ -26,7 +26,7 @@ const (
 	codecZstd          = 4
 	flagLogAppendTime  = 0x0008 // all records carry MaxTimestamp
 	FlagStamped        = 0x2000 // MaxTimestamp is when the leader appended the batch: see SetAppendTime
-	FlagIdempotent     = 0x4000 // some record has a hidden header of idempotency (docs/design.md, section 6)
+	FlagIdempotent     = 0x4000 // some record has a hidden header of idempotency (docs/internals/design.md, section 6)
 	knownAttributes    = codecMask | flagLogAppendTime | FlagStamped | FlagIdempotent
 	magic              = 2
 	lengthOverhead     = 12 // bytes of a batch that its length field leaves out
@@ -54,7 +54,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header is the header of a batch. Layout: docs/formats.md, "Chunk".
+// Header is the header of a batch. Layout: docs/internals/formats.md, "Chunk".
 type Header struct {
 	BaseOffset      topology.Offset  // offset of the first record; not covered by CRC
 	Length          int32            // bytes of the batch after this field; not covered by CRC

@@ -8,7 +8,7 @@ import (
 // A chunk that the leader built has the append time as its base timestamp. One that came whole, from a client or another
 // broker, has the clock of who made it there, and all timestamps of its records hang on it. Its leader stamps it: the
 // append time takes the place of the highest timestamp, which the records tell too, and an attribute says so. The chunk
-// carries its append time from there wherever it goes (docs/adr/0002-append-time.md).
+// carries its append time from there wherever it goes (docs/internals/adr/0002-append-time.md).
 
 // AppendTime is when the leader appended the chunk, ms since the epoch by its clock.
 func (h Header) AppendTime() int64 {

@@ -1,4 +1,4 @@
-// Package replication copies what a leader appends to its followers, and tells when it is safe (docs/design.md, section 4,
+// Package replication copies what a leader appends to its followers, and tells when it is safe (docs/internals/design.md, section 4,
 // P1 to P9).
 //
 // A Core is the state of one broker in all generations that it leads or follows, as plain values: Step takes what has

@@ -1,4 +1,4 @@
-// Package topics is the catalogue: which topics exist, with which id, partitions and settings (docs/design.md, section
+// Package topics is the catalogue: which topics exist, with which id, partitions and settings (docs/internals/design.md, section
 // 5, rules T1 to T3).
 //
 // The truth is the internal log __topics. It has 12 partitions; each record has the name of a topic as key and the topic

@@ -3,7 +3,7 @@ package topology
 import "errors"
 
 // The outcomes of a write that did not simply succeed, kept apart because they tell the client different things
-// (docs/design.md, section 6). All but ErrOutcomeUnknown mean: not written.
+// (docs/internals/design.md, section 6). All but ErrOutcomeUnknown mean: not written.
 var (
 	// ErrUnknownTopic means that the topic does not exist and may not be created by the request. HTTP 404.
 	ErrUnknownTopic = errors.New("unknown topic")

@@ -61,13 +61,13 @@ var TopicsTopic = Topic{
 }
 
 // DefaultPartitions is the partition count of a topic that names none, on a cluster of n brokers: 4 for each broker of
-// the smallest 3·2^k that is at least n (docs/design.md, section 1).
+// the smallest 3·2^k that is at least n (docs/internals/design.md, section 1).
 func DefaultPartitions(n int) int { return min(4*token.CeilSize(n), token.MaxSize) }
 
 // ErrInvalid is in the chain of each error that refuses a name or a number; its text says what is allowed.
 var ErrInvalid = errors.New("invalid")
 
-// CheckTopicName refuses what is no name of a topic (docs/design.md, section 9). Names that begin with __ are reserved;
+// CheckTopicName refuses what is no name of a topic (docs/internals/design.md, section 9). Names that begin with __ are reserved;
 // reading one is allowed, creating or producing to it is not: internal says which is meant.
 func CheckTopicName(name string, internal bool) error {
 	switch {

@@ -77,7 +77,7 @@ func (g *group) count() int {
 }
 
 // TestGroupAcrossKills: three members of a group poll through any broker while brokers are killed and paused under load. Every
-// record that is stored is delivered (docs/design.md, section 7: at least once), and most of them once.
+// record that is stored is delivered (docs/internals/design.md, section 7: at least once), and most of them once.
 func TestGroupAcrossKills(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

@@ -72,7 +72,7 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 // TestKillKeepsPositions kills the broker while a group consumes: what was committed stays committed, and nothing that
-// was not committed is skipped (docs/design.md, section 7).
+// was not committed is skipped (docs/internals/design.md, section 7).
 func TestKillKeepsPositions(t *testing.T) {
 	rng, seed := random(t)
 	const partitions = 3

@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 )
 
-// Batch is a stored batch as a client makes it, written from docs/formats.md alone. Records have the time of the batch and
+// Batch is a stored batch as a client makes it, written from docs/internals/formats.md alone. Records have the time of the batch and
 // no headers.
 type Batch struct {
 	Made     int64 // baseTimestamp, ms

@@ -422,7 +422,7 @@ func testPollingCommits(t *testing.T, b *harness.Broker) {
 	}
 }
 
-// TestPollIDs follows docs/design.md, section 7: ack names an answer, ack=none commits nothing.
+// TestPollIDs follows docs/internals/design.md, section 7: ack names an answer, ack=none commits nothing.
 func TestPollIDs(t *testing.T) { onEach(t, testPollIDs) }
 
 func testPollIDs(t *testing.T, b *harness.Broker) {

@@ -169,7 +169,7 @@ func testHTTPProduce(t *testing.T, b *harness.Broker) {
 	})
 }
 
-// TestHTTPProduceRefusals follows the table of 3.1, and the names of docs/design.md, section 9.
+// TestHTTPProduceRefusals follows the table of 3.1, and the names of docs/internals/design.md, section 9.
 func TestHTTPProduceRefusals(t *testing.T) { onEach(t, testHTTPProduceRefusals) }
 
 func testHTTPProduceRefusals(t *testing.T, b *harness.Broker) {

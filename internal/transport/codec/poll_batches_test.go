@@ -30,7 +30,7 @@ func storedBatch(base topology.Offset, version topology.Version, values ...strin
 	return chunk
 }
 
-// docs/formats.md, "Items of a poll", byte for byte: chunks that follow one another are one item; another generation, a
+// docs/internals/formats.md, "Items of a poll", byte for byte: chunks that follow one another are one item; another generation, a
 // gap, a record delivered again and excluded offsets begin one of their own.
 func TestItemsArePinned(t *testing.T) {
 	orders, billing := &topology.Topic{Name: "orders", Partitions: 12}, &topology.Topic{Name: "b", Partitions: 1}
