@@ -11,7 +11,7 @@ import (
 )
 
 // ackRouter takes acks, commits and nacks to the broker that delivered the records. A poll id names
-// that broker. Requests without one involve all brokers (commit_implicit.go).
+// that broker. Requests without one involve all brokers (peer_settle.go).
 type ackRouter struct {
 	*env
 	assigner   *assigner
