@@ -157,6 +157,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("groups", func(t *testing.T) { s.t = t; s.groups() })
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
+	t.Run("accounts", func(t *testing.T) { s.t = t; s.accounts() })
 	s.t = t
 	s.everySuccessWasSeen()
 }

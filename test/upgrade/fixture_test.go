@@ -24,26 +24,35 @@ func TestFixtures(t *testing.T) {
 				writeFixture(t, path, version)
 				return
 			}
-			archive, err := zip.OpenReader(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer archive.Close()
-			dir := t.TempDir()
-			if err := os.CopyFS(dir, archive); err != nil {
-				t.Fatal(err)
+			dir := extractFixture(t, path)
+			if version >= 2 {
+				withAuth(t, dir, checkAccounts)
 			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
+				checkAccountsAreUnreadable(t, b, 404)
 			}
 			b.Must(t, 200, "POST", port, "/v1/cluster/upgrade", "")
 			b.Kill()
 			wantLevel(t, harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv}), int(topology.LatestLevel))
 		})
 	}
+}
+
+func extractFixture(t *testing.T, path string) string {
+	archive, err := zip.OpenReader(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer archive.Close()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, archive); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 func writeFixture(t *testing.T, path string, version int) {
@@ -54,6 +63,9 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if _, err := b.Stop(time.Minute); err != nil {
 		t.Fatal(err)
+	}
+	if version >= 2 {
+		withAuth(t, b.Dir, writeAccounts)
 	}
 	f, err := os.Create(path)
 	if err != nil {

@@ -1,0 +1,140 @@
+package auth
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/sync/errgroup"
+)
+
+func readACL(principal, topic string) core.ACL {
+	return core.ACL{Principal: principal, Resource: core.ResourceTopic, Name: topic, Operation: core.OpRead}
+}
+
+func TestUnconfirmedAccountsDenyAllButAdmin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		denies := func(want error) {
+			for _, a := range c.brokers {
+				wantRejected(t, a, aliceLogin, want)
+				wantPrincipal(t, a, adminLogin, core.Superuser)
+				_, err := a.Policy()
+				wantErr(t, err, want)
+			}
+		}
+		denies(errNotLoaded)
+		a := c.withAlice(t)
+		c.leaseErr = topology.ErrUnavailable
+		time.Sleep(a.cfg.MaxStaleness)
+		a.store.notify(t.Context())
+		wantPrincipal(t, a, aliceLogin, "User:alice")
+		time.Sleep(time.Second)
+		denies(errStale)
+
+		c.leaseErr = nil
+		go a.Run(t.Context())
+		time.Sleep(2 * a.cfg.MaxStaleness)
+		wantPrincipal(t, a, aliceLogin, "User:alice")
+	})
+}
+
+func TestConcurrentChangesAreAllKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.overtake = []byte(`{"quotas":[{"principal":"*","connections":1}]}`)
+		var g errgroup.Group
+		for i := range 30 {
+			g.Go(func() error {
+				return c.brokers[i%3].AddACLs(t.Context(), root, []core.ACL{readACL("*", fmt.Sprint(i))})
+			})
+		}
+		wantErr(t, g.Wait(), nil)
+		for _, a := range c.brokers {
+			if p, _ := a.Policy(); len(p.ACLs) != 30 || len(p.Quotas) != 1 {
+				t.Errorf("policy is %+v", p)
+			}
+		}
+	})
+}
+
+func TestNewLeaderWaitsOnlyForAMissingTail(t *testing.T) {
+	for _, tc := range []struct {
+		gap  int
+		lost bool
+		want error
+	}{{gap: 0}, {gap: 1, want: topology.ErrUnavailable}, {gap: 1, lost: true}} {
+		c := newCluster(t)
+		a := c.withAlice(t)
+		wantErr(t, a.DeleteUser(t.Context(), root, "alice"), nil)
+		c.batches[tc.gap], c.lost, c.generation = nil, tc.lost, 2
+		_, err := a.store.refresh(t.Context())
+		wantErr(t, err, tc.want)
+	}
+}
+
+func TestLevel1StoresNothingButAdmitsAdmin(t *testing.T) {
+	c := newCluster(t)
+	c.level, c.leaseErr = topology.Level1, errors.New("an older release has no such call")
+	a := c.brokers[1]
+	a.store.notify(t.Context())
+	wantErr(t, a.Ready(), nil)
+	wantPrincipal(t, a, adminLogin, core.Superuser)
+	wantErr(t, a.PutUser(t.Context(), root, "alice", "x"), topology.ErrConflict)
+}
+
+func TestSizeLimit(t *testing.T) {
+	var acls []core.ACL
+	for i := range maxDocumentBytes / 500 {
+		acls = append(acls, readACL(fmt.Sprint("Cert:", i, strings.Repeat("x", 500)), "t"))
+	}
+	wantErr(t, newCluster(t).brokers[1].AddACLs(t.Context(), root, acls), topology.ErrConflict)
+}
+
+func TestDeleteUserLeavesNothing(t *testing.T) {
+	a, ctx := newCluster(t).withAlice(t), t.Context()
+	_, secret, err := a.CreateToken(ctx, root, "alice", "", 0)
+	wantErr(t, err, nil)
+	wantErr(t, a.AddACLs(ctx, root, []core.ACL{readACL("alice", "t")}), nil)
+	wantErr(t, a.PutQuota(ctx, root, core.Quota{Principal: "alice", Connections: 1}), nil)
+	if stored := string(a.store.copy.Load().encoded); strings.Contains(stored, secret) || strings.Contains(stored, aliceLogin.Password) {
+		t.Errorf("a secret is stored: %s", stored)
+	}
+	wantErr(t, a.DeleteUser(ctx, root, "alice"), nil)
+	if stored := string(a.store.copy.Load().encoded); stored != "{}" {
+		t.Errorf("still stored: %s", stored)
+	}
+}
+
+func TestACLValidation(t *testing.T) {
+	a := newCluster(t).withAlice(t)
+	for _, bad := range []core.ACL{
+		readACL("", "t"), readACL("alcie", "t"), readACL("Usr:alice", "t"), readACL("User:*", "t"),
+		readACL("Cert: a", "t"), readACL("OIDC:", "t"), readACL("admin", "t"),
+		readACL("alice", ""), readACL("alice", "orders*"), readACL("alice", "a,b"),
+		{Principal: "alice", Resource: "topik", Name: "t", Operation: "read"},
+		{Principal: "alice", Resource: "topic", Name: "t", Operation: "raed"},
+		{Principal: "alice", Resource: "topic", Name: "*", Prefix: true, Operation: "read"},
+		{Principal: "alice", Resource: "group", Name: "g", Operation: "write"},
+		{Principal: "alice", Resource: "cluster", Name: "t", Operation: "alter"},
+	} {
+		if err := a.AddACLs(t.Context(), root, []core.ACL{readACL("*", "valid"), bad}); !errors.Is(err, topology.ErrInvalid) {
+			t.Errorf("%+v: %v", bad, err)
+		}
+	}
+	wantErr(t, a.AddACLs(t.Context(), root, []core.ACL{
+		readACL("alice", "t"), {Principal: "user:alice", Resource: "TOPIC", Name: "t", Operation: "Read"},
+		readACL("anonymous", "*"), readACL("oidc:a:B", "t"),
+	}), nil)
+	want := []core.ACL{readACL("User:alice", "t"), readACL(core.Anonymous, "*"), readACL("OIDC:a:B", "t")}
+	wantErr(t, a.RemoveACLs(t.Context(), root, []core.ACL{want[0], readACL("alice", "typo")}), topology.ErrNotFound)
+	if got, _ := a.ListACLs(t.Context(), root); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
