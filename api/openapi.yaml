@@ -1344,6 +1344,8 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Identity" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/users:
@@ -1357,6 +1359,8 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/UserList" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
@@ -1380,6 +1384,8 @@ paths:
       responses:
         "204": { description: The change is committed. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
@@ -1395,6 +1401,8 @@ paths:
       responses:
         "204": { description: The change is committed. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/AccountNotFound" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -1414,6 +1422,8 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/APITokenList" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "503": { $ref: "#/components/responses/Unavailable" }
     post:
@@ -1433,6 +1443,8 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/APIToken" }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
@@ -1456,6 +1468,8 @@ paths:
       responses:
         "204": { description: The change is committed. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/AccountNotFound" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -1475,6 +1489,8 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ACLList" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "503": { $ref: "#/components/responses/Unavailable" }
     post:
@@ -1490,6 +1506,8 @@ paths:
       responses:
         "204": { description: The change is committed. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
@@ -1513,6 +1531,8 @@ paths:
       responses:
         "204": { description: The change is committed. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/AccountNotFound" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1534,6 +1554,8 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/QuotaList" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "503": { $ref: "#/components/responses/Unavailable" }
     put:
@@ -1549,6 +1571,8 @@ paths:
       responses:
         "204": { description: The change is committed. }
         "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }

@@ -33,6 +33,7 @@ import (
 type Log interface {
 	Begin(log topology.LogID) (topology.Offset, bool)
 	Info(log topology.LogID) data.LogInfo
+	HighWatermark(log topology.LogID) topology.Offset // unlike in Info, may exceed the local end
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	Lost(log topology.LogID, at topology.Offset) (to topology.Offset, lost bool)
 }

@@ -29,6 +29,7 @@ type fakeCluster struct {
 	generation topology.Version
 	leaseErr   error
 	lost       bool   // gaps are permanent
+	slowDisk   bool   // the leader has not written any record yet
 	overtake   []byte // a document that lands just before the next append
 
 	mu      sync.Mutex
@@ -76,10 +77,17 @@ func (c *fakeCluster) Lost(_ topology.LogID, at topology.Offset) (topology.Offse
 	return 0, false
 }
 
-func (c *fakeCluster) Info(topology.LogID) data.LogInfo {
+func (c *fakeCluster) HighWatermark(topology.LogID) topology.Offset {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	end := topology.Offset(len(c.batches))
+	return topology.Offset(len(c.batches))
+}
+
+func (c *fakeCluster) Info(log topology.LogID) data.LogInfo {
+	if c.slowDisk {
+		return data.LogInfo{}
+	}
+	end := c.HighWatermark(log)
 	return data.LogInfo{End: end, HighWatermark: end}
 }
 

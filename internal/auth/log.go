@@ -122,15 +122,24 @@ func (l *documentLog) swap(ctx context.Context, old digest, document []byte) err
 	if err != nil {
 		return err
 	}
-	if h.digest != old || l.cfg.Log.Info(logID).End > h.next {
+	if h.digest != old || max(l.cfg.Log.Info(logID).End, l.cfg.Log.HighWatermark(logID)) > h.next {
 		return errConcurrent
 	}
 	record := recordbatch.Record{Key: []byte(offsetKey(h.next)), Value: document}
 	at, err := l.cfg.Appender.Append(ctx, logID, logToken, []recordbatch.Record{record})
-	if err == nil && at != h.next {
+	if err != nil {
+		return err
+	}
+	if at != h.next {
 		return errConcurrent
 	}
-	return err
+	// The followers alone can commit a record, so it may not be readable on this disk yet.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.head.next <= at {
+		l.head = head{document: slices.Clone(document), digest: sha256.Sum256(document), next: at + 1}
+	}
+	return nil
 }
 
 func offsetKey(o topology.Offset) string { return strconv.FormatInt(int64(o), 10) }

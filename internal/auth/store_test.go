@@ -64,6 +64,15 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 	})
 }
 
+func TestChangeAppliesBeforeTheLeaderHasWrittenIt(t *testing.T) {
+	c := newCluster(t)
+	c.slowDisk = true
+	a := c.withAlice(t)
+	wantPrincipal(t, a, aliceLogin, "User:alice")
+	wantErr(t, c.brokers[1].DeleteUser(t.Context(), root, "alice"), nil)
+	wantRejected(t, a, aliceLogin, errWrongPassword)
+}
+
 func TestNewLeaderWaitsOnlyForAMissingTail(t *testing.T) {
 	for _, tc := range []struct {
 		gap  int

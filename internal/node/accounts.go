@@ -4,6 +4,7 @@ import (
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/oidc"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // makeAccounts also runs with authentication off: during a migration, this broker may lead the
@@ -37,4 +38,13 @@ func (n *node) makeAccounts() (err error) {
 		n.gossip.HandleCall(name, h)
 	}
 	return nil
+}
+
+// adoptAccounts restores the feature level of a single broker that lost its database. Stored accounts
+// prove level 2, and level 1 would ignore them.
+func (n *node) adoptAccounts() error {
+	if n.store.Info(topology.AccountsTopic.Log(0)).End == 0 {
+		return nil
+	}
+	return n.raiseLevels(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2})
 }

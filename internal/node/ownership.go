@@ -24,6 +24,9 @@ func (n *node) makeOwnership() error {
 			return fmt.Errorf("%s holds records, but its database has no cluster metadata: start this broker with an empty data directory to restore it from its replicas", n.cfg.DataDir)
 		}
 		n.adoptTopics()
+		if err := n.adoptAccounts(); err != nil {
+			return err
+		}
 	}
 	host, _ := members.Host(n.members.Self())
 	n.owner, err = ownership.New(ownership.RunnerConfig{

@@ -3,6 +3,8 @@ package security
 import (
 	"encoding/base64"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -81,6 +83,22 @@ func TestAccountsSurviveFailoverLostDiskAndScaling(t *testing.T) {
 	for _, size := range []int{6, 3} {
 		c.Resize(t, size, accountsTimeout)
 		verify(fmt.Sprint("at-size-", size))
+	}
+}
+
+func TestAccountsSurviveALostDatabase(t *testing.T) {
+	t.Parallel()
+	o := harness.Options{Dir: t.TempDir(), Security: harness.NewSecurity(t)}
+	b := harness.Start(t, o)
+	for _, user := range []string{"alice", "bob"} {
+		addAccount(t, b, user)
+		b.Kill()
+		if err := os.RemoveAll(filepath.Join(o.Dir, "db")); err != nil {
+			t.Fatal(err)
+		}
+		b = harness.Start(t, o)
+		b.Must(t, 200, "GET", harness.AdminPort, "/v1/whoami", "", asAccount("alice")...)
+		b.Must(t, 200, "GET", harness.AdminPort, "/v1/whoami", "", asAccount(user)...)
 	}
 }
 
