@@ -163,6 +163,21 @@ func TestFailedLoginLimit(t *testing.T) {
 	}
 }
 
+// Clients of a reverse proxy share its connections.
+func TestFailedLoginLimitAppliesToASharedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, guess := newCluster(t).withAlice(t), aliceLogin
+		wantPrincipal(t, a, aliceLogin, "User:alice")
+		for i := range failureBurst {
+			guess.Password = fmt.Sprint(i)
+			wantRejected(t, a, guess, errWrongPassword)
+		}
+		wantRejected(t, a, aliceLogin, errThrottled)
+		time.Sleep(failureInterval)
+		wantPrincipal(t, a, aliceLogin, "User:alice")
+	})
+}
+
 func TestCacheIsBoundedAndKeepsEntriesInUse(t *testing.T) {
 	var c cache[int, int]
 	for i := range 5 * cacheEntries {

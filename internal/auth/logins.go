@@ -29,7 +29,8 @@ var (
 
 // logins checks passwords, caches successes and limits failures.
 //
-//  1. A connection that has presented the right password is never limited.
+//  1. A connection that has presented the right password is not limited until it presents another
+//     one, as a second client of a reverse proxy may.
 //  2. A user that has logged in from an address has its own failure budget there, so other clients
 //     behind the same proxy do not lock it out. Nor does one that repeats an outdated password.
 //  3. All other attempts share the budget of their address.
@@ -81,10 +82,14 @@ func newBudget() *rate.Limiter { return rate.NewLimiter(rate.Every(failureInterv
 func (l *logins) check(ctx context.Context, u *user, cr core.Credentials) error {
 	var buf [128]byte
 	fingerprint := sha256.Sum256(append(append(buf[:0], u.SHA256.StoredKey...), cr.Password...))
-	if known, _ := l.connections.get(connectionKey{cr.RemoteAddr, cr.User}); known == fingerprint {
+	known, exempt := l.connections.get(connectionKey{cr.RemoteAddr, cr.User})
+	if known == fingerprint {
 		return nil
 	}
 	name := strings.Clone(cr.User) // may share memory with the password
+	if exempt {
+		l.connections.put(connectionKey{cr.RemoteAddr, name}, digest{})
+	}
 	err := l.verify(ctx, u, cr.Password, attempt{clientKey{sourceOf(cr.RemoteAddr), name}, fingerprint})
 	if err == nil {
 		l.connections.put(connectionKey{cr.RemoteAddr, name}, fingerprint)
