@@ -38,9 +38,8 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, consumer co
 	return co.assigner.hash(ses), nil
 }
 
-// Touch counts an unrelated request, such as GET /status on the consumer port, as a heartbeat of
-// the consumer that is bound to the caller's connection.
-func (co *Coordinator) Touch(c core.Caller) {
+// Touch implements core.Groups.
+func (co *Coordinator) Touch(_ context.Context, c core.Caller) {
 	if ses, err := co.members.find("", c.Conn); err == nil {
 		ses.liveness.record(co.cfg.Now(), true, 0)
 	}

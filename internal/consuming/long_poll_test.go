@@ -182,7 +182,7 @@ func TestIdleConsumersLeave(t *testing.T) {
 		go func() { got <- w.poll("waits", "wait=25s") }()
 		for range 3 {
 			time.Sleep(7 * time.Second)
-			w.s.Coordinator.Touch(core.Caller{Conn: httpd.ConnOf(conn)})
+			w.s.Coordinator.Touch(conn, core.Caller{Conn: httpd.ConnOf(conn)})
 		}
 		if r := w.poll("idle"); r.status != 409 || r.detail() != "Consumer not registered" {
 			t.Errorf("poll after %s of silence: %d %s", 21*time.Second, r.status, r.body)

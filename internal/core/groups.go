@@ -18,6 +18,9 @@ type Groups interface {
 	Poll(ctx context.Context, c Caller, r PollRequest, respond Responder[PollResult]) error
 	// Heartbeat resets the consumer's idle timer and returns a hash of its assignment.
 	Heartbeat(ctx context.Context, c Caller, consumer Consumer) (assignment uint64, err error)
+	// Touch counts an unrelated request, such as GET /status on the consumer port, as a heartbeat of
+	// the consumer that is bound to the caller's connection, if the caller may use one.
+	Touch(ctx context.Context, c Caller)
 	// Leave removes a consumer. With commit set, it first commits the response that last refers to.
 	Leave(ctx context.Context, c Caller, consumer Consumer, commit bool, last Ack) (AckResult, error)
 }

@@ -127,7 +127,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
 	status := adminhttp.Status(adminhttp.StatusConsumer, n.cfg.ConsumerPort, nil)
 	consume.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		n.consumers.Coordinator.Touch(httpd.CallerOf(r))
+		n.core.Groups.Touch(r.Context(), httpd.CallerOf(r))
 		status.ServeHTTP(w, r)
 	})
 	n.listeners.routes = slices.Concat(client.Routes(), produce.Routes(), consume.Routes(), metrics.Routes())

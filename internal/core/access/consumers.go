@@ -74,6 +74,15 @@ func (w consumers) Heartbeat(ctx context.Context, c core.Caller, consumer core.C
 	return w.groups.Heartbeat(ctx, c, consumer)
 }
 
+// Touch looks the consumer up first, so that a plain health check is not audited as a denial. A
+// lookup by connection queries no peers.
+func (w consumers) Touch(ctx context.Context, c core.Caller) {
+	group, topics, err := w.subs.Subscription(ctx, c, core.Consumer{})
+	if err == nil && w.g.authorizeConsume(c, group, topics...) == nil {
+		w.groups.Touch(ctx, c)
+	}
+}
+
 func (w consumers) Leave(ctx context.Context, c core.Caller, consumer core.Consumer, commit bool, last core.Ack) (core.AckResult, error) {
 	if err := w.authorize(ctx, c, consumer); err != nil {
 		return "", err

@@ -30,7 +30,7 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 		for field, service := range reflect.ValueOf(tc.g.Wrap(core.Broker{}, nil)).Fields() {
 			for m := range field.Type.Methods() {
 				filtered := tc.want == topology.ErrForbidden && (m.Name == "ListTopics" || m.Name == "ListGroups")
-				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" {
+				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" {
 					continue
 				}
 				args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(tc.caller)}
@@ -46,6 +46,39 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 					t.Errorf("%s.%s as %+v: got %v, want %v", field.Name, m.Name, tc.caller, err, tc.want)
 				}
 			}
+		}
+	}
+}
+
+// boundConsumer is a consumer of topic t in group g that counts its heartbeats.
+type boundConsumer struct {
+	core.Groups
+	lookupErr error
+	touches   int
+}
+
+func (b *boundConsumer) Touch(context.Context, core.Caller) { b.touches++ }
+
+func (b *boundConsumer) Subscription(context.Context, core.Caller, core.Consumer) (string, []string, error) {
+	return "g", []string{"t"}, b.lookupErr
+}
+
+func TestTouchNeedsPermissionToConsume(t *testing.T) {
+	group, topic := allow("read", "group", "g"), allow("read", "topic", "t")
+	for name, tc := range map[string]struct {
+		g         *testGuard
+		lookupErr error
+		want      int
+	}{
+		"permitted":     {newTestGuard(group, topic), nil, 1},
+		"topic revoked": {newTestGuard(group), nil, 0},
+		"group revoked": {newTestGuard(topic), nil, 0},
+		"another owner": {newTestGuard(group, topic), core.ErrNotRegistered, 0},
+	} {
+		b := &boundConsumer{lookupErr: tc.lookupErr}
+		tc.g.Wrap(core.Broker{Groups: b}, b).Groups.Touch(t.Context(), alice)
+		if b.touches != tc.want {
+			t.Errorf("%s: %d heartbeats, want %d", name, b.touches, tc.want)
 		}
 	}
 }
