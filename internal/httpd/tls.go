@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	tlsRequired = "this port requires TLS; use https://\n"
+	tlsRequired = "this port requires TLS; use https://HOST:PORT with the same port\n"
 	// closeNotifyTimeout bounds Close if the client has stopped reading.
 	closeNotifyTimeout = 50 * time.Millisecond
 )

@@ -1,14 +1,17 @@
 package guard
 
 import (
+	"bytes"
 	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/text/encoding/charmap"
 )
 
 // tokenCookie carries a bearer token for a browser's EventSource, which cannot set headers. Only the
@@ -17,6 +20,8 @@ const tokenCookie = "skein_token"
 
 // errMalformed does not quote the header, which may be a secret without a scheme.
 var errMalformed = fmt.Errorf(`%w: send one Authorization header, either "Basic BASE64(USER:PASSWORD)" or "Bearer TOKEN"`, topology.ErrUnauthenticated)
+
+var errLineBreak = fmt.Errorf("%w: the user name or password contains a line break; check for a CRLF file or a missing echo -n", topology.ErrUnauthenticated)
 
 // ParseAuthorization returns cr with the password or token of an Authorization header, which may
 // be empty.
@@ -31,6 +36,12 @@ func ParseAuthorization(cr core.Credentials, header string) (core.Credentials, e
 		return cr, nil
 	case strings.EqualFold(scheme, "Basic"):
 		pair, err := base64.StdEncoding.DecodeString(value)
+		if err == nil && !utf8.Valid(pair) { // Python's requests and the browser's btoa send Latin-1
+			pair, err = charmap.ISO8859_1.NewDecoder().Bytes(pair)
+		}
+		if bytes.ContainsAny(pair, "\r\n") {
+			return cr, errLineBreak
+		}
 		if user, password, ok := strings.Cut(string(pair), ":"); err == nil && ok && user != "" {
 			cr.User, cr.Password = user, password
 			return cr, nil
