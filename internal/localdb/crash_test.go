@@ -22,7 +22,7 @@ func TestKilled(t *testing.T) {
 		return
 	}
 	dir := t.TempDir()
-	seed := uint64(time.Now().UnixNano())
+	const seed = 1
 	random := rand.New(rand.NewPCG(seed, 0))
 	for round := range 3 {
 		cmd := exec.Command(os.Args[0], "-test.run=^TestKilled$")
