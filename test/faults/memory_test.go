@@ -75,3 +75,6 @@ func TestSmallPods(t *testing.T) {
 		}
 	}
 }
+
+// chartMemory holds the settings that a broker derives from the chart's 512 MiB limit.
+var chartMemory = map[string]string{"GOMEMLIMIT": "410MiB", "SKEIN_READ_MEMORY_BUDGET": "64MiB"}

@@ -80,7 +80,7 @@ func BenchmarkProduceMemory(b *testing.B) {
 		{"3M-binary-messages", 4, binaryLoad(repeat(message, 3_000_000))},
 	} {
 		b.Run(fmt.Sprintf("%s/clients=%d", load.name, load.clients), func(b *testing.B) {
-			c := harness.StartCluster(b, harness.ClusterOptions{Env: map[string]string{"GOMEMLIMIT": "410MiB"}})
+			c := harness.StartCluster(b, harness.ClusterOptions{Env: chartMemory})
 			c.Broker(0).CreateTopic(b, "t", 12, "")
 			counts := map[string]float64{}
 			for b.Loop() {

@@ -51,7 +51,7 @@ func BenchmarkReaderMemory(b *testing.B) {
 
 func (l readerLoad) run(b *testing.B) {
 	const readers = 600
-	c := harness.StartCluster(b, harness.ClusterOptions{Size: l.brokers, Env: map[string]string{"GOMEMLIMIT": "410MiB"}})
+	c := harness.StartCluster(b, harness.ClusterOptions{Size: l.brokers, Env: chartMemory})
 	broker := c.Broker(l.brokers - 1) // broker 0 leads the only partition
 	l.fill(b, broker)
 	if strings.Contains(l.request, "consumerId") {
