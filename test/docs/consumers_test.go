@@ -36,9 +36,7 @@ func TestConsumerExamples(t *testing.T) {
 		process, lang, source := m[1], m[2], m[3]
 		t.Run(lang, func(t *testing.T) {
 			t.Parallel()
-			if _, err := exec.LookPath(interpreters[lang][0]); err != nil {
-				t.Skip(err)
-			}
+			harness.Need(t, interpreters[lang][0], "curl")
 			broker, hosts := startDev(t)
 			var values []string
 			for i := range 20 {

@@ -59,6 +59,7 @@ curl() { command curl --silent --show-error --fail-with-body --max-time 30 "$@";
 
 func run(t *testing.T, dir, host, commands string) (string, error) {
 	t.Helper()
+	harness.Need(t, "bash", "curl")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+strings.ReplaceAll(commands, "127.0.0.1", host))

@@ -58,3 +58,13 @@ func Root() string {
 	}
 	panic("harness: the working directory is not in the repository")
 }
+
+// Need skips the test unless all programs are installed. CI installs them.
+func Need(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, name := range programs {
+		if _, err := exec.LookPath(name); err != nil {
+			t.Skip(err)
+		}
+	}
+}

@@ -140,6 +140,7 @@ func runScript(t *testing.T, script string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	harness.Need(t, "curl")
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", `broker() { "$BINARY" "$@"; }; `+script)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "BINARY=" + binary}
 	out, err := cmd.CombinedOutput()

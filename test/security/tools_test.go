@@ -28,6 +28,7 @@ type workstation struct {
 // run requires that the script succeeds and prints each of the given texts.
 func (w workstation) run(t *testing.T, script string, want ...string) {
 	t.Helper()
+	harness.Need(t, "bash", "curl", "awk")
 	const prelude = `broker() { "$BINARY" "$@"; }; fails() { ! "$@"; }` + "\n"
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
