@@ -2,6 +2,7 @@ package docs
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -119,18 +121,20 @@ func TestCommandsOfThePages(t *testing.T) {
 // onePort are the ports of HTTP whose paths 9250 has too, as they stand in the pages.
 var onePort = regexp.MustCompile(`:925[12]\b`)
 
-// startDev runs "broker dev" and waits until its three brokers are ready.
+// startDev runs "broker dev" and waits until its three brokers have formed a cluster.
 func startDev(t *testing.T) (*harness.Broker, []string) {
 	hosts := harness.FreeHosts(t, 3)
 	broker := harness.Start(t, harness.Options{Args: []string{"dev"}, Host: hosts[0], Env: map[string]string{"SKEIN_BIND": hosts[0]}})
 	for _, host := range hosts {
 		harness.Eventually(t, 20*time.Second, host+" is ready", func() bool {
-			r, err := http.Get("http://" + host + ":9250/healthz/ready")
+			r, err := http.Get("http://" + host + ":9250/v1/cluster")
 			if err != nil {
 				return false
 			}
-			r.Body.Close()
-			return r.StatusCode == http.StatusOK
+			defer r.Body.Close()
+			var view harness.ClusterView
+			return json.NewDecoder(r.Body).Decode(&view) == nil && len(view.Ranges) == len(hosts) &&
+				!slices.ContainsFunc(view.Brokers, func(b harness.BrokerView) bool { return !b.Ready })
 		})
 	}
 	return broker, hosts
@@ -175,8 +179,8 @@ func folderWithBroker(t *testing.T) string {
 
 // TestCurlLinesOfDev runs the three lines that `broker dev` prints.
 func TestCurlLinesOfDev(t *testing.T) {
-	host := harness.FreeHosts(t, 3)[0]
-	b := harness.Start(t, harness.Options{Args: []string{"dev"}, Host: host, Env: map[string]string{"SKEIN_BIND": host}})
+	b, hosts := startDev(t)
+	host := hosts[0]
 	var curl []string
 	harness.Eventually(t, 5*time.Second, "three curl lines are printed", func() bool {
 		curl = nil
