@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -119,8 +120,13 @@ func sourceOf(t *testing.T, pkg, test string) string {
 	return ""
 }
 
+var mutate = flag.Bool("mutate", false, "rebuild the protocol packages with each rule broken")
+
 // TestBrokenRulesAreNoticed breaks each rule, and sees its tests fail.
 func TestBrokenRulesAreNoticed(t *testing.T) {
+	if !*mutate {
+		t.Skip("needs -mutate, which CI sets")
+	}
 	if raceEnabled {
 		t.Skip("it shows the same without the race detector")
 	}
