@@ -32,12 +32,14 @@ func TestVerdicts(t *testing.T) {
 		dead[p.name] = consumer(t, topic, p.name+"-dead", p.new, func(_ int, end int64) int64 { return end - 5 })
 	}
 	for _, p := range protocols {
-		for mode, state := range states {
-			got := expect(t, state, p.name+"-dead", lag.OK, lag.Warn)
-			if owner := got.Partitions[0]; mode == "topic" && owner.ClientID != "app-"+p.name+"-dead" {
-				t.Errorf("%s: the owner is %q at %q", p.name, owner.ClientID, owner.Owner)
-			}
+		for _, state := range states {
+			expect(t, state, p.name+"-dead", lag.OK, lag.Warn)
 		}
+		// The consumer commits as soon as it has joined, which can be before it is assigned partitions.
+		eventually(t, "the owner of "+p.name+"-dead", func() bool {
+			got, _ := states["topic"].Group(p.name + "-dead")
+			return len(got.Partitions) > 0 && got.Partitions[0].ClientID == "app-"+p.name+"-dead"
+		})
 		dead[p.name]()
 	}
 	for _, p := range protocols {
