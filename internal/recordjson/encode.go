@@ -11,7 +11,7 @@ import (
 //
 //   - null for null, and "" for an empty value
 //   - JSON as it is, if it is UTF-8 and IsPortable
-//   - other text as a string; isText tells that
+//   - other text as a string; isText is then true
 //   - other bytes as {"$base64":"…"}
 //
 // With exact, so is JSON that stands for something else where a client unwraps this form: null, and such objects.
@@ -51,10 +51,10 @@ func AppendBase64(b, p []byte) []byte {
 // IsAmbiguous reports whether a decoder would mistake valid JSON for a null value or a wrapper.
 func IsAmbiguous(value []byte) bool { return isNull(value) || isWrapped(value) }
 
-// isNull tells whether valid JSON is null, which is not the same as a record without a value.
+// isNull reports whether valid JSON is null, which is not the same as a record without a value.
 func isNull(value []byte) bool { return string(bytes.Trim(value, " \t\r\n")) == "null" }
 
-// isWrapped tells whether valid JSON is an object whose first key is, or by its escapes may be, $base64 or $text.
+// isWrapped reports whether valid JSON is an object whose first key is, or by its escapes may be, $base64 or $text.
 func isWrapped(value []byte) bool {
 	v := bytes.TrimLeft(value, " \t\r\n")
 	if v[0] != '{' {
