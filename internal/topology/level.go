@@ -13,9 +13,11 @@ const (
 	Level1
 	// Level2 adds consumer group state that Level1 brokers would ignore.
 	Level2
+	// Level3 adds balanced placement, any partition count, log compaction and the Kafka listener.
+	Level3
 
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level2
+	LatestLevel = Level3
 )
 
 // FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first

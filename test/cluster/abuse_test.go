@@ -128,7 +128,7 @@ func (a *attacker) hello(ordinal int, change map[string]any) []byte {
 	if ordinal < len(a.view.Brokers) {
 		broker["disk"], broker["run"] = a.view.Brokers[ordinal].Disk, a.view.Brokers[ordinal].Run
 	}
-	h := map[string]any{"cluster": a.view.ClusterID, "lowest": 1, "highest": 3, "broker": broker, "to": 0, "purpose": "replication"}
+	h := map[string]any{"cluster": a.view.ClusterID, "lowest": 1, "highest": 4, "broker": broker, "to": 0, "purpose": "replication"}
 	for k, v := range change {
 		if _, of := broker[k]; of {
 			broker[k] = v
