@@ -1,0 +1,86 @@
+//go:build cluster
+
+package scale
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+// record is a JSON string of 100 bytes.
+var record = []byte(strconv.Quote(strings.Repeat("x", 98)))
+
+// window is long enough to include the brokers' periodic work.
+const window = 10 * time.Second
+
+// BenchmarkIdleGroups measures the CPU time per record, background work included, at 200 records a
+// second on a topic whose groups never poll.
+func BenchmarkIdleGroups(b *testing.B) {
+	const interval = 5 * time.Millisecond
+	for _, groups := range []int{100, 2000} {
+		b.Run(fmt.Sprintf("groups=%d", groups), func(b *testing.B) {
+			c := harness.StartCluster(b, harness.ClusterOptions{})
+			brokers := c.Live()
+			writeTopics(b, c, 1)
+			concurrently(b, groups, func(i int) error {
+				name := "group-" + strconv.Itoa(i)
+				return brokers[i%len(brokers)].TryRegister(name, name, topicName(0))
+			})
+			time.Sleep(window) // the lag monitor discovers the groups
+			records := b.N * int(window/interval)
+			used := cpuDuring(b, brokers, func() {
+				tick := time.Tick(interval)
+				for i := range records {
+					<-tick
+					if err := produce(brokers[0], topicName(0), i%partitions, record); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+			b.ReportMetric(float64(used.Microseconds())/float64(records), "CPU-µs/record")
+			reportMemory(b, brokers)
+		})
+	}
+}
+
+// BenchmarkActiveTopics measures the CPU time per record when each request goes to a random
+// partition of a random topic.
+func BenchmarkActiveTopics(b *testing.B) {
+	for _, flush := range []string{"always", "interval"} {
+		for _, topics := range []int{100, 1000} {
+			b.Run(fmt.Sprintf("flush=%s/topics=%d", flush, topics), func(b *testing.B) {
+				c := harness.StartCluster(b, harness.ClusterOptions{Env: map[string]string{"SKEIN_FLUSH": flush}})
+				brokers := c.Live()
+				writeTopics(b, c, topics)
+				records := b.N * 60_000
+				used := cpuDuring(b, brokers, func() {
+					concurrently(b, records, func(i int) error {
+						random := rand.New(rand.NewPCG(1, uint64(i)))
+						return produce(brokers[i%len(brokers)], topicName(random.IntN(topics)), random.IntN(partitions), record)
+					})
+				})
+				b.ReportMetric(float64(used.Microseconds())/float64(records), "CPU-µs/record")
+				reportMemory(b, brokers)
+			})
+		}
+	}
+}
+
+// BenchmarkIdleTopics measures idle brokers that hold one record in every partition.
+func BenchmarkIdleTopics(b *testing.B) {
+	for _, topics := range []int{100, 1000, 10_000} {
+		b.Run(fmt.Sprintf("topics=%d", topics), func(b *testing.B) {
+			c := harness.StartCluster(b, harness.ClusterOptions{Env: map[string]string{"GOMEMLIMIT": chartMemory}})
+			writeTopics(b, c, topics)
+			time.Sleep(window) // the last checkpoint ends
+			reportIdleCPU(b, c.Live(), time.Duration(b.N)*3*window)
+			reportMemory(b, c.Live())
+		})
+	}
+}
