@@ -35,7 +35,7 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		}
 		info := a.cfg.Logs.Info(id)
 		h := topology.Holding{
-			Log: id, Name: t.Name, Positions: t.positions, Partitions: t.Partitions,
+			Log: id, Name: t.Name, Positions: t.positions, Layout: t.Layout(),
 			Start: info.Start, End: info.End, HighWatermark: info.HighWatermark, Bytes: info.Bytes,
 		}
 		for _, g := range a.cfg.Logs.Gaps(id, info.End) {

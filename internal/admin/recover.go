@@ -52,7 +52,7 @@ func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]top
 		detail, _ := a.cfg.Groups.Group(ctx, g.Name)
 		for _, p := range detail.Partitions {
 			if t, ok := topics[p.Topic]; ok && p.Committed != nil {
-				add(topology.LogEnd{Log: t.Log(p.Partition), Partitions: t.Partitions, End: *p.Committed})
+				add(topology.LogEnd{Log: t.Log(p.Partition), Layout: t.Layout(), End: *p.Committed})
 			}
 		}
 	}

@@ -292,7 +292,7 @@ func (m *clusterBroker) Forward(ctx context.Context, to topology.Ordinal, r *htt
 	return rec.Result(), ctx.Err()
 }
 
-func (m *clusterBroker) ReadRemote(_ context.Context, log topology.LogID, _ int, from, to topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
+func (m *clusterBroker) ReadRemote(_ context.Context, log topology.LogID, _ topology.Layout, from, to topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
 	m.r.mu.Lock()
 	silent, lost := m.silent, m.lost
 	m.r.mu.Unlock()

@@ -38,7 +38,7 @@ func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
 
 // isFollower reports whether another broker leads p, in which case no local poll waits for it.
 func (fi *feedIndex) isFollower(f *feed, p topology.Partition) bool {
-	_, err := fi.cfg.Leadership.Lead(token.At(f.size, int(p)))
+	_, err := fi.cfg.Leadership.Lead(f.layout.Token(p))
 	return errors.Is(err, topology.ErrNotLeader)
 }
 

@@ -36,9 +36,9 @@ type subscription struct {
 
 // feed tracks which partitions of a bound subscription may have new records.
 type feed struct {
-	sub   *subscription
-	size  int             // partitions of the topic
-	ready []atomic.Uint64 // bitset by partition; needs no lock
+	sub    *subscription
+	layout topology.Layout
+	ready  []atomic.Uint64 // bitset by partition; needs no lock
 }
 
 // cursor is a group's progress on a partition. Records in [committed, next) were delivered to
@@ -63,7 +63,7 @@ func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time)
 func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 	words := (t.Partitions + 63) / 64
 	sub.topic, sub.offsets = t, tp
-	sub.feed = &feed{sub: sub, size: t.Partitions, ready: make([]atomic.Uint64, words)}
+	sub.feed = &feed{sub: sub, layout: t.Layout(), ready: make([]atomic.Uint64, words)}
 	sub.unacked = make([]uint64, words)
 	sub.cursors = map[topology.Partition]*cursor{}
 	sub.owners.reset()

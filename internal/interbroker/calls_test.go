@@ -33,7 +33,7 @@ func TestStepsOfOwnership(t *testing.T) {
 	tx := uuid.New()
 	d := topology.Decision{
 		Closes: []topology.GenerationID{{Start: -7, Version: 1}}, Next: []topology.Generation{someGeneration(2), someGeneration(3)}, Ballot: b, Tx: tx,
-		Ends: []topology.LogEnd{{Log: topology.LogID{Topic: uuid.New(), Partition: 3}, Partitions: 12, End: 1 << 60}},
+		Ends: []topology.LogEnd{{Log: topology.LogID{Topic: uuid.New(), Partition: 3}, Layout: 12, End: 1 << 60}},
 	}
 	closing := []topology.Generation{someGeneration(1)}
 	var req, resp any

@@ -102,7 +102,7 @@ func TestStreamFile(t *testing.T) {
 	w.together(a, b, c)
 	dialed(t, a, 1, Streaming)
 	dialed(t, a, 2, Streaming)
-	topic := &topology.TopicDataID{Log: id, Partitions: 12}
+	topic := &topology.TopicDataID{Log: id, Layout: 12}
 	ctx := t.Context()
 
 	var buf []byte
@@ -146,7 +146,7 @@ func TestStreamFile(t *testing.T) {
 		t.Errorf("what nobody has: %+v, %v", res, err)
 	}
 	// Above the high watermark there may be a tail that was decided away: only who names its generation gets it (P4, P9).
-	named := &topology.TopicDataID{Log: id, Partitions: 12, Generation: topology.GenerationID{Version: 1}}
+	named := &topology.TopicDataID{Log: id, Layout: 12, Generation: topology.GenerationID{Version: 1}}
 	for tail, want := range map[*topology.TopicDataID]int{topic: 1, named: 2} {
 		if res, _, err = a.StreamFile(ctx, []topology.Ordinal{2}, tail, 980, 1000, 1<<20, nil); err != nil || len(res.Chunks) != want {
 			t.Errorf("the tail for %+v: %d chunks, %v", tail.Generation, len(res.Chunks), err)
@@ -176,7 +176,7 @@ func TestStreamsEnd(t *testing.T) {
 	w.together(a, b)
 	dialed(t, a, 1, Streaming)
 	dialed(t, b, 0, Streaming)
-	topic := &topology.TopicDataID{Log: id, Partitions: 1}
+	topic := &topology.TopicDataID{Log: id, Layout: 1}
 	if _, _, err := b.StreamFile(t.Context(), []topology.Ordinal{0}, topic, 0, 10, 100, nil); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("not opened: %v", err)
 	}

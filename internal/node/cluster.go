@@ -76,11 +76,11 @@ func (c cluster) Copies(start token.Token) bool {
 // Begin returns the first offset of log in the generation that this broker leads, and whether the
 // earlier records are present locally.
 func (c cluster) Begin(log topology.LogID, start token.Token) (topology.Offset, bool) {
-	n := c.n.partitions(log.Topic)
-	if n == 0 {
+	layout := c.n.catalogue.Layout(log.Topic)
+	if layout == 0 {
 		return 0, false
 	}
-	begin, ok := c.n.replica.Begin(log, n)
+	begin, ok := c.n.replica.Begin(log, layout)
 	if end := c.n.store.Info(log).HighWatermark; end < begin {
 		if to, lost := c.n.replica.Lost(log, end); lost && to >= begin {
 			begin = end // the offsets in between are lost for good (P4)

@@ -21,11 +21,11 @@ type ledLogs struct {
 
 // Begin returns the first offset of log in the generation that this broker leads.
 func (l ledLogs) Begin(log topology.LogID) (topology.Offset, bool) {
-	partitions := l.n.partitions(log.Topic)
-	if partitions == 0 {
+	layout := l.n.catalogue.Layout(log.Topic)
+	if layout == 0 {
 		return 0, false
 	}
-	return l.n.replica.Begin(log, partitions)
+	return l.n.replica.Begin(log, layout)
 }
 
 // Lost returns the end of the permanently lost offset range that starts at the given offset.
@@ -94,8 +94,8 @@ func (c cluster) holders(start token.Token) []topology.Ordinal {
 
 // ReadRemote reads committed, contiguous batches from a live peer. Offsets that no broker stores
 // any more are reported as damaged (P4).
-func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, partitions int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
-	peers := slices.DeleteFunc(c.holders(token.At(partitions, int(log.Partition))), func(o topology.Ordinal) bool { return !c.n.gossip.IsHostUp(o) })
+func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, layout topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	peers := slices.DeleteFunc(c.holders(layout.Token(log.Partition)), func(o topology.Ordinal) bool { return !c.n.gossip.IsHostUp(o) })
 	res := data.ReadResult{Next: from}
 	if end, lost := c.n.replica.Lost(log, from); lost {
 		end = min(end, to)
@@ -104,7 +104,7 @@ func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, partitions 
 	if len(peers) == 0 {
 		return res, buf, nil
 	}
-	s, buf, err := c.n.gossip.StreamFile(ctx, peers, &topology.TopicDataID{Log: log, Partitions: partitions}, from, to, maxBytes, buf)
+	s, buf, err := c.n.gossip.StreamFile(ctx, peers, &topology.TopicDataID{Log: log, Layout: layout}, from, to, maxBytes, buf)
 	if err != nil {
 		return res, buf, err
 	}

@@ -45,12 +45,9 @@ func (k knownTopics) Known(topic uuid.UUID) replication.Knowledge {
 	return replication.TopicUnknown
 }
 
-func (k knownTopics) Partitions(topic uuid.UUID) int { return k.n.partitions(topic) }
+func (k knownTopics) Layout(topic uuid.UUID) topology.Layout { return k.n.catalogue.Layout(topic) }
 
 func (k knownTopics) Learn(topic uuid.UUID) { k.n.catalogue.Learn(topic) }
-
-// partitions returns the partition count of a topic or its offsets log, or 0 if the id is unknown.
-func (n *node) partitions(topic uuid.UUID) int { return n.catalogue.Partitions(topic) }
 
 // owner passes replication events to ownership, which is constructed after replication.
 type owner struct{ n *node }

@@ -108,7 +108,7 @@ func TestO8NoReturnAtOnce(t *testing.T) {
 // ends the log there, where others know that more was acknowledged.
 func TestF21LostEndIsNotDecided(t *testing.T) {
 	state := func(end, hw topology.Offset) []topology.LogState {
-		return []topology.LogState{{Log: logAt(0), Partitions: 12, End: end, HighWatermark: hw}}
+		return []topology.LogState{{Log: logAt(0), Layout: 12, End: end, HighWatermark: hw}}
 	}
 	r := member(t, 1, 3)
 	g := r.gen(0)

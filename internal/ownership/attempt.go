@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -96,8 +95,8 @@ func (at *attempt) closing() []topology.Generation {
 }
 
 // owns is the generation of an attempt that a log belongs to.
-func (at *attempt) owns(log topology.LogID, partitions int) topology.Generation {
-	if at.with != nil && at.with.Contains(token.At(partitions, int(log.Partition))) {
+func (at *attempt) owns(log topology.LogID, layout topology.Layout) topology.Generation {
+	if at.with != nil && at.with.Contains(layout.Token(log.Partition)) {
 		return *at.with
 	}
 	return at.g

@@ -3,7 +3,6 @@ package ownership
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -25,8 +24,8 @@ func checkDecision(d *topology.Decision) error {
 		}
 	}
 	for i, e := range d.Ends {
-		if !validLog(e.Log, e.Partitions) || e.Start < 0 || e.End < 0 {
-			return fmt.Errorf("%w decision %v: end of log %v of %d partitions", topology.ErrInvalid, d.Tx, e.Log, e.Partitions)
+		if !validLog(e.Log, e.Layout) || e.Start < 0 || e.End < 0 {
+			return fmt.Errorf("%w decision %v: end of log %v with layout %d", topology.ErrInvalid, d.Tx, e.Log, e.Layout)
 		}
 		if i > 0 && topology.CompareLogs(d.Ends[i-1].Log, e.Log) >= 0 {
 			return fmt.Errorf("%w decision %v: log ends are not sorted", topology.ErrInvalid, d.Tx)
@@ -66,15 +65,15 @@ func (m *Machine) checkRanges(d *topology.Decision) error {
 }
 
 // validLog tells whether a log has a place on the ring.
-func validLog(log topology.LogID, partitions int) bool {
-	return token.ValidSize(partitions) && log.Partition >= 0 && int(log.Partition) < partitions
+func validLog(log topology.LogID, layout topology.Layout) bool {
+	return layout.Places(log.Partition)
 }
 
 // checkStates refuses a promise whose ends make no sense.
 func checkStates(states []topology.LogState) error {
 	for _, s := range states {
-		if !validLog(s.Log, s.Partitions) || s.Start < 0 || s.End < 0 || s.HighWatermark < 0 {
-			return fmt.Errorf("%w state of log %v of %d partitions", topology.ErrInvalid, s.Log, s.Partitions)
+		if !validLog(s.Log, s.Layout) || s.Start < 0 || s.End < 0 || s.HighWatermark < 0 {
+			return fmt.Errorf("%w state of log %v with layout %d", topology.ErrInvalid, s.Log, s.Layout)
 		}
 	}
 	return nil

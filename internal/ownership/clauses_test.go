@@ -292,14 +292,14 @@ func TestO2DeletedTopicsAreForgotten(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		r := member(t, 1, 3)
 		r.ask(0, topology.Commit{Decision: after(r.gen(0), ballot(2, 0), 0,
-			topology.LogEnd{Log: logAt(0), Partitions: 12, End: 10}, topology.LogEnd{Log: logAt(1), Partitions: 12, End: 5})})
+			topology.LogEnd{Log: logAt(0), Layout: 12, End: 10}, topology.LogEnd{Log: logAt(1), Layout: 12, End: 5})})
 		g := r.gen(0)
-		r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Partitions: 12, End: 10, Gone: true}, {Log: logAt(1), Partitions: 12, End: 5}}
+		r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 10, Gone: true}, {Log: logAt(1), Layout: 12, End: 5}}
 		r.see(0, 2)
 		r.step(PeerLeaving{Ordinal: 0})
 		c, p := must[topology.Propose](r, 2)
 		r.answer(c, topology.Promise{Outcome: topology.OutcomePromised, Ballot: p.Ballot, States: []topology.LogState{
-			{Log: logAt(0), Partitions: 12, End: 10, Gone: known}, {Log: logAt(1), Partitions: 12, End: 5},
+			{Log: logAt(0), Layout: 12, End: 10, Gone: known}, {Log: logAt(1), Layout: 12, End: 5},
 		}})
 		r.pass(leaderGrace)
 		_, a := must[topology.Accept](r, 2)

@@ -71,7 +71,7 @@ func (m *Machine) decide(at *attempt, next []topology.Generation) {
 	for _, o := range slices.Sorted(maps.Keys(pieces)) {
 		for _, g := range at.closing() {
 			if list := slices.DeleteFunc(slices.Clone(pieces[o]), func(p topology.Piece) bool {
-				own := at.owns(p.Log, p.Partitions)
+				own := at.owns(p.Log, p.Layout)
 				return own.ID() != g.ID()
 			}); len(list) > 0 {
 				m.sendCopy(at, g.ID(), o, list)
@@ -92,7 +92,7 @@ func mergeEnds(before []topology.LogEnd, promises map[topology.Ordinal]topology.
 		for _, s := range promises[o].States {
 			e, ok := ends[s.Log]
 			if !ok {
-				e = topology.LogEnd{Log: s.Log, Partitions: s.Partitions}
+				e = topology.LogEnd{Log: s.Log, Layout: s.Layout}
 			}
 			e.Start, e.End = max(e.Start, s.Start), max(e.End, s.End)
 			ends[s.Log] = e
@@ -127,7 +127,7 @@ func (m *Machine) covered(at *attempt) bool {
 	}
 	for _, o := range slices.Sorted(maps.Keys(at.promises)) {
 		for _, s := range at.promises[o].States {
-			if begin, _ := m.beginOf(at.owns(s.Log, s.Partitions), s.Log); s.HighWatermark > max(begin, s.Start, ends[s.Log]) {
+			if begin, _ := m.beginOf(at.owns(s.Log, s.Layout), s.Log); s.HighWatermark > max(begin, s.Start, ends[s.Log]) {
 				at.whole = false
 				m.note(Warn, "acknowledged records are missing", Field{"topic", s.Log.Topic}, Field{"partition", int32(s.Log.Partition)},
 					Field{"below", int64(s.HighWatermark)}, Field{"held", int64(ends[s.Log])})
@@ -157,7 +157,7 @@ func (m *Machine) shortages(at *attempt) map[topology.Ordinal][]topology.Piece {
 	pieces := map[topology.Ordinal][]topology.Piece{}
 	at.missing = nil
 	for _, e := range at.decision.Ends {
-		own := at.owns(e.Log, e.Partitions)
+		own := at.owns(e.Log, e.Layout)
 		begin, _ := m.beginOf(own, e.Log)
 		watermark := max(begin, e.Start)
 		for _, o := range ordinals {
@@ -183,7 +183,7 @@ func (m *Machine) shortages(at *attempt) map[topology.Ordinal][]topology.Piece {
 			if end := states[o][e.Log].End; end < e.End {
 				s.by[o] = true
 				pieces[o] = append(pieces[o], topology.Piece{
-					Log: e.Log, Partitions: e.Partitions, From: max(watermark, end), To: e.End, Source: source,
+					Log: e.Log, Layout: e.Layout, From: max(watermark, end), To: e.End, Source: source,
 				})
 			}
 		}

@@ -17,7 +17,7 @@ func TestO13EndsAreForgotten(t *testing.T) {
 	r.see(1, 2)
 	var made []topology.Decision
 	for round := range 4 {
-		end := topology.LogEnd{Log: logAt(0), Partitions: 24, End: topology.Offset(round + 1)}
+		end := topology.LogEnd{Log: logAt(0), Layout: 24, End: topology.Offset(round + 1)}
 		d := after(r.gen(0), ballot(uint64(round+2), 0), 0, end)
 		r.ask(1, topology.Commit{Decision: d})
 		made = append(made, d)

@@ -18,7 +18,7 @@ var requests = []any{
 func FuzzAsked(f *testing.F) {
 	r := member(&testing.T{}, 1, 3)
 	g := r.gen(0)
-	d := after(g, ballot(2, 0), 0, topology.LogEnd{Log: logAt(0), Partitions: 12, End: 10})
+	d := after(g, ballot(2, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 12, End: 10})
 	first := genesisOf(3)
 	for i, req := range []any{
 		topology.Propose{Closing: []topology.Generation{g}, Ballot: ballot(2, 2), Size: 3, Epoch: 1},

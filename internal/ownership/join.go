@@ -177,7 +177,7 @@ func (m *Machine) narrow(at *attempt) {
 	for o, p := range at.promises {
 		p.Accepted, p.Joint = p.Joint[at.place], nil
 		p.States = slices.DeleteFunc(slices.Clone(p.States), func(s topology.LogState) bool {
-			return !at.g.Contains(token.At(s.Partitions, int(s.Log.Partition)))
+			return !at.g.Contains(s.Layout.Token(s.Log.Partition))
 		})
 		at.promises[o] = p
 	}

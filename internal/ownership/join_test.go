@@ -52,8 +52,8 @@ func (r *rig) acceptJoint(from topology.Ordinal, d topology.Decision, gens ...to
 // O10: two neighbours with the same leader and replicas, that are one range under N, are joined by one decision with two parents.
 func TestO10Join(t *testing.T) {
 	r, a, b := pair(t, 1)
-	r.states[a.ID()] = []topology.LogState{{Log: logAt(5), Partitions: 12, End: 7, HighWatermark: 7}}
-	r.states[b.ID()] = []topology.LogState{{Log: logAt(9), Partitions: 12, End: 3, HighWatermark: 2}}
+	r.states[a.ID()] = []topology.LogState{{Log: logAt(5), Layout: 12, End: 7, HighWatermark: 7}}
+	r.states[b.ID()] = []topology.LogState{{Log: logAt(9), Layout: 12, End: 3, HighWatermark: 2}}
 	r.see(0)
 	c, p := must[topology.Propose](r, 0)
 	if len(p.Closing) != 2 || p.Closing[0].ID() != a.ID() || p.Closing[1].ID() != b.ID() {

@@ -32,7 +32,7 @@ func soloFolder(r *rig) []topology.Generation {
 func TestTakeOver(t *testing.T) {
 	r := newRig(t, 0, 1)
 	old := soloFolder(r)
-	r.states[old[1].ID()] = []topology.LogState{{Log: logAt(0), Partitions: 12, End: 77, HighWatermark: 77}}
+	r.states[old[1].ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 77, HighWatermark: 77}}
 	r.start()
 	for _, e := range r.out {
 		if a, ok := e.(Apply); ok && a.Decision.Next[0].Version < 5 {

@@ -87,8 +87,8 @@ func (m *Machine) refusesRecovery(req topology.Recover) string {
 		}
 	}
 	for _, e := range req.Heard {
-		if !validLog(e.Log, e.Partitions) || e.End < 0 || e.Start < 0 {
-			return fmt.Sprintf("invalid end of log %v with %d partitions", e.Log, e.Partitions)
+		if !validLog(e.Log, e.Layout) || e.End < 0 || e.Start < 0 {
+			return fmt.Sprintf("invalid end of log %v with layout %d", e.Log, e.Layout)
 		}
 	}
 	return ""
@@ -143,7 +143,7 @@ func (m *Machine) forcedEnds(at *attempt, ends []topology.LogEnd) []topology.Log
 	}
 	for _, p := range at.promises {
 		for _, s := range p.States {
-			add(topology.LogEnd{Log: s.Log, Partitions: s.Partitions, Start: s.Start, End: s.HighWatermark})
+			add(topology.LogEnd{Log: s.Log, Layout: s.Layout, Start: s.Start, End: s.HighWatermark})
 		}
 	}
 	ends = ends[:0:0]

@@ -18,13 +18,13 @@ func TestO17Recover(t *testing.T) {
 	r := member(t, 0, 3)
 	g := r.gen(0)
 	r.states[g.ID()] = []topology.LogState{
-		{Log: logAt(0), Partitions: 12, End: 7, HighWatermark: 9}, {Log: logAt(2), Partitions: 12, End: 7, HighWatermark: 9},
+		{Log: logAt(0), Layout: 12, End: 7, HighWatermark: 9}, {Log: logAt(2), Layout: 12, End: 7, HighWatermark: 9},
 	}
 	r.pass(time.Minute)
 	if r.m.closed[g.ID()] != nil {
 		t.Fatal("closed without a majority")
 	}
-	heard := []topology.LogEnd{{Log: logAt(0), Partitions: 12, End: 20, Start: 3}, {Log: logAt(1), Partitions: 12, End: 5}}
+	heard := []topology.LogEnd{{Log: logAt(0), Layout: 12, End: 20, Start: 3}, {Log: logAt(1), Layout: 12, End: 5}}
 	got := r.ask(0, topology.Recover{Lost: []topology.Replica{lostDisk(1), lostDisk(2)}, Heard: heard, Margin: 100}).(topology.Recovered)
 	if got.Refused != "" || len(got.Ranges) != 3 || len(got.Gone) != 0 {
 		t.Fatalf("%+v", got)
@@ -81,7 +81,7 @@ func TestO17Refuses(t *testing.T) {
 		"is unknown":      {Lost: []topology.Replica{other}},
 		"no disk":         {},
 		"margin -1":       {Lost: []topology.Replica{lostDisk(1)}, Margin: -1},
-		"12288 partition": {Lost: []topology.Replica{lostDisk(1)}, Heard: []topology.LogEnd{{Log: logAt(-1), Partitions: 12288}}},
+		"12288 partition": {Lost: []topology.Replica{lostDisk(1)}, Heard: []topology.LogEnd{{Log: logAt(-1), Layout: 12288}}},
 	} {
 		r := member(t, 0, 3)
 		r.see(2)

@@ -316,7 +316,7 @@ func TestF22SealedIsFinished(t *testing.T) {
 func TestF23EqualBallot(t *testing.T) {
 	r := member(t, 1, 3)
 	g := r.gen(0)
-	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Partitions: 12, End: 4, HighWatermark: 3}}
+	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 4, HighWatermark: 3}}
 	first := r.promise(2, g, ballot(2, 2))
 	r.states[g.ID()] = nil
 	again := r.promise(2, g, ballot(2, 2))
@@ -491,7 +491,7 @@ func TestO13EndsGoToReplicas(t *testing.T) {
 	r := member(t, 0, 6)
 	r.see(1, 2, 3, 4, 5)
 	g := r.m.gens[topology.GenerationID{Start: r.m.open[0].Start, Version: 1}] // replicas 0, 3, 1
-	d := after(g, ballot(2, 3), 3, topology.LogEnd{Log: logAt(0), Partitions: 24, End: 5})
+	d := after(g, ballot(2, 3), 3, topology.LogEnd{Log: logAt(0), Layout: 24, End: 5})
 	r.ask(3, topology.Commit{Decision: d})
 	for o := range topology.Ordinal(6) {
 		_, replica := g.Replica(o)
@@ -527,7 +527,7 @@ func TestO13ManyEnds(t *testing.T) {
 	g := r.gen(0)
 	var ends []topology.LogEnd
 	for p := range topology.Partition(4000) {
-		ends = append(ends, topology.LogEnd{Log: logAt(p), Partitions: 12288, Start: 1, End: topology.Offset(p) * 1e12})
+		ends = append(ends, topology.LogEnd{Log: logAt(p), Layout: 12288, Start: 1, End: topology.Offset(p) * 1e12})
 	}
 	d := after(g, ballot(2, 0), 0, ends...)
 	r.accept(0, g, d)

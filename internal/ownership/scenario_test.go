@@ -148,9 +148,9 @@ func TestO5PromiseIsPersistedFirst(t *testing.T) {
 func TestF5EndsAreCarried(t *testing.T) {
 	r := member(t, 1, 3)
 	g := r.gen(0)
-	r.ask(0, topology.Commit{Decision: after(g, ballot(2, 0), 0, topology.LogEnd{Log: logAt(0), Partitions: 12, Start: 3, End: 10})})
+	r.ask(0, topology.Commit{Decision: after(g, ballot(2, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 12, Start: 3, End: 10})})
 	g2 := r.gen(0)
-	r.states[g2.ID()] = []topology.LogState{{Log: logAt(1), Partitions: 12, End: 2, HighWatermark: 2}}
+	r.states[g2.ID()] = []topology.LogState{{Log: logAt(1), Layout: 12, End: 2, HighWatermark: 2}}
 	r.see(0, 2)
 	r.step(PeerLeaving{Ordinal: 0})
 	d := r.finish(g2, 2)
@@ -166,8 +166,8 @@ func TestF5EndsAreCarried(t *testing.T) {
 func TestO2TakesOverTheHighestAccepted(t *testing.T) {
 	r := member(t, 1, 3)
 	g := r.gen(0)
-	low := after(g, ballot(2, 0), 0, topology.LogEnd{Log: logAt(0), Partitions: 12, End: 7})
-	high := after(g, ballot(3, 2), 2, topology.LogEnd{Log: logAt(0), Partitions: 12, End: 5})
+	low := after(g, ballot(2, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 12, End: 7})
+	high := after(g, ballot(3, 2), 2, topology.LogEnd{Log: logAt(0), Layout: 12, End: 5})
 	r.accept(0, g, low)
 	r.see(0, 2)
 	r.step(PeerLeaving{Ordinal: 0})
@@ -337,7 +337,7 @@ func TestF8PromiseWaitsForTheSeal(t *testing.T) {
 		t.Fatalf("answered %+v before it was sealed", resp)
 	}
 	id := r.id
-	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Partitions: 12, End: 4, HighWatermark: 3}}
+	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 4, HighWatermark: 3}}
 	// A seal of a lower ballot says nothing.
 	r.step(Sealed{Gen: g.ID(), Ballot: ballot(1, 0), States: nil})
 	if r.replies[id] != nil {
@@ -380,19 +380,19 @@ func TestF9CopyAboveTheHighWatermark(t *testing.T) {
 	r := member(t, 1, 3)
 	g := r.gen(0)
 	r.states[g.ID()] = []topology.LogState{
-		{Log: logAt(0), Partitions: 12, End: 9, HighWatermark: 5}, // 2 has only 2 of it
-		{Log: logAt(1), Partitions: 12, End: 4, HighWatermark: 4}, // all of it is on a majority
-		{Log: logAt(2), Partitions: 12, End: 6, HighWatermark: 1}, // 2 has 8
+		{Log: logAt(0), Layout: 12, End: 9, HighWatermark: 5}, // 2 has only 2 of it
+		{Log: logAt(1), Layout: 12, End: 4, HighWatermark: 4}, // all of it is on a majority
+		{Log: logAt(2), Layout: 12, End: 6, HighWatermark: 1}, // 2 has 8
 	}
 	r.see(0, 2)
 	r.step(PeerLeaving{Ordinal: 0})
 	c, p := must[topology.Propose](r, 2)
 	r.answer(c, topology.Promise{Outcome: topology.OutcomePromised, Ballot: p.Ballot, States: []topology.LogState{
-		{Log: logAt(0), Partitions: 12, End: 2}, {Log: logAt(2), Partitions: 12, End: 8, HighWatermark: 3},
+		{Log: logAt(0), Layout: 12, End: 2}, {Log: logAt(2), Layout: 12, End: 8, HighWatermark: 3},
 	}})
 	r.pass(leaderGrace)
 	c, cp := must[topology.Copy](r, 2)
-	if want := (topology.Piece{Log: logAt(0), Partitions: 12, From: 5, To: 9, Source: 1}); len(cp.Pieces) != 1 || cp.Pieces[0] != want {
+	if want := (topology.Piece{Log: logAt(0), Layout: 12, From: 5, To: 9, Source: 1}); len(cp.Pieces) != 1 || cp.Pieces[0] != want {
 		t.Fatalf("2 copies %+v", cp.Pieces)
 	}
 	i := find[Fetch](r.out)
@@ -400,7 +400,7 @@ func TestF9CopyAboveTheHighWatermark(t *testing.T) {
 		t.Fatal("1 fetches nothing")
 	}
 	f := r.out[i].(Fetch)
-	if want := (topology.Piece{Log: logAt(2), Partitions: 12, From: 6, To: 8, Source: 2}); len(f.Pieces) != 1 || f.Pieces[0] != want {
+	if want := (topology.Piece{Log: logAt(2), Layout: 12, From: 6, To: 8, Source: 2}); len(f.Pieces) != 1 || f.Pieces[0] != want {
 		t.Fatalf("1 copies %+v", f.Pieces)
 	}
 	r.step(Fetched{Gen: g.ID(), Ballot: f.Ballot})
@@ -418,7 +418,7 @@ func TestF9CopyAboveTheHighWatermark(t *testing.T) {
 func TestF9FailedCopy(t *testing.T) {
 	r := member(t, 1, 3)
 	g := r.gen(0)
-	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Partitions: 12, End: 9}}
+	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 9}}
 	r.see(0, 2)
 	r.step(PeerLeaving{Ordinal: 0})
 	c, p := must[topology.Propose](r, 2)
@@ -451,8 +451,8 @@ func TestF12Versions(t *testing.T) {
 func TestF13ParentsFirst(t *testing.T) {
 	r := member(t, 2, 3)
 	g := r.gen(0)
-	d2 := after(g, ballot(2, 1), 1, topology.LogEnd{Log: logAt(0), Partitions: 12, End: 10})
-	d3 := after(d2.Next[0], ballot(3, 0), 0, topology.LogEnd{Log: logAt(0), Partitions: 12, End: 20})
+	d2 := after(g, ballot(2, 1), 1, topology.LogEnd{Log: logAt(0), Layout: 12, End: 10})
+	d3 := after(d2.Next[0], ballot(3, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 12, End: 20})
 	if c := r.ask(0, topology.Commit{Decision: d3}).(topology.Committed); c.Outcome != topology.OutcomeUnknown || c.Have != 1 {
 		t.Fatalf("%+v", c)
 	}

@@ -114,7 +114,7 @@ func TestO9Split(t *testing.T) {
 	r := member(t, 0, 3)
 	r.see(1, 2)
 	g := r.gen(0)
-	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Partitions: 12, End: 7, HighWatermark: 7}, {Log: logAt(2), Partitions: 12, End: 4, HighWatermark: 4}}
+	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7, HighWatermark: 7}, {Log: logAt(2), Layout: 12, End: 4, HighWatermark: 4}}
 	ask := r.joiner(3, 4)
 	r.ask(3, ask)
 	if len(r.seals) > 0 {

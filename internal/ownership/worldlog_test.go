@@ -77,7 +77,7 @@ func (n *node) states(r *role) []topology.LogState {
 		if _, ok := r.begins[log]; !ok && len(n.store.logs[log]) == 0 {
 			continue
 		}
-		list = append(list, topology.LogState{Log: log, Partitions: parts, End: n.end(r, log), HighWatermark: n.store.hw[log]})
+		list = append(list, topology.LogState{Log: log, Layout: parts, End: n.end(r, log), HighWatermark: n.store.hw[log]})
 	}
 	return list
 }

@@ -39,11 +39,11 @@ type batch struct {
 
 // destination identifies the log that a batch goes to.
 type destination struct {
-	log        topology.LogID
-	start      token.Token // the partition's first token, which determines its leader
-	name       string      // topic name; empty for internal logs
-	partitions int         // of the topic
-	internal   bool
+	log      topology.LogID
+	start    token.Token     // the partition's first token, which determines its leader
+	name     string          // topic name; empty for internal logs
+	layout   topology.Layout // of the topic
+	internal bool
 	// pinned, if nonzero, is the only generation that may write the records, because their
 	// idempotency claim is valid only there.
 	pinned topology.Version

@@ -7,13 +7,12 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/cursor"
 	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Produce frames between brokers. Integers are big-endian, and the first byte is the kind:
 //
-//	batches: 1:1 | version:4 | topics:4 | topics × (id:16 | partitions:2 | length of name:1 | name) |
+//	batches: 1:1 | version:4 | topics:4 | topics × (id:16 | layout:2 | length of name:1 | name) |
 //	        batches:4 | batches × (topic index:4 | partition:2 | flags:1 | record bytes:4 | size:4) | the batches, one after the other
 //	results: 2:1 | batches:4 | batches × (code:1 | base offset:8 | version:4)
 //
@@ -58,7 +57,7 @@ next:
 	b = binary.BigEndian.AppendUint32(b, uint32(len(topics)))
 	for _, t := range topics {
 		b = append(b, t.log.Topic[:]...)
-		b = binary.BigEndian.AppendUint16(b, uint16(t.partitions))
+		b = binary.BigEndian.AppendUint16(b, uint16(t.layout))
 		b = append(b, byte(len(t.name)))
 		b = append(b, t.name...)
 	}
@@ -90,28 +89,28 @@ type receivedBatch struct {
 // readTopic reads a topic's ID, partition count and name.
 func readTopic(r *cursor.BigEndian) (destination, error) {
 	id := r.Bytes(16)
-	partitions, name := int(r.Uint16()), ""
+	layout, name := topology.Layout(r.Uint16()), ""
 	name = string(r.Bytes(int(r.Uint8())))
 	if r.Failed {
 		return destination{}, fmt.Errorf("%w: truncated topic", errFrame)
 	}
-	if !token.ValidSize(partitions) {
-		return destination{}, fmt.Errorf("%w: a topic of %d partitions", errFrame, partitions)
+	if !layout.Valid() {
+		return destination{}, fmt.Errorf("%w: topic layout %d", errFrame, layout)
 	}
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return destination{}, fmt.Errorf("%w: %w", errFrame, err)
 	}
-	return destination{log: topology.LogID{Topic: uuid.UUID(id)}, name: name, partitions: partitions}, nil
+	return destination{log: topology.LogID{Topic: uuid.UUID(id)}, name: name, layout: layout}, nil
 }
 
 // at returns the destination of partition p of t's topic.
 func (t *destination) at(p int) (*destination, error) {
-	if p >= t.partitions {
-		return nil, fmt.Errorf("%w: partition %d of %d", errFrame, p, t.partitions)
+	if !t.layout.Places(topology.Partition(p)) {
+		return nil, fmt.Errorf("%w: partition %d", errFrame, p)
 	}
 	c := *t
 	c.log.Partition = topology.Partition(p)
-	c.start = token.At(t.partitions, p)
+	c.start = t.layout.Token(topology.Partition(p))
 	return &c, nil
 }
 

@@ -13,12 +13,12 @@ import (
 
 // encodeIdempotent encodes iw as a frame:
 //
-//	3:1 | topic id:16 | partitions:2 | length of name:1 | name | partition:2 | key:16 | request:16 | time:8 | records:4 |
+//	3:1 | topic id:16 | layout:2 | length of name:1 | name | partition:2 | key:16 | request:16 | time:8 | records:4 |
 //	batches, not compressed, one after the other
 func encodeIdempotent(iw *idempotentWrite) []byte {
 	b := append(make([]byte, 0, 1<<10+bytesOf(iw.records)), frameIdempotent)
 	b = append(b, iw.log.Topic[:]...)
-	b = binary.BigEndian.AppendUint16(b, uint16(iw.partitions))
+	b = binary.BigEndian.AppendUint16(b, uint16(iw.layout))
 	b = append(b, byte(len(iw.name)))
 	b = append(b, iw.name...)
 	b = binary.BigEndian.AppendUint16(b, uint16(iw.log.Partition))

@@ -66,7 +66,7 @@ func (r *request) setDestination(g *partitionGroup, key []byte) {
 
 // destinationIn returns the destination of a partition of t.
 func destinationIn(t *topology.Topic, p topology.Partition) destination {
-	return destination{log: t.Log(p), start: t.PartitionToken(p), name: t.Name, partitions: t.Partitions}
+	return destination{log: t.Log(p), start: t.PartitionToken(p), name: t.Name, layout: t.Layout()}
 }
 
 // checkPartition rejects a partition that the topic does not have.

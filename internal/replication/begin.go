@@ -8,8 +8,8 @@ import (
 
 // Begin is where the stretch of a log begins in the open generation of its range that this broker leads; false when it
 // leads none. It takes no lock.
-func (r *Runner) Begin(log topology.LogID, partitions int) (topology.Offset, bool) {
-	at := topology.LogEnd{Log: log, Partitions: partitions}.Token()
+func (r *Runner) Begin(log topology.LogID, layout topology.Layout) (topology.Offset, bool) {
+	at := topology.LogEnd{Log: log, Layout: layout}.Token()
 	for _, v := range *r.views.Load() {
 		if !v.of.Contains(at) {
 			continue

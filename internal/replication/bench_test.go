@@ -73,7 +73,7 @@ func BenchmarkFollowerFrame(b *testing.B) {
 	core.Step(now, Connected{Peer: 0, Conn: 1})
 	m := &AppendChunks{Gen: g.ID(), Run: g.Run}
 	for i := range 4 {
-		m.Chunks = append(m.Chunks, WireChunk{Log: testLog(i % 3), Partitions: testPartitions, Batch: testBatch("a value of some bytes", 10)})
+		m.Chunks = append(m.Chunks, WireChunk{Log: testLog(i % 3), Layout: testPartitions, Batch: testBatch("a value of some bytes", 10)})
 	}
 	received := &Received{Conn: 1}
 	var next [3]topology.Offset

@@ -20,7 +20,7 @@ const (
 // topics here too, known when the topic that they belong to is.
 type TopicView interface {
 	Known(topic uuid.UUID) Knowledge
-	Partitions(topic uuid.UUID) int // 0: not known
+	Layout(topic uuid.UUID) topology.Layout // 0: not known
 }
 
 // CoreConfig tunes a Core. Self, Disk, Run and Topics are required; any other zero field means its default.
@@ -30,7 +30,7 @@ type CoreConfig struct {
 	Run    uuid.UUID // O15
 	Topics TopicView
 
-	Partitions map[uuid.UUID]int // of topics, as Store has persisted them before; the Core keeps it
+	Layouts map[uuid.UUID]topology.Layout // of topics, as Store has persisted them before; the Core keeps it
 
 	Window         int64         // bytes in flight to a follower, and of rounds that are not done; default 16 MiB
 	Lease          time.Duration // P8; default 1s
@@ -41,8 +41,8 @@ type CoreConfig struct {
 }
 
 func (cfg *CoreConfig) setDefaults() {
-	if cfg.Partitions == nil {
-		cfg.Partitions = map[uuid.UUID]int{}
+	if cfg.Layouts == nil {
+		cfg.Layouts = map[uuid.UUID]topology.Layout{}
 	}
 	if cfg.Window <= 0 {
 		cfg.Window = 16 << 20

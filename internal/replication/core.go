@@ -12,15 +12,15 @@ import (
 
 // Core is the replication of one broker: see the package. It is not safe for concurrent use.
 type Core struct {
-	cfg   CoreConfig
-	now   time.Time // of the Step under way
-	out   []Effect  // of the Step under way
-	gens  map[topology.GenerationID]*gen
-	order []*gen                           // the same, sorted by start and version
-	past  map[token.Token]topology.Version // highest version of a start that was closed here
-	early map[topology.GenerationID]bool   // not open yet, and to be sealed from the first moment: it was before a restart
-	conns map[uint64]*conn
-	parts map[uuid.UUID]int // partitions of topics, as persisted or about to be
+	cfg     CoreConfig
+	now     time.Time // of the Step under way
+	out     []Effect  // of the Step under way
+	gens    map[topology.GenerationID]*gen
+	order   []*gen                           // the same, sorted by start and version
+	past    map[token.Token]topology.Version // highest version of a start that was closed here
+	early   map[topology.GenerationID]bool   // not open yet, and to be sealed from the first moment: it was before a restart
+	conns   map[uint64]*conn
+	layouts map[uuid.UUID]topology.Layout // of topics, as persisted or about to be
 
 	forgot  time.Time // when logs of deleted topics were looked for
 	version int       // grows when generations come, go or are sealed
@@ -104,19 +104,19 @@ type gen struct {
 
 // glog is the stretch of a log in a generation.
 type glog struct {
-	g          *gen
-	log        topology.LogID
-	partitions int
-	begin      topology.Offset
-	start      topology.Offset // of the log (P9)
-	next       topology.Offset // leader: given next. follower: what the next chunk must begin with
-	queued     topology.Offset // end of what the store was given
-	durable    topology.Offset // own durable end
-	hw         topology.Offset
-	dropped    bool // the topic was deleted
-	internal   bool // positions and topics: may use the room that produce must leave
-	stale      bool // an older stretch is held, and no decision says where it ended: nothing is appended
-	changed    bool // is in g.changed
+	g        *gen
+	log      topology.LogID
+	layout   topology.Layout
+	begin    topology.Offset
+	start    topology.Offset // of the log (P9)
+	next     topology.Offset // leader: given next. follower: what the next chunk must begin with
+	queued   topology.Offset // end of what the store was given
+	durable  topology.Offset // own durable end
+	hw       topology.Offset
+	dropped  bool // the topic was deleted
+	internal bool // positions and topics: may use the room that produce must leave
+	stale    bool // an older stretch is held, and no decision says where it ended: nothing is appended
+	changed  bool // is in g.changed
 
 	pending []*chunk   // leader: neither resolved nor stored, by offset
 	at      []progress // leader: of each follower
@@ -138,16 +138,16 @@ type progress struct {
 func NewCore(cfg CoreConfig) *Core {
 	cfg.setDefaults()
 	return &Core{
-		cfg:   cfg,
-		gens:  map[topology.GenerationID]*gen{},
-		past:  map[token.Token]topology.Version{},
-		early: map[topology.GenerationID]bool{},
-		conns: map[uint64]*conn{},
-		parts: cfg.Partitions,
-		uncut: map[topology.LogID]topology.Decision{},
-		reads: map[uint64]*reading{},
-		fetch: map[uint64]FetchAsked{},
-		flush: map[uint64]*gen{},
+		cfg:     cfg,
+		gens:    map[topology.GenerationID]*gen{},
+		past:    map[token.Token]topology.Version{},
+		early:   map[topology.GenerationID]bool{},
+		conns:   map[uint64]*conn{},
+		layouts: cfg.Layouts,
+		uncut:   map[topology.LogID]topology.Decision{},
+		reads:   map[uint64]*reading{},
+		fetch:   map[uint64]FetchAsked{},
+		flush:   map[uint64]*gen{},
 	}
 }
 
@@ -288,7 +288,7 @@ func (c *Core) add(g topology.Generation, begins []topology.LogEnd) *gen {
 	}
 	for _, b := range begins {
 		if g.Contains(b.Token()) {
-			c.addLog(n, b.Log, b.Partitions, b.End).start = b.Start
+			c.addLog(n, b.Log, b.Layout, b.End).start = b.Start
 		}
 	}
 	c.gens[n.id] = n
@@ -317,8 +317,8 @@ func compareIDs(a, b topology.GenerationID) int {
 }
 
 // addLog adds the stretch of a log, of which nothing is held yet.
-func (c *Core) addLog(g *gen, log topology.LogID, partitions int, begin topology.Offset) *glog {
-	l := &glog{g: g, log: log, partitions: partitions, begin: begin, next: begin, queued: begin, durable: begin, hw: begin}
+func (c *Core) addLog(g *gen, log topology.LogID, layout topology.Layout, begin topology.Offset) *glog {
+	l := &glog{g: g, log: log, layout: layout, begin: begin, next: begin, queued: begin, durable: begin, hw: begin}
 	if g.role == roleLeader {
 		l.at = make([]progress, len(g.followers))
 		for i := range l.at {
@@ -330,24 +330,23 @@ func (c *Core) addLog(g *gen, log topology.LogID, partitions int, begin topology
 	return l
 }
 
-// partitionsOf is how many partitions a topic has; 0 when nobody knows.
-func (c *Core) partitionsOf(topic uuid.UUID) int {
-	if n := c.parts[topic]; n > 0 {
+// layoutOf returns the layout of a topic, or 0 if it is unknown.
+func (c *Core) layoutOf(topic uuid.UUID) topology.Layout {
+	if n := c.layouts[topic]; n > 0 {
 		return n
 	}
-	return c.cfg.Topics.Partitions(topic)
+	return c.cfg.Topics.Layout(topic)
 }
 
-// learnPartitions remembers how many partitions a topic has, and persists it with the next Store.
-func (c *Core) learnPartitions(topic uuid.UUID, n int) {
-	if c.parts[topic] != n {
-		c.parts[topic] = n
-		c.store.topics = append(c.store.topics, TopicPartitions{Topic: topic, Partitions: n})
+// learnLayout records the layout of a topic and persists it with the next Store.
+func (c *Core) learnLayout(topic uuid.UUID, n topology.Layout) {
+	if c.layouts[topic] != n {
+		c.layouts[topic] = n
+		c.store.topics = append(c.store.topics, TopicLayout{Topic: topic, Layout: n})
 	}
 }
 
-// inRange tells whether a log of a topic with so many partitions belongs to the range of g.
-func (g *gen) inRange(log topology.LogID, partitions int) bool {
-	return token.ValidSize(partitions) && log.Partition >= 0 && int(log.Partition) < partitions &&
-		g.g.Contains(token.At(partitions, int(log.Partition)))
+// inRange reports whether a log belongs to the range of g.
+func (g *gen) inRange(log topology.LogID, layout topology.Layout) bool {
+	return layout.Places(log.Partition) && g.g.Contains(layout.Token(log.Partition))
 }

@@ -28,7 +28,7 @@ func TestP4TwoCutsThatFail(t *testing.T) {
 		g := c.generation(v+1, 0)
 		return topology.Decision{
 			Closes: []topology.GenerationID{{Start: token.Min, Version: v}}, Next: []topology.Generation{g}, Tx: newTx(v),
-			Ends: []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: to}},
+			Ends: []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: to}},
 		}
 	}
 	b.step(Applied{Decision: end(1, 2)})
@@ -66,7 +66,7 @@ func TestP4DecisionsComeAgain(t *testing.T) {
 			t.Fatal(round[0].Err)
 		}
 	}
-	if err := n.parts.persist(n.kv, []TopicPartitions{{testTopic, testPartitions}}); err != nil {
+	if err := n.layouts.persist(n.kv, []TopicLayout{{testTopic, testPartitions}}); err != nil {
 		t.Fatal(err)
 	}
 	looks, fresh := 0, again{}
@@ -80,7 +80,7 @@ func TestP4DecisionsComeAgain(t *testing.T) {
 			ends[1] = 4
 		}
 		for log, end := range ends {
-			d.Ends = append(d.Ends, topology.LogEnd{Log: testLog(log), Partitions: testPartitions, End: end})
+			d.Ends = append(d.Ends, topology.LogEnd{Log: testLog(log), Layout: testPartitions, End: end})
 		}
 		if !fresh.nothing(n.store, &d, v) {
 			looks++
@@ -108,14 +108,14 @@ func TestP4NothingIsCutBelowTheStart(t *testing.T) {
 	if n.store.Commit([]*data.Append{a}); a.Err != nil {
 		t.Fatal(a.Err)
 	}
-	err := errors.Join(n.parts.persist(n.kv, []TopicPartitions{{testTopic, testPartitions}}), n.store.SetStart(testLog(0), 10))
+	err := errors.Join(n.layouts.persist(n.kv, []TopicLayout{{testTopic, testPartitions}}), n.store.SetStart(testLog(0), 10))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var ends []topology.LogEnd
 	for i, end := range []topology.Offset{5, 10} {
 		v := topology.Version(i + 1)
-		ends = []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: end}}
+		ends = []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: end}}
 		n.Apply(topology.Decision{Closes: []topology.GenerationID{{Start: token.Min, Version: v}}, Next: []topology.Generation{nodeGeneration(nodes, v+1, 0)}, Tx: newTx(v), Ends: ends})
 	}
 	n.Open(nodeGeneration(nodes, 3, 0), ends, time.Time{})
@@ -170,7 +170,7 @@ func TestF21AloneWithADamagedTail(t *testing.T) {
 		t.Fatalf("%+v", s)
 	}
 	g2 := nodeGeneration([]*node{n}, 2, 0)
-	d := topology.Decision{Closes: []topology.GenerationID{g1.ID()}, Next: []topology.Generation{g2}, Tx: newTx(1), Ends: []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: 10}}}
+	d := topology.Decision{Closes: []topology.GenerationID{g1.ID()}, Next: []topology.Generation{g2}, Tx: newTx(1), Ends: []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}}}
 	n.Apply(d)
 	n.Open(g2, d.Ends, time.Time{})
 	eventually(t, "it leads again", n.leads)
@@ -205,7 +205,7 @@ func TestF21LeadsWithADamagedTail(t *testing.T) {
 	t.Cleanup(n.stop)
 	at := n.store.Gaps(testLog(0), 10)[0].From
 	g2 := nodeGeneration(nodes, 2, 1)
-	d := topology.Decision{Closes: []topology.GenerationID{g1.ID()}, Next: []topology.Generation{g2}, Tx: newTx(1), Ends: []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: at}}}
+	d := topology.Decision{Closes: []topology.GenerationID{g1.ID()}, Next: []topology.Generation{g2}, Tx: newTx(1), Ends: []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: at}}}
 	for _, n := range nodes[1:] {
 		n.Apply(d)
 		n.Open(g2, d.Ends, time.Time{})

@@ -30,7 +30,7 @@ func TestT3DecisionNeedsNothingOfADeletedTopic(t *testing.T) {
 	if s := <-nodes[2].sealed; s.Err != nil {
 		t.Fatal(s.Err)
 	}
-	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Partitions: testPartitions, From: 0, To: 1, Source: 1}})
+	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Layout: testPartitions, From: 0, To: 1, Source: 1}})
 	if err := <-nodes[2].fetched; err != nil {
 		t.Errorf("nobody can close the generation: %v", err)
 	}
@@ -116,7 +116,7 @@ func TestP3WhatTheLeaderLacksItself(t *testing.T) {
 func TestT3DeletedTopicsAreForgotten(t *testing.T) {
 	c := newCluster(t, 3)
 	c.connectAll()
-	c.open(c.generation(1, 0), topology.LogEnd{Log: testLog(1), Partitions: testPartitions, End: 0})
+	c.open(c.generation(1, 0), topology.LogEnd{Log: testLog(1), Layout: testPartitions, End: 0})
 	o := c.append(0, 1, 0, 1, 2)
 	c.run()
 	o.ok(t)

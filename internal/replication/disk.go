@@ -16,20 +16,20 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// partitionsOf is how many partitions a topic has; 0 when nobody knows.
-func (r *Runner) partitionsOf(topic uuid.UUID) int {
-	if n := r.parts.of(topic); n > 0 {
+// layoutOf returns the layout of a topic, or 0 if it is unknown.
+func (r *Runner) layoutOf(topic uuid.UUID) topology.Layout {
+	if n := r.layouts.of(topic); n > 0 {
 		return n
 	}
-	return r.cfg.Topics.Partitions(topic)
+	return r.cfg.Topics.Layout(topic)
 }
 
 // logsOf lists the logs of the store that lie on a range, and tells whether it is known of all where they lie.
 func (r *Runner) logsOf(of token.Range) (list []topology.LogEnd, all bool) {
 	all = true
 	for _, log := range r.cfg.Store.Logs() {
-		n := r.partitionsOf(log.Topic)
-		if !token.ValidSize(n) || int(log.Partition) >= n {
+		n := r.layoutOf(log.Topic)
+		if !n.Places(log.Partition) {
 			if r.cfg.Topics.Known(log.Topic) != TopicDeleted {
 				r.log.Warn().Stringer("topic", log.Topic).Int32("partition", int32(log.Partition)).
 					Msg("partition count unknown; log is not replicated")
@@ -37,8 +37,8 @@ func (r *Runner) logsOf(of token.Range) (list []topology.LogEnd, all bool) {
 			}
 			continue
 		}
-		if of.Contains(token.At(n, int(log.Partition))) {
-			list = append(list, topology.LogEnd{Log: log, Partitions: n})
+		if of.Contains(n.Token(log.Partition)) {
+			list = append(list, topology.LogEnd{Log: log, Layout: n})
 		}
 	}
 	return list, all
@@ -54,7 +54,7 @@ func (r *Runner) survey(gen *topology.Generation, begins []topology.LogEnd) ([]H
 	var held []Held
 	logs, _ := r.logsOf(gen.Range)
 	for _, l := range logs {
-		h := r.held(l.Log, l.Partitions, gen.Version, begin[l.Log])
+		h := r.held(l.Log, l.Layout, gen.Version, begin[l.Log])
 		switch info := r.cfg.Store.Info(l.Log); {
 		case len(gen.Replicas) == 1: // what is damaged is lost, but its offsets were given
 			h.End = max(h.End, info.End)
@@ -78,10 +78,10 @@ func (r *Runner) vacant(log topology.LogID, from, to topology.Offset) bool {
 }
 
 // held is what is held of a log: End is where the stretch of version, which begins at begin, is without a gap.
-func (r *Runner) held(log topology.LogID, partitions int, version topology.Version, begin topology.Offset) Held {
+func (r *Runner) held(log topology.LogID, layout topology.Layout, version topology.Version, begin topology.Offset) Held {
 	info := r.cfg.Store.Info(log)
 	h := Held{
-		Log: log, Partitions: partitions, Start: info.Start, End: info.End, Version: info.Version,
+		Log: log, Layout: layout, Start: info.Start, End: info.End, Version: info.Version,
 		HighWatermark: r.cfg.Store.HighWatermark(log),
 	}
 	if info.Version == version {
@@ -237,7 +237,7 @@ func (r *Runner) led() []topology.LogEnd {
 	for _, g := range r.core.order {
 		if g.role == roleLeader && !g.sealed {
 			for _, l := range g.list {
-				logs = append(logs, topology.LogEnd{Log: l.log, Partitions: l.partitions, Start: l.start, End: l.durable})
+				logs = append(logs, topology.LogEnd{Log: l.log, Layout: l.layout, Start: l.start, End: l.durable})
 			}
 		}
 	}
@@ -308,8 +308,8 @@ func (r *Runner) fetchPieces(ctx context.Context, e *FetchPieces) {
 			err = errors.New("no source replica to copy from")
 			break
 		}
-		if r.parts.of(p.Log.Topic) == 0 { // the log may be new here, and must be found on the ring after a restart: it may have to be cut
-			err = r.parts.persist(r.cfg.Ledger, []TopicPartitions{{Topic: p.Log.Topic, Partitions: p.Partitions}})
+		if r.layouts.of(p.Log.Topic) == 0 { // the log may be new here, and must be found on the ring after a restart: it may have to be cut
+			err = r.layouts.persist(r.cfg.Ledger, []TopicLayout{{Topic: p.Log.Topic, Layout: p.Layout}})
 		}
 		if err == nil {
 			var bytes int64
@@ -329,7 +329,7 @@ func (r *Runner) fetchPieces(ctx context.Context, e *FetchPieces) {
 	}
 	var held []Held
 	for _, b := range e.Begins {
-		held = append(held, r.held(b.Log, b.Partitions, e.Gen.Version, b.End))
+		held = append(held, r.held(b.Log, b.Layout, e.Gen.Version, b.End))
 	}
 	r.step(&PiecesFetched{ID: e.ID, Held: held, Err: err})
 }
@@ -357,7 +357,7 @@ func (r *Runner) fill(log topology.LogID, batches [][]byte, decision bool) error
 func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p topology.Piece, pace func(bytes int) error) (int64, error) {
 	var total int64
 	var buf []byte
-	id := topology.TopicDataID{Log: p.Log, Partitions: p.Partitions, Generation: gen}
+	id := topology.TopicDataID{Log: p.Log, Layout: p.Layout, Generation: gen}
 	first := p.From
 	if r.cfg.Store.Info(p.Log).Start >= first {
 		first = 0 // the log may start in the midst of a chunk (P9)

@@ -63,7 +63,7 @@ type Surveyed struct {
 // Held is a log of the range that this broker holds something of.
 type Held struct {
 	Log           topology.LogID
-	Partitions    int
+	Layout        topology.Layout
 	Start         topology.Offset
 	End           topology.Offset // durable, and nothing is missing between the begin of the stretch and End
 	HighWatermark topology.Offset
@@ -165,17 +165,17 @@ type Effect interface{ effect() }
 // by Stored. There is one at a time. All Appends are Placed. It may be kept until it is answered.
 type Store struct {
 	ID      uint64
-	Topics  []TopicPartitions
+	Topics  []TopicLayout
 	Appends []*data.Append
 
 	Followed []*data.Append // those of Appends that came from other leaders
 }
 
-// TopicPartitions is how many partitions a topic has: with it the place of a log on the ring is known without the
+// TopicLayout is the layout of a topic: with it the place of a log on the ring is known without the
 // catalogue of topics.
-type TopicPartitions struct {
-	Topic      uuid.UUID
-	Partitions int
+type TopicLayout struct {
+	Topic  uuid.UUID
+	Layout topology.Layout
 }
 
 // Send gives a message to a connection. Refs are held once each for whoever carries it out, who releases them when the

@@ -108,11 +108,11 @@ func (c *Core) logOf(g *gen, w *WireChunk) (*glog, Reason) {
 		case TopicDeleted:
 			return nil, ReasonUnknownTopic
 		}
-		if !g.inRange(w.Log, w.Partitions) {
+		if !g.inRange(w.Log, w.Layout) {
 			return nil, ReasonFailed
 		}
-		l = c.addLog(g, w.Log, w.Partitions, 0)
-		c.learnPartitions(w.Log.Topic, w.Partitions)
+		l = c.addLog(g, w.Log, w.Layout, 0)
+		c.learnLayout(w.Log.Topic, w.Layout)
 	}
 	if l.dropped {
 		return l, ReasonUnknownTopic

@@ -29,7 +29,7 @@ func TestP5ADecisionIsCopiedToAFullDisk(t *testing.T) {
 	if s := <-nodes[2].sealed; s.Err != nil {
 		t.Fatal(s.Err)
 	}
-	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Partitions: testPartitions, From: 0, To: 3, Source: 1}})
+	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Layout: testPartitions, From: 0, To: 3, Source: 1}})
 	if err := <-nodes[2].fetched; err != nil {
 		t.Errorf("nobody can close the generation: %v", err)
 	}
@@ -143,7 +143,7 @@ func TestP6FullDiskAsksForNothing(t *testing.T) {
 	b.fs.SetForeign(b.store.Room().Free)
 	eventually(t, "the disk is full", func() bool { return b.store.Admit(1) != nil })
 	next := nodeGeneration(nodes, 2, 1)
-	b.Open(next, []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: 5}}, time.Time{})
+	b.Open(next, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 5}}, time.Time{})
 	eventually(t, "it knows what is missing", func() bool { return len(b.scan()) == 1 })
 	if b.repairAll(t.Context(), false) {
 		t.Error("nothing is missing")

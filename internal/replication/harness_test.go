@@ -151,7 +151,7 @@ func (b *broker) start(run byte, tune ...func(*CoreConfig)) {
 
 func (b *broker) Known(topic uuid.UUID) Knowledge { return b.topics[topic] }
 
-func (b *broker) Partitions(topic uuid.UUID) int {
+func (b *broker) Layout(topic uuid.UUID) topology.Layout {
 	if b.topics[topic] == TopicUnknown {
 		return 0
 	}
@@ -291,7 +291,7 @@ func (b *broker) survey(g topology.Generation, begins []topology.LogEnd) []Held 
 		if l == nil || l.end() == 0 {
 			continue
 		}
-		h := Held{Log: id, Partitions: testPartitions, Start: l.start, End: l.end(), HighWatermark: l.hw, Version: l.version()}
+		h := Held{Log: id, Layout: testPartitions, Start: l.start, End: l.end(), HighWatermark: l.hw, Version: l.version()}
 		if h.Version == g.Version {
 			begin := topology.Offset(0)
 			for _, e := range begins {
@@ -340,7 +340,7 @@ func (b *broker) fetch(e *FetchPieces) Event {
 	}
 	for _, begin := range e.Begins {
 		l := b.log(begin.Log)
-		r.Held = append(r.Held, Held{Log: begin.Log, Partitions: testPartitions, End: l.contiguous(begin.End), Version: e.Gen.Version})
+		r.Held = append(r.Held, Held{Log: begin.Log, Layout: testPartitions, End: l.contiguous(begin.End), Version: e.Gen.Version})
 	}
 	return r
 }
@@ -563,7 +563,7 @@ func (c *cluster) decide(v topology.Version, round uint64, leader int, voters ..
 		for _, st := range s.States {
 			hws[st.Log] = max(hws[st.Log], st.HighWatermark)
 			if e, ok := ends[st.Log]; !ok || st.End > e.End {
-				ends[st.Log] = topology.LogEnd{Log: st.Log, Partitions: st.Partitions, End: st.End}
+				ends[st.Log] = topology.LogEnd{Log: st.Log, Layout: st.Layout, End: st.End}
 				holder[st.Log] = b.ordinal
 			}
 		}
@@ -584,7 +584,7 @@ func (c *cluster) copyTail(g topology.Generation, ballot topology.Ballot, d topo
 		var pieces []topology.Piece
 		for _, e := range d.Ends {
 			if e.End > hws[e.Log] && holder[e.Log] != b.ordinal {
-				pieces = append(pieces, topology.Piece{Log: e.Log, Partitions: testPartitions, From: hws[e.Log], To: e.End, Source: holder[e.Log]})
+				pieces = append(pieces, topology.Piece{Log: e.Log, Layout: testPartitions, From: hws[e.Log], To: e.End, Source: holder[e.Log]})
 			}
 		}
 		if len(pieces) > 0 {

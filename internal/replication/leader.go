@@ -146,7 +146,7 @@ func (c *Core) place(g *gen, ch *chunk, a *data.Append) error {
 		if c.cfg.Topics.Known(a.Log.Topic) == TopicDeleted {
 			return fmt.Errorf("append to %s: %w", a.Log, topology.ErrUnknownTopic)
 		}
-		n := c.partitionsOf(a.Log.Topic)
+		n := c.layoutOf(a.Log.Topic)
 		if n == 0 {
 			return fmt.Errorf("append to %s: %w: partition count is unknown", a.Log, topology.ErrUnknownTopic)
 		}
@@ -154,7 +154,7 @@ func (c *Core) place(g *gen, ch *chunk, a *data.Append) error {
 			return fmt.Errorf("append to %s at version %d: %w: the log belongs to another range", a.Log, g.g.Version, topology.ErrNotLeader)
 		}
 		l = c.addLog(g, a.Log, n, 0)
-		c.learnPartitions(a.Log.Topic, n)
+		c.learnLayout(a.Log.Topic, n)
 	}
 	if !a.Internal && c.crowded(g) {
 		return fmt.Errorf("append to %s: %w: too few replicas have free space to form a quorum", a.Log, topology.ErrDiskFull)

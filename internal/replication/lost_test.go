@@ -14,7 +14,7 @@ func TestP4WhatNobodyHolds(t *testing.T) {
 	nodes := startNodes(t, 3)
 	connectNodes(t, nodes)
 	g2 := nodeGeneration(nodes, 2, 0)
-	begins := []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: 10}}
+	begins := []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}}
 	for _, n := range nodes {
 		n.Open(g2, begins, time.Time{})
 	}
@@ -45,7 +45,7 @@ func TestP4WhatTheLostDisksHeld(t *testing.T) {
 	nodes[2].away.Store(true)
 	g2 := nodeGeneration(nodes, 2, 0)
 	for _, n := range nodes {
-		n.Open(g2, []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: 10}}, time.Time{})
+		n.Open(g2, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}}, time.Time{})
 	}
 	for range 2 * lostAfter {
 		nodes[0].repairAll(t.Context(), internal(testLog(0)))
@@ -71,7 +71,7 @@ func TestP6BehindWhatIsLost(t *testing.T) {
 	log := testLog(0)
 	gens := []topology.Generation{nodeGeneration(nodes, 2, 0), nodeGeneration(nodes, 3, 0)}
 	ends := func(end topology.Offset) []topology.LogEnd {
-		return []topology.LogEnd{{Log: log, Partitions: testPartitions, End: end}}
+		return []topology.LogEnd{{Log: log, Layout: testPartitions, End: end}}
 	}
 	nodes[0].Open(gens[0], ends(10), time.Time{})
 	eventually(t, "the first ten are lost", func() bool {

@@ -24,7 +24,7 @@ type AppendChunks struct {
 // WireChunk is one chunk of a message. Batch is a whole batch, with offset and version.
 type WireChunk struct {
 	Log           topology.LogID
-	Partitions    int // of the topic
+	Layout        topology.Layout // of the topic
 	Base          topology.Offset
 	HighWatermark topology.Offset // of the log
 	Start         topology.Offset // of the log (P9)

@@ -19,7 +19,7 @@ type storeQueue struct {
 	began   time.Time
 	waiting []storeItem
 	given   []storeItem // to the Store under way
-	topics  []TopicPartitions
+	topics  []TopicLayout
 	effect  Store
 }
 

@@ -49,7 +49,7 @@ type repairLog struct {
 	gen      topology.GenerationID
 	sources  []topology.Ordinal
 	log      topology.LogID
-	parts    int
+	layout   topology.Layout
 	end      topology.Offset
 	internal bool
 }
@@ -71,7 +71,7 @@ func (r *Runner) repairLogs() (logs []repairLog, gens []topology.GenerationID, l
 			}
 			if l.begin > 0 {
 				logs = append(logs, repairLog{
-					gen: g.id, sources: sources, log: l.log, parts: l.partitions, end: l.begin, internal: internal(l.log),
+					gen: g.id, sources: sources, log: l.log, layout: l.layout, end: l.begin, internal: internal(l.log),
 				})
 			}
 		}
@@ -271,7 +271,7 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 	failed := false
 	left := []data.OffsetRange{gap}
 	for _, source := range l.sources {
-		p := topology.Piece{Log: l.log, Partitions: l.parts, From: left[0].From, To: left[len(left)-1].To, Source: source}
+		p := topology.Piece{Log: l.log, Layout: l.layout, From: left[0].From, To: left[len(left)-1].To, Source: source}
 		err := r.repairFrom(ctx, p)
 		var gone *data.OutOfRange
 		if errors.As(err, &gone) && p.From < gone.Start && gone.Start < p.To { // P9: the leader tells where it starts now
@@ -334,7 +334,7 @@ func (r *Runner) throttle(ctx context.Context, bytes int64) error {
 
 // refresh tells the Core what is held now, should the piece belong to an open stretch.
 func (r *Runner) refresh(l *repairLog) {
-	r.step(Filled{Held: r.held(l.log, l.parts, l.gen.Version, l.end)})
+	r.step(Filled{Held: r.held(l.log, l.layout, l.gen.Version, l.end)})
 }
 
 // Whole tells whether this broker lacks nothing of the internal logs of the range of start, below the begin of its

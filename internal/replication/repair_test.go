@@ -42,7 +42,7 @@ func repairFromTheStart(t *testing.T, chunks int) {
 	g2 := nodeGeneration(nodes, 2, 0)
 	d := topology.Decision{
 		Closes: []topology.GenerationID{g1.ID()}, Next: []topology.Generation{g2}, Tx: newTx(1),
-		Ends: []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, Start: 5, End: end}},
+		Ends: []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, Start: 5, End: end}},
 	}
 	for _, n := range nodes {
 		n.Apply(d)
@@ -74,7 +74,7 @@ func TestP6InternalLogsDoNotWait(t *testing.T) {
 		nodes[0].mustWrite(t, 1, 1)
 	}
 	ends := []topology.LogEnd{
-		{Log: testLog(0), Partitions: testPartitions, End: 10}, {Log: testLog(1), Partitions: testPartitions, End: 10},
+		{Log: testLog(0), Layout: testPartitions, End: 10}, {Log: testLog(1), Layout: testPartitions, End: 10},
 	}
 	follow := func(i int) {
 		d := topology.Decision{Closes: []topology.GenerationID{gens[i-1].ID()}, Next: gens[i : i+1], Tx: newTx(topology.Version(i)), Ends: ends}
@@ -93,7 +93,7 @@ func TestP6InternalLogsDoNotWait(t *testing.T) {
 		}
 		n.store.SetHighWatermark(positions, 1)
 	}
-	ends = append(ends, topology.LogEnd{Log: positions, Partitions: testPartitions, End: 1})
+	ends = append(ends, topology.LogEnd{Log: positions, Layout: testPartitions, End: 1})
 	follow(2)
 	eventually(t, "the positions are there", func() bool { return slow.store.Info(positions).End == 1 })
 	eventually(t, "groups can be served", func() bool { return slow.Status()[0].Whole })
@@ -109,7 +109,7 @@ func TestP6ManyInternalLogs(t *testing.T) {
 	const many = 100
 	for i := range many {
 		log := topology.LogID{Topic: uuid.NewSHA1(uuid.Nil, []byte{byte(i)})}
-		ends = append(ends, topology.LogEnd{Log: log, Partitions: testPartitions, End: 1})
+		ends = append(ends, topology.LogEnd{Log: log, Layout: testPartitions, End: 1})
 		if err := nodes[1].store.Fill(log, [][]byte{testBatch("x", 1)}); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +137,7 @@ func TestP6NothingIsFetchedTwice(t *testing.T) {
 			}
 		}
 	}
-	nodes[0].Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: log, Partitions: testPartitions, End: 10}}, time.Time{})
+	nodes[0].Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: log, Layout: testPartitions, End: 10}}, time.Time{})
 	eventually(t, "all is here", func() bool { return len(nodes[0].store.Gaps(log, 10)) == 0 })
 	if from := nodes[2].readFrom.Load(); from != 5 {
 		t.Errorf("the second one was asked for the records from %d on, and only those from 5 on were missing", from)
@@ -177,7 +177,7 @@ func TestP2ALateLookCountsForNothing(t *testing.T) {
 		g.Start, g.End = start, end
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.core.add(g, []topology.LogEnd{{Log: testLog(0), Partitions: testPartitions, End: 10}})
+		r.core.add(g, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}})
 		return g.ID()
 	}
 	open(token.Min, 0)

@@ -480,7 +480,7 @@ func TestO1F5UnwrittenLogsKeepTheirEnds(t *testing.T) {
 func TestP2NoHistoryBeforeTheFirstWrite(t *testing.T) {
 	c := newCluster(t, 3)
 	c.connectAll()
-	end := topology.LogEnd{Log: testLog(0), Partitions: testPartitions, End: 100}
+	end := topology.LogEnd{Log: testLog(0), Layout: testPartitions, End: 100}
 	c.open(c.generation(5, 0), end)
 	if hw := c.brokers[0].log(testLog(0)).hw; hw != 100 {
 		t.Errorf("high watermark %d of a new leader", hw)

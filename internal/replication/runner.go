@@ -90,7 +90,7 @@ type Runner struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics *metrics
-	parts   partitions
+	layouts layoutStore
 	views   atomic.Pointer[[]view]
 
 	stores chan *Store // to the storer; there is one at a time
@@ -149,12 +149,12 @@ func New(cfg Config) (*Runner, error) {
 	for _, q := range []*serial{&r.disk, &r.starts, &r.reads, &r.owner, &r.learn, &r.copies} {
 		q.wake = make(chan struct{}, 1)
 	}
-	known, err := r.parts.load(cfg.Ledger)
+	known, err := r.layouts.load(cfg.Ledger)
 	if err != nil {
 		return nil, err
 	}
 	r.core = NewCore(CoreConfig{
-		Self: cfg.Self, Disk: cfg.Disk, Run: cfg.Run, Topics: cfg.Topics, Partitions: known,
+		Self: cfg.Self, Disk: cfg.Disk, Run: cfg.Run, Topics: cfg.Topics, Layouts: known,
 		Window: cfg.Window, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
 		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(),
 	})
@@ -363,7 +363,7 @@ func (r *Runner) storeUntil(ctx context.Context) {
 
 // store commits a round of chunks, and tells the Core.
 func (r *Runner) store(e *Store) {
-	if err := r.parts.persist(r.cfg.Ledger, e.Topics); err != nil {
+	if err := r.layouts.persist(r.cfg.Ledger, e.Topics); err != nil {
 		for _, a := range e.Appends {
 			a.Err = fmt.Errorf("append to %s: %w: %w", a.Log, topology.ErrUnavailable, err)
 		}
@@ -384,41 +384,41 @@ func (r *Runner) store(e *Store) {
 	r.step(Stored{ID: e.ID})
 }
 
-// partitions are how many partitions topics have, as persisted.
-type partitions struct {
+// layoutStore holds the persisted layouts of topics.
+type layoutStore struct {
 	mu      sync.Mutex
-	known   map[uuid.UUID]int // under mu
-	waiting []TopicPartitions // under mu: could not be persisted
+	known   map[uuid.UUID]topology.Layout // under mu
+	waiting []TopicLayout                 // under mu: could not be persisted
 }
 
 var partsPrefix = []byte("g/parts/")
 
-func (p *partitions) load(kv KV) (map[uuid.UUID]int, error) {
-	p.known = map[uuid.UUID]int{}
-	all := map[uuid.UUID]int{}
+func (p *layoutStore) load(kv KV) (map[uuid.UUID]topology.Layout, error) {
+	p.known = map[uuid.UUID]topology.Layout{}
+	all := map[uuid.UUID]topology.Layout{}
 	err := kv.Scan(partsPrefix, func(key, value []byte) error {
 		id, err := uuid.FromBytes(key[len(partsPrefix):])
 		if err != nil || len(value) != 4 {
-			return fmt.Errorf("partition count: malformed key %x", key)
+			return fmt.Errorf("topic layout: malformed key %x", key)
 		}
-		n := int(binary.BigEndian.Uint32(value))
+		n := topology.Layout(binary.BigEndian.Uint32(value))
 		p.known[id], all[id] = n, n
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read partition counts: %w", err)
+		return nil, fmt.Errorf("read topic layouts: %w", err)
 	}
 	return all, nil
 }
 
-func (p *partitions) of(topic uuid.UUID) int {
+func (p *layoutStore) of(topic uuid.UUID) topology.Layout {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.known[topic]
 }
 
 // persist writes down what is new, durably: a log must be found on the ring after a restart without the catalogue.
-func (p *partitions) persist(kv KV, topics []TopicPartitions) error {
+func (p *layoutStore) persist(kv KV, topics []TopicLayout) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = append(p.waiting, topics...)
@@ -427,14 +427,14 @@ func (p *partitions) persist(kv KV, topics []TopicPartitions) error {
 	}
 	err := kv.Update(true, func(put func(key, value []byte), _ func(key []byte)) {
 		for _, t := range p.waiting {
-			put(append(append([]byte(nil), partsPrefix...), t.Topic[:]...), binary.BigEndian.AppendUint32(nil, uint32(t.Partitions)))
+			put(append(append([]byte(nil), partsPrefix...), t.Topic[:]...), binary.BigEndian.AppendUint32(nil, uint32(t.Layout)))
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("persist partition counts: %w", err)
+		return fmt.Errorf("persist topic layouts: %w", err)
 	}
 	for _, t := range p.waiting {
-		p.known[t.Topic] = t.Partitions
+		p.known[t.Topic] = t.Layout
 	}
 	p.waiting = p.waiting[:0]
 	return nil

@@ -74,7 +74,7 @@ func (n *node) Known(uuid.UUID) Knowledge {
 	}
 }
 
-func (n *node) Partitions(uuid.UUID) int { return testPartitions }
+func (n *node) Layout(uuid.UUID) topology.Layout { return testPartitions }
 
 // Stream reads from the store of another node.
 func (n *node) Stream(_ context.Context, peer topology.Ordinal, id topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (Streamed, []byte, error) {
@@ -345,7 +345,7 @@ func TestRunnerReplicatesAndTakesOver(t *testing.T) {
 		}
 		d.Ends = nil
 		for _, st := range s.States {
-			d.Ends = append(d.Ends, topology.LogEnd{Log: st.Log, Partitions: st.Partitions, End: st.End})
+			d.Ends = append(d.Ends, topology.LogEnd{Log: st.Log, Layout: st.Layout, End: st.End})
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -425,7 +425,7 @@ func TestP6RunnerRepairs(t *testing.T) {
 	}
 	d := topology.Decision{Closes: []topology.GenerationID{g.ID()}, Next: []topology.Generation{nodeGeneration(nodes, 2, 2)}}
 	for p := range 2 {
-		d.Ends = append(d.Ends, topology.LogEnd{Log: testLog(p), Partitions: testPartitions, End: 20})
+		d.Ends = append(d.Ends, topology.LogEnd{Log: testLog(p), Layout: testPartitions, End: 20})
 	}
 	connectNodes(t, nodes)
 	for _, n := range nodes {
@@ -468,7 +468,7 @@ func TestRunnerRestarts(t *testing.T) {
 	nodes[1].stop()
 	nodes[1].start(1)
 	t.Cleanup(nodes[1].stop)
-	if n := nodes[1].parts.of(testTopic); n != testPartitions {
+	if n := nodes[1].layouts.of(testTopic); n != testPartitions {
 		t.Errorf("%d partitions are known", n)
 	}
 	nodes[1].Open(g, nil, time.Time{})
@@ -496,7 +496,7 @@ func TestO2RunnerCopies(t *testing.T) {
 	if s := <-nodes[2].sealed; s.Err != nil || len(s.States) != 0 {
 		t.Fatalf("%+v", s)
 	}
-	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Partitions: testPartitions, From: 2, To: 5, Source: 1}})
+	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Layout: testPartitions, From: 2, To: 5, Source: 1}})
 	if err := <-nodes[2].fetched; err != nil {
 		t.Fatal(err)
 	}
@@ -504,7 +504,7 @@ func TestO2RunnerCopies(t *testing.T) {
 		t.Errorf("%v", gaps)
 	}
 	// The log is new here, and its topic may not be known yet: what was copied is found again after a restart, to be cut (P4).
-	if known, err := new(partitions).load(nodes[2].kv); err != nil || known[testTopic] != testPartitions {
+	if known, err := new(layoutStore).load(nodes[2].kv); err != nil || known[testTopic] != testPartitions {
 		t.Errorf("partitions %v are known after a restart: %v", known, err)
 	}
 	// What is behind a gap is no end of the stretch: the next proposer is told what is contiguous.
@@ -534,7 +534,7 @@ func TestO2CopiesFromABusyBroker(t *testing.T) {
 		t.Fatal(s.Err)
 	}
 	nodes[1].busy.Store(3)
-	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Partitions: testPartitions, From: 0, To: 1, Source: 1}})
+	nodes[2].Fetch(g, b, []topology.Piece{{Log: testLog(0), Layout: testPartitions, From: 0, To: 1, Source: 1}})
 	if err := <-nodes[2].fetched; err != nil {
 		t.Error(err)
 	}
@@ -580,7 +580,7 @@ func TestT3RepairMakesNoTopic(t *testing.T) {
 	n := nodes[0]
 	n.knows.Store(-1)
 	log := topology.LogID{Topic: topology.PositionsTopic(testTopic)}
-	n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: log, Partitions: testPartitions, End: 5}}, time.Time{})
+	n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: log, Layout: testPartitions, End: 5}}, time.Time{})
 	eventually(t, "the topic is asked for", func() bool { return n.learned.Load() > 0 })
 	if n.Whole(token.Min) {
 		t.Error("positions that are missing do not count")

@@ -82,7 +82,7 @@ func (c *Core) open(ev Opened, held []Held) {
 		c.stop(g)
 	}
 	for _, h := range held {
-		c.parts[h.Log.Topic] = h.Partitions
+		c.layouts[h.Log.Topic] = h.Layout
 		c.holds(g, h)
 	}
 	for _, l := range g.list {
@@ -110,12 +110,12 @@ func (c *Core) open(ev Opened, held []Held) {
 
 // holds takes what the store holds of a log when its generation opens.
 func (c *Core) holds(g *gen, h Held) {
-	if !g.inRange(h.Log, h.Partitions) {
+	if !g.inRange(h.Log, h.Layout) {
 		return
 	}
 	l := g.logs[h.Log]
 	if l == nil {
-		l = c.addLog(g, h.Log, h.Partitions, 0)
+		l = c.addLog(g, h.Log, h.Layout, 0)
 		switch {
 		case h.Version >= g.g.Version:
 		case len(g.g.Replicas) == 1: // what this broker holds is all there is, also from before there were decisions
@@ -208,7 +208,7 @@ func (c *Core) seal(g *gen) {
 func (c *Core) states(g *gen) []topology.LogState {
 	states := make([]topology.LogState, 0, len(g.list))
 	for _, l := range g.list {
-		s := topology.LogState{Log: l.log, Partitions: l.partitions, Start: l.start, End: l.durable, HighWatermark: l.hw}
+		s := topology.LogState{Log: l.log, Layout: l.layout, Start: l.start, End: l.durable, HighWatermark: l.hw}
 		if c.cfg.Topics.Known(l.log.Topic) == TopicDeleted {
 			s.Gone, s.HighWatermark = true, min(s.HighWatermark, s.End)
 		}
@@ -253,11 +253,11 @@ func (c *Core) fetchAsked(ev FetchAsked) {
 	}
 	f := &FetchPieces{ID: c.nextID(), Gen: ev.Gen, Pieces: ev.Pieces}
 	for _, p := range ev.Pieces {
-		if g.logs[p.Log] == nil && g.inRange(p.Log, p.Partitions) {
-			c.addLog(g, p.Log, p.Partitions, 0)
+		if g.logs[p.Log] == nil && g.inRange(p.Log, p.Layout) {
+			c.addLog(g, p.Log, p.Layout, 0)
 		}
 		if l := g.logs[p.Log]; l != nil {
-			f.Begins = append(f.Begins, topology.LogEnd{Log: l.log, Partitions: l.partitions, Start: l.start, End: l.begin})
+			f.Begins = append(f.Begins, topology.LogEnd{Log: l.log, Layout: l.layout, Start: l.start, End: l.begin})
 		}
 	}
 	g.storing++ // a seal and the decision wait for it

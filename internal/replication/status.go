@@ -3,7 +3,6 @@ package replication
 import (
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -91,11 +90,11 @@ func (g *gen) status(now time.Time) RangeStatus {
 
 // Leads tells whether this broker leads the open generation that a log belongs to: only then retention moves its start (P9).
 func (r *Runner) Leads(log topology.LogID) bool {
-	n := r.partitionsOf(log.Topic)
-	if !token.ValidSize(n) || int(log.Partition) >= n {
+	n := r.layoutOf(log.Topic)
+	if !n.Places(log.Partition) {
 		return false
 	}
-	t := token.At(n, int(log.Partition))
+	t := n.Token(log.Partition)
 	for _, v := range *r.views.Load() {
 		if v.of.Contains(t) {
 			return true

@@ -71,7 +71,7 @@ func (c *Core) message(g *gen) *AppendChunks {
 // put adds a chunk to a message. The marks of its log go with it.
 func (c *Core) put(f *follower, m *AppendChunks, fl *flight, l *glog, base, next topology.Offset, batch []byte) {
 	m.Chunks = append(m.Chunks, WireChunk{
-		Log: l.log, Partitions: l.partitions, Base: base, HighWatermark: l.hw, Start: l.start, Internal: l.internal, Batch: batch,
+		Log: l.log, Layout: l.layout, Base: base, HighWatermark: l.hw, Start: l.start, Internal: l.internal, Batch: batch,
 	})
 	p := &l.at[f.at]
 	p.sent, p.told, p.toldAt = next, l.hw, l.start

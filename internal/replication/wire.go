@@ -14,7 +14,7 @@ import (
 // The messages as payloads of frames, whose kind is that of the message. Integers are big-endian.
 //
 //	generation    start:8 | version:4
-//	append        generation | run:16 | seq:8 | count:4 | count × (topic:16 | partition:4 | partitions:4 | flags:1 |
+//	append        generation | run:16 | seq:8 | count:4 | count × (topic:16 | partition:4 | layout:4 | flags:1 |
 //	              base:8 | high watermark:8 | log start:8 | size:4) | the batches, back to back
 //	ack           generation | seq:8 | why:1 | refused, up to the end × (topic:16 | partition:4 | why:1 | expected:8)
 //	begin         generation | run:16 | session:8
@@ -60,7 +60,7 @@ func AppendHead(b []byte, m Message) []byte {
 		for i := range m.Chunks {
 			c := &m.Chunks[i]
 			b = appendLog(b, c.Log)
-			b = be.AppendUint32(b, uint32(c.Partitions))
+			b = be.AppendUint32(b, uint32(c.Layout))
 			var flags byte
 			if c.Internal {
 				flags = flagInternal
@@ -241,7 +241,7 @@ func (m *AppendChunks) decode(r *reader) {
 	}
 	heads := reader{cursor.BigEndian{Rest: r.Bytes(int(n) * chunkSize)}}
 	for range n {
-		c := WireChunk{Log: heads.log(), Partitions: int(heads.Uint32())}
+		c := WireChunk{Log: heads.log(), Layout: topology.Layout(heads.Uint32())}
 		flags := heads.Bytes(1)[0]
 		c.Internal = flags&flagInternal != 0
 		c.Base, c.HighWatermark, c.Start = heads.offset(), heads.offset(), heads.offset()

@@ -17,8 +17,8 @@ func samples() []Message {
 	run := uuid.UUID{9, 9}
 	return []Message{
 		&AppendChunks{Gen: gen, Run: run, Seq: 12, Chunks: []WireChunk{
-			{Log: log, Partitions: 12, Base: 100, HighWatermark: 90, Start: 3, Batch: []byte("one")},
-			{Log: other, Partitions: 1, Base: 0, Internal: true, Batch: []byte("twotwo")},
+			{Log: log, Layout: 12, Base: 100, HighWatermark: 90, Start: 3, Batch: []byte("one")},
+			{Log: other, Layout: 1, Base: 0, Internal: true, Batch: []byte("twotwo")},
 		}},
 		&Ack{Gen: gen, Seq: 12},
 		&Ack{Gen: gen, Seq: 13, Refused: []Refusal{{Log: log, Why: ReasonExpected, Expected: 77}, {Log: other, Why: ReasonUnknownTopic}}},

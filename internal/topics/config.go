@@ -94,6 +94,12 @@ func (c *Config) setDefaults() error {
 		MaxRecordBytes: new(1 << 20),
 		SegmentBytes:   new(int64(128 << 20)),
 		SegmentMS:      new((24 * time.Hour).Milliseconds()),
+
+		Partitioner:        new(topology.PartitionerRing),
+		CleanupPolicy:      new(topology.CleanupDelete),
+		DeleteRetentionMS:  new((24 * time.Hour).Milliseconds()),
+		MinCompactionLagMS: new(int64(0)),
+		TimestampType:      new(topology.CreateTime),
 	})
 	setDefault(&c.MaxTopics, 20000)
 	setDefault(&c.MaxRecordBytes, 16<<20)

@@ -295,17 +295,16 @@ func (c *Catalogue) Known(id uuid.UUID) Knowledge {
 	return Unknown
 }
 
-// Partitions is how many partitions the topic with that id has, or the topic of that positions log; 0 when it does not live,
-// as far as is known here.
-func (c *Catalogue) Partitions(id uuid.UUID) int {
+// Layout returns the layout of a topic or its offsets log, or 0 if the id is unknown or deleted.
+func (c *Catalogue) Layout(id uuid.UUID) topology.Layout {
 	if v, ok := c.byID.Load(id); ok {
-		return v.(*entry).Topic.Partitions
+		return v.(*entry).Topic.Layout()
 	}
 	if id == topology.AccountsTopic.ID {
-		return topology.AccountsTopic.Partitions
+		return topology.AccountsTopic.Layout()
 	}
 	if isInternal(id) {
-		return topology.TopicsTopic.Partitions
+		return topology.TopicsTopic.Layout()
 	}
 	return 0
 }

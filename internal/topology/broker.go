@@ -22,6 +22,6 @@ type BrokerInfo struct {
 // TopicDataID names the stretch of a log: who asks for records or ends says of which generation.
 type TopicDataID struct {
 	Log        LogID        `json:"log"`
-	Partitions int          `json:"partitions"`
+	Layout     Layout       `json:"partitions"`
 	Generation GenerationID `json:"generation"`
 }

@@ -31,14 +31,14 @@ var Genesis = GenerationID{Start: token.Min, Version: 0}
 
 // LogEnd is where a decision ends a log: the next stretch begins at End (O2). Start is the first offset that is kept (P9).
 type LogEnd struct {
-	Log        LogID  `json:"log"`
-	Partitions int    `json:"partitions"` // of the topic: places the log on the ring
-	Start      Offset `json:"start"`
-	End        Offset `json:"end"`
+	Log    LogID  `json:"log"`
+	Layout Layout `json:"partitions"` // of the topic: places the log on the ring
+	Start  Offset `json:"start"`
+	End    Offset `json:"end"`
 }
 
 // Token is where the partition of the log starts on the ring: the leader of the range that contains it leads the log.
-func (e LogEnd) Token() token.Token { return token.At(e.Partitions, int(e.Log.Partition)) }
+func (e LogEnd) Token() token.Token { return e.Layout.Token(e.Log.Partition) }
 
 // CompareLogs orders logs by topic and partition.
 func CompareLogs(a, b LogID) int {
@@ -69,7 +69,7 @@ func (d *Decision) Ended(log LogID) (LogEnd, bool) {
 // LogState is what a replica tells of a log of the generation that it seals (O1).
 type LogState struct {
 	Log           LogID  `json:"log"`
-	Partitions    int    `json:"partitions"`
+	Layout        Layout `json:"partitions"`
 	Start         Offset `json:"start"`          // P9
 	End           Offset `json:"end"`            // durable end of the stretch, or where that begins when the replica holds nothing of it
 	HighWatermark Offset `json:"highWatermark"`  // highest that the replica knows
@@ -78,11 +78,11 @@ type LogState struct {
 
 // Piece is a part of a log that a replica lacks and Source holds.
 type Piece struct {
-	Log        LogID   `json:"log"`
-	Partitions int     `json:"partitions"`
-	From       Offset  `json:"from"`
-	To         Offset  `json:"to"`
-	Source     Ordinal `json:"source"`
+	Log    LogID   `json:"log"`
+	Layout Layout  `json:"partitions"`
+	From   Offset  `json:"from"`
+	To     Offset  `json:"to"`
+	Source Ordinal `json:"source"`
 }
 
 // Majority is how many of n replicas decide and acknowledge.

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -27,6 +28,46 @@ type TopicConfig struct {
 	MaxRecordBytes *int   `json:"maxRecordBytes,omitempty" yaml:"maxRecordBytes,omitempty"` // largest key+value+headers of a record
 	SegmentBytes   *int64 `json:"segmentBytes,omitempty" yaml:"segmentBytes,omitempty"`     // a segment file rolls at this size
 	SegmentMS      *int64 `json:"segmentMs,omitempty" yaml:"segmentMs,omitempty"`           // and at this age
+
+	// The remaining settings need Level3.
+
+	Partitioner        *Partitioner   `json:"partitioner,omitempty" yaml:"partitioner,omitempty"` // fixed at creation
+	CleanupPolicy      *CleanupPolicy `json:"cleanupPolicy,omitempty" yaml:"cleanupPolicy,omitempty"`
+	DeleteRetentionMS  *int64         `json:"deleteRetentionMs,omitempty" yaml:"deleteRetentionMs,omitempty"`   // how long compaction keeps a tombstone
+	MinCompactionLagMS *int64         `json:"minCompactionLagMs,omitempty" yaml:"minCompactionLagMs,omitempty"` // younger records are not compacted
+	TimestampType      *TimestampType `json:"timestampType,omitempty" yaml:"timestampType,omitempty"`
+}
+
+// CleanupPolicy selects how a topic discards old records.
+type CleanupPolicy string
+
+const (
+	CleanupDelete        CleanupPolicy = "delete"
+	CleanupCompact       CleanupPolicy = "compact"
+	CleanupCompactDelete CleanupPolicy = "compact,delete"
+)
+
+// Compacts reports whether the topic keeps only the latest record of each key.
+func (c TopicConfig) Compacts() bool {
+	return c.CleanupPolicy != nil && *c.CleanupPolicy != CleanupDelete
+}
+
+// Deletes reports whether RetentionMS and RetentionBytes apply.
+func (c TopicConfig) Deletes() bool {
+	return c.CleanupPolicy == nil || *c.CleanupPolicy != CleanupCompact
+}
+
+// TimestampType selects whether consumers see the producer's or the broker's timestamp.
+type TimestampType string
+
+const (
+	CreateTime    TimestampType = "CreateTime"
+	LogAppendTime TimestampType = "LogAppendTime"
+)
+
+// UsesAppendTime reports whether the append time replaces the producer's timestamps.
+func (c TopicConfig) UsesAppendTime() bool {
+	return c.TimestampType != nil && *c.TimestampType == LogAppendTime
 }
 
 // Topic is a record of the topics log (T1).
@@ -38,7 +79,13 @@ type Topic struct {
 	State      TopicState  `json:"state"`
 	Created    time.Time   `json:"created"`
 	Updated    time.Time   `json:"updated"`
+
+	// FixedLayout is 0 if the layout equals Partitions, as it does below Level3. Use Layout.
+	FixedLayout Layout `json:"layout,omitempty"`
 }
+
+// Layout returns the placement of the topic's partitions and of their offset logs.
+func (t Topic) Layout() Layout { return cmp.Or(t.FixedLayout, Layout(t.Partitions)) }
 
 // Log is the log of one partition of t.
 func (t Topic) Log(p Partition) LogID { return LogID{Topic: t.ID, Partition: p} }
@@ -50,7 +97,7 @@ func (t Topic) PartitionOf(tok token.Token) Partition {
 
 // PartitionToken is the start token of a partition: the leader of the range that contains it leads the partition, and
 // the client protocol names the partition by it.
-func (t Topic) PartitionToken(p Partition) token.Token { return token.At(t.Partitions, int(p)) }
+func (t Topic) PartitionToken(p Partition) token.Token { return t.Layout().Token(p) }
 
 // TopicsTopic is the internal topic whose records are the topics (T1), keyed by name.
 var TopicsTopic = Topic{

@@ -1,11 +1,13 @@
 package topology
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +24,11 @@ type Change[T any] struct {
 func (c *Change[T]) parse(name string, b json.RawMessage) error {
 	c.Set, c.Value = true, nil
 	if err := json.Unmarshal(b, &c.Value); err != nil {
-		return fmt.Errorf("config.%s is %.40s; must be an integer, or null for the default", name, b)
+		want := "an integer"
+		if reflect.TypeFor[T]().Kind() == reflect.String {
+			want = "a string"
+		}
+		return fmt.Errorf("config.%s is %.40s; must be %s, or null for the default", name, b, want)
 	}
 	return nil
 }
@@ -38,11 +44,16 @@ func (c Change[T]) apply(to **T) {
 
 // TopicPatch changes settings of a topic: those that are Set, and no others.
 type TopicPatch struct {
-	RetentionMS    Change[int64] `json:"retentionMs,omitzero"`
-	RetentionBytes Change[int64] `json:"retentionBytes,omitzero"`
-	MaxRecordBytes Change[int]   `json:"maxRecordBytes,omitzero"`
-	SegmentBytes   Change[int64] `json:"segmentBytes,omitzero"`
-	SegmentMS      Change[int64] `json:"segmentMs,omitzero"`
+	RetentionMS        Change[int64]         `json:"retentionMs,omitzero"`
+	RetentionBytes     Change[int64]         `json:"retentionBytes,omitzero"`
+	MaxRecordBytes     Change[int]           `json:"maxRecordBytes,omitzero"`
+	SegmentBytes       Change[int64]         `json:"segmentBytes,omitzero"`
+	SegmentMS          Change[int64]         `json:"segmentMs,omitzero"`
+	Partitioner        Change[Partitioner]   `json:"partitioner,omitzero"`
+	CleanupPolicy      Change[CleanupPolicy] `json:"cleanupPolicy,omitzero"`
+	DeleteRetentionMS  Change[int64]         `json:"deleteRetentionMs,omitzero"`
+	MinCompactionLagMS Change[int64]         `json:"minCompactionLagMs,omitzero"`
+	TimestampType      Change[TimestampType] `json:"timestampType,omitzero"`
 }
 
 // UnmarshalJSON reads a JSON object. Errors name the setting that is wrong or unknown and what is allowed.
@@ -52,11 +63,16 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 		return errors.New("config must be a JSON object")
 	}
 	parsers := map[string]func(string, json.RawMessage) error{
-		"retentionMs":    p.RetentionMS.parse,
-		"retentionBytes": p.RetentionBytes.parse,
-		"maxRecordBytes": p.MaxRecordBytes.parse,
-		"segmentBytes":   p.SegmentBytes.parse,
-		"segmentMs":      p.SegmentMS.parse,
+		"retentionMs":        p.RetentionMS.parse,
+		"retentionBytes":     p.RetentionBytes.parse,
+		"maxRecordBytes":     p.MaxRecordBytes.parse,
+		"segmentBytes":       p.SegmentBytes.parse,
+		"segmentMs":          p.SegmentMS.parse,
+		"partitioner":        p.Partitioner.parse,
+		"cleanupPolicy":      p.CleanupPolicy.parse,
+		"deleteRetentionMs":  p.DeleteRetentionMS.parse,
+		"minCompactionLagMs": p.MinCompactionLagMS.parse,
+		"timestampType":      p.TimestampType.parse,
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		parse := parsers[name]
@@ -78,6 +94,11 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	p.MaxRecordBytes.apply(&c.MaxRecordBytes)
 	p.SegmentBytes.apply(&c.SegmentBytes)
 	p.SegmentMS.apply(&c.SegmentMS)
+	p.Partitioner.apply(&c.Partitioner)
+	p.CleanupPolicy.apply(&c.CleanupPolicy)
+	p.DeleteRetentionMS.apply(&c.DeleteRetentionMS)
+	p.MinCompactionLagMS.apply(&c.MinCompactionLagMS)
+	p.TimestampType.apply(&c.TimestampType)
 	return c
 }
 
@@ -88,6 +109,11 @@ func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
 	orDefault(&c.MaxRecordBytes, defaults.MaxRecordBytes)
 	orDefault(&c.SegmentBytes, defaults.SegmentBytes)
 	orDefault(&c.SegmentMS, defaults.SegmentMS)
+	orDefault(&c.Partitioner, defaults.Partitioner)
+	orDefault(&c.CleanupPolicy, defaults.CleanupPolicy)
+	orDefault(&c.DeleteRetentionMS, defaults.DeleteRetentionMS)
+	orDefault(&c.MinCompactionLagMS, defaults.MinCompactionLagMS)
+	orDefault(&c.TimestampType, defaults.TimestampType)
 	return c
 }
 
@@ -97,13 +123,8 @@ func orDefault[T any](v **T, def *T) {
 	}
 }
 
-// Equal tells whether c and o say the same.
-func (c TopicConfig) Equal(o TopicConfig) bool {
-	return same(c.RetentionMS, o.RetentionMS) && same(c.RetentionBytes, o.RetentionBytes) &&
-		same(c.MaxRecordBytes, o.MaxRecordBytes) && same(c.SegmentBytes, o.SegmentBytes) && same(c.SegmentMS, o.SegmentMS)
-}
-
-func same[T comparable](a, b *T) bool { return a == b || a != nil && b != nil && *a == *b }
+// Equal reports whether c and o have the same settings.
+func (c TopicConfig) Equal(o TopicConfig) bool { return reflect.DeepEqual(c, o) }
 
 // Bounds of the settings of a topic.
 const (
@@ -127,6 +148,8 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 		{"maxRecordBytes", widen(c.MaxRecordBytes), 1, int64(maxRecordBytes), false},
 		{"segmentBytes", c.SegmentBytes, MinSegmentBytes, MaxSegmentBytes, false},
 		{"segmentMs", c.SegmentMS, MinSegmentMS, maxMS, false},
+		{"deleteRetentionMs", c.DeleteRetentionMS, 0, maxMS, false},
+		{"minCompactionLagMs", c.MinCompactionLagMS, 0, maxMS, false},
 	} {
 		if s.value == nil || s.none && *s.value == -1 || *s.value >= s.min && *s.value <= s.max {
 			continue
@@ -137,7 +160,18 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 		}
 		return fmt.Errorf("%w config: %s is %d; must be %s%d to %d", ErrInvalid, s.name, *s.value, none, s.min, s.max)
 	}
-	return nil
+	return cmp.Or(
+		checkChoice("partitioner", c.Partitioner, PartitionerRing, PartitionerMurmur2, PartitionerCRC32, PartitionerFNV1a),
+		checkChoice("cleanupPolicy", c.CleanupPolicy, CleanupDelete, CleanupCompact, CleanupCompactDelete),
+		checkChoice("timestampType", c.TimestampType, CreateTime, LogAppendTime),
+	)
+}
+
+func checkChoice[T ~string](name string, value *T, choices ...T) error {
+	if value == nil || slices.Contains(choices, *value) {
+		return nil
+	}
+	return fmt.Errorf("%w config: %s is %.40q; must be one of %q", ErrInvalid, name, *value, choices)
 }
 
 func widen(v *int) *int64 {

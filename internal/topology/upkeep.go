@@ -27,7 +27,7 @@ type Holding struct {
 	Log           LogID  `json:"log"`
 	Name          string `json:"name"`                // of the topic
 	Positions     bool   `json:"positions,omitempty"` // the log is the companion of the topic, with the positions of its groups
-	Partitions    int    `json:"partitions"`
+	Layout        Layout `json:"partitions"`
 	Start         Offset `json:"start"`
 	End           Offset `json:"end"`
 	HighWatermark Offset `json:"highWatermark"`
@@ -37,7 +37,7 @@ type Holding struct {
 
 // LogEnd is what the holder knows of where the log ends, for a decision.
 func (h *Holding) LogEnd() LogEnd {
-	return LogEnd{Log: h.Log, Partitions: h.Partitions, Start: h.Start, End: max(h.End, h.HighWatermark)}
+	return LogEnd{Log: h.Log, Layout: h.Layout, Start: h.Start, End: max(h.End, h.HighWatermark)}
 }
 
 // Holdings is one page of what a broker holds, by topic id and partition.

@@ -112,7 +112,7 @@ func (c *comparison) subjects(v *View) []subject {
 			if s == nil {
 				s = &subject{Holding: h, name: nameOf(&h)}
 				all[h.Log] = s
-				if g, ok := covering(c.open, token.At(h.Partitions, int(h.Log.Partition))); ok {
+				if g, ok := covering(c.open, h.Layout.Token(h.Log.Partition)); ok {
 					for _, r := range g.Replicas {
 						if _, answers := v.Logs[r.Ordinal]; answers {
 							s.replicas = append(s.replicas, r.Ordinal)
@@ -312,7 +312,7 @@ func (c *comparison) sum(ctx context.Context, s *subject, o topology.Ordinal, fr
 
 // closedByForce tells whether an operator closed a generation of the log's range (O17): offsets are left out then.
 func (c *comparison) closedByForce(ctx context.Context, s *subject) (bool, error) {
-	at := token.At(s.Partitions, int(s.Log.Partition))
+	at := s.Layout.Token(s.Log.Partition)
 	g, _ := covering(c.open, at)
 	if forced, known := c.forced[g.Start]; known {
 		return forced, nil

@@ -226,7 +226,7 @@ func (all holders) within(of token.Range) (logs []topology.Holding, bytes int64)
 				most = h
 			}
 		}
-		if of.Contains(token.At(most.Partitions, int(most.Log.Partition))) {
+		if of.Contains(most.Layout.Token(most.Log.Partition)) {
 			logs = append(logs, most)
 			bytes += most.Bytes
 		}

@@ -154,7 +154,7 @@ func (r *replica) states(g topology.Generation) []topology.LogState {
 		if h.Version != g.Version {
 			h.End = begin
 		}
-		list = append(list, topology.LogState{Log: h.Log, Partitions: h.Partitions, Start: h.Start, End: max(h.End, begin), HighWatermark: h.HighWatermark})
+		list = append(list, topology.LogState{Log: h.Log, Layout: h.Layout, Start: h.Start, End: max(h.End, begin), HighWatermark: h.HighWatermark})
 	}
 	return list
 }

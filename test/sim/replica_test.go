@@ -40,7 +40,7 @@ type flight struct {
 	chunks []*chunk
 }
 
-// Known and Partitions make it a replication.TopicView.
+// Known and Layout make it a replication.TopicView.
 func (r *replica) Known(t uuid.UUID) replication.Knowledge {
 	if r.knows[t] {
 		return replication.TopicKnown
@@ -48,9 +48,9 @@ func (r *replica) Known(t uuid.UUID) replication.Knowledge {
 	return replication.TopicUnknown
 }
 
-func (r *replica) Partitions(t uuid.UUID) int {
+func (r *replica) Layout(t uuid.UUID) topology.Layout {
 	if r.knows[t] {
-		return r.b.s.partitions(t)
+		return topology.Layout(r.b.s.partitions(t))
 	}
 	return 0
 }
@@ -254,7 +254,7 @@ func (r *replica) store(e replication.Store) {
 	if len(e.Topics) > 0 {
 		err := b.disk.kv.Update(true, func(put func(key, value []byte), _ func(key []byte)) {
 			for _, t := range e.Topics {
-				put(append([]byte("g/parts/"), t.Topic[:]...), binary.BigEndian.AppendUint32(nil, uint32(t.Partitions)))
+				put(append([]byte("g/parts/"), t.Topic[:]...), binary.BigEndian.AppendUint32(nil, uint32(t.Layout)))
 			}
 		})
 		if err != nil {
@@ -379,7 +379,7 @@ func (r *replica) held(log topology.LogID, version topology.Version, begin topol
 		}
 	}
 	return replication.Held{
-		Log: log, Partitions: r.b.s.partitions(log.Topic), Start: info.Start, End: end,
+		Log: log, Layout: topology.Layout(r.b.s.partitions(log.Topic)), Start: info.Start, End: end,
 		HighWatermark: store.HighWatermark(log), Version: info.Version,
 	}
 }

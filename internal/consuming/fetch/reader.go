@@ -60,8 +60,8 @@ func NewReader(cfg Config) *Reader {
 }
 
 // ReadLog reads an internal log, outside the memory budget and the catch-up limit.
-func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, partitions int, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
-	r, buf, err := rd.logs.read(ctx, log, partitions, from, maxBytes, buf, &Slot{})
+func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	r, buf, err := rd.logs.read(ctx, log, layout, from, maxBytes, buf, &Slot{})
 	return r.ReadResult, buf, err
 }
 
@@ -74,7 +74,7 @@ func (rd *Reader) KeepRemote(log topology.LogID, from topology.Offset, batches [
 // that contains from. Next is the offset to resume at, and equals from if no replica with the
 // records responds. Ranges that no replica has are reported as Damaged.
 type Remote interface {
-	ReadRemote(ctx context.Context, log topology.LogID, partitions int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	ReadRemote(ctx context.Context, log topology.LogID, layout topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }
 
 // Read reads batches into the buffer of w, filling gaps from other replicas. Its errors include
@@ -90,7 +90,7 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 	if !w.Reserve(0, 0) {
 		return Result{}, ErrNoMemory
 	}
-	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Partitions, from, maxBytes, w.read, turn)
+	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
 	return r, err
 }
@@ -117,7 +117,7 @@ type logReader struct {
 //
 // A remote read releases the slot while it waits, requests at least ReadBytes, and caches the
 // excess over maxBytes.
-func (l logReader) read(ctx context.Context, log topology.LogID, partitions int, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
+func (l logReader) read(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
 	r, buf, err := l.logs.Read(log, from, maxBytes, buf)
 	if err != nil || l.remote == nil {
 		return Result{r, false}, buf, err
@@ -134,7 +134,7 @@ func (l logReader) read(ctx context.Context, log topology.LogID, partitions int,
 	}
 	held := turn.held
 	turn.Release()
-	r, buf, err = l.remote.ReadRemote(ctx, log, partitions, from, hole.To, max(maxBytes, ReadBytes), buf)
+	r, buf, err = l.remote.ReadRemote(ctx, log, layout, from, hole.To, max(maxBytes, ReadBytes), buf)
 	if err == nil {
 		err = turn.Acquire(ctx, held)
 	}

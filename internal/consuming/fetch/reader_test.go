@@ -37,7 +37,7 @@ type fakeRemote struct {
 	hook  func()
 }
 
-func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ int, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
 	d.asked++
 	if d.hook != nil {
 		d.hook()

@@ -22,7 +22,7 @@ type Config struct {
 	Leadership  Leadership
 	Generations Generations
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
-	ReadLog func(ctx context.Context, log topology.LogID, partitions int, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	ReadLog func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	// Standalone means that no other broker writes the logs, so List can rely on the cache.
 	Standalone    bool
 	AppendTimeout time.Duration

@@ -102,7 +102,7 @@ func (s *Store) replay(l *Log, upto topology.Offset) error {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.AppendTimeout)
 	defer cancel()
 	for l.applied < upto {
-		r, b, err := s.cfg.ReadLog(ctx, l.id, l.partitions, l.applied, replayBytes, buf)
+		r, b, err := s.cfg.ReadLog(ctx, l.id, l.layout, l.applied, replayBytes, buf)
 		buf = b
 		if err != nil {
 			return fmt.Errorf("read offsets log %s/%d at %d: %w", l.id.Topic, l.id.Partition, l.applied, err)

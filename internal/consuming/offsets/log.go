@@ -15,11 +15,11 @@ import (
 // Log is the in-memory state of one offsets log, with its pending changes. Only the partition's
 // leader writes the log, one append at a time.
 type Log struct {
-	id         topology.LogID // of the offsets log
-	Source     topology.LogID // the consumed partition
-	partitions int            // partitions of the topic
-	start      token.Token    // of the partition
-	version    topology.Version
+	id      topology.LogID // of the offsets log
+	Source  topology.LogID // the consumed partition
+	layout  topology.Layout
+	start   token.Token // of the partition
+	version topology.Version
 
 	mu      sync.Mutex
 	retired error               // set once the topic is deleted or leadership is lost
@@ -78,7 +78,7 @@ func parseChange(key string, value []byte) (Change, error) {
 func newLog(t topology.Topic, p topology.Partition, under topology.Version) *Log {
 	of := t.Log(p)
 	return &Log{
-		id: of.Positions(), Source: of, partitions: t.Partitions, start: t.PartitionToken(p), version: under, saved: -1,
+		id: of.Positions(), Source: of, layout: t.Layout(), start: t.PartitionToken(p), version: under, saved: -1,
 		entries: map[string]Entry{}, aux: map[string]Change{}, suspects: map[string]suspectRange{},
 	}
 }

@@ -122,7 +122,7 @@ func (c *Cluster) Holdings(_ context.Context, o topology.Ordinal) ([]topology.Ho
 	for _, l := range m.Copies {
 		held := int64(l.End-l.Start) - int64(len(l.Lacks))
 		list = append(list, topology.Holding{
-			Log: topology.LogID{Topic: numbered(0xa0, len(l.Topic)), Partition: topology.Partition(l.Partition)}, Name: l.Topic, Partitions: partitions,
+			Log: topology.LogID{Topic: numbered(0xa0, len(l.Topic)), Partition: topology.Partition(l.Partition)}, Name: l.Topic, Layout: partitions,
 			Start: l.Start, End: l.End, HighWatermark: l.End, Bytes: held * recordBytes, Lacks: int64(len(l.Lacks)),
 		})
 	}
