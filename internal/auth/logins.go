@@ -81,7 +81,11 @@ func newBudget() *rate.Limiter { return rate.NewLimiter(rate.Every(failureInterv
 
 func (l *logins) check(ctx context.Context, u *user, cr core.Credentials) error {
 	var buf [128]byte
-	fingerprint := sha256.Sum256(append(append(buf[:0], u.SHA256.StoredKey...), cr.Password...))
+	secret := append(append(buf[:0], u.SHA256.StoredKey...), cr.Password...)
+	if cr.SCRAM != nil {
+		secret = append(secret, u.clientKey(cr.SCRAM)...)
+	}
+	fingerprint := sha256.Sum256(secret)
 	known, exempt := l.connections.get(connectionKey{cr.RemoteAddr, cr.User})
 	if known == fingerprint {
 		return nil
@@ -90,14 +94,14 @@ func (l *logins) check(ctx context.Context, u *user, cr core.Credentials) error 
 	if exempt {
 		l.connections.put(connectionKey{cr.RemoteAddr, name}, digest{})
 	}
-	err := l.verify(ctx, u, cr.Password, attempt{clientKey{sourceOf(cr.RemoteAddr), name}, fingerprint})
+	err := l.verify(ctx, u, cr, attempt{clientKey{sourceOf(cr.RemoteAddr), name}, fingerprint})
 	if err == nil {
 		l.connections.put(connectionKey{cr.RemoteAddr, name}, fingerprint)
 	}
 	return err
 }
 
-func (l *logins) verify(ctx context.Context, u *user, password string, a attempt) error {
+func (l *logins) verify(ctx context.Context, u *user, cr core.Credentials, a attempt) error {
 	if done, err := l.settle(a, unverified); done {
 		return err
 	}
@@ -111,7 +115,7 @@ func (l *logins) verify(ctx context.Context, u *user, password string, a attempt
 		return err
 	}
 	v := wrong
-	if u.hasPassword(password) {
+	if cr.SCRAM != nil && u.hasProof(cr.SCRAM) || cr.SCRAM == nil && u.hasPassword(cr.Password) {
 		v = right
 	}
 	_, err := l.settle(a, v)

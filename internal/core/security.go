@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"crypto"
 	"crypto/x509"
 	"time"
 
@@ -22,9 +23,30 @@ const (
 // Credentials are what a client presented. A password or token takes precedence over a certificate.
 type Credentials struct {
 	User, Password string
+	SCRAM          *SCRAMProof       // instead of Password
 	Token          string            // API token or JWT
 	Certificate    *x509.Certificate // verified by the TLS handshake
 	RemoteAddr     string            // for the failed-login limit and the audit log
+}
+
+// SCRAMProof shows that a client knows a password, without revealing it (RFC 5802).
+type SCRAMProof struct {
+	Hash    crypto.Hash // SHA256 or SHA512
+	Message []byte      // the exchange, which must include a fresh nonce from this broker
+	Proof   []byte
+}
+
+// SCRAMKey is what a transport needs to challenge a client and to sign the exchange.
+type SCRAMKey struct {
+	Salt       []byte
+	Iterations int
+	ServerKey  []byte
+}
+
+// SCRAMKeys looks up SCRAM keys.
+type SCRAMKeys interface {
+	// SCRAMKey also succeeds for an unknown user, whose proof is rejected later.
+	SCRAMKey(user string, hash crypto.Hash) (SCRAMKey, error)
 }
 
 // Authenticator verifies credentials.
