@@ -311,6 +311,8 @@ func (s *Settings) checkPorts(given map[string]value, _ system) error {
 		{"producer-binary-port", s.ProducerBinaryPort},
 		{"gossip-port", s.GossipPort},
 		{"gossip-data-port", s.GossipDataPort},
+		{"kafka-port", s.Kafka.Port},
+		{"kafka-external-port", s.KafkaExternal.Port},
 	} {
 		if other, ok := taken[p.port]; ok && p.port != 0 {
 			return refuse(p.name, given[p.name], other+" uses the same port; each listener needs its own")

@@ -42,6 +42,8 @@ type Settings struct {
 	GossipDataPort     int    // between brokers: records
 	MaxConnections     int    // at one time, on each HTTP port
 
+	Kafka, KafkaExternal KafkaListener
+
 	TLS, PeerTLS TLS
 
 	// How records are stored.

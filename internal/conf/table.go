@@ -119,10 +119,11 @@ var table = slices.Concat(
 		port("producer-binary-port", "9254", "Port for the binary produce protocol.", func(s *Settings) *int { return &s.ProducerBinaryPort }),
 		port("gossip-port", "9255", "Interbroker port for leadership and other control traffic.", func(s *Settings) *int { return &s.GossipPort }),
 		port("gossip-data-port", "9256", "Interbroker port for records.", func(s *Settings) *int { return &s.GossipDataPort }),
-		number("max-connections", "10000", 1, 1_000_000, "Maximum concurrent connections on each HTTP port and on the binary port. Connections are also "+
+		number("max-connections", "10000", 1, 1_000_000, "Maximum concurrent connections on each client port. Connections are also "+
 			"rejected when the total across ports would leave too few file descriptors for logs (`ulimit -n`).",
 			func(s *Settings) *int { return &s.MaxConnections }),
 	),
+	section(network, everyone, kafkaSettings...),
 	section(storage, everyone,
 		text("data-dir", "data", "a folder", "Directory for all broker data. It belongs to one broker and can be used by one process at a time.",
 			func(s *Settings) *string { return &s.DataDir }),

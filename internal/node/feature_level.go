@@ -95,13 +95,16 @@ func (n *node) upgrade(ctx context.Context) error {
 	return nil
 }
 
+// selfInfo is what this broker tells its peers about itself.
+func (n *node) selfInfo() topology.BrokerInfo {
+	self := n.owner.Self()
+	self.Levels, self.Kafka = n.levels(), n.listeners.kafka.advertised
+	return self
+}
+
 // connectOwnership registers ownership with the gossiper and adds the levels to what they exchange.
 func (n *node) connectOwnership() {
-	n.gossip.SetSelf(func() topology.BrokerInfo {
-		self := n.owner.Self()
-		self.Levels = n.levels()
-		return self
-	})
+	n.gossip.SetSelf(n.selfInfo)
 	n.gossip.SetAdmission(func(peer topology.BrokerInfo) error {
 		if err := n.owner.Admit(peer); err != nil {
 			return err

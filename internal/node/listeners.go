@@ -25,6 +25,7 @@ type listeners struct {
 
 	client, producer, consumer, metrics *httpd.Server
 	binary                              *polar.Server
+	kafka                               kafkaListeners
 	produceAPI                          *producehttp.Handler
 	fast                                *producehttp.FastPath // serves plain produce requests ahead of client and producer
 }
@@ -182,6 +183,6 @@ func (n *node) runListeners(ctx context.Context) error {
 	}()
 	return layered(delayed,
 		n.listeners.metrics.Run,
-		parallel(n.listeners.client.Run, n.listeners.producer.Run, n.listeners.consumer.Run, n.listeners.binary.Run, n.listeners.fast.Run),
+		parallel(n.listeners.client.Run, n.listeners.producer.Run, n.listeners.consumer.Run, n.listeners.binary.Run, n.listeners.fast.Run, n.listeners.kafka.run),
 	)
 }

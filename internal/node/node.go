@@ -94,7 +94,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.loadTLS, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeAccounts, n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openGossip,
+		n.makeAccounts, n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err

@@ -35,6 +35,7 @@ type Config struct {
 // Endpoints describes the bound listeners of a broker.
 type Endpoints struct {
 	ClientAddr, MetricsAddr, BinaryAddr string // HOST:PORT
+	KafkaAddr                           string // as advertised; empty if the listener is off
 
 	Core   core.Broker // the same operations, for callers in this process
 	Routes []string    // "METHOD /path" patterns of each HTTP listener
@@ -96,7 +97,10 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 		Int64("memoryLimit", memoryLimit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
 	if cfg.Opened != nil {
 		l := &n.listeners
-		cfg.Opened(Endpoints{ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(), Core: n.core, Routes: l.routes})
+		cfg.Opened(Endpoints{
+			ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(),
+			KafkaAddr: l.kafka.advertised[0], Core: n.core, Routes: l.routes,
+		})
 	}
 	if err = n.serve(ctx); err == nil {
 		err = n.drainErr

@@ -16,8 +16,13 @@ type BrokerInfo struct {
 	Version   string    `json:"version"`   // of the program
 	ReadyFrom int64     `json:"readyFrom"` // when the process started, ms since the epoch
 
-	Levels FeatureLevels `json:"levels,omitzero"`
+	Levels FeatureLevels  `json:"levels,omitzero"`
+	Kafka  KafkaAddresses `json:"kafka,omitzero"`
 }
+
+// KafkaAddresses holds the advertised HOST:PORT of the internal and the external Kafka listener, or
+// "" for one that is off.
+type KafkaAddresses [2]string
 
 // TopicDataID names the stretch of a log: who asks for records or ends says of which generation.
 type TopicDataID struct {

@@ -29,6 +29,7 @@ const (
 	ConsumePort  = 9252
 	MetricsPort  = 9253
 	BinaryPort   = 9254
+	KafkaPort    = 9092 // only with SKEIN_KAFKA_PORT
 	readyTimeout = 30 * time.Second
 )
 

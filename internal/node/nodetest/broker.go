@@ -44,7 +44,7 @@ func Start(t testing.TB, flags ...string) *Broker {
 		"--brokers=127.0.0.1", "--ordinal=0", "--data-dir=" + t.TempDir(),
 		"--flush=interval", "--reserve-bytes=1MiB",
 		"--client-port=0", "--producer-port=0", "--consumer-port=0", "--metrics-port=0",
-		"--producer-binary-port=0", "--gossip-port=0", "--gossip-data-port=0",
+		"--producer-binary-port=0", "--gossip-port=0", "--gossip-data-port=0", "--kafka-port=0",
 	}, flags...)))
 	settings, err := conf.Load(set, func(string) (string, bool) { return "", false })
 	b.must(err)

@@ -1,0 +1,85 @@
+package conf
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// KafkaListener configures one port for Kafka clients.
+type KafkaListener struct {
+	Enabled   bool
+	Port      int
+	Advertise string // template; see Address
+}
+
+const advertiseSyntax = "HOST or HOST:PORT, in which {host}, {ordinal} and {ordinal+N} are replaced"
+
+var kafkaSettings = []Setting{
+	kafkaPort("kafka-port", "Port for Kafka clients ([kafka.md](kafka.md)). `broker dev` defaults to 9092.",
+		func(s *Settings) *KafkaListener { return &s.Kafka }),
+	kafkaAdvertise("kafka-advertise", "Address at which clients of `kafka-port` reach this broker. Defaults to the broker's host and that port.",
+		func(s *Settings) *KafkaListener { return &s.Kafka }),
+	kafkaPort("kafka-external-port", "Second Kafka port, for clients that reach the brokers at other addresses, such as from outside Kubernetes.",
+		func(s *Settings) *KafkaListener { return &s.KafkaExternal }),
+	kafkaAdvertise("kafka-external-advertise", "Address at which clients of `kafka-external-port` reach this broker, such as "+
+		"`skein-{ordinal}.example.com:9094` or `example.com:{ordinal+31090}`.",
+		func(s *Settings) *KafkaListener { return &s.KafkaExternal }),
+}
+
+func kafkaPort(name, help string, at func(*Settings) *KafkaListener) Setting {
+	row := port(name, "off", help, func(s *Settings) *int { return &at(s).Port })
+	row.Allowed = "off, " + row.Allowed
+	setPort := row.set
+	row.set = func(s *Settings, v string) error {
+		at(s).Port, at(s).Enabled = 0, !strings.EqualFold(strings.TrimSpace(v), "off")
+		if !at(s).Enabled {
+			return nil
+		}
+		return setPort(s, v)
+	}
+	return row
+}
+
+func kafkaAdvertise(name, help string, at func(*Settings) *KafkaListener) Setting {
+	return Setting{Name: name, Kind: Text, Allowed: advertiseSyntax, Help: help, set: func(s *Settings, v string) error {
+		at(s).Advertise = strings.TrimSpace(v)
+		_, err := KafkaListener{Port: 1, Advertise: at(s).Advertise}.Address("host", 0)
+		return err
+	}}
+}
+
+var (
+	ordinalPlaceholder = regexp.MustCompile(`\{ordinal(\+\d{1,5})?\}`)
+	advertisedName     = regexp.MustCompile(`^[\w.-]{1,253}$`)
+)
+
+// Address returns the HOST:PORT that a broker advertises.
+func (l KafkaListener) Address(brokerHost string, ordinal topology.Ordinal) (string, error) {
+	text := ordinalPlaceholder.ReplaceAllStringFunc(cmp.Or(l.Advertise, "{host}"), func(placeholder string) string {
+		base, _ := strconv.Atoi(ordinalPlaceholder.FindStringSubmatch(placeholder)[1])
+		return strconv.Itoa(base + int(ordinal))
+	})
+	host, port, err := net.SplitHostPort(text)
+	if err != nil {
+		host, port = strings.Trim(text, "[]"), strconv.Itoa(l.Port)
+	}
+	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
+		return "", fmt.Errorf("clients cannot connect to %s; give a reachable host", host)
+	}
+	host = strings.ReplaceAll(host, "{host}", brokerHost)
+	if _, err := netip.ParseAddr(host); err != nil && !advertisedName.MatchString(host) || strings.Contains(text, "/") {
+		return "", errors.New("must be one address without a scheme: " + advertiseSyntax)
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return "", fmt.Errorf("port %q must be 1 to 65535", port)
+	}
+	return net.JoinHostPort(host, port), nil
+}

@@ -1,0 +1,81 @@
+package kafka
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// supportedAPIs lists every request that the server handles, except ApiVersions.
+func supportedAPIs(cfg *Config) []api {
+	return slices.Concat(
+		metadataAPI{cfg}.apis(),
+		saslAPI{cfg}.apis(),
+	)
+}
+
+// api serves one request type in the versions [min, max].
+type api struct {
+	key, min, max int16
+	// start runs after all earlier requests of the connection have started, and those that are not
+	// pipelined have finished.
+	start func(context.Context, *call, kmsg.Request) finisher
+	// pipelined lets the next request start before this one finishes.
+	pipelined bool
+}
+
+// A finisher waits for the outcome of a request. Each is called exactly once, in request order,
+// even if the client is gone. A nil response sends nothing, and an error closes the connection.
+type finisher func() (kmsg.Response, error)
+
+// handle declares a request that runs alone on its connection. fn may block. A long poll must end
+// when the caller's Draining channel closes, which also happens when the client disconnects.
+func handle[R kmsg.Request](min, max int16, fn func(context.Context, *call, R) kmsg.Response) api {
+	var kind R
+	return api{key: kind.Key(), min: min, max: max, start: func(ctx context.Context, c *call, req kmsg.Request) finisher {
+		return func() (kmsg.Response, error) { return fn(ctx, c, req.(R)), nil }
+	}}
+}
+
+// pipeline declares a request that overlaps with the following ones. The connection is not read
+// while start blocks.
+func pipeline[R kmsg.Request](min, max int16, start func(context.Context, *call, R) finisher) api {
+	var kind R
+	return api{key: kind.Key(), min: min, max: max, pipelined: true, start: func(ctx context.Context, c *call, req kmsg.Request) finisher {
+		return start(ctx, c, req.(R))
+	}}
+}
+
+// session is the state of a connection. It needs no lock, provided that the finishers of pipelined
+// requests do not use it.
+type session struct {
+	caller     core.Caller
+	remoteAddr net.Addr
+	// software and softwareVersion name the client library. Both are empty before ApiVersions v3.
+	software, softwareVersion string
+
+	login login
+}
+
+// call is one request in progress.
+type call struct {
+	*session
+	clientID string
+	// body is the encoded request. The byte slices of the decoded request alias it, but its strings
+	// do not. It is recycled after the response unless a handler retains it.
+	body *memory.Buffer
+	// reserved is the share of Config.Budget that a Produce request holds. A handler subtracts what
+	// it passes on, and the rest is released with body.
+	reserved int64
+}
+
+// vectored is a response that avoids copying its records. The connection writes its buffers instead
+// of calling AppendTo, and then releases it.
+type vectored interface {
+	buffers() net.Buffers
+	release()
+}

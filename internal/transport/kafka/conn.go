@@ -1,0 +1,177 @@
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+const (
+	maxPipelined = 32               // requests awaiting a response before reading pauses
+	loginTimeout = 30 * time.Second // from connecting until the client is authenticated
+	idleTimeout  = 10 * time.Minute // Kafka's default; clients close idle connections sooner
+	startupWait  = 10 * time.Second // for a new broker to join its cluster
+)
+
+var errTooManyConnections = errors.New("the connection limit is reached; see max-connections")
+
+// conn is a client connection. Kafka clients expect requests to take effect, and responses to
+// arrive, in the order sent. Two goroutines provide that:
+//
+//  1. The reader reserves memory for a request, decodes it, starts it and queues it.
+//  2. The writer finishes the queued requests in order, sends the responses and frees the memory.
+//
+// After a request that is not pipelined, the reader waits for the writer. It watches the socket
+// meanwhile, so that a disconnect ends a long poll. Without memory the reader stops, and TCP slows
+// the client down.
+type conn struct {
+	s       *Server
+	nc      net.Conn
+	in      *bufio.Reader
+	session session
+
+	reading     context.Context // ends when no further request will be read
+	stopReading context.CancelCauseFunc
+	queue       chan *exchange
+	finished    chan struct{} // signals the response to a request that is not pipelined
+}
+
+// exchange is a request on its way from the reader to the writer.
+type exchange struct {
+	call
+	header
+	finish    finisher
+	pipelined bool
+	decoded   int64 // held in Server.decoded
+}
+
+// serveConn reads requests until draining ends, and abandons them when ctx ends.
+func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
+	if s.cfg.TLS.Enabled() {
+		nc = s.cfg.TLS.Server(nc)
+	}
+	defer nc.Close()
+	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
+	ctx, identity, closed := httpd.WithConn(ctx)
+	defer closed()
+
+	c := &conn{
+		s: s, nc: nc, in: bufio.NewReaderSize(nc, readBufferBytes),
+		queue: make(chan *exchange, maxPipelined), finished: make(chan struct{}, 1),
+	}
+	c.reading, c.stopReading = context.WithCancelCause(draining)
+	context.AfterFunc(c.reading, func() { _ = nc.SetReadDeadline(time.Now()) })
+	c.session = session{
+		caller: core.Caller{Conn: identity, Draining: c.reading.Done()}, remoteAddr: nc.RemoteAddr(),
+		login: login{guard: s.cfg.Guard, nc: nc, disconnect: c.stopReading},
+	}
+
+	var writer sync.WaitGroup
+	writer.Go(c.writeResponses)
+	c.stopReading(contain(func() error { return c.readRequests(ctx) }))
+	close(c.queue)
+	writer.Wait()
+
+	var lost *net.OpError
+	if cause := context.Cause(c.reading); draining.Err() == nil && !errors.Is(cause, io.EOF) && !errors.As(cause, &lost) {
+		s.reject(nc, cause)
+	}
+	// Closing with unread input would reset the connection and discard the last responses.
+	if half, ok := nc.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		_ = nc.SetReadDeadline(time.Now().Add(250 * time.Millisecond))
+		_, _ = io.Copy(io.Discard, nc)
+	}
+}
+
+func (c *conn) readRequests(ctx context.Context) error {
+	if c.s.cfg.Guard != nil {
+		c.session.login.timer = time.AfterFunc(loginTimeout, func() { c.stopReading(errors.New("the client did not authenticate in time")) })
+		defer c.session.login.timer.Stop()
+	}
+	if err := c.awaitLevel(); err != nil {
+		return err
+	}
+	for c.reading.Err() == nil {
+		x := &exchange{call: call{session: &c.session}}
+		if err := c.readRequest(ctx, x); err != nil {
+			c.release(x)
+			return err
+		}
+		c.queue <- x
+		if x.pipelined {
+			continue
+		}
+		// A JoinGroup may take longer than idleTimeout, so a timeout is no error yet.
+		if _, err := c.peek(1, idleTimeout); err != nil && !isTimeout(err) {
+			return err
+		}
+		<-c.finished
+	}
+	return nil
+}
+
+// awaitLevel keeps Kafka clients out until every broker understands what they write.
+func (c *conn) awaitLevel() error {
+	cluster := c.s.cfg.Cluster
+	for end := time.Now().Add(startupWait); cluster.Level() == topology.LevelUnknown && time.Now().Before(end); {
+		if !wait.Sleep(c.reading, 50*time.Millisecond) {
+			break
+		}
+	}
+	return topology.RequireLevel(cluster.Level(), topology.Level3, "the Kafka listener")
+}
+
+func (c *conn) writeResponses() {
+	for x := range c.queue {
+		err := contain(func() error {
+			resp, err := x.finish()
+			if resp == nil || err != nil {
+				return err
+			}
+			return writeResponse(c.nc, x.header, resp, c.s.cfg.Core.Fetcher.MemoryContended)
+		})
+		if err != nil {
+			c.stopReading(err)
+			_ = c.nc.Close() // no later response may follow a missing one
+		}
+		c.release(x)
+		if !x.pipelined {
+			c.finished <- struct{}{}
+		}
+	}
+}
+
+func (c *conn) release(x *exchange) {
+	if x.body != nil {
+		x.body.Release()
+	}
+	c.s.cfg.Budget.Release(x.reserved)
+	c.s.decoded.Release(x.decoded)
+}
+
+// contain turns a panic into an error, as net/http does. Otherwise a client that retries its request
+// would stop one broker after another.
+func contain(fn func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	return fn()
+}
+
+func isTimeout(err error) bool {
+	var e net.Error
+	return errors.As(err, &e) && e.Timeout()
+}

@@ -1,0 +1,197 @@
+package kafka
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+)
+
+// Unknown topics are looked up at their leaders, or created, within these limits.
+const (
+	metadataTimeout     = 5 * time.Second
+	metadataConcurrency = 16
+)
+
+var metadataErrors = errorMap{
+	{topology.ErrInvalid, kerr.InvalidTopicException},
+	{topology.ErrConflict, kerr.PolicyViolation},
+}
+
+// metadataAPI describes brokers and partition leaders.
+type metadataAPI struct{ cfg *Config }
+
+func (m metadataAPI) apis() []api {
+	return []api{handle(0, 12, m.metadata), handle(0, 1, m.describeCluster)}
+}
+
+func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {
+	topics, err := m.resolve(ctx, c, req)
+	if err != nil {
+		c.login.disconnect(err) // the response has no error code, and an empty list would mislead
+		return nil
+	}
+	resp := kmsg.NewPtrMetadataResponse()
+	brokers := m.cfg.Cluster.Brokers()
+	resp.ClusterID, resp.ControllerID = new(m.clusterID()), controller(brokers)
+	live := make(map[topology.Ordinal]bool, len(brokers))
+	for _, b := range brokers {
+		live[b.Ordinal] = true
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
+	}
+	if req.IncludeClusterAuthorizedOperations {
+		resp.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")
+	}
+	ranges := map[topology.GenerationID]kmsg.MetadataResponseTopicPartition{} // partitions share their replica lists
+	for _, t := range topics {
+		out := kmsg.NewMetadataResponseTopic()
+		out.Topic, out.TopicID, out.ErrorCode = &t.Name, t.ID, t.errorCode()
+		out.IsInternal = t.err == nil && topology.CheckTopicName(t.Name, false) != nil
+		if req.IncludeTopicAuthorizedOperations && t.err == nil {
+			out.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceTopic, t.Name)
+		}
+		out.Partitions = make([]kmsg.MetadataResponseTopicPartition, t.Partitions)
+		for p := range out.Partitions {
+			route, _ := m.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
+			id := route.Generation.ID()
+			if _, ok := ranges[id]; !ok {
+				ranges[id] = describeRange(route.Generation, live)
+			}
+			out.Partitions[p] = ranges[id]
+			out.Partitions[p].Partition = int32(p)
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+// resolvedTopic has only the requested name or ID if err is set.
+type resolvedTopic struct {
+	topology.Topic
+	err error
+}
+
+// errorCode reports transient errors as LEADER_NOT_AVAILABLE, which every client retries.
+func (t resolvedTopic) errorCode() int16 {
+	code := metadataErrors.code(t.err)
+	if code == kerr.NotLeaderForPartition.Code || code == kerr.RequestTimedOut.Code {
+		return kerr.LeaderNotAvailable.Code
+	}
+	return code
+}
+
+// resolve returns each requested topic once.
+func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	list := sync.OnceValues(func() ([]core.TopicInfo, error) { return m.cfg.Core.Metadata.ListTopics(ctx, c.caller) })
+	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+		all, err := list()
+		for _, t := range all {
+			topics = append(topics, &resolvedTopic{Topic: t.Topic})
+		}
+		return topics, err
+	}
+
+	var lookups errgroup.Group
+	lookups.SetLimit(metadataConcurrency)
+	seen := map[any]bool{}
+	for _, want := range req.Topics {
+		t := &resolvedTopic{Topic: topology.Topic{ID: want.TopicID}}
+		var key any = t.ID
+		if t.ID == uuid.Nil && want.Topic != nil {
+			t.Name, key = *want.Topic, *want.Topic
+		}
+		if seen[key] {
+			continue
+		}
+		seen[key] = true
+		topics = append(topics, t)
+		lookups.Go(func() error {
+			if t.ID == uuid.Nil {
+				m.findByName(ctx, c, t, req.AllowAutoTopicCreation || req.Version < 4)
+				return nil
+			}
+			all, err := list()
+			if i := slices.IndexFunc(all, func(o core.TopicInfo) bool { return o.ID == t.ID }); i >= 0 {
+				t.Topic = all[i].Topic
+			} else {
+				t.err = kerr.UnknownTopicID
+			}
+			return err
+		})
+	}
+	return topics, lookups.Wait()
+}
+
+func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, create bool) {
+	found, err := m.cfg.Core.Fetcher.FindTopic(ctx, c.caller, t.Name)
+	reserved := topology.CheckTopicName(t.Name, false) != nil
+	if errors.Is(err, topology.ErrUnknownTopic) && create && !reserved {
+		var info core.TopicInfo
+		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name)
+		found = info.Topic
+	}
+	if t.err = err; err == nil {
+		t.Topic = found
+	}
+}
+
+// describeRange reports every live replica as in sync, since any of them can complete a quorum.
+func describeRange(g topology.Generation, live map[topology.Ordinal]bool) kmsg.MetadataResponseTopicPartition {
+	p := kmsg.MetadataResponseTopicPartition{Leader: int32(g.Leader), LeaderEpoch: int32(g.Version)}
+	if g.Version == 0 || !live[g.Leader] {
+		p.Leader, p.ErrorCode = -1, kerr.LeaderNotAvailable.Code
+	}
+	for _, r := range g.Replicas {
+		p.Replicas = append(p.Replicas, int32(r.Ordinal))
+		if live[r.Ordinal] {
+			p.ISR = append(p.ISR, int32(r.Ordinal))
+		} else {
+			p.OfflineReplicas = append(p.OfflineReplicas, int32(r.Ordinal))
+		}
+	}
+	return p
+}
+
+func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
+	resp := kmsg.NewPtrDescribeClusterResponse()
+	if req.EndpointType != resp.EndpointType {
+		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, new("Skein has no controllers")
+		return resp
+	}
+	brokers := m.cfg.Cluster.Brokers()
+	resp.ClusterID, resp.ControllerID = m.clusterID(), controller(brokers)
+	for _, b := range brokers {
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
+	}
+	if req.IncludeClusterAuthorizedOperations {
+		resp.ClusterAuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")
+	}
+	return resp
+}
+
+// clusterID uses Kafka's notation for a UUID.
+func (m metadataAPI) clusterID() string {
+	id := m.cfg.Cluster.ID()
+	return base64.RawURLEncoding.EncodeToString(id[:])
+}
+
+// controller picks the target of admin requests. Any broker can serve them.
+func controller(brokers []Broker) int32 { return int32(brokers[0].Ordinal) }
+
+func (b Broker) rack() *string {
+	if b.Zone == "" {
+		return nil
+	}
+	return &b.Zone
+}

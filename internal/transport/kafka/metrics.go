@@ -1,0 +1,28 @@
+package kafka
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+// Metrics are shared by the Kafka listeners of a broker.
+type Metrics struct {
+	connections prometheus.Gauge
+	rejected    prometheus.Counter
+	requests    *prometheus.CounterVec
+}
+
+// NewMetrics registers the metrics with r, which may be nil.
+func NewMetrics(r prometheus.Registerer) *Metrics {
+	with := promauto.With(r)
+	m := &Metrics{
+		connections: with.NewGauge(prometheus.GaugeOpts{Name: "skein_kafka_connections", Help: "Open Kafka connections."}),
+		rejected: with.NewCounter(prometheus.CounterOpts{
+			Name: "skein_kafka_rejected_connections_total",
+			Help: "Kafka connections closed because of an invalid request, failed authentication or a limit. The log gives the cause.",
+		}),
+		requests: with.NewCounterVec(prometheus.CounterOpts{Name: "skein_kafka_requests_total", Help: "Kafka requests by API name."}, []string{"api"}),
+	}
+	m.requests.WithLabelValues("Produce")
+	return m
+}

@@ -1,0 +1,33 @@
+package kafka
+
+import (
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// operationsOf lists the Kafka operations on each resource type, with the permission that they need.
+var operationsOf = map[core.ResourceType]map[kmsg.ACLOperation]core.Operation{
+	core.ResourceTopic: {
+		kmsg.ACLOperationRead: core.OpRead, kmsg.ACLOperationWrite: core.OpWrite,
+		kmsg.ACLOperationCreate: core.OpCreate, kmsg.ACLOperationDelete: core.OpDelete,
+		kmsg.ACLOperationAlter: core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlter,
+		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribe,
+	},
+	core.ResourceGroup: {
+		kmsg.ACLOperationRead: core.OpRead, kmsg.ACLOperationDelete: core.OpDelete, kmsg.ACLOperationDescribe: core.OpDescribe,
+	},
+	core.ResourceCluster: {
+		kmsg.ACLOperationAlter: core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlter,
+		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribe,
+	},
+}
+
+// authorizedOperations returns the caller's permissions on a resource as a bit set (KIP-430).
+func (cfg *Config) authorizedOperations(c *call, resource core.ResourceType, name string) (bits int32) {
+	for op, needs := range operationsOf[resource] {
+		if cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, needs, resource, name) {
+			bits |= 1 << op
+		}
+	}
+	return bits
+}

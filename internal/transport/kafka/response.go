@@ -1,0 +1,78 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"net"
+	"time"
+
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A client must read a response within writeTimeout. The limit is long because the Java consumer
+// reads only while the application polls. While others wait for response memory, a client is
+// disconnected after stallTimeout.
+const (
+	writeTimeout = 5 * time.Minute
+	stallTimeout = 5 * time.Second
+)
+
+// writeResponse sends resp in the version of its request.
+func writeResponse(nc net.Conn, h header, resp kmsg.Response, contended func() bool) error {
+	buf := memory.NewBuffer()
+	defer buf.Release()
+	resp.SetVersion(h.version)
+
+	b := binary.BigEndian.AppendUint64(buf.Bytes[:0], uint64(uint32(h.correlationID))) // after the size
+	if resp.IsFlexible() && kmsg.Key(h.key) != kmsg.ApiVersions {
+		b = append(b, 0) // no tagged fields
+	}
+	var body net.Buffers
+	if v, ok := resp.(vectored); ok {
+		defer v.release()
+		body = v.buffers()
+	} else if sasl, ok := resp.(*kmsg.SASLAuthenticateResponse); ok && h.bare {
+		if sasl.ErrorCode != 0 {
+			return nil // closing the connection is the only signal
+		}
+		b = append(b[:4], sasl.SASLAuthBytes...)
+	} else {
+		b = resp.AppendTo(b)
+	}
+	buf.Bytes = b
+
+	size := len(b) - 4
+	for _, part := range body {
+		size += len(part)
+	}
+	binary.BigEndian.PutUint32(b, uint32(size))
+	frame := append(net.Buffers{b}, body...)
+
+	if body == nil {
+		_ = nc.SetWriteDeadline(time.Now().Add(progressTimeout * time.Duration(1+size/progressBytes)))
+	} else {
+		_ = nc.SetWriteDeadline(time.Now().Add(writeTimeout))
+		defer closeIfStalled(nc, contended)()
+	}
+	_, err := frame.WriteTo(nc)
+	return err
+}
+
+// closeIfStalled closes nc once stallTimeout has passed and memory is contended.
+func closeIfStalled(nc net.Conn, contended func() bool) (cancel func()) {
+	canceled := make(chan struct{})
+	timer := time.AfterFunc(stallTimeout, func() {
+		for tick := time.Tick(time.Second); !contended(); {
+			select {
+			case <-tick:
+			case <-canceled:
+				return
+			}
+		}
+		_ = nc.Close()
+	})
+	return func() {
+		timer.Stop()
+		close(canceled)
+	}
+}

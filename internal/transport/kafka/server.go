@@ -1,0 +1,109 @@
+package kafka
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/transport/ingest"
+)
+
+// Cluster tells clients where to send their requests. Its methods do not block.
+type Cluster interface {
+	ID() uuid.UUID
+	Level() topology.FeatureLevel
+	// Brokers returns the live brokers with their addresses for this listener, by ordinal.
+	Brokers() []Broker
+	Route(token.Token) (topology.Route, bool)
+}
+
+// Broker is an advertised address.
+type Broker struct {
+	Ordinal topology.Ordinal
+	Host    string
+	Port    int32
+	Zone    string
+}
+
+// Config configures a Server. Only Guard, SCRAM, TLS, Room and Logger are optional.
+type Config struct {
+	Core    core.Broker
+	Cluster Cluster
+	Self    topology.Ordinal
+
+	Guard *guard.Guard   // nil if authentication is off
+	SCRAM core.SCRAMKeys // required with Guard
+	TLS   certs.Endpoint
+
+	Budget          *memory.Budget // the produce budget
+	MaxRequestBytes int
+	MaxConnections  int
+	Room            *httpd.Room // connection limit shared with other servers
+	DrainTimeout    time.Duration
+
+	Logger  zerolog.Logger
+	Metrics *Metrics
+}
+
+// Server serves one listener.
+type Server struct {
+	cfg      Config
+	apis     apiTable
+	decoded  memory.Budget  // for decoded requests and their responses, except records
+	warnings zerolog.Logger // rate limited, because rejected clients reconnect
+	open     atomic.Int64
+}
+
+// NewServer starts nothing.
+func NewServer(cfg Config) *Server {
+	s := &Server{cfg: cfg, warnings: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
+	s.decoded.Limit = cfg.Budget.Limit
+	s.apis = newAPITable(&s.cfg)
+	return s
+}
+
+// Serve accepts connections until ctx ends. It then closes ln, stops reading and sends the pending
+// responses.
+func (s *Server) Serve(ctx context.Context, ln net.Listener) {
+	log := s.cfg.Logger.With().Stringer("address", ln.Addr()).Logger()
+	log.Info().Msg("listening")
+	requests, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
+
+	var conns sync.WaitGroup
+	ingest.Accept(ln, ctx.Done(), log, func(nc net.Conn) {
+		if s.open.Load() >= int64(s.cfg.MaxConnections) || !s.cfg.Room.Take() {
+			s.reject(nc, errTooManyConnections)
+			_ = nc.Close()
+			return
+		}
+		s.open.Add(1)
+		s.cfg.Metrics.connections.Inc()
+		conns.Go(func() {
+			s.serveConn(requests, ctx, nc)
+			s.cfg.Metrics.connections.Dec()
+			s.open.Add(-1)
+			s.cfg.Room.Leave()
+		})
+	})
+	ingest.Drain(&conns, s.cfg.DrainTimeout, log, abort)
+	log.Info().Msg("listener closed")
+}
+
+// reject records why the server closes a connection. The protocol cannot tell the client.
+func (s *Server) reject(nc net.Conn, cause error) {
+	s.cfg.Metrics.rejected.Inc()
+	s.warnings.Warn().Err(cause).Stringer("client", nc.RemoteAddr()).Msg("closing a Kafka connection")
+}
