@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -90,11 +91,11 @@ var devFixes = func() []string {
 	return names
 }()
 
-// devDefaults are the settings that have another default here: a person reads the log, and the greeting must stay in sight.
-var devDefaults = map[string]string{"log-level": "warn", "log-format": "console"}
+// devDefaults override the defaults of "serve". The log is quiet so that the greeting stays visible.
+var devDefaults = map[string]string{"log-level": "warn", "log-format": "console", "kafka-port": "9092"}
 
 // devShows are the settings that the help of "dev" lists; that of "serve" has all.
-var devShows = []string{"bind", "client-port", "flush", "log-level"}
+var devShows = []string{"bind", "client-port", "kafka-port", "flush", "log-level"}
 
 // devHost is where the first broker listens unless told otherwise.
 const devHost = "127.0.0.1"
@@ -127,11 +128,30 @@ func dev(cmd *cobra.Command, dir string, brokers int, secure bool) error {
 			return err
 		}
 	}
+	if err := checkKafkaPort(cfg.Kafka, hosts); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: the Kafka listener is off: %v\nChoose another port with --kafka-port.\n\n", err)
+		cfg.Kafka = conf.KafkaListener{}
+	}
 	err = runDev(cmd.Context(), out, cfg, hosts, dir)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("%w\nIs another one running? Give a second cluster its own addresses: 'broker dev --bind 127.0.0.11'", err)
 	}
 	return err
+}
+
+// checkKafkaPort reports whether the port is taken, as it is on a machine that also runs Kafka.
+func checkKafkaPort(l conf.KafkaListener, hosts []string) error {
+	if !l.Enabled {
+		return nil
+	}
+	for _, host := range hosts {
+		ln, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(l.Port)))
+		if err != nil {
+			return err
+		}
+		_ = ln.Close()
+	}
+	return nil
 }
 
 // devBrokers is how many brokers the data in dir is of: here a cluster keeps its size.
@@ -237,8 +257,10 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
   consume (HTTP)                         %s:%d
   produce (binary)                       %s:%d
   metrics                                http://%s:%d/metrics
-
 `, where, dir, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort)
+	if cfg.Kafka.Enabled {
+		addresses += fmt.Sprintf("  Kafka (bootstrap.servers)              %s:%d\n", host, cfg.Kafka.Port)
+	}
 	setup, curl := devCredentials(cfg, base)
 	examples := fmt.Sprintf(`Try:
 
@@ -249,5 +271,5 @@ func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 To acknowledge the record, add &ack=ID to the next poll, with the ID from Skein-Poll-Id.
 Press Ctrl-C to stop.
 `, setup, curl, base)
-	fmt.Fprint(w, addresses+examples)
+	fmt.Fprint(w, addresses+"\n"+examples)
 }

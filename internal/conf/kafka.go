@@ -20,7 +20,7 @@ type KafkaListener struct {
 	Advertise string // template; see Address
 }
 
-const advertiseSyntax = "HOST or HOST:PORT, in which {host}, {ordinal} and {ordinal+N} are replaced"
+const advertiseSyntax = "one HOST or HOST:PORT that clients can reach, without a scheme, in which {host}, {ordinal} and {ordinal+N} are replaced"
 
 var kafkaSettings = []Setting{
 	kafkaPort("kafka-port", "Port for Kafka clients ([kafka.md](kafka.md)). `broker dev` defaults to 9092.",
@@ -58,7 +58,7 @@ func kafkaAdvertise(name, help string, at func(*Settings) *KafkaListener) Settin
 
 var (
 	ordinalPlaceholder = regexp.MustCompile(`\{ordinal(\+\d{1,5})?\}`)
-	advertisedName     = regexp.MustCompile(`^[\w.-]{1,253}$`)
+	advertisedName     = regexp.MustCompile(`^[\w.-]*[A-Za-z][\w.-]*$`)
 )
 
 // Address returns the HOST:PORT that a broker advertises.
@@ -76,7 +76,7 @@ func (l KafkaListener) Address(brokerHost string, ordinal topology.Ordinal) (str
 	}
 	host = strings.ReplaceAll(host, "{host}", brokerHost)
 	if _, err := netip.ParseAddr(host); err != nil && !advertisedName.MatchString(host) || strings.Contains(text, "/") {
-		return "", errors.New("must be one address without a scheme: " + advertiseSyntax)
+		return "", errors.New("must be " + advertiseSyntax)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return "", fmt.Errorf("port %q must be 1 to 65535", port)
