@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -93,7 +94,7 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 		run(t, "", current.binary, "cluster", "upgrade", "--broker", c.Broker(i).Addr(port))
 	}
 	for _, b := range c.Live() {
-		wantLevel(t, b, 2)
+		wantLevel(t, b, int(topology.LatestLevel))
 	}
 	c.Broker(0).Must(t, 200, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
 
@@ -107,7 +108,7 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 		c.Wipe(t, 2)
 	}
 	start(2, current)
-	wantLevel(t, c.Broker(2), 2)
+	wantLevel(t, c.Broker(2), int(topology.LatestLevel))
 
 	load.Stop(t)
 	t.Logf("%d acknowledged; %s", ledger.Count(harness.Acked), c.CheckAll(t, ledger, topic, partitions))

@@ -29,6 +29,7 @@ type Broker struct {
 	t       testing.TB
 	cancel  context.CancelFunc
 	stopped chan struct{}
+	log     logBuffer
 }
 
 // Start runs a broker until the test ends, and returns once it is ready. The flags are those of
@@ -54,21 +55,31 @@ func Start(t testing.TB, flags ...string) *Broker {
 		defer close(b.stopped)
 		err := node.Run(ctx, node.Config{
 			Settings: settings, Version: "test",
-			Logger: zerolog.New(t.Output()).Level(zerolog.WarnLevel),
+			Logger: zerolog.New(&b.log).Level(zerolog.WarnLevel),
 			Opened: func(e node.Endpoints) { opened <- e },
 		})
 		if err != nil {
 			t.Errorf("run broker: %v", err)
 		}
 	}()
-	t.Cleanup(b.Stop)
+	t.Cleanup(func() {
+		b.Stop()
+		b.CheckNoPanic(t)
+		_, _ = io.WriteString(t.Output(), b.log.String())
+	})
 	select {
 	case b.Endpoints = <-opened:
 	case <-b.stopped:
 		t.FailNow()
 	}
 	b.URL = "http://" + b.ClientAddr
-	b.Do("GET /healthz/ready", "", nil) // a single node accepts connections once it is the leader
+	Await(t, "the broker to be ready", func() bool {
+		client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+		resp, err := client.Get(b.URL + "/healthz/ready")
+		b.must(err)
+		defer resp.Body.Close()
+		return resp.StatusCode == http.StatusOK
+	})
 	return b
 }
 

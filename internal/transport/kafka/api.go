@@ -15,6 +15,7 @@ func supportedAPIs(cfg *Config) []api {
 	return slices.Concat(
 		metadataAPI{cfg}.apis(),
 		saslAPI{cfg}.apis(),
+		aclAPI{cfg}.apis(),
 	)
 }
 

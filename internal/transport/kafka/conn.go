@@ -79,7 +79,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 
 	var writer sync.WaitGroup
 	writer.Go(c.writeResponses)
-	c.stopReading(contain(func() error { return c.readRequests(ctx) }))
+	c.stopReading(c.contain(func() error { return c.readRequests(ctx) }))
 	close(c.queue)
 	writer.Wait()
 
@@ -134,7 +134,7 @@ func (c *conn) awaitLevel() error {
 
 func (c *conn) writeResponses() {
 	for x := range c.queue {
-		err := contain(func() error {
+		err := c.contain(func() error {
 			resp, err := x.finish()
 			if resp == nil || err != nil {
 				return err
@@ -162,10 +162,11 @@ func (c *conn) release(x *exchange) {
 
 // contain turns a panic into an error, as net/http does. Otherwise a client that retries its request
 // would stop one broker after another.
-func contain(fn func() error) (err error) {
+func (c *conn) contain(fn func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			err = fmt.Errorf("%v", p)
+			c.s.cfg.Logger.Error().Err(err).Bytes("stack", debug.Stack()).Msg("panic in a Kafka request")
 		}
 	}()
 	return fn()

@@ -17,7 +17,8 @@ var operationsOf = map[core.ResourceType]map[kmsg.ACLOperation]core.Operation{
 		kmsg.ACLOperationRead: core.OpRead, kmsg.ACLOperationDelete: core.OpDelete, kmsg.ACLOperationDescribe: core.OpDescribe,
 	},
 	core.ResourceCluster: {
-		kmsg.ACLOperationAlter: core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlter,
+		kmsg.ACLOperationCreate: core.OpCreate,
+		kmsg.ACLOperationAlter:  core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlter,
 		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribe,
 	},
 }

@@ -1,0 +1,103 @@
+package kafka_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+const testPassword = "pä,ss=wörd"
+
+var superuser = core.Caller{Principal: core.Superuser}
+
+// startWithAuth requires authentication. Besides admin, the broker has the user "app" without ACLs.
+func startWithAuth(t *testing.T) *nodetest.Broker {
+	path := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(path, []byte(testPassword), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := nodetest.Start(t, "--auth=required", "--admin-password-file="+path)
+	if err := b.Core.SecurityAdmin.PutUser(t.Context(), superuser, "app", testPassword); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func asUser(name string) kgo.Opt {
+	return kgo.SASL(plain.Auth{User: name, Pass: testPassword}.AsMechanism())
+}
+
+func TestSASLMechanisms(t *testing.T) {
+	t.Parallel()
+	b := startWithAuth(t)
+	_, token, err := b.Core.SecurityAdmin.CreateToken(t.Context(), superuser, "app", "", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func(m sasl.Mechanism, want error) {
+		t.Helper()
+		if err := newClient(t, b, kgo.SASL(m)).Ping(t.Context()); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", m.Name(), err, want)
+		}
+	}
+	for _, c := range []struct {
+		actAs, user, password string
+		want                  error
+	}{
+		{"", "app", testPassword, nil},
+		{"admin", "admin", testPassword, nil},
+		{"", "app", "wrong", kerr.SaslAuthenticationFailed},
+		{"", "unknown", testPassword, kerr.SaslAuthenticationFailed},
+		{"admin", "app", testPassword, kerr.SaslAuthenticationFailed},
+	} {
+		check(plain.Auth{Zid: c.actAs, User: c.user, Pass: c.password}.AsMechanism(), c.want)
+		check(scram.Auth{Zid: c.actAs, User: c.user, Pass: c.password}.AsSha256Mechanism(), c.want)
+		check(scram.Auth{Zid: c.actAs, User: c.user, Pass: c.password}.AsSha512Mechanism(), c.want)
+	}
+	check(oauth.Auth{Token: token}.AsMechanism(), nil)
+	check(oauth.Auth{Token: token + "x"}.AsMechanism(), kerr.SaslAuthenticationFailed)
+}
+
+func TestRequestsNeedALogin(t *testing.T) {
+	t.Parallel()
+	b := startWithAuth(t)
+	for _, req := range advertisedRequests(t, b) {
+		if key := kmsg.Key(req.Key()); key != kmsg.ApiVersions && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
+			c := dialRaw(t, b)
+			c.send(encodeRequest(req, 1))
+			c.wantClosed()
+		}
+	}
+}
+
+func TestPasswordChangeClosesTheConnection(t *testing.T) {
+	t.Parallel()
+	b := startWithAuth(t)
+	c := dialRaw(t, b)
+	c.send(encodeRequest(&kmsg.SASLHandshakeRequest{Version: 0, Mechanism: "SCRAM-SHA-256"}, 1))
+	c.receive()
+	exchange, token, err := scram.Auth{User: "app", Pass: testPassword}.AsSha256Mechanism().Authenticate(t.Context(), "")
+	for done := false; err == nil && !done; done, token, err = exchange.Challenge(c.receive()) {
+		c.send(withSize(token)) // version 0 sends tokens without a request header
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.send(encodeRequest(&kmsg.MetadataRequest{}, 2))
+	c.receive()
+	if err := b.Core.SecurityAdmin.PutUser(t.Context(), superuser, "app", "changed"); err != nil {
+		t.Fatal(err)
+	}
+	c.wantClosed()
+}
