@@ -46,6 +46,10 @@ type Policy struct {
 	SegmentBytes   int64         // a segment rolls before it grows past this
 	SegmentAge     time.Duration // and when its first chunk is older than this
 	FreesRoom      bool          // room is freed after its records, as they delete topics: they have the last of the reserve
+
+	Compact          bool          // keep only the last record of each key
+	DeleteRetention  time.Duration // how long a tombstone outlives the records that it deletes
+	MinCompactionLag time.Duration // younger records are not compacted
 }
 
 // Config tunes a Store. Dir and KV are required; any other zero field means its default.

@@ -161,12 +161,14 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 		return data.Policy{SegmentBytes: internalSegmentBytes}, true
 	}
 	e := c.EffectiveConfig(t)
-	return data.Policy{
-		RetentionAge:   milliseconds(*e.RetentionMS),
-		RetentionBytes: *e.RetentionBytes,
-		SegmentBytes:   *e.SegmentBytes,
-		SegmentAge:     milliseconds(*e.SegmentMS),
-	}, true
+	p := data.Policy{SegmentBytes: *e.SegmentBytes, SegmentAge: milliseconds(*e.SegmentMS)}
+	if e.Deletes() {
+		p.RetentionAge, p.RetentionBytes = milliseconds(*e.RetentionMS), *e.RetentionBytes
+	}
+	if p.Compact = e.Compacts(); p.Compact {
+		p.DeleteRetention, p.MinCompactionLag = milliseconds(*e.DeleteRetentionMS), milliseconds(*e.MinCompactionLagMS)
+	}
+	return p, true
 }
 
 func milliseconds(ms int64) time.Duration {
