@@ -2872,6 +2872,16 @@ components:
         bytes: { type: integer, format: int64, minimum: 0 }
         sum: { type: string, description: "Checksum of the available records, a 64-bit integer." }
         lacks: { type: array, items: { $ref: "#/components/schemas/OffsetRange" }, description: Missing or damaged offset ranges. }
+        compaction:
+          description: Present for a compacted log. Below `target`, checksums are comparable only between replicas with the same values, `cleaned` = `target` and `purged` = `horizon`.
+          type: object
+          required: [target, cleaned, horizon, purged]
+          properties:
+            target: { type: integer, format: int64, minimum: 0, description: Superseded records below this offset may have been removed. }
+            cleaned: { type: integer, format: int64, minimum: 0, description: The `target` of the last complete pass. }
+            horizon: { type: integer, format: int64, minimum: 0, description: Tombstones below this offset may have been removed. }
+            purged: { type: integer, format: int64, minimum: 0, description: The `horizon` of the last complete pass. }
+          additionalProperties: false
       additionalProperties: false
     Generation:
       description: One leadership term of a token range.

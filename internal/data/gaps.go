@@ -32,7 +32,7 @@ func (l *log) place(p *part, replicated bool) (topology.Offset, error) {
 		if a.Placed && a.Base != next {
 			return 0, fmt.Errorf("append to %s at %d: %w: the previous batch ends at %d", l.id, a.Base, ErrMisplaced, next)
 		}
-		next += topology.Offset(p.heads[i].Records)
+		next += topology.Offset(p.heads[i].Span())
 	}
 	return base, nil
 }

@@ -167,7 +167,7 @@ func (w *walk) anchored(pos int64, next topology.Offset, entries []indexEntry) (
 	for probe.pos < probe.size {
 		h, _, err := probe.peek(true)
 		if errors.Is(err, errDamaged) {
-			named := h.Records > 0 && probe.fits(h, probe.pos, probe.next, false)
+			named := h.Length > 0 && probe.fits(h, probe.pos, probe.next, false)
 			return named && probe.pos > pos, nil
 		}
 		if err != nil {

@@ -120,10 +120,10 @@ func TestParseHeaderRefuses(t *testing.T) {
 		"length below the header":   {put32(posLength, minLength-1), ErrCorrupt},
 		"length negative":           {put32(posLength, math.MaxUint32), ErrCorrupt},
 		"length above the bound":    {put32(posLength, MaxSize-lengthOverhead+1), ErrCorrupt},
-		"no records":                {put32(posRecords, 0), ErrCorrupt},
+		"no offsets":                {put32(posLastOffsetDelta, math.MaxUint32), ErrCorrupt},
 		"records negative":          {put32(posRecords, math.MaxUint32), ErrCorrupt},
 		"more records than offsets": {put32(posRecords, 5), ErrCorrupt},
-		"more offsets than records": {put32(posLastOffsetDelta, 9), ErrCorrupt},
+		"too many offsets":          {put32(posLastOffsetDelta, MaxSpan), ErrCorrupt},
 		"more records than the bound": {func(b []byte) []byte {
 			put32(posLastOffsetDelta, MaxRecords)(b)
 			return put32(posRecords, MaxRecords+1)(b)

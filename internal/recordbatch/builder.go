@@ -43,12 +43,14 @@ func (b *Builder) Reset(baseTimestamp int64) {
 
 // Append adds a copy of r; r.Offset is ignored. The caller keeps Count at or below MaxRecords, and Size below
 // MaxUncompressed.
-func (b *Builder) Append(r *Record) {
+func (b *Builder) Append(r *Record) { b.appendAt(r, int64(b.count)) }
+
+func (b *Builder) appendAt(r *Record, offsetDelta int64) {
 	if b.count == 0 || r.Timestamp > b.maxTimestamp {
 		b.maxTimestamp = r.Timestamp
 	}
 	delta := r.Timestamp - b.baseTimestamp
-	size := 1 + varintLen(delta) + varintLen(int64(b.count)) + bytesLen(r.Key) + bytesLen(r.Value) +
+	size := 1 + varintLen(delta) + varintLen(offsetDelta) + bytesLen(r.Key) + bytesLen(r.Value) +
 		varintLen(int64(len(r.Headers)))
 	for i := range r.Headers {
 		h := &r.Headers[i]
@@ -58,7 +60,7 @@ func (b *Builder) Append(r *Record) {
 	p = binary.AppendVarint(p, int64(size))
 	p = append(p, 0) // attributes of the record, unused
 	p = binary.AppendVarint(p, delta)
-	p = binary.AppendVarint(p, int64(b.count))
+	p = binary.AppendVarint(p, offsetDelta)
 	p = appendBytes(p, r.Key)
 	p = appendBytes(p, r.Value)
 	p = binary.AppendVarint(p, int64(len(r.Headers)))

@@ -91,7 +91,9 @@ func (d *Decoder) decodeOne(c *cursor, h Header, i int) error {
 	if h.Attributes&flagLogAppendTime != 0 {
 		timestamp = h.MaxTimestamp
 	}
-	if delta := c.varint(); c.bad || delta != int64(i) {
+	delta := c.varint()
+	offset := h.BaseOffset + topology.Offset(delta)
+	if c.bad || delta < 0 || delta > int64(h.LastOffsetDelta) || i > 0 && offset <= d.records[i-1].Offset {
 		return errField("offset delta")
 	}
 	key := c.bytes(end)
@@ -107,7 +109,7 @@ func (d *Decoder) decodeOne(c *cursor, h Header, i int) error {
 		return errField("length")
 	}
 	d.records[i] = Record{
-		Offset:    h.BaseOffset + topology.Offset(i),
+		Offset:    offset,
 		Timestamp: timestamp,
 		Key:       key,
 		Value:     value,

@@ -61,13 +61,13 @@ type Header struct {
 	Version         topology.Version // partitionLeaderEpoch: version of the generation that wrote it; not covered by CRC
 	CRC             uint32           // CRC-32C of the batch from Attributes to its end
 	Attributes      int16            // codec and flags
-	LastOffsetDelta int32            // Records - 1: batches are dense
+	LastOffsetDelta int32            // Records - 1, or more after compaction
 	BaseTimestamp   int64            // ms since the epoch: when it was made; when the leader appended it, unless it is stamped (AppendTime)
 	MaxTimestamp    int64            // ms since the epoch: highest timestamp of a record, or the stamp
 	ProducerID      int64            // -1 when none
 	ProducerEpoch   int16            // -1 when none
 	BaseSequence    int32            // -1 when none
-	Records         int32            // >= 1
+	Records         int32            // 0 only after compaction
 }
 
 // Size is the size of the whole batch in bytes.
@@ -87,13 +87,13 @@ func (h Header) Compressed() bool { return h.Attributes&codecMask != codecNone }
 var (
 	errMagic   = fmt.Errorf("%w: magic is not %d", ErrCorrupt, magic)
 	errLength  = fmt.Errorf("%w: length is not within %d to %d", ErrCorrupt, minLength, MaxSize-lengthOverhead)
-	errRecords = fmt.Errorf("%w: record count is not within 1 to %d", ErrCorrupt, MaxRecords)
-	errDense   = fmt.Errorf("%w: record count and last offset delta do not match", ErrCorrupt)
+	errRecords = fmt.Errorf("%w: record count is not within 0 to %d", ErrCorrupt, MaxRecords)
+	errSpan    = fmt.Errorf("%w: record count and last offset delta do not match", ErrCorrupt)
 	errOffset  = fmt.Errorf("%w: base offset is negative or too high", ErrCorrupt)
 )
 
 // ParseHeader reads the header at the front of b and checks what can be checked without the rest of the batch: magic,
-// bounds of length and record count, density. It allocates nothing. Errors: ErrShort if b has fewer than HeaderSize
+// bounds of length and record count. It allocates nothing. Errors: ErrShort if b has fewer than HeaderSize
 // bytes, ErrCorrupt.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
@@ -119,10 +119,10 @@ func ParseHeader(b []byte) (Header, error) {
 	switch {
 	case h.Length < minLength || h.Length > MaxSize-lengthOverhead:
 		return Header{}, errLength
-	case h.Records < 1 || h.Records > MaxRecords:
+	case h.Records < 0 || h.Records > MaxRecords:
 		return Header{}, errRecords
-	case h.LastOffsetDelta != h.Records-1:
-		return Header{}, errDense
+	case h.Span() < max(h.Records, 1):
+		return Header{}, errSpan
 	case h.BaseOffset < 0 || h.Next() < 0:
 		return Header{}, errOffset
 	}

@@ -55,6 +55,9 @@ type Sum struct {
 	Bytes   int64        `json:"bytes"`      // of them
 	Sum     uint64       `json:"sum,string"` // of the chunks that are there
 	Lacks   []OffsetSpan `json:"lacks"`      // what is not there, or damaged
+
+	// Below Compaction.Target, sums are comparable only between replicas in the same finished state.
+	Compaction Compaction `json:"compaction,omitzero"`
 }
 
 // OffsetSpan is the offsets from From up to To, without To.
