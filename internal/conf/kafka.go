@@ -32,6 +32,9 @@ var kafkaSettings = []Setting{
 	kafkaAdvertise("kafka-external-advertise", "Address at which clients of `kafka-external-port` reach this broker, such as "+
 		"`skein-{ordinal}.example.com:9094` or `example.com:{ordinal+31090}`.",
 		func(s *Settings) *KafkaListener { return &s.KafkaExternal }),
+	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive compressed batches as stored, in zstd, "+
+		"or decompressed. `auto` sends zstd to the Java client, franz-go, Sarama and Confluent's clients.",
+		func(s *Settings, word string) { s.KafkaFetchZstd = word }),
 }
 
 func kafkaPort(name, help string, at func(*Settings) *KafkaListener) Setting {

@@ -43,6 +43,7 @@ type Settings struct {
 	MaxConnections     int    // at one time, on each HTTP port
 
 	Kafka, KafkaExternal KafkaListener
+	KafkaFetchZstd       string // auto, always or never
 
 	TLS, PeerTLS TLS
 

@@ -227,6 +227,7 @@ func (s *Service) ForgetTopic(topic uuid.UUID) error {
 	for _, f := range s.feeds.byTopic.of(topic) {
 		s.feeds.detachIfDeleted(f.sub)
 	}
+	s.reader.ForgetTopic(topic)
 	return s.store.ForgetTopic(topic)
 }
 
@@ -236,6 +237,7 @@ func (s *Service) LeadershipChanged() {
 	s.Admin.reloads.Store(progressReloads)
 	notify(s.redelivery.leadershipChanged)
 	s.binder.wakeAll()
+	s.reader.WakeAll()
 }
 
 // PeerUp reports that a peer has come up. It wakes waiting polls and triggers membership gossip. It

@@ -4,6 +4,7 @@ package core
 type Broker struct {
 	Appender Appender
 	Fetcher  Fetcher
+	Logs     Logs
 	Streams  Streams
 	Groups   Groups
 	Offsets  Offsets

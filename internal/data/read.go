@@ -19,6 +19,7 @@ type Chunk struct {
 // ReadResult is what Read found.
 type ReadResult struct {
 	Chunks  []Chunk         // verified, ascending; the first holds the offset asked for, unless that is damaged
+	Bytes   []byte          // all of Chunks, back to back; nil if they are not contiguous in memory
 	Next    topology.Offset // where to go on
 	Damaged []OffsetRange   // skipped here
 	Missing []OffsetRange   // skipped here: gaps, which this log never held (P2)
@@ -296,6 +297,10 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 			if total > 0 && total+len(b) > maxBytes {
 				break
 			}
+			if total == 0 {
+				res.Bytes = w.bytes(w.pos)
+			}
+			res.Bytes = res.Bytes[:total+len(b)]
 			res.Chunks = append(res.Chunks, Chunk{Header: h, Bytes: b})
 			res.Next = h.Next()
 			total += len(b)

@@ -9,9 +9,11 @@ func (n *node) makeCore() (err error) {
 		return err
 	}
 	n.rollout.localStatus = n.admin.Status
+	n.gossip.HandleCall(logStartCall, logStarts{n}.handle)
 	n.core = core.Broker{
 		Appender: n.producer,
 		Fetcher:  n.consumers.Fetcher, Streams: n.consumers.Streamer,
+		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator,
 		Metadata: n.admin, TopicAdmin: n.admin, GroupAdmin: n.admin, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts,

@@ -39,7 +39,8 @@ func (n *node) openKafka() (err error) {
 		}
 		k.servers[i] = kafka.NewServer(kafka.Config{
 			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self,
-			Guard: n.guard, SCRAM: n.accounts, TLS: n.tls.client,
+			FetchZstd: n.cfg.KafkaFetchZstd,
+			Guard:     n.guard, SCRAM: n.accounts, TLS: n.tls.client,
 			Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 			MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 			Logger: n.component("kafka"), Metrics: metrics,

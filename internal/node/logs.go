@@ -41,8 +41,10 @@ type consumedLogs struct{ ledLogs }
 // Info implements consuming.Logs.
 func (l consumedLogs) Info(log topology.LogID) data.LogInfo {
 	info := l.Store.Info(log)
-	if begin, ok := l.Begin(log); ok {
-		info.End, info.HighWatermark = max(info.End, begin), max(info.HighWatermark, begin)
+	if layout := l.n.catalogue.Layout(log.Topic); layout != 0 {
+		decided, _ := l.n.replica.Inherited(log, layout) // zero on a follower
+		info.Start = max(info.Start, decided.Start)
+		info.End, info.HighWatermark = max(info.End, decided.End), max(info.HighWatermark, decided.End)
 	}
 	return info
 }

@@ -267,12 +267,14 @@ func (c *Core) chunksRead(ev *ChunksRead) {
 	c.pump(f)
 }
 
-// startMoved takes note of what retention has done to a log that is led here (P9).
+// startMoved records a log start that the local store has made durable (P9).
 func (c *Core) startMoved(ev StartMoved) {
 	for _, g := range c.order {
-		if l := g.logs[ev.Log]; l != nil && g.role == roleLeader && ev.Start > l.start {
+		if l := g.logs[ev.Log]; l != nil && ev.Start > l.start {
 			l.start = ev.Start
-			c.change(l)
+			if g.role == roleLeader {
+				c.change(l)
+			}
 		}
 	}
 }

@@ -42,6 +42,7 @@ type Reader struct {
 	reading      chan struct{} // semaphore for ReadEvents
 	logWaiters   waiters[topology.LogID]
 	topicWaiters waiters[uuid.UUID]
+	times        timeIndexes
 }
 
 // streamReads is the number of streams per processor that may read at once. A record wakes all
@@ -55,6 +56,7 @@ func NewReader(cfg Config) *Reader {
 		CatchUp: newSemaphore(),
 		cfg:     cfg,
 		logs:    logReader{logs: cfg.Logs, remote: cfg.Remote, cache: &remoteCache{}},
+		times:   timeIndexes{byLog: map[topology.LogID]*timeIndex{}},
 		reading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
 	}
 }
@@ -80,19 +82,24 @@ type Remote interface {
 // Read reads batches into the buffer of w, filling gaps from other replicas. Its errors include
 // ErrGap and ErrNoMemory.
 func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p topology.Partition, from topology.Offset, maxBytes int, turn *Slot) (Result, error) {
-	// A read returns at least one batch, which can be as large as the topic's largest record.
-	largest := rd.cfg.MaxRecordBytes
-	if t.Config.MaxRecordBytes != nil {
-		largest = *t.Config.MaxRecordBytes
-	}
 	before := w.readBytes
-	w.readBytes = max(before, maxBytes, min(largest, int(rd.Memory.Limit/5)))
+	w.readBytes = max(before, maxBytes, rd.largestBatch(t))
 	if !w.Reserve(0, 0) {
 		return Result{}, ErrNoMemory
 	}
 	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
 	return r, err
+}
+
+// largestBatch returns the least memory to reserve for a read. A read returns at least one batch,
+// which can be as large as the topic's largest record.
+func (rd *Reader) largestBatch(t *topology.Topic) int {
+	largest := rd.cfg.MaxRecordBytes
+	if t.Config.MaxRecordBytes != nil {
+		largest = *t.Config.MaxRecordBytes
+	}
+	return min(largest, int(rd.Memory.Limit/5))
 }
 
 // ErrGap means that records are missing locally and no replica that has them is reachable. They are

@@ -43,8 +43,8 @@ type waiters[K comparable] struct {
 	byKey   map[K]map[chan struct{}]struct{} // under mu
 }
 
-// watch returns a channel that is signaled when key advances, until stop is called.
-func (w *waiters[K]) watch(key K) (wake <-chan struct{}, stop func()) {
+// watch returns a channel that is signaled when any key advances, until stop is called.
+func (w *waiters[K]) watch(keys ...K) (wake <-chan struct{}, stop func()) {
 	c := make(chan struct{}, 1)
 	w.waiting.Add(1)
 	w.mu.Lock()
@@ -52,16 +52,20 @@ func (w *waiters[K]) watch(key K) (wake <-chan struct{}, stop func()) {
 	if w.byKey == nil {
 		w.byKey = map[K]map[chan struct{}]struct{}{}
 	}
-	if w.byKey[key] == nil {
-		w.byKey[key] = map[chan struct{}]struct{}{}
+	for _, key := range keys {
+		if w.byKey[key] == nil {
+			w.byKey[key] = map[chan struct{}]struct{}{}
+		}
+		w.byKey[key][c] = struct{}{}
 	}
-	w.byKey[key][c] = struct{}{}
 	return c, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		delete(w.byKey[key], c)
-		if len(w.byKey[key]) == 0 {
-			delete(w.byKey, key)
+		for _, key := range keys {
+			delete(w.byKey[key], c)
+			if len(w.byKey[key]) == 0 {
+				delete(w.byKey, key)
+			}
 		}
 		w.waiting.Add(-1)
 	}
@@ -73,7 +77,11 @@ func (w *waiters[K]) advanced(key K) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for c := range w.byKey[key] {
+	signal(w.byKey[key])
+}
+
+func signal(channels map[chan struct{}]struct{}) {
+	for c := range channels {
 		select {
 		case c <- struct{}{}:
 		default:
@@ -85,6 +93,20 @@ func (w *waiters[K]) advanced(key K) {
 func (rd *Reader) Advanced(log topology.LogID) {
 	rd.logWaiters.advanced(log)
 	rd.topicWaiters.advanced(log.Topic)
+}
+
+// WakeAll wakes the readers of every log, so that they notice a new leader or a deleted topic.
+func (rd *Reader) WakeAll() {
+	rd.logWaiters.mu.Lock()
+	defer rd.logWaiters.mu.Unlock()
+	for _, channels := range rd.logWaiters.byKey {
+		signal(channels)
+	}
+}
+
+// WatchLogs returns a channel that is signaled when any of logs advances, until stop is called.
+func (rd *Reader) WatchLogs(logs []topology.LogID) (wake <-chan struct{}, stop func()) {
+	return rd.logWaiters.watch(logs...)
 }
 
 // WatchTopic returns a channel that is signaled when any partition advances, until stop is called.

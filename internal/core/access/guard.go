@@ -51,6 +51,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 	return core.Broker{
 		Appender:      appender{g, b.Appender},
 		Fetcher:       fetcher{g, b.Fetcher},
+		Logs:          logs{g, b.Logs},
 		Streams:       streams{g, b.Streams},
 		Groups:        members,
 		Offsets:       members,

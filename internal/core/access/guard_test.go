@@ -30,6 +30,7 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 		for field, service := range reflect.ValueOf(tc.g.Wrap(core.Broker{}, nil)).Fields() {
 			for m := range field.Type.Methods() {
 				filtered := tc.want == topology.ErrForbidden && (m.Name == "ListTopics" || m.Name == "ListGroups")
+				filtered = filtered || m.Name == "FetchBatches" // see TestFetchBatchesAuthorizesEachTopic
 				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" {
 					continue
 				}

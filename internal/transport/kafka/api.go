@@ -14,6 +14,7 @@ import (
 func supportedAPIs(cfg *Config) []api {
 	return slices.Concat(
 		metadataAPI{cfg}.apis(),
+		logAPI{cfg}.apis(),
 		saslAPI{cfg}.apis(),
 		aclAPI{cfg}.apis(),
 	)

@@ -52,6 +52,8 @@ type Config struct {
 	Room            *httpd.Room // connection limit shared with other servers
 	DrainTimeout    time.Duration
 
+	FetchZstd string // auto, always or never
+
 	Logger  zerolog.Logger
 	Metrics *Metrics
 }

@@ -1,0 +1,207 @@
+package fetch
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// batchReadBytes is the largest log read of ReadBatches, and Kafka's default limit per partition.
+const batchReadBytes = 1 << 20
+
+// BatchRead is one partition of a ReadBatches call.
+type BatchRead struct {
+	Topic     *topology.Topic
+	Partition topology.Partition
+	From, To  topology.Offset // To is a high watermark above From
+	MaxBytes  int
+	BatchResult
+}
+
+// BatchResult is the outcome of a BatchRead.
+type BatchResult struct {
+	Runs    [][]byte           // whole batches
+	Next    topology.Offset    // below To if a limit or an error ended the read
+	Damaged []data.OffsetRange // skipped because no replica can read them
+	Err     error              // set only without Runs
+
+	size     int
+	advances bool // Runs certainly has a record at or above From
+}
+
+// Batches is a response of whole record batches from several partitions.
+//
+// The store reads into a pooled block and verifies each checksum there. If the batches can go out as
+// stored and fill a quarter of the block, the response keeps the block, and the transport writes
+// from it. Anything else is copied into smaller blocks, so that a slow client pins little memory.
+//
+// sendfile was rejected: it would send damaged batches, which some clients do not check and the
+// broker would then never repair.
+type Batches struct {
+	Size, Records int
+
+	rd       *Reader
+	buffers  batchBuffers
+	zstd     bool
+	maxBytes int
+	full     bool
+}
+
+// ReadBatches fills in the results of reads, up to maxBytes but at least one batch. It serves them
+// in random order, so that a backlog in one partition cannot starve another. The results are valid
+// until the response is released. Errors: ErrNoMemory and those of ctx.
+func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes int, zstd bool) (*Batches, error) {
+	rand.Shuffle(len(reads), func(i, j int) { reads[i], reads[j] = reads[j], reads[i] })
+	b := new(Batches)
+	err := rd.Memory.Run(ctx, func(mem *Reservation) bool {
+		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, zstd: zstd, maxBytes: rd.Memory.ResponseBytes(maxBytes)}
+		for _, r := range reads {
+			b.readPartition(ctx, r)
+		}
+		if mem.Starved() && b.Size == 0 {
+			b.Release()
+			return false
+		}
+		mem.Resize(b.buffers.size)
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// Release frees the memory of b. It may be called repeatedly.
+func (b *Batches) Release() { b.buffers.release() }
+
+func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
+	r.BatchResult = BatchResult{Next: r.From}
+	for more := true; more && r.Next < r.To && !b.full && !b.buffers.mem.Starved(); {
+		more, r.Err = b.readOnce(ctx, r)
+	}
+	switch {
+	case len(r.Runs) > 0:
+		r.Err = nil // the next fetch reports it
+	case r.Next >= r.To:
+		// Only removed or lost records remain, and a consumer must still be able to reach the end.
+		// No other empty batch is sent, because kafkajs does not advance over one.
+		r.Runs = [][]byte{recordbatch.SkipTo(r.Next)}
+	}
+}
+
+// readOnce adds the batches of one log read to r and reports whether another read is worthwhile.
+func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ error) {
+	slot := Slot{Semaphore: b.rd.CatchUp}
+	if err := slot.Acquire(ctx, b.Size >= CatchUpBytes); err != nil {
+		return false, err
+	}
+	defer slot.Release()
+	limit := min(max(b.room(r), 1), batchReadBytes)
+	if !b.zstd {
+		limit = min(limit, ReadBytes) // decompressed batches fill the response sooner
+	}
+	capacity := max(limit, b.rd.largestBatch(r.Topic))
+	if !b.buffers.reserve(blockSize(capacity), b.Size > SmallResponse) {
+		return false, nil
+	}
+	k, from := b.buffers.take(min(capacity, 1<<maxBlockBits)), r.Next
+	res, buf, err := b.rd.logs.read(ctx, r.Topic.Log(r.Partition), r.Topic.Layout(), from, limit, k.bytes, &slot)
+	b.buffers.update(k, buf)
+	if err != nil {
+		b.buffers.free(k)
+		return false, err
+	}
+	r.Damaged = append(r.Damaged, res.Damaged...)
+	batches := fit(res.Chunks, r.To, recordbatch.MaxSize)
+	if len(res.Bytes) >= cap(buf)/4 && !slices.ContainsFunc(batches, b.needsChange) {
+		b.buffers.keep(k)
+		more = b.addInPlace(r, batches, res.Bytes)
+	} else {
+		more = b.addCopies(r, batches)
+		b.buffers.free(k)
+	}
+	if !more {
+		return false, nil
+	}
+	r.Next = max(r.Next, min(res.Next, r.To))
+	if n := len(batches); n > 0 && !b.fits(r, len(batches[n-1].Bytes)) {
+		return false, nil // the next batch is probably as large
+	}
+	return r.Next > from, nil
+}
+
+func (b *Batches) needsChange(c data.Chunk) bool {
+	return c.Header.Records == 0 || c.Header.Idempotent() || c.Header.Compressed() && !b.zstd
+}
+
+// addInPlace adds batches, which lie back to back in run, and reports whether all of them fit.
+func (b *Batches) addInPlace(r *BatchRead, batches []data.Chunk, run []byte) bool {
+	if !b.buffers.reserve(0, len(run) > SmallResponse) {
+		return false
+	}
+	before := r.size
+	for ; len(batches) > 0 && b.fits(r, len(batches[0].Bytes)); batches = batches[1:] {
+		b.count(r, &batches[0].Header, len(batches[0].Bytes))
+	}
+	if r.size > before {
+		r.Runs = append(r.Runs, run[:r.size-before])
+	}
+	return len(batches) == 0
+}
+
+// addCopies adds batches, converting them as necessary, and reports whether all of them fit.
+func (b *Batches) addCopies(r *BatchRead, batches []data.Chunk) bool {
+	for _, c := range batches {
+		if c.Header.Records > 0 && !b.addCopy(r, c) {
+			return false
+		}
+	}
+	return true
+}
+
+func (b *Batches) addCopy(r *BatchRead, c data.Chunk) (ok bool) {
+	if b.needsChange(c) {
+		size := len(c.Bytes) + recordbatch.DecodedSize(c.Header, c.Bytes)
+		if !b.buffers.reserve(blockSize(size), false) {
+			return false
+		}
+		k := b.buffers.take(min(size, 1<<maxBlockBits))
+		defer b.buffers.free(k)
+		exported, err := recordbatch.Export(k.bytes, c.Header, c.Bytes)
+		b.buffers.update(k, exported)
+		if err != nil { // the checksum is valid, so every replica stored it corrupt
+			r.Damaged = append(r.Damaged, data.OffsetRange{From: c.Header.BaseOffset, To: c.Header.Next()})
+			return true
+		}
+		c.Bytes = exported
+	}
+	if !b.fits(r, len(c.Bytes)) {
+		return false
+	}
+	if r.Runs, ok = b.buffers.appendCopy(r.Runs, c.Bytes); ok {
+		b.count(r, &c.Header, len(c.Bytes))
+	}
+	return ok
+}
+
+func (b *Batches) room(r *BatchRead) int { return min(r.MaxBytes-r.size, b.maxBytes-b.Size) }
+
+// fits reports whether r may take a batch of the given size, and notes when the response is full.
+func (b *Batches) fits(r *BatchRead, size int) bool {
+	if first := r.size == b.Size; first && !r.advances {
+		return true
+	}
+	b.full = b.full || size > b.maxBytes-b.Size
+	return size <= b.room(r)
+}
+
+func (b *Batches) count(r *BatchRead, h *recordbatch.Header, size int) {
+	b.Size, b.Records = b.Size+size, b.Records+int(h.Records)
+	r.size, r.Next = r.size+size, h.Next()
+	// In a compacted batch, all remaining records may lie below From.
+	r.advances = h.BaseOffset+topology.Offset(h.Records) > r.From
+}

@@ -1,0 +1,168 @@
+package consuming
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// LogHistory describes which generations wrote the local copy of a log, and what the copy lacks.
+type LogHistory interface {
+	Stretches(log topology.LogID) []data.Stretch
+	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
+}
+
+// LogStarts makes the new start of a log that this broker leads durable on a majority (P9).
+type LogStarts interface {
+	AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error
+}
+
+// LeaderLogs implements core.Logs.
+type LeaderLogs struct {
+	*env
+	history    LogHistory
+	starts     LogStarts
+	dispatcher *dispatcher
+}
+
+// LeaderLogs returns a core.Logs that shares the reader and the memory budget of s.
+func (s *Service) LeaderLogs(history LogHistory, starts LogStarts) *LeaderLogs {
+	return &LeaderLogs{env: s.env, history: history, starts: starts, dispatcher: s.dispatcher}
+}
+
+// ledLog is the state of a partition while this broker held its lease. No later leader reports a
+// lower high watermark.
+type ledLog struct {
+	topic                *topology.Topic
+	id                   topology.LogID
+	epoch                int32
+	start, highWatermark topology.Offset
+	readable             topology.Offset // below highWatermark while the local write lags the quorum
+}
+
+func (l *ledLog) checkOffset(at topology.Offset) error {
+	if at < l.start || at > l.highWatermark {
+		return &topology.OutOfRange{Start: l.start, End: l.highWatermark}
+	}
+	return nil
+}
+
+// findTopic returns the topic with the given name, or nil. It hides the topic catalog, whose
+// records no client may delete.
+func (ll *LeaderLogs) findTopic(name string) *topology.Topic {
+	if t, ok := ll.cfg.Topics.Lookup(name); ok && t.ID != topology.TopicsTopic.ID {
+		return &t
+	}
+	return nil
+}
+
+// inspect returns the state of partition p of t, which may be nil.
+func (ll *LeaderLogs) inspect(t *topology.Topic, p core.PartitionRef) (ledLog, error) {
+	if t == nil || p.Partition < 0 || int(p.Partition) >= t.Partitions {
+		return ledLog{}, topology.ErrUnknownTopic
+	}
+	token, id := t.PartitionToken(p.Partition), t.Log(p.Partition)
+	version, err := ll.cluster.lease(token)
+	switch {
+	case err != nil:
+		return ledLog{}, err
+	case p.LeaderEpoch > int32(version):
+		return ledLog{}, core.ErrUnknownEpoch
+	case p.LeaderEpoch >= 0 && p.LeaderEpoch < int32(version):
+		return ledLog{}, core.ErrFencedEpoch
+	}
+	// Info includes the history that this broker lacks only for as long as it leads.
+	info := ll.cfg.Logs.Info(id)
+	if after, err := ll.cluster.lease(token); err != nil || after != version {
+		return ledLog{}, topology.ErrNotLeader
+	}
+	return ledLog{
+		topic: t, id: id, epoch: int32(version), start: info.Start, readable: info.HighWatermark,
+		highWatermark: max(info.HighWatermark, ll.cfg.Logs.HighWatermark(id)),
+	}, nil
+}
+
+// readFailure makes the error of a read within the log's bounds retriable. In particular it hides
+// *topology.OutOfRange, which describes a single replica and would make the client skip records.
+func readFailure(err error) error {
+	return fmt.Errorf("%w: %s", topology.ErrUnavailable, err.Error())
+}
+
+// FindOffset implements core.Logs.
+func (ll *LeaderLogs) FindOffset(ctx context.Context, _ core.Caller, p core.PartitionRef, timestamp int64) (core.FoundOffset, error) {
+	l, err := ll.inspect(ll.findTopic(p.Topic), p)
+	switch {
+	case err != nil:
+		return core.NoOffset, err
+	case timestamp == core.TimeLatest:
+		return core.FoundOffset{Offset: l.highWatermark, Timestamp: -1, LeaderEpoch: l.epoch}, nil
+	case timestamp == core.TimeEarliest:
+		return core.FoundOffset{Offset: l.start, Timestamp: -1, LeaderEpoch: ll.startEpoch(&l)}, nil
+	case timestamp < core.TimeMax:
+		return core.NoOffset, fmt.Errorf("%w timestamp %d", topology.ErrInvalid, timestamp)
+	}
+	found, err := ll.reader.FindTime(ctx, l.topic, p.Partition, data.OffsetRange{From: l.start, To: l.highWatermark}, timestamp)
+	if err != nil {
+		return core.NoOffset, readFailure(err)
+	}
+	return found, nil
+}
+
+// startEpoch returns the leader epoch of the first record of l, if this broker knows it.
+func (ll *LeaderLogs) startEpoch(l *ledLog) int32 {
+	if l.start == l.highWatermark {
+		return l.epoch
+	}
+	epoch := int32(core.NoEpoch)
+	if gaps := ll.history.Gaps(l.id, l.highWatermark); len(gaps) > 0 && gaps[0].From <= l.start {
+		return epoch
+	}
+	for _, s := range ll.history.Stretches(l.id) {
+		if s.First <= l.start {
+			epoch = int32(s.Version)
+		}
+	}
+	return epoch
+}
+
+// EpochEnd implements core.Logs. Beside a gap the result can be too high. That is safe, because
+// consumers never see records that are later truncated; a result that is too low would rewind them.
+func (ll *LeaderLogs) EpochEnd(_ context.Context, _ core.Caller, p core.PartitionRef, epoch int32) (topology.Offset, error) {
+	l, err := ll.inspect(ll.findTopic(p.Topic), p)
+	if err != nil || epoch < 0 || epoch > l.epoch {
+		return -1, err
+	}
+	for _, s := range ll.history.Stretches(l.id) {
+		if int32(s.Version) > epoch {
+			return min(max(s.First, l.start), l.highWatermark), nil
+		}
+	}
+	return l.highWatermark, nil
+}
+
+// DeleteRecords implements core.Logs. It fails with topology.ErrConflict if the topic's cleanup
+// policy excludes deletion.
+func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.PartitionRef, before topology.Offset) (topology.Offset, error) {
+	l, err := ll.inspect(ll.findTopic(p.Topic), p)
+	if err != nil {
+		return -1, err
+	}
+	if !l.topic.Config.Deletes() {
+		return -1, fmt.Errorf("%w: the cleanup policy of topic %q does not include delete", topology.ErrConflict, p.Topic)
+	}
+	if before == -1 {
+		before = l.highWatermark
+	} else if before >= 0 {
+		before = max(before, l.start) // still replicated: retention moves the start on the leader first
+	}
+	if err = l.checkOffset(before); err == nil && before > 0 {
+		err = ll.starts.AdvanceStart(ctx, l.topic, p.Partition, before)
+	}
+	if err != nil {
+		return -1, err
+	}
+	return before, nil
+}

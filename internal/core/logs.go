@@ -1,0 +1,93 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Logs operates on the partitions that this broker leads, for clients that route requests
+// themselves. Nothing is proxied.
+//
+// A partition fails with topology.ErrUnknownTopic if it does not exist, topology.ErrNotLeader,
+// topology.ErrUnavailable while the leader has no lease or cannot reach the records, ErrFencedEpoch
+// or ErrUnknownEpoch. Only an offset that is certainly outside the log yields *topology.OutOfRange.
+type Logs interface {
+	// FetchBatches fills in the results of r.Partitions. They are valid until release, which the
+	// caller must call unless there is an error.
+	FetchBatches(ctx context.Context, c Caller, r BatchFetch) (release func(), err error)
+	// FindOffset returns the first record with at least the given timestamp, in milliseconds, or
+	// NoOffset. It also accepts TimeLatest, TimeEarliest and TimeMax.
+	FindOffset(ctx context.Context, c Caller, p PartitionRef, timestamp int64) (FoundOffset, error)
+	// EpochEnd returns an offset above all records of the given and earlier leader epochs, or -1 for
+	// an epoch that has not begun. It is the lowest such offset unless this broker lacks history.
+	EpochEnd(ctx context.Context, c Caller, p PartitionRef, epoch int32) (topology.Offset, error)
+	// DeleteRecords advances the log start to before, or to the high watermark if before is -1. It
+	// returns the log start once that is durable on a majority, and retries until ctx ends.
+	DeleteRecords(ctx context.Context, c Caller, p PartitionRef, before topology.Offset) (topology.Offset, error)
+}
+
+// PartitionRef names a partition.
+type PartitionRef struct {
+	Topic     string
+	Partition topology.Partition
+	// LeaderEpoch is the generation version that the client expects, or NoEpoch to accept any.
+	LeaderEpoch int32
+}
+
+// NoEpoch is an unknown leader epoch.
+const NoEpoch = -1
+
+// Errors for a PartitionRef whose LeaderEpoch is not the current one.
+var (
+	ErrFencedEpoch  = errors.New("leader epoch is older than the broker's")
+	ErrUnknownEpoch = errors.New("leader epoch is newer than the broker's")
+)
+
+// BatchFetch reads whole record batches from several partitions.
+type BatchFetch struct {
+	Partitions []PartitionFetch
+	Wait       time.Duration // for MinBytes; a failed partition or a full response ends it early
+	MinBytes   int
+	MaxBytes   int  // the first batch of a response may exceed this and its partition's limit
+	Zstd       bool // the client decodes zstd; otherwise batches are decompressed
+}
+
+// PartitionFetch is the request and the result for one partition of a BatchFetch.
+type PartitionFetch struct {
+	PartitionRef
+	Offset   topology.Offset
+	MaxBytes int
+
+	// Err invalidates the other results. A partition that already has an error is not read.
+	Err                     error
+	LogStart, HighWatermark topology.Offset
+	Batches                 [][]byte // runs of whole batches; the first may begin below Offset
+}
+
+// Size returns the total length of p.Batches.
+func (p *PartitionFetch) Size() (n int) {
+	for _, run := range p.Batches {
+		n += len(run)
+	}
+	return n
+}
+
+// Special timestamps of Logs.FindOffset. The values are Kafka's.
+const (
+	TimeLatest   = -1 // the high watermark
+	TimeEarliest = -2 // the log start
+	TimeMax      = -3 // the first record with the highest timestamp
+)
+
+// FoundOffset is the result of Logs.FindOffset. Unknown fields are -1.
+type FoundOffset struct {
+	Offset      topology.Offset
+	Timestamp   int64
+	LeaderEpoch int32
+}
+
+// NoOffset means that no record matches.
+var NoOffset = FoundOffset{Offset: -1, Timestamp: -1, LeaderEpoch: NoEpoch}

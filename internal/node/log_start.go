@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+// logStartCall carries a replication.StartRequest and has an empty response.
+const logStartCall = "logs/start"
+
+const (
+	logStartRetry = 20 * time.Millisecond
+	// logStartGrace is how long a majority waits for the other live replicas, which also serve reads.
+	logStartGrace = 500 * time.Millisecond
+)
+
+// logStarts implements consuming.LogStarts.
+type logStarts struct{ n *node }
+
+// AdvanceStart stores the start on the followers first, so that this broker never reports a start
+// that its successor could lack.
+func (s logStarts) AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
+	if err := topology.RequireLevel(s.n.featureLevel(), topology.Level3, "deleting records"); err != nil {
+		return err
+	}
+	route, ok := s.n.owner.Route(t.PartitionToken(p))
+	if !ok || !route.Here {
+		return topology.ErrNotLeader
+	}
+	req := replication.StartRequest{Gen: route.Generation.ID(), Log: t.Log(p), Start: start}
+	if err := s.storeOnFollowers(ctx, &route.Generation, req); err != nil {
+		return err
+	}
+	return s.retry(ctx, req.Gen, func() error { return s.n.replica.StoreStart(req) })
+}
+
+// storeOnFollowers succeeds if the followers that confirm form a majority with this broker.
+func (s logStarts) storeOnFollowers(ctx context.Context, g *topology.Generation, req replication.StartRequest) error {
+	body, err := json.Marshal(req)
+	if err != nil {
+		return err
+	}
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, asked := make(chan error, len(g.Replicas)), 0
+	for _, r := range g.Replicas {
+		if r.Ordinal == g.Leader || !s.n.gossip.IsHostUp(r.Ordinal) {
+			continue
+		}
+		asked++
+		calls.Go(func() {
+			results <- s.retry(ctx, req.Gen, func() error {
+				_, err := s.n.gossip.Call(ctx, r.Ordinal, logStartCall, body)
+				return err
+			})
+		})
+	}
+	missing, failure := len(g.Replicas)/2, topology.ErrUnavailable
+	for range asked {
+		if err := <-results; err != nil {
+			failure = err
+		} else if missing--; missing == 0 {
+			time.AfterFunc(logStartGrace, cancel)
+		}
+	}
+	if missing > 0 {
+		return fmt.Errorf("store the log start on a majority: %w", failure)
+	}
+	return nil
+}
+
+// retry calls store until it succeeds, ctx ends or this broker stops leading gen.
+func (s logStarts) retry(ctx context.Context, gen topology.GenerationID, store func() error) error {
+	for {
+		err := store()
+		if err == nil {
+			return nil
+		}
+		if v, err := s.n.owner.Lead(gen.Start); err != nil || v != gen.Version {
+			return topology.ErrNotLeader
+		}
+		if !wait.Sleep(ctx, logStartRetry) {
+			return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+		}
+	}
+}
+
+func (s logStarts) handle(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	var req replication.StartRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
+	}
+	return nil, s.n.replica.StoreStart(req)
+}
