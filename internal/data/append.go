@@ -10,8 +10,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// prepare chooses the segment of a part, rolling where it is due, and opens it. Readers do not wait for that: only writers
-// change what segments there are.
+// prepare chooses the segment for p, rolling it if due, and opens it unless p is buffered. It does
+// not block readers.
 func (s *Store) prepare(p *part) error {
 	l := p.l
 	if l.failed != nil {
@@ -28,7 +28,7 @@ func (s *Store) prepare(p *part) error {
 	var err error
 	if p.isNew {
 		p.handle, err = s.create(l, p.seg, anew)
-	} else {
+	} else if !s.reserveBuffer(p) {
 		p.handle, err = s.acquire(l, p.seg, mustExist)
 	}
 	if err != nil {
@@ -138,8 +138,8 @@ func full(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// write gives the chunks of a part their offsets and writes them behind the last committed chunk of their segment. A
-// chunk that fails here is not in the journal, so it counts as not written: what the file holds of it is cut off again.
+// write assigns offsets to the batches of p and, unless they are buffered, appends them to their
+// segment. A failed write is not journaled: it is truncated and counts as not written.
 func (s *Store) write(p *part) error {
 	l := p.l
 	l.mu.Lock()
@@ -154,7 +154,13 @@ func (s *Store) write(p *part) error {
 		p.next = p.heads[i].Next()
 		p.bufs = append(p.bufs, a.Batch)
 	}
-	err := p.handle.WriteV(p.bufs, p.pos)
+	if p.handle == nil {
+		return nil
+	}
+	err := p.handle.writeBuffered()
+	if err == nil {
+		err = p.handle.WriteV(p.bufs, p.pos)
+	}
 	if err == nil {
 		return nil
 	}
@@ -181,7 +187,7 @@ func (s *Store) fail(l *log, err error) {
 	nudge(s.mend)
 }
 
-// publish shows the chunks of a part to readers.
+// publish makes the batches of p visible to readers.
 func (s *Store) publish(p *part) {
 	l := p.l
 	interval := int64(s.cfg.IndexInterval)
@@ -195,12 +201,18 @@ func (s *Store) publish(p *part) {
 		l.attach(p.seg)
 		l.roll = false
 	}
-	p.handle.idx.mu.Lock()
-	defer p.handle.idx.mu.Unlock()
+	if p.handle == nil {
+		p.seg.bufferAt(p.bufs, p.pos)
+	} else {
+		p.handle.idx.mu.Lock()
+		defer p.handle.idx.mu.Unlock()
+	}
 	pos := p.pos
 	for i, h := range p.heads {
 		l.publish(p.seg, h, pos)
-		p.handle.idx.add(indexEntry{offset: h.BaseOffset, pos: pos, time: max(p.seg.max, h.AppendTime())}, interval)
+		if p.handle != nil {
+			p.handle.idx.add(indexEntry{offset: h.BaseOffset, pos: pos, time: max(p.seg.max, h.AppendTime())}, interval)
+		}
 		pos += int64(len(p.appends[i].Batch))
 	}
 	if p.isNew { // by our clock: a segment shall not roll at once, whatever the chunks say

@@ -3,6 +3,7 @@ package data
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,11 +27,25 @@ type flushSegment struct {
 	seg   *segment
 	size  int64
 	fresh bool
+	index bool // its index is due to be saved
 }
 
 // Checkpoint flushes all segments that have unflushed bytes and notes what is durable now, so that the journal can be
 // used again. Rounds go on meanwhile: they are held up only while the list of dirty logs is taken.
 func (s *Store) Checkpoint() error { return s.checkpoint(false) }
+
+// checkpointDelay is the minimum time between periodic checkpoints of so many changed logs. A
+// checkpoint costs the same for each log however little it grew. Delaying it loses no records, and
+// only leaves more for recovery to read.
+func checkpointDelay(logs int) time.Duration {
+	return min(time.Duration(logs)*2*time.Millisecond, 30*time.Second)
+}
+
+func (s *Store) dirtyLogs() int {
+	s.commitMu.Lock()
+	defer s.commitMu.Unlock()
+	return len(s.dirty)
+}
 
 // checkpoint does that. final says that it is the last one: notes are written and flushed whatever the policy.
 func (s *Store) checkpoint(final bool) error {
@@ -68,6 +83,7 @@ func (s *Store) capture() ([]*flushing, error) {
 	var stay []*log
 	var err error
 	s.takeMoved()
+	s.buffered = 0
 	for _, l := range s.dirty {
 		switch {
 		case l.gone:
@@ -84,13 +100,16 @@ func (s *Store) capture() ([]*flushing, error) {
 	return list, err
 }
 
-// captureLog takes what is to be flushed of one log: the segments with unflushed bytes are always its last ones.
+// captureLog returns the state of l to flush. Its dirty segments are always its last ones.
 func (s *Store) captureLog(l *log) *flushing {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := &flushing{l: l, note: s.note(l), newDir: l.newDir}
 	for i := len(l.segs) - 1; i >= 0 && l.segs[i].dirty(); i-- {
-		f.segs = append(f.segs, flushSegment{seg: l.segs[i], size: l.segs[i].size, fresh: l.segs[i].fresh})
+		seg, interval := l.segs[i], int64(s.cfg.IndexInterval)
+		// An index gains one entry per interval, so it is saved no more often than that.
+		index := seg.size/interval > seg.synced/interval || i < len(l.segs)-1
+		f.segs = append(f.segs, flushSegment{seg: seg, size: seg.size, fresh: seg.fresh, index: index})
 	}
 	return f
 }
@@ -201,14 +220,20 @@ func (f *flushing) freshFiles() bool {
 // keepCached is how much of the newest bytes all logs together leave in the page cache for their readers.
 const keepCached = 256 << 20
 
-// flushSegment flushes one segment, unless that is left to flushDisk, saves its index, and gives back the page cache
-// behind its tail.
+// flushSegment writes a segment's buffer and, if flush is set, syncs the file. When the index is
+// due, it saves that and drops all but the segment's tail from the page cache.
 func (s *Store) flushSegment(l *log, fs flushSegment, flush bool) error {
+	if !flush && !fs.index && fs.seg.buffer.Load() == nil {
+		return nil
+	}
 	h, err := s.acquire(l, fs.seg, mustExist)
 	if err != nil {
 		return fmt.Errorf("flush segment %d of %s: %w", fs.seg.base, l.id, err)
 	}
 	defer s.files.release(h)
+	if err := h.writeBuffered(); err != nil {
+		return fmt.Errorf("write segment %d of %s: %w", fs.seg.base, l.id, err)
+	}
 	if flush {
 		if err := h.Sync(); err != nil {
 			l.mu.Lock()
@@ -216,6 +241,9 @@ func (s *Store) flushSegment(l *log, fs flushSegment, flush bool) error {
 			l.mu.Unlock()
 			return fmt.Errorf("flush segment %d of %s: %w", fs.seg.base, l.id, err)
 		}
+	}
+	if !fs.index {
+		return nil
 	}
 	if err := s.saveIndex(l, h, fs); err != nil && !full(err) {
 		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("failed to save index")
@@ -291,9 +319,8 @@ func (s *Store) settle(list []*flushing) error {
 // notesPerUpdate keeps updates far below what a small database takes in one piece.
 const notesPerUpdate = 256
 
-// writeNotes writes down the logs that are durable, and if all are, or the others were carried over, that the journal is done
-// with up to lsn. With
-// FlushInterval that happens once a second, and need not be durable itself.
+// writeNotes stores the state of the flushed logs. If all were flushed or carried over, it releases
+// the journal up to lsn. With FlushInterval, notes are written less often and are not synced.
 func (s *Store) writeNotes(list []*flushing, lsn uint64, all bool, carried *journalFile, final bool) error {
 	for _, f := range list {
 		if f.err == nil {
@@ -302,21 +329,14 @@ func (s *Store) writeNotes(list []*flushing, lsn uint64, all bool, carried *jour
 	}
 	sync := s.cfg.Flush == FlushAlways || final
 	now := s.cfg.Now()
-	if !sync && now.Sub(s.notedAt) < noteInterval && now.After(s.notedAt) {
+	if !sync && now.Sub(s.notedAt) < max(noteInterval, checkpointDelay(len(s.unnoted))) && now.After(s.notedAt) {
 		return nil
 	}
 	if len(s.unnoted) == 0 && (!all || lsn == s.journal.released.Load() && len(s.journal.carried) == 0) {
 		return nil
 	}
 	s.notedAt = now
-	for len(s.unnoted) > 0 {
-		batch := make([]topology.LogID, 0, notesPerUpdate)
-		for id := range s.unnoted {
-			if batch = append(batch, id); len(batch) == notesPerUpdate {
-				break
-			}
-		}
-		slices.SortFunc(batch, compareLogs)
+	for batch := range slices.Chunk(slices.SortedFunc(maps.Keys(s.unnoted), compareLogs), notesPerUpdate) {
 		err := s.kv.Update(sync, func(put func(key, value []byte), _ func(key []byte)) {
 			for _, id := range batch {
 				put(logKey(keyLog, id), s.unnoted[id].encode())
@@ -329,6 +349,7 @@ func (s *Store) writeNotes(list []*flushing, lsn uint64, all bool, carried *jour
 			delete(s.unnoted, id)
 		}
 	}
+	s.unnoted = map[topology.LogID]note{} // an emptied map keeps its memory
 	if !all || !sync {
 		return nil
 	}

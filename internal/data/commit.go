@@ -28,7 +28,7 @@ type Append struct {
 type part struct {
 	l       *log
 	seg     *segment
-	handle  *handle // acquired
+	handle  *handle // acquired; nil if the batches go to the write buffer
 	isNew   bool    // seg is not part of the log yet
 	flushed bool    // seg is durable with these chunks
 	pos     int64   // where the chunks go in seg
@@ -135,6 +135,7 @@ func (s *Store) ready(round []*Append) error {
 		}
 		active := s.journal.active
 		if s.journal.room(n) {
+			s.journaled = need <= s.journal.left()
 			if s.journal.active != active {
 				nudge(s.kick)
 			}

@@ -65,6 +65,9 @@ func newSim(t *testing.T, seed uint64, flush data.FlushPolicy) *sim {
 			return data.Policy{}, false
 		},
 	}
+	if seed%4 == 0 { // most appends fit into a write buffer
+		s.cfg.IndexInterval, s.cfg.MaxOpenFiles = 4<<10, 1
+	}
 	s.cfg.Replicated = s.rng.IntN(2) == 0
 	data.SerialFlush(&s.cfg)
 	if *trace {

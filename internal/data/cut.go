@@ -41,6 +41,9 @@ func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
 	return s.setStarts([]*log{l}, []topology.Offset{start})
 }
 
+// StartMoves counts the changes of log start offsets. While it is unchanged, so are they.
+func (s *Store) StartMoves() uint64 { return s.startMoves.Load() }
+
 // setStarts moves the starts of some logs, with one write to the database. The caller holds flushMu.
 //
 // The new start is durable before a file goes: a file that a crash brings back lies below the start and is removed again.
@@ -97,6 +100,7 @@ func (s *Store) moveStart(l *log, start topology.Offset) ([]*segment, error) {
 	if start <= l.start || l.gone {
 		return nil, nil
 	}
+	s.startMoves.Add(1) // under l.mu, so that an Info after StartMoves sees the new start
 	if start > l.end {
 		l.end, l.roll = start, true
 	}

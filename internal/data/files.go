@@ -36,17 +36,21 @@ func (p paths) log(id topology.LogID) string {
 }
 
 func (p paths) file(id topology.LogID, base topology.Offset, ext string) string {
-	return filepath.Join(p.log(id), fmt.Sprintf("%020d%s", base, ext))
+	return filepath.Join(p.root, fmt.Sprintf("%s/%s/%d/%020d%s", logsDir, id.Topic, id.Partition, base, ext))
 }
 
-// files keeps segment files open, at most max of them besides those in use, and closes the one used longest ago.
+// maxIdleEntries limits the index entries of idle files to 24 MiB, however many files may be open.
+const maxIdleEntries = 1 << 20
+
+// files is an LRU cache of open segments. It exceeds max only while more files are in use.
 type files struct {
 	fs  FS
 	max int
 
-	mu   sync.Mutex
-	open int
-	idle handle // ends of the ring of handles that nobody uses: next is the one used last, prev the one used longest ago
+	mu      sync.Mutex
+	open    int
+	entries int    // in the indexes of idle handles
+	idle    handle // ends of the ring of handles that nobody uses: next is the one used last, prev the one used longest ago
 }
 
 // handle is an open segment file and its index. It is in use until released as often as acquired.
@@ -60,15 +64,18 @@ type handle struct {
 	prev, next *handle // in the ring of idle ones
 }
 
-// unlink takes h out of the ring; link puts it first.
-func (h *handle) unlink() {
+// unlink removes h from the idle ring. The caller holds mu.
+func (c *files) unlink(h *handle) {
 	h.prev.next, h.next.prev = h.next, h.prev
 	h.prev, h.next = nil, nil
+	c.entries -= len(h.idx.entries)
 }
 
-func (h *handle) link(ring *handle) {
-	h.prev, h.next = ring, ring.next
+// link makes h the most recently used idle handle. The caller holds mu.
+func (c *files) link(h *handle) {
+	h.prev, h.next = &c.idle, c.idle.next
 	h.prev.next, h.next.prev = h, h
+	c.entries += len(h.idx.entries) // an idle handle's index does not change
 }
 
 // init makes the ring empty.
@@ -153,16 +160,23 @@ func (c *files) openFile(name string, mode openMode) (File, error) {
 // use counts one more user. The caller holds mu.
 func (c *files) use(h *handle) {
 	if h.refs == 0 {
-		h.unlink()
+		c.unlink(h)
 	}
 	h.refs++
 }
 
-// evict closes what is too much. The caller holds mu.
+// wouldEvict reports whether opening seg would close another file.
+func (c *files) wouldEvict(seg *segment) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return seg.handle == nil && c.open >= c.max
+}
+
+// evict closes idle files until the cache is within its limits. The caller holds mu.
 func (c *files) evict() {
-	for c.open > c.max && c.idle.prev != &c.idle {
+	for (c.open > c.max || c.entries > maxIdleEntries) && c.idle.prev != &c.idle {
 		h := c.idle.prev
-		h.unlink()
+		c.unlink(h)
 		c.shut(h)
 	}
 }
@@ -186,7 +200,7 @@ func (c *files) release(h *handle) {
 		_ = h.Close()
 		return
 	}
-	h.link(&c.idle)
+	c.link(h)
 	c.evict()
 }
 
@@ -201,7 +215,7 @@ func (c *files) drop(seg *segment) {
 		return
 	}
 	if h.refs == 0 {
-		h.unlink()
+		c.unlink(h)
 		c.shut(h)
 		return
 	}

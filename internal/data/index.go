@@ -216,8 +216,10 @@ func (x *index) save(fsys FS, name string, base topology.Offset, size int64) err
 	if err := f.WriteV([][]byte{b}, at); err != nil {
 		return err
 	}
-	if err := f.Truncate(at + int64(len(b))); err != nil {
-		return err
+	if have, err := f.Size(); err != nil || have > at+int64(len(b)) {
+		if err := f.Truncate(at + int64(len(b))); err != nil {
+			return err
+		}
 	}
 	x.saved = upTo
 	return nil

@@ -39,7 +39,7 @@ type log struct {
 	last      tail // of the last segment
 	loaded    bool
 	segs      []*segment // by base; complete once loaded
-	cursors   [4]cursor  // places that reads are likely to go on from
+	cursors   []cursor   // where recent reads ended; at most maxCursors
 	turn      uint8      // next cursor to be replaced
 	damaged   []damage   // by from, disjoint
 	ioErrors  uint8      // reads that the disk has failed
@@ -74,17 +74,20 @@ type tail struct {
 // fresh belongs to writers.
 type segment struct {
 	base   topology.Offset
-	size   int64 // bytes that hold committed chunks
-	first  int64 // append time of the first chunk, ms; noTime when not known
-	max    int64 // no chunk was appended later, ms; noTime when not known
-	synced int64 // bytes that are durable in the file
-	hole   int64 // leading bytes that this process has deallocated
-	fresh  bool  // the directory entry is not durable yet
+	size   int64                       // bytes that hold committed chunks
+	first  int64                       // append time of the first chunk, ms; noTime when not known
+	max    int64                       // no chunk was appended later, ms; noTime when not known
+	synced int64                       // bytes that are durable in the file
+	hole   int64                       // leading bytes that this process has deallocated
+	fresh  bool                        // the directory entry is not durable yet
+	buffer atomic.Pointer[writeBuffer] // committed bytes that may not be in the file yet
 	handle *handle
 	drops  int // how often its file was given up; with handle under files.mu
 }
 
 func (seg *segment) dirty() bool { return seg.fresh || seg.synced < seg.size }
+
+const maxCursors = 4
 
 // cursor is the place of a chunk.
 type cursor struct {
@@ -193,12 +196,16 @@ func (l *log) remember(used, next cursor) {
 			return
 		}
 	}
-	l.cursors[l.turn%uint8(len(l.cursors))] = next
+	if len(l.cursors) < maxCursors {
+		l.cursors = append(l.cursors, next)
+		return
+	}
+	l.cursors[l.turn%maxCursors] = next
 	l.turn++
 }
 
 // forget drops the places at or beyond offset and all that point into segments that are gone. The caller holds mu.
-func (l *log) forget() { l.cursors = [4]cursor{} }
+func (l *log) forget() { l.cursors = nil }
 
 // publish makes a chunk part of the log: it is at pos of seg. Index entries are the caller's. The caller holds mu.
 func (l *log) publish(seg *segment, h recordbatch.Header, pos int64) {

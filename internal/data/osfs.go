@@ -7,7 +7,7 @@ type OS struct{}
 
 // Open implements FS.
 func (OS) Open(name string, flag int) (File, error) {
-	f, err := os.OpenFile(name, flag, 0o640)
+	f, err := openRegular(name, flag, 0o640)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,19 @@ import (
 // maxVector is the most buffers one system call takes (IOV_MAX).
 const maxVector = 1024
 
+// openRegular is os.OpenFile without the five system calls that try to add the file to the poller.
+func openRegular(name string, flag int, perm os.FileMode) (*os.File, error) {
+	for {
+		fd, err := unix.Open(name, flag|unix.O_CLOEXEC, uint32(perm))
+		if err == nil {
+			return os.NewFile(uintptr(fd), name), nil
+		}
+		if err != unix.EINTR {
+			return nil, &os.PathError{Op: "open", Path: name, Err: err}
+		}
+	}
+}
+
 // BootID implements FS.
 func (OS) BootID() (string, error) {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")

@@ -50,3 +50,5 @@ func (o *osFile) Allocate(size int64) error { return o.fill(size) }
 func (o *osFile) DiscardPrefix(int64) error { return errors.ErrUnsupported }
 
 func (o *osFile) DontNeed(int64, int64) {}
+
+var openRegular = os.OpenFile

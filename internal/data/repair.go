@@ -142,6 +142,7 @@ func (s *Store) repairLog(l *log) error {
 		if err := s.rewrite(l, seg, untils[i], stretches); err != nil {
 			return fmt.Errorf("repair segment %d of %s: %w", seg.base, l.id, err)
 		}
+		seg.buffer.Store(nil)
 	}
 	if len(segs) == 0 {
 		return nil

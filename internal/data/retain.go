@@ -2,6 +2,7 @@ package data
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -11,12 +12,9 @@ import (
 // Retain applies the topics' age and size limits and returns the logs whose start has moved. It
 // removes whole segments first, then trims oversized ones (see trim.go).
 func (s *Store) Retain() []topology.LogID {
-	var limited, led []*log
-	for _, l := range s.allLogs() {
-		if p, ok := s.cfg.Policy(l.id.Topic); !ok || p.RetentionAge <= 0 && p.RetentionBytes <= 0 {
-			continue
-		}
-		limited = append(limited, l)
+	limited := s.retentionCandidates()
+	var led []*log
+	for _, l := range limited {
 		if s.cfg.Retains == nil || s.cfg.Retains(l.id) {
 			led = append(led, l)
 		}
@@ -27,6 +25,33 @@ func (s *Store) Retain() []topology.LogID {
 	}
 	slices.SortFunc(moved, compareLogs)
 	return slices.Compact(moved)
+}
+
+// retentionCandidates returns the logs that may exceed a limit or have space to reclaim, sorted. It
+// runs over all logs, so it looks only at their counters.
+func (s *Store) retentionCandidates() (candidates []*log) {
+	s.logsMu.RLock()
+	byTopic := maps.Clone(s.byTopic)
+	s.logsMu.RUnlock()
+	now := s.cfg.Now().UnixMilli()
+	for topic, logs := range byTopic {
+		p, ok := s.cfg.Policy(topic)
+		if !ok || p.RetentionAge <= 0 && p.RetentionBytes <= 0 {
+			continue
+		}
+		age := p.RetentionAge.Milliseconds()
+		for _, l := range logs {
+			l.mu.Lock()
+			// An unknown time, noTime, counts as old.
+			old := p.RetentionAge > 0 && l.end > l.start && (min(l.oldest, l.newest) <= now-age || l.oldest >= now+age)
+			if old || p.RetentionBytes > 0 && l.bytes > p.RetentionBytes || s.mayReclaim(l) {
+				candidates = append(candidates, l)
+			}
+			l.mu.Unlock()
+		}
+	}
+	slices.SortFunc(candidates, func(a, b *log) int { return compareLogs(a.id, b.id) })
+	return candidates
 }
 
 // advanceStarts moves each log's start up to the offset that startOf returns, and returns the logs

@@ -56,9 +56,14 @@ type Store struct {
 	broken   error  // why the whole store refuses appends: the journal failed
 	closed   bool
 
+	journaled bool  // the journal will hold the batches of the commit in progress
+	buffered  int64 // bytes added to write buffers since the last checkpoint began
+
 	suspectMu sync.Mutex // guards what follows
 	suspects  []*log     // logs whose unflushed bytes a reader or a flush found wrong
 	moved     []*log     // logs whose high watermark is to be noted
+
+	startMoves atomic.Uint64 // see StartMoves
 
 	kick chan struct{} // asks Run for a checkpoint
 	mend chan struct{} // asks Run for a repair
@@ -315,8 +320,8 @@ func (s *Store) freesRoom(log topology.LogID) bool {
 }
 
 const (
-	idleCheckpoint = 3 * time.Second        // FlushAlways: longest time a segment stays unflushed
-	noteInterval   = time.Second            // FlushInterval: notes are written this often
+	idleCheckpoint = 3 * time.Second        // FlushAlways: between checkpoints, but see checkpointDelay
+	noteInterval   = time.Second            // FlushInterval: between writes of notes, likewise
 	roomInterval   = 250 * time.Millisecond // the disk is looked at this often
 	retainInterval = 5 * time.Second
 	repairInterval = 500 * time.Millisecond // between attempts
@@ -338,13 +343,17 @@ func (s *Store) runFlush(ctx context.Context) {
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	for {
+	for last := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.kick:
 		case <-tick.C:
+			if s.cfg.Flush == FlushAlways && time.Since(last) < checkpointDelay(s.dirtyLogs()) {
+				continue
+			}
 		}
+		last = time.Now()
 		_ = s.Checkpoint() // what failed is logged there, and repaired by runKeep
 		s.fillJournal(fillAfter)
 	}

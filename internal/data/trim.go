@@ -132,11 +132,16 @@ func (s *Store) reclaim(logs []*log) error {
 	return errors.Join(errs...)
 }
 
+// mayReclaim reports whether l may have space to free below its start. The caller holds l.mu.
+func (s *Store) mayReclaim(l *log) bool {
+	return l.reclaimed != l.start && l.bytes > int64(s.cfg.IndexInterval)
+}
+
 // findHole returns the hole to punch, or a zero hole if it would free less than an eighth of the
 // log. Replicas roll segments independently, so a follower usually holds a little below its start.
 func (s *Store) findHole(l *log) (hole, error) {
 	l.mu.Lock()
-	start, cuts, skip := l.start, l.cuts, l.reclaimed == l.start || l.bytes <= int64(s.cfg.IndexInterval)
+	start, cuts, skip := l.start, l.cuts, !s.mayReclaim(l)
 	l.mu.Unlock()
 	if skip {
 		return hole{}, nil

@@ -9,14 +9,15 @@ import (
 // files divides the process's file descriptor limit. Without it, client connections could take the
 // last descriptor, and the broker would stop because it cannot write its database.
 type files struct {
-	segments int         // open segments, two files each; 0 means the store's default
+	segments int         // open segments; 0 means the store's default
 	clients  *httpd.Room // shared by the client listeners; nil means no shared limit
 	metrics  *httpd.Room // separate, so that clients cannot lock out monitoring
 }
 
 const (
 	minFiles       = 256 // a broker does not start with a lower limit
-	maxSegments    = 512
+	maxSegments    = 16384
+	maxIndexes     = 512 // an index file is open only while it is read or saved
 	spareFiles     = 128 // minimum for the database, journal, listeners, peers and busy segments
 	metricsReaders = 32
 )
@@ -33,6 +34,6 @@ func shareFiles(limit int64) (files, error) {
 	segments := min(limit/8, maxSegments)
 	spare := max(spareFiles, limit/8)
 	return files{
-		segments: int(segments), clients: httpd.NewRoom(limit - 2*segments - spare), metrics: httpd.NewRoom(metricsReaders),
+		segments: int(segments), clients: httpd.NewRoom(limit - segments - min(segments, maxIndexes) - spare), metrics: httpd.NewRoom(metricsReaders),
 	}, nil
 }

@@ -75,11 +75,14 @@ func produce(broker *harness.Broker, topic string, partition int, value []byte) 
 	path := fmt.Sprintf("/v1/topic/%s/messages?partition=%d", topic, partition)
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		r, err := broker.Do(http.MethodPost, harness.ProducePort, path, value)
-		if err != nil || r.Status == http.StatusOK {
-			return err
+		if err == nil {
+			if r.Status == http.StatusOK {
+				return nil
+			}
+			err = fmt.Errorf("POST %s: status %d: %s", path, r.Status, r.Body)
 		}
-		if r.Status < http.StatusServiceUnavailable || time.Now().After(deadline) {
-			return fmt.Errorf("POST %s: status %d: %s", path, r.Status, r.Body)
+		if r.Status > 0 && r.Status < http.StatusServiceUnavailable || time.Now().After(deadline) {
+			return err
 		}
 	}
 }
