@@ -60,63 +60,56 @@ func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []P
 		_, err := ad.store.Load(tp, topology.Partition(p))
 		known[p] = err == nil
 	}
-	committed := map[string]map[topology.Partition]offsets.Entry{}
+	committed := make([]map[string]offsets.Entry, t.Partitions)
+	began := map[string]int64{} // each group's oldest commit time, for partitions without an offset
 	for _, l := range tp.Loaded() {
-		if !ad.store.IsLed(l) {
+		if !ad.store.IsLed(l) || int(l.Source.Partition) >= t.Partitions {
 			continue
 		}
-		for g, p := range l.Entries(only) {
-			if committed[g] == nil {
-				committed[g] = map[topology.Partition]offsets.Entry{}
+		committed[l.Source.Partition] = l.Entries(only)
+		for group, e := range committed[l.Source.Partition] {
+			if began[group] == 0 || e.Timestamp < began[group] {
+				began[group] = e.Timestamp
 			}
-			committed[g][l.Source.Partition] = p
 		}
-	}
-	if len(committed) == 0 {
-		return list
 	}
 	if now, ok := ad.cfg.Topics.ByID(t.ID); !ok || now.State == topology.TopicDeleted {
 		return list
 	}
-	for group, at := range committed {
-		member := ad.ownersOf(group, t.Name)
-		began := int64(0) // oldest commit time; used for partitions without an offset
-		for _, p := range at {
-			if began == 0 || p.Timestamp < began {
-				began = p.Timestamp
-			}
+	for p := range topology.Partition(t.Partitions) {
+		if !known[p] && committed[p] == nil {
+			continue
 		}
-		for p := range topology.Partition(t.Partitions) {
-			info := ad.cfg.Logs.Info(t.Log(p))
-			pos, stored := at[p]
+		info := ad.cfg.Logs.Info(t.Log(p))
+		list = slices.Grow(list, len(committed[p]))
+		for group, oldest := range began {
+			pos, stored := committed[p][group]
 			if !stored && (info.HighWatermark == 0 || !known[p]) {
 				continue
 			}
 			if !stored {
-				pos.Timestamp = began
+				pos.Timestamp = oldest
 			}
 			list = append(list, Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
-				Start: info.Start, End: info.HighWatermark, Member: member(p),
+				Start: info.Start, End: info.HighWatermark, Member: ad.lastOwner(group, t.Name, p),
 			})
 		}
 	}
 	return list
 }
 
-// ownersOf returns a lookup of partition owners in the group's last computed assignment.
-func (ad *Admin) ownersOf(group, topic string) func(topology.Partition) string {
+// lastOwner returns the owner of p in the group's last computed assignment, or "".
+func (ad *Admin) lastOwner(group, topic string, p topology.Partition) string {
 	g := ad.members.group(group)
-	nobody := func(topology.Partition) string { return "" }
 	if g == nil {
-		return nobody
+		return ""
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	sub := g.subs[topic]
 	if sub == nil || !sub.bound {
-		return nobody
+		return ""
 	}
-	byIndex, members := sub.owners.byIndex, sub.owners.members
-	return func(p topology.Partition) string { return ownerOf(byIndex, members, p) }
+	return ownerOf(sub.owners.byIndex, sub.owners.members, p)
 }

@@ -17,16 +17,17 @@ import (
 type feedIndex struct {
 	*env
 
-	byTopic feeds
-	unbound atomic.Int64  // subscriptions whose topic does not exist yet
-	rebind  chan struct{} // signaled when such a topic may have been created
+	byTopic  feeds
+	watchers watchers
+	unbound  atomic.Int64  // subscriptions whose topic does not exist yet
+	rebind   chan struct{} // signaled when such a topic may have been created
 }
 
 // advanced is the store's high watermark callback.
 func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
 	fs := fi.byTopic.of(log.Topic)
-	for _, f := range fs {
-		if !fi.isFollower(f, log.Partition) {
+	if len(fs) > 0 && !fi.isFollower(fs[0], log.Partition) {
+		for _, f := range fi.watchers.take(log) {
 			f.advanced(log.Partition)
 		}
 	}
@@ -42,9 +43,16 @@ func (fi *feedIndex) isFollower(f *feed, p topology.Partition) bool {
 	return errors.Is(err, topology.ErrNotLeader)
 }
 
+// clear clears the ready bit of p until the next append. The caller holds group.mu, and reads the
+// partition afterwards.
+func (fi *feedIndex) clear(f *feed, p topology.Partition) {
+	f.ready[p/64].And(^(uint64(1) << (p % 64)))
+	fi.watchers.add(f, p)
+}
+
 // ignore clears the ready bit of p, which a peer leads, until LeadershipChanged sets it again.
 func (fi *feedIndex) ignore(f *feed, p topology.Partition, start token.Token) {
-	f.clear(p)
+	fi.clear(f, p)
 	if _, err := fi.cluster.lease(start); !errors.Is(err, topology.ErrNotLeader) {
 		f.set(p) // leadership arrived concurrently; restore the bit
 	}
@@ -77,14 +85,16 @@ func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Top
 		return
 	}
 	if sub.bound {
-		fi.byTopic.remove(sub.topic.ID, sub.feed)
-		sub.unbind()
+		fi.unbind(sub)
 	} else {
 		fi.unbound.Add(-1)
 	}
 	sub.bind(t, tp)
 	f := sub.feed
 	fi.byTopic.add(t.ID, f)
+	for p := range topology.Partition(t.Partitions) {
+		fi.watchers.add(f, p)
+	}
 	g.wakeAll()
 	g.mu.Unlock()
 	fi.markNonEmpty(f, t)
@@ -101,8 +111,7 @@ func (fi *feedIndex) detachIfDeleted(sub *subscription) {
 	if t, ok := fi.cfg.Topics.Lookup(sub.name); ok && t.ID == sub.topic.ID {
 		return
 	}
-	fi.byTopic.remove(sub.topic.ID, sub.feed)
-	sub.unbind()
+	fi.unbind(sub)
 	fi.unbound.Add(1)
 	g.wakeAll()
 }
@@ -110,11 +119,17 @@ func (fi *feedIndex) detachIfDeleted(sub *subscription) {
 // detach removes a subscription that has no members left. The caller holds group.mu.
 func (fi *feedIndex) detach(sub *subscription) {
 	if sub.bound {
-		fi.byTopic.remove(sub.topic.ID, sub.feed)
-		sub.unbind()
+		fi.unbind(sub)
 	} else {
 		fi.unbound.Add(-1)
 	}
+}
+
+// unbind stops notifying sub, which is bound. The caller holds group.mu.
+func (fi *feedIndex) unbind(sub *subscription) {
+	fi.byTopic.remove(sub.topic.ID, sub.feed)
+	fi.watchers.remove(sub.feed)
+	sub.unbind()
 }
 
 // feeds maps topics to their feeds. Reads are lock-free.

@@ -180,14 +180,13 @@ func (rg *registrar) handleDigest(_ context.Context, _ topology.Ordinal, digest 
 // memberInfos describes the members that which selects, or all if it is nil, sorted by id. It omits
 // connection-bound members.
 func (rg *registrar) memberInfos(which func(*session) bool) []memberInfo {
-	sessions := rg.members.sessionsByID()
-	slices.SortFunc(sessions, func(a, b *session) int { return strings.Compare(a.id, b.id) })
 	list := []memberInfo{}
-	for _, ses := range sessions {
+	for _, ses := range rg.members.sessionsByID() {
 		if which == nil || which(ses) {
 			list = append(list, ses.info(rg.cfg.Now()))
 		}
 	}
+	slices.SortFunc(list, func(a, b memberInfo) int { return strings.Compare(a.ID, b.ID) })
 	return list
 }
 

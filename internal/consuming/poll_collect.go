@@ -207,7 +207,7 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 	} else if (cur.next != cur.committed || len(cur.retries) > 0) && !sub.feed.isSet(p) {
 		return claim{}, false // already delivered to this session, and nothing is new
 	}
-	sub.feed.clear(p)
+	c.dp.feeds.clear(sub.feed, p)
 	cl.cursor, cl.epoch, cl.from, cl.stored = cur, cur.epoch, cur.next, cur.stored
 	c.claimRetries(&cl)
 	return cl, true

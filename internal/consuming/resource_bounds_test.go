@@ -203,7 +203,7 @@ func TestTopicsThatAreNamedTwice(t *testing.T) {
 		}
 		w.do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId="+id, "", "")
 	}
-	if n := len(g.subs) + len(w.s.feeds.byTopic.of(topic.ID)) + int(w.s.feeds.unbound.Load()); n != 0 {
+	if n := len(g.subs) + len(w.s.feeds.watchers.byLog) + len(w.s.feeds.byTopic.of(topic.ID)) + int(w.s.feeds.unbound.Load()); n != 0 {
 		t.Errorf("%d subscriptions are left of members that left", n)
 	}
 }
@@ -257,4 +257,21 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 			w.s.dispatcher.markWritten(ses, p.response, true)
 		}
 	})
+}
+
+func TestAppendsSkipGroupsThatDoNotPoll(t *testing.T) {
+	w := newTestBroker(t)
+	topic := w.topics.create("t", 1)
+	for _, name := range []string{"active", "idle", "late"} {
+		w.register(name, name, earliest, "t")
+	}
+	w.produce(topic, 0, "0")
+	w.want(w.poll("active"), "t@0=0")
+	if feeds := w.s.feeds.watchers.byLog[topic.Log(0)]; len(feeds) != 1 || feeds[0].sub.group.name != "active" {
+		t.Errorf("the next append notifies %d groups, want only the active one", len(feeds))
+	}
+	w.want(w.poll("late"), "t@0=0")
+	w.produce(topic, 0, "1")
+	w.want(w.poll("active"), "t@1=1")
+	w.want(w.poll("late"), "t@1=1")
 }

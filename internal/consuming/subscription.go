@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -36,9 +38,11 @@ type subscription struct {
 
 // feed tracks which partitions of a bound subscription may have new records.
 type feed struct {
-	sub    *subscription
-	layout topology.Layout
-	ready  []atomic.Uint64 // bitset by partition; needs no lock
+	sub      *subscription
+	topic    uuid.UUID
+	layout   topology.Layout
+	ready    []atomic.Uint64 // bitset by partition; needs no lock
+	watching []bool          // by partition; under watchers.mu
 }
 
 // cursor is a group's progress on a partition. Records in [committed, next) were delivered to
@@ -63,7 +67,7 @@ func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time)
 func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 	words := (t.Partitions + 63) / 64
 	sub.topic, sub.offsets = t, tp
-	sub.feed = &feed{sub: sub, layout: t.Layout(), ready: make([]atomic.Uint64, words)}
+	sub.feed = &feed{sub: sub, topic: t.ID, layout: t.Layout(), ready: make([]atomic.Uint64, words), watching: make([]bool, t.Partitions)}
 	sub.unacked = make([]uint64, words)
 	sub.cursors = map[topology.Partition]*cursor{}
 	sub.owners.reset()
@@ -87,8 +91,6 @@ func (sub *subscription) unbind() {
 }
 
 func (f *feed) set(p topology.Partition) { f.ready[p/64].Or(1 << (p % 64)) }
-
-func (f *feed) clear(p topology.Partition) { f.ready[p/64].And(^(uint64(1) << (p % 64))) }
 
 // cursor returns the cursor of p for version, creating it from the stored offset if necessary. The
 // caller holds group.mu; sub must be bound and p loaded in version.

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/google/uuid"
-
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -32,89 +30,66 @@ func (s *Store) List(ctx context.Context, name string, strict bool) ([]GroupOffs
 		return nil, err
 	}
 	var list []GroupOffset
-	topics := map[uuid.UUID]topology.Topic{}
-	err := s.cfg.KV.Scan([]byte(CachePrefix), func(key, value []byte) error {
-		log, group, ok := parseCacheKey(key)
-		if !ok || group == "" || name != "" && group != name {
+	for _, t := range s.cfg.Topics.List() {
+		for _, p := range s.ledInUse(t) {
+			var err error
+			if l := s.loaded(t.Log(p)); l != nil && s.IsLed(l) {
+				// The cache lacks changes that are pending, being written, or written since it was saved.
+				for g, e := range l.Entries(name) {
+					list = append(list, GroupOffset{Group: g, Topic: t, Partition: p, Entry: e, Retries: l.PendingRetries(g), Letters: l.stuckLetters(g)})
+				}
+			} else {
+				list, err = s.appendCached(list, t, p, name)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("list committed offsets: %w", err)
+			}
+		}
+	}
+	Sort(list)
+	return list, nil
+}
+
+// ledInUse returns the partitions of t that this broker leads and that may have committed offsets.
+func (s *Store) ledInUse(t topology.Topic) (led []topology.Partition) {
+	positions := topology.PositionsTopic(t.ID)
+	for p := range topology.Partition(t.Partitions) {
+		written := s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark > 0
+		if (written || s.loaded(t.Log(p)) != nil) && s.leads(t, p) {
+			led = append(led, p)
+		}
+	}
+	return led
+}
+
+// appendCached appends the results of List for a partition that is not loaded.
+func (s *Store) appendCached(list []GroupOffset, t topology.Topic, p topology.Partition, name string) ([]GroupOffset, error) {
+	retries := map[string]int{}
+	err := s.cfg.KV.Scan(append(logPrefix(AuxPrefix, t.Log(p)), name...), func(key, value []byte) error {
+		_, k, _ := parseCacheKey(key)
+		if group, _, ok := parseRetryKey(k); ok {
+			if r, err := decodeRetry(value); err == nil && !r.Done {
+				retries[group]++
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = s.cfg.KV.Scan(append(logPrefix(CachePrefix, t.Log(p)), name...), func(key, value []byte) error {
+		_, group, _ := parseCacheKey(key)
+		if group == "" || name != "" && group != name {
 			return nil
 		}
-		t, known := topics[log.Topic]
-		if !known {
-			t, _ = s.cfg.Topics.ByID(log.Topic)
-			topics[log.Topic] = t
-		}
-		if int(log.Partition) >= t.Partitions {
-			return nil // the topic was deleted
-		}
-		if !s.leads(t, log.Partition) {
-			return nil // cached under an earlier leadership
-		}
-		p, err := DecodeEntry(value)
+		e, err := DecodeEntry(value)
 		if err != nil {
 			return fmt.Errorf("%w: key %x: %w", errCorruptCache, key, err)
 		}
-		list = append(list, GroupOffset{Group: group, Topic: t, Partition: log.Partition, Entry: p})
+		list = append(list, GroupOffset{Group: group, Topic: t, Partition: p, Entry: e, Retries: retries[group]})
 		return nil
 	})
-	if err != nil {
-		return nil, fmt.Errorf("list committed offsets: %w", err)
-	}
-	s.overlay(&list, name)
-	return list, s.countRetries(list)
-}
-
-// countRetries fills in the pending retries and stuck dead letters of each entry.
-func (s *Store) countRetries(list []GroupOffset) error {
-	stored := map[string]int{} // by cache key of the group's offset
-	err := s.cfg.KV.Scan([]byte(AuxPrefix), func(key, value []byte) error {
-		log, k, ok := parseCacheKey(key)
-		if !ok {
-			return nil
-		}
-		if group, _, ok := parseRetryKey(k); ok {
-			if r, err := decodeRetry(value); err == nil && !r.Done {
-				stored[string(CacheKey(log, group))]++
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("list committed offsets: %w", err)
-	}
-	for i := range list {
-		p := &list[i]
-		if l := s.loaded(p.Topic.Log(p.Partition)); l != nil {
-			p.Retries, p.Letters = l.PendingRetries(p.Group), l.stuckLetters(p.Group)
-		} else {
-			p.Retries = stored[string(CacheKey(p.Topic.Log(p.Partition), p.Group))]
-		}
-	}
-	return nil
-}
-
-// overlay replaces the cached offsets of loaded logs with those in memory, and sorts the list. The
-// cache lacks changes that are pending, being written, or written since it was saved.
-func (s *Store) overlay(list *[]GroupOffset, name string) {
-	var current []GroupOffset
-	loaded := map[topology.LogID]bool{}
-	for _, tp := range s.LoadedTopics() {
-		t, ok := s.cfg.Topics.ByID(tp.Topic.ID)
-		if !ok {
-			continue
-		}
-		for _, l := range tp.Loaded() {
-			if !s.IsLed(l) {
-				continue
-			}
-			loaded[l.Source] = true
-			for g, e := range l.Entries(name) {
-				current = append(current, GroupOffset{Group: g, Topic: t, Partition: l.Source.Partition, Entry: e})
-			}
-		}
-	}
-	*list = slices.DeleteFunc(*list, func(p GroupOffset) bool { return loaded[p.Topic.Log(p.Partition)] })
-	*list = append(*list, current...)
-	Sort(*list)
+	return list, err
 }
 
 // Sort orders list by group, topic and partition.

@@ -176,14 +176,11 @@ func (s *Store) loadLed(ctx context.Context, all bool) (failed error) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		positions := topology.PositionsTopic(t.ID)
-		for p := range topology.Partition(t.Partitions) {
-			if s.leads(t, p) && s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark > 0 {
-				if _, err := s.Load(s.Topic(t), p); err != nil && all {
-					failed = err
-				} else if err != nil {
-					s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
-				}
+		for _, p := range s.ledInUse(t) {
+			if _, err := s.Load(s.Topic(t), p); err != nil && all {
+				failed = err
+			} else if err != nil {
+				s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
 			}
 		}
 	}
