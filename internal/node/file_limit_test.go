@@ -19,8 +19,8 @@ func TestShareFiles(t *testing.T) {
 		for clients < limit && f.clients.Take() {
 			clients++
 		}
-		if left := limit - clients - 2*int64(f.segments); clients < limit/8 || f.segments < 32 || left < spareFiles {
-			t.Errorf("of %d files clients get %d, segments twice %d, the rest %d", limit, clients, f.segments, left)
+		if left := limit - clients - int64(f.segments+min(f.segments, maxIndexes)); clients < limit/8 || f.segments < min(int(limit/8), 16384) || left < spareFiles {
+			t.Errorf("of %d files clients get %d, segments %d, the rest %d", limit, clients, f.segments, left)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // record is a JSON string of 100 bytes.
 var record = []byte(strconv.Quote(strings.Repeat("x", 98)))
 
-// window is long enough to include the brokers' periodic work.
+// window is the period of the lag monitor.
 const window = 10 * time.Second
 
 // BenchmarkIdleGroups measures the CPU time per record, background work included, at 200 records a
@@ -33,7 +33,7 @@ func BenchmarkIdleGroups(b *testing.B) {
 				return brokers[i%len(brokers)].TryRegister(name, name, topicName(0))
 			})
 			time.Sleep(window) // the lag monitor discovers the groups
-			records := b.N * int(window/interval)
+			records := b.N * int(time.Minute/interval) // includes one lag snapshot
 			used := cpuDuring(b, brokers, func() {
 				tick := time.Tick(interval)
 				for i := range records {
@@ -58,12 +58,14 @@ func BenchmarkActiveTopics(b *testing.B) {
 				c := harness.StartCluster(b, harness.ClusterOptions{Env: map[string]string{"SKEIN_FLUSH": flush}})
 				brokers := c.Live()
 				writeTopics(b, c, topics)
+				awaitCheckpoint(b, brokers)
 				records := b.N * 60_000
 				used := cpuDuring(b, brokers, func() {
 					concurrently(b, records, func(i int) error {
 						random := rand.New(rand.NewPCG(1, uint64(i)))
 						return produce(brokers[i%len(brokers)], topicName(random.IntN(topics)), random.IntN(partitions), record)
 					})
+					awaitCheckpoint(b, brokers)
 				})
 				b.ReportMetric(float64(used.Microseconds())/float64(records), "CPU-µs/record")
 				reportMemory(b, brokers)
@@ -78,9 +80,27 @@ func BenchmarkIdleTopics(b *testing.B) {
 		b.Run(fmt.Sprintf("topics=%d", topics), func(b *testing.B) {
 			c := harness.StartCluster(b, harness.ClusterOptions{Env: map[string]string{"GOMEMLIMIT": chartMemory}})
 			writeTopics(b, c, topics)
-			time.Sleep(window) // the last checkpoint ends
+			awaitCheckpoint(b, c.Live())
 			reportIdleCPU(b, c.Live(), time.Duration(b.N)*3*window)
 			reportMemory(b, c.Live())
+		})
+	}
+}
+
+// awaitCheckpoint waits for the next checkpoint of each broker, so that deferred segment writes
+// count toward the load that caused them.
+func awaitCheckpoint(b *testing.B, brokers []*harness.Broker) {
+	b.Helper()
+	const metric = "skein_log_checkpoint_seconds_count"
+	var before []float64
+	for _, broker := range brokers {
+		before = append(before, broker.Metric(b, metric))
+	}
+	brokers[0].MustProduce(b, topicName(0), "key", "{}") // an unchanged store takes no checkpoint
+	for i, broker := range brokers {
+		harness.Eventually(b, 2*time.Minute, "a checkpoint", func() bool {
+			time.Sleep(time.Second) // scrapes cost the broker CPU time
+			return broker.Metric(b, metric) > before[i]
 		})
 	}
 }
