@@ -86,6 +86,7 @@ type Settings struct {
 	MaxRetries          int           // records of a group and partition that wait to be delivered again
 	PollCompression     string        // of binary polls: none or zstd
 	LagRefresh          time.Duration // between two looks at where groups stand; 0: never
+	LagPartitionMetrics bool          // export lag series for each partition
 	LagCluster          string        // what the lag monitor calls this cluster
 	LagStopLeast        time.Duration // records wait at least this long before a silent group has stopped
 	LagStopMost         time.Duration // and at most this long; >= LagStopLeast

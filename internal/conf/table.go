@@ -189,6 +189,8 @@ var table = slices.Concat(
 		choice("poll-compression", "none", []string{"none", "zstd"}, "Compression of binary poll responses.",
 			func(s *Settings, word string) { s.PollCompression = word }),
 		duration("lag-refresh", "10s", 0, time.Hour, "How often the lag monitor samples group offsets; 0 disables it. The monitor is idle while there are no groups.", func(s *Settings) *time.Duration { return &s.LagRefresh }),
+		onOff("lag-partition-metrics", "true", "Export lag metrics for each group and partition. Turn it off with thousands of groups; the per-group metrics remain.",
+			func(s *Settings) *bool { return &s.LagPartitionMetrics }),
 		text("lag-cluster", "skein", "a name", "Cluster name that the lag monitor uses in `/v3/kafka` and in metrics.",
 			func(s *Settings) *string { return &s.LagCluster }),
 		duration("lag-stop-least", "30s", time.Second, 7*24*time.Hour, "Minimum time that records must wait before the lag monitor reports an inactive group as stopped, "+

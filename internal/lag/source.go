@@ -47,6 +47,7 @@ type Observation interface{ observation() }
 type Ends struct {
 	At         time.Time // when the answer came
 	Partitions []PartitionEnd
+	Group      string // if set, other groups are not compared with these ends until the next ones
 }
 
 // PartitionEnd is where a partition begins and ends. Partitions without a leader are left out.

@@ -302,8 +302,12 @@ func (s *State) takeEnds(o Ends, now time.Time) {
 		default:
 			e.list = append(e.list, next)
 		}
-		for _, r := range e.readers {
-			s.compare(r, e, at)
+		if o.Group == "" {
+			for _, r := range e.readers {
+				s.compare(r, e, at)
+			}
+		} else if g := s.groups[o.Group]; g != nil && int(p.Partition) < len(g.topics[p.Topic]) {
+			s.compare(g.topics[p.Topic][p.Partition], e, at)
 		}
 	}
 }

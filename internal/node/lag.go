@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
@@ -27,7 +28,8 @@ func (n *node) makeLag() error {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
 			return ok && t.Name == topic && t.State != topology.TopicDeleted
 		},
-		File: filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
+		PeersReadGob: func() bool { return n.featureLevel() >= topology.Level3 },
+		File:         filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
 		State: lag.Config{Cluster: n.cfg.LagCluster, Limits: lag.Limits{StopAfterLeast: n.cfg.LagStopLeast, StopAfterMost: n.cfg.LagStopMost}},
 	}
 	if !n.isSingleNode() {
@@ -40,7 +42,9 @@ func (n *node) makeLag() error {
 	for name, h := range n.lag.Calls() {
 		n.gossip.HandleCall(name, h)
 	}
-	return n.registry.Register(web.NewCollector(n.lag))
+	collector := web.NewCollector(n.lag)
+	collector.OmitPartitions = !n.cfg.LagPartitionMetrics
+	return n.registry.Register(collector)
 }
 
 // runLag runs the monitor until ctx ends.
@@ -76,6 +80,7 @@ func (n *node) standings(ctx context.Context, group string) ([]native.Standing, 
 		return nil, err
 	}
 	out := make([]native.Standing, 0, len(list))
+	backlogs := backlogs{}
 	for _, p := range list {
 		// Records on a quorum count even if this broker has not written them yet.
 		end := max(p.End, n.store.HighWatermark(p.Topic.Log(p.Partition)))
@@ -85,14 +90,32 @@ func (n *node) standings(ctx context.Context, group string) ([]native.Standing, 
 			Start: int64(p.Start), End: int64(end), Member: p.Member, At: now,
 		}
 		if p.Offset < end {
-			bytes, since, err := n.store.Backlog(p.Topic.Log(p.Partition), p.Offset)
-			if err == nil && !since.IsZero() { // otherwise the monitor estimates the age
-				s.Bytes, s.Since = bytes, since.UnixMilli()
-			}
+			s.Bytes, s.Since = backlogs.of(n.store, p.Topic.Log(p.Partition), p.Offset)
 		}
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// backlogs caches Store.Backlog, which reads the log, for groups at the same offset.
+type backlogs map[logOffset]struct{ bytes, since int64 }
+
+type logOffset struct {
+	log    topology.LogID
+	offset topology.Offset
+}
+
+// of returns the bytes from offset on and the append time there, in Unix ms. If they are unknown it
+// returns zeros, and the monitor estimates the age.
+func (c backlogs) of(store *data.Store, log topology.LogID, offset topology.Offset) (bytes, since int64) {
+	b, ok := c[logOffset{log, offset}]
+	if !ok {
+		if bytes, since, err := store.Backlog(log, offset); err == nil && !since.IsZero() {
+			b.bytes, b.since = bytes, since.UnixMilli()
+		}
+		c[logOffset{log, offset}] = b
+	}
+	return b.bytes, b.since
 }
 
 // allLed reports whether every range has a live leader, so that every committed offset is reported.

@@ -26,15 +26,9 @@ func (m *Monitor) Calls() map[string]Handler {
 		}
 	}
 	return map[string]Handler{
-		callStandings: func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-			var list []Standing
-			if err := json.Unmarshal(body, &list); err != nil {
-				return nil, fmt.Errorf("%w group offsets: %w", topology.ErrInvalid, err)
-			}
-			m.take(ctx, list)
-			return nil, nil
-		},
-		callGroup: named(func(ctx context.Context, group string) any { g, _ := m.judgeNow(ctx, group); return g }),
+		callStandings:    m.receiver(json.Unmarshal),
+		callStandingsGob: m.receiver(decodeGob),
+		callGroup:        named(func(ctx context.Context, group string) any { g, _ := m.judgeNow(ctx, group); return g }),
 		callWindows: named(func(_ context.Context, group string) any {
 			if w, ok := m.state.Windows(group); ok {
 				return w
@@ -105,7 +99,7 @@ func (m *Monitor) judgeNow(ctx context.Context, group string) (lag.GroupStatus, 
 	m.taking.Lock()
 	defer m.taking.Unlock()
 	if len(list) > 0 {
-		m.takeGroup(group, list)
+		m.state.Observe(m.appendGroup([]lag.Observation{m.endsOf(group, list)}, group, list)...)
 	}
 	return m.state.Group(group)
 }

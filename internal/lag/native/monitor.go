@@ -8,8 +8,11 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io/fs"
+	"iter"
+	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -55,6 +58,8 @@ type Config struct {
 	File    string                                                      // keeps the windows over a restart; empty: they are lost then
 	State   lag.Config                                                  // Cluster is required
 	Logger  zerolog.Logger
+
+	PeersReadGob func() bool // whether all peers know callStandingsGob; nil means false
 }
 
 // Monitor judges groups. All methods may be called from any goroutine.
@@ -185,7 +190,7 @@ func (m *Monitor) live() []topology.Ordinal {
 	return append(m.cfg.Peers.Live(), m.cfg.Self)
 }
 
-// look finds where groups stand here, and tells who holds them.
+// look samples the groups on the partitions led here and reports each to its holders.
 func (m *Monitor) look(ctx context.Context) error {
 	list, err := m.cfg.Look(ctx, "")
 	if err != nil {
@@ -197,13 +202,9 @@ func (m *Monitor) look(ctx context.Context) error {
 	}
 	live := m.live()
 	tell := map[topology.Ordinal][]Standing{}
-	holders := map[string][]topology.Ordinal{}
-	for _, s := range list {
-		if holders[s.Group] == nil {
-			holders[s.Group] = m.holders(s.Group, live)
-		}
-		for _, o := range holders[s.Group] {
-			tell[o] = append(tell[o], s)
+	for group, standings := range byGroup(list) {
+		for _, o := range m.holders(group, live) {
+			tell[o] = append(tell[o], standings...)
 		}
 	}
 	var wg sync.WaitGroup
@@ -213,15 +214,7 @@ func (m *Monitor) look(ctx context.Context) error {
 			m.take(ctx, part)
 			continue
 		}
-		body, err := json.Marshal(part)
-		if err != nil {
-			return err
-		}
-		wg.Go(func() {
-			if _, err := m.call(ctx, to, callStandings, body); err != nil {
-				m.cfg.Logger.Debug().Err(err).Int("peer", int(to)).Msg("cannot send group offsets to peer")
-			}
-		})
+		wg.Go(func() { m.send(ctx, to, part) })
 	}
 	return nil
 }
@@ -253,20 +246,43 @@ func (m *Monitor) forget() {
 	}
 }
 
-// take takes in where groups stand.
+// take applies the standings of a periodic refresh.
 func (m *Monitor) take(ctx context.Context, list []Standing) {
-	slices.SortStableFunc(list, func(a, b Standing) int { return cmp.Compare(a.Group, b.Group) })
-	for len(list) > 0 {
-		n := 1
-		for n < len(list) && list[n].Group == list[0].Group {
-			n++
-		}
-		m.meet(ctx, list[0].Group, list[:n])
-		m.taking.Lock()
-		m.takeGroup(list[0].Group, list[:n])
-		m.taking.Unlock()
-		list = list[n:]
+	// Ends are compared with every group on their partitions, so they are observed only once.
+	seen := []lag.Observation{m.endsOf("", list)}
+	for group, standings := range byGroup(list) {
+		m.meet(ctx, group, standings)
+		seen = m.appendGroup(seen, group, standings)
 	}
+	m.taking.Lock()
+	defer m.taking.Unlock()
+	m.state.Observe(seen...)
+}
+
+// byGroup sorts list and yields the standings of each group.
+func byGroup(list []Standing) iter.Seq2[string, []Standing] {
+	slices.SortFunc(list, func(a, b Standing) int { return strings.Compare(a.Group, b.Group) })
+	return func(yield func(string, []Standing) bool) {
+		for from, to := 0, 0; from < len(list); from = to {
+			for to < len(list) && list[to].Group == list[from].Group {
+				to++
+			}
+			if !yield(list[from].Group, list[from:to]) {
+				return
+			}
+		}
+	}
+}
+
+// endsOf returns the highest end of each partition in list.
+func (m *Monitor) endsOf(group string, list []Standing) lag.Ends {
+	ends := map[lag.Place]lag.PartitionEnd{}
+	for _, s := range list {
+		if at := (lag.Place{Topic: s.Topic, Partition: s.Partition}); s.End >= ends[at].End {
+			ends[at] = lag.PartitionEnd{Topic: s.Topic, Partition: s.Partition, Start: s.Start, End: s.End, Count: s.Partitions}
+		}
+	}
+	return lag.Ends{At: m.now(), Group: group, Partitions: slices.Collect(maps.Values(ends))}
 }
 
 // meet notes that a group was told of. A new one brings its window from the brokers that held it before.
@@ -292,13 +308,13 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) {
 	m.mu.Unlock()
 }
 
-// takeGroup takes in where one group stands. The caller holds taking.
-func (m *Monitor) takeGroup(group string, list []Standing) {
+// appendGroup appends the commits, owners and backlogs of one group to seen.
+func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Standing) []lag.Observation {
 	now := m.now()
-	ends, commits := lag.Ends{At: now}, lag.Commits{}
-	owners, backlogs := lag.Owners{Group: group}, lag.Backlogs{}
+	commits := lag.Commits{Commits: make([]lag.Commit, 0, len(list))}
+	owners := lag.Owners{Group: group, Owners: make([]lag.Owner, 0, len(list))}
+	backlogs := lag.Backlogs{Backlogs: make([]lag.Backlog, 0, len(list))}
 	for _, s := range list {
-		ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: s.Topic, Partition: s.Partition, Start: s.Start, End: s.End, Count: s.Partitions})
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member})
 		commits.Commits = append(commits.Commits, m.commitOf(&s, now))
 		b := lag.Backlog{Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes}
@@ -307,7 +323,7 @@ func (m *Monitor) takeGroup(group string, list []Standing) {
 		}
 		backlogs.Backlogs = append(backlogs.Backlogs, b)
 	}
-	m.state.Observe(ends, commits, owners, backlogs)
+	return append(seen, commits, owners, backlogs)
 }
 
 // commitOf is what a standing brings to the window: the last commit, with the end of the log at that moment.

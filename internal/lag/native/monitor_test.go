@@ -45,7 +45,8 @@ func newRing(t *testing.T, n int) *ring {
 func (b *broker) open() {
 	m, err := New(Config{
 		Self: b.self, Peers: b, File: b.file, State: lag.Config{Cluster: "skein", Now: func() time.Time { return b.r.now }},
-		HasID: func(topic string, _ [16]byte) bool { return !b.r.gone[topic] },
+		PeersReadGob: func() bool { return b.self%2 == 0 }, // as during a feature level upgrade
+		HasID:        func(topic string, _ [16]byte) bool { return !b.r.gone[topic] },
 		Look: func(_ context.Context, group string) (list []Standing, _ error) {
 			for _, s := range b.r.stands {
 				if b.r.leader(s.Partition) == b && (group == "" || group == s.Group) {
@@ -285,4 +286,22 @@ func TestLagIsThatOfTheCommit(t *testing.T) {
 		s.End += load
 	})
 	r.ask("g", lag.Warn)
+}
+
+func TestRefreshOfMoreGroupsThanOneCallHolds(t *testing.T) {
+	r := newRing(t, 2)
+	const groups = standingsPerCall + 10
+	for i := range int64(groups) {
+		r.stands = append(r.stands, Standing{Group: fmt.Sprint(i), Topic: "t", Partitions: 1, Offset: groups - i, End: groups, Committed: r.now.UnixMilli()})
+	}
+	r.pass(1, nil)
+	all := slices.Concat(r.brokers[0].All(), r.brokers[1].All())
+	if len(all) != groups {
+		t.Fatalf("%d groups are monitored, want %d", len(all), groups)
+	}
+	for _, g := range all {
+		if fmt.Sprint(g.Lag) != g.Group {
+			t.Fatalf("group %s has lag %d", g.Group, g.Lag)
+		}
+	}
 }

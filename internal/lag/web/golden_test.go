@@ -292,3 +292,35 @@ func TestNoSeriesOfGroupsThatAreHalfRead(t *testing.T) {
 		}
 	}
 }
+
+func TestOmitPartitionsKeepsGroupSeries(t *testing.T) {
+	s, err := lag.NewState(lag.Config{Cluster: "lab"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Observe(
+		lag.Health{Up: true, Ready: true},
+		lag.Ends{Partitions: []lag.PartitionEnd{{Topic: "orders", End: 8}}},
+		lag.Commits{Commits: []lag.Commit{{Group: "g", Topic: "orders", Offset: 1, Order: 1, Time: time.Now()}}},
+	)
+	collector := NewCollector(s)
+	collector.OmitPartitions = true
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collector)
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]float64{}
+	for _, f := range families {
+		values[f.GetName()] = f.Metric[0].GetGauge().GetValue()
+		for _, label := range f.Metric[0].Label {
+			if label.GetName() == "partition" {
+				t.Errorf("%s is exported", f.GetName())
+			}
+		}
+	}
+	if got := values["skein_lag_records"]; got != 7 {
+		t.Errorf("skein_lag_records is %v, want 7", got)
+	}
+}

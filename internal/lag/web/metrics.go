@@ -9,7 +9,11 @@ import (
 )
 
 // Collector makes all series from one look at each cluster, when it is scraped.
-type Collector struct{ watched []Watched }
+type Collector struct {
+	OmitPartitions bool // leaves out the series with a topic and partition
+
+	watched []Watched
+}
 
 // Watched is a cluster as metrics show it. *lag.State is one.
 type Watched interface {
@@ -21,7 +25,7 @@ type Watched interface {
 }
 
 // NewCollector makes a Collector of clusters.
-func NewCollector(watched ...Watched) Collector { return Collector{watched} }
+func NewCollector(watched ...Watched) Collector { return Collector{watched: watched} }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, labels, nil)
@@ -65,11 +69,11 @@ func (c Collector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c Collector) Collect(out chan<- prometheus.Metric) {
 	for _, s := range c.watched {
-		collect(s, out)
+		c.collect(s, out)
 	}
 }
 
-func collect(s Watched, out chan<- prometheus.Metric) {
+func (c Collector) collect(s Watched, out chan<- prometheus.Metric) {
 	cluster := s.Cluster()
 	emit := func(d *prometheus.Desc, v float64, labels ...string) {
 		m, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, v, append([]string{cluster}, labels...)...)
@@ -84,13 +88,16 @@ func collect(s Watched, out chan<- prometheus.Metric) {
 	r := s.Report()
 	if r.Health.Ready { // until then old commits would be held against the ends of today
 		for _, g := range s.All() {
+			if c.OmitPartitions {
+				g.Partitions = nil
+			}
 			collectGroup(&g, emit)
 		}
 	}
 	for _, topic := range s.Topics() {
 		ends, _ := s.TopicEnds(topic)
 		for p, end := range ends {
-			if end != lag.Unknown {
+			if end != lag.Unknown && !c.OmitPartitions {
 				emit(burrowEnd, float64(end), topic, strconv.Itoa(p))
 			}
 		}
