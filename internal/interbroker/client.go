@@ -229,6 +229,7 @@ func (g *gossiper) post(ctx context.Context, to topology.Ordinal, name, path str
 	if body == nil {
 		body = []byte{}
 	}
+	defer g.beginCall(to)()
 	status, answer, err := s.control.exchange(ctx, http.MethodPost, path, body, limit)
 	result := "ok"
 	switch {

@@ -68,11 +68,13 @@ func (c *dataConn) Close() {
 	}
 }
 
-// run serves the connection until it is cut, and tells why it ended. The handler is called from here only.
-func (c *dataConn) run() error {
+// run serves the connection until it closes, and returns the cause. It calls connected once the
+// handler knows the connection.
+func (c *dataConn) run(connected func()) error {
 	defer close(c.done)
 	written := make(chan struct{})
 	c.handler.Connected(c)
+	connected()
 	go func() {
 		defer close(written)
 		c.write()

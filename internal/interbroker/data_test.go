@@ -142,7 +142,7 @@ func dialed(t *testing.T, n *node, to topology.Ordinal, p Purpose) Conn {
 	t.Helper()
 	var c Conn
 	eventually(t, "data connection", func() (ok bool) {
-		c, ok = n.Connection(to, p)
+		c, ok = n.dataConnection(t.Context(), to, p)
 		return ok
 	})
 	return c
@@ -352,7 +352,10 @@ func TestADataConnectionIsMadeAgain(t *testing.T) {
 		} else {
 			w.faults.cut(func(f *faultyConn) bool { return f.from == w.hosts[0] && f.to == nodes[1].DataAddr() })
 		}
-		eventually(t, "another connection", func() bool { again, ok := nodes[0].Connection(1, Replication); return ok && again != c })
+		eventually(t, "another connection", func() bool {
+			again, ok := nodes[0].dataConnection(t.Context(), 1, Replication)
+			return ok && again != c
+		})
 	}
 	for _, n := range nodes {
 		if got := n.events.all(); len(got) != 1 {
@@ -540,8 +543,8 @@ func BenchmarkExchange(b *testing.B) {
 			}
 			from, to := open(out, back), open(in, there)
 			var all sync.WaitGroup
-			all.Go(func() { _ = from.run() })
-			all.Go(func() { _ = to.run() })
+			all.Go(func() { _ = from.run(func() {}) })
+			all.Go(func() { _ = to.run(func() {}) })
 			b.ReportAllocs()
 			for b.Loop() {
 				send(from, payload)
@@ -578,8 +581,8 @@ func BenchmarkFrames(b *testing.B) {
 			}
 			from, to := open(out, newDataRecorder()), open(in, r)
 			var all sync.WaitGroup
-			all.Go(func() { _ = from.run() })
-			all.Go(func() { _ = to.run() })
+			all.Go(func() { _ = from.run(func() {}) })
+			all.Go(func() { _ = to.run(func() {}) })
 			payload := [][]byte{make([]byte, size)}
 			b.SetBytes(8 * int64(size))
 			b.ReportAllocs()

@@ -39,16 +39,23 @@ func purposeOf(name string) Purpose {
 	return 0
 }
 
-// keepData keeps a dialed connection of a purpose to one run of a peer until ctx ends.
-func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Purpose) {
+// keepData keeps slot connected to one incarnation of a peer until ctx ends. It calls attempted after
+// each attempt to dial.
+func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Purpose, slot *dataSlot, attempted func()) {
+	defer attempted()
 	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	for ctx.Err() == nil {
 		began := time.Now()
 		c, err := g.dialData(ctx, info, p)
 		g.metrics.connect("data", err)
 		if err == nil {
-			err = g.runDialed(ctx, c)
+			err = g.runDialed(ctx, c, func() {
+				slot.conn.Store(c)
+				attempted()
+			})
+			slot.conn.Store(nil)
 		}
+		attempted()
 		if ctx.Err() != nil {
 			return
 		}
@@ -63,17 +70,12 @@ func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Pur
 }
 
 // runDialed serves a connection until it is cut or ctx ends.
-func (g *gossiper) runDialed(ctx context.Context, c *dataConn) error {
-	l := g.link(c.info.Ordinal)
+func (g *gossiper) runDialed(ctx context.Context, c *dataConn, connected func()) error {
 	stop := context.AfterFunc(ctx, c.Close)
 	defer stop()
-	if l != nil {
-		l.setData(c.purpose, c)
-		defer l.setData(c.purpose, nil)
-	}
 	c.metrics.opened(1)
 	defer c.metrics.opened(-1)
-	err := c.run()
+	err := c.run(connected)
 	g.noteBroken(c, err)
 	return err
 }
@@ -197,7 +199,7 @@ func (g *gossiper) runAccepted(c *dataConn) {
 	}
 	c.metrics.opened(1)
 	defer c.metrics.opened(-1)
-	err := c.run()
+	err := c.run(func() {})
 	g.noteBroken(c, err)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, ErrConnClosed) && !errors.Is(err, net.ErrClosed) {
 		g.log.Debug().Err(err).Int("peer", int(c.info.Ordinal)).Stringer("purpose", c.purpose).Msg("data connection")
@@ -243,16 +245,3 @@ func readHello(in *frameReader) (hello, error) {
 	}
 	return decodeHello(payload)
 }
-
-// Connection is the dialed connection to a peer.
-func (g *gossiper) Connection(to topology.Ordinal, p Purpose) (Conn, bool) {
-	if l := g.link(to); l != nil && p.valid() {
-		if c := l.data[p].Load(); c != nil {
-			return c, true
-		}
-	}
-	return nil, false
-}
-
-// setData remembers the dialed connection of a purpose.
-func (l *link) setData(p Purpose, c *dataConn) { l.data[p].Store(c) }

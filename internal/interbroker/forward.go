@@ -29,6 +29,7 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 	}
 	const name = "forward"
 	ctx, cancel := context.WithTimeout(ctx, g.opt.ForwardTimeout)
+	context.AfterFunc(ctx, g.beginCall(to))
 	began := time.Now()
 	fail := func(result string, err error) (*http.Response, error) {
 		cancel()

@@ -79,6 +79,9 @@ type Replicator interface {
 	// HandleData passes all dialed and accepted connections of a purpose to h. Each has a send
 	// queue of maxQueuedBytes.
 	HandleData(p Purpose, maxQueuedBytes int64, h DataHandler)
+	// SetNeighbors names the peers that share a range with this broker. Only they get replication
+	// connections. Call it after each change of leadership; until the first call, all peers count.
+	SetNeighbors(neighbors []topology.Ordinal)
 }
 
 // GenerationGossiper carries the ownership protocol. The peer's GenListener handles each request.

@@ -31,8 +31,12 @@ type link struct {
 	hello time.Time // under gossiper.mu: when the peer said one last
 	came  string    // under gossiper.mu: the host that it came from
 
-	vouching sync.Mutex                             // held while vouch dials
-	data     [purposes + 1]atomic.Pointer[dataConn] // dialed, by purpose; nil while there is none
+	vouching sync.Mutex             // held while vouch dials
+	data     [purposes + 1]dataSlot // by purpose
+
+	ping    chan struct{} // signals that a ping is due
+	calls   atomic.Int32  // requests in flight
+	suspect atomic.Bool   // leadership has changed since the last ping
 
 	mu   sync.Mutex
 	sess *session            // under mu: nil while the peer is down
@@ -56,7 +60,11 @@ type session struct {
 }
 
 func newLink(g *gossiper, to topology.Ordinal) *link {
-	return &link{g: g, to: to, kick: make(chan struct{}, 1), info: topology.BrokerInfo{Ordinal: to}}
+	l := &link{g: g, to: to, kick: make(chan struct{}, 1), ping: make(chan struct{}, 1), info: topology.BrokerInfo{Ordinal: to}}
+	for p := range l.data {
+		l.data[p].wake = make(chan struct{}, 1)
+	}
+	return l
 }
 
 // state is what the peer said last, and whether it is up.
@@ -73,12 +81,7 @@ func (l *link) session() *session {
 }
 
 // dialNow ends the wait between two attempts.
-func (l *link) dialNow() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
-}
+func (l *link) dialNow() { signal(l.kick) }
 
 // leftPatience is for how many failure timeouts a broker is dialed that is not in the list any more: it may be back, to go on
 // leaving. Later it is dialed when it says hello.
@@ -204,7 +207,8 @@ func (l *link) serve(s *session) (next *session) {
 	run := s.info // another session may take the place of s before a dialer has begun
 	for p := Replication; p <= Streaming; p++ {
 		if l.g.doors[p].handler != nil {
-			dialers.Go(func() { l.g.keepData(dataCtx, run, p) })
+			attempted := l.data[p].arm()
+			dialers.Go(func() { l.dialOnDemand(dataCtx, run, p, attempted) })
 		}
 	}
 	reason := ""
@@ -252,34 +256,23 @@ func (l *link) set(s *session) {
 	l.g.metrics.peer(l.to, s != nil)
 }
 
-// watch pings until the peer is down, and tells why.
+// watch pings until the peer is down, and returns the reason.
 func (l *link) watch(s *session) (reason string) {
-	// A few pings within the failure timeout are enough to tell it: heartbeats of leaders come more often.
-	every := max(l.g.cfg.HeartbeatInterval, l.g.cfg.FailureTimeout/5)
-	tick := time.NewTimer(untilBeat(every))
-	defer tick.Stop()
-	alive := time.Now() // when the last ping that was answered was sent
+	// A peer that fails just after one ping is down a failure timeout later.
+	patience := max(l.g.cfg.FailureTimeout-l.g.pingInterval(), l.g.cfg.FailureTimeout/2)
 	for {
 		select {
-		case <-tick.C:
-			tick.Reset(untilBeat(every))
+		case <-l.ping:
 		case <-s.control.dead():
 			return s.why(downClosed)
 		case <-l.g.ctx.Done():
 			return downClosed
 		}
-		sent := time.Now()
-		// A process that was stopped itself gives the peer a moment to answer.
-		deadline := alive.Add(l.g.cfg.FailureTimeout)
-		if soon := sent.Add(l.g.cfg.FailureTimeout / 2); deadline.Before(soon) {
-			deadline = soon
-		}
-		ctx, cancel := context.WithDeadline(l.g.ctx, deadline)
+		ctx, cancel := context.WithTimeout(l.g.ctx, patience)
 		err := s.control.cc.Ping(ctx)
 		cancel()
 		switch {
 		case err == nil:
-			alive = sent
 		case errors.Is(err, context.DeadlineExceeded):
 			return s.why(downSilent)
 		default:

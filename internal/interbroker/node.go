@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -53,6 +54,7 @@ type gossiper struct {
 	transport *http2.Transport
 	large     chan struct{} // holds one for each large body that is read or answered
 	streams   *streams
+	neighbors atomic.Pointer[[]topology.Ordinal] // nil means all peers
 
 	mu          sync.Mutex
 	opened      bool                       // under mu: OpenConnections was called
@@ -191,6 +193,7 @@ func (g *gossiper) OpenConnections() {
 		return
 	}
 	g.follow()
+	g.work.start(g.schedulePings)
 	g.work.start(func() {
 		tick := time.NewTicker(max(g.cfg.HeartbeatInterval, followInterval))
 		defer tick.Stop()

@@ -23,9 +23,10 @@ type Options struct {
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 
-	CallTimeout    time.Duration // of a call whose context has no earlier deadline; default 5s
-	ForwardTimeout time.Duration // of a forwarded request; default 2m
-	MaxFrameBytes  int           // of the payload of a frame; default 64 MiB
+	CallTimeout     time.Duration // of a call whose context has no earlier deadline; default 5s
+	ForwardTimeout  time.Duration // of a forwarded request; default 2m
+	DataIdleTimeout time.Duration // of a data connection to a peer that is no neighbor; default 30s
+	MaxFrameBytes   int           // of the payload of a frame; default 64 MiB
 
 	LowestVersion, HighestVersion int // of the protocol; default lowestVersion and highestVersion
 
@@ -42,6 +43,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.ForwardTimeout <= 0 {
 		o.ForwardTimeout = 2 * time.Minute
+	}
+	if o.DataIdleTimeout <= 0 {
+		o.DataIdleTimeout = 30 * time.Second
 	}
 	if o.MaxFrameBytes <= 0 {
 		o.MaxFrameBytes = 64 << 20

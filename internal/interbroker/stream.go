@@ -285,7 +285,8 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 	const what = "stream"
 	ctx, cancel := context.WithTimeout(ctx, s.g.opt.CallTimeout)
 	defer cancel()
-	c, ok := s.g.Connection(to, Streaming)
+	defer s.g.beginCall(to)()
+	c, ok := s.g.dataConnection(ctx, to, Streaming)
 	if !ok {
 		return nil, notSent(to, what, errors.New("no connection"))
 	}

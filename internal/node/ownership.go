@@ -49,6 +49,7 @@ func (n *node) makeOwnership() error {
 	}
 	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
 	n.connectOwnership()
+	n.gossip.SetNeighbors(n.neighbors())
 	n.gossip.SetDigest(n.owner.Digest)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
 		n.rejections.record(by, reason, detail)
@@ -86,6 +87,7 @@ func (n *node) watchRoutes(ctx context.Context) error {
 		changed := n.owner.Changed()
 		if now := n.serving(); !slices.Equal(now, last) {
 			last = now
+			n.gossip.SetNeighbors(n.neighbors())
 			n.catalogue.LeadershipChanged()
 			n.consumers.LeadershipChanged()
 		}

@@ -42,6 +42,18 @@ func (n *node) runGossip(ctx context.Context) error {
 	return nil
 }
 
+// neighbors returns the replicas of the ranges that this broker replicates.
+func (n *node) neighbors() (list []topology.Ordinal) {
+	for _, route := range n.owner.Routes() {
+		if _, ok := route.Generation.Replica(n.members.Self()); ok {
+			for _, r := range route.Generation.Replicas {
+				list = append(list, r.Ordinal)
+			}
+		}
+	}
+	return list
+}
+
 // receive accepts records that a peer forwarded to this broker as their leader.
 func (n *node) receive(from topology.Ordinal, frame []byte, answer interbroker.Reply) {
 	err := n.coalescer.Receive(frame, func(reply []byte) { answer([][]byte{reply}, nil) })

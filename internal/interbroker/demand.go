@@ -1,0 +1,153 @@
+package interbroker
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+// A broker's idle cost follows its neighbors, the peers with which it shares a range, instead of
+// the size of the cluster:
+//
+//   - Neighbors always have data connections, and are pinged five times per failure timeout.
+//   - Other peers get a data connection on first use and lose it when it is idle. They are pinged
+//     at that rate only while in use, and otherwise once per quietTimeouts.
+//   - A change of leadership pings every peer once. The neighbors of a silent broker replace it, so
+//     the rest of the cluster notices the failure one failure timeout later.
+//
+// Every peer keeps its gossip connection, whose reset reveals a killed process at once.
+
+const quietTimeouts = 8 // failure timeouts
+
+// dataSlot is the dialed data connection of one purpose.
+type dataSlot struct {
+	conn atomic.Pointer[dataConn] // nil while there is none
+	used atomic.Bool              // since the last idle check
+	wake chan struct{}            // signals that the connection is wanted
+	// dialed is closed when the next or current first attempt to dial ends. It stays closed during
+	// retries, so that callers do not wait for a peer that is unreachable.
+	dialed atomic.Pointer[chan struct{}]
+}
+
+// SetNeighbors implements Replicator.
+func (g *gossiper) SetNeighbors(neighbors []topology.Ordinal) {
+	g.neighbors.Store(&neighbors)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, l := range g.links {
+		l.suspect.Store(true)
+		if g.isNeighbor(l.to) {
+			for p := range l.data {
+				l.data[p].want()
+			}
+		}
+	}
+}
+
+func (g *gossiper) isNeighbor(o topology.Ordinal) bool {
+	neighbors := g.neighbors.Load()
+	return neighbors == nil || slices.Contains(*neighbors, o)
+}
+
+func (s *dataSlot) want() {
+	if !s.used.Load() {
+		s.used.Store(true)
+		signal(s.wake)
+	}
+}
+
+// dataConnection returns the connection to a peer, and dials it if it was idle.
+func (g *gossiper) dataConnection(ctx context.Context, to topology.Ordinal, p Purpose) (Conn, bool) {
+	l := g.link(to)
+	if l == nil {
+		return nil, false
+	}
+	slot := &l.data[p]
+	slot.want()
+	if dialed := slot.dialed.Load(); dialed != nil && slot.conn.Load() == nil {
+		select {
+		case <-*dialed:
+		case <-ctx.Done():
+		}
+	}
+	c := slot.conn.Load()
+	return c, c != nil
+}
+
+// arm makes callers wait for the next attempt to dial. The result ends that wait.
+func (s *dataSlot) arm() (attempted func()) {
+	dialed := make(chan struct{})
+	s.dialed.Store(&dialed)
+	return sync.OnceFunc(func() { close(dialed) })
+}
+
+// dialOnDemand maintains a data connection whenever it is wanted, until ctx ends.
+func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Purpose, attempted func()) {
+	slot := &l.data[p]
+	defer func() { attempted() }()
+	for ctx.Err() == nil {
+		if !slot.used.Load() && !l.g.isNeighbor(l.to) {
+			select {
+			case <-slot.wake:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		wanted, stop := context.WithCancel(ctx)
+		var keeper sync.WaitGroup
+		first := attempted
+		keeper.Go(func() { l.g.keepData(wanted, peer, p, slot, first) })
+		// A former neighbor keeps its connections for a whole period, for frames in flight.
+		for slot.used.Store(true); slot.used.Swap(l.g.isNeighbor(l.to)); {
+			if !wait.Sleep(ctx, l.g.opt.DataIdleTimeout) {
+				break
+			}
+		}
+		attempted = slot.arm()
+		stop()
+		keeper.Wait()
+	}
+}
+
+// pingInterval is the time between pings of a neighbor. Replication heartbeats are more frequent.
+func (g *gossiper) pingInterval() time.Duration {
+	return max(g.cfg.HeartbeatInterval, g.cfg.FailureTimeout/5)
+}
+
+// schedulePings tells the links when to ping, with one timer for all of them.
+func (g *gossiper) schedulePings() {
+	every := g.pingInterval()
+	quietBeats := int(quietTimeouts * g.cfg.FailureTimeout / every)
+	for beat := 1; wait.Sleep(g.ctx, untilBeat(every)); beat++ {
+		g.mu.Lock()
+		for _, l := range g.links {
+			if l.suspect.Swap(false) || l.calls.Load() > 0 || g.isNeighbor(l.to) || beat%quietBeats == 0 {
+				signal(l.ping)
+			}
+		}
+		g.mu.Unlock()
+	}
+}
+
+// beginCall has a peer pinged until end is called, so that its failure ends the call.
+func (g *gossiper) beginCall(to topology.Ordinal) (end func()) {
+	l := g.link(to)
+	if l == nil {
+		return func() {}
+	}
+	l.calls.Add(1)
+	return func() { l.calls.Add(-1) }
+}
+
+// signal fills a channel of capacity 1 without blocking.
+func signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
