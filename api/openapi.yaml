@@ -2787,6 +2787,7 @@ components:
         host: { type: string }
         ready: { type: boolean }
         reasons: { type: array, items: { type: string } }
+        zone: { type: string, description: "The broker's last known zone. Omitted if it has none." }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
         troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
@@ -2838,6 +2839,7 @@ components:
         clusterId: { $ref: "#/components/schemas/UUID" }
         size: { type: integer, minimum: 1 }
         epoch: { type: integer, minimum: 0 }
+        zone: { type: string, description: "The broker's last known zone. Omitted if it has none." }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }

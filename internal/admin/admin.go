@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -99,6 +100,8 @@ type Config struct {
 	// Troubles returns further problems that need an operator. Optional.
 	Troubles func() []topology.Trouble
 
+	// Zones returns the last known zone of each broker. Optional.
+	Zones func() placement.Zones
 	// Ranges are the ranges of the ring as this broker knows them; nil shows none.
 	Ranges func() []topology.RangeStatus
 	// Ends asks partition leaders for Start and HighWatermark. It is called only if this broker
@@ -129,6 +132,9 @@ type Admin struct {
 func New(cfg Config) (*Admin, error) {
 	if cfg.Topics == nil || cfg.Logs == nil || cfg.Groups == nil || cfg.Ownership == nil || cfg.Members == nil {
 		return nil, errors.New("admin: Topics, Logs, Groups, Ownership and Members are required")
+	}
+	if cfg.Zones == nil {
+		cfg.Zones = func() placement.Zones { return nil }
 	}
 	a := &Admin{cfg: cfg, log: cfg.Logger.With().Str("component", "admin").Logger(), summing: make(chan []byte, 1)}
 	a.summing <- nil

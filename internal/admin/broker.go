@@ -31,6 +31,7 @@ func (a *Admin) Status() topology.BrokerStatus {
 		Ordinal: a.cfg.Members.Self(), Ready: len(reasons) == 0, Reasons: reasons,
 		Version: b.Version, Disk: &b.Disk, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports(),
 	}
+	s.Zone = a.cfg.Zones().Of(s.Ordinal)
 	s.StopRequested = a.cfg.StopRequested != nil && a.cfg.StopRequested()
 	if a.cfg.Ranges != nil {
 		s.Ranges = a.cfg.Ranges()

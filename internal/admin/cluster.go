@@ -58,11 +58,12 @@ func latest(generations []topology.Generation) []topology.Generation {
 }
 
 // brokers returns each broker's status by ordinal, including decommissioning brokers. An
-// unreachable broker has only its host.
+// unreachable broker has only its host and zone.
 func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topology.BrokerStatus {
 	list := make([]topology.BrokerStatus, members.Size())
 	for i, host := range members.Hosts {
 		list[i] = topology.BrokerStatus{Ordinal: topology.Ordinal(i), Host: host, Reasons: []string{"it does not respond to this broker"}}
+		list[i].Zone = a.cfg.Zones().Of(topology.Ordinal(i))
 	}
 	self := a.Status()
 	for _, t := range self.Troubles {

@@ -214,7 +214,14 @@ func (a *app) describeCluster(cluster core.ClusterInfo) error {
 		return err
 	}
 	fmt.Fprintln(out)
-	t := newTable(">ORDINAL", "HOST", "READY", "VERSION", ">UP", "PORTS")
+	zoned := slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return b.Zone != "" })
+	columns := func(ordinal, host, zone string, rest ...string) []string {
+		if zoned {
+			return append([]string{ordinal, host, zone}, rest...)
+		}
+		return append([]string{ordinal, host}, rest...)
+	}
+	t := newTable(columns(">ORDINAL", "HOST", "ZONE", "READY", "VERSION", ">UP", "PORTS")...)
 	for _, b := range cluster.Brokers {
 		ready := "yes"
 		switch {
@@ -223,7 +230,7 @@ func (a *app) describeCluster(cluster core.ClusterInfo) error {
 		case !b.Ready:
 			ready = "no: " + strings.Join(b.Reasons, "; ")
 		}
-		t.row(decimal(b.Ordinal), b.Host, ready, b.Version, a.ago(b.Started), portsText(b.Ports))
+		t.row(columns(decimal(b.Ordinal), b.Host, cmp.Or(b.Zone, "-"), ready, b.Version, a.ago(b.Started), portsText(b.Ports))...)
 	}
 	if err := t.write(out); err != nil {
 		return err

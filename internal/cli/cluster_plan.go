@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -14,13 +15,15 @@ import (
 
 func (a *app) clusterPlanCommand() *cobra.Command {
 	var copyRate int64
-	scale := a.planCommand(planned{
-		use: "scale N", short: "Preview scaling to N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --copy-rate 250MiB --json",
+	var zones []string
+	scale := planCommand(a, planned[int]{
+		parse: parseInteger,
+		use:   "scale N", short: "Preview scaling to N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --copy-rate 250MiB --json",
 		long: `Preview scaling to N brokers: which ranges get new leaders and replicas, and how
 much data is copied. When scaling down, estimate the drain time and warn if it
 exceeds the brokers' drain-timeout.`,
 		plan: func(v upkeep.View, n int) (upkeep.Plan, error) {
-			p, err := upkeep.PlanScale(v, n)
+			p, err := upkeep.PlanScale(v, n, zones...)
 			if err == nil {
 				p.EstimateDrain(v, n, copyRate)
 			}
@@ -28,6 +31,7 @@ exceeds the brokers' drain-timeout.`,
 		},
 	})
 	scale.Flags().Var(newBytesFlag(&copyRate, 64<<20), "copy-rate", "bytes per second that one broker can copy, for the drain estimate")
+	scale.Flags().StringSliceVar(&zones, "zones", nil, "zones of the added brokers, in order (default: each joins the smallest zone)")
 	scale.PreRunE = func(c *cobra.Command, _ []string) error {
 		if copyRate <= 0 {
 			return usagef(c, "invalid --copy-rate: must be greater than 0")
@@ -37,28 +41,45 @@ exceeds the brokers' drain-timeout.`,
 	return Group("plan", "Preview a cluster change", `Preview a cluster change without applying it: which ranges move or risk losing
 quorum, how much data is copied, and which consumer groups pause.`,
 		scale,
-		a.planCommand(planned{
-			use: "restart ORDINAL", short: "Preview restarting a broker", example: "  broker cluster plan restart 2",
+		planCommand(a, planned[int]{
+			parse: parseInteger,
+			use:   "restart ORDINAL", short: "Preview restarting a broker", example: "  broker cluster plan restart 2",
 			long: `Preview restarting a broker: which brokers take over its ranges, and whether
 those ranges keep accepting writes.`,
 			plan: func(v upkeep.View, n int) (upkeep.Plan, error) { return upkeep.PlanRestart(v, topology.Ordinal(n)) },
+		}),
+		planCommand(a, planned[string]{
+			parse: func(zone string) (string, error) { return zone, nil },
+			use:   "zone-loss ZONE", short: "Preview losing a zone", example: "  broker cluster plan zone-loss eu-west-1a",
+			long: `Preview losing every broker in a zone: which brokers take over, and whether all
+ranges keep accepting writes.`,
+			plan: upkeep.PlanZoneLoss,
 		}))
 }
 
-// planned is a change that can be planned; it takes one number.
-type planned struct {
+// planned describes a plan subcommand with one argument of type T.
+type planned[T any] struct {
 	use, short, long, example string
-	plan                      func(upkeep.View, int) (upkeep.Plan, error)
+	parse                     func(string) (T, error)
+	plan                      func(upkeep.View, T) (upkeep.Plan, error)
 }
 
-func (a *app) planCommand(p planned) *cobra.Command {
+func parseInteger(text string) (int, error) {
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		return 0, errors.New("must be an integer")
+	}
+	return n, nil
+}
+
+func planCommand[T any](a *app, p planned[T]) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use: p.use, Short: p.short, Long: p.long, Example: p.example, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			n, err := strconv.Atoi(args[0])
+			arg, err := p.parse(args[0])
 			if err != nil {
-				return usagef(c, "invalid argument %q: must be an integer", args[0])
+				return usagef(c, "invalid argument %q: %v", args[0], err)
 			}
 			client, err := a.client(c)
 			if err != nil {
@@ -69,7 +90,7 @@ func (a *app) planCommand(p planned) *cobra.Command {
 			if err != nil {
 				return explain(err, "cluster")
 			}
-			plan, err := p.plan(view, n)
+			plan, err := p.plan(view, arg)
 			if err != nil {
 				return err
 			}

@@ -15,6 +15,8 @@ type Settings struct {
 	Ordinal      topology.Ordinal // place in Hosts; where ListChanges it may lie beyond the list
 	Brokers      []string         // hosts in ordinal order, as set; nil for a broker alone
 	BrokersFile  string           // that lists them, and is followed; "" without one
+	Zone         string           // failure domain of this broker; "" for none
+	ZoneNode     string           // Kubernetes node whose label supplies an unset Zone
 	StatefulSet  string           // whose pods they are, and is followed; "" without one
 	Advertise    string           // as set; see Hosts
 	Hosts        []string         // Brokers, or the one host that clients are told; nil where ListChanges, else never empty

@@ -88,6 +88,10 @@ var table = slices.Concat(
 		text("stateful-set", "", "the name of a StatefulSet", "Kubernetes StatefulSet that runs the brokers, instead of `brokers`. The broker watches its replica "+
 			"count, so `kubectl scale` scales the cluster ([deploying.md](deploying.md#scale-up-or-down)).",
 			func(s *Settings) *string { return &s.StatefulSet }),
+		text("zone", "", zoneAllowed, "Availability zone or rack of this broker. The replicas of a range are placed in different zones.",
+			func(s *Settings) *string { return &s.Zone }),
+		text("zone-node", "", "the name of a Kubernetes node", "Node whose `topology.kubernetes.io/zone` label is used if `zone` is empty. Requires permission to get nodes.",
+			func(s *Settings) *string { return &s.ZoneNode }),
 		text("advertise", "", "a host name or address, without a port", "Host that a single broker advertises to clients. Defaults to the bind address, then the host name. "+
 			"If `brokers` is set, those hosts are advertised instead.",
 			func(s *Settings) *string { return &s.Advertise }),
@@ -100,7 +104,7 @@ var table = slices.Concat(
 			"its range. Must be at least twice `heartbeat-interval`. A killed process is detected immediately.",
 			func(s *Settings) *time.Duration { return &s.FailureTimeout }),
 		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds.", func(s *Settings) *time.Duration { return &s.Lease }),
-		duration("return-delay", "3s", 0, time.Hour, "How long a returning broker waits before it resumes leadership of its range.",
+		duration("return-delay", "3s", 0, time.Hour, "How long a returning broker waits before it resumes leadership of its ranges.",
 			func(s *Settings) *time.Duration { return &s.ReturnDelay }),
 		automatic("0 for 1/32 of the container or process memory limit, up to 16MiB", size("replication-window", "0", 1<<20, 1<<40,
 			"Maximum bytes in flight to a follower. A follower that lags further catches up from disk independently.",

@@ -37,26 +37,20 @@ func (n *node) size() int {
 // isSingleNode reports whether this is the only broker of a static list.
 func (n *node) isSingleNode() bool { return n.dynamic == nil && n.members.Cluster().Size() == 1 }
 
-// watchMembers passes changes of the broker count to ownership (R4) and the write pipeline.
+// watchMembers passes changes of the broker count to ownership (R4).
 func (n *node) watchMembers(ctx context.Context) error {
 	if n.dynamic == nil {
 		<-ctx.Done()
 		return nil
 	}
-	epoch, size := int64(-1), 0
-	for {
-		listChanged, ringChanged, c := n.dynamic.Changed(), n.owner.Changed(), n.members.Cluster()
+	for epoch := int64(-1); ; {
+		changed, c := n.dynamic.Changed(), n.members.Cluster()
 		if c.Epoch != epoch {
 			epoch = c.Epoch
 			n.owner.Resize(c.Size(), epoch)
 		}
-		if now := n.size(); now != size {
-			size = now
-			n.coalescer.Resize(size)
-		}
 		select {
-		case <-listChanged:
-		case <-ringChanged:
+		case <-changed:
 		case <-ctx.Done():
 			return nil
 		}

@@ -28,12 +28,17 @@ func (n *node) makeOwnership() error {
 			return err
 		}
 	}
+	zone, err := n.zone()
+	if err != nil {
+		return err
+	}
 	host, _ := members.Host(n.members.Self())
 	n.owner, err = ownership.New(ownership.RunnerConfig{
 		Machine: ownership.Config{
 			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
-			Version: n.version, ReadyFrom: n.started.UnixMilli(),
+			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: zone,
+			Level:       func() topology.FeatureLevel { return n.levels().Active },
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
 		},
@@ -77,14 +82,20 @@ const (
 )
 
 // watchRoutes notifies the catalogue and the consumer groups when leadership changes, and when a
-// range led here has gained its lease and all of its internal logs (P2, P8).
+// range led here has gained its lease and all of its internal logs (P2, P8). It also keeps one
+// write pipeline for each range.
 func (n *node) watchRoutes(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last []serving
+	var pieces []token.Range
 	health, sampled := newHealthLog(n.component("replication")), time.Time{}
 	for {
 		changed := n.owner.Changed()
+		if now := n.owner.Pieces(); !slices.Equal(now, pieces) {
+			pieces = now
+			n.coalescer.SetRanges(pieces)
+		}
 		if now := n.serving(); !slices.Equal(now, last) {
 			last = now
 			n.gossip.SetNeighbors(n.neighbors())

@@ -137,6 +137,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving},
 		},
 		StoredBytes: n.store.Bytes,
+		Zones:       n.owner.Zones,
 		Founding:    n.owner.Founding,
 		Ranges:      cluster{n}.ranges,
 		Others:      cluster{n}.peerStatuses,

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -273,28 +272,4 @@ func (m *Machine) nextOf(at *attempt) []topology.Generation {
 		return m.joined(&list[0], &list[1], at.reason)
 	}
 	return []topology.Generation{m.follow(&at.g, at.reason)}
-}
-
-// firstGenerations are those that genesis makes: each range led by its natural leader (O11).
-func (m *Machine) firstGenerations(size int) []topology.Generation {
-	ring := token.Ring(size)
-	var next []topology.Generation
-	for i, r := range token.Ranges(size) {
-		g := topology.Generation{
-			Range: r, Version: 1, Leader: topology.Ordinal(ring[i]), Parents: []topology.GenerationID{}, Reason: "genesis",
-		}
-		if size == 1 {
-			g.Version = max(1, m.cfg.Above+1)
-		}
-		if g.Leader == m.cfg.Self {
-			g.Run = m.cfg.Run
-		} else if p, ok := m.peers[g.Leader]; ok && p.up {
-			g.Run = p.info.Run
-		} else {
-			return nil
-		}
-		m.fillOf(&g, size)
-		next = append(next, g)
-	}
-	return next
 }

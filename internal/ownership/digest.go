@@ -8,7 +8,7 @@ import (
 
 // digest is what this broker knows, in short (O13).
 func (m *Machine) digest() topology.Digest {
-	d := topology.Digest{Broker: m.Self(), Open: slices.Clone(m.open), Leavers: m.leaversNamed(), Cut: len(m.uncut) == 0}
+	d := topology.Digest{Broker: m.Self(), Open: slices.Clone(m.open), Leavers: m.leaversNamed(), Cut: len(m.uncut) == 0, Zones: m.absentZones()}
 	for _, disk := range m.diskList() {
 		if disk.Superseded {
 			d.Superseded = append(d.Superseded, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
@@ -39,6 +39,7 @@ func (m *Machine) heardDigest(from topology.Ordinal, d topology.Digest) {
 		m.heardSize(d.Broker.Size, d.Broker.Epoch)
 	}
 	m.promiseSize(from, d.Broker)
+	m.zonesHeard(d.Zones)
 	var puts []KV
 	for _, r := range d.Superseded {
 		if r.Ordinal == m.cfg.Self && r.Disk == m.cfg.Disk {

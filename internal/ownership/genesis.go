@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -112,4 +113,29 @@ func (m *Machine) promiseSize(from topology.Ordinal, b topology.BrokerInfo) {
 		m.told = now
 		m.emit(Persist{Puts: []KV{sizeKV(m.told)}})
 	}
+}
+
+// firstGenerations returns the generations that genesis creates, one for each range of the
+// placement (O11). It returns nil if a natural leader is down.
+func (m *Machine) firstGenerations(size int) []topology.Generation {
+	target := placement.New(m.cfg.Level(), m.zonesOf(size))
+	var next []topology.Generation
+	for _, r := range target.Ranges {
+		g := topology.Generation{
+			Range: r.Range, Version: 1, Leader: r.Leader(), Parents: []topology.GenerationID{}, Reason: "genesis",
+		}
+		if size == 1 {
+			g.Version = max(1, m.cfg.Above+1)
+		}
+		if g.Leader == m.cfg.Self {
+			g.Run = m.cfg.Run
+		} else if p, ok := m.peers[g.Leader]; ok && p.up {
+			g.Run = p.info.Run
+		} else {
+			return nil
+		}
+		m.fillOf(&g, target)
+		next = append(next, g)
+	}
+	return next
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// drains is O10: this broker should close g, which names a broker that leaves. The leader does that, or, when that one leaves,
-// the next staying ordinal before it on the ring; where that does nothing for a while, the one after it. Neither needs to be a
-// replica.
+// drains reports whether this broker should close g because it names a decommissioning broker
+// (O10). That is the leader's job. If the leader is decommissioning too, the placement's candidates
+// step in one after another, even if they are not replicas.
 func (m *Machine) drains(g *topology.Generation) bool {
 	id := g.ID()
 	if !m.hasLeaver(g) {
@@ -31,7 +31,7 @@ func (m *Machine) drains(g *topology.Generation) bool {
 			m.drainSince[id] = since
 		}
 		place := 0
-		for _, o := range ringFrom(g.Start, m.n()) {
+		for _, o := range m.placement().Candidates(g.Start) {
 			if o == m.cfg.Self {
 				break
 			}
@@ -56,27 +56,21 @@ func (m *Machine) abandoned(g *topology.Generation) bool {
 	return !slices.ContainsFunc(g.Replicas[1:], m.canLead)
 }
 
-// joins is the generation after g on the ring that this broker should join with g; nil when there is none (O10). The ring
-// that is in force has no range that starts there.
+// joins returns the generation after g if this broker should join the two, or nil (O10).
 func (m *Machine) joins(g *topology.Generation) *topology.Generation {
-	if !m.leads(g) || m.registers[g.ID()] != nil {
+	if !m.leads(g) || m.registers[g.ID()] != nil || m.placement().At(g.End).Start == g.End {
 		return nil
 	}
 	for _, id := range m.open {
-		b := m.gens[id]
-		if b.Start != g.End || id == g.ID() || naturalStart(b.Start, m.n()) || m.registers[id] != nil || m.attempts[id] != nil {
+		if id.Start != g.End || m.registers[id] != nil || m.attempts[id] != nil {
 			continue
 		}
+		b := m.gens[id]
 		if m.leads(&b) && sameReplicas(g, &b) && !m.now.Before(m.notBefore[id]) && m.feasible(m.joined(g, &b, "join")) {
 			return &b
 		}
 	}
 	return nil
-}
-
-// naturalStart tells whether a range of the ring of n starts at t.
-func naturalStart(t token.Token, n int) bool {
-	return slices.ContainsFunc(token.Ranges(n), func(r token.Range) bool { return r.Start == t })
 }
 
 // joined is the one generation that follows two neighbours.

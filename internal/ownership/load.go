@@ -35,7 +35,7 @@ func Load(ledger Ledger) (State, error) {
 			return State{}, fmt.Errorf("read the cluster id: %w", err)
 		}
 	}
-	for _, load := range []func(Ledger, *State) error{loadNotes, loadDecisions, loadRegisters, loadSolo} {
+	for _, load := range []func(Ledger, *State) error{loadNotes, loadZones, loadDecisions, loadRegisters, loadSolo} {
 		if err := load(ledger, &st); err != nil {
 			return State{}, err
 		}

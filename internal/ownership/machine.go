@@ -23,6 +23,9 @@ type Config struct {
 	Version   string // of the program, for BrokerInfo
 	ReadyFrom int64
 
+	Zone  string                       // of this broker; empty if it has none (R7)
+	Level func() topology.FeatureLevel // returns the active level without blocking; default Level1
+
 	Rand           *rand.Rand    // draws back-offs and ids of transactions: nothing that safety hangs on
 	ProposeTimeout time.Duration // one round to the replicas; default 1s
 	CopyTimeout    time.Duration // making up the ends before a decision (O2); default 10s
@@ -40,6 +43,7 @@ type State struct {
 	Decisions []topology.Decision // parents before children
 	Registers []RegisterState
 	Disks     []DiskInfo
+	Zones     []topology.BrokerZone
 	Told      Size     // N that was told to the one who proposes genesis, 0: nothing was told (O11)
 	Refused   bool     // this disk was superseded and stays refused (O12)
 	Obsolete  [][]byte // keys of the format of clusters of one broker that Decisions replaces
@@ -64,6 +68,9 @@ func (c Config) withDefaults() Config {
 		if *d.field == 0 {
 			*d.field = d.value
 		}
+	}
+	if c.Level == nil {
+		c.Level = func() topology.FeatureLevel { return topology.Level1 }
 	}
 	return c
 }
@@ -107,6 +114,9 @@ type Machine struct {
 	refused  bool
 	obsolete [][]byte
 
+	zones  map[topology.Ordinal]topology.BrokerZone
+	target target
+
 	calls    map[uint64]pendingCall
 	lastCall uint64
 
@@ -149,6 +159,7 @@ func NewMachine(cfg Config, st State) *Machine {
 		notBefore:  map[topology.GenerationID]time.Time{},
 		peers:      map[topology.Ordinal]*peer{},
 		disks:      map[uuid.UUID]*DiskInfo{},
+		zones:      map[topology.Ordinal]topology.BrokerZone{},
 		epoch:      cfg.Epoch,
 		size:       cfg.Size,
 		wish:       Size{cfg.Size, cfg.Epoch},
@@ -183,6 +194,10 @@ func NewMachine(cfg Config, st State) *Machine {
 	for _, d := range st.Disks {
 		m.disks[d.Disk] = &d
 	}
+	for _, z := range st.Zones {
+		m.zones[z.Ordinal] = z
+	}
+	m.zones[cfg.Self] = topology.BrokerZone{Ordinal: cfg.Self, Zone: cfg.Zone}
 	return m
 }
 
@@ -296,6 +311,9 @@ func (m *Machine) start() {
 }
 
 func (m *Machine) tick() {
+	if m.target.outdated {
+		m.target = target{}
+	}
 	if !m.now.Before(m.nextDigest) {
 		m.nextDigest = m.now.Add(m.cfg.DigestInterval)
 		for _, o := range m.peerOrdinals() {

@@ -44,6 +44,7 @@ func (m *Machine) Self() topology.BrokerInfo {
 	return topology.BrokerInfo{
 		Ordinal: m.cfg.Self, Host: m.cfg.Host, Cluster: m.cluster, Disk: m.cfg.Disk, Run: m.cfg.Run, Start: m.cfg.Start,
 		Size: m.n(), Epoch: m.nEpoch(), New: m.isNew(), Version: m.cfg.Version, ReadyFrom: m.cfg.ReadyFrom,
+		Zone: m.cfg.Zone, Balanced: m.balanced(),
 	}
 }
 
@@ -57,6 +58,7 @@ func (m *Machine) peerSeen(info topology.BrokerInfo) {
 	}
 	m.heardSize(info.Size, info.Epoch)
 	m.rememberDisk(info)
+	m.zoneSeen(info)
 	p, ok := m.peers[info.Ordinal]
 	if !ok {
 		p = &peer{}

@@ -4,32 +4,30 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// maxReplicas is how many replicas a generation has, where there are as many brokers.
-const maxReplicas = 3
-
-// fill names the replicas of a generation: its leader, and others of those that stay. before are the generations it
-// follows, if any.
+// fill chooses the followers of g, which succeeds the generations in before (R4). In order of
+// preference they are:
 //
-// The natural ones come first (R2). One that is down is named only where it was a replica before, as its disk holds the
-// records and it comes back; in place of any other the next one on the ring that is up is named, so that a broker that was
-// added and does not come holds up nobody. Where too few of all are up for a majority, replicas of before that leave are
-// kept until others are there.
+//  1. Natural replicas. One that is down counts only if it was a replica, and so has the records.
+//  2. Other live brokers, so that an added broker that never starts delays nothing.
+//  3. Live brokers in a zone that already has its share (R6), which 1 and 2 pass over.
+//  4. Natural replicas that are down, as long as a majority is up.
+//  5. Decommissioning replicas, if there is no live majority without them.
 func (m *Machine) fill(g *topology.Generation, before ...topology.Generation) {
-	m.fillOf(g, m.n(), before...)
+	m.fillOf(g, m.placement(), before...)
 }
 
-func (m *Machine) fillOf(g *topology.Generation, n int, before ...topology.Generation) {
-	g.TxLeader, g.ClusterSize, g.Epoch, g.Status = m.cfg.Self, n, m.nEpoch(), topology.StatusProposed
+func (m *Machine) fillOf(g *topology.Generation, target *placement.Placement, before ...topology.Generation) {
+	g.TxLeader, g.ClusterSize, g.Epoch, g.Status = m.cfg.Self, target.Size(), m.nEpoch(), topology.StatusProposed
 	g.Followers = []topology.Ordinal{}
 	g.Replicas = []topology.Replica{{Ordinal: g.Leader, Disk: m.diskFor(g.Leader, before)}}
 	live := 1
 	add := func(o topology.Ordinal, up bool) {
 		disk := m.diskFor(o, before)
-		if len(g.Replicas) >= maxReplicas || o == g.Leader || slices.Contains(g.Followers, o) || disk == uuid.Nil {
+		if len(g.Replicas) >= placement.ReplicationFactor || o == g.Leader || slices.Contains(g.Followers, o) || disk == uuid.Nil {
 			return
 		}
 		r := topology.Replica{Ordinal: o, Disk: disk}
@@ -42,10 +40,14 @@ func (m *Machine) fillOf(g *topology.Generation, n int, before ...topology.Gener
 			live++
 		}
 	}
-	want := min(maxReplicas, n)
-	around := ringFrom(g.Start, n)
-	for _, o := range around[:want] {
-		if up := m.isUp(o); (up || len(before) == 0 || wasReplica(o, before)) && len(g.Replicas) < want {
+	fits := func(o topology.Ordinal) bool {
+		return target.ZoneSafe(append([]topology.Ordinal{o, g.Leader}, g.Followers...))
+	}
+	want := min(placement.ReplicationFactor, target.Size())
+	around := target.Candidates(g.Start)
+	for i, o := range around {
+		up, kept := m.isUp(o), i < want && (len(before) == 0 || wasReplica(o, before))
+		if (up || kept) && len(g.Replicas) < want && fits(o) {
 			add(o, up)
 		}
 	}
@@ -54,7 +56,7 @@ func (m *Machine) fillOf(g *topology.Generation, n int, before ...topology.Gener
 			add(o, true)
 		}
 	}
-	for _, o := range around[:want] { // it costs nothing to wait for one that is down
+	for _, o := range around[:want] {
 		if len(g.Replicas) < want && live >= topology.Majority(len(g.Replicas)+1) {
 			add(o, false)
 		}
@@ -76,22 +78,6 @@ func wasReplica(o topology.Ordinal, before []topology.Generation) bool {
 func (m *Machine) isUp(o topology.Ordinal) bool {
 	p, ok := m.peers[o]
 	return o == m.cfg.Self || ok && p.up
-}
-
-// ringFrom are all ordinals of a ring of n, from the one whose range holds start on.
-func ringFrom(start token.Token, n int) []topology.Ordinal {
-	ring, ranges := token.Ring(n), token.Ranges(n)
-	at := slices.IndexFunc(ranges, func(r token.Range) bool { return r.Contains(start) })
-	list := make([]topology.Ordinal, n)
-	for i := range list {
-		list[i] = topology.Ordinal(ring[(at+i)%n])
-	}
-	return list
-}
-
-// naturalReplicas are the ordinal whose range holds start on the ring of n, and the next two (R2).
-func naturalReplicas(start token.Token, n int) []topology.Ordinal {
-	return ringFrom(start, n)[:min(maxReplicas, n)]
 }
 
 // diskFor is the disk with which o is named: that it has now when it is up, else the one it was named with last, and it
@@ -143,10 +129,10 @@ func sameReplicas(a, b *topology.Generation) bool {
 	return !slices.ContainsFunc(a.Replicas, func(r topology.Replica) bool { return !slices.Contains(b.Replicas, r) })
 }
 
-// wrongReplicas: the natural leader of a range sees that its natural replicas are all there, and others are named. That is so
-// after brokers were added, and where one was away when its range was decided. They are named in the next generation.
+// wrongReplicas reports whether this broker is g's natural leader and should replace its followers
+// with the natural ones, which have all been up for a while (R4).
 func (m *Machine) wrongReplicas(g *topology.Generation) bool {
-	natural := naturalReplicas(g.Start, m.n())
+	natural := m.placement().At(g.Start).Replicas
 	if !m.leads(g) || natural[0] != m.cfg.Self {
 		return false
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -61,7 +62,7 @@ func genesisOf(n int) topology.Decision {
 	for i, r := range token.Ranges(n) {
 		g := topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i]), Followers: []topology.Ordinal{}, Parents: []topology.GenerationID{}, Tx: d.Tx, ClusterSize: n}
 		g.Run = runOf(g.Leader)
-		for _, o := range naturalReplicas(r.Start, n) {
+		for _, o := range placement.Ring(n).Ranges[i].Replicas {
 			g.Replicas = append(g.Replicas, topology.Replica{Ordinal: o, Disk: diskOf(o)})
 			if o != g.Leader {
 				g.Followers = append(g.Followers, o)

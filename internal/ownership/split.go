@@ -1,7 +1,6 @@
 package ownership
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// splitAsk is that a broker wants the range split that covers its token (O9).
+// splitAsk is a broker's pending request to split off its natural ranges (O9).
 type splitAsk struct {
 	disk, run uuid.UUID
 	until     time.Time
@@ -19,15 +18,15 @@ type splitAsk struct {
 // askAgainToSplit is how often a new broker asks: what it asks is one round between two brokers that are up.
 const askAgainToSplit = 200 * time.Millisecond
 
-// askSplit asks the leader of the range that covers the token of this broker to split it there (O9), while it starts elsewhere.
+// askSplit sends SplitStart to the leader of each generation that has the start of one of this
+// broker's natural ranges inside it (O9). That leader may be this broker.
 func (m *Machine) askSplit() {
 	if len(m.order) == 0 || m.leaving || m.isLeaver() || m.now.Before(m.splitAgain) {
 		return
 	}
-	at := token.OfOrdinal(int(m.cfg.Self))
 	for _, id := range m.open {
 		g := m.gens[id]
-		if !g.Contains(at) || g.Start == at || !m.isUp(g.Leader) {
+		if _, ok := m.splitPoint(&g, m.cfg.Self); !ok || !m.isUp(g.Leader) {
 			continue
 		}
 		m.splitAgain = m.now.Add(askAgainToSplit)
@@ -54,26 +53,38 @@ func (m *Machine) here(o topology.Ordinal, disk, run uuid.UUID) bool {
 	return ok && p.up && !p.leaving && p.info.Disk == disk && p.info.Run == run
 }
 
-// splitsFor is the broker for which this one, the leader of g, should split it now; -1 when there is none.
+// splitPoint returns the last token inside g at which a natural range of broker o starts.
+func (m *Machine) splitPoint(g *topology.Generation, o topology.Ordinal) (token.Token, bool) {
+	for _, r := range slices.Backward(m.placement().Inside(g.Range)) {
+		if r.Leader() == o {
+			return r.Start, true
+		}
+	}
+	return 0, false
+}
+
+// splitsFor returns the broker for which this one should split g now, or -1. It splits from the
+// end, so that the part that changes hands seldom has to be split again.
 func (m *Machine) splitsFor(g *topology.Generation) topology.Ordinal {
 	if !m.leads(g) || m.registers[g.ID()] != nil {
 		return -1
 	}
-	for _, o := range slices.Sorted(maps.Keys(m.splits)) {
-		s := m.splits[o]
-		switch at := token.OfOrdinal(int(o)); {
-		case m.leaver(o) || !m.now.Before(s.until):
-			delete(m.splits, o)
-		case g.Contains(at) && g.Start != at && m.here(o, s.disk, s.run) && m.feasible(m.splitInto(g, o)):
+	for _, r := range slices.Backward(m.placement().Inside(g.Range)) {
+		o := r.Leader()
+		if s := m.splits[o]; m.now.Before(s.until) && m.here(o, s.disk, s.run) && m.feasible(m.splitInto(g, o)) {
 			return o
 		}
 	}
 	return -1
 }
 
-// splitInto are the two halves of g: this broker goes on with the first, and o leads the second (O9).
+// splitInto returns the two parts of g. This broker keeps the first, and o leads the second (O9).
+// If the placement has changed during the attempt and o has no range there, g continues whole.
 func (m *Machine) splitInto(g *topology.Generation, o topology.Ordinal) []topology.Generation {
-	at := token.OfOrdinal(int(o))
+	at, ok := m.splitPoint(g, o)
+	if !ok {
+		return []topology.Generation{m.follow(g, "finish")}
+	}
 	first, second := *g, *g
 	first.End, second.Start = at, at
 	first.Leader, first.Run = m.cfg.Self, m.cfg.Run

@@ -338,10 +338,10 @@ func (m *Machine) led(d *topology.Decision) {
 	}
 }
 
-// returns is O8: the natural leader comes back once it is stable and sees a stable leader. It need not hold the history
-// (P2), but what it missed while it was stopped it should have by then. R4: only under the highest epoch.
+// returns reports whether this broker should take over g as its natural leader (O8). Both it and
+// the current leader must be stable, and must use the same kind of placement (R8).
 func (m *Machine) returns(g *topology.Generation) bool {
-	if g.Leader == m.cfg.Self || naturalReplicas(g.Start, m.n())[0] != m.cfg.Self {
+	if g.Leader == m.cfg.Self || m.placement().At(g.Start).Leader() != m.cfg.Self {
 		return false
 	}
 	if m.registers[g.ID()] != nil || m.now.Sub(m.awake) < m.cfg.ReturnDelay {
@@ -351,7 +351,7 @@ func (m *Machine) returns(g *topology.Generation) bool {
 		return false
 	}
 	p := m.peers[g.Leader]
-	return p != nil && p.up && m.now.Sub(p.since) >= m.cfg.ReturnDelay
+	return p != nil && p.up && p.info.Balanced == m.balanced() && m.now.Sub(p.since) >= m.cfg.ReturnDelay
 }
 
 // sayGoodbye asks others to lead what this broker leads (O8).

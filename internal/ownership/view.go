@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -24,6 +25,8 @@ type view struct {
 	left        bool
 	released    bool
 	founding    string // what the first decision waits for
+	placement   *placement.Placement
+	zones       placement.Zones
 }
 
 // publish makes a new view and wakes those that wait for it. It runs in the goroutine of Run, after the effects of a step
@@ -32,7 +35,7 @@ func (r *Runner) publish() {
 	m, old := r.machine, r.view.Load()
 	v := &view{
 		changed: make(chan struct{}), routes: m.Routes(), ranges: m.Info(), self: m.Self(), digest: m.digest(), left: m.Left(), released: m.Released(), founding: m.founding(),
-		disks: map[uuid.UUID]DiskInfo{},
+		disks: map[uuid.UUID]DiskInfo{}, placement: m.placement(), zones: m.Zones(),
 	}
 	for _, d := range m.diskList() {
 		v.disks[d.Disk] = *d
@@ -54,7 +57,7 @@ func (r *Runner) publish() {
 
 // stale tells whether a view differs in what changes without Changed.
 func (v *view) stale(m *Machine) bool {
-	return v.self.Size != m.n() || v.self.Epoch != m.nEpoch() || v.left != m.Left() || v.released != m.Released() || v.founding != m.founding() || !slices.EqualFunc(v.ranges, m.Info(), func(a, b RangeInfo) bool { return a.Waits == b.Waits })
+	return v.placement != m.placement() || v.self.Epoch != m.nEpoch() || v.left != m.Left() || v.released != m.Released() || v.founding != m.founding() || !slices.EqualFunc(v.ranges, m.Info(), func(a, b RangeInfo) bool { return a.Waits == b.Waits })
 }
 
 // Released tells whether this broker is to leave the cluster, as N is smaller now, and nobody needs it for what is open or may
@@ -119,6 +122,20 @@ func (r *Runner) WaitChange(ctx context.Context, since uint64) (uint64, error) {
 
 // Routes are all latest generations, by start. The caller must not change them.
 func (r *Runner) Routes() []Route { return r.view.Load().routes }
+
+// Zones returns the last known zone of each broker (R7). The caller must not modify it.
+func (r *Runner) Zones() placement.Zones { return r.view.Load().zones }
+
+// Pieces cuts the ring wherever a range starts now or will start under the current placement. Each
+// piece has a single leader before, during and after a rebalance.
+func (r *Runner) Pieces() []token.Range {
+	v := r.view.Load()
+	starts := make([]token.Token, len(v.routes))
+	for i := range v.routes {
+		starts[i] = v.routes[i].Generation.Start
+	}
+	return v.placement.Pieces(starts)
+}
 
 // Ranges are the Routes with what each waits for.
 func (r *Runner) Ranges() []RangeInfo { return r.view.Load().ranges }

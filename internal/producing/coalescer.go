@@ -92,7 +92,7 @@ type Coalescer struct {
 	lent      lentBuffers
 
 	pipelines atomic.Pointer[pipelineSet]
-	sizes     chan int // the latest cluster size; capacity 1
+	rings     chan []token.Range // from SetRanges; capacity 1
 	payoffs   payoffs
 	keyless   stickyPartitions
 	sequences *dedup.Sequences
@@ -115,14 +115,14 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 		log:      cfg.Logger.With().Str("component", "producing").Logger(),
 		seals:    make(chan *batch, 4*cfg.SealerThreads),
 		sealJobs: make(chan *sealJob, cfg.SealerThreads),
-		sizes:    make(chan int, 1),
+		rings:    make(chan []token.Range, 1),
 	}
 	c.budget.Limit = cfg.MemoryBudget
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
 	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.sequences)
 	c.pipelines.Store(&pipelineSet{})
-	c.rebuildPipelines(cfg.Size)
+	c.rebuildPipelines(token.Ranges(cfg.Size))
 	return c, nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 	"github.com/skeinmq/skein/internal/transport/polar"
@@ -108,7 +109,7 @@ func TestOrderWhileTheRingChanges(t *testing.T) {
 		for _, l := range r.pipelines.Load().all {
 			seen[l] = true
 		}
-		r.Resize(1 + resized*5%7)
+		r.SetRanges(token.Ranges(1 + resized*5%7))
 	}
 	checkOrder(t, r)
 	if made := len(seen); made < 20 {

@@ -36,13 +36,14 @@ func (s *pipelineSet) of(start token.Token) *pipeline {
 // pipeline returns the current pipeline of the range that contains start.
 func (c *Coalescer) pipeline(start token.Token) *pipeline { return c.pipelines.Load().of(start) }
 
-// Resize sets the number of brokers, and so the ranges that have a pipeline. It does not block.
-func (c *Coalescer) Resize(brokers int) {
+// SetRanges gives each of the ranges a pipeline. They must be sorted and cover the ring. A pipeline
+// serves its leaders one after another, so each range should have only one. It does not block.
+func (c *Coalescer) SetRanges(ranges []token.Range) {
 	for {
 		select {
-		case c.sizes <- max(1, brokers):
+		case c.rings <- ranges:
 			return
-		case <-c.sizes: // discard a superseded size
+		case <-c.rings: // discard superseded ranges
 		}
 	}
 }
@@ -50,9 +51,9 @@ func (c *Coalescer) Resize(brokers int) {
 // rebuildPipelines switches to a new ring and returns the new pipelines. It keeps those whose range
 // is unchanged and retires the rest. A new pipeline writes only after its predecessors have
 // drained, so each log stays in order.
-func (c *Coalescer) rebuildPipelines(brokers int) (began []*pipeline) {
+func (c *Coalescer) rebuildPipelines(ranges []token.Range) (began []*pipeline) {
 	old := c.pipelines.Load()
-	next := &pipelineSet{ranges: token.Ranges(brokers)}
+	next := &pipelineSet{ranges: ranges}
 	var retired []int
 	for i, r := range old.ranges {
 		if !slices.Contains(next.ranges, r) {
@@ -90,8 +91,8 @@ func (c *Coalescer) runPipelines(ctx context.Context) {
 	begin(c.pipelines.Load().all)
 	for {
 		select {
-		case n := <-c.sizes:
-			begin(c.rebuildPipelines(n))
+		case ranges := <-c.rings:
+			begin(c.rebuildPipelines(ranges))
 		case <-ctx.Done():
 			running.Wait()
 			return

@@ -16,13 +16,23 @@ type BrokerInfo struct {
 	Version   string    `json:"version"`   // of the program
 	ReadyFrom int64     `json:"readyFrom"` // when the process started, ms since the epoch
 
-	Levels FeatureLevels  `json:"levels,omitzero"`
-	Kafka  KafkaAddresses `json:"kafka,omitzero"`
+	Levels FeatureLevels `json:"levels,omitzero"`
+
+	Zone     string         `json:"zone,omitempty"`     // R7
+	Balanced bool           `json:"balanced,omitempty"` // it uses the balanced placement (R5)
+	Kafka    KafkaAddresses `json:"kafka,omitzero"`
 }
 
 // KafkaAddresses holds the advertised HOST:PORT of the internal and the external Kafka listener, or
 // "" for one that is off.
 type KafkaAddresses [2]string
+
+// BrokerZone is the zone that a broker last reported (R7).
+type BrokerZone struct {
+	Ordinal Ordinal `json:"ordinal"`
+	Zone    string  `json:"zone"`
+	Started int64   `json:"started"` // ReadyFrom of the incarnation that reported it
+}
 
 // TopicDataID names the stretch of a log: who asks for records or ends says of which generation.
 type TopicDataID struct {

@@ -10,6 +10,7 @@ import (
 type BrokerStatus struct {
 	Ordinal  Ordinal        `json:"ordinal"`
 	Host     string         `json:"host"`
+	Zone     string         `json:"zone,omitempty"`
 	Ready    bool           `json:"ready"`
 	Reasons  []string       `json:"reasons"`           // why it is not ready
 	Leaving  bool           `json:"leaving,omitempty"` // the cluster has fewer brokers now: others take its ranges over (O10)

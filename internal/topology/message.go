@@ -101,8 +101,8 @@ type StepDown struct {
 	Reason     string       `json:"reason"`
 }
 
-// SplitStart asks the leader of the range that covers the token of an ordinal to split it there (O9). Acknowledged means that
-// it was heard: the decision tells what has come of it.
+// SplitStart asks a leader to split its ranges where the sender's natural ranges start (O9). The
+// response only confirms receipt.
 type SplitStart struct {
 	Ordinal Ordinal   `json:"ordinal"`
 	Disk    uuid.UUID `json:"disk"`
@@ -125,6 +125,9 @@ type Digest struct {
 
 	// Cut tells that the logs of the sender are cut as all decisions say that it knows: it will not ask where those ended them.
 	Cut bool `json:"cut,omitempty"`
+
+	// Zones holds the zones of the brokers that the sender sees as down (R7).
+	Zones []BrokerZone `json:"zones,omitempty"`
 }
 
 // AskUp asks a broker whether it sees another one up, before a failover (O8, ReadBrokerIsUp).

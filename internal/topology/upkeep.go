@@ -8,6 +8,9 @@ type Overview struct {
 	Epoch  int64         `json:"epoch"`
 	Waits  string        `json:"waits,omitempty"` // for whom, until the cluster has begun (O11)
 	Ranges []RangeStatus `json:"ranges"`
+
+	Brokers       []BrokerStatus `json:"brokers"`
+	FeatureLevels FeatureLevels  `json:"featureLevels"`
 }
 
 // Survey is what one broker tells of itself to those who check a cluster: BrokerStatus with the ranges as this broker knows

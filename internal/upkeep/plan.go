@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -52,8 +54,9 @@ type Pause struct {
 	Of         int    `json:"of"`         // all that it consumes
 }
 
-// PlanScale tells what it would do to have n brokers. Errors wrap topology.ErrInvalid.
-func PlanScale(v View, n int) (Plan, error) {
+// PlanScale predicts the effects of scaling to n brokers. addedZones optionally gives the zone of
+// each new broker. Errors wrap topology.ErrInvalid.
+func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 	if n < 1 || n > token.MaxSize {
 		return Plan{}, fmt.Errorf("%w number of brokers: %d; must be from 1 to %d", topology.ErrInvalid, n, token.MaxSize)
 	}
@@ -61,12 +64,27 @@ func PlanScale(v View, n int) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
+	zones, err := v.zonesAfter(n, addedZones)
+	if err != nil {
+		return Plan{}, err
+	}
 	p := newPlan(fmt.Sprintf("from %d to %d brokers", v.Size, n))
+	if n > v.Size && len(zones.Names()) > 0 {
+		p.Change += ", adding to zones " + strings.Join(zones[v.Size:], ", ")
+	}
+	if warning, ok := tooFewZones(zones); ok && len(zones.Names()) < len(v.zones().Names()) {
+		p.Risks = append(p.Risks, Risk{Where: "cluster", What: warning})
+	}
+	var starts []token.Token
+	for i := range open {
+		starts = append(starts, open[i].Start)
+	}
+	target := placement.New(v.FeatureLevels.Active, zones)
 	all := v.holders()
 	fetches := map[topology.Ordinal]int64{}
-	for _, piece := range pieces(open, n) {
+	for _, piece := range target.Pieces(starts) {
 		g, _ := covering(open, piece.Start)
-		to := natural(piece.Start, n)
+		to := target.At(piece.Start).Replicas
 		logs, bytes := all.within(piece)
 		if g.Leader != to[0] || !sameMembers(members(&g), to) {
 			p.Moves = append(p.Moves, Move{Range: piece, From: g.Leader, To: to[0], Replicas: to, Logs: len(logs), Bytes: bytes})
@@ -82,7 +100,7 @@ func PlanScale(v View, n int) (Plan, error) {
 	for i := range open {
 		p.Risks = append(p.Risks, v.scaleRisks(all, &open[i], n)...)
 	}
-	if n < replicationFactor && n < v.Size {
+	if n < placement.ReplicationFactor && n < v.Size {
 		p.Risks = append(p.Risks, Risk{Where: "cluster", What: "with fewer than three brokers, writes stop whenever one is down"})
 	}
 	p.copies(fetches)
@@ -97,51 +115,61 @@ func PlanRestart(v View, o topology.Ordinal) (Plan, error) {
 	if o < 0 || int(o) >= v.Size {
 		return Plan{}, fmt.Errorf("%w broker: %d; must be from 0 to %d", topology.ErrInvalid, o, v.Size-1)
 	}
+	return v.planOutage(fmt.Sprintf("restart of broker %d", o), []topology.Ordinal{o})
+}
+
+// planOutage predicts the effects of some brokers going down together.
+func (v *View) planOutage(change string, down []topology.Ordinal) (Plan, error) {
 	open, err := v.begun()
 	if err != nil {
 		return Plan{}, err
 	}
-	p, all := newPlan(fmt.Sprintf("restart of broker %d", o)), v.holders()
+	p, all := newPlan(change), v.holders()
 	for i := range open {
 		g := &open[i]
-		if _, ok := g.Replica(o); !ok {
+		if !hasAny(g, down) {
 			continue
 		}
-		if g.Leader == o {
+		if slices.Contains(down, g.Leader) {
 			logs, bytes := all.within(g.Range)
-			m := Move{Range: g.Range, From: o, To: o, Replicas: members(g), Logs: len(logs), Bytes: bytes}
+			m := Move{Range: g.Range, From: g.Leader, To: g.Leader, Replicas: members(g), Logs: len(logs), Bytes: bytes}
 			for _, r := range g.Replicas {
-				if r.Ordinal != o && v.serves(r) {
+				if !slices.Contains(down, r.Ordinal) && v.serves(r) {
 					m.To = r.Ordinal
 					break
 				}
 			}
 			p.Moves = append(p.Moves, m)
 		}
-		if risk, ok := v.without(g, []topology.Ordinal{o}); ok {
+		if risk, ok := v.without(g, down); ok {
 			p.Risks = append(p.Risks, risk)
 		}
 	}
-	p.Risks = append(p.Risks, v.catchUpRisks(o)...)
-	p.pauses(&v, func(at token.Token) bool {
+	p.Risks = append(p.Risks, v.catchUpRisks(down)...)
+	p.pauses(v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.Contains(at) })
 	})
 	return p, nil
 }
 
-// catchUpRisks lists the replicas that share a range with broker o and are still catching up.
-func (v *View) catchUpRisks(o topology.Ordinal) (list []Risk) {
+// catchUpRisks lists the replicas that share a range with a broker in down and are still catching up.
+func (v *View) catchUpRisks(down []topology.Ordinal) (list []Risk) {
 	for _, r := range v.Ranges {
-		if _, ok := r.Generation.Replica(o); !ok {
+		if !hasAny(&r.Generation, down) {
 			continue
 		}
 		for _, p := range r.Replicas {
-			if p.Ordinal != o && (p.Missing > 0 || p.Connected && !p.InStep) {
+			if !slices.Contains(down, p.Ordinal) && (p.Missing > 0 || p.Connected && !p.InStep) {
 				list = append(list, Risk{Where: rangeName(r.Generation.Range), What: fmt.Sprintf("broker %d is still catching up", p.Ordinal)})
 			}
 		}
 	}
 	return list
+}
+
+// hasAny reports whether any of the brokers is a replica of g.
+func hasAny(g *topology.Generation, list []topology.Ordinal) bool {
+	return slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool { return slices.Contains(list, r.Ordinal) })
 }
 
 func newPlan(change string) Plan {
@@ -158,35 +186,6 @@ func (v *View) begun() ([]topology.Generation, error) {
 		return nil, fmt.Errorf("%w: %s: %s; see 'broker cluster verify'", topology.ErrConflict, bad[0].Where, bad[0].What)
 	}
 	return open, nil
-}
-
-// natural are the leader and the followers of a token on a ring of n (R2).
-func natural(at token.Token, n int) []topology.Ordinal {
-	ring := token.Ring(n)
-	i := slices.IndexFunc(token.Ranges(n), func(r token.Range) bool { return r.Contains(at) })
-	list := make([]topology.Ordinal, min(replicationFactor, n))
-	for k := range list {
-		list[k] = topology.Ordinal(ring[(i+k)%n])
-	}
-	return list
-}
-
-// pieces cut the ring wherever a range begins now or would begin with n brokers.
-func pieces(open []topology.Generation, n int) []token.Range {
-	var starts []token.Token
-	for _, g := range open {
-		starts = append(starts, g.Start)
-	}
-	for _, r := range token.Ranges(n) {
-		starts = append(starts, r.Start)
-	}
-	slices.Sort(starts)
-	starts = slices.Compact(starts)
-	list := make([]token.Range, len(starts))
-	for i, start := range starts {
-		list[i] = token.Range{Start: start, End: starts[(i+1)%len(starts)]}
-	}
-	return list
 }
 
 func members(g *topology.Generation) []topology.Ordinal {

@@ -10,7 +10,7 @@ import (
 
 // Finding is one thing that is wrong.
 type Finding struct {
-	Kind    string   `json:"kind"`              // cluster, broker, ring, generation, replica or records
+	Kind    string   `json:"kind"`              // cluster, broker, ring, generation, replica, zone or records
 	Where   string   `json:"where"`             // the broker, range or log that it is about
 	What    string   `json:"what"`              // is wrong
 	Do      string   `json:"do"`                // about it
@@ -25,6 +25,7 @@ const (
 	kindRing       = "ring"       // a part of the ring is led by nobody, or by two
 	kindGeneration = "generation" // a range takes no writes
 	kindReplica    = "replica"    // a range or log has fewer copies than it should
+	kindZone       = "zone"       // replicas share a zone, or may
 	kindRecords    = "records"    // copies differ, or there is none
 )
 
@@ -39,7 +40,7 @@ func checkRing(v *View) []Finding {
 	for i := range open {
 		list = append(list, v.checkGeneration(&open[i])...)
 	}
-	return list
+	return append(list, v.checkZones(open)...)
 }
 
 func checkBrokers(v *View) (list []Finding) {

@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/topology"
 )
-
-// replicationFactor is the number of replicas of a range in a cluster of at least that size.
-const replicationFactor = 3
 
 // Rollout decides when a broker has caught up after a start, and when it can stop safely. It is
 // built from one status report per responding broker; a broker without a report counts as down.
@@ -42,7 +40,7 @@ func (r *Rollout) CaughtUp(broker topology.Ordinal) error {
 // SafeToStop returns nil if every range of the broker keeps a quorum of caught-up replicas without
 // it. It also returns nil where waiting cannot help: before bootstrap, and with one or two brokers.
 func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
-	if r.view.Size < replicationFactor {
+	if r.view.Size < placement.ReplicationFactor {
 		return nil
 	}
 	for i := range r.open {
@@ -51,7 +49,7 @@ func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
 			continue
 		}
 		healthy := 0
-		cause := fmt.Errorf("%s has %d of %d replicas", rangeName(g.Range), len(g.Replicas), replicationFactor)
+		cause := fmt.Errorf("%s has %d of %d replicas", rangeName(g.Range), len(g.Replicas), placement.ReplicationFactor)
 		for _, replica := range g.Replicas {
 			if replica.Ordinal == broker {
 				continue

@@ -56,6 +56,9 @@ func Verify(ctx context.Context, s Source, opt Options) (Report, error) {
 	}
 	open := v.open()
 	r.Brokers, r.Ranges = len(v.Surveys), len(open)
+	if note, ok := tooFewZones(v.zones()); ok {
+		r.Notes = append(r.Notes, note)
+	}
 	if v.Waits != "" || opt.Rate <= 0 {
 		return r, nil
 	}
@@ -66,5 +69,5 @@ func Verify(ctx context.Context, s Source, opt Options) (Report, error) {
 }
 
 func order(kind string) int {
-	return slices.Index([]string{kindCluster, kindBroker, kindRing, kindGeneration, kindReplica, kindRecords}, kind)
+	return slices.Index([]string{kindCluster, kindBroker, kindRing, kindGeneration, kindReplica, kindZone, kindRecords}, kind)
 }

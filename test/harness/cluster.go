@@ -300,7 +300,7 @@ func (c *Cluster) WaitServing(t testing.TB, timeout time.Duration) {
 			if err != nil {
 				return err.Error()
 			}
-			if len(view.Ranges) != c.Size() {
+			if len(view.Ranges) != len(view.placement(c.Size())) {
 				return fmt.Sprintf("%s knows %d ranges", b.Host, len(view.Ranges))
 			}
 			for _, r := range view.Ranges {
@@ -327,7 +327,9 @@ func (c *Cluster) WaitWhole(t testing.TB, timeout time.Duration) {
 			if err != nil {
 				return err.Error()
 			}
-			led := 0
+			if why := view.misplaced(c.Size()); why != "" {
+				return b.Host + " sees " + why
+			}
 			for _, r := range view.Ranges {
 				if r.State != "open" {
 					return fmt.Sprintf("%s sees range %d as %s: %s", b.Host, r.Generation.Start, r.State, r.Waits)
@@ -335,7 +337,6 @@ func (c *Cluster) WaitWhole(t testing.TB, timeout time.Duration) {
 				if r.Generation.Leader != i {
 					continue
 				}
-				led++
 				if want := min(3, c.Size()); len(r.Replicas) != want {
 					return fmt.Sprintf("range %d has %d replicas", r.Generation.Start, len(r.Replicas))
 				}
@@ -345,9 +346,6 @@ func (c *Cluster) WaitWhole(t testing.TB, timeout time.Duration) {
 						return fmt.Sprintf("range %d, led by %d: %+v", r.Generation.Start, i, replica)
 					}
 				}
-			}
-			if led != 1 {
-				return fmt.Sprintf("broker %d leads %d ranges", i, led)
 			}
 		}
 		return ""

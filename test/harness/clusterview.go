@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ClusterView is what GET /v1/cluster tells.
@@ -15,11 +17,14 @@ type ClusterView struct {
 	Size      int          `json:"size"`
 	Brokers   []BrokerView `json:"brokers"`
 	Ranges    []RangeView  `json:"ranges"`
+
+	FeatureLevels topology.FeatureLevels `json:"featureLevels"`
 }
 
 // BrokerView is a broker as another one sees it.
 type BrokerView struct {
 	Ordinal int      `json:"ordinal"`
+	Zone    string   `json:"zone"`
 	Ready   bool     `json:"ready"`
 	Reasons []string `json:"reasons"`
 	Disk    string   `json:"disk"`

@@ -17,6 +17,7 @@ const (
 	size     = "internal/ownership/size.go"
 	split    = "internal/ownership/split.go"
 	trigger  = "internal/ownership/trigger.go"
+	zones    = "internal/ownership/placement.go"
 
 	core     = "internal/replication/core.go"
 	disk     = "internal/replication/disk.go"
@@ -28,9 +29,10 @@ const (
 	stream   = "internal/replication/stream.go"
 	tick     = "internal/replication/tick.go"
 
-	ring   = "internal/token/ring.go"
-	change = "internal/topics/change.go"
-	view   = "internal/topics/view.go"
+	balance = "internal/placement/balance.go"
+	ring    = "internal/token/ring.go"
+	change  = "internal/topics/change.go"
+	view    = "internal/topics/view.go"
 )
 
 // faults are small mistakes, one line each where that will do. A rule has one for each of its tests that docs/internals/design.md names.
@@ -40,6 +42,10 @@ var faults = []fault{
 	{"R3", ring, "if OfOrdinal(a) < OfOrdinal(b)", "if a < b", "TestRingProperties"},
 	{"R4", size, "epoch < m.epoch ||", "", "TestR4SizeGoesByEpoch"},
 	{"R4", attempt, "if m.present(at, next) {", "if true {", "TestR4NamesThoseThatAnswered"},
+	{"R5", balance, "t.even(&t.leads, t.takeLeader)", "", "TestR5DefaultTopicIsBalanced"},
+	{"R6", balance, "if t.perZone() < perZone {", "if perZone < 0 {", "TestR6AnyZonesAreSafe"},
+	{"R7", zones, "z.Started > old.Started", "z.Started != old.Started", "TestR7LatestZoneWins"},
+	{"R8", trigger, "p.info.Balanced == m.balanced()", "true", "TestR8TakeoverWaitsForTheSameLevel"},
 
 	{"O1", register, "if s == nil {\n\t\t\tcontinue", "if s == nil {\n\t\t\tsealed++\n\t\t\tcontinue", "TestF8PromiseWaitsForTheSeal"},
 	{"O1", history, "open.Promised = r.promised", "_ = r", "TestO1RestartSealsFirst"},

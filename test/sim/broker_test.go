@@ -15,6 +15,9 @@ import (
 
 // broker is one broker: a disk that lasts, and a process that comes and goes.
 type broker struct {
+	zone  string
+	level topology.FeatureLevel
+
 	s       *Sim
 	ordinal topology.Ordinal
 	disk    *disk
@@ -165,6 +168,7 @@ func (b *broker) start() {
 	b.owner.machine = ownership.NewMachine(ownership.Config{
 		Self: b.ordinal, Host: "b", Disk: d.id, Run: b.run, Start: d.start, Size: b.size, Epoch: b.epoch,
 		Rand: rand.New(rand.NewPCG(s.rng.Uint64(), 7)), Above: b.store.HighestVersion(),
+		Zone: b.zone, ReadyFrom: b.now().UnixMilli(), Level: func() topology.FeatureLevel { return b.level },
 	}, st)
 	b.startReplica()
 	b.startLanes()

@@ -148,7 +148,7 @@ type roundLane struct {
 
 func (b *broker) startLanes() {
 	b.lanes = nil
-	for _, r := range token.Ranges(b.s.cfg.Most) {
+	for _, r := range b.s.pieces() {
 		b.lanes = append(b.lanes, &roundLane{span: r})
 	}
 }

@@ -24,6 +24,8 @@
 // broker hears of it in its own time, new ones start, with an empty disk or the one they left with, and those that are to
 // leave go when nobody needs them (O10) and what they hold is elsewhere (P6).
 //
+// TestPlacementSeeds also loses whole zones, moves brokers between zones and raises the feature level.
+//
 // # What must hold
 //
 //   - At most one decision closes a generation, all that hear of it hear the same, with the same ends, and versions grow

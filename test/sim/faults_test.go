@@ -79,6 +79,10 @@ func (s *Sim) fault() {
 	if s.chance(0.4) {
 		d = s.between(time.Second, 5*time.Second)
 	}
+	if s.cfg.Zones > 0 && k != resize && s.chance(0.2) {
+		s.zoneFault(b, d)
+		return
+	}
 	switch k {
 	case kill, powerCut:
 		b.crash(k == powerCut)

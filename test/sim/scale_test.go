@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -15,7 +14,7 @@ func (s *Sim) resize(n int) {
 	s.epoch++
 	s.tracef(nil, "N IS %d, WAS %d, epoch %d", n, s.size, s.epoch)
 	s.oneLeft = s.oneLeft || n == 1
-	s.size = n
+	s.size, s.target = n, nil
 	epoch := s.epoch
 	most := 300 * time.Millisecond
 	if s.chance(0.3) {
@@ -114,16 +113,16 @@ func (s *Sim) single() bool {
 	return slices.ContainsFunc(s.check.openGenerations(), func(g topology.Generation) bool { return len(g.Replicas) < 2 })
 }
 
-// notRing says how the open generations differ from the ring of N; "" when they are what they should be (R2).
+// notRing describes how the open generations differ from the placement, or returns "" (R2, R5).
 func (s *Sim) notRing() string {
-	open, ranges := s.check.openGenerations(), token.Ranges(s.size)
+	open, ranges := s.check.openGenerations(), s.placement().Ranges
 	for i, g := range open {
 		switch {
-		case len(open) != len(ranges) || g.Range != ranges[i]:
+		case len(open) != len(ranges) || g.Range != ranges[i].Range:
 			return "range " + s.genName(g.ID())
-		case int(g.Leader) != token.Ring(s.size)[i]:
+		case g.Leader != ranges[i].Leader():
 			return "leader of " + s.genName(g.ID())
-		case len(g.Replicas) != min(3, s.size) || slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool { return int(r.Ordinal) >= s.size }):
+		case len(g.Replicas) != min(3, s.size) || slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool { return !slices.Contains(ranges[i].Replicas, r.Ordinal) }):
 			return "replicas of " + s.genName(g.ID())
 		case !s.brokers[g.Leader].leads(g.Start):
 			return "it does not lead " + s.genName(g.ID())
@@ -132,7 +131,7 @@ func (s *Sim) notRing() string {
 	return ""
 }
 
-// awaitRing waits until the ring is that of N: every range is led by the broker at its start, and no leaver is named.
+// awaitRing waits until the open generations match the placement.
 func (s *Sim) awaitRing(bound time.Duration) {
 	next := s.now
 	if !s.run(bound, func() bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -33,6 +34,10 @@ type Config struct {
 	JSON         bool  // messages are sent as they would be over the wire
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
+
+	Level    topology.FeatureLevel // at the start; default Level1
+	Upgrades bool                  // the level rises to 3 during the run
+	Zones    int                   // brokers start in so many zones, round-robin
 }
 
 // Draw fills cfg from a seed.
@@ -115,6 +120,9 @@ type Sim struct {
 	oneLeft      bool                // one broker was to be all, and the ring has not been that of N since
 	forced       []topology.Decision // below their ends, offsets may be missing (O17)
 
+	level  topology.FeatureLevel // that all brokers have or are about to activate
+	target *placement.Placement  // cached by placement
+
 	tracing bool
 	lines   []string
 }
@@ -123,8 +131,9 @@ type Sim struct {
 func New(seed uint64, cfg Config) *Sim {
 	cfg = Draw(seed, cfg)
 	s := &Sim{seed: seed, cfg: cfg, rng: rand.New(rand.NewPCG(seed, 0)), mutation: cfg.Mutation, places: map[token.Token]int{}, size: cfg.Brokers, epoch: 1}
+	s.level = max(cfg.Level, topology.Level1)
 	s.net, s.check = newNetwork(s), newChecker(s)
-	for i, r := range token.Ranges(cfg.Most) {
+	for i, r := range s.pieces() {
 		s.places[r.Start] = i
 	}
 	for i, p := range cfg.Partitions {
@@ -134,6 +143,10 @@ func New(seed uint64, cfg Config) *Sim {
 	for i := range cfg.Most {
 		b := &broker{s: s, ordinal: topology.Ordinal(i), disk: s.newDisk(), size: s.size, epoch: s.epoch, gone: i >= s.size}
 		b.skew, b.drift = s.between(-time.Hour, time.Hour), (s.rng.Float64()-0.5)*0.02
+		b.level = s.level
+		if cfg.Zones > 0 {
+			b.zone = zoneName(i % cfg.Zones)
+		}
 		s.brokers = append(s.brokers, b)
 	}
 	for i := range cfg.Writers {
@@ -181,6 +194,9 @@ func (s *Sim) Run() (err error) {
 	} else {
 		for _, w := range s.writers {
 			w.start()
+		}
+		if s.cfg.Upgrades {
+			s.after(s.between(0, s.cfg.Faulty/2), s.upgrade)
 		}
 		s.storm()
 	}
@@ -243,7 +259,7 @@ func (s *Sim) operate() {
 
 // awaitWrites waits until a record of each partition with a writer, and one of each range, was acknowledged (liveness).
 func (s *Sim) awaitWrites(bound time.Duration) {
-	for _, r := range token.Ranges(s.size) {
+	for _, r := range s.placement().Ranges {
 		t := topic{s.topics[0].id, s.topics[0].partitions}
 		for p := range t.partitions {
 			if r.Contains(token.At(t.partitions, p)) {
@@ -312,7 +328,7 @@ func (b *broker) revive() {
 }
 
 func (s *Sim) rangeOf(t token.Token) string {
-	for i, r := range token.Ranges(s.cfg.Most) {
+	for i, r := range s.pieces() {
 		if r.Contains(t) {
 			return fmt.Sprintf("r%d", i)
 		}

@@ -49,20 +49,30 @@ type status struct {
 	Message string `json:"message"`
 }
 
+// statefulSets returns the path of the namespace's StatefulSets.
+func (a *api) statefulSets() string {
+	return "/apis/apps/v1/namespaces/" + url.PathEscape(a.namespace) + "/statefulsets"
+}
+
 // get reads the StatefulSet.
 func (a *api) get(ctx context.Context) (*statefulSet, error) {
+	var s statefulSet
+	return &s, a.read(ctx, "StatefulSet", a.statefulSets()+"/"+url.PathEscape(a.name), &s)
+}
+
+// read decodes the object at path. kind names it in errors.
+func (a *api) read(ctx context.Context, kind, path string, object any) error {
 	ctx, cancel := context.WithTimeout(ctx, getTimeout)
 	defer cancel()
-	resp, err := a.request(ctx, "/"+url.PathEscape(a.name), nil)
+	resp, err := a.request(ctx, path, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var s statefulSet
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxObject)).Decode(&s); err != nil {
-		return nil, fmt.Errorf("read the StatefulSet: %w", err)
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxObject)).Decode(object); err != nil {
+		return fmt.Errorf("read the %s: %w", kind, err)
 	}
-	return &s, nil
+	return nil
 }
 
 // watch calls begun once the API server accepts the watch, then see with a cached state and every
@@ -75,7 +85,7 @@ func (a *api) watch(ctx context.Context, begun func(), see func(*statefulSet)) e
 	ctx, cancel := context.WithTimeout(ctx, during+watchLinger)
 	defer cancel()
 	// A Role that names one object allows to watch it only by this selector.
-	resp, err := a.request(ctx, "", url.Values{
+	resp, err := a.request(ctx, a.statefulSets(), url.Values{
 		"watch": {"true"}, "fieldSelector": {"metadata.name=" + a.name}, "resourceVersion": {"0"},
 		"timeoutSeconds": {strconv.Itoa(int(during.Seconds()))},
 	})
@@ -121,7 +131,7 @@ func events(r io.Reader, see func(*statefulSet)) error {
 	}
 }
 
-// request asks for a path below the StatefulSets of the namespace. Only an answer with status 200 is none of the errors.
+// request sends a GET request. Any status other than 200 is a *statusError.
 func (a *api) request(ctx context.Context, path string, query url.Values) (*http.Response, error) {
 	if err := a.connect(); err != nil {
 		return nil, err
@@ -130,7 +140,7 @@ func (a *api) request(ctx context.Context, path string, query url.Values) (*http
 	if err != nil {
 		return nil, err
 	}
-	target := a.server + "/apis/apps/v1/namespaces/" + url.PathEscape(a.namespace) + "/statefulsets" + path
+	target := a.server + path
 	if query != nil {
 		target += "?" + query.Encode()
 	}

@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/placement"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// TestPlacementSeeds mixes scaling, zone loss, zone changes and a rising feature level with all
+// other faults (R5-R8).
+func TestPlacementSeeds(t *testing.T) {
+	runSeeds(t, 3, Config{Most: 7, Zones: 3, Upgrades: true, Partitions: []int{12}})
+}
+
+func zoneName(i int) string { return fmt.Sprint("z", i) }
+
+// placement returns the placement that the cluster must reach.
+func (s *Sim) placement() *placement.Placement {
+	if s.target == nil {
+		zones := make(placement.Zones, s.size)
+		for o := range zones {
+			zones[o] = s.brokers[o].zone
+		}
+		s.target = placement.New(s.level, zones)
+	}
+	return s.target
+}
+
+// pieces cuts the ring wherever a range may start during the run.
+func (s *Sim) pieces() []token.Range {
+	if s.cfg.Upgrades || s.cfg.Level >= topology.Level3 && s.cfg.Most > 3 {
+		return token.Ranges(topology.DefaultPartitions(s.cfg.Most))
+	}
+	return token.Ranges(s.cfg.Most)
+}
+
+// upgrade activates level 3 on each broker at a different moment.
+func (s *Sim) upgrade() {
+	s.tracef(nil, "UPGRADE")
+	s.level, s.target = topology.Level3, nil
+	for _, b := range s.brokers {
+		s.after(s.between(0, 3*time.Second), func() { b.level = topology.Level3 })
+	}
+}
+
+// loseZone cuts the power of a zone and returns its brokers.
+func (s *Sim) loseZone(zone string) []*broker {
+	s.tracef(nil, "ZONE %q LOST", zone)
+	lost := slices.DeleteFunc(s.here(), func(b *broker) bool { return b.zone != zone })
+	for _, b := range lost {
+		b.crash(true)
+	}
+	return lost
+}
+
+// moveTo stops a broker and gives it another zone.
+func (b *broker) moveTo(zone string) {
+	b.crash(false)
+	b.s.tracef(b, "MOVES TO ZONE %q", zone)
+	b.zone, b.s.target = zone, nil
+}
+
+// zoneFault takes down b's zone, or restarts b in another zone or in none.
+func (s *Sim) zoneFault(b *broker, down time.Duration) {
+	if s.chance(0.3) {
+		b.moveTo([]string{"", zoneName(0), zoneName(1), zoneName(s.cfg.Zones)}[s.rng.IntN(4)])
+		b.comeBack(down)
+		return
+	}
+	for _, lost := range s.loseZone(b.zone) {
+		lost.comeBack(down)
+	}
+}
+
+func TestR6ZoneLossAfterScaling(t *testing.T) {
+	script(t, 1, Config{Most: 6, Zones: 3, Level: topology.Level3, Partitions: []int{24}}, func(s *Sim) {
+		s.ready()
+		for round, n := range []int{4, 6, 5} {
+			s.resize(n)
+			s.ring(time.Minute)
+			lost := s.loseZone(zoneName(round))
+			for p := range 24 {
+				s.write(token.At(24, p), 10*time.Second)
+			}
+			for _, b := range lost {
+				b.start()
+			}
+		}
+	})
+}
+
+// Broker 0 has an empty disk and has never met broker 5. The others restart and have to remember
+// its zone. A broker that did not know it would compute other ranges.
+func TestR7ZoneOfABrokerThatIsDown(t *testing.T) {
+	script(t, 1, Config{Brokers: 6, Zones: 3, Level: topology.Level3}, func(s *Sim) {
+		s.ready()
+		s.wait(2 * time.Second)
+		for _, b := range s.brokers {
+			b.crash(false)
+		}
+		s.brokers[0].loseDisk()
+		for _, b := range s.brokers[:5] {
+			b.start()
+		}
+		s.until("broker 0 knows the zone of broker 5", 5*time.Second, func() bool {
+			return s.brokers[0].owner.machine.Zones()[5] == zoneName(2)
+		})
+		s.brokers[5].moveTo(zoneName(0))
+		s.brokers[5].start()
+		s.ring(time.Minute)
+	})
+}
+
+func TestR8MixedLevelsDoNotFight(t *testing.T) {
+	script(t, 1, Config{Brokers: 5, Upgrades: true}, func(s *Sim) {
+		s.ready()
+		for _, o := range []int{1, 2, 3} {
+			s.brokers[o].level = topology.Level3
+		}
+		s.wait(10 * time.Second)
+		s.brokers[2].level = topology.Level1 // as with an empty disk, before it hears from a peer
+		s.wait(5 * time.Second)
+		last := s.lastDecision
+		s.wait(20 * time.Second)
+		s.expect(s.lastDecision == last, "ranges keep changing hands")
+		s.upgrade()
+		s.ring(time.Minute)
+	})
+}
