@@ -130,6 +130,10 @@ func (cv *clusterView) call(name string) peerCall {
 
 // broadcast calls all live peers concurrently and passes their responses to take, one at a time.
 func (cv *clusterView) broadcast(ctx context.Context, send peerCall, v any, take func(peer topology.Ordinal, reply []byte, err error)) {
+	multicast(ctx, cv.cfg.Cluster.Peers.Live(), send, v, take)
+}
+
+func multicast(ctx context.Context, peers []topology.Ordinal, send peerCall, v any, take func(peer topology.Ordinal, reply []byte, err error)) {
 	body, err := json.Marshal(v)
 	if err != nil {
 		panic(fmt.Sprintf("consuming: %T is not JSON: %v", v, err)) // plain structs
@@ -138,7 +142,7 @@ func (cv *clusterView) broadcast(ctx context.Context, send peerCall, v any, take
 		wg sync.WaitGroup
 		mu sync.Mutex
 	)
-	for _, peer := range cv.cfg.Cluster.Peers.Live() {
+	for _, peer := range peers {
 		wg.Go(func() {
 			reply, err := send(ctx, peer, body)
 			mu.Lock()

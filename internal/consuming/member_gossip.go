@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,9 +84,9 @@ func (ses *session) merge(r *registration) {
 }
 
 // run gossips membership until ctx ends. It fetches all members from each peer that comes up. Every
-// GossipInterval it reports new local activity and compares a digest with each peer. Full lists are
-// exchanged only if the digests differ, so a broker's steady-state traffic does not grow with the
-// members that other brokers serve.
+// GossipInterval it reports new local activity and compares a digest with two random peers. Full
+// lists are exchanged only if the digests differ, so idle traffic grows with neither the number of
+// members nor the number of brokers.
 func (rg *registrar) run(ctx context.Context) {
 	asked := map[topology.Ordinal]bool{}
 	tick := time.NewTicker(rg.cfg.GossipInterval)
@@ -127,12 +128,14 @@ func (rg *registrar) reportLiveness(ctx context.Context) {
 	}
 }
 
-// compareMembers exchanges member lists with the peers whose digest differs.
+// compareMembers exchanges member lists with those of two random peers whose digest differs.
 func (rg *registrar) compareMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
 	defer cancel()
 	var differ []topology.Ordinal
-	rg.cluster.broadcast(ctx, rg.cluster.call(callDigest), rg.digest(), func(peer topology.Ordinal, reply []byte, err error) {
+	peers := slices.Clone(rg.cfg.Cluster.Peers.Live())
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	multicast(ctx, peers[:min(2, len(peers))], rg.cluster.call(callDigest), rg.digest(), func(peer topology.Ordinal, reply []byte, err error) {
 		if same := false; err == nil && json.Unmarshal(reply, &same) == nil && !same {
 			differ = append(differ, peer)
 		}
