@@ -2443,6 +2443,7 @@ components:
         members: { type: integer, minimum: 0, description: Number of live members. }
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
+        kafka: { $ref: "#/components/schemas/KafkaGroup" }
       additionalProperties: false
     GroupDetail:
       type: object
@@ -2456,6 +2457,16 @@ components:
         partitions:
           type: array
           items: { $ref: "#/components/schemas/GroupPartition" }
+        kafka: { $ref: "#/components/schemas/KafkaGroup" }
+      additionalProperties: false
+    KafkaGroup:
+      type: object
+      description: Present only for a group that uses the Kafka protocol.
+      required: [state, protocolType, protocol]
+      properties:
+        state: { type: string, enum: [Empty, PreparingRebalance, CompletingRebalance, Stable] }
+        protocolType: { type: string, description: For example `consumer` or `connect`. }
+        protocol: { type: string, description: The assignment strategy. Empty without members. }
       additionalProperties: false
     GroupLag:
       type: object

@@ -73,8 +73,11 @@ func (a *app) describeGroup(group topology.GroupDetail) error {
 	for _, p := range group.Partitions {
 		lag += p.Lag
 	}
-	if err := fields(out, [2]string{"Name", group.Name}, [2]string{"Members", strconv.Itoa(len(group.Members))},
-		[2]string{"Lag", bench.Thousands(lag)}); err != nil {
+	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", bench.Thousands(lag)}}
+	if k := group.Kafka; k != nil {
+		rows = append(rows, [2]string{"Protocol", strings.TrimSpace("kafka " + k.ProtocolType + " " + k.Protocol)}, [2]string{"State", k.State})
+	}
+	if err := fields(out, rows...); err != nil {
 		return err
 	}
 	if len(group.Members) > 0 {

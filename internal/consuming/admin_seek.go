@@ -29,7 +29,7 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 	if err != nil {
 		return nil, err
 	}
-	return ad.seekAtLeaders(ctx, group, t, partitions, r)
+	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r})
 }
 
 // seekCall is a seek on partitions that the receiver leads.
@@ -39,6 +39,8 @@ type seekCall struct {
 	Request    topology.SeekRequest `json:"request"`
 	// Shifted holds the targets of a relative seek, resolved beforehand so that a retry is idempotent.
 	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
+	// From replaces the stored offsets in PlanSeek.
+	From map[topology.Partition]topology.Offset `json:"from,omitempty"`
 }
 
 // checkSeek validates and normalizes r, and returns the partitions that it applies to.
@@ -88,15 +90,15 @@ func normalizeSeek(r *topology.SeekRequest) (err error) {
 
 // seekAtLeaders runs a seek on each partition's leader, waiting up to RetryTimeout for elections. A seek
 // that fails may have moved some partitions. Unless it is relative, it is safe to repeat.
-func (ad *Admin) seekAtLeaders(ctx context.Context, group string, t topology.Topic, partitions []topology.Partition, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	if err := ad.rejectIfLive(group, r.Force || r.DryRun); err != nil {
+func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
+	r := call.Request
+	if err := ad.rejectIfLive(call.Group, r.Force || r.DryRun); err != nil {
 		return nil, err
 	}
-	call := seekCall{Group: group, Partitions: partitions, Request: r}
 	if r.To == topology.SeekShift && !r.DryRun {
-		preview := r
-		preview.DryRun = true
-		plan, err := ad.seekAtLeaders(ctx, group, t, partitions, preview)
+		preview := call
+		preview.Request.DryRun = true
+		plan, err := ad.seekAtLeaders(ctx, t, preview)
 		if err != nil {
 			return nil, err
 		}
@@ -105,7 +107,7 @@ func (ad *Admin) seekAtLeaders(ctx context.Context, group string, t topology.Top
 			call.Shifted[c.Partition] = *cmp.Or(c.Requested, &c.To)
 		}
 	}
-	changes := make([]topology.PositionChange, 0, len(partitions))
+	changes := make([]topology.PositionChange, 0, len(call.Partitions))
 	err := ad.cluster.retry(ctx, func() error {
 		done, rest, err := ad.seekOnce(ctx, t, call)
 		changes, call.Partitions = append(changes, done...), rest
@@ -221,7 +223,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	for _, p := range list {
 		led[p] = true
 	}
-	if (r.Partition != nil || r.To == topology.SeekShift) && !slices.ContainsFunc(list, func(p topology.Partition) bool {
+	if (r.Partition != nil || r.To == topology.SeekShift) && len(call.From) == 0 && !slices.ContainsFunc(list, func(p topology.Partition) bool {
 		_, ok := ad.store.Get(tp, p, group)
 		return ok
 	}) {
@@ -234,6 +236,9 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 		}
 		info := ad.cfg.Logs.Info(t.Log(p))
 		from, stored := ad.store.Get(tp, p, group)
+		if call.From != nil {
+			from.Offset, stored = call.From[p]
+		}
 		to, err := ad.seekTarget(t.Log(p), info, from.Offset, &call)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)

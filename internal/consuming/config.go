@@ -30,6 +30,8 @@ type Config struct {
 	GroupRetention time.Duration
 	// FeatureLevel returns the cluster's feature level; nil means the latest.
 	FeatureLevel func() topology.FeatureLevel
+	// CheckGroupName rejects a name that belongs to a group of another protocol. Optional.
+	CheckGroupName func(ctx context.Context, group string) error
 
 	IdleTimeout    time.Duration    // inactivity after which a consumer expires; default 2m
 	RejoinGrace    time.Duration    // how long a disconnected consumer keeps its partitions; default 0

@@ -46,6 +46,11 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 			return false, err
 		}
 	}
+	if rg.cfg.CheckGroupName != nil && !r.fromPeer && rg.members.group(r.Group) == nil {
+		if err := rg.cfg.CheckGroupName(ctx, r.Group); err != nil {
+			return false, err
+		}
+	}
 	ses, old, err := rg.members.admit(r)
 	if err != nil {
 		return false, err

@@ -10,6 +10,8 @@ type Broker struct {
 	Offsets  Offsets
 	Metadata Metadata
 
+	KafkaGroups KafkaGroups
+
 	TopicAdmin   TopicAdmin
 	GroupAdmin   GroupAdmin
 	ClusterAdmin ClusterAdmin

@@ -27,7 +27,7 @@ func (n *node) makeConsumers() (err error) {
 			Max: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
 		},
 		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n.producer, n.catalogue},
-		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel,
+		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel, CheckGroupName: n.checkNativeGroupName,
 		Logger: n.component("consuming"), Registerer: n.registry,
 	})
 	return err

@@ -14,7 +14,7 @@ func (n *node) makeCore() (err error) {
 		Appender: n.producer,
 		Fetcher:  n.consumers.Fetcher, Streams: n.consumers.Streamer,
 		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}),
-		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator,
+		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
 		Metadata: n.admin, TopicAdmin: n.admin, GroupAdmin: n.admin, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts,
 	}

@@ -71,14 +71,15 @@ func (n *node) registerLag(r *httpd.Router) {
 	web.RegisterGroup(r, view)
 }
 
-// standings returns committed offsets and backlogs on the partitions led here. An empty group
-// selects all groups.
+// standings returns committed offsets and backlogs on the partitions led here, and those of the
+// Kafka groups coordinated here. An empty group selects all groups.
 func (n *node) standings(ctx context.Context, group string) ([]native.Standing, error) {
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	list, err := n.consumers.Admin.Progress(ctx, group)
 	if err != nil {
 		return nil, err
 	}
+	list = append(list, n.kafkaProgress(ctx, group)...)
 	out := make([]native.Standing, 0, len(list))
 	backlogs := backlogs{}
 	for _, p := range list {
@@ -166,7 +167,7 @@ func (v lagView) Groups(ctx context.Context) []string {
 
 func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 	var names []string
-	for _, g := range v.n.consumers.Admin.Groups(ctx) {
+	for _, g := range v.n.groupAdmin().Groups(ctx) {
 		if slices.Contains(g.Topics, topic) {
 			names = append(names, g.Name)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/kafkagroups"
 	"github.com/skeinmq/skein/internal/lag/native"
 	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -68,6 +69,8 @@ type node struct {
 	broken     chan struct{}          // closed when a component below the listeners has stopped
 	brokenOnce sync.Once              // closes broken
 
+	kafkaGroups *kafkagroups.Coordinator
+
 	startedEmpty bool   // the data directory was new at this start
 	stopBarrier  func() // Config.StopBarrier
 }
@@ -94,7 +97,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.loadTLS, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeAccounts, n.makeServices, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -123,7 +126,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.watchMembers)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.runLag, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.runLag, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

@@ -49,6 +49,11 @@ func (p *Producer) Write(ctx context.Context, topic, key string, record recordba
 // Nothing was written after topology.ErrNotLeader, ErrUnavailable (no open generation), ErrDiskFull
 // or ErrShuttingDown. If ctx ends first, the error is topology.ErrOutcomeUnknown.
 func (c *Coalescer) Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
+	return c.AppendIn(ctx, 0, log, start, records)
+}
+
+// AppendIn is like Append, but writes only in the given generation, unless that is 0.
+func (c *Coalescer) AppendIn(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
 	if len(records) == 0 {
 		return 0, fmt.Errorf("%w append to internal log %s/%d: no records", topology.ErrInvalid, log.Topic, log.Partition)
 	}
@@ -57,7 +62,7 @@ func (c *Coalescer) Append(ctx context.Context, log topology.LogID, start token.
 	} else if !ok || !route.Here {
 		return 0, topology.ErrNotLeader
 	}
-	w := &write{destination: destination{log: log, start: start, internal: true}, records: slices.Clone(records), requests: 1, now: c.now()}
+	w := &write{destination: destination{log: log, start: start, internal: true, pinned: generation}, records: slices.Clone(records), requests: 1, now: c.now()}
 	for i := range w.records {
 		r := &w.records[i]
 		w.bytes += int64(encodedBound(r))

@@ -109,9 +109,9 @@ func (c *Catalogue) ByID(id uuid.UUID) (topology.Topic, bool) {
 	return topology.Topic{}, false
 }
 
-// isInternal reports whether id names the log of topics, group settings or accounts.
+// isInternal reports whether id names the log of topics, group settings, accounts or Kafka groups.
 func isInternal(id uuid.UUID) bool {
-	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID
+	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID || id == topology.GroupsTopic.ID
 }
 
 var groupsTopic = topology.PositionsTopic(topology.TopicsTopic.ID)

@@ -16,6 +16,8 @@ type GroupSummary struct {
 	Members int      `json:"members"` // live ones
 	Topics  []string `json:"topics"`  // that members registered for or positions are stored of, sorted
 	Lag     int64    `json:"lag"`     // records not yet consumed, over all partitions with a position
+
+	Kafka *KafkaGroupInfo `json:"kafka,omitempty"` // nil for a native group
 }
 
 // GroupDetail is a consumer group with its members and where it stands on each partition.
@@ -24,6 +26,7 @@ type GroupDetail struct {
 	Epoch      uint64           `json:"epoch"`   // grows with each change of the members; 0 when none was seen by this broker
 	Members    []GroupMember    `json:"members"` // live ones, sorted by id
 	Partitions []GroupPartition `json:"partitions"`
+	Kafka      *KafkaGroupInfo  `json:"kafka,omitempty"` // nil for a native group
 }
 
 // GroupMember is a live member of a group.

@@ -55,6 +55,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Streams:       streams{g, b.Streams},
 		Groups:        members,
 		Offsets:       members,
+		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
 		Metadata:      metadata{g, b.Metadata},
 		TopicAdmin:    topicAdmin{g, b.TopicAdmin},
 		GroupAdmin:    groupAdmin{g, b.GroupAdmin, b.Fetcher},

@@ -13,6 +13,9 @@ import (
 // supportedAPIs lists every request that the server handles, except ApiVersions.
 func supportedAPIs(cfg *Config) []api {
 	return slices.Concat(
+		groupAPI{cfg}.apis(),
+		groupAdminAPI{cfg}.apis(),
+		groupOffsetAPI{cfg}.apis(),
 		metadataAPI{cfg}.apis(),
 		logAPI{cfg}.apis(),
 		saslAPI{cfg}.apis(),

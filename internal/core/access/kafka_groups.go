@@ -1,0 +1,115 @@
+package access
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+type kafkaGroups struct {
+	g    *Guard
+	next core.KafkaGroups
+}
+
+func (w kafkaGroups) FindCoordinator(ctx context.Context, c core.Caller, group string) (topology.Ordinal, error) {
+	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, group); err != nil {
+		return 0, err
+	}
+	return w.next.FindCoordinator(ctx, c, group)
+}
+
+func (w kafkaGroups) Join(ctx context.Context, c core.Caller, r core.KafkaJoin) (core.KafkaJoined, error) {
+	if err := w.g.authorizeConsume(c, r.Group); err != nil {
+		return core.KafkaJoined{}, err
+	}
+	return w.next.Join(ctx, c, r)
+}
+
+func (w kafkaGroups) Sync(ctx context.Context, c core.Caller, r core.KafkaSync) (core.KafkaSynced, error) {
+	if err := w.g.authorizeConsume(c, r.Group); err != nil {
+		return core.KafkaSynced{}, err
+	}
+	return w.next.Sync(ctx, c, r)
+}
+
+func (w kafkaGroups) Heartbeat(ctx context.Context, c core.Caller, s core.KafkaSession) error {
+	if err := w.g.authorizeConsume(c, s.Group); err != nil {
+		return err
+	}
+	return w.next.Heartbeat(ctx, c, s)
+}
+
+func (w kafkaGroups) Leave(ctx context.Context, c core.Caller, group string, members []core.KafkaIdentity) ([]error, error) {
+	if err := w.g.authorizeConsume(c, group); err != nil {
+		return nil, err
+	}
+	return w.next.Leave(ctx, c, group, members)
+}
+
+func (w kafkaGroups) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
+	gr, err := w.g.require(c, core.OpRead, core.ResourceGroup, s.Group)
+	if err != nil {
+		return err
+	}
+	w.markDenied(c, gr, core.OpRead, offsets)
+	return w.next.CommitOffsets(ctx, c, s, offsets)
+}
+
+func (w kafkaGroups) FetchOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, group)
+	if err != nil {
+		return nil, err
+	}
+	w.markDenied(c, gr, core.OpDescribe, offsets)
+	list, err := w.next.FetchOffsets(ctx, c, group, offsets)
+	if offsets == nil {
+		list = without(list, func(o core.KafkaOffset) bool { return gr.hidesTopic(o.Topic) })
+	}
+	return list, err
+}
+
+func (w kafkaGroups) DeleteOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) error {
+	gr, err := w.g.require(c, core.OpDelete, core.ResourceGroup, group)
+	if err != nil {
+		return err
+	}
+	w.markDenied(c, gr, core.OpRead, offsets)
+	err = w.next.DeleteOffsets(ctx, c, group, offsets)
+	w.g.audit.changed(c, "delete-offsets", group, nil, err)
+	return err
+}
+
+// markDenied fails the entries on whose topic the caller lacks op.
+func (w kafkaGroups) markDenied(c core.Caller, gr grants, op core.Operation, offsets []core.KafkaOffset) {
+	for i, o := range offsets {
+		if !gr.on(core.ResourceTopic, o.Topic).has(op) {
+			offsets[i].Err = w.g.deny(c, op, core.ResourceTopic, o.Topic)
+		}
+	}
+}
+
+func (w kafkaGroups) ListGroups(ctx context.Context, c core.Caller) ([]core.KafkaGroup, error) {
+	gr, err := w.g.requireList(c, core.ResourceGroup)
+	if err != nil {
+		return nil, err
+	}
+	list, err := w.next.ListGroups(ctx, c)
+	return without(list, func(g core.KafkaGroup) bool { return !gr.on(core.ResourceGroup, g.Name).has(core.OpDescribe) }), err
+}
+
+func (w kafkaGroups) Describe(ctx context.Context, c core.Caller, group string) (core.KafkaGroup, error) {
+	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, group); err != nil {
+		return core.KafkaGroup{}, err
+	}
+	return w.next.Describe(ctx, c, group)
+}
+
+func (w kafkaGroups) Delete(ctx context.Context, c core.Caller, group string) error {
+	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, group); err != nil {
+		return err
+	}
+	err := w.next.Delete(ctx, c, group)
+	w.g.audit.changed(c, "delete-group", group, nil, err)
+	return err
+}

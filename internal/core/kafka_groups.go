@@ -1,0 +1,151 @@
+package core
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// KafkaGroups coordinates groups that use Kafka's classic group protocol. Operations on a group
+// must reach its coordinator; other brokers return topology.ErrNotLeader. topology.ErrUnavailable
+// means that the coordinator cannot serve now, and leaves the outcome of a change unknown.
+type KafkaGroups interface {
+	FindCoordinator(ctx context.Context, c Caller, group string) (topology.Ordinal, error)
+	// Join waits for the next generation. With ErrMemberIDRequired, the result holds the id to use.
+	Join(ctx context.Context, c Caller, r KafkaJoin) (KafkaJoined, error)
+	// Sync waits for the member's assignment.
+	Sync(ctx context.Context, c Caller, r KafkaSync) (KafkaSynced, error)
+	Heartbeat(ctx context.Context, c Caller, s KafkaSession) error
+	// Leave removes members, and returns one result for each.
+	Leave(ctx context.Context, c Caller, group string, members []KafkaIdentity) ([]error, error)
+
+	// CommitOffsets, FetchOffsets and DeleteOffsets report the failure of a single entry in its
+	// Err field, and skip entries in which it is already set.
+	CommitOffsets(ctx context.Context, c Caller, s KafkaSession, offsets []KafkaOffset) error
+	// FetchOffsets fills in the committed offsets, or -1. A nil list selects all, sorted.
+	FetchOffsets(ctx context.Context, c Caller, group string, offsets []KafkaOffset) ([]KafkaOffset, error)
+	DeleteOffsets(ctx context.Context, c Caller, group string, offsets []KafkaOffset) error
+
+	// ListGroups returns the groups that this broker coordinates, without their members.
+	ListGroups(ctx context.Context, c Caller) ([]KafkaGroup, error)
+	// Describe reports an unknown group as GroupDead.
+	Describe(ctx context.Context, c Caller, group string) (KafkaGroup, error)
+	Delete(ctx context.Context, c Caller, group string) error
+}
+
+// KafkaGroupError is an error that the classic group protocol defines.
+type KafkaGroupError string
+
+// Error implements error.
+func (e KafkaGroupError) Error() string { return string(e) }
+
+// Errors of KafkaGroups.
+const (
+	ErrInvalidGroupID       KafkaGroupError = "invalid group id"
+	ErrSessionTimeout       KafkaGroupError = "session timeout is out of range"
+	ErrInconsistentProtocol KafkaGroupError = "the group uses a different protocol"
+	ErrMemberIDRequired     KafkaGroupError = "the member must rejoin with its assigned id"
+	ErrUnknownMember        KafkaGroupError = "unknown member id"
+	ErrFencedInstance       KafkaGroupError = "another member has taken over the instance id"
+	ErrIllegalGeneration    KafkaGroupError = "the group is in another generation"
+	ErrRebalancing          KafkaGroupError = "the group is rebalancing"
+	ErrGroupNotEmpty        KafkaGroupError = "the group has members"
+	ErrSubscribed           KafkaGroupError = "the group subscribes to the topic"
+	ErrMetadataTooLarge     KafkaGroupError = "offset metadata is too large"
+	ErrGroupFull            KafkaGroupError = "the group or its coordinator has reached its size limit"
+	ErrOffsetsFull          KafkaGroupError = "the coordinator has no capacity for more offsets"
+)
+
+// KafkaGroupState is a group's state, as Kafka spells it.
+type KafkaGroupState string
+
+// States of a Kafka group.
+const (
+	GroupEmpty      KafkaGroupState = "Empty"
+	GroupPreparing  KafkaGroupState = "PreparingRebalance"  // waiting for members to join
+	GroupCompleting KafkaGroupState = "CompletingRebalance" // waiting for the leader's assignment
+	GroupStable     KafkaGroupState = "Stable"
+	GroupDead       KafkaGroupState = "Dead"
+)
+
+// KafkaIdentity identifies a member. Only static members have an InstanceID.
+type KafkaIdentity struct {
+	MemberID   string
+	InstanceID string
+}
+
+// KafkaSession is a client's claim to membership in a generation. A client that commits without
+// being a member has generation -1 and no identity.
+type KafkaSession struct {
+	KafkaIdentity
+	Group      string
+	Generation int32
+}
+
+// KafkaProtocol is an assignment strategy that a member supports. Metadata is opaque.
+type KafkaProtocol struct {
+	Name     string `json:"name"`
+	Metadata []byte `json:"metadata"`
+}
+
+// KafkaJoin is a request to join a group. A new member has no MemberID.
+type KafkaJoin struct {
+	KafkaIdentity
+	Group                            string
+	ClientID, ClientHost             string
+	SessionTimeout, RebalanceTimeout time.Duration
+	ProtocolType                     string
+	Protocols                        []KafkaProtocol // most preferred first
+	RequireMemberID                  bool            // the client understands ErrMemberIDRequired
+	CanSkipAssignment                bool            // the client understands SkipAssignment
+}
+
+// KafkaJoined describes a generation to one member.
+type KafkaJoined struct {
+	MemberID, Leader       string
+	Generation             int32
+	ProtocolType, Protocol string
+	Members                []KafkaMember // for the leader only
+	SkipAssignment         bool          // the generation already has its assignment
+}
+
+// KafkaSync requests a member's assignment.
+type KafkaSync struct {
+	KafkaSession
+	ProtocolType, Protocol string            // checked unless empty
+	Assignments            map[string][]byte // by member id; from the leader only
+}
+
+// KafkaSynced is a member's assignment.
+type KafkaSynced struct {
+	ProtocolType, Protocol string
+	Assignment             []byte
+}
+
+// KafkaOffset is a committed offset.
+type KafkaOffset struct {
+	Topic       string
+	Partition   topology.Partition
+	Offset      topology.Offset
+	LeaderEpoch int32
+	Metadata    string
+	Err         error
+}
+
+// KafkaGroup describes a group.
+type KafkaGroup struct {
+	Name                   string
+	State                  KafkaGroupState
+	Generation             int32
+	ProtocolType, Protocol string
+	Members                []KafkaMember
+}
+
+// KafkaMember describes a member. Its slices must not be modified.
+type KafkaMember struct {
+	KafkaIdentity
+	ClientID, ClientHost string
+	Metadata, Assignment []byte
+	Joined, LastSeen     time.Time
+}

@@ -1,0 +1,189 @@
+package kafkagroups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// nameCheckTimeout limits how long an unavailable coordinator delays a native consumer.
+const nameCheckTimeout = 500 * time.Millisecond
+
+// Admin extends the administration of native groups to the Kafka groups of the whole cluster.
+type Admin struct {
+	NativeGroups
+	co *Coordinator
+}
+
+// Admin returns the administration of both kinds of groups.
+func (co *Coordinator) Admin() Admin { return Admin{co.cfg.Native, co} }
+
+// isKafka reports whether a Kafka group has the name.
+func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
+	if a.co.cfg.FeatureLevel() < topology.Level3 {
+		return false, nil
+	}
+	return callExists.atCoordinator(ctx, a.co, group, group)
+}
+
+// CheckNativeName returns topology.ErrConflict if a Kafka group has the name. It permits the name
+// while the coordinator is unavailable, so that native consumers do not depend on it (K5).
+func (a Admin) CheckNativeName(ctx context.Context, group string) error {
+	ctx, cancel := context.WithTimeout(ctx, nameCheckTimeout)
+	defer cancel()
+	if kafka, _ := a.isKafka(ctx, group); kafka {
+		return fmt.Errorf("%w: %q is a Kafka consumer group; use another name, or delete the group first", topology.ErrConflict, group)
+	}
+	return nil
+}
+
+// Groups lists all groups by name. It omits the Kafka groups of unreachable brokers.
+func (a Admin) Groups(ctx context.Context) []topology.GroupSummary {
+	cfg, list := a.co.cfg, a.NativeGroups.Groups(ctx)
+	if cfg.FeatureLevel() < topology.Level3 {
+		return list
+	}
+	brokers := append(cfg.Cluster.Live(), cfg.Self)
+	parts := make([][]topology.GroupSummary, len(brokers))
+	var wg sync.WaitGroup
+	for i, broker := range brokers {
+		wg.Go(func() {
+			var err error
+			if parts[i], err = callList.at(ctx, a.co, broker, struct{}{}); err != nil && ctx.Err() == nil {
+				cfg.Logger.Warn().Err(err).Int("peer", int(broker)).Msg("failed to list Kafka groups; group list is incomplete")
+			}
+		})
+	}
+	wg.Wait()
+	list = append(list, slices.Concat(parts...)...)
+	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
+	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name })
+}
+
+// Group describes a group of either kind.
+func (a Admin) Group(ctx context.Context, name string) (topology.GroupDetail, bool) {
+	native, ok := a.NativeGroups.Group(ctx, name)
+	if ok || a.co.cfg.FeatureLevel() < topology.Level3 {
+		return native, ok
+	}
+	d, err := callDescribe.atCoordinator(ctx, a.co, name, name)
+	return d, err == nil
+}
+
+// Seek moves the committed offsets of a group. A Kafka group must be empty, even with r.Force.
+func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	if kafka, err := a.isKafka(ctx, group); err != nil {
+		return nil, err
+	} else if !kafka {
+		return a.NativeGroups.Seek(ctx, group, r)
+	}
+	d, err := callDescribe.atCoordinator(ctx, a.co, group, group)
+	if err != nil {
+		return nil, err
+	}
+	from := map[topology.Partition]topology.Offset{}
+	for _, p := range d.Partitions {
+		if p.Topic == r.Topic && p.Committed != nil {
+			from[p.Partition] = *p.Committed
+		}
+	}
+	changes, err := a.PlanSeek(ctx, group, r, from)
+	if err == nil && !r.DryRun {
+		_, err = callMove.atCoordinator(ctx, a.co, group, moveRequest{group, changes})
+	}
+	return changes, err
+}
+
+// DeleteGroup deletes a group without members.
+func (a Admin) DeleteGroup(ctx context.Context, group string) error {
+	if kafka, err := a.isKafka(ctx, group); err != nil {
+		return err
+	} else if !kafka {
+		return a.NativeGroups.DeleteGroup(ctx, group)
+	}
+	_, err := callDelete.atCoordinator(ctx, a.co, group, group)
+	return err
+}
+
+// PatchGroup changes the settings of a native group. Kafka groups have none.
+func (a Admin) PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error) {
+	if a.CheckNativeName(ctx, group) != nil {
+		return topology.GroupSettings{}, errNativeOnly(group, "settings")
+	}
+	return a.NativeGroups.PatchGroup(ctx, group, patch)
+}
+
+// Redeliver delivers a record to a native group again.
+func (a Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
+	if a.CheckNativeName(ctx, group) != nil {
+		return errNativeOnly(group, "redelivery")
+	}
+	return a.NativeGroups.Redeliver(ctx, group, r)
+}
+
+func errNativeOnly(group, feature string) error {
+	return fmt.Errorf("%w: %q is a Kafka consumer group, which does not support %s", topology.ErrConflict, group, feature)
+}
+
+func errLiveMembers(group string) error {
+	return fmt.Errorf("%w: Kafka group %q has live members; stop them first", topology.ErrConflict, group)
+}
+
+// The remaining functions are the coordinator's side of Admin.
+
+func (co *Coordinator) exists(ctx context.Context, group string) (exists bool, err error) {
+	err = co.shardOf(group).with(ctx, func(m *classic.Machine) { exists = m.Has(group) })
+	return exists, err
+}
+
+func (co *Coordinator) summaries(ctx context.Context, _ struct{}) (list []topology.GroupSummary, _ error) {
+	groups, err := co.Progress(ctx, "")
+	for _, g := range groups {
+		list = append(list, g.summary())
+	}
+	return list, err
+}
+
+func (co *Coordinator) detail(ctx context.Context, group string) (topology.GroupDetail, error) {
+	groups, err := co.Progress(ctx, group)
+	if len(groups) == 0 {
+		return topology.GroupDetail{}, cmp.Or(err, topology.ErrUnknownGroup)
+	}
+	return groups[0].detail(), nil
+}
+
+type moveRequest struct {
+	Group   string                    `json:"group"`
+	Changes []topology.PositionChange `json:"changes"`
+}
+
+func (co *Coordinator) move(ctx context.Context, r moveRequest) (struct{}, error) {
+	var offsets []core.KafkaOffset
+	for _, c := range r.Changes {
+		offsets = append(offsets, core.KafkaOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To, LeaderEpoch: -1})
+	}
+	err := co.CommitOffsets(ctx, core.Caller{}, core.KafkaSession{Group: r.Group, Generation: -1}, offsets)
+	if errors.Is(err, core.ErrUnknownMember) {
+		err = errLiveMembers(r.Group)
+	}
+	for _, o := range offsets {
+		err = cmp.Or(err, o.Err)
+	}
+	return struct{}{}, err
+}
+
+func (co *Coordinator) remove(ctx context.Context, group string) (struct{}, error) {
+	err := co.Delete(ctx, core.Caller{}, group)
+	if errors.Is(err, core.ErrGroupNotEmpty) {
+		err = errLiveMembers(group)
+	}
+	return struct{}{}, err
+}

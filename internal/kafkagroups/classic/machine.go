@@ -1,0 +1,222 @@
+// Package classic is the coordinator of Kafka's classic group protocol as a pure state machine. It
+// has no clock, I/O or locks, so test/sim can drive it.
+//
+// A Machine serves the groups of one log for one generation of that log's range (K1 to K5):
+//
+//  1. The driver replays the log through Apply, then calls Start.
+//  2. A request changes the state at once and queues records that describe the change.
+//  3. The driver appends the Batch from Unwritten, repeats it until it succeeds, and calls Written.
+//  4. A response is held until all records queued before it are written. No client therefore
+//     learns of an offset, generation or assignment that a failover could undo.
+//  5. When the generation ends, the driver calls Close and discards the Machine.
+//
+// Applying changes only after the write would need a second, tentative state to validate later
+// requests against. Here nothing is ever rolled back.
+package classic
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Limits of requests and groups. The timeouts and MaxMetadataBytes are Kafka's defaults.
+const (
+	minSessionTimeout = 6 * time.Second
+	maxSessionTimeout = 30 * time.Minute
+	MaxMetadataBytes  = 4096 // of a committed offset
+	maxProtocols      = 32   // of a member
+	maxMembers        = 4096
+	maxMemberBytes    = 8 << 20 // of all members of a group, which share one record
+
+	maxUnwrittenBytes = 16 << 20
+	maxHeldResponses  = 1 << 16
+)
+
+// Estimated memory of each kind of entry, without its variable-length fields.
+const (
+	groupOverhead  = 512
+	memberOverhead = 512
+	offsetOverhead = 128
+)
+
+var errBacklog = fmt.Errorf("%w: too many group changes are waiting to be written", topology.ErrUnavailable)
+
+// Config configures a Machine. All fields are required.
+type Config struct {
+	NewID        func() string // never repeats, even across machines
+	TopicDeleted func(uuid.UUID) bool
+	// InitialDelay is how long an empty group waits for another member before its first rebalance.
+	InitialDelay  time.Duration
+	MaxBytes      int // estimated memory of all groups
+	SnapshotBytes int // a smaller log is never replaced by a snapshot
+}
+
+// Reply receives the response to a request exactly once, during that call or a later one. It must
+// not block or call the Machine.
+type Reply[T any] func(T, error)
+
+// Machine holds the groups of one log. It is not safe for concurrent use.
+type Machine struct {
+	cfg    Config
+	groups map[string]*group
+	active map[string]*group // superset of the groups that have a timer
+	next   time.Time         // <= the earliest timer; zero if there is none
+	bytes  int               // estimated memory of groups
+	log    journal
+}
+
+// New returns a Machine without groups.
+func New(cfg Config) *Machine {
+	return &Machine{cfg: cfg, groups: map[string]*group{}, active: map[string]*group{}}
+}
+
+// Start ends the replay. Every member gets a full session timeout to find this coordinator. Stable
+// groups stay stable, and an interrupted rebalance starts again.
+func (m *Machine) Start(now time.Time) {
+	for _, g := range m.groups {
+		for _, mb := range g.Members {
+			g.touch(now, mb)
+		}
+		if g.State == core.GroupPreparing || g.State == core.GroupCompleting {
+			g.prepareRebalance(now)
+		}
+	}
+}
+
+// Close fails all waiting requests with err.
+func (m *Machine) Close(err error) {
+	for _, g := range sorted(m.active) {
+		for _, mb := range g.Members {
+			mb.failWaiting(err)
+		}
+	}
+	m.log.abort(err)
+}
+
+// Admit returns an error while the write backlog is full. The driver then rejects requests.
+func (m *Machine) Admit() error {
+	if m.log.queuedBytes > maxUnwrittenBytes || len(m.log.held) > maxHeldResponses {
+		return errBacklog
+	}
+	return nil
+}
+
+// NextTick returns when Tick is due, or the zero time if no timer is running.
+func (m *Machine) NextTick() time.Time { return m.next }
+
+// Tick fires the timers that are due. Groups without members cost nothing.
+func (m *Machine) Tick(now time.Time) {
+	if m.next.IsZero() || now.Before(m.next) {
+		return
+	}
+	active := sorted(m.active)
+	clear(m.active)
+	m.next = time.Time{}
+	for _, g := range active {
+		g.tick(now)
+	}
+}
+
+// Has reports whether the group exists.
+func (m *Machine) Has(name string) bool { return m.groups[name] != nil }
+
+// List describes all groups, without their members.
+func (m *Machine) List(reply Reply[[]core.KafkaGroup]) {
+	var list []core.KafkaGroup
+	for _, g := range sorted(m.groups) {
+		list = append(list, g.summary())
+	}
+	hold(m, reply)(list, nil)
+}
+
+// Describe describes a group and its members.
+func (m *Machine) Describe(name string, reply Reply[core.KafkaGroup]) {
+	d := core.KafkaGroup{Name: name, State: core.GroupDead}
+	if g := m.groups[name]; g != nil {
+		d = g.describe()
+	}
+	hold(m, reply)(d, nil)
+}
+
+// View is a group with its members and offsets.
+type View struct {
+	core.KafkaGroup
+	Offsets []Offset
+}
+
+// Views returns the named group if it exists, or all groups if name is empty.
+func (m *Machine) Views(name string, reply Reply[[]View]) {
+	var views []View
+	if name == "" {
+		for _, g := range sorted(m.groups) {
+			views = append(views, View{g.describe(), g.liveOffsets()})
+		}
+	} else if g := m.groups[name]; g != nil {
+		views = []View{{g.describe(), g.liveOffsets()}}
+	}
+	hold(m, reply)(views, nil)
+}
+
+// Delete removes a group without members, and its offsets.
+func (m *Machine) Delete(name string, reply Reply[struct{}]) {
+	var err error
+	switch g := m.groups[name]; {
+	case g == nil:
+		err = topology.ErrUnknownGroup
+	case g.State != core.GroupEmpty:
+		err = core.ErrGroupNotEmpty
+	default:
+		m.write(record{Group: name, Deleted: true})
+	}
+	hold(m, reply)(struct{}{}, err)
+}
+
+// emptyGroupLifetime is how long a group without members and offsets remains visible.
+const emptyGroupLifetime = 10 * time.Minute
+
+// Sweep removes the offsets of deleted topics and the groups that have nothing left. It also
+// removes groups that have had neither members nor commits since expireBefore.
+func (m *Machine) Sweep(now, expireBefore time.Time) {
+	for _, g := range sorted(m.groups) {
+		var dead []Partition
+		used := g.Updated
+		for p, o := range g.offsets {
+			if used = max(used, o.Time); m.cfg.TopicDeleted(o.TopicID) {
+				dead = append(dead, p)
+			}
+		}
+		slices.SortFunc(dead, Partition.Compare)
+		g.removeOffsets(dead)
+		last := time.UnixMilli(used)
+		expired := last.Before(expireBefore) || len(g.offsets) == 0 && now.Sub(last) > emptyGroupLifetime
+		if expired && g.State == core.GroupEmpty && len(g.invited) == 0 {
+			m.write(record{Group: g.name, Deleted: true})
+		}
+	}
+}
+
+// ensure returns the named group, which it creates if necessary.
+func (m *Machine) ensure(name string) *group {
+	if m.groups[name] == nil {
+		m.groups[name] = &group{machine: m, name: name, membership: membership{State: core.GroupEmpty}, offsets: map[Partition]Offset{}}
+		m.bytes += groupOverhead + len(name)
+	}
+	return m.groups[name]
+}
+
+// fits reports whether the state may grow by the given number of bytes.
+func (m *Machine) fits(growth int) bool { return growth <= 0 || m.bytes+growth <= m.cfg.MaxBytes }
+
+func sorted(groups map[string]*group) []*group {
+	list := make([]*group, 0, len(groups))
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		list = append(list, groups[name])
+	}
+	return list
+}

@@ -1,0 +1,153 @@
+package classic
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Partition names a partition of a topic.
+type Partition struct {
+	Topic string             `json:"topic"`
+	Index topology.Partition `json:"partition"`
+}
+
+// Compare orders partitions by topic and index.
+func (p Partition) Compare(q Partition) int {
+	return cmp.Or(cmp.Compare(p.Topic, q.Topic), cmp.Compare(p.Index, q.Index))
+}
+
+// Offset is a committed offset.
+type Offset struct {
+	Partition
+	TopicID     uuid.UUID       `json:"topicId"` // the offset is void once this topic is deleted (K4)
+	Offset      topology.Offset `json:"offset"`
+	LeaderEpoch int32           `json:"leaderEpoch"`
+	Metadata    []byte          `json:"metadata,omitempty"`
+	Time        int64           `json:"time"`          // of the commit, Unix ms
+	End         topology.Offset `json:"end,omitempty"` // high watermark at that time; 0 if unknown
+}
+
+// size estimates the memory of o, which is 0 for the zero value.
+func (o Offset) size() int {
+	if o.Topic == "" {
+		return 0
+	}
+	return offsetOverhead + len(o.Topic) + len(o.Metadata)
+}
+
+// Commit stores offsets, and sets their Time. It creates the group for a client that is no member.
+func (m *Machine) Commit(now time.Time, s core.KafkaSession, offsets []Offset, reply Reply[struct{}]) {
+	hold(m, reply)(struct{}{}, m.commit(now, s, offsets))
+}
+
+func (m *Machine) commit(now time.Time, s core.KafkaSession, offsets []Offset) error {
+	g := cmp.Or(m.groups[s.Group], &group{})
+	if s.Generation >= 0 && !m.Has(s.Group) {
+		return topology.ErrUnknownGroup
+	}
+	if s.Generation >= 0 || len(g.Members) > 0 {
+		mb, err := g.checkSession(s)
+		if err != nil {
+			return err
+		}
+		if g.State == core.GroupCompleting { // the member does not know its partitions yet
+			return core.ErrRebalancing
+		}
+		g.touch(now, mb)
+	}
+	growth := 0
+	for i := range offsets {
+		o := &offsets[i]
+		o.Time = now.UnixMilli()
+		growth += max(0, o.size()-g.offsets[o.Partition].size())
+	}
+	if !m.fits(growth) {
+		return core.ErrOffsetsFull
+	}
+	var changed []Offset
+	for _, o := range offsets {
+		// Once one entry differs, a later one may name the same partition and must override it.
+		if len(changed) > 0 || !o.repeats(g.offsets[o.Partition]) {
+			changed = append(changed, o)
+		} else {
+			g.offsets[o.Partition] = o
+		}
+	}
+	for part := range slices.Chunk(changed, offsetsPerRecord) {
+		m.write(record{Group: s.Group, Offsets: part})
+	}
+	return nil
+}
+
+// rewriteInterval is how often the time of an unchanged offset is stored.
+const rewriteInterval = 10 * time.Minute
+
+// repeats reports whether o needs no write. Idle consumers commit the same offsets every few seconds.
+func (o Offset) repeats(old Offset) bool {
+	return o.TopicID == old.TopicID && o.Offset == old.Offset && o.LeaderEpoch == old.LeaderEpoch &&
+		slices.Equal(o.Metadata, old.Metadata) && o.Time/rewriteInterval.Milliseconds() == old.Time/rewriteInterval.Milliseconds()
+}
+
+// Fetch replies with one offset for each partition, which is -1 if none is committed. A nil list
+// selects all committed offsets.
+func (m *Machine) Fetch(name string, partitions []Partition, reply Reply[[]Offset]) {
+	g := cmp.Or(m.groups[name], &group{})
+	var list []Offset
+	if partitions == nil {
+		list = g.liveOffsets()
+	}
+	for _, p := range partitions {
+		o, ok := g.offsets[p]
+		if !ok || m.cfg.TopicDeleted(o.TopicID) {
+			o = Offset{Partition: p, Offset: -1, LeaderEpoch: -1}
+		}
+		list = append(list, o)
+	}
+	hold(m, reply)(list, nil)
+}
+
+// DeleteOffsets removes offsets, except on subscribed topics. It replies with those topics.
+func (m *Machine) DeleteOffsets(name string, partitions []Partition, reply Reply[map[string]bool]) {
+	reply = hold(m, reply)
+	g := m.groups[name]
+	if g == nil {
+		reply(nil, topology.ErrUnknownGroup)
+		return
+	}
+	subscribed := map[string]bool{}
+	for _, mb := range g.Members {
+		topics, ok := Subscription(g.ProtocolType, mb.Protocols[0].Metadata)
+		if !ok {
+			reply(nil, core.ErrGroupNotEmpty)
+			return
+		}
+		for _, topic := range topics {
+			subscribed[topic] = true
+		}
+	}
+	g.removeOffsets(slices.DeleteFunc(slices.Clone(partitions), func(p Partition) bool { return subscribed[p.Topic] }))
+	reply(subscribed, nil)
+}
+
+func (g *group) removeOffsets(partitions []Partition) {
+	for part := range slices.Chunk(partitions, offsetsPerRecord) {
+		g.machine.write(record{Group: g.name, Removed: part})
+	}
+}
+
+// liveOffsets returns the offsets on topics that are not deleted, sorted.
+func (g *group) liveOffsets() []Offset {
+	list := make([]Offset, 0, len(g.offsets))
+	for _, o := range g.offsets {
+		if !g.machine.cfg.TopicDeleted(o.TopicID) {
+			list = append(list, o)
+		}
+	}
+	slices.SortFunc(list, func(a, b Offset) int { return a.Compare(b.Partition) })
+	return list
+}

@@ -1,0 +1,274 @@
+package kafkagroups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+const sweepInterval = 10 * time.Minute
+
+// Coordinator implements core.KafkaGroups. It is safe for concurrent use.
+type Coordinator struct {
+	cfg    *Config
+	shards []*shard
+}
+
+// New returns a Coordinator, which serves while Run is running.
+func New(cfg Config) *Coordinator {
+	co := &Coordinator{cfg: &cfg}
+	t := topology.GroupsTopic
+	for p := range topology.Partition(t.Partitions) {
+		co.shards = append(co.shards, &shard{cfg: &cfg, log: t.Log(p), token: t.PartitionToken(p), wake: make(chan struct{}, 1)})
+	}
+	return co
+}
+
+// Run writes changes and expires members and groups until ctx ends.
+func (co *Coordinator) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, s := range co.shards {
+		wg.Go(func() { s.run(ctx) })
+	}
+	for wait.Sleep(ctx, min(sweepInterval, cmp.Or(co.cfg.Retention/4, sweepInterval))) {
+		for _, s := range co.shards {
+			s.sweep(ctx)
+		}
+	}
+	return nil
+}
+
+func (co *Coordinator) shardOf(group string) *shard {
+	return co.shards[topology.GroupsTopic.PartitionOf(token.OfString(group))]
+}
+
+// FindCoordinator implements core.KafkaGroups.
+func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, group string) (topology.Ordinal, error) {
+	return co.cfg.Cluster.Leader(co.shardOf(group).token)
+}
+
+func checkGroupID(group string) error {
+	if err := topology.CheckName("group", group); err != nil {
+		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
+	}
+	return nil
+}
+
+// checkName reports whether a request may create or use a Kafka group with this name (K5).
+func (co *Coordinator) checkName(ctx context.Context, group string) error {
+	if err := checkGroupID(group); err != nil {
+		return err
+	}
+	if exists, err := co.exists(ctx, group); err != nil || exists {
+		return err
+	}
+	if _, native := co.cfg.Native.Group(ctx, group); native {
+		return fmt.Errorf("%w: %q is a group of the HTTP consumer API", core.ErrInconsistentProtocol, group)
+	}
+	return nil
+}
+
+// untilDraining returns a context that also ends when the caller's listener shuts down.
+func untilDraining(ctx context.Context, c core.Caller) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-c.Draining:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
+// Join implements core.KafkaGroups.
+func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.KafkaJoin) (core.KafkaJoined, error) {
+	if err := co.checkName(ctx, r.Group); err != nil {
+		return core.KafkaJoined{}, err
+	}
+	ctx, cancel := untilDraining(ctx, c)
+	defer cancel()
+	return request(ctx, co.shardOf(r.Group), func(m *classic.Machine, reply classic.Reply[core.KafkaJoined]) {
+		m.Join(time.Now(), r, reply)
+	})
+}
+
+// Sync implements core.KafkaGroups.
+func (co *Coordinator) Sync(ctx context.Context, c core.Caller, r core.KafkaSync) (core.KafkaSynced, error) {
+	if err := checkGroupID(r.Group); err != nil {
+		return core.KafkaSynced{}, err
+	}
+	ctx, cancel := untilDraining(ctx, c)
+	defer cancel()
+	return request(ctx, co.shardOf(r.Group), func(m *classic.Machine, reply classic.Reply[core.KafkaSynced]) {
+		m.Sync(time.Now(), r, reply)
+	})
+}
+
+// Heartbeat implements core.KafkaGroups.
+func (co *Coordinator) Heartbeat(ctx context.Context, _ core.Caller, s core.KafkaSession) error {
+	if err := checkGroupID(s.Group); err != nil {
+		return err
+	}
+	_, err := timedRequest(ctx, co.shardOf(s.Group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
+		m.Heartbeat(time.Now(), s, reply)
+	})
+	return err
+}
+
+// Leave implements core.KafkaGroups.
+func (co *Coordinator) Leave(ctx context.Context, _ core.Caller, group string, members []core.KafkaIdentity) ([]error, error) {
+	if err := checkGroupID(group); err != nil {
+		return nil, err
+	}
+	return timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[[]error]) {
+		m.Leave(time.Now(), group, members, reply)
+	})
+}
+
+// ListGroups implements core.KafkaGroups.
+func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) ([]core.KafkaGroup, error) {
+	return collect(ctx, co.shards, (*classic.Machine).List)
+}
+
+// collect concatenates the replies of those shards that this broker leads. After an error it still
+// returns the replies of the others.
+func collect[T any](ctx context.Context, shards []*shard, submit func(*classic.Machine, classic.Reply[[]T])) (all []T, failed error) {
+	for _, s := range shards {
+		if _, err := s.cfg.Cluster.Lead(s.token); err != nil {
+			continue
+		}
+		part, err := timedRequest(ctx, s, submit)
+		if all = append(all, part...); err != nil && !errors.Is(err, topology.ErrNotLeader) {
+			failed = err
+		}
+	}
+	return all, failed
+}
+
+// Describe implements core.KafkaGroups.
+func (co *Coordinator) Describe(ctx context.Context, _ core.Caller, group string) (core.KafkaGroup, error) {
+	return timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[core.KafkaGroup]) {
+		m.Describe(group, reply)
+	})
+}
+
+// Delete implements core.KafkaGroups.
+func (co *Coordinator) Delete(ctx context.Context, _ core.Caller, group string) error {
+	_, err := timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
+		m.Delete(group, reply)
+	})
+	return err
+}
+
+// resolve calls fn for each entry without an error whose partition exists, and fails the others.
+func (co *Coordinator) resolve(ctx context.Context, offsets []core.KafkaOffset, fn func(*core.KafkaOffset, topology.LogID)) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	topics := map[string]topology.Topic{}
+	for i := range offsets {
+		o := &offsets[i]
+		if o.Err != nil {
+			continue
+		}
+		t, seen := topics[o.Topic]
+		if !seen {
+			found, err := co.cfg.Topics.Find(ctx, o.Topic)
+			if err == nil {
+				t = found
+			} else if !errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrInvalid) {
+				return fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+			}
+			topics[o.Topic] = t
+		}
+		if o.Partition < 0 || int(o.Partition) >= t.Partitions {
+			o.Err = topology.ErrUnknownTopic
+		} else {
+			fn(o, t.Log(o.Partition))
+		}
+	}
+	return nil
+}
+
+func partitionOf(o *core.KafkaOffset) classic.Partition {
+	return classic.Partition{Topic: o.Topic, Index: o.Partition}
+}
+
+// CommitOffsets implements core.KafkaGroups.
+func (co *Coordinator) CommitOffsets(ctx context.Context, _ core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
+	if err := co.checkName(ctx, s.Group); err != nil {
+		return err
+	}
+	var valid []classic.Offset
+	err := co.resolve(ctx, offsets, func(o *core.KafkaOffset, log topology.LogID) {
+		if len(o.Metadata) > classic.MaxMetadataBytes {
+			o.Err = core.ErrMetadataTooLarge
+			return
+		}
+		stored := classic.Offset{Partition: partitionOf(o), TopicID: log.Topic, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: []byte(o.Metadata)}
+		if end := co.cfg.Logs.HighWatermark(log); end >= o.Offset { // otherwise this broker has no current replica
+			stored.End = end
+		}
+		valid = append(valid, stored)
+	})
+	if err != nil {
+		return err
+	}
+	_, err = timedRequest(ctx, co.shardOf(s.Group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
+		m.Commit(time.Now(), s, valid, reply)
+	})
+	return err
+}
+
+// FetchOffsets implements core.KafkaGroups.
+func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, group string, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
+	var partitions []classic.Partition
+	if offsets != nil {
+		partitions = make([]classic.Partition, len(offsets))
+	}
+	for i := range offsets {
+		partitions[i] = partitionOf(&offsets[i])
+	}
+	stored, err := timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
+		m.Fetch(group, partitions, reply)
+	})
+	list := make([]core.KafkaOffset, len(stored))
+	for i, o := range stored {
+		list[i] = core.KafkaOffset{Topic: o.Topic, Partition: o.Index, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: string(o.Metadata)}
+		if offsets != nil && offsets[i].Err != nil {
+			list[i] = offsets[i]
+		}
+	}
+	return list, err
+}
+
+// DeleteOffsets implements core.KafkaGroups.
+func (co *Coordinator) DeleteOffsets(ctx context.Context, _ core.Caller, group string, offsets []core.KafkaOffset) error {
+	if err := checkGroupID(group); err != nil {
+		return err
+	}
+	var partitions []classic.Partition
+	err := co.resolve(ctx, offsets, func(o *core.KafkaOffset, _ topology.LogID) { partitions = append(partitions, partitionOf(o)) })
+	if err != nil {
+		return err
+	}
+	subscribed, err := timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[map[string]bool]) {
+		m.DeleteOffsets(group, partitions, reply)
+	})
+	for i, o := range offsets {
+		if o.Err == nil && subscribed[o.Topic] {
+			offsets[i].Err = core.ErrSubscribed
+		}
+	}
+	return err
+}

@@ -1,0 +1,135 @@
+package kafkagroups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Progress is a group's state on the partitions that it has an offset for or is assigned.
+type Progress struct {
+	classic.View
+	Partitions []PartitionProgress // sorted
+}
+
+// PartitionProgress is a group's state on one partition.
+type PartitionProgress struct {
+	Topic      *topology.Topic
+	Partition  topology.Partition
+	Committed  *classic.Offset // nil if there is none
+	Owner      string          // member id, or ""
+	Start, End topology.Offset // of the log
+}
+
+// Progress reports on the named group, or on all groups if name is empty, if this broker
+// coordinates them. After an error, the result lacks the groups that are unavailable.
+func (co *Coordinator) Progress(ctx context.Context, name string) ([]Progress, error) {
+	shards := co.shards
+	if name != "" {
+		shards = []*shard{co.shardOf(name)}
+	}
+	views, err := collect(ctx, shards, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.Views(name, reply) })
+
+	var topics []topology.Topic
+	byName := map[string]*topology.Topic{}
+	lookup := func(name string) *topology.Topic {
+		if byName[name] == nil {
+			t, ok := co.cfg.Topics.Lookup(name)
+			if byName[name] = &t; ok {
+				topics = append(topics, t)
+			}
+		}
+		return byName[name]
+	}
+	list := make([]Progress, len(views))
+	for i, v := range views {
+		list[i] = Progress{v, partitionsOf(v, lookup)}
+	}
+	bounds := co.cfg.Native.Bounds(ctx, topics)
+	for _, g := range list {
+		g.setBounds(bounds)
+	}
+	return list, err
+}
+
+// partitionsOf merges a group's offsets and assignments, and omits partitions that do not exist.
+func partitionsOf(v classic.View, lookup func(string) *topology.Topic) (list []PartitionProgress) {
+	merged := map[classic.Partition]PartitionProgress{}
+	for i, o := range v.Offsets {
+		if o.Offset >= 0 { // clients commit -1 to clear an offset
+			merged[o.Partition] = PartitionProgress{Committed: &v.Offsets[i]}
+		}
+	}
+	for _, m := range v.Members {
+		for _, p := range classic.Assigned(v.ProtocolType, m.Assignment) {
+			merged[p] = PartitionProgress{Committed: merged[p].Committed, Owner: m.MemberID}
+		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(merged), classic.Partition.Compare) {
+		p := merged[key]
+		if p.Topic, p.Partition = lookup(key.Topic), key.Index; p.Partition >= 0 && int(p.Partition) < p.Topic.Partitions {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func (g Progress) setBounds(bounds func(topology.LogID) data.LogInfo) {
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		info := bounds(p.Topic.Log(p.Partition))
+		p.Start, p.End = info.Start, info.HighWatermark
+	}
+}
+
+func (g Progress) detail() topology.GroupDetail {
+	d := topology.GroupDetail{
+		Name: g.Name, Epoch: uint64(g.Generation), Members: []topology.GroupMember{}, Partitions: []topology.GroupPartition{},
+		Kafka: &topology.KafkaGroupInfo{State: string(g.State), ProtocolType: g.ProtocolType, Protocol: g.Protocol},
+	}
+	owned := map[string]int{}
+	for _, p := range g.Partitions {
+		owned[p.Owner]++
+		out := topology.GroupPartition{
+			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Start, End: p.End, Owner: p.Owner,
+		}
+		if c := p.Committed; c != nil {
+			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
+			out.Lag = int64(max(0, p.End-max(c.Offset, p.Start)))
+		}
+		d.Partitions = append(d.Partitions, out)
+	}
+	for _, m := range g.Members {
+		topics, _ := classic.Subscription(g.ProtocolType, m.Metadata)
+		d.Members = append(d.Members, topology.GroupMember{
+			ID: m.MemberID, Topics: sortedSet(topics), Registered: m.Joined.UTC(), LastSeen: m.LastSeen.UTC(), Partitions: owned[m.MemberID],
+		})
+	}
+	slices.SortFunc(d.Members, func(a, b topology.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
+	return d
+}
+
+func (g Progress) summary() topology.GroupSummary {
+	d := g.detail()
+	s := topology.GroupSummary{Name: d.Name, Members: len(d.Members), Kafka: d.Kafka}
+	for _, p := range d.Partitions {
+		s.Topics, s.Lag = append(s.Topics, p.Topic), s.Lag+p.Lag
+	}
+	for _, m := range d.Members {
+		s.Topics = append(s.Topics, m.Topics...)
+	}
+	s.Topics = sortedSet(s.Topics)
+	return s
+}
+
+// sortedSet returns the distinct names in order. The result is never nil.
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return append([]string{}, slices.Compact(names)...)
+}

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/kafkagroups"
+	"github.com/skeinmq/skein/internal/topics"
+)
+
+// makeKafkaGroups also runs without a Kafka listener, because peers that have one call this broker.
+func (n *node) makeKafkaGroups() error {
+	cfg := kafkagroups.Config{
+		Self: n.members.Self(), Cluster: cluster{n}, Topics: n.catalogue, Logs: n.store, Appender: n.coalescer,
+		Native: n.consumers.Admin, ReadLog: n.consumers.ReadLog,
+		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
+		FeatureLevel: n.featureLevel, Retention: n.cfg.GroupRetention, Logger: n.component("kafka-groups"),
+	}
+	if n.isSingleNode() {
+		cfg.Cluster = soleLeader{cluster{n}}
+	}
+	n.kafkaGroups = kafkagroups.New(cfg)
+	for name, h := range n.kafkaGroups.Calls() {
+		n.gossip.HandleCall(name, h)
+	}
+	return nil
+}
+
+func (n *node) servesKafka() bool { return n.cfg.Kafka.Enabled || n.cfg.KafkaExternal.Enabled }
+
+// groupAdmin administers the groups of all enabled protocols.
+func (n *node) groupAdmin() admin.Groups {
+	if n.servesKafka() {
+		return n.kafkaGroups.Admin()
+	}
+	return n.consumers.Admin
+}
+
+func (n *node) checkNativeGroupName(ctx context.Context, group string) error {
+	if n.servesKafka() {
+		return n.kafkaGroups.Admin().CheckNativeName(ctx, group)
+	}
+	return nil
+}
+
+// kafkaProgress returns the committed offsets of the Kafka groups that this broker coordinates, for
+// the lag monitor. An empty group selects all. Unavailable groups are left to the next sample.
+func (n *node) kafkaProgress(ctx context.Context, group string) (list []consuming.Progress) {
+	if !n.servesKafka() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	groups, _ := n.kafkaGroups.Progress(ctx, group)
+	for _, g := range groups {
+		for _, p := range g.Partitions {
+			if c := p.Committed; c != nil {
+				list = append(list, consuming.Progress{
+					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner,
+					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Start, End: p.End,
+				})
+			}
+		}
+	}
+	return list
+}

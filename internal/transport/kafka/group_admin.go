@@ -1,0 +1,86 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const classicGroupType = "classic"
+
+// groupAdminAPI lists, describes and deletes groups.
+type groupAdminAPI struct{ cfg *Config }
+
+func (g groupAdminAPI) apis() []api {
+	return []api{handle(0, 5, g.list), handle(0, 5, g.describe), handle(0, 2, g.delete)}
+}
+
+func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
+	groups, err := g.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
+	resp := &kmsg.ListGroupsResponse{ErrorCode: anyCoordinatorErrors.code(err)}
+	if err != nil || !nameFilter(req.TypesFilter)(classicGroupType) {
+		return resp
+	}
+	wanted := nameFilter(req.StatesFilter)
+	for _, group := range groups {
+		if state := string(group.State); wanted(state) {
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
+				Group: group.Name, ProtocolType: group.ProtocolType, GroupState: state, GroupType: classicGroupType,
+			})
+		}
+	}
+	return resp
+}
+
+// nameFilter matches the given names in any case, or everything if there are none.
+func nameFilter(names []string) func(string) bool {
+	set := map[string]bool{}
+	for _, name := range names {
+		set[strings.ToLower(strings.TrimSpace(name))] = true
+	}
+	return func(name string) bool { return len(set) == 0 || set[strings.ToLower(name)] }
+}
+
+func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
+	resp := kmsg.NewPtrDescribeGroupsResponse()
+	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
+		group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
+		out := kmsg.NewDescribeGroupsResponseGroup()
+		out.Group, out.ErrorCode, out.State, out.ProtocolType = name, groupErrors.code(err), string(group.State), group.ProtocolType
+		for _, m := range group.Members {
+			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost}
+			if group.State == core.GroupStable {
+				out.Protocol, member.ProtocolMetadata, member.MemberAssignment = group.Protocol, m.Metadata, m.Assignment
+			}
+			out.Members = append(out.Members, member)
+		}
+		if req.IncludeAuthorizedOperations && err == nil {
+			out.AuthorizedOperations = g.cfg.authorizedOperations(c, core.ResourceGroup, name)
+		}
+		resp.Groups = append(resp.Groups, out)
+	}
+	return resp
+}
+
+func (g groupAdminAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {
+	resp := kmsg.NewPtrDeleteGroupsResponse()
+	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
+		err := g.cfg.Core.KafkaGroups.Delete(ctx, c.caller, name)
+		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: groupErrors.code(err)})
+	}
+	return resp
+}
+
+// seenBefore returns a function that reports whether it was already called with its argument.
+// Handlers drop repeated entries, which would multiply the size of a response.
+func seenBefore[T comparable]() func(T) bool {
+	seen := map[T]bool{}
+	return func(v T) bool {
+		before := seen[v]
+		seen[v] = true
+		return before
+	}
+}

@@ -1,0 +1,151 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// groupOffsetErrors translates core.KafkaOffset.Err.
+var groupOffsetErrors = errorMap{
+	{core.ErrMetadataTooLarge, kerr.OffsetMetadataTooLarge},
+	{core.ErrSubscribed, kerr.GroupSubscribedToTopic},
+}
+
+// groupOffsetAPI serves committed offsets.
+type groupOffsetAPI struct{ cfg *Config }
+
+func (g groupOffsetAPI) apis() []api {
+	return []api{handle(2, 9, g.commit), handle(1, 9, g.fetch), handle(0, 0, g.delete)}
+}
+
+func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
+	var offsets []core.KafkaOffset
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			offsets = append(offsets, core.KafkaOffset{
+				Topic: t.Topic, Partition: topology.Partition(p.Partition),
+				Offset: topology.Offset(p.Offset), LeaderEpoch: p.LeaderEpoch, Metadata: emptyIfNull(p.Metadata),
+			})
+		}
+	}
+	err := g.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID), offsets)
+	if req.Version < 9 && errors.Is(err, topology.ErrUnknownGroup) {
+		err = core.ErrIllegalGeneration
+	}
+	resp := kmsg.NewPtrOffsetCommitResponse()
+	for topic, run := range offsetsByTopic(offsets) {
+		out := kmsg.OffsetCommitResponseTopic{Topic: topic}
+		for _, o := range run {
+			code := cmp.Or(groupOffsetErrors.code(o.Err), groupErrors.code(err))
+			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: int32(o.Partition), ErrorCode: code})
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
+	resp := kmsg.NewPtrOffsetFetchResponse()
+	if req.Version >= 8 {
+		repeated := seenBefore[string]()
+		for _, group := range req.Groups {
+			if !repeated(group.Group) {
+				resp.Groups = append(resp.Groups, g.fetchGroup(ctx, c, req.Version, group))
+			}
+		}
+		return resp
+	}
+	// Earlier versions hold one group, in different types.
+	group := kmsg.OffsetFetchRequestGroup{Group: req.Group}
+	if req.Topics != nil || req.Version < 2 {
+		group.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
+	}
+	for _, t := range req.Topics {
+		group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
+	}
+	fetched := g.fetchGroup(ctx, c, req.Version, group)
+	resp.ErrorCode = fetched.ErrorCode
+	for _, t := range fetched.Topics {
+		out := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.OffsetFetchResponseTopicPartition(p))
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, version int16, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+	var wanted []core.KafkaOffset
+	if req.Topics != nil {
+		wanted = []core.KafkaOffset{}
+	}
+	repeated := seenBefore[core.KafkaOffset]()
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			if o := (core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p), Offset: -1, LeaderEpoch: -1}); !repeated(o) {
+				wanted = append(wanted, o)
+			}
+		}
+	}
+	offsets, err := g.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, req.Group, wanted)
+	if err != nil && version < 2 { // the response has error codes only for partitions
+		offsets = wanted
+	}
+	resp := kmsg.OffsetFetchResponseGroup{Group: req.Group, ErrorCode: groupErrors.code(err)}
+	for topic, run := range offsetsByTopic(offsets) {
+		out := kmsg.OffsetFetchResponseGroupTopic{Topic: topic}
+		for _, o := range run {
+			out.Partitions = append(out.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{
+				Partition: int32(o.Partition), Offset: int64(o.Offset), LeaderEpoch: o.LeaderEpoch, Metadata: &o.Metadata,
+				ErrorCode: cmp.Or(resp.ErrorCode, groupOffsetErrors.code(o.Err)),
+			})
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+func (g groupOffsetAPI) delete(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) kmsg.Response {
+	var offsets []core.KafkaOffset
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			offsets = append(offsets, core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p.Partition)})
+		}
+	}
+	if err := g.cfg.Core.KafkaGroups.DeleteOffsets(ctx, c.caller, req.Group, offsets); err != nil {
+		return &kmsg.OffsetDeleteResponse{ErrorCode: groupErrors.code(err)}
+	}
+	resp := kmsg.NewPtrOffsetDeleteResponse()
+	for topic, run := range offsetsByTopic(offsets) {
+		out := kmsg.OffsetDeleteResponseTopic{Topic: topic}
+		for _, o := range run {
+			out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: int32(o.Partition), ErrorCode: groupOffsetErrors.code(o.Err)})
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+// offsetsByTopic yields each run of consecutive offsets that share a topic.
+func offsetsByTopic(offsets []core.KafkaOffset) iter.Seq2[string, []core.KafkaOffset] {
+	return func(yield func(string, []core.KafkaOffset) bool) {
+		start := 0
+		for i, o := range offsets {
+			if i+1 < len(offsets) && offsets[i+1].Topic == o.Topic {
+				continue
+			}
+			if !yield(o.Topic, offsets[start:i+1]) {
+				return
+			}
+			start = i + 1
+		}
+	}
+}

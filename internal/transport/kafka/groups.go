@@ -1,0 +1,184 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var groupErrors = errorMap{
+	{core.ErrInvalidGroupID, kerr.InvalidGroupID},
+	{core.ErrSessionTimeout, kerr.InvalidSessionTimeout},
+	{core.ErrInconsistentProtocol, kerr.InconsistentGroupProtocol},
+	{core.ErrMemberIDRequired, kerr.MemberIDRequired},
+	{core.ErrUnknownMember, kerr.UnknownMemberID},
+	{core.ErrFencedInstance, kerr.FencedInstanceID},
+	{core.ErrIllegalGeneration, kerr.IllegalGeneration},
+	{core.ErrRebalancing, kerr.RebalanceInProgress},
+	{core.ErrGroupNotEmpty, kerr.NonEmptyGroup},
+	{core.ErrGroupFull, kerr.GroupMaxSizeReached},
+	{core.ErrOffsetsFull, kerr.InvalidCommitOffsetSize},
+	{topology.ErrUnknownGroup, kerr.GroupIDNotFound},
+	{topology.ErrForbidden, kerr.GroupAuthorizationFailed},
+	{topology.ErrUnauthenticated, kerr.GroupAuthorizationFailed},
+	// Every client handles NOT_COORDINATOR in every response by finding the coordinator again.
+	{topology.ErrNotLeader, kerr.NotCoordinator},
+	{topology.ErrUnavailable, kerr.NotCoordinator},
+}
+
+// anyCoordinatorErrors suits group requests that any broker may receive.
+var anyCoordinatorErrors = append(errorMap{{topology.ErrUnavailable, kerr.CoordinatorNotAvailable}}, groupErrors...)
+
+// Key types of FindCoordinator.
+const (
+	groupKey       = 0
+	transactionKey = 1
+)
+
+// groupAPI serves group membership.
+type groupAPI struct{ cfg *Config }
+
+func (g groupAPI) apis() []api {
+	return []api{
+		handle(0, 4, g.findCoordinator), handle(0, 9, g.join), handle(0, 5, g.sync),
+		handle(0, 4, g.heartbeat), handle(0, 5, g.leave),
+	}
+}
+
+func (g groupAPI) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) kmsg.Response {
+	brokers := g.cfg.Cluster.Brokers()
+	find := func(key string) kmsg.FindCoordinatorResponseCoordinator {
+		out := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
+		if req.CoordinatorType != groupKey {
+			out.ErrorCode, out.ErrorMessage = unsupportedCoordinator(req)
+			return out
+		}
+		leader, err := g.cfg.Core.KafkaGroups.FindCoordinator(ctx, c.caller, key)
+		if i := slices.IndexFunc(brokers, func(b Broker) bool { return b.Ordinal == leader }); err == nil && i >= 0 {
+			out.NodeID, out.Host, out.Port = int32(leader), brokers[i].Host, brokers[i].Port
+		} else if err == nil {
+			err = fmt.Errorf("%w: broker %d is down or has no Kafka listener", topology.ErrUnavailable, leader)
+		}
+		out.ErrorCode, out.ErrorMessage = anyCoordinatorErrors.describe(err)
+		return out
+	}
+	resp := kmsg.NewPtrFindCoordinatorResponse()
+	for _, key := range req.CoordinatorKeys {
+		resp.Coordinators = append(resp.Coordinators, find(key))
+	}
+	if req.Version < 4 {
+		one := find(req.CoordinatorKey)
+		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = one.ErrorCode, one.ErrorMessage, one.NodeID, one.Host, one.Port
+	}
+	return resp
+}
+
+// unsupportedCoordinator returns an error that makes the client fail at once. librdkafka retries
+// everything but an authorization failure. The Java client, which sends version 4, hides the message
+// of that error.
+func unsupportedCoordinator(req *kmsg.FindCoordinatorRequest) (int16, *string) {
+	if req.CoordinatorType != transactionKey {
+		return kerr.InvalidRequest.Code, new("Skein coordinates only consumer groups")
+	}
+	code := kerr.TransactionalIDAuthorizationFailed
+	if req.Version >= 4 {
+		code = kerr.UnsupportedVersion
+	}
+	return code.Code, new("Skein does not support transactions; unset transactional.id")
+}
+
+func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {
+	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
+	r := core.KafkaJoin{
+		Group: req.Group, KafkaIdentity: groupIdentity(req.MemberID, req.InstanceID), ProtocolType: req.ProtocolType,
+		ClientID: c.clientID, ClientHost: "/" + host,
+		SessionTimeout:   time.Duration(req.SessionTimeoutMillis) * time.Millisecond,
+		RebalanceTimeout: time.Duration(cmp.Or(max(0, req.RebalanceTimeoutMillis), req.SessionTimeoutMillis)) * time.Millisecond,
+		RequireMemberID:  req.Version >= 4, CanSkipAssignment: req.Version >= 9,
+	}
+	for _, p := range req.Protocols {
+		r.Protocols = append(r.Protocols, core.KafkaProtocol{Name: p.Name, Metadata: p.Metadata})
+	}
+	joined, err := g.cfg.Core.KafkaGroups.Join(ctx, c.caller, r)
+	resp := kmsg.NewPtrJoinGroupResponse()
+	resp.ErrorCode, resp.MemberID = groupErrors.code(err), cmp.Or(joined.MemberID, req.MemberID)
+	if err != nil {
+		return resp
+	}
+	resp.Generation, resp.LeaderID, resp.SkipAssignment = joined.Generation, joined.Leader, joined.SkipAssignment
+	resp.ProtocolType, resp.Protocol = &joined.ProtocolType, &joined.Protocol
+	for _, m := range joined.Members {
+		resp.Members = append(resp.Members, kmsg.JoinGroupResponseMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ProtocolMetadata: m.Metadata})
+	}
+	return resp
+}
+
+func (g groupAPI) sync(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) kmsg.Response {
+	r := core.KafkaSync{
+		KafkaSession: groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID),
+		ProtocolType: emptyIfNull(req.ProtocolType), Protocol: emptyIfNull(req.Protocol), Assignments: map[string][]byte{},
+	}
+	for _, a := range req.GroupAssignment {
+		r.Assignments[a.MemberID] = a.MemberAssignment
+	}
+	synced, err := g.cfg.Core.KafkaGroups.Sync(ctx, c.caller, r)
+	return &kmsg.SyncGroupResponse{
+		ErrorCode: groupErrors.code(err), MemberAssignment: synced.Assignment,
+		ProtocolType: nullIfEmpty(synced.ProtocolType), Protocol: nullIfEmpty(synced.Protocol),
+	}
+}
+
+func (g groupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) kmsg.Response {
+	err := g.cfg.Core.KafkaGroups.Heartbeat(ctx, c.caller, groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID))
+	return &kmsg.HeartbeatResponse{ErrorCode: groupErrors.code(err)}
+}
+
+func (g groupAPI) leave(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) kmsg.Response {
+	if req.Version < 3 {
+		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
+	}
+	var members []core.KafkaIdentity
+	for _, m := range req.Members {
+		members = append(members, groupIdentity(m.MemberID, m.InstanceID))
+	}
+	results, err := g.cfg.Core.KafkaGroups.Leave(ctx, c.caller, req.Group, members)
+	if err == nil && req.Version < 3 {
+		err = results[0]
+	}
+	resp := &kmsg.LeaveGroupResponse{ErrorCode: groupErrors.code(err)}
+	for i, result := range results {
+		m := req.Members[i]
+		resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: groupErrors.code(result)})
+	}
+	return resp
+}
+
+func groupIdentity(member string, instance *string) core.KafkaIdentity {
+	return core.KafkaIdentity{MemberID: member, InstanceID: emptyIfNull(instance)}
+}
+
+func groupSession(group string, generation int32, member string, instance *string) core.KafkaSession {
+	return core.KafkaSession{Group: group, Generation: generation, KafkaIdentity: groupIdentity(member, instance)}
+}
+
+func emptyIfNull(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+func nullIfEmpty(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
