@@ -12,8 +12,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Appender writes records to topics. Every produce protocol goes through its one method, so a
-// wrapper sees the caller and topic of each write before the topic is looked up or auto-created.
+// Appender writes records to topics. Every produce protocol goes through it, so a wrapper
+// sees the caller and topic of each write before the topic is looked up or auto-created.
 type Appender interface {
 	// Append returns once the records are on a quorum or, with r.Stream, once they are queued.
 	// It does not retain r. The records of consecutive calls keep their order within a partition.
@@ -22,6 +22,14 @@ type Appender interface {
 	// After topology.ErrOutcomeUnknown some or all records may have been written. After any other
 	// error none were.
 	Append(ctx context.Context, c Caller, r *AppendRequest) (AppendResult, error)
+
+	// AppendBatches validates batches for partitions that this broker leads, and queues them in one
+	// group commit per range. It never forwards a batch or creates a topic. Consecutive calls keep
+	// their order without waiting for each other, under Kafka's rules for producer sequences.
+	//
+	// After an error nothing was queued, and the transport must drop the client's later requests in
+	// flight. Otherwise r is in use until Wait returns.
+	AppendBatches(ctx context.Context, c Caller, r *BatchesRequest) (PendingBatches, error)
 }
 
 // AppendRequest requires Topic and either Records or Batches.

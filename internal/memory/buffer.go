@@ -68,11 +68,11 @@ func (b *Buffer) Release() {
 	}
 }
 
-// Slice returns b.Bytes[from:to] as a buffer with one reference, which retains b until it is
-// released.
-func (b *Buffer) Slice(from, to int) *Buffer {
+// View returns part, a slice of b.Bytes, as a buffer with one reference, which retains b until it
+// is released.
+func (b *Buffer) View(part []byte) *Buffer {
 	b.Retain()
-	p := &Buffer{Bytes: b.Bytes[from:to:to], parent: b}
+	p := &Buffer{Bytes: part[:len(part):len(part)], parent: b}
 	p.refs.Store(1)
 	return p
 }

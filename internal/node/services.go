@@ -24,7 +24,7 @@ func (n *node) makeWriter() error {
 		Self:       n.members.Self(),
 		Size:       n.members.Cluster().Size(),
 		Grows:      n.dynamic != nil,
-		Logs:       ledLogs{n.store, n},
+		Logs:       producerLogs{ledLogs{n.store, n}},
 		Known: func(topic uuid.UUID) bool {
 			_, ok := n.catalogue.ByID(topic)
 			return ok

@@ -3,6 +3,7 @@ package producing
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
@@ -111,6 +113,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		return err
 	}
 	req.workspace = &p.cfg.Coalescer.workspace
+	known := req.topic.ID != uuid.Nil
 	limit := p.cfg.Topics.EffectiveMaxRecordBytes(req.topic) + req.slack
 	if len(req.in.Batches) > 0 {
 		err = p.parseBatches(ctx, req, limit)
@@ -122,6 +125,17 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	}
 	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, req.in.MustExist); err != nil {
 		return err
+	}
+	if req.topic.Config.Compacts() {
+		if i := slices.IndexFunc(req.records, func(r recordbatch.Record) bool { return r.Key == nil }); i >= 0 {
+			return core.Invalid("record %d: %w", i, recordbatch.ErrNullKey)
+		}
+		if !known && len(req.batches) > 0 { // they were validated under the default settings
+			req.batches = req.batches[:0]
+			if err := p.parseBatches(ctx, req, limit); err != nil {
+				return err
+			}
+		}
 	}
 	req.now = p.cfg.Coalescer.now()
 	return req.checkPartition()

@@ -27,11 +27,15 @@ type batch struct {
 	version topology.Version
 	err     error // until settled, the error of the last attempt
 
+	// appendTime is set if it replaces the timestamps of the records, in ms.
+	appendTime int64
+
 	// Delivery state, owned by the commit loop.
 	settled   bool             // base, version and err are final
 	inDoubt   bool             // a write attempt may have succeeded
 	duplicate bool             // stored by an earlier attempt
 	sequenced bool             // has a producer ID, epoch and sequence
+	pipelined bool             // from AppendBatches; see dedup.Batch.Pipelined
 	from      *inbound         // the frame that carried it; nil if built here
 	index     int              // position in that frame
 	sentFor   topology.Version // the generation that the frame addressed

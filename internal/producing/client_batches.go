@@ -40,18 +40,26 @@ type clientBatch struct {
 // inspectors decompress and validate batches.
 var inspectors = sync.Pool{New: func() any { return new(recordbatch.Decoder) }}
 
+// freeInspector pools d, unless its buffer is far above the 1 MB batches that Kafka clients send.
+func freeInspector(d *recordbatch.Decoder) {
+	if d.Held() <= 2<<20 {
+		inspectors.Put(d)
+	}
+}
+
+// maxUnpacked returns the limit on a batch's decompressed records.
+func (p *Producer) maxUnpacked() int {
+	return int(min(p.cfg.MaxRequestBytes, recordbatch.MaxUncompressed))
+}
+
 // parseBatches validates each batch of req. limit is the largest record.
 func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) error {
 	if !req.in.HasPartition {
 		return core.Invalid("request: record batches require a partition")
 	}
 	d := inspectors.Get().(*recordbatch.Decoder)
-	defer func() {
-		if d.Held() <= 2*keepBytes {
-			inspectors.Put(d)
-		}
-	}()
-	limits := recordbatch.Limits{Unpacked: int(min(p.cfg.MaxRequestBytes, recordbatch.MaxUncompressed)), Record: limit,
+	defer freeInspector(d)
+	limits := recordbatch.Limits{Unpacked: p.maxUnpacked(), Record: limit, Keyed: req.topic.Config.Compacts(),
 		Headers: recordjson.MaxHeaders, HeaderName: core.MaxHeaderNameBytes,
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
 	defer req.release()
@@ -206,7 +214,7 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 		sequenced := b.head.ProducerID != noProducer
 		var sealed *memory.Buffer
 		if first || !route.Here {
-			sealed = body.Slice(b.from, b.to)
+			sealed = body.View(body.Bytes[b.from:b.to])
 		} else { // an earlier attempt may still read the bytes, and the log writes the offset into them
 			sealed = memory.NewBuffer()
 			sealed.Bytes = append(sealed.Bytes[:0], body.Bytes[b.from:b.to]...)

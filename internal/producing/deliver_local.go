@@ -36,6 +36,9 @@ func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
 		}
 		switch {
 		case a.Err == nil:
+			if !rb.dest.internal {
+				pl.c.sequences.Committed(rb.dest.log, g.gen.Version, a.Base+topology.Offset(rb.records))
+			}
 			pl.settleWritten(rb, a.Base, g.gen.Version)
 		case pl.mayRetry(i):
 			rb.err = fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err)
@@ -76,7 +79,8 @@ func (pl *pipeline) mayRetry(i int) bool {
 }
 
 // prepare builds the appends for g and returns their number. It drops duplicates among the batches
-// that carry a sequence. A batch that must wait blocks the later batches of its log.
+// that carry a sequence. A batch that must wait blocks the later batches of its log. Pipelined
+// batches are exempt: their sequences order them, and one client must not fail another.
 func (pl *pipeline) prepare(g *leaderBatches) int {
 	if cap(pl.appends) < len(g.batches) {
 		pl.appends = make([]data.Append, 2*len(g.batches))
@@ -86,10 +90,11 @@ func (pl *pipeline) prepare(g *leaderBatches) int {
 	now := pl.c.now()
 	for k, rb := range g.batches {
 		log := rb.dest.log
-		if len(pl.blocked) > 0 && slices.Contains(pl.blocked, log) {
+		if !rb.pipelined && slices.Contains(pl.blocked, log) {
 			pl.postpone(rb, dedup.ErrBehind)
 			continue
 		}
+		usesAppendTime := pl.c.usesAppendTime(rb.dest)
 		if rb.sequenced {
 			stored, err := pl.c.sequences.Admit(log, rb.producer(), g.gen, rb.inDoubt)
 			if errors.Is(err, dedup.ErrGap) && rb.from == nil {
@@ -103,22 +108,32 @@ func (pl *pipeline) prepare(g *leaderBatches) int {
 				stored, err = pl.c.sequences.Admit(log, rb.producer(), g.gen, false)
 			}
 			switch {
+			case err != nil && rb.pipelined:
+				pl.reject(rb, err)
+				continue
 			case err != nil:
 				pl.blockLog(rb, err)
 				continue
 			case stored != nil:
 				pl.c.metrics.duplicates.Inc()
 				rb.duplicate = true
+				if usesAppendTime {
+					rb.appendTime = stored.AppendTime
+				}
 				pl.settle(rb, stored.Base, stored.Version, nil)
 				continue
 			}
 		}
 		rb.sealed = pl.exclusive(rb.sealed)
-		slack := int64(0)
-		if rb.from == nil {
-			slack = localTimeSlack
+		switch {
+		case usesAppendTime:
+			rb.appendTime = now
+			recordbatch.SetLogAppendTime(rb.sealed.Bytes, now)
+		case rb.from == nil:
+			recordbatch.SetAppendTime(rb.sealed.Bytes, now, localTimeSlack)
+		default:
+			recordbatch.SetAppendTime(rb.sealed.Bytes, now, 0)
 		}
-		recordbatch.SetAppendTime(rb.sealed.Bytes, now, slack)
 		n := len(pl.pending)
 		pl.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal}
 		pl.pointers = append(pl.pointers, &pl.appends[n])
@@ -126,6 +141,16 @@ func (pl *pipeline) prepare(g *leaderBatches) int {
 		pl.c.lent.lend(rb.sealed)
 	}
 	return len(pl.pending)
+}
+
+// usesAppendTime reports whether the append time replaces the record timestamps of a destination.
+func (c *Coalescer) usesAppendTime(at *destination) bool {
+	p := c.producer.Load()
+	if p == nil || at.internal {
+		return false
+	}
+	t, _ := p.cfg.Topics.Lookup(at.name)
+	return t.Config.UsesAppendTime()
 }
 
 // blockLog postpones rb and the later batches of its log.
@@ -164,5 +189,7 @@ func (rb *batch) producer() dedup.Batch {
 	if err != nil {
 		panic("producing: a sealed chunk has no header: " + err.Error())
 	}
-	return dedup.BatchOf(h)
+	b := dedup.BatchOf(h)
+	b.Pipelined = rb.pipelined
+	return b
 }

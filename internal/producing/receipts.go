@@ -1,6 +1,8 @@
 package producing
 
 import (
+	"cmp"
+
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -25,11 +27,13 @@ func (r *receipts) At(i int) core.Receipt {
 		g, i = &r.groups[r.slots[i].group], int(r.slots[i].index)
 	}
 	base, version := g.earlier.Base, g.earlier.Version
+	timestamp := g.w.records[i].Timestamp
 	if !g.stored {
 		base, version = g.w.span.offset(), g.w.span.version()
+		timestamp = cmp.Or(g.w.span.first.appendTime, timestamp)
 	}
 	return core.Receipt{
 		Partition: g.w.log.Partition, Offset: base + topology.Offset(i), Version: version,
-		Timestamp: g.w.records[i].Timestamp,
+		Timestamp: timestamp,
 	}
 }

@@ -90,10 +90,10 @@ func bytesOf(records []recordbatch.Record) int64 {
 	return n
 }
 
-// stamp sets the timestamp of g's records that have none.
+// stamp sets the timestamp of g's records that have none, or of all if the topic ignores theirs.
 func (r *request) stamp(g *partitionGroup, ms int64) {
 	for i := range g.w.records {
-		if rec := &g.w.records[i]; rec.Timestamp == core.NoTimestamp {
+		if rec := &g.w.records[i]; rec.Timestamp == core.NoTimestamp || r.topic.Config.UsesAppendTime() {
 			rec.Timestamp = ms
 		}
 	}

@@ -53,6 +53,9 @@ var (
 
 // codeOf maps an error to its wire code.
 func codeOf(err error) resultCode {
+	if err == nil {
+		return codeWritten
+	}
 	for _, c := range []struct {
 		err  error
 		code resultCode
@@ -67,9 +70,6 @@ func codeOf(err error) resultCode {
 		if errors.Is(err, c.err) {
 			return c.code
 		}
-	}
-	if err == nil {
-		return codeWritten
 	}
 	return codeFailed
 }

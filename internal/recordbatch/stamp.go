@@ -18,30 +18,36 @@ func (h Header) AppendTime() int64 {
 	return h.BaseTimestamp
 }
 
-// SetAppendTime stamps a whole batch with the time in ms at which its leader appends it, unless it says a time already that
-// is at most slack ms away. The checksum is changed by what the stamp changes, not made anew: a bit that went wrong
-// anywhere else, since the checksum was made, is still found.
+// SetAppendTime stamps a batch with its append time in ms, unless it already has one that is within
+// slack ms.
 func SetAppendTime(batch []byte, ms, slack int64) {
+	pos := posBaseTimestamp
+	if binary.BigEndian.Uint16(batch[posAttributes:])&FlagStamped != 0 {
+		pos = posMaxTimestamp
+	}
+	if at := int64(binary.BigEndian.Uint64(batch[pos:])); at < ms-slack || at > ms+slack {
+		stamp(batch, ms, FlagStamped)
+	}
+}
+
+// SetLogAppendTime stamps a batch, and makes the append time the timestamp of all its records.
+func SetLogAppendTime(batch []byte, ms int64) { stamp(batch, ms, FlagStamped|flagLogAppendTime) }
+
+// stamp adjusts the checksum instead of recomputing it, so that earlier corruption is still detected.
+func stamp(batch []byte, ms int64, flags uint16) {
 	attributes := binary.BigEndian.Uint16(batch[posAttributes:])
 	highest := binary.BigEndian.Uint64(batch[posMaxTimestamp:])
-	at := int64(binary.BigEndian.Uint64(batch[posBaseTimestamp:]))
-	if attributes&FlagStamped != 0 {
-		at = int64(highest)
-	}
-	if at >= ms-slack && at <= ms+slack {
-		return
-	}
 	crc := binary.BigEndian.Uint32(batch[posCRC:])
-	crc ^= crcChange(attributes&FlagStamped^FlagStamped, highest^uint64(ms), len(batch))
-	binary.BigEndian.PutUint16(batch[posAttributes:], attributes|FlagStamped)
+	crc ^= crcChange(flags&^attributes, highest^uint64(ms), len(batch))
+	binary.BigEndian.PutUint16(batch[posAttributes:], attributes|flags)
 	binary.BigEndian.PutUint64(batch[posMaxTimestamp:], uint64(ms))
 	binary.BigEndian.PutUint32(batch[posCRC:], crc)
 }
 
-// Digest is a checksum of what the batch was before it was stamped: that of the batch without the stamp and with 0 as the
-// highest timestamp.
+// Digest returns a checksum that stamping does not change: that of the batch without the stamp's
+// attributes and with 0 as the highest timestamp.
 func (h Header) Digest() uint32 {
-	return h.CRC ^ crcChange(uint16(h.Attributes)&FlagStamped, uint64(h.MaxTimestamp), h.Size())
+	return h.CRC ^ crcChange(uint16(h.Attributes)&(FlagStamped|flagLogAppendTime), uint64(h.MaxTimestamp), h.Size())
 }
 
 // endStamp is where the last byte that a stamp changes ends.

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -65,13 +66,12 @@ func (c *Catalogue) nextPending() (*dropState, []func(topology.Topic)) {
 	return nil, nil
 }
 
-// drop removes the logs of a topic and of its positions.
-func (c *Catalogue) drop(id uuid.UUID) error {
-	if err := c.cfg.Data.DropTopic(id); err != nil {
-		return fmt.Errorf("drop the data of topic %s: %w", id, err)
-	}
-	if err := c.cfg.Data.DropTopic(topology.PositionsTopic(id)); err != nil {
-		return fmt.Errorf("drop the committed offsets of topic %s: %w", id, err)
+// drop removes the logs of a topic and their companions.
+func (c *Catalogue) drop(topic uuid.UUID) error {
+	for _, id := range topology.WithCompanions(topic) {
+		if err := c.cfg.Data.DropTopic(id); err != nil {
+			return fmt.Errorf("drop the data of topic %s: %w", topic, err)
+		}
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (c *Catalogue) sweep() {
 	now := c.cfg.Now()
 	c.mu.Lock()
 	for id, d := range c.dropping {
-		back := there[id] || there[topology.PositionsTopic(id)]
+		back := slices.ContainsFunc(topology.WithCompanions(id), func(id uuid.UUID) bool { return there[id] })
 		switch {
 		case back && d.dropped && !d.busy:
 			d.dropped = false

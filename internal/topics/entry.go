@@ -183,8 +183,9 @@ func (c *Catalogue) live(name string) *entry {
 
 // setLive makes e visible, by id first: who finds it by name finds it by id.
 func (c *Catalogue) setLive(e *entry) {
-	c.byID.Store(e.ID, e)
-	c.byID.Store(topology.PositionsTopic(e.ID), e)
+	for _, id := range topology.WithCompanions(e.ID) {
+		c.byID.Store(id, e)
+	}
 	if _, had := c.byName.Swap(e.Name, e); !had {
 		c.count.Add(1)
 	}
@@ -194,13 +195,15 @@ func (c *Catalogue) removeLive(e *entry) {
 	if _, had := c.byName.LoadAndDelete(e.Name); had {
 		c.count.Add(-1)
 	}
-	c.byID.Delete(topology.PositionsTopic(e.ID))
-	c.byID.Delete(e.ID)
+	for _, id := range topology.WithCompanions(e.ID) {
+		c.byID.Delete(id)
+	}
 }
 
 func (c *Catalogue) setDead(e *entry) {
-	c.dead.Store(e.ID, e)
-	c.dead.Store(topology.PositionsTopic(e.ID), e)
+	for _, id := range topology.WithCompanions(e.ID) {
+		c.dead.Store(id, e)
+	}
 }
 
 func (c *Catalogue) deadEntry(id uuid.UUID) *entry {

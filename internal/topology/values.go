@@ -37,6 +37,20 @@ func (l LogID) Positions() LogID {
 	return LogID{Topic: PositionsTopic(l.Topic), Partition: l.Partition}
 }
 
+// ProducersTopic returns the ID of the logs that hold snapshots of a topic's producer state.
+func ProducersTopic(topic uuid.UUID) uuid.UUID { return uuid.NewSHA1(topic, []byte("producers")) }
+
+// Producers returns the log that holds snapshots of l's producer state.
+func (l LogID) Producers() LogID {
+	return LogID{Topic: ProducersTopic(l.Topic), Partition: l.Partition}
+}
+
+// WithCompanions returns a topic's ID, followed by those of the internal logs that share its layout
+// and lifetime.
+func WithCompanions(topic uuid.UUID) []uuid.UUID {
+	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic)}
+}
+
 // Replica is one member of a generation: the broker and the disk it votes and acknowledges with (O12).
 type Replica struct {
 	Ordinal Ordinal   `json:"ordinal"`

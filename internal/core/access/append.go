@@ -25,7 +25,11 @@ func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendReque
 	if !ops.has(core.OpWrite) {
 		return core.AppendResult{}, a.g.deny(c, core.OpWrite, core.ResourceTopic, r.Topic)
 	}
-	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, r); err != nil {
+	var patience time.Duration
+	if r.Stream != nil { // waiting slows its connection down
+		patience = r.Stream.MemoryWait
+	}
+	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, max(int(r.BodyBytes), len(r.Batches)), patience); err != nil {
 		return core.AppendResult{}, err
 	}
 	if ops.has(core.OpCreate) || !a.g.cfg.AutoCreate || r.MustExist || r.TopicID != uuid.Nil {
@@ -40,16 +44,47 @@ func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendReque
 	return res, err
 }
 
-// admit charges r to the produce quota. A pipelined append waits as long as it would for memory,
-// which slows its connection down.
-func (a appender) admit(ctx context.Context, c core.Caller, perSecond int64, r *core.AppendRequest) error {
+// admit charges size bytes to the produce quota, and waits up to patience for it.
+func (a appender) admit(ctx context.Context, c core.Caller, perSecond int64, size int, patience time.Duration) error {
 	for waited := time.Duration(0); ; {
-		delay := a.g.produced.admit(c, perSecond, max(int(r.BodyBytes), len(r.Batches)))
+		delay := a.g.produced.admit(c, perSecond, size)
 		if delay == 0 {
 			return nil
 		}
-		if waited += delay; r.Stream == nil || waited > r.Stream.MemoryWait || !wait.Sleep(ctx, delay) {
+		if waited += delay; waited > patience || !wait.Sleep(ctx, delay) {
 			return a.g.produced.throttled(delay)
 		}
 	}
+}
+
+// maxQuotaWait bounds how long the produce quota delays AppendBatches.
+const maxQuotaWait = 30 * time.Second
+
+// AppendBatches throttles as Kafka does. The request that exceeds the quota succeeds and reports a
+// delay, and the next request waits for it.
+func (a appender) AppendBatches(ctx context.Context, c core.Caller, r *core.BatchesRequest) (core.PendingBatches, error) {
+	gr, err := a.g.grantsOf(c)
+	if err != nil {
+		return nil, err
+	}
+	var denied error
+	size := 0
+	for i := range r.Batches {
+		b := &r.Batches[i]
+		if i == 0 || b.Topic != r.Batches[i-1].Topic {
+			denied = nil
+			if !gr.on(core.ResourceTopic, b.Topic).has(core.OpWrite) {
+				denied = a.g.deny(c, core.OpWrite, core.ResourceTopic, b.Topic)
+			}
+		}
+		if denied != nil {
+			b.Err = denied
+		}
+		size += len(b.Bytes)
+	}
+	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, size, maxQuotaWait); err != nil {
+		return nil, err
+	}
+	r.Throttle = a.g.produced.admit(c, gr.quota.ProduceBytesPerSecond, 0)
+	return a.next.AppendBatches(ctx, c, r)
 }

@@ -17,6 +17,7 @@ import (
 // leaderLog is a log that this broker leads from an offset on, whether or not it holds what is below.
 type leaderLog struct {
 	*data.Store
+	fixture.LocalOnly
 	begin  topology.Offset
 	opened *bool // it is open for replication
 }
@@ -68,7 +69,7 @@ func TestNothingIsKnownBeforeTheLogIsWhole(t *testing.T) {
 			}
 			store.SetHighWatermark(log, 4)
 			opened := false
-			logs := leaderLog{store, 4, &opened} // offsets below 4 were written by others
+			logs := leaderLog{Store: store, begin: 4, opened: &opened} // offsets below 4 were written by others
 			gen := topology.GenerationID{Version: 3}
 			var tasks []func(context.Context)
 			p := NewSequences(logs, func(f func(context.Context)) bool { tasks = append(tasks, f); return true }, 100, zerolog.Nop())
@@ -166,7 +167,7 @@ func TestWhatIsLostIsNotWaitedFor(t *testing.T) {
 	}
 	write(1, 0)
 	opened := true
-	logs := lostPart{leaderLog{store, 50, &opened}, 1, 50}
+	logs := lostPart{leaderLog{Store: store, begin: 50, opened: &opened}, 1, 50}
 	gen := topology.GenerationID{Version: 3}
 	for i, when := range []string{"at the end", "with a record behind it"} {
 		if i > 0 {
@@ -238,7 +239,7 @@ func TestKeysThatComeWhileTheyAreReadCount(t *testing.T) {
 	}
 	store.SetHighWatermark(log, 5)
 	opened := true
-	logs := &lateFill{leaderLog{store, 4, &opened}, func() {
+	logs := &lateFill{leaderLog{Store: store, begin: 4, opened: &opened}, func() {
 		if err := store.Fill(log, batches[:4]); err != nil {
 			t.Error(err)
 		}

@@ -1,6 +1,7 @@
 package dedup
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 )
 
 // LogReader reads the local logs and reports which of their records are missing after a failover.
+// It also keeps the snapshots that shorten those reads.
 type LogReader interface {
 	// Info returns the bounds of a log.
 	Info(log topology.LogID) data.LogInfo
@@ -26,6 +28,13 @@ type LogReader interface {
 	Begin(log topology.LogID) (topology.Offset, bool)
 	// Lost returns the end of the range at the given offset that no broker holds any more (P4).
 	Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool)
+
+	// ReadRemote reads committed, contiguous batches from another broker, if one has them.
+	ReadRemote(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	// SaveSnapshot stores the producer state of a log where its later leaders find it.
+	SaveSnapshot(ctx context.Context, log topology.LogID, snapshot []byte) error
+	// LatestSnapshot returns the last saved snapshot, or nil.
+	LatestSnapshot(ctx context.Context, log topology.LogID) ([]byte, error)
 }
 
 // beginOf returns the end of the previous leaders' writes, which a scan must reach. It fails with

@@ -3,13 +3,15 @@ package dedup
 import (
 	"encoding/binary"
 	"math/rand/v2"
+
+	"github.com/skeinmq/skein/internal/core"
 )
 
 // The high bits of a producer ID keep the three kinds apart. All IDs are positive.
 const (
-	brokerIDBit = 1 << 62      // forwarded batches
-	keyIDBit    = 1 << 61      // derived from an idempotency key; brokerIDBit is clear
-	MaxClientID = keyIDBit - 1 // clients use 1 to MaxClientID
+	brokerIDBit = 1 << 62            // forwarded batches
+	keyIDBit    = 1 << 61            // derived from an idempotency key; brokerIDBit is clear
+	MaxClientID = core.MaxProducerID // clients use 1 to MaxClientID
 )
 
 // IsBrokerID reports whether id came from NewBrokerID.

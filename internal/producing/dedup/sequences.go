@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,11 +36,15 @@ var (
 	ErrBehind  = fmt.Errorf("%w: earlier records are still pending", topology.ErrUnavailable)
 	ErrGap     = fmt.Errorf("%w: earlier records are missing", topology.ErrUnavailable)
 	ErrStale   = fmt.Errorf("%w: the write attempt is older than the deduplication window", topology.ErrOutcomeUnknown)
+
+	ErrOldEpoch    = fmt.Errorf("%w: its epoch has ended", ErrStale)
+	ErrUnconfirmed = fmt.Errorf("%w: the producer is unknown here; resend its oldest unacknowledged batch", topology.ErrUnavailable)
 )
 
 // Sequences remembers each producer's latest batches per log, so that a repeated batch is stored
 // once. Appended and Truncate keep it current on leaders and followers. Writes that this
-// incarnation did not see are loaded from the log's tail. It is safe for concurrent use.
+// incarnation did not see are loaded from a snapshot and the log's tail. It is safe for concurrent
+// use.
 type Sequences struct {
 	logs  LogReader
 	start func(func(context.Context)) bool
@@ -57,8 +62,16 @@ type Sequences struct {
 type producerTable struct {
 	producers map[int64]*producer
 	loadedFor topology.Version // generation for which the tail has been loaded
-	reading   bool
-	from, to  topology.Offset // every batch in this range was observed
+	loading   chan struct{}    // closed when the running load ends; nil if there is none
+	cuts      int              // counts truncations, which invalidate a running load
+	from, to  topology.Offset  // every batch in this range was observed or loaded
+	// blindBelow is the end of the last range that could not be loaded, for example after retention.
+	// A producer whose last known batch is older may have written more.
+	blindBelow topology.Offset
+
+	saving    bool  // a snapshot is being written
+	unsaved   int64 // bytes of log since the last snapshot
+	savedSize int64 // of that snapshot
 }
 
 // producer is the state of one producer ID in one log.
@@ -70,6 +83,10 @@ type producer struct {
 	next    int32         // sequence that follows the last batch
 	batches []StoredBatch // oldest first, of this epoch
 	seen    time.Time
+
+	// offered is the lowest sequence without a known predecessor that generation offeredIn received.
+	offered   int32
+	offeredIn topology.Version
 }
 
 // Batch identifies a record batch by its producer.
@@ -79,11 +96,15 @@ type Batch struct {
 	Sequence   int32
 	Records    int32
 	digest     uint32 // content hash; only for IDs from KeyID
+	// Pipelined means that the producer may have earlier requests in flight, and starts each epoch at
+	// sequence 0.
+	Pipelined bool
 }
 
-// BatchOf returns the identity of the batch with header h.
+// BatchOf returns the identity of the batch with header h. It counts offsets, because compaction
+// removes records.
 func BatchOf(h recordbatch.Header) Batch {
-	p := Batch{ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence, Records: h.Records}
+	p := Batch{ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence, Records: h.LastOffsetDelta + 1}
 	if IsKeyID(p.ProducerID) {
 		p.digest = h.Digest() // the checksum would not do, because the leader rewrites it
 	}
@@ -105,6 +126,7 @@ type StoredBatch struct {
 	majority     bool            // known to be on a quorum
 	Base         topology.Offset // if stored
 	Version      topology.Version
+	AppendTime   int64                 // ms
 	gen          topology.GenerationID // the generation that admitted it, until stored
 }
 
@@ -120,7 +142,7 @@ func NewSequences(logs LogReader, start func(func(context.Context)) bool, most i
 // means that an earlier attempt may have stored the batch, so the log's tail must be loaded first.
 //
 // It fails with ErrPending (an attempt is in progress), ErrBehind (the tail is loading), ErrGap,
-// ErrStale or core.ErrKeyReused.
+// ErrStale, ErrOldEpoch, ErrUnconfirmed or core.ErrKeyReused.
 func (p *Sequences) Admit(log topology.LogID, c Batch, gen topology.GenerationID, again bool) (*StoredBatch, error) {
 	s, err := p.decide(log, c, gen, again, nil)
 	if errors.Is(err, errNeedSnapshot) {
@@ -148,14 +170,16 @@ func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationI
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.table(log)
-	if again && !p.ensureLoaded(log, t, gen) {
+	if again && !p.ensureLoaded(log, t, gen.Version) {
 		return nil, ErrBehind
 	}
 	pr := p.touch(t, c.ProducerID)
 	pr.forgetOthers(gen)
 	switch {
 	case c.Epoch < pr.epoch:
-		return nil, ErrStale
+		return nil, ErrOldEpoch
+	case c.Epoch > pr.epoch && c.Pipelined && c.Sequence != 0 && pr.isCurrent():
+		return nil, ErrGap
 	case c.Epoch > pr.epoch:
 		pr.beginEpoch(c.Epoch, c.Sequence)
 	}
@@ -180,15 +204,50 @@ func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationI
 		pr.drop(func(o *StoredBatch) bool { return o.seq == c.Sequence })
 		break
 	}
-	switch {
-	case len(pr.batches) == 0 || c.Sequence == pr.next:
-	case isAfter(c.Sequence, pr.next):
-		return nil, ErrGap
-	default:
-		return nil, ErrStale
+	if err := pr.checkNew(c, gen.Version); err != nil {
+		return nil, err
 	}
 	pr.add(StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, gen: gen})
 	return nil, nil
+}
+
+// isCurrent reports whether the history ends with the producer's last batch.
+func (pr *producer) isCurrent() bool {
+	n := len(pr.batches)
+	return n > 0 && (!pr.batches[n-1].stored || pr.batches[n-1].Base >= pr.table.blindBelow)
+}
+
+// checkNew returns nil if c, which is no known duplicate, may be the producer's next batch.
+//
+// A forgotten producer must be able to continue at any sequence. But a pipelined batch looks the
+// same when it has overtaken a first batch that was rejected, here or by another broker, and
+// accepting it would lose that one. So it is rejected once. The client then resends in order, and
+// the lowest sequence is accepted when it arrives again.
+func (pr *producer) checkNew(c Batch, gen topology.Version) error {
+	switch {
+	case len(pr.batches) == 0:
+	case c.Sequence == pr.next:
+		return nil
+	case !isAfter(c.Sequence, pr.next):
+		return ErrStale
+	case pr.isCurrent() || IsBrokerID(pr.id):
+		return ErrGap
+	}
+	switch {
+	case !c.Pipelined:
+		return nil
+	case c.Sequence == 0:
+		pr.offered, pr.offeredIn = 0, gen
+		return nil
+	case pr.table.to == 0: // the log was never written, so no producer was forgotten
+		return ErrGap
+	case pr.offeredIn != gen || isAfter(pr.offered, c.Sequence):
+		pr.offered, pr.offeredIn = c.Sequence, gen
+		return ErrUnconfirmed
+	case c.Sequence != pr.offered:
+		return ErrGap
+	}
+	return nil
 }
 
 // fate is the state of an admitted batch.
@@ -211,7 +270,7 @@ func (s *StoredBatch) fate(gen topology.GenerationID, seen *logSnapshot) fate {
 		return fatePending // admitted by gen; forgetOthers dropped the rest
 	}
 	end := s.Base + topology.Offset(s.records)
-	if s.Version < gen.Version {
+	if s.Version < gen.Version && end > seen.info.Start {
 		if end > seen.info.End || !seen.within(s, end) {
 			return fateGone
 		}
@@ -292,29 +351,41 @@ func (p *Sequences) Appended(log topology.LogID, h recordbatch.Header) {
 		t.from = h.BaseOffset // earlier batches were missed
 	}
 	t.to = h.Next()
+	t.unsaved += int64(h.Size())
 	if h.ProducerID > 0 {
-		p.touch(t, h.ProducerID).observe(BatchOf(h), h)
+		p.touch(t, h.ProducerID).observe(loggedBatchOf(h))
 	}
 }
 
-// observe records a stored batch of this producer.
-func (pr *producer) observe(c Batch, h recordbatch.Header) {
-	if c.Epoch < pr.epoch {
+func loggedBatchOf(h recordbatch.Header) loggedBatch {
+	c := BatchOf(h)
+	return loggedBatch{c.ProducerID, c.Epoch, c.Sequence, c.Records, c.digest, h.BaseOffset, h.Version, h.AppendTime(), false}
+}
+
+// observe records a stored batch. The history stays in offset order, followed by the batches that
+// are admitted but not stored.
+func (pr *producer) observe(b loggedBatch) {
+	if b.Epoch < pr.epoch {
 		return
 	}
-	if c.Epoch > pr.epoch {
-		pr.beginEpoch(c.Epoch, 0)
+	if b.Epoch > pr.epoch {
+		pr.beginEpoch(b.Epoch, 0)
 	}
-	for i := range pr.batches {
-		if s := &pr.batches[i]; s.seq == c.Sequence && s.records == c.Records {
-			s.stored, s.Base, s.Version = true, h.BaseOffset, h.Version
-			return
-		}
+	// An earlier generation's unstored batches will never be stored.
+	pr.drop(func(s *StoredBatch) bool { return !s.stored && s.gen.Version < b.Version })
+	i := len(pr.batches)
+	for i > 0 && (!pr.batches[i-1].stored || pr.batches[i-1].Base >= b.Base) {
+		i--
 	}
-	if len(pr.batches) > 0 && c.Sequence != pr.next && !isAfter(c.Sequence, pr.next) {
-		return // older than the history
+	if i == len(pr.batches) || pr.batches[i].seq != b.Sequence || pr.batches[i].records != b.Records {
+		pr.batches = slices.Insert(pr.batches, i, StoredBatch{seq: b.Sequence, records: b.Records, digest: b.Digest, added: pr.seen})
 	}
-	pr.add(StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, stored: true, Base: h.BaseOffset, Version: h.Version})
+	s := &pr.batches[i]
+	s.stored, s.Base, s.Version, s.AppendTime = true, b.Base, b.Version, b.AppendTime
+	s.majority = s.majority || b.Committed
+	pr.trim()
+	last := &pr.batches[len(pr.batches)-1]
+	pr.next = nextSequence(last.seq, last.records)
 }
 
 // Truncate forgets the batches that extend beyond the new end of a log (F15).
@@ -325,6 +396,7 @@ func (p *Sequences) Truncate(log topology.LogID, end topology.Offset) {
 	if t == nil {
 		return
 	}
+	t.cuts++
 	t.to = min(t.to, end)
 	t.from = min(t.from, end)
 	for _, pr := range t.producers {

@@ -50,7 +50,7 @@ func (p *Sequences) sweep() {
 	p.clients.forgetOld()
 	p.keys.forgetOld()
 	for log, t := range p.tables {
-		if len(t.producers) == 0 && !t.reading {
+		if len(t.producers) == 0 && t.loading == nil {
 			delete(p.tables, log)
 		}
 	}
@@ -108,12 +108,12 @@ func (a *lru) forget(at *list.Element) {
 
 // beginEpoch discards the history.
 func (pr *producer) beginEpoch(epoch int16, next int32) {
-	pr.epoch, pr.next, pr.batches = epoch, next, nil
+	pr.epoch, pr.next, pr.batches, pr.offeredIn = epoch, next, nil, 0
 }
 
 // trim drops the oldest batches above the limit. For a pipeline it also drops all but a few of
-// those that are too old to be retried. A client may retry indefinitely, but sends one request at a
-// time.
+// those that are too old to be retried. A client may retry indefinitely, but has at most
+// MaxInFlight batches unacknowledged.
 func (pr *producer) trim() {
 	most := clientHistory
 	if IsBrokerID(pr.id) {

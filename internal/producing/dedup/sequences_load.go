@@ -6,121 +6,151 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ensureLoaded reports whether the log's tail is loaded for gen. If not, it starts loading, and the
+const (
+	// tailBytes is the least amount that is scanned of a log without a snapshot, regardless of age.
+	tailBytes = 32 << 20
+	// maxRemoteScan is the most offsets of a log without a snapshot that are read from other brokers.
+	// A longer log waits for repair (P6).
+	maxRemoteScan = 1 << 20
+)
+
+// Load starts to load the state that Admit needs in gen. It returns a channel that closes when the
+// attempt ends, or nil if there is nothing to wait for.
+func (p *Sequences) Load(log topology.LogID, gen topology.Version) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.table(log); !p.ensureLoaded(log, t, gen) {
+		return t.loading
+	}
+	return nil
+}
+
+// ensureLoaded reports whether the state is loaded for gen. If not, it starts loading, and the
 // caller retries. p.mu must be held.
-func (p *Sequences) ensureLoaded(log topology.LogID, t *producerTable, gen topology.GenerationID) bool {
-	if t.loadedFor == gen.Version {
+func (p *Sequences) ensureLoaded(log topology.LogID, t *producerTable, gen topology.Version) bool {
+	if t.loadedFor >= gen {
 		return true
 	}
-	if !t.reading {
-		t.reading = p.start(func(ctx context.Context) { p.load(ctx, log, t, gen) })
+	if t.loading == nil {
+		l := &loader{logs: p.logs, log: log, from: t.from, to: t.to, cuts: t.cuts}
+		if p.start(func(ctx context.Context) { p.load(ctx, l, t, gen) }) {
+			t.loading = make(chan struct{})
+		}
 	}
 	return false
 }
 
-// observed reports whether Appended saw every batch in a range, as on a follower that became
-// leader.
-func (p *Sequences) observed(t *producerTable, begin, end topology.Offset) bool {
+// load runs l and merges its result into t, which has kept observing appends.
+func (p *Sequences) load(ctx context.Context, l *loader, t *producerTable, gen topology.Version) {
+	err := l.run(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return t.from <= begin && t.to >= end
+	close(t.loading)
+	t.loading = nil
+	if err != nil || t.cuts != l.cuts || t.from > l.end {
+		p.log.Debug().Err(err).Stringer("log", l.log).Msg("cannot load producer state yet")
+		return
+	}
+	for _, pr := range t.producers { // the snapshot supersedes what was observed below its end
+		pr.batches = slices.DeleteFunc(pr.batches, func(s StoredBatch) bool { return s.stored && s.Base < l.state.End })
+	}
+	for _, b := range l.state.batches {
+		p.touch(t, b.ProducerID).observe(b)
+	}
+	t.from, t.to, t.loadedFor = 0, max(t.to, l.end), gen
+	t.blindBelow = max(t.blindBelow, l.state.BlindBelow)
+	t.unsaved = max(t.unsaved, l.scanned)
 }
 
-// load scans the tail of a log into t.
-func (p *Sequences) load(ctx context.Context, log topology.LogID, t *producerTable, gen topology.GenerationID) {
-	begin, end, err := p.tail(log)
-	var heads []recordbatch.Header
-	if err == nil && !p.observed(t, begin, end) {
-		heads, err = p.readTail(ctx, log, begin, end)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	t.reading = false
+// loader reads the producer state that a table lacks, without holding its lock.
+type loader struct {
+	logs     LogReader
+	log      topology.LogID
+	from, to topology.Offset // of the table when the load began
+	cuts     int             // likewise
+
+	state   producerSnapshot // the latest snapshot, extended by the scanned batches
+	end     topology.Offset  // of the scan; may be above the high watermark
+	scanned int64            // bytes
+}
+
+func (l *loader) run(ctx context.Context) error {
+	led, err := beginOf(l.logs, l.log)
 	if err != nil {
-		p.log.Debug().Err(err).Stringer("topic", log.Topic).Int32("partition", int32(log.Partition)).
-			Msg("cannot load producer state from the log yet")
-		return
+		return err
 	}
-	for _, h := range heads {
-		p.touch(t, h.ProducerID).merge(h)
+	info := l.logs.Info(l.log)
+	l.end = max(info.End, led) // a new leader may lack the end of its predecessor's writes (P2)
+	if l.observed(0) {
+		return nil
 	}
-	t.loadedFor = gen.Version
-}
-
-// merge inserts a batch from the log into the history, in sequence order.
-func (pr *producer) merge(h recordbatch.Header) {
-	c := BatchOf(h)
-	if c.Epoch != pr.epoch || len(pr.batches) == 0 {
-		pr.observe(c, h)
-		return
+	saved, err := l.logs.LatestSnapshot(ctx, l.log)
+	if err != nil {
+		return err
 	}
-	i := len(pr.batches)
-	for i > 0 && !isAfter(c.Sequence, pr.batches[i-1].seq) {
-		if i--; pr.batches[i].seq == c.Sequence {
-			pr.observe(c, h)
-			return
+	// Recovery from a lost majority can leave a log shorter than its snapshot.
+	if s, err := decodeSnapshot(saved); err == nil && s.End <= l.end {
+		l.state = s
+		if s.End < info.Start && !l.observed(s.End) {
+			l.state.BlindBelow = info.Start
 		}
+		return l.scan(ctx, max(s.End, info.Start), true)
 	}
-	pr.batches = slices.Insert(pr.batches, i, StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, added: pr.seen, stored: true, Base: h.BaseOffset, Version: h.Version})
-	pr.trim()
-	last := &pr.batches[len(pr.batches)-1]
-	pr.next = nextSequence(last.seq, last.records)
-}
 
-// tailBytes is the least amount of log that is scanned, regardless of age. It covers client retries
-// after a long outage.
-const tailBytes = 32 << 20
-
-// tail returns the offsets that must be known before a batch is declared new: the last producerTail
-// by the leaders' clocks, and at least tailBytes. It includes batches above the high watermark.
-func (p *Sequences) tail(log topology.LogID) (begin, end topology.Offset, err error) {
-	info := p.logs.Info(log)
-	from, err := p.logs.OffsetForTime(log, time.Now().Add(-producerTail))
+	// Without a snapshot, scan the last producerTail by the leaders' clocks, and at least tailBytes.
+	begin, err := l.logs.OffsetForTime(l.log, time.Now().Add(-producerTail))
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	if n := info.End - info.Start; n > 0 && info.Bytes > 0 {
-		from = min(from, info.End-topology.Offset(float64(n)*min(1, tailBytes/float64(info.Bytes))))
+		begin = min(begin, info.End-topology.Offset(float64(n)*min(1, tailBytes/float64(info.Bytes))))
 	}
-	led, err := beginOf(p.logs, log)
-	if err != nil {
-		return 0, 0, err
-	}
-	// A new leader may lack the end of its predecessor's writes (P2). The scan must include it.
-	return max(tailFrom(from, info.End), info.Start), max(info.End, led), nil
+	begin = max(tailFrom(begin, info.End), info.Start)
+	l.state.BlindBelow = begin
+	return l.scan(ctx, begin, begin == info.Start && l.end-begin <= maxRemoteScan)
 }
 
-// readTail returns the headers of the batches with a producer ID in a range, oldest first.
-func (p *Sequences) readTail(ctx context.Context, log topology.LogID, next, to topology.Offset) ([]recordbatch.Header, error) {
-	var heads []recordbatch.Header
+// observed reports whether the table has every batch from an offset on, as on a follower that
+// became leader.
+func (l *loader) observed(begin topology.Offset) bool { return l.from <= begin && l.to >= l.end }
+
+// scan adds the batches from an offset on. If remote is set, it reads gaps from other brokers.
+func (l *loader) scan(ctx context.Context, next topology.Offset, remote bool) error {
 	var buf []byte
-	for {
-		if next = skipLost(p.logs, log, next); next >= to {
-			return heads, nil
+	for next < l.end && !l.observed(next) {
+		if to := skipLost(l.logs, l.log, next); to > next {
+			next, l.state.BlindBelow = to, to
+			continue
 		}
-		var res data.ReadResult
-		var err error
-		res, buf, err = p.logs.ReadTo(log, next, to, scanBytes, buf)
+		res, grown, err := l.logs.ReadTo(l.log, next, l.end, scanBytes, buf)
+		missing := func() bool { return len(res.Chunks) == 0 || res.Chunks[0].Header.BaseOffset > next }
+		fetched := remote && missing()
+		if fetched {
+			res, grown, err = l.logs.ReadRemote(ctx, l.log, next, l.end, scanBytes, grown)
+		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return nil, err
+			return err
 		}
-		for i := range res.Chunks {
-			h := &res.Chunks[i].Header
-			if h.BaseOffset > next {
-				return nil, topology.ErrUnavailable // a gap is being repaired (P6)
-			}
-			next = h.Next()
-			if h.ProducerID > 0 {
-				heads = append(heads, *h)
-			}
+		if missing() {
+			return topology.ErrUnavailable // a gap is being repaired (P6)
 		}
-		if res.Next > next || len(res.Chunks) == 0 {
-			return nil, topology.ErrUnavailable
+		buf = grown
+		for _, c := range res.Chunks {
+			if c.Header.BaseOffset > next {
+				break
+			}
+			next = c.Header.Next()
+			l.scanned += int64(c.Header.Size())
+			if b := loggedBatchOf(c.Header); b.ProducerID > 0 {
+				b.Committed = fetched
+				l.state.batches = append(l.state.batches, b)
+			} else if time.Since(time.UnixMilli(b.AppendTime)) > producerAge { // compaction may have removed its ID
+				l.state.BlindBelow = next
+			}
 		}
 	}
+	return nil
 }

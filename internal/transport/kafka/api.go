@@ -16,6 +16,7 @@ func supportedAPIs(cfg *Config) []api {
 		groupAPI{cfg}.apis(),
 		groupAdminAPI{cfg}.apis(),
 		groupOffsetAPI{cfg}.apis(),
+		produceAPI{cfg}.apis(),
 		metadataAPI{cfg}.apis(),
 		logAPI{cfg}.apis(),
 		saslAPI{cfg}.apis(),

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
 // Metrics are shared by the Kafka listeners of a broker.
@@ -10,12 +11,14 @@ type Metrics struct {
 	connections prometheus.Gauge
 	rejected    prometheus.Counter
 	requests    *prometheus.CounterVec
+	produced    *ingest.Counters
 }
 
 // NewMetrics registers the metrics with r, which may be nil.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	with := promauto.With(r)
 	m := &Metrics{
+		produced:    ingest.NewCounters(r, "kafka"),
 		connections: with.NewGauge(prometheus.GaugeOpts{Name: "skein_kafka_connections", Help: "Open Kafka connections."}),
 		rejected: with.NewCounter(prometheus.CounterOpts{
 			Name: "skein_kafka_rejected_connections_total",

@@ -1,0 +1,208 @@
+package producing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// queueTimeout bounds the topic lookups, memory waits and decompression of one AppendBatches.
+	queueTimeout = 15 * time.Second
+	// producerStateWait is how long a request waits for a log's producer state to load. A rejection
+	// would cost the client a backoff and a metadata refresh on its first write to every new leader.
+	producerStateWait = time.Second
+)
+
+// batchesCall is the state of one AppendBatches call. The broker never forwards or retries its
+// batches, since that could reorder them with those of the client's next request.
+type batchesCall struct {
+	p        *Producer
+	caller   core.Caller
+	req      *core.BatchesRequest
+	deadline time.Time
+
+	queued  []*batch // batch.index is the position in req.Batches
+	bytes   int64    // encoded size of queued
+	results inbound
+}
+
+// AppendBatches implements core.Appender.
+func (p *Producer) AppendBatches(ctx context.Context, caller core.Caller, req *core.BatchesRequest) (core.PendingBatches, error) {
+	if p.closing.Load() {
+		return nil, topology.ErrShuttingDown
+	}
+	c := &batchesCall{p: p, caller: caller, req: req, deadline: time.Now().Add(queueTimeout), queued: make([]*batch, 0, len(req.Batches))}
+	if err := c.validate(ctx); err != nil {
+		for _, rb := range c.queued {
+			rb.sealed.Release()
+		}
+		return nil, err
+	}
+	c.awaitProducerState(ctx)
+	c.results = inbound{here: make(chan struct{}), results: make([]batchResult, len(req.Batches)), left: len(c.queued)}
+	req.Reserved -= c.bytes
+	// Adjacent batches of a range join one group commit.
+	slices.SortStableFunc(c.queued, func(a, b *batch) int { return cmp.Compare(a.dest.start, b.dest.start) })
+	p.cfg.Coalescer.putSealed(c.queued)
+	return c, nil
+}
+
+// validate adds each batch to c.queued or sets its error. A lack of memory fails the whole request.
+func (c *batchesCall) validate(ctx context.Context) error {
+	co := c.p.cfg.Coalescer
+	d := inspectors.Get().(*recordbatch.Decoder)
+	defer freeInspector(d)
+	scratch := recordList{workspace: &co.workspace}
+	defer scratch.release()
+	limits := recordbatch.Limits{Unpacked: c.p.maxUnpacked(), Timestamp: recordjson.MaxTimestamp, Reserve: func(n int) error {
+		if time.Until(c.deadline) < 0 {
+			return fmt.Errorf("%w: the request was not validated within %s", topology.ErrBusy, queueTimeout)
+		}
+		return scratch.reserve(ctx, int64(n))
+	}}
+	var name string
+	var topic topology.Topic
+	var topicErr error
+	for i := range c.req.Batches {
+		b := &c.req.Batches[i]
+		if b.Err != nil {
+			continue
+		}
+		if b.Topic != name || name == "" {
+			name = b.Topic
+			topic, topicErr = c.findTopic(ctx, name)
+			limits.Record, limits.Keyed = c.p.cfg.Topics.EffectiveMaxRecordBytes(topic), topic.Config.Compacts()
+		}
+		if b.Err = topicErr; b.Err == nil {
+			b.Err = c.add(i, &topic, d, limits)
+		}
+		if errors.Is(b.Err, topology.ErrBusy) {
+			return b.Err
+		}
+		if more := c.bytes - c.req.Reserved; more > 0 { // transcoding can enlarge a batch
+			if err := co.budget.Wait(ctx, more, workspaceWait); err != nil {
+				return err
+			}
+			c.req.Reserved += more
+		}
+	}
+	return nil
+}
+
+// findTopic returns an existing topic, and asks the other brokers if it is unknown here.
+func (c *batchesCall) findTopic(ctx context.Context, name string) (topology.Topic, error) {
+	t, err := lookupTopic(c.p.cfg.Topics, name)
+	if err == nil && t.ID == uuid.Nil {
+		ctx, cancel := context.WithDeadline(ctx, c.deadline)
+		defer cancel()
+		err = ensureTopic(ctx, c.p.cfg.Topics, &t, true)
+	}
+	return t, err
+}
+
+// add validates batch i of the request and appends it to c.queued.
+func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, limits recordbatch.Limits) error {
+	b := &c.req.Batches[i]
+	if b.Partition < 0 || int(b.Partition) >= t.Partitions {
+		return fmt.Errorf("%w: %s has no partition %d", topology.ErrUnknownTopic, t.Name, b.Partition)
+	}
+	dest := destinationIn(t, b.Partition)
+	route, ok := c.p.cfg.Coalescer.cfg.Router.Route(dest.start)
+	if !ok || !route.Here || route.Sealed {
+		return errNotHere
+	}
+	spare := memory.NewBuffer()
+	defer spare.Release()
+	in, err := d.Import(spare.Bytes, b.Bytes, limits)
+	if err != nil {
+		return err
+	}
+	h := &in.Header
+	// Some clients without idempotence send producer ID 0.
+	sequenced := h.ProducerID > 0
+	if sequenced && (h.ProducerID > core.MaxProducerID || h.ProducerEpoch < 0 || h.BaseSequence < 0) {
+		return fmt.Errorf("%w: producer id %d, epoch %d or sequence %d is out of range", recordbatch.ErrCorrupt, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+	}
+	rb := &batch{
+		dest: &dest, records: int(h.Records), bytes: in.RecordBytes, sequenced: sequenced, inDoubt: sequenced,
+		pipelined: true, from: &c.results, index: i, sentFor: route.Generation.Version,
+	}
+	if in.Transcoded == nil {
+		rb.sealed = c.req.Buffer.View(b.Bytes)
+	} else {
+		spare.Retain()
+		rb.sealed, spare.Bytes = spare, in.Transcoded
+	}
+	if sequenced && c.caller.Principal != "" {
+		recordbatch.SetProducer(rb.sealed.Bytes, dedup.ScopeProducerID(c.caller.Principal, h.ProducerID), h.ProducerEpoch, h.BaseSequence)
+	}
+	c.queued = append(c.queued, rb)
+	c.bytes += int64(len(rb.sealed.Bytes))
+	return nil
+}
+
+// awaitProducerState loads the producer state of the request's logs concurrently. The pipeline
+// rejects the batches of a log that takes longer.
+func (c *batchesCall) awaitProducerState(ctx context.Context) {
+	var loads []<-chan struct{}
+	for _, rb := range c.queued {
+		if !rb.sequenced {
+			continue
+		}
+		if done := c.p.cfg.Coalescer.sequences.Load(rb.dest.log, rb.sentFor); done != nil {
+			loads = append(loads, done)
+		}
+	}
+	if len(loads) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, producerStateWait)
+	defer cancel()
+	for _, done := range loads {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Wait implements core.PendingBatches.
+func (c *batchesCall) Wait(ctx context.Context) {
+	if len(c.queued) == 0 {
+		return
+	}
+	unfinished := c.p.waitDone(ctx, nil, c.results.here)
+	for _, rb := range c.queued {
+		b := &c.req.Batches[rb.index]
+		switch {
+		case unfinished != nil:
+			b.Err = unfinished
+		case rb.err == nil:
+			b.Offset, b.Version, b.Duplicate = rb.base, rb.version, rb.duplicate
+			b.LogStart = c.p.cfg.Coalescer.cfg.Logs.Info(rb.dest.log).Start
+			b.AppendTime = cmp.Or(rb.appendTime, core.NoTimestamp)
+		case errors.Is(rb.err, dedup.ErrOldEpoch):
+			b.Err = core.ErrStaleEpoch
+		case errors.Is(rb.err, dedup.ErrStale):
+			b.Err = core.ErrStaleSequence
+		case errors.Is(rb.err, dedup.ErrGap):
+			b.Err = core.ErrSequenceGap
+		case errors.Is(rb.err, dedup.ErrPending):
+			b.Err = errRetryFailed(rb.err)
+		default:
+			b.Err = rb.err
+		}
+	}
+}

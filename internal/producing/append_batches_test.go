@@ -1,0 +1,60 @@
+package producing
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/producing/fixture"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// queueBatches queues a batch of producer 1 for every partition, and returns a wait for the results.
+func (d *testProducer) queueBatches(t *testing.T, principal string, sequence int32) func() []core.PartitionBatch {
+	t.Helper()
+	r := &core.BatchesRequest{Buffer: memory.NewBuffer()}
+	defer r.Buffer.Release()
+	for p := range topology.Partition(fixture.TopicA.Partitions) {
+		var b recordbatch.Builder
+		b.Reset(1)
+		b.Append(&recordbatch.Record{Value: []byte("v")})
+		r.Batches = append(r.Batches, core.PartitionBatch{Topic: fixture.TopicA.Name, Partition: p, Bytes: b.Seal(nil)})
+		recordbatch.SetProducer(r.Batches[p].Bytes, 1, 0, sequence)
+	}
+	pending, err := d.producer.AppendBatches(t.Context(), core.Caller{Principal: principal}, r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func() []core.PartitionBatch {
+		pending.Wait(t.Context())
+		return r.Batches
+	}
+}
+
+func TestAppendBatchesQueuesInOrder(t *testing.T) {
+	d, gate := newTestProducer(t, CoalescerConfig{}, nil), fixture.NewGate(t)
+	d.store.Before = gate.Before
+	waits := []func() []core.PartitionBatch{d.queueBatches(t, "", 0)}
+	if n := len(<-gate.Entered); n != fixture.TopicA.Partitions {
+		t.Fatalf("the group commit has %d batches, want the whole request", n)
+	}
+	gap := d.queueBatches(t, "", 9) // must not fail the batches behind it
+	waits = append(waits, d.queueBatches(t, "", 1), d.queueBatches(t, "", 2), d.queueBatches(t, "User:other", 0))
+	close(gate.Open)
+	for i, wait := range waits {
+		for _, b := range wait() {
+			if b.Err != nil || b.Offset != topology.Offset(i) {
+				t.Errorf("request %d, partition %d: offset %d, %v", i, b.Partition, b.Offset, b.Err)
+			}
+		}
+	}
+	if err := gap()[0].Err; !errors.Is(err, core.ErrSequenceGap) {
+		t.Errorf("after a gap: %v", err)
+	}
+	if n := len(gate.Entered); n != 1 {
+		t.Errorf("the queued requests took %d group commits, want 1", n)
+	}
+	fixture.Until(t, "all memory is released", func() bool { return d.budget.Used() == 0 && d.workspace.Used() == 0 })
+}

@@ -1,0 +1,121 @@
+package dedup
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// A snapshot is due after snapshotInterval bytes of log, or snapshotRatio times the size of the
+	// previous one if that is more. A log without a snapshot thus fits into tailBytes.
+	snapshotInterval = tailBytes / 2
+	snapshotRatio    = 64
+	// maxSnapshotBatches keeps a snapshot below 3 MiB.
+	maxSnapshotBatches = 1 << 16
+	snapshotFormat     = 1
+)
+
+// producerSnapshot is the producer state of a log below End. The fields of snapshotHeader and
+// loggedBatch, in order, are its stored format (docs/internals/formats.md).
+type producerSnapshot struct {
+	snapshotHeader
+	batches []loggedBatch // in offset order
+}
+
+type snapshotHeader struct {
+	Format     uint8
+	End        topology.Offset
+	BlindBelow topology.Offset // see producerTable
+}
+
+// loggedBatch is a batch with a producer ID that is in the log.
+type loggedBatch struct {
+	ProducerID int64
+	Epoch      int16
+	Sequence   int32
+	Records    int32
+	Digest     uint32
+	Base       topology.Offset
+	Version    topology.Version
+	AppendTime int64
+	Committed  bool // known to be on a quorum
+}
+
+func (s *producerSnapshot) encode() ([]byte, error) {
+	b, err := binary.Append(nil, binary.BigEndian, s.snapshotHeader)
+	if err != nil {
+		return nil, err
+	}
+	return binary.Append(b, binary.BigEndian, s.batches)
+}
+
+func decodeSnapshot(b []byte) (s producerSnapshot, err error) {
+	n, err := binary.Decode(b, binary.BigEndian, &s.snapshotHeader)
+	size := binary.Size(loggedBatch{})
+	if err != nil || s.Format != snapshotFormat || (len(b)-n)%size != 0 {
+		return producerSnapshot{}, errors.New("malformed producer snapshot")
+	}
+	s.batches = make([]loggedBatch, (len(b)-n)/size)
+	_, err = binary.Decode(b[n:], binary.BigEndian, s.batches)
+	return s, err
+}
+
+// Committed reports that a log, which this broker leads in gen, is on a quorum up to end. If a
+// snapshot is due and nothing follows end, it saves one in the background. A snapshot therefore
+// describes only committed batches, and stays valid in every later generation.
+func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topology.Offset) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.tables[log]
+	if t == nil || t.saving || t.to != end || t.unsaved < max(snapshotInterval, snapshotRatio*t.savedSize) || !p.ensureLoaded(log, t, gen) {
+		return
+	}
+	s, covered := p.capture(t), t.unsaved
+	t.saving = p.start(func(ctx context.Context) {
+		slices.SortFunc(s.batches, func(a, b loggedBatch) int { return cmp.Compare(a.Base, b.Base) })
+		b, err := s.encode()
+		if err == nil {
+			err = p.logs.SaveSnapshot(ctx, log, b)
+		}
+		if err != nil {
+			p.log.Debug().Err(err).Stringer("log", log).Msg("cannot save producer state")
+			covered = snapshotInterval / 16 // try again soon
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		t.saving, t.unsaved, t.savedSize = false, t.unsaved-covered, int64(len(b))
+	})
+}
+
+// capture copies the stored batches of the unexpired producers. It takes every producer's last
+// batch, then the one before, and so on, so that the size limit drops the least useful ones. p.mu
+// must be held.
+func (p *Sequences) capture(t *producerTable) producerSnapshot {
+	s := producerSnapshot{snapshotHeader: snapshotHeader{Format: snapshotFormat, End: t.to, BlindBelow: t.blindBelow}}
+	var live []*producer
+	for _, pr := range t.producers {
+		// pr.seen would not do, because loading a snapshot renews it.
+		oldest := time.Now().Add(-p.kind(pr.id).age).UnixMilli()
+		if slices.ContainsFunc(pr.batches, func(b StoredBatch) bool { return b.AppendTime >= oldest }) {
+			live = append(live, pr)
+		}
+	}
+	for depth := 1; len(live) > 0; depth++ {
+		for _, pr := range live {
+			if len(s.batches) == maxSnapshotBatches {
+				return s
+			}
+			if b := &pr.batches[len(pr.batches)-depth]; b.stored {
+				s.batches = append(s.batches, loggedBatch{pr.id, pr.epoch, b.seq, b.records, b.digest, b.Base, b.Version, b.AppendTime, true})
+			}
+		}
+		live = slices.DeleteFunc(live, func(pr *producer) bool { return len(pr.batches) == depth })
+	}
+	return s
+}

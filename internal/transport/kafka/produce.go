@@ -1,0 +1,150 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/ingest"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// produceAPI serves Produce and InitProducerId.
+type produceAPI struct{ cfg *Config }
+
+func (a produceAPI) apis() []api {
+	return []api{
+		// Versions 0 to 2 are rejected, but librdkafka stops compressing unless they are advertised.
+		pipeline(0, 11, a.produce),
+		handle(0, 4, a.initProducerID),
+	}
+}
+
+var (
+	errMessageSets   = errors.New("message formats before Kafka 0.11 are not supported; use Produce version 3 or later")
+	errAcks          = errors.New("acks must be 0, 1 or all")
+	errTransactional = errors.New("transactions are not supported; unset transactional.id")
+)
+
+var produceErrors = errorMap{
+	{errMessageSets, kerr.UnsupportedVersion},
+	{errAcks, kerr.InvalidRequiredAcks},
+	{errTransactional, kerr.TransactionalIDAuthorizationFailed}, // which no client retries
+	{core.ErrStaleEpoch, kerr.InvalidProducerEpoch},
+	{core.ErrStaleSequence, kerr.OutOfOrderSequenceNumber},
+	{core.ErrSequenceGap, kerr.OutOfOrderSequenceNumber},
+	{recordbatch.ErrChecksum, kerr.CorruptMessage},
+	{recordbatch.ErrTimestamp, kerr.InvalidTimestamp},
+	{recordbatch.ErrCorrupt, kerr.InvalidRecord},
+	{recordbatch.ErrShort, kerr.InvalidRecord},
+	{recordbatch.ErrNullKey, kerr.InvalidRecord},
+	{topology.ErrInvalid, kerr.InvalidTopicException},
+}
+
+// produce queues the batches in socket order. Every write goes to a quorum, whatever acks says.
+func (a produceAPI) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) finisher {
+	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved}
+	pending, err := a.cfg.Core.Appender.AppendBatches(ctx, c.caller, r)
+	c.reserved = r.Reserved
+	if err != nil {
+		a.cfg.Metrics.produced[ingest.OutcomeOf(err)].Inc()
+		c.login.disconnect(err) // the next request must not overtake this one
+		return func() (kmsg.Response, error) { return nil, err }
+	}
+	return func() (kmsg.Response, error) {
+		pending.Wait(ctx)
+		outcome, err := produceOutcome(r.Batches)
+		a.cfg.Metrics.produced[outcome].Inc()
+		switch {
+		case req.Acks != 0:
+			return produceResponse(req, r), nil
+		case err != nil: // a disconnect makes the client refresh its metadata
+			return nil, fmt.Errorf("produce with acks=0: %w", err)
+		}
+		return nil, nil
+	}
+}
+
+// producedBatches flattens req. If req is unsupported, every batch has the error.
+func producedBatches(req *kmsg.ProduceRequest) []core.PartitionBatch {
+	var err error
+	switch {
+	case req.Version < 3:
+		err = errMessageSets
+	case req.Acks < -1 || req.Acks > 1:
+		err = errAcks
+	case req.TransactionID != nil && *req.TransactionID != "":
+		err = errTransactional
+	}
+	n := 0
+	for _, t := range req.Topics {
+		n += len(t.Partitions)
+	}
+	batches := make([]core.PartitionBatch, 0, n)
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			batches = append(batches, core.PartitionBatch{Topic: t.Topic, Partition: topology.Partition(p.Partition), Bytes: p.Records, Err: err})
+		}
+	}
+	return batches
+}
+
+// produceOutcome classifies a request by its first error, which it also returns.
+func produceOutcome(batches []core.PartitionBatch) (_ ingest.Outcome, err error) {
+	duplicate := len(batches) > 0
+	for i := range batches {
+		err, duplicate = cmp.Or(err, batches[i].Err), duplicate && batches[i].Duplicate
+	}
+	outcome := ingest.OutcomeOf(err)
+	switch {
+	case duplicate:
+		outcome = ingest.Duplicate
+	case outcome == ingest.Failed && produceErrors.code(err) != kerr.UnknownServerError.Code:
+		outcome = ingest.Invalid
+	}
+	return outcome, err
+}
+
+// maxProduceMessages limits the error messages of a response, which could otherwise be far larger
+// than its request.
+const maxProduceMessages = 100
+
+func produceResponse(req *kmsg.ProduceRequest, r *core.BatchesRequest) *kmsg.ProduceResponse {
+	partitions := make([]kmsg.ProduceResponseTopicPartition, len(r.Batches))
+	messages := 0
+	for i := range partitions {
+		p, b := &partitions[i], &r.Batches[i]
+		p.Default()
+		p.Partition, p.BaseOffset = int32(b.Partition), -1
+		switch {
+		case b.Err == nil:
+			p.BaseOffset, p.LogAppendTime, p.LogStartOffset = int64(b.Offset), b.AppendTime, int64(b.LogStart)
+		case messages < maxProduceMessages:
+			p.ErrorCode, p.ErrorMessage = produceErrors.describe(b.Err)
+			messages++
+		default:
+			p.ErrorCode = produceErrors.code(b.Err)
+		}
+	}
+	resp := &kmsg.ProduceResponse{ThrottleMillis: int32(r.Throttle.Milliseconds()), Topics: make([]kmsg.ProduceResponseTopic, len(req.Topics))}
+	for i, t := range req.Topics {
+		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: partitions[:len(t.Partitions)]}
+		partitions = partitions[len(t.Partitions):]
+	}
+	return resp
+}
+
+// initProducerID draws a random ID, which needs no coordination: among a million IDs, the chance of
+// any collision is 2e-7. It needs no permission either, because an ID grants nothing.
+func (produceAPI) initProducerID(_ context.Context, _ *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
+	if req.TransactionalID != nil && *req.TransactionalID != "" {
+		return &kmsg.InitProducerIDResponse{ErrorCode: produceErrors.code(errTransactional), ProducerID: -1, ProducerEpoch: -1}
+	}
+	return &kmsg.InitProducerIDResponse{ProducerID: 1 + rand.Int64N(core.MaxProducerID)}
+}
