@@ -97,8 +97,17 @@ func (r *Runner) Lead(start token.Token) (topology.Version, error) {
 	case route.Sealed, route.Generation.Leader == r.cfg.Machine.Self:
 		return 0, fmt.Errorf("a leader change is in progress: %w", topology.ErrUnavailable)
 	}
-	return 0, fmt.Errorf("broker %d leads the range: %w", route.Generation.Leader, topology.ErrNotLeader)
+	return 0, ledByError(route.Generation.Leader)
 }
+
+// ledByError names a range's leader. It is formatted lazily, as followers get one for each append.
+type ledByError topology.Ordinal
+
+func (e ledByError) Error() string {
+	return fmt.Sprintf("broker %d leads the range: %v", int(e), topology.ErrNotLeader)
+}
+
+func (ledByError) Unwrap() error { return topology.ErrNotLeader }
 
 // Changed is closed at the next change of what Route, Generations or Ranges tell. Take it before looking.
 func (r *Runner) Changed() <-chan struct{} { return r.view.Load().changed }
