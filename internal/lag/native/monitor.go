@@ -204,6 +204,9 @@ func (m *Monitor) look(ctx context.Context) error {
 	tell := map[topology.Ordinal][]Standing{}
 	for group, standings := range byGroup(list) {
 		for _, o := range m.holders(group, live) {
+			if tell[o] == nil {
+				tell[o] = make([]Standing, 0, min(len(list), 3*len(list)/len(live))) // two holders each, and some slack
+			}
 			tell[o] = append(tell[o], standings...)
 		}
 	}
