@@ -53,7 +53,7 @@ func TestStepsOfOwnership(t *testing.T) {
 			call func() (any, error)
 			want any
 		}{
-			{topology.Propose{Closing: closing, Next: d.Next, Ballot: b, ExpectedTx: &tx, Size: 3, Epoch: 9}, nil,
+			{topology.Propose{Closing: closing, Next: d.Next, Ballot: b, ExpectedTx: &tx, Size: 3, Epoch: 9, Missing: []byte{1}}, nil,
 				topology.Promise{Outcome: topology.OutcomePromised, Ballot: b, Accepted: &d, States: []topology.LogState{{End: 4}}, LeaseMS: 5}},
 			{topology.Propose{Closing: closing, Ballot: b}, nil, topology.Promise{Outcome: topology.OutcomeHigher}},
 			{topology.Accept{Closing: closing, Decision: d}, nil, topology.Accepted{Outcome: topology.OutcomeAccepted, Ballot: b}},

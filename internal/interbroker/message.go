@@ -21,6 +21,7 @@ type GenerationProposeMessage struct {
 	Ballot   *topology.Ballot      `json:"ballot,omitempty"`
 	Size     int                   `json:"size,omitempty"`
 	Epoch    int64                 `json:"epoch,omitempty"`
+	Missing  []byte                `json:"missing,omitempty"`
 	Decision *topology.Decision    `json:"decision,omitempty"` // of an Accept
 }
 
@@ -44,7 +45,7 @@ var errMessage = errors.New("malformed message")
 
 // proposeMessage puts p on the wire.
 func proposeMessage(p topology.Propose) (GenerationProposeMessage, error) {
-	m := GenerationProposeMessage{ExpectedTx: p.ExpectedTx, Closing: p.Closing, Ballot: &p.Ballot, Size: p.Size, Epoch: p.Epoch}
+	m := GenerationProposeMessage{ExpectedTx: p.ExpectedTx, Closing: p.Closing, Ballot: &p.Ballot, Size: p.Size, Epoch: p.Epoch, Missing: p.Missing}
 	if len(p.Closing) == 0 {
 		return m, fmt.Errorf("%w: proposal closes no generation", errMessage)
 	}
@@ -59,7 +60,7 @@ func proposeMessage(p topology.Propose) (GenerationProposeMessage, error) {
 
 // propose is the inverse of proposeMessage.
 func (m GenerationProposeMessage) propose() (topology.Propose, error) {
-	p := topology.Propose{Closing: m.Closing, ExpectedTx: m.ExpectedTx, Size: m.Size, Epoch: m.Epoch}
+	p := topology.Propose{Closing: m.Closing, ExpectedTx: m.ExpectedTx, Size: m.Size, Epoch: m.Epoch, Missing: m.Missing}
 	if m.Ballot == nil || len(m.Closing) == 0 || m.Generation == nil && m.Generation2 != nil || m.Generation2 == nil && len(m.More) > 0 {
 		return p, fmt.Errorf("%w: proposal requires a ballot and the generations to close", errMessage)
 	}

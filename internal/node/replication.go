@@ -68,6 +68,8 @@ func (o owner) LeaderSilent(gen topology.GenerationID, silent bool) {
 
 func (o owner) LostMajority(gen topology.GenerationID) { o.n.owner.LostMajority(gen) }
 
+func (o owner) Slow(gen topology.GenerationID) { o.n.owner.Slow(gen) }
+
 func (o owner) CannotWrite(gen topology.GenerationID, why string) { o.n.owner.CannotWrite(gen, why) }
 
 func (o owner) Behind(peer topology.Ordinal, gen topology.GenerationID) {

@@ -21,6 +21,7 @@ type attempt struct {
 	ballot   topology.Ballot
 	reason   string
 	began    time.Time
+	reported time.Time // when progress was last reported (O7)
 	deadline time.Time // the attempt is given up then
 	phase    phase
 	waits    time.Time // with promises enough, for that of a leader that is up: until then
@@ -138,7 +139,7 @@ func (m *Machine) launch(at *attempt) {
 // seekPromises asks the replicas to seal what the attempt closes.
 func (m *Machine) seekPromises(at *attempt) {
 	g := &at.g
-	at.phase, at.deadline = proposing, m.now.Add(2*m.patience(g.ID()))
+	at.phase, at.deadline = proposing, m.phaseDeadline(at)
 	fields := []Field{{"token", int64(g.Start)}, {"version", uint32(g.Version)}, {"reason", at.reason}, {"round", at.ballot.Round}}
 	if why := m.whyGone(g); at.reason == "failover" && why != "" {
 		fields = append(fields, Field{"leader", int(g.Leader)}, Field{"why", why})
@@ -194,7 +195,7 @@ func (m *Machine) sendPropose(at *attempt, to topology.Ordinal) {
 		Closing: at.closing(), Next: m.nextOf(at), Ballot: at.ballot, ExpectedTx: tx,
 		Size: m.n(), Epoch: m.nEpoch(),
 	}
-	m.call(to, req, m.patience(at.g.ID()), func(resp any, err error) {
+	m.callReplica(at, to, req, func(resp any, err error) {
 		if !m.current(at, proposing) {
 			m.sideEffects(resp)
 			r, named := at.g.Replica(to)
@@ -241,6 +242,7 @@ func (m *Machine) promised(at *attempt, from topology.Ordinal, resp any, err err
 			m.without(at, from, err.Error())
 			return
 		}
+		p.States = sortedStates(p.States)
 		at.promises[from] = p
 		if r, ok := at.g.Replica(from); ok && from != m.cfg.Self {
 			at.answered[from] = r.Disk
@@ -465,7 +467,7 @@ func (m *Machine) takeOver(at *attempt, d *topology.Decision) {
 
 func (m *Machine) askAccept(at *attempt) {
 	at.phase = accepting
-	at.deadline = m.now.Add(2 * m.patience(at.g.ID()))
+	at.deadline = m.phaseDeadline(at)
 	at.out = map[topology.Ordinal]string{}
 	for _, r := range othersFirst(at.g.Replicas, m.cfg.Self) {
 		if why := m.absent(r); why != "" {
@@ -479,7 +481,7 @@ func (m *Machine) askAccept(at *attempt) {
 
 func (m *Machine) sendAccept(at *attempt, to topology.Ordinal) {
 	req := topology.Accept{Closing: at.closing(), Decision: *at.decision}
-	m.call(to, req, m.patience(at.g.ID()), func(resp any, err error) {
+	m.callReplica(at, to, req, func(resp any, err error) {
 		if !m.current(at, accepting) {
 			m.sideEffects(resp)
 			return
@@ -548,6 +550,7 @@ func (m *Machine) expire() {
 		if !m.now.Before(at.deadline) {
 			m.fail(at, "timed out")
 		} else {
+			m.reportProgress(at)
 			m.enough(at)
 		}
 	}

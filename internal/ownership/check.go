@@ -12,6 +12,9 @@ func checkDecision(d *topology.Decision) error {
 	if len(d.Closes) == 0 || len(d.Next) == 0 {
 		return fmt.Errorf("%w decision %v: must close and create at least one generation", topology.ErrInvalid, d.Tx)
 	}
+	if d.Pages != nil || d.Pruned && (!d.NoEnds || len(d.Closes) > 1 || len(d.Next) > 1) {
+		return fmt.Errorf("%w decision %v: malformed paged or pruned decision", topology.ErrInvalid, d.Tx)
+	}
 	for i := range d.Next {
 		g := &d.Next[i]
 		if len(g.Replicas) == 0 || g.Replicas[0].Ordinal != g.Leader {
@@ -53,7 +56,7 @@ func (m *Machine) checkRanges(d *topology.Decision) error {
 	at := whole.Start
 	for i := range d.Next {
 		g := &d.Next[i]
-		if g.Start != at || i > 0 && !whole.Contains(at) || g.Version != highest+1 {
+		if g.Start != at || i > 0 && !whole.Contains(at) || g.Version != highest+1 && !d.Pruned {
 			return fmt.Errorf("%w decision %v: %v does not follow %v", topology.ErrInvalid, d.Tx, g.ID(), d.Closes)
 		}
 		at = g.End

@@ -49,7 +49,7 @@ func (m *Machine) decide(at *attempt, next []topology.Generation) {
 	for _, g := range at.closing() {
 		d.Closes = append(d.Closes, g.ID())
 		if made := m.made[g.ID()]; made != nil {
-			before = append(before, endsIn(made.Ends, g.Range)...)
+			before = raiseEnds(topology.EndsIn(made.Ends, g.Range), endTable(before))
 		}
 	}
 	d.Ends = mergeEnds(before, at.promises)
@@ -79,29 +79,81 @@ func (m *Machine) decide(at *attempt, next []topology.Generation) {
 	}
 }
 
-// mergeEnds is where a decision ends each log: the highest end among the promises, never below where the stretch begins
-// (F5). Every log that the decision before carried is carried on, unless all who promise say that its topic was deleted: else
-// decisions would grow with each topic there ever was, until none can be sent any more.
+// mergeEnds returns the decided end of each log: the highest end among the promises, but never less
+// than the start of the span (F5). It drops a log only if all promises report its topic as deleted.
 func mergeEnds(before []topology.LogEnd, promises map[topology.Ordinal]topology.Promise) []topology.LogEnd {
-	ends, gone := map[topology.LogID]topology.LogEnd{}, map[topology.LogID]int{}
-	for _, e := range before {
-		ends[e.Log] = e
-	}
+	ends, gone := before, map[topology.LogID]int{}
+	var previous []topology.LogState
 	for _, o := range slices.Sorted(maps.Keys(promises)) {
-		for _, s := range promises[o].States {
-			e, ok := ends[s.Log]
-			if !ok {
-				e = topology.LogEnd{Log: s.Log, Layout: s.Layout}
-			}
-			e.Start, e.End = max(e.Start, s.Start), max(e.End, s.End)
-			ends[s.Log] = e
-			if s.Gone {
-				gone[s.Log]++
+		states := promises[o].States
+		if !slices.Equal(states, previous) {
+			ends, previous = raiseEnds(ends, stateTable(states)), states
+		}
+		for i := range states {
+			if states[i].Gone {
+				gone[states[i].Log]++
 			}
 		}
 	}
-	maps.DeleteFunc(ends, func(log topology.LogID, _ topology.LogEnd) bool { return gone[log] == len(promises) })
-	return slices.SortedFunc(maps.Values(ends), func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
+	if len(gone) == 0 {
+		return ends
+	}
+	return slices.DeleteFunc(ends, func(e topology.LogEnd) bool { return gone[e.Log] == len(promises) })
+}
+
+// raiseEnds merges two sorted tables, keeping the higher offsets of each log. It returns a new slice
+// unless t is empty.
+func raiseEnds(ends []topology.LogEnd, t table) []topology.LogEnd {
+	if t.len == 0 {
+		return ends
+	}
+	merged := make([]topology.LogEnd, 0, max(len(ends), t.len))
+	for i := range t.len {
+		e := asEnd(t.row(i))
+		for len(ends) > 0 && topology.CompareLogs(ends[0].Log, e.Log) < 0 {
+			merged, ends = append(merged, ends[0]), ends[1:]
+		}
+		if len(ends) > 0 && ends[0].Log == e.Log {
+			e.Layout, e.Start, e.End = ends[0].Layout, max(e.Start, ends[0].Start), max(e.End, ends[0].End)
+			ends = ends[1:]
+		}
+		merged = append(merged, e)
+	}
+	return append(merged, ends...)
+}
+
+func compareStates(a, b topology.LogState) int { return topology.CompareLogs(a.Log, b.Log) }
+
+// sortedStates sorts a copy of states if necessary. A joint promise lists one range after the other.
+func sortedStates(states []topology.LogState) []topology.LogState {
+	if slices.IsSortedFunc(states, compareStates) {
+		return states
+	}
+	return slices.SortedFunc(slices.Values(states), compareStates)
+}
+
+// state returns the state of a log in a replica's promise, or the zero value.
+func (at *attempt) state(o topology.Ordinal, log topology.LogID) topology.LogState {
+	states := at.promises[o].States
+	if i, ok := slices.BinarySearchFunc(states, topology.LogState{Log: log}, compareStates); ok {
+		return states[i]
+	}
+	return topology.LogState{}
+}
+
+// unsettled returns the logs whose end differs from the high watermark in some promise, sorted. No
+// other log can lack records or need a copy.
+func (at *attempt) unsettled() []topology.LogID {
+	var logs []topology.LogID
+	for _, p := range at.promises {
+		for i := range p.States {
+			if s := &p.States[i]; s.End != s.HighWatermark {
+				logs = append(logs, s.Log)
+			}
+		}
+	}
+	slices.SortFunc(logs, topology.CompareLogs)
+	return slices.Compact(logs)
 }
 
 // covered tells whether the promisers hold all that any of them knows to be on a majority. With a majority of promises that is
@@ -118,18 +170,21 @@ func (m *Machine) covered(at *attempt) bool {
 	if highestAccepted(at.promises, 0) != nil || at.with != nil && highestAccepted(at.promises, 1) != nil {
 		return true
 	}
-	ends := map[topology.LogID]topology.Offset{}
-	for _, p := range at.promises {
-		for _, s := range p.States {
-			ends[s.Log] = max(ends[s.Log], s.End)
+	ordinals := slices.Sorted(maps.Keys(at.promises))
+	for _, log := range at.unsettled() {
+		var held topology.Offset
+		for _, o := range ordinals {
+			held = max(held, at.state(o, log).End)
 		}
-	}
-	for _, o := range slices.Sorted(maps.Keys(at.promises)) {
-		for _, s := range at.promises[o].States {
-			if begin, _ := m.beginOf(at.owns(s.Log, s.Layout), s.Log); s.HighWatermark > max(begin, s.Start, ends[s.Log]) {
+		for _, o := range ordinals {
+			s := at.state(o, log)
+			if s.HighWatermark <= held {
+				continue
+			}
+			if begin, _ := m.beginOf(at.owns(s.Log, s.Layout), s.Log); s.HighWatermark > max(begin, s.Start) {
 				at.whole = false
 				m.note(Warn, "acknowledged records are missing", Field{"topic", s.Log.Topic}, Field{"partition", int32(s.Log.Partition)},
-					Field{"below", int64(s.HighWatermark)}, Field{"held", int64(ends[s.Log])})
+					Field{"below", int64(s.HighWatermark)}, Field{"held", int64(held)})
 				return false
 			}
 		}
@@ -142,32 +197,29 @@ func (m *Machine) covered(at *attempt) bool {
 // starts at the high watermark even where that leaves a gap, which repair closes (P6).
 func (m *Machine) shortages(at *attempt) map[topology.Ordinal][]topology.Piece {
 	ordinals := slices.Sorted(maps.Keys(at.promises))
-	states := map[topology.Ordinal]map[topology.LogID]topology.LogState{}
-	for _, o := range ordinals {
-		states[o] = map[topology.LogID]topology.LogState{}
-		for _, s := range at.promises[o].States {
-			states[o][s.Log] = s
-		}
-	}
 	if at.forced {
 		return nil // there is nobody to copy from
 	}
 	need := m.need(&at.g)
 	pieces := map[topology.Ordinal][]topology.Piece{}
 	at.missing = nil
-	for _, e := range at.decision.Ends {
+	for _, log := range at.unsettled() {
+		e, ok := at.decision.Ended(log)
+		if !ok {
+			continue // its topic was deleted
+		}
 		own := at.owns(e.Log, e.Layout)
 		begin, _ := m.beginOf(own, e.Log)
 		watermark := max(begin, e.Start)
 		for _, o := range ordinals {
-			watermark = max(watermark, states[o][e.Log].HighWatermark)
+			watermark = max(watermark, at.state(o, log).HighWatermark)
 		}
 		if e.End <= watermark {
 			continue
 		}
 		holders, source := 0, topology.Ordinal(-1)
 		for _, o := range ordinals {
-			if states[o][e.Log].End >= e.End {
+			if at.state(o, log).End >= e.End {
 				holders++
 				if source < 0 {
 					source = o
@@ -179,7 +231,7 @@ func (m *Machine) shortages(at *attempt) map[topology.Ordinal][]topology.Piece {
 		}
 		s := shortage{e.Log, own.ID(), need - holders, map[topology.Ordinal]bool{}}
 		for _, o := range ordinals {
-			if end := states[o][e.Log].End; end < e.End {
+			if end := at.state(o, log).End; end < e.End {
 				s.by[o] = true
 				pieces[o] = append(pieces[o], topology.Piece{
 					Log: e.Log, Layout: e.Layout, From: max(watermark, end), To: e.End, Source: source,

@@ -52,7 +52,7 @@ func (m *Machine) heardDigest(from topology.Ordinal, d topology.Digest) {
 		m.emit(Persist{Puts: puts})
 	}
 	for _, id := range d.Open {
-		if _, ok := m.gens[id]; !ok {
+		if _, ok := m.gens[id]; !ok && !m.pruned(id) {
 			m.fetchDecisions(from)
 			return
 		}

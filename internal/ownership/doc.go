@@ -14,7 +14,7 @@
 // Guarantees, with at most a minority of the disks of a generation lost: one decision closes a generation; it ends each
 // log at or above all that was acknowledged; all below a decided end is on a majority; nothing is answered before it is
 // persisted. Left to others: the logs themselves and who may append (replication), the transport and the failure detector
-// (interbroker), stable storage (localdb). Decisions are kept for good, without the ends of logs that nobody needs (forget.go).
+// (interbroker), stable storage (localdb). Old decisions lose their log ends (forget.go) and are merged (prune.go).
 //
 // Solo is the ownership of a cluster of one broker without all that.
 package ownership

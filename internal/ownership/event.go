@@ -43,6 +43,9 @@ type LeaderSilent struct {
 // LostMajority tells that this broker, which leads Gen, has not heard a majority of its replicas for a lease.
 type LostMajority struct{ Gen topology.GenerationID }
 
+// Slow reports that this broker has persistently been a slow leader of Gen (O8).
+type Slow struct{ Gen topology.GenerationID }
+
 // CannotWrite tells that this broker, which leads Gen, cannot write to its logs (P5).
 type CannotWrite struct {
 	Gen topology.GenerationID
@@ -105,6 +108,7 @@ func (Refused) event()      {}
 func (LeaderSilent) event() {}
 func (LostMajority) event() {}
 func (CannotWrite) event()  {}
+func (Slow) event()         {}
 func (Behind) event()       {}
 func (Asked) event()        {}
 func (Answered) event()     {}

@@ -32,7 +32,7 @@ func (m *Machine) forgetEnds() {
 		}
 		short := *d // others may still read d
 		short.Ends, short.NoEnds = nil, true
-		p.Puts = append(p.Puts, decisionKVs(&short)...)
+		p.Puts = append(p.Puts, m.decisionKVs(&short)...)
 		m.order[i] = &short
 		for _, id := range short.Closes {
 			m.closed[id] = &short

@@ -90,6 +90,9 @@ func (m *Machine) learn(d topology.Decision, pollsFrom time.Time) error {
 	if err := checkDecision(&d); err != nil {
 		return err
 	}
+	if m.attach(&d); m.pruned(d.Closes[0]) {
+		return nil
+	}
 	for _, id := range d.Closes {
 		if known, ok := m.closed[id]; ok {
 			return m.compareKnown(known, &d)
@@ -115,7 +118,7 @@ func (m *Machine) learn(d topology.Decision, pollsFrom time.Time) error {
 		m.heardSize(m.wish.N, m.wish.Epoch) // what was held back until now (O11)
 	}
 	m.heardSizeOf(&d)
-	p := Persist{Puts: append([]KV{clusterKV(m.cluster)}, decisionKVs(&d)...)}
+	p := Persist{Puts: append([]KV{clusterKV(m.cluster)}, m.decisionKVs(&d)...)}
 	for _, id := range d.Closes {
 		p.Dels = append(p.Dels, registerKeys(m.registers[id], id)...)
 	}
@@ -154,7 +157,8 @@ func (m *Machine) learn(d topology.Decision, pollsFrom time.Time) error {
 // compareKnown is for a decision that is heard again. A generation is closed once: two decisions for it mean that an
 // invariant broke, and going on would lose records.
 func (m *Machine) compareKnown(known, d *topology.Decision) error {
-	if known.Tx != d.Tx {
+	sameSpan := !known.Pruned && !d.Pruned || known.Next[0].Version == d.Next[0].Version
+	if sameSpan && known.Tx != d.Tx {
 		m.emit(Fatal{fmt.Errorf("generation %v is closed by two decisions, %v and %v", d.Closes, known.Tx, d.Tx)})
 	}
 	return nil
@@ -184,21 +188,11 @@ func (m *Machine) openUp(id topology.GenerationID, pollsFrom time.Time) {
 	}
 	d := m.made[id]
 	m.polls[id] = pollsFrom
-	open := Open{Gen: g, Begins: endsIn(d.Ends, g.Range), PollsFrom: pollsFrom}
+	open := Open{Gen: g, Begins: topology.EndsIn(d.Ends, g.Range), PollsFrom: pollsFrom}
 	if r, ok := m.registers[id]; ok {
 		open.Promised = r.promised
 	}
 	m.emit(open)
-}
-
-func endsIn(ends []topology.LogEnd, r token.Range) []topology.LogEnd {
-	var in []topology.LogEnd
-	for _, e := range ends {
-		if r.Contains(e.Token()) {
-			in = append(in, e)
-		}
-	}
-	return in
 }
 
 // dropRegister forgets what was promised for a generation that is closed now. Who waits for an answer hears that.
@@ -339,7 +333,7 @@ func (m *Machine) decisionsFor(o topology.Ordinal, f topology.FetchDecisions) to
 		}
 	}
 	for _, id := range f.Above {
-		mark(id)
+		mark(m.nearestKnown(id))
 	}
 	var list []*topology.Decision
 	for _, d := range m.order {

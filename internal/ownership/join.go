@@ -145,7 +145,7 @@ func (m *Machine) escalate(at *attempt, d *topology.Decision) (*topology.Decisio
 		if id == at.g.ID() {
 			continue
 		}
-		if e := m.closed[id]; e != nil && e.Tx != d.Tx {
+		if e := m.closed[id]; e != nil && e.Tx != d.Tx || m.pruned(id) {
 			return nil, true // the other one was closed by another decision: this one never was decided
 		}
 		g, ok := m.gens[id]

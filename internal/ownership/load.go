@@ -81,14 +81,23 @@ func loadParts(ledger Ledger, prefix string) (map[string][][]topology.LogEnd, er
 		if len(id) != 16 {
 			return fmt.Errorf("key %x has an invalid length", key)
 		}
-		var ends []topology.LogEnd
-		if err := json.Unmarshal(value, &ends); err != nil {
+		ends, err := decodePart(value)
+		if err != nil {
 			return fmt.Errorf("read ends %x: %w", key, err)
 		}
 		parts[id[:12]] = append(parts[id[:12]], ends)
 		return nil
 	})
 	return parts, err
+}
+
+// decodePart reverses endParts. Rows start with their flags, which are below any JSON character.
+func decodePart(value []byte) (ends []topology.LogEnd, err error) {
+	if len(value) > 0 && value[0] == rowTopic {
+		return decodeRows(value, endsOfPart, asEnd)
+	}
+	err = json.Unmarshal(value, &ends)
+	return ends, err
 }
 
 // joinParts checks that no part is missing.

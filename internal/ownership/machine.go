@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"time"
 
@@ -35,6 +36,9 @@ type Config struct {
 	Lease          time.Duration // P8; default 1s
 	FailureTimeout time.Duration // default 1s
 	DigestInterval time.Duration // O13; default 1s
+
+	History   topology.Version // latest generations of each range that are never pruned (O13); default 64
+	PagedFrom int              // logs from which a table is sent and stored as pages (O18); default 64
 }
 
 // State is what a Machine had persisted before it started: the result of Load.
@@ -57,6 +61,7 @@ type RegisterState struct {
 }
 
 func (c Config) withDefaults() Config {
+	c.History, c.PagedFrom = cmp.Or(c.History, 64), cmp.Or(c.PagedFrom, 64)
 	for _, d := range []struct {
 		field *time.Duration
 		value time.Duration
@@ -119,6 +124,9 @@ type Machine struct {
 
 	calls    map[uint64]pendingCall
 	lastCall uint64
+	pages    pageCache
+	early    []earlyPromise
+	slow     slowBackoff
 
 	silent     map[topology.GenerationID]bool
 	lost       map[topology.GenerationID]string // led here, and this broker should not go on: why
@@ -217,6 +225,7 @@ func (m *Machine) Step(now time.Time, ev Event) []Effect {
 		return m.out
 	}
 	m.take(ev)
+	m.receivePromises()
 	m.settle()
 	if !m.refused {
 		m.act()
@@ -243,10 +252,12 @@ func (m *Machine) take(ev Event) {
 		m.lostMajority(ev.Gen)
 	case CannotWrite:
 		m.giveUp(ev.Gen, "cannot write: "+ev.Why)
+	case Slow:
+		m.handOverSlow(ev.Gen)
 	case Behind:
 		m.behind(ev)
 	case Asked:
-		m.asked(ask{id: ev.ID, from: ev.From}, ev.Req)
+		m.askedByPeer(ev)
 	case Answered:
 		if c, ok := m.calls[ev.Call]; ok {
 			delete(m.calls, ev.Call)
@@ -288,7 +299,7 @@ func (m *Machine) start() {
 	if len(m.obsolete) > 0 {
 		p := Persist{Puts: []KV{clusterKV(m.cluster)}, Dels: m.obsolete}
 		for _, d := range m.order {
-			p.Puts = append(p.Puts, decisionKVs(d)...)
+			p.Puts = append(p.Puts, m.decisionKVs(d)...)
 		}
 		m.emit(p)
 	}
@@ -320,6 +331,10 @@ func (m *Machine) tick() {
 			m.sendDigest(o)
 		}
 		m.forgetEnds()
+		m.prune()
+		if len(m.registers)+len(m.attempts) == 0 {
+			m.pages = pageCache{}
+		}
 	}
 	m.payAll()
 	m.watchWaits()
@@ -346,11 +361,13 @@ type ask struct {
 	id   uint64
 	call uint64
 	from topology.Ordinal
+
+	missing missingPages // pages that a promise must carry in full
 }
 
 func (m *Machine) reply(a ask, resp any) {
 	if a.call == 0 {
-		m.emit(Reply{a.id, resp})
+		m.emit(Reply{a.id, m.packResponse(resp, a.missing)})
 		return
 	}
 	m.later = append(m.later, func() {
@@ -361,16 +378,21 @@ func (m *Machine) reply(a ask, resp any) {
 	})
 }
 
-// call asks a broker, this one too.
+// call sends a request to a broker, which may be this one.
 func (m *Machine) call(to topology.Ordinal, req any, timeout time.Duration, done func(resp any, err error)) {
-	m.lastCall++
-	id := m.lastCall
-	m.calls[id] = pendingCall{to, done}
-	if to == m.cfg.Self {
-		m.later = append(m.later, func() { m.asked(ask{call: id, from: to}, req) })
+	if to != m.cfg.Self {
+		m.send(exchange{to: to, req: req, timeout: timeout, done: done})
 		return
 	}
-	m.emit(Call{id, to, req, timeout})
+	id := m.expect(to, done)
+	m.later = append(m.later, func() { m.asked(ask{call: id, from: to}, req) })
+}
+
+// expect registers the handler of a call's response and returns the call's id.
+func (m *Machine) expect(to topology.Ordinal, done func(resp any, err error)) uint64 {
+	m.lastCall++
+	m.calls[m.lastCall] = pendingCall{to, done}
+	return m.lastCall
 }
 
 func (m *Machine) asked(a ask, req any) {
@@ -395,6 +417,7 @@ func (m *Machine) asked(a ask, req any) {
 		m.reply(a, m.recoverFrom(req))
 	case topology.Digest:
 		m.heardDigest(a.from, req)
+		m.sawProgress(req.Proposing)
 		m.reply(a, m.digest())
 	case topology.AskUp:
 		m.reply(a, topology.Up{Up: m.seesUp(req.About)})

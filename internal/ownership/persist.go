@@ -74,17 +74,24 @@ type storedDecision struct {
 	Parts    int               `json:"parts"`
 }
 
-func endParts(prefix string, id topology.GenerationID, ends []topology.LogEnd) []KV {
+// endParts encodes ends as JSON arrays or, in a large table, as rows.
+func (m *Machine) endParts(prefix string, id topology.GenerationID, ends []topology.LogEnd) []KV {
 	var kvs []KV
 	for part := range slices.Chunk(ends, endsOfPart) {
-		kvs = append(kvs, KV{partKey(prefix, id, len(kvs)), encode(part)})
+		kv := KV{Key: partKey(prefix, id, len(kvs))}
+		if m.paged(len(ends)) {
+			kv.Value = slices.Concat(endTable(part).encode()...)
+		} else {
+			kv.Value = encode(part)
+		}
+		kvs = append(kvs, kv)
 	}
 	return kvs
 }
 
-func decisionKVs(d *topology.Decision) []KV {
+func (m *Machine) decisionKVs(d *topology.Decision) []KV {
 	id := d.Closes[0]
-	parts := endParts(endsPrefix, id, d.Ends)
+	parts := m.endParts(endsPrefix, id, d.Ends)
 	stored := storedDecision{*d, len(parts)}
 	stored.Decision.Ends = nil
 	return append(parts, KV{idKey(decisionPrefix, id), encode(stored)})
@@ -97,7 +104,7 @@ type storedRegister struct {
 }
 
 // registerKVs is what of a register is persisted; withEnds when what was accepted has changed.
-func registerKVs(r *register, withEnds bool) []KV {
+func (m *Machine) registerKVs(r *register, withEnds bool) []KV {
 	id := r.closing.ID()
 	stored := storedRegister{RegisterState: RegisterState{Closing: r.closing, Promised: r.promised}}
 	var kvs []KV
@@ -105,7 +112,7 @@ func registerKVs(r *register, withEnds bool) []KV {
 		d := *r.accepted
 		stored.Parts = acceptedParts(r)
 		if withEnds {
-			kvs = endParts(acceptedPrefix, id, d.Ends)
+			kvs = m.endParts(acceptedPrefix, id, d.Ends)
 		}
 		d.Ends = nil
 		stored.Accepted = &d

@@ -151,7 +151,7 @@ func (m *Machine) propose(a ask, p topology.Propose) {
 	for _, r := range list {
 		if p.Ballot.Compare(r.promised) > 0 {
 			m.promise(r, p.Ballot)
-			kept.Puts = append(kept.Puts, registerKVs(r, false)...)
+			kept.Puts = append(kept.Puts, m.registerKVs(r, false)...)
 		}
 	}
 	if len(kept.Puts) > 0 {
@@ -207,6 +207,9 @@ func (m *Machine) sealed(ev Sealed) {
 		return // sealed for a ballot that is over; that of the higher one is on its way
 	}
 	r.sealed, r.sealing = &ev, false
+	if m.attempts[ev.Gen] != nil && m.paged(len(ev.States)) { // other replicas cache them as they respond
+		m.pages.addTable(stateTable(ev.States))
+	}
 	m.answerWaiters()
 	if ev.Err != nil {
 		r.sealed = nil
@@ -245,13 +248,12 @@ func (m *Machine) answerTo(w *waiter) (topology.Promise, bool) {
 			return topology.Promise{Outcome: topology.OutcomeFailed, Ballot: w.ballot, Text: s.Err.Error()}, true
 		}
 		sealed++
-		p.States = append(p.States, s.States...)
 		p.LeaseMS = max(p.LeaseMS, (s.LeaseLeft + time.Millisecond - 1).Milliseconds())
 		p.WasLeader = s.WasLeader
 		if len(w.ids) == 1 {
-			p.Accepted = r.accepted
+			p.States, p.Accepted = s.States, r.accepted
 		} else {
-			p.Joint = append(p.Joint, r.accepted)
+			p.States, p.Joint = append(p.States, s.States...), append(p.Joint, r.accepted)
 		}
 	}
 	return p, sealed == len(w.ids)
@@ -289,7 +291,7 @@ func (m *Machine) accept(a ask, p topology.Accept) {
 			higher = append(higher, r)
 		}
 		r.accepted = &p.Decision
-		kept.Puts = append(kept.Puts, registerKVs(r, true)...)
+		kept.Puts = append(kept.Puts, m.registerKVs(r, true)...)
 		kept.Dels = append(kept.Dels, staleAccepted(r)...)
 	}
 	if len(kept.Puts) > 0 {
@@ -298,6 +300,7 @@ func (m *Machine) accept(a ask, p topology.Accept) {
 	for _, r := range higher {
 		m.seal(r)
 	}
+	m.sawProgress(b)
 	m.reply(a, topology.Accepted{Outcome: topology.OutcomeAccepted, Ballot: b})
 }
 

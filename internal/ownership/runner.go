@@ -366,6 +366,9 @@ func (r *Runner) LostMajority(gen topology.GenerationID)                  { r.pu
 func (r *Runner) CannotWrite(gen topology.GenerationID, why string)       { r.put(CannotWrite{gen, why}) }
 func (r *Runner) Behind(peer topology.Ordinal, gen topology.GenerationID) { r.put(Behind{peer, gen}) }
 
+// Slow reports that this broker has persistently been a slow leader of gen.
+func (r *Runner) Slow(gen topology.GenerationID) { r.put(Slow{gen}) }
+
 // Sealed and Fetched answer Seal and Fetch.
 func (r *Runner) Sealed(s Sealed) { r.put(s) }
 func (r *Runner) Fetched(gen topology.GenerationID, b topology.Ballot, err error) {

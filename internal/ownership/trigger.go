@@ -301,6 +301,9 @@ func (m *Machine) askToLead(g *topology.Generation, reason string) bool {
 
 // steppedDown: the leader of a generation asked this broker to take it over.
 func (m *Machine) steppedDown(req topology.StepDown) {
+	if req.Reason == slowReason && m.slow.active(m.now) {
+		return
+	}
 	if _, ok := m.gens[req.Generation]; ok && m.closed[req.Generation] == nil {
 		m.stepDown[req.Generation] = m.now.Add(2 * m.cfg.FailureTimeout)
 	}
@@ -344,7 +347,7 @@ func (m *Machine) returns(g *topology.Generation) bool {
 	if g.Leader == m.cfg.Self || m.placement().At(g.Start).Leader() != m.cfg.Self {
 		return false
 	}
-	if m.registers[g.ID()] != nil || m.now.Sub(m.awake) < m.cfg.ReturnDelay {
+	if m.registers[g.ID()] != nil || m.now.Sub(m.awake) < m.cfg.ReturnDelay || m.slow.active(m.now) {
 		return false
 	}
 	if lost := m.deposals[g.Start]; lost != nil && m.now.Before(lost.until) {

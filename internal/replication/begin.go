@@ -1,8 +1,6 @@
 package replication
 
 import (
-	"slices"
-
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -21,11 +19,8 @@ func (r *Runner) Inherited(log topology.LogID, layout topology.Layout) (topology
 		if !v.of.Contains(at) {
 			continue
 		}
-		i, ok := slices.BinarySearchFunc(v.begins, log, func(e topology.LogEnd, l topology.LogID) int { return topology.CompareLogs(e.Log, l) })
-		if !ok {
-			return topology.LogEnd{}, true
-		}
-		return v.begins[i], true
+		e, _ := topology.FindEnd(v.begins, log)
+		return e, true
 	}
 	return topology.LogEnd{}, false
 }

@@ -36,6 +36,7 @@ type CoreConfig struct {
 	Lease          time.Duration // P8; default 1s
 	Heartbeat      time.Duration // default 100ms
 	FailureTimeout time.Duration // default 1s
+	IdleAfter      time.Duration // a log is retired after 1 to 2 times this long without use (P10); default 2s
 	FlushOnSeal    bool          // the store acknowledges from the page cache, so a seal must flush (P5)
 	Started        time.Time     // by the clock of Step: leases of an earlier run may run from then on
 }
@@ -46,6 +47,9 @@ func (cfg *CoreConfig) setDefaults() {
 	}
 	if cfg.Window <= 0 {
 		cfg.Window = 16 << 20
+	}
+	if cfg.IdleAfter <= 0 {
+		cfg.IdleAfter = 2 * time.Second
 	}
 	if cfg.Lease <= 0 {
 		cfg.Lease = time.Second

@@ -22,6 +22,10 @@ type Core struct {
 	conns   map[uint64]*conn
 	layouts map[uuid.UUID]topology.Layout // of topics, as persisted or about to be
 
+	succession succession // of the decision that was applied last
+	swept      time.Time  // when idle logs were last retired
+	ticked     time.Time  // of the previous Tick
+
 	forgot  time.Time // when logs of deleted topics were looked for
 	version int       // grows when generations come, go or are sealed
 	lastID  uint64
@@ -73,10 +77,15 @@ type gen struct {
 	g    topology.Generation
 	id   topology.GenerationID
 	role role
-	logs map[topology.LogID]*glog
-	list []*glog // the same, in the order in which they came
+	logs map[topology.LogID]*glog // the active logs (P10)
+	list []*glog                  // the same, in the order in which they came
 
-	begins []topology.LogEnd // where its stretches begin, sorted; never changed
+	begins   []topology.LogEnd // where its stretches begin, sorted; never changed
+	idle     []topology.LogEnd // sorted, never changed in place; an active log overrides its entry
+	unplaced bool              // the survey found logs whose range is unknown
+
+	unchecked []topology.LogEnd // entries of begins below which records may be missing (P6)
+	checks    int               // counts the changes of unchecked
 
 	sealed    bool
 	seals     []topology.Ballot // asked for and not answered
@@ -95,6 +104,8 @@ type gen struct {
 	changed   []*glog   // whose marks were not told to all
 	lost      time.Time // when LostMajority was told
 	lease     *Lease
+	awaited   time.Time     // when a follower last reported that it has not opened the generation yet
+	slowness  time.Duration // time spent slow, less the time since spent healthy
 
 	// A follower's.
 	heard   time.Time // when the leader was last heard
@@ -117,6 +128,9 @@ type glog struct {
 	internal bool // positions and topics: may use the room that produce must leave
 	stale    bool // an older stretch is held, and no decision says where it ended: nothing is appended
 	changed  bool // is in g.changed
+	used     bool // since the last sweep
+	listed   bool // has an entry in g.idle
+	pinned   bool // stays active, because the store may hold records above durable
 
 	pending []*chunk   // leader: neither resolved nor stored, by offset
 	at      []progress // leader: of each follower
@@ -164,6 +178,10 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 				c.sealAsked(s)
 				break
 			}
+		}
+		if o, ok := ev.(Opened); ok {
+			o.asked = now
+			ev = o
 		}
 		c.todo = append(c.todo, ev)
 		c.work()
@@ -269,8 +287,9 @@ func (a *arena[T]) take() *T {
 
 // add puts a generation among those that are open.
 func (c *Core) add(g topology.Generation, begins []topology.LogEnd) *gen {
+	begins = topology.EndsIn(begins, g.Range)
 	n := &gen{
-		g: g, id: g.ID(), logs: make(map[topology.LogID]*glog, len(begins)),
+		g: g, id: g.ID(), logs: map[topology.LogID]*glog{}, idle: begins, unchecked: begins,
 		begins: begins, opened: c.now, heard: c.now, granted: c.cfg.Started, lease: &Lease{},
 	}
 	if r, ok := g.Replica(c.cfg.Self); ok && r.Disk == c.cfg.Disk {
@@ -284,11 +303,6 @@ func (c *Core) add(g topology.Generation, begins []topology.LogEnd) *gen {
 			if r.Ordinal != c.cfg.Self {
 				n.followers = append(n.followers, &follower{g: n, at: len(n.followers), ordinal: r.Ordinal, disk: r.Disk})
 			}
-		}
-	}
-	for _, b := range begins {
-		if g.Contains(b.Token()) {
-			c.addLog(n, b.Log, b.Layout, b.End).start = b.Start
 		}
 	}
 	c.gens[n.id] = n
@@ -318,7 +332,7 @@ func compareIDs(a, b topology.GenerationID) int {
 
 // addLog adds the stretch of a log, of which nothing is held yet.
 func (c *Core) addLog(g *gen, log topology.LogID, layout topology.Layout, begin topology.Offset) *glog {
-	l := &glog{g: g, log: log, layout: layout, begin: begin, next: begin, queued: begin, durable: begin, hw: begin}
+	l := &glog{g: g, used: true, log: log, layout: layout, begin: begin, next: begin, queued: begin, durable: begin, hw: begin}
 	if g.role == roleLeader {
 		l.at = make([]progress, len(g.followers))
 		for i := range l.at {

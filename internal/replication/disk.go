@@ -24,8 +24,14 @@ func (r *Runner) layoutOf(topic uuid.UUID) topology.Layout {
 	return r.cfg.Topics.Layout(topic)
 }
 
-// logsOf lists the logs of the store that lie on a range, and tells whether it is known of all where they lie.
-func (r *Runner) logsOf(of token.Range) (list []topology.LogEnd, all bool) {
+// logsOf lists the stored logs of a range, limited to only unless that is nil. It also reports
+// whether the range of every log is known.
+func (r *Runner) logsOf(of token.Range, only []topology.LogEnd) (list []topology.LogEnd, all bool) {
+	if only != nil {
+		return slices.DeleteFunc(slices.Clone(only), func(e topology.LogEnd) bool {
+			return !of.Contains(e.Token()) || r.cfg.Store.Info(e.Log).End == 0
+		}), true
+	}
 	all = true
 	for _, log := range r.cfg.Store.Logs() {
 		n := r.layoutOf(log.Topic)
@@ -44,30 +50,27 @@ func (r *Runner) logsOf(of token.Range) (list []topology.LogEnd, all bool) {
 	return list, all
 }
 
-// survey looks what is held of the logs of a generation that opens.
-func (r *Runner) survey(gen *topology.Generation, begins []topology.LogEnd) ([]Held, error) {
+// survey reports the local state of the logs of a generation that opens.
+func (r *Runner) survey(e *Survey) Surveyed {
 	r.again.over = true
-	begin := make(map[topology.LogID]topology.Offset, len(begins))
-	for _, b := range begins {
-		begin[b.Log] = b.End
-	}
-	var held []Held
-	logs, _ := r.logsOf(gen.Range)
+	logs, all := r.logsOf(e.Gen.Range, e.Only)
+	held := make([]Held, 0, len(logs))
 	for _, l := range logs {
-		h := r.held(l.Log, l.Layout, gen.Version, begin[l.Log])
-		switch info := r.cfg.Store.Info(l.Log); {
-		case len(gen.Replicas) == 1: // what is damaged is lost, but its offsets were given
-			h.End = max(h.End, info.End)
-		case info.Version < gen.Version && info.End > begin[l.Log] && r.vacant(l.Log, begin[l.Log], info.End):
-			// What is missing anyway, above where the last generation ended, must not keep the log from going on there.
-			if err := r.cfg.Store.Truncate(l.Log, begin[l.Log]); err != nil {
-				return nil, fmt.Errorf("truncate %s to %d: %w", l.Log, begin[l.Log], err)
+		begin, _ := topology.FindEnd(e.Begins, l.Log)
+		h := r.held(l.Log, l.Layout, e.Gen.Version, begin.End)
+		switch {
+		case len(e.Gen.Replicas) == 1: // damaged records are lost, but their offsets were assigned
+			h.End = max(h.End, h.Last)
+		case h.Version < e.Gen.Version && h.Last > begin.End && r.vacant(l.Log, begin.End, h.Last):
+			// A gap above the decided end must not keep the log from continuing there.
+			if err := r.cfg.Store.Truncate(l.Log, begin.End); err != nil {
+				return Surveyed{ID: e.ID, Err: fmt.Errorf("truncate %s to %d: %w", l.Log, begin.End, err)}
 			}
-			h.End = begin[l.Log]
+			h.End = begin.End
 		}
 		held = append(held, h)
 	}
-	return held, nil
+	return Surveyed{ID: e.ID, Held: held, Partly: !all}
 }
 
 // vacant tells whether nothing is held of [from, to) of a log, which ends at to.
@@ -81,7 +84,7 @@ func (r *Runner) vacant(log topology.LogID, from, to topology.Offset) bool {
 func (r *Runner) held(log topology.LogID, layout topology.Layout, version topology.Version, begin topology.Offset) Held {
 	info := r.cfg.Store.Info(log)
 	h := Held{
-		Log: log, Layout: layout, Start: info.Start, End: info.End, Version: info.Version,
+		Log: log, Layout: layout, Start: info.Start, End: info.End, Last: info.End, Version: info.Version,
 		HighWatermark: r.cfg.Store.HighWatermark(log),
 	}
 	if info.Version == version {
@@ -96,7 +99,7 @@ func (r *Runner) held(log topology.LogID, layout topology.Layout, version topolo
 }
 
 // cut truncates the logs that d closes to where it ends them (P4).
-func (r *Runner) cut(d *topology.Decision) (done CutDone) {
+func (r *Runner) cut(d *topology.Decision, only []topology.LogEnd) (done CutDone) {
 	if d.NoEnds {
 		return done
 	}
@@ -108,7 +111,7 @@ func (r *Runner) cut(d *topology.Decision) (done CutDone) {
 		return done
 	}
 	for _, g := range d.Next {
-		logs, all := r.logsOf(g.Range)
+		logs, all := r.logsOf(g.Range, only)
 		done.Partly = done.Partly || !all
 		for _, l := range logs {
 			end, ok := d.Ended(l.Log)
@@ -215,12 +218,20 @@ func (r *Runner) setStart(m Mark) {
 func (r *Runner) watchStarts(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
+	var seen uint64
+	var views *[]view
 	for {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}
+		// After a generation change, the store may be ahead of the decided starts.
+		moves, current := r.cfg.Store.StartMoves(), r.views.Load()
+		if moves == seen && (moves == 0 || current == views) {
+			continue
+		}
+		seen, views = moves, current
 		for _, log := range r.led() {
 			if start := r.cfg.Store.Info(log.Log).Start; start > log.Start {
 				r.step(StartMoved{Log: log.Log, Start: start})
@@ -236,9 +247,7 @@ func (r *Runner) led() []topology.LogEnd {
 	var logs []topology.LogEnd
 	for _, g := range r.core.order {
 		if g.role == roleLeader && !g.sealed {
-			for _, l := range g.list {
-				logs = append(logs, topology.LogEnd{Log: l.log, Layout: l.layout, Start: l.start, End: l.durable})
-			}
+			logs = append(logs, withEnds(g.idle, g.activeEnds())...)
 		}
 	}
 	return logs

@@ -1,5 +1,5 @@
 // Package replication copies what a leader appends to its followers, and tells when it is safe (docs/internals/design.md, section 4,
-// P1 to P9).
+// P1 to P10).
 //
 // A Core is the state of one broker in all generations that it leads or follows, as plain values: Step takes what has
 // happened and gives what is to be done, and does nothing itself. A Runner carries that out with a store, connections

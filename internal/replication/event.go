@@ -22,6 +22,8 @@ type Opened struct {
 	Gen       topology.Generation
 	Begins    []topology.LogEnd
 	PollsFrom time.Time // the leader has no lease before (P8)
+
+	asked time.Time // set by the Core
 }
 
 // SealAsked stops all appends to Gen; the effect Sealed answers, again for each time that it is asked.
@@ -55,9 +57,10 @@ type Stored struct{ ID uint64 }
 
 // Surveyed answers Survey.
 type Surveyed struct {
-	ID   uint64
-	Held []Held
-	Err  error
+	ID     uint64
+	Held   []Held
+	Partly bool // as in CutDone
+	Err    error
 }
 
 // Held is a log of the range that this broker holds something of.
@@ -66,6 +69,7 @@ type Held struct {
 	Layout        topology.Layout
 	Start         topology.Offset
 	End           topology.Offset // durable, and nothing is missing between the begin of the stretch and End
+	Last          topology.Offset // end of the local log, including records after a gap
 	HighWatermark topology.Offset
 	Version       topology.Version // of its last record
 }
@@ -220,6 +224,7 @@ type Survey struct {
 	ID     uint64
 	Gen    topology.Generation
 	Begins []topology.LogEnd
+	Only   []topology.LogEnd // as in Cut
 }
 
 // Cut truncates the logs that Decision closes to their decided ends (P4); answered by CutDone. A log that holds a later
@@ -227,6 +232,7 @@ type Survey struct {
 type Cut struct {
 	ID       uint64
 	Decision topology.Decision
+	Only     []topology.LogEnd // unless nil, no other log needs to be examined (P10)
 }
 
 // Flush makes all durable that was stored, whatever the flush policy; answered by Flushed.
@@ -283,6 +289,9 @@ type CannotWrite struct {
 	Why string
 }
 
+// Slow reports that this broker has persistently been a slow leader of Gen (O8).
+type Slow struct{ Gen topology.GenerationID }
+
 // LogsCut tells that all logs are cut, for good, as these decisions say, which are named by Tx.
 type LogsCut struct{ Decisions []uuid.UUID }
 
@@ -309,6 +318,7 @@ func (*Fetched) effect()     {}
 func (*Silent) effect()      {}
 func (LostMajority) effect() {}
 func (CannotWrite) effect()  {}
+func (Slow) effect()         {}
 func (Behind) effect()       {}
 func (LogsCut) effect()      {}
 func (Learn) effect()        {}

@@ -99,7 +99,7 @@ func (c *Core) admit(g *gen, w *WireChunk) frameItem {
 
 // logOf is the stretch that a chunk belongs to. A log is never created by a message of a topic that is not known (T3).
 func (c *Core) logOf(g *gen, w *WireChunk) (*glog, Reason) {
-	l := g.logs[w.Log]
+	l := c.activate(g, w.Log)
 	if l == nil {
 		switch c.cfg.Topics.Known(w.Log.Topic) {
 		case TopicUnknown:
@@ -227,7 +227,7 @@ func (c *Core) freeFrame(f *frame) {
 // filled takes note that the end of a stretch has moved by repair.
 func (c *Core) filled(h Held) {
 	for _, g := range c.order {
-		l := g.logs[h.Log]
+		l := c.activate(g, h.Log)
 		if l != nil && !g.sealed && g.role == roleFollower && h.Version == g.g.Version && l.queued == l.durable && l.next == l.durable && h.End > l.durable {
 			l.durable, l.queued, l.next = h.End, h.End, h.End
 		}

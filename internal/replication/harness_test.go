@@ -291,7 +291,7 @@ func (b *broker) survey(g topology.Generation, begins []topology.LogEnd) []Held 
 		if l == nil || l.end() == 0 {
 			continue
 		}
-		h := Held{Log: id, Layout: testPartitions, Start: l.start, End: l.end(), HighWatermark: l.hw, Version: l.version()}
+		h := Held{Log: id, Layout: testPartitions, Start: l.start, End: l.end(), Last: l.end(), HighWatermark: l.hw, Version: l.version()}
 		if h.Version == g.Version {
 			begin := topology.Offset(0)
 			for _, e := range begins {

@@ -13,16 +13,17 @@ import (
 
 // round is a Round on its way.
 type round struct {
-	id      uint64
-	g       *gen
-	chunks  []chunk
-	appends []data.Append // what the own store is given, by chunk
-	bases   []topology.Offset
-	errs    []error
-	open    int // chunks whose fate is not known
-	live    int // chunks that are in a pending list
-	bytes   int64
-	ref     *Ref
+	id       uint64
+	g        *gen
+	chunks   []chunk
+	appends  []data.Append // what the own store is given, by chunk
+	bases    []topology.Offset
+	errs     []error
+	open     int // chunks whose fate is not known
+	live     int // chunks that are in a pending list
+	bytes    int64
+	ref      *Ref
+	resolved time.Time // when open reached 0
 }
 
 // chunk is a chunk of a round. It stays in the pending list of its log until its fate is known and the own store is done
@@ -104,13 +105,10 @@ func (c *Core) refuse(g *gen, ev *Round) error {
 	return nil
 }
 
-// alone is for how long a generation led here has been without a majority, as far as is known.
+// alone returns how long the leader of g has been without a majority. A follower that is still
+// opening g counts here (O8), but grants no lease.
 func (c *Core) alone(g *gen) time.Duration {
-	heard := c.quorum(g)
-	if heard.Before(g.opened) {
-		heard = g.opened
-	}
-	return c.now.Sub(heard)
+	return min(c.now.Sub(c.quorum(g)), c.now.Sub(g.opened), c.now.Sub(g.awaited))
 }
 
 // crowded tells whether so many replicas have no room for produce that the others are no majority: what got an offset now would
@@ -141,7 +139,7 @@ func (c *Core) place(g *gen, ch *chunk, a *data.Append) error {
 	if err != nil {
 		return fmt.Errorf("append to %s: %w", a.Log, err)
 	}
-	l := g.logs[a.Log]
+	l := c.activate(g, a.Log)
 	if l == nil {
 		if c.cfg.Topics.Known(a.Log.Topic) == TopicDeleted {
 			return fmt.Errorf("append to %s: %w", a.Log, topology.ErrUnknownTopic)
@@ -299,7 +297,7 @@ func (c *Core) trim(l *glog) {
 // resolve tells the fate of a round.
 func (c *Core) resolve(r *round) {
 	res := c.resolves.take()
-	res.ID = r.id
+	res.ID, r.resolved = r.id, c.now
 	res.Bases = append(res.Bases[:0], r.bases...)
 	res.Errs = append(res.Errs[:0], r.errs...)
 }

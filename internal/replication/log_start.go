@@ -19,7 +19,7 @@ func (c *Core) CheckStart(req StartRequest) error {
 	if g == nil || g.sealed || g.role == roleNone {
 		return topology.ErrGenerationClosed
 	}
-	if l := g.logs[req.Log]; l == nil || l.stale || l.durable < req.Start {
+	if l := c.activate(g, req.Log); l == nil || l.stale || l.durable < req.Start {
 		return fmt.Errorf("%w: the replica has not reached offset %d", topology.ErrUnavailable, req.Start)
 	}
 	return nil

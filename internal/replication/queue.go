@@ -112,7 +112,7 @@ func (l *glog) ended(a *data.Append, next topology.Offset) {
 		l.durable = max(l.durable, next)
 		return
 	}
-	l.queued = l.durable
+	l.queued, l.pinned = l.durable, true
 	if errors.Is(a.Err, topology.ErrUnknownTopic) {
 		l.dropped = true
 	}

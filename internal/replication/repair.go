@@ -54,31 +54,6 @@ type repairLog struct {
 	internal bool
 }
 
-// repairLogs lists what should be whole here. look is higher than that of any call before.
-func (r *Runner) repairLogs() (logs []repairLog, gens []topology.GenerationID, look uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.repairing.looks++
-	for _, g := range r.core.order {
-		if g.role == roleNone {
-			continue
-		}
-		gens = append(gens, g.id)
-		sources := r.sources(&g.g)
-		for _, l := range g.list {
-			if _, uncut := r.core.uncut[l.log]; uncut || l.stale {
-				continue // what stands behind its tail would keep that from being cut
-			}
-			if l.begin > 0 {
-				logs = append(logs, repairLog{
-					gen: g.id, sources: sources, log: l.log, layout: l.layout, end: l.begin, internal: internal(l.log),
-				})
-			}
-		}
-	}
-	return logs, gens, r.repairing.looks
-}
-
 // internal tells whether a log holds positions or topics: their ids are derived from names, those of other topics are
 // random.
 func internal(log topology.LogID) bool { return log.Topic.Version() == 5 }
@@ -119,29 +94,8 @@ func (r *Runner) repair(ctx context.Context, internal bool) {
 		case <-ctx.Done():
 			return
 		}
-		wait := repairEvery
 		if !r.repairAll(ctx, internal) {
-			wait = repairRetry
-		}
-		timer.Reset(wait)
-	}
-}
-
-// scanUntil looks what is missing whenever generations have come or gone, until ctx ends. It waits for nothing that repair
-// waits for.
-func (r *Runner) scanUntil(ctx context.Context) {
-	for {
-		select {
-		case <-r.repairing.wake:
-			r.scan()
-			for _, work := range r.repairing.work {
-				select {
-				case work <- struct{}{}:
-				default:
-				}
-			}
-		case <-ctx.Done():
-			return
+			timer.Reset(repairRetry)
 		}
 	}
 }
@@ -216,51 +170,6 @@ func without(list []data.OffsetRange, out data.OffsetRange) []data.OffsetRange {
 		}
 	}
 	return rest
-}
-
-// scan looks which generations lack nothing of their internal logs, and how much is missing altogether. It lists the logs
-// with gaps.
-func (r *Runner) scan() []repairLog {
-	logs, gens, look := r.repairLogs()
-	whole := make(map[topology.GenerationID]bool, len(gens))
-	lacks := make(map[topology.GenerationID]int64, len(gens))
-	for _, id := range gens {
-		whole[id], lacks[id] = true, 0
-	}
-	var missing int64
-	var lacking []repairLog
-	for i := range logs {
-		l := &logs[i]
-		known := r.cfg.Topics.Known(l.log.Topic)
-		if known == TopicDeleted {
-			continue // T3: nothing of it is kept
-		}
-		gaps := r.gapsOf(l)
-		for _, gap := range gaps {
-			missing += int64(gap.To - gap.From)
-			lacks[l.gen] += int64(gap.To - gap.From)
-		}
-		if len(gaps) == 0 {
-			continue
-		}
-		if l.internal {
-			whole[l.gen] = false
-		}
-		if known == TopicKnown {
-			lacking = append(lacking, *l)
-		} else { // a log is never made because others have it
-			r.mu.Lock()
-			r.learnTopic(l.log.Topic)
-			r.mu.Unlock()
-		}
-	}
-	s := &r.repairing
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if look > s.looked { // else one that knows later generations was quicker
-		s.looked, s.whole, s.lacks, s.missing = look, whole, lacks, missing
-	}
-	return lacking
 }
 
 // repairGap fetches a piece, what one source has not got from the next one, and answers whether it is there now or is lost.

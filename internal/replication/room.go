@@ -49,13 +49,9 @@ func (r *Runner) fits(gen topology.GenerationID, round []*data.Append) bool {
 	if g == nil || g.sealed || g.stopped || g.held == 0 || c.crowded(g) {
 		return true
 	}
-	heard := c.quorum(g)
-	if heard.Before(g.opened) {
-		heard = g.opened
-	}
 	bytes := g.held
 	for _, a := range round {
 		bytes += int64(len(a.Batch))
 	}
-	return bytes <= c.cfg.Window || r.cfg.Now().Sub(heard) > c.cfg.Lease
+	return bytes <= c.cfg.Window || c.alone(g) > c.cfg.Lease
 }

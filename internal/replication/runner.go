@@ -283,12 +283,11 @@ func (r *Runner) begin(effects []Effect) {
 			r.reads.do(func(context.Context) { r.read(e) })
 		case *Survey:
 			r.disk.do(func(context.Context) {
-				held, err := r.survey(&e.Gen, e.Begins)
-				r.step(Surveyed{ID: e.ID, Held: held, Err: err})
+				r.step(r.survey(e))
 			})
 		case *Cut:
 			r.disk.do(func(context.Context) {
-				done := r.cut(&e.Decision)
+				done := r.cut(&e.Decision, e.Only)
 				done.ID = e.ID
 				r.step(done)
 			})
@@ -304,6 +303,8 @@ func (r *Runner) begin(effects []Effect) {
 			r.owner.do(func(context.Context) { r.cfg.Owner.LeaderSilent(e.Gen, e.Silent) })
 		case LostMajority:
 			r.owner.do(func(context.Context) { r.cfg.Owner.LostMajority(e.Gen) })
+		case Slow:
+			r.owner.do(func(context.Context) { r.cfg.Owner.Slow(e.Gen) })
 		case CannotWrite:
 			r.log.Error().Int64("token", int64(e.Gen.Start)).Uint32("version", uint32(e.Gen.Version)).Str("why", e.Why).
 				Msg("leader write failed; stepping down")

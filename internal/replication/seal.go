@@ -54,7 +54,7 @@ func (c *Core) survey(ev Opened) bool {
 		return true // the disk refused: a tick tries again
 	}
 	c.busy = c.nextID()
-	c.emit(&Survey{ID: c.busy, Gen: ev.Gen, Begins: ev.Begins})
+	c.emit(&Survey{ID: c.busy, Gen: ev.Gen, Begins: ev.Begins, Only: c.succession.only(id)})
 	return true
 }
 
@@ -68,27 +68,37 @@ func (c *Core) surveyed(ev Surveyed) {
 		c.retry = c.now.Add(retryEvery)
 		return
 	}
-	c.open(c.todo[0].(Opened), ev.Held)
+	c.open(c.todo[0].(Opened), ev)
 	c.worked()
 	c.work()
 }
 
 // open begins to lead or follow a generation.
-func (c *Core) open(ev Opened, held []Held) {
+func (c *Core) open(ev Opened, survey Surveyed) {
 	g := c.add(ev.Gen, ev.Begins)
-	g.pollsFrom = ev.PollsFrom
+	g.pollsFrom, g.unplaced, g.unchecked = ev.PollsFrom, survey.Partly, c.succession.unconfirmed(g)
 	if c.early[g.id] {
 		delete(c.early, g.id)
 		c.stop(g)
 	}
-	for _, h := range held {
+	for _, h := range survey.Held {
 		c.layouts[h.Log.Topic] = h.Layout
 		c.holds(g, h)
 	}
-	for _, l := range g.list {
-		if (l.hw > 0 || l.start > 0) && c.cfg.Topics.Known(l.log.Topic) != TopicDeleted {
-			c.marks = append(c.marks, Mark{Log: l.log, HighWatermark: l.hw, Start: l.start, Begin: l.begin})
+	mark := func(m Mark) {
+		if (m.HighWatermark > 0 || m.Start > 0) && c.cfg.Topics.Known(m.Log.Topic) != TopicDeleted {
+			c.marks = append(c.marks, m)
 		}
+	}
+	for _, e := range g.unchecked {
+		if _, uncut := c.uncut[e.Log]; uncut {
+			c.activate(g, e.Log) // cutAgainDone marks it
+		} else if g.logs[e.Log] == nil {
+			mark(Mark{Log: e.Log, HighWatermark: e.End, Start: e.Start, Begin: e.End})
+		}
+	}
+	for _, l := range g.list {
+		mark(Mark{Log: l.log, HighWatermark: l.hw, Start: l.start, Begin: l.begin})
 	}
 	switch g.role {
 	case roleLeader:
@@ -108,12 +118,15 @@ func (c *Core) open(ev Opened, held []Held) {
 	}
 }
 
-// holds takes what the store holds of a log when its generation opens.
+// holds records the local state of a log when g opens. A log with nothing new stays idle.
 func (c *Core) holds(g *gen, h Held) {
 	if !g.inRange(h.Log, h.Layout) {
 		return
 	}
-	l := g.logs[h.Log]
+	if e, ok := topology.FindEnd(g.idle, h.Log); ok && h.Version < g.g.Version && h.Last <= e.End && h.Start <= e.Start {
+		return
+	}
+	l := c.activate(g, h.Log)
 	if l == nil {
 		l = c.addLog(g, h.Log, h.Layout, 0)
 		switch {
@@ -126,8 +139,10 @@ func (c *Core) holds(g *gen, h Held) {
 	}
 	l.start = max(l.start, h.Start)
 	if h.Version != g.g.Version {
+		l.pinned = true
 		return
 	}
+	l.pinned = h.Last > h.End
 	if h.End > l.durable {
 		l.next, l.queued, l.durable = h.End, h.End, h.End
 	}
@@ -203,18 +218,23 @@ func (c *Core) seal(g *gen) {
 	g.seals = g.seals[:0]
 }
 
-// states are the durable ends of all logs of the range, written in g or not (F5). A decision waits for who holds what was
-// acknowledged, but not where the topic was deleted: there nobody does any more (T3).
+// states returns the durable ends of all logs of the range, whether or not they were written in g
+// (F5). The high watermark of a deleted topic is capped, so that no decision waits for it (T3).
 func (c *Core) states(g *gen) []topology.LogState {
-	states := make([]topology.LogState, 0, len(g.list))
-	for _, l := range g.list {
-		s := topology.LogState{Log: l.log, Layout: l.layout, Start: l.start, End: l.durable, HighWatermark: l.hw}
-		if c.cfg.Topics.Known(l.log.Topic) == TopicDeleted {
-			s.Gone, s.HighWatermark = true, min(s.HighWatermark, s.End)
+	ends := withEnds(g.idle, g.activeEnds())
+	states := make([]topology.LogState, len(ends))
+	gone := false
+	for i, e := range ends {
+		if i == 0 || e.Log.Topic != ends[i-1].Log.Topic {
+			gone = c.cfg.Topics.Known(e.Log.Topic) == TopicDeleted
 		}
-		states = append(states, s)
+		states[i] = topology.LogState{Log: e.Log, Layout: e.Layout, Start: e.Start, End: e.End, HighWatermark: e.End, Gone: gone}
 	}
-	slices.SortFunc(states, func(a, b topology.LogState) int { return topology.CompareLogs(a.Log, b.Log) })
+	for _, l := range g.list {
+		if i, _ := topology.SearchEnds(ends, l.log); !states[i].Gone || l.hw < l.durable {
+			states[i].HighWatermark = l.hw
+		}
+	}
 	return states
 }
 
@@ -253,7 +273,7 @@ func (c *Core) fetchAsked(ev FetchAsked) {
 	}
 	f := &FetchPieces{ID: c.nextID(), Gen: ev.Gen, Pieces: ev.Pieces}
 	for _, p := range ev.Pieces {
-		if g.logs[p.Log] == nil && g.inRange(p.Log, p.Layout) {
+		if c.activate(g, p.Log) == nil && g.inRange(p.Log, p.Layout) {
 			c.addLog(g, p.Log, p.Layout, 0)
 		}
 		if l := g.logs[p.Log]; l != nil {
@@ -303,8 +323,8 @@ func (c *Core) apply(d topology.Decision) {
 	if busy {
 		return
 	}
-	c.busy = c.nextID()
-	c.emit(&Cut{ID: c.busy, Decision: d})
+	c.busy, c.succession = c.nextID(), c.succeed(&d)
+	c.emit(&Cut{ID: c.busy, Decision: d, Only: c.succession.changed})
 }
 
 // cutDone resolves what was in flight in the generations that the decision at the head closes, and forgets them.

@@ -21,6 +21,7 @@ type Storage interface {
 	FillReserved(log topology.LogID, batches [][]byte) error
 	Truncate(log topology.LogID, end topology.Offset) error
 	SetStart(log topology.LogID, start topology.Offset) error
+	StartMoves() uint64
 	Checkpoint() error
 	Logs() []topology.LogID
 	Admit(n int64) error
@@ -45,6 +46,7 @@ type Owner interface {
 	Fetched(gen topology.GenerationID, b topology.Ballot, err error)
 	LeaderSilent(gen topology.GenerationID, silent bool)
 	LostMajority(gen topology.GenerationID)
+	Slow(gen topology.GenerationID)
 	CannotWrite(gen topology.GenerationID, why string)
 	Behind(peer topology.Ordinal, gen topology.GenerationID)
 	LogsCut(decisions []uuid.UUID)

@@ -172,6 +172,7 @@ func (c *Core) ends(f *follower, m *Ends) {
 	c.leave(f)
 	f.synced = true
 	g := f.g
+	c.activateChanged(g, g.begins) // the follower may have lost records or marks of idle logs
 	for _, l := range g.list {
 		l.at[f.at] = progress{acked: l.begin, sent: l.begin, told: l.begin, resent: f.seq + 1}
 	}
@@ -198,6 +199,9 @@ func (c *Core) refused(f *follower, why Reason) {
 	c.leave(f)
 	f.why = why
 	if why == ReasonUnknown {
+		if c.mayBeOpening(f.g.opened) {
+			f.g.awaited = c.now
+		}
 		c.emit(Behind{Peer: f.ordinal, Gen: f.g.id})
 	}
 }
@@ -213,6 +217,7 @@ func (f *follower) lag(l *glog) {
 // sendEnds tells a leader what is held here of its generation.
 func (c *Core) sendEnds(to *conn, g *gen, session uint64) {
 	m := &Ends{Gen: g.id, Session: session, Disk: c.cfg.Disk}
+	c.activateChanged(g, g.begins)
 	for _, l := range g.list {
 		if l.durable > l.begin {
 			m.Logs = append(m.Logs, LogMark{Log: l.log, End: l.durable})

@@ -57,9 +57,12 @@ func (r *Runner) Status() []RangeStatus {
 func (g *gen) status(now time.Time) RangeStatus {
 	s := RangeStatus{
 		Generation: g.g, Role: [...]string{"none", "leader", "follower"}[g.role], Sealed: g.sealed, Stopped: g.stopped,
-		Lease: g.lease.Valid(now), Logs: len(g.list), Pending: g.held,
+		Lease: g.lease.Valid(now), Logs: len(g.idle), Pending: g.held,
 	}
 	for _, l := range g.list {
+		if !l.listed {
+			s.Logs++
+		}
 		if !l.dropped { // of a topic that was deleted: nobody misses it
 			s.Behind += int64(max(0, max(l.next, l.durable)-l.hw))
 		}

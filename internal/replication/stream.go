@@ -270,7 +270,7 @@ func (c *Core) chunksRead(ev *ChunksRead) {
 // startMoved records a log start that the local store has made durable (P9).
 func (c *Core) startMoved(ev StartMoved) {
 	for _, g := range c.order {
-		if l := g.logs[ev.Log]; l != nil && ev.Start > l.start {
+		if l := c.activate(g, ev.Log); l != nil && ev.Start > l.start {
 			l.start = ev.Start
 			if g.role == roleLeader {
 				c.change(l)

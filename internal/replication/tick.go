@@ -74,6 +74,8 @@ func (c *Core) tick() {
 	c.work()
 	c.cutAgain()
 	c.forgetDeleted()
+	c.sweep()
+	c.announceOpening()
 	for _, g := range c.order {
 		if g.sealed {
 			if len(g.seals) > 0 {
@@ -91,6 +93,7 @@ func (c *Core) tick() {
 			}
 		}
 	}
+	c.ticked = c.now
 }
 
 // hungAfter is how many failure timeouts a write may take before its disk counts as one that cannot be written.
@@ -106,9 +109,52 @@ func (c *Core) hung(g *gen) {
 	c.emit(CannotWrite{Gen: g.id, Why: fmt.Sprintf("a write has been stalled for %v", took)})
 }
 
+// mayBeOpening reports whether a replica that began to open a generation at the given time still
+// counts as alive (O8).
+func (c *Core) mayBeOpening(since time.Time) bool {
+	return c.now.Sub(since) < hungAfter*c.cfg.FailureTimeout
+}
+
+// announceOpening keeps followers from reporting this broker as silent while it opens a generation
+// that it will lead. Their responses match no session and are ignored.
+func (c *Core) announceOpening() {
+	for _, ev := range c.todo {
+		o, ok := ev.(Opened)
+		if !ok || o.Gen.Leader != c.cfg.Self || o.Gen.Run != c.cfg.Run || !c.mayBeOpening(o.asked) {
+			continue
+		}
+		for _, r := range o.Gen.Replicas[1:] {
+			if cn := c.dialed(r.Ordinal); cn != nil {
+				c.send(cn, &Begin{Gen: o.Gen.ID(), Run: c.cfg.Run, Session: c.nextID()})
+			}
+		}
+	}
+}
+
+// slowAfter is the slowness, in failure timeouts, at which a leader asks to be replaced.
+const slowAfter = 5
+
+// watchSpeed reports a persistently slow leader (O8). The time since the previous tick counts as
+// slow if the process was stalled, or if the local disk trails both followers. One long pause counts
+// as a single failure timeout.
+func (c *Core) watchSpeed(g *gen) {
+	limit := c.cfg.FailureTimeout / 2
+	elapsed := min(c.now.Sub(c.ticked), c.cfg.FailureTimeout)
+	trails := len(g.rounds) > 0 && g.rounds[0].open == 0 && c.now.Sub(g.rounds[0].resolved) > limit
+	if !trails && elapsed <= limit {
+		g.slowness = max(0, g.slowness-elapsed)
+		return
+	}
+	if g.slowness += elapsed; g.slowness >= slowAfter*c.cfg.FailureTimeout && len(g.followers) > 0 && !g.stopped {
+		g.slowness = 0
+		c.emit(Slow{Gen: g.id})
+	}
+}
+
 func (c *Core) tickLeader(g *gen) {
 	c.lease(g)
 	c.hung(g)
+	c.watchSpeed(g)
 	beat := false
 	for _, f := range g.followers {
 		switch {
@@ -128,11 +174,7 @@ func (c *Core) tickLeader(g *gen) {
 	if beat {
 		c.settleChanged(g)
 	}
-	heard := c.quorum(g)
-	if heard.Before(g.opened) {
-		heard = g.opened
-	}
-	if c.now.Sub(heard) > c.cfg.Lease && c.now.Sub(g.lost) > c.cfg.Lease {
+	if c.alone(g) > c.cfg.Lease && c.now.Sub(g.lost) > c.cfg.Lease {
 		g.lost = c.now
 		c.emit(LostMajority{Gen: g.id})
 	}
@@ -181,7 +223,7 @@ func (c *Core) heartbeatCame(cn *conn, m *Heartbeat) {
 		c.hear(g)
 		g.granted = c.now
 		for _, mark := range m.Marks {
-			if l := g.logs[mark.Log]; l != nil {
+			if l := c.activate(g, mark.Log); l != nil {
 				c.take(l, mark.HighWatermark, mark.Start)
 			}
 		}

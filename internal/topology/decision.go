@@ -42,7 +42,10 @@ func (e LogEnd) Token() token.Token { return e.Layout.Token(e.Log.Partition) }
 
 // CompareLogs orders logs by topic and partition.
 func CompareLogs(a, b LogID) int {
-	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
+	if a.Topic == b.Topic {
+		return cmp.Compare(a.Partition, b.Partition)
+	}
+	return bytes.Compare(a.Topic[:], b.Topic[:])
 }
 
 // Decision closes one or two generations and holds those that follow. It never changes once a majority has accepted it.
@@ -55,15 +58,36 @@ type Decision struct {
 	Cluster uuid.UUID      `json:"cluster"`
 	Forced  bool           `json:"forced,omitempty"`
 	NoEnds  bool           `json:"noEnds,omitempty"` // Ends were left out, as they go to replicas only (O13)
+
+	// Pruned is set if generations between Closes and Next were removed from the history (O13).
+	Pruned bool `json:"pruned,omitempty"`
+	// Pages replaces Ends in a message between brokers at Level3.
+	Pages []byte `json:"pages,omitempty"`
 }
 
-// Ended is where d ends a log; false for a log that d does not name, which ends at 0.
-func (d *Decision) Ended(log LogID) (LogEnd, bool) {
-	i, ok := slices.BinarySearchFunc(d.Ends, log, func(e LogEnd, l LogID) int { return CompareLogs(e.Log, l) })
-	if !ok {
-		return LogEnd{Log: log}, false
+// Ended returns the decided end of a log. A log that d does not name ends at 0.
+func (d *Decision) Ended(log LogID) (LogEnd, bool) { return FindEnd(d.Ends, log) }
+
+// SearchEnds returns the index of a log in sorted ends, or the index at which to insert it.
+func SearchEnds(ends []LogEnd, log LogID) (int, bool) {
+	return slices.BinarySearchFunc(ends, log, func(e LogEnd, l LogID) int { return CompareLogs(e.Log, l) })
+}
+
+// FindEnd looks a log up in sorted ends. A log that is absent ends at 0.
+func FindEnd(ends []LogEnd, log LogID) (LogEnd, bool) {
+	if i, ok := SearchEnds(ends, log); ok {
+		return ends[i], true
 	}
-	return d.Ends[i], true
+	return LogEnd{Log: log}, false
+}
+
+// EndsIn returns the ends of the logs in r. The result may alias ends.
+func EndsIn(ends []LogEnd, r token.Range) []LogEnd {
+	outside := func(e LogEnd) bool { return !r.Contains(e.Token()) }
+	if !slices.ContainsFunc(ends, outside) {
+		return slices.Clip(ends)
+	}
+	return slices.DeleteFunc(slices.Clone(ends), outside)
 }
 
 // LogState is what a replica tells of a log of the generation that it seals (O1).

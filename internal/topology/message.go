@@ -10,6 +10,9 @@ type Propose struct {
 	ExpectedTx *uuid.UUID   `json:"expectedTx,omitempty"` // transaction that made Closing
 	Size       int          `json:"size"`                 // N and its epoch as the proposer sees them (R4)
 	Epoch      int64        `json:"epoch"`
+
+	// Missing holds the hashes of the pages that the promise must carry in full.
+	Missing []byte `json:"missing,omitempty"`
 }
 
 // Outcome is the answer of a replica to a step of a proposer.
@@ -40,6 +43,9 @@ type Promise struct {
 
 	// Joint answers a joint ballot, instead of Accepted: what was accepted before of each of Closing, in that order (O10).
 	Joint []*Decision `json:"joint,omitempty"`
+
+	// Pages replaces States in a message between brokers at Level3.
+	Pages []byte `json:"pages,omitempty"`
 }
 
 // Accept asks the replicas to accept a decision (O2).
@@ -55,6 +61,7 @@ type Accepted struct {
 	Have    Version    `json:"have,omitempty"` // with OutcomeUnknown, as in Promise
 	Known   []Decision `json:"known,omitempty"`
 	Text    string     `json:"text,omitempty"`
+	Missing []byte     `json:"missing,omitempty"` // with OutcomeFailed: hashes of the pages to send in full
 }
 
 // Copy asks a promiser to fetch what lies above the highest high watermark and it lacks, before the decision (O2).
@@ -80,6 +87,7 @@ type Commit struct {
 type Committed struct {
 	Outcome Outcome `json:"outcome"` // OutcomeAccepted, or OutcomeUnknown
 	Have    Version `json:"have,omitempty"`
+	Missing []byte  `json:"missing,omitempty"` // as in Accepted
 }
 
 // FetchDecisions asks for what a broker lacks: all decisions whose next generations cover part of Range and are above
@@ -128,6 +136,9 @@ type Digest struct {
 
 	// Zones holds the zones of the brokers that the sender sees as down (R7).
 	Zones []BrokerZone `json:"zones,omitempty"`
+
+	// Proposing is a ballot that the sender is still working on (O7).
+	Proposing Ballot `json:"proposing,omitzero"`
 }
 
 // AskUp asks a broker whether it sees another one up, before a failover (O8, ReadBrokerIsUp).

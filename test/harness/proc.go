@@ -7,10 +7,9 @@ import (
 	"strings"
 	"testing"
 	"time"
-)
 
-// clockTicks is the unit of /proc/PID/stat, 1/100 s on every Linux that Go runs on.
-const clockTicks = 100
+	"golang.org/x/sys/unix"
+)
 
 // RSS is the resident memory of the broker in bytes.
 func (b *Broker) RSS(t testing.TB) int64 {
@@ -39,20 +38,16 @@ func (b *Broker) memory(t testing.TB, field string) int64 {
 	return 0
 }
 
-// CPU is the processor time that the broker has used.
+// CPU returns the processor time that the broker has used. It reads the process's CPU clock,
+// because /proc counts in steps of 10 ms.
 func (b *Broker) CPU(t testing.TB) time.Duration {
 	t.Helper()
-	stat := b.proc(t, "stat")
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // from field 3 on
-	var ticks int64
-	for _, f := range fields[11:13] { // utime, stime
-		n, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ticks += n
+	clock := int32(^b.PID()<<3 | 2) // as clock_getcpuclockid(3) on Linux
+	var used unix.Timespec
+	if err := unix.ClockGettime(clock, &used); err != nil {
+		t.Fatal(err)
 	}
-	return time.Duration(ticks) * time.Second / clockTicks
+	return time.Duration(used.Nano())
 }
 
 // OpenFiles counts the file descriptors of the broker.

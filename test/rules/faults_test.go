@@ -11,6 +11,7 @@ const (
 	history  = "internal/ownership/history.go"
 	join     = "internal/ownership/join.go"
 	machine  = "internal/ownership/machine.go"
+	exchange = "internal/ownership/exchange.go"
 	forced   = "internal/ownership/recover.go"
 	register = "internal/ownership/register.go"
 	runner   = "internal/ownership/runner.go"
@@ -22,6 +23,7 @@ const (
 	core     = "internal/replication/core.go"
 	disk     = "internal/replication/disk.go"
 	follower = "internal/replication/follower.go"
+	idle     = "internal/replication/idle.go"
 	leader   = "internal/replication/leader.go"
 	repair   = "internal/replication/repair.go"
 	seal     = "internal/replication/seal.go"
@@ -64,6 +66,8 @@ var faults = []fault{
 	{"O6", machine, "v := m.cfg.Rand.Uint64()", "v := rand.Uint64()", "TestSameSeedSameRun"},
 	{"O7", register, "r.contests++", "", "TestO7ThoseWhoContendWaitLonger"},
 	{"O7", trigger, "case r != nil && m.finishes(r):", "case false:", "TestF22SealedIsFinished"},
+	{"O7", machine, "m.sawProgress(req.Proposing)", "", "TestO7ProgressIsNotOutbid"},
+	{"O8", session, "f.g.awaited = c.now", "", "TestO8OpeningFollowerCountsAsAlive"},
 	{"O8", trigger, "case m.failsOver(g):", "case false:", "TestFailoverAndReturn"},
 	{"O8", trigger, "m.othersAgree(g)", "true", "TestF22SilentLeader"},
 	{"O8", trigger, "case m.mustLeave(g):", "case false:", "TestF22LeaderGivesUp"},
@@ -83,15 +87,17 @@ var faults = []fault{
 	{"O13", history, "if !m.named(d, o) {", "if false {", "TestO13EndsGoToReplicas"},
 	{"O13", forget, "|| !p.cut ", "", "TestO13EndsAreForgotten"},
 	{"O13", digest, "m.fetchDecisions(from)\n\t\t\treturn", "return", "TestO13Digests"},
+	{"O13", history, "m.attach(&d); ", "", "TestO13PruningKeepsTheChainUsable"},
 	{"O14", trigger, "if m.live(&g) < m.need(&g) {\n\t\t\tcontinue\n\t\t}\n\t\tif reason", "if m.live(&g) < len(g.Replicas) {\n\t\t\tcontinue\n\t\t}\n\t\tif reason", "TestO14TwoOfThreeStart"},
 	{"O14", runner, "context.WithTimeout(ctx, c.Timeout)", "context.WithCancel(ctx)", "TestO14CallsEnd"},
 	{"O15", trigger, "g.Leader == m.cfg.Self && g.Run == m.cfg.Run && m.votes(g)", "g.Leader == m.cfg.Self && m.votes(g)", "TestF2OneRun"},
 	{"O15", follower, "case g.g.Run != run:", "case false:", "TestP2O15OnlyTheNamedRun"},
 	{"O16", join, "max(a.Version, b.Version) + 1", "a.Version + 1", "TestO16JoinIsAboveBoth"},
-	{"O16", check, "|| g.Version != highest+1", "", "TestO16Tree"},
+	{"O16", check, "|| g.Version != highest+1 && !d.Pruned", "", "TestO16Tree"},
 	{"O17", forced, "len(g.Replicas)-left >= topology", "len(g.Replicas)-left > topology", "TestO17AllThatAreLeft"},
 	{"O17", forced, "if m.recovery.lost[r.Disk] {", "if m.superseded(r) {", "TestO17NotForWhatIsLostLater"},
 	{"O17", forced, "e.End += m.recovery.margin", "", "TestO17Recover"},
+	{"O18", exchange, "x.req, x.missing.has", "x.req, allPages", "TestO18MessagesCarryOnlyWhatDiffers"},
 
 	{"P1", leader, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
 	{"P1", leader, "g.stopped = true\n", "l.next = l.durable\n", "TestP1F4AnOffsetIsGivenOnce"},
@@ -112,6 +118,8 @@ var faults = []fault{
 	{"P8", leader, "case c.alone(g) > c.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
+	{"P10", idle, " || ends[0] != e", "", "TestP10OnlyChangedLogsAreExamined"},
+	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
 	{"T1", change, "if !whole {", "if false {", "TestNewLeaderReadsFirst"},
 	{"T2", change, "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},

@@ -148,7 +148,7 @@ func (r *replica) fetchUnsealed(e ownership.Fetch, pieces []topology.Piece) {
 // states is what the store holds of a generation, as if it were sealed.
 func (r *replica) states(g topology.Generation) []topology.LogState {
 	var list []topology.LogState
-	held, _ := r.survey(g, r.begins[g.ID()])
+	held, _ := r.survey(g, r.begins[g.ID()], nil)
 	for _, h := range held {
 		begin := beginOf(r.begins[g.ID()], h.Log)
 		if h.Version != g.Version {

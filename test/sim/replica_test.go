@@ -67,6 +67,7 @@ func (b *broker) startReplica() {
 	b.replica = r
 	r.core = replication.NewCore(replication.CoreConfig{
 		Self: b.ordinal, Disk: b.disk.id, Run: b.run, Topics: r, Started: b.now(), Window: s.cfg.Window, FlushOnSeal: s.cfg.Interval,
+		IdleAfter: s.cfg.IdleAfter,
 	})
 	b.every(40*time.Millisecond, func() { r.step(replication.Tick{}) })
 	b.every(500*time.Millisecond, r.repair)
@@ -193,14 +194,14 @@ func (r *replica) do(eff replication.Effect) {
 	case *replication.Survey:
 		id, gen, begins := e.ID, e.Gen, slices.Clone(e.Begins)
 		s.after(b.diskDelay()/4, b.guard(func() {
-			held, err := r.survey(gen, begins)
+			held, err := r.survey(gen, begins, e.Only)
 			if !b.diskCrashed() {
 				r.step(replication.Surveyed{ID: id, Held: held, Err: err})
 			}
 		}))
 	case *replication.Cut:
 		id, d := e.ID, e.Decision
-		s.after(b.diskDelay(), b.guard(func() { r.cut(id, d) }))
+		s.after(b.diskDelay(), b.guard(func() { r.cut(id, d, e.Only) }))
 	case *replication.Flush:
 		id := e.ID
 		s.after(b.diskDelay(), b.guard(func() {
@@ -227,6 +228,8 @@ func (r *replica) do(eff replication.Effect) {
 	case replication.CannotWrite:
 		s.tracef(b, "rep: cannot write to %s: %s", s.genName(e.Gen), e.Why)
 		b.toOwner(ownership.CannotWrite{Gen: e.Gen, Why: e.Why})
+	case replication.Slow:
+		b.toOwner(ownership.Slow{Gen: e.Gen})
 	case replication.Behind:
 		b.toOwner(ownership.Behind{Peer: e.Peer, Gen: e.Gen})
 	case replication.LogsCut:
@@ -324,11 +327,18 @@ func (s *Sim) overTheWire(m replication.Message) replication.Message {
 	return got
 }
 
+// logs returns the stored logs, limited to only unless that is nil (P10).
+func (r *replica) logs(only []topology.LogEnd) []topology.LogID {
+	return slices.DeleteFunc(r.b.store.Logs(), func(log topology.LogID) bool {
+		return only != nil && !slices.ContainsFunc(only, func(e topology.LogEnd) bool { return e.Log == log })
+	})
+}
+
 // survey looks what the store holds of a range when a generation opens.
-func (r *replica) survey(g topology.Generation, begins []topology.LogEnd) ([]replication.Held, error) {
+func (r *replica) survey(g topology.Generation, begins, only []topology.LogEnd) ([]replication.Held, error) {
 	b := r.b
 	var list []replication.Held
-	for _, log := range b.store.Logs() {
+	for _, log := range r.logs(only) {
 		if n := b.s.partitions(log.Topic); !g.Contains(token.At(n, int(log.Partition))) {
 			continue
 		}
@@ -379,13 +389,13 @@ func (r *replica) held(log topology.LogID, version topology.Version, begin topol
 		}
 	}
 	return replication.Held{
-		Log: log, Layout: topology.Layout(r.b.s.partitions(log.Topic)), Start: info.Start, End: end,
+		Log: log, Layout: topology.Layout(r.b.s.partitions(log.Topic)), Start: info.Start, End: end, Last: info.End,
 		HighWatermark: store.HighWatermark(log), Version: info.Version,
 	}
 }
 
 // cut cuts what lies beyond decided ends (P4).
-func (r *replica) cut(id uint64, d topology.Decision) {
+func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 	b, s := r.b, r.b.s
 	var failed []topology.LogID
 	var ended []topology.LogEnd
@@ -397,7 +407,7 @@ func (r *replica) cut(id uint64, d topology.Decision) {
 	for _, c := range d.Closes {
 		version = max(version, c.Version)
 	}
-	for _, log := range b.store.Logs() {
+	for _, log := range r.logs(only) {
 		info := b.store.Info(log)
 		tok := token.At(s.partitions(log.Topic), int(log.Partition))
 		if info.Version > version || !slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return g.Contains(tok) }) {

@@ -38,6 +38,10 @@ type Config struct {
 	Level    topology.FeatureLevel // at the start; default Level1
 	Upgrades bool                  // the level rises to 3 during the run
 	Zones    int                   // brokers start in so many zones, round-robin
+
+	IdleAfter time.Duration    // P10
+	History   topology.Version // O13
+	PagedFrom int              // O18
 }
 
 // Draw fills cfg from a seed.
@@ -83,6 +87,14 @@ func Draw(seed uint64, cfg Config) Config {
 	}
 	cfg.JSON = cfg.JSON || rng.IntN(16) == 0
 	cfg.Most = max(cfg.Most, cfg.Brokers)
+	if cfg.Script == nil { // small limits, so that a few logs and generations reach them
+		cfg.IdleAfter = time.Duration(draw(1, 1, 200, 2000)) * time.Millisecond
+		cfg.History, cfg.PagedFrom = topology.Version(draw(1, 1, 3)), draw(1, 1, 2, 64)
+		if cfg.Level == 0 && !cfg.Upgrades && cfg.Most <= 3 && cfg.Mutation == none {
+			cfg.Level = topology.FeatureLevel(draw(1, 3))
+			cfg.Upgrades = cfg.Level == topology.Level1 && rng.IntN(2) == 0
+		}
+	}
 	return cfg
 }
 

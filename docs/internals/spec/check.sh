@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Verifies generations.pml and joins.pml with spin: every size exhaustively without a violation, then every mutation with one, and
+# Verifies the models with spin: every size exhaustively without a violation, then every mutation with one, and
 # every witness reached. Needs spin and gcc. Prints the states explored.
 #
 #   bash docs/internals/spec/check.sh          what CI runs, about a minute on two cores
@@ -14,7 +14,7 @@ export models work
 verify() {
   local want="$1" level="$2" model=generations dir out
   shift 2
-  case "$*" in -DK1=*|*' -DK1='*) model=joins ;; esac
+  case "$*" in -DK1=*|*' -DK1='*) model=joins ;; -DIDLE_LOG*) model=idle ;; esac
   dir="$(mktemp -d -p "$work")"
   cd "$dir"
   spin -a "$@" "$models/$model.pml" >spin.out
@@ -44,12 +44,13 @@ holds O2 -DB0=1 -DA0=2 -DCRASHES=1 -DLOSSES=1
 holds O2 -DB0=2 -DA0=1 -DLOSSES=1
 holds O2 -DGENS=2 -DB0=1 -DB1=1 -DA0=1 -DA1=0 -DCRASHES=1
 holds O2 -DGENS=2 -DB0=1 -DB1=1 -DA0=1 -DA1=0 -DLOSSES=1
-holds O2 -DK1=3 -DK2=1 -DK3=2
-holds O2 -DK1=3 -DK2=3 -DK3=1
-holds O2 -DK1=3 -DK2=1 -DK3=1
-holds O2 -DK1=1 -DK2=3 -DK3=2
-holds O2 -DK1=3 -DK2=3 -DK3=3
-holds O2 -DK1=1 -DK2=3 -DK3=3
+holds O0 -DK1=3 -DK2=1 -DK3=2
+holds O0 -DK1=3 -DK2=3 -DK3=1
+holds O0 -DK1=3 -DK2=1 -DK3=1
+holds O0 -DK1=1 -DK2=3 -DK3=2
+holds O0 -DK1=3 -DK2=3 -DK3=3
+holds O0 -DK1=1 -DK2=3 -DK3=3
+holds O0 -DIDLE_LOG
 '
 deep='
 holds O2 -DB0=2 -DA0=2
@@ -84,6 +85,8 @@ one_decision         O0 -DDISMISSES -DK1=3 -DK2=1 -DK3=2
 one_decision         O0 -DREADS -DK1=3 -DK2=1 -DK3=2
 both_or_neither      O0 -DFINISHES_HALF -DK1=3 -DK2=1 -DK3=2
 one_decision         O0 -DHALF_ACCEPTED -DK1=3 -DK2=1 -DK3=1
+no_tail              O0 -DIDLE_LOG -DRETIRES_PINNED
+end_marked           O0 -DIDLE_LOG -DSKIPS_CHANGED
 '
 # What the sizes above do reach, so that they do not hold by doing nothing.
 witnesses='

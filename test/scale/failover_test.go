@@ -1,0 +1,105 @@
+//go:build cluster
+
+package scale
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+// idleAfter is how long the benchmarks wait for written logs to become idle and be checkpointed.
+const idleAfter = 7 * time.Second
+
+// clusterWithTopics starts three brokers with the chart's memory limit and writes to every log.
+func clusterWithTopics(b *testing.B, topics int) *harness.Cluster {
+	c := harness.StartCluster(b, harness.ClusterOptions{Env: map[string]string{"GOMEMLIMIT": chartMemory}})
+	writeTopics(b, c, topics)
+	time.Sleep(idleAfter)
+	return c
+}
+
+// ballots returns how many attempts to close a generation the brokers have logged.
+func ballots(brokers []*harness.Broker) (n int) {
+	for _, broker := range brokers {
+		n += strings.Count(broker.Log(), "closing a generation")
+	}
+	return n
+}
+
+// BenchmarkFailover kills a leader whose logs were all written once in its generation. It reports
+// the CPU time of both surviving processes from the kill until shortly after writes resume,
+// including their background work, and the median cost of as long a period without a failover.
+func BenchmarkFailover(b *testing.B) {
+	const aftermath = 200 * time.Millisecond
+	for _, topics := range []int{64, 64 * 64, 10_000} {
+		b.Run(fmt.Sprintf("topics=%d", topics), func(b *testing.B) {
+			c := clusterWithTopics(b, topics)
+			survivors := c.Live()[1:]
+			before := ballots(survivors)
+			var outage time.Duration
+			used := cpuDuring(b, survivors, func() {
+				began := time.Now()
+				c.Kill(0)
+				concurrently(b, partitions, func(p int) error { return produce(survivors[0], topicName(0), p, []byte("{}")) })
+				outage = time.Since(began)
+				time.Sleep(aftermath)
+			})
+			idle := make([]time.Duration, 9)
+			for i := range idle {
+				idle[i] = cpuDuring(b, survivors, func() { time.Sleep(outage + aftermath) })
+			}
+			slices.Sort(idle)
+			b.ReportMetric(1000*used.Seconds(), "CPU-ms")
+			b.ReportMetric(1000*idle[len(idle)/2].Seconds(), "background-CPU-ms")
+			b.ReportMetric(1000*outage.Seconds(), "outage-ms")
+			b.ReportMetric(float64(ballots(survivors)-before), "ballots")
+			reportMemory(b, survivors)
+		})
+	}
+}
+
+// BenchmarkPausedLeader stops a broker for 1.5 s while 1,500 clients write to 4,000 topics. The
+// minimum is two ballots: one for the failover and one for the failback.
+func BenchmarkPausedLeader(b *testing.B) {
+	const topics, clients = 4000, 1500
+	c := clusterWithTopics(b, topics)
+	brokers := c.Live()
+	ctx, stop := context.WithCancel(b.Context())
+	var load sync.WaitGroup
+	var written, failed atomic.Int64
+	for i := range clients {
+		load.Go(func() {
+			for rng := rand.New(rand.NewPCG(1, uint64(i))); ctx.Err() == nil; {
+				status, err := brokers[i%len(brokers)].Produce(topicName(rng.IntN(topics)), fmt.Sprint(rng.Int()), "{}")
+				if err == nil && status == http.StatusOK {
+					written.Add(1)
+				} else {
+					failed.Add(1)
+				}
+			}
+		})
+	}
+	time.Sleep(3 * time.Second)
+	before := ballots(brokers)
+	c.Pause(0)
+	time.Sleep(1500 * time.Millisecond)
+	c.Resume(0)
+	time.Sleep(15 * time.Second)
+	stop()
+	load.Wait()
+	c.WaitWhole(b, time.Minute)
+	b.ReportMetric(float64(ballots(brokers)-before), "ballots")
+	b.ReportMetric(float64(written.Load()), "written")
+	b.ReportMetric(float64(failed.Load()), "failed")
+	reportMemory(b, brokers)
+}
