@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,19 +20,51 @@ var record = []byte(strconv.Quote(strings.Repeat("x", 98)))
 // window is the period of the lag monitor.
 const window = 10 * time.Second
 
+func groupName(i int) string { return "group-" + strconv.Itoa(i) }
+
+// startWithGroups starts a cluster with one topic. Each group has one member of the same name.
+func startWithGroups(b *testing.B, groups int) []*harness.Broker {
+	b.Helper()
+	c := harness.StartCluster(b, harness.ClusterOptions{})
+	brokers := c.Live()
+	brokers[0].CreateTopic(b, topicName(0), partitions, "")
+	concurrently(b, groups, func(i int) error {
+		return brokers[i%len(brokers)].TryRegister(groupName(i), groupName(i), topicName(0))
+	})
+	return brokers
+}
+
+// BenchmarkWaitingGroups measures brokers on which every group waits in a long poll.
+func BenchmarkWaitingGroups(b *testing.B) {
+	for _, groups := range []int{200, 2000} {
+		b.Run(fmt.Sprintf("groups=%d", groups), func(b *testing.B) {
+			var polls sync.WaitGroup
+			b.Cleanup(polls.Wait) // runs after the brokers are killed
+			brokers := startWithGroups(b, groups)
+			for i := range groups {
+				polls.Go(func() {
+					for b.Context().Err() == nil {
+						if _, _, err := brokers[i%len(brokers)].Poll(groupName(i), "wait=30s"); err != nil {
+							time.Sleep(time.Second)
+						}
+					}
+				})
+				time.Sleep(30 * time.Second / time.Duration(groups)) // the polls expire evenly
+			}
+			reportIdleCPU(b, brokers, time.Duration(b.N)*3*window)
+			b.ReportMetric(brokers[0].Metric(b, "skein_consume_waiting_polls"), "waiting-polls")
+			reportMemory(b, brokers)
+		})
+	}
+}
+
 // BenchmarkIdleGroups measures the CPU time per record, background work included, at 200 records a
 // second on a topic whose groups never poll.
 func BenchmarkIdleGroups(b *testing.B) {
 	const interval = 5 * time.Millisecond
 	for _, groups := range []int{100, 2000} {
 		b.Run(fmt.Sprintf("groups=%d", groups), func(b *testing.B) {
-			c := harness.StartCluster(b, harness.ClusterOptions{})
-			brokers := c.Live()
-			writeTopics(b, c, 1)
-			concurrently(b, groups, func(i int) error {
-				name := "group-" + strconv.Itoa(i)
-				return brokers[i%len(brokers)].TryRegister(name, name, topicName(0))
-			})
+			brokers := startWithGroups(b, groups)
 			time.Sleep(window) // the lag monitor discovers the groups
 			records := b.N * int(time.Minute/interval) // includes one lag snapshot
 			used := cpuDuring(b, brokers, func() {
