@@ -65,7 +65,7 @@ func BenchmarkIdleGroups(b *testing.B) {
 	for _, groups := range []int{100, 2000} {
 		b.Run(fmt.Sprintf("groups=%d", groups), func(b *testing.B) {
 			brokers := startWithGroups(b, groups)
-			time.Sleep(window) // the lag monitor discovers the groups
+			time.Sleep(window)                         // the lag monitor discovers the groups
 			records := b.N * int(time.Minute/interval) // includes one lag snapshot
 			used := cpuDuring(b, brokers, func() {
 				tick := time.Tick(interval)
