@@ -116,7 +116,8 @@ func (w *watch) takeGroups(list kadm.ListedGroups) (sure bool) {
 // stable is the state of a group whose members have their partitions.
 const stable = "Stable"
 
-// describe asks for the members of all groups when that is due, and else of those that have members which we do not know.
+// describe fetches the members of all groups every GroupRefresh. In between, it fetches only those
+// that contradict their group's state.
 func (w *watch) describe(ctx context.Context, list kadm.ListedGroups) {
 	ctx, cancel := w.ask(ctx)
 	defer cancel()
@@ -127,9 +128,12 @@ func (w *watch) describe(ctx context.Context, list kadm.ListedGroups) {
 	}
 	var classic, consumer []string
 	for name, l := range list {
-		known := len(g.members[name]) > 0
-		switch due := all || known != (l.State == stable); {
-		case !due:
+		outdated := len(g.members[name]) > 0
+		if l.State == stable { // members that were described during a rebalance have no partitions
+			outdated = !slices.ContainsFunc(g.members[name], func(m lag.Member) bool { return len(m.Partitions) > 0 })
+		}
+		switch {
+		case !all && !outdated:
 		case strings.EqualFold(l.GroupType, "consumer"):
 			consumer = append(consumer, name)
 		case l.ProtocolType == "consumer" && (l.GroupType == "" || strings.EqualFold(l.GroupType, "classic")):
