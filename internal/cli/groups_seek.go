@@ -38,7 +38,7 @@ A target outside the log is clamped, with a warning. An offset outside the log
 is rejected instead if it looks like a timestamp or --partition is given.
 
 The command fails while the group has live members. With --force, they continue
-from the new offsets on their next poll.`,
+from the new offsets on their next poll. Kafka groups cannot be forced.`,
 		Example: `  broker groups seek billing --topic orders --to earliest
   broker groups seek billing --topic orders --to 2026-03-01T08:00:00Z
   broker groups seek billing --topic orders --to 2h --dry-run
@@ -130,7 +130,7 @@ func (a *app) seek(ctx context.Context, client *apiclient.Client, group string, 
 			return changes, fmt.Errorf("the broker is too old for --dry-run and relative seeks: %w", err)
 		}
 		if err != nil {
-			return changes, explain(liveHint(err, "or use --force"), "group "+group)
+			return changes, explain(liveHint(err, "or use --force unless it is a Kafka group"), "group "+group)
 		}
 		for _, warning := range request.Warnings(moved) {
 			a.warn(warning)
