@@ -35,7 +35,7 @@ func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
 }
 
 // CheckNativeName returns topology.ErrConflict if a Kafka group has the name. It permits the name
-// while the coordinator is unavailable, so that native consumers do not depend on it (K5).
+// while the coordinator is unavailable, so that native consumers do not depend on it.
 func (a Admin) CheckNativeName(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, nameCheckTimeout)
 	defer cancel()

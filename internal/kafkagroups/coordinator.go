@@ -64,7 +64,7 @@ func checkGroupID(group string) error {
 	return nil
 }
 
-// checkName reports whether a request may create or use a Kafka group with this name (K5).
+// checkName reports whether a request may create or use a Kafka group with this name.
 func (co *Coordinator) checkName(ctx context.Context, group string) error {
 	if err := checkGroupID(group); err != nil {
 		return err

@@ -79,6 +79,12 @@
 //
 // F17 needs retention. The forced path (O17) is TestO17RecoverFromAMinority.
 //
+// # Kafka groups
+//
+// TestKafkaGroupSeeds runs the real group coordinator on a simulated log, under the same faults. No
+// acknowledged commit goes back, a generation has one assignment that includes all its members, and
+// all members converge once the faults stop.
+//
 // # Mutations
 //
 // mutation_test.go lists the rules that are broken on purpose, in what goes in and out of the cores: promises that are not

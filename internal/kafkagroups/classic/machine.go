@@ -1,7 +1,7 @@
 // Package classic is the coordinator of Kafka's classic group protocol as a pure state machine. It
 // has no clock, I/O or locks, so test/sim can drive it.
 //
-// A Machine serves the groups of one log for one generation of that log's range (K1 to K5):
+// A Machine serves the groups of one log for one generation of that log's range (K1 to K4):
 //
 //  1. The driver replays the log through Apply, then calls Start.
 //  2. A request changes the state at once and queues records that describe the change.

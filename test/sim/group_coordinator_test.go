@@ -1,0 +1,137 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// groupBug is a deliberate violation of a coordinator rule, which the simulation must detect.
+type groupBug string
+
+const (
+	respondEarly  groupBug = "responds before the write"
+	keepMachine   groupBug = "keeps serving after its generation"
+	loadTooLittle groupBug = "loads without the last records"
+)
+
+// groupLog runs classic.Machine on a simulated replicated log, as kafkagroups does on a real one.
+type groupLog struct {
+	s        *Sim
+	bug      groupBug
+	id       topology.LogID
+	payloads map[string][]byte // the log holds unique tags, as the checker requires
+	start    topology.Offset   // of the last committed snapshot
+	ids      int
+	loaded   map[*broker]*groupCoordinator
+	stopped  bool
+}
+
+// groupToken places partition 0.
+const groupToken = token.Min
+
+type groupCoordinator struct {
+	*classic.Machine
+	generation topology.GenerationID
+	batch      classic.Batch // not yet written
+}
+
+// leads returns the open generation that b leads, or zero.
+func (l *groupLog) leads(b *broker) topology.GenerationID {
+	if r, ok := b.route(groupToken); ok && r.Here {
+		return r.Generation.ID()
+	}
+	return topology.GenerationID{}
+}
+
+// serve returns b's coordinator if b holds the lease and has loaded the log (K1).
+func (l *groupLog) serve(b *broker) *groupCoordinator {
+	generation, co := l.leads(b), l.loaded[b]
+	if co != nil && l.bug == keepMachine {
+		co.generation = generation
+		return co
+	}
+	for _, led := range b.replica.core.Look(b.now()) {
+		if led.Gen == generation && led.Lease && !l.stopped {
+			if co == nil || co.generation != generation {
+				co = l.load(b, generation)
+			}
+			return co
+		}
+	}
+	return nil
+}
+
+func (l *groupLog) load(b *broker, generation topology.GenerationID) *groupCoordinator {
+	co := &groupCoordinator{generation: generation, Machine: classic.New(classic.Config{
+		NewID:        func() string { l.ids++; return fmt.Sprint(l.ids) },
+		TopicDeleted: func(uuid.UUID) bool { return false },
+		InitialDelay: 100 * time.Millisecond, MaxBytes: 1 << 20, SnapshotBytes: 8 << 10,
+	})}
+	begin, _ := l.s.check.made[generation].Ended(l.id)
+	if l.bug == loadTooLittle {
+		begin.End -= 2
+	}
+	for at := l.start; at < begin.End; {
+		res, _, err := b.store.ReadTo(l.id, at, begin.End, 64<<10, nil)
+		if err != nil || res.Next <= at || len(res.Missing) > 0 {
+			return nil // repair has not finished
+		}
+		for _, batch := range res.Chunks {
+			records, err := l.s.check.dec.Decode(batch.Bytes)
+			for _, r := range records {
+				if err == nil && r.Offset >= at {
+					err = co.Apply(l.payloads[string(r.Value)])
+				}
+			}
+			if err != nil {
+				l.s.fail("replay the group log: %v", err)
+			}
+		}
+		at = res.Next
+	}
+	co.Start(b.now())
+	l.loaded[b] = co
+	l.run(b, co)
+	return co
+}
+
+// run fires timers and writes records until the generation or the process ends.
+func (l *groupLog) run(b *broker, co *groupCoordinator) {
+	if l.stopped || l.leads(b) != co.generation {
+		co.Close(topology.ErrNotLeader)
+		return
+	}
+	l.s.after(20*time.Millisecond, b.guard(func() { l.run(b, co) }))
+	if co.Tick(b.now()); co.batch.Records == nil {
+		co.batch = co.Unwritten()
+	}
+	// Only an idle pipeline writes at once, and therefore in this generation.
+	busy := slices.ContainsFunc(b.lanes, func(lane *roundLane) bool { return lane.round != nil })
+	if co.batch.Records == nil || busy {
+		return
+	}
+	a := &attempt{writer: "coordinator", log: l.id}
+	for _, payload := range co.batch.Records {
+		tag := fmt.Sprint("group-record-", len(l.payloads))
+		l.payloads[tag], l.s.check.attempts[tag], a.values = payload, a, append(a.values, tag)
+	}
+	if l.bug == respondEarly {
+		co.Written(co.batch)
+	}
+	b.submit(&chunk{attempt: a, tok: groupToken, batch: l.s.batch(b, a.values), done: func(_ *attempt, err error, base topology.Offset) {
+		if err != nil {
+			return // the next round repeats the batch
+		}
+		if co.batch.Snapshot > 0 {
+			l.start = max(l.start, base+topology.Offset(co.batch.Snapshot))
+		}
+		co.Written(co.batch)
+		co.batch = classic.Batch{}
+	}})
+}
