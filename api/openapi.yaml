@@ -89,7 +89,7 @@ paths:
           in: query
           description: >-
             Record key, 1 to 255 bytes. Records with the same key stay in order. Without a key, the broker
-            chooses a partition that it leads.
+            rotates through all partitions on port 9250, and through those that it leads on port 9251.
           schema: { type: string, maxLength: 255 }
         - name: partition
           in: query
@@ -791,15 +791,16 @@ paths:
     patch:
       operationId: changeTopic
       tags: [topics]
-      summary: Update topic settings.
+      summary: Update topic settings or add partitions.
       requestBody:
         required: true
         content:
           application/json:
             schema:
               type: object
-              required: [config]
+              minProperties: 1
               properties:
+                partitions: { type: integer, minimum: 1, maximum: 12288, description: The new count. It cannot decrease. }
                 config: { $ref: "#/components/schemas/TopicPatch" }
               additionalProperties: false
       responses:
@@ -811,6 +812,10 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "409":
+          description: The cluster's feature level is too low for the change.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -2367,6 +2372,32 @@ components:
           format: int64
           minimum: 1000
           description: Age at which a log rolls to a new segment.
+        partitioner:
+          type: string
+          enum: [ring, murmur2, crc32, fnv1a]
+          description: Maps keys to partitions. Fixed at creation.
+        cleanupPolicy:
+          type: string
+          enum: [delete, compact, "compact,delete"]
+          description: Whether retention, compaction or both discard old records.
+        deleteRetentionMs:
+          type: integer
+          format: int64
+          minimum: 0
+          description: How long compaction keeps a tombstone.
+        minCompactionLagMs:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Minimum age of a record before it is compacted.
+        timestampType:
+          type: string
+          enum: [CreateTime, LogAppendTime]
+          description: Whether records have the producer's or the broker's timestamp.
+        kafka:
+          type: object
+          additionalProperties: { type: string }
+          description: Configs that a Kafka client set and that have no effect.
       additionalProperties: false
     TopicPatch:
       description: Settings to apply. null is the broker's default. Strings take units ("7d", "1Gi") or "unlimited".
@@ -2377,6 +2408,11 @@ components:
         maxRecordBytes: { type: [integer, string, "null"], minimum: 1 }
         segmentBytes: { type: [integer, string, "null"], format: int64, minimum: 65536 }
         segmentMs: { type: [integer, string, "null"], format: int64, minimum: 1000 }
+        partitioner: { type: [string, "null"] }
+        cleanupPolicy: { type: [string, "null"] }
+        deleteRetentionMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
+        minCompactionLagMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
+        timestampType: { type: [string, "null"] }
       additionalProperties: false
     NewTopic:
       type: object
@@ -2388,7 +2424,7 @@ components:
           minimum: 1
           maximum: 12288
           description: >-
-            1, or 3 times a power of two. Cannot be changed later. Unless default-partitions is set, defaults
+            Can be raised later. Unless default-partitions is set, defaults
             to 4 per broker, with the broker count rounded up to 3·2^k.
         config: { $ref: "#/components/schemas/TopicPatch" }
       additionalProperties: false
@@ -2399,6 +2435,8 @@ components:
         name: { type: string }
         id: { $ref: "#/components/schemas/UUID" }
         partitions: { type: integer, minimum: 1 }
+        initialPartitions: { type: integer, minimum: 1, description: "The count at creation, if partitions were added." }
+        layout: { type: integer, description: Opaque placement of the partitions on the ring. }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }
         created: { $ref: "#/components/schemas/Time" }

@@ -20,10 +20,12 @@ type Topics interface {
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	List() []topology.Topic // by name
 	EffectiveConfig(t topology.Topic) topology.TopicConfig
-	// Ensure creates a missing topic if auto-creation is enabled.
-	Ensure(ctx context.Context, name string) (topology.Topic, error)
+	// EnsureWith creates a missing topic if auto-creation is enabled.
+	EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error)
 	Create(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, created bool, _ error)
 	Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
+	ValidateCreate(name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error)
+	ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
 	Delete(ctx context.Context, name string) error
 }
 

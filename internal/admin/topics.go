@@ -34,8 +34,12 @@ func (a *Admin) DescribeTopic(ctx context.Context, _ core.Caller, name string) (
 }
 
 // EnsureTopic implements core.Metadata.
-func (a *Admin) EnsureTopic(ctx context.Context, _ core.Caller, name string) (core.TopicInfo, error) {
-	t, err := a.cfg.Topics.Ensure(ctx, name)
+func (a *Admin) EnsureTopic(ctx context.Context, _ core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
+	var cfg topology.TopicConfig
+	if p != "" {
+		cfg.Partitioner = &p
+	}
+	t, err := a.cfg.Topics.EnsureWith(ctx, name, cfg)
 	if err != nil {
 		return core.TopicInfo{}, err
 	}
@@ -54,6 +58,21 @@ func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, pat
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.Update(ctx, name, patch)
+	return a.topicInfo(t), err
+}
+
+// ValidateCreateTopic implements core.TopicAdmin.
+func (a *Admin) ValidateCreateTopic(_ context.Context, _ core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	t, isNew, err := a.cfg.Topics.ValidateCreate(name, partitions, cfg)
+	return a.topicInfo(t), isNew, err
+}
+
+// ValidateUpdateTopic implements core.TopicAdmin.
+func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return core.TopicInfo{}, err
+	}
+	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
 	return a.topicInfo(t), err
 }
 

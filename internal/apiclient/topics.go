@@ -33,9 +33,14 @@ func (c *Client) CreateTopic(ctx context.Context, t NewTopic) (topic core.TopicI
 	return topic, status == http.StatusCreated, err
 }
 
-// UpdateTopic changes a topic's settings. A nil value restores the default.
-func (c *Client) UpdateTopic(ctx context.Context, name string, config map[string]any) (topic core.TopicInfo, err error) {
-	_, err = c.Call(ctx, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), map[string]any{"config": config}, &topic)
+// UpdateTopic changes a topic's settings and, unless partitions is 0, raises its partition count.
+// A nil value restores the default.
+func (c *Client) UpdateTopic(ctx context.Context, name string, partitions int, config map[string]any) (topic core.TopicInfo, err error) {
+	body := map[string]any{"config": config}
+	if partitions != 0 {
+		body["partitions"] = partitions
+	}
+	_, err = c.Call(ctx, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), body, &topic)
 	return topic, err
 }
 

@@ -254,18 +254,38 @@ type follower struct {
 	pending bool  // under mu: something is printed and not handed on, which is about to be
 }
 
-// followAll prints what comes in any partition, one long poll for each.
+// growthCheckInterval is how often --follow looks for added partitions.
+const growthCheckInterval = 5 * time.Second
+
+// followAll prints new records, with one long poll for each partition.
 func (r *consumer) followAll(ctx context.Context, readers []*partitionReader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	f := &follower{r: r, cancel: cancel}
 	var group sync.WaitGroup
-	for _, p := range readers {
+	followed, total := map[string]int{}, 0
+	start := func(p *partitionReader) {
+		followed[p.topic]++
+		if total++; total > maxFollowed {
+			f.fail(fmt.Errorf("topic %s has grown, and --follow without a group is limited to %d partitions; use --partition or --group", p.topic, maxFollowed))
+			return
+		}
 		group.Go(func() {
 			if err := f.follow(ctx, p); err != nil && ctx.Err() == nil {
 				f.fail(err)
 			}
 		})
+	}
+	for _, p := range readers {
+		start(p)
+	}
+	for len(r.flags.partitions) == 0 && wait.Sleep(ctx, growthCheckInterval) {
+		for _, topic := range r.topics {
+			info, _, err := r.client.Topic(ctx, topic) // the readers report lasting errors
+			for p := followed[topic]; err == nil && p < info.Partitions; p++ {
+				start(&partitionReader{r: r, topic: topic, partition: p, from: client.FromEarliest()})
+			}
+		}
 	}
 	group.Wait()
 	f.mu.Lock()

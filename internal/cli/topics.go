@@ -56,6 +56,9 @@ func (a *app) topicsListCommand() *cobra.Command {
 
 func retentionOf(t core.TopicInfo) string {
 	config := t.EffectiveConfig
+	if !config.Deletes() {
+		return "by compaction"
+	}
 	var parts []string
 	if config.RetentionMS != nil && *config.RetentionMS >= 0 {
 		parts = append(parts, settingByName("retention").show(*config.RetentionMS))
@@ -136,9 +139,8 @@ func (a *app) topicsCreateCommand() *cobra.Command {
 		Use: "create TOPIC...", Short: "Create topics",
 		Long: `Create topics. An existing topic is an error only if its settings differ.
 
-The partition count is 1, or 3 times a power of two (3, 6, 12, 24, ...), and
-cannot be changed later. It determines each key's partition and limits how many
-group members can consume in parallel.`,
+The partition count determines each key's partition and limits how many group
+members can consume in parallel. 'broker topics config --partitions' raises it.`,
 		Example: `  broker topics create orders
   broker topics create events --partitions 24 --retention 3d --retention-bytes 10GiB
   broker topics create audit --retention none`,
@@ -168,7 +170,7 @@ group members can consume in parallel.`,
 			return nil
 		},
 	}
-	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count: 1, 3, 6, 12, 24, ... (default: the broker's setting)")
+	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count, 1 to 12288 (default: the broker's setting)")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topics as JSON")
 	settings.register(c, false)
 	return c
@@ -270,18 +272,26 @@ func (a *app) confirm(ctx context.Context, yes bool, question string) error {
 }
 
 func (a *app) topicsConfigCommand() *cobra.Command {
+	var partitions int
 	var asJSON bool
 	var settings settingFlags
 	c := &cobra.Command{
 		Use: "config TOPIC...", Short: "Show or change topic settings",
 		Long: `Show topic settings, after applying any given as flags. The value "default"
-restores the broker's default, and "none" removes a limit.`,
+restores the broker's default, and "none" removes a limit.
+
+--partitions adds partitions. Existing records stay where they are, so a key's
+new records may be consumed before its older ones.`,
 		Example: `  broker topics config orders
   broker topics config orders --retention 3d --retention-bytes none
+  broker topics config orders --partitions 24
   broker topics config orders payments --max-record-bytes default`,
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTopics(0),
 		RunE: func(c *cobra.Command, names []string) error {
 			patch, err := settings.patch(c)
+			if err == nil && c.Flags().Changed("partitions") {
+				err = topology.CheckPartitions(partitions)
+			}
 			if err != nil {
 				return Usage(c, err)
 			}
@@ -291,8 +301,8 @@ restores the broker's default, and "none" removes a limit.`,
 			}
 			ctx := c.Context()
 			for i, name := range names {
-				if len(patch) > 0 {
-					if _, err := client.UpdateTopic(ctx, name, patch); err != nil {
+				if len(patch) > 0 || partitions != 0 {
+					if _, err := client.UpdateTopic(ctx, name, partitions, patch); err != nil {
 						return explain(err, "topic "+name)
 					}
 				}
@@ -308,6 +318,7 @@ restores the broker's default, and "none" removes a limit.`,
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
+	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "raise the partition count to this number")
 	settings.register(c, true)
 	return c
 }

@@ -21,6 +21,7 @@ func (a *app) topicsApplyCommand() *cobra.Command {
 		Long: `Create the topics in a YAML or JSON file and update the settings of those that
 exist. Topics and settings that the file omits are unchanged; "default" restores
 the broker's default. A YAML file may hold several documents separated by "---".
+A higher partition count adds partitions, which moves keys between partitions.
 
   topics:
     - name: orders
@@ -61,9 +62,10 @@ the broker's default. A YAML file may hold several documents separated by "---".
 
 // topicChange is what apply did, or would do.
 type topicChange struct {
-	Name   string         `json:"name"`
-	Action string         `json:"action"` // create, change, none
-	Config map[string]any `json:"config,omitempty"`
+	Name       string         `json:"name"`
+	Action     string         `json:"action"`               // create, change, none
+	Partitions int            `json:"partitions,omitempty"` // the new count if partitions are added
+	Config     map[string]any `json:"config,omitempty"`
 }
 
 func (a *app) applyTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, dryRun, asJSON bool) error {
@@ -100,21 +102,24 @@ func applyTopic(ctx context.Context, client *apiclient.Client, w wantedTopic, dr
 	if err != nil {
 		return change, err
 	}
-	if w.partitions != 0 && w.partitions != current.Partitions {
-		return change, fmt.Errorf("topic %s has %d partitions, but the file specifies %d; the partition count cannot be changed", w.name, current.Partitions, w.partitions)
+	if w.partitions != 0 && w.partitions < current.Partitions {
+		return change, fmt.Errorf("topic %s has %d partitions, but the file specifies %d; partitions cannot be removed", w.name, current.Partitions, w.partitions)
 	}
-	if change.Config = difference(w.config, configValues(current.Config)); len(change.Config) == 0 {
+	if w.partitions > current.Partitions {
+		change.Partitions = w.partitions
+	}
+	if change.Config = difference(w.config, configValues(current.Config)); len(change.Config) == 0 && change.Partitions == 0 {
 		return change, nil
 	}
 	change.Action = "change"
 	if !dryRun {
-		_, err = client.UpdateTopic(ctx, w.name, change.Config)
+		_, err = client.UpdateTopic(ctx, w.name, change.Partitions, change.Config)
 	}
 	return change, err
 }
 
 // difference is what of wanted is not so now.
-func difference(wanted map[string]any, now map[string]int64) map[string]any {
+func difference(wanted, now map[string]any) map[string]any {
 	patch := map[string]any{}
 	for field, value := range wanted {
 		current, set := now[field]
@@ -132,14 +137,17 @@ func (c topicChange) text(dryRun bool) string {
 	}
 	line := fmt.Sprintf("Topic %s %s", c.Name, word)
 	var parts []string
+	if c.Partitions != 0 {
+		parts = append(parts, "partitions "+decimal(c.Partitions))
+	}
 	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
 		for _, s := range topicSettings {
 			if s.field != field {
 				continue
 			}
 			text := "default"
-			if n, ok := c.Config[field].(int64); ok {
-				text = s.show(n)
+			if value := c.Config[field]; value != nil {
+				text = s.show(value)
 			}
 			parts = append(parts, s.flag+" "+text)
 		}

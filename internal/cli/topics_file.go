@@ -43,7 +43,7 @@ func (c *partitionCount) UnmarshalYAML(node *yaml.Node) error {
 		err = node.Decode(&n) // YAML's other number forms, such as 1_536
 	}
 	if *c = partitionCount(n); err != nil || float64(*c) != n {
-		return fmt.Errorf("line %d: invalid partitions %q: must be an integer (1, 3, 6, 12, 24, ...)", node.Line, node.Value)
+		return fmt.Errorf("line %d: invalid partitions %q: must be an integer", node.Line, node.Value)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (w *wantedTopic) set(field string, node yaml.Node) error {
 		var err error
 		switch n, bad := strconv.ParseInt(node.Value, 10, 64); {
 		case node.Tag == "!!null":
-		case bad == nil && field == s.field && !s.bytes && n > 0:
+		case bad == nil && field == s.field && strings.HasSuffix(field, "Ms") && n > 0:
 			value = n // milliseconds, as in the API
 		default:
 			value, err = s.parse(node.Value)

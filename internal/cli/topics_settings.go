@@ -3,10 +3,12 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 )
@@ -18,6 +20,7 @@ type setting struct {
 	plain  string // retention: in files, with a unit; "" the field itself takes units
 	bytes  bool   // a size; else a duration that the API has in ms
 	limits bool   // may be "none", -1 in the API
+	zero   bool   // may be 0
 	help   string
 }
 
@@ -27,6 +30,11 @@ var topicSettings = []setting{
 	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
 	{flag: "segment-bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
 	{flag: "segment-age", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
+	{flag: "partitioner", field: "partitioner", help: "hash of keys, fixed at creation: ring, murmur2, crc32, fnv1a"},
+	{flag: "cleanup-policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete"`},
+	{flag: "delete-retention", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
+	{flag: "compaction-lag", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
+	{flag: "timestamp-type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
 }
 
 func settingByName(flag string) setting {
@@ -43,6 +51,8 @@ func (s setting) parse(text string) (any, error) {
 	switch {
 	case strings.EqualFold(strings.TrimSpace(text), "default"):
 		return nil, nil
+	case topology.SettingKeywords[s.field] != nil:
+		return topology.ParseSettingKeyword(s.field, text)
 	case units.IsUnlimited(text):
 		if s.limits {
 			return int64(-1), nil
@@ -63,15 +73,18 @@ func (s setting) parse(text string) (any, error) {
 		}
 		n = d.Milliseconds()
 	}
-	if n < 1 {
+	if n < 0 || n == 0 && !s.zero {
 		return nil, fmt.Errorf("invalid value %q: must be greater than 0", text)
 	}
 	return n, nil
 }
 
 // show writes a value as parse reads it.
-func (s setting) show(n int64) string {
+func (s setting) show(value any) string {
+	n, isNumber := value.(int64)
 	switch {
+	case !isNumber:
+		return fmt.Sprint(value)
 	case n < 0:
 		return "none"
 	case s.bytes:
@@ -121,20 +134,22 @@ func withoutNull(config map[string]any) map[string]any {
 	return out
 }
 
-// configValues are the numbers of a config by field.
-func configValues(config any) map[string]int64 {
+// configValues returns the settings of a config by field, as int64 or string.
+func configValues(config any) map[string]any {
 	b, err := json.Marshal(config)
 	if err != nil {
 		return nil
 	}
-	values := map[string]*int64{}
+	values := map[string]json.RawMessage{}
 	if json.Unmarshal(b, &values) != nil {
 		return nil
 	}
-	out := map[string]int64{}
+	out := map[string]any{}
 	for field, value := range values {
-		if value != nil {
-			out[field] = *value
+		if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+			out[field] = n
+		} else {
+			out[field] = strings.Trim(string(value), `"`)
 		}
 	}
 	return out

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 )
 
@@ -86,18 +85,8 @@ func port(name, def, help string, at func(*Settings) *int) Setting {
 
 func partitions(name, def, help string, at func(*Settings) *int) Setting {
 	row := number(name, def, 0, token.MaxSize, help, at)
-	row.Allowed = fmt.Sprintf("1, or 3·2^k up to %d (3, 6, 12, 24, ...), or 0 for 4 per broker, with the broker count rounded up to 3·2^k",
+	row.Allowed = fmt.Sprintf("1 to %d, or 0 for 4 per broker, with the broker count rounded up to 3·2^k",
 		token.MaxSize)
-	inRange := row.set
-	row.set = func(s *Settings, v string) error {
-		if err := inRange(s, v); err != nil || *at(s) == 0 {
-			return err
-		}
-		if topology.CheckPartitions(*at(s)) != nil {
-			return errNotAllowed
-		}
-		return nil
-	}
 	return row
 }
 

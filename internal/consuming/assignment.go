@@ -3,8 +3,10 @@ package consuming
 import (
 	"encoding/binary"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/token"
@@ -15,26 +17,33 @@ import (
 type assigner struct {
 	*env
 
-	assign func(topic string, partitions int, members []string) []int32 // replaced in tests
+	assign     func(topic string, partitions int, members []string) []int32 // replaced in tests
+	unbalanced atomic.Bool                                                  // some assignment was computed below Level3
 }
 
-// owners is a group's partition assignment for one topic. It is computed lazily by a poll or
+// rebalance tracks whether a group's assignment is current. It is computed lazily by a poll or
 // commit, so a burst of joins costs one computation. group.mu guards it but is released during the
 // computation, which can be slow and would block the record store's callbacks.
-type owners struct {
-	changes   uint64        // counts membership changes; starts above current
+type rebalance struct {
+	changes   uint64        // counts changes of members and topics
 	current   uint64        // value of changes that the assignment reflects
 	computing chan struct{} // closed when the computation in flight ends; nil when there is none
-	members   []string      // sorted
-	byIndex   []int32       // by partition: index in members, or assign.Unassigned
-	masks     map[string][]uint64
+}
+
+// owners is a group's partition assignment for one topic. group.mu guards it.
+type owners struct {
+	*rebalance // shared by the group's topics, because their assignments depend on each other
+
+	members []string // sorted
+	byIndex []int32  // by partition: index in members, or assign.Unassigned
+	masks   map[string][]uint64
 }
 
 // changed records a membership change. The caller holds group.mu.
-func (o *owners) changed() { o.changes++ }
+func (r *rebalance) changed() { r.changes++ }
 
 // stale reports whether the assignment predates a membership change. The caller holds group.mu.
-func (o *owners) stale() bool { return o.current != o.changes }
+func (r *rebalance) stale() bool { return r.current != r.changes }
 
 // reset discards the assignment. The caller holds group.mu.
 func (o *owners) reset() {
@@ -82,7 +91,7 @@ func (o *owners) mask(member string) []uint64 {
 
 // install applies an assignment and returns the number of partitions that moved between members. It
 // rewinds them, so new owners start at the committed offset. The caller holds group.mu.
-func (sub *subscription) install(members []string, byIndex []int32, changes uint64) (moved int) {
+func (sub *subscription) install(members []string, byIndex []int32) (moved int) {
 	o := &sub.owners
 	for p, c := range sub.cursors {
 		if ownerOf(byIndex, members, p) != o.of(p) {
@@ -94,7 +103,7 @@ func (sub *subscription) install(members []string, byIndex []int32, changes uint
 			moved++
 		}
 	}
-	o.members, o.byIndex, o.masks, o.current = members, byIndex, nil, changes
+	o.members, o.byIndex, o.masks = members, byIndex, nil
 	return moved
 }
 
@@ -110,24 +119,61 @@ func (as *assigner) reassign(sub *subscription) {
 			g.mu.Lock()
 			continue
 		}
-		done := make(chan struct{})
-		sub.owners.computing = done
-		members, changes := g.subscribers(sub.name), sub.owners.changes
-		feed, partitions := sub.feed, sub.topic.Partitions
-		byIndex := func() []int32 {
-			g.mu.Unlock()
-			defer func() {
-				g.mu.Lock()
-				sub.owners.computing = nil
-				close(done)
-			}()
-			return as.assign(sub.name, partitions, members)
+		as.compute(g)
+	}
+}
+
+// compute assigns all bound topics of g. The caller holds group.mu, which is released meanwhile.
+func (as *assigner) compute(g *group) {
+	var (
+		feeds  []*feed
+		counts []int
+		topics []assign.Topic
+	)
+	for _, name := range slices.Sorted(maps.Keys(g.subs)) {
+		if sub := g.subs[name]; sub.bound {
+			feeds, counts = append(feeds, sub.feed), append(counts, sub.topic.Partitions)
+			topics = append(topics, assign.Topic{Members: g.subscribers(name)})
+		}
+	}
+	changes, done := g.rebalance.changes, make(chan struct{})
+	g.rebalance.computing = done
+	func() {
+		g.mu.Unlock()
+		defer func() {
+			g.mu.Lock()
+			g.rebalance.computing = nil
+			close(done)
 		}()
-		if sub.feed == feed { // otherwise sub was rebound meanwhile
-			moved := sub.install(members, byIndex, changes)
+		for i, f := range feeds {
+			topics[i].Owners = as.assign(f.sub.name, counts[i], topics[i].Members)
+		}
+		if as.cfg.FeatureLevel() >= topology.Level3 { // all brokers must compute the same result
+			assign.Balance(topics)
+		} else {
+			as.unbalanced.Store(true)
+		}
+	}()
+	g.rebalance.current = changes
+	for i, f := range feeds {
+		if sub := f.sub; sub.bound && sub.topic.ID == f.topic { // otherwise the topic was deleted meanwhile
+			moved := sub.install(topics[i].Members, topics[i].Owners)
 			as.metrics.reassigned(moved)
 			as.logMoved(sub, moved)
 		}
+	}
+}
+
+// rebalanceAfterUpgrade invalidates the assignments that were computed below Level3.
+func (as *assigner) rebalanceAfterUpgrade(members *membership) {
+	if as.cfg.FeatureLevel() < topology.Level3 || !as.unbalanced.Swap(false) {
+		return
+	}
+	for _, g := range members.liveGroups() {
+		g.mu.Lock()
+		g.rebalance.changed()
+		g.wakeAll()
+		g.mu.Unlock()
 	}
 }
 

@@ -76,7 +76,7 @@ func (fi *feedIndex) retriesDue(w offsets.RetryQueue) {
 	}
 }
 
-// attach binds sub to t and starts notifying it.
+// attach binds sub to t, or extends it to added partitions, and starts notifying it.
 func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Topic) {
 	g := sub.group
 	g.mu.Lock()
@@ -84,12 +84,18 @@ func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Top
 		g.mu.Unlock()
 		return
 	}
-	if sub.bound {
-		fi.unbind(sub)
-	} else {
+	switch {
+	case !sub.bound:
 		fi.unbound.Add(-1)
+		sub.bind(t, tp)
+	case sub.topic.ID == t.ID:
+		fi.byTopic.remove(t.ID, sub.feed)
+		fi.watchers.remove(sub.feed)
+		sub.resize(t)
+	default:
+		fi.unbind(sub)
+		sub.bind(t, tp)
 	}
-	sub.bind(t, tp)
 	f := sub.feed
 	fi.byTopic.add(t.ID, f)
 	for p := range topology.Partition(t.Partitions) {

@@ -17,6 +17,8 @@ type group struct {
 	epoch   uint64                   // incremented when members or their topics change
 	members map[string]*member       // by id
 	subs    map[string]*subscription // by topic name; each has at least one member
+
+	rebalance rebalance
 }
 
 // member is a consumer in a group. It has several sessions if several connections share its id.

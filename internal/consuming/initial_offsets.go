@@ -218,7 +218,8 @@ func (bd *binder) consumedEarlierLocal(t topology.Topic, c *historyCall) (bool, 
 	}
 	look := func() bool {
 		pos, ok := bd.store.Get(tp, 0, c.Group)
-		return ok && (pos.Reason != offsets.ByRegister || pos.Timestamp < c.Since-clockSkew.Milliseconds())
+		grewBetween := t.InitialPartitions != 0 && pos.Timestamp <= t.Updated.UnixMilli() && t.Updated.UnixMilli() <= c.Since
+		return ok && (grewBetween || pos.Reason != offsets.ByRegister || pos.Timestamp < c.Since-clockSkew.Milliseconds())
 	}
 	g := bd.members.group(c.Group)
 	if g == nil {

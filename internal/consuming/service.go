@@ -193,6 +193,7 @@ func (s *Service) Run(ctx context.Context) error {
 			bound = time.Now()
 		case <-sweep.C:
 			s.members.expireIdle()
+			s.assigner.rebalanceAfterUpgrade(s.members)
 			s.binder.bindNew(ctx)
 			s.store.Compact(ctx)
 			s.saveCache()

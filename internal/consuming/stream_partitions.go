@@ -19,7 +19,8 @@ import (
 
 // partitionStream is the state of a stream without a group.
 type partitionStream struct {
-	st *stream
+	st  *stream
+	all bool // see core.StreamRequest.AllPartitions
 
 	mu      sync.Mutex
 	id      core.StreamPosition // under mu
@@ -53,6 +54,8 @@ func (f *partitionStream) loops(ctx context.Context) {
 		case <-tick.C:
 			if !f.st.topicExists() {
 				f.st.finish(endTopic)
+			} else if f.all {
+				f.addPartitions()
 			}
 		case <-ctx.Done():
 			return
@@ -235,7 +238,7 @@ func (s *Streamer) streamPartitions(ctx context.Context, st *stream, q *core.Str
 	if err != nil {
 		return err
 	}
-	f := &partitionStream{st: st, id: core.StreamPosition{Topic: core.TopicPrefix(st.topic.ID), Partitions: places}, running: map[topology.Ordinal]*sourceLoop{}, recheck: make(chan struct{}, 1)}
+	f := &partitionStream{st: st, all: q.AllPartitions, id: core.StreamPosition{Topic: core.TopicPrefix(st.topic.ID), Partitions: places}, running: map[topology.Ordinal]*sourceLoop{}, recheck: make(chan struct{}, 1)}
 	f.sources = make([]topology.Ordinal, len(places))
 	for i := range f.sources {
 		f.sources[i] = s.cluster.self()
@@ -253,6 +256,10 @@ func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.
 		if q.Resume != nil {
 			if i, ok := q.Resume.Find(p); ok {
 				places = append(places, q.Resume.Partitions[i])
+				continue
+			}
+			if q.AllPartitions && t.InitialPartitions != 0 && int(p) >= t.InitialPartitions { // added since
+				places = append(places, core.PartitionPosition{Partition: p})
 				continue
 			}
 		}

@@ -59,16 +59,14 @@ type cursor struct {
 }
 
 func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time) *subscription {
-	return &subscription{group: g, name: name, policy: p, since: since, owners: owners{changes: 1}}
+	return &subscription{group: g, name: name, policy: p, since: since, owners: owners{rebalance: &g.rebalance}}
 }
 
 // bind attaches sub to t. The caller holds group.mu. It must then register the feed, and only after
 // that mark the non-empty partitions.
 func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
-	words := (t.Partitions + 63) / 64
-	sub.topic, sub.offsets = t, tp
-	sub.feed = &feed{sub: sub, topic: t.ID, layout: t.Layout(), ready: make([]atomic.Uint64, words), watching: make([]bool, t.Partitions)}
-	sub.unacked = make([]uint64, words)
+	sub.offsets, sub.unacked = tp, nil
+	sub.resize(t)
 	sub.cursors = map[topology.Partition]*cursor{}
 	sub.owners.reset()
 	sub.bound = true
@@ -77,6 +75,15 @@ func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
 		sub.initialPolicy = core.ResetEarliest
 	}
 	sub.fresh = false
+}
+
+// resize replaces the feed with one for all partitions of t. Cursors and open deliveries stay valid.
+func (sub *subscription) resize(t topology.Topic) {
+	words := (t.Partitions + 63) / 64
+	sub.topic = t
+	sub.feed = &feed{sub: sub, topic: t.ID, layout: t.Layout(), ready: make([]atomic.Uint64, words), watching: make([]bool, t.Partitions)}
+	sub.unacked = append(sub.unacked, make([]uint64, words-len(sub.unacked))...)
+	sub.owners.changed()
 }
 
 func (f *feed) isSet(p topology.Partition) bool { return f.ready[p/64].Load()&(1<<(p%64)) != 0 }
@@ -184,6 +191,9 @@ func (sub *subscription) isBound() bool {
 
 // seek moves the cursor of p and releases its deliveries. The caller holds group.mu.
 func (sub *subscription) seek(p topology.Partition, to topology.Offset) {
+	if int(p) >= sub.topic.Partitions {
+		return // just added; its cursor will start at the stored offset
+	}
 	if c := sub.cursors[p]; c != nil {
 		sub.rewind(p, c)
 		c.next = to

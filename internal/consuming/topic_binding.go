@@ -16,6 +16,7 @@ type binder struct {
 	*env
 	feeds   *feedIndex
 	members *membership
+	grown   atomic.Bool // some topic has partitions that its subscriptions may lack
 }
 
 // bind stores the group's initial offsets and attaches sub to its topic. If the topic does not
@@ -37,6 +38,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	g.mu.Lock()
 	ended := g.subs[sub.name] != sub
 	done := sub.bound && exists && sub.topic.ID == t.ID
+	known := sub.topic.Partitions
 	if !exists && !sub.bound {
 		sub.fresh = true
 	}
@@ -45,6 +47,9 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	}
 	fresh, pol, since := sub.fresh || sub.bound, sub.policy, sub.since // a re-created topic is fresh
 	g.mu.Unlock()
+	if done && known < t.Partitions {
+		bd.extend(ctx, sub, t, topology.Partition(known), since)
+	}
 	if done || !exists || ended {
 		return nil
 	}
@@ -109,13 +114,15 @@ func (bd *binder) bindIfNew(ctx context.Context, sub *subscription) error {
 	return bd.bind(ctx, sub)
 }
 
-// bindNew binds all unbound subscriptions whose topic now exists.
+// bindNew binds all unbound subscriptions whose topic now exists, and extends those whose topic
+// has grown.
 func (bd *binder) bindNew(ctx context.Context) {
-	if bd.feeds.unbound.Load() == 0 {
+	grown := bd.grown.Swap(false)
+	if bd.feeds.unbound.Load() == 0 && !grown {
 		return
 	}
 	for _, sub := range bd.members.subscriptions() {
-		if sub.isBound() {
+		if sub.isBound() && !grown {
 			continue
 		}
 		if err := bd.bind(ctx, sub); err != nil && ctx.Err() == nil {

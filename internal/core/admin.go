@@ -11,8 +11,13 @@ type TopicAdmin interface {
 	// CreateTopic creates a topic; 0 partitions means the default. If an identical topic exists,
 	// created is false.
 	CreateTopic(ctx context.Context, c Caller, name string, partitions int, cfg topology.TopicConfig) (_ TopicInfo, created bool, _ error)
+	// UpdateTopic changes settings or adds partitions.
 	UpdateTopic(ctx context.Context, c Caller, name string, patch topology.TopicPatch) (TopicInfo, error)
 	DeleteTopic(ctx context.Context, c Caller, name string) error
+	// ValidateCreateTopic is a dry run of CreateTopic. If any topic has the name, isNew is false.
+	ValidateCreateTopic(ctx context.Context, c Caller, name string, partitions int, cfg topology.TopicConfig) (_ TopicInfo, isNew bool, _ error)
+	// ValidateUpdateTopic is a dry run of UpdateTopic.
+	ValidateUpdateTopic(ctx context.Context, c Caller, name string, patch topology.TopicPatch) (TopicInfo, error)
 }
 
 // GroupAdmin inspects and changes consumer groups. Errors include topology.ErrUnknownGroup, and

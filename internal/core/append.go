@@ -42,6 +42,12 @@ type AppendRequest struct {
 	// Partition overrides routing by key if HasPartition is set.
 	Partition    topology.Partition
 	HasPartition bool
+	// SpreadKeyless sends records without a key to all partitions in turn. Otherwise they prefer the
+	// partitions that this broker leads.
+	SpreadKeyless bool
+	// ClassicClient means that the client may have partitioned Batches without knowing the topic's
+	// partitioner. See topology.Topic.HasClassicPartitioning.
+	ClassicClient bool
 	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string

@@ -50,6 +50,8 @@ type StreamRequest struct {
 	// Without a group.
 	Partitions []topology.Partition // ascending
 	Start      Start                // for the partitions that Resume does not cover
+	// AllPartitions extends the stream to added partitions, which it reads from their start.
+	AllPartitions bool
 
 	// With a group.
 	Group      string

@@ -39,6 +39,9 @@ func (n *node) openKafka() (err error) {
 		}
 		k.servers[i] = kafka.NewServer(kafka.Config{
 			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self,
+			TopicDefaults: kafka.TopicDefaults{
+				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
+			},
 			FetchZstd: n.cfg.KafkaFetchZstd,
 			Guard:     n.guard, SCRAM: n.accounts, TLS: n.tls.client,
 			Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,

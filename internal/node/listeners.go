@@ -61,7 +61,7 @@ func (n *node) openListeners() (err error) {
 		wrap   func(net.Listener) net.Listener
 		room   *httpd.Room
 	}{
-		{&n.listeners.client, "client", &n.cfg.ClientPort, client, n.listeners.fast.Wrap, n.files.clients},
+		{&n.listeners.client, "client", &n.cfg.ClientPort, client, n.listeners.fast.WrapSpreading, n.files.clients},
 		{&n.listeners.producer, "produce", &n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
 		{&n.listeners.consumer, "consume", &n.cfg.ConsumerPort, consume, nil, n.files.clients},
 		{&n.listeners.metrics, "metrics", &n.cfg.MetricsPort, metrics, nil, n.files.metrics},
@@ -97,9 +97,8 @@ func (n *node) openListeners() (err error) {
 func portOf(boundAddr string) int { return int(netip.MustParseAddrPort(boundAddr).Port()) }
 
 func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
-	for _, r := range []*httpd.Router{client, produce} {
-		n.listeners.produceAPI.Register(r)
-	}
+	n.listeners.produceAPI.Spreading().Register(client)
+	n.listeners.produceAPI.Register(produce)
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumerAPI().Register(r)
 	}

@@ -21,6 +21,7 @@ func (n *node) makeWriter() error {
 		Replicator: n.replica,
 		Router:     cluster{n},
 		Forwarder:  forwarder{n.gossip},
+		PeerUp:     n.gossip.IsHostUp,
 		Self:       n.members.Self(),
 		Size:       n.members.Cluster().Size(),
 		Grows:      n.dynamic != nil,
@@ -55,10 +56,13 @@ func (n *node) makeCatalogue() error {
 				SegmentMS:      milliseconds(n.cfg.SegmentAge),
 			},
 		},
-		Partitions:     n.defaultPartitions,
-		AutoCreate:     n.cfg.TopicAutoCreate,
-		MaxRecordBytes: n.cfg.MaxRequestBytes,
-		Logger:         n.log, Registerer: n.registry,
+		Partitions:      n.defaultPartitions,
+		PartitionsAdded: func() { n.consumers.PartitionsAdded() },
+		Brokers:         func() int { return n.members.Cluster().Size() },
+		FeatureLevel:    n.featureLevel,
+		AutoCreate:      n.cfg.TopicAutoCreate,
+		MaxRecordBytes:  n.cfg.MaxRequestBytes,
+		Logger:          n.log, Registerer: n.registry,
 	})
 	return err
 }

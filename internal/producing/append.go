@@ -138,6 +138,11 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		}
 	}
 	req.now = p.cfg.Coalescer.now()
+	if req.checkPartition() != nil { // this broker may not know yet that the topic has grown
+		if t, err := p.cfg.Topics.Renew(ctx, &req.topic); err == nil && t.ID == req.topic.ID {
+			req.topic = t
+		}
+	}
 	return req.checkPartition()
 }
 

@@ -62,6 +62,9 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 	limits := recordbatch.Limits{Unpacked: p.maxUnpacked(), Record: limit, Keyed: req.topic.Config.Compacts(),
 		Headers: recordjson.MaxHeaders, HeaderName: core.MaxHeaderNameBytes,
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
+	if req.in.ClassicClient && !req.topic.HasClassicPartitioning() {
+		limits.CheckKey = req.checkKey
+	}
 	defer req.release()
 	for at := 0; at < len(req.in.Batches); {
 		n := len(req.batches)

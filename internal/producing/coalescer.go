@@ -25,9 +25,10 @@ type CoalescerConfig struct {
 	Replicator Replicator
 	Router     Router
 	Forwarder  Forwarder
-	Self       topology.Ordinal // this broker
-	Size       int              // initial number of brokers, each range getting a pipeline (R2); default 1
-	Grows      bool             // brokers may join later even if Size is 1
+	PeerUp     func(topology.Ordinal) bool // must not block; nil means that all peers are up
+	Self       topology.Ordinal            // this broker
+	Size       int                         // initial number of brokers, each range getting a pipeline (R2); default 1
+	Grows      bool                        // brokers may join later even if Size is 1
 	// Known reports whether a topic exists. Records of a deleted topic are rejected (T3). It is not
 	// called for internal logs.
 	Known func(topic uuid.UUID) bool
@@ -150,6 +151,7 @@ type write struct {
 	held     int64       // bytes of the budget that move to the group commit
 	source   *recordList // if set, its reservation for the encoded records moves to the group commit
 	requests int         // 1 for a request's first write, 0 for the others
+	spread   bool        // see core.AppendRequest.SpreadKeyless
 	mark     *dedup.Mark
 	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 

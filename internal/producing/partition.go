@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -51,17 +52,18 @@ func (r *request) setDestination(g *partitionGroup, key []byte) {
 	switch {
 	case r.in.HasPartition:
 		g.w.destination = destinationIn(&r.topic, r.in.Partition)
-		g.token = g.w.start
+	case key != nil && r.topic.Partitioner() == topology.PartitionerRing:
+		g.token = token.Of(key) // errors name the key's token, as in PolarStreams
+		g.w.destination = destinationIn(&r.topic, r.topic.PartitionOf(g.token))
 		return
 	case key != nil:
-		g.token = token.Of(key)
+		g.w.destination = destinationIn(&r.topic, r.topic.PartitionOfKey(key))
 	case r.in.IdempotencyKey != "":
-		g.token = token.OfString(r.in.IdempotencyKey)
+		g.w.destination = destinationIn(&r.topic, r.topic.PartitionOf(token.OfString(r.in.IdempotencyKey)))
 	default:
-		g.keyless = true
-		return
+		g.keyless, g.w.spread = true, r.in.SpreadKeyless
 	}
-	g.w.destination = destinationIn(&r.topic, r.topic.PartitionOf(g.token))
+	g.token = g.w.start
 }
 
 // destinationIn returns the destination of a partition of t.
@@ -75,6 +77,15 @@ func (r *request) checkPartition() error {
 		return nil
 	}
 	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.in.Partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
+}
+
+// checkKey rejects a key that does not belong in the requested partition.
+func (r *request) checkKey(key []byte) error {
+	if want := r.topic.PartitionOfKey(key); want != r.in.Partition {
+		return fmt.Errorf("the topic's %s partitioner puts this key in partition %d, not %d; upgrade the client, or pass topicId to choose partitions freely",
+			r.topic.Partitioner(), want, r.in.Partition)
+	}
+	return nil
 }
 
 // routeEach groups records with different keys by partition. Keyless records join the first keyed

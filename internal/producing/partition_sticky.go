@@ -23,19 +23,22 @@ type stickyPartition struct {
 // pipeline's.
 type stickyPartitions struct {
 	mu     sync.Mutex
-	topics topicCache[stickyPartition] // under mu
+	topics topicCache[[2]stickyPartition] // under mu: for local and for spread records
 }
 
 // of returns the state of a topic. k.mu must be held.
-func (k *stickyPartitions) of(topic uuid.UUID) *stickyPartition {
+func (k *stickyPartitions) of(topic uuid.UUID, spread bool) *stickyPartition {
 	if k.topics == nil {
-		k.topics = topicCache[stickyPartition]{}
+		k.topics = topicCache[[2]stickyPartition]{}
 	}
 	s, made := k.topics.of(topic)
 	if made {
-		s.last = -1
+		s[0].last, s[1].last = -1, -1
 	}
-	return s
+	if spread {
+		return &s[1]
+	}
+	return &s[0]
 }
 
 // putKeyless is put for records without a key, and sets the destination of w. The records join the
@@ -55,7 +58,7 @@ func (c *Coalescer) putKeyless(w *write, t *topology.Topic) error {
 func (c *Coalescer) admitKeyless(w *write, t *topology.Topic) (pl *pipeline, gc *groupCommit, b *logBatches, wake bool, err error) {
 	c.keyless.mu.Lock()
 	defer c.keyless.mu.Unlock()
-	s := c.keyless.of(t.ID)
+	s := c.keyless.of(t.ID, w.spread)
 	if pl = s.pipeline; pl != nil {
 		pl.mu.Lock()
 		if gc, err = pl.open(); err == nil && gc == s.commit && !s.sticky.full.Load() {
@@ -66,7 +69,7 @@ func (c *Coalescer) admitKeyless(w *write, t *topology.Topic) (pl *pipeline, gc 
 		}
 		pl.mu.Unlock()
 	}
-	p, err := c.nextPartition(s, t)
+	p, err := c.nextPartition(s, t, w.spread)
 	if err != nil {
 		return nil, nil, nil, false, err
 	}
@@ -106,8 +109,8 @@ func (c *Coalescer) unstick(gc *groupCommit) {
 }
 
 // nextPartition advances round-robin. It prefers partitions led by this broker, then those led by
-// another, then those between generations.
-func (c *Coalescer) nextPartition(s *stickyPartition, t *topology.Topic) (topology.Partition, error) {
+// another, then those between generations. With spread, a live peer ranks like this broker.
+func (c *Coalescer) nextPartition(s *stickyPartition, t *topology.Topic, spread bool) (topology.Partition, error) {
 	from := int(s.last) + 1
 	if s.last < 0 {
 		from = rand.IntN(t.Partitions) // spread the first choice across brokers and restarts
@@ -125,6 +128,8 @@ func (c *Coalescer) nextPartition(s *stickyPartition, t *topology.Topic) (topolo
 			if sealed == none {
 				sealed = p
 			}
+		case spread && (c.cfg.PeerUp == nil || c.cfg.PeerUp(route.Generation.Leader)):
+			return p, nil
 		case other == none:
 			other = p
 		}

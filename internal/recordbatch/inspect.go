@@ -20,6 +20,9 @@ type Limits struct {
 	Timestamp int64 // highest timestamp of a record
 	Keyed     bool  // null keys are rejected
 
+	// CheckKey, if set, is called with each non-empty key. Inspect returns its error.
+	CheckKey func(key []byte) error
+
 	// Reserve, if set, is called with the size of the decompression buffer before the buffer is used.
 	// Inspect returns its error.
 	Reserve func(bytes int) error
@@ -125,6 +128,11 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 	}
 	if key == nil && limits.Keyed {
 		return r, ErrNullKey
+	}
+	if limits.CheckKey != nil && len(key) > 0 {
+		if err := limits.CheckKey(key); err != nil {
+			return r, err
+		}
 	}
 	r.size = int64(len(key) + len(value))
 	r.headers = c.varint()

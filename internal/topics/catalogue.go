@@ -21,6 +21,7 @@ type Catalogue struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics metrics
+	placer  *placer
 
 	// What lives. Values are never changed in place. A reader may see a change in one map before the other.
 	byName sync.Map // string → *entry
@@ -46,12 +47,13 @@ type Catalogue struct {
 // partition is one partition of the log of topics. Who changes topics of it holds sem.
 type partition struct {
 	id      topology.Partition
-	sem     chan struct{}    // of one
-	applied topology.Offset  // under sem: first offset that was not read from the log here
-	highest topology.Offset  // under sem: highest Next of an entry
-	hash    uint64           // under sem: of all entries, dead ones too, in no order
-	under   topology.Version // under sem: version whose begin the view covers; 0 when this broker did not lead
-	buf     []byte           // under sem
+	sem     chan struct{}       // of one
+	waiting chan *pendingChange // unbuffered; received by the holder of sem
+	applied topology.Offset     // under sem: first offset that was not read from the log here
+	highest topology.Offset     // under sem: highest Next of an entry
+	hash    uint64              // under sem: of all entries, dead ones too, in no order
+	under   topology.Version    // under sem: version whose begin the view covers; 0 when this broker did not lead
+	buf     []byte              // under sem
 }
 
 // New checks cfg and fills its defaults. It reads nothing.
@@ -61,6 +63,7 @@ func New(cfg Config) (*Catalogue, error) {
 	}
 	c := &Catalogue{
 		cfg:      cfg,
+		placer:   newPlacer(&cfg),
 		log:      cfg.Logger.With().Str("component", "topics").Logger(),
 		dropping: map[uuid.UUID]*dropState{},
 		finding:  map[string]*finding{},
@@ -72,7 +75,7 @@ func New(cfg Config) (*Catalogue, error) {
 	}
 	c.metrics = newMetrics(cfg.Registerer, func() float64 { return float64(c.count.Load()) })
 	for i := range topology.TopicsTopic.Partitions {
-		c.partitions = append(c.partitions, &partition{id: topology.Partition(i), sem: make(chan struct{}, 1)})
+		c.partitions = append(c.partitions, &partition{id: topology.Partition(i), sem: make(chan struct{}, 1), waiting: make(chan *pendingChange)})
 	}
 	return c, nil
 }
@@ -188,8 +191,12 @@ func (p *partition) lock(ctx context.Context) error {
 	case p.sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for a concurrent change to %s: %w: %w", p.log(), topology.ErrUnavailable, ctx.Err())
+		return p.errBusy(ctx)
 	}
+}
+
+func (p *partition) errBusy(ctx context.Context) error {
+	return fmt.Errorf("wait for a concurrent change to %s: %w: %w", p.log(), topology.ErrUnavailable, ctx.Err())
 }
 
 func (p *partition) unlock() { <-p.sem }

@@ -23,7 +23,7 @@ func TestNewChecksItsConfig(t *testing.T) {
 	d := newDisk()
 	for name, change := range map[string]func(*topics.Config){
 		"no log":               func(c *topics.Config) { c.Log = nil },
-		"odd partitions":       func(c *topics.Config) { c.Defaults.Partitions = 5 },
+		"too many partitions":  func(c *topics.Config) { c.Defaults.Partitions = 12289 },
 		"impossible retention": func(c *topics.Config) { c.Defaults.Config.RetentionMS = new(int64(0)) },
 	} {
 		cfg := d.config()
@@ -68,7 +68,7 @@ func TestCreate(t *testing.T) {
 		{"other settings", "a", 3, ms(5), false, topology.ErrConflict, "retentionMs"},
 		{"default named", "b", 12, ms(week), true, nil, ""},
 		{"the same by default", "b", 12, topology.TopicConfig{RetentionBytes: new(int64(-1))}, false, nil, ""},
-		{"wrong partitions", "c", 5, topology.TopicConfig{}, false, topology.ErrInvalid, "must be 1 or 3"},
+		{"wrong partitions", "c", 12289, topology.TopicConfig{}, false, topology.ErrInvalid, "must be 1 to 12288"},
 		{"wrong settings", "c", 0, ms(0), false, topology.ErrInvalid, "retentionMs"},
 		{"wrong name", "../c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "topic"},
 		{"reserved name", "__c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "reserved"},

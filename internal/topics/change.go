@@ -3,12 +3,10 @@ package topics
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -16,13 +14,18 @@ import (
 // at the same time make one topic. The leader of the name is asked before anything is refused or made. Errors:
 // topology.ErrInvalid for a name that may not be, ErrUnknownTopic without AutoCreate, and those of Create.
 func (c *Catalogue) Ensure(ctx context.Context, name string) (topology.Topic, error) {
+	return c.EnsureWith(ctx, name, topology.TopicConfig{})
+}
+
+// EnsureWith is like Ensure, with settings for a new topic. An existing topic may have others.
+func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return topology.Topic{}, err
 	}
 	if t, ok := c.Lookup(name); ok {
 		return t, nil
 	}
-	return c.ensure(ctx, name)
+	return c.ensure(ctx, name, cfg)
 }
 
 // Create makes a topic; partitions 0 and fields of cfg that are nil mean the defaults. A topic of that name that is
@@ -49,13 +52,10 @@ func (c *Catalogue) create(ctx context.Context, r request) (result, error) {
 		if live != nil {
 			return nil, nil
 		}
-		if n := c.count.Load(); n >= int64(c.cfg.MaxTopics) {
-			return nil, fmt.Errorf("create topic %q: %w: %d topics exist, and the limit is %d", r.Name, topology.ErrConflict, n, c.cfg.MaxTopics)
-		}
 		now := c.now()
 		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
 		if r.Partitions == 0 {
-			t.Partitions = c.cfg.Partitions()
+			t.Partitions = c.defaultPartitions()
 		}
 		return &t, nil
 	})
@@ -100,10 +100,10 @@ func (c *Catalogue) alike(live topology.Topic, partitions int, cfg topology.Topi
 	return fmt.Errorf("%w: topic %q exists with the settings %s, not %s", topology.ErrConflict, live.Name, a, b)
 }
 
-// Update changes settings of a topic and returns it as it is then. Errors: topology.ErrUnknownTopic, ErrInvalid, and
+// Update changes settings or adds partitions, and returns the result. Errors: topology.ErrUnknownTopic, ErrInvalid, and
 // what the log says.
 func (c *Catalogue) Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
-	res, err := c.do(ctx, request{Op: opUpdate, Name: name, Patch: patch})
+	res, err := c.do(ctx, request{Op: opUpdate, Name: name, Partitions: patch.Partitions, Patch: patch})
 	return res.Topic, err
 }
 
@@ -111,16 +111,16 @@ func (c *Catalogue) Update(ctx context.Context, name string, patch topology.Topi
 func (c *Catalogue) update(ctx context.Context, r request) (result, error) {
 	var t topology.Topic
 	changed := false
+	r.Patch.Partitions = r.Partitions
 	live, err := c.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		if live == nil {
 			return nil, fmt.Errorf("change %q: %w", r.Name, topology.ErrUnknownTopic)
 		}
-		t = *live
-		t.Config = r.Patch.Apply(live.Config)
-		if err := topology.CheckTopicConfig(t.Config, c.cfg.MaxRecordBytes); err != nil {
+		var err error
+		if t, err = c.patched(*live, r.Patch); err != nil {
 			return nil, err
 		}
-		if t.Config.Equal(live.Config) {
+		if t.Partitions == live.Partitions && t.Config.Equal(live.Config) {
 			return nil, nil
 		}
 		t.Updated, changed = c.now(), true
@@ -131,7 +131,7 @@ func (c *Catalogue) update(ctx context.Context, r request) (result, error) {
 	}
 	if changed {
 		c.metrics.changed("update")
-		c.log.Info().Str("topic", r.Name).Interface("config", t.Config).Msg("topic changed")
+		c.log.Info().Str("topic", r.Name).Int("partitions", t.Partitions).Interface("config", t.Config).Msg("topic changed")
 	}
 	res := result{entry: entry{Topic: t}}
 	if live != nil && live.ID == t.ID {
@@ -169,42 +169,6 @@ func (c *Catalogue) remove(ctx context.Context, name string) (result, error) {
 	return result{}, nil
 }
 
-// change lets decide look at the live topic of that name, nil if there is none, and writes the record it returns, if it
-// returns one. It holds the partition of the name meanwhile, so changes come one after the other (single flight), each on
-// top of all that the log holds. It returns what lives then, and tells the others of what it wrote.
-func (c *Catalogue) change(ctx context.Context, name string, decide func(live *topology.Topic) (*topology.Topic, error)) (live *entry, err error) {
-	var written *topology.Topic
-	live, written, err = c.changeHere(ctx, name, decide)
-	c.dropPending() // without the partition: it may take a while
-	if written != nil {
-		c.tell(ctx, written.ID)
-	}
-	return live, err
-}
-
-func (c *Catalogue) changeHere(ctx context.Context, name string, decide func(live *topology.Topic) (*topology.Topic, error)) (live *entry, written *topology.Topic, err error) {
-	p := c.of(name)
-	if err := p.lock(ctx); err != nil {
-		return nil, nil, err
-	}
-	defer p.unlock()
-	if err := c.prepare(ctx, p); err != nil {
-		return nil, nil, err
-	}
-	var before *topology.Topic
-	if live = c.live(name); live != nil {
-		before = &live.Topic
-	}
-	next, err := decide(before)
-	if err != nil || next == nil {
-		return live, nil, err
-	}
-	if err := c.write(ctx, p, *next); err != nil {
-		return nil, nil, err
-	}
-	return c.live(name), next, nil
-}
-
 // prepare brings the view of p up to all that its log holds, so that a change may be made on top. That is for its leader
 // only: one that begins to lead reads up to where its generation begins first (T1). The caller holds p.
 func (c *Catalogue) prepare(ctx context.Context, p *partition) error {
@@ -230,42 +194,6 @@ func (c *Catalogue) prepare(ctx context.Context, p *partition) error {
 		return fmt.Errorf("the topic metadata log is applied up to offset %d of %d: %w", p.applied, begin, errNotWhole)
 	}
 	p.under = v
-	return nil
-}
-
-// write appends one record and takes it into the view. The caller holds p.
-func (c *Catalogue) write(ctx context.Context, p *partition, t topology.Topic) error {
-	value, err := json.Marshal(t)
-	if err != nil {
-		return fmt.Errorf("encode topic %q: %w", t.Name, err)
-	}
-	// A client that goes away must not leave the change half known, and others wait for the same topic.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.AppendTimeout)
-	defer cancel()
-	at, err := c.cfg.Appender.Append(ctx, p.log(), topology.TopicsTopic.PartitionToken(p.id), []recordbatch.Record{{
-		Timestamp: t.Updated.UnixMilli(), Key: []byte(t.Name), Value: value,
-	}})
-	switch {
-	case err == nil:
-	case errors.Is(err, topology.ErrOutcomeUnknown):
-		return fmt.Errorf("write topic %q: %w", t.Name, err) // the next change finds it, if it is there
-	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("write topic %q: %w: %w", t.Name, topology.ErrOutcomeUnknown, err)
-	default:
-		return fmt.Errorf("write topic %q: %w", t.Name, err)
-	}
-	// From here on the change is made, also when this broker cannot see it: the next one catches up.
-	if at == p.applied {
-		err = c.apply(p, at, t)
-	} else { // a record whose outcome was unknown came in before this one
-		err = c.catchUp(ctx, p, c.alone())
-	}
-	if err == nil && p.applied <= at {
-		err = fmt.Errorf("offset %d of %s is not readable", at, p.log())
-	}
-	if err != nil {
-		return fmt.Errorf("write topic %q: %w: %w", t.Name, topology.ErrOutcomeUnknown, err)
-	}
 	return nil
 }
 

@@ -68,7 +68,7 @@ func (c *Catalogue) do(ctx context.Context, r request) (result, error) {
 		return result{}, fmt.Errorf("%w: %w", topology.ErrUnavailable, errNotLoaded)
 	}
 	if c.alone() {
-		return c.carryOut(ctx, r)
+		return c.attempt(ctx, r)
 	}
 	unknown := false // an attempt may have done it
 	until := time.Now().Add(c.cfg.HoldTimeout)
@@ -103,6 +103,12 @@ func retriable(err error) bool {
 
 // attempt carries r out here, or has the leader do it.
 func (c *Catalogue) attempt(ctx context.Context, r request) (result, error) {
+	if err := c.checkLevel(r); err != nil {
+		return result{}, err
+	}
+	if c.alone() {
+		return c.carryOut(ctx, r)
+	}
 	start := topology.TopicsTopic.PartitionToken(c.of(r.Name).id)
 	if _, err := c.cfg.Leadership.Lead(start); err == nil {
 		return c.carryOut(ctx, r)
@@ -218,10 +224,9 @@ type finding struct {
 
 // ensure asks the leader of the name for a topic that is not known here, and has it made where that is allowed. One
 // question for a name is under way at a time.
-func (c *Catalogue) ensure(ctx context.Context, name string) (topology.Topic, error) {
+func (c *Catalogue) ensure(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
 	if c.alone() && c.cfg.AutoCreate {
-		t, _, err := c.Create(ctx, name, 0, topology.TopicConfig{})
-		return t, err
+		return c.autoCreate(ctx, name, cfg)
 	}
 	if c.alone() {
 		return topology.Topic{}, c.noAutoCreate(name)
@@ -232,7 +237,7 @@ func (c *Catalogue) ensure(ctx context.Context, name string) (topology.Topic, er
 		f = &finding{done: make(chan struct{})}
 		c.finding[name] = f
 		c.mu.Unlock()
-		f.topic, f.err = c.ask(context.WithoutCancel(ctx), name)
+		f.topic, f.err = c.ask(context.WithoutCancel(ctx), name, cfg)
 		c.mu.Lock()
 		delete(c.finding, name)
 		close(f.done)
@@ -246,16 +251,25 @@ func (c *Catalogue) ensure(ctx context.Context, name string) (topology.Topic, er
 	}
 }
 
-func (c *Catalogue) ask(ctx context.Context, name string) (topology.Topic, error) {
+func (c *Catalogue) ask(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
 	if c.cfg.AutoCreate {
-		t, _, err := c.Create(ctx, name, 0, topology.TopicConfig{})
-		return t, err
+		return c.autoCreate(ctx, name, cfg)
 	}
 	res, err := c.do(ctx, request{Op: opFind, Name: name})
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		err = c.noAutoCreate(name)
 	}
 	return res.Topic, err
+}
+
+func (c *Catalogue) autoCreate(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
+	t, _, err := c.Create(ctx, name, 0, cfg)
+	if errors.Is(err, topology.ErrConflict) {
+		if existing, err := c.Find(ctx, name); err == nil { // created concurrently, with other settings
+			return existing, nil
+		}
+	}
+	return t, err
 }
 
 func (c *Catalogue) noAutoCreate(name string) error {
@@ -296,17 +310,19 @@ func (c *Catalogue) Renew(ctx context.Context, t *topology.Topic) (topology.Topi
 	return topology.Topic{}, err
 }
 
-// tell tells the other brokers that are up of the topic id, and waits for them for a moment: who is slower, or down, finds
-// it when digests are compared.
-func (c *Catalogue) tell(ctx context.Context, id uuid.UUID) {
-	if c.alone() {
+// tell sends changed topics to the live peers and waits up to TellTimeout. Slower peers catch up by
+// comparing digests.
+func (c *Catalogue) tell(ctx context.Context, changed []topology.Topic) {
+	var entries []*entry
+	for _, t := range changed {
+		if e := c.entryOf(t.ID); e != nil {
+			entries = append(entries, e)
+		}
+	}
+	if c.alone() || len(entries) == 0 {
 		return
 	}
-	e := c.entryOf(id)
-	if e == nil {
-		return
-	}
-	body, err := json.Marshal([]*entry{e})
+	body, err := json.Marshal(entries)
 	if err != nil {
 		panic(fmt.Sprintf("topics: cannot encode an entry: %v", err)) // no field of it can fail
 	}
@@ -316,7 +332,7 @@ func (c *Catalogue) tell(ctx context.Context, id uuid.UUID) {
 	for _, peer := range c.cfg.Peers.Live() {
 		wg.Go(func() {
 			if _, err := c.cfg.Peers.Call(ctx, peer, callLearn, body); err != nil {
-				c.log.Debug().Err(err).Int("peer", int(peer)).Str("topic", e.Name).Msg("failed to notify a broker of a topic change; it will sync later")
+				c.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to notify a broker of a topic change; it will sync later")
 			}
 		})
 	}

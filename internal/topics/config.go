@@ -59,6 +59,12 @@ type Config struct {
 	// Partitions, unless nil, tells how many partitions a topic has that is made now and names none: it counts instead of
 	// Defaults.Partitions, and may change with the cluster.
 	Partitions func() int
+	// Brokers returns the size of the cluster; nil means 1.
+	Brokers func() int
+	// FeatureLevel returns the cluster's feature level; nil means the latest.
+	FeatureLevel func() topology.FeatureLevel
+	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.
+	PartitionsAdded func()
 
 	AutoCreate     bool          // Ensure creates topics
 	MaxTopics      int           // live ones; default 20000
@@ -87,6 +93,12 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Partitions == nil {
 		c.Partitions = func() int { return c.Defaults.Partitions }
+	}
+	if c.Brokers == nil {
+		c.Brokers = func() int { return 1 }
+	}
+	if c.FeatureLevel == nil {
+		c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 	}
 	c.Defaults.Config = c.Defaults.Config.Over(topology.TopicConfig{
 		RetentionMS:    new((7 * 24 * time.Hour).Milliseconds()),

@@ -186,12 +186,16 @@ func (c *Catalogue) setLive(e *entry) {
 	for _, id := range topology.WithCompanions(e.ID) {
 		c.byID.Store(id, e)
 	}
-	if _, had := c.byName.Swap(e.Name, e); !had {
+	c.placer.resize(&e.Topic, e.Partitions)
+	if before, had := c.byName.Swap(e.Name, e); !had {
 		c.count.Add(1)
+	} else if before.(*entry).Partitions < e.Partitions && c.cfg.PartitionsAdded != nil {
+		c.cfg.PartitionsAdded()
 	}
 }
 
 func (c *Catalogue) removeLive(e *entry) {
+	c.placer.resize(&e.Topic, 0)
 	if _, had := c.byName.LoadAndDelete(e.Name); had {
 		c.count.Add(-1)
 	}

@@ -51,6 +51,9 @@ func decodeTopic(value []byte) (topology.Topic, error) {
 	if t.ID == uuid.Nil || t.State != topology.TopicActive && t.State != topology.TopicDeleted {
 		return t, fmt.Errorf("%w record of topic %q: id %s, state %q", topology.ErrInvalid, t.Name, t.ID, t.State)
 	}
+	if !t.Layout().Valid() {
+		return t, fmt.Errorf("%w record of topic %q: %d partitions with layout %d", topology.ErrInvalid, t.Name, t.Partitions, t.Layout())
+	}
 	return t, topology.CheckPartitions(t.Partitions)
 }
 

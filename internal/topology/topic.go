@@ -36,6 +36,18 @@ type TopicConfig struct {
 	DeleteRetentionMS  *int64         `json:"deleteRetentionMs,omitempty" yaml:"deleteRetentionMs,omitempty"`   // how long compaction keeps a tombstone
 	MinCompactionLagMS *int64         `json:"minCompactionLagMs,omitempty" yaml:"minCompactionLagMs,omitempty"` // younger records are not compacted
 	TimestampType      *TimestampType `json:"timestampType,omitempty" yaml:"timestampType,omitempty"`
+
+	// Kafka holds Kafka topic configs that have no effect and are only reported back. The map is
+	// immutable; the pointer keeps topics comparable.
+	Kafka *map[string]string `json:"kafka,omitempty" yaml:"-"`
+}
+
+// KafkaConfigs returns the map of c.Kafka, or nil.
+func (c TopicConfig) KafkaConfigs() map[string]string {
+	if c.Kafka == nil {
+		return nil
+	}
+	return *c.Kafka
 }
 
 // CleanupPolicy selects how a topic discards old records.
@@ -80,20 +92,19 @@ type Topic struct {
 	Created    time.Time   `json:"created"`
 	Updated    time.Time   `json:"updated"`
 
-	// FixedLayout is 0 if the layout equals Partitions, as it does below Level3. Use Layout.
+	// InitialPartitions is the count at creation if partitions were added since, and otherwise 0.
+	InitialPartitions int `json:"initialPartitions,omitempty"`
+	// FixedLayout is 0 if the layout equals the count at creation. Use Layout.
 	FixedLayout Layout `json:"layout,omitempty"`
 }
 
 // Layout returns the placement of the topic's partitions and of their offset logs.
-func (t Topic) Layout() Layout { return cmp.Or(t.FixedLayout, Layout(t.Partitions)) }
+func (t Topic) Layout() Layout {
+	return cmp.Or(t.FixedLayout, Layout(t.InitialPartitions), Layout(t.Partitions))
+}
 
 // Log is the log of one partition of t.
 func (t Topic) Log(p Partition) LogID { return LogID{Topic: t.ID, Partition: p} }
-
-// PartitionOf is the partition that tok falls into.
-func (t Topic) PartitionOf(tok token.Token) Partition {
-	return Partition(token.Index(t.Partitions, tok))
-}
 
 // PartitionToken is the start token of a partition: the leader of the range that contains it leads the partition, and
 // the client protocol names the partition by it.
@@ -156,10 +167,10 @@ func CheckName(what, name string) error {
 	return nil
 }
 
-// CheckPartitions refuses a partition count that is not 1 or 3·2^k up to 12288.
+// CheckPartitions rejects a partition count that is out of range.
 func CheckPartitions(n int) error {
-	if !token.ValidSize(n) {
-		return fmt.Errorf("%w partitions: %d; must be 1 or 3·2^k up to %d (3, 6, 12, 24, ...)", ErrInvalid, n, token.MaxSize)
+	if n < 1 || n > token.MaxSize {
+		return fmt.Errorf("%w partitions: %d; must be 1 to %d", ErrInvalid, n, token.MaxSize)
 	}
 	return nil
 }

@@ -54,6 +54,9 @@ type TopicPatch struct {
 	DeleteRetentionMS  Change[int64]         `json:"deleteRetentionMs,omitzero"`
 	MinCompactionLagMS Change[int64]         `json:"minCompactionLagMs,omitzero"`
 	TimestampType      Change[TimestampType] `json:"timestampType,omitzero"`
+
+	Kafka      map[string]*string `json:"kafka,omitempty"` // a nil value removes the config
+	Partitions int                `json:"-"`               // the new partition count, or 0
 }
 
 // UnmarshalJSON reads a JSON object. Errors name the setting that is wrong or unknown and what is allowed.
@@ -73,6 +76,7 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 		"deleteRetentionMs":  p.DeleteRetentionMS.parse,
 		"minCompactionLagMs": p.MinCompactionLagMS.parse,
 		"timestampType":      p.TimestampType.parse,
+		"kafka":              func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		parse := parsers[name]
@@ -99,7 +103,38 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	p.DeleteRetentionMS.apply(&c.DeleteRetentionMS)
 	p.MinCompactionLagMS.apply(&c.MinCompactionLagMS)
 	p.TimestampType.apply(&c.TimestampType)
+	kafka := map[string]string{}
+	maps.Copy(kafka, c.KafkaConfigs())
+	for name, value := range p.Kafka {
+		if delete(kafka, name); value != nil {
+			kafka[name] = *value
+		}
+	}
+	if c.Kafka = nil; len(kafka) > 0 {
+		c.Kafka = &kafka
+	}
 	return c
+}
+
+// Level3Setting returns the name of a setting in c that needs Level3, or "".
+func (c TopicConfig) Level3Setting() string { return level3Setting(c) }
+
+// Level3Setting returns the name of a setting in p that needs Level3, or "".
+func (p TopicPatch) Level3Setting() string { return level3Setting(p) }
+
+// level3Setting inspects the encoded form, which is what an older broker would receive.
+func level3Setting(settings any) string {
+	var fields map[string]json.RawMessage
+	encoded, _ := json.Marshal(settings) // numbers and strings always round-trip
+	_ = json.Unmarshal(encoded, &fields)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		switch name {
+		case "retentionMs", "retentionBytes", "maxRecordBytes", "segmentBytes", "segmentMs":
+		default:
+			return name
+		}
+	}
+	return ""
 }
 
 // Over is c where it says something, and defaults where it does not.
@@ -114,6 +149,7 @@ func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
 	orDefault(&c.DeleteRetentionMS, defaults.DeleteRetentionMS)
 	orDefault(&c.MinCompactionLagMS, defaults.MinCompactionLagMS)
 	orDefault(&c.TimestampType, defaults.TimestampType)
+	orDefault(&c.Kafka, defaults.Kafka)
 	return c
 }
 
@@ -131,7 +167,7 @@ const (
 	MinSegmentBytes = 64 << 10
 	MaxSegmentBytes = 1 << 40
 	MinSegmentMS    = 1000
-	maxMS           = math.MaxInt64 / int64(time.Millisecond)
+	MaxSettingMS    = math.MaxInt64 / int64(time.Millisecond)
 )
 
 // CheckTopicConfig refuses values of settings that cannot work, with ErrInvalid and a text that names the setting, the
@@ -143,13 +179,13 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 		min, max int64
 		none     bool // -1 stands for no bound
 	}{
-		{"retentionMs", c.RetentionMS, 1, maxMS, true},
+		{"retentionMs", c.RetentionMS, 1, MaxSettingMS, true},
 		{"retentionBytes", c.RetentionBytes, 1, math.MaxInt64, true},
 		{"maxRecordBytes", widen(c.MaxRecordBytes), 1, int64(maxRecordBytes), false},
 		{"segmentBytes", c.SegmentBytes, MinSegmentBytes, MaxSegmentBytes, false},
-		{"segmentMs", c.SegmentMS, MinSegmentMS, maxMS, false},
-		{"deleteRetentionMs", c.DeleteRetentionMS, 0, maxMS, false},
-		{"minCompactionLagMs", c.MinCompactionLagMS, 0, maxMS, false},
+		{"segmentMs", c.SegmentMS, MinSegmentMS, MaxSettingMS, false},
+		{"deleteRetentionMs", c.DeleteRetentionMS, 0, MaxSettingMS, false},
+		{"minCompactionLagMs", c.MinCompactionLagMS, 0, MaxSettingMS, false},
 	} {
 		if s.value == nil || s.none && *s.value == -1 || *s.value >= s.min && *s.value <= s.max {
 			continue
@@ -161,14 +197,36 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 		return fmt.Errorf("%w config: %s is %d; must be %s%d to %d", ErrInvalid, s.name, *s.value, none, s.min, s.max)
 	}
 	return cmp.Or(
-		checkChoice("partitioner", c.Partitioner, PartitionerRing, PartitionerMurmur2, PartitionerCRC32, PartitionerFNV1a),
-		checkChoice("cleanupPolicy", c.CleanupPolicy, CleanupDelete, CleanupCompact, CleanupCompactDelete),
-		checkChoice("timestampType", c.TimestampType, CreateTime, LogAppendTime),
+		checkChoice("partitioner", c.Partitioner),
+		checkChoice("cleanupPolicy", c.CleanupPolicy),
+		checkChoice("timestampType", c.TimestampType),
 	)
 }
 
-func checkChoice[T ~string](name string, value *T, choices ...T) error {
-	if value == nil || slices.Contains(choices, *value) {
+// SettingKeywords lists the values of the settings that are not numbers.
+var SettingKeywords = map[string][]string{
+	"partitioner":   {string(PartitionerRing), string(PartitionerMurmur2), string(PartitionerCRC32), string(PartitionerFNV1a)},
+	"cleanupPolicy": {string(CleanupDelete), string(CleanupCompact), string(CleanupCompactDelete)},
+	"timestampType": {string(CreateTime), string(LogAppendTime)},
+}
+
+// ParseSettingKeyword returns the canonical spelling of a value in SettingKeywords. It ignores
+// case, spaces and the order of a list.
+func ParseSettingKeyword(name, text string) (string, error) {
+	words := strings.Fields(strings.ReplaceAll(strings.ToLower(text), ",", " "))
+	slices.Sort(words)
+	list := strings.Join(slices.Compact(words), ",")
+	for _, keyword := range SettingKeywords[name] {
+		if strings.EqualFold(keyword, list) {
+			return keyword, nil
+		}
+	}
+	return "", fmt.Errorf("%.40q is not one of %q", text, SettingKeywords[name])
+}
+
+func checkChoice[T ~string](name string, value *T) error {
+	choices := SettingKeywords[name]
+	if value == nil || slices.Contains(choices, string(*value)) {
 		return nil
 	}
 	return fmt.Errorf("%w config: %s is %.40q; must be one of %q", ErrInvalid, name, *value, choices)

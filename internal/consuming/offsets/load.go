@@ -19,12 +19,12 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 	if err != nil {
 		return 0, fmt.Errorf("committed offsets for %s/%d: %w", tp.Topic.Name, p, err)
 	}
-	if tp.loadedIn[p].Load() == uint32(v) {
+	if tp.IsLoaded(p, v) {
 		return v, nil
 	}
 	tp.loading.Lock()
 	defer tp.loading.Unlock()
-	if tp.loadedIn[p].Load() == uint32(v) {
+	if tp.IsLoaded(p, v) {
 		return v, nil
 	}
 	if old := tp.Lookup(p); old != nil {
@@ -40,8 +40,8 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 	} else {
 		delete(tp.logs, p)
 	}
+	tp.loadedIn[p] = v
 	tp.mu.Unlock()
-	tp.loadedIn[p].Store(uint32(v))
 	return v, nil
 }
 
@@ -156,8 +156,9 @@ func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology
 // LoadTopic loads and returns the partitions of a topic that this broker leads. In a cluster it
 // skips those that fail to load; a later poll initializes them.
 func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
-	led := make([]topology.Partition, 0, tp.Topic.Partitions)
-	for p := range topology.Partition(tp.Topic.Partitions) {
+	var led []topology.Partition
+	current, _ := s.cfg.Topics.ByID(tp.Topic.ID)
+	for p := range topology.Partition(max(tp.Topic.Partitions, current.Partitions)) {
 		_, err := s.Load(tp, p)
 		switch {
 		case err == nil:

@@ -36,14 +36,14 @@ type Store struct {
 
 // Topic holds the offsets logs of one topic.
 type Topic struct {
-	Topic topology.Topic
-	// loadedIn[p] is the generation in which p was loaded, or 0. A partition whose offsets log is
-	// empty has no entry in logs.
-	loadedIn []atomic.Uint32
+	Topic topology.Topic // as first seen; it may have more partitions by now
 
 	loading sync.Mutex // held while a partition is loaded
 	mu      sync.RWMutex
 	logs    map[topology.Partition]*Log // under mu
+	// loadedIn holds the generation in which each partition was loaded, under mu. A partition whose
+	// offsets log is empty has no entry in logs.
+	loadedIn map[topology.Partition]topology.Version
 }
 
 // ErrStale means that the partition's leadership changed after its offsets were loaded.
@@ -73,7 +73,7 @@ func (s *Store) Topic(t topology.Topic) *Topic {
 	defer s.mu.Unlock()
 	tp := s.byTopic[t.ID]
 	if tp == nil {
-		tp = &Topic{Topic: t, loadedIn: make([]atomic.Uint32, t.Partitions), logs: map[topology.Partition]*Log{}}
+		tp = &Topic{Topic: t, loadedIn: map[topology.Partition]topology.Version{}, logs: map[topology.Partition]*Log{}}
 		// Do not re-add a topic after ForgetTopic. A deletion after this check removes the entry.
 		if _, ok := s.cfg.Topics.ByID(t.ID); ok {
 			s.byTopic[t.ID] = tp
@@ -115,7 +115,7 @@ func (tp *Topic) Partition(p topology.Partition) *Log {
 	defer tp.mu.Unlock()
 	l := tp.logs[p]
 	if l == nil {
-		l = newLog(tp.Topic, p, topology.Version(tp.loadedIn[p].Load()))
+		l = newLog(tp.Topic, p, tp.loadedIn[p])
 		tp.logs[p] = l
 	}
 	return l
@@ -137,8 +137,13 @@ func (s *Store) invalidate(l *Log) {
 	s.mu.Lock()
 	tp := s.byTopic[l.Source.Topic]
 	s.mu.Unlock()
-	if tp != nil {
-		tp.loadedIn[l.Source.Partition].CompareAndSwap(uint32(l.version), 0)
+	if tp == nil {
+		return
+	}
+	tp.mu.Lock()
+	defer tp.mu.Unlock()
+	if tp.loadedIn[l.Source.Partition] == l.version {
+		delete(tp.loadedIn, l.Source.Partition)
 	}
 }
 
@@ -202,5 +207,7 @@ func (s *Store) LoadedTopics() []*Topic {
 
 // IsLoaded reports whether p was loaded in the given generation.
 func (tp *Topic) IsLoaded(p topology.Partition, v topology.Version) bool {
-	return tp.loadedIn[p].Load() == uint32(v)
+	tp.mu.RLock()
+	defer tp.mu.RUnlock()
+	return tp.loadedIn[p] == v
 }

@@ -31,7 +31,7 @@ func (w metadata) DescribeTopic(ctx context.Context, c core.Caller, name string)
 	return w.next.DescribeTopic(ctx, c, name)
 }
 
-func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string) (core.TopicInfo, error) {
+func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
 	if !w.g.Permits(c, core.OpCreate, core.ResourceTopic, name) {
 		info, err := w.DescribeTopic(ctx, c, name)
 		if errors.Is(err, topology.ErrUnknownTopic) && w.g.cfg.AutoCreate {
@@ -39,7 +39,7 @@ func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string) (
 		}
 		return info, err
 	}
-	info, err := w.next.EnsureTopic(ctx, c, name)
+	info, err := w.next.EnsureTopic(ctx, c, name, p)
 	w.g.audit.changed(c, "ensure-topic", name, nil, err)
 	if !w.g.Permits(c, core.OpDescribe, core.ResourceTopic, name) {
 		info.Logs = nil // no more than CreateTopic returns

@@ -27,6 +27,9 @@ func (w topicAdmin) UpdateTopic(ctx context.Context, c core.Caller, name string,
 	}
 	res, err := w.next.UpdateTopic(ctx, c, name, patch)
 	w.g.audit.changed(c, "update-topic", name, res.Config, err)
+	if patch.Partitions != 0 {
+		w.g.audit.changed(c, "add-partitions", name, patch.Partitions, err)
+	}
 	return res, err
 }
 
@@ -37,4 +40,18 @@ func (w topicAdmin) DeleteTopic(ctx context.Context, c core.Caller, name string)
 	err := w.next.DeleteTopic(ctx, c, name)
 	w.g.audit.changed(c, "delete-topic", name, nil, err)
 	return err
+}
+
+func (w topicAdmin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	if err := w.g.Authorize(c, core.OpCreate, core.ResourceTopic, name); err != nil {
+		return core.TopicInfo{}, false, err
+	}
+	return w.next.ValidateCreateTopic(ctx, c, name, partitions, cfg)
+}
+
+func (w topicAdmin) ValidateUpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceTopic, name); err != nil {
+		return core.TopicInfo{}, err
+	}
+	return w.next.ValidateUpdateTopic(ctx, c, name, patch)
 }

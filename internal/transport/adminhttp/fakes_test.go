@@ -37,6 +37,8 @@ var (
 
 // world is everything behind the API; err, when set, is what each change answers.
 type world struct {
+	admin.Topics // for the dry runs, which have no HTTP route
+
 	topics map[string]topology.Topic
 	groups map[string]topology.GroupDetail
 	err    error
@@ -89,8 +91,8 @@ func (w *world) EffectiveConfig(t topology.Topic) topology.TopicConfig {
 	return t.Config.Over(defaults)
 }
 
-func (w *world) Ensure(ctx context.Context, name string) (topology.Topic, error) {
-	t, _, err := w.Create(ctx, name, 0, topology.TopicConfig{})
+func (w *world) EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
+	t, _, err := w.Create(ctx, name, 0, cfg)
 	return t, err
 }
 

@@ -14,39 +14,44 @@ import (
 	"github.com/skeinmq/skein/internal/units"
 )
 
-// topicSettings is the "config" of a topic request. A value is a number, null for the default, or a
+// topicSettings is the "config" of a topic request. A value is a number, a keyword, null for the default, or a
 // string with a unit, such as "7d", "1Gi" or "unlimited". Names may also be spelled as in Kafka
 // (retention.ms).
 type topicSettings map[string]json.RawMessage
 
-var settingNames = []string{"maxRecordBytes", "retentionBytes", "retentionMs", "segmentBytes", "segmentMs"}
+var settingNames = []string{
+	"maxRecordBytes", "retentionBytes", "retentionMs", "segmentBytes", "segmentMs",
+	"partitioner", "cleanupPolicy", "deleteRetentionMs", "minCompactionLagMs", "timestampType",
+}
 
 // decode stores the settings in v, a topology.TopicConfig or topology.TopicPatch.
 func (s topicSettings) decode(v any) error {
-	numbers := map[string]*int64{}
+	values := map[string]any{}
 	for _, given := range slices.Sorted(maps.Keys(s)) {
 		name, err := units.ParseEnum(strings.ReplaceAll(given, ".", ""), settingNames...)
 		if err != nil {
 			return fmt.Errorf("%w body: config has the unknown setting %.50q; expected %s", topology.ErrInvalid, given, strings.Join(settingNames, ", "))
 		}
-		if _, seen := numbers[name]; seen {
+		if _, seen := values[name]; seen {
 			return fmt.Errorf("%w body: config.%s is set twice", topology.ErrInvalid, name)
 		}
-		if numbers[name], err = parseSetting(name, s[given]); err != nil {
+		if values[name], err = parseSetting(name, s[given]); err != nil {
 			return fmt.Errorf("%w body: config.%s: %w", topology.ErrInvalid, name, err)
 		}
 	}
-	canonical, err := json.Marshal(numbers)
+	canonical, err := json.Marshal(values)
 	if err != nil {
 		return err
 	}
 	return httpd.DecodeJSON(canonical, v)
 }
 
-// parseSetting returns a value in milliseconds or bytes, or nil for null.
-func parseSetting(name string, raw json.RawMessage) (*int64, error) {
+// parseSetting returns a keyword, a number of milliseconds or bytes, or nil for null.
+func parseSetting(name string, raw json.RawMessage) (any, error) {
 	var text *string
 	switch {
+	case topology.SettingKeywords[name] != nil && string(raw) != "null":
+		return topology.ParseSettingKeyword(name, strings.Trim(string(raw), `"`))
 	case json.Unmarshal(raw, &text) != nil:
 		n, err := wholeNumber(string(raw))
 		return &n, err

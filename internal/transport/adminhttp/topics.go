@@ -23,21 +23,26 @@ type newTopic struct {
 	Config     topicSettings    `json:"config"`
 }
 
+// parsePartitions returns a partition count, or 0 if the field is absent.
+func parsePartitions(raw *json.RawMessage) (int, error) {
+	if raw == nil {
+		return 0, nil
+	}
+	n, err := wholeNumber(strings.Trim(string(*raw), `"`))
+	if err != nil {
+		return 0, fmt.Errorf("%w body: partitions: %w", topology.ErrInvalid, err)
+	}
+	return int(n), topology.CheckPartitions(int(n))
+}
+
 func (a *API) createTopic(w http.ResponseWriter, r *http.Request) error {
 	var body newTopic
 	if err := readJSON(w, r, &body); err != nil {
 		return err
 	}
-	partitions := 0
-	if body.Partitions != nil {
-		n, err := wholeNumber(strings.Trim(string(*body.Partitions), `"`))
-		if err != nil {
-			return fmt.Errorf("%w body: partitions: %w", topology.ErrInvalid, err)
-		}
-		partitions = int(n)
-		if err := topology.CheckPartitions(partitions); err != nil {
-			return err
-		}
+	partitions, err := parsePartitions(body.Partitions)
+	if err != nil {
+		return err
 	}
 	var config topology.TopicConfig
 	if err := body.Config.decode(&config); err != nil {
@@ -71,23 +76,27 @@ func (a *API) ensureTopic(w http.ResponseWriter, r *http.Request) error {
 	if len(body) > 0 { // settings would be ignored
 		return fmt.Errorf("%w body: expected none, got %d bytes; POST /v1/topics creates a topic with settings", topology.ErrInvalid, len(body))
 	}
-	t, err := a.Metadata.EnsureTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
+	t, err := a.Metadata.EnsureTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), "")
 	return respond(w, t, err)
 }
 
 func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	var body struct {
-		Config topicSettings `json:"config"`
+		Partitions *json.RawMessage `json:"partitions"`
+		Config     topicSettings    `json:"config"`
 	}
 	err := readJSON(w, r, &body)
-	if err == nil && body.Config == nil {
-		err = fmt.Errorf(`%w body: missing field "config"; the name and partitions of a topic cannot be changed`, topology.ErrInvalid)
+	if err == nil && body.Config == nil && body.Partitions == nil {
+		err = fmt.Errorf(`%w body: missing field "config" or "partitions"`, topology.ErrInvalid)
 	}
 	if err != nil {
 		return err
 	}
 	var patch topology.TopicPatch
 	if err := body.Config.decode(&patch); err != nil {
+		return err
+	}
+	if patch.Partitions, err = parsePartitions(body.Partitions); err != nil {
 		return err
 	}
 	t, err := a.Topics.UpdateTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), patch)

@@ -82,6 +82,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 	if sq.Partitions, err = parsePartitions(q["partition"], t); err != nil {
 		return sq, err
 	}
+	sq.AllPartitions = !q.Has("partition")
 	return sq, parseStreamStart(&sq, q)
 }
 

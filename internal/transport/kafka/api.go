@@ -21,6 +21,9 @@ func supportedAPIs(cfg *Config) []api {
 		logAPI{cfg}.apis(),
 		saslAPI{cfg}.apis(),
 		aclAPI{cfg}.apis(),
+		topicsAPI{cfg}.apis(),
+		configsAPI{cfg}.apis(),
+		replicasAPI{cfg}.apis(),
 	)
 }
 

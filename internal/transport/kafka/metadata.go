@@ -138,7 +138,7 @@ func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, 
 	reserved := topology.CheckTopicName(t.Name, false) != nil
 	if errors.Is(err, topology.ErrUnknownTopic) && create && !reserved {
 		var info core.TopicInfo
-		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name)
+		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name, topology.PartitionerMurmur2)
 		found = info.Topic
 	}
 	if t.err = err; err == nil {

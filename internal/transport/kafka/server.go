@@ -42,6 +42,8 @@ type Config struct {
 	Cluster Cluster
 	Self    topology.Ordinal
 
+	TopicDefaults TopicDefaults
+
 	Guard *guard.Guard   // nil if authentication is off
 	SCRAM core.SCRAMKeys // required with Guard
 	TLS   certs.Endpoint

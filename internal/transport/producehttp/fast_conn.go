@@ -57,7 +57,7 @@ type fastConn struct {
 }
 
 func newFastConn(l *fastListener, nc net.Conn) *fastConn {
-	return &fastConn{l: l, p: l.f.cfg.Handler, nc: nc}
+	return &fastConn{l: l, p: l.p, nc: nc}
 }
 
 // drain shortens the read deadline of an inactive connection; an active one closes after its

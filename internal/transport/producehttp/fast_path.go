@@ -119,14 +119,22 @@ func (f *FastPath) drain() {
 }
 
 // Wrap intercepts the connections of ln. The returned listener yields those that are handed over.
-func (f *FastPath) Wrap(ln net.Listener) net.Listener {
-	return &fastListener{Listener: ln, f: f, handed: make(chan net.Conn), closed: make(chan struct{}), ended: make(chan struct{})}
+func (f *FastPath) Wrap(ln net.Listener) net.Listener { return f.wrap(ln, f.cfg.Handler) }
+
+// WrapSpreading is like Wrap, with Handler.Spreading.
+func (f *FastPath) WrapSpreading(ln net.Listener) net.Listener {
+	return f.wrap(ln, f.cfg.Handler.Spreading())
+}
+
+func (f *FastPath) wrap(ln net.Listener, p *Handler) net.Listener {
+	return &fastListener{Listener: ln, f: f, p: p, handed: make(chan net.Conn), closed: make(chan struct{}), ended: make(chan struct{})}
 }
 
 // fastListener yields the connections that the FastPath hands over.
 type fastListener struct {
 	net.Listener
 	f      *FastPath
+	p      *Handler
 	handed chan net.Conn
 	closed chan struct{}
 	ended  chan struct{} // closed when the accept loop has ended or will never start

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
@@ -24,12 +25,19 @@ type Config struct {
 type Handler struct {
 	cfg      Config
 	counters *ingest.Counters
+	spread   bool
 }
 
 // NewHandler returns a Handler and registers its metrics.
 func NewHandler(cfg Config) *Handler {
 	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, 16<<20)
 	return &Handler{cfg: cfg, counters: ingest.NewCounters(cfg.Registerer, "http")}
+}
+
+// Spreading returns a Handler with the same metrics that sends keyless records to all partitions.
+// p keeps them on this broker, because PolarStreams clients rotate among the brokers themselves.
+func (p *Handler) Spreading() *Handler {
+	return &Handler{cfg: p.cfg, counters: p.counters, spread: true}
 }
 
 // Register adds the produce paths to a router:
@@ -76,7 +84,9 @@ func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) (err
 	req.SameKey, req.BodyBytes = !req.kind.hasKeys(), int64(len(req.body))
 	if req.kind == bodyBatches && req.checkBatchOptions() == nil { // otherwise Decode reports the error
 		req.Records, req.Batches = nil, req.body
+		req.ClassicClient = req.TopicID == uuid.Nil // newer Go clients always send it
 	}
+	req.SpreadKeyless = p.spread
 	req.result, err = p.cfg.Appender.Append(ctx, c, &req.AppendRequest)
 	return err
 }

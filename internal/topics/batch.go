@@ -1,0 +1,159 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// maxBatch limits the changes in one write to the log.
+const maxBatch = 128
+
+// decider returns the record to write for a topic name, or nil for no change. live is the current
+// topic of that name, or nil.
+type decider func(live *topology.Topic) (*topology.Topic, error)
+
+// pendingChange is one change of a batch. live and err are valid once done is closed.
+type pendingChange struct {
+	name   string
+	decide decider
+	done   chan struct{}
+	live   *entry
+	err    error
+}
+
+// change runs decide on top of all earlier changes, writes its record, notifies the peers and
+// returns the topic that then has the name. The caller that gets the partition's lock also commits
+// the changes that are waiting for it, so they share one replicated write.
+func (c *Catalogue) change(ctx context.Context, name string, decide decider) (*entry, error) {
+	p := c.of(name)
+	ch := &pendingChange{name: name, decide: decide, done: make(chan struct{})}
+	select {
+	case p.sem <- struct{}{}:
+		batch, written := c.commitBatch(ctx, p, ch)
+		p.unlock()
+		c.dropPending()
+		c.tell(ctx, written)
+		for _, member := range batch {
+			close(member.done)
+		}
+	case p.waiting <- ch:
+		<-ch.done // bounded by AppendTimeout and TellTimeout
+	case <-ctx.Done():
+		return nil, p.errBusy(ctx)
+	}
+	return ch.live, ch.err
+}
+
+// commitBatch decides and writes first and the waiting changes. The caller holds p.
+func (c *Catalogue) commitBatch(ctx context.Context, p *partition, first *pendingChange) (batch []*pendingChange, written []topology.Topic) {
+	batch = append(batch, first)
+	if first.err = c.prepare(ctx, p); first.err != nil {
+		return batch, nil
+	}
+	for more := true; more && len(batch) < maxBatch; {
+		select {
+		case ch := <-p.waiting:
+			batch = append(batch, ch)
+		default:
+			more = false
+		}
+	}
+	records := c.decideBatch(batch)
+	err := c.write(ctx, p, records)
+	for _, ch := range batch {
+		ch.live, ch.err = c.live(ch.name), cmp.Or(err, ch.err) // a decision may depend on a failed record
+	}
+	for _, t := range records {
+		if c.Known(t.ID) != Known {
+			c.placer.resize(&t, 0)
+		}
+	}
+	if err != nil {
+		return batch, nil
+	}
+	return batch, records
+}
+
+// decideBatch returns the records of a batch. Each change sees the result of the earlier ones.
+func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topic) {
+	changed := map[string]*topology.Topic{} // nil if deleted
+	created := 0
+	for _, ch := range batch {
+		before, ok := changed[ch.name]
+		if e := c.live(ch.name); !ok && e != nil {
+			before = &e.Topic
+		}
+		var next *topology.Topic
+		if next, ch.err = ch.decide(before); ch.err != nil || next == nil {
+			continue
+		}
+		if before == nil {
+			if ch.err = c.checkCapacity(ch.name, created); ch.err != nil {
+				continue
+			}
+			created++
+			// Other counts come from a broker that has already activated Level3.
+			if c.cfg.FeatureLevel() >= topology.Level3 || !token.ValidSize(next.Partitions) {
+				c.placer.place(next)
+			}
+		}
+		records = append(records, *next)
+		if next.State == topology.TopicDeleted {
+			next = nil
+		}
+		changed[ch.name] = next
+	}
+	return records
+}
+
+// write appends a record for each topic and applies them to the view. The caller holds p.
+func (c *Catalogue) write(ctx context.Context, p *partition, topics []topology.Topic) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	records := make([]recordbatch.Record, len(topics))
+	for i, t := range topics {
+		value, err := json.Marshal(t)
+		if err != nil {
+			return fmt.Errorf("encode topic metadata: %w", err)
+		}
+		records[i] = recordbatch.Record{Timestamp: t.Updated.UnixMilli(), Key: []byte(t.Name), Value: value}
+	}
+	// Other callers wait for this write, so it outlives the client that started it.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.AppendTimeout)
+	defer cancel()
+	at, err := c.cfg.Appender.Append(ctx, p.log(), topology.TopicsTopic.PartitionToken(p.id), records)
+	if err == nil {
+		err = c.applyWritten(ctx, p, at, topics)
+	} else if errors.Is(err, topology.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("write topic metadata: %w", err)
+	}
+	if err != nil { // the next change finds the records if they were written
+		return fmt.Errorf("write topic metadata: %w: %w", topology.ErrOutcomeUnknown, err)
+	}
+	return nil
+}
+
+// applyWritten applies the records that were appended at the given offset.
+func (c *Catalogue) applyWritten(ctx context.Context, p *partition, at topology.Offset, topics []topology.Topic) error {
+	if at != p.applied { // an earlier write with an unknown outcome succeeded
+		err := c.catchUp(ctx, p, c.alone())
+		if err == nil && p.applied < at+topology.Offset(len(topics)) {
+			err = fmt.Errorf("offset %d of %s is not readable", p.applied, p.log())
+		}
+		return err
+	}
+	for _, t := range topics {
+		if err := c.apply(p, p.applied, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ValidateCreate returns the topic that Create would create, without an ID, or else the existing
+// topic of that name. It uses only this broker's view.
+func (c *Catalogue) ValidateCreate(name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
+	if err := cmp.Or(c.checkNew(name, partitions, cfg), c.checkLevel(request{Op: opCreate, Partitions: partitions, Config: cfg})); err != nil {
+		return topology.Topic{}, false, err
+	}
+	if t, ok := c.Lookup(name); ok {
+		return t, false, nil
+	}
+	return topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.defaultPartitions()), Config: cfg}, true, c.checkCapacity(name, 0)
+}
+
+// ValidateUpdate returns the topic as Update would leave it.
+func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
+	t, err := c.Find(ctx, name)
+	if err := cmp.Or(err, c.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
+		return topology.Topic{}, err
+	}
+	return c.patched(t, patch)
+}
+
+// checkLevel rejects a request that older brokers would misread. It runs on the broker that
+// received the request, because an older leader would drop the fields that it does not know.
+func (c *Catalogue) checkLevel(r request) error {
+	feature := cmp.Or(r.Config.Level3Setting(), r.Patch.Level3Setting())
+	switch {
+	case feature != "":
+		feature = "the topic setting " + feature
+	case r.Patch.Partitions != 0:
+		feature = "adding partitions"
+	case r.Partitions != 0 && !token.ValidSize(r.Partitions):
+		feature = "a partition count other than 1, 3, 6, 12, 24, ..."
+	default:
+		return nil
+	}
+	return topology.RequireLevel(c.cfg.FeatureLevel(), topology.Level3, feature)
+}
+
+// defaultPartitions returns the default count, rounded up if older brokers would reject it.
+func (c *Catalogue) defaultPartitions() int {
+	n := c.cfg.Partitions()
+	if !token.ValidSize(n) && c.cfg.FeatureLevel() < topology.Level3 {
+		return token.CeilSize(n)
+	}
+	return n
+}
+
+// checkCapacity enforces MaxTopics. pending counts creations that are not in the view yet.
+func (c *Catalogue) checkCapacity(name string, pending int) error {
+	if n := int(c.count.Load()) + pending; n >= c.cfg.MaxTopics {
+		return fmt.Errorf("create topic %q: %w: %d topics exist, and the limit is %d", name, topology.ErrConflict, n, c.cfg.MaxTopics)
+	}
+	return nil
+}
+
+// patched applies a patch to t and validates the result.
+func (c *Catalogue) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
+	partitioner := t.Partitioner()
+	t.Config = patch.Apply(t.Config)
+	switch {
+	case t.Partitioner() != partitioner:
+		return t, fmt.Errorf("%w config: the partitioner of topic %q is %s and cannot be changed", topology.ErrInvalid, t.Name, partitioner)
+	case patch.Partitions > t.Partitions:
+		t.InitialPartitions, t.Partitions = cmp.Or(t.InitialPartitions, t.Partitions), patch.Partitions
+	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
+		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)
+	}
+	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicConfig(t.Config, c.cfg.MaxRecordBytes))
+}
