@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,13 +28,19 @@ type topicInfo struct {
 	name           string
 	id             string // a topic that was deleted and made again has another
 	partitions     int
+	partitioner    string
 	leaders        []int32 // by partition: ordinal, -1 where none is known
 	maxRecordBytes int     // 0: not told
 }
 
-// differs tells whether other is a topic made again with another number of partitions.
+// differs reports whether other is a re-created topic that partitions keys differently.
 func (t *topicInfo) differs(other *topicInfo) bool {
-	return t.id != other.id && t.partitions != other.partitions
+	return t.id != other.id && (t.partitions != other.partitions || t.partitioner != other.partitioner)
+}
+
+// grewTo reports whether other is the same topic with more partitions.
+func (t *topicInfo) grewTo(other *topicInfo) bool {
+	return t.id == other.id && t.partitions < other.partitions
 }
 
 // discovery is the body of GET /v1/brokers.
@@ -73,6 +81,8 @@ const (
 
 // metadata is what the client knows of the cluster.
 type metadata struct {
+	growths atomic.Uint64 // counts added partitions, so that producers notice them without taking mu
+
 	mu     sync.Mutex
 	set    *brokerSet             // under mu, nil at first
 	at     time.Time              // under mu: when the last round began
@@ -316,7 +326,11 @@ func (c *Client) lookUpTopic(name string) *flight {
 		info, err := c.askTopic(ctx, anySeed, name)
 		m.mu.Lock()
 		switch {
+		case err == nil && e.info != nil && info.grewTo(e.info): // the broker is behind
 		case err == nil:
+			if e.info != nil && e.info.grewTo(info) {
+				m.growths.Add(1)
+			}
 			e.info = info
 		case errors.Is(err, ErrUnknownTopic):
 			e.info = nil
@@ -352,8 +366,11 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 	var d struct {
 		ID              string
 		Partitions      int
-		EffectiveConfig struct{ MaxRecordBytes int }
-		Logs            []struct {
+		EffectiveConfig struct {
+			MaxRecordBytes int
+			Partitioner    string
+		}
+		Logs []struct {
 			Partition int
 			Leader    *int32
 		}
@@ -365,6 +382,7 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 		return nil, fmt.Errorf("client: the metadata of topic %q has %d partitions", name, d.Partitions)
 	}
 	t := &topicInfo{name: name, id: d.ID, partitions: d.Partitions, maxRecordBytes: d.EffectiveConfig.MaxRecordBytes}
+	t.partitioner = cmp.Or(d.EffectiveConfig.Partitioner, "ring")
 	t.leaders = slices.Repeat([]int32{-1}, d.Partitions)
 	for _, l := range d.Logs {
 		if l.Leader != nil && l.Partition >= 0 && l.Partition < d.Partitions {

@@ -168,7 +168,7 @@ func reasonOf(err error) string {
 }
 
 // errMadeAgain means that the topic is another one now: what is not stored belongs to other partitions.
-var errMadeAgain = fmt.Errorf("client: %w: the topic was re-created with a different partition count", ErrInvalid)
+var errMadeAgain = fmt.Errorf("client: %w: the topic was re-created with a different partition count or partitioner", ErrInvalid)
 
 // isMade tells whether the topic exists, made as by a first produce where brokers do so. What cannot be found out is tried again.
 func (l *lane) isMade(ctx context.Context) bool {

@@ -43,6 +43,7 @@ type producerTopic struct {
 	name     string
 	info     *topicInfo // nil: not known yet
 	next     *topicInfo // by which all is placed anew, as soon as nothing is under way; nil: nothing changes
+	growths  uint64     // last seen value of metadata.growths
 	underWay int        // lanes with a request
 	lanes    []*lane    // by partition, nil where nothing was sent to yet
 	parked   []parkedRecord
@@ -200,7 +201,7 @@ func (c *Client) ensureTopic(ctx context.Context, name string) (*topicInfo, erro
 // is sent until what is under way has come back: it goes before what waits. p.mu is held.
 func (t *producerTopic) learn(info *topicInfo) {
 	switch {
-	case info == nil || t.info == info:
+	case info == nil || t.info == info || t.info != nil && info.grewTo(t.info):
 	case t.next != nil:
 		t.next = info
 	case t.info == nil || !t.info.differs(info):
@@ -319,6 +320,12 @@ func (t *producerTopic) place(r *Record, done func(Receipt, error), cost int) er
 }
 
 func (t *producerTopic) choose(r *Record, cost int) (*lane, error) {
+	if growths := t.p.c.meta.growths.Load(); growths != t.growths {
+		t.growths = growths
+		if _, info := t.p.c.leader(t.name, 0); info != nil && t.info.grewTo(info) {
+			t.adopt(info)
+		}
+	}
 	n, partition := t.info.partitions, int32(0)
 	switch {
 	case t.p.cfg.Manual:
@@ -327,11 +334,16 @@ func (t *producerTopic) choose(r *Record, cost int) (*lane, error) {
 		shown := *r // so that only here a record is on the heap
 		partition = t.p.cfg.Partitioner(&shown, n)
 	case len(r.Key) > 0:
-		partition = partitionOf(r.Key, n)
+		hash := partitioners[t.info.partitioner]
+		if hash == nil {
+			return nil, invalid("topic %q uses the unknown partitioner %q; upgrade the client", t.name, t.info.partitioner)
+		}
+		partition = hash(r.Key, n)
 	default:
 		return t.keyless(cost), nil
 	}
 	if partition < 0 || int(partition) >= n {
+		t.p.c.refresh() // the partition may be new
 		return nil, invalid("partition: %d; topic %q has partitions 0 to %d", partition, t.name, n-1)
 	}
 	return t.lane(partition), nil

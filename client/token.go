@@ -13,15 +13,6 @@ const (
 	partWidth = math.MaxUint64 / maxParts
 )
 
-// partitionOf is the partition of a topic with so many that a key's token falls into (docs/wire.md 6.3).
-func partitionOf(key []byte, partitions int) int32 {
-	if partitions <= 1 {
-		return 0
-	}
-	width := uint64(partWidth) * uint64(maxParts/min(partitions, maxParts))
-	return int32(min((uint64(tokenOf(key))+1<<63)/width, uint64(partitions-1)))
-}
-
 // tokenOf is h1 of Murmur3 x64 128 with seed 0, with the bytes of the tail sign-extended, as all clients and the brokers
 // compute it (docs/wire.md 6.1).
 func tokenOf(key []byte) int64 {
