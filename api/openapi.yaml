@@ -2931,7 +2931,7 @@ components:
             target: { type: integer, format: int64, minimum: 0, description: Superseded records below this offset may have been removed. }
             cleaned: { type: integer, format: int64, minimum: 0, description: The `target` of the last complete pass. }
             horizon: { type: integer, format: int64, minimum: 0, description: Tombstones below this offset may have been removed. }
-            purged: { type: integer, format: int64, minimum: 0, description: The `horizon` of the last complete pass. }
+            purged: { type: integer, format: int64, minimum: -1, description: "The `horizon` of the last complete pass, or -1 if it must be repeated." }
           additionalProperties: false
       additionalProperties: false
     Generation:

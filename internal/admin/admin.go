@@ -38,6 +38,7 @@ type Logs interface {
 	// These are used to compare replicas.
 	Logs() []topology.LogID // by topic and partition
 	Info(log topology.LogID) data.LogInfo
+	Compaction(log topology.LogID) topology.Compaction
 	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
 	ReadTo(log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }

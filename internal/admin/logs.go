@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -58,6 +59,7 @@ func (a *Admin) ChecksumLog(ctx context.Context, _ core.Caller, log topology.Log
 		return topology.Sum{}, ctx.Err()
 	}
 	sum, buf, err := a.sumOf(ctx, log, from, to, maxBytes, buf)
+	sum.Compaction = sum.Compaction.Through(a.cfg.Logs.Compaction(log))
 	if cap(buf) > 4*sumStep {
 		buf = nil
 	}
@@ -67,7 +69,8 @@ func (a *Admin) ChecksumLog(ctx context.Context, _ core.Caller, log topology.Log
 
 func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology.Offset, bytes int, buf []byte) (topology.Sum, []byte, error) {
 	from = max(from, a.cfg.Logs.Info(log).Start)
-	s := topology.Sum{From: from, To: from, Lacks: []topology.OffsetSpan{}}
+	s := topology.Sum{From: from, To: from, Lacks: []topology.OffsetSpan{}, Compaction: a.cfg.Logs.Compaction(log)}
+	var decoder recordbatch.Decoder
 	for bytes > 0 && s.To < to {
 		if err := ctx.Err(); err != nil {
 			return s, buf, err
@@ -87,7 +90,11 @@ func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology
 			return s, buf, nil
 		}
 		for _, c := range res.Chunks {
-			s.Sum += sumOfBatch(c)
+			if c.Header.BaseOffset < s.Compaction.Target {
+				s.Sum += sumOfRecords(&decoder, c)
+			} else {
+				s.Sum += sumOfBatch(c)
+			}
 			s.Records += int64(c.Header.Records)
 			s.Bytes += int64(len(c.Bytes))
 			bytes -= len(c.Bytes)
@@ -98,6 +105,21 @@ func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology
 		s.To = res.Next
 	}
 	return s, buf, nil
+}
+
+// sumOfRecords hashes the records of a compacted batch. Replicas agree on those, but not on their
+// compression, their producer fields or the bounds of empty batches.
+func sumOfRecords(decoder *recordbatch.Decoder, c data.Chunk) uint64 {
+	records, err := decoder.Decode(c.Bytes)
+	if err != nil {
+		return sumOfBatch(c)
+	}
+	if len(records) == 0 {
+		return 0
+	}
+	plain := recordbatch.Header{Version: c.Header.Version}.Covering(c.Header.BaseOffset, c.Header.Next())
+	c.Bytes, c.Header = new(recordbatch.Builder).Rebuild(nil, plain, records)
+	return sumOfBatch(c)
 }
 
 // sumOfBatch hashes a batch's CRC and the header fields that the CRC omits. Replicas store

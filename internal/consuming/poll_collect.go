@@ -249,8 +249,11 @@ func (c *collector) read(ctx context.Context, cl *claim) {
 // maxSkips bounds the reads of one claim that find nothing to deliver, so that a poll ends.
 const maxSkips = 64
 
+// maxCompactedSkips is that bound for compacted topics, where long runs of empty batches are normal.
+const maxCompactedSkips = 4096
+
 func (c *collector) fill(ctx context.Context, cl *claim, log topology.LogID, t *readProgress) error {
-	for range maxSkips {
+	for n := 0; n < maxSkips || n < maxCompactedSkips && t.records == 0 && cl.topic.Config.Compacts(); n++ {
 		if t.next == c.dp.cfg.Logs.Info(log).HighWatermark {
 			return nil
 		}
@@ -354,7 +357,11 @@ func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgre
 				records = records[1:]
 				continue
 			}
-			part := records[:upToExcluded(records, cl.excluded)]
+			part := records
+			if h.Sparse() { // some encodings give only the first offset of a run
+				part = part[:recordbatch.Consecutive(part)]
+			}
+			part = part[:upToExcluded(part, cl.excluded)]
 			n, cost := c.fitting(part, t.many)
 			if n > 0 {
 				before := c.body.Mark()
@@ -386,39 +393,48 @@ func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgre
 // batch headers.
 func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data.Chunk, t *readProgress) bool {
 	for i := range batches {
-		h, size := batches[i].Header, len(batches[i].Bytes)
-		first := max(t.next, h.BaseOffset)
-		n := int(h.Next() - first)
-		if n <= 0 {
-			continue
+		h := &batches[i].Header
+		for run, err := range c.work.Dense(&batches[i], t.next) {
+			if err != nil && !errors.Is(err, fetch.ErrNoMemory) {
+				c.recordDamage(cl, []data.OffsetRange{{From: max(t.next, h.BaseOffset), To: h.Next()}})
+			} else if err != nil || !c.appendBatch(f, cl, &run, t) {
+				c.full = true
+				return false
+			}
 		}
-		if c.records <= 0 || size > c.bytes && !c.isEmpty() || !c.work.Reserve(size, size+fetch.MaxRecordEnvelope) {
-			c.full = true
-			return false
-		}
-		next, excluded := selectRange(first, h.Next(), c.records, cl.excluded)
-		if n = int(next-first) - len(excluded); n == 0 { // all remaining records are excluded
-			t.version, t.next = h.Version, next
-			continue
-		}
-		if !f.AppendBatch(&core.BatchRun{
-			Topic: &cl.topic, Partition: cl.partition, Version: h.Version, First: first, Next: next, Deliveries: 1, Excluded: excluded, Batch: batches[i].Bytes,
-		}) {
-			c.full = true
-			return false
-		}
-		t.records += n
-		t.bytes += size
-		t.version, t.next = h.Version, next
-		c.records -= n
-		c.bytes -= size
-		if next < h.Next() {
-			c.full = true
-			return false
-		}
+		t.next = max(t.next, h.Next())
 	}
 	c.full = c.full || c.records <= 0 || c.bytes <= 0
 	return true
+}
+
+// appendBatch appends a dense batch and reports whether all of it fit.
+func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Chunk, t *readProgress) bool {
+	h, size := batch.Header, len(batch.Bytes)
+	first := max(t.next, h.BaseOffset)
+	n := int(h.Next() - first)
+	if n <= 0 {
+		return true
+	}
+	if c.records <= 0 || size > c.bytes && !c.isEmpty() || !c.work.Reserve(size, size+fetch.MaxRecordEnvelope) {
+		return false
+	}
+	next, excluded := selectRange(first, h.Next(), c.records, cl.excluded)
+	if n = int(next-first) - len(excluded); n == 0 { // all remaining records are excluded
+		t.version, t.next = h.Version, next
+		return true
+	}
+	if !f.AppendBatch(&core.BatchRun{
+		Topic: &cl.topic, Partition: cl.partition, Version: h.Version, First: first, Next: next, Deliveries: 1, Excluded: excluded, Batch: batch.Bytes,
+	}) {
+		return false
+	}
+	t.records += n
+	t.bytes += size
+	t.version, t.next = h.Version, next
+	c.records -= n
+	c.bytes -= size
+	return next == h.Next()
 }
 
 // isEmpty reports whether the response has no records. The first is exempt from the byte limit.

@@ -77,7 +77,8 @@ type Config struct {
 	// may read the store, and may return a lower start to keep records for now.
 	BeforeRetain func(log topology.LogID, start topology.Offset) topology.Offset
 
-	workers int // segments flushed at the same time; default 4. Tests that replay from a seed set 1
+	workers     int // segments flushed at the same time; default 4. Tests that replay from a seed set 1
+	sortEntries int // entries that a compaction sort holds in memory; tests lower it
 }
 
 const (

@@ -433,6 +433,8 @@ func (s *Store) forgetNotes(ids []topology.LogID) error {
 			for _, id := range batch {
 				del(logKey(keyLog, id))
 				del(logKey(keyStart, id))
+				del(logKey(keyCompaction, id))
+				del(logKey(keySwap, id))
 			}
 		})
 		if err != nil {

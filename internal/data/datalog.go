@@ -14,6 +14,8 @@ type Datalog interface {
 	ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error)
 	// Gaps lists what a log does not hold up to its end or to, whichever is higher.
 	Gaps(id topology.LogID, to topology.Offset) []OffsetRange
+	// Compaction returns the compaction progress of a log.
+	Compaction(id topology.LogID) topology.Compaction
 	// Stretches lists the generations that wrote a log.
 	Stretches(id topology.LogID) []Stretch
 }

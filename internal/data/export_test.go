@@ -26,5 +26,8 @@ func (s *Store) FillJournal() { s.fillJournal(0) }
 // SerialFlush lets checkpoints flush one segment after the other, in an order that a seed replays.
 func SerialFlush(cfg *Config) { cfg.workers = 1 }
 
+// SpillEarly makes compaction sort on disk even for small logs.
+func SpillEarly(cfg *Config) { cfg.sortEntries = 40 }
+
 // Admit asks whether produce may write n bytes.
 func (r *Reserve) Admit(n int64) error { return r.admit(n) }

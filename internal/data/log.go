@@ -59,6 +59,9 @@ type log struct {
 	gone     bool   // dropped: nobody may write to it any more
 
 	filling topology.Version // highest of the chunks that a Fill is about to add: nothing older is appended meanwhile
+
+	compaction atomic.Pointer[compactionState] // nil if never compacted; written under Store.flushMu
+	swap       *pendingSwap                    // under Store.flushMu
 }
 
 // tail is the last segment of a log as of its last committed chunk.

@@ -20,17 +20,14 @@ import (
 // recordbatch.ErrCorrupt; topology.ErrDiskFull, ErrUnavailable and ErrUnknownTopic as Commit says. Chunks before the one that
 // is at fault may be stored then, and after a failure of the disk any of them.
 func (s *Store) Fill(id topology.LogID, batches [][]byte) error {
-	return s.fillWith(id, batches, false)
+	return s.FillFrom(id, batches, topology.Compaction{}, false)
 }
 
-// FillReserved is Fill for what must go on while the disk is full (P5): positions, topics, and what a decision needs. It may use
-// the room that produce must leave, but for a part that the database keeps.
-func (s *Store) FillReserved(id topology.LogID, batches [][]byte) error {
-	return s.fillWith(id, batches, true)
-}
-
-func (s *Store) fillWith(id topology.LogID, batches [][]byte, reserved bool) error {
-	if err := s.fill(id, batches, reserved); err != nil {
+// FillFrom is Fill for batches from a replica in the given compaction state. It ignores batches that
+// may hold deleted keys, and returns topology.ErrUnavailable if the source has to finish a pass
+// first (C4). With reserved it may use the disk reserve, as internal logs and decisions must (P5).
+func (s *Store) FillFrom(id topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error {
+	if err := s.fill(id, batches, source, reserved); err != nil {
 		return fmt.Errorf("fill %s: %w", id, err)
 	}
 	return nil
@@ -42,7 +39,7 @@ type filling struct {
 	bytes []byte
 }
 
-func (s *Store) fill(id topology.LogID, batches [][]byte, reserved bool) error {
+func (s *Store) fill(id topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error {
 	chunks, size, err := checkFill(batches)
 	if err != nil || len(chunks) == 0 {
 		return err
@@ -56,11 +53,17 @@ func (s *Store) fill(id topology.LogID, batches [][]byte, reserved bool) error {
 	} else {
 		err = s.room.admit(size)
 	}
+	if err == nil {
+		err = s.AdvanceCompaction(id, source.Target, source.Horizon)
+	}
 	if err != nil {
 		return err
 	}
+	var tail []filling
 	s.flushMu.Lock()
-	tail, err := s.fillInside(l, chunks)
+	if chunks, err = s.admitCopy(l, chunks, source); err == nil {
+		tail, err = s.fillInside(l, chunks)
+	}
 	s.flushMu.Unlock()
 	if err == nil && len(tail) > 0 {
 		err = s.fillTail(l, tail, reserved)

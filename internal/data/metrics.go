@@ -9,6 +9,7 @@ import (
 // metrics of the store. They count whether or not they are registered.
 type metrics struct {
 	records, bytes, failures, damaged, cut, journalWaits, retired prometheus.Counter
+	compactedRecords, compactionBytes                             prometheus.Counter
 	commits, checkpoints                                          prometheus.Histogram
 	gauges                                                        []prometheus.Collector
 }
@@ -29,6 +30,10 @@ func newMetrics(s *Store) *metrics {
 		cut:          counter("skein_log_cut_bytes_total", "Unacknowledged or unflushed bytes truncated from logs during recovery."),
 		retired:      counter("skein_log_retired_bytes_total", "Bytes of segments removed by retention, log start changes or topic deletion."),
 		journalWaits: counter("skein_journal_waits_total", "Group commits that waited for a checkpoint because the journal was full."),
+
+		compactedRecords: counter("skein_compaction_removed_records_total", "Superseded records and expired tombstones removed by compaction."),
+		compactionBytes:  counter("skein_compaction_written_bytes_total", "Bytes of segments and temporary files written by compaction."),
+
 		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "skein_log_commit_seconds", Help: "Duration of a group commit, including any flush that the flush policy requires.", Buckets: times,
 		}),
@@ -58,7 +63,7 @@ func (m *metrics) register(reg prometheus.Registerer) error {
 	if reg == nil {
 		return nil
 	}
-	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.cut, m.retired, m.journalWaits, m.commits, m.checkpoints}, m.gauges...)
+	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.cut, m.retired, m.journalWaits, m.compactedRecords, m.compactionBytes, m.commits, m.checkpoints}, m.gauges...)
 	for _, c := range all {
 		if err := reg.Register(c); err != nil {
 			return fmt.Errorf("register storage metrics: %w", err)

@@ -290,7 +290,11 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 		if err != nil {
 			return w.buf, err
 		}
-		if h.Next() > v.limit {
+		c := Chunk{Header: h, Bytes: b}
+		if h.Records == 0 {
+			c = clipEmpty(c, res.Next, v.limit)
+		}
+		if c.Header.Next() > v.limit {
 			break
 		}
 		if h.Next() > res.Next {
@@ -301,8 +305,8 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 				res.Bytes = w.bytes(w.pos)
 			}
 			res.Bytes = res.Bytes[:total+len(b)]
-			res.Chunks = append(res.Chunks, Chunk{Header: h, Bytes: b})
-			res.Next = h.Next()
+			res.Chunks = append(res.Chunks, c)
+			res.Next = c.Header.Next()
 			total += len(b)
 		}
 		w.skip(h)

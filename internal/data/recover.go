@@ -63,6 +63,9 @@ func (s *Store) recover() error {
 	if err := s.finishDrops(); err != nil {
 		return err
 	}
+	if err := s.recoverCompaction(); err != nil {
+		return fmt.Errorf("recover compaction: %w", err)
+	}
 	if !s.report.Clean {
 		if err := s.recoverLogs(mark); err != nil {
 			return err

@@ -63,7 +63,7 @@ func TestFullDisk(t *testing.T) {
 	if err := r.store.Fill(logID(1), [][]byte{chunk}); !errors.Is(err, topology.ErrDiskFull) {
 		t.Errorf("repair on a full disk: %v", err)
 	}
-	if err := r.store.FillReserved(logID(1), [][]byte{chunk}); err != nil || r.store.Info(logID(1)).End != end+1 {
+	if err := r.store.FillFrom(logID(1), [][]byte{chunk}, topology.Compaction{}, true); err != nil || r.store.Info(logID(1)).End != end+1 {
 		t.Errorf("a copy for a decision: %v", err)
 	}
 	// A mixed round: only produce is refused.

@@ -39,6 +39,7 @@ type StreamResult struct {
 	Start         topology.Offset    // of the log of the peer
 	End           topology.Offset
 	HighWatermark topology.Offset
+	Compaction    topology.Compaction
 }
 
 // streamRequest asks for records.
@@ -61,6 +62,8 @@ type streamHead struct {
 	OutOfRange    bool            `json:"outOfRange,omitempty"`
 	Code          string          `json:"code,omitempty"`
 	Error         string          `json:"error,omitempty"`
+
+	Compaction topology.Compaction `json:"compaction,omitzero"`
 }
 
 // streams is the DataHandler of streaming connections: it asks on those that were dialed and answers on the others.
@@ -196,6 +199,7 @@ func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, erro
 		// and is not cut yet, as this broker has not heard of it: others have written other records at its offsets (P9).
 		to = max(q.From, min(to, info.HighWatermark))
 	}
+	before := d.Compaction(q.Topic.Log)
 	res, grown, err := d.ReadTo(q.Topic.Log, q.From, to, min(q.MaxBytes, maxStreamPart), *buf)
 	if cap(grown) > cap(*buf) {
 		*buf = grown[:cap(grown)]
@@ -203,6 +207,7 @@ func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, erro
 	if err != nil {
 		return head, nil, err
 	}
+	head.Compaction = before.Through(d.Compaction(q.Topic.Log))
 	chunks := make([][]byte, len(res.Chunks))
 	for i, c := range res.Chunks {
 		chunks[i] = c.Bytes
@@ -385,7 +390,7 @@ func (g *gossiper) StreamFile(ctx context.Context, peers []topology.Ordinal, top
 // result is what a peer has answered. The chunks alias the body.
 func (a *streamAnswer) result(peer topology.Ordinal) StreamResult {
 	h := a.head
-	res := StreamResult{Peer: peer, Next: h.Next, Missing: fromHeld(h.Missing), Damaged: fromHeld(h.Damaged), Start: h.Start, End: h.End, HighWatermark: h.HighWatermark}
+	res := StreamResult{Peer: peer, Next: h.Next, Missing: fromHeld(h.Missing), Damaged: fromHeld(h.Damaged), Start: h.Start, End: h.End, HighWatermark: h.HighWatermark, Compaction: h.Compaction}
 	rest := (*a.body)[:a.size]
 	for _, n := range h.Sizes {
 		res.Chunks = append(res.Chunks, rest[:n:n])

@@ -52,6 +52,8 @@ func (m *memLog) Gaps(id topology.LogID, to topology.Offset) (gaps []data.Offset
 	return gaps
 }
 
+func (m *memLog) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }
+
 func (m *memLog) chunk(i int) []byte { return bytes.Repeat([]byte{byte(i)}, m.size) }
 
 func (m *memLog) ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {

@@ -51,6 +51,9 @@ func (l consumedLogs) Info(log topology.LogID) data.LogInfo {
 
 // Read implements consuming.Logs.
 func (l consumedLogs) Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	if err := l.n.checkCopy(log); err != nil {
+		return data.ReadResult{Next: from}, buf, err
+	}
 	r, buf, err := l.Store.Read(log, from, maxBytes, buf)
 	var out *data.OutOfRange
 	if atEnd := err == nil && r.Next == from && len(r.Chunks) == 0; !atEnd && (!errors.As(err, &out) || from < out.End) {
@@ -106,7 +109,7 @@ func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, layout topo
 	if len(peers) == 0 {
 		return res, buf, nil
 	}
-	s, buf, err := c.n.gossip.StreamFile(ctx, peers, &topology.TopicDataID{Log: log, Layout: layout}, from, to, maxBytes, buf)
+	s, buf, err := c.n.streamCurrent(ctx, peers, &topology.TopicDataID{Log: log, Layout: layout}, from, to, maxBytes, buf)
 	if err != nil {
 		return res, buf, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/compaction"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/core"
@@ -43,6 +44,7 @@ type node struct {
 	dirLock    *localdb.DirLock // owned by Run
 	db         *localdb.DB
 	store      *data.Store
+	cleaner    *compaction.Cleaner
 	gossip     interbroker.Gossiper
 	replica    *replication.Runner
 	owner      *ownership.Runner
@@ -97,7 +99,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.loadTLS, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -126,7 +128,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.watchMembers)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.runLag, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.runLag, n.runCleaner, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

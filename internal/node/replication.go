@@ -83,7 +83,7 @@ type streams struct{ g interbroker.Gossiper }
 
 func (s streams) Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (replication.Streamed, []byte, error) {
 	res, buf, err := s.g.StreamFile(ctx, []topology.Ordinal{peer}, &log, from, to, maxBytes, buf)
-	return replication.Streamed{Chunks: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from}, buf, err
+	return replication.Streamed{Chunks: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from, Compaction: res.Compaction}, buf, err
 }
 
 // frames passes peer data connections to replication.

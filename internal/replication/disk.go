@@ -353,14 +353,6 @@ func (r *Runner) lacks(p topology.Piece) error {
 	return nil
 }
 
-// fill stores what is missing of a log. Decisions, positions and topics go on while the disk is full (P5).
-func (r *Runner) fill(log topology.LogID, batches [][]byte, decision bool) error {
-	if decision || internal(log) {
-		return r.cfg.Store.FillReserved(log, batches)
-	}
-	return r.cfg.Store.Fill(log, batches)
-}
-
 // fetchPiece copies a piece and stores it, clipped to whole chunks in [From, To). It returns the bytes that came. pace,
 // unless nil, is called after each part.
 func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p topology.Piece, pace func(bytes int) error) (int64, error) {
@@ -393,7 +385,8 @@ func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p to
 			}
 		}
 		if len(batches) > 0 {
-			if err := r.fill(p.Log, batches, gen != topology.GenerationID{}); err != nil {
+			reserved := gen != topology.GenerationID{} || internal(p.Log) // these continue on a full disk (P5)
+			if err := r.cfg.Store.FillFrom(p.Log, batches, res.Compaction, reserved); err != nil {
 				return total, err
 			}
 		}

@@ -373,7 +373,7 @@ func (r *Runner) store(e *Store) {
 	}
 	for _, a := range e.Followed {
 		if errors.Is(a.Err, data.ErrMisplaced) { // a part of the open stretch is damaged or missing here: it is put in its place
-			a.Err = r.fill(a.Log, [][]byte{a.Batch}, false)
+			a.Err = r.cfg.Store.FillFrom(a.Log, [][]byte{a.Batch}, data.FromLeader(), internal(a.Log))
 		}
 		if a.Err != nil {
 			continue

@@ -17,8 +17,7 @@ type Storage interface {
 	Info(log topology.LogID) data.LogInfo
 	Stretches(log topology.LogID) []data.Stretch
 	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
-	Fill(log topology.LogID, batches [][]byte) error
-	FillReserved(log topology.LogID, batches [][]byte) error
+	FillFrom(log topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error
 	Truncate(log topology.LogID, end topology.Offset) error
 	SetStart(log topology.LogID, start topology.Offset) error
 	StartMoves() uint64
@@ -75,4 +74,6 @@ type Streamed struct {
 	Next   topology.Offset // where to go on
 	Start  topology.Offset // of the log of the peer (P9)
 	Ended  bool            // the log of the peer ends where it was asked to begin: it has nothing of what comes after
+
+	Compaction topology.Compaction // of the peer's copy (C4)
 }

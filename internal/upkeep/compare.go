@@ -137,7 +137,7 @@ func (c *comparison) subjects(v *View) []subject {
 
 // compare goes through a log piece by piece. The first replica that answers tells how far a piece goes.
 func (c *comparison) compare(ctx context.Context, s *subject) error {
-	var differ, nowhere []topology.OffsetSpan
+	var differ, nowhere, skipped []topology.OffsetSpan
 	lacks := map[topology.Ordinal]int64{}
 	for at := s.Start; at < s.HighWatermark; {
 		sums, moved, err := c.piece(ctx, s, at)
@@ -163,16 +163,27 @@ func (c *comparison) compare(ctx context.Context, s *subject) error {
 			}
 		}
 		nowhere = append(nowhere, none...)
-		if len(whole) > 1 {
+		if len(whole) > 1 && compacting(sums) {
+			skipped = append(skipped, topology.OffsetSpan{From: first.From, To: first.To})
+		} else if len(whole) > 1 {
 			differ = append(differ, topology.OffsetSpan{From: first.From, To: first.To})
 		}
 		c.report.Records += most
 		at = first.To
 	}
+	if len(skipped) > 0 {
+		c.report.Notes = append(c.report.Notes, fmt.Sprintf("%s is being compacted; the records at offsets %s were not compared", s.name, spans(skipped)))
+	}
 	if len(differ)+len(nowhere)+len(lacks) > 0 {
 		c.trouble = append(c.trouble, trouble{s, differ, nowhere, lacks})
 	}
 	return nil
+}
+
+// compacting reports whether unfinished compaction explains a difference between the sums.
+func compacting(sums []sumAt) bool {
+	return slices.ContainsFunc(sums, func(s sumAt) bool { return s.From < s.Compaction.Target }) &&
+		slices.ContainsFunc(sums, func(s sumAt) bool { return !s.Compaction.Done() || s.Compaction != sums[0].Compaction })
 }
 
 // tell notes what is wrong, but for the logs of topics that were deleted meanwhile.
@@ -285,6 +296,10 @@ func (c *comparison) sum(ctx context.Context, s *subject, o topology.Ordinal, fr
 		if part.From > all.To { // retention was faster: the piece is begun anew
 			return topology.Sum{From: part.From, To: part.From}, nil
 		}
+		if all.To == from {
+			all.Compaction = part.Compaction
+		}
+		all.Compaction = all.Compaction.Through(part.Compaction)
 		c.report.Bytes += part.Bytes
 		all.To, all.Sum, all.Records, all.Bytes = part.To, all.Sum+part.Sum, all.Records+part.Records, all.Bytes+part.Bytes
 		all.Lacks = append(all.Lacks, part.Lacks...)

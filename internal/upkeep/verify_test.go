@@ -74,6 +74,16 @@ func TestVerifyFinds(t *testing.T) {
 		{"a follower that ends early", 3, func(c *upkeeptest.Cluster) { c.Members[1].Copies["orders/0"].End = 90 }, []string{"replica broker 1: missing 10 records"}},
 		{"a leader that ends early", 3, func(c *upkeeptest.Cluster) { c.Members[0].Copies["orders/0"].End = 90 }, []string{"replica broker 0: missing 10 records"}},
 		{"copies that differ", 3, func(c *upkeeptest.Cluster) { c.Members[1].Copies["orders/0"].Wrong[7] = true }, []string{"records orders/0: replicas on brokers 0, 1 and 2 differ at offsets 0 to 99"}},
+		{"a copy that is compacted further", 3, func(c *upkeeptest.Cluster) {
+			l := c.Members[1].Copies["orders/0"]
+			l.Wrong[7], l.Compaction = true, topology.Compaction{Target: 50, Cleaned: 50}
+		}, nil},
+		{"equally compacted copies that differ", 3, func(c *upkeeptest.Cluster) {
+			for o, m := range c.Members {
+				l := m.Copies["orders/0"]
+				l.Wrong[7], l.Compaction = o == 1, topology.Compaction{Target: 50, Cleaned: 50}
+			}
+		}, []string{"records orders/0: replicas on brokers 0, 1 and 2 differ"}},
 		{"records that nobody holds", 3, func(c *upkeeptest.Cluster) {
 			for o, m := range c.Members {
 				m.Copies["orders/0"].Lacks[7], m.Copies["orders/0"].Lacks[8] = true, o == 1

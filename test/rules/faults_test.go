@@ -121,6 +121,13 @@ var faults = []fault{
 	{"P10", idle, " || ends[0] != e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
+	{"C1", "internal/data/compact_write.go", "for w.written < w.next {", "for false {", "TestCompactionSurvivesAFaultAtEveryStep"},
+	{"C2", "internal/data/compact_state.go", " || age.Abs() < p.MinCompactionLag {", " {", "TestCompactionSchedule"},
+	{"C3", "internal/compaction/cleaner.go", "horizon = min(horizon, peers[o].Expired)", "_ = o", "TestDeletedKeysNeverReturn"},
+	{"C4", "internal/data/compact_copies.go", "if c.Cleaned < horizon {", "if false {", "TestStaleCopiesAreDiscarded"},
+	{"C4", "internal/data/compact_copies.go", "if c.Target == 0 {", "if true {", "TestStaleCopiesAreDiscarded"},
+	{"C5", "internal/compaction/exchange.go", "v == p.Version {", "v == p.Version || known {", "TestDeletedKeysNeverReturn"},
+
 	{"T1", change, "if !whole {", "if false {", "TestNewLeaderReadsFirst"},
 	{"T2", change, "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
 	{"T3", view, "case dead:", "case false:", "TestJudgeIsIdempotent"},

@@ -44,6 +44,12 @@ func TestReleased(t *testing.T) {
 			t.Errorf("incompatible changes:\n%s", out)
 		}
 	})
+	t.Run("ClientOnCompactedTopic", func(t *testing.T) {
+		t.Setenv(harness.BinaryEnv, current.binary)
+		const file = "test/cluster/compaction_client_test.go"
+		run(t, old.src, "cp", filepath.Join(current.src, file), file)
+		run(t, old.src, "go", "test", "-vet=off", "-count=1", "-tags=cluster", file)
+	})
 	t.Run("ClientSuite", func(t *testing.T) { // the released Go client and its tests, on today's brokers
 		t.Setenv(harness.BinaryEnv, current.binary)
 		run(t, old.src, "go", "test", "-vet=off", "-count=1", "./test/client")

@@ -133,34 +133,52 @@ type page struct {
 	full      bool
 }
 
+// skipCorrupt handles an error from decoding c, and reports whether the page may continue.
+func (p *page) skipCorrupt(c *data.Chunk, err error) bool {
+	if errors.Is(err, ErrNoMemory) {
+		return false
+	}
+	p.damaged = append(p.damaged, data.OffsetRange{From: max(p.next, c.Header.BaseOffset), To: c.Header.Next()})
+	p.next = c.Header.Next()
+	return true
+}
+
+// takeBatch adds a dense batch and reports whether it fit.
+func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Chunk, work *Scratch, bytes, records *int) bool {
+	if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.Reserve(len(c.Bytes), len(c.Bytes)) {
+		return false
+	}
+	p.batch = core.BatchRun{
+		Topic: p.topic, Partition: p.partition, Version: c.Header.Version,
+		First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes,
+	}
+	if !encoder.AppendBatch(&p.batch) {
+		return false
+	}
+	p.count += int(c.Header.Records)
+	*records -= int(c.Header.Records)
+	*bytes -= len(c.Bytes)
+	p.next = c.Header.Next()
+	return true
+}
+
 // take adds the records of a batch from p.next on and reports whether all of them fit. The first
 // record of a page is limited only by memory.
 func (p *page) take(c *data.Chunk, work *Scratch, bytes, records *int) bool {
 	if encoder, ok := p.Encoder.(core.BatchEncoder); ok {
-		if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.Reserve(len(c.Bytes), len(c.Bytes)) {
-			return false
+		for run, err := range work.Dense(c, p.next) {
+			if err != nil {
+				return p.skipCorrupt(c, err)
+			}
+			if !p.takeBatch(encoder, &run, work, bytes, records) {
+				return false
+			}
 		}
-		p.batch = core.BatchRun{
-			Topic: p.topic, Partition: p.partition, Version: c.Header.Version,
-			First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes,
-		}
-		if !encoder.AppendBatch(&p.batch) {
-			return false
-		}
-		p.count += int(c.Header.Records)
-		*records -= int(c.Header.Records)
-		*bytes -= len(c.Bytes)
-		p.next = c.Header.Next()
 		return true
 	}
 	list, err := work.Decode(c)
-	if errors.Is(err, ErrNoMemory) {
-		return false
-	}
 	if err != nil {
-		p.damaged = append(p.damaged, data.OffsetRange{From: max(p.next, c.Header.BaseOffset), To: c.Header.Next()})
-		p.next = c.Header.Next()
-		return true
+		return p.skipCorrupt(c, err)
 	}
 	for i := range list {
 		r := &list[i]

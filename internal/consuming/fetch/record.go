@@ -10,10 +10,10 @@ import (
 )
 
 // ErrNoRecord means that a record is permanently unavailable: it is below the log start, is damaged
-// on all replicas, or never existed.
+// on all replicas, was removed by compaction, or never existed.
 var ErrNoRecord = topology.ErrGone
 
-// BatchAt reads the batch that contains an offset. Errors other than ErrNoRecord are transient.
+// BatchAt reads a dense batch that contains an offset. Errors other than ErrNoRecord are transient.
 func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
 	r, err := rd.Read(ctx, work, t, p, at, 1, &Slot{})
 	var out *topology.OutOfRange
@@ -27,7 +27,7 @@ func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Par
 	}
 	for _, c := range r.Chunks {
 		if c.Header.BaseOffset <= at && at < c.Header.Next() {
-			return c, nil
+			return work.denseAt(&c, at)
 		}
 	}
 	if rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)

@@ -2,15 +2,19 @@ package fetch
 
 import (
 	"sync"
+	"time"
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-const maxCachedRanges = 16
+const (
+	maxCachedRanges = 16
+	maxCachedAge    = 10 * time.Second
+)
 
 // remoteCache is an LRU cache of batches fetched from other replicas but not yet delivered.
-// Committed batches are immutable, so entries need no invalidation.
+// Entries expire, because compaction may delete their records.
 type remoteCache struct {
 	mu   sync.Mutex
 	list []*cachedRange // under mu; most recently used last
@@ -20,6 +24,7 @@ type remoteCache struct {
 type cachedRange struct {
 	log     topology.LogID
 	batches []data.Chunk // contiguous
+	added   time.Time
 }
 
 // keep caches a copy of the contiguous batches starting at from, replacing any entry that contains
@@ -53,7 +58,7 @@ func (p *remoteCache) keep(log topology.LogID, from topology.Offset, chunks []da
 	if len(p.list) >= maxCachedRanges {
 		p.list = append(p.list[:0], p.list[1:]...)
 	}
-	p.list = append(p.list, &cachedRange{log: log, batches: list})
+	p.list = append(p.list, &cachedRange{log: log, batches: list, added: time.Now()})
 }
 
 // find returns the index of the entry that contains at, or -1. The caller holds mu.
@@ -71,7 +76,7 @@ func (p *remoteCache) read(log topology.LogID, from, to topology.Offset, maxByte
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := p.find(log, from)
-	if i < 0 {
+	if i < 0 || time.Since(p.list[i].added) > maxCachedAge {
 		return r
 	}
 	k := p.list[i]

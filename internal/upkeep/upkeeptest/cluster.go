@@ -40,6 +40,7 @@ type Copy struct {
 	Start, End topology.Offset
 	Lacks      map[topology.Offset]bool
 	Wrong      map[topology.Offset]bool // offsets whose records differ from the other replicas
+	Compaction topology.Compaction
 }
 
 const recordBytes = 100
@@ -141,7 +142,7 @@ func (c *Cluster) Sum(_ context.Context, o topology.Ordinal, log topology.LogID,
 		if int(log.Partition) != l.Partition || log.Topic != numbered(0xa0, len(l.Topic)) {
 			continue
 		}
-		s.From = max(from, l.Start)
+		s.From, s.Compaction = max(from, l.Start), l.Compaction
 		for s.To = s.From; s.To < min(to, l.End) && s.Bytes < maxBytes; s.To++ {
 			if l.Lacks[s.To] {
 				s.Lacks = append(s.Lacks, topology.OffsetSpan{From: s.To, To: s.To + 1})
