@@ -132,4 +132,9 @@ var faults = []fault{
 	{"T2", change, "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
 	{"T3", view, "case dead:", "case false:", "TestJudgeIsIdempotent"},
 	{"T3", follower, "case TopicUnknown:", "case Knowledge(99):", "TestT3UnknownTopic"},
+	{"K1", "internal/kafkagroups/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
+	{"K1", "internal/kafkagroups/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},
+	{"K2", "internal/kafkagroups/classic/journal.go", "j.queuedTo++", "j.queuedTo += 0", "TestK2ResponsesWaitForTheLog"},
+	{"K3", "internal/kafkagroups/classic/group.go", "g.save(now) // before any response", "// before any response", "TestK3GenerationIsNeverReused"},
+	{"K4", "internal/kafkagroups/classic/offsets.go", "if !ok || m.cfg.TopicDeleted(o.TopicID) {", "if !ok {", "TestK4OffsetsEndWithTheirTopic"},
 }
