@@ -3,9 +3,13 @@ package kafka_test
 import (
 	"bytes"
 	"errors"
+	"io"
 	"math"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -142,5 +146,36 @@ func TestProduceSequences(t *testing.T) {
 		if err := kerr.ErrorForCode(got.ErrorCode); err != c.want || got.BaseOffset != c.offset {
 			t.Errorf("%s: got offset %d, %v; want %d, %v", c.name, got.BaseOffset, err, c.offset, c.want)
 		}
+	}
+}
+
+func TestTopicSettingsApplyToEveryProducer(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	b.Do("POST /v1/topics", `{"name":"t","partitions":1,"config":{"cleanupPolicy":"compact","timestampType":"LogAppendTime"}}`, nil)
+	cl, start := newClient(t, b), time.Now().UnixMilli()
+
+	keyless := batchFrom(-1, -1, -1, recordbatch.Record{Value: []byte("v")})
+	if got := produceBatch(t, cl, "t", keyless); got.ErrorCode != kerr.InvalidRecord.Code {
+		t.Errorf("null key: %+v", got)
+	}
+	for contentType, body := range map[string][]byte{"application/json": []byte("1"), "application/vnd.skein.recordbatch": keyless} {
+		resp, err := http.Post(b.URL+"/v1/topic/t/messages?partition=0", contentType, bytes.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "requires a key") {
+			t.Errorf("null key as %s: %s %s", contentType, resp.Status, text)
+		}
+	}
+
+	keyed := batchFrom(1, 0, 0, recordbatch.Record{Key: []byte{}, Timestamp: 5})
+	first := produceBatch(t, cl, "t", keyed).LogAppendTime
+	b.Add("t", 0, client.Record{Key: []byte("k"), Timestamp: time.UnixMilli(5)})
+	again, stored := produceBatch(t, cl, "t", keyed).LogAppendTime, b.Stored("t", 0)
+	if first < start || again != first || stored[0].Timestamp.UnixMilli() != first || stored[1].Timestamp.UnixMilli() < first {
+		t.Errorf("append time %d, %d on a retry; stored %v and %v", first, again, stored[0].Timestamp, stored[1].Timestamp)
 	}
 }
