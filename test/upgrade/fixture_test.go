@@ -19,6 +19,7 @@ var writeFlag = flag.Int("write-fixture", 0, "write the fixture of this format v
 func TestFixtures(t *testing.T) {
 	for version := 1; version <= int(topology.LatestLevel); version++ {
 		t.Run(fmt.Sprint("format", version), func(t *testing.T) {
+			t.Parallel()
 			path := fmt.Sprintf("testdata/format%d.zip", version)
 			if version == *writeFlag {
 				writeFixture(t, path, version)
@@ -27,6 +28,9 @@ func TestFixtures(t *testing.T) {
 			dir := extractFixture(t, path)
 			if version >= 2 {
 				withAuth(t, dir, checkAccounts)
+			}
+			if version >= 3 {
+				withKafka(t, dir, checkFormat3)
 			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
@@ -66,6 +70,9 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if version >= 2 {
 		withAuth(t, b.Dir, writeAccounts)
+	}
+	if version >= 3 {
+		withKafka(t, b.Dir, writeFormat3)
 	}
 	f, err := os.Create(path)
 	if err != nil {
