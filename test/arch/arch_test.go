@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"internal/producing/dedup", "internal/transport/ingest", "internal/transport/guard"},
 	{"internal/admin", "internal/auth", "internal/kafkagroups", "internal/oidc", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/lag/monitor", "internal/node"},
-	{"cmd/broker"},
+	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
