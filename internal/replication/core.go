@@ -84,7 +84,7 @@ type gen struct {
 	idle     []topology.LogEnd // sorted, never changed in place; an active log overrides its entry
 	unplaced bool              // the survey found logs whose range is unknown
 
-	unchecked []topology.LogEnd // entries of begins below which records may be missing (P6)
+	unchecked []topology.LogEnd // committed ends below which records may be missing (P6)
 	checks    int               // counts the changes of unchecked
 
 	sealed    bool

@@ -36,7 +36,7 @@ func newMetrics(reg prometheus.Registerer, r *Runner) *metrics {
 		copied:        counter("skein_replication_copied_bytes_total", "Bytes fetched from another replica before a sealed range could reopen."),
 		cutRecords:    counter("skein_replication_cut_records_total", "Unacknowledged records truncated because they were beyond the decided end of a generation."),
 		repairedBytes: counter("skein_repair_bytes_total", "Bytes of missing record batches fetched from other replicas."),
-		lost:          counter("skein_repair_lost_records_total", "Records of closed generations that no broker has any more."),
+		lost:          counter("skein_repair_lost_records_total", "Committed records that no broker has any more."),
 	}
 	if reg != nil {
 		reg.MustRegister(m.rounds, m.chunks, m.catchUp, m.copied, m.cutRecords, m.repairedBytes, m.lost, &rangeCollector{r: r})
@@ -83,7 +83,7 @@ var (
 	descPending = prometheus.NewDesc("skein_replication_pending_bytes", "Bytes of record batches waiting for a quorum.", nil, nil)
 	descOut     = prometheus.NewDesc("skein_replication_out_of_step_followers", "Lagging or disconnected followers of the ranges that this broker leads.", nil, nil)
 	descLag     = prometheus.NewDesc("skein_replication_lag_records", "Records not yet acknowledged by the slowest follower, over the ranges that this broker leads.", nil, nil)
-	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Records of closed generations that are missing locally and may exist on other brokers.", nil, nil)
+	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Committed records that are missing locally and may exist on other brokers.", nil, nil)
 )
 
 // rangeCollector makes metrics of Status.

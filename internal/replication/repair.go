@@ -44,7 +44,7 @@ type lostKey struct {
 	piece data.OffsetRange
 }
 
-// repairLog is a log of a generation that this broker is a replica of: all below end was decided.
+// repairLog is a log of a generation that this broker is a replica of: all below end is committed.
 type repairLog struct {
 	gen      topology.GenerationID
 	sources  []topology.Ordinal

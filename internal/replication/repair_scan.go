@@ -19,7 +19,7 @@ func (r *Runner) scanUntil(ctx context.Context) {
 		case <-ticker.C:
 			r.mu.Lock()
 			for _, g := range r.core.order {
-				g.setUnchecked(g.begins)
+				g.setUnchecked(g.committedEnds())
 			}
 			r.mu.Unlock()
 		case <-ctx.Done():
@@ -33,6 +33,16 @@ func (r *Runner) scanUntil(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// committedEnds returns, for every log, the offset below which this replica should have all records
+// and others can supply them.
+func (g *gen) committedEnds() []topology.LogEnd {
+	active := g.activeEnds()
+	for i, l := range g.list {
+		active[i].End = max(l.begin, min(l.hw, l.durable))
+	}
+	return withEnds(g.idle, active)
 }
 
 func (g *gen) setUnchecked(logs []topology.LogEnd) {
@@ -92,7 +102,9 @@ func (r *Runner) scan() (lacking []repairLog) {
 				continue
 			}
 			unchecked = append(unchecked, e)
-			whole[id] = whole[id] && !l.internal
+			if begin, _ := topology.FindEnd(t.g.begins, e.Log); l.internal && gaps[0].From < begin.End {
+				whole[id] = false
+			}
 			for _, gap := range gaps {
 				lacks[id] += int64(gap.To - gap.From)
 			}
