@@ -2,13 +2,16 @@ package fetch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -89,7 +92,27 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 	}
 	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
+	if err == nil && len(r.Chunks) > 0 && r.Chunks[0].Header.BaseOffset < from && from == rd.cfg.Logs.Info(t.Log(p)).Start {
+		r.Chunks, err = w.trimFirst(r.Chunks, from)
+		r.Bytes = nil
+	}
 	return r, err
+}
+
+// trimFirst removes the records below the log start from the first batch. A client that asks for
+// the earliest record does not know its offset, so it would deliver them.
+func (w *Scratch) trimFirst(batches []data.Chunk, start topology.Offset) ([]data.Chunk, error) {
+	first := batches[0]
+	w.readBytes += len(first.Bytes) + recordbatch.DecodedSize(first.Header, first.Bytes) // for Rebuild
+	records, err := w.Decode(&first)
+	if errors.Is(err, ErrNoMemory) {
+		return nil, err
+	} else if err != nil {
+		return batches, nil // whoever decodes the batch next reports it
+	}
+	records = slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
+	first.Bytes, first.Header = new(recordbatch.Builder).Rebuild(nil, first.Header.Covering(start, first.Header.Next()), records)
+	return append([]data.Chunk{first}, batches[1:]...), nil // the remote cache may share batches
 }
 
 // largestBatch returns the least memory to reserve for a read. A read returns at least one batch,

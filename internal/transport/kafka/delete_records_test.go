@@ -22,6 +22,7 @@ func TestDeleteRecordsWithinABatch(t *testing.T) {
 	b := nodetest.Start(t, dir)
 	b.Create("t", 1)
 	b.Create("empty", 1)
+	b.Do("POST /v1/topics", `{"name":"compacted","config":{"cleanupPolicy":"compact"}}`, nil)
 	postLines(t, b, "t", "0\n1\n2\n3\n4", "")
 	cl := newClient(t, b)
 	for _, tc := range []struct {
@@ -34,6 +35,7 @@ func TestDeleteRecordsWithinABatch(t *testing.T) {
 		{"t", 6, -1, kerr.OffsetOutOfRange},
 		{"t", -2, -1, kerr.OffsetOutOfRange},
 		{"empty", -1, 0, nil},
+		{"compacted", 0, -1, kerr.PolicyViolation},
 		{"__topics", 0, -1, kerr.UnknownTopicOrPartition},
 	} {
 		if got := deleteBefore(t, cl, tc.topic, tc.offset); got.LowWatermark != tc.start || kerr.ErrorForCode(got.ErrorCode) != tc.err {
@@ -44,6 +46,9 @@ func TestDeleteRecordsWithinABatch(t *testing.T) {
 	b.Stop()
 	b = nodetest.Start(t, dir)
 	cl = newClient(t, b)
+	if native := b.Stored("t", 0); len(native) != 2 || native[0].Offset != 3 {
+		t.Errorf("a native reader got %v", native)
+	}
 	if p := fetchPartitions(t, cl, fetchFrom("t", 2))[0]; p.ErrorCode != kerr.OffsetOutOfRange.Code {
 		t.Errorf("below the start: %+v", p)
 	}
