@@ -66,6 +66,11 @@ spec:
               value: skein
             - name: SKEIN_DATA_DIR
               value: /data
+            # Empty unless Kubernetes copies the node's topology labels to the pod.
+            - name: SKEIN_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SKEIN_DRAIN_TIMEOUT
               value: 600s
             # Keep serving until load balancers have removed the pod.

@@ -131,6 +131,9 @@ func TestValuesReachThePod(t *testing.T) {
 		{"image: {tag: 'v1@" + digest + "'}", `image: "skein:v1@` + digest + `"`, true},
 		{"image: {tag: v1, digest: '" + digest + "'}", `image: "skein:v1@` + digest + `"`, true},
 		{"resources: {limits: {memory: 256Mi}}", "GOMEMLIMIT", false},
+		{"{}", "ClusterRole", false},
+		{"zoneFromNode: null", "ClusterRole", false},
+		{"settings: {zone: ''}", "fieldPath: metadata.labels", false},
 		{"memoryTarget: 'off'", `GOMEMLIMIT value: "off"`, true},
 		{"settings: {shutdown-quorum-timeout: 0}", `SKEIN_SHUTDOWN_QUORUM_TIMEOUT value: "0"`, true},
 	} {

@@ -35,6 +35,7 @@ memoryTarget: 1640MiB
 drainSeconds: 3600
 service: {type: LoadBalancer, annotations: {example.com/internal: "true"}}
 spread: {zones: DoNotSchedule}
+zoneFromNode: true
 nodeSelector: {disk: ssd}
 tolerations: [{key: brokers, operator: Exists}]
 affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: arch, operator: Exists}]}]}}}

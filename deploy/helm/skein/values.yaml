@@ -99,6 +99,10 @@ spread:
   zones: ScheduleAnyway
   nodes: ScheduleAnyway
 
+# Brokers take their zone from the pod's topology.kubernetes.io/zone label. If your Kubernetes does
+# not copy it from the node, let them read the node instead. This creates a ClusterRole.
+zoneFromNode: false
+
 nodeSelector: {}
 tolerations: []
 affinity: {}

@@ -1,5 +1,5 @@
 ---
-# Brokers read the cluster size from their StatefulSet and need no other permission.
+# Brokers read the cluster size from their StatefulSet. Only zoneFromNode needs more.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -45,6 +45,40 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: orders-skein
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: orders-skein.prod
+  labels:
+    app.kubernetes.io/name: skein
+    app.kubernetes.io/instance: orders
+    app.kubernetes.io/version: "1.2.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: skein-0.2.0
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: orders-skein.prod
+  labels:
+    app.kubernetes.io/name: skein
+    app.kubernetes.io/instance: orders
+    app.kubernetes.io/version: "1.2.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: skein-0.2.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: orders-skein.prod
+subjects:
+  - kind: ServiceAccount
+    name: orders-skein
+    namespace: "prod"
 
 ---
 
@@ -832,6 +866,15 @@ spec:
               value: orders-skein
             - name: SKEIN_DATA_DIR
               value: /data
+            # Empty unless Kubernetes copies the node's topology labels to the pod.
+            - name: SKEIN_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: SKEIN_ZONE_NODE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             - name: SKEIN_DRAIN_TIMEOUT
               value: "3600s"
             - name: SKEIN_RETENTION_AGE

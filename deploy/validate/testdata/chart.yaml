@@ -1,5 +1,5 @@
 ---
-# Brokers read the cluster size from their StatefulSet and need no other permission.
+# Brokers read the cluster size from their StatefulSet. Only zoneFromNode needs more.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -224,6 +224,11 @@ spec:
               value: skein
             - name: SKEIN_DATA_DIR
               value: /data
+            # Empty unless Kubernetes copies the node's topology labels to the pod.
+            - name: SKEIN_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SKEIN_DRAIN_TIMEOUT
               value: "600s"
             - name: SKEIN_SHUTDOWN_DELAY

@@ -164,6 +164,10 @@ spec:
           value: skein
         - name: SKEIN_DATA_DIR
           value: /data
+        - name: SKEIN_ZONE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.labels['topology.kubernetes.io/zone']
         - name: SKEIN_DRAIN_TIMEOUT
           value: 600s
         - name: SKEIN_SHUTDOWN_DELAY

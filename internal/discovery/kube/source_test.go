@@ -93,6 +93,8 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) {
 		}
 	case r.URL.Path == "/apis/apps/v1/namespaces/prod/statefulsets/skein" && object != "":
 		fmt.Fprint(w, object)
+	case r.URL.Path == "/api/v1/nodes/worker":
+		fmt.Fprint(w, `{"metadata":{"labels":{"topology.kubernetes.io/zone":"eu-1a"}}}`)
 	default:
 		no(404, `statefulsets.apps "skein" not found`)
 	}

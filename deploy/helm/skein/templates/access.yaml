@@ -1,4 +1,4 @@
-# Brokers read the cluster size from their StatefulSet and need no other permission.
+# Brokers read the cluster size from their StatefulSet. Only zoneFromNode needs more.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -32,3 +32,32 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "skein.name" . }}
+{{- if .Values.zoneFromNode }}
+{{- $role := printf "%s.%s" (include "skein.name" .) .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $role }}
+  labels:
+    {{- include "skein.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $role }}
+  labels:
+    {{- include "skein.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $role }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "skein.name" . }}
+    namespace: {{ quote .Release.Namespace }}
+{{- end }}

@@ -97,6 +97,19 @@ spec:
               value: {{ include "skein.name" . }}
             - name: SKEIN_DATA_DIR
               value: /data
+            {{- if not (hasKey (.Values.settings | default dict) "zone") }}
+            # Empty unless Kubernetes copies the node's topology labels to the pod.
+            - name: SKEIN_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            {{- end }}
+            {{- if .Values.zoneFromNode }}
+            - name: SKEIN_ZONE_NODE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            {{- end }}
             {{- $grace := printf "%ds" (int .Values.drainSeconds) }}
             {{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" }}
             {{- $settings = include "skein.securitySettings" . | fromYaml | merge $settings }}
