@@ -10,11 +10,12 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// trimInterval bounds how long a former replica keeps records that retention has removed.
-const trimInterval = 5 * time.Minute
+// trimDelays is the time between passes over former replicas, in units of return-delay, which also
+// paces the other steps of a rebalance.
+const trimDelays = 20
 
-// formerReplicas applies retention to logs that this broker no longer replicates. They are kept
-// because peers may still repair from them (P6), but no leader pushes their start offset (P9).
+// formerReplicas applies retention to logs that this broker no longer replicates, and that
+// surplusCopies has not deleted. No leader pushes their start offset (P9).
 type formerReplicas struct {
 	store interface {
 		Info(log topology.LogID) data.LogInfo
@@ -35,11 +36,14 @@ func (n *node) trimFormerReplicas(ctx context.Context) error {
 			return err == nil && !c.Copies(start)
 		},
 	}
-	tick := time.NewTicker(trimInterval)
+	tick := time.NewTicker(min(max(trimDelays*n.cfg.ReturnDelay, time.Second), 5*time.Minute))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
+			if n.featureLevel() >= topology.Level3 && !n.isRemoved() {
+				n.surplus.drop(ctx, n.catalogue.List())
+			}
 			copies.trim(ctx)
 		case <-ctx.Done():
 			return nil

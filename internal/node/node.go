@@ -50,6 +50,7 @@ type node struct {
 	owner      *ownership.Runner
 	members    discovery.Discoverer
 	dynamic    *discovery.Members // same as members; nil if the broker list is static
+	surplus    *surplusCopies
 	coalescer  *producing.Coalescer
 	producer   *producing.Producer
 	catalogue  *topics.Catalogue

@@ -54,6 +54,7 @@ func (n *node) makeOwnership() error {
 	}
 	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
 	n.connectOwnership()
+	n.makeSurplusCopies()
 	n.gossip.SetNeighbors(n.neighbors())
 	n.gossip.SetDigest(n.owner.Digest)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {

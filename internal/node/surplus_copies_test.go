@@ -1,0 +1,72 @@
+package node
+
+import (
+	"context"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// storeWith returns a store whose log has committed records at the given offsets.
+func storeWith(t *testing.T, log topology.LogID, offsets ...topology.Offset) *data.Store {
+	fs := memfs.New(1, 1<<30)
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = store.Close() })
+	for _, offset := range offsets {
+		var b recordbatch.Builder
+		b.Reset(1)
+		b.Append(&recordbatch.Record{})
+		a := &data.Append{Log: log, Version: 1, Batch: b.Seal(nil), Placed: true, Base: offset}
+		if store.Commit([]*data.Append{a}); a.Err != nil {
+			t.Fatal(a.Err)
+		}
+		store.SetHighWatermark(log, offset+1)
+	}
+	return store
+}
+
+// Brokers 0 to 2 are the replicas, and broker 3 used to be one.
+func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
+	topic := topology.Topic{ID: uuid.New(), Partitions: 1}
+	log := topic.Log(0)
+	for _, state := range []string{"whole", "gap", "behind", "down", "replica moved on", "range moved again"} {
+		var brokers [4]surplusCopies
+		var versions [4]topology.Version
+		call := func(ctx context.Context, to topology.Ordinal, _ string, body []byte) ([]byte, error) {
+			if to == 2 {
+				switch state {
+				case "gap":
+					brokers[2].store = storeWith(t, log, 1)
+				case "behind":
+					brokers[2].store = storeWith(t, log, 0)
+				case "down":
+					return nil, topology.ErrUnavailable
+				case "replica moved on":
+					versions[2]++
+				case "range moved again":
+					versions[3]++
+				}
+			}
+			return brokers[to].handle(ctx, 3, body)
+		}
+		for o := range topology.Ordinal(4) {
+			brokers[o] = surplusCopies{self: o, store: storeWith(t, log, 0, 1), call: call, open: func(token.Token) (topology.Generation, bool) {
+				return topology.Generation{Version: versions[o], Replicas: []topology.Replica{{Ordinal: 0}, {Ordinal: 1}, {Ordinal: 2}}}, true
+			}}
+		}
+		for o := range brokers {
+			brokers[o].drop(t.Context(), []topology.Topic{topic})
+			if dropped := brokers[o].store.Info(log).Bytes == 0; dropped != (o == 3 && state == "whole") {
+				t.Errorf("%s: broker %d dropped its copy: %t", state, o, dropped)
+			}
+		}
+	}
+}
