@@ -5,6 +5,7 @@ package cluster
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,6 +78,53 @@ func TestZoneLoss(t *testing.T) {
 		}
 		l.stop(t)
 		wantRecordsEverywhere(t, c.Broker(0), "wide", slots, 3)
+		wantOutput(t, c.Broker(0), "Checked", "cluster", "verify", "--wait", "30s")
+	})
+}
+
+// partitionsStored returns how many partitions of a topic each broker has records of.
+func partitionsStored(t *testing.T, c *harness.Cluster, name string) (stored []int, total int) {
+	stored = make([]int, c.Size())
+	for i := range stored {
+		var held topology.Holdings
+		c.Broker(i).MustJSON(t, &held, "GET", harness.AdminPort, fmt.Sprintf("/v1/brokers/%d/logs", i), "")
+		for _, h := range held.Logs {
+			if h.Name == name && !h.Positions && h.Bytes > 0 {
+				stored[i]++
+				total++
+			}
+		}
+	}
+	return stored, total
+}
+
+// R5, P6: after growing from three brokers, none leads or stores more than 1.2 times an even share.
+// After shrinking again, the brokers get back the copies that they deleted.
+func TestBalanceAfterGrowth(t *testing.T) {
+	t.Parallel()
+	eachSize(t, []int{5, 4, 9}, func(t *testing.T, n int) {
+		c := start(t, harness.ClusterOptions{Most: n, Env: rebalancing})
+		slots := topology.DefaultPartitions(n)
+		c.Broker(0).CreateTopic(t, "wide", slots, "")
+		writeEverywhere(t, c.Broker(0), "wide", slots)
+		for round, size := range []int{n, 3} {
+			c.Resize(t, size, time.Minute)
+			c.WaitWhole(t, wholeWithin)
+			var stored []int
+			harness.Eventually(t, time.Minute, "each partition has exactly three copies", func() bool {
+				var total int
+				stored, total = partitionsStored(t, c, "wide")
+				return total == 3*slots
+			})
+			led, limit := c.PartitionsLed(t, "wide"), 1.2*float64(slots)/float64(size)
+			t.Logf("%d brokers lead %v and store %v of %d partitions", size, led, stored, slots)
+			if float64(slices.Max(led)) > limit || float64(slices.Max(stored)) > 3*limit {
+				t.Error("a broker has more than 1.2 times an even share")
+			}
+			c.WaitAlike(t, "wide")
+			wantRecordsEverywhere(t, c.Broker(0), "wide", slots, round+1)
+			writeEverywhere(t, c.Broker(0), "wide", slots)
+		}
 		wantOutput(t, c.Broker(0), "Checked", "cluster", "verify", "--wait", "30s")
 	})
 }

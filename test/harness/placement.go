@@ -3,6 +3,7 @@ package harness
 import (
 	"fmt"
 	"slices"
+	"testing"
 
 	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/topology"
@@ -33,4 +34,18 @@ func (v *ClusterView) misplaced(n int) string {
 		}
 	}
 	return ""
+}
+
+// PartitionsLed returns how many partitions of a topic each broker leads.
+func (c *Cluster) PartitionsLed(t testing.TB, topic string) []int {
+	t.Helper()
+	var info struct{ Logs []struct{ Leader *int } }
+	c.Live()[0].MustJSON(t, &info, "GET", AdminPort, "/v1/topics/"+topic, "")
+	led := make([]int, len(c.Hosts))
+	for _, l := range info.Logs {
+		if l.Leader != nil {
+			led[*l.Leader]++
+		}
+	}
+	return led
 }

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/token"
 )
 
 // SteadyOptions size a Steady.
@@ -132,7 +134,7 @@ func (s *Steady) Count(answer string) int {
 }
 
 func (s *Steady) send(k int) {
-	key := fmt.Sprintf("%s-%d", s.o.Name, k)
+	key := s.key(k)
 	transport := &http.Transport{DialContext: (&net.Dialer{Timeout: time.Second}).DialContext, DisableKeepAlives: s.o.Reconnect}
 	if security := s.cluster.security; security != nil {
 		transport.TLSClientConfig = security.ClientTLS(s.cluster.t, "")
@@ -346,4 +348,14 @@ func (s *Steady) AckedSince(since time.Time, ranges map[int]int64) bool {
 		delete(missing, ranges[s.acks[i].partition])
 	}
 	return len(missing) == 0
+}
+
+// key returns the key of sender k. The keys are spread evenly over the ring, so that ranges of a
+// single partition get writes too.
+func (s *Steady) key(k int) string {
+	for n := k; ; n += s.o.Keys {
+		if key := fmt.Sprintf("%s-%d", s.o.Name, n); token.Index(s.o.Keys, token.OfString(key)) == k {
+			return key
+		}
+	}
 }

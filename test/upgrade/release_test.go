@@ -33,6 +33,7 @@ func TestReleased(t *testing.T) {
 
 	t.Run("DataDirectories", func(t *testing.T) { testDataDirectories(t, old) })
 	t.Run("RollingUpgrade", func(t *testing.T) { testRollingUpgrade(t, old, current) })
+	t.Run("Rebalance", func(t *testing.T) { testRebalance(t, old, current) })
 	t.Run("Names", func(t *testing.T) { testNames(t, old, current) })
 	t.Run("ClientAPI", func(t *testing.T) {
 		const pkg = "github.com/skeinmq/skein/client"
