@@ -541,6 +541,9 @@ func (m *Machine) decided(at *attempt) {
 
 // expire goes on with attempts that have waited enough, and gives up those that take too long.
 func (m *Machine) expire() {
+	if len(m.attempts) == 0 {
+		return
+	}
 	ids := slices.SortedFunc(maps.Keys(m.attempts), compareIDs)
 	for _, id := range ids {
 		at := m.attempts[id]

@@ -17,6 +17,24 @@ func (m *Machine) digest() topology.Digest {
 	return d
 }
 
+// digestFanout is how many peers get the periodic digest of an idle broker.
+const digestFanout = 2
+
+// gossip sends the periodic digest to a few live peers in rotation, and to those whose last digest
+// differed (O13). Genesis and leaving depend on fresh digests from all peers (O10, O11).
+func (m *Machine) gossip() {
+	live := slices.DeleteFunc(m.peerOrdinals(), func(o topology.Ordinal) bool { return !m.isUp(o) })
+	all := len(m.order) == 0 || m.leaving || m.isLeaver()
+	m.digestTurn += digestFanout
+	for i, o := range live {
+		p := m.peers[o]
+		agrees := p.cut && len(p.leavers) == 0 && p.told == m.inForce() && p.info.Balanced == m.balanced() && slices.Equal(p.open, m.open)
+		if all || !agrees || (i+int(m.cfg.Self)+m.digestTurn)%len(live) < digestFanout {
+			m.sendDigest(o)
+		}
+	}
+}
+
 func (m *Machine) sendDigest(to topology.Ordinal) {
 	if p := m.peers[to]; p == nil || !p.up {
 		return

@@ -143,6 +143,7 @@ type Machine struct {
 	leaveAsked map[topology.GenerationID]time.Time
 	probe      *probe
 	nextDigest time.Time
+	digestTurn int // advances the rotation of gossip
 }
 
 // pendingCall is a Call that is not answered yet.
@@ -327,9 +328,7 @@ func (m *Machine) tick() {
 	}
 	if !m.now.Before(m.nextDigest) {
 		m.nextDigest = m.now.Add(m.cfg.DigestInterval)
-		for _, o := range m.peerOrdinals() {
-			m.sendDigest(o)
-		}
+		m.gossip()
 		m.forgetEnds()
 		m.prune()
 		if len(m.registers)+len(m.attempts) == 0 {

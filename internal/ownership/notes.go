@@ -31,9 +31,11 @@ func (m *Machine) watchWaits() {
 
 func (m *Machine) noteWaits(id topology.GenerationID, what, begins, ends string) {
 	w := m.waiting[id]
+	if what == "" && w == nil {
+		return
+	}
 	fields := []Field{{"token", int64(id.Start)}, {"version", uint32(id.Version)}}
 	switch {
-	case what == "" && w == nil:
 	case what == "":
 		delete(m.waiting, id)
 		if w.what != "" {

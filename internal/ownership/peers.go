@@ -149,7 +149,14 @@ func (m *Machine) owe(o topology.Ordinal, list []*topology.Decision, then func()
 }
 
 func (m *Machine) payAll() {
-	for _, o := range m.peerOrdinals() {
+	var creditors []topology.Ordinal
+	for o, p := range m.peers {
+		if len(p.owed) > 0 {
+			creditors = append(creditors, o)
+		}
+	}
+	slices.Sort(creditors)
+	for _, o := range creditors {
 		m.pay(o, m.peers[o])
 	}
 }

@@ -57,3 +57,12 @@ func TestR6SubstituteComesFromTheSameZone(t *testing.T) {
 		t.Errorf("followers %v, want [4 5]", got)
 	}
 }
+
+func TestIdleTickDoesNotAllocate(t *testing.T) {
+	r := member(t, 0, 6)
+	r.see(1, 2, 3, 4, 5)
+	r.pass(5 * time.Second)
+	if n := testing.AllocsPerRun(10, func() { r.m.Step(r.now, Tick{}) }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}

@@ -76,12 +76,12 @@ func TestO17Refuses(t *testing.T) {
 	other := lostDisk(1)
 	other.Disk = named(0xd7, 1)
 	for why, req := range map[string]topology.Recover{
-		"is up":           {Lost: []topology.Replica{lostDisk(2)}},
-		"own disk":        {Lost: []topology.Replica{lostDisk(0)}},
-		"is unknown":      {Lost: []topology.Replica{other}},
-		"no disk":         {},
-		"margin -1":       {Lost: []topology.Replica{lostDisk(1)}, Margin: -1},
-		"12288 partition": {Lost: []topology.Replica{lostDisk(1)}, Heard: []topology.LogEnd{{Log: logAt(-1), Layout: 12288}}},
+		"is up":        {Lost: []topology.Replica{lostDisk(2)}},
+		"own disk":     {Lost: []topology.Replica{lostDisk(0)}},
+		"is unknown":   {Lost: []topology.Replica{other}},
+		"no disk":      {},
+		"margin -1":    {Lost: []topology.Replica{lostDisk(1)}, Margin: -1},
+		"layout 12288": {Lost: []topology.Replica{lostDisk(1)}, Heard: []topology.LogEnd{{Log: logAt(-1), Layout: 12288}}},
 	} {
 		r := member(t, 0, 3)
 		r.see(2)

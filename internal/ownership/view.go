@@ -55,9 +55,15 @@ func (r *Runner) publish() {
 	r.metrics.show(v)
 }
 
-// stale tells whether a view differs in what changes without Changed.
+// stale reports whether the view is outdated in a way that no Changed effect announces.
 func (v *view) stale(m *Machine) bool {
-	return v.placement != m.placement() || v.self.Epoch != m.nEpoch() || v.left != m.Left() || v.released != m.Released() || v.founding != m.founding() || !slices.EqualFunc(v.ranges, m.Info(), func(a, b RangeInfo) bool { return a.Waits == b.Waits })
+	for i := range v.ranges {
+		if r := &v.ranges[i]; r.Waits != m.waits(&r.Generation) {
+			return true
+		}
+	}
+	return v.placement != m.placement() || v.self.Epoch != m.nEpoch() || v.left != m.Left() ||
+		v.released != m.Released() || v.founding != m.founding()
 }
 
 // Released tells whether this broker is to leave the cluster, as N is smaller now, and nobody needs it for what is open or may

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -130,5 +131,41 @@ func TestR8MixedLevelsDoNotFight(t *testing.T) {
 		s.expect(s.lastDecision == last, "ranges keep changing hands")
 		s.upgrade()
 		s.ring(time.Minute)
+	})
+}
+
+// O13: after genesis, a failover and growth, an idle broker sends digests at a fixed rate and
+// replicates with a bounded number of peers.
+func TestIdleTrafficIsBounded(t *testing.T) {
+	n := 8
+	if os.Getenv("SKEIN_SOAK") == "1" {
+		n = 100
+	}
+	script(t, 1, Config{Brokers: n, Most: n + 1, Zones: 3, Level: topology.Level3}, func(s *Sim) {
+		s.ready()
+		s.brokers[1].crash(false)
+		s.write(s.natural(1), 10*time.Second)
+		s.brokers[1].start()
+		s.resize(n + 1)
+		s.awaitRing(time.Minute)
+		s.wait(3 * time.Second)
+
+		const idleSeconds = 4
+		digests, peers := 0, make([][]topology.Ordinal, n+1)
+		s.net.filter = func(from, to topology.Ordinal, msg any) bool {
+			if _, ok := msg.(topology.Digest); ok {
+				digests++
+			} else if dataFrame(msg) && !slices.Contains(peers[from], to) {
+				peers[from] = append(peers[from], to)
+			}
+			return true
+		}
+		s.wait(idleSeconds * time.Second)
+		s.net.filter = nil
+		// Two requests and two responses a second, and one more round for clock drift.
+		s.expect(digests > 0 && digests <= 4*(idleSeconds+1)*(n+1), "%d digests", digests)
+		for o, list := range peers {
+			s.expect(len(list) > 0 && len(list) <= min(n-1, 32), "b%d replicates with %d peers", o, len(list))
+		}
 	})
 }
