@@ -90,7 +90,7 @@ func (c kafkaCluster) Brokers() (brokers []kafka.Broker) {
 		}
 		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil {
 			port, _ := strconv.ParseInt(portText, 10, 32)
-			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: host, Port: int32(port)})
+			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: host, Port: int32(port), Zone: info.Zone})
 		}
 	}
 	return brokers
