@@ -48,7 +48,7 @@ func TestTopicErrors(t *testing.T) {
 		"describe an unknown one":   {[]string{"topics", "describe", "nope"}, 1, "See 'broker topics list'"},
 		"delete an unknown one":     {[]string{"topics", "delete", "nope"}, 1, `unknown topic: "nope"`},
 		"create with others":        {[]string{"topics", "create", "orders", "--partitions", "6"}, 1, "change settings with 'broker topics config orders'"},
-		"a wrong partition count":   {[]string{"topics", "create", "x", "--partitions", "5"}, 2, "must be 1 or 3·2^k"},
+		"a wrong partition count":   {[]string{"topics", "create", "x", "--partitions", "12289"}, 2, "must be 1 to 12288"},
 		"a wrong name":              {[]string{"topics", "create", ".."}, 2, "is not allowed as a name"},
 		"a wrong retention":         {[]string{"topics", "config", "orders", "--retention", "long"}, 2, "--retention: invalid duration \"long\""},
 		"a limit that cannot go":    {[]string{"topics", "config", "orders", "--segment-bytes", "none"}, 2, "cannot be unlimited"},
@@ -98,18 +98,18 @@ func TestTopicsApplyRefuses(t *testing.T) {
 	t.Parallel()
 	b := stocked(t)
 	for name, c := range map[string]struct{ file, want string }{
-		"nothing":              {"", "topics file is empty"},
-		"no topics":            {"[1, 2]", "invalid topics file"},
-		"an unknown field":     {"topics: [{name: a, replicas: 3}]", "line 1: field replicas not found; expected name, partitions or config\n"},
-		"an unknown setting":   {"topics: [{name: a, config: {cleanup: compact}}]", "topic a: config: cleanup: unknown setting; expected one of maxRecordBytes"},
-		"a wrong value":        {"topics: [{name: a, config: {retention: long}}]", "topic a: config: retention"},
-		"a list for a value":   {"topics: [{name: a, config: {retention: [1]}}]", "must be a single value"},
-		"a setting twice":      {"topics: [{name: a, config: {retention: 1d, retentionMs: 5}}]", "retentionMs: set twice"},
-		"a topic twice":        {"topics: [{name: a}, {name: a}]", "topic a is defined twice"},
-		"a wrong name":         {"topics: [{name: a/b}]", "topic 1: invalid topic"},
-		"no name":              {"topics: [{partitions: 3}]", "the name is empty"},
-		"a partition count":    {"topics: [{name: a, partitions: 7}]", "must be 1 or"},
-		"partitions that move": {"topics: [{name: orders, partitions: 6}]", "topic orders has 3 partitions, but the file specifies 6"},
+		"nothing":            {"", "topics file is empty"},
+		"no topics":          {"[1, 2]", "invalid topics file"},
+		"an unknown field":   {"topics: [{name: a, replicas: 3}]", "line 1: field replicas not found; expected name, partitions or config\n"},
+		"an unknown setting": {"topics: [{name: a, config: {cleanup: compact}}]", "topic a: config: cleanup: unknown setting; expected one of cleanupPolicy"},
+		"a wrong value":      {"topics: [{name: a, config: {retention: long}}]", "topic a: config: retention"},
+		"a list for a value": {"topics: [{name: a, config: {retention: [1]}}]", "must be a single value"},
+		"a setting twice":    {"topics: [{name: a, config: {retention: 1d, retentionMs: 5}}]", "retentionMs: set twice"},
+		"a topic twice":      {"topics: [{name: a}, {name: a}]", "topic a is defined twice"},
+		"a wrong name":       {"topics: [{name: a/b}]", "topic 1: invalid topic"},
+		"no name":            {"topics: [{partitions: 3}]", "the name is empty"},
+		"a partition count":  {"topics: [{name: a, partitions: 12289}]", "must be 1 to"},
+		"fewer partitions":   {"topics: [{name: orders, partitions: 2}]", "topic orders has 3 partitions, but the file specifies 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, b, c.file, "topics", "apply", "-f", "-")
@@ -369,5 +369,18 @@ func TestCompletion(t *testing.T) {
 	}
 	if out := mustRun(t, b, "", "__complete", "topics", "describe", "--broker", unreachable(t), ""); strings.TrimSpace(out) != ":4" {
 		t.Errorf("without a broker: %q, want no names and no files", out)
+	}
+}
+
+func TestTopicsAddPartitions(t *testing.T) {
+	t.Parallel()
+	b := stocked(t)
+	mustRun(t, b, "", "topics", "create", "t", "-p", "5", "--partitioner", "CRC32")
+	mustRun(t, b, "", "topics", "config", "t", "-p", "7", "--cleanup-policy", "delete, compact", "--delete-retention", "0s")
+	const settings = `config: {partitioner: crc32, cleanupPolicy: "compact,delete", deleteRetentionMs: 0}`
+	for _, step := range [][2]string{{"7", "Topic t unchanged.\n"}, {"9", "Topic t changed: partitions 9.\n"}, {"9", "Topic t unchanged.\n"}} {
+		if got := mustRun(t, b, "topics: [{name: t, partitions: "+step[0]+", "+settings+"}]", "topics", "apply", "-f", "-"); got != step[1] {
+			t.Errorf("got %q, want %q", got, step[1])
+		}
 	}
 }

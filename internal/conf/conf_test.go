@@ -121,7 +121,7 @@ func TestRefusals(t *testing.T) {
 		"number":           {map[string]string{"SKEIN_MAX_CONNECTIONS": "1e3"}, `allowed: 1 to 1000000`},
 		"port":             {map[string]string{"SKEIN_CLIENT_PORT": "70000"}, `client-port = "70000" (SKEIN_CLIENT_PORT); allowed: 1 to 65535, or 0 for any free port`},
 		"one port twice":   {map[string]string{"SKEIN_CONSUMER_PORT": "9251"}, `consumer-port = "9251" (SKEIN_CONSUMER_PORT); producer-port uses the same port`},
-		"partitions":       {map[string]string{"SKEIN_DEFAULT_PARTITIONS": "10"}, `allowed: 1, or 3·2^k up to 12288`},
+		"partitions":       {map[string]string{"SKEIN_DEFAULT_PARTITIONS": "12289"}, `allowed: 1 to 12288`},
 		"record > request": {map[string]string{"SKEIN_MAX_RECORD_BYTES": "17MiB"}, `must not exceed max-request-bytes, which is 16MiB`},
 		"budget < request": {map[string]string{"SKEIN_MEMORY_BUDGET": "8MiB"}, `must be at least max-request-bytes, which is 16MiB`},
 		"stop bounds":      {map[string]string{"SKEIN_LAG_STOP_LEAST": "11m"}, `must not exceed lag-stop-most, which is 10m0s`},

@@ -1,5 +1,5 @@
 // Package topics is the catalogue: which topics exist, with which id, partitions and settings (docs/internals/design.md, section
-// 5, rules T1 to T3).
+// 5, rules T1 to T5).
 //
 // The truth is the internal log __topics. It has 12 partitions; each record has the name of a topic as key and the topic
 // as value, JSON as topology.Topic encodes it, with the state "active" or "deleted". The catalogue is a function of that
