@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"math/bits"
 
 	"github.com/skeinmq/skein/internal/token"
@@ -43,4 +44,13 @@ func (l Layout) Token(p Partition) token.Token {
 	}
 	const third = token.MaxSize / 3 // 2^12
 	return token.At(token.MaxSize, slot%3*third+int(bits.Reverse16(uint16(slot/3))>>4))
+}
+
+// PollToken returns the token that identifies p in poll responses. It ignores the rotation of a
+// topic created with 1 or 3·2^k partitions, because clients compute those tokens (docs/wire.md 6.2).
+func (t *Topic) PollToken(p Partition) token.Token {
+	if base := cmp.Or(t.InitialPartitions, t.Partitions); token.ValidSize(base) {
+		return Layout(base).Token(p)
+	}
+	return t.PartitionToken(p)
 }

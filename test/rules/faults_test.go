@@ -132,6 +132,8 @@ var faults = []fault{
 	{"T2", change, "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
 	{"T3", view, "case dead:", "case false:", "TestJudgeIsIdempotent"},
 	{"T3", follower, "case TopicUnknown:", "case Knowledge(99):", "TestT3UnknownTopic"},
+	{"T4", "internal/topics/validate.go", "cmp.Or(t.InitialPartitions, t.Partitions)", "t.Partitions", "TestGrowthKeepsTheLayout"},
+	{"T5", "internal/topics/validate.go", "patch.Partitions > t.Partitions", "patch.Partitions > 0", "TestGrowthKeepsTheLayout"},
 	{"K1", "internal/kafkagroups/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
 	{"K1", "internal/kafkagroups/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},
 	{"K2", "internal/kafkagroups/classic/journal.go", "j.queuedTo++", "j.queuedTo += 0", "TestK2ResponsesWaitForTheLog"},

@@ -67,7 +67,7 @@ func (f *binaryEncoder) Append(r *core.RecordRun) int {
 // item appends one item with records that all have a value.
 func (f *binaryEncoder) item(r *core.RecordRun, records []recordbatch.Record) {
 	f.Items = append(f.Items, len(f.Bytes))
-	b := binary.BigEndian.AppendUint64(f.Bytes, uint64(r.Topic.PartitionToken(r.Partition)))
+	b := binary.BigEndian.AppendUint64(f.Bytes, uint64(r.Topic.PollToken(r.Partition)))
 	b = append(b, 0) // range index
 	b = binary.BigEndian.AppendUint32(b, uint32(r.Version))
 	b = append(b, byte(len(r.Topic.Name)))

@@ -31,7 +31,7 @@ func (f *jsonEncoder) Append(r *core.RecordRun) int {
 	b = append(b, `{"topic":"`...)
 	b = append(b, r.Topic.Name...) // topic names need no escaping
 	b = append(b, `","token":"`...)
-	b = strconv.AppendInt(b, int64(r.Topic.PartitionToken(r.Partition)), 10)
+	b = strconv.AppendInt(b, int64(r.Topic.PollToken(r.Partition)), 10)
 	b = append(b, `","rangeIndex":0,"version":`...)
 	b = strconv.AppendUint(b, uint64(r.Version), 10)
 	b = append(b, `,"startOffset":"`...)
@@ -83,7 +83,7 @@ func (f *recordsEncoder) Append(r *core.RecordRun) int {
 	b = append(b, `","partition":`...)
 	b = strconv.AppendInt(b, int64(r.Partition), 10)
 	b = append(b, `,"token":"`...)
-	b = strconv.AppendInt(b, int64(r.Topic.PartitionToken(r.Partition)), 10)
+	b = strconv.AppendInt(b, int64(r.Topic.PollToken(r.Partition)), 10)
 	b = append(b, `","generation":`...)
 	b = strconv.AppendUint(b, uint64(r.Version), 10)
 	b = append(b, `,"startOffset":`...)
