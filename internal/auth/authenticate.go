@@ -68,9 +68,13 @@ func (a *authenticator) password(ctx context.Context, u *user, cr core.Credentia
 	return userPrefix + cr.User, nil
 }
 
-func tokenPrincipal(s *snapshot, secret string) (string, error) {
+func tokenID(secret string) string {
 	id, _, _ := strings.Cut(secret[len(tokenPrefix):], "_")
-	t, hash := s.Tokens[id], sha256.Sum256([]byte(secret))
+	return id
+}
+
+func tokenPrincipal(s *snapshot, secret string) (string, error) {
+	t, hash := s.Tokens[tokenID(secret)], sha256.Sum256([]byte(secret))
 	if !hmac.Equal(t.Hash, hash[:]) || t.expired() {
 		return "", errBadToken
 	}

@@ -50,7 +50,7 @@ func (m manager) ListUsers(_ context.Context, c core.Caller) (list []core.UserIn
 	return list, nil
 }
 
-// PutUser keeps an existing user's tokens.
+// PutUser keeps an existing user's tokens, but ends the user's console sessions.
 func (m manager) PutUser(ctx context.Context, c core.Caller, name, password string) error {
 	if err := cmp.Or(m.admit(c), checkUserName(name)); err != nil {
 		return err
@@ -61,6 +61,7 @@ func (m manager) PutUser(ctx context.Context, c core.Caller, name, password stri
 	}
 	return m.store.change(ctx, func(d *document) error {
 		d.Users[name] = u
+		maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) })
 		return nil
 	})
 }
@@ -102,29 +103,34 @@ func (m manager) CreateToken(ctx context.Context, c core.Caller, user, descripti
 	if err := cmp.Or(m.admit(c), checkTokenRequest(c, user, ttl), checkText("description", description, 0, maxNameBytes)); err != nil {
 		return core.TokenInfo{}, "", err
 	}
-	info := core.TokenInfo{
-		ID: strings.ToLower(rand.Text()[:16]), User: user, Description: description,
-		Expires: time.Now().Add(cmp.Or(ttl, defaultTokenTTL)).UTC().Truncate(time.Millisecond),
-	}
-	secret := tokenPrefix + info.ID + "_" + rand.Text()
-	hash := sha256.Sum256([]byte(secret))
+	created, secret := newToken("", user, description, cmp.Or(ttl, defaultTokenTTL))
 	err := m.store.change(ctx, func(d *document) error {
 		count := 0
 		for _, t := range d.Tokens {
-			if t.User == user {
+			if t.User == user && !t.isSessionOf(user) {
 				count++
 			}
 		}
 		if count >= maxTokensPerUser {
 			return fmt.Errorf("%w: user %q has reached the limit of %d tokens", topology.ErrConflict, user, maxTokensPerUser)
 		}
-		d.Tokens[info.ID] = apiToken{info, hash[:]}
+		d.Tokens[created.ID] = created
 		return d.checkExists(userPrefix + user)
 	})
 	if err != nil {
 		return core.TokenInfo{}, "", err
 	}
-	return info, secret, nil
+	return created.TokenInfo, secret, nil
+}
+
+func newToken(idPrefix, user, description string, ttl time.Duration) (_ apiToken, secret string) {
+	info := core.TokenInfo{
+		ID: idPrefix + strings.ToLower(rand.Text()[:16]), User: user, Description: description,
+		Expires: time.Now().Add(ttl).UTC().Truncate(time.Millisecond),
+	}
+	secret = tokenPrefix + info.ID + "_" + rand.Text()
+	hash := sha256.Sum256([]byte(secret))
+	return apiToken{info, hash[:]}, secret
 }
 
 func checkTokenRequest(c core.Caller, user string, ttl time.Duration) error {
