@@ -2838,6 +2838,7 @@ components:
         reasons: { type: array, items: { type: string } }
         zone: { type: string, description: "The broker's last known zone. Omitted if it has none." }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
+        usage: { $ref: "#/components/schemas/BrokerUsage" }
         leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
         troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
         version: { type: string }
@@ -2890,8 +2891,20 @@ components:
         epoch: { type: integer, minimum: 0 }
         zone: { type: string, description: "The broker's last known zone. Omitted if it has none." }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
+        usage: { $ref: "#/components/schemas/BrokerUsage" }
         drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
+      additionalProperties: false
+    BrokerUsage:
+      description: A broker's disk usage, and the writes that it has committed as a leader since it started.
+      type: object
+      required: [producedRecords, producedBytes, storedBytes, diskBytes, freeBytes]
+      properties:
+        producedRecords: { type: integer, format: int64 }
+        producedBytes: { type: integer, format: int64, description: "Size of their keys, values and headers." }
+        storedBytes: { type: integer, format: int64, description: Size of all segments. }
+        diskBytes: { type: integer, format: int64, description: Size of the file system. }
+        freeBytes: { type: integer, format: int64 }
       additionalProperties: false
     Holding:
       description: A broker's replica of a log.

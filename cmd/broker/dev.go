@@ -32,6 +32,7 @@ func devCommand() *cobra.Command {
 		dir     string
 		brokers int
 		secure  bool
+		demo    bool
 	)
 	cmd := &cobra.Command{
 		Use:   "dev",
@@ -45,6 +46,7 @@ Only warnings and errors are logged; use --log-level info for more.
 The flags and environment variables of "broker serve" also apply; see
 "broker serve --help".`,
 		Example: `  broker dev
+  broker dev --demo
   broker dev --brokers 1
   broker dev --secure
   broker dev --data ./skein-data --flush interval`,
@@ -60,11 +62,12 @@ The flags and environment variables of "broker serve" also apply; see
 	cmd.Flags().StringVar(&dir, "data", "", "data directory, kept on exit (default: a temporary directory)")
 	cmd.Flags().IntVar(&brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on consecutive addresses from 127.0.0.1", maxDevBrokers))
 	cmd.Flags().BoolVar(&secure, "secure", false, "require TLS and authentication, with generated certificates and an admin password")
+	cmd.Flags().BoolVar(&demo, "demo", false, "generate sample traffic, with one healthy and one stalled consumer group")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if brokers < 1 || brokers > maxDevBrokers {
 			return cli.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
 		}
-		return dev(cmd, dir, brokers, secure)
+		return dev(cmd, dir, brokers, secure, demo)
 	}
 	return cmd
 }
@@ -100,7 +103,7 @@ var devShows = []string{"bind", "client-port", "kafka-port", "flush", "log-level
 // devHost is where the first broker listens unless told otherwise.
 const devHost = "127.0.0.1"
 
-func dev(cmd *cobra.Command, dir string, brokers int, secure bool) error {
+func dev(cmd *cobra.Command, dir string, brokers int, secure, demo bool) error {
 	cfg, err := conf.Load(cmd.Flags(), func(name string) (string, bool) {
 		if slices.ContainsFunc(devFixes, func(f string) bool { return name == "SKEIN_"+strings.ToUpper(strings.ReplaceAll(f, "-", "_")) }) {
 			return "", false
@@ -132,7 +135,7 @@ func dev(cmd *cobra.Command, dir string, brokers int, secure bool) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: the Kafka listener is off: %v\nChoose another port with --kafka-port.\n\n", err)
 		cfg.Kafka = conf.KafkaListener{}
 	}
-	err = runDev(cmd.Context(), out, cfg, hosts, dir)
+	err = runDev(cmd.Context(), out, cfg, hosts, dir, demo)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("%w\nIs another one running? Give a second cluster its own addresses: 'broker dev --bind 127.0.0.11'", err)
 	}
@@ -207,7 +210,7 @@ func devHosts(bind string, n int) ([]string, error) {
 }
 
 // runDev runs one broker for each host until ctx ends or one of them fails. They end together, so none hands its ranges over.
-func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []string, dir string) error {
+func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []string, dir string, demo bool) error {
 	var opened atomic.Int32
 	var busy sync.WaitGroup
 	busy.Add(len(hosts))
@@ -230,6 +233,9 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 				Opened: func(node.Endpoints) {
 					if int(opened.Add(1)) == len(hosts) {
 						greet(out, cfg, hosts, dir)
+						if demo {
+							g.Go(func() error { return runDemo(ctx, cfg, host, log) })
+						}
 					}
 				},
 			})
@@ -238,26 +244,31 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 	return g.Wait()
 }
 
+func devURL(cfg conf.Settings, host string) string {
+	scheme := "http://"
+	if cfg.TLS.CertFile != "" {
+		scheme = "https://"
+	}
+	return scheme + net.JoinHostPort(host, strconv.Itoa(cfg.ClientPort))
+}
+
 // greet prints the brokers' addresses and example requests.
 func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
 	host := hosts[0]
-	scheme := "http"
-	if cfg.TLS.CertFile != "" {
-		scheme = "https"
-	}
-	base := fmt.Sprintf("%s://%s:%d", scheme, host, cfg.ClientPort)
+	base := devURL(cfg, host)
 	where := host
 	if len(hosts) > 1 {
 		where = fmt.Sprintf("%s to %s, the same ports on each", host, hosts[len(hosts)-1])
 	}
 	addresses := fmt.Sprintf(`Skein runs on %s, data in %s
 
+  web console                            %s/ui/
   discovery, admin, produce and consume  %s
   produce (HTTP)                         %s:%d
   consume (HTTP)                         %s:%d
   produce (binary)                       %s:%d
   metrics                                http://%s:%d/metrics
-`, where, dir, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort)
+`, where, dir, base, base, host, cfg.ProducerPort, host, cfg.ConsumerPort, host, cfg.ProducerBinaryPort, host, cfg.MetricsPort)
 	if cfg.Kafka.Enabled {
 		addresses += fmt.Sprintf("  Kafka (bootstrap.servers)              %s:%d\n", host, cfg.Kafka.Port)
 	}

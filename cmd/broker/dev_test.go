@@ -76,7 +76,7 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		ready, ended := make(greeted), make(chan error, 1)
-		go func() { ended <- runDev(ctx, ready, cfg, hosts, dir) }()
+		go func() { ended <- runDev(ctx, ready, cfg, hosts, dir, false) }()
 		select {
 		case <-ready:
 		case err := <-ended:

@@ -100,6 +100,8 @@ type Config struct {
 	// StopRequested reports whether the broker has received a stop signal. Optional.
 	StopRequested func() bool
 
+	// Produced counts the writes that this broker has committed. Optional.
+	Produced func() (records, bytes int64)
 	// Troubles returns further problems that need an operator. Optional.
 	Troubles func() []topology.Trouble
 

@@ -36,7 +36,12 @@ func (a *Admin) Status() topology.BrokerStatus {
 	if a.cfg.Ranges != nil {
 		s.Ranges = a.cfg.Ranges()
 	}
-	if a.cfg.Logs.Room().Full {
+	disk := a.storage()
+	s.Usage = &topology.BrokerUsage{StoredBytes: disk.Bytes, DiskBytes: disk.Total, FreeBytes: disk.Free}
+	if a.cfg.Produced != nil {
+		s.Usage.ProducedRecords, s.Usage.ProducedBytes = a.cfg.Produced()
+	}
+	if disk.Full {
 		s.Troubles = append(s.Troubles, topology.Trouble{
 			What: "its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating",
 			Do:   "Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",

@@ -30,7 +30,7 @@ exceeds the brokers' drain-timeout.`,
 			return p, err
 		},
 	})
-	scale.Flags().Var(newBytesFlag(&copyRate, 64<<20), "copy-rate", "bytes per second that one broker can copy, for the drain estimate")
+	scale.Flags().Var(newBytesFlag(&copyRate, upkeep.DefaultCopyRate), "copy-rate", "bytes per second that one broker can copy, for the drain estimate")
 	scale.Flags().StringSliceVar(&zones, "zones", nil, "zones of the added brokers, in order (default: each joins the smallest zone)")
 	scale.PreRunE = func(c *cobra.Command, _ []string) error {
 		if copyRate <= 0 {

@@ -91,6 +91,7 @@ func (n *node) openListeners() (err error) {
 	for router, h := range handlers {
 		h.Handler = router.Public(policy)
 	}
+	handlers[client].Handler = n.withConsole(handlers[client].Handler)
 	return nil
 }
 

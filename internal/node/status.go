@@ -136,6 +136,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accounts.Ready},
 			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving},
 		},
+		Produced:    n.coalescer.Produced,
 		StoredBytes: n.store.Bytes,
 		Zones:       n.owner.Zones,
 		Founding:    n.owner.Founding,

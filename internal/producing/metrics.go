@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,7 +11,7 @@ import (
 
 // coalescerMetrics describe group commits and batches for all protocols.
 type coalescerMetrics struct {
-	records, bytes   prometheus.Counter
+	records, bytes   atomic.Int64
 	batches          prometheus.Counter
 	stored           prometheus.Counter
 	failed           prometheus.Counter
@@ -36,8 +37,6 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p
 	}
 	sizes := prometheus.ExponentialBuckets(256, 4, 9) // 256 B to 16 MiB
 	m := &coalescerMetrics{
-		records:        counter("skein_produce_records_total", "Records committed, excluding internal logs."),
-		bytes:          counter("skein_produce_bytes_total", "Bytes of keys, values and headers committed, excluding internal logs."),
 		batches:        counter("skein_produce_chunks_total", "Record batches committed."),
 		stored:         counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
 		failed:         counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
@@ -54,6 +53,12 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p
 		commitLogs:     histogram("skein_produce_round_logs", "Partition logs per group commit.", prometheus.ExponentialBuckets(1, 2, 10)),
 		batchBytes:     histogram("skein_produce_chunk_bytes", "Size of record batches, in bytes as stored (compressed).", sizes),
 	}
+	records := prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "skein_produce_records_total", Help: "Records committed, excluding internal logs.",
+	}, func() float64 { return float64(m.records.Load()) })
+	bytes := prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "skein_produce_bytes_total", Help: "Bytes of keys, values and headers committed, excluding internal logs.",
+	}, func() float64 { return float64(m.bytes.Load()) })
 	heldBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_produce_held_bytes", Help: "Bytes of the memory budget held by request bodies and pending writes.",
 	}, func() float64 { return float64(b.Used()) })
@@ -64,10 +69,15 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p
 		Name: "skein_produce_producers", Help: "Producer and partition pairs tracked for deduplication.",
 	}, func() float64 { return float64(p.Len()) })
 	if r != nil {
-		r.MustRegister(remembered, m.records, m.bytes, m.batches, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.commitBytes,
+		r.MustRegister(remembered, records, bytes, m.batches, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.commitBytes,
 			m.commitRequests, m.commitLogs, m.batchBytes, heldBytes, workspaceBytes)
 	}
 	return m
+}
+
+// Produced returns the records and bytes committed so far, excluding internal logs.
+func (c *Coalescer) Produced() (records, bytes int64) {
+	return c.metrics.records.Load(), c.metrics.bytes.Load()
 }
 
 // commitStats counts the results of one group commit.
@@ -76,8 +86,8 @@ type commitStats struct {
 }
 
 func (m *coalescerMetrics) observe(gc *groupCommit, t commitStats, began, sealed time.Time) {
-	m.records.Add(float64(t.records))
-	m.bytes.Add(float64(t.bytes))
+	m.records.Add(t.records)
+	m.bytes.Add(t.bytes)
 	m.batches.Add(float64(t.batches))
 	m.stored.Add(float64(t.stored))
 	m.failed.Add(float64(t.failed))

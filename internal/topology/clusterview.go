@@ -24,6 +24,17 @@ type BrokerStatus struct {
 
 	// StopRequested is set from the stop signal on. A broker that postpones its shutdown stays ready.
 	StopRequested bool `json:"stopRequested,omitempty"`
+	// Usage is nil for a broker that is unreachable or too old to report it.
+	Usage *BrokerUsage `json:"usage,omitempty"`
+}
+
+// BrokerUsage is a broker's disk usage, and the writes that it has committed since it started.
+type BrokerUsage struct {
+	ProducedRecords int64 `json:"producedRecords"`
+	ProducedBytes   int64 `json:"producedBytes"`
+	StoredBytes     int64 `json:"storedBytes"` // in segments
+	DiskBytes       int64 `json:"diskBytes"`   // size of the file system
+	FreeBytes       int64 `json:"freeBytes"`
 }
 
 // Trouble is what somebody should see to, also where the broker is ready.

@@ -15,6 +15,9 @@ const (
 	legacyDrainTimeout = 10 * time.Minute
 )
 
+// DefaultCopyRate is the assumed speed at which one broker copies data, in bytes per second.
+const DefaultCopyRate = 64 << 20
+
 // Drain estimates how long decommissioning brokers must keep running.
 type Drain struct {
 	Seconds        int64 `json:"seconds"`        // until the slowest receiver has finished

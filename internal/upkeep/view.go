@@ -13,18 +13,23 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Source is a cluster that answers questions. Any broker of it answers for all. Calls may overlap.
-type Source interface {
+// ViewSource supplies a View. Calls may overlap.
+type ViewSource interface {
 	// Overview is the cluster as the broker sees it that is asked.
 	Overview(ctx context.Context) (topology.Overview, error)
 	// Survey is what a broker tells of itself.
 	Survey(ctx context.Context, broker topology.Ordinal) (topology.Survey, error)
 	// Holdings is what a broker holds of each log, by topic id and partition.
 	Holdings(ctx context.Context, broker topology.Ordinal) ([]topology.Holding, error)
-	// Sum has a broker read a part of a log, up to maxBytes.
-	Sum(ctx context.Context, broker topology.Ordinal, log topology.LogID, from, to topology.Offset, maxBytes int64) (topology.Sum, error)
 	// GroupDetails are all consumer groups.
 	GroupDetails(ctx context.Context) ([]topology.GroupDetail, error)
+}
+
+// Source also supplies the checksums and history that verification needs.
+type Source interface {
+	ViewSource
+	// Sum has a broker read a part of a log, up to maxBytes.
+	Sum(ctx context.Context, broker topology.Ordinal, log topology.LogID, from, to topology.Offset, maxBytes int64) (topology.Sum, error)
 	// History is the generations that covered a token, oldest first.
 	History(ctx context.Context, at token.Token) ([]topology.Generation, error)
 }
@@ -38,7 +43,7 @@ type View struct {
 }
 
 // Look asks all brokers. One that does not answer is left out of Surveys and Logs. Errors are those of the broker that is asked first.
-func Look(ctx context.Context, s Source) (View, error) {
+func Look(ctx context.Context, s ViewSource) (View, error) {
 	v, err := look(ctx, s)
 	if err != nil || v.Waits != "" {
 		return v, err
@@ -59,7 +64,7 @@ func Look(ctx context.Context, s Source) (View, error) {
 }
 
 // look leaves out the logs and groups.
-func look(ctx context.Context, s Source) (View, error) {
+func look(ctx context.Context, s ViewSource) (View, error) {
 	overview, err := s.Overview(ctx)
 	v := View{Overview: overview, Surveys: map[topology.Ordinal]topology.Survey{}, Logs: map[topology.Ordinal][]topology.Holding{}}
 	if err != nil {

@@ -25,10 +25,10 @@ var layers = [][]string{
 	{"internal/core/access"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/upkeep"},
 	{"internal/apiclient"},
-	{"internal/cli/bench"},
+	{"internal/cli/bench", "internal/demo"},
 	{"internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/kafkagroups/classic", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/transport/ingest", "internal/transport/guard"},
-	{"internal/admin", "internal/auth", "internal/kafkagroups", "internal/oidc", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/admin", "internal/auth", "internal/kafkagroups", "internal/oidc", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/console", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/lag/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }
@@ -51,7 +51,7 @@ func (p pkg) allImports() []string { return slices.Concat(p.Imports, p.TestImpor
 // list asks the go command, with the build tags of all tests so that no file is left out.
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Standard,Imports,TestImports,XTestImports,Module", "-tags=faults,cluster,kafka,zookeeper"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Standard,Imports,TestImports,XTestImports,Module", "-tags=console,faults,cluster,kafka,zookeeper"}, args...)...)
 	cmd.Dir = filepath.Join("..", "..")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

@@ -23,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/notify"
 	"github.com/skeinmq/skein/internal/lag/web"
+	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/wait"
 	"golang.org/x/sync/errgroup"
 )
@@ -108,14 +109,19 @@ func shortest(notifiers map[string]*Notify) (every time.Duration) {
 	return every
 }
 
-// open makes the server.
+// open creates the server for the API, the metrics and the console.
 func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	views := map[string]web.Cluster{}
+	pages := console.Config{
+		Lag:    map[string]console.LagSource{},
+		Health: func(cluster string) lag.Health { return m.clusters[cluster].state.Report().Health },
+	}
 	var states []web.Watched
 	for name, c := range m.clusters {
 		views[name] = web.Local{State: c.state}
+		pages.Lag[name] = views[name]
 		states = append(states, c.state)
 	}
 	registry.MustRegister(web.NewCollector(states...))
@@ -132,7 +138,7 @@ func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error
 		Metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: 4}),
 	})
 	var err error
-	handler := httpd.Origins(strings.Fields(m.settings.AllowOrigin)).Protect(api.Handler())
+	handler := console.Mount(pages, httpd.Origins(strings.Fields(m.settings.AllowOrigin)).Protect(api.Handler()))
 	m.server, err = httpd.New(httpd.Config{Name: "monitor", Addr: m.settings.Listen, Handler: handler, Wrap: wrap, Logger: m.log, Registerer: registry})
 	return err
 }

@@ -45,13 +45,22 @@ func (f Forwarder) Logs(ctx context.Context, o topology.Ordinal) (logs []topolog
 // maxPage bounds the page of another broker, in bytes.
 const maxPage = 16 << 20
 
-func (f Forwarder) logsPage(ctx context.Context, o topology.Ordinal, after string) (page topology.Holdings, _ error) {
+func (f Forwarder) logsPage(ctx context.Context, o topology.Ordinal, after string) (topology.Holdings, error) {
 	q := url.Values{"limit": {strconv.Itoa(maxHoldings)}}
 	if after != "" {
 		q.Set("after", after)
 	}
 	target := url.URL{Path: fmt.Sprintf("/v1/brokers/%d/logs", o), RawQuery: q.Encode()}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
+	return getFromPeer[topology.Holdings](ctx, f, o, target.String())
+}
+
+// Survey returns another broker's status and its view of the ring.
+func (f Forwarder) Survey(ctx context.Context, o topology.Ordinal) (topology.Survey, error) {
+	return getFromPeer[topology.Survey](ctx, f, o, fmt.Sprintf("/v1/brokers/%d", o))
+}
+
+func getFromPeer[T any](ctx context.Context, f Forwarder, o topology.Ordinal, target string) (page T, _ error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
 		return page, err
 	}

@@ -1,0 +1,141 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+type clusterPage struct {
+	charts *history
+	meter  *rateMeter
+}
+
+type clusterView struct {
+	Info       core.ClusterInfo
+	Health     badge
+	Brokers    []*brokerRow
+	Ranges     []rangeRow
+	RangePage  list[rangeRow]
+	Zones      []string
+	Ready      int
+	Stored     int64
+	ReplicaLag int64
+	Rate       *rate // nil until the second view
+	Chart      *chart
+}
+
+type brokerRow struct {
+	topology.BrokerStatus
+	Rate       *rate
+	Share      float64 // percent of the ring that it leads
+	ReplicaLag int64
+	DiskUsed   int64
+}
+
+type rangeRow struct {
+	topology.RangeStatus
+	Arc       arc
+	Health    badge
+	Zone      string // of the leader
+	ZoneIndex int
+}
+
+func (p clusterPage) show(r *request) (any, error) {
+	info, err := r.Broker.Metadata.DescribeCluster(r.ctx, r.Caller)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	v := &clusterView{Info: info, Health: badge{"Healthy", "ok"}}
+	rates := p.meter.observe(now, info.Brokers)
+	for _, b := range info.Brokers {
+		v.addBroker(&brokerRow{BrokerStatus: b, Rate: rates[b.Ordinal]})
+	}
+	for _, status := range info.Ranges {
+		v.addRange(status)
+	}
+	v.RangePage = paginate(r, v.Ranges)
+	if v.Rate != nil {
+		v.Chart = newChart(p.charts.extend(seriesKey{}, now, point{now.UnixMilli(), v.Rate.Records}))
+	}
+	return v, nil
+}
+
+func (v *clusterView) addBroker(b *brokerRow) {
+	v.Brokers = append(v.Brokers, b)
+	if b.Ready {
+		v.Ready++
+	}
+	if !b.Ready || len(b.Troubles) > 0 {
+		v.Health = badge{"Degraded", "warn"}
+	}
+	if b.Zone != "" && !slices.Contains(v.Zones, b.Zone) {
+		v.Zones = append(v.Zones, b.Zone)
+	}
+	if u := b.Usage; u != nil {
+		v.Stored += u.StoredBytes
+		b.DiskUsed = u.DiskBytes - u.FreeBytes
+	}
+	if b.Rate != nil {
+		v.Rate = cmp.Or(v.Rate, &rate{})
+		v.Rate.Records += b.Rate.Records
+		v.Rate.Bytes += b.Rate.Bytes
+	}
+}
+
+// broker returns a blank row for a broker that has left the cluster.
+func (v *clusterView) broker(o topology.Ordinal) *brokerRow {
+	if i := slices.IndexFunc(v.Brokers, func(b *brokerRow) bool { return b.Ordinal == o }); i >= 0 {
+		return v.Brokers[i]
+	}
+	return &brokerRow{}
+}
+
+func (v *clusterView) addRange(s topology.RangeStatus) {
+	leader, health := v.broker(s.Generation.Leader), rangeHealth(s)
+	from, to := turns(s.Generation.Range)
+	leader.Share += 100 * (to - from)
+	for _, replica := range s.Replicas {
+		behind := replica.LagRecords + max(replica.Missing, 0)
+		v.broker(replica.Ordinal).ReplicaLag += behind
+		v.ReplicaLag += behind
+	}
+	if health.Tone == "bad" || health.Tone == "warn" && v.Health.Tone == "ok" {
+		v.Health = health
+	}
+	v.Ranges = append(v.Ranges, rangeRow{s, arcOf(s.Generation.Range), health, leader.Zone, slices.Index(v.Zones, leader.Zone)})
+}
+
+func rangeHealth(s topology.RangeStatus) badge {
+	connected, inSync := 0, 0
+	for _, replica := range s.Replicas {
+		if replica.Connected {
+			connected++
+			if replica.InStep && replica.Missing <= 0 {
+				inSync++
+			}
+		}
+	}
+	switch {
+	case s.State == topology.RangeBetween:
+		return badge{"Changing leader", "warn"}
+	case s.State == topology.RangeWaiting || connected <= len(s.Replicas)/2:
+		return badge{"Unavailable", "bad"}
+	case inSync < len(s.Replicas):
+		return badge{"Under-replicated", "warn"}
+	}
+	return badge{"In sync", "ok"}
+}
+
+func showGenerations(r *request) (any, error) {
+	all, err := r.Broker.Metadata.Generations(r.ctx, r.Caller, nil)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(all, func(a, b topology.Generation) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
+	return paginate(r, all), nil
+}

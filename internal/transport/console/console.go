@@ -1,0 +1,167 @@
+// Package console serves the web console at /ui/.
+//
+// Pages are rendered on the server from the access-checked core interfaces, so they have exactly the
+// caller's permissions. The package runs nothing in the background: an open page refreshes itself.
+// Names travel in the query, because browsers rewrite path segments such as "..".
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/guard"
+)
+
+const (
+	requestTimeout = 20 * time.Second
+	maxFormBytes   = 256 << 10
+
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+
+// Config configures the console.
+type Config struct {
+	// Broker and Peers are nil in the lag monitor, which serves only the lag pages.
+	Broker *core.Broker
+	Peers  Peers
+	// Lag holds the monitored clusters by name. A broker has at most its own.
+	Lag map[string]LagSource
+	// Health reports the lag monitor's connection to a cluster in Lag. It is nil in a broker.
+	Health func(cluster string) lag.Health
+	// Guard is nil if authentication is off. Otherwise Sessions is required.
+	Guard    *guard.Guard
+	Sessions Sessions
+	// Origins, unless empty, must include the console's own origin for it to make changes.
+	Origins httpd.Origins
+}
+
+// page is one URL of the console.
+type page struct {
+	path, template, title string
+	// show returns the template's data. With an error, data that is not nil is still rendered.
+	show func(*request) (any, error)
+	// submit handles a POST and returns the next URL. After an error the page is shown again.
+	submit func(*request) (string, error)
+}
+
+func (c *Config) pages() []page {
+	charts := &history{}
+	lagPages := []page{
+		{"/ui/groups", "groups", "Consumer groups", showGroups, nil},
+		{"/ui/group", "group", "Lag", groupPage{charts}.show, nil},
+	}
+	if c.Broker == nil {
+		return lagPages
+	}
+	pages := append(lagPages, []page{
+		{"/ui/cluster", "cluster", "Cluster", clusterPage{charts, &rateMeter{}}.show, nil},
+		{"/ui/cluster/generations", "generations", "Generations", showGenerations, nil},
+		{"/ui/cluster/plan", "plan", "Plan a change", showPlan, nil},
+		{"/ui/topics", "topics", "Topics", showTopics, nil},
+		{"/ui/topics/new", "new-topic", "New topic", showNewTopic, createTopic},
+		{"/ui/topic", "records", "Records", showRecords, nil},
+		{"/ui/topic/value", "", "Download", downloadValue, nil},
+		{"/ui/topic/partitions", "partitions", "Partitions", showPartitions, nil},
+		{"/ui/topic/produce", "produce", "Produce", showProduce, produce},
+		{"/ui/topic/settings", "settings", "Settings", showSettings, updateTopic},
+		{"/ui/topic/delete", "settings", "Settings", showSettings, deleteTopic},
+		{"/ui/group/members", "members", "Members", showMembers, nil},
+		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
+		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
+		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
+	}...)
+	if c.Guard != nil {
+		pages = append(pages,
+			page{signInPath, signInTemplate, "Sign in", showSignIn, signIn},
+			page{"/ui/sign-out", signInTemplate, "Sign out", showSignIn, signOut})
+	}
+	return pages
+}
+
+// Mount serves the console in front of api, which receives all other requests.
+func Mount(cfg Config, api http.Handler) http.Handler {
+	router := httpd.NewRouter()
+	router.HandleFunc("GET /ui/static/{file}", func(w http.ResponseWriter, r *http.Request) {
+		http.ServeFileFS(w, r, files, "static/"+r.PathValue("file"))
+	})
+	router.Handle("GET /ui", cfg.handler(page{title: "Console", show: showHome}))
+	router.Handle("GET /ui/{unknown...}", cfg.handler(page{title: "Not found", show: showNotFound}))
+	for _, p := range cfg.pages() {
+		router.Handle("GET "+p.path, cfg.handler(p))
+		if p.submit != nil {
+			router.Handle("POST "+p.path, cfg.handler(p))
+		}
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.Path; {
+		case path == "/ui" || strings.HasPrefix(path, "/ui/"):
+			h := w.Header()
+			h.Set("Content-Security-Policy", contentSecurityPolicy)
+			h.Set("X-Content-Type-Options", "nosniff")
+			h.Set("Referrer-Policy", "same-origin")
+			h.Set("Cache-Control", "no-store")
+			router.ServeHTTP(w, r)
+		case path == "/" && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html"):
+			http.Redirect(w, r, "/ui/", http.StatusFound)
+		default:
+			api.ServeHTTP(w, r)
+		}
+	})
+}
+
+func (c *Config) handler(p page) http.HandlerFunc {
+	return func(w http.ResponseWriter, in *http.Request) {
+		ctx, cancel := context.WithTimeout(in.Context(), requestTimeout)
+		defer cancel()
+		r := &request{Config: c, ctx: ctx, w: w, in: in, Caller: httpd.CallerOf(in)}
+		data, err := p.run(r)
+		if errors.Is(err, topology.ErrUnauthenticated) && c.Guard != nil && p.template != signInTemplate {
+			data, err = redirect(link(signInPath, "next", in.URL.RequestURI())), nil
+		}
+		p.respond(r, data, err)
+	}
+}
+
+func (p page) run(r *request) (any, error) {
+	if err := r.readForm(); err != nil {
+		return nil, err
+	}
+	if r.Guard != nil && p.template != signInTemplate {
+		if err := authenticate(r); err != nil {
+			return nil, err
+		}
+	}
+	if r.in.Method != http.MethodPost {
+		return p.show(r)
+	}
+	next, err := p.submit(r)
+	if err == nil {
+		return redirect(next), nil
+	}
+	if question, ok := errors.AsType[*confirmation](err); ok {
+		return question, nil
+	}
+	data, _ := p.show(r) // the failed change is the error to report
+	return data, err
+}
+
+func showHome(r *request) (any, error) {
+	switch {
+	case r.Broker == nil:
+		return redirect("/ui/groups"), nil
+	case r.Can(core.OpDescribe, core.ResourceCluster):
+		return redirect("/ui/cluster"), nil
+	}
+	return redirect("/ui/topics"), nil
+}
+
+func showNotFound(*request) (any, error) { return nil, fmt.Errorf("page %w", topology.ErrNotFound) }

@@ -1,0 +1,153 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// dlqPrefix starts the headers of a dead letter. As in "broker groups dlq", a redelivery is marked
+// by a later record in the same partition, whose sent-back header has the letter's offset.
+const dlqPrefix = "skein-dlq-"
+
+type deadLetter struct {
+	Origin                    topology.RedeliverRequest
+	Group, Reason, Deliveries string
+	topicID                   string // empty if an older broker wrote it
+	Redelivered               bool
+}
+
+func (l *deadLetter) OriginURL() string {
+	return recordURL(l.Origin.Topic, l.Origin.Partition, l.Origin.Offset)
+}
+
+func dlqHeader(rec *apiclient.Record, name string) string {
+	for _, h := range slices.Backward(rec.Headers) {
+		if h.Key == dlqPrefix+name {
+			return string(decoded(h.Value))
+		}
+	}
+	return ""
+}
+
+func parseDeadLetter(rec *apiclient.Record) *deadLetter {
+	p, badPartition := strconv.ParseInt(dlqHeader(rec, "partition"), 10, 32)
+	offset, badOffset := strconv.ParseInt(dlqHeader(rec, "offset"), 10, 64)
+	if badPartition != nil || badOffset != nil {
+		return nil
+	}
+	return &deadLetter{
+		Origin: topology.RedeliverRequest{Topic: dlqHeader(rec, "topic"), Partition: topology.Partition(p), Offset: topology.Offset(offset)},
+		Group:  dlqHeader(rec, "group"), Reason: dlqHeader(rec, "reason"), Deliveries: dlqHeader(rec, "deliveries"),
+		topicID: dlqHeader(rec, "topic-id"),
+	}
+}
+
+// scanDeadLetters matches only the group's letters, because groups may share the topic.
+func scanDeadLetters(r *request) (*scanner, error) {
+	settings, err := r.Broker.GroupAdmin.GroupSettings(r.ctx, r.Caller, r.Get("group"))
+	if err != nil {
+		return nil, err
+	}
+	s, err := newScanner(r, settings.DeadLetterTopic)
+	s.match = func(rec *apiclient.Record) bool {
+		l := parseDeadLetter(rec)
+		return l != nil && l.Group == r.Get("group")
+	}
+	return s, err
+}
+
+func showDeadLetters(r *request) (any, error) {
+	if g, err := describeGroup(r); err == nil && g.Kafka != nil {
+		return recordsView{}, nil
+	}
+	s, err := scanDeadLetters(r)
+	if errors.Is(err, topology.ErrUnknownTopic) { // the first letter creates it
+		return recordsView{}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	v, err := browse(s, "newest")
+	if err != nil {
+		return v, err
+	}
+	return v, findRedelivered(s, v.Rows)
+}
+
+// findRedelivered looks for the marks that follow letters, as far as the scan budget allows.
+func findRedelivered(s *scanner, letters []record) error {
+	partitions := map[topology.Partition]map[topology.Offset]*deadLetter{}
+	for _, l := range letters {
+		if partitions[l.Partition] == nil {
+			partitions[l.Partition] = map[topology.Offset]*deadLetter{}
+		}
+		partitions[l.Partition][l.Offset] = l.Letter
+	}
+	s.match = func(rec *apiclient.Record) bool { return dlqHeader(rec, "group") == s.r.Get("group") }
+	for p, byOffset := range partitions {
+		end, err := s.fetch(p, core.Start{Kind: core.FromEnd}, 1)
+		if err != nil {
+			return err
+		}
+		s.budget = scanBytes / len(partitions)
+		err = s.walk(&span{p, slices.Sorted(maps.Keys(byOffset))[0], end.HighWatermark}, func(rec *apiclient.Record) bool {
+			offset, err := strconv.ParseInt(dlqHeader(rec, "sent-back"), 10, 64)
+			if l := byOffset[topology.Offset(offset)]; err == nil && l != nil {
+				l.Redelivered = true
+			}
+			return true
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// redeliver marks the letter last, so a failure can duplicate it but not lose it.
+func redeliver(r *request) (string, error) {
+	s, err := scanDeadLetters(r)
+	if err != nil {
+		return "", err
+	}
+	p, rec, err := s.selected()
+	if err != nil {
+		return "", err
+	}
+	if !s.match(rec) {
+		return "", core.Invalid("offset %d: not a dead letter of this group", rec.Offset)
+	}
+	l := parseDeadLetter(rec)
+	origin, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, l.Origin.Topic)
+	if err != nil {
+		return "", err
+	}
+	if l.topicID != "" && l.topicID != origin.ID.String() {
+		return "", core.ErrTopicChanged
+	}
+	effect := fmt.Sprintf("The group will receive offset %d of %s/%d again.", l.Origin.Offset, origin.Name, l.Origin.Partition)
+	if err := r.confirm("Redeliver record", effect); err != nil {
+		return "", err
+	}
+	if err := r.Broker.GroupAdmin.Redeliver(r.ctx, r.Caller, l.Group, l.Origin); err != nil {
+		return "", err
+	}
+	mark := recordbatch.Record{Timestamp: core.NoTimestamp, Headers: []recordbatch.RecordHeader{
+		{Key: dlqPrefix + "group", Value: []byte(l.Group)},
+		{Key: dlqPrefix + "sent-back", Value: strconv.AppendInt(nil, rec.Offset, 10)},
+	}}
+	_, err = r.Broker.Appender.Append(r.ctx, r.Caller, &core.AppendRequest{
+		Topic: s.topic.Name, TopicID: s.topic.ID, Partition: p, HasPartition: true, Records: core.Records{mark},
+	})
+	if err != nil {
+		return "", fmt.Errorf("the record will be redelivered, but its dead letter could not be marked: %w", err)
+	}
+	return r.With("done", "redelivered"), nil
+}

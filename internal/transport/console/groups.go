@@ -1,0 +1,117 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// LagSource reports the groups of one cluster. Group omits the topics that the caller in ctx may not
+// describe, but does not check access to the group itself.
+type LagSource interface {
+	Groups(ctx context.Context) []string
+	Group(ctx context.Context, group string) (lag.GroupStatus, bool)
+}
+
+// Clusters returns the names of the monitored clusters.
+func (r *request) Clusters() []string { return slices.Sorted(maps.Keys(r.Lag)) }
+
+// Cluster returns the name of the selected cluster, by default the first.
+func (r *request) Cluster() string { return cmp.Or(r.Get("cluster"), cmp.Or(r.Clusters()...)) }
+
+// Outage reports whether the lag monitor lacks current data on the selected cluster.
+func (r *request) Outage() bool {
+	if r.Health == nil {
+		return false
+	}
+	h := r.Health(r.Cluster())
+	return !h.Up || !h.Ready
+}
+
+// lagOf returns a group's lag, with the status of its worst partition. The status is lag.NotFound if
+// the group is not monitored.
+func lagOf(r *request, group string) (g lag.GroupStatus) {
+	if source := r.Lag[r.Cluster()]; source != nil {
+		g, _ = source.Group(r.ctx, group)
+	}
+	for _, p := range g.Partitions {
+		g.Status = max(g.Status, p.Status)
+	}
+	return g
+}
+
+type groupRow struct {
+	topology.GroupSummary
+	Verdict lag.GroupStatus
+}
+
+func showGroups(r *request) (any, error) {
+	all, err := listGroups(r)
+	if err != nil {
+		return nil, err
+	}
+	var rows []groupRow
+	for _, g := range all {
+		if r.matches(g.Name) || r.matches(g.Topics...) {
+			rows = append(rows, groupRow{GroupSummary: g})
+		}
+	}
+	if r.Get("sort") == "lag" {
+		slices.SortStableFunc(rows, func(a, b groupRow) int { return cmp.Compare(b.Lag, a.Lag) })
+	}
+	l := paginate(r, rows)
+	l.fill(func(row *groupRow) { row.Verdict = lagOf(r, row.Name) })
+	return l, nil
+}
+
+func listGroups(r *request) (all []topology.GroupSummary, _ error) {
+	if r.Broker != nil {
+		return r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller)
+	}
+	source := r.Lag[r.Cluster()]
+	if source == nil {
+		return nil, fmt.Errorf("cluster %.100q %w", r.Cluster(), topology.ErrNotFound)
+	}
+	for _, name := range source.Groups(r.ctx) {
+		g, _ := source.Group(r.ctx, name)
+		var topics []string
+		for _, p := range g.Partitions {
+			topics = append(topics, p.Topic)
+		}
+		all = append(all, topology.GroupSummary{Name: name, Members: g.Members, Lag: g.Lag, Topics: slices.Compact(topics)})
+	}
+	return all, nil
+}
+
+func describeGroup(r *request) (topology.GroupDetail, error) {
+	return r.Broker.GroupAdmin.DescribeGroup(r.ctx, r.Caller, r.Get("group"))
+}
+
+func showMembers(r *request) (any, error) {
+	g, err := describeGroup(r)
+	if err != nil {
+		return nil, err
+	}
+	assigned := map[string][]topology.GroupPartition{}
+	for _, p := range g.Partitions {
+		assigned[p.Owner] = append(assigned[p.Owner], p)
+	}
+	return struct {
+		List     list[topology.GroupMember]
+		Assigned map[string][]topology.GroupPartition
+		Kafka    *topology.KafkaGroupInfo
+	}{paginate(r, g.Members), assigned, g.Kafka}, nil
+}
+
+func deleteGroup(r *request) (string, error) {
+	name := r.Get("group")
+	if err := r.confirm("Delete group", "The committed offsets of "+name+" will be deleted. This cannot be undone."); err != nil {
+		return "", err
+	}
+	return "/ui/groups?done=deleted", r.Broker.GroupAdmin.DeleteGroup(r.ctx, r.Caller, name)
+}

@@ -1,0 +1,47 @@
+package console
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+const pageSize = 50
+
+// list is one page of a table.
+type list[T any] struct {
+	Rows               []T
+	First, Last, Total int    // row numbers, from 1
+	Previous, Next     string // URLs, or empty
+}
+
+// paginate selects the requested page, or the nearest one if the list has shrunk.
+func paginate[T any](r *request, rows []T) list[T] {
+	n, _ := strconv.Atoi(r.Get("page"))
+	n = max(1, min(n, (len(rows)+pageSize-1)/pageSize))
+	from, to := (n-1)*pageSize, min(n*pageSize, len(rows))
+	l := list[T]{Rows: rows[from:to], First: from + 1, Last: to, Total: len(rows)}
+	if from > 0 {
+		l.Previous = r.With("page", n-1)
+	}
+	if to < len(rows) {
+		l.Next = r.With("page", n+1)
+	}
+	return l
+}
+
+// matches reports whether any name contains the search text, ignoring case.
+func (r *request) matches(names ...string) bool {
+	text := strings.ToLower(strings.TrimSpace(r.Get("q")))
+	return slices.ContainsFunc(names, func(name string) bool { return strings.Contains(strings.ToLower(name), text) })
+}
+
+// fill loads the details of the page's rows concurrently, so a slow peer delays it only once.
+func (l list[T]) fill(load func(*T)) {
+	var wg sync.WaitGroup
+	for i := range l.Rows {
+		wg.Go(func() { load(&l.Rows[i]) })
+	}
+	wg.Wait()
+}

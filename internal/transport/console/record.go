@@ -1,0 +1,119 @@
+package console
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Limits on what a page shows of one record.
+const (
+	maxValueBytes = 16 << 10
+	maxFieldBytes = 1 << 10 // a key, a header value or a binary value
+	maxHeaders    = 64
+)
+
+// record is a record prepared for display.
+type record struct {
+	Topic       string
+	Partition   topology.Partition
+	Offset      topology.Offset
+	Timestamp   int64
+	Key, Value  content
+	Headers     []header
+	MoreHeaders int
+	Letter      *deadLetter // nil for an ordinary record
+}
+
+type header struct {
+	Name  string
+	Value content
+}
+
+func (r record) URL() string { return recordURL(r.Topic, r.Partition, r.Offset) }
+
+func recordURL(topic string, p topology.Partition, offset topology.Offset) string {
+	return link("/ui/topic", "topic", topic, "partition", p, "from", "offset", "offset", offset)
+}
+
+func newRecord(topic string, p topology.Partition, rec *apiclient.Record) record {
+	r := record{
+		Topic: topic, Partition: p, Offset: topology.Offset(rec.Offset), Timestamp: rec.Timestamp,
+		Key: newContent(decoded(rec.Key), maxFieldBytes), Value: newContent(valueOf(rec), maxValueBytes),
+		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(rec),
+	}
+	for _, h := range rec.Headers[:len(rec.Headers)-r.MoreHeaders] {
+		r.Headers = append(r.Headers, header{h.Key, newContent(decoded(h.Value), maxFieldBytes)})
+	}
+	return r
+}
+
+// decoded and valueOf cannot fail, because a broker encoded the record.
+func decoded(v apiclient.Value) []byte {
+	b, _ := v.Bytes()
+	return b
+}
+
+func valueOf(rec *apiclient.Record) []byte {
+	b, _ := rec.Bytes()
+	return b
+}
+
+// content is the start of a key or value.
+type content struct {
+	Kind string // null, binary, JSON or text
+	Size int64
+	head []byte
+}
+
+func newContent(b []byte, limit int) content {
+	kind := "text"
+	switch {
+	case b == nil:
+		kind = "null"
+	case !utf8.Valid(b) || bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }):
+		kind, limit = "binary", maxFieldBytes
+	case json.Valid(b):
+		kind = "JSON"
+	}
+	return content{kind, int64(len(b)), bytes.Clone(b[:min(len(b), limit)])}
+}
+
+func (c content) Truncated() bool { return int64(len(c.head)) < c.Size }
+
+// String returns the text, or hexadecimal for binary content.
+func (c content) String() string {
+	text := strings.ToValidUTF8(string(c.head), "")
+	switch c.Kind {
+	case "null":
+		return "null"
+	case "binary":
+		text = fmt.Sprintf("% x", c.head)
+	}
+	if c.Truncated() {
+		text += "…"
+	}
+	return text
+}
+
+// Formatted returns indented JSON, a hex dump or the text.
+func (c content) Formatted() string {
+	if c.Kind == "binary" {
+		return hex.Dump(c.head)
+	}
+	// Indentation is quadratic in the nesting depth, which the number of brackets bounds.
+	const maxBrackets = 500
+	var out bytes.Buffer
+	brackets := bytes.Count(c.head, []byte("[")) + bytes.Count(c.head, []byte("{"))
+	if brackets <= maxBrackets && json.Indent(&out, c.head, "", "  ") == nil && out.Len() <= 4*maxValueBytes {
+		return out.String()
+	}
+	return c.String()
+}

@@ -1,0 +1,102 @@
+package console
+
+import (
+	"embed"
+	"errors"
+	"html/template"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+//go:embed templates static
+var files embed.FS
+
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
+		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
+		"list": func(items ...any) []any { return items },
+	}).ParseFS(files, "templates/*.html"))
+})
+
+// Results of a page that are not rendered.
+type (
+	redirect string
+	download []byte
+)
+
+// notices are selected by the "done" parameter, so that a link cannot supply its own text.
+var notices = map[string]string{
+	"created":     "Topic created.",
+	"saved":       "Settings saved.",
+	"deleted":     "Deleted.",
+	"produced":    "Record produced.",
+	"moved":       "Offsets moved.",
+	"redelivered": "Record scheduled for redelivery.",
+}
+
+// view is the root value of every template.
+type view struct {
+	*request
+	Page    string // the template's name
+	Section string // the path segment after /ui/
+	Title   string
+	Notice  string
+	Err     error
+	Data    any
+}
+
+func (p page) respond(r *request, data any, err error) {
+	section, _, _ := strings.Cut(strings.TrimPrefix(p.path, "/ui/"), "/")
+	v := view{r, p.template, section, p.title, notices[r.Get("done")], err, data}
+	body := p.template
+	switch data := data.(type) {
+	case redirect:
+		http.Redirect(r.w, r.in, string(data), http.StatusSeeOther)
+		return
+	case download:
+		r.w.Header().Set("Content-Disposition", `attachment; filename="value.bin"`)
+		httpd.WriteText(r.w, http.StatusOK, "application/octet-stream", string(data))
+		return
+	case *confirmation:
+		body = "confirm"
+	case nil:
+		body = "unavailable"
+	}
+	var out strings.Builder
+	for _, name := range []string{"header", body, "footer"} {
+		if err := templates().ExecuteTemplate(&out, name, v); err != nil {
+			httpd.RefuseError(r.w, err)
+			return
+		}
+	}
+	httpd.WriteText(r.w, statusOf(err), "text/html; charset=utf-8", out.String())
+}
+
+func statusOf(err error) int {
+	is := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	}
+	switch {
+	case err == nil:
+		return http.StatusOK
+	case is(topology.ErrOutcomeUnknown):
+		return http.StatusGatewayTimeout
+	case is(topology.ErrUnauthenticated, topology.ErrForbidden):
+		return http.StatusForbidden
+	case is(topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrNotFound, topology.ErrGone):
+		return http.StatusNotFound
+	case is(topology.ErrInvalid, topology.ErrTooLarge):
+		return http.StatusBadRequest
+	case is(topology.ErrConflict):
+		return http.StatusConflict
+	case is(topology.ErrBusy):
+		return http.StatusTooManyRequests
+	}
+	return http.StatusServiceUnavailable
+}

@@ -1,0 +1,127 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// request is one page request. Templates use its exported fields and methods.
+type request struct {
+	*Config
+	Caller core.Caller
+	Form   url.Values // the query and the body
+
+	ctx context.Context
+	w   http.ResponseWriter
+	in  *http.Request
+}
+
+func (r *request) readForm() error {
+	if err := r.checkOrigin(); err != nil {
+		return err
+	}
+	r.in.Body = http.MaxBytesReader(r.w, r.in.Body, maxFormBytes)
+	err := r.in.ParseForm()
+	r.Form = r.in.Form
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return fmt.Errorf("the form exceeds %s: %w", units.FormatSize(maxFormBytes), topology.ErrTooLarge)
+	} else if err != nil {
+		return core.Invalid("form: %v", err)
+	}
+	return nil
+}
+
+// checkOrigin rejects changes from other sites. As in the API, a list of origins also stops a page
+// that rebinds its DNS name to the broker.
+func (r *request) checkOrigin() error {
+	if err := new(http.CrossOriginProtection).Check(r.in); err != nil {
+		return fmt.Errorf("%w: %w", topology.ErrForbidden, err)
+	}
+	origin := r.in.Header.Get("Origin")
+	listed := slices.ContainsFunc(r.Origins, func(o string) bool { return o == "*" || strings.EqualFold(o, origin) })
+	if r.in.Method == http.MethodPost && origin != "" && len(r.Origins) > 0 && !listed {
+		return fmt.Errorf("%w: add %.200q to SKEIN_ALLOWED_ORIGINS", topology.ErrForbidden, origin)
+	}
+	return nil
+}
+
+// Get returns a form value.
+func (r *request) Get(name string) string { return r.Form.Get(name) }
+
+// number parses a form value that must not be negative.
+func (r *request) number(name string, bits int) (int64, error) {
+	n, err := strconv.ParseInt(strings.TrimSpace(r.Get(name)), 10, bits)
+	if err != nil || n < 0 {
+		return 0, core.Invalid("%s %.40q: must be a whole number, 0 or greater", name, r.Get(name))
+	}
+	return n, nil
+}
+
+// partition returns the selected partition, or nil.
+func (r *request) partition() (*topology.Partition, error) {
+	if r.Get("partition") == "" {
+		return nil, nil
+	}
+	n, err := r.number("partition", 32)
+	return new(topology.Partition(n)), err
+}
+
+func (r *request) time() (time.Time, error) {
+	t, err := units.ParseTimeOrAgo(r.Get("time"), time.UTC, time.Now())
+	if err != nil {
+		return t, core.Invalid("time: %v", err)
+	}
+	return t, nil
+}
+
+// Can reports whether to offer an operation on the page's topic or group, or on the cluster. The
+// core interfaces enforce the permission.
+func (r *request) Can(op core.Operation, resource core.ResourceType) bool {
+	name := ""
+	if resource != core.ResourceCluster {
+		name = r.Get(string(resource))
+	}
+	return r.Guard == nil || r.Guard.Authorizer.Permits(r.Caller, op, resource, name)
+}
+
+// With returns the page's URL with some parameters replaced.
+func (r *request) With(pairs ...any) string {
+	q := r.in.URL.Query()
+	q.Del("done")
+	return withQuery(r.in.URL.Path, q, pairs)
+}
+
+// link returns a URL from alternating parameter names and values. It omits empty values.
+func link(path string, pairs ...any) string { return withQuery(path, url.Values{}, pairs) }
+
+func withQuery(path string, q url.Values, pairs []any) string {
+	for pair := range slices.Chunk(pairs, 2) {
+		q.Set(fmt.Sprint(pair[0]), fmt.Sprint(pair[1]))
+	}
+	maps.DeleteFunc(q, func(_ string, values []string) bool { return values[0] == "" })
+	return (&url.URL{Path: path, RawQuery: q.Encode()}).String()
+}
+
+// confirmation interrupts a change with a page that submits the same form again.
+type confirmation struct{ Action, Effect string }
+
+func (c *confirmation) Error() string { return c.Action + " needs confirmation" }
+
+func (r *request) confirm(action, effect string) error {
+	if r.in.PostForm.Has("confirmed") {
+		return nil
+	}
+	return &confirmation{action, effect}
+}

@@ -1,0 +1,86 @@
+package console
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+type seekView struct {
+	Topics   []string
+	Members  int
+	Kafka    bool
+	Time     string // absolute, so that the seek uses the time of its preview
+	Warnings []string
+	Changes  list[seekRow]
+}
+
+type seekRow struct{ topology.PositionChange }
+
+func (c seekRow) Effect() badge {
+	switch {
+	case c.From == nil:
+		return badge{"First offset", ""}
+	case c.To < *c.From:
+		return badge{"Replays " + formatCount(*c.From-c.To), "warn"}
+	case c.To > *c.From:
+		return badge{"Skips " + formatCount(c.To-*c.From), "bad"}
+	}
+	return badge{"Unchanged", ""}
+}
+
+func readSeek(r *request) (req topology.SeekRequest, err error) {
+	req = topology.SeekRequest{Topic: r.Get("topic"), To: r.Get("to"), Force: r.in.PostForm.Has("force")}
+	if req.Partition, err = r.partition(); err != nil {
+		return req, err
+	}
+	switch req.To {
+	case topology.SeekOffset:
+		n, err := r.number("offset", 64)
+		req.Offset = new(topology.Offset(n))
+		return req, err
+	case topology.SeekTime:
+		t, err := r.time()
+		req.Time = t.UTC().Format(time.RFC3339Nano)
+		return req, err
+	}
+	return req, nil
+}
+
+func showSeek(r *request) (any, error) {
+	g, err := describeGroup(r)
+	if err != nil {
+		return nil, err
+	}
+	topics := map[string]bool{}
+	for _, p := range g.Partitions {
+		topics[p.Topic] = true
+	}
+	v := seekView{Topics: slices.Sorted(maps.Keys(topics)), Members: len(g.Members), Kafka: g.Kafka != nil}
+	if r.Get("to") == "" {
+		return v, nil
+	}
+	req, err := readSeek(r)
+	if err != nil {
+		return v, err
+	}
+	req.DryRun, req.Force = true, true
+	changes, err := r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, g.Name, req)
+	rows := make([]seekRow, len(changes))
+	for i, c := range changes {
+		rows[i] = seekRow{c}
+	}
+	v.Time, v.Warnings, v.Changes = req.Time, req.Warnings(changes), paginate(r, rows)
+	return v, err
+}
+
+// seek needs no confirmation page, because only the preview has its form.
+func seek(r *request) (string, error) {
+	req, err := readSeek(r)
+	if err == nil {
+		_, err = r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, r.Get("group"), req)
+	}
+	return link("/ui/group", "group", r.Get("group"), "done", "moved"), err
+}

@@ -1,0 +1,114 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/guard"
+)
+
+const (
+	signInPath     = "/ui/sign-in"
+	signInTemplate = "sign-in" // its pages need no credentials
+	sessionCookie  = "skein_console"
+	maxTokenBytes  = 4000 // browsers drop larger cookies
+)
+
+// Sessions exchanges a verified password for a token that every broker accepts.
+type Sessions interface {
+	OpenSession(ctx context.Context, user string) (secret string, _ error)
+	// CloseSession revokes a token from OpenSession, and ignores any other.
+	CloseSession(ctx context.Context, secret string) error
+}
+
+// authenticate identifies the caller by the session cookie, an Authorization header from an
+// authenticating proxy, or a client certificate, in that order.
+func authenticate(r *request) (err error) {
+	cr := core.Credentials{Certificate: httpd.ConnOf(r.ctx).Certificate(), Token: sessionOf(r)}
+	if cr.Token == "" {
+		if cr, err = guard.ParseAuthorization(cr, r.in.Header.Get("Authorization")); err != nil {
+			return err
+		}
+	}
+	err = admit(r, cr)
+	if errors.Is(err, topology.ErrUnauthenticated) && sessionOf(r) != "" {
+		setSession(r, "")
+	}
+	return err
+}
+
+func admit(r *request, cr core.Credentials) error {
+	cr.RemoteAddr = r.in.RemoteAddr
+	caller, err := r.Guard.Admit(r.ctx, r.Caller, cr, guard.Authenticated, "")
+	if err == nil {
+		r.Caller, r.ctx = caller, core.WithCaller(r.ctx, caller)
+	}
+	return err
+}
+
+func sessionOf(r *request) string {
+	if c, err := r.in.Cookie(sessionCookie); err == nil {
+		return c.Value
+	}
+	return ""
+}
+
+// setSession sets the cookie, or deletes it if secret is empty.
+func setSession(r *request, secret string) {
+	c := &http.Cookie{
+		Name: sessionCookie, Value: secret, Path: "/ui", HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		// The origin has the browser's scheme even if a load balancer terminates TLS.
+		Secure: strings.HasPrefix(r.in.Header.Get("Origin"), "https://"),
+	}
+	if secret == "" {
+		c.MaxAge = -1
+	}
+	http.SetCookie(r.w, c)
+}
+
+func showSignIn(*request) (any, error) { return struct{}{}, nil }
+
+func signIn(r *request) (string, error) {
+	form := r.in.PostForm
+	cr := core.Credentials{Token: strings.TrimSpace(form.Get("token"))}
+	switch {
+	case len(cr.Token) > maxTokenBytes:
+		return "", core.Invalid("token: must be at most %d bytes to fit in a cookie", maxTokenBytes)
+	case cr.Token == "" && form.Get("user") == "":
+		return "", core.Invalid("sign-in: enter a user name and password, or a token")
+	case cr.Token == "":
+		cr.User, cr.Password = form.Get("user"), form.Get("password")
+	}
+	secret, err := cr.Token, admit(r, cr)
+	if err == nil && secret == "" {
+		secret, err = r.Sessions.OpenSession(r.ctx, cr.User)
+	}
+	if err != nil {
+		return "", err
+	}
+	setSession(r, secret)
+	return localURL(r.Get("next")), nil
+}
+
+// localURL returns next if it is a console page, so that a link cannot redirect to another site.
+func localURL(next string) string {
+	path, _, _ := strings.Cut(next, "?")
+	if !strings.HasPrefix(path, "/ui/") || strings.ContainsAny(path, `.\%`) {
+		return "/ui/"
+	}
+	return next
+}
+
+func signOut(r *request) (string, error) {
+	setSession(r, "")
+	if err := r.Sessions.CloseSession(r.ctx, sessionOf(r)); err != nil {
+		return "", fmt.Errorf("signed out of this browser, but cannot revoke the session: %w", err)
+	}
+	return signInPath, nil
+}

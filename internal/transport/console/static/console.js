@@ -1,0 +1,119 @@
+// Live updates, the theme switch and keyboard shortcuts. The server renders and escapes all content.
+"use strict";
+
+const MAX_TAIL_ROWS = 300;
+const REQUEST_TIMEOUT_MS = 25_000;
+const root = document.documentElement;
+let paused = false;
+
+function toggleTheme() {
+  const preferred = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  root.dataset.theme = (root.dataset.theme || preferred) === "dark" ? "light" : "dark";
+  localStorage.setItem("theme", root.dataset.theme);
+}
+
+/** Shows and submits only the fields that belong to the selected mode. */
+function applyMode() {
+  const mode = document.querySelector("[data-mode]");
+  if (!(mode instanceof HTMLSelectElement)) return;
+  for (const label of document.querySelectorAll("[data-for]")) {
+    const unused = label.getAttribute("data-for") !== mode.value;
+    label.toggleAttribute("hidden", unused);
+    label.querySelector("input")?.toggleAttribute("disabled", unused);
+  }
+}
+
+/**
+ * Updates a node in place, so that focus, selection and scroll positions survive.
+ * @param {ChildNode} node
+ * @param {ChildNode} fresh
+ */
+function patch(node, fresh) {
+  if (node.isEqualNode(fresh)) return;
+  if (node.childNodes.length !== fresh.childNodes.length || !node.cloneNode().isEqualNode(fresh.cloneNode())) {
+    node.replaceWith(fresh);
+    return;
+  }
+  [...fresh.childNodes].forEach((child, i) => patch(node.childNodes[i], child));
+}
+
+/**
+ * Reloads the live region. A region with a cursor in data-next is a tail, which gains rows instead.
+ * @param {HTMLElement} live
+ */
+async function refresh(live) {
+  const response = await fetch(live.dataset.next ?? location.href, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+  if (response.redirected) {
+    location.reload(); // the session has ended
+    return;
+  }
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  const fresh = page.getElementById("live");
+  if (!fresh) throw new Error(page.getElementById("error")?.textContent ?? `status ${response.status}`);
+  if (!live.dataset.next) {
+    patch(live, fresh);
+    return;
+  }
+  live.dataset.next = fresh.dataset.next;
+  live.prepend(...fresh.children);
+  [...live.children].slice(MAX_TAIL_ROWS).forEach((row) => row.remove());
+}
+
+/** @param {HTMLElement} warning */
+async function keepLive(warning) {
+  for (let live; (live = document.getElementById("live")); ) {
+    const delay = 1000 * Number(live.dataset.seconds);
+    await new Promise((resolve) => setTimeout(resolve, delay));
+    if (paused || document.hidden) continue;
+    try {
+      await refresh(live);
+      warning.hidden = true;
+    } catch (error) {
+      warning.textContent = `This page is out of date and keeps retrying. ${error}`;
+      warning.hidden = false;
+    }
+  }
+}
+
+/**
+ * Colors the names and scalars of a JSON value, using text nodes only.
+ * @param {Element} block
+ */
+function highlight(block) {
+  const parts = (block.textContent ?? "").split(/("(?:[^"\\]|\\.)*":?|[\w.+-]+)/);
+  block.replaceChildren(...parts.map((text, i) => {
+    if (i % 2 === 0) return text;
+    const className = text.endsWith(":") ? "json-name" : text.startsWith('"') ? "json-string" : "json-scalar";
+    return Object.assign(document.createElement("span"), { className, textContent: text });
+  }));
+}
+
+function highlightOpenRecords() {
+  document.querySelectorAll("[open] pre.kind-JSON:not(:has(span))").forEach(highlight);
+}
+
+document.addEventListener("toggle", highlightOpenRecords, true);
+document.addEventListener("change", applyMode);
+window.addEventListener("pageshow", applyMode); // going back restores the form's values
+
+document.addEventListener("keydown", (event) => {
+  const search = document.querySelector("[type=search]");
+  if (event.key === "/" && search instanceof HTMLElement && !document.activeElement?.matches("input, textarea")) {
+    event.preventDefault();
+    search.focus();
+  }
+});
+
+document.addEventListener("DOMContentLoaded", () => {
+  document.getElementById("theme")?.addEventListener("click", toggleTheme);
+  document.getElementById("pause")?.addEventListener("click", function () {
+    paused = !paused;
+    this.textContent = paused ? "Resume" : "Pause";
+  });
+  applyMode();
+  highlightOpenRecords();
+  const warning = document.getElementById("stale");
+  if (warning) keepLive(warning);
+});
+
+root.dataset.theme = localStorage.getItem("theme") ?? "";

@@ -1,0 +1,158 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// settingField is a topic setting in a form. An empty value selects the default.
+type settingField struct {
+	Name, Label, Hint string
+	Value, Default    string
+}
+
+func (f settingField) Choices() []string { return topology.SettingKeywords[f.Name] }
+
+var settingFields = []settingField{
+	{Name: "retentionMs", Label: "Retention time", Hint: "For example 12h, 7d or unlimited."},
+	{Name: "retentionBytes", Label: "Retention size", Hint: "Per partition, for example 10GiB."},
+	{Name: "cleanupPolicy", Label: "Cleanup policy", Hint: "Compaction keeps the last record of each key."},
+	{Name: "partitioner", Label: "Partitioner", Hint: "Fixed at creation. Kafka's Java client uses murmur2."},
+	{Name: "maxRecordBytes", Label: "Maximum record size", Hint: "Key, value and headers together."},
+	{Name: "timestampType", Label: "Timestamp type", Hint: "The producer's time or the broker's."},
+	{Name: "segmentBytes", Label: "Segment size", Hint: "A segment file rolls at this size."},
+	{Name: "segmentMs", Label: "Segment age", Hint: "A segment file rolls at this age."},
+	{Name: "deleteRetentionMs", Label: "Tombstone retention", Hint: "How long compaction keeps a deletion."},
+	{Name: "minCompactionLagMs", Label: "Minimum compaction lag", Hint: "Younger records are not compacted."},
+}
+
+// formatSetting returns a setting as parseSetting reads it, or "" if it is unset.
+func formatSetting(c topology.TopicConfig, name string) string {
+	var fields map[string]json.RawMessage
+	encoded, _ := json.Marshal(c) // numbers and strings always round-trip
+	_ = json.Unmarshal(encoded, &fields)
+	switch n, err := strconv.ParseInt(string(fields[name]), 10, 64); {
+	case err != nil:
+		return strings.Trim(string(fields[name]), `"`)
+	case n < 0:
+		return "unlimited"
+	case strings.HasSuffix(name, "Ms"):
+		return units.FormatDuration(time.Duration(n) * time.Millisecond)
+	default:
+		return units.FormatSize(n)
+	}
+}
+
+func parseSetting(name, text string) (any, error) {
+	switch {
+	case text == "":
+		return nil, nil
+	case topology.SettingKeywords[name] != nil:
+		return topology.ParseSettingKeyword(name, text)
+	case units.IsUnlimited(text):
+		return -1, nil
+	case strings.HasSuffix(name, "Ms"):
+		d, err := units.ParseDuration(text)
+		return d.Milliseconds(), err
+	}
+	return units.ParseSize(text)
+}
+
+// readPatch returns the differences between the form and t, and describes each in a line.
+func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes string, err error) {
+	values := map[string]any{}
+	for _, f := range settingFields {
+		old, text := formatSetting(t.Config, f.Name), strings.TrimSpace(r.Get(f.Name))
+		if !r.Form.Has(f.Name) || text == old {
+			continue
+		}
+		if values[f.Name], err = parseSetting(f.Name, text); err != nil {
+			return patch, "", core.Invalid("%s: %v", strings.ToLower(f.Label), err)
+		}
+		changes += fmt.Sprintf("%s: %s → %s\n", f.Label, cmp.Or(old, "default"), cmp.Or(text, "default"))
+	}
+	if r.Get("partitions") != "" {
+		n, err := r.number("partitions", 32)
+		if err := cmp.Or(err, topology.CheckPartitions(int(n))); err != nil {
+			return patch, "", err
+		}
+		if int(n) != t.Partitions {
+			patch.Partitions = int(n)
+			changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions.\n", t.Partitions, n)
+		}
+	}
+	encoded, err := json.Marshal(values)
+	if err == nil {
+		err = json.Unmarshal(encoded, &patch)
+	}
+	return patch, changes, err
+}
+
+type settingsView struct {
+	Partitions int // 0 for a new topic
+	Fields     []settingField
+}
+
+func settingsForm(r *request, t core.TopicInfo) settingsView {
+	v := settingsView{Partitions: t.Partitions}
+	for _, f := range settingFields {
+		if f.Value = formatSetting(t.Config, f.Name); f.Value == "" {
+			f.Default = formatSetting(t.EffectiveConfig, f.Name)
+		}
+		if r.in.PostForm.Has(f.Name) {
+			f.Value = r.Get(f.Name)
+		}
+		v.Fields = append(v.Fields, f)
+	}
+	return v
+}
+
+func showNewTopic(r *request) (any, error) { return settingsForm(r, core.TopicInfo{}), nil }
+
+func createTopic(r *request) (string, error) {
+	patch, _, err := readPatch(r, topology.Topic{})
+	if err != nil {
+		return "", err
+	}
+	name := r.Get("topic")
+	_, created, err := r.Broker.TopicAdmin.CreateTopic(r.ctx, r.Caller, name, patch.Partitions, patch.Apply(topology.TopicConfig{}))
+	if err == nil && !created {
+		err = fmt.Errorf("%w: topic %q already exists", topology.ErrConflict, name)
+	}
+	return link("/ui/topic", "topic", name, "done", "created"), err
+}
+
+func showSettings(r *request) (any, error) {
+	t, err := describeTopic(r, r.Get("topic"))
+	if err != nil {
+		return nil, err
+	}
+	return settingsForm(r, t.TopicInfo), nil
+}
+
+func updateTopic(r *request) (string, error) {
+	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
+	if err != nil {
+		return "", err
+	}
+	patch, changes, err := readPatch(r, t)
+	if err != nil || changes == "" {
+		return r.With(), err
+	}
+	if _, err := r.Broker.TopicAdmin.ValidateUpdateTopic(r.ctx, r.Caller, t.Name, patch); err != nil {
+		return "", err
+	}
+	if err := r.confirm("Apply changes", changes+"\nRecords that retention or compaction removes cannot be restored."); err != nil {
+		return "", err
+	}
+	_, err = r.Broker.TopicAdmin.UpdateTopic(r.ctx, r.Caller, t.Name, patch)
+	return r.With("done", "saved"), err
+}
