@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 
 	"github.com/skeinmq/skein/internal/cli"
@@ -48,7 +49,8 @@ In containers, "broker serve" takes all settings from the environment.`)
 		return help(cmd, args)
 	}
 	cmd.AddGroup(&cobra.Group{ID: "server", Title: "Run a broker:"}, &cobra.Group{ID: "client", Title: "Use a broker:"})
-	for _, c := range []*cobra.Command{devCommand(), serveCommand(), healthCommand(), monitorCommand()} {
+	dev, serve := requireUnix(runtime.GOOS, devCommand()), requireUnix(runtime.GOOS, serveCommand())
+	for _, c := range []*cobra.Command{dev, serve, healthCommand(), monitorCommand()} {
 		c.GroupID = "server"
 		cmd.AddCommand(c)
 	}

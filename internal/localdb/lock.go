@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // DirLock is the exclusive lock of a database directory. The operating system releases it when the
@@ -26,7 +24,7 @@ func Lock(dir string) (*DirLock, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := tryLock(f); err != nil {
 		defer f.Close()
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("lock %s: %w", path, err)
@@ -41,7 +39,7 @@ func Lock(dir string) (*DirLock, error) {
 
 // share returns a second handle. The lock is held until both are closed.
 func (l *DirLock) share() (*DirLock, error) {
-	fd, err := unix.FcntlInt(l.file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	fd, err := duplicate(l.file)
 	if err != nil {
 		return nil, fmt.Errorf("duplicate %s: %w", l.file.Name(), err)
 	}

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
-	"golang.org/x/sys/unix"
 )
 
 // witness is the file that records the last durable transaction; see integrity.go. It holds one
@@ -50,7 +49,7 @@ func (w *witness) write(p syncPoint) error {
 		return err
 	}
 	if w.file == nil {
-		if w.file, err = os.OpenFile(w.path, os.O_WRONLY|os.O_CREATE|unix.O_DSYNC, 0o640); err != nil {
+		if w.file, err = os.OpenFile(w.path, os.O_WRONLY|os.O_CREATE|syncWrites, 0o640); err != nil {
 			return err
 		}
 		if err := syncDir(filepath.Dir(w.path)); err != nil {

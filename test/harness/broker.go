@@ -183,7 +183,7 @@ func (b *Broker) start() error {
 		return err
 	}
 	b.cmd.Stdout, b.cmd.Stderr = stdout, stderr
-	b.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	b.cmd.SysProcAttr = dieWithParent
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread()

@@ -245,10 +245,6 @@ func (c *Cluster) Stop(t testing.TB, i int) time.Duration {
 	return took
 }
 
-// Pause stops a broker with SIGSTOP, as a machine that hangs. Resume lets it go on.
-func (c *Cluster) Pause(i int)  { c.Broker(i).Signal(syscall.SIGSTOP) }
-func (c *Cluster) Resume(i int) { c.Broker(i).Signal(syscall.SIGCONT) }
-
 // Wipe removes the data of a broker that does not run, as a lost disk.
 func (c *Cluster) Wipe(t testing.TB, i int) {
 	t.Helper()

@@ -6,9 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // RSS is the resident memory of the broker in bytes.
@@ -36,18 +33,6 @@ func (b *Broker) memory(t testing.TB, field string) int64 {
 	}
 	t.Fatalf("no %s in /proc", field)
 	return 0
-}
-
-// CPU returns the processor time that the broker has used. It reads the process's CPU clock,
-// because /proc counts in steps of 10 ms.
-func (b *Broker) CPU(t testing.TB) time.Duration {
-	t.Helper()
-	clock := int32(^b.PID()<<3 | 2) // as clock_getcpuclockid(3) on Linux
-	var used unix.Timespec
-	if err := unix.ClockGettime(clock, &used); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(used.Nano())
 }
 
 // OpenFiles counts the file descriptors of the broker.
