@@ -24,7 +24,8 @@ COPY LICENSE /LICENSE
 USER 65532:65532
 ENV SKEIN_DATA_DIR=/data
 VOLUME /data
-EXPOSE 9250 9251 9252 9253 9254 9255 9256
+# Port 9092 serves Kafka clients if SKEIN_KAFKA_PORT is set to it.
+EXPOSE 9092 9250 9251 9252 9253 9254 9255 9256
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=3s --start-period=10s --retries=3 CMD ["/broker", "health"]
 ENTRYPOINT ["/broker"]

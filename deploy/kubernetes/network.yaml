@@ -19,6 +19,7 @@ spec:
         - port: consumer
         - port: metrics
         - port: binary
+        - port: kafka
     - from:
         - podSelector:
             matchLabels:

@@ -24,6 +24,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
 ---
 # Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
@@ -55,6 +58,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
     - name: gossip
       port: 9255
       targetPort: gossip

@@ -73,6 +73,8 @@ spec:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SKEIN_DRAIN_TIMEOUT
               value: 600s
+            - name: SKEIN_KAFKA_PORT
+              value: "9092"
             # Keep serving until load balancers have removed the pod.
             - name: SKEIN_SHUTDOWN_DELAY
               value: 3s
@@ -94,6 +96,8 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
+            - name: kafka
+              containerPort: 9092
           # Probes use the metrics port, which responds even when clients exhaust the connection
           # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:

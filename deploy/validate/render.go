@@ -76,7 +76,7 @@ type Object struct {
 }
 
 // foreign are kinds that operators add, for which Kubernetes has no type.
-var foreign = []string{"ServiceMonitor", "Certificate", "Issuer"}
+var foreign = []string{"ServiceMonitor", "PrometheusRule", "Certificate", "Issuer"}
 
 // Decode reads all objects of a manifest. A field that its Kubernetes type lacks, or that is there twice, is an error.
 func Decode(manifest []byte) ([]Object, error) {

@@ -129,8 +129,9 @@ func TestGeneratedSecrets(t *testing.T) {
 	}
 }
 
-// With --reuse-values, Helm replaces the chart's defaults with those of the installed release.
-func TestSecuringAReleaseWithReusedValues(t *testing.T) {
+// chartWithReusedValues returns a copy of the chart with the defaults of chart 0.1.0, which is what
+// --reuse-values renders.
+func chartWithReusedValues(t *testing.T) string {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(chart)); err != nil {
 		t.Fatal(err)
@@ -139,6 +140,11 @@ func TestSecuringAReleaseWithReusedValues(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "values.yaml"), must(t, old, err), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	return dir
+}
+
+func TestSecuringAReleaseWithReusedValues(t *testing.T) {
+	dir := chartWithReusedValues(t)
 	open := release{}.upgrade(t, dir, "{}")
 	required := open.upgrade(t, dir, "security: {enabled: true, mode: optional}").upgrade(t, dir, "security: {enabled: true}")
 	for text, from := range map[string]release{"security: {enabled: true, " + existing + "}": open, "{}": required} {

@@ -181,21 +181,20 @@ func TestNamesOfReleases(t *testing.T) {
 
 // What the manifests take for granted is so: the uid of the image, the names of settings, and the metrics of the dashboard.
 func TestManifestsFitTheBroker(t *testing.T) {
-	read := func(path string) string { b, err := os.ReadFile(path); return string(must(t, b, err)) }
 	manifest, err := Kustomization(kustomization)
 	text := string(must(t, manifest, err))
 
-	uid := regexp.MustCompile(`(?m)^USER (\d+):\d+$`).FindStringSubmatch(read("../../Dockerfile"))
+	uid := regexp.MustCompile(`(?m)^USER (\d+):\d+$`).FindStringSubmatch(readFile(t, "../../Dockerfile"))
 	if uid == nil || !strings.Contains(text, "runAsUser: "+uid[1]+"\n") || !strings.Contains(text, "fsGroup: "+uid[1]+"\n") {
 		t.Errorf("the pods do not run as the user of the image, %v", uid)
 	}
-	settings := read("../../docs/configuration.md")
+	settings := readFile(t, "../../docs/configuration.md")
 	for _, name := range regexp.MustCompile(`SKEIN_[A-Z_]+`).FindAllString(text, -1) {
 		if !strings.Contains(settings, "`"+name+"`") {
 			t.Errorf("%s is no setting", name)
 		}
 	}
-	dashboard, metrics := read(filepath.Join(chart, "files", "dashboard.json")), read("../../docs/metrics.md")
+	dashboard, metrics := readFile(t, filepath.Join(chart, "files", "dashboard.json")), readFile(t, "../../docs/metrics.md")
 	if !json.Valid([]byte(dashboard)) {
 		t.Error("the dashboard is no JSON")
 	}

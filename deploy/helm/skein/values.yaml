@@ -84,6 +84,26 @@ service:
   type: ClusterIP
   annotations: {}
 
+# Listeners for Kafka clients. See docs/deploying.md.
+kafka:
+  # Port 9092, for clients inside Kubernetes: true, false or auto. auto opens the port on install
+  # and leaves it as it is on upgrade. Argo CD and `helm template` always render an install.
+  enabled: auto
+  # Port 9094 and one Service per broker, for clients outside Kubernetes.
+  external:
+    enabled: false
+    # LoadBalancer or NodePort.
+    type: LoadBalancer
+    # Where clients reach a broker, as in skein-{ordinal}.example.com. With NodePort, all brokers
+    # may share one name or IPv4 address.
+    host: ""
+    # With NodePort, broker N uses this port plus N.
+    firstNodePort: 31090
+    # Local preserves client addresses, but only the broker's own node accepts connections.
+    trafficPolicy: Cluster
+    # Service annotations. {ordinal} is replaced in their values.
+    annotations: {}
+
 # Restrict the inter-broker ports to broker pods.
 networkPolicy: true
 # Also restrict the other ports, with lists of NetworkPolicy peers. An empty list allows everyone.
@@ -121,3 +141,14 @@ dashboard:
   enabled: false
   labels:
     grafana_dashboard: "1"
+
+# The rules in files/alerts.yaml, as a PrometheusRule for the Prometheus Operator.
+alerts:
+  enabled: false
+  labels: {}
+  # Alerts to omit, such as SkeinConsumerGroupFailing.
+  disabled: []
+  # PromQL matchers for this cluster, as in job="skein". Defaults to the ServiceMonitor's targets.
+  selector: ""
+  # Where your team reads docs/troubleshooting.md. Defaults to the source repository.
+  runbookURL: ""

@@ -76,6 +76,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
 ---
 # Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
@@ -110,6 +113,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
     - name: gossip
       port: 9255
       targetPort: gossip
@@ -196,6 +202,8 @@ spec:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: SKEIN_DRAIN_TIMEOUT
               value: "600s"
+            - name: SKEIN_KAFKA_PORT
+              value: "9092"
             - name: SKEIN_SHUTDOWN_DELAY
               value: "3s"
             - name: SKEIN_SHUTDOWN_QUORUM_TIMEOUT
@@ -215,6 +223,8 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
+            - name: kafka
+              containerPort: 9092
           # Probes use the metrics port, which responds even when clients exhaust the connection
           # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:

@@ -175,6 +175,7 @@ spec:
         - port: producer
         - port: consumer
         - port: binary
+        - port: kafka
       from:
         - podSelector:
             matchLabels:
@@ -224,6 +225,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
 ---
 # Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
@@ -258,6 +262,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
     - name: gossip
       port: 9255
       targetPort: gossip
@@ -351,6 +358,8 @@ spec:
               value: "/etc/skein/tls/ca.crt"
             - name: SKEIN_DRAIN_TIMEOUT
               value: "600s"
+            - name: SKEIN_KAFKA_PORT
+              value: "9092"
             - name: SKEIN_OIDC_AUDIENCE
               value: "skein.prod"
             - name: SKEIN_OIDC_CA_FILE
@@ -398,6 +407,8 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
+            - name: kafka
+              containerPort: 9092
           # Probes use the metrics port, which responds even when clients exhaust the connection
           # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:

@@ -695,6 +695,7 @@ spec:
         - port: consumer
         - port: metrics
         - port: binary
+        - port: kafka
     - from:
         - podSelector:
             matchLabels:
@@ -736,6 +737,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
 ---
 # Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
@@ -770,6 +774,9 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    - name: kafka
+      port: 9092
+      targetPort: kafka
     - name: gossip
       port: 9255
       targetPort: gossip
@@ -877,6 +884,8 @@ spec:
                   fieldPath: spec.nodeName
             - name: SKEIN_DRAIN_TIMEOUT
               value: "3600s"
+            - name: SKEIN_KAFKA_PORT
+              value: "9092"
             - name: SKEIN_RETENTION_AGE
               value: "3d"
             - name: SKEIN_SEGMENT_BYTES
@@ -906,6 +915,8 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
+            - name: kafka
+              containerPort: 9092
           # Probes use the metrics port, which responds even when clients exhaust the connection
           # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:

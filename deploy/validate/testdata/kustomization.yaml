@@ -61,6 +61,9 @@ spec:
   - name: binary
     port: 9254
     targetPort: binary
+  - name: kafka
+    port: 9092
+    targetPort: kafka
   selector:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/name: skein
@@ -91,6 +94,9 @@ spec:
   - name: binary
     port: 9254
     targetPort: binary
+  - name: kafka
+    port: 9092
+    targetPort: kafka
   - name: gossip
     port: 9255
     targetPort: gossip
@@ -117,6 +123,7 @@ spec:
     - port: consumer
     - port: metrics
     - port: binary
+    - port: kafka
   - from:
     - podSelector:
         matchLabels:
@@ -170,6 +177,8 @@ spec:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
         - name: SKEIN_DRAIN_TIMEOUT
           value: 600s
+        - name: SKEIN_KAFKA_PORT
+          value: "9092"
         - name: SKEIN_SHUTDOWN_DELAY
           value: 3s
         - name: SKEIN_SHUTDOWN_QUORUM_TIMEOUT
@@ -199,6 +208,8 @@ spec:
           name: gossip
         - containerPort: 9256
           name: gossip-data
+        - containerPort: 9092
+          name: kafka
         readinessProbe:
           failureThreshold: 2
           httpGet:

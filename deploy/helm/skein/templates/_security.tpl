@@ -79,7 +79,8 @@ password-file: /etc/skein/admin/password
 
 {{/*
 The certificates that the chart must provide, as YAML keyed by Secret name. Wildcards cover every
-pod, so scaling needs no new certificate. The loopback names serve kubectl exec and port-forward.
+pod, so scaling changes only the external Kafka names. The loopback names serve kubectl exec and
+port-forward.
 */}}
 {{- define "skein.certificates" -}}
 {{- if include "skein.security" . -}}
@@ -91,9 +92,13 @@ pod, so scaling needs no new certificate. The loopback names serve kubectl exec 
 {{- range list $ns (print $ns ".svc") (print $ns ".svc." ($s.clusterDomain | default "cluster.local")) }}
 {{- $names = concat $names (list (print $name "." .) (print "*." $name "-brokers." .)) }}
 {{- end }}
+{{- $ips := list "127.0.0.1" }}
+{{- range include "skein.kafkaExternalHosts" . | fromYamlArray | uniq }}
+{{- if regexMatch "^[0-9.]+$" . }}{{ $ips = append $ips . }}{{ else }}{{ $names = append $names . }}{{ end }}
+{{- end }}
 {{ $name }}-tls:
   dnsNames: {{ concat $names ($s.extraDNSNames | default list) | toJson }}
-  ipAddresses: {{ concat (list "127.0.0.1") ($s.extraIPAddresses | default list) | toJson }}
+  ipAddresses: {{ concat $ips ($s.extraIPAddresses | default list) | toJson }}
   usages: [digital signature, server auth]
   issuerRef: {{ toJson ($s.certManager).issuerRef }}
 {{- end }}

@@ -22,6 +22,9 @@ spec:
         - port: metrics
         {{- end }}
         - port: binary
+        {{- range $name, $_ := include "skein.kafkaPorts" . | fromYaml }}
+        - port: {{ $name }}
+        {{- end }}
       {{- with $from.clients }}
       from:
         {{- toYaml . | nindent 8 }}

@@ -1,3 +1,4 @@
+{{- $kafka := include "skein.kafkaPorts" . | fromYaml -}}
 # The entry point for clients. Any broker can serve any request.
 apiVersion: v1
 kind: Service
@@ -26,6 +27,11 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    {{- if $kafka }}
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+    {{- end }}
 ---
 # Gives each broker a DNS name, such as skein-0.skein-brokers, even while unready or terminating.
 apiVersion: v1
@@ -55,6 +61,11 @@ spec:
     - name: binary
       port: 9254
       targetPort: binary
+    {{- if $kafka }}
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+    {{- end }}
     - name: gossip
       port: 9255
       targetPort: gossip

@@ -113,6 +113,7 @@ spec:
             {{- $grace := printf "%ds" (int .Values.drainSeconds) }}
             {{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" }}
             {{- $settings = include "skein.securitySettings" . | fromYaml | merge $settings }}
+            {{- $settings = include "skein.kafkaSettings" . | fromYaml | merge $settings }}
             {{- range $name, $value := .Values.settings }}
             {{- $_ := set $settings $name $value }}
             {{- end }}
@@ -142,6 +143,10 @@ spec:
               containerPort: 9255
             - name: gossip-data
               containerPort: 9256
+            {{- range $name, $port := include "skein.kafkaPorts" . | fromYaml }}
+            - name: {{ $name }}
+              containerPort: {{ $port }}
+            {{- end }}
           # Probes use the metrics port, which responds even when clients exhaust the connection
           # limit. The startup probe allows ten minutes for crash recovery.
           startupProbe:

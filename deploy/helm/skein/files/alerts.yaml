@@ -1,0 +1,113 @@
+# Prometheus alert rules for Skein. Without the chart, load this file with rule_files and name the
+# scrape job "skein". The chart replaces that matcher with one for its release.
+groups:
+  - name: skein
+    rules:
+      - alert: SkeinBrokerDown
+        expr: up{job="skein"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus cannot scrape the broker.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
+
+      - alert: SkeinPeerUnreachable
+        expr: skein_peer_up{job="skein"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker cannot reach broker {{ $labels.peer }}.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
+
+      - alert: SkeinRangeUnavailable
+        expr: skein_ownership_ranges{job="skein",state=~"sealed|waiting"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A token range has no serving leader.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#writes-fail
+
+      - alert: SkeinWritesRejected
+        expr: rate(skein_produce_requests_total{job="skein",outcome=~"busy|unavailable|unknown|error"}[5m]) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Produce requests keep failing with outcome {{ $labels.outcome }}.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#writes-fail
+
+      - alert: SkeinUnderReplicated
+        expr: skein_replication_out_of_step_followers{job="skein"} > 0 or skein_repair_missing_records{job="skein"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Some records are not fully replicated.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#replicas-do-not-catch-up
+
+      - alert: SkeinDiskLow
+        expr: skein_disk_free_bytes{job="skein"} / skein_disk_total_bytes{job="skein"} < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Less than 10% of the disk is free.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#the-disk-is-full
+
+      - alert: SkeinDiskFull
+        expr: skein_disk_full{job="skein"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker rejects writes because its disk is full.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#the-disk-is-full
+
+      - alert: SkeinDiskErrors
+        expr: increase(skein_log_failures_total{job="skein"}[15m]) > 0 or skein_log_failed{job="skein"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Writes to the disk failed.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
+
+      - alert: SkeinRecordsDamaged
+        expr: increase(skein_log_damaged_records_total{job="skein"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The broker found damaged records on its disk.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
+
+      - alert: SkeinRecordsLost
+        expr: increase(skein_repair_lost_records_total{job="skein"}[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: No broker has a copy of some committed records.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
+
+      - alert: SkeinConsumerGroupFailing
+        expr: max without (instance, pod) (skein_lag_status{job="skein"}) >= 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer group {{ $labels.group }} has the lag status ERR.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
+
+      - alert: SkeinDeadLettersStuck
+        expr: skein_dead_letters_stuck{job="skein"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Dead letters cannot be written.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#dead-letters-are-missing
+
+      - alert: SkeinCertificateExpiring
+        expr: skein_tls_expiry_timestamp_seconds{job="skein"} - time() < 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A TLS certificate expires within seven days.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-certificate-is-not-renewed
+
+      - alert: SkeinCertificateReloadFailing
+        expr: skein_tls_reload_failing{job="skein"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The TLS files are invalid; the previous certificates remain in use.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-certificate-is-not-renewed

@@ -1,0 +1,88 @@
+# Input for `promtool test rules`.
+rule_files: [../../helm/skein/files/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: lasting faults fire every alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 0x40}
+      - {series: 'skein_peer_up{job="skein"}', values: 0x40}
+      - {series: 'skein_ownership_ranges{job="skein",state="sealed"}', values: 1x40}
+      - {series: 'skein_produce_requests_total{job="skein",outcome="unavailable"}', values: 0+1x40}
+      - {series: 'skein_replication_out_of_step_followers{job="skein"}', values: 1x40}
+      - {series: 'skein_disk_free_bytes{job="skein"}', values: 9x40}
+      - {series: 'skein_disk_total_bytes{job="skein"}', values: 100x40}
+      - {series: 'skein_disk_full{job="skein"}', values: 1x40}
+      - {series: 'skein_log_failures_total{job="skein"}', values: 0x35 1x4}
+      - {series: 'skein_log_damaged_records_total{job="skein"}', values: 0x35 1x4}
+      - {series: 'skein_repair_lost_records_total{job="skein"}', values: 0x35 1x4}
+      - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
+      - {series: 'skein_dead_letters_stuck{job="skein"}', values: 1x40}
+      - {series: 'skein_tls_expiry_timestamp_seconds{job="skein"}', values: 500000x40}
+      - {series: 'skein_tls_reload_failing{job="skein"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="SkeinBrokerDown"}', value: 1}
+          - {labels: '{alertname="SkeinPeerUnreachable"}', value: 1}
+          - {labels: '{alertname="SkeinRangeUnavailable"}', value: 1}
+          - {labels: '{alertname="SkeinWritesRejected"}', value: 1}
+          - {labels: '{alertname="SkeinUnderReplicated"}', value: 1}
+          - {labels: '{alertname="SkeinDiskLow"}', value: 1}
+          - {labels: '{alertname="SkeinDiskFull"}', value: 1}
+          - {labels: '{alertname="SkeinDiskErrors"}', value: 1}
+          - {labels: '{alertname="SkeinRecordsDamaged"}', value: 1}
+          - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
+          - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+          - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
+          - {labels: '{alertname="SkeinCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="SkeinCertificateReloadFailing"}', value: 1}
+
+  - name: restarts, brief faults and healthy values fire none
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x37 0x2}
+      - {series: 'skein_peer_up{job="skein"}', values: 1x37 0x2}
+      - {series: 'skein_ownership_ranges{job="skein",state="sealed"}', values: 0x37 1x2}
+      - {series: 'skein_produce_requests_total{job="skein",outcome="unavailable"}', values: 0x37 9x2}
+      - {series: 'skein_replication_out_of_step_followers{job="skein"}', values: 0x20 1x19}
+      - {series: 'skein_disk_free_bytes{job="skein"}', values: 11x40}
+      - {series: 'skein_disk_total_bytes{job="skein"}', values: 100x40}
+      - {series: 'skein_disk_full{job="skein"}', values: 0x40}
+      - {series: 'skein_log_failures_total{job="skein"}', values: 5x20 0x19}
+      - {series: 'skein_log_damaged_records_total{job="skein"}', values: 5x20 0x19}
+      - {series: 'skein_repair_lost_records_total{job="skein"}', values: 5x20 0x19}
+      - {series: 'skein_lag_status{job="skein",group="billing"}', values: 2x40}
+      - {series: 'skein_dead_letters_stuck{job="skein"}', values: 0x37 1x2}
+      - {series: 'skein_tls_expiry_timestamp_seconds{job="skein"}', values: 700000x40}
+      - {series: 'skein_tls_reload_failing{job="skein"}', values: 0x37 1x2}
+      - {series: 'skein_ownership_ranges{job="skein",state="led"}', values: 4x40}
+      - {series: 'skein_produce_requests_total{job="skein",outcome="invalid"}', values: 0+9x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+
+  - name: either condition of a rule suffices
+    interval: 1m
+    input_series:
+      - {series: 'skein_repair_missing_records{job="skein"}', values: 7x40}
+      - {series: 'skein_log_failed{job="skein"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="SkeinUnderReplicated"}', value: 1}
+          - {labels: '{alertname="SkeinDiskErrors"}', value: 1}
+
+  - name: a group keeps its alert when another broker reports it
+    interval: 1m
+    input_series:
+      - {series: 'skein_lag_status{job="skein",group="billing",instance="a"}', values: 3x36 stale}
+      - {series: 'skein_lag_status{job="skein",group="billing",instance="b"}', values: _x37 3x3}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
