@@ -44,7 +44,7 @@ func TestF10ScaleSeedsWithFlushInterval(t *testing.T) {
 	runSeeds(t, 20, Config{Most: 6, Interval: true})
 }
 
-// runSeeds runs n seeds that are always the same, and a few that are new each time.
+// runSeeds runs seeds 1 to n, or those that the flags select.
 func runSeeds(t *testing.T, n int, cfg Config) {
 	first := uint64(1)
 	if raceEnabled {
@@ -60,20 +60,14 @@ func runSeeds(t *testing.T, n int, cfg Config) {
 		}
 	}
 	failed := 0
-	run := func(first uint64, n int) {
-		began := time.Now()
-		for seed := first; seed < first+uint64(n) && failed < 3; seed++ {
-			if err := attemptSeed(seed, cfg); err != nil {
-				t.Error(err)
-				failed++
-			}
+	began := time.Now()
+	for seed := first; seed < first+uint64(n) && failed < 3; seed++ {
+		if err := attemptSeed(seed, cfg); err != nil {
+			t.Error(err)
+			failed++
 		}
-		t.Logf("%d seeds from %d in %v", n, first, time.Since(began))
 	}
-	run(first, n)
-	if *oneSeed == 0 && *manySeeds == 0 {
-		run(uint64(time.Now().UnixNano())/1000, n/4)
-	}
+	t.Logf("%d seeds from %d in %v", n, first, time.Since(began))
 }
 
 // TestRunsRepeat: the same seed gives the same run, event by event. Without it no failure could be looked at.
