@@ -25,9 +25,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Limits of requests and groups. The timeouts and MaxMetadataBytes are Kafka's defaults.
+// Limits of requests and groups. maxSessionTimeout and MaxMetadataBytes are Kafka's defaults.
 const (
-	minSessionTimeout = 6 * time.Second
+	minSessionTimeout = time.Second
 	maxSessionTimeout = 30 * time.Minute
 	MaxMetadataBytes  = 4096 // of a committed offset
 	maxProtocols      = 32   // of a member

@@ -181,7 +181,7 @@ func TestProtocolElection(t *testing.T) {
 
 func TestRejectedJoinsLeaveNothing(t *testing.T) {
 	for want, edit := range map[error]func(*client){
-		core.ErrSessionTimeout:       func(c *client) { c.request.SessionTimeout = time.Second },
+		core.ErrSessionTimeout:       func(c *client) { c.request.SessionTimeout = time.Second - 1 },
 		core.ErrUnknownMember:        func(c *client) { c.value.MemberID = "stranger" },
 		core.ErrInconsistentProtocol: func(c *client) { c.request.Protocols = nil },
 		core.ErrGroupFull:            func(c *client) { c.request.Protocols[0].Metadata = make([]byte, 1<<16) },
