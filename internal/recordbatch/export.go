@@ -10,9 +10,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Export appends to dst a copy of batch that any Kafka client can read: it is uncompressed and has
-// no hidden headers. Offsets, timestamps and producer fields are kept. The batch must have passed
-// Check, which returned h, because the copy gets a new checksum. Errors: ErrCorrupt.
+// Export appends to dst a copy of batch that any Kafka client can read: it has no hidden headers,
+// and is uncompressed unless it was produced with gzip. Offsets, timestamps and producer fields are
+// kept. The batch must have passed Check, which returned h, because the copy gets a new checksum.
+// Errors: ErrCorrupt.
 func Export(dst []byte, h Header, batch []byte) (_ []byte, err error) {
 	start := len(dst)
 	if !h.Compressed() {
@@ -27,9 +28,22 @@ func Export(dst []byte, h Header, batch []byte) (_ []byte, err error) {
 		}
 		dst = dst[:start+HeaderSize+n]
 	}
-	h.Attributes &^= codecMask | FlagIdempotent
+	var codec int16
+	if wasGzip(h, batch) {
+		dst, codec = gzipTail(dst, start+HeaderSize), codecGzip
+	}
+	h.Attributes = h.Attributes&^(codecMask|FlagIdempotent) | codec
 	h.complete(dst[start:])
 	return dst, nil
+}
+
+// ExportSize estimates the capacity that Export needs.
+func ExportSize(h Header, batch []byte) int {
+	size := DecodedSize(h, batch)
+	if wasGzip(h, batch) {
+		size *= 2
+	}
+	return len(batch) + size
 }
 
 // removeHiddenHeaders rewrites encoded records in place and returns their new length. Records only

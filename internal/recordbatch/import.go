@@ -11,6 +11,9 @@ import (
 // ErrChecksum is the ErrCorrupt of Import that a retransmission may resolve.
 var ErrChecksum = fmt.Errorf("%w: the CRC-32C does not match", ErrCorrupt)
 
+// minSizedFrame is the smallest input whose size the zstd encoder records, which DecodedSize needs.
+const minSizedFrame = 256
+
 // Imported is a client's batch in a form that every reader supports.
 type Imported struct {
 	Header      Header
@@ -37,8 +40,11 @@ func (d *Decoder) Import(dst, b []byte, limits Limits) (Imported, error) {
 	out := Imported{Header: h, RecordBytes: all.size}
 	if codec := h.Attributes & codecMask; codec != codecNone && codec != codecZstd {
 		dst = append(dst[:0], b[:HeaderSize]...)
-		if len(raw) >= minCompress && pays(len(raw), len(b)-HeaderSize) {
+		if len(raw) >= minSizedFrame && pays(len(raw), len(b)-HeaderSize) {
 			dst, h.Attributes = compress(dst, raw), codecZstd
+			if codec == codecGzip {
+				dst[posFrameDescriptor] |= frameWasGzip
+			}
 		} else {
 			dst, h.Attributes = append(dst, raw...), codecNone
 		}

@@ -1,0 +1,28 @@
+package recordbatch
+
+import (
+	"bytes"
+	"testing"
+)
+
+func TestTranscodedBatchesStayCompressed(t *testing.T) {
+	for name, exportedAs := range map[string]int16{"gzip": codecGzip, "snappy": codecNone, "lz4": codecNone} {
+		for _, size := range []int{minSizedFrame, 1 << 20} {
+			codec, raw := clientCodecs[name], encodedValue(make([]byte, size))
+			var d Decoder
+			in, err := d.Import(nil, framed(codec.id, codec.encode(nil, raw)), Limits{})
+			if err != nil || in.Header.Attributes != codecZstd {
+				t.Fatalf("%s, %d bytes: stored as %+v, %v", name, size, in.Header, err)
+			}
+			room := ExportSize(in.Header, in.Transcoded)
+			out, err := Export(make([]byte, 0, room), in.Header, in.Transcoded)
+			if err != nil || cap(out) != room || room > 4*size {
+				t.Fatalf("%s, %d bytes: exported into %d bytes, estimated %d: %v", name, size, cap(out), room, err)
+			}
+			h, got, _, err := d.inspect(out, Limits{kafka: true})
+			if err != nil || h.Attributes != exportedAs || !bytes.Equal(got, raw) {
+				t.Errorf("%s, %d bytes: exported as %+v, %v", name, size, h, err)
+			}
+		}
+	}
+}
