@@ -78,6 +78,9 @@ func (f *batchFetch) resolve() []topology.LogID {
 	var t *topology.Topic
 	for i := range f.Partitions {
 		p := &f.Partitions[i]
+		if p.Topic == topology.GroupsTopic.Name {
+			p.Err = errGroupsTopic
+		}
 		if p.Err != nil {
 			continue
 		}

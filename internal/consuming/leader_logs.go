@@ -50,6 +50,8 @@ func (l *ledLog) checkOffset(at topology.Offset) error {
 	return nil
 }
 
+var errGroupsTopic = fmt.Errorf("%w: the records of %s are internal", topology.ErrForbidden, topology.GroupsTopic.Name)
+
 // findTopic returns the topic with the given name, or nil. It hides the topic catalog, whose
 // records no client may delete.
 func (ll *LeaderLogs) findTopic(name string) *topology.Topic {
@@ -93,7 +95,11 @@ func readFailure(err error) error {
 
 // FindOffset implements core.Logs.
 func (ll *LeaderLogs) FindOffset(ctx context.Context, _ core.Caller, p core.PartitionRef, timestamp int64) (core.FoundOffset, error) {
-	l, err := ll.inspect(ll.findTopic(p.Topic), p)
+	t := ll.findTopic(p.Topic)
+	if p.Topic == topology.GroupsTopic.Name {
+		t = &topology.GroupsTopic
+	}
+	l, err := ll.inspect(t, p)
 	switch {
 	case err != nil:
 		return core.NoOffset, err
@@ -103,6 +109,8 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, _ core.Caller, p core.Part
 		return core.FoundOffset{Offset: l.start, Timestamp: -1, LeaderEpoch: ll.startEpoch(&l)}, nil
 	case timestamp < core.TimeMax:
 		return core.NoOffset, fmt.Errorf("%w timestamp %d", topology.ErrInvalid, timestamp)
+	case t == &topology.GroupsTopic: // no readable record can match
+		return core.NoOffset, nil
 	}
 	found, err := ll.reader.FindTime(ctx, l.topic, p.Partition, data.OffsetRange{From: l.start, To: l.highWatermark}, timestamp)
 	if err != nil {
@@ -146,6 +154,9 @@ func (ll *LeaderLogs) EpochEnd(_ context.Context, _ core.Caller, p core.Partitio
 // DeleteRecords implements core.Logs. It fails with topology.ErrConflict if the topic's cleanup
 // policy excludes deletion.
 func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.PartitionRef, before topology.Offset) (topology.Offset, error) {
+	if p.Topic == topology.GroupsTopic.Name {
+		return -1, errGroupsTopic
+	}
 	l, err := ll.inspect(ll.findTopic(p.Topic), p)
 	if err != nil {
 		return -1, err

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// Skein has no __consumer_offsets, so the monitor's default mode must fall back to OffsetFetch.
+// __consumer_offsets is unreadable, so the monitor's default mode must fall back to OffsetFetch.
 func TestMonitorWatchesTheKafkaPort(t *testing.T) {
 	g := startRunningGroup(t, 0)
 	b := g.Broker(0)

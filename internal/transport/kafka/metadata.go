@@ -93,7 +93,7 @@ func (t resolvedTopic) errorCode() int16 {
 func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	list := sync.OnceValues(func() ([]core.TopicInfo, error) { return m.cfg.Core.Metadata.ListTopics(ctx, c.caller) })
+	list := sync.OnceValues(func() ([]core.TopicInfo, error) { return m.cfg.listTopics(ctx, c) })
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		all, err := list()
 		for _, t := range all {
@@ -134,7 +134,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 }
 
 func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, create bool) {
-	found, err := m.cfg.Core.Fetcher.FindTopic(ctx, c.caller, t.Name)
+	found, err := m.cfg.findTopic(ctx, c, t.Name)
 	reserved := topology.CheckTopicName(t.Name, false) != nil
 	if errors.Is(err, topology.ErrUnknownTopic) && create && !reserved {
 		var info core.TopicInfo

@@ -234,13 +234,6 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 	return &kmsg.DeleteTopicsResponse{Topics: results}
 }
 
-func (cfg *Config) findTopic(ctx context.Context, c *call, name string) (topology.Topic, error) {
-	if err := topology.CheckTopicName(name, true); err != nil {
-		return topology.Topic{}, withCode(kerr.InvalidTopicException, err)
-	}
-	return cfg.Core.Fetcher.FindTopic(ctx, c.caller, name)
-}
-
 func (cfg *Config) updateTopic(ctx context.Context, c *call, name string, patch topology.TopicPatch, validateOnly bool) error {
 	if err := checkWritableName(name); err != nil {
 		return err
