@@ -22,20 +22,26 @@ func newAPITable(cfg *Config) apiTable {
 
 func (t apiTable) apiVersions(_ context.Context, c *call, req *kmsg.ApiVersionsRequest) kmsg.Response {
 	c.software, c.softwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
-	return t.advertise()
+	return t.advertise(c.session)
 }
 
 // rejectVersion responds to an ApiVersions request that is too new. The client then retries with a
-// version from the response (KIP-511).
+// version from the response (KIP-511). Given the whole table, franz-go would skip the retry, and its
+// software name would stay unknown.
 func (t apiTable) rejectVersion() (kmsg.Response, error) {
-	resp := t.advertise()
-	resp.ErrorCode = kerr.UnsupportedVersion.Code
-	return resp, nil
+	a := t[int16(kmsg.ApiVersions)]
+	return &kmsg.ApiVersionsResponse{
+		ErrorCode: kerr.UnsupportedVersion.Code,
+		ApiKeys:   []kmsg.ApiVersionsResponseApiKey{{ApiKey: a.key, MinVersion: a.min, MaxVersion: a.max}},
+	}, nil
 }
 
-func (t apiTable) advertise() *kmsg.ApiVersionsResponse {
+func (t apiTable) advertise(s *session) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(t)) {
+		if kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && !s.needsKIP848Rejection() {
+			continue
+		}
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: t[key].max})
 	}
 	return resp

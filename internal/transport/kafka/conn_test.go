@@ -69,7 +69,11 @@ func advertisedRequests(t testing.TB, b *nodetest.Broker) (all []kmsg.Request) {
 	defer c.Close()
 	c.send(encodeRequest(&kmsg.ApiVersionsRequest{Version: 99}, 1))
 	var resp kmsg.ApiVersionsResponse
-	if err := resp.ReadFrom(c.receive()[4:]); err != nil || resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) == 0 {
+	if err := resp.ReadFrom(c.receive()[4:]); err != nil || resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 {
+		t.Fatalf("got %+v, %v", resp, err)
+	}
+	c.send(encodeRequest(&kmsg.ApiVersionsRequest{}, 2))
+	if err := resp.ReadFrom(c.receive()[4:]); err != nil || resp.ErrorCode != 0 {
 		t.Fatalf("got %+v, %v", resp, err)
 	}
 	for _, k := range resp.ApiKeys {
@@ -93,7 +97,7 @@ func TestInvalidFramesCloseTheConnection(t *testing.T) {
 		"no header":       withSize([]byte{0, 3}),
 		"truncated":       withSize(metadata[4 : len(metadata)-2]),
 		"transaction":     encodeRequest(&kmsg.EndTxnRequest{}, 1),
-		"KIP-848":         encodeRequest(&kmsg.ConsumerGroupHeartbeatRequest{}, 1),
+		"KIP-848":         encodeRequest(&kmsg.ConsumerGroupDescribeRequest{}, 1),
 		"unknown version": encodeRequest(&kmsg.MetadataRequest{Version: 99}, 1),
 		"long list":       encodeRequest(&kmsg.MetadataRequest{Version: 12, Topics: make([]kmsg.MetadataRequestTopic, 60_000)}, 1),
 		"long Produce":    encodeRequest(&kmsg.ProduceRequest{Version: 7, Acks: -1, Topics: make([]kmsg.ProduceRequestTopic, 200_000)}, 1),
