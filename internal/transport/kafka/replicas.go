@@ -16,7 +16,7 @@ import (
 type replicasAPI struct{ cfg *Config }
 
 func (a replicasAPI) apis() []api {
-	return []api{handle(0, 0, a.listPartitionReassignments), handle(0, 4, a.describeLogDirs)}
+	return []api{handle(0, 0, a.listPartitionReassignments), handle(0, 4, a.describeLogDirs), handle(0, 2, a.electLeaders)}
 }
 
 func (cfg *Config) mayDescribeCluster(c *call) bool {
@@ -31,6 +31,34 @@ func (a replicasAPI) listPartitionReassignments(_ context.Context, c *call, _ *k
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 	}
 	return resp
+}
+
+// electLeaders only reports whether partitions have a leader. Elections are automatic, and the leader
+// is always the first replica, which Kafka calls preferred. A request for all partitions gets the
+// list of elections that it started, which is empty.
+func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) kmsg.Response {
+	brokers := a.cfg.Cluster.Brokers()
+	outcome := func(t *topology.Topic, p int32) error {
+		if p < 0 || int(p) >= t.Partitions {
+			return kerr.UnknownTopicOrPartition
+		}
+		route, ok := a.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
+		if !ok || !slices.ContainsFunc(brokers, func(b Broker) bool { return b.Ordinal == route.Generation.Leader }) {
+			return kerr.EligibleLeadersNotAvailable
+		}
+		return kerr.ElectionNotNeeded
+	}
+	name := func(t kmsg.ElectLeadersRequestTopic) string { return t.Topic }
+	results := eachResource(ctx, req.Topics, name, func(ctx context.Context, in kmsg.ElectLeadersRequestTopic, err error) kmsg.ElectLeadersResponseTopic {
+		t, findErr := a.cfg.findTopic(ctx, c, in.Topic)
+		out := kmsg.ElectLeadersResponseTopic{Topic: in.Topic}
+		for _, p := range in.Partitions {
+			code := topicAdminErrors.code(cmp.Or(err, findErr, outcome(&t, p)))
+			out.Partitions = append(out.Partitions, kmsg.ElectLeadersResponseTopicPartition{Partition: p, ErrorCode: code})
+		}
+		return out
+	})
+	return &kmsg.ElectLeadersResponse{Topics: results}
 }
 
 // describeLogDirs lists the logs on this broker's disk. A partition has no log until its first write.
