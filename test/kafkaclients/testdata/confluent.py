@@ -1,0 +1,41 @@
+"""Drives confluent-kafka with default settings. See client in ../clients_test.go."""
+
+import sys
+from contextlib import closing
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+
+command, broker, topic, *args = sys.argv[1:]
+
+
+def check(error: KafkaError | None, _: Message | None = None) -> None:
+    if error:
+        raise KafkaException(error)
+
+
+def produce(codec: str) -> None:
+    producer = Producer({"bootstrap.servers": broker, "compression.type": codec})
+    for line in sys.stdin:
+        key, value = line.rstrip("\n").split("\t")
+        producer.produce(topic, key=key, value=value, on_delivery=check)
+    producer.flush()
+
+
+def consume(group: str, count: str, *overrides: str) -> None:
+    config = {"bootstrap.servers": broker, "group.id": group, "auto.offset.reset": "earliest"}
+    with closing(Consumer(config | dict(o.split("=") for o in overrides))) as consumer:
+        consumer.subscribe([topic])
+        for _ in range(int(count)):
+            message = consumer.poll()
+            assert message is not None
+            check(message.error())
+            sys.stdout.buffer.write(b"%s\t%s\n" % (message.key() or b"", message.value() or b""))
+
+
+match command:
+    case "produce":
+        produce(*args)
+    case "consume":
+        consume(*args)
+    case "transact":
+        Producer({"bootstrap.servers": broker, "transactional.id": topic}).init_transactions()

@@ -1,0 +1,114 @@
+//go:build kafka
+
+package kafkaclients
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+const upstreamTimeout = 5 * time.Minute
+
+// upstream lists, with reasons, the tests of a client's own suite that need not pass.
+type upstream struct {
+	excluded map[string]string // not run
+	skipped  map[string]string // run, but skip themselves
+}
+
+var franzGo = upstream{
+	excluded: map[string]string{"TestTxnEtl": "transactions"},
+	skipped: map[string]string{
+		"Test848RegexBrokerResolves":               "KIP-848",
+		"TestGroupETL/range/848":                   "KIP-848",
+		"TestGroupETL/sticky/848":                  "KIP-848",
+		"TestGroupETL/sticky/848/static":           "KIP-848",
+		"TestGroupSimple/848":                      "KIP-848",
+		"TestConsumeRegexShareSkipsInternal":       "share groups",
+		"TestShareGroup":                           "share groups",
+		"TestShareGroupAckOnClose":                 "share groups",
+		"TestShareGroupETL":                        "share groups",
+		"TestShareGroupOffsetsAdmin":               "share groups",
+		"TestIssueProduceBrokerTooOldFailsRecords": "Produce v2 is advertised, for librdkafka",
+		"TestOAuthAuth":                            "needs a broker that accepts unsigned tokens",
+	},
+}
+
+var kafkaPython = upstream{
+	excluded: map[string]string{
+		"test_transactional_producer_messages": "transactions",
+		"test_transactional_producer_offsets":  "transactions",
+	},
+	skipped: map[string]string{"test_kafka_consumer_offsets_for_time_old": "needs Kafka older than 0.10.1"},
+}
+
+// checkResults requires that every test passed or is listed. The pattern has the groups name and result.
+func (u upstream) checkResults(t *testing.T, output, pattern string) {
+	t.Helper()
+	line, passed := regexp.MustCompile(pattern), 0
+	results := line.FindAllStringSubmatch(output, -1)
+	for _, m := range results {
+		if name := m[line.SubexpIndex("name")]; m[line.SubexpIndex("result")] == "PASS" {
+			passed++
+		} else if u.skipped[name] == "" {
+			t.Errorf("%s did not pass, and is not listed", name)
+		}
+	}
+	if passed == 0 {
+		t.Errorf("no test passed:\n%s", output)
+	}
+	t.Logf("%d passed, %d skipped, %d excluded", passed, len(results)-passed, len(u.excluded))
+}
+
+// testFranzGo runs those tests of the franz-go version in go.mod that need a broker.
+func (s *suite) testFranzGo(t *testing.T) {
+	const pkg = "github.com/twmb/franz-go/pkg/kgo"
+	dir := strings.TrimSpace(output(t, command(t, installTimeout, "go", "list", "-f", "{{.Dir}}", pkg)))
+	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	check(t, err)
+	var (
+		testFunc   = regexp.MustCompile(`(?ms)^func (Test\w+)\(.*?^}`)
+		usesBroker = regexp.MustCompile(`tmpTopic|newTestClient|testClientOpts|getSeedBrokers|adm\(\)|(scram|oauth)Seeds`)
+		tests      []string
+	)
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		check(t, err)
+		for _, m := range testFunc.FindAllStringSubmatch(string(source), -1) {
+			if usesBroker.MatchString(m[0]) && franzGo.excluded[m[1]] == "" {
+				tests = append(tests, m[1])
+			}
+		}
+	}
+
+	cmd := command(t, installTimeout+upstreamTimeout, "go", "test", "-vet=off", "-count=1", "-v", "-parallel=16",
+		"-timeout", upstreamTimeout.String(), "-run", "^("+strings.Join(tests, "|")+")$", pkg)
+	cmd.Env = append(cmd.Env, "KGO_SEEDS="+s.addr, "KGO_LOG_LEVEL=none",
+		"KGO_TEST_SCRAM_SEEDS="+s.secured.Addr(harness.KafkaPort), "KGO_TEST_SCRAM=admin:"+s.security.AdminPassword)
+	if os.Getenv("SKEIN_SOAK") != "1" {
+		cmd.Env = append(cmd.Env, "KGO_TEST_RECORDS=5000") // the default is 500,000
+	}
+	franzGo.checkResults(t, output(t, cmd), `--- (?P<result>[A-Z]+): (?P<name>\S+)`)
+}
+
+func (s *suite) testKafkaPython(t *testing.T) {
+	source := install(t, `python3 -m pip download --no-deps --no-binary kafka-python kafka-python==3.0.12
+		tar xf *.tar.gz --strip-components=1
+		mv service.py test
+		touch test/__init__.py`, "testdata/service.py")
+	var filter []string
+	for name := range kafkaPython.excluded {
+		filter = append(filter, "not "+name)
+	}
+	cmd := command(t, upstreamTimeout, python(t, "-m", "pytest", "-v", "--log-level=WARNING", "-k", strings.Join(filter, " and "),
+		"test/integration/test_producer_integration.py", "test/integration/test_consumer_integration.py")...)
+	cmd.Dir = source
+	// One test requires KAFKA_VERSION to be the release that the client infers from ApiVersions.
+	cmd.Env = append(cmd.Env, "KAFKA_URI=kafka://"+s.addr, "KAFKA_VERSION=3.8", "KAFKA_ROOT=.")
+	kafkaPython.checkResults(t, output(t, cmd), `::(?P<name>\S+) (?P<result>[A-Z]{4})`)
+}

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Lints and type-checks the Python and JavaScript in the repository. Needs pip and npm.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+# The checks run on a copy, so that imports resolve without packages in the source tree.
+work="$(mktemp -d)"
+trap 'rm -rf "$work"' EXIT
+git ls-files -z --cached --others --exclude-standard examples test/kafkaclients | xargs -0 cp --parents -t "$work"
+cp test/lint/* "$work"
+
+(
+  cd "$work"
+  python3 -m pip install --quiet --no-compile --target .python -r requirements.txt -r examples/python/requirements.txt
+  .python/bin/ruff check examples test
+  .python/bin/ruff format --diff examples/python test
+  PYTHONPATH=.python python3 -m mypy examples test
+
+  for dir in . examples/javascript; do
+    npm install --prefix "$dir" --loglevel=error --ignore-scripts --no-audit --no-fund
+  done
+  ln -s ../examples/javascript/node_modules test/node_modules
+  npm run lint
+)
