@@ -26,6 +26,9 @@ type cluster struct {
 	log     *disk // what is on a majority
 	brokers []*broker
 
+	// followed makes the log readable on all brokers. Otherwise only gossip reaches non-leaders.
+	followed bool
+
 	mu      sync.Mutex
 	leader  topology.Ordinal // of all partitions; -1: nobody
 	version topology.Version
@@ -189,6 +192,9 @@ func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, bod
 
 // Info implements topics.LogReader.
 func (b *broker) Info(log topology.LogID) data.LogInfo {
+	if _, err := b.Lead(token.Min); err != nil && !b.c.followed {
+		return data.LogInfo{}
+	}
 	info := b.c.log.Info(log)
 	if hw, ok := b.hw[log]; ok {
 		info.HighWatermark = min(hw, info.HighWatermark)
@@ -705,5 +711,19 @@ func TestDigestsFindWhatIsInTheMiddle(t *testing.T) {
 		for name, id := range ids {
 			c.wantAll(name, id)
 		}
+	})
+}
+
+func TestFollowersApplyTheLogBeforeTheyLead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.followed, c.fault = true, func(topology.Ordinal, string) fault { return dropped }
+		defer c.run()()
+		made, err := c.brokers[0].cat.Ensure(bg(t), "a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		c.wantAll("a", made.ID)
 	})
 }

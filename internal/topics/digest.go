@@ -61,6 +61,7 @@ func (c *Catalogue) Run(ctx context.Context) error {
 		case <-c.lead:
 			c.prepareAll(ctx)
 		case <-digests.C:
+			c.followAll(ctx)
 			c.compareAll(ctx)
 		case <-c.compare:
 			c.compareAll(ctx)
@@ -97,6 +98,24 @@ func (c *Catalogue) prepareAll(ctx context.Context) {
 		}
 	}
 	c.dropPending()
+}
+
+// followAll applies the committed records of the partitions that are led elsewhere, as Load does.
+// A new leader then replays only the recent records instead of one for every topic.
+func (c *Catalogue) followAll(ctx context.Context) {
+	if c.alone() || !c.loaded.Load() {
+		return
+	}
+	for _, p := range c.partitions {
+		if _, err := c.cfg.Leadership.Lead(topology.TopicsTopic.PartitionToken(p.id)); err == nil || p.lock(ctx) != nil {
+			continue
+		}
+		err := c.catchUp(ctx, p, false)
+		p.unlock()
+		if err != nil {
+			c.log.Debug().Err(err).Int32("partition", int32(p.id)).Msg("topic metadata partition is not fully applied")
+		}
+	}
 }
 
 // compareAll compares digests of the partitions led elsewhere with their leaders, or with anybody where there is none.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,7 +37,8 @@ func ballots(brokers []*harness.Broker) (n int) {
 
 // BenchmarkFailover kills a leader whose logs were all written once in its generation. It reports
 // the CPU time of both surviving processes from the kill until shortly after writes resume,
-// including their background work, and the median cost of as long a period without a failover.
+// including their background work. Deferred work shows as the difference between the two periods
+// that follow.
 func BenchmarkFailover(b *testing.B) {
 	const aftermath = 200 * time.Millisecond
 	for _, topics := range []int{64, 64 * 64, 10_000} {
@@ -54,13 +54,10 @@ func BenchmarkFailover(b *testing.B) {
 				outage = time.Since(began)
 				time.Sleep(aftermath)
 			})
-			idle := make([]time.Duration, 9)
-			for i := range idle {
-				idle[i] = cpuDuring(b, survivors, func() { time.Sleep(outage + aftermath) })
-			}
-			slices.Sort(idle)
 			b.ReportMetric(1000*used.Seconds(), "CPU-ms")
-			b.ReportMetric(1000*idle[len(idle)/2].Seconds(), "background-CPU-ms")
+			for _, unit := range []string{"next-10s-CPU-ms", "idle-10s-CPU-ms"} {
+				b.ReportMetric(1000*cpuDuring(b, survivors, func() { time.Sleep(10 * time.Second) }).Seconds(), unit)
+			}
 			b.ReportMetric(1000*outage.Seconds(), "outage-ms")
 			b.ReportMetric(float64(ballots(survivors)-before), "ballots")
 			reportMemory(b, survivors)
