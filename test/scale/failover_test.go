@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -66,7 +67,8 @@ func BenchmarkFailover(b *testing.B) {
 }
 
 // BenchmarkPausedLeader stops a broker for 1.5 s while 1,500 clients write to 4,000 topics. The
-// minimum is two ballots: one for the failover and one for the failback.
+// minimum is two ballots: one for the failover and one for the failback. With -v it prints why each
+// ballot was started.
 func BenchmarkPausedLeader(b *testing.B) {
 	const topics, clients = 4000, 1500
 	c := clusterWithTopics(b, topics)
@@ -95,6 +97,10 @@ func BenchmarkPausedLeader(b *testing.B) {
 	stop()
 	load.Wait()
 	c.WaitWhole(b, time.Minute)
+	causes := regexp.MustCompile(`.*(closing a generation|giving up leadership|leader is slow).*`)
+	for i, broker := range brokers {
+		b.Logf("broker %d:\n%s", i, strings.Join(causes.FindAllString(broker.Log(), -1), "\n"))
+	}
 	b.ReportMetric(float64(ballots(brokers)-before), "ballots")
 	b.ReportMetric(float64(written.Load()), "written")
 	b.ReportMetric(float64(failed.Load()), "failed")
