@@ -28,6 +28,9 @@ func Assigned(protocolType string, assignment []byte) (partitions []Partition) {
 		return nil
 	}
 	for _, t := range decoded.Topics {
+		if topology.CheckTopicName(t.Topic, true) != nil {
+			continue // callers would hash a name of any length once per partition
+		}
 		for _, p := range t.Partitions {
 			partitions = append(partitions, Partition{t.Topic, topology.Partition(p)})
 		}

@@ -70,12 +70,17 @@ func (m *Machine) commit(now time.Time, s core.KafkaSession, offsets []Offset) e
 		return core.ErrOffsetsFull
 	}
 	var changed []Offset
-	for _, o := range offsets {
-		// Once one entry differs, a later one may name the same partition and must override it.
-		if len(changed) > 0 || !o.repeats(g.offsets[o.Partition]) {
-			changed = append(changed, o)
-		} else {
+	last := make(map[Partition]int, len(offsets))
+	for i, o := range offsets {
+		last[o.Partition] = i
+	}
+	for i, o := range offsets {
+		switch {
+		case last[o.Partition] != i: // a later entry overrides it
+		case o.repeats(g.offsets[o.Partition]):
 			g.offsets[o.Partition] = o
+		default:
+			changed = append(changed, o)
 		}
 	}
 	for part := range slices.Chunk(changed, offsetsPerRecord) {
@@ -130,7 +135,12 @@ func (m *Machine) DeleteOffsets(name string, partitions []Partition, reply Reply
 			subscribed[topic] = true
 		}
 	}
-	g.removeOffsets(slices.DeleteFunc(slices.Clone(partitions), func(p Partition) bool { return subscribed[p.Topic] }))
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p Partition) bool {
+		_, stored := g.offsets[p]
+		return !stored || subscribed[p.Topic]
+	})
+	slices.SortFunc(partitions, Partition.Compare)
+	g.removeOffsets(slices.Compact(partitions))
 	reply(subscribed, nil)
 }
 
