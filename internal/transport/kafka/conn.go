@@ -53,6 +53,7 @@ type exchange struct {
 	header
 	finish    finisher
 	pipelined bool
+	encoded   int64 // held in Server.encoded
 	decoded   int64 // held in Server.decoded
 }
 
@@ -139,7 +140,7 @@ func (c *conn) writeResponses() {
 			if resp == nil || err != nil {
 				return err
 			}
-			return writeResponse(c.nc, x.header, resp, c.s.cfg.Core.Fetcher.MemoryContended)
+			return c.writeResponse(x, resp)
 		})
 		if err != nil {
 			c.stopReading(err)
@@ -157,6 +158,7 @@ func (c *conn) release(x *exchange) {
 		x.body.Release()
 	}
 	c.s.cfg.Budget.Release(x.reserved)
+	c.s.encoded.Release(x.encoded)
 	c.s.decoded.Release(x.decoded)
 }
 

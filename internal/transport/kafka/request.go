@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"time"
 
 	"github.com/skeinmq/skein/internal/memory"
@@ -19,10 +20,13 @@ const (
 	// before authentication.
 	maxFieldBytes = 1 << 20
 	maxLoginBytes = 32 << 10
-	// A decoded request and its response take up to decodedRatio times the encoded fields. The first
-	// freeFieldBytes are not counted, so that heartbeats never wait for memory.
+	// Decoding takes up to decodedRatio times the encoded fields. The first freeFieldBytes are not
+	// counted, so that heartbeats never wait for memory.
 	decodedRatio   = 64
 	freeFieldBytes = 2 << 10
+	// Each list entry then takes about entryBytes until its response is sent.
+	entryBytes = 512
+	maxEntries = 1 << 17
 
 	memoryWait = 30 * time.Second
 	// A request that holds memory must deliver progressBytes in every progressTimeout.
@@ -136,13 +140,10 @@ func (c *conn) readBody(ctx context.Context, x *exchange, size int) error {
 }
 
 func (c *conn) reserveBody(x *exchange, size int) error {
-	switch kmsg.Key(x.key) {
-	case kmsg.Produce:
+	if kmsg.Key(x.key) == kmsg.Produce {
 		return c.reserve(c.s.cfg.Budget, size, &x.reserved)
-	case kmsg.SASLAuthenticate: // opaque bytes
-		return c.reserve(&c.s.decoded, size-freeFieldBytes, &x.decoded)
 	}
-	return c.reserve(&c.s.decoded, (size-freeFieldBytes)*decodedRatio, &x.decoded)
+	return c.reserve(&c.s.encoded, size-freeFieldBytes, &x.encoded)
 }
 
 func (c *conn) reserve(from *memory.Budget, n int, held *int64) error {
@@ -172,39 +173,60 @@ func (c *conn) decode(x *exchange) (kmsg.Request, error) {
 	if !r.Ok() {
 		return nil, kbin.ErrNotEnoughData
 	}
-	if kmsg.Key(x.key) == kmsg.Produce {
-		fields := len(r.Src) - recordBytes(r, req)
-		if fields > maxFieldBytes {
-			return nil, fmt.Errorf("it has %d bytes that are not records; the limit is %d", fields, maxFieldBytes)
-		}
-		if err := c.reserve(&c.s.decoded, (fields-freeFieldBytes)*decodedRatio, &x.decoded); err != nil {
-			return nil, err
-		}
+	fields, limit := len(r.Src), maxFieldBytes
+	switch kmsg.Key(x.key) {
+	case kmsg.Produce:
+		fields -= recordBytes(r, req)
+	case kmsg.SASLAuthenticate: // opaque bytes
+		fields = 0
+	case kmsg.ApiVersions, kmsg.SASLHandshake: // the client is not authenticated yet
+		limit = freeFieldBytes
 	}
-	if err := req.ReadFrom(r.Src); err != nil {
+	if fields > limit {
+		return nil, fmt.Errorf("it has %d bytes that are not records; the limit is %d", fields, limit)
+	}
+	// Long polls keep the budget from ever being empty, so a request must not need all of it.
+	if err := c.reserve(&c.s.decoded, min((fields-freeFieldBytes)*decodedRatio, int(c.s.decoded.Limit/2)), &x.decoded); err != nil {
 		return nil, err
 	}
-	if size, ok := parkedBytes(req); ok { // a long poll keeps only what it needs
-		unused := max(0, x.decoded-int64(size+3*len(x.body.Bytes)))
-		c.s.decoded.Release(unused)
-		x.decoded -= unused
+	if err := req.ReadFrom(r.Src); err != nil || x.decoded == 0 {
+		return req, err
 	}
+	entries := countEntries(reflect.ValueOf(req).Elem())
+	if entries > maxEntries {
+		return nil, fmt.Errorf("its lists count as %d entries; the limit is %d", entries, maxEntries)
+	}
+	unused := max(0, x.decoded-int64(entries*entryBytes+2*fields))
+	c.s.decoded.Release(unused)
+	x.decoded -= unused
 	return req, nil
 }
 
-// parkedBytes estimates the memory of the list entries in a request that may wait for long.
-func parkedBytes(req kmsg.Request) (size int, waits bool) {
-	const entryBytes = 256
-	switch req := req.(type) {
-	case *kmsg.FetchRequest:
-		for _, t := range req.Topics {
-			size += (1 + len(t.Partitions)) * entryBytes
+// countEntries returns the number of list entries and unknown tags in a decoded message. Handlers
+// look up a topic's name once per partition, so entries under an overlong name count several times.
+func countEntries(v reflect.Value) (n int) {
+	switch v.Kind() {
+	case reflect.Map:
+		return v.Len()
+	case reflect.Slice:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return 0
 		}
-		return size + len(req.ForgottenTopics)*entryBytes, true
-	case *kmsg.JoinGroupRequest:
-		return len(req.Protocols) * entryBytes, true
+		for i := range v.Len() {
+			n += 1 + countEntries(v.Index(i))
+		}
+	case reflect.Struct:
+		text := 0
+		for i := range v.NumField() {
+			if field := v.Field(i); field.Kind() == reflect.String {
+				text += field.Len()
+			} else {
+				n += countEntries(field)
+			}
+		}
+		n *= 1 + text/freeFieldBytes
 	}
-	return 0, false
+	return n
 }
 
 // recordBytes returns the size of the records in an encoded Produce request, or 0 if it is

@@ -10,15 +10,16 @@ import (
 )
 
 // A client must read a response within writeTimeout. The limit is long because the Java consumer
-// reads only while the application polls. While others wait for response memory, a client is
-// disconnected after stallTimeout.
+// reads only while the application polls. While others wait for the memory that it holds, a client
+// is disconnected after stallTimeout.
 const (
 	writeTimeout = 5 * time.Minute
 	stallTimeout = 5 * time.Second
 )
 
 // writeResponse sends resp in the version of its request.
-func writeResponse(nc net.Conn, h header, resp kmsg.Response, contended func() bool) error {
+func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
+	nc, h := c.nc, x.header
 	buf := memory.NewBuffer()
 	defer buf.Release()
 	resp.SetVersion(h.version)
@@ -52,7 +53,11 @@ func writeResponse(nc net.Conn, h header, resp kmsg.Response, contended func() b
 		_ = nc.SetWriteDeadline(time.Now().Add(progressTimeout * time.Duration(1+size/progressBytes)))
 	} else {
 		_ = nc.SetWriteDeadline(time.Now().Add(writeTimeout))
-		defer closeIfStalled(nc, contended)()
+	}
+	if records, decoded := body != nil, x.decoded > 0; records || decoded {
+		defer closeIfStalled(nc, func() bool {
+			return records && c.s.cfg.Core.Fetcher.MemoryContended() || decoded && c.s.decoded.Contended()
+		})()
 	}
 	_, err := frame.WriteTo(nc)
 	return err

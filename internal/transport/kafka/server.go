@@ -64,6 +64,7 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	apis     apiTable
+	encoded  memory.Budget  // for request bodies, except those of Produce; reserved before decoded
 	decoded  memory.Budget  // for decoded requests and their responses, except records
 	warnings zerolog.Logger // rate limited, because rejected clients reconnect
 	open     atomic.Int64
@@ -72,7 +73,7 @@ type Server struct {
 // NewServer starts nothing.
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg, warnings: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
-	s.decoded.Limit = cfg.Budget.Limit
+	s.encoded.Limit, s.decoded.Limit = cfg.Budget.Limit, cfg.Budget.Limit
 	s.apis = newAPITable(&s.cfg)
 	return s
 }

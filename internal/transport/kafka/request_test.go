@@ -1,0 +1,101 @@
+package kafka
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+type upgradedCluster struct{ Cluster }
+
+func (upgradedCluster) Level() topology.FeatureLevel { return topology.Level3 }
+
+// withServer runs test in a synctest bubble, and then checks that all memory was released. send
+// writes to a new connection, which has no buffer, and returns when the server is idle.
+func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(Config{
+			Cluster: upgradedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,
+			Metrics: NewMetrics(prometheus.NewRegistry()),
+		})
+		ctx, stop := context.WithCancel(t.Context())
+		test(t, func(frame []byte) net.Conn {
+			client, server := net.Pipe()
+			go s.serveConn(ctx, ctx, server)
+			go func() { _, _ = client.Write(frame) }()
+			synctest.Wait()
+			return client
+		})
+		stop()
+		synctest.Wait()
+		if held := s.encoded.Used() + s.decoded.Used(); held != 0 {
+			t.Errorf("%d bytes are still reserved", held)
+		}
+	})
+}
+
+// listRequest encodes a request whose handler needs no broker.
+func listRequest(topic string, partitions int) []byte {
+	return kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ListPartitionReassignmentsRequest{
+		Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: make([]int32, partitions)}},
+	}, 1)
+}
+
+func respondsWithin(nc net.Conn, d time.Duration) bool {
+	_ = nc.SetReadDeadline(time.Now().Add(d))
+	_, err := nc.Read(make([]byte, 1))
+	return err == nil
+}
+
+func TestStalledClientsDoNotStarveOthers(t *testing.T) {
+	large := listRequest("t", 20_000)
+	for name, c := range map[string]struct {
+		stalled []byte
+		within  time.Duration
+	}{
+		"incomplete requests": {large[:len(large)/2], time.Second},
+		"small reservations":  {listRequest("t", 1000), time.Second},
+		"unread responses":    {large, stallTimeout + time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServer(t, func(t *testing.T, send func([]byte) net.Conn) {
+				send(c.stalled)
+				send(c.stalled)
+				if !respondsWithin(send(large), c.within) {
+					t.Errorf("no response within %s", c.within)
+				}
+			})
+		})
+	}
+}
+
+func TestRequestLimits(t *testing.T) {
+	long := strings.Repeat("t", 20_000)
+	versions := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long}
+	withServer(t, func(t *testing.T, send func([]byte) net.Conn) {
+		for name, c := range map[string]struct {
+			frame  []byte
+			served bool
+		}{
+			"most entries":             {listRequest(long[:249], maxEntries-1), true},
+			"too many entries":         {listRequest("t", maxEntries), false},
+			"long name":                {listRequest(long, 1), true},
+			"long name, many entries":  {listRequest(long, 20_000), false},
+			"long fields before login": {kmsg.NewRequestFormatter().AppendRequest(nil, versions, 1), false},
+		} {
+			nc := send(c.frame)
+			if served := respondsWithin(nc, time.Second); served != c.served {
+				t.Errorf("%s: served is %t, want %t", name, served, c.served)
+			}
+			nc.Close()
+		}
+	})
+}
