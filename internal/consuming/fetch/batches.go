@@ -49,6 +49,7 @@ type Batches struct {
 	zstd     bool
 	maxBytes int
 	full     bool
+	unsent   int // bytes of first batches that were read, but exceeded their partition's limit
 }
 
 // ReadBatches fills in the results of reads, up to maxBytes but at least one batch. It serves them
@@ -191,11 +192,15 @@ func (b *Batches) addCopy(r *BatchRead, c data.Chunk) (ok bool) {
 func (b *Batches) room(r *BatchRead) int { return min(r.MaxBytes-r.size, b.maxBytes-b.Size) }
 
 // fits reports whether r may take a batch of the given size, and notes when the response is full.
+// It also counts as full once maxBytes were read in vain, which bounds the work of a request.
 func (b *Batches) fits(r *BatchRead, size int) bool {
 	if first := r.size == b.Size; first && !r.advances {
 		return true
 	}
-	b.full = b.full || size > b.maxBytes-b.Size
+	if r.size == 0 && size > r.MaxBytes {
+		b.unsent += size
+	}
+	b.full = b.full || size > b.maxBytes-b.Size || b.unsent > b.maxBytes
 	return size <= b.room(r)
 }
 

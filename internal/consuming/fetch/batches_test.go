@@ -56,6 +56,34 @@ func TestReadBatchesReadsOnToARecord(t *testing.T) {
 	}
 }
 
+type readCounter struct {
+	Logs
+	bytes int
+}
+
+func (c *readCounter) Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	res, buf, err := c.Logs.Read(log, from, maxBytes, buf)
+	c.bytes += len(res.Bytes)
+	return res, buf, err
+}
+
+func TestReadBatchesStopsReadingWhatItCannotSend(t *testing.T) {
+	const maxBytes = 1 << 20
+	l := &readCounter{Logs: newDecadeLog(10_000, 10)}
+	reads := make([]*BatchRead, 1000)
+	for i := range reads {
+		reads[i] = &BatchRead{Topic: &topology.Topic{Partitions: 1}, To: 10, MaxBytes: 64 << 10}
+	}
+	b, err := NewReader(Config{Logs: l, Memory: 64 << 20}).ReadBatches(t.Context(), reads, maxBytes, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Release()
+	if b.Records != 10 || l.bytes > 2*maxBytes {
+		t.Errorf("read %d bytes to return %d records", l.bytes, b.Records)
+	}
+}
+
 func TestReadBatchesStaysWithinTheBudget(t *testing.T) {
 	for _, valueBytes := range []int{1000, 50_000, 300_000} { // copied, kept, and larger than a block
 		synctest.Test(t, func(t *testing.T) {
