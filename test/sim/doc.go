@@ -4,7 +4,7 @@
 // to crash. Everything happens in one goroutine, in the order of one queue of events: no clock, no schedule and no order of
 // a map decides anything, so a seed that fails can be run again, and is, with its trace.
 //
-//	go test ./test/sim                      the stories, the mutations, some seeds that are always the same and some new ones
+//	go test ./test/sim                      the stories, the mutations, and fixed seeds
 //	go test ./test/sim -seeds 20000         so many new seeds (-first N: from there on; -run TestSeeds alone is enough)
 //	go test ./test/sim -run TestSeeds -seed 4711 -lines 2000
 //	go test ./test/sim -run TestF10SeedsWithFlushInterval -seeds 1000
