@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -102,6 +103,11 @@ func (a configsAPI) brokerEntries() (entries []configEntry) {
 	const static = kmsg.ConfigSourceStaticBrokerConfig
 	add("broker.id", kmsg.ConfigTypeInt, static, a.cfg.Self)
 	add("node.id", kmsg.ConfigTypeInt, static, a.cfg.Self)
+	for _, b := range a.cfg.Cluster.Brokers() {
+		if b.Ordinal == a.cfg.Self {
+			add("advertised.listeners", kmsg.ConfigTypeList, static, a.securityProtocol()+"://"+net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
+		}
+	}
 	add("auto.create.topics.enable", kmsg.ConfigTypeBoolean, static, a.cfg.TopicDefaults.AutoCreate)
 	add("delete.topic.enable", kmsg.ConfigTypeBoolean, static, true)
 	add("num.partitions", kmsg.ConfigTypeInt, static, a.cfg.TopicDefaults.Partitions())
@@ -114,6 +120,17 @@ func (a configsAPI) brokerEntries() (entries []configEntry) {
 		}
 	}
 	return entries
+}
+
+func (a configsAPI) securityProtocol() string {
+	protocol := "PLAINTEXT"
+	if a.cfg.TLS.Enabled() {
+		protocol = "SSL"
+	}
+	if a.cfg.Guard != nil {
+		return "SASL_" + protocol
+	}
+	return protocol
 }
 
 // alterConfigs replaces all of a topic's overrides. The partitioner is kept.

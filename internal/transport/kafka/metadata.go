@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -93,15 +92,22 @@ func (t resolvedTopic) errorCode() int16 {
 func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	list := sync.OnceValues(func() ([]core.TopicInfo, error) { return m.cfg.listTopics(ctx, c) })
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
-		all, err := list()
+		all, err := m.cfg.listTopics(ctx, c)
 		for _, t := range all {
 			topics = append(topics, &resolvedTopic{Topic: t.Topic})
 		}
 		return topics, err
 	}
 
+	index := sync.OnceValues(func() (map[uuid.UUID]*topology.Topic, error) {
+		all, err := m.cfg.listTopics(ctx, c)
+		byID := make(map[uuid.UUID]*topology.Topic, len(all))
+		for i := range all {
+			byID[all[i].ID] = &all[i].Topic
+		}
+		return byID, err
+	})
 	var lookups errgroup.Group
 	lookups.SetLimit(metadataConcurrency)
 	seen := map[any]bool{}
@@ -121,9 +127,9 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 				m.findByName(ctx, c, t, req.AllowAutoTopicCreation || req.Version < 4)
 				return nil
 			}
-			all, err := list()
-			if i := slices.IndexFunc(all, func(o core.TopicInfo) bool { return o.ID == t.ID }); i >= 0 {
-				t.Topic = all[i].Topic
+			byID, err := index()
+			if found := byID[t.ID]; found != nil {
+				t.Topic = *found
 			} else {
 				t.err = kerr.UnknownTopicID
 			}

@@ -140,6 +140,17 @@ func TestTopicConfigs(t *testing.T) {
 	}
 }
 
+func TestAdvertisedListenersConfig(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	got, err := kadm.NewClient(newClient(t, b)).DescribeBrokerConfigs(t.Context(), 0)
+	if err != nil || !slices.ContainsFunc(got[0].Configs, func(c kadm.Config) bool {
+		return c.Key == "advertised.listeners" && *c.Value == "PLAINTEXT://"+b.KafkaAddr
+	}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func TestTopicAdminNeedsPermissions(t *testing.T) {
 	t.Parallel()
 	cl := newClient(t, startWithAuth(t), asUser("app"))
