@@ -43,8 +43,11 @@ func (s *suite) testDefaults(t *testing.T) {
 		topic := strings.ReplaceAll(t.Name(), "/", ".")
 		_, err := s.admin.CreateTopic(t.Context(), partitions, -1, map[string]*string{"partitioner": &partitioner}, topic)
 		check(t, err)
-		s.exchangeWithCurl(t, c, topic, codecs)
-		wantFailure(t, c.command(t, nil, "transact", s.addr, topic), transactionError)
+		parallel(t, "curl", func(t *testing.T) { s.exchangeWithCurl(t, c, topic, codecs) })
+		parallel(t, "compaction", func(t *testing.T) { s.consumeCompacted(t, c, topic+".compacted") })
+		parallel(t, "transaction", func(t *testing.T) {
+			wantFailure(t, c.command(t, nil, "transact", s.addr, topic), transactionError)
+		})
 	}
 	parallel(t, "kcat", func(t *testing.T) { test(t, kcat, "crc32", codecs, noTransactions) })
 	parallel(t, "confluent-kafka", func(t *testing.T) {
@@ -94,6 +97,26 @@ func (s *suite) exchangeWithCurl(t *testing.T, c client, topic string, codecs []
 		}
 	}
 	wantRecords(t, read.String(), append(own, posted...))
+}
+
+// consumeCompacted checks that c reads past a batch that lost all of its records, and one that lost
+// every second record including the last.
+func (s *suite) consumeCompacted(t *testing.T, c client, topic string) {
+	s.broker.CreateTopic(t, topic, 1, `{"cleanupPolicy":"compact","segmentMs":1000}`)
+	want := records("second")
+	s.curl(t, topic, records("first"))
+	s.curl(t, topic, want)
+	var updates []string
+	for i, r := range records("third") {
+		if i%2 == 1 {
+			want[i], updates = r, append(updates, r)
+		}
+	}
+	s.curl(t, topic, updates)
+	harness.Eventually(t, time.Minute, "compaction on the leader", func() bool {
+		return strings.Count(output(t, command(t, time.Minute, "kcat", "-b", s.addr, "-C", "-e", "-t", topic)), "\n") == keys
+	})
+	wantRecords(t, output(t, c.command(t, nil, "consume", s.addr, topic, topic, strconv.Itoa(keys))), want)
 }
 
 func (s *suite) curl(t *testing.T, topic string, records []string) {

@@ -17,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // a default: the clients mostly wait
+	_ = flag.Set("test.parallel", "16") // a default: the clients mostly wait
 	harness.Main(m)
 }
 
