@@ -144,6 +144,16 @@ func (s *State) Group(name string) (GroupStatus, bool) {
 	return s.judge(name, g, now), true
 }
 
+// Select evaluates the named groups, and omits unknown ones.
+func (s *State) Select(names []string) (list []GroupStatus) {
+	for _, name := range names {
+		if g, ok := s.Group(name); ok {
+			list = append(list, g)
+		}
+	}
+	return list
+}
+
 // All judges all groups, at one moment.
 func (s *State) All() []GroupStatus {
 	s.mu.RLock()

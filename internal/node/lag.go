@@ -177,12 +177,23 @@ func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 
 func (v lagView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
 	g, ok := v.n.lag.Group(ctx, group)
+	return v.withoutHiddenTopics(ctx, g), ok
+}
+
+func (v lagView) Sampled(ctx context.Context, groups []string) (list []lag.GroupStatus) {
+	for _, g := range v.n.lag.Sampled(ctx, groups) {
+		list = append(list, v.withoutHiddenTopics(ctx, g))
+	}
+	return list
+}
+
+func (v lagView) withoutHiddenTopics(ctx context.Context, g lag.GroupStatus) lag.GroupStatus {
 	hidden := func(p lag.PartitionStatus) bool { return v.hides(ctx, core.ResourceTopic, p.Topic) }
 	if slices.ContainsFunc(g.Partitions, hidden) {
 		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Members: g.Members, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
 		lag.Summarize(&g, false)
 	}
-	return g, ok
+	return g
 }
 
 func (v lagView) Forget(_ context.Context, group, topic string) { v.n.lag.Forget(group, topic) }

@@ -121,7 +121,7 @@ func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error
 	var states []web.Watched
 	for name, c := range m.clusters {
 		views[name] = web.Local{State: c.state}
-		pages.Lag[name] = views[name]
+		pages.Lag[name] = web.Local{State: c.state}
 		states = append(states, c.state)
 	}
 	registry.MustRegister(web.NewCollector(states...))

@@ -28,6 +28,7 @@ func (m *Monitor) Calls() map[string]Handler {
 	return map[string]Handler{
 		callStandings:    m.receiver(json.Unmarshal),
 		callStandingsGob: m.receiver(decodeGob),
+		callSampled:      m.handleSampled,
 		callGroup:        named(func(ctx context.Context, group string) any { g, _ := m.judgeNow(ctx, group); return g }),
 		callWindows: named(func(_ context.Context, group string) any {
 			if w, ok := m.state.Windows(group); ok {

@@ -30,5 +30,8 @@ func (l Local) Group(_ context.Context, group string) (lag.GroupStatus, bool) {
 	return l.State.Group(group)
 }
 
+// Sampled returns the statuses of the known groups among names.
+func (l Local) Sampled(_ context.Context, names []string) []lag.GroupStatus { return l.Select(names) }
+
 // Forget implements Cluster.
 func (l Local) Forget(_ context.Context, group, topic string) { l.State.Forget(group, topic) }

@@ -11,11 +11,13 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// LagSource reports the groups of one cluster. Group omits the topics that the caller in ctx may not
-// describe, but does not check access to the group itself.
+// LagSource reports the groups of one cluster. Statuses omit the topics that the caller in ctx may not
+// describe, but access to the group itself is not checked.
 type LagSource interface {
 	Groups(ctx context.Context) []string
 	Group(ctx context.Context, group string) (lag.GroupStatus, bool)
+	// Sampled may be one refresh behind. Lists must use it, because Group queries every broker.
+	Sampled(ctx context.Context, groups []string) []lag.GroupStatus
 }
 
 // Clusters returns the names of the monitored clusters.
@@ -33,12 +35,16 @@ func (r *request) Outage() bool {
 	return !h.Up || !h.Ready
 }
 
-// lagOf returns a group's lag, with the status of its worst partition. The status is lag.NotFound if
-// the group is not monitored.
+// lagOf returns a group's current lag. The status is lag.NotFound if the group is not monitored.
 func lagOf(r *request, group string) (g lag.GroupStatus) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		g, _ = source.Group(r.ctx, group)
 	}
+	return withWorstStatus(g)
+}
+
+// withWorstStatus replaces lag.Err with the more specific status of the worst partition.
+func withWorstStatus(g lag.GroupStatus) lag.GroupStatus {
 	for _, p := range g.Partitions {
 		g.Status = max(g.Status, p.Status)
 	}
@@ -65,8 +71,22 @@ func showGroups(r *request) (any, error) {
 		slices.SortStableFunc(rows, func(a, b groupRow) int { return cmp.Compare(b.Lag, a.Lag) })
 	}
 	l := paginate(r, rows)
-	l.fill(func(row *groupRow) { row.Verdict = lagOf(r, row.Name) })
+	if source := r.Lag[r.Cluster()]; source != nil {
+		addVerdicts(r.ctx, source, l.Rows)
+	}
 	return l, nil
+}
+
+func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {
+	names := make([]string, len(rows))
+	for i, row := range rows {
+		names[i] = row.Name
+	}
+	for _, g := range source.Sampled(ctx, names) {
+		if i := slices.Index(names, g.Group); i >= 0 {
+			rows[i].Verdict = withWorstStatus(g)
+		}
+	}
 }
 
 func listGroups(r *request) (all []topology.GroupSummary, _ error) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 )
 
 const pageSize = 50
@@ -35,13 +34,4 @@ func paginate[T any](r *request, rows []T) list[T] {
 func (r *request) matches(names ...string) bool {
 	text := strings.ToLower(strings.TrimSpace(r.Get("q")))
 	return slices.ContainsFunc(names, func(name string) bool { return strings.Contains(strings.ToLower(name), text) })
-}
-
-// fill loads the details of the page's rows concurrently, so a slow peer delays it only once.
-func (l list[T]) fill(load func(*T)) {
-	var wg sync.WaitGroup
-	for i := range l.Rows {
-		wg.Go(func() { load(&l.Rows[i]) })
-	}
-	wg.Wait()
 }

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -89,15 +88,27 @@ func (s planSource) Holdings(ctx context.Context, o topology.Ordinal) ([]topolog
 	return all.Logs, err
 }
 
+// GroupDetails assumes that a group with members consumes every partition of its topics. Describing
+// each group would query all brokers once per group.
 func (s planSource) GroupDetails(ctx context.Context) (details []topology.GroupDetail, _ error) {
-	groups, err := s.Broker.GroupAdmin.ListGroups(ctx, s.Caller)
-	for _, g := range groups {
-		d, err := s.Broker.GroupAdmin.DescribeGroup(ctx, s.Caller, g.Name)
-		if err == nil {
-			details = append(details, d)
-		} else if !errors.Is(err, topology.ErrUnknownGroup) {
-			return nil, err
-		}
+	groups, groupsErr := s.Broker.GroupAdmin.ListGroups(ctx, s.Caller)
+	topics, topicsErr := s.Broker.Metadata.ListTopics(ctx, s.Caller)
+	byName := map[string]topology.Topic{}
+	for _, t := range topics {
+		byName[t.Name] = t.Topic
 	}
-	return details, cmp.Or(err, ctx.Err())
+	for _, g := range groups {
+		if g.Members == 0 {
+			continue
+		}
+		d := topology.GroupDetail{Name: g.Name}
+		for _, name := range g.Topics {
+			t := byName[name]
+			for p := range topology.Partition(t.Partitions) {
+				d.Partitions = append(d.Partitions, topology.GroupPartition{Token: t.PartitionToken(p), Owner: g.Name})
+			}
+		}
+		details = append(details, d)
+	}
+	return details, cmp.Or(groupsErr, topicsErr)
 }

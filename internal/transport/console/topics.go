@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
+	"golang.org/x/sync/errgroup"
 )
 
 // topicRow is a topic with its record counts, which include offsets that compaction has emptied.
@@ -46,12 +47,17 @@ func showTopics(r *request) (any, error) {
 		}
 	}
 	l := paginate(r, rows)
-	l.fill(func(row *topicRow) {
-		if t, err := describeTopic(r, row.Name); err == nil { // it may just have been deleted
-			*row = t
-		}
-	})
-	return l, nil
+	var g errgroup.Group
+	g.SetLimit(4) // a description may wait for a peer
+	for i, row := range l.Rows {
+		g.Go(func() error {
+			if t, err := describeTopic(r, row.Name); err == nil { // it may just have been deleted
+				l.Rows[i] = t
+			}
+			return r.ctx.Err()
+		})
+	}
+	return l, g.Wait()
 }
 
 func showPartitions(r *request) (any, error) {

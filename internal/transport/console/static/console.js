@@ -61,10 +61,12 @@ async function refresh(live) {
 
 /** @param {HTMLElement} warning */
 async function keepLive(warning) {
+  let elapsed = 0;
   for (let live; (live = document.getElementById("live")); ) {
-    const delay = 1000 * Number(live.dataset.seconds);
+    const delay = Math.max(1000 * Number(live.dataset.seconds), 4 * elapsed); // back off from a busy broker
     await new Promise((resolve) => setTimeout(resolve, delay));
     if (paused || document.hidden) continue;
+    const started = performance.now();
     try {
       await refresh(live);
       warning.hidden = true;
@@ -72,6 +74,7 @@ async function keepLive(warning) {
       warning.textContent = `This page is out of date and keeps retrying. ${error}`;
       warning.hidden = false;
     }
+    elapsed = performance.now() - started;
   }
 }
 
