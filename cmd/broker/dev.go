@@ -67,6 +67,9 @@ The flags and environment variables of "broker serve" also apply; see
 		if brokers < 1 || brokers > maxDevBrokers {
 			return cli.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
 		}
+		if demo {
+			cmd.Flag("lag-refresh").DefValue = "2s" // a stall shows after ten samples
+		}
 		return dev(cmd, dir, brokers, secure, demo)
 	}
 	return cmd

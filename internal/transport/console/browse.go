@@ -13,6 +13,9 @@ import (
 // maxBrowsePartitions bounds the reads of one page and the length of its cursor.
 const maxBrowsePartitions = 256
 
+// tailSize is how many records one update of a live tail can add.
+const tailSize = 200
+
 type recordsView struct {
 	Rows    []record
 	Unread  int64  // offsets that remain; a live tail skips them
@@ -50,7 +53,11 @@ func browse(s *scanner, from string) (v recordsView, _ error) {
 		spans[i].to = min(spans[i].to, ends[i])
 	}
 	tail := formatCursor(spans, func(sp span) topology.Offset { return max(sp.from, sp.to) })
-	if v.Rows, err = s.page(spans, from == "newest" || from == "live"); err != nil {
+	size := pageSize
+	if from == "live" && len(starts) > 0 {
+		size = tailSize
+	}
+	if v.Rows, err = s.page(spans, size, from == "newest" || from == "live"); err != nil {
 		return v, err
 	}
 	v.Damaged = s.damaged

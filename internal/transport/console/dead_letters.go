@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
@@ -77,6 +78,9 @@ func showDeadLetters(r *request) (any, error) {
 	v, err := browse(s, "newest")
 	if err != nil {
 		return v, err
+	}
+	for i, row := range v.Rows { // the row itself shows what these headers say
+		v.Rows[i].Headers = slices.DeleteFunc(row.Headers, func(h header) bool { return strings.HasPrefix(h.Name, dlqPrefix) })
 	}
 	return v, findRedelivered(s, v.Rows)
 }

@@ -14,9 +14,10 @@ type groupPage struct{ charts *history }
 
 type groupView struct {
 	lag.GroupStatus
-	Chart   *chart
-	List    list[lagRow]
-	Largest int64 // lag of one partition
+	Chart    *chart
+	List     list[lagRow]
+	Troubled []lagRow // partitions that are not OK, worst first
+	Largest  int64    // lag of one partition
 }
 
 type lagRow struct{ lag.PartitionStatus }
@@ -40,6 +41,7 @@ func (p groupPage) show(r *request) (any, error) {
 		rows[i], v.Largest = lagRow{partition}, max(v.Largest, partition.Lag)
 	}
 	slices.SortStableFunc(rows, func(a, b lagRow) int { return cmp.Compare(b.Status, a.Status) })
+	v.Troubled = slices.DeleteFunc(slices.Clone(rows), func(p lagRow) bool { return p.Status <= lag.OK })
 	v.List = paginate(r, rows)
 	return v, nil
 }
@@ -77,8 +79,8 @@ func lagSeries(g lag.GroupStatus, now int64) []point {
 	const steps = 30
 	from := now
 	for _, p := range g.Partitions {
-		if len(p.Window) > 0 && p.Window[0].Time > 0 {
-			from = min(from, p.Window[0].Time)
+		if i := slices.IndexFunc(p.Window, func(s lag.Slot) bool { return s.Lag != lag.Unknown }); i >= 0 {
+			from = min(from, p.Window[i].Time)
 		}
 	}
 	from = max(from, now-historySpan.Milliseconds())

@@ -128,9 +128,9 @@ func (s *scanner) newest(sp *span, n int) (found []*apiclient.Record, _ error) {
 	return found, nil
 }
 
-// page consumes about pageSize records from spans and sorts them by time. The partitions share the
+// page consumes about size records from spans and sorts them by time. The partitions share the
 // budget equally, and also the page unless there is a filter, whose matches may all be in one.
-func (s *scanner) page(spans []span, newestFirst bool) (rows []record, _ error) {
+func (s *scanner) page(spans []span, size int, newestFirst bool) (rows []record, _ error) {
 	read, active := s.oldest, 0
 	if newestFirst {
 		read = s.newest
@@ -144,9 +144,9 @@ func (s *scanner) page(spans []span, newestFirst bool) (rows []record, _ error) 
 		if !spans[i].unread() {
 			continue
 		}
-		n := pageSize / active
+		n := size / active
 		if s.match != nil {
-			n = max(n, pageSize-len(rows))
+			n = max(n, size-len(rows))
 		}
 		s.budget = scanBytes / active
 		found, err := read(&spans[i], max(n, 1))

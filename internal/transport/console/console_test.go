@@ -1,0 +1,204 @@
+package console_test
+
+import (
+	"bytes"
+	"fmt"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+// visitor is a browser without scripts.
+type visitor struct {
+	t    *testing.T
+	base string
+	http.Client
+}
+
+func visit(t *testing.T, b *nodetest.Broker) *visitor {
+	jar, _ := cookiejar.New(nil)
+	return &visitor{t, b.URL, http.Client{Jar: jar}}
+}
+
+// want sends "METHOD path [form]" and checks the status and a text of the page that it leads to.
+func (v *visitor) want(request string, status int, text string, headers ...string) string {
+	v.t.Helper()
+	parts := append(strings.SplitN(request, " ", 3), "")
+	req, err := http.NewRequest(parts[0], v.base+parts[1], strings.NewReader(parts[2]))
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	for h := range slices.Chunk(headers, 2) {
+		req.Header.Set(h[0], h[1])
+	}
+	resp, err := v.Do(req)
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	page := html.UnescapeString(string(body))
+	if err != nil || resp.StatusCode != status || !strings.Contains(page, text) {
+		v.t.Errorf("%.200s: got %s (%v), want %d with %q in:\n%.1500s", request, resp.Status, err, status, text, page[strings.Index(page, "<h1")+1:])
+	}
+	return page
+}
+
+// collect follows the "next" links from path, and returns the sorted matches of pattern's group.
+func (v *visitor) collect(path, pattern string) (found []string, pages int) {
+	v.t.Helper()
+	for pages = 1; pages < 50; pages++ {
+		page := v.want("GET "+path, 200, "")
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1) {
+			found = append(found, m[1])
+		}
+		next := regexp.MustCompile(`rel="next" href="(.*?)"`).FindStringSubmatch(page)
+		if next == nil {
+			break
+		}
+		path = next[1]
+	}
+	slices.Sort(found)
+	return found, pages
+}
+
+const shownValue = `<pre class="kind-text">(.*?)<`
+
+func TestPagingShowsEachRecordOnce(t *testing.T) {
+	b := nodetest.Start(t)
+	b.Create("t", 3)
+	var want []string
+	for p, n := range []int{130, 0, 21} {
+		var records []client.Record
+		for i := range n {
+			want = append(want, fmt.Sprintf("v%d-%03d", p, i))
+			records = append(records, client.Record{Key: []byte("k"), Value: []byte(want[len(want)-1])})
+		}
+		if n > 0 {
+			b.Add("t", p, records...)
+		}
+	}
+	for query, want := range map[string][]string{
+		"from=newest": want, "from=oldest": want, "from=time&time=1h": want, "key=k": want, "key=other": nil,
+		"from=offset&offset=60": want[60:130], "partition=2": want[130:], "from=time&time=2099-01-01": nil,
+	} {
+		if got, _ := visit(t, b).collect("/ui/topic?topic=t&"+query, shownValue); !slices.Equal(got, want) {
+			t.Errorf("%s shows %v, want %v", query, got, want)
+		}
+	}
+}
+
+func TestKeySearchIsBoundedAndResumable(t *testing.T) {
+	b := nodetest.Start(t)
+	const partitions = 16 // each gets 1 MiB of the budget
+	b.Create("t", partitions)
+	for p := range partitions {
+		b.Add("t", p, client.Record{Value: []byte("other")})
+	}
+	for _, value := range []string{"a", "b", "c"} {
+		b.Add("t", 0, client.Record{Key: []byte("k"), Value: []byte(value)}, client.Record{Value: bytes.Repeat([]byte("x"), 600<<10)})
+	}
+	for _, from := range []string{"newest", "oldest"} {
+		got, pages := visit(t, b).collect("/ui/topic?topic=t&key=k&from="+from, shownValue)
+		if !slices.Equal(got, []string{"a", "b", "c"}) || pages != 2 {
+			t.Errorf("from %s: found %v in %d pages, want a, b and c in 2", from, got, pages)
+		}
+	}
+}
+
+func TestEveryGroupIsListedAndLinkable(t *testing.T) {
+	b := nodetest.Start(t, "--lag-refresh=0s")
+	b.Create("t", 1)
+	names := []string{".", "..", "a/b", "%2F", "a+b &c=#", "<b>", "日本"}
+	for i := range 50 {
+		names = append(names, fmt.Sprint("group-", i))
+	}
+	for i, name := range names {
+		b.Do(fmt.Sprintf("PUT /v1/consumer/register?topic=t&consumerId=%d&group=%s", i, url.QueryEscape(name)), "", nil)
+	}
+	v := visit(t, b)
+	const groupLink = `href="(/ui/group\?.*?)"`
+	links, pages := v.collect("/ui/groups", groupLink)
+	var headings []string
+	for _, link := range links {
+		heading, _ := v.collect(link, `Groups</a> (.*)</h1>`)
+		headings = append(headings, heading...)
+	}
+	slices.Sort(names)
+	if slices.Sort(headings); !slices.Equal(headings, names) || pages != 2 {
+		t.Errorf("%d pages lead to %q, want 2 and %q", pages, headings, names)
+	}
+	if links, _ := v.collect("/ui/groups?q=GROUP-4", groupLink); len(links) != 11 {
+		t.Errorf("search found %v, want 11 groups", links)
+	}
+}
+
+func TestFormsAndErrors(t *testing.T) {
+	b := nodetest.Start(t, "--allowed-origins=https://shop.example")
+	v := visit(t, b)
+	v.want("GET /", 200, "Healthy", "Accept", "text/html")
+	v.want("GET /", 404, "")
+	v.want("GET /ui/sign-in", 404, "not found")
+	v.want("GET /ui/cluster/plan?change=scale&brokers=3", 200, "from 1 to 3 brokers")
+	v.want("POST /ui/topics/new topic=t&retentionMs=soon", 400, `value="soon"`)
+	v.want("POST /ui/topics/new topic=t&partitions=1", 200, "Topic created")
+	v.want("POST /ui/topic/produce?topic=t value=%00%FFa", 200, "00 ff 61")
+	v.want("GET /ui/topic/value?topic=t&partition=0&offset=0", 200, "\x00\xffa")
+	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("[", 10000)+strings.Repeat("]", 10000), 200, "truncated")
+	v.want("POST /ui/topic/produce?topic=t headers=__skein.x:1", 400, "invalid header")
+	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("x", 256<<10), 400, "exceeds 256")
+	for _, query := range []string{"partition=1", "partition=-1", "from=x", "from=offset", "from=time&time=x", "end=x"} {
+		v.want("GET /ui/topic?topic=t&"+query, 400, "invalid")
+	}
+
+	const remove = "POST /ui/topic/delete?topic=t confirmed="
+	v.want("POST /ui/topic/delete?topic=t", 200, "cannot be undone")
+	v.want(remove, 403, "cross-origin", "Sec-Fetch-Site", "same-site")
+	v.want(remove, 403, "SKEIN_ALLOWED_ORIGINS", "Origin", b.URL)
+	v.want(remove, 200, "No topics yet")
+	v.want("GET /ui/topic?topic=t", 404, "unknown topic")
+}
+
+func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
+	file := t.TempDir() + "/password"
+	if err := os.WriteFile(file, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := nodetest.Start(t, "--auth=required", "--admin-password-file="+file)
+	v := visit(t, b)
+	b.URL = strings.Replace(b.URL, "//", "//admin:secret@", 1)
+	b.Do("PUT /v1/users/ann", `{"password":"pw"}`, nil)
+	b.Do("POST /v1/acls", `{"acls":[{"principal":"ann","resource":"topic","name":"shared","operation":"describe"},
+		{"principal":"ann","resource":"group","name":"shared","operation":"describe"}]}`, nil)
+	for _, name := range []string{"private", "shared"} {
+		b.Create(name, 1)
+		b.Do("PUT /v1/consumer/register?topic=private&topic=shared&consumerId="+name+"&group="+name, "", nil)
+	}
+
+	v.want("GET /ui/topics", 200, "Password")
+	v.want("POST /ui/sign-in?next=/ui/groups user=ann&password=pw", 200, "Consumer groups")
+	for _, path := range []string{"", "groups", "group", "group/members", "group/seek"} {
+		if page := v.want("GET /ui/"+path+"?group=shared", 200, "shared"); strings.Contains(page, "private") {
+			t.Errorf("/ui/%s reveals a private name", path)
+		}
+	}
+	for _, path := range []string{"cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private"} {
+		v.want("GET /ui/"+path, 403, "User:ann needs")
+	}
+
+	home, _ := url.Parse(v.base + "/ui/")
+	cookie := v.Jar.Cookies(home)[0].String()
+	v.want("POST /ui/sign-out", 200, "Password")
+	v.want("GET /ui/topics", 200, "Password", "Cookie", cookie)
+}

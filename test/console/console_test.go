@@ -1,0 +1,81 @@
+//go:build console
+
+// Package console drives the web console with headless Chromium.
+package console
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"sync/atomic"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// TestBrowser runs browser.test.js against three secured brokers behind a load balancer, and against
+// a lag monitor that watches them.
+func TestBrowser(t *testing.T) {
+	harness.Need(t, "node", "chromium")
+	chromium, _ := exec.LookPath("chromium")
+	if _, err := os.Stat("node_modules"); err != nil {
+		t.Fatal(`run "npm ci" in test/console first`)
+	}
+	security := harness.NewSecurity(t)
+	cluster := harness.StartCluster(t, harness.ClusterOptions{
+		Security: security,
+		Env:      map[string]string{"SKEIN_LAG_REFRESH": "1s", "SKEIN_LAG_STOP_LEAST": "1s", "SKEIN_LAG_STOP_MOST": "2s"},
+		Prepare:  func(i int, o *harness.Options) { o.Env["SKEIN_ZONE"] = fmt.Sprintf("eu-west-1%c", 'a'+i) },
+	})
+	node := exec.CommandContext(t.Context(), "node", "--test-reporter=spec", "browser.test.js")
+	node.Env = append(os.Environ(), "CHROMIUM="+chromium, "ADMIN_PASSWORD="+security.AdminPassword,
+		"CONSOLE_URL="+startBalancer(t, cluster, security), "MONITOR_URL="+startMonitor(t, cluster, security))
+	out, err := node.CombinedOutput()
+	t.Logf("\n%s", out)
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startBalancer sends each request to the next live broker. POST /kill kills broker 2.
+func startBalancer(t *testing.T, cluster *harness.Cluster, security *harness.Security) string {
+	var requests atomic.Int32
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /kill", func(http.ResponseWriter, *http.Request) { cluster.Kill(2) })
+	mux.Handle("/", &httputil.ReverseProxy{
+		Transport: &http.Transport{TLSClientConfig: security.ClientTLS(t, "")},
+		Rewrite: func(r *httputil.ProxyRequest) {
+			live := cluster.Live()
+			r.SetURL(&url.URL{Scheme: "https", Host: live[int(requests.Add(1))%len(live)].Addr(harness.AdminPort)})
+		},
+	})
+	server := httptest.NewTLSServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func startMonitor(t *testing.T, cluster *harness.Cluster, security *harness.Security) string {
+	addr, file := net.JoinHostPort(cluster.Hosts[0], "8000"), t.TempDir()+"/monitor.yaml"
+	config := fmt.Appendf(nil, `
+listen: %q
+clusters:
+  production:
+    skein:
+      brokers: [%q]
+      refresh: 1s
+      tls: {ca-file: %q}
+      auth: {username: admin, password-file: %q}
+`, addr, cluster.Broker(0).URL(harness.AdminPort, ""), security.CAFile, security.PasswordFile)
+	if err := os.WriteFile(file, config, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	harness.Start(t, harness.Options{Args: []string{"monitor", "--config", file}, NoReady: true})
+	return "http://" + addr
+}
