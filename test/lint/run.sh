@@ -22,3 +22,9 @@ cp test/lint/* "$work"
   ln -s ../examples/javascript/node_modules test/node_modules
   npm run lint
 )
+
+(
+  cd test/console
+  npm ci --loglevel=error --no-audit --no-fund
+  npm run lint
+)
