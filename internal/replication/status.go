@@ -74,7 +74,8 @@ func (g *gen) status(now time.Time) RangeStatus {
 		fs := FollowerStatus{Ordinal: f.ordinal, Connected: f.conn != nil, InStep: f.synced && len(f.behind) == 0, Heard: -1}
 		for _, l := range g.list {
 			if !l.dropped {
-				fs.Lag += int64(l.next - l.at[f.at].acked)
+				// Records below the start are never sent, so they are never acknowledged (P9).
+				fs.Lag += int64(max(0, l.next-max(l.at[f.at].acked, l.start)))
 			}
 		}
 		if f.conn != nil {
