@@ -27,7 +27,7 @@ func checkDecision(d *topology.Decision) error {
 		}
 	}
 	for i, e := range d.Ends {
-		if !validLog(e.Log, e.Layout) || e.Start < 0 || e.End < 0 {
+		if !e.Layout.Places(e.Log.Partition) || e.Start < 0 || e.End < 0 {
 			return fmt.Errorf("%w decision %v: end of log %v with layout %d", topology.ErrInvalid, d.Tx, e.Log, e.Layout)
 		}
 		if i > 0 && topology.CompareLogs(d.Ends[i-1].Log, e.Log) >= 0 {
@@ -67,15 +67,10 @@ func (m *Machine) checkRanges(d *topology.Decision) error {
 	return nil
 }
 
-// validLog tells whether a log has a place on the ring.
-func validLog(log topology.LogID, layout topology.Layout) bool {
-	return layout.Places(log.Partition)
-}
-
 // checkStates refuses a promise whose ends make no sense.
 func checkStates(states []topology.LogState) error {
 	for _, s := range states {
-		if !validLog(s.Log, s.Layout) || s.Start < 0 || s.End < 0 || s.HighWatermark < 0 {
+		if !s.Layout.Places(s.Log.Partition) || s.Start < 0 || s.End < 0 || s.HighWatermark < 0 {
 			return fmt.Errorf("%w state of log %v with layout %d", topology.ErrInvalid, s.Log, s.Layout)
 		}
 	}

@@ -132,7 +132,7 @@ type Machine struct {
 	lost       map[topology.GenerationID]string // led here, and this broker should not go on: why
 	stepDown   map[topology.GenerationID]time.Time
 	downSince  map[topology.GenerationID]time.Time // leader is down, as this broker sees it
-	suspicions map[topology.Ordinal]*suspicion
+	suspicions map[suspicionKey]*suspicion
 	waiting    map[topology.GenerationID]*waiting  // what watchWaits has seen
 	deposals   map[token.Token]*deposal            // of ranges that this run led
 	splits     map[topology.Ordinal]splitAsk       // brokers that want a range split (O9)
@@ -180,7 +180,7 @@ func NewMachine(cfg Config, st State) *Machine {
 		lost:       map[topology.GenerationID]string{},
 		stepDown:   map[topology.GenerationID]time.Time{},
 		downSince:  map[topology.GenerationID]time.Time{},
-		suspicions: map[topology.Ordinal]*suspicion{},
+		suspicions: map[suspicionKey]*suspicion{},
 		waiting:    map[topology.GenerationID]*waiting{},
 		deposals:   map[token.Token]*deposal{},
 		leaveAsked: map[topology.GenerationID]time.Time{},

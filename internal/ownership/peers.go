@@ -74,7 +74,7 @@ func (m *Machine) peerSeen(info topology.BrokerInfo) {
 	}
 	p.since, p.owed, p.sending, p.helped = m.now, nil, false, nil
 	p.leavers, p.open, p.cut, p.told, p.toldAt = nil, nil, false, Size{}, time.Time{} // what it accepted since it said that is not known
-	delete(m.suspicions, info.Ordinal)
+	maps.DeleteFunc(m.suspicions, func(k suspicionKey, _ *suspicion) bool { return k.leader == info.Ordinal })
 	m.sendDigest(info.Ordinal)
 }
 

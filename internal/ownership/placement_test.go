@@ -66,3 +66,20 @@ func TestIdleTickDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+// Broker 3 leads two ranges. It is cut off from brokers 1 and 4, but still reaches broker 0.
+func TestO8EachRangeAsksItsOwnFollower(t *testing.T) {
+	r := member(t, 1, 6)
+	r.see(0, 2, 3, 4, 5)
+	r.ask(3, topology.Commit{Decision: after(r.gen(0), ballot(2, 3), 3)})
+	healthy, cutOff := r.gen(0), r.gen(1)
+	r.m.peerDown(3)
+	r.pass(3 * time.Second)
+	for _, witness := range []topology.Ordinal{0, 4} {
+		c, _ := must[topology.AskUp](r, witness)
+		r.answer(c, topology.Up{Up: witness == 0})
+	}
+	if r.m.attempts[healthy.ID()] != nil || r.m.attempts[cutOff.ID()] == nil {
+		t.Error("want a failover of only the range whose followers both lost the leader")
+	}
+}

@@ -54,3 +54,22 @@ func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 	expect(lagging, 1, 2, 3, 5, 6, 12, 13)
 	expect(empty, 1, 5, 6, 12, 13)
 }
+
+// Pruning keeps the length of the history constant, so that cannot reveal a new decision.
+func TestViewFollowsAPrunedHistory(t *testing.T) {
+	r := member(t, 2, 6)
+	r.m.cfg.History = 2
+	r.setLevel(topology.Level3)
+	r.step(LogsCut{Decisions: []uuid.UUID{genesisOf(6).Tx}})
+	runner := &Runner{machine: r.m, metrics: newMetrics(nil)}
+	for round := range uint64(8) {
+		d := after(r.gen(0), ballot(2+round, 0), topology.Ordinal(round%2))
+		d.NoEnds = true
+		r.ask(0, topology.Commit{Decision: d})
+		runner.publish()
+		if list := runner.Generations(); list[len(list)-1].ID() != d.Next[0].ID() {
+			t.Fatalf("the view lacks version %d", d.Next[0].Version)
+		}
+		r.pass(time.Second)
+	}
+}

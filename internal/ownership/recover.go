@@ -87,7 +87,7 @@ func (m *Machine) refusesRecovery(req topology.Recover) string {
 		}
 	}
 	for _, e := range req.Heard {
-		if !validLog(e.Log, e.Layout) || e.End < 0 || e.Start < 0 {
+		if !e.Layout.Places(e.Log.Partition) || e.End < 0 || e.Start < 0 {
 			return fmt.Sprintf("invalid end of log %v with layout %d", e.Log, e.Layout)
 		}
 	}

@@ -9,6 +9,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
+// suspicionKey names a leader and the follower that is asked about it. A leader's ranges have
+// different followers, and one follower's response says nothing about the other ranges.
+type suspicionKey struct{ leader, witness topology.Ordinal }
+
 // suspicion is the question whether others see a broker down too (O8).
 type suspicion struct {
 	asking  bool
@@ -180,20 +184,22 @@ func (m *Machine) canLead(r topology.Replica) bool {
 	return m.absent(r) == "" && !m.leaver(r.Ordinal) && (r.Ordinal == m.cfg.Self || !m.peers[r.Ordinal].leaving)
 }
 
-// othersAgree asks the other live followers whether they see the leader down too: one who is cut off from it alone must
-// not take over. A follower that does not answer has not agreed.
+// othersAgree reports whether g's other live follower also sees the leader as down, so that a
+// follower with a broken link does not take over. No response counts as disagreement.
 func (m *Machine) othersAgree(g *topology.Generation) bool {
-	s := m.suspicions[g.Leader]
-	if s == nil {
-		s = &suspicion{}
-		m.suspicions[g.Leader] = s
-	}
 	i := slices.IndexFunc(g.Replicas, func(r topology.Replica) bool {
 		return r.Ordinal != m.cfg.Self && r.Ordinal != g.Leader && m.absent(r) == ""
 	})
-	switch {
-	case i < 0:
+	if i < 0 {
 		return true
+	}
+	key := suspicionKey{g.Leader, g.Replicas[i].Ordinal}
+	s := m.suspicions[key]
+	if s == nil {
+		s = &suspicion{}
+		m.suspicions[key] = s
+	}
+	switch {
 	case s.asking:
 		return false
 	case s.down && m.now.Sub(s.askedAt) < believed:
@@ -202,7 +208,7 @@ func (m *Machine) othersAgree(g *topology.Generation) bool {
 		return false
 	}
 	s.asking, s.askedAt, s.down = true, m.now, false
-	m.call(g.Replicas[i].Ordinal, topology.AskUp{About: g.Leader}, m.cfg.ProposeTimeout/2, func(resp any, err error) {
+	m.call(key.witness, topology.AskUp{About: g.Leader}, m.cfg.ProposeTimeout/2, func(resp any, err error) {
 		up, ok := resp.(topology.Up)
 		s.asking, s.askedAt, s.down = false, m.now, ok && err == nil && !up.Up
 	})

@@ -40,7 +40,7 @@ func (r *Runner) publish() {
 	for _, d := range m.diskList() {
 		v.disks[d.Disk] = *d
 	}
-	if old != nil && len(old.generations) > 0 && len(old.generations) == m.countGenerations() {
+	if old != nil && slices.Equal(old.digest.Open, m.open) {
 		v.generations = old.generations
 	} else {
 		v.generations = m.Generations()
@@ -72,8 +72,6 @@ func (r *Runner) Released() bool { return r.view.Load().released }
 
 // Founding tells, for people, what the first decision of the cluster waits for; empty once there is one (O11, O14).
 func (r *Runner) Founding() string { return r.view.Load().founding }
-
-func (m *Machine) countGenerations() int { return len(m.gens) }
 
 // Route is who takes what belongs to start; false before the first decision is known.
 func (r *Runner) Route(start token.Token) (Route, bool) {
