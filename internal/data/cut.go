@@ -182,6 +182,11 @@ func (s *Store) truncate(l *log, end topology.Offset) error {
 	if err != nil {
 		return err
 	}
+	return s.truncateAt(l, end, pos, ragged)
+}
+
+// truncateAt is truncate with a known result of boundary.
+func (s *Store) truncateAt(l *log, end topology.Offset, pos int64, ragged bool) error {
 	newest := s.newestBelow(l, end)
 	flush := s.captureLog(l)
 	s.flushAll([]*flushing{flush})

@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// After a crash at any step of Discard the log is whole or empty. An empty one can be refilled.
+// After a crash at any step of Discard the log lacks only a tail, which can be refilled.
 func TestDiscard(t *testing.T) {
 	const end = 12
 	id := topology.LogID{Topic: uuid.UUID{1}}
@@ -24,7 +24,7 @@ func TestDiscard(t *testing.T) {
 	for _, start := range []topology.Offset{0, 2, 3} { // of a segment, of a batch, and within a batch
 		for step, done := 1, false; !done; step++ {
 			fs := memfs.New(uint64(step), 1<<30)
-			cfg := data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10, SegmentBytes: 1000}
+			cfg := data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 64 << 10, SegmentBytes: 1000}
 			s, err := data.Open(cfg)
 			check(err)
 			write := func(base topology.Offset) {
@@ -52,18 +52,26 @@ func TestDiscard(t *testing.T) {
 			}
 			s.SetHighWatermark(id, end)
 			check(s.SetStart(id, start))
-			check(s.Discard(id, end-2)) // outdated, and so ignored
+			_, err = s.Discard(id, end-2) // outdated, and so ignored
+			check(err)
 			batches := readAll()
 
 			fs.CrashAt(step)
-			if done = s.Discard(id, end) == nil && !fs.Crashed(); !done {
+			for more := true; more; {
+				before := s.Bytes()
+				more, err = s.Discard(id, end)
+				if freed := before - s.Bytes(); freed > cfg.SegmentBytes {
+					t.Fatalf("one call deleted %d bytes, more than a segment", freed)
+				}
+			}
+			if done = err == nil && !fs.Crashed(); !done {
 				fs.Crash()
 				s, err = data.Open(cfg)
 				check(err)
 			}
 			fs.CrashAt(1 << 30)
 			if gaps := s.Gaps(id, end); done || len(gaps) > 0 {
-				if !slices.Equal(gaps, []data.OffsetRange{{From: start, To: end}}) || s.Bytes() != 0 {
+				if len(gaps) != 1 || gaps[0].To != end || done && (gaps[0].From != start || s.Bytes() != 0) {
 					t.Fatalf("start %d, step %d: gaps %v, %d bytes", start, step, gaps, s.Bytes())
 				}
 				write(end)

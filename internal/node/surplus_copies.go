@@ -40,12 +40,17 @@ type surplusCopies struct {
 	call  func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 	log   zerolog.Logger
 
+	unlessReplica func(context.Context, token.Token, func() bool) bool // see replication.Runner
+
 	// mu keeps a broker that becomes a replica again from confirming a copy that it is deleting.
 	mu sync.RWMutex
 }
 
 func (n *node) makeSurplusCopies() {
-	n.surplus = &surplusCopies{self: n.members.Self(), store: n.store, open: n.leaderOf, call: cluster{n}.Call, log: n.log}
+	n.surplus = &surplusCopies{
+		self: n.members.Self(), store: n.store, open: n.leaderOf, call: cluster{n}.Call, log: n.log,
+		unlessReplica: n.replica.UnlessReplica,
+	}
 	n.gossip.HandleCall(holdsCall, n.surplus.handle)
 }
 
@@ -79,7 +84,7 @@ func (c *surplusCopies) drop(ctx context.Context, topics []topology.Topic) {
 			if _, replica := g.Replica(c.self); !ok || replica || len(g.Replicas) < placement.ReplicationFactor {
 				continue
 			}
-			if info := c.store.Info(t.Log(p)); info.End > info.Start {
+			if info := c.store.Info(t.Log(p)); info.End > info.Start && info.Bytes > 0 {
 				generations[g.ID()] = g
 				surplus[g.ID()] = append(surplus[g.ID()], topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: info.End})
 			}
@@ -93,8 +98,8 @@ func (c *surplusCopies) drop(ctx context.Context, topics []topology.Topic) {
 				break
 			}
 			for _, l := range logs {
-				if ctx.Err() == nil {
-					c.discard(id, l)
+				for more := true; more && ctx.Err() == nil; {
+					more = c.unlessReplica(ctx, l.Token(), func() bool { return c.discard(id, l) })
 				}
 			}
 		}
@@ -128,15 +133,18 @@ func (c *surplusCopies) confirmed(ctx context.Context, g *topology.Generation, l
 	return logs, nil
 }
 
-func (c *surplusCopies) discard(id topology.GenerationID, l topology.LogEnd) {
+// discard deletes one segment of a log that was confirmed under id, and reports whether to continue.
+func (c *surplusCopies) discard(id topology.GenerationID, l topology.LogEnd) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.isOpen(id) {
-		return
+		return false
 	}
-	if err := c.store.Discard(l.Log, l.End); err != nil {
+	more, err := c.store.Discard(l.Log, l.End)
+	if err != nil {
 		c.log.Warn().Err(err).Msg("failed to delete the log of a former replica")
-		return
+	} else if !more {
+		c.log.Info().Stringer("topic", l.Log.Topic).Int32("partition", int32(l.Log.Partition)).Msg("deleted the log of a former replica")
 	}
-	c.log.Info().Stringer("topic", l.Log.Topic).Int32("partition", int32(l.Log.Partition)).Msg("deleted the log of a former replica")
+	return more
 }

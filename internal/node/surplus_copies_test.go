@@ -15,7 +15,7 @@ import (
 // storeWith returns a store whose log has committed records at the given offsets.
 func storeWith(t *testing.T, log topology.LogID, offsets ...topology.Offset) *data.Store {
 	fs := memfs.New(1, 1<<30)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 64 << 10, SegmentBytes: 100})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func storeWith(t *testing.T, log topology.LogID, offsets ...topology.Offset) *da
 func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
 	topic := topology.Topic{ID: uuid.New(), Partitions: 1}
 	log := topic.Log(0)
-	for _, state := range []string{"whole", "gap", "behind", "down", "replica moved on", "range moved again"} {
+	for _, state := range []string{"whole", "gap", "behind", "down", "replica moved on", "range moved again", "replica again"} {
 		var brokers [4]surplusCopies
 		var versions [4]topology.Version
 		call := func(ctx context.Context, to topology.Ordinal, _ string, body []byte) ([]byte, error) {
@@ -63,6 +63,9 @@ func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
 			}}
 		}
 		for o := range brokers {
+			brokers[o].unlessReplica = func(_ context.Context, _ token.Token, fn func() bool) bool {
+				return state != "replica again" && fn()
+			}
 			brokers[o].drop(t.Context(), []topology.Topic{topic})
 			if dropped := brokers[o].store.Info(log).Bytes == 0; dropped != (o == 3 && state == "whole") {
 				t.Errorf("%s: broker %d dropped its copy: %t", state, o, dropped)

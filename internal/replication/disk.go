@@ -73,6 +73,25 @@ func (r *Runner) survey(e *Survey) Surveyed {
 	return Surveyed{ID: e.ID, Held: held, Partly: !all}
 }
 
+// UnlessReplica runs fn unless a generation that contains at is open here. No generation opens
+// meanwhile, so a replica never counts on records that fn deletes (P6). It returns fn's result, or
+// false if fn did not run or ctx ended.
+func (r *Runner) UnlessReplica(ctx context.Context, at token.Token, fn func() bool) bool {
+	result := make(chan bool, 1)
+	r.disk.do(func(context.Context) { // the queue of survey, which opens generations
+		r.mu.Lock()
+		replica := slices.ContainsFunc(r.core.order, func(g *gen) bool { return g.g.Contains(at) })
+		r.mu.Unlock()
+		result <- !replica && fn()
+	})
+	select {
+	case ok := <-result:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // vacant tells whether nothing is held of [from, to) of a log, which ends at to.
 func (r *Runner) vacant(log topology.LogID, from, to topology.Offset) bool {
 	gaps := r.cfg.Store.Gaps(log, to)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -592,4 +593,21 @@ func TestT3RepairMakesNoTopic(t *testing.T) {
 	if len(n.store.Logs()) > 0 {
 		t.Error("a log was made")
 	}
+}
+
+func TestP6NoGenerationOpensDuringADeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startNodes(t, 1)
+		n := nodes[0]
+		if !n.UnlessReplica(t.Context(), 0, func() bool {
+			n.Open(nodeGeneration(nodes, 1, 0), nil, time.Time{})
+			synctest.Wait()
+			return !n.leads()
+		}) {
+			t.Error("the deletion did not run, or the generation opened meanwhile")
+		}
+		if n.UnlessReplica(t.Context(), 0, func() bool { return true }) {
+			t.Error("a replica deleted its copy")
+		}
+	})
 }
