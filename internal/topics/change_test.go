@@ -51,6 +51,7 @@ func TestConcurrentCreationsShareWrites(t *testing.T) {
 	})
 }
 
+// T4, T5: added partitions leave the tokens of the existing ones unchanged.
 func TestGrowthKeepsTheLayout(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)

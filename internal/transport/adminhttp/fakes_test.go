@@ -163,6 +163,8 @@ func (w *world) Logs() []topology.LogID {
 
 func (w *world) Info(log topology.LogID) data.LogInfo { return w.TopicInfo(log.Topic)[log.Partition] }
 
+func (w *world) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }
+
 func (w *world) Gaps(log topology.LogID, _ topology.Offset) []data.OffsetRange { return w.Damaged(log) }
 
 // ReadTo reads one record at a time; the damaged ones are skipped.

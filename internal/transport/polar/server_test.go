@@ -44,6 +44,10 @@ func (d *testServer) Append(ctx context.Context, c core.Caller, r *core.AppendRe
 	return res, err
 }
 
+func (d *testServer) AppendBatches(ctx context.Context, c core.Caller, r *core.BatchesRequest) (core.PendingBatches, error) {
+	return d.Producer.AppendBatches(ctx, c, r)
+}
+
 func startServer(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *testServer {
 	t.Helper()
 	d := &testServer{Service: producingtest.Start(t, cc)}
