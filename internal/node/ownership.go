@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -37,7 +38,7 @@ func (n *node) makeOwnership() error {
 		Machine: ownership.Config{
 			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
-			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: zone,
+			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
 			Level:       func() topology.FeatureLevel { return n.levels().Active },
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,

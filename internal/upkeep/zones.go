@@ -26,7 +26,10 @@ func (v *View) zonesAfter(n int, added []string) (placement.Zones, error) {
 	if want := max(0, n-v.Size); len(added) > 0 && len(added) != want {
 		return nil, fmt.Errorf("%w zones: got %d; must be one for each added broker (%d)", topology.ErrInvalid, len(added), want)
 	}
-	zones := append(v.zones(), added...)
+	zones := v.zones()
+	for _, zone := range added {
+		zones = append(zones, strings.ToLower(zone))
+	}
 	names, sizes := zones.Names(), map[string]int{}
 	if len(names) == 0 {
 		return make(placement.Zones, n), nil
@@ -81,7 +84,7 @@ func tooFewZones(zones placement.Zones) (warning string, ok bool) {
 // PlanZoneLoss predicts the effects of losing every broker in a zone. The error for an unknown zone
 // wraps topology.ErrInvalid.
 func PlanZoneLoss(v View, zone string) (Plan, error) {
-	zones := v.zones()
+	zones, zone := v.zones(), strings.ToLower(zone)
 	switch names := zones.Names(); {
 	case len(names) == 0:
 		return Plan{}, fmt.Errorf("%w zone %q: no broker has a zone; set SKEIN_ZONE", topology.ErrInvalid, zone)

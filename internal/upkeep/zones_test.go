@@ -29,7 +29,7 @@ func TestVerifyZones(t *testing.T) {
 
 func TestPlanZoneLoss(t *testing.T) {
 	for zones, want := range map[string]string{"abc": "0>1[0 1 2] ", "abcabc": "0>1[0 3 1] 3>1[3 1 4] stop stop "} {
-		p, err := PlanZoneLoss(zonedRing(t, zones), "a")
+		p, err := PlanZoneLoss(zonedRing(t, zones), "A")
 		if err != nil || !strings.HasPrefix(brief(p), want) || len(p.Risks) != strings.Count(want, "stop") {
 			t.Errorf("%s: %q, %v; want %q", zones, brief(p), err, want)
 		}
@@ -44,7 +44,7 @@ func TestPlanZoneLoss(t *testing.T) {
 func TestPlanScaleWithZones(t *testing.T) {
 	v := zonedRing(t, "aabc")
 	v.FeatureLevels.Active = topology.Level3
-	for want, added := range map[string][]string{"zones b, c": nil, "zones d, a": {"d", "a"}} {
+	for want, added := range map[string][]string{"zones b, c": nil, "zones d, a": {"d", "A"}} {
 		if p, err := PlanScale(v, 6, added...); err != nil || !strings.HasSuffix(p.Change, want) {
 			t.Errorf("%q, %v; want %q", p.Change, err, want)
 		}

@@ -38,3 +38,12 @@ func TestMetadata(t *testing.T) {
 		}
 	}
 }
+
+func TestZoneIsReportedInLowerCase(t *testing.T) {
+	t.Parallel()
+	cl := newClient(t, nodetest.Start(t, "--zone=EU-1a"))
+	broker := request[*kmsg.MetadataResponse](t, cl, kmsg.NewPtrMetadataRequest()).Brokers[0]
+	if broker.Rack == nil || *broker.Rack != "eu-1a" {
+		t.Errorf("broker = %+v, want rack eu-1a", broker)
+	}
+}
