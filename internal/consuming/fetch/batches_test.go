@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -111,4 +112,32 @@ func TestReadBatchesStaysWithinTheBudget(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadBatchesConvertsStreamedFrameUnderLoad(t *testing.T) {
+	const codecZstd = 4
+	l := newDecadeLog(50_000, 10)
+	c := &l.batches[0]
+	plain, exportErr := recordbatch.Export(nil, c.Header, c.Bytes)
+	records, batch := plain[recordbatch.HeaderSize:], bytes.NewBuffer(slices.Clone(plain[:recordbatch.HeaderSize]))
+	w, _ := zstd.NewWriter(batch)
+	if _, err := w.Write(records); errors.Join(exportErr, err, w.Close()) != nil {
+		t.Fatal("cannot build the batch")
+	}
+	c.Bytes, c.Header.Attributes = batch.Bytes(), codecZstd
+	if bound := recordbatch.MaxUncompressed - sizeSlack(c.Header, c.Bytes); bound < len(records) || bound > 2*len(records) {
+		t.Errorf("bound is %d for %d bytes", bound, len(records))
+	}
+	if slack := sizeSlack(c.Header, slices.Concat(c.Bytes, c.Bytes[recordbatch.HeaderSize:])); slack != 0 {
+		t.Errorf("slack is %d for two frames", slack)
+	}
+
+	rd := NewReader(Config{Logs: l, Memory: 64 << 20}) // the default for a 512 MiB broker
+	(&Reservation{budget: rd.Memory}).Resize(32 << 20) // other clients
+	r := &BatchRead{Topic: &topology.Topic{Partitions: 1}, To: 10, MaxBytes: 1 << 20}
+	b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1<<20, false)
+	if err != nil || !bytes.HasSuffix(slices.Concat(r.Runs...), records) {
+		t.Fatalf("got %+v, %v; want the uncompressed records", b, err)
+	}
+	b.Release()
 }
