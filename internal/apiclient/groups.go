@@ -87,7 +87,8 @@ type PartitionLag struct {
 	Status, Cause, Member string
 	Lag, Bytes            int64
 	Seconds               float64
-	End                   int64 `json:"logEnd"`
+	End                   int64      `json:"logEnd"`
+	Window                []struct{} // one entry per recent commit
 }
 
 // GroupLag returns a group's lag. Status 404 means that the monitor is disabled or has not

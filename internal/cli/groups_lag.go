@@ -85,6 +85,9 @@ func (a *app) describeLag(g apiclient.GroupLag) error {
 	fmt.Fprintln(a.Out)
 	t := newTable("TOPIC", ">PARTITION", "STATUS", ">LAG", ">BYTES", ">SECONDS", ">END", "MEMBER", "CAUSE")
 	for _, p := range g.Partitions {
+		if len(p.Window) == 0 {
+			p.Cause = "no committed offset"
+		}
 		t.row(p.Topic, strconv.Itoa(p.Partition), p.Status, strconv.FormatInt(p.Lag, 10), strconv.FormatInt(p.Bytes, 10), seconds(p.Seconds),
 			strconv.FormatInt(p.End, 10), p.Member, p.Cause)
 	}

@@ -34,6 +34,15 @@ func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
 	return callExists.atCoordinator(ctx, a.co, group, group)
 }
 
+// targetsKafka is isKafka, except that an existing native group takes precedence, as in Group. Its
+// administration therefore does not depend on the Kafka coordinator.
+func (a Admin) targetsKafka(ctx context.Context, group string) (bool, error) {
+	if _, native := a.NativeGroups.Group(ctx, group); native {
+		return false, nil
+	}
+	return a.isKafka(ctx, group)
+}
+
 // CheckNativeName returns topology.ErrConflict if a Kafka group has the name. It permits the name
 // while the coordinator is unavailable, so that native consumers do not depend on it.
 func (a Admin) CheckNativeName(ctx context.Context, group string) error {
@@ -80,7 +89,7 @@ func (a Admin) Group(ctx context.Context, name string) (topology.GroupDetail, bo
 
 // Seek moves the committed offsets of a group. A Kafka group must be empty, even with r.Force.
 func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	if kafka, err := a.isKafka(ctx, group); err != nil {
+	if kafka, err := a.targetsKafka(ctx, group); err != nil {
 		return nil, err
 	} else if !kafka {
 		return a.NativeGroups.Seek(ctx, group, r)
@@ -104,7 +113,7 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 
 // DeleteGroup deletes a group without members.
 func (a Admin) DeleteGroup(ctx context.Context, group string) error {
-	if kafka, err := a.isKafka(ctx, group); err != nil {
+	if kafka, err := a.targetsKafka(ctx, group); err != nil {
 		return err
 	} else if !kafka {
 		return a.NativeGroups.DeleteGroup(ctx, group)

@@ -12,7 +12,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Progress is a group's state on the partitions that it has an offset for or is assigned.
+// Progress is a group's state on the partitions that it has an offset for or is assigned. For a
+// group that was requested by name, it includes the other partitions of the same topics.
 type Progress struct {
 	classic.View
 	Partitions []PartitionProgress // sorted
@@ -49,7 +50,7 @@ func (co *Coordinator) Progress(ctx context.Context, name string) ([]Progress, e
 	}
 	list := make([]Progress, len(views))
 	for i, v := range views {
-		list[i] = Progress{v, partitionsOf(v, lookup)}
+		list[i] = Progress{v, partitionsOf(v, lookup, name != "")}
 	}
 	bounds := co.cfg.Native.Bounds(ctx, topics)
 	for _, g := range list {
@@ -59,7 +60,8 @@ func (co *Coordinator) Progress(ctx context.Context, name string) ([]Progress, e
 }
 
 // partitionsOf merges a group's offsets and assignments, and omits partitions that do not exist.
-func partitionsOf(v classic.View, lookup func(string) *topology.Topic) (list []PartitionProgress) {
+// wholeTopics adds the other partitions of the same topics.
+func partitionsOf(v classic.View, lookup func(string) *topology.Topic, wholeTopics bool) (list []PartitionProgress) {
 	merged := map[classic.Partition]PartitionProgress{}
 	for i, o := range v.Offsets {
 		if o.Offset >= 0 { // clients commit -1 to clear an offset
@@ -69,6 +71,20 @@ func partitionsOf(v classic.View, lookup func(string) *topology.Topic) (list []P
 	for _, m := range v.Members {
 		for _, p := range classic.Assigned(v.ProtocolType, m.Assignment) {
 			merged[p] = PartitionProgress{Committed: merged[p].Committed, Owner: m.MemberID}
+		}
+	}
+	if wholeTopics {
+		topics := map[string]bool{}
+		for key := range merged {
+			topics[key.Topic] = true
+		}
+		for name := range topics {
+			for i := range topology.Partition(lookup(name).Partitions) {
+				key := classic.Partition{Topic: name, Index: i}
+				if _, ok := merged[key]; !ok {
+					merged[key] = PartitionProgress{}
+				}
+			}
 		}
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(merged), classic.Partition.Compare) {

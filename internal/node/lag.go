@@ -177,7 +177,29 @@ func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 
 func (v lagView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
 	g, ok := v.n.lag.Group(ctx, group)
-	return v.withoutHiddenTopics(ctx, g), ok
+	g = v.withoutHiddenTopics(ctx, g)
+	v.setUncommittedEnds(ctx, g.Partitions)
+	return g, ok
+}
+
+// setUncommittedEnds looks up the end of partitions without a commit, which are not sampled.
+func (v lagView) setUncommittedEnds(ctx context.Context, partitions []lag.PartitionStatus) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	var topic string
+	var ends []int64
+	for i, p := range partitions { // sorted by topic
+		if _, ok := p.Committed(); ok {
+			continue
+		}
+		if p.Topic != topic {
+			topic = p.Topic
+			ends, _ = v.TopicEnds(ctx, topic)
+		}
+		if int(p.Partition) < len(ends) {
+			partitions[i].LogEnd = max(p.LogEnd, ends[p.Partition])
+		}
+	}
 }
 
 func (v lagView) Sampled(ctx context.Context, groups []string) (list []lag.GroupStatus) {
