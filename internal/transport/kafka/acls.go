@@ -36,7 +36,7 @@ type (
 type aclAPI struct{ cfg *Config }
 
 func (a aclAPI) apis() []api {
-	return []api{handle(0, 3, a.create), handle(0, 3, a.describe), handle(0, 3, a.delete)}
+	return []api{timed(0, 3, a.create), timed(0, 3, a.describe), timed(0, 3, a.delete)}
 }
 
 func (a aclAPI) create(ctx context.Context, c *call, req *kmsg.CreateACLsRequest) kmsg.Response {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/memory"
@@ -48,6 +49,18 @@ func handle[R kmsg.Request](min, max int16, fn func(context.Context, *call, R) k
 	return api{key: kind.Key(), min: min, max: max, start: func(ctx context.Context, c *call, req kmsg.Request) finisher {
 		return func() (kmsg.Response, error) { return fn(ctx, c, req.(R)), nil }
 	}}
+}
+
+// requestTimeout is below the 30 s after which most clients abandon a request.
+const requestTimeout = 25 * time.Second
+
+// timed is handle with a deadline for the whole request, however many entries it lists.
+func timed[R kmsg.Request](min, max int16, fn func(context.Context, *call, R) kmsg.Response) api {
+	return handle(min, max, func(ctx context.Context, c *call, req R) kmsg.Response {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		return fn(ctx, c, req)
+	})
 }
 
 // pipeline declares a request that overlaps with the following ones. The connection is not read

@@ -15,7 +15,7 @@ const classicGroupType = "classic"
 type groupAdminAPI struct{ cfg *Config }
 
 func (g groupAdminAPI) apis() []api {
-	return []api{handle(0, 5, g.list), handle(0, 5, g.describe), handle(0, 2, g.delete)}
+	return []api{timed(0, 5, g.list), timed(0, 5, g.describe), timed(0, 2, g.delete)}
 }
 
 func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {

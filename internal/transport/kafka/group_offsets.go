@@ -22,7 +22,7 @@ var groupOffsetErrors = errorMap{
 type groupOffsetAPI struct{ cfg *Config }
 
 func (g groupOffsetAPI) apis() []api {
-	return []api{handle(2, 9, g.commit), handle(1, 9, g.fetch), handle(0, 0, g.delete)}
+	return []api{timed(2, 9, g.commit), timed(1, 9, g.fetch), timed(0, 0, g.delete)}
 }
 
 func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {

@@ -12,7 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/errgroup"
 )
 
 // Unknown topics are looked up at their leaders, or created, within these limits.
@@ -108,7 +107,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 		}
 		return byID, err
 	})
-	var lookups errgroup.Group
+	var lookups taskGroup
 	lookups.SetLimit(metadataConcurrency)
 	seen := map[any]bool{}
 	for _, want := range req.Topics {

@@ -14,7 +14,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/errgroup"
 )
 
 // Limits of one topic or config request. The client's timeout is not used: Kafka completes a change
@@ -71,7 +70,7 @@ func eachResource[In, Out any, K comparable](ctx context.Context, items []In, ke
 		}
 	}
 	results := make([]Out, len(distinct))
-	var running errgroup.Group
+	var running taskGroup
 	running.SetLimit(topicAdminConcurrency)
 	for i, item := range distinct {
 		running.Go(func() error {
