@@ -384,3 +384,35 @@ func TestTopicsAddPartitions(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicPartitionCountIsDecimal(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	if out := mustRun(t, b, "", "topics", "create", "t", "-p", "010"); !strings.Contains(out, " 10 partitions") {
+		t.Errorf("create: %s", out)
+	}
+	if r := run(t, b, "", "topics", "config", "t", "-p", "0019"); !strings.Contains(r.err, "19 partitions. Adding partitions moves most keys") {
+		t.Errorf("config: %+v", r)
+	}
+}
+
+func TestTopicsDryRunAgreesWithApply(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	mustRun(t, b, "", "topics", "create", "ring", "-p", "2")
+	mustRun(t, b, "", "topics", "create", "crc", "--partitioner", "crc32")
+	for entry, code := range map[string]int{
+		"ring, partitions: 1":                  1,
+		"ring, config: {partitioner: crc32}":   1,
+		"ring, config: {partitioner: ring}":    0,
+		"ring, config: {partitioner: default}": 0,
+		"crc, config: {partitioner: CRC32}":    0,
+		"crc, config: {partitioner: default}":  1,
+	} {
+		for _, mode := range []string{"--dry-run", "--dry-run=false"} {
+			if r := run(t, b, "topics: [{name: "+entry+"}]", "topics", "apply", "-f", "-", mode); r.code != code {
+				t.Errorf("%s %s: %+v, want exit code %d", entry, mode, r, code)
+			}
+		}
+	}
+}

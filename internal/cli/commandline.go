@@ -44,6 +44,8 @@ func Finish(root *cobra.Command) {
 }
 
 func finishArgs(c *cobra.Command) {
+	c.Flags().VisitAll(readDecimal)
+	c.PersistentFlags().VisitAll(readDecimal)
 	if check := c.Args; check != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
 			if check(c, args) != nil {

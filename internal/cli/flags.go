@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"regexp"
 	"time"
 
 	"github.com/skeinmq/skein/internal/units"
@@ -62,6 +63,24 @@ func (f bytesFlag) Set(s string) (err error) {
 }
 
 func (f bytesFlag) Type() string { return "size" }
+
+var (
+	integerType  = regexp.MustCompile(`^u?int\d*$`) // pflag's intSlice is already decimal
+	leadingZeros = regexp.MustCompile(`^([+-]?)0[0_]*(\d)`)
+)
+
+// decimalFlag ignores leading zeros, which pflag takes for an octal prefix.
+type decimalFlag struct{ pflag.Value }
+
+func (f decimalFlag) Set(s string) error {
+	return f.Value.Set(leadingZeros.ReplaceAllString(s, "$1$2"))
+}
+
+func readDecimal(f *pflag.Flag) {
+	if integerType.MatchString(f.Value.Type()) {
+		f.Value = decimalFlag{f.Value}
+	}
+}
 
 // flagAliases accepts the names that Kafka tools use for --broker.
 func flagAliases(_ *pflag.FlagSet, name string) pflag.NormalizedName {

@@ -170,7 +170,7 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 			return nil
 		},
 	}
-	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count, 1 to 12288 (default: the broker's setting)")
+	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count, 1 to 12288 (0 or omitted: the broker's setting)")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topics as JSON")
 	settings.register(c, false)
 	return c
@@ -309,6 +309,9 @@ new records may be consumed before its older ones.`,
 				topic, _, err := client.Topic(ctx, name)
 				if err != nil {
 					return explain(err, "topic "+name)
+				}
+				if partitions != 0 {
+					a.note("Topic %s now has %d partitions. Adding partitions moves most keys; existing records stay in place.", name, topic.Partitions)
 				}
 				if err := a.showConfig(topic, asJSON, len(names) > 1, i > 0); err != nil {
 					return err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
 )
 
@@ -104,6 +106,9 @@ func applyTopic(ctx context.Context, client *apiclient.Client, w wantedTopic, dr
 	}
 	if w.partitions != 0 && w.partitions < current.Partitions {
 		return change, fmt.Errorf("topic %s has %d partitions, but the file specifies %d; partitions cannot be removed", w.name, current.Partitions, w.partitions)
+	}
+	if p, ok := w.config["partitioner"]; ok && cmp.Or[any](p, string(topology.PartitionerRing)) != string(current.Partitioner()) {
+		return change, fmt.Errorf("the partitioner of topic %q is %s and cannot be changed", w.name, current.Partitioner())
 	}
 	if w.partitions > current.Partitions {
 		change.Partitions = w.partitions
