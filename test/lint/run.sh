@@ -25,6 +25,6 @@ cp test/lint/* "$work"
 
 (
   cd test/console
-  npm ci --loglevel=error --no-audit --no-fund
+  [ -d node_modules ] || npm ci --loglevel=error --no-audit --no-fund
   npm run lint
 )
