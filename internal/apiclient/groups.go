@@ -22,21 +22,6 @@ func (c *Client) Group(ctx context.Context, group string) (topology.GroupDetail,
 	return getRaw[topology.GroupDetail](ctx, c, groupPath(group))
 }
 
-// GroupDetails describes all consumer groups.
-func (c *Client) GroupDetails(ctx context.Context) ([]topology.GroupDetail, error) {
-	groups, _, err := c.Groups(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list := make([]topology.GroupDetail, len(groups))
-	for i, g := range groups {
-		if list[i], _, err = c.Group(ctx, g.Name); err != nil {
-			return nil, err
-		}
-	}
-	return list, nil
-}
-
 // Seek sets committed offsets. Status 409 means that the group has members and Force is not set.
 func (c *Client) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
 	var out struct {

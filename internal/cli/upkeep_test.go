@@ -59,7 +59,7 @@ func modelResponse(c *upkeeptest.Cluster, r *http.Request) (any, error) {
 	case path == "groups" && len(parts) == 2:
 		list := []topology.GroupSummary{}
 		for _, g := range c.Groups {
-			list = append(list, topology.GroupSummary{Name: g.Name})
+			list = append(list, topology.GroupSummary{Name: g.Name, Members: 1})
 		}
 		return map[string]any{"groups": list}, nil
 	case path == "groups":

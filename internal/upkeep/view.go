@@ -21,7 +21,7 @@ type ViewSource interface {
 	Survey(ctx context.Context, broker topology.Ordinal) (topology.Survey, error)
 	// Holdings is what a broker holds of each log, by topic id and partition.
 	Holdings(ctx context.Context, broker topology.Ordinal) ([]topology.Holding, error)
-	// GroupDetails are all consumer groups.
+	// GroupDetails returns the assignments of the groups that have members.
 	GroupDetails(ctx context.Context) ([]topology.GroupDetail, error)
 }
 

@@ -27,7 +27,14 @@ func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		if !slices.ContainsFunc(s.Topics, gr.hidesTopic) {
 			continue
 		}
+		caughtUp := s.Lag == 0
 		s.Topics, s.Lag = without(s.Topics, gr.hidesTopic), 0
+		if caughtUp || len(s.Topics) == 0 {
+			continue // a description queries every broker
+		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 		visible, _ := w.DescribeGroup(ctx, c, s.Name) // a group that is gone by now has no lag
 		for _, p := range visible.Partitions {
 			s.Lag += p.Lag

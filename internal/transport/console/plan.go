@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/upkeep"
@@ -88,27 +89,8 @@ func (s planSource) Holdings(ctx context.Context, o topology.Ordinal) ([]topolog
 	return all.Logs, err
 }
 
-// GroupDetails assumes that a group with members consumes every partition of its topics. Describing
-// each group would query all brokers once per group.
-func (s planSource) GroupDetails(ctx context.Context) (details []topology.GroupDetail, _ error) {
+func (s planSource) GroupDetails(ctx context.Context) ([]topology.GroupDetail, error) {
 	groups, groupsErr := s.Broker.GroupAdmin.ListGroups(ctx, s.Caller)
 	topics, topicsErr := s.Broker.Metadata.ListTopics(ctx, s.Caller)
-	byName := map[string]topology.Topic{}
-	for _, t := range topics {
-		byName[t.Name] = t.Topic
-	}
-	for _, g := range groups {
-		if g.Members == 0 {
-			continue
-		}
-		d := topology.GroupDetail{Name: g.Name}
-		for _, name := range g.Topics {
-			t := byName[name]
-			for p := range topology.Partition(t.Partitions) {
-				d.Partitions = append(d.Partitions, topology.GroupPartition{Token: t.PartitionToken(p), Owner: g.Name})
-			}
-		}
-		details = append(details, d)
-	}
-	return details, cmp.Or(groupsErr, topicsErr)
+	return apiclient.EstimateAssignments(groups, topics), cmp.Or(groupsErr, topicsErr)
 }

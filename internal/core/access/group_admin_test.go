@@ -1,0 +1,35 @@
+package access
+
+import (
+	"context"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// listedGroups panics if a group is described.
+type listedGroups struct {
+	core.GroupAdmin
+	list []topology.GroupSummary
+}
+
+func (g listedGroups) ListGroups(context.Context, core.Caller) ([]topology.GroupSummary, error) {
+	return g.list, nil
+}
+
+func TestListGroupsDescribesNoGroupWithoutVisibleLag(t *testing.T) {
+	w := groupAdmin{
+		g: newTestGuard(
+			core.ACL{Principal: alice.Principal, Resource: core.ResourceGroup, Name: "*", Operation: core.OpDescribe},
+			core.ACL{Principal: alice.Principal, Resource: core.ResourceTopic, Name: "shared", Operation: core.OpDescribe}).Guard,
+		next: listedGroups{list: []topology.GroupSummary{
+			{Name: "hidden", Topics: []string{"private"}, Lag: 5},
+			{Name: "caught-up", Topics: []string{"private", "shared"}},
+		}},
+	}
+	got, err := w.ListGroups(t.Context(), alice)
+	if err != nil || len(got) != 2 || got[0].Lag != 0 || len(got[0].Topics) != 0 || len(got[1].Topics) != 1 {
+		t.Errorf("got %+v, %v; want both groups, without the private topic and its lag", got, err)
+	}
+}
