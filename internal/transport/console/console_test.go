@@ -144,6 +144,15 @@ func TestEveryGroupIsListedAndLinkable(t *testing.T) {
 	}
 }
 
+func TestTombstoneHasNoDownload(t *testing.T) {
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	b.Add("t", 0, client.Record{Key: []byte("k")})
+	if strings.Contains(visit(t, b).want("GET /ui/topic?topic=t", 200, "null, 0 B"), "Download") {
+		t.Error("a null value is offered as an empty file")
+	}
+}
+
 func TestFormsAndErrors(t *testing.T) {
 	b := nodetest.Start(t, "--allowed-origins=https://shop.example")
 	v := visit(t, b)
@@ -196,6 +205,12 @@ func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
 	for _, path := range []string{"cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private"} {
 		v.want("GET /ui/"+path, 403, "User:ann needs")
 	}
+
+	if strings.Contains(v.want("GET /ui/topics", 200, "shared"), "New topic") {
+		t.Error("a user who cannot create topics is offered to")
+	}
+	b.Do("POST /v1/acls", `{"acls":[{"principal":"ann","resource":"topic","name":"ann-","prefix":true,"operation":"create"}]}`, nil)
+	v.want("GET /ui/topics", 200, "New topic")
 
 	home, _ := url.Parse(v.base + "/ui/")
 	cookie := v.Jar.Cookies(home)[0].String()

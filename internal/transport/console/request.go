@@ -96,6 +96,19 @@ func (r *request) Can(op core.Operation, resource core.ResourceType) bool {
 	return r.Guard == nil || r.Guard.Authorizer.Permits(r.Caller, op, resource, name)
 }
 
+// CanCreateTopics reports whether the caller may create a topic of any name, or of a name or prefix
+// that one of the caller's ACLs lists.
+func (r *request) CanCreateTopics() bool {
+	permits := func(name string) bool {
+		return r.Guard.Authorizer.Permits(r.Caller, core.OpCreate, core.ResourceTopic, name)
+	}
+	if r.Guard == nil || permits("") {
+		return true
+	}
+	policy, err := r.Guard.Policy()
+	return err == nil && slices.ContainsFunc(policy.ACLs, func(acl core.ACL) bool { return permits(acl.Name) })
+}
+
 // With returns the page's URL with some parameters replaced.
 func (r *request) With(pairs ...any) string {
 	q := r.in.URL.Query()
