@@ -1,10 +1,6 @@
 package recordbatch
 
-import (
-	"unsafe"
-
-	"github.com/klauspost/compress/zstd"
-)
+import "unsafe"
 
 // DecodedSize estimates the memory that Decode needs for batch, whose header is h, without
 // decompressing it. Record headers are not included.
@@ -13,11 +9,7 @@ func DecodedSize(h Header, batch []byte) int {
 	if !h.Compressed() {
 		return size
 	}
-	var frame zstd.Header
-	if err := frame.Decode(batch[HeaderSize:]); err != nil || !frame.HasFCS {
-		return size + MaxUncompressed
-	}
-	return size + int(min(frame.FrameContentSize, MaxUncompressed))
+	return size + contentSize(batch[HeaderSize:])
 }
 
 // Held is about how many bytes of buffers d keeps between calls, for those who keep decoders: one large batch shall not

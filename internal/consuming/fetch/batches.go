@@ -166,7 +166,7 @@ func (b *Batches) addCopies(r *BatchRead, batches []data.Chunk) bool {
 
 func (b *Batches) addCopy(r *BatchRead, c data.Chunk) (ok bool) {
 	if b.needsChange(c) {
-		size := recordbatch.ExportSize(c.Header, c.Bytes) - sizeSlack(c.Header, c.Bytes)
+		size := recordbatch.ExportSize(c.Header, c.Bytes)
 		if !b.buffers.reserve(blockSize(size), false) {
 			return false
 		}

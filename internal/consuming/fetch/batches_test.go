@@ -125,11 +125,11 @@ func TestReadBatchesConvertsStreamedFrameUnderLoad(t *testing.T) {
 		t.Fatal("cannot build the batch")
 	}
 	c.Bytes, c.Header.Attributes = batch.Bytes(), codecZstd
-	if bound := recordbatch.MaxUncompressed - sizeSlack(c.Header, c.Bytes); bound < len(records) || bound > 2*len(records) {
+	if bound := recordbatch.DecodedSize(c.Header, c.Bytes); bound < len(records) || bound > 2*len(records) {
 		t.Errorf("bound is %d for %d bytes", bound, len(records))
 	}
-	if slack := sizeSlack(c.Header, slices.Concat(c.Bytes, c.Bytes[recordbatch.HeaderSize:])); slack != 0 {
-		t.Errorf("slack is %d for two frames", slack)
+	if bound := recordbatch.DecodedSize(c.Header, slices.Concat(c.Bytes, c.Bytes[recordbatch.HeaderSize:])); bound < recordbatch.MaxUncompressed {
+		t.Errorf("two frames are estimated at %d bytes", bound)
 	}
 
 	rd := NewReader(Config{Logs: l, Memory: 64 << 20}) // the default for a 512 MiB broker

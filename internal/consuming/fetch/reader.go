@@ -103,7 +103,7 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 // the earliest record does not know its offset, so it would deliver them.
 func (w *Scratch) trimFirst(batches []data.Chunk, start topology.Offset) ([]data.Chunk, error) {
 	first := batches[0]
-	w.readBytes += len(first.Bytes) + recordbatch.DecodedSize(first.Header, first.Bytes) - sizeSlack(first.Header, first.Bytes) // for Rebuild
+	w.readBytes += len(first.Bytes) + recordbatch.DecodedSize(first.Header, first.Bytes) // for Rebuild
 	records, err := w.Decode(&first)
 	if errors.Is(err, ErrNoMemory) {
 		return nil, err

@@ -139,7 +139,7 @@ func (w *Scratch) ReserveRecords(records []recordbatch.Record) bool {
 // Decode returns the records of c, which are valid until w is used again. Any error other than
 // ErrNoMemory means that the batch was stored corrupt.
 func (w *Scratch) Decode(c *data.Chunk) ([]recordbatch.Record, error) {
-	w.decodedBytes = max(w.decodedBytes, recordbatch.DecodedSize(c.Header, c.Bytes)-sizeSlack(c.Header, c.Bytes))
+	w.decodedBytes = max(w.decodedBytes, recordbatch.DecodedSize(c.Header, c.Bytes))
 	if !w.Reserve(0, 0) {
 		return nil, ErrNoMemory
 	}
