@@ -52,7 +52,6 @@ type fastConn struct {
 	name       string // the previous topic, cached to save an allocation
 	out        []byte // response buffer
 	deadline   time.Time
-	setAt      time.Time
 	writer     memoryWriter
 }
 
@@ -171,8 +170,8 @@ func (c *fastConn) awaitRequest() error {
 		c.state.Store(fastIdle)
 	}
 	// Renew the deadline only occasionally on a busy connection.
-	if now := time.Now(); c.deadline.IsZero() || now.Sub(c.setAt) > idle/16 {
-		c.setAt, c.deadline = now, now.Add(idle)
+	if now := time.Now(); c.deadline.Sub(now) < idle-idle/16 {
+		c.deadline = now.Add(idle)
 		_ = c.nc.SetReadDeadline(c.deadline)
 	}
 	if c.l.f.isDraining() { // drain may have run before the state or deadline was set

@@ -321,6 +321,17 @@ func TestFastPathTimeouts(t *testing.T) {
 	wg.Wait()
 }
 
+func TestFastPathKeepsAConnectionPastTheHeaderTimeout(t *testing.T) {
+	s := startServer(t, deterministicHandler(t), true, func(f *FastConfig, _ *httpd.Config) { f.ReadHeaderTimeout = 500 * time.Millisecond })
+	nc := s.dial(t)
+	_, _ = io.WriteString(nc, post(messages, "", "1"))
+	_, _ = io.ReadAll(s.dial(t)) // a later connection times out
+	_, _ = io.WriteString(nc, post(messages, "Connection: close\r\n", "2"))
+	if got, err := io.ReadAll(nc); strings.Count(string(got), "200 OK") != 2 {
+		t.Errorf("got %q, %v; want two responses", got, err)
+	}
+}
+
 func TestFastPathBusy(t *testing.T) {
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
