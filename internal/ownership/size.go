@@ -123,6 +123,12 @@ func (m *Machine) leaversNamed() []topology.Ordinal {
 // deadLeaver is for how many failure timeouts others that are to leave wait for one of them that is down.
 const deadLeaver = 10
 
+// hasLeft reports whether a peer said goodbye and knew by then that it replicates no open
+// generation. One that merely stopped still needs the log ends of the decisions that replaced it.
+func (m *Machine) hasLeft(p *peer) bool {
+	return p.leaving && p.told == m.inForce() && !slices.Contains(p.leavers, p.info.Ordinal)
+}
+
 // Released tells whether this broker is to leave and nobody needs it any more for what is open or may be decided: all that stay
 // have said so, and all that leave too, under the N that it goes by (O10). What it holds must be elsewhere too before it goes (P6).
 //
@@ -151,7 +157,7 @@ func (m *Machine) Released() bool {
 				return false
 			}
 		case seen && m.now.Sub(p.downAt) < deadLeaver*m.cfg.FailureTimeout, m.now.Sub(m.started) < deadLeaver*m.cfg.FailureTimeout:
-			if !seen || !p.leaving {
+			if !seen || !m.hasLeft(p) {
 				return false
 			}
 		}

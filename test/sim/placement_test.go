@@ -15,7 +15,16 @@ import (
 // TestPlacementSeeds mixes scaling, zone loss, zone changes and a rising feature level with all
 // other faults (R5-R8).
 func TestPlacementSeeds(t *testing.T) {
-	runSeeds(t, 3, Config{Most: 7, Zones: 3, Upgrades: true, Partitions: []int{12}})
+	runSeeds(t, 3, placementRun)
+}
+
+var placementRun = Config{Most: 7, Zones: 3, Upgrades: true, Partitions: []int{12}}
+
+// In this run a replica restarts while all other holders of a decision's log ends are decommissioned.
+func TestO10StoppedReplicaIsAwaited(t *testing.T) {
+	if err := attemptSeed(216, placementRun); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func zoneName(i int) string { return fmt.Sprint("z", i) }
