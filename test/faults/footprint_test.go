@@ -23,6 +23,7 @@ func TestManyTopics(t *testing.T) {
 		perGroup   = 100
 	)
 	o := harness.Options{Dir: t.TempDir(), Host: harness.FreeHost(t), Env: map[string]string{"SKEIN_FLUSH": "interval"}}
+	o.Wrapper = []string{"prlimit", "--nofile=4096"} // the segment cache takes an eighth
 	b := harness.Start(t, o)
 	name := func(i int) string { return fmt.Sprintf("many-%04d", i) }
 	inParallel(t, topics, func(i int) error {
