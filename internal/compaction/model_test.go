@@ -45,6 +45,18 @@ type broker struct {
 	down    bool
 }
 
+func newModel(t *testing.T, seed uint64) *model {
+	m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0), version: 1}
+	for o := range topology.Ordinal(5) {
+		fs := memfs.New(m.rng.Uint64(), 64<<20)
+		m.brokers = append(m.brokers, &broker{m: m, ordinal: o, fs: fs, kv: memfs.NewKV(fs)})
+		m.brokers[o].start()
+	}
+	m.replicas = slices.Clone(m.brokers[:3])
+	m.produce()
+	return m
+}
+
 func (m *model) must(err error) {
 	m.t.Helper()
 	if err != nil {
@@ -280,14 +292,7 @@ func TestDeletedKeysNeverReturn(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0), version: 1}
-			for o := range topology.Ordinal(5) {
-				fs := memfs.New(m.rng.Uint64(), 64<<20)
-				m.brokers = append(m.brokers, &broker{m: m, ordinal: o, fs: fs, kv: memfs.NewKV(fs)})
-				m.brokers[o].start()
-			}
-			m.replicas = slices.Clone(m.brokers[:3])
-			m.produce()
+			m := newModel(t, seed)
 			for range 500 {
 				m.step()
 			}
@@ -309,5 +314,22 @@ func TestDeletedKeysNeverReturn(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestC5FormerReplicaLearnsTheHorizonBeforeItServes(t *testing.T) {
+	m := newModel(t, 1)
+	m.settle()
+	former := m.replicas[2]
+	m.elect(m.brokers[3])
+	for range 10 {
+		m.produce()
+		m.now = m.now.Add(2 * time.Hour)
+		m.settle()
+	}
+	before, want := former.store.Compaction(log).Horizon, m.replicas[0].store.Compaction(log).Horizon
+	m.must(former.cleaner.CheckCopy(t.Context(), log))
+	if got := former.store.Compaction(log).Horizon; before >= want || got != want {
+		t.Errorf("the horizon went from %d to %d, want it to rise to %d", before, got, want)
 	}
 }

@@ -126,7 +126,7 @@ var faults = []fault{
 	{"C3", "internal/compaction/cleaner.go", "horizon = min(horizon, peers[o].Expired)", "_ = o", "TestDeletedKeysNeverReturn"},
 	{"C4", "internal/data/compact_copies.go", "if c.Cleaned < horizon {", "if false {", "TestStaleCopiesAreDiscarded"},
 	{"C4", "internal/data/compact_copies.go", "if c.Target == 0 {", "if true {", "TestStaleCopiesAreDiscarded"},
-	{"C5", "internal/compaction/exchange.go", "v == p.Version {", "v == p.Version || known {", "TestDeletedKeysNeverReturn"},
+	{"C5", "internal/compaction/exchange.go", "v == p.Version {", "v == p.Version || known {", "TestC5FormerReplicaLearnsTheHorizonBeforeItServes"},
 
 	{"T1", change, "if !whole {", "if false {", "TestNewLeaderReadsFirst"},
 	{"T2", change, "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
