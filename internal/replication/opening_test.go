@@ -40,3 +40,17 @@ func TestO8OpeningLeaderCountsAsAlive(t *testing.T) {
 		t.Fatal("the follower waits indefinitely for a leader that never opens")
 	}
 }
+
+func TestO8PausedFollowerDoesNotBlameItsLeader(t *testing.T) {
+	c := newCluster(t, 3)
+	follower := c.brokers[1]
+	follower.step(Opened{Gen: c.generation(1, 0)})
+	c.tick(100 * time.Millisecond)
+	c.now = c.now.Add(1500 * time.Millisecond)
+	if c.tick(900 * time.Millisecond); len(follower.silent) > 0 {
+		t.Fatal("the pause counted as the leader's silence")
+	}
+	if c.tick(200 * time.Millisecond); len(follower.silent) == 0 {
+		t.Fatal("a leader that stays silent is not reported")
+	}
+}

@@ -76,6 +76,8 @@ func (c *Core) tick() {
 	c.forgetDeleted()
 	c.sweep()
 	c.announceOpening()
+	// A paused process hears nothing. That is no evidence against its leaders (O8).
+	paused := !c.ticked.IsZero() && c.now.Sub(c.ticked) > c.cfg.FailureTimeout/2
 	for _, g := range c.order {
 		if g.sealed {
 			if len(g.seals) > 0 {
@@ -87,6 +89,9 @@ func (c *Core) tick() {
 		case roleLeader:
 			c.tickLeader(g)
 		case roleFollower:
+			if paused {
+				g.heard = c.now
+			}
 			if g.g.Leader != c.cfg.Self && !g.silent && c.now.Sub(g.heard) >= c.cfg.FailureTimeout {
 				g.silent = true
 				c.emit(&Silent{Gen: g.id, Silent: true})
