@@ -296,13 +296,16 @@ func (f *fakeKV) Scan(prefix []byte, fn func(key, value []byte) error) error {
 		f.mu.Unlock()
 		return f.fail
 	}
-	entries := maps.Clone(f.entries)
+	entries := map[string][]byte{}
+	for k, v := range f.entries {
+		if bytes.HasPrefix([]byte(k), prefix) {
+			entries[k] = v
+		}
+	}
 	f.mu.Unlock()
 	for _, k := range slices.Sorted(maps.Keys(entries)) {
-		if bytes.HasPrefix([]byte(k), prefix) {
-			if err := fn([]byte(k), entries[k]); err != nil {
-				return err
-			}
+		if err := fn([]byte(k), entries[k]); err != nil {
+			return err
 		}
 	}
 	return nil
