@@ -4,7 +4,9 @@
 package console
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -52,6 +54,12 @@ func startBalancer(t *testing.T, cluster *harness.Cluster, security *harness.Sec
 	mux.Handle("/", &httputil.ReverseProxy{
 		Transport: &http.Transport{TLSClientConfig: security.ClientTLS(t, "")},
 		Rewrite: func(r *httputil.ProxyRequest) {
+			// The server closes the request body when the response starts. If the transport is still
+			// reading that body, it drops the connection in the middle of the response.
+			if r.Out.Body != nil {
+				body, _ := io.ReadAll(r.Out.Body) // a short body fails the transport's length check
+				r.Out.Body = io.NopCloser(bytes.NewReader(body))
+			}
 			live := cluster.Live()
 			r.SetURL(&url.URL{Scheme: "https", Host: live[int(requests.Add(1))%len(live)].Addr(harness.AdminPort)})
 		},
