@@ -108,7 +108,7 @@ func (w *Scratch) trimFirst(batches []data.Chunk, start topology.Offset) ([]data
 	if errors.Is(err, ErrNoMemory) {
 		return nil, err
 	} else if err != nil {
-		return batches, nil // whoever decodes the batch next reports it
+		return batches, nil // the next decode of the batch reports the error
 	}
 	records = slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
 	first.Bytes, first.Header = new(recordbatch.Builder).Rebuild(nil, first.Header.Covering(start, first.Header.Next()), records)
