@@ -36,7 +36,8 @@ func (ll *LeaderLogs) FetchBatches(ctx context.Context, c core.Caller, r core.Ba
 	f := batchFetch{LeaderLogs: ll, BatchFetch: r, reads: make([]fetch.BatchRead, len(r.Partitions))}
 	logs := f.resolve()
 	deadline := time.Now().Add(min(r.Wait, ll.cfg.MaxWait))
-	var wake <-chan struct{}
+	wake, stop := ll.reader.WatchLogs(logs) // before the first read, so that no record is missed
+	defer stop()
 	for {
 		final := len(logs) == 0 || !time.Now().Before(deadline)
 		if final {
@@ -52,22 +53,17 @@ func (ll *LeaderLogs) FetchBatches(ctx context.Context, c core.Caller, r core.Ba
 			return batches.Release, nil
 		}
 		f.count(batches)
-		switch {
-		case done:
+		if done {
 			deadline = time.Time{}
-		case wake == nil: // read again after subscribing, so that no record is missed
-			var stop func()
-			wake, stop = ll.reader.WatchLogs(logs)
-			defer stop()
-		default:
-			select {
-			case <-wake:
-			case <-time.After(min(f.recheckInterval(), time.Until(deadline))):
-			case <-c.Draining:
-				deadline = time.Time{}
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
+			continue
+		}
+		select {
+		case <-wake:
+		case <-time.After(min(f.recheckInterval(), time.Until(deadline))):
+		case <-c.Draining:
+			deadline = time.Time{}
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -91,7 +87,7 @@ func (f *batchFetch) resolve() []topology.LogID {
 			p.Err = topology.ErrUnknownTopic
 			continue
 		}
-		f.reads[i] = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes}
+		f.reads[i] = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes, SendFile: f.SendFile}
 		logs = append(logs, t.Log(p.Partition))
 	}
 	return logs
@@ -176,7 +172,7 @@ func (f *batchFetch) rewind() {
 func (f *batchFetch) finish(batches *fetch.Batches) {
 	for i := range f.reads {
 		p, r := &f.Partitions[i], &f.reads[i]
-		p.Batches = r.Runs
+		p.Files, p.Batches = r.Files, r.Runs
 		for _, lost := range r.Damaged {
 			f.dispatcher.logDamage("", p.Topic, p.Partition, lost)
 		}

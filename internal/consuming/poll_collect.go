@@ -294,6 +294,9 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	if n := len(r.Chunks); n > 0 {
 		last := &r.Chunks[n-1]
 		c.average = len(last.Bytes) / max(1, int(last.Header.Records))
+		if len(c.body.Files) > 0 && c.bytes < len(last.Bytes) {
+			c.full = true // the next batch is probably as large, and would be read in vain
+		}
 	}
 	return whole && !c.full && (t.records == 0 || t.many) && t.next != before, nil
 }
@@ -425,7 +428,8 @@ func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Chun
 		return true
 	}
 	if !f.AppendBatch(&core.BatchRun{
-		Topic: &cl.topic, Partition: cl.partition, Version: h.Version, First: first, Next: next, Deliveries: 1, Excluded: excluded, Batch: batch.Bytes,
+		Topic: &cl.topic, Partition: cl.partition, Version: h.Version, First: first, Next: next, Deliveries: 1, Excluded: excluded,
+		Batch: batch.Bytes, Stored: c.body.Pin(batch),
 	}) {
 		return false
 	}

@@ -12,6 +12,8 @@ type Encoding struct {
 	MediaType string
 	// New starts a response in an empty buffer.
 	New func(*Buffer) Encoder
+	// SendFile allows the response of a BatchEncoder to have Payload.Files.
+	SendFile bool
 }
 
 // Encoder writes the records of one response to a Buffer.
@@ -37,8 +39,9 @@ type RecordRun struct {
 
 // Mark is a position in a Buffer.
 type Mark struct {
-	Bytes int
+	Bytes int // including file ranges
 	Items int
+	files int
 }
 
 // BatchEncoder is an Encoder that takes record batches as stored. Its Append is never called.
@@ -58,6 +61,7 @@ type BatchRun struct {
 	Deliveries  int               // delivery count including this one; above 1 only for a retry
 	Excluded    []topology.Offset // offsets in [First, Next) to skip, ascending
 	Batch       []byte            // one whole record batch
+	Stored      FileRange         // the location of Batch, if File is not nil
 }
 
 // Buffer is the memory of a response under construction.
@@ -65,21 +69,39 @@ type Buffer struct {
 	Bytes   []byte
 	Scratch []byte // for the encoder's own use
 	Items   []int  // index in Bytes of each item written so far
+	Files   FileRanges
+}
+
+// Len returns the size of the response so far.
+func (b *Buffer) Len() int { return len(b.Bytes) + b.Files.Len() }
+
+// AddBatch appends the batch of r, by reference if possible.
+func (b *Buffer) AddBatch(r *BatchRun) {
+	if stored := r.Stored; stored.File != nil {
+		stored.At = len(b.Bytes)
+		b.Files.Add(stored)
+	} else {
+		b.Bytes = append(b.Bytes, r.Batch...)
+	}
 }
 
 // Empty reports whether no item has been written.
 func (b *Buffer) Empty() bool { return len(b.Items) == 0 }
 
 // Mark returns the current end of the response.
-func (b *Buffer) Mark() Mark { return Mark{len(b.Bytes), len(b.Items)} }
+func (b *Buffer) Mark() Mark { return Mark{b.Len(), len(b.Items), len(b.Files)} }
 
-// Truncate discards everything written after m.
-func (b *Buffer) Truncate(m Mark) { b.Bytes, b.Items = b.Bytes[:m.Bytes], b.Items[:m.Items] }
+// Truncate discards everything written after m, which must lie between two items.
+func (b *Buffer) Truncate(m Mark) {
+	b.Files, b.Items = b.Files[:m.files], b.Items[:m.Items]
+	b.Bytes = b.Bytes[:m.Bytes-b.Files.Len()]
+}
 
 // Payload is an encoded response. Each part must be sent with a separate write.
 type Payload struct {
 	ContentType string
 	Parts       [][]byte
+	Files       FileRanges // to be inserted into the only part; see Encoding.SendFile
 }
 
 // Len returns the size of p in bytes.
@@ -87,7 +109,7 @@ func (p Payload) Len() (n int) {
 	for _, part := range p.Parts {
 		n += len(part)
 	}
-	return n
+	return n + p.Files.Len()
 }
 
 // Responder sends a result to the client and returns the size of the body. An error means that

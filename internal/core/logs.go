@@ -53,6 +53,7 @@ type BatchFetch struct {
 	MinBytes   int
 	MaxBytes   int  // the first batch of a response may exceed this and its partition's limit
 	Zstd       bool // the client decodes zstd; otherwise batches are decompressed
+	SendFile   bool // the results may have Files
 }
 
 // PartitionFetch is the request and the result for one partition of a BatchFetch.
@@ -64,15 +65,16 @@ type PartitionFetch struct {
 	// Err invalidates the other results. A partition that already has an error is not read.
 	Err                     error
 	LogStart, HighWatermark topology.Offset
-	Batches                 [][]byte // runs of whole batches; the first may begin below Offset
+	Files                   FileRanges // these precede Batches
+	Batches                 [][]byte   // runs of whole batches; the first may begin below Offset
 }
 
-// Size returns the total length of p.Batches.
+// Size returns the total length of p.Files and p.Batches.
 func (p *PartitionFetch) Size() (n int) {
 	for _, run := range p.Batches {
 		n += len(run)
 	}
-	return n
+	return n + p.Files.Len()
 }
 
 // Special timestamps of Logs.FindOffset. The values are Kafka's.

@@ -249,7 +249,7 @@ func (s *Store) flushSegment(l *log, fs flushSegment, flush bool) error {
 		s.logger.Warn().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).Msg("failed to save index")
 	}
 	keep := max(1<<20, keepCached/int64(max(1, s.logCount())))
-	if cold := fs.size - keep; cold > 0 && fs.seg.synced < cold {
+	if cold := min(fs.size-keep, s.files.firstPinned(fs.seg)); cold > 0 && fs.seg.synced < cold {
 		h.DontNeed(0, cold)
 	}
 	return nil

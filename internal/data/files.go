@@ -49,6 +49,7 @@ type files struct {
 
 	mu      sync.Mutex
 	open    int
+	pins    map[*Pin]struct{}
 	entries int    // in the indexes of idle handles
 	idle    handle // ends of the ring of handles that nobody uses: next is the one used last, prev the one used longest ago
 }
@@ -78,8 +79,11 @@ func (c *files) link(h *handle) {
 	c.entries += len(h.idx.entries) // an idle handle's index does not change
 }
 
-// init makes the ring empty.
-func (c *files) init() { c.idle.prev, c.idle.next = &c.idle, &c.idle }
+// init prepares an empty cache.
+func (c *files) init() {
+	c.idle.prev, c.idle.next = &c.idle, &c.idle
+	c.pins = map[*Pin]struct{}{}
+}
 
 // openMode says how a file that is not open is opened.
 type openMode int

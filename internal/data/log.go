@@ -82,6 +82,7 @@ type segment struct {
 	max    int64                       // no chunk was appended later, ms; noTime when not known
 	synced int64                       // bytes that are durable in the file
 	hole   int64                       // leading bytes that this process has deallocated
+	sent   bool                        // under log.mu: a socket may refer to its pages; see Pin
 	fresh  bool                        // the directory entry is not durable yet
 	buffer atomic.Pointer[writeBuffer] // committed bytes that may not be in the file yet
 	handle *handle

@@ -14,6 +14,9 @@ import (
 type Chunk struct {
 	Header recordbatch.Header
 	Bytes  []byte
+
+	origin *origin // nil unless the batch may be pinned
+	pos    int64   // in its segment
 }
 
 // ReadResult is what Read found.
@@ -92,6 +95,9 @@ func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, 
 			}
 			return res, buf, fmt.Errorf("read %s at %d: %w", id, res.Next, err)
 		}
+		if to == throughWatermark {
+			s.allowPins(l, v, &res)
+		}
 		if len(res.Chunks) > 0 || res.Next == at { // the next chunk reaches beyond the limit
 			return res, buf, nil
 		}
@@ -122,6 +128,7 @@ type view struct {
 	handle    *handle // acquired; nil: no segment holds the offset, it is missing or damaged up to until
 	missing   bool    // the offset is in a gap
 	size      int64
+	synced    int64           // durable part of size
 	until     topology.Offset // where the segment must end
 	end       topology.Offset // of the log
 	limit     topology.Offset // of what is read: the high watermark, or what the reader has asked for
@@ -185,7 +192,7 @@ func (s *Store) lookAt(l *log, from, to topology.Offset) (_ view, drops int, _ e
 		return v, 0, nil
 	}
 	v.seg = l.segs[i]
-	v.base, v.size = v.seg.base, v.seg.size
+	v.base, v.size, v.synced = v.seg.base, v.seg.size, v.seg.synced
 	if c, ok := l.seek(v.base, from); ok {
 		v.near = c
 	} else {
@@ -258,6 +265,9 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 		return buf, err
 	}
 	w := v.walk(place, buf, maxBytes)
+	if err := w.fillBatches(); err != nil {
+		return w.buf, err
+	}
 	total := 0
 	for total == 0 || total < maxBytes {
 		h, b, err := w.peek(total == 0)
@@ -290,7 +300,7 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 		if err != nil {
 			return w.buf, err
 		}
-		c := Chunk{Header: h, Bytes: b}
+		c := Chunk{Header: h, Bytes: b, pos: w.pos}
 		if h.Records == 0 {
 			c = clipEmpty(c, res.Next, v.limit)
 		}

@@ -159,6 +159,9 @@ func (s *Store) findHole(l *log) (hole, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if v.seg.sent {
+		at.pos -= at.pos % maxFolioBytes // see Pin
+	}
 	if at.pos-v.seg.hole <= (total-v.seg.hole)/8 {
 		l.reclaimed = start
 		return hole{}, nil
@@ -172,7 +175,8 @@ func (s *Store) punch(h hole) error {
 	defer s.flushMu.Unlock()
 	l := h.log
 	l.mu.Lock()
-	if l.cuts != h.cuts || !slices.Contains(l.segs, h.seg) {
+	inUse := h.seg.sent && (h.size%maxFolioBytes != 0 || s.files.firstPinned(h.seg) < h.size)
+	if inUse || l.cuts != h.cuts || !slices.Contains(l.segs, h.seg) {
 		l.mu.Unlock()
 		return nil
 	}

@@ -34,21 +34,50 @@ func (w *walk) windowed(pos int64, n int) bool {
 	return pos >= w.at && pos+int64(n) <= w.at+int64(len(w.buf))
 }
 
-// fill brings the n bytes at pos into buf, and more up to step. It answers with fewer where the segment ends.
-func (w *walk) fill(pos int64, n int) error {
-	want := max(n, w.step)
-	if left := w.size - pos; int64(want) > left {
-		want = int(left)
+// fill replaces buf with the n bytes at pos, and more up to step. It reads fewer at the segment's end.
+func (w *walk) fill(pos int64, n int) error { return w.extend(w.reset(pos, max(n, w.step))) }
+
+// reset empties buf for n bytes at pos, and returns how many of them the segment has.
+func (w *walk) reset(pos int64, n int) int {
+	n = int(min(int64(n), w.size-pos))
+	if cap(w.buf) < n {
+		w.buf = make([]byte, n)
 	}
-	if cap(w.buf) < want {
-		w.buf = make([]byte, want)
-	}
-	w.buf = w.buf[:want]
-	w.at = pos
-	got, err := w.file.ReadAt(w.buf, pos)
-	w.buf = w.buf[:got]
+	w.buf, w.at = w.buf[:0], pos
+	return n
+}
+
+// extend reads until buf has n bytes or the file ends.
+func (w *walk) extend(n int) error {
+	have := len(w.buf)
+	pos := w.at + int64(have)
+	got, err := w.file.ReadAt(w.buf[have:n], pos)
+	w.buf = w.buf[:have+got]
 	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read %d bytes at %d: %w", want, pos, err)
+		return fmt.Errorf("read %d bytes at %d: %w", n-have, pos, err)
+	}
+	return nil
+}
+
+// largeBatch is the size from which a batch is worth a system call of its own.
+const largeBatch = 32 << 10
+
+// fillBatches prepares a large step. It reads large batches one by one, each with the next header,
+// so as not to read the front of one that exceeds the step. peek verifies them.
+func (w *walk) fillBatches() error {
+	if w.step < 2*largeBatch || w.size-w.pos <= int64(w.step) {
+		return nil
+	}
+	w.reset(w.pos, w.step)
+	for next := 0; next <= w.step; {
+		if err := w.extend(min(next+recordbatch.HeaderSize, w.step)); err != nil {
+			return err
+		}
+		h, err := recordbatch.ParseHeader(w.bytes(w.at + int64(next)))
+		if err != nil || h.Size() < largeBatch {
+			return w.extend(w.step)
+		}
+		next += h.Size()
 	}
 	return nil
 }

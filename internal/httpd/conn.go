@@ -40,6 +40,15 @@ func (c *Conn) Certificate() *x509.Certificate {
 	return certs.ClientCertificate(c.nc)
 }
 
+// PlainTCP reports whether the connection is a socket without a TLS layer. c may be nil.
+func (c *Conn) PlainTCP() bool {
+	if c == nil {
+		return false
+	}
+	socket := tracked(c.nc)
+	return socket != nil && !socket.s.cfg.TLS.Enabled()
+}
+
 // ID numbers the connections of this process, from 1.
 func (c *Conn) ID() uint64 { return c.id }
 

@@ -35,7 +35,7 @@ func blockPool(size int) *sync.Pool {
 // batchBuffers owns the memory of a Batches response.
 type batchBuffers struct {
 	mem  *Reservation
-	size int      // capacity of all blocks that were taken and not freed
+	size int      // capacity of all blocks that were taken and not freed, plus pinned bytes
 	kept []*block // blocks that the response refers to
 	tail *block   // the one of kept that receives copies
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -19,33 +20,34 @@ type BatchRead struct {
 	Partition topology.Partition
 	From, To  topology.Offset // To is a high watermark above From
 	MaxBytes  int
+	SendFile  bool // the result may have Files
 	BatchResult
 }
 
 // BatchResult is the outcome of a BatchRead.
 type BatchResult struct {
+	Files   core.FileRanges    // these precede Runs
 	Runs    [][]byte           // whole batches
 	Next    topology.Offset    // below To if a limit or an error ended the read
 	Damaged []data.OffsetRange // skipped because no replica can read them
-	Err     error              // set only without Runs
+	Err     error              // set only without batches
 
 	size     int
-	advances bool // Runs certainly has a record at or above From
+	advances bool // the result certainly has a record at or above From
 }
 
 // Batches is a response of whole record batches from several partitions.
 //
-// The store reads into a pooled block and verifies each checksum there. If the batches can go out as
-// stored and fill a quarter of the block, the response keeps the block, and the transport writes
-// from it. Anything else is copied into smaller blocks, so that a slow client pins little memory.
-//
-// sendfile was rejected: it would send damaged batches, which some clients do not check and the
-// broker would then never repair.
+// The store reads into a pooled block and verifies each checksum there. Batches that can go out as
+// stored are pinned in their file (see data.Pin), and the next read reuses the block. Failing that,
+// the response keeps the block if they fill a quarter of it. Anything else is copied into smaller
+// blocks, so that a slow client holds little memory.
 type Batches struct {
 	Size, Records int
 
 	rd       *Reader
 	buffers  batchBuffers
+	pins     data.Pins
 	zstd     bool
 	maxBytes int
 	full     bool
@@ -58,6 +60,9 @@ type Batches struct {
 func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes int, zstd bool) (*Batches, error) {
 	rand.Shuffle(len(reads), func(i, j int) { reads[i], reads[j] = reads[j], reads[i] })
 	b := new(Batches)
+	if len(reads) == 0 {
+		return b, nil
+	}
 	err := rd.Memory.Run(ctx, func(mem *Reservation) bool {
 		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, zstd: zstd, maxBytes: rd.Memory.ResponseBytes(maxBytes)}
 		for _, r := range reads {
@@ -77,7 +82,10 @@ func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes 
 }
 
 // Release frees the memory of b. It may be called repeatedly.
-func (b *Batches) Release() { b.buffers.release() }
+func (b *Batches) Release() {
+	b.pins.Release()
+	b.buffers.release()
+}
 
 func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
 	r.BatchResult = BatchResult{Next: r.From}
@@ -85,7 +93,7 @@ func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
 		more, r.Err = b.readOnce(ctx, r)
 	}
 	switch {
-	case len(r.Runs) > 0:
+	case r.size > 0:
 		r.Err = nil // the next fetch reports it
 	case r.Next >= r.To:
 		// Only removed or lost records remain, and a consumer must still be able to reach the end.
@@ -102,8 +110,10 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	}
 	defer slot.Release()
 	limit := min(max(b.room(r), 1), batchReadBytes)
-	if !b.zstd {
-		limit = min(limit, ReadBytes) // decompressed batches fill the response sooner
+	sendFile := r.SendFile && len(r.Runs) == 0
+	if sendFile || !b.zstd {
+		// A small read stays in the CPU cache, and decompressed batches fill the response sooner.
+		limit = min(limit, ReadBytes)
 	}
 	capacity := max(limit, b.rd.largestBatch(r.Topic))
 	if !b.buffers.reserve(blockSize(capacity), b.Size > SmallResponse) {
@@ -118,10 +128,15 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	}
 	r.Damaged = append(r.Damaged, res.Damaged...)
 	batches := fit(res.Chunks, r.To, recordbatch.MaxSize)
-	if len(res.Bytes) >= cap(buf)/4 && !slices.ContainsFunc(batches, b.needsChange) {
+	asStored := len(batches) > 0 && !slices.ContainsFunc(batches, b.needsChange)
+	switch {
+	case asStored && sendFile && pin(&b.pins, &batches[0]).File != nil:
+		more = b.addPinned(r, batches)
+		b.buffers.free(k)
+	case asStored && len(res.Bytes) >= cap(buf)/4:
 		b.buffers.keep(k)
 		more = b.addInPlace(r, batches, res.Bytes)
-	} else {
+	default:
 		more = b.addCopies(r, batches)
 		b.buffers.free(k)
 	}
@@ -137,6 +152,21 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 
 func (b *Batches) needsChange(c data.Chunk) bool {
 	return c.Header.Records == 0 || c.Header.Idempotent() || c.Header.Compressed() && !b.zstd
+}
+
+// addPinned adds batches, whose first is pinned, and reports whether all of them fit.
+func (b *Batches) addPinned(r *BatchRead, batches []data.Chunk) bool {
+	for i := range batches {
+		c := &batches[i]
+		size := len(c.Bytes)
+		if !b.fits(r, size) || !b.buffers.reserve(size, b.Size+size > SmallResponse) {
+			return false
+		}
+		b.buffers.size += size
+		r.Files.Add(pin(&b.pins, c))
+		b.count(r, &c.Header, size)
+	}
+	return true
 }
 
 // addInPlace adds batches, which lie back to back in run, and reports whether all of them fit.

@@ -95,7 +95,7 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 // extendPage reads once, and sets p.full when what it read does not all fit.
 func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, work *Scratch, bytes, records *int) error {
 	turn := Slot{Semaphore: rd.CatchUp}
-	if err := turn.Acquire(ctx, len(p.Bytes) >= CatchUpBytes); err != nil {
+	if err := turn.Acquire(ctx, p.Len() >= CatchUpBytes); err != nil {
 		return err
 	}
 	defer turn.Release()
@@ -150,7 +150,7 @@ func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Chunk, work *Scratch
 	}
 	p.batch = core.BatchRun{
 		Topic: p.topic, Partition: p.partition, Version: c.Header.Version,
-		First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes,
+		First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes, Stored: p.Pin(c),
 	}
 	if !encoder.AppendBatch(&p.batch) {
 		return false

@@ -102,7 +102,7 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 // trimFirst removes the records below the log start from the first batch. A client that asks for
 // the earliest record does not know its offset, so it would deliver them.
 func (w *Scratch) trimFirst(batches []data.Chunk, start topology.Offset) ([]data.Chunk, error) {
-	first := batches[0]
+	first := data.Chunk{Header: batches[0].Header, Bytes: batches[0].Bytes}              // not pinnable
 	w.readBytes += len(first.Bytes) + recordbatch.DecodedSize(first.Header, first.Bytes) // for Rebuild
 	records, err := w.Decode(&first)
 	if errors.Is(err, ErrNoMemory) {

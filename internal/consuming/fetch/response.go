@@ -27,14 +27,33 @@ type Response struct {
 	core.Encoder
 	mem    *Reservation   // set by Begin
 	single core.RecordRun // reused by appendOne
+
+	sendFile bool
+	pins     data.Pins
 }
 
 // NewResponse starts a response in the given encoding. The caller must release it.
 func NewResponse(e core.Encoding) *Response {
 	b := responses.Get().(*Response)
 	b.Bytes, b.Scratch, b.Items = b.Bytes[:0], b.Scratch[:0], b.Items[:0]
-	b.Encoder = e.New(&b.Buffer)
+	b.Encoder, b.sendFile = e.New(&b.Buffer), e.SendFile
 	return b
+}
+
+// Pin returns the location of c, valid until Release, or zero if the response must copy c.
+func (b *Response) Pin(c *data.Chunk) core.FileRange {
+	if !b.sendFile {
+		return core.FileRange{}
+	}
+	return pin(&b.pins, c)
+}
+
+func pin(pins *data.Pins, c *data.Chunk) core.FileRange {
+	file, pos := pins.Add(c)
+	if file == nil {
+		return core.FileRange{}
+	}
+	return core.FileRange{File: file, Pos: pos, Len: len(c.Bytes), Base: c.Header.BaseOffset}
 }
 
 // appendOne encodes a run of one record without allocating.
@@ -46,13 +65,15 @@ func (b *Response) appendOne(t *topology.Topic, p topology.Partition, v topology
 // Payload completes the response. The result is valid until Release.
 func (b *Response) Payload() (p core.Payload) {
 	p.ContentType, p.Parts = b.Finish()
+	p.Files = b.Files
 	return p
 }
 
 // Release frees the memory of b.
 func (b *Response) Release() {
 	b.mem.Release()
-	b.mem, b.Encoder, b.single = nil, nil, core.RecordRun{}
+	b.pins.Release()
+	b.mem, b.Encoder, b.Files, b.single = nil, nil, nil, core.RecordRun{}
 	if cap(b.Bytes) <= maxPooledResponse && cap(b.Scratch) <= maxPooledRead && cap(b.Items) <= maxPooledRead/8 {
 		responses.Put(b)
 	}
@@ -74,7 +95,7 @@ func (b *Response) trim() {
 	if m := b.mem.budget; m.used.Load() > m.Limit/2 && cap(b.Bytes)+cap(b.Scratch) > 2*len(b.Bytes)+SmallResponse {
 		b.Bytes, b.Scratch = slices.Clone(b.Bytes), nil
 	}
-	b.mem.Resize(cap(b.Bytes) + cap(b.Scratch))
+	b.mem.Resize(cap(b.Bytes) + cap(b.Scratch) + b.Files.Len())
 }
 
 // Scratch holds the buffers for reading and decoding record batches. Its methods reserve memory
@@ -113,9 +134,9 @@ func (w *Scratch) Reserve(size, encoded int) bool {
 	if w.out == nil {
 		return true
 	}
-	body := len(w.out.Bytes) + encoded
+	body := w.out.Len() + encoded
 	body += body / 4 // append over-allocates
-	large := w.CatchUp || len(w.out.Bytes)+size > SmallResponse
+	large := w.CatchUp || w.out.Len()+size > SmallResponse
 	return w.out.mem.lacked == 0 && w.out.mem.Grow(w.readBytes+w.decodedBytes+body, large)
 }
 

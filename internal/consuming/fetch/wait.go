@@ -43,6 +43,10 @@ type waiters[K comparable] struct {
 	byKey   map[K]map[chan struct{}]struct{} // under mu
 }
 
+// waiterSets recycles the empty sets of waiters.byKey. A tailing consumer needs one for each of its
+// partitions in every request.
+var waiterSets = sync.Pool{New: func() any { return map[chan struct{}]struct{}{} }}
+
 // watch returns a channel that is signaled when any key advances, until stop is called.
 func (w *waiters[K]) watch(keys ...K) (wake <-chan struct{}, stop func()) {
 	c := make(chan struct{}, 1)
@@ -53,17 +57,20 @@ func (w *waiters[K]) watch(keys ...K) (wake <-chan struct{}, stop func()) {
 		w.byKey = map[K]map[chan struct{}]struct{}{}
 	}
 	for _, key := range keys {
-		if w.byKey[key] == nil {
-			w.byKey[key] = map[chan struct{}]struct{}{}
+		set := w.byKey[key]
+		if set == nil {
+			set = waiterSets.Get().(map[chan struct{}]struct{})
+			w.byKey[key] = set
 		}
-		w.byKey[key][c] = struct{}{}
+		set[c] = struct{}{}
 	}
 	return c, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		for _, key := range keys {
-			delete(w.byKey[key], c)
-			if len(w.byKey[key]) == 0 {
+			set := w.byKey[key] // nil at the second occurrence of a key
+			if delete(set, c); set != nil && len(set) == 0 {
+				waiterSets.Put(set)
 				delete(w.byKey, key)
 			}
 		}

@@ -48,7 +48,7 @@ func (w logs) rejectUnreadable(c core.Caller, partitions []core.PartitionFetch) 
 			checked, p.Err = p, w.g.authorizeRead(c, p.Topic)
 		}
 		if checked.Err != nil {
-			p.Err, p.Batches = checked.Err, nil
+			p.Err, p.Files, p.Batches = checked.Err, nil, nil
 		}
 	}
 }

@@ -59,7 +59,7 @@ func FetchHeader(r *core.FetchRequest, p *core.FetchResult) []byte {
 type fetchBatchEncoder struct{ batchEncoder }
 
 func (f *fetchBatchEncoder) AppendBatch(r *core.BatchRun) bool {
-	f.Bytes = append(f.Bytes, r.Batch...)
+	f.AddBatch(r)
 	return true
 }
 

@@ -27,6 +27,7 @@ type batchEncoder struct {
 type batchItem struct {
 	head      int // index of its start in Bytes
 	tail      int // index of its length field
+	size      int // of its batches
 	end       int // where it ends, unless the buffer was truncated since
 	topic     *topology.Topic
 	partition topology.Partition
@@ -48,10 +49,11 @@ func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
 		return false
 	}
 	if f.joins(r) {
-		f.Bytes = append(f.Bytes, r.Batch...)
+		f.AddBatch(r)
+		f.last.size += len(r.Batch)
 		f.last.next = r.Next
 		binary.BigEndian.PutUint64(f.Bytes[f.last.head+1+len(r.Topic.Name)+16:], uint64(r.Next))
-		binary.BigEndian.PutUint32(f.Bytes[f.last.tail:], uint32(len(f.Bytes)-f.last.tail-4))
+		binary.BigEndian.PutUint32(f.Bytes[f.last.tail:], uint32(f.last.size))
 		f.last.end = len(f.Bytes)
 		return true
 	}
@@ -71,9 +73,9 @@ func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
 	for _, o := range r.Excluded {
 		b = binary.BigEndian.AppendUint64(b, uint64(o))
 	}
-	f.last.tail = len(b)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Batch)))
-	f.Bytes = append(b, r.Batch...)
+	f.last.tail, f.last.size = len(b), len(r.Batch)
+	f.Bytes = binary.BigEndian.AppendUint32(b, uint32(len(r.Batch)))
+	f.AddBatch(r)
 	f.last.end = len(f.Bytes)
 	return true
 }
@@ -82,7 +84,7 @@ func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
 func (f *batchEncoder) joins(r *core.BatchRun) bool {
 	l := &f.last
 	return l.open && l.end == len(f.Bytes) && l.topic == r.Topic && l.partition == r.Partition && l.version == r.Version && l.next == r.First &&
-		r.Deliveries <= 1 && len(r.Excluded) == 0 && len(f.Bytes)-l.tail+len(r.Batch) < math.MaxInt32
+		r.Deliveries <= 1 && len(r.Excluded) == 0 && l.size+len(r.Batch) < math.MaxInt32
 }
 
 func (f *batchEncoder) Finish() (string, [][]byte) { return itemsType, [][]byte{f.Bytes} }

@@ -44,6 +44,7 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 	req.Topic, req.Partition, req.Encoding = t, p, codec.FetchJSON
 	if firstType(r.Header.Get("Accept")) == codec.BatchType {
 		req.Encoding = codec.FetchBatches
+		req.Encoding.SendFile = canSendFile(r)
 	}
 	return unlessCanceled(r, a.cfg.Fetcher.Fetch(r.Context(), httpd.CallerOf(r), req, func(res *core.FetchResult) (int, error) {
 		h := w.Header()

@@ -25,6 +25,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
 	req.Consumer = consumerOf(r, q)
 	a.selectEncoding(accept, &req)
+	req.Encoding.SendFile = canSendFile(r)
 	if caller.Via != nil {
 		req.AcksByID, req.AckOnly = q.Has(acksByIDParam), q.Has(ackOnlyParam)
 		req.Sequence, _ = strconv.ParseInt(q.Get(sequenceParam), 10, 64)

@@ -26,6 +26,13 @@ func (a *API) writePayload(w http.ResponseWriter, r *http.Request, body core.Pay
 	_ = out.rc.SetWriteDeadline(time.Now().Add(a.cfg.WriteTimeout)) // fails only without a connection
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	w.WriteHeader(http.StatusOK)
+	if len(body.Files) > 0 {
+		rest, err := out.writeFiles(parts[0], body.Files)
+		if err != nil {
+			return 0, err
+		}
+		parts = [][]byte{rest}
+	}
 	var held []byte
 	if last := len(parts) - 1; r.ProtoMajor >= 2 && last >= 0 && len(parts[last]) > 0 {
 		end := len(parts[last]) - 1

@@ -94,10 +94,3 @@ type call struct {
 	// it passes on, and the rest is released with body.
 	reserved int64
 }
-
-// vectored is a response that avoids copying its records. The connection writes its buffers instead
-// of calling AppendTo, and then releases it.
-type vectored interface {
-	buffers() net.Buffers
-	release()
-}

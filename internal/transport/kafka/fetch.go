@@ -51,6 +51,7 @@ func (a logAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg
 	r := core.BatchFetch{
 		Wait:     time.Duration(req.MaxWaitMillis) * time.Millisecond,
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Zstd: a.sendsZstd(c, req.Version),
+		SendFile: !a.cfg.TLS.Enabled(),
 	}
 	count := 0
 	for _, t := range req.Topics {
@@ -76,7 +77,7 @@ func (a logAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg
 			r.Partitions[i].Err = topology.ErrUnavailable
 		}
 	}
-	return &fetchResponse{topics: req.Topics, partitions: r.Partitions, free: release}
+	return &fetchResponse{topics: req.Topics, partitions: r.Partitions, release: release}
 }
 
 // throttleFetch waits for as much of delay as the request allows, because some clients ignore the

@@ -2,32 +2,43 @@ package kafka
 
 import (
 	"net"
+	"syscall"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// inlineBytes is the size up to which copying a run of batches is cheaper than a buffer of its own,
-// which over TLS is a separate write.
-const inlineBytes = 512
+// Copying a run of batches is cheaper than a buffer of its own, which over TLS is a separate write,
+// if the run has at most inlineBytes or the response stays within smallFetchBytes.
+const (
+	inlineBytes     = 512
+	smallFetchBytes = 8 << 10
+)
 
-// fetchResponse is a vectored Fetch response in versions 4 to 12. kmsg would copy the records.
+// fetchResponse is a Fetch response in versions 4 to 12. kmsg would copy the records.
 type fetchResponse struct {
 	kmsg.FetchResponse // only for the version
 
 	topics     []kmsg.FetchRequestTopic
 	partitions []core.PartitionFetch // of all topics, in order
-	free       func()
+	release    func()
 
-	parts  net.Buffers
-	fields []byte // encoded after parts
+	fields  []byte
+	inserts []insert
+	omitted int // total size of inserts
 }
 
-func (r *fetchResponse) release() { r.free() }
+// insert is a run of batches, in memory or else in a file, that belongs at an index of the fields.
+type insert struct {
+	at   int
+	run  []byte
+	file *core.FileRange
+}
 
-func (r *fetchResponse) buffers() net.Buffers {
-	r.fields = make([]byte, 0, 64*(1+len(r.topics)+len(r.partitions)))
+// appendFields appends the response to b, without its inserts.
+func (r *fetchResponse) appendFields(b []byte) []byte {
+	r.fields = b
 	r.fields = kbin.AppendInt32(r.fields, 0) // throttle time
 	if r.Version >= 7 {
 		r.fields = kbin.AppendInt16(r.fields, 0) // error code
@@ -49,7 +60,47 @@ func (r *fetchResponse) buffers() net.Buffers {
 		r.appendTags()
 	}
 	r.appendTags()
-	return append(r.parts, r.fields)
+	return r.fields
+}
+
+// writeTo sends the result of appendFields with the inserts.
+func (r *fetchResponse) writeTo(nc net.Conn) error {
+	var pending net.Buffers
+	from := 0
+	for _, in := range r.inserts {
+		pending, from = append(pending, r.fields[from:in.at]), in.at
+		if in.file == nil {
+			pending = append(pending, in.run)
+			continue
+		}
+		if _, err := pending.WriteTo(nc); err != nil {
+			return err
+		}
+		if err := sendFile(nc, in.file); err != nil {
+			return err
+		}
+	}
+	pending = append(pending, r.fields[from:])
+	_, err := pending.WriteTo(nc)
+	return err
+}
+
+func sendFile(nc net.Conn, r *core.FileRange) error {
+	sent := 0
+	if conn, ok := nc.(syscall.Conn); ok {
+		socket, err := conn.SyscallConn()
+		if err != nil {
+			return err
+		}
+		if sent, err = r.File.SendFile(socket, r.Pos, r.Len); err != nil || sent == r.Len {
+			return err
+		}
+	}
+	batches, err := r.File.Load(r.Pos, r.Len, r.Base)
+	if err == nil {
+		_, err = nc.Write(batches[sent:])
+	}
+	return err
 }
 
 func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
@@ -68,11 +119,16 @@ func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 		r.fields = kbin.AppendInt32(r.fields, -1) // preferred read replica
 	}
 	r.appendLength(p.Size())
+	for i := range p.Files {
+		r.inserts = append(r.inserts, insert{at: len(r.fields), file: &p.Files[i]})
+		r.omitted += p.Files[i].Len
+	}
 	for _, run := range p.Batches {
-		if len(run) <= inlineBytes {
+		if len(run) <= inlineBytes || len(r.fields)+len(run) <= smallFetchBytes {
 			r.fields = append(r.fields, run...)
 		} else {
-			r.parts, r.fields = append(r.parts, r.fields, run), r.fields[len(r.fields):]
+			r.inserts = append(r.inserts, insert{at: len(r.fields), run: run})
+			r.omitted += len(run)
 		}
 	}
 	r.appendTags()

@@ -28,10 +28,9 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	if resp.IsFlexible() && kmsg.Key(h.key) != kmsg.ApiVersions {
 		b = append(b, 0) // no tagged fields
 	}
-	var body net.Buffers
-	if v, ok := resp.(vectored); ok {
-		defer v.release()
-		body = v.buffers()
+	fetch, _ := resp.(*fetchResponse)
+	if fetch != nil {
+		b = fetch.appendFields(b)
 	} else if sasl, ok := resp.(*kmsg.SASLAuthenticateResponse); ok && h.bare {
 		if sasl.ErrorCode != 0 {
 			return nil // closing the connection is the only signal
@@ -43,23 +42,28 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	buf.Bytes = b
 
 	size := len(b) - 4
-	for _, part := range body {
-		size += len(part)
+	timeout := progressTimeout * time.Duration(1+size/progressBytes)
+	records := false // the write holds memory of the read budget
+	if fetch != nil {
+		size, timeout = size+fetch.omitted, writeTimeout
+		if records = len(fetch.inserts) > 0 || size > smallFetchBytes; records {
+			defer fetch.release()
+		} else {
+			fetch.release()
+		}
 	}
 	binary.BigEndian.PutUint32(b, uint32(size))
-	frame := append(net.Buffers{b}, body...)
 
-	if body == nil {
-		_ = nc.SetWriteDeadline(time.Now().Add(progressTimeout * time.Duration(1+size/progressBytes)))
-	} else {
-		_ = nc.SetWriteDeadline(time.Now().Add(writeTimeout))
-	}
-	if records, decoded := body != nil, x.decoded > 0; records || decoded {
+	_ = nc.SetWriteDeadline(time.Now().Add(timeout))
+	if decoded := x.decoded > 0; records || decoded {
 		defer closeIfStalled(nc, func() bool {
 			return records && c.s.cfg.Core.Fetcher.MemoryContended() || decoded && c.s.decoded.Contended()
 		})()
 	}
-	_, err := frame.WriteTo(nc)
+	if records {
+		return fetch.writeTo(nc)
+	}
+	_, err := nc.Write(b)
 	return err
 }
 

@@ -1,0 +1,71 @@
+package consumehttp
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// alphabetFile sends capital letters up to a position, and loads small ones.
+type alphabetFile struct {
+	sendsUpTo int64
+	loadErr   error
+}
+
+const alphabet = "abcdefghijklmnopqrstuvwxyz"
+
+func (f alphabetFile) SendFile(to syscall.RawConn, pos int64, n int) (sent int, err error) {
+	letters := strings.ToUpper(alphabet[pos:max(pos, min(pos+int64(n), f.sendsUpTo))])
+	controlErr := to.Control(func(fd uintptr) { sent, err = syscall.Write(int(fd), []byte(letters)) })
+	return sent, errors.Join(err, controlErr)
+}
+
+func (f alphabetFile) Load(pos int64, n int, _ topology.Offset) ([]byte, error) {
+	return []byte(alphabet[pos:][:n]), f.loadErr
+}
+
+type uncontended struct{ core.Fetcher }
+
+func (uncontended) MemoryContended() bool { return false }
+
+func TestPayloadWithFileRanges(t *testing.T) {
+	api := &API{cfg: Config{Fetcher: uncontended{}, WriteTimeout: time.Minute}}
+	for want, file := range map[string]alphabetFile{
+		"<ABCD,EF>": {sendsUpTo: 26},
+		"<ABCd,ef>": {sendsUpTo: 3},
+		"<ABC":      {sendsUpTo: 3, loadErr: errors.New("damaged")},
+	} {
+		var b core.Buffer
+		add := func(prefix string, pos int64) {
+			b.Bytes = append(b.Bytes, prefix...)
+			b.AddBatch(&core.BatchRun{Stored: core.FileRange{File: file, Pos: pos, Len: 2}})
+		}
+		add("<", 0)
+		add("", 2)
+		mark := b.Mark()
+		add("revoked", 20)
+		b.Truncate(mark)
+		add(",", 4)
+
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = api.writePayload(w, r, core.Payload{Parts: [][]byte{append(b.Bytes, '>')}, Files: b.Files})
+		}))
+		defer server.Close()
+		resp, err := server.Client().Get(server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if got, err := io.ReadAll(resp.Body); string(got) != want || (err == nil) != (file.loadErr == nil) {
+			t.Errorf("got %q, want %q: %v", got, want, err)
+		}
+	}
+}
