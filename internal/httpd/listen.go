@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/socket"
 )
 
 // limitListener counts connections and turns away those above the limits. It stands right above the socket.
@@ -36,7 +35,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		}
 		// Embedding the TCP connection keeps its way of sending files without a copy.
 		if tc, ok := c.(*net.TCPConn); ok {
-			return l.s.secure(&countedConn{TCPConn: tc, quick: socket.Quick(tc), s: l.s}), nil
+			return l.s.secure(&countedConn{TCPConn: tc, s: l.s}), nil
 		}
 		return nil, net.UnknownNetworkError(c.LocalAddr().Network())
 	}
@@ -54,17 +53,13 @@ func (s *Server) enter() bool {
 // countedConn lowers the count of open connections when it is closed, and knows whether the client got what was written.
 type countedConn struct {
 	*net.TCPConn
-	quick net.Conn // the same, for reads and writes
-	s     *Server
-	once  sync.Once
-	cut   atomic.Bool // by the client
-	lost  atomic.Bool // at the close there was more than the client had confirmed
+	s    *Server
+	once sync.Once
+	cut  atomic.Bool // by the client
+	lost atomic.Bool // at the close there was more than the client had confirmed
 
 	closing sync.Once // sets lost
 }
-
-// Write implements net.Conn.
-func (c *countedConn) Write(b []byte) (int, error) { return c.quick.Write(b) }
 
 // recordDelivery records, as the connection starts to close, whether the client received everything.
 func (c *countedConn) recordDelivery() { c.closing.Do(func() { c.lost.Store(!c.received()) }) }

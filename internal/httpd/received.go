@@ -9,7 +9,7 @@ import (
 
 // Read remembers that the client has cut the connection instead of closing it.
 func (c *countedConn) Read(b []byte) (int, error) {
-	n, err := c.quick.Read(b)
+	n, err := c.TCPConn.Read(b)
 	if err != nil && err != io.EOF && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
 		c.cut.Store(true)
 	}

@@ -3,8 +3,6 @@ package httpd
 import (
 	"net"
 	"testing"
-
-	"github.com/skeinmq/skein/internal/socket"
 )
 
 // A client that was killed with unread bytes does not have them, also while a read of the broker has taken the error off the socket and has not
@@ -24,7 +22,7 @@ func TestACutIsSeenWhoeverTookTheError(t *testing.T) {
 		t.Fatal(err)
 	}
 	tc := nc.(*net.TCPConn)
-	c := &countedConn{TCPConn: tc, quick: socket.Quick(tc), s: &Server{}}
+	c := &countedConn{TCPConn: tc, s: &Server{}}
 	defer c.Close()
 	if _, err := c.Write([]byte("an answer")); err != nil {
 		t.Fatal(err)

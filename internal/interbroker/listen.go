@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/socket"
 	"github.com/skeinmq/skein/internal/wait"
 )
 
@@ -143,8 +142,7 @@ func (g *gossiper) untrack(c *accepted) {
 	delete(g.conns, c)
 }
 
-// tune has the kernel send at once and notice a peer that is cut off without a word. The result is nc, with quick reads and
-// writes.
+// tune makes the kernel send without delay and detect a silently disconnected peer. It returns nc.
 func (g *gossiper) tune(nc net.Conn) net.Conn {
 	c, ok := nc.(*net.TCPConn)
 	if !ok {
@@ -157,5 +155,5 @@ func (g *gossiper) tune(nc net.Conn) net.Conn {
 	if err != nil && !errors.Is(err, net.ErrClosed) {
 		g.log.Debug().Err(err).Msg("set socket options")
 	}
-	return socket.Quick(c)
+	return c
 }

@@ -65,7 +65,7 @@ func (w *tryWriter) write(bufs *net.Buffers) error {
 	return nil
 }
 
-// writev is one attempt, and does not block: see package socket on why it is not announced to the scheduler. It says that it is done whatever comes of it, else RawConn would wait.
+// writev makes one non-blocking attempt. It always returns true, so that RawConn does not wait.
 func (w *tryWriter) writev(fd uintptr) bool {
 	for {
 		n, _, errno := syscall.RawSyscall(unix.SYS_WRITEV, fd, uintptr(unsafe.Pointer(&w.iov[0])), uintptr(len(w.iov)))

@@ -87,6 +87,7 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *localdb.DirLock) error {
+	conf.RelaxTimers()
 	memoryLimit := conf.LimitMemory()
 	n, err := openNode(cfg, members, lock)
 	if err != nil {

@@ -18,7 +18,7 @@ const module = "github.com/skeinmq/skein"
 // other: siblings meet only in internal/node.
 var layers = [][]string{
 	{"internal/units", "internal/wait", "internal/cursor"},
-	{"internal/token", "internal/socket", "internal/certs", "client"},
+	{"internal/token", "internal/certs", "client"},
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/memory", "internal/placement"},
 	{"internal/core"},
