@@ -50,6 +50,16 @@ func (c *dataConn) Peer() topology.Ordinal    { return c.info.Ordinal }
 func (c *dataConn) Info() topology.BrokerInfo { return c.info }
 func (c *dataConn) Dialed() bool              { return c.dialed }
 
+// KeepPayload implements Conn.
+func (c *dataConn) KeepPayload() (release func()) {
+	buf := c.in.held
+	if buf == nil {
+		return nil
+	}
+	c.in.held = nil
+	return func() { giveLarge(buf) }
+}
+
 // Queued is how many bytes wait to be sent.
 func (c *dataConn) Queued() int64 {
 	c.mu.Lock()

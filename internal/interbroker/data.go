@@ -47,6 +47,10 @@ type Conn interface {
 	Queue(kind byte, bufs [][]byte, release func()) error
 	Flush()
 
+	// KeepPayload keeps the payload of the current Frame call valid until release is called. It
+	// returns nil for a small payload, which the handler must copy. Call it only from Frame.
+	KeepPayload() (release func())
+
 	// Queued is how many bytes wait to be sent.
 	Queued() int64
 

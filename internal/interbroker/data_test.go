@@ -225,6 +225,20 @@ func TestFramesComeWholeAndInOrder(t *testing.T) {
 	rel.check(t)
 }
 
+func TestKeptPayloadSurvivesLaterFrames(t *testing.T) {
+	large := func(b byte) []byte { return bytes.Repeat([]byte{b}, readBuffer) }
+	wire := appendFrame(appendFrame(appendFrame(nil, 1, large(1)), 1, large(2)), 1, []byte("small"))
+	c := &dataConn{in: newFrameReader(bytes.NewReader(wire), 1<<20)}
+	_, kept, _ := c.in.next()
+	defer c.KeepPayload()()
+	if _, next, _ := c.in.next(); !bytes.Equal(next, large(2)) || !bytes.Equal(kept, large(1)) {
+		t.Error("the next frame reused the kept buffer")
+	}
+	if _, small, _ := c.in.next(); string(small) != "small" || c.KeepPayload() != nil {
+		t.Error("a payload in the read buffer must not be kept")
+	}
+}
+
 // A peer that does not read costs a bound of memory, and nobody waits for it. All is released when the connection goes.
 func TestAPeerThatDoesNotRead(t *testing.T) {
 	for _, tc := range []struct {

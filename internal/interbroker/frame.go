@@ -54,7 +54,7 @@ func appendFrame(dst []byte, kind byte, payload []byte) []byte {
 }
 
 // readBuffer is the size of the buffer that each connection reads into. A payload that fits is handed on from there.
-const readBuffer = 256 << 10
+const readBuffer = 32 << 10
 
 // frameReader reads frames. Not for concurrent use.
 type frameReader struct {
@@ -137,7 +137,7 @@ func (f *frameReader) free() {
 // large reads a payload that does not fit into the buffer. Its own grows as bytes come in, so that a length alone takes no
 // memory.
 func (f *frameReader) large(size int) ([]byte, error) {
-	f.held = takeLarge(min(size, 1<<20))
+	f.held = takeLarge(min(size, 4<<20))
 	for n := 0; ; {
 		b := *f.held
 		m, err := io.ReadFull(f.r, b[n:min(len(b), size)])
@@ -152,10 +152,10 @@ func (f *frameReader) large(size int) ([]byte, error) {
 	}
 }
 
-// largeBuffers are payloads above readBuffer, by size: the i-th pool has those of 512 KiB << i.
-var largeBuffers [12]sync.Pool
+// largeBuffers are payloads above readBuffer, by size: the i-th pool has those of smallestLarge << i.
+var largeBuffers [15]sync.Pool
 
-const smallestLarge = 512 << 10
+const smallestLarge = 2 * readBuffer
 
 // takeLarge is a buffer of at least size bytes, with a length of a power of two.
 func takeLarge(size int) *[]byte {

@@ -167,7 +167,7 @@ func (s *streams) done(c Conn) {
 
 // serve reads what was asked for and answers.
 func (s *streams) serve(c Conn, id uint64, q streamRequest) {
-	buf := takeLarge(smallestLarge)
+	buf := takeLarge(512 << 10)
 	release := func() {
 		giveLarge(buf)
 		s.done(c)

@@ -89,7 +89,7 @@ func BenchmarkFollowerFrame(b *testing.B) {
 		}
 		buf = Encode(buf[:0], m)
 		b.SetBytes(int64(len(buf)))
-		msg, err := decodeOwned(kindAppend, buf)
+		msg, err := decodeOwned(&pipe{}, kindAppend, buf)
 		if err != nil {
 			b.Fatal(err)
 		}

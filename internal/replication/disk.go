@@ -287,7 +287,7 @@ func takeReadBuf() *readBuf {
 	}
 	b := &readBuf{}
 	b.ref.free = func() {
-		if cap(b.buf) <= keepIncoming {
+		if cap(b.buf) <= frameBytes {
 			readBufs.Put(b)
 		}
 	}

@@ -103,9 +103,10 @@ func (r *Runner) Disconnected(cn Conn) {
 
 // incoming is a message of chunks that was received, with its bytes.
 type incoming struct {
-	msg AppendChunks
-	ref Ref
-	buf []byte
+	msg     AppendChunks
+	ref     Ref
+	buf     []byte // a copy of the payload, unless release is set
+	release func() // returns the payload to its connection
 }
 
 var incomings sync.Pool
@@ -119,20 +120,17 @@ func takeIncoming() *incoming {
 	return in
 }
 
-// keepIncoming is the largest buffer that is used again.
-const keepIncoming = 4 << 20
-
 func (in *incoming) free() {
 	clear(in.msg.Chunks)
-	if cap(in.buf) > keepIncoming {
-		in.buf = nil
+	if in.release != nil {
+		in.release()
 	}
 	incomings.Put(in)
 }
 
 // Frame takes a frame of a peer. One that is no message ends the connection.
 func (r *Runner) Frame(cn Conn, kind byte, payload []byte) {
-	m, err := decodeOwned(kind, payload)
+	m, err := decodeOwned(cn, kind, payload)
 	if err != nil {
 		r.log.Warn().Err(err).Int("peer", int(cn.Peer())).Msg("malformed frame from a peer; closing the connection")
 		cn.Close()
@@ -151,16 +149,19 @@ func (r *Runner) Frame(cn Conn, kind byte, payload []byte) {
 	r.stepLocked(&r.receivedEv)
 }
 
-// decodeOwned is a message that shares nothing with payload.
-func decodeOwned(kind byte, payload []byte) (Message, error) {
+// decodeOwned decodes a message that stays valid after Frame returns.
+func decodeOwned(cn Conn, kind byte, payload []byte) (Message, error) {
 	if kind != kindAppend {
 		return Decode(kind, payload)
 	}
 	in := takeIncoming()
-	in.buf = append(in.buf[:0], payload...)
+	if in.release = cn.KeepPayload(); in.release == nil {
+		in.buf = append(in.buf[:0], payload...)
+		payload = in.buf
+	}
 	in.ref.holders.Store(1)
 	in.msg.ref = &in.ref
-	rd := reader{cursor.BigEndian{Rest: in.buf}}
+	rd := reader{cursor.BigEndian{Rest: payload}}
 	in.msg.decode(&rd)
 	if rd.Failed || len(rd.Rest) > 0 {
 		in.ref.Release()

@@ -116,6 +116,7 @@ type pipeFrame struct {
 }
 
 func (p *pipe) Peer() topology.Ordinal { return p.peer }
+func (p *pipe) KeepPayload() func()    { return nil }
 func (p *pipe) Dialed() bool           { return p.dialed }
 func (p *pipe) Close()                 { p.once.Do(func() { close(p.closed) }) }
 

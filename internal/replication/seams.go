@@ -58,6 +58,8 @@ type Conn interface {
 	Dialed() bool // by this broker: it leads over it
 	Queue(kind byte, bufs [][]byte, release func()) error
 	Flush()
+	// KeepPayload, during Frame, keeps the payload valid until release. It may decline with nil.
+	KeepPayload() (release func())
 	Close()
 }
 
