@@ -62,7 +62,9 @@ func TestT3NothingAcknowledgedIsMissedOfADeletedTopic(t *testing.T) {
 func TestT3DecisionWithoutADeletedTopic(t *testing.T) {
 	nodes, g := startLed(t)
 	nodes[0].mustWrite(t, 1, 0)
-	eventually(t, "it is on a majority", func() bool { return nodes[1].store.HighWatermark(testLog(0)) == 1 })
+	eventually(t, "the record and its high watermark", func() bool {
+		return nodes[1].store.HighWatermark(testLog(0)) == 1 && nodes[1].store.Info(testLog(0)).End == 1
+	})
 	next := nodeGeneration(nodes, 2, 1)
 	done := nodes[1].cut(&topology.Decision{Closes: []topology.GenerationID{g.ID()}, Next: []topology.Generation{next}}, nil)
 	if end := nodes[1].store.Info(testLog(0)).End; len(done.Failed) > 0 || end != 1 {
