@@ -92,10 +92,14 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, round []
 	r.begin(effects)
 	mine := r.mine
 	r.mine, r.inline = nil, false
+	deferred := r.core.gens[gen].defers()
 	r.unlock()
 
 	if mine != nil {
 		r.store(mine)
+	}
+	if deferred {
+		defer time.AfterFunc(overdueAfter, func() { r.step(Overdue{Gen: gen}) }).Stop()
 	}
 	select {
 	case <-c.done:

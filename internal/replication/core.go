@@ -101,6 +101,7 @@ type gen struct {
 	stopped   bool  // an own write failed: no further offset is given (P5)
 	held      int64 // bytes of rounds that are not done
 	rounds    []*round
+	appended  time.Time // of the latest round
 	changed   []*glog   // whose marks were not told to all
 	lost      time.Time // when LostMajority was told
 	lease     *Lease
@@ -187,6 +188,8 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 		c.work()
 	case *Round:
 		c.round(ev)
+	case Overdue:
+		c.stopDeferring(c.gens[ev.Gen])
 	case Stored:
 		c.stored(ev)
 	case Surveyed:

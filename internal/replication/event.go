@@ -14,6 +14,9 @@ type Event interface{ event() }
 // Tick tells that time has passed. It should come a few times in a heartbeat interval.
 type Tick struct{}
 
+// Overdue reports that a round of Gen has waited overdueAfter for its quorum (P11).
+type Overdue struct{ Gen topology.GenerationID }
+
 // Opened, SealAsked, FetchAsked and Applied are what ownership asks for (Open, Seal, Fetch, Apply). They are carried out
 // in the order in which they come.
 
@@ -142,6 +145,7 @@ type RoomChanged struct{ Full bool }
 type Filled struct{ Held Held }
 
 func (Tick) event()           {}
+func (Overdue) event()        {}
 func (Opened) event()         {}
 func (SealAsked) event()      {}
 func (FetchAsked) event()     {}

@@ -20,7 +20,7 @@ type round struct {
 	bases    []topology.Offset
 	errs     []error
 	open     int // chunks whose fate is not known
-	live     int // chunks that are in a pending list
+	live     int // batches in a pending list, plus followers for which the round is deferred
 	bytes    int64
 	ref      *Ref
 	resolved time.Time // when open reached 0
@@ -75,9 +75,7 @@ func (c *Core) round(ev *Round) {
 	g.rounds = append(g.rounds, r)
 	g.held += r.bytes
 	c.enqueue(r)
-	for _, f := range g.followers {
-		c.sendRound(f, r)
-	}
+	c.replicate(r)
 }
 
 // refuse tells why a round cannot be appended at all; nil if it can.

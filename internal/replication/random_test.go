@@ -31,6 +31,7 @@ func runRandom(t *testing.T, seed uint64) int {
 		n = 2
 	}
 	c := newCluster(t, n, func(cfg *CoreConfig) {
+		cfg.FlushOnSeal = seed%2 == 1
 		if seed%3 == 0 {
 			cfg.Window = 600
 		}

@@ -187,6 +187,7 @@ func (c *Core) stop(g *gen) {
 	if g.sealed {
 		return
 	}
+	c.stopDeferring(g)
 	g.sealed = true
 	c.version++
 	g.lease.set(time.Time{}, time.Time{})

@@ -27,6 +27,10 @@ type follower struct {
 	heard    time.Time // when that answer came
 	behind   []*glog   // logs of which not all was sent
 	reading  *reading  // chunks that are being read for it
+
+	latency       time.Duration // moving average from sending batches to their acknowledgement
+	deferred      []*round      // not sent yet (P11)
+	deferredBytes int64
 }
 
 // flight is a message that is not answered.
@@ -141,6 +145,7 @@ func (c *Core) ask(f *follower) {
 // leave ends the session with a follower: nothing that is in flight counts any more, unless it is told again.
 func (c *Core) leave(f *follower) {
 	f.synced = false
+	c.dropDeferred(f)
 	for f.flying.n > 0 {
 		if f.conn != nil {
 			f.conn.flying -= f.flying.first().bytes

@@ -71,7 +71,7 @@ func (g *gen) status(now time.Time) RangeStatus {
 		s.Heard = now.Sub(g.heard)
 	}
 	for _, f := range g.followers {
-		fs := FollowerStatus{Ordinal: f.ordinal, Connected: f.conn != nil, InStep: f.synced && len(f.behind) == 0, Heard: -1}
+		fs := FollowerStatus{Ordinal: f.ordinal, Connected: f.conn != nil, InStep: f.inSync(), Heard: -1}
 		for _, l := range g.list {
 			if !l.dropped {
 				// Records below the start are never sent, so they are never acknowledged (P9).

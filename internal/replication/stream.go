@@ -24,43 +24,6 @@ type reading struct {
 	l *glog
 }
 
-// sendRound sends to a follower what of a round follows what it was sent before. A follower past the window is left to
-// catch up later (P3): its connection holds no more of it.
-func (c *Core) sendRound(f *follower, r *round) {
-	if !f.synced {
-		return
-	}
-	if f.conn.flying > 0 && f.conn.flying+r.bytes > c.cfg.Window {
-		for i := range r.chunks {
-			if l := r.chunks[i].l; l != nil {
-				f.lag(l)
-			}
-		}
-		return
-	}
-	m := c.message(f.g)
-	var fl *flight
-	for i := range r.chunks {
-		ch := &r.chunks[i]
-		if ch.l == nil {
-			continue
-		}
-		if p := &ch.l.at[f.at]; p.sent != ch.base || p.blocked.After(c.now) {
-			f.lag(ch.l)
-			continue
-		}
-		if fl == nil {
-			fl = f.flying.push()
-			fl.bytes = 0
-		}
-		c.put(f, m, fl, ch.l, ch.base, ch.next, r.appends[i].Batch)
-	}
-	if fl != nil {
-		s := c.launch(f, m, fl)
-		s.hold(r.ref)
-	}
-}
-
 // message begins a message of chunks.
 func (c *Core) message(g *gen) *AppendChunks {
 	m := c.appends.take()
@@ -109,6 +72,7 @@ func (c *Core) acked(f *follower, m *Ack) {
 		return
 	}
 	f.heard = c.now
+	f.latency += (c.now.Sub(fl.sent) - f.latency) / 8
 	f.grant(fl.sent)
 	c.lease(f.g)
 	if len(m.Refused) == 0 {

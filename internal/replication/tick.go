@@ -158,6 +158,7 @@ func (c *Core) watchSpeed(g *gen) {
 
 func (c *Core) tickLeader(g *gen) {
 	c.lease(g)
+	c.stopDeferring(g)
 	c.hung(g)
 	c.watchSpeed(g)
 	beat := false

@@ -33,6 +33,21 @@ func TestKills(t *testing.T) {
 	atMost(t, gap, 5*time.Second)
 }
 
+// TestKillsWithFlushInterval kills leaders whose latest records are deferred for a follower (P11).
+func TestKillsWithFlushInterval(t *testing.T) {
+	t.Parallel()
+	c := start(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_FLUSH": "interval"}})
+	l := startLoads(t, c)
+	for victim := range c.Size() {
+		l.writesGoOn(t, 15*time.Second)
+		c.Kill(victim)
+		l.writesGoOn(t, 15*time.Second)
+		c.Start(t, victim)
+		c.WaitServing(t, 30*time.Second)
+	}
+	l.stop(t)
+}
+
 // TestKillAll kills all brokers at the same moment under load, with flush=always: nothing acknowledged is lost (P5).
 func TestKillAll(t *testing.T) {
 	t.Parallel()

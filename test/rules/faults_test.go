@@ -28,6 +28,7 @@ const (
 	repair   = "internal/replication/repair.go"
 	seal     = "internal/replication/seal.go"
 	session  = "internal/replication/session.go"
+	deferred = "internal/replication/deferred.go"
 	stream   = "internal/replication/stream.go"
 	tick     = "internal/replication/tick.go"
 
@@ -104,7 +105,7 @@ var faults = []fault{
 	{"P2", core, "next: begin, queued: begin, durable: begin, hw: begin}", "hw: begin}", "TestP2NoHistoryBeforeTheFirstWrite"},
 	{"P2", follower, "return nil, ReasonUnknown\n", "return nil, ReasonClosed\n", "TestP2F13UnknownGeneration"},
 	{"P3", stream, "if len(m.Refused) == 0 {", "if true {", "TestP3OnlyContiguousCounts"},
-	{"P3", stream, "f.conn.flying > 0 && f.conn.flying+r.bytes > c.cfg.Window", "false", "TestP3WindowOfAFollower"},
+	{"P3", deferred, "f.conn.flying > 0 && f.conn.flying+f.deferredBytes > c.cfg.Window", "false", "TestP3WindowOfAFollower"},
 	{"P4", seal, "if ch.next <= end.End {", "if true {", "TestP4DecisionResolvesWhatWasInFlight"},
 	{"P4", leader, "uncut || l.stale {", "uncut && false {", "TestP4LeaderOfALogThatIsNotCut"},
 	{"P5", seal, "if c.cfg.FlushOnSeal && !g.flushed {", "if false {", "TestP5SealFlushes"},
@@ -118,6 +119,7 @@ var faults = []fault{
 	{"P8", leader, "case c.alone(g) > c.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
+	{"P11", deferred, "first.flying.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
 	{"P10", idle, " || ends[0] != e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 

@@ -118,6 +118,13 @@ func (b *broker) write(l *roundLane, id topology.GenerationID, list []*chunk) {
 		ev.Chunks = append(ev.Chunks, &data.Append{Log: c.attempt.log, Batch: c.batch})
 	}
 	r.step(ev)
+	if call := ev.ID; b.s.cfg.Interval {
+		b.s.after(5*time.Millisecond, func() {
+			if b.up && b.replica == r && r.rounds[call] != nil {
+				b.whenAwake(func() { r.step(replication.Overdue{Gen: id}) })
+			}
+		})
+	}
 }
 
 // step gives the core an event, and begins what it wants done.
