@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+)
+
+// An admin configures and manages the brokers of one product. Its operations on topics are
+// idempotent, for cluster.retry.
+type admin interface {
+	// configure prepares broker i in dir and returns its command line.
+	configure(ctx context.Context, i int, dir string) ([]string, error)
+	createTopic(ctx context.Context, topic string) error
+	deleteTopic(ctx context.Context, topic string) error
+	// balance returns nil once the topic is fully replicated and the brokers lead equal shares.
+	balance(ctx context.Context, topic string) error
+	// controller returns the broker that leads the cluster's metadata, or -1 if there is no such role.
+	controller(ctx context.Context) (int, error)
+}
+
+// A cluster is three brokers of one product. They run until the sandbox ends.
+type cluster struct {
+	admin
+	addrs   []string
+	brokers []*broker
+}
+
+type broker struct {
+	host    host
+	args    []string
+	logFile string
+	process *os.Process
+	exited  chan struct{}
+}
+
+func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
+	defer cancel()
+	dir := filepath.Join(cfg.Work, name)
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return nil, err
+	}
+	hosts, err := newNetwork(ctx, dir, subnet)
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{}
+	for _, h := range hosts {
+		c.addrs = append(c.addrs, h.addr)
+	}
+	c.admin = map[string]admin{
+		skeinInterval: skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=interval", "--kafka-port=9092"}},
+		skeinAlways:   skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=always"}},
+		baseline:      skeinAdmin{c.addrs, cfg.Baseline, []string{"--flush=interval"}},
+		apacheKafka:   kafkaAdmin{c.addrs, cfg.Java, cfg.KafkaClasspath},
+		jetStream:     natsAdmin{c.addrs, cfg.NATS},
+	}[name]
+	for i, h := range hosts {
+		args, err := c.configure(ctx, i, filepath.Join(dir, fmt.Sprint(i)))
+		if err != nil {
+			return nil, err
+		}
+		logFile := filepath.Join(cfg.Out, fmt.Sprintf("%s-%d.log", name, i))
+		c.brokers = append(c.brokers, &broker{host: h, args: h.command(args...), logFile: logFile})
+	}
+	for _, b := range c.brokers {
+		if err := b.start(); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.prepareTopic(ctx, "ready"); err != nil {
+		return nil, err
+	}
+	return c, c.retry(ctx, c.deleteTopic, "ready")
+}
+
+func (c *cluster) prepareTopic(ctx context.Context, topic string) error {
+	if err := c.retry(ctx, c.createTopic, topic); err != nil {
+		return err
+	}
+	return c.retry(ctx, c.balance, topic)
+}
+
+// retry repeats an operation on a topic until it succeeds, a broker exits or ctx is done.
+func (c *cluster) retry(ctx context.Context, operation func(context.Context, string) error, topic string) error {
+	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 300*time.Millisecond) {
+		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
+		err := operation(attempt, topic)
+		cancel()
+		if err == nil || sleep(ctx, pause) != nil {
+			return err
+		}
+		for _, b := range c.brokers {
+			if !b.running() {
+				return fmt.Errorf("a broker exited; see %s", b.logFile)
+			}
+		}
+	}
+}
+
+func (c *cluster) kill(_ context.Context, victim int) error {
+	err := c.brokers[victim].process.Kill()
+	<-c.brokers[victim].exited
+	return err
+}
+
+func (c *cluster) disconnect(ctx context.Context, victim int) error {
+	return c.brokers[victim].host.disconnect(ctx)
+}
+
+// repair reconnects all brokers and restarts those that have exited.
+func (c *cluster) repair(ctx context.Context) error {
+	for _, b := range c.brokers {
+		err := b.host.reconnect(ctx)
+		if err == nil && !b.running() {
+			err = b.start()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *broker) start() error {
+	out, err := os.OpenFile(b.logFile, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	cmd := exec.Command(b.args[0], b.args[1:]...)
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	b.process, b.exited = cmd.Process, make(chan struct{})
+	go func() {
+		cmd.Wait()
+		close(b.exited)
+	}()
+	return nil
+}
+
+func (b *broker) running() bool {
+	select {
+	case <-b.exited:
+		return false
+	default:
+		return true
+	}
+}

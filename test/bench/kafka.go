@@ -1,0 +1,183 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// jvmOptions has the heap and collector settings of Kafka's start script. In addition, compiler
+// threads never exit, so that their CPU time can be read, and compiled code survives idle periods.
+const jvmOptions = `-server -Xms1G -Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20
+	-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15
+	-XX:-UseDynamicNumberOfCompilerThreads -XX:-UseCodeCacheFlushing -XX:+PerfDisableSharedMem
+	-Dorg.slf4j.simpleLogger.defaultLogLevel=warn`
+
+const kafkaProperties = `process.roles=broker,controller
+node.id=%[1]d
+listeners=PLAINTEXT://%[2]s:9092,CONTROLLER://%[2]s:9093
+log.dirs=%[3]s
+controller.quorum.voters=0@%[4]s:9093,1@%[5]s:9093,2@%[6]s:9093
+controller.listener.names=CONTROLLER
+min.insync.replicas=2
+auto.create.topics.enable=false
+group.initial.rebalance.delay.ms=0
+# Idle partitions add to the cost of every replica fetch.
+offsets.topic.num.partitions=3
+# Remove a deleted topic before the next round.
+log.segment.delete.delay.ms=100
+log.initial.task.delay.ms=1000
+# Let the kernel size the socket buffers, as the other systems do.
+socket.send.buffer.bytes=-1
+socket.receive.buffer.bytes=-1
+replica.socket.receive.buffer.bytes=-1
+`
+
+type kafkaAdmin struct {
+	addrs           []string
+	java, classpath string
+}
+
+func (a kafkaAdmin) configure(ctx context.Context, i int, dir string) ([]string, error) {
+	file := dir + ".properties"
+	properties := fmt.Appendf(nil, kafkaProperties, i, a.addrs[i], dir, a.addrs[0], a.addrs[1], a.addrs[2])
+	if err := os.WriteFile(file, properties, 0o644); err != nil {
+		return nil, err
+	}
+	_, err := execute(ctx, a.java, "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", a.classpath,
+		"kafka.tools.StorageTool", "format", "--cluster-id", "c2tlaW4tYmVuY2htYXJrcw", "--config", file)
+	return slices.Concat([]string{a.java, "-Djava.io.tmpdir=" + dir + "/.."}, strings.Fields(jvmOptions),
+		[]string{"-cp", a.classpath, "kafka.Kafka", file}), err
+}
+
+// call runs f with a new client, which has no cached metadata or broken connections.
+func (a kafkaAdmin) call(f func(*kgo.Client) error) error {
+	c, err := kgo.NewClient(kgo.SeedBrokers(a.addrs...), kgo.DisableClientMetrics())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return f(c)
+}
+
+func (a kafkaAdmin) createTopic(ctx context.Context, topic string) error {
+	return a.call(func(c *kgo.Client) error {
+		// A broker that is still starting would be assigned replicas, but no leadership.
+		if live, err := kadm.NewClient(c).ListBrokers(ctx); len(live) < brokers {
+			return errors.Join(err, fmt.Errorf("only %d brokers are up", len(live)))
+		}
+		_, err := kadm.NewClient(c).CreateTopic(ctx, partitions, brokers, nil, topic)
+		return ignore(err, kerr.TopicAlreadyExists)
+	})
+}
+
+func (a kafkaAdmin) deleteTopic(ctx context.Context, topic string) error {
+	return a.call(func(c *kgo.Client) error {
+		_, err := kadm.NewClient(c).DeleteTopic(ctx, topic)
+		return ignore(err, kerr.UnknownTopicOrPartition)
+	})
+}
+
+func (a kafkaAdmin) balance(ctx context.Context, topic string) error {
+	return a.call(func(c *kgo.Client) error {
+		topics, err := kadm.NewClient(c).ListTopicsWithInternal(ctx)
+		if len(topics[topic].Partitions) != partitions {
+			return errors.Join(err, fmt.Errorf("topic %s is not listed", topic))
+		}
+		topics.EachPartition(func(p kadm.PartitionDetail) {
+			if len(p.ISR) != brokers || p.Leader != p.Replicas[0] {
+				err = fmt.Errorf("%s/%d has leader %d and in-sync replicas %v", p.Topic, p.Partition, p.Leader, p.ISR)
+			}
+		})
+		if err != nil {
+			_, electErr := kadm.NewClient(c).ElectLeaders(ctx, kadm.ElectPreferredReplica, topics.TopicsSet())
+			return errors.Join(err, electErr)
+		}
+		// A reconnected broker can serve outdated metadata, so the leaders must confirm it.
+		ends, err := kadm.NewClient(c).ListEndOffsets(ctx, topic)
+		return errors.Join(err, ends.Error())
+	})
+}
+
+func (a kafkaAdmin) controller(ctx context.Context) (leader int, err error) {
+	err = a.call(func(c *kgo.Client) error {
+		req := kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+			{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
+		}}
+		res, err := req.RequestWith(ctx, c)
+		if err != nil || len(res.Topics) == 0 || len(res.Topics[0].Partitions) == 0 {
+			return errors.Join(err, errors.New("cannot describe the metadata quorum"))
+		}
+		leader = int(res.Topics[0].Partitions[0].LeaderID)
+		return kerr.ErrorForCode(res.Topics[0].Partitions[0].ErrorCode)
+	})
+	return leader, err
+}
+
+func ignore(err, harmless error) error {
+	if errors.Is(err, harmless) {
+		return nil
+	}
+	return err
+}
+
+// kafkaDriver uses franz-go, which by default is idempotent and waits for acks=all.
+type kafkaDriver struct{}
+
+func (kafkaDriver) connect(r round, opts ...kgo.Opt) (*kgo.Client, error) {
+	const backoff = 100 * time.Millisecond // the default of up to 5 s would dominate a failover
+	opts = append(opts, kgo.SeedBrokers(r.cluster.addrs...), kgo.DisableClientMetrics(),
+		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
+	if r.fault != nil {
+		const half = failoverTimeout / 2
+		opts = append(opts, kgo.DialTimeout(half), kgo.ProduceRequestTimeout(half), kgo.RequestTimeoutOverhead(half))
+	}
+	return kgo.NewClient(opts...)
+}
+
+func (d kafkaDriver) producer(ctx context.Context, r round, ack func([]byte, error)) (producer, error) {
+	codec := kgo.NoCompression()
+	if r.zstd {
+		codec = kgo.ZstdCompression().WithLevel(1) // the encoder and level of Skein's client
+	}
+	c, err := d.connect(r, kgo.ProducerLinger(r.linger), kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(-1))
+	if err != nil {
+		return producer{}, err
+	}
+	done := func(record *kgo.Record, err error) { ack(record.Value, err) }
+	send := func(key, value []byte) error {
+		c.Produce(ctx, &kgo.Record{Topic: r.topic, Key: key, Value: value}, done)
+		return nil
+	}
+	return producer{send, c.Close}, nil
+}
+
+func (d kafkaDriver) consume(ctx context.Context, r round, deliver func([]byte)) error {
+	c, err := d.connect(r, kgo.ConsumerGroup(rand.Text()), kgo.ConsumeTopics(r.topic),
+		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(fetchWait))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for {
+		fetches := c.PollFetches(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err := fetches.Err(); err != nil {
+			log.Printf("retrying a fetch: %v", err)
+		}
+		fetches.EachRecord(func(record *kgo.Record) { deliver(record.Value) })
+	}
+}

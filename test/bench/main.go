@@ -1,0 +1,147 @@
+// Command bench compares Skein with Apache Kafka and NATS JetStream on one Linux machine:
+//
+//	go -C test/bench run .
+//
+// It installs the brokers, runs the workloads in a sandbox and prints a report.
+// docs/performance.md describes the method.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// repository is the root of the checkout, relative to this module.
+const repository = "../.."
+
+// config describes a run. It is passed to the sandbox as JSON.
+type config struct {
+	Systems, Workloads []string
+	Rounds             int
+	Window             time.Duration // measured time of a round
+	Warmup             time.Duration
+	Backlog            int
+	Smoke              bool
+	Out, Work          string // directories for results and for temporary data
+
+	Skein, Baseline, NATS, Java string // executables
+	KafkaClasspath              string
+	Versions                    map[string]string // by cluster name
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	run := runCommand
+	if inSandbox() {
+		run = runSandbox
+	}
+	if err := run(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func runCommand() error {
+	var cfg config
+	subsetFlag(&cfg.Systems, "systems", systems, func(s system) string { return s.name })
+	subsetFlag(&cfg.Workloads, "workloads", workloads, func(w workload) string { return w.name })
+	flag.IntVar(&cfg.Rounds, "rounds", 3, "rounds per system and workload")
+	flag.DurationVar(&cfg.Window, "window", 3*time.Second, "measured time of a round")
+	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
+	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
+	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
+	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
+	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` for the post workload; the report gives its file name")
+	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to (default: a new one in the user cache)")
+	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
+	update := flag.Bool("update", false, "also write the table and the chart to docs/")
+	flag.Parse()
+	switch {
+	case flag.NArg() > 0:
+		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
+	case cfg.Rounds < 1 || cfg.Window <= 0 || cfg.Backlog < 1000:
+		return errors.New("-rounds and -window must be greater than 0, and -backlog at least 1000")
+	case *reportOnly && cfg.Out == "":
+		return errors.New("-report requires -out")
+	case *reportOnly:
+		return writeReport(cfg.Out, *update)
+	case len(cfg.clusterNames()) == 0:
+		return errors.New("no selected system runs a selected workload")
+	case cfg.Smoke:
+		cfg.Rounds, cfg.Window, cfg.Warmup, cfg.Backlog = 1, 200*time.Millisecond, 0, 5000
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return err
+	}
+	cache = filepath.Join(cache, "skein-bench")
+	cfg.Out = cmp.Or(cfg.Out, filepath.Join(cache, time.Now().Format("results-20060102-150405")))
+	if err := errors.Join(os.MkdirAll(cache, 0o755), os.MkdirAll(cfg.Out, 0o755)); err != nil {
+		return err
+	}
+	// The system's temporary directory may be in memory, where fsync is free.
+	if cfg.Work, err = os.MkdirTemp(cache, "work-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(cfg.Work)
+	if err := install(ctx, &cfg, cache); err != nil {
+		return err
+	}
+	log.Printf("writing results and broker logs to %s", cfg.Out)
+	err = enterSandbox(ctx, cfg)
+	return errors.Join(err, writeReport(cfg.Out, *update && err == nil))
+}
+
+// subsetFlag defines a flag that selects items by name. The default is all of them.
+func subsetFlag[T any](selected *[]string, flagName string, items []T, name func(T) string) {
+	var known []string
+	for _, item := range items {
+		known = append(known, name(item))
+	}
+	*selected = known
+	flag.Func(flagName, "comma-separated `subset` of "+strings.Join(known, ","), func(value string) error {
+		*selected = strings.Split(value, ",")
+		for _, s := range *selected {
+			if !slices.Contains(known, s) {
+				return fmt.Errorf("unknown name %q", s)
+			}
+		}
+		return nil
+	})
+}
+
+// pairings returns the selected combinations of system and workload.
+func (cfg config) pairings() (selected []pairing) {
+	for _, w := range workloads {
+		for _, s := range systems {
+			if slices.Contains(cfg.Workloads, w.name) && slices.Contains(cfg.Systems, s.name) &&
+				slices.Contains(w.systems, s.name) && (s.name != baseline || cfg.Baseline != "") {
+				selected = append(selected, pairing{s, w})
+			}
+		}
+	}
+	return selected
+}
+
+// clusterNames returns the clusters that the run needs.
+func (cfg config) clusterNames() (names []string) {
+	for _, p := range cfg.pairings() {
+		if !slices.Contains(names, p.system.cluster) {
+			names = append(names, p.system.cluster)
+		}
+	}
+	return names
+}

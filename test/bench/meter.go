@@ -1,0 +1,109 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A meter measures the resources that a cluster uses. It collects errors, and figures returns them.
+type meter struct {
+	pids      []int
+	compilers []string // /proc directories of JIT compiler threads
+	err       error
+}
+
+// A sample holds cumulative counters. CPU times are in seconds.
+type sample struct {
+	at                               time.Time
+	records                          int
+	brokers, compilers, client, idle float64
+}
+
+// newMeter finds the brokers' compiler threads and resets their peak RSS.
+func newMeter(c *cluster) *meter {
+	m := &meter{}
+	for _, b := range c.brokers {
+		m.pids = append(m.pids, b.process.Pid)
+		dir := fmt.Sprint("/proc/", b.process.Pid)
+		m.check(os.WriteFile(dir+"/clear_refs", []byte("5"), 0))
+		threads, err := filepath.Glob(dir + "/task/*")
+		m.check(err)
+		for _, thread := range threads {
+			name, _ := os.ReadFile(thread + "/comm") // other threads may exit at any time
+			if bytes.Contains(name, []byte("CompilerThre")) || bytes.HasPrefix(name, []byte("Sweeper")) {
+				m.compilers = append(m.compilers, thread)
+			}
+		}
+	}
+	return m
+}
+
+func (m *meter) sample(records int) sample {
+	s := sample{at: time.Now(), records: records, client: m.cpuTime(os.Getpid())}
+	for _, pid := range m.pids {
+		s.brokers += m.cpuTime(pid)
+	}
+	for _, thread := range m.compilers {
+		s.compilers += m.number(thread+"/schedstat", `^(\d+)`) / 1e9
+	}
+	idle, iowait := m.number("/proc/stat", `^cpu +(?:\d+ ){3}(\d+)`), m.number("/proc/stat", `^cpu +(?:\d+ ){4}(\d+)`)
+	s.idle = (idle + iowait) / 100
+	return s
+}
+
+// figures returns the rates between two samples. Broker CPU excludes JIT compilation.
+func (m *meter) figures(from, to sample) (figures, error) {
+	seconds, records := to.at.Sub(from.at).Seconds(), float64(to.records-from.records)
+	total, client := to.brokers-from.brokers, to.client-from.client
+	compiling := min(total, to.compilers-from.compilers) // the clocks are not read at the same instant
+	if records == 0 {
+		return nil, errors.New("no record completed during the measurement")
+	}
+	f := figures{
+		cpuPerMillion:    (total - compiling) / records * 1e6,
+		clientPerMillion: client / records * 1e6,
+		throughput:       records / seconds / 1000,
+		otherLoad:        max(0, 1-(total+client+to.idle-from.idle)/seconds/float64(runtime.NumCPU())),
+	}
+	if compiling > 0 {
+		f[compilerShare] = compiling / total
+	}
+	for _, pid := range m.pids {
+		f[peakRSS] = max(f[peakRSS], m.number(fmt.Sprintf("/proc/%d/status", pid), `VmHWM:\s*(\d+)`)/1024)
+	}
+	if m.err != nil {
+		return nil, m.err
+	}
+	return f, nil
+}
+
+// cpuTime reads a process's CPU clock, which counts nanoseconds instead of 10 ms ticks.
+func (m *meter) cpuTime(pid int) float64 {
+	var t unix.Timespec
+	clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it
+	m.check(os.NewSyscallError("read a CPU clock", unix.ClockGettime(clock, &t)))
+	return float64(t.Nano()) / 1e9
+}
+
+// number returns the number that the pattern's group matches in a file.
+func (m *meter) number(file, pattern string) float64 {
+	text, err := os.ReadFile(file)
+	m.check(err)
+	n, err := strconv.ParseFloat(submatch(pattern, string(text)), 64)
+	m.check(err)
+	return n
+}
+
+func (m *meter) check(err error) {
+	if m.err == nil {
+		m.err = err
+	}
+}

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"encoding/xml"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func attempt(system, workload string, round int, f figures) result {
+	return result{System: system, Workload: workload, Round: round, Figures: f}
+}
+
+var example = results{
+	attempt(skeinInterval, "drain", 0, figures{cpuPerMillion: 1, throughput: 300}),
+	attempt(skeinInterval, "drain", 1, figures{cpuPerMillion: 50, throughput: 1, otherLoad: 0.5}),
+	attempt(skeinInterval, "drain", 1, figures{cpuPerMillion: 3, throughput: 300}), // the repeat
+	attempt(skeinInterval, "drain", 2, figures{cpuPerMillion: 9, throughput: 300}),
+	attempt(apacheKafka, "drain", 0, figures{cpuPerMillion: 1, throughput: 200, compilerShare: 0.1}),
+	attempt(apacheKafka, "drain", 1, figures{cpuPerMillion: 2, throughput: 200, compilerShare: 0.1}),
+	attempt(skeinInterval, "drain-10x", 0, figures{cpuPerMillion: 3.6, otherLoad: 0.5}),
+	{System: skeinInterval, Workload: "kill", Figures: figures{lost: 7}, Error: "stalled"},
+	attempt(skeinInterval, "kill", 0, figures{lost: 0}),
+	attempt(skeinInterval, "kill", 1, figures{lost: 0}),
+	attempt(apacheKafka, "kill", 0, figures{lost: 0}),
+}
+
+func requireText(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is missing from:\n%s", part, text)
+		}
+	}
+}
+
+func TestReport(t *testing.T) {
+	requireText(t, table(example),
+		"| Workload | Skein | Kafka |\n",
+		"| Drain a backlog | 3 ▼ | 1.50 † |\n",
+		"| Drain a backlog | 300 | 200 † |\n",
+		"| Drain a 10× backlog | 3.60 ‡ |  |\n",
+		"| SIGKILL | 7 ▼ ✗ | 0 |\n",
+		"▼ Skein loses")
+	requireText(t, ratios(example), "2.000 of kafka", "1.500 of kafka", "1.200 of drain")
+	requireText(t, string(chart(example)), "width='190' height='14' class='skein'", "width='95' height='14' class='peer'")
+	if err := xml.Unmarshal(chart(example), new(struct{})); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLaterRunReplacesItsCells(t *testing.T) {
+	dir := t.TempDir()
+	later := attempt(apacheKafka, "drain", 0, figures{cpuPerMillion: 4})
+	later.Setup.Started = "later"
+	for _, r := range append(example, later) {
+		if err := appendResult(dir, r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	all, err := readResults(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	requireText(t, table(all), "| Drain a backlog | 3 | 4 |\n", "combines 2 runs")
+}
+
+func TestPublish(t *testing.T) {
+	docs := t.TempDir()
+	file := filepath.Join(docs, "performance.md")
+	if err := os.WriteFile(file, []byte("intro\n"+beginMarker+"outdated"+endMarker+"\nmethod"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := publish(example, docs); err != nil {
+		t.Fatal(err)
+	}
+	if err := publish(results{{Setup: setup{Smoke: true}}}, docs); err == nil {
+		t.Error("smoke results were published")
+	}
+	page, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	requireText(t, string(page), "intro\n"+beginMarker+"\n"+table(example), chartFile+")\n\n"+endMarker+"\nmethod")
+}

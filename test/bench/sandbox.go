@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"syscall"
+)
+
+const sandboxEnv = "BENCH_SANDBOX"
+
+// enterSandbox runs this program again in new user, network, mount and PID namespaces. There it can
+// configure networks without root, and cannot reach or change the host's. When it ends for any
+// reason, the kernel kills the brokers and removes their networks.
+func enterSandbox(ctx context.Context, cfg config) error {
+	encoded, err := json.Marshal(cfg)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "/proc/self/exe")
+	// Other variables, such as GOGC or SKEIN_FLUSH, would change the results.
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), sandboxEnv + "=" + string(encoded)}
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID,
+		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
+		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+		Setsid:      true, // Ctrl-C must not reach the brokers first and be recorded as their failure
+		Pdeathsig:   syscall.SIGKILL,
+	}
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("the run is incomplete: %w", err)
+	}
+	return nil
+}
+
+func inSandbox() bool { return os.Getpid() == 1 && os.Getenv(sandboxEnv) != "" }
+
+func runSandbox() error {
+	var cfg config
+	if err := json.Unmarshal([]byte(os.Getenv(sandboxEnv)), &cfg); err != nil {
+		return err
+	}
+	if err := syscall.Mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""); err != nil {
+		return fmt.Errorf("mount /proc in the sandbox: %w", err)
+	}
+	return compare(context.Background(), cfg)
+}

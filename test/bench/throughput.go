@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"math"
+	"sync/atomic"
+)
+
+// probeRecords is enough records to reach every partition.
+const probeRecords = 20 * partitions
+
+// saturate sends total records as fast as r.inFlight allows, and counts their acknowledgements.
+func saturate(ctx context.Context, r round, total int, acked *atomic.Int64) error {
+	ctx, t := newTasks(ctx)
+	defer t.stop()
+	slots := make(chan struct{}, r.inFlight)
+	p, err := r.driver.producer(ctx, r, func(_ []byte, err error) {
+		t.check(err)
+		acked.Add(1)
+		<-slots
+	})
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	flush := func(sent int) error { return await(ctx, func() bool { return int(acked.Load()) == sent }) }
+	for n := range total {
+		if n == probeRecords { // a partition that starts late must not collect all records in flight
+			t.check(flush(n))
+		}
+		select {
+		case slots <- struct{}{}:
+			t.check(p.send(r.pool.record(n)))
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return flush(total)
+}
+
+// measureProduce measures a window of full load, after a lead-in.
+func measureProduce(ctx context.Context, r round) (figures, error) {
+	ctx, t := newTasks(ctx)
+	defer t.stop()
+	var acked atomic.Int64
+	count := func() int { return int(acked.Load()) }
+	m := newMeter(r.cluster)
+	t.start(func() error { return saturate(ctx, r, math.MaxInt, &acked) })
+	t.check(await(ctx, func() bool { return count() > probeRecords }))
+	t.check(sleep(ctx, r.window/5))
+	from := m.sample(count())
+	t.check(sleep(ctx, r.window))
+	if err := await(ctx, func() bool { return count() > from.records }); err != nil {
+		return nil, err
+	}
+	return m.figures(from, m.sample(count()))
+}
+
+// measureDrain reads the backlog in a new group and measures from 10% to 85% of it. That excludes
+// joining the group, and the client has prefetched equally far at both ends.
+func measureDrain(ctx context.Context, r round) (figures, error) {
+	ctx, t := newTasks(ctx)
+	defer t.stop()
+	var received atomic.Int64
+	samples := make(chan sample, 2)
+	m := newMeter(r.cluster)
+	t.start(func() error {
+		return r.driver.consume(ctx, r, func([]byte) {
+			if n := int(received.Add(1)); n == r.backlog/10 || n == r.backlog*85/100 {
+				samples <- m.sample(n)
+			}
+		})
+	})
+	if err := await(ctx, func() bool { return int(received.Load()) >= r.backlog }); err != nil {
+		return nil, err
+	}
+	return m.figures(<-samples, <-samples)
+}
