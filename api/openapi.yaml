@@ -93,8 +93,15 @@ paths:
           schema: { type: string, maxLength: 255 }
         - name: partition
           in: query
-          description: Target partition, regardless of record keys. Required for application/vnd.skein.recordbatch.
+          description: Target partition, regardless of record keys. Record batches require it or `batchPartitions`.
           schema: { type: integer, minimum: 0 }
+        - name: batchPartitions
+          in: query
+          description: >-
+            The partition of each record batch in the body: up to 256 numbers in ascending order, separated by commas.
+            Requires `topicId`, producer IDs and `Accept: application/json`. Each batch gets one attempt, and the
+            status is 200 even if some fail.
+          schema: { type: string, pattern: "^[0-9]+(,[0-9]+)*$" }
         - name: timestamp
           in: query
           description: >-
@@ -154,7 +161,7 @@ paths:
           application/vnd.skein.recordbatch:
             schema:
               description: >-
-                1 to 64 concatenated record batches (magic 2) for the partition given in the query. They are
+                1 to 64 concatenated record batches (magic 2) for each partition in the query. They are
                 validated and stored without re-encoding. Batches with a producer ID (1 to 2^61-1), epoch and
                 base sequence are deduplicated.
               type: string
@@ -168,7 +175,7 @@ paths:
               type: string
       responses:
         "200":
-          description: The records were written.
+          description: The records were written, except for batches that have a BatchFailure.
           headers:
             Skein-Warning:
               description: Input that was accepted but is probably a mistake. Repeated up to 6 times.
@@ -196,6 +203,7 @@ paths:
                   anyOf:
                     - { $ref: "#/components/schemas/Receipt" }
                     - { $ref: "#/components/schemas/BatchReceipt" }
+                    - { $ref: "#/components/schemas/BatchFailure" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -2179,6 +2187,18 @@ components:
         records: { type: integer, minimum: 1, description: Number of records starting at `offset`. }
         generation: { type: integer, minimum: 1, description: Version of the generation that accepted the write. }
         duplicate: { type: boolean, description: Whether an earlier request had already written the batch. }
+        leader: { type: integer, minimum: 0, description: Ordinal of the partition's leader. Only with `batchPartitions`. }
+      additionalProperties: false
+
+    BatchFailure:
+      description: A record batch that failed in a request with `batchPartitions`.
+      type: object
+      required: [topic, partition, error, outcomeUnknown]
+      properties:
+        topic: { type: string }
+        partition: { type: integer, minimum: 0 }
+        error: { type: string }
+        outcomeUnknown: { type: boolean, description: Whether the batch may have been written. }
       additionalProperties: false
 
     Bytes:

@@ -91,6 +91,9 @@ type Client struct {
 	cfg       Config
 	log       *slog.Logger
 	transport *http.Transport
+	// producing is the connection pool for produce requests. A broker moves a connection off its
+	// fast path at the first request of another kind.
+	producing *http.Transport
 	creds     credentials
 	meta      metadata
 	links     links
@@ -134,7 +137,7 @@ func New(cfg Config) (*Client, error) {
 	if err := c.creds.init(cfg, seeds); err != nil {
 		return nil, err
 	}
-	c.transport = newTransport(cfg)
+	c.transport, c.producing = newTransport(cfg), newTransport(cfg)
 	c.tasks.init()
 	c.meta.init()
 	c.identity = identity{cluster: cfg.ClusterID, foreign: map[string]string{}, topics: map[string]string{}}
@@ -153,6 +156,7 @@ func (c *Client) Close() error {
 	c.closeConsumers()
 	c.tasks.stop()
 	c.transport.CloseIdleConnections()
+	c.producing.CloseIdleConnections()
 	return nil
 }
 

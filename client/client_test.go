@@ -426,7 +426,7 @@ func FuzzAnswers(f *testing.F) {
 	f.Add([]byte(`{"length":1,"names":["a"],"ordinals":[0],"clientPort":9250,"self":0}`))
 	f.Add([]byte(`{"name":"a","id":"x","partitions":3,"logs":[{"partition":2,"leader":1},{"partition":-1,"leader":null}]}`))
 	f.Add([]byte(`[{"partition":0,"offset":7,"records":2,"generation":1,"duplicate":true}]`))
-	l := &lane{topic: &producerTopic{name: "a"}}
+	l := &lane{p: &Producer{c: &Client{}}, topic: &producerTopic{name: "a"}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if set, err := parseBrokers(b, false); err == nil && len(set.ordinals) != len(set.names) {
 			t.Errorf("%+v", set)
@@ -434,8 +434,9 @@ func FuzzAnswers(f *testing.F) {
 		if topic, err := parseTopic("a", b); err == nil && len(topic.leaders) != topic.partitions {
 			t.Errorf("%+v", topic)
 		}
-		if receipts, err := l.receipts(b, []*batch{{count: 2}}); err == nil && len(receipts) != 1 {
-			t.Errorf("%+v", receipts)
+		pt := &part{lane: l, batches: []*batch{{count: 2}}}
+		if err := readReceipts(b, []*part{pt}); err == nil && len(pt.receipts) != 1 {
+			t.Errorf("%+v", pt.receipts)
 		}
 		_ = refusal(&http.Response{StatusCode: 400, Header: http.Header{"Content-Type": {"application/problem+json"}}}, b)
 	})

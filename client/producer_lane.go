@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// maxBatches is how many batches brokers take in one request.
+// maxBatches is the broker's limit on the batches of one partition in a request.
 const maxBatches = 64
 
-// lane is one partition as a producer sees it: the open batch, those that wait, and one request under way. Its fields are
-// under Producer.mu; while busy, its goroutine owns what is marked so.
+// lane queues the batches of one partition, and has at most one request in flight. Producer.mu
+// guards its fields, except where noted.
 type lane struct {
 	p         *Producer
 	topic     *producerTopic
@@ -19,12 +19,15 @@ type lane struct {
 	open    *batch   // takes records; nil: none
 	queue   []*batch // closed, oldest first
 	waiting int      // bytes of open and queue
-	busy    bool     // its goroutine runs
-	wake    chan struct{}
+	busy    bool     // waiting in sender, or in flight
+	sender  *sender  // the one that it joined last
+	failing bool     // its last request needed a retry
 
 	accepted, answered int64 // records
 
-	// Owned by the goroutine.
+	// Owned by the goroutine that has the lane in flight.
+
+	separateUntil time.Time // it shares no request before this time
 
 	producer int64
 	epoch    int16
@@ -35,7 +38,7 @@ type lane struct {
 }
 
 func newLane(t *producerTopic, partition int32) *lane {
-	l := &lane{p: t.p, topic: t, partition: partition, producer: t.p.id, wake: make(chan struct{}, 1)}
+	l := &lane{p: t.p, topic: t, partition: partition, producer: t.p.id}
 	if t.p.cfg.Compression == Zstd {
 		l.compress = &t.payoff
 	}
@@ -58,10 +61,38 @@ func (l *lane) add(r *Record, done func(Receipt, error), cost int) {
 	if l.open.size() >= l.p.cfg.BatchBytes {
 		l.close()
 	}
-	if !l.busy && l.topic.next == nil {
-		l.busy = true
-		l.p.wg.Go(l.run)
+	l.schedule()
+}
+
+// schedule passes an idle lane that has records to a sender. p.mu must be held.
+func (l *lane) schedule() {
+	t := l.topic
+	if l.busy || t.next != nil || l.open == nil && len(l.queue) == 0 {
+		return
 	}
+	switch leader := t.info.leaders[l.partition]; {
+	case leader < 0 || l.failing || time.Now().Before(l.separateUntil):
+		l.sender = newSender(t)
+	case t.senders[leader] == nil:
+		l.sender = newSender(t)
+		t.senders[leader] = l.sender
+	default:
+		l.sender = t.senders[leader]
+	}
+	l.busy = true
+	l.sender.add(l)
+	if len(l.queue) > 0 {
+		l.hurry()
+	}
+}
+
+// release ends the lane's request and schedules the next one. p.mu must be held.
+func (l *lane) release() {
+	l.queue = slices.Insert(l.queue, 0, l.back...)
+	l.back, l.busy = nil, false
+	l.topic.returned()
+	l.schedule()
+	l.hurry() // its records may be older than those that the sender waits for
 }
 
 // fits tells whether the open batch takes one more record. p.mu is held.
@@ -77,75 +108,16 @@ func (l *lane) close() {
 	l.hurry()
 }
 
-// hurry ends the lingering of the goroutine.
+// hurry makes the lane's sender check whether a request is due. p.mu must be held.
 func (l *lane) hurry() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
+	if l.busy {
+		l.sender.signal()
 	}
 }
 
-// run sends what the lane has, one request after the other, until it has nothing.
-func (l *lane) run() {
-	defer l.p.c.callers.enter(l.topic)()
-	for {
-		l.linger()
-		l.takeSlot() // what comes meanwhile goes along
-		batches := l.take()
-		if batches == nil {
-			l.giveSlot()
-			return
-		}
-		l.deliver(batches)
-		l.giveSlot()
-		l.p.mu.Lock()
-		l.queue = slices.Concat(l.back, l.queue)
-		l.back = nil
-		l.topic.returned()
-		l.p.mu.Unlock()
-	}
-}
-
-func (l *lane) takeSlot() { l.p.slots <- struct{}{} }
-
-func (l *lane) giveSlot() { <-l.p.slots }
-
-// linger waits for others while there is nothing but an open batch that is young.
-func (l *lane) linger() {
-	for {
-		l.p.mu.Lock()
-		young := l.young(time.Now())
-		l.p.mu.Unlock()
-		if young <= 0 {
-			return
-		}
-		t := time.NewTimer(young)
-		select {
-		case <-t.C:
-		case <-l.wake:
-		case <-l.p.life.Done():
-			t.Stop()
-			return
-		}
-		t.Stop()
-	}
-}
-
-// young is how long what there is may wait for others. p.mu is held.
-func (l *lane) young(now time.Time) time.Duration {
-	if len(l.queue) > 0 || l.open == nil || l.p.flushes > 0 || l.p.closed {
-		return 0
-	}
-	return l.p.cfg.Linger - now.Sub(l.open.born)
-}
-
-// take takes the batches of the next request. Where there is none, or all is about to be placed anew, the goroutine is no
-// longer busy, and ends.
+// take removes the batches for the next request. If there are none, or the topic is about to be
+// repartitioned, the lane becomes idle. p.mu must be held.
 func (l *lane) take() []*batch {
-	_, info := l.p.c.leader(l.topic.name, l.partition)
-	l.p.mu.Lock()
-	defer l.p.mu.Unlock()
-	l.topic.learn(info)
 	if l.topic.next != nil {
 		l.busy = false
 		return nil
@@ -162,7 +134,7 @@ func (l *lane) take() []*batch {
 	l.placed = l.topic.info
 	taken := slices.Clone(l.queue[:n])
 	if b := l.open; n == len(l.queue) && b != nil && (n == 0 || n < maxBatches && bytes+b.size() <= l.p.cfg.MaxRequestBytes &&
-		b.born.Sub(taken[0].born) <= batchGrace && time.Since(b.born) >= l.p.cfg.Linger) {
+		b.born.Sub(taken[0].born) <= batchGrace) {
 		taken = append(taken, b)
 		bytes += b.size()
 		l.open = nil
@@ -177,14 +149,13 @@ func (l *lane) take() []*batch {
 	return taken
 }
 
-// deliver stores batches and answers their records. Where brokers refuse what several records have in common with one that
-// is wrong, they are sent in parts, so that only that one is refused.
-func (l *lane) deliver(batches []*batch) {
-	receipts, err := l.store(batches)
+// deliver writes pt and completes its records. It splits batches that the broker rejects as
+// invalid, so that only the invalid records fail.
+func (l *lane) deliver(pt *part) {
+	batches := pt.batches
+	err := l.store(pt)
 	if err == nil {
-		for i, b := range batches {
-			l.answer(b, receipts[i], nil)
-		}
+		pt.acknowledge()
 		return
 	}
 	l.renew()
@@ -205,7 +176,9 @@ func (l *lane) deliver(batches []*batch) {
 				l.back = append(l.back, b)
 				continue
 			}
-			l.deliver([]*batch{b})
+			single := &part{lane: l, batches: []*batch{b}}
+			encodeParts(nil, []*part{single})
+			l.deliver(single)
 		}
 		return
 	}

@@ -2,12 +2,10 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 )
@@ -78,21 +76,13 @@ func (l *lane) renew() {
 	}
 }
 
-// store sends batches until they are stored, brokers refuse them for good, or their time is over. It returns the receipt of
-// the first record of each.
-func (l *lane) store(batches []*batch) ([]Receipt, error) {
-	if l.next > maxSequence {
-		l.renew()
-	}
+// store sends pt until it is written, is rejected for good or times out. The caller holds a slot.
+func (l *lane) store(pt *part) error {
 	p := l.p
-	ctx, cancel := context.WithDeadline(p.life, batches[0].born.Add(p.cfg.Timeout))
+	ctx, cancel := context.WithDeadline(p.life, pt.deadline())
 	defer cancel()
-	var (
-		body    = l.build(batches)
-		pauses  backoff
-		unknown = false // an attempt may have stored them
-		last    error
-	)
+	var pauses backoff
+	unknown, last := pt.unknown, error(nil)
 	fail := func(err error) error {
 		e := &sendError{topic: l.topic.name, partition: l.partition, outcome: ErrNotWritten, err: err}
 		if unknown {
@@ -100,24 +90,22 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 		}
 		return e
 	}
-	for {
-		if ctx.Err() != nil {
+	for err := pt.err; ; err = nil {
+		if err == nil && ctx.Err() != nil {
 			switch {
 			case p.life.Err() != nil:
-				return nil, fail(ErrClosed)
+				return fail(ErrClosed)
 			case last == nil:
 				last = fmt.Errorf("%w: still queued", ErrUnavailable)
 			}
 			err := fail(last).(*sendError)
 			err.after = p.cfg.Timeout
-			return nil, err
+			return err
 		}
-		receipts, err := l.attempt(ctx, body, batches)
 		if err == nil {
-			for _, b := range batches {
-				l.next += int32(b.count)
+			if err = p.attempt(ctx, pt.body, pt); err == nil {
+				return nil
 			}
-			return receipts, nil
 		}
 		reason := reasonOf(err)
 		switch {
@@ -126,24 +114,24 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 			// still on its way is of an older epoch then.
 			p.c.log.Warn("resetting a partition's sequence number", "topic", l.topic.name, "partition", l.partition, "reason", reason)
 			l.renew()
-			l.sign(body, batches)
+			pt.sign()
 		case reason == reasonTopicChanged:
 			// Either the client's metadata or the broker's is stale. Refresh ours and retry.
 			if err := p.c.lookUpTopic(l.topic.name).wait(ctx); errors.Is(err, ErrTopicChanged) {
-				return nil, fail(err)
+				return fail(err)
 			}
 			if l.isAnother() {
-				return nil, fail(errMadeAgain)
+				return fail(errMadeAgain)
 			}
 		case errors.Is(err, ErrOutcomeUnknown):
 			unknown = true
 		case isStatus(err, http.StatusNotFound) && l.isMade(ctx):
 			// It was deleted and made again, and the leader is the last to know.
 		case reason == reasonStale, !errors.Is(err, ErrUnavailable):
-			return nil, fail(err)
+			return fail(err)
 		}
 		if !unknown && l.isAnother() {
-			return nil, fail(errMadeAgain)
+			return fail(errMadeAgain)
 		}
 		if ctx.Err() == nil || last == nil {
 			last = err
@@ -153,9 +141,9 @@ func (l *lane) store(batches []*batch) ([]Receipt, error) {
 		l.topic.trouble = last
 		p.mu.Unlock()
 		p.c.refresh()
-		l.giveSlot()
+		p.giveSlot()
 		_ = pauses.wait(ctx, err)
-		l.takeSlot()
+		p.takeSlot()
 	}
 }
 
@@ -181,58 +169,6 @@ func (l *lane) isMade(ctx context.Context) bool {
 func (l *lane) isAnother() bool {
 	_, info := l.p.c.leader(l.topic.name, l.partition)
 	return info != nil && l.placed.differs(info)
-}
-
-// build is the body of a request with batches.
-func (l *lane) build(batches []*batch) []byte {
-	size := 0
-	for _, b := range batches {
-		size += len(b.bytes)
-	}
-	body := make([]byte, 0, size)
-	for _, b := range batches {
-		body = b.sealed(body, l.compress)
-	}
-	l.sign(body, batches)
-	return body
-}
-
-// sign numbers the batches of a body, from the next sequence number.
-func (l *lane) sign(body []byte, batches []*batch) {
-	sequence := l.next
-	for _, b := range batches {
-		size := batchSize(body)
-		sign(body[:size], l.producer, l.epoch, sequence)
-		body = body[size:]
-		sequence += int32(b.count)
-	}
-}
-
-// attempt is one request. It is given up early when another broker leads the partition.
-func (l *lane) attempt(ctx context.Context, body []byte, batches []*batch) ([]Receipt, error) {
-	c := l.p.c
-	ordinal, topic := c.leader(l.topic.name, l.partition)
-	if topic == nil || l.placed.differs(topic) {
-		topic = l.placed // the broker must reject records that were partitioned for another topic
-	}
-	to := c.route(ctx, ordinal)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	if to != anySeed {
-		watch := l.watch(ctx, int32(to), cancel)
-		defer watch.Stop()
-	}
-	a, err := c.send(ctx, to, &call{
-		method: http.MethodPost,
-		path:   "/v1/topic/" + url.PathEscape(l.topic.name) + "/messages",
-		query:  url.Values{"partition": {strconv.Itoa(int(l.partition))}, "topicId": {topic.id}},
-		header: produceHeader, body: body, within: attemptTime,
-	})
-	l.noteLeader(responseHeader(a, err))
-	if err != nil {
-		return nil, err
-	}
-	return l.receipts(a.body, batches)
 }
 
 // watch ends an attempt at a broker that leads the partition no longer, as others say, and perhaps does not even answer. It
@@ -261,32 +197,4 @@ func (l *lane) noteLeader(h http.Header) {
 	if o, err := strconv.ParseInt(h.Get(headerLeader), 10, 32); err == nil && o >= 0 {
 		l.p.c.meta.leads(l.topic.name, l.partition, int32(o))
 	}
-}
-
-// receipts reads the answer to a request.
-func (l *lane) receipts(body []byte, batches []*batch) ([]Receipt, error) {
-	var answers []struct {
-		Partition  int32  `json:"partition"`
-		Offset     int64  `json:"offset"`
-		Records    int    `json:"records"`
-		Generation uint32 `json:"generation"`
-		Duplicate  bool   `json:"duplicate"`
-	}
-	err := json.Unmarshal(body, &answers)
-	if err == nil && len(answers) != len(batches) {
-		err = fmt.Errorf("%d receipts for %d batches", len(answers), len(batches))
-	}
-	receipts := make([]Receipt, len(batches))
-	for i := range min(len(answers), len(batches)) {
-		a := answers[i]
-		if a.Records != batches[i].count || a.Partition != l.partition {
-			err = fmt.Errorf("receipt for %d records in partition %d, expected %d in partition %d", a.Records, a.Partition, batches[i].count, l.partition)
-			break
-		}
-		receipts[i] = Receipt{Topic: l.topic.name, Partition: a.Partition, Offset: a.Offset, Generation: a.Generation, Duplicate: a.Duplicate}
-	}
-	if err != nil {
-		return nil, &lostError{what: "malformed produce response", sent: true, err: err}
-	}
-	return receipts, nil
 }

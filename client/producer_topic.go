@@ -41,11 +41,12 @@ func (p *Producer) check(r *Record) error {
 type producerTopic struct {
 	p        *Producer
 	name     string
-	info     *topicInfo // nil: not known yet
-	next     *topicInfo // by which all is placed anew, as soon as nothing is under way; nil: nothing changes
-	growths  uint64     // last seen value of metadata.growths
-	underWay int        // lanes with a request
-	lanes    []*lane    // by partition, nil where nothing was sent to yet
+	info     *topicInfo        // nil: not known yet
+	next     *topicInfo        // by which all is placed anew, as soon as nothing is under way; nil: nothing changes
+	growths  uint64            // last seen value of metadata.growths
+	underWay int               // lanes with a request
+	lanes    []*lane           // by partition, nil where nothing was sent to yet
+	senders  map[int32]*sender // by leader
 	parked   []parkedRecord
 	trouble  error // of the last attempt to store or look up something, nil when that went well
 	unparked int   // how often parked records were placed or answered
@@ -73,7 +74,7 @@ func (p *Producer) topic(name string) (*producerTopic, error) {
 	if err := checkTopic(name); err != nil {
 		return nil, err
 	}
-	t := &producerTopic{p: p, name: strings.Clone(name)}
+	t := &producerTopic{p: p, name: strings.Clone(name), senders: map[int32]*sender{}}
 	p.topics[t.name] = t
 	return t, nil
 }

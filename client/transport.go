@@ -34,6 +34,9 @@ type call struct {
 	body   []byte
 	wait   time.Duration // how much longer than RequestTimeout the answer may take
 	within time.Duration // instead of RequestTimeout, where that is longer; 0: RequestTimeout
+
+	produce bool                                 // use the connection pool for produce requests
+	read    func(*http.Response) ([]byte, error) // reads the body instead of readBounded; may be nil
 }
 
 func (r *call) String() string { return r.method + " " + r.path }
@@ -66,9 +69,16 @@ func responseHeader(a *answer, err error) http.Header {
 
 func newTransport(cfg Config) *http.Transport {
 	dialer := &net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dialer.DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return bodyConn{conn}, nil
+	}
 	return &http.Transport{
 		Proxy:                  cfg.Proxy,
-		DialContext:            dialer.DialContext,
+		DialContext:            dial,
 		TLSClientConfig:        cfg.TLS.Clone(),
 		TLSHandshakeTimeout:    cfg.DialTimeout,
 		DisableCompression:     true, // batches are compressed as they are
@@ -80,6 +90,21 @@ func newTransport(cfg Config) *http.Transport {
 		ReadBufferSize:         64 << 10,
 		Protocols:              http1(),
 	}
+}
+
+// bodyConn writes an in-memory request body at once. net/http would copy it in pieces of 32 KiB,
+// each of which costs a system call and wakes the broker.
+type bodyConn struct{ net.Conn }
+
+func (c bodyConn) ReadFrom(r io.Reader) (int64, error) {
+	if limited, ok := r.(*io.LimitedReader); ok {
+		if body, ok := limited.R.(*bytes.Reader); ok && int64(body.Len()) <= limited.N {
+			n, err := body.WriteTo(c.Conn)
+			limited.N -= n
+			return n, err
+		}
+	}
+	return io.Copy(c.Conn, r)
 }
 
 func http1() *http.Protocols {
@@ -175,7 +200,11 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 		req.Body = io.NopCloser(bytes.NewReader(r.body))
 		req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(r.body)), nil }
 	}
-	resp, err := c.transport.RoundTrip(req)
+	transport := c.transport
+	if r.produce {
+		transport = c.producing
+	}
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return nil, c.lost(ctx, what, addr, connected && !dialing(err), err)
 	}
@@ -183,7 +212,12 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 	for _, warning := range resp.Header.Values("Skein-Warning") {
 		c.log.Warn("broker warning", "warning", warning)
 	}
-	body, err := readBounded(resp, c.cfg.MaxAnswerBytes)
+	var body []byte
+	if r.read != nil {
+		body, err = r.read(resp)
+	} else {
+		body, err = readBounded(resp, c.cfg.MaxAnswerBytes)
+	}
 	switch {
 	case errors.Is(err, ErrTooLarge):
 		return nil, err

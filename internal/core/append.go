@@ -61,6 +61,10 @@ type AppendRequest struct {
 	// in which case the Appender takes a reference and modifies their headers.
 	Batches []byte
 	Buffer  *memory.Buffer
+	// BatchPartitions replaces Partition with one partition per batch, in ascending order. Each batch
+	// then gets a single attempt, and Append succeeds even if some fail: see Receipt.Err. It requires
+	// TopicID, WantReceipts and producer IDs.
+	BatchPartitions []topology.Partition
 
 	// Reserved is how many bytes of the produce memory budget the caller holds for this request.
 	// Append subtracts the share that moves to the pending write. The caller releases the rest.
@@ -165,6 +169,10 @@ type Receipt struct {
 	Timestamp int64            // records only, in ms
 	Records   int              // batches only
 	Duplicate bool             // batches only
+
+	// With BatchPartitions only. If Err is set, only Partition is valid.
+	Leader topology.Ordinal
+	Err    error
 }
 
 // Errors of Append, besides the sentinels of package topology.

@@ -27,9 +27,14 @@ const noProducer = -1
 type clientBatch struct {
 	head      recordbatch.Header
 	partition topology.Partition
-	from, to  int   // byte range in the body
-	bytes     int64 // keys, values and headers of its records
+	from, to  int          // byte range in the body
+	bytes     int64        // keys, values and headers of its records
+	dest      *destination // shared by the batches of a partition
 
+	leader topology.Ordinal // set by storePartitions
+	err    error            // set by storePartitions
+
+	sentFor topology.Version // the generation that the current attempt addresses
 	code    resultCode
 	stored  bool // base and version are set
 	inDoubt bool // a write attempt may have succeeded
@@ -54,7 +59,12 @@ func (p *Producer) maxUnpacked() int {
 
 // parseBatches validates each batch of req. limit is the largest record.
 func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) error {
-	if !req.in.HasPartition {
+	partitions := req.in.BatchPartitions
+	if len(partitions) > 0 {
+		if err := req.checkBatchPartitions(); err != nil {
+			return err
+		}
+	} else if !req.in.HasPartition {
 		return core.Invalid("request: record batches require a partition")
 	}
 	d := inspectors.Get().(*recordbatch.Decoder)
@@ -66,14 +76,18 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		limits.CheckKey = req.checkKey
 	}
 	defer req.release()
+	partition, first := req.in.Partition, 0 // first is the index of the partition's first batch
 	for at := 0; at < len(req.in.Batches); {
 		n := len(req.batches)
-		if n == dedup.MaxInFlight {
-			return core.Invalid("body: more than %d batches", dedup.MaxInFlight)
+		if n < len(partitions) && partitions[n] != partition {
+			partition, first = partitions[n], n
+		}
+		if n-first == dedup.MaxInFlight {
+			return core.Invalid("body: more than %d batches for one partition", dedup.MaxInFlight)
 		}
 		h, size, err := d.Inspect(req.in.Batches[at:], limits)
 		if err == nil {
-			err = checkProducer(h, req)
+			err = checkProducer(h, req.in, req.batches[first:])
 		}
 		if err == nil {
 			err = checkTimes(h)
@@ -86,29 +100,34 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		case err != nil:
 			return core.Invalid("batch %d of the body: %w", n, err)
 		}
-		req.batches = append(req.batches, clientBatch{head: h, partition: req.in.Partition, from: at, to: at + h.Size(), bytes: size})
+		req.batches = append(req.batches, clientBatch{head: h, partition: partition, from: at, to: at + h.Size(), bytes: size})
 		at += h.Size()
+	}
+	if len(partitions) > 0 && len(partitions) != len(req.batches) {
+		return core.Invalid("batchPartitions: %d entries for %d batches", len(partitions), len(req.batches))
 	}
 	return nil
 }
 
-// checkProducer rejects a producer ID that is outside the client range or differs from the first
-// batch's.
-func checkProducer(h recordbatch.Header, req *request) error {
+// checkProducer rejects a producer ID that is outside the client range or differs from that of the
+// partition's earlier batches.
+func checkProducer(h recordbatch.Header, in *core.AppendRequest, earlier []clientBatch) error {
 	switch {
+	case h.ProducerID == noProducer && len(in.BatchPartitions) > 0:
+		return errors.New("batchPartitions requires a producer id")
 	case h.ProducerID == noProducer:
 	case h.ProducerID < 1 || h.ProducerID > dedup.MaxClientID:
 		return fmt.Errorf("producer id %d: must be -1 (none) or 1 to %d", h.ProducerID, int64(dedup.MaxClientID))
-	case req.in.IdempotencyKey != "":
+	case in.IdempotencyKey != "":
 		return fmt.Errorf("producer id %d: must be -1 with an Idempotency-Key", h.ProducerID)
 	case h.ProducerEpoch < 0 || h.BaseSequence < 0:
 		return fmt.Errorf("producer epoch %d and base sequence %d: must not be negative with a producer id", h.ProducerEpoch, h.BaseSequence)
 	}
-	if len(req.batches) == 0 {
+	if len(earlier) == 0 {
 		return nil
 	}
-	if first := &req.batches[0].head; h.ProducerID != first.ProducerID || h.ProducerEpoch != first.ProducerEpoch {
-		return fmt.Errorf("producer %d, epoch %d; the first batch has %d, epoch %d, and all batches of a request must match", h.ProducerID, h.ProducerEpoch, first.ProducerID, first.ProducerEpoch)
+	if first := &earlier[0].head; h.ProducerID != first.ProducerID || h.ProducerEpoch != first.ProducerEpoch {
+		return fmt.Errorf("producer %d, epoch %d; the first batch has %d, epoch %d, and all batches of a partition must match", h.ProducerID, h.ProducerEpoch, first.ProducerID, first.ProducerEpoch)
 	}
 	return nil
 }
@@ -126,7 +145,14 @@ func checkTimes(h recordbatch.Header) error {
 // request's deadline.
 func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	co := p.cfg.Coalescer
-	at := destinationIn(&req.topic, req.in.Partition)
+	var at *destination
+	for i := range req.batches {
+		b := &req.batches[i]
+		if at == nil || at.log.Partition != b.partition {
+			at = new(destinationIn(&req.topic, b.partition))
+		}
+		b.dest = at
+	}
 	body := req.in.Buffer
 	if body == nil {
 		body = memory.NewBody(int64(len(req.in.Batches)))
@@ -140,6 +166,10 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	} else if req.principal != "" && req.batches[0].head.ProducerID != noProducer {
 		scopeProducer(req, body.Bytes)
 	}
+	if len(req.in.BatchPartitions) > 0 {
+		p.storePartitions(ctx, req, body)
+		return nil
+	}
 	first := true
 	for delay := minRetryDelay; ; {
 		changed := co.cfg.Router.Changed()
@@ -149,7 +179,14 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		}
 		again := err == nil
 		if err == nil {
-			err = p.tryBatches(ctx, req, body, &at, route, first)
+			left := make([]*clientBatch, 0, dedup.MaxInFlight)
+			for i := range req.batches {
+				if b := &req.batches[i]; !b.stored {
+					b.sentFor = route.Generation.Version
+					left = append(left, b)
+				}
+			}
+			err = p.tryBatches(ctx, req, body, left, route, first)
 			first = false
 			if again = !isUnknown(err); err == nil {
 				again, err = req.batchesLeft(route.Generation.Leader)
@@ -195,25 +232,20 @@ func sequenceByKey(req *request, body []byte) {
 // scopeProducer gives the batches a producer ID that is specific to the principal. The parsed
 // headers keep the client's ID for error messages.
 func scopeProducer(req *request, body []byte) {
-	id := dedup.ScopeProducerID(req.principal, req.batches[0].head.ProducerID)
 	for i := range req.batches {
 		b := &req.batches[i]
+		id := dedup.ScopeProducerID(req.principal, b.head.ProducerID)
 		recordbatch.SetProducer(body[b.from:b.to], id, b.head.ProducerEpoch, b.head.BaseSequence)
 	}
 }
 
-// tryBatches makes one attempt to write the remaining batches and records their results. An error
+// tryBatches makes one attempt to write the batches in left and records their results. An error
 // means that no attempt was made or, if it is topology.ErrOutcomeUnknown, that the attempt timed
 // out.
-func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, at *destination, route topology.Route, first bool) error {
-	left := make([]*clientBatch, 0, len(req.batches))
-	batches := make([]*batch, 0, len(req.batches))
+func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, left []*clientBatch, route topology.Route, first bool) error {
+	batches := make([]*batch, 0, len(left))
 	size := int64(0)
-	for i := range req.batches {
-		b := &req.batches[i]
-		if b.stored {
-			continue
-		}
+	for i, b := range left {
 		sequenced := b.head.ProducerID != noProducer
 		var sealed *memory.Buffer
 		if first || !route.Here {
@@ -223,11 +255,10 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 			sealed.Bytes = append(sealed.Bytes[:0], body.Bytes[b.from:b.to]...)
 		}
 		batches = append(batches, &batch{
-			dest: at, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
+			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
 			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
-			index: len(left), sentFor: route.Generation.Version,
+			index: i, sentFor: b.sentFor,
 		})
-		left = append(left, b)
 		size += int64(b.to - b.from)
 	}
 	var results []batchResult

@@ -73,10 +73,14 @@ func destinationIn(t *topology.Topic, p topology.Partition) destination {
 
 // checkPartition rejects a partition that the topic does not have.
 func (r *request) checkPartition() error {
-	if !r.in.HasPartition || r.in.Partition >= 0 && int(r.in.Partition) < r.topic.Partitions {
+	p, given := r.in.Partition, r.in.HasPartition
+	if n := len(r.in.BatchPartitions); n > 0 {
+		p, given = r.in.BatchPartitions[n-1], true
+	}
+	if !given || p >= 0 && int(p) < r.topic.Partitions {
 		return nil
 	}
-	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", r.in.Partition, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
+	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", p, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
 }
 
 // checkKey rejects a key that does not belong in the requested partition.

@@ -19,7 +19,7 @@ func (r *receipts) At(i int) core.Receipt {
 		b := &r.batches[i]
 		return core.Receipt{
 			Partition: b.partition, Offset: b.base, Version: b.version,
-			Records: int(b.head.Records), Duplicate: b.code == codeDuplicate,
+			Records: int(b.head.Records), Duplicate: b.code == codeDuplicate, Leader: b.leader, Err: b.err,
 		}
 	}
 	g := &r.groups[0]

@@ -53,6 +53,8 @@ func (r *request) setContentType(contentType string) error {
 		r.kind = bodyEvents
 	}
 	switch {
+	case r.BatchPartitions != nil && r.kind != bodyBatches:
+		return core.Invalid("batchPartitions: requires Content-Type %s", typeBatches)
 	case r.split == "" && r.kind == bodyOpaque:
 		r.checkOpaqueType()
 	case r.split == "":

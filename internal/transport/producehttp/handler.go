@@ -93,6 +93,9 @@ func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) (err
 
 // finish counts the request and releases its share of the budget, since responding may block.
 func (p *Handler) finish(req *request, err error) {
+	for i := 0; err == nil && i < len(req.BatchPartitions); i++ {
+		err = req.result.Receipts.At(i).Err
+	}
 	outcome := ingest.OutcomeOf(err)
 	if err == nil && req.result.Duplicate {
 		outcome = ingest.Duplicate

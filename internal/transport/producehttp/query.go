@@ -15,7 +15,7 @@ import (
 )
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
-var queryParameters = []string{"partitionKey", "partition", "timestamp", "split", "topicId"}
+var queryParameters = []string{"partitionKey", "partition", "batchPartitions", "timestamp", "split", "topicId"}
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
 func (r *request) readQuery(query string) error {
@@ -62,6 +62,8 @@ func (r *request) setParameter(name, value string) (err error) {
 			return core.Invalid("partition %.40q: must be a partition number of the topic", value)
 		}
 		r.Partition, r.HasPartition = topology.Partition(p), true
+	case name == "batchPartitions" && r.BatchPartitions == nil:
+		return r.setBatchPartitions(value)
 	case name == "timestamp" && r.timestamp == core.NoTimestamp:
 		return r.setTimestamp(value)
 	case name == "split" && r.split == "":
@@ -72,6 +74,20 @@ func (r *request) setParameter(name, value string) (err error) {
 		if r.TopicID, err = uuid.Parse(value); err != nil {
 			return core.Invalid("topicId %.40q: must be a UUID", value)
 		}
+	}
+	return nil
+}
+
+// maxBatchPartitions limits the batches of a request for several partitions.
+const maxBatchPartitions = 256
+
+func (r *request) setBatchPartitions(list string) error {
+	for item := range strings.SplitSeq(list, ",") {
+		p, err := strconv.ParseUint(item, 10, 31)
+		if err != nil || len(r.BatchPartitions) == maxBatchPartitions {
+			return core.Invalid("batchPartitions %.40q: must be up to %d partition numbers, separated by commas", list, maxBatchPartitions)
+		}
+		r.BatchPartitions = append(r.BatchPartitions, topology.Partition(p))
 	}
 	return nil
 }

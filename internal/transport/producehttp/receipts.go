@@ -1,10 +1,14 @@
 package producehttp
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // receiptsPiece is how much of a receipt list is held at a time. The whole list can be a hundred
@@ -45,6 +49,14 @@ func (r *request) appendReceipts(b []byte, flush func([]byte)) []byte {
 		}
 		b = append(append(b, `{"topic":"`...), r.Topic...) // topic names need no escaping
 		b = strconv.AppendInt(append(b, `","partition":`...), int64(at.Partition), 10)
+		if at.Err != nil {
+			text, _ := json.Marshal(at.Err.Error()) // a string always encodes
+			b = fmt.Appendf(b, `,"error":%s,"outcomeUnknown":%t}`, text, errors.Is(at.Err, topology.ErrOutcomeUnknown))
+			continue
+		}
+		if r.BatchPartitions != nil {
+			b = strconv.AppendInt(append(b, `,"leader":`...), int64(at.Leader), 10)
+		}
 		b = strconv.AppendInt(append(b, `,"offset":`...), int64(at.Offset), 10)
 		if r.kind == bodyBatches {
 			b = strconv.AppendInt(append(b, `,"records":`...), int64(at.Records), 10)

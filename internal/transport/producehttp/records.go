@@ -97,7 +97,7 @@ func hasHeader(headers []recordbatch.RecordHeader, name string) bool {
 // checkBatchOptions rejects options that do not go with encoded batches.
 func (r *request) checkBatchOptions() error {
 	switch {
-	case !r.HasPartition:
+	case !r.HasPartition && r.BatchPartitions == nil:
 		return core.Invalid("query: %s requires the partition parameter", typeBatches)
 	case r.key != nil || r.timestamp != core.NoTimestamp || len(r.headers) > 0:
 		return core.Invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp and Skein-Header are not allowed", typeBatches)

@@ -1,0 +1,72 @@
+package producing
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// checkBatchPartitions validates the options of a request with BatchPartitions.
+func (r *request) checkBatchPartitions() error {
+	switch in := r.in; {
+	case in.TopicID == uuid.Nil || !in.WantReceipts:
+		return core.Invalid("batchPartitions: requires topicId and a JSON response")
+	case in.HasPartition || in.IdempotencyKey != "":
+		return core.Invalid("batchPartitions: cannot be combined with partition or Idempotency-Key")
+	case in.BatchPartitions[0] < 0 || !slices.IsSorted(in.BatchPartitions):
+		return core.Invalid("batchPartitions: must be in ascending order")
+	}
+	return nil
+}
+
+// storePartitions makes one attempt to write batches of several partitions, and leaves each outcome
+// in its batch. It neither waits for a leader nor retries, which would delay the other partitions.
+func (p *Producer) storePartitions(ctx context.Context, req *request, body *memory.Buffer) {
+	// All local ranges share one attempt. Each remote range needs its own frame.
+	type attempt struct {
+		route   topology.Route
+		batches []*clientBatch
+	}
+	co := p.cfg.Coalescer
+	attempts := make([]attempt, 0, 1)
+	var route topology.Route
+	var known bool
+	for i := range req.batches {
+		b := &req.batches[i]
+		if i == 0 || b.dest != req.batches[i-1].dest {
+			route, known = co.cfg.Router.Route(b.dest.start)
+		}
+		if !known || route.Sealed || !route.Here && route.Generation.Leader == co.cfg.Self {
+			b.err = errBetweenGenerations(b.dest)
+			continue
+		}
+		b.leader, b.sentFor = route.Generation.Leader, route.Generation.Version
+		n := slices.IndexFunc(attempts, func(a attempt) bool {
+			return a.route.Here && route.Here || a.route.Generation.ID() == route.Generation.ID()
+		})
+		if n < 0 {
+			n, attempts = len(attempts), append(attempts, attempt{route: route})
+		}
+		attempts[n].batches = append(attempts[n].batches, b)
+	}
+	for _, a := range attempts {
+		err := topology.ErrUnavailable
+		if time.Now().Before(req.deadline) {
+			err = p.tryBatches(ctx, req, body, a.batches, a.route, true)
+		}
+		for _, b := range a.batches {
+			if b.stored {
+				continue
+			}
+			if b.err = cmp.Or(err, req.batchError(b, b.leader)); b.inDoubt && !isUnknown(b.err) {
+				b.err = errRetryFailed(b.err)
+			}
+		}
+	}
+}
