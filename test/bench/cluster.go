@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // An admin configures and manages the brokers of one product. Its operations on topics are
@@ -59,18 +61,21 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 		apacheKafka:   kafkaAdmin{c.addrs, cfg.Java, cfg.KafkaClasspath},
 		jetStream:     natsAdmin{c.addrs, cfg.NATS},
 	}[name]
+	var starting errgroup.Group
 	for i, h := range hosts {
-		args, err := c.configure(ctx, i, filepath.Join(dir, fmt.Sprint(i)))
-		if err != nil {
-			return nil, err
-		}
-		logFile := filepath.Join(cfg.Out, fmt.Sprintf("%s-%d.log", name, i))
-		c.brokers = append(c.brokers, &broker{host: h, args: h.command(args...), logFile: logFile})
+		b := &broker{host: h, logFile: filepath.Join(cfg.Out, fmt.Sprintf("%s-%d.log", name, i))}
+		c.brokers = append(c.brokers, b)
+		starting.Go(func() error {
+			args, err := c.configure(ctx, i, filepath.Join(dir, fmt.Sprint(i)))
+			if err != nil {
+				return err
+			}
+			b.args = h.command(args...)
+			return b.start()
+		})
 	}
-	for _, b := range c.brokers {
-		if err := b.start(); err != nil {
-			return nil, err
-		}
+	if err := starting.Wait(); err != nil {
+		return nil, err
 	}
 	if err := c.prepareTopic(ctx, "ready"); err != nil {
 		return nil, err

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	roundTimeout = 2 * time.Minute // in addition to the window
-	maxRepeats   = 12              // of noisy or failed rounds in a run
-	maxFailures  = 2               // after which the remaining rounds of a pairing are skipped
+	roundTimeout   = 2 * time.Minute // in addition to the window
+	failoverRounds = 3               // they are slow, and hardly depend on the speed of the machine
+	maxRepeats     = 12              // of noisy or failed rounds in a run
+	maxFailures    = 2               // after which the remaining rounds of a pairing are skipped
 )
 
 // A runner runs rounds on its clusters, one at a time.
@@ -51,7 +52,11 @@ func compare(ctx context.Context, cfg config) error {
 		turns := slices.DeleteFunc(cfg.pairings(), func(p pairing) bool {
 			return cmp.Or(p.workload.scales, p.workload.name) != w.name
 		})
-		for number := range cfg.Rounds {
+		rounds := cfg.Rounds
+		if w.fault != nil {
+			rounds = min(rounds, failoverRounds)
+		}
+		for number := range rounds {
 			for _, p := range turns {
 				if err := run.record(ctx, p, number); err != nil {
 					return err

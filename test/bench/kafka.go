@@ -22,7 +22,8 @@ import (
 const jvmOptions = `-server -Xms1G -Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20
 	-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15
 	-XX:-UseDynamicNumberOfCompilerThreads -XX:-UseCodeCacheFlushing -XX:+PerfDisableSharedMem
-	-Dorg.slf4j.simpleLogger.defaultLogLevel=warn`
+	-Dorg.slf4j.simpleLogger.defaultLogLevel=warn -Dorg.slf4j.simpleLogger.showDateTime=true
+	-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS`
 
 const kafkaProperties = `process.roles=broker,controller
 node.id=%[1]d

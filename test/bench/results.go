@@ -18,7 +18,7 @@ import (
 
 const (
 	resultsFile = "results.jsonl"
-	noisyLoad   = 0.15 // a round with more otherLoad is noisy
+	noisyLoad   = 0.25 // more otherLoad is noise; heavy disk writes alone cause about 0.15
 	warmShare   = 0.05 // a JVM with a smaller compilerShare is warm
 )
 
@@ -73,8 +73,9 @@ func describeSetup(cfg config) setup {
 	var info unix.Sysinfo_t
 	unix.Sysinfo(&info)
 	return setup{time.Now().Format(time.RFC3339), fmt.Sprintf(
-		"Medians of %d rounds of %v, with a backlog of %d records.\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
-		cfg.Rounds, cfg.Window, cfg.Backlog, runtime.NumCPU(), submatch(`model name\s*: (.*)`, string(cpus)),
+		"Medians of %d rounds of %v (%d for failovers), with a backlog of %d records.\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
+		cfg.Rounds, cfg.Window, min(cfg.Rounds, failoverRounds), cfg.Backlog,
+		runtime.NumCPU(), submatch(`model name\s*: (.*)`, string(cpus)),
 		uint64(info.Totalram)*uint64(info.Unit)>>30, submatch(`^(\d+\.\d+)`, string(kernel)), runtime.Version()), cfg.Smoke}
 }
 
