@@ -25,7 +25,7 @@ func compareIDs(a, b topology.GenerationID) int {
 
 func overlap(a, b token.Range) bool { return a.Contains(b.Start) || b.Contains(a.Start) }
 
-// remember puts a decision into the maps. Its parents are known.
+// remember indexes a decision whose parents are known.
 func (m *Machine) remember(d *topology.Decision) {
 	m.order = append(m.order, d)
 	for _, id := range d.Closes {
@@ -40,6 +40,7 @@ func (m *Machine) remember(d *topology.Decision) {
 		m.open = append(m.open, g.ID())
 	}
 	slices.SortFunc(m.open, compareIDs)
+	m.target.relevant = nil
 	m.seeBallot(d.Ballot)
 	if m.cluster == uuid.Nil {
 		m.cluster = d.Cluster

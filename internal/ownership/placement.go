@@ -18,6 +18,8 @@ type target struct {
 	placement *placement.Placement
 	level     topology.FeatureLevel
 	outdated  bool // a zone has changed; the next Tick drops the cache, which batches changes
+
+	relevant []topology.GenerationID // see Machine.relevant; nil after a decision
 }
 
 // placement returns the placement that this broker moves the cluster toward (R5).
@@ -27,6 +29,24 @@ func (m *Machine) placement() *placement.Placement {
 		*t = target{placement: placement.New(level, m.zonesOf(m.n())), level: level}
 	}
 	return t.placement
+}
+
+// relevant returns the open generations on which this broker may have to act: those that name it
+// or a decommissioning broker, and those that overlap its natural ranges. Any broker may force a
+// recovery (O17).
+func (m *Machine) relevant() []topology.GenerationID {
+	if m.recovery != nil || len(m.open) == 0 {
+		return m.open
+	}
+	if p := m.placement(); m.target.relevant == nil {
+		m.target.relevant = slices.DeleteFunc(slices.Clone(m.open), func(id topology.GenerationID) bool {
+			g := m.gens[id]
+			_, named := g.Replica(m.cfg.Self)
+			_, splits := m.splitPoint(&g, m.cfg.Self)
+			return !named && !splits && !m.hasLeaver(&g) && p.At(g.Start).Leader() != m.cfg.Self
+		})
+	}
+	return m.target.relevant
 }
 
 func (m *Machine) balanced() bool { return m.cfg.Level() >= topology.Level3 }

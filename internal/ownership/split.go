@@ -24,7 +24,7 @@ func (m *Machine) askSplit() {
 	if len(m.order) == 0 || m.leaving || m.isLeaver() || m.now.Before(m.splitAgain) {
 		return
 	}
-	for _, id := range m.open {
+	for _, id := range m.relevant() {
 		g := m.gens[id]
 		if _, ok := m.splitPoint(&g, m.cfg.Self); !ok || !m.isUp(g.Leader) {
 			continue

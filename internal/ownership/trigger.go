@@ -26,12 +26,12 @@ const (
 	askAgain = 50 * time.Millisecond
 )
 
-// act looks at every generation and begins what this broker should begin now. It runs at the end of each Step, so a reason
-// may come up in any order of events; nothing here is needed for safety.
+// act starts the attempts that are due. It runs at the end of each Step, so the order of events does
+// not matter. Safety does not depend on it.
 func (m *Machine) act() {
 	m.expire()
 	m.genesis()
-	for _, id := range m.open {
+	for _, id := range m.relevant() {
 		g := m.gens[id]
 		m.watchLeader(&g)
 		if m.attempts[id] != nil || m.now.Before(m.notBefore[id]) {
