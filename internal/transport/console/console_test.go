@@ -11,6 +11,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -114,6 +115,29 @@ func TestKeySearchIsBoundedAndResumable(t *testing.T) {
 		if !slices.Equal(got, []string{"a", "b", "c"}) || pages != 2 {
 			t.Errorf("from %s: found %v in %d pages, want a, b and c in 2", from, got, pages)
 		}
+	}
+}
+
+func TestKeySearchIsBoundedOverManyPartitions(t *testing.T) {
+	b := nodetest.Start(t)
+	const partitions, size = 256, 40 << 10
+	b.Create("t", partitions)
+	rec := client.Record{Value: bytes.Repeat([]byte("x"), size)}
+	for p := range partitions {
+		b.Add("t", p, rec, rec, rec)
+	}
+	page := visit(t, b).want("GET /ui/topic?topic=t&key=k&from=oldest", 200, "")
+	cursor := regexp.MustCompile(`rel="next" href=".*?start=([0-9+]+)`).FindStringSubmatch(page)
+	if cursor == nil {
+		t.Fatal("one page read the whole topic")
+	}
+	read := 0
+	for field := range strings.SplitSeq(cursor[1], "+") {
+		offset, _ := strconv.Atoi(field)
+		read += offset * size
+	}
+	if read < 15<<20 || read > 17<<20 {
+		t.Errorf("one page read %d bytes, want about 16 MiB", read)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // Limits on what a page shows of one record.
 const (
 	maxValueBytes = 16 << 10
-	maxFieldBytes = 1 << 10 // a key, a header value or a binary value
+	maxFieldBytes = 1 << 10 // a key, a header name or value, or a binary value
 	maxHeaders    = 64
 )
 
@@ -49,10 +49,21 @@ func newRecord(topic string, p topology.Partition, rec *apiclient.Record) record
 		Key: newContent(decoded(rec.Key), maxFieldBytes), Value: newContent(valueOf(rec), maxValueBytes),
 		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(rec),
 	}
+	if l := r.Letter; l != nil {
+		l.Origin.Topic, l.Reason, l.Deliveries = shorten(l.Origin.Topic), shorten(l.Reason), shorten(l.Deliveries)
+	}
 	for _, h := range rec.Headers[:len(rec.Headers)-r.MoreHeaders] {
-		r.Headers = append(r.Headers, header{h.Key, newContent(decoded(h.Value), maxFieldBytes)})
+		r.Headers = append(r.Headers, header{shorten(h.Key), newContent(decoded(h.Value), maxFieldBytes)})
 	}
 	return r
+}
+
+// shorten limits text from a header to maxFieldBytes.
+func shorten(text string) string {
+	if len(text) <= maxFieldBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxFieldBytes], "") + "…"
 }
 
 // decoded and valueOf cannot fail, because a broker encoded the record.

@@ -41,7 +41,7 @@ func newScanner(r *request, topic string) (*scanner, error) {
 // fetch uses the HTTP API's encoding, because the read may be proxied to the leader.
 func (s *scanner) fetch(p topology.Partition, start core.Start, limit int) (res apiclient.RecordsResponse, _ error) {
 	req := core.FetchRequest{Topic: s.topic, Partition: p, Start: start, Encoding: codec.FetchJSON}
-	req.MaxRecords, req.MaxBytes = limit, 256<<10
+	req.MaxRecords, req.MaxBytes = limit, min(max(s.budget, 1), 256<<10) // a fetch returns at least one record
 	var body []byte
 	err := s.r.Broker.Fetcher.Fetch(s.r.ctx, s.r.Caller, req, func(result *core.FetchResult) (int, error) {
 		if !result.Proxied {
@@ -140,8 +140,9 @@ func (s *scanner) page(spans []span, size int, newestFirst bool) (rows []record,
 			active++
 		}
 	}
+	left := scanBytes // large records overdraw their partition's share
 	for i := range spans {
-		if !spans[i].unread() {
+		if !spans[i].unread() || s.match != nil && left <= 0 {
 			continue
 		}
 		n := size / active
@@ -153,6 +154,7 @@ func (s *scanner) page(spans []span, size int, newestFirst bool) (rows []record,
 		if err != nil {
 			return nil, err
 		}
+		left -= scanBytes/active - s.budget
 		for _, rec := range found {
 			rows = append(rows, newRecord(s.topic.Name, spans[i].partition, rec))
 		}

@@ -2,9 +2,13 @@ package console
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -13,6 +17,24 @@ func TestSignInStaysInTheConsole(t *testing.T) {
 	for _, next := range []string{"", "//other.example/ui/", "https://other.example", `/ui/../\other`, "/ui/%2e%2e/v1"} {
 		if got := localURL(next); got != "/ui/" {
 			t.Errorf("localURL(%q) = %q", next, got)
+		}
+	}
+}
+
+func TestLongHeadersAreShortened(t *testing.T) {
+	head := strings.Repeat("x", 1023)
+	var rec apiclient.Record
+	err := json.Unmarshal(fmt.Appendf(nil, `{"value":1,"headers":[[%[1]q,"v"],
+		["skein-dlq-partition","0"],["skein-dlq-offset","0"],
+		["skein-dlq-reason",%[1]q],["skein-dlq-topic",%[1]q],
+		["skein-dlq-deliveries",%[1]q]]}`, head+"é is split by the limit"), &rec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRecord("t", 0, &rec)
+	for i, got := range []string{r.Headers[0].Name, r.Letter.Reason, r.Letter.Origin.Topic, r.Letter.Deliveries} {
+		if got != head+"…" {
+			t.Errorf("field %d ends in %q, want an ellipsis after 1 KiB", i, strings.TrimPrefix(got, head))
 		}
 	}
 }
