@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skeinmq/skein/internal/data"
@@ -360,6 +361,8 @@ func (m *clusterBroker) Info(id topology.LogID) data.LogInfo {
 func (m *clusterBroker) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
 	return m.r.logs.OffsetForTime(id, t)
 }
+
+func (m *clusterBroker) InternalTopics() []uuid.UUID { return m.r.logs.InternalTopics() }
 
 func (m *clusterBroker) SetStart(id topology.LogID, start topology.Offset) error {
 	return m.r.logs.SetStart(id, start)

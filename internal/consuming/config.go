@@ -190,7 +190,7 @@ type Gossiper interface {
 // Logs is the record store.
 type Logs interface {
 	fetch.Logs
-	SetStart(log topology.LogID, start topology.Offset) error
+	offsets.Logs
 	// OnAdvance registers a high watermark callback. It must be called before the store runs.
 	OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset))
 }

@@ -22,8 +22,9 @@ import (
 
 // fakeTopics is a catalogue.
 type fakeTopics struct {
-	mu   sync.Mutex
-	byID map[uuid.UUID]topology.Topic
+	mu     sync.Mutex
+	byID   map[uuid.UUID]topology.Topic
+	owners map[uuid.UUID]uuid.UUID
 }
 
 func (f *fakeTopics) create(name string, partitions int) topology.Topic {
@@ -31,7 +32,10 @@ func (f *fakeTopics) create(name string, partitions int) topology.Topic {
 	defer f.mu.Unlock()
 	t := topology.Topic{Name: name, ID: uuid.New(), Partitions: partitions, State: topology.TopicActive}
 	if f.byID == nil {
-		f.byID = map[uuid.UUID]topology.Topic{}
+		f.byID, f.owners = map[uuid.UUID]topology.Topic{}, map[uuid.UUID]uuid.UUID{}
+	}
+	for _, id := range topology.WithCompanions(t.ID) {
+		f.owners[id] = t.ID
 	}
 	f.byID[t.ID] = t
 	return t
@@ -61,6 +65,13 @@ func (f *fakeTopics) ByID(id uuid.UUID) (topology.Topic, bool) {
 	if id == topology.TopicsTopic.ID {
 		return topology.TopicsTopic, true
 	}
+	return t, ok
+}
+
+func (f *fakeTopics) Owner(id uuid.UUID) (topology.Topic, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t, ok := f.byID[f.owners[id]]
 	return t, ok
 }
 
@@ -169,6 +180,17 @@ func (f *fakeLogs) Append(ctx context.Context, id topology.LogID, _ token.Token,
 		}
 	}
 	return base, nil
+}
+
+func (f *fakeLogs) InternalTopics() (list []uuid.UUID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id := range f.logs {
+		if id.Topic.Version() == 5 {
+			list = append(list, id.Topic)
+		}
+	}
+	return list
 }
 
 func (f *fakeLogs) Info(id topology.LogID) data.LogInfo {

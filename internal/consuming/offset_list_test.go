@@ -4,7 +4,11 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // listed returns the offsets of a group on the partitions that w leads.
@@ -37,5 +41,38 @@ func TestListedOffsetHoldsDuringAFlush(t *testing.T) {
 		check("during")
 		close(w.logs.hold)
 		check("after")
+	})
+}
+
+// inspectedLogs reports each call of Info.
+type inspectedLogs struct {
+	Logs
+	inspect func(topic uuid.UUID)
+}
+
+func (l inspectedLogs) Info(log topology.LogID) data.LogInfo {
+	l.inspect(log.Topic)
+	return l.Logs.Info(log)
+}
+
+func TestListSkipsTopicsWithoutOffsets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var idle topology.Topic
+		w := newTestBroker(t, func(c *Config) {
+			idle = c.Topics.(*fakeTopics).create("idle", 1)
+			c.Logs = inspectedLogs{c.Logs, func(topic uuid.UUID) {
+				if topic == topology.PositionsTopic(idle.ID) {
+					t.Error("inspected a topic that no group has consumed")
+				}
+			}}
+		})
+		w.produce(idle, 0, "0")
+		w.produce(w.topics.create("t", 1), 0, "0")
+		w.register("c", "g", earliest, "t")
+		w.want(w.poll("c"), "t@0=0")
+		w.poll("c")
+		if list := w.listed("g"); len(list) != 1 {
+			t.Errorf("listed %+v, want one offset", list)
+		}
 	})
 }

@@ -270,6 +270,19 @@ func (s *Store) Topics() []uuid.UUID {
 	return list
 }
 
+// InternalTopics lists the topic ids of the internal logs, in no order. It includes logs of which
+// only the high watermark is known, so a new leader finds those that it has yet to fetch.
+func (s *Store) InternalTopics() (list []uuid.UUID) {
+	s.logsMu.RLock()
+	defer s.logsMu.RUnlock()
+	for topic := range s.byTopic {
+		if topic.Version() == 5 { // derived from a name; the ids of user topics are random
+			list = append(list, topic)
+		}
+	}
+	return list
+}
+
 // written says whether the log ever held a record.
 func (l *log) written() bool {
 	l.mu.Lock()

@@ -112,6 +112,14 @@ func (c *Catalogue) ByID(id uuid.UUID) (topology.Topic, bool) {
 	return topology.Topic{}, false
 }
 
+// Owner returns the user topic that has the given id, or an internal log with that id.
+func (c *Catalogue) Owner(id uuid.UUID) (topology.Topic, bool) {
+	if v, ok := c.byID.Load(id); ok {
+		return v.(*entry).Topic, true
+	}
+	return topology.Topic{}, false
+}
+
 // isInternal reports whether id names the log of topics, group settings, accounts or Kafka groups.
 func isInternal(id uuid.UUID) bool {
 	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID || id == topology.GroupsTopic.ID

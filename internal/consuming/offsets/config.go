@@ -36,6 +36,8 @@ type Config struct {
 type Logs interface {
 	Info(log topology.LogID) data.LogInfo
 	SetStart(log topology.LogID, start topology.Offset) error
+	// InternalTopics includes the topic id of every offsets log that Info reports as written.
+	InternalTopics() []uuid.UUID
 }
 
 // Topics is the topic catalog. Calls are cheap and safe for concurrent use. It omits deleted
@@ -43,6 +45,7 @@ type Logs interface {
 type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
 	ByID(id uuid.UUID) (topology.Topic, bool)
+	Owner(id uuid.UUID) (topology.Topic, bool) // the user topic with this id or internal log
 	List() []topology.Topic
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -30,7 +32,7 @@ func (s *Store) List(ctx context.Context, name string, strict bool) ([]GroupOffs
 		return nil, err
 	}
 	var list []GroupOffset
-	for _, t := range s.cfg.Topics.List() {
+	for _, t := range s.topicsInUse() {
 		for _, p := range s.ledInUse(t) {
 			var err error
 			if l := s.loaded(t.Log(p)); l != nil && s.IsLed(l) {
@@ -48,6 +50,21 @@ func (s *Store) List(ctx context.Context, name string, strict bool) ([]GroupOffs
 	}
 	Sort(list)
 	return list, nil
+}
+
+// topicsInUse returns the topics that may have committed offsets, stored or pending, by id.
+func (s *Store) topicsInUse() map[uuid.UUID]topology.Topic {
+	used := map[uuid.UUID]topology.Topic{}
+	ids := s.cfg.Logs.InternalTopics()
+	for _, tp := range s.LoadedTopics() {
+		ids = append(ids, tp.Topic.ID)
+	}
+	for _, id := range ids {
+		if t, ok := s.cfg.Topics.Owner(id); ok {
+			used[t.ID] = t
+		}
+	}
+	return used
 }
 
 // ledInUse returns the partitions of t that this broker leads and that may have committed offsets.

@@ -173,7 +173,7 @@ func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 // loadLed loads the committed offsets of all partitions that this broker leads. It continues past a
 // partition that fails to load, and returns that error only if all is set.
 func (s *Store) loadLed(ctx context.Context, all bool) (failed error) {
-	for _, t := range s.cfg.Topics.List() {
+	for _, t := range s.topicsInUse() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -241,7 +241,7 @@ func (s *Store) refreshCache(ctx context.Context, strict bool) error {
 	if err != nil {
 		return fmt.Errorf("list committed offsets: %w", err)
 	}
-	for _, t := range s.cfg.Topics.List() {
+	for _, t := range s.topicsInUse() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
