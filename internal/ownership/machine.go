@@ -326,7 +326,9 @@ func (m *Machine) tick() {
 	if m.target.outdated {
 		m.target = target{}
 	}
+	watched := m.relevant()
 	if !m.now.Before(m.nextDigest) {
+		watched = m.open
 		m.nextDigest = m.now.Add(m.cfg.DigestInterval)
 		m.gossip()
 		m.forgetEnds()
@@ -336,7 +338,7 @@ func (m *Machine) tick() {
 		}
 	}
 	m.payAll()
-	m.watchWaits()
+	m.watchWaits(watched)
 }
 
 // emit appends an effect. Persists that follow each other become one, as one sync is enough for both.

@@ -14,11 +14,11 @@ type waiting struct {
 	what  string // as it was logged last; empty: not logged yet
 }
 
-// watchWaits logs what cannot go on, once it has not for a failure timeout, and that it goes on again: an operator sees from
-// the log which ranges took no writes, when, and for whom they waited (O14).
-func (m *Machine) watchWaits() {
+// watchWaits logs which of the generations have lacked a quorum for a failure timeout, the brokers
+// that they wait for, and their recovery (O14).
+func (m *Machine) watchWaits(open []topology.GenerationID) {
 	m.noteWaits(topology.Genesis, m.founding(), "cluster has not formed yet; rejecting writes", "cluster formed")
-	for _, id := range m.open {
+	for _, id := range open {
 		g := m.gens[id]
 		m.noteWaits(id, m.waits(&g), "quorum lost; range is rejecting writes", "quorum restored")
 	}
