@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -294,7 +295,7 @@ func (c *checker) oneLease() {
 	s := c.s
 	type holder struct {
 		b   *broker
-		gen topology.Generation
+		gen topology.GenerationID
 	}
 	var all []holder
 	for _, b := range s.brokers {
@@ -305,13 +306,14 @@ func (c *checker) oneLease() {
 			if !l.Lease {
 				continue
 			}
-			g := c.gens[l.Gen]
-			for _, o := range all {
-				if overlap(o.gen.Range, g.Range) {
-					s.fail("b%d has a lease of %s, and b%d one of %s", o.b.ordinal, s.genName(o.gen.ID()), b.ordinal, s.genName(l.Gen))
-				}
-			}
-			all = append(all, holder{b, g})
+			all = append(all, holder{b, l.Gen})
+		}
+	}
+	// If any ranges overlap, one of them contains the next start on the ring.
+	slices.SortFunc(all, func(a, b holder) int { return cmp.Compare(a.gen.Start, b.gen.Start) })
+	for i, h := range all {
+		if next := all[(i+1)%len(all)]; len(all) > 1 && c.gens[h.gen].Contains(next.gen.Start) {
+			s.fail("b%d has a lease of %s, and b%d one of %s", h.b.ordinal, s.genName(h.gen), next.b.ordinal, s.genName(next.gen))
 		}
 	}
 }
