@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,7 +18,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// idleAfter is how long the benchmarks wait for written logs to become idle and be checkpointed.
+// idleAfter is how long the benchmarks wait for written logs to become idle (P10).
 const idleAfter = 7 * time.Second
 
 // clusterWithTopics starts three brokers with the chart's memory limit and writes to every log.
@@ -36,34 +37,51 @@ func ballots(brokers []*harness.Broker) (n int) {
 	return n
 }
 
-// BenchmarkFailover kills a leader whose logs were all written once in its generation. It reports
-// the CPU time of both surviving processes from the kill until shortly after writes resume,
-// including their background work. Deferred work shows as the difference between the two periods
-// that follow.
+// BenchmarkFailover kills a leader whose logs were all written once. It reports the CPU time of both
+// surviving processes from the kill until shortly after writes resume, including their background
+// work. Further iterations restart the leader and kill it again, and the median is reported. Deferred
+// work shows as the difference between the two periods that follow the first failover.
 func BenchmarkFailover(b *testing.B) {
 	const aftermath = 200 * time.Millisecond
 	for _, topics := range []int{64, 64 * 64, 10_000} {
 		b.Run(fmt.Sprintf("topics=%d", topics), func(b *testing.B) {
 			c := clusterWithTopics(b, topics)
-			survivors := c.Live()[1:]
-			before := ballots(survivors)
-			var outage time.Duration
-			used := cpuDuring(b, survivors, func() {
-				began := time.Now()
-				c.Kill(0)
-				concurrently(b, partitions, func(p int) error { return produce(survivors[0], topicName(0), p, []byte("{}")) })
-				outage = time.Since(began)
-				time.Sleep(aftermath)
-			})
-			b.ReportMetric(1000*used.Seconds(), "CPU-ms")
-			for _, unit := range []string{"next-10s-CPU-ms", "idle-10s-CPU-ms"} {
-				b.ReportMetric(1000*cpuDuring(b, survivors, func() { time.Sleep(10 * time.Second) }).Seconds(), unit)
+			for range 2 { // the first may have begun before the last write
+				awaitCheckpoint(b, c.Live())
 			}
-			b.ReportMetric(1000*outage.Seconds(), "outage-ms")
-			b.ReportMetric(float64(ballots(survivors)-before), "ballots")
+			survivors := c.Live()[1:]
+			var used, outages []time.Duration
+			mostBallots := 0
+			for b.Loop() {
+				c.StartAll(b)
+				c.WaitWhole(b, time.Minute)
+				time.Sleep(2 * time.Second) // digests converge
+				before := ballots(survivors)
+				used = append(used, cpuDuring(b, survivors, func() {
+					began := time.Now()
+					c.Kill(0)
+					concurrently(b, partitions, func(p int) error { return produce(survivors[0], topicName(0), p, []byte("{}")) })
+					outages = append(outages, time.Since(began))
+					time.Sleep(aftermath)
+				}))
+				if len(used) == 1 {
+					for _, unit := range []string{"next-10s-CPU-ms", "idle-10s-CPU-ms"} {
+						b.ReportMetric(1000*cpuDuring(b, survivors, func() { time.Sleep(10 * time.Second) }).Seconds(), unit)
+					}
+				}
+				mostBallots = max(mostBallots, ballots(survivors)-before)
+			}
+			b.Log("CPU time of each failover:", used)
+			b.ReportMetric(medianMillis(used), "CPU-ms")
+			b.ReportMetric(medianMillis(outages), "outage-ms")
+			b.ReportMetric(float64(mostBallots), "ballots")
 			reportMemory(b, survivors)
 		})
 	}
+}
+
+func medianMillis(list []time.Duration) float64 {
+	return 1000 * slices.Sorted(slices.Values(list))[len(list)/2].Seconds()
 }
 
 // BenchmarkPausedLeader stops a broker for 1.5 s while 1,500 clients write to 4,000 topics. The

@@ -59,27 +59,30 @@ func BenchmarkWaitingGroups(b *testing.B) {
 }
 
 // BenchmarkIdleGroups measures the CPU time per record, background work included, at 200 records a
-// second on a topic whose groups never poll.
+// second on a topic whose groups never poll. Both clusters run at the same time.
 func BenchmarkIdleGroups(b *testing.B) {
 	const interval = 5 * time.Millisecond
-	for _, groups := range []int{100, 2000} {
-		b.Run(fmt.Sprintf("groups=%d", groups), func(b *testing.B) {
-			brokers := startWithGroups(b, groups)
-			time.Sleep(window)                         // the lag monitor discovers the groups
-			records := b.N * int(time.Minute/interval) // includes one lag snapshot
-			used := cpuDuring(b, brokers, func() {
-				tick := time.Tick(interval)
-				for i := range records {
-					<-tick
-					if err := produce(brokers[0], topicName(0), i%partitions, record); err != nil {
-						b.Fatal(err)
-					}
+	groups := []int{100, 2000}
+	clusters := [][]*harness.Broker{startWithGroups(b, groups[0]), startWithGroups(b, groups[1])}
+	time.Sleep(window)                         // the lag monitor discovers the groups
+	records := b.N * int(time.Minute/interval) // includes one lag snapshot
+	load := func() {
+		tick := time.Tick(interval / 2)
+		for i := range records {
+			for _, brokers := range clusters {
+				<-tick
+				if err := produce(brokers[0], topicName(0), i%partitions, record); err != nil {
+					b.Fatal(err)
 				}
-			})
-			b.ReportMetric(float64(used.Microseconds())/float64(records), "CPU-µs/record")
-			reportMemory(b, brokers)
-		})
+			}
+		}
 	}
+	var used [2]time.Duration
+	used[0] = cpuDuring(b, clusters[0], func() { used[1] = cpuDuring(b, clusters[1], load) })
+	for i, n := range groups {
+		b.ReportMetric(float64(used[i].Microseconds())/float64(records), fmt.Sprintf("CPU-µs/record-%d-groups", n))
+	}
+	reportMemory(b, clusters[1])
 }
 
 // BenchmarkActiveTopics measures the CPU time per record when each request goes to a random

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/test/harness"
 	"golang.org/x/sync/errgroup"
 )
@@ -70,11 +71,15 @@ func concurrently(b testing.TB, n int, do func(i int) error) {
 
 func topicName(i int) string { return "topic-" + strconv.Itoa(i) }
 
-// produce writes one record to a partition. It retries for a minute while the cluster is unavailable.
+// produce writes one record to a partition.
 func produce(broker *harness.Broker, topic string, partition int, value []byte) error {
-	path := fmt.Sprintf("/v1/topic/%s/messages?partition=%d", topic, partition)
+	return post(broker, fmt.Sprintf("/v1/topic/%s/messages?partition=%d", topic, partition), value)
+}
+
+// post sends a produce request. It retries for a minute while the cluster is unavailable.
+func post(broker *harness.Broker, path string, body []byte, header ...string) error {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		r, err := broker.Do(http.MethodPost, harness.ProducePort, path, value)
+		r, err := broker.Do(http.MethodPost, harness.ProducePort, path, body, header...)
 		if err == nil {
 			if r.Status == http.StatusOK {
 				return nil
@@ -90,8 +95,22 @@ func produce(broker *harness.Broker, topic string, partition int, value []byte) 
 // writeTopics creates topics by writing one record to each of their partitions.
 func writeTopics(b testing.TB, c *harness.Cluster, topics int) {
 	b.Helper()
+	var body []byte
+	topic := topology.Topic{Partitions: partitions}
+	for i, next := 0, topology.Partition(0); next < partitions; i++ {
+		if key := strconv.Itoa(i); topic.PartitionOfKey([]byte(key)) == next {
+			body = fmt.Appendf(body, "{\"key\":%q,\"value\":{}}\n", key)
+			next++
+		}
+	}
 	brokers := c.Live()
-	concurrently(b, topics*partitions, func(i int) error {
-		return produce(brokers[i%len(brokers)], topicName(i%topics), i/topics, []byte("{}"))
+	concurrently(b, topics, func(i int) error {
+		return post(brokers[i%len(brokers)], "/v1/topic/"+topicName(i)+"/messages", body, "Content-Type", "application/vnd.skein.records+json")
 	})
+	c.WaitAlike(b, topicName(topics-1))
+	for p, records := range brokers[0].ReadAll(b, topicName(topics-1), partitions) {
+		if len(records) == 0 {
+			b.Fatalf("no key maps to partition %d", p)
+		}
+	}
 }
