@@ -346,6 +346,10 @@ paths:
               schema:
                 description: Record batches in the storage format. See docs/internals/formats.md.
                 type: string
+            application/vnd.skein.recordbatch; framing=deliveries:
+              schema:
+                description: Several deliveries, for a local long poll that accepts exactly this type. See docs/internals/formats.md.
+                type: string
             application/vnd.polar.consumermessage:
               schema:
                 description: The PolarStreams binary encoding. See docs/wire.md.

@@ -27,6 +27,7 @@ type source struct {
 	answers chan arrived
 	// assignment is the last verified assignment hash. Only run uses it.
 	assignment string
+	follow     followPolicy // only run uses it
 
 	// Under Consumer.mu.
 	givers map[string]*giver // by broker
@@ -104,8 +105,14 @@ type request struct {
 // toldFailures is how many failures of polls in a row pass before one is told as a warning.
 const toldFailures = 8
 
+// failoverRetry caps the backoff while a broker may be about to take over partitions.
+const failoverRetry = 100 * time.Millisecond
+
+// errNoRoute means that no request was sent, because the broker's address has not passed a probe.
+var errNoRoute = errors.New("not directly reachable")
+
 func newSource(k *Consumer, to target) *source {
-	return &source{k: k, to: to, wake: make(chan struct{}, 1), done: make(chan struct{}), answers: make(chan arrived, 2), givers: map[string]*giver{}}
+	return &source{k: k, to: to, wake: make(chan struct{}, 1), done: make(chan struct{}), answers: make(chan arrived, maxDeliveries), givers: map[string]*giver{}}
 }
 
 func (s *source) signal() {
@@ -158,7 +165,11 @@ func (s *source) run(ctx context.Context) {
 			level = slog.LevelWarn
 		}
 		s.k.log.Log(ctx, level, "poll failed; will retry", "broker", int(s.to), "failures", b.failures+1, "error", err)
-		_ = b.wait(ctx, err)
+		delay := b.next(err)
+		if errors.Is(err, errNoRoute) || err == errAgain("not-leader") {
+			delay = min(delay, failoverRetry)
+		}
+		_ = pause(ctx, delay)
 	}
 }
 
@@ -246,7 +257,7 @@ func (s *source) target(ctx context.Context) (target, error) {
 	if t := s.k.c.route(ctx, int32(s.to)); t != anySeed {
 		return t, nil
 	}
-	return anySeed, &lostError{what: "poll", err: fmt.Errorf("broker %d is not directly reachable", s.to)}
+	return anySeed, &lostError{what: "poll", err: fmt.Errorf("broker %d is %w", s.to, errNoRoute)}
 }
 
 // errAgain means that an answer brought nothing because of something that passes by itself.
@@ -276,10 +287,26 @@ func (s *source) poll(ctx context.Context, r *request) error {
 	if s.to != anySeed {
 		q.Set("local", "true")
 	}
+	c := &call{method: http.MethodPost, path: "/v1/consumer/poll", query: q, header: http.Header{"Accept": {itemsMedia}}, wait: r.wait}
+	var rejected error // by receive; unlike a read error, it says nothing about the connection
+	if s.to != anySeed && s.follow.enabled() {
+		c.header.Set("Accept", deliveriesMedia)
+		c.read = func(resp *http.Response) ([]byte, error) {
+			if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != deliveriesMedia {
+				return readBounded(resp, k.c.cfg.MaxAnswerBytes)
+			}
+			delay, err := readDeliveries(resp.Body, k.c.cfg.MaxAnswerBytes, func(a *answer) error {
+				rejected = s.receive(ctx, to, r, a)
+				return rejected
+			})
+			if s.follow.followed(delay); rejected != nil {
+				return nil, nil
+			}
+			return nil, err
+		}
+	}
 	asked := time.Now()
-	a, err := k.c.send(ctx, to, &call{
-		method: http.MethodPost, path: "/v1/consumer/poll", query: q, header: http.Header{"Accept": {itemsMedia}}, wait: r.wait,
-	})
+	a, err := k.c.send(ctx, to, c)
 	if isStatus(err, http.StatusConflict) {
 		s.forget()
 		if err := k.register(ctx, to); err != nil {
@@ -291,27 +318,11 @@ func (s *source) poll(ctx context.Context, r *request) error {
 		k.c.refresh()
 		return err
 	}
-	k.heard.Store(int64(time.Since(k.begun)))
-	if r.ack != nil {
-		s.acked(r.ack, a.header.Get("Skein-Ack"))
+	if c.read != nil && a.header.Get("Content-Type") == deliveriesMedia {
+		return rejected
 	}
-	if err := s.noteAssignment(ctx, a.header.Get("Skein-Assignment"), to); err != nil {
+	if err := s.receive(ctx, to, r, a); err != nil || a.status == http.StatusOK {
 		return err
-	}
-	for _, d := range a.header.Values("Skein-Damaged") {
-		k.log.Warn("skipping lost records", "range", d)
-	}
-	if a.status == http.StatusOK {
-		items, h, err := s.hold(a)
-		if err != nil {
-			return err
-		}
-		select {
-		case s.answers <- arrived{items, h, r.tick}: // it has room, unless dead ones wait
-		case <-ctx.Done():
-			k.doneReading()
-		}
-		return nil
 	}
 	switch reason := a.header.Get("Skein-Reason"); {
 	case reason == "not-leader", reason == "shutting-down":
@@ -323,6 +334,38 @@ func (s *source) poll(ctx context.Context, r *request) error {
 		return errAgain(cmp.Or(reason, "the long poll returned early"))
 	}
 	return nil
+}
+
+// receive handles a poll response, or one delivery of a following poll. After an error, no later
+// delivery of that poll may be used.
+func (s *source) receive(ctx context.Context, to target, r *request, a *answer) error {
+	k, now := s.k, time.Now()
+	k.heard.Store(int64(now.Sub(k.begun)))
+	if r.ack != nil {
+		s.acked(r.ack, a.header.Get("Skein-Ack"))
+		r.ack = nil
+	}
+	if err := s.noteAssignment(ctx, a.header.Get("Skein-Assignment"), to); err != nil {
+		return err
+	}
+	for _, d := range a.header.Values("Skein-Damaged") {
+		k.log.Warn("skipping lost records", "range", d)
+	}
+	if a.status != http.StatusOK {
+		return nil
+	}
+	items, h, err := s.hold(a)
+	if err != nil {
+		return err
+	}
+	s.follow.delivered(now, len(a.body))
+	select {
+	case s.answers <- arrived{items, h, r.tick}: // blocks only behind discarded responses
+		return nil
+	case <-ctx.Done():
+		k.doneReading()
+		return ctx.Err()
+	}
 }
 
 func isStatus(err error, status int) bool {

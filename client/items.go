@@ -10,6 +10,9 @@ import (
 // itemsMedia is the form of polls: items with chunks as they are stored (docs/internals/formats.md, "Items of a poll").
 const itemsMedia = "application/vnd.skein.recordbatch"
 
+// itemsType is the content type as brokers spell it.
+const itemsType = itemsMedia + "; framing=items"
+
 // item is a run of records of one partition in an answer to a poll.
 type item struct {
 	topic      []byte
@@ -95,6 +98,9 @@ func (it *item) pick(records []Record) []Record {
 
 // isItems tells whether an answer is in the form of items.
 func isItems(contentType string) bool {
+	if contentType == itemsType {
+		return true
+	}
 	media, params, err := mime.ParseMediaType(contentType)
 	return err == nil && media == itemsMedia && params["framing"] == "items"
 }

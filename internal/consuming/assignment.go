@@ -193,12 +193,22 @@ func (as *assigner) reassignUnacked(ses *session) {
 	}
 }
 
+// assignmentHash caches the result of assigner.hash.
+type assignmentHash struct {
+	changes uint64 // rebalance.changes before it was computed
+	value   uint64 // 0 if nothing is cached
+}
+
 // hash returns a hash of the partitions assigned to the member of ses. It is equal on all brokers
 // that know the same members and topics.
 func (as *assigner) hash(ses *session) uint64 {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	changes := g.rebalance.changes
+	if h := ses.assignment; h.value != 0 && h.changes == changes {
+		return h.value
+	}
 	subs := slices.Clone(ses.subs)
 	slices.SortFunc(subs, func(a, b *subscription) int { return strings.Compare(a.name, b.name) })
 	sum := fnv.New64a()
@@ -221,7 +231,8 @@ func (as *assigner) hash(ses *session) uint64 {
 			_, _ = sum.Write(word[:])
 		}
 	}
-	return sum.Sum64()
+	ses.assignment = assignmentHash{changes, sum.Sum64()}
+	return ses.assignment.value
 }
 
 // ownedTokens returns the distinct start tokens of the partitions assigned to the member of ses.

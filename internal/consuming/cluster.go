@@ -56,6 +56,10 @@ func (cv *clusterView) leadsAll(t topology.Topic) bool {
 	return true
 }
 
+// ErrLeaseRenewing is the error of Lease.Serve when the lease has lapsed although the leader heard
+// from a quorum recently (P8). The version that Serve returns with it is valid.
+var ErrLeaseRenewing = fmt.Errorf("%w: the leader is renewing its lease", topology.ErrUnavailable)
+
 // lease returns the generation version of the range that contains start, or an error unless this
 // broker may serve groups on it now (P8).
 func (cv *clusterView) lease(start token.Token) (topology.Version, error) {

@@ -53,16 +53,17 @@ type clusterBroker struct {
 	self topology.Ordinal
 
 	// under testCluster.mu
-	unleased bool // it has lost its lease
-	partial  bool // it has not all of the internal logs
-	missing  map[topology.LogID]data.OffsetRange
-	ends     map[topology.LogID]topology.Offset  // where its store has a log end that is longer
-	broken   map[topology.LogID]data.OffsetRange // what its disk has damaged
-	silent   bool                                // its remote reads fail
-	lost     bool                                // they say that nobody has what is asked for
-	ignorant bool                                // it has not heard of any topic
-	bare     bool                                // it is no replica of anything
-	copied   map[topology.LogID]topology.Offset  // unless empty: it is none any more, and has what lies below
+	unleased  bool      // it has lost its lease
+	renewedAt time.Time // until then its lease awaits renewal
+	partial   bool      // it has not all of the internal logs
+	missing   map[topology.LogID]data.OffsetRange
+	ends      map[topology.LogID]topology.Offset  // where its store has a log end that is longer
+	broken    map[topology.LogID]data.OffsetRange // what its disk has damaged
+	silent    bool                                // its remote reads fail
+	lost      bool                                // they say that nobody has what is asked for
+	ignorant  bool                                // it has not heard of any topic
+	bare      bool                                // it is no replica of anything
+	copied    map[topology.LogID]topology.Offset  // unless empty: it is none any more, and has what lies below
 }
 
 // knownTopics is the catalogue as one broker knows it.
@@ -187,6 +188,9 @@ func (m *clusterBroker) Serve(start token.Token) (topology.Version, error) {
 	m.r.mu.Lock()
 	defer m.r.mu.Unlock()
 	v, err := m.leadLocked(start)
+	if err == nil && time.Now().Before(m.renewedAt) {
+		return v, ErrLeaseRenewing
+	}
 	if err == nil && m.unleased {
 		return 0, topology.ErrUnavailable
 	}

@@ -232,6 +232,9 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 		return core.ErrRevoked
 	}
 	v, err := cm.cluster.lease(d.start)
+	if errors.Is(err, ErrLeaseRenewing) {
+		err = nil // the offset log fences the commit, and a rejection would cause duplicates
+	}
 	switch {
 	case errors.Is(err, topology.ErrNotLeader), err == nil && v != d.cursor.version:
 		return fmt.Errorf("%w (the leader of %s/%d changed; its records will be redelivered)", core.ErrRevoked, sub.name, d.partition)

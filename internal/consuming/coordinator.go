@@ -69,7 +69,7 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 		err = co.dispatcher.respond(respond, ses, &p, err)
 	case !co.shouldProxy(ctx, ses):
 		p, err = co.dispatcher.poll(ctx, ses, q)
-		err = co.dispatcher.respond(respond, ses, &p, err)
+		err = co.dispatcher.respondAndFollow(ctx, respond, ses, q, &p, err)
 	case q.Local || co.proxy.pollsAllDirectly(ses, q):
 		defer co.proxy.trackDirectPoll(ses)()
 		err = co.proxy.pollLocal(ctx, ses, q, respond)

@@ -26,6 +26,7 @@
 //  3. A collector claims each ready partition under group.mu, reads it without the lock, and
 //     records the delivery if the claim still holds.
 //  4. dispatcher.respond checks the lease again and passes the response to the transport.
+//  5. A following poll repeats steps 3 and 4 for a short time (poll_follow.go).
 //
 // # Guarantees
 //

@@ -32,6 +32,7 @@ type pollQuery struct {
 	core.PollRequest
 	leadersChanged  func() bool // reports that the set of leaders changed, which ends the wait; may be nil
 	waitUnavailable bool        // keep waiting while local partitions are unavailable
+	continues       uint64      // number of the poll that this one continues (respondAndFollow), or 0
 }
 
 // pollResult is the result of a local poll.
@@ -45,7 +46,9 @@ type pollResult struct {
 	waited         time.Duration
 	retryNow       bool // the client may poll again without a delay
 	leadersChanged bool // the wait ended early because the leaders changed
+	renewing       bool // a partition awaits the renewal of its lease
 	number         uint64
+	records        int
 
 	reassigned bool // the wait ended early because the assignment changed
 }
@@ -55,7 +58,7 @@ type pollResult struct {
 //
 // Errors: core.ErrNotRegistered if the session ends meanwhile, those of ctx, and read errors.
 func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pollResult, error) {
-	number, err := dp.enterGate(ctx, ses)
+	number, err := dp.enterGate(ctx, ses, q.continues)
 	if errors.Is(err, errSuperseded) {
 		return pollResult{outcome: core.PollSuperseded}, nil
 	}
@@ -63,19 +66,24 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 		return pollResult{}, err
 	}
 	defer func() { <-ses.gate }()
-	p := pollResult{number: number}
-	if p.ack, err = dp.applyAck(ctx, ses, q.Ack); err != nil {
+	p := pollResult{number: number, outcome: core.PollEmpty}
+	w := waiter{dp: dp, ses: ses, number: number, until: dp.cfg.Now().Add(q.Wait)}
+	w.begin(q.Wait > 0)
+	defer w.end()
+	ready := true
+	if q.continues != 0 {
+		ready = ses.keepOpen()
+	} else if p.ack, err = dp.applyAck(ctx, ses, q.Ack); err != nil {
 		return pollResult{}, err
 	}
-	w := waiter{dp: dp, ses: ses, number: number, until: dp.cfg.Now().Add(q.Wait)}
-	defer w.end()
 	var assigned uint64
 	if q.Local && q.Wait > 0 {
 		assigned = dp.assigner.hash(ses)
 	}
-	for {
-		w.begin(q.Wait > 0)
-		p.outcome, err = dp.gather(ctx, ses, number, q, &p)
+	for recheck := firstRecheck; ; ready = true {
+		if ready {
+			p.outcome, err = dp.gather(ctx, ses, number, q, &p)
+		}
 		limit := q.Wait
 		switch {
 		case err != nil || q.Wait == 0:
@@ -83,9 +91,9 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 			limit = 0 // a stream reports skipped records at once
 		case p.outcome == core.PollEmpty || p.outcome == core.PollUnassigned:
 			p.leadersChanged = q.leadersChanged != nil && q.leadersChanged()
-		case p.outcome == core.PollNotLeader && q.waitUnavailable:
-			p.leadersChanged = q.leadersChanged()
-			limit = pollRetryDelay
+		case p.outcome == core.PollNotLeader && (q.waitUnavailable || q.Local || p.renewing):
+			p.leadersChanged = q.leadersChanged != nil && q.leadersChanged()
+			limit, recheck = recheck, min(2*recheck, pollRetryDelay)
 		default:
 			limit = 0
 		}
@@ -110,17 +118,22 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	return p, err
 }
 
+// firstRecheck is a long poll's first pause before it retries an unavailable partition. A leader
+// change wakes the poll, but a lease renewal does not.
+const firstRecheck = 10 * time.Millisecond
+
 var errSuperseded = errors.New("superseded by a newer poll")
 
 // enterGate interrupts an older poll of ses, acquires ses.gate and returns this poll's number. It
 // returns errSuperseded if a newer poll has arrived, whose deliveries this one must not release.
-func (dp *dispatcher) enterGate(ctx context.Context, ses *session) (number uint64, err error) {
+// A continuation is as old as the poll that it continues.
+func (dp *dispatcher) enterGate(ctx context.Context, ses *session, continues uint64) (number uint64, err error) {
 	if ctx.Err() != nil { // the client may have polled elsewhere since
 		return 0, ctx.Err()
 	}
 	g := ses.group
 	g.mu.Lock()
-	if !ses.acceptSequence(ctx) {
+	if !ses.acceptSequence(ctx) || continues != 0 && continues != ses.polls {
 		g.mu.Unlock()
 		return 0, errSuperseded
 	}
@@ -148,7 +161,7 @@ func (dp *dispatcher) ackOnly(ctx context.Context, ses *session, q core.Ack) (co
 	if q.Kind == core.AckID {
 		return dp.applyAck(ctx, ses, q)
 	}
-	_, err := dp.enterGate(ctx, ses)
+	_, err := dp.enterGate(ctx, ses, 0)
 	switch {
 	case errors.Is(err, errSuperseded):
 		return core.AckUnknown, nil
@@ -234,6 +247,7 @@ func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint6
 		}
 	}()
 	c.collect(ctx)
+	p.records, p.renewing = q.MaxRecords-c.records, errors.Is(c.notLed, ErrLeaseRenewing)
 	p.damaged = slices.Compact(append(p.damaged, c.damaged...))
 	var err error
 	p.response, p.outcome, err = c.finish(ctx)
@@ -313,7 +327,7 @@ type waiter struct {
 
 // begin registers the poll as a waiter. It must precede the read so that no wakeup is lost.
 func (w *waiter) begin(waits bool) {
-	if !waits || w.waiting {
+	if !waits {
 		return
 	}
 	w.waiting = true
@@ -321,6 +335,9 @@ func (w *waiter) begin(waits bool) {
 	g.waiting.Add(1)
 	g.mu.Lock()
 	w.ses.sleeping = true
+	if w.ses.polls != w.number { // the newer poll found no sleeper to wake
+		w.ses.signal()
+	}
 	g.mu.Unlock()
 }
 
@@ -343,7 +360,11 @@ func (w *waiter) sleep(ctx context.Context, now core.PollOutcome, limit time.Dur
 	if rest <= 0 {
 		return false, now, nil
 	}
-	t := time.NewTimer(min(rest, limit))
+	if w.ses.timer == nil {
+		w.ses.timer = time.NewTimer(rest)
+	}
+	t := w.ses.timer
+	t.Reset(min(rest, limit))
 	defer t.Stop()
 	defer func() { w.waited += w.dp.cfg.Now().Sub(started) }()
 	select {

@@ -79,7 +79,7 @@ func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, 
 	if acked != "" {
 		p.ack = acked
 	}
-	return px.dispatcher.respond(respond, ses, &p, err)
+	return px.dispatcher.respondAndFollow(ctx, respond, ses, q, &p, err)
 }
 
 // leadersFor returns the live peers that lead partitions assigned to ses. missing reports a

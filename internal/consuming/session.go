@@ -34,6 +34,7 @@ type session struct {
 	epoch         int64     // Unix ms, strictly increasing; advanced by a registration or a superseding poll
 	closed        bool      // the consumer left, expired or lost its connection
 	cancelOnClose func()    // cancels the close callback of conn
+	assignment    assignmentHash
 	isolation     isolation
 	unacked
 	pollState
@@ -44,6 +45,7 @@ type session struct {
 type pollState struct {
 	gate        chan struct{}              // held while a poll reads or waits
 	wake        chan struct{}              // signaled when records may be available
+	timer       *time.Timer                // reused by the holder of gate; may be nil
 	polls       uint64                     // number of the newest poll
 	sequences   map[topology.Ordinal]int64 // newest PollRequest.Sequence of each peer
 	streamStart int64                      // start of the newest stream in Unix ns, or 0

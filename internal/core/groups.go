@@ -13,8 +13,8 @@ type Groups interface {
 	// Join registers a consumer and returns once the group's initial offsets are decided. known
 	// reports that an identical registration already existed.
 	Join(ctx context.Context, c Caller, r JoinRequest) (known bool, err error)
-	// Poll applies r.Ack and delivers the next records. It either calls respond once or returns an
-	// error. If respond fails, the records are redelivered.
+	// Poll applies r.Ack and delivers the next records. It either returns an error or calls
+	// respond, again only after a result with More set. If respond fails, its records are redelivered.
 	Poll(ctx context.Context, c Caller, r PollRequest, respond Responder[PollResult]) error
 	// Heartbeat resets the consumer's idle timer and returns a hash of its assignment.
 	Heartbeat(ctx context.Context, c Caller, consumer Consumer) (assignment uint64, err error)
@@ -53,6 +53,7 @@ type PollRequest struct {
 	Ack      Ack
 	Batching Batching
 	Local    bool // read only the partitions that this broker leads
+	Follow   bool // allow several results; requires Local and an Ack other than AckLast
 
 	// The remaining fields apply to polls that one broker proxies to another.
 
@@ -73,6 +74,7 @@ type PollResult struct {
 	Assignment uint64 // changes when the consumer's partitions do
 	Explicit   bool   // the consumer is in explicit ack mode
 	RetryNow   bool   // the response is empty, but the client need not back off
+	More       bool   // another result may follow; see PollRequest.Follow
 }
 
 // DefaultGroup is the group of consumers that name none.

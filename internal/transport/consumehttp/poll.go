@@ -35,7 +35,20 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 		}
 	}
 	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
+	req.Follow = req.Local && !bare && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
+	var frames *deliveryWriter
+	defer func() {
+		if frames != nil {
+			frames.close()
+		}
+	}()
 	return unlessCanceled(r, a.cfg.Groups.Poll(r.Context(), caller, req, func(p *core.PollResult) (int, error) {
+		if p.More && frames == nil {
+			frames = a.beginDeliveries(w)
+		}
+		if frames != nil {
+			return frames.write(p)
+		}
 		if caller.Via == nil {
 			warnAboutPoll(w, r, byID, bare && !p.Explicit)
 		}
@@ -133,6 +146,9 @@ func (a *API) selectEncoding(accept string, q *core.PollRequest) {
 	}
 }
 
+// maxDamagedRanges limits the ranges that a poll reports. The broker's log has the rest.
+const maxDamagedRanges = 20
+
 func setPollHeaders(h http.Header, p *core.PollResult) {
 	h.Set("Cache-Control", "no-store")
 	if p.Ack != "" {
@@ -142,14 +158,17 @@ func setPollHeaders(h http.Header, p *core.PollResult) {
 		h.Set(pollIDHeader, p.ID)
 	}
 	h.Set(assignmentHeader, strconv.FormatUint(p.Assignment, 16))
-	const maxRanges = 20 // the broker's log has the rest
-	setDamaged(h, p.Damaged[:min(len(p.Damaged), maxRanges)])
+	setDamaged(h, p.Damaged[:min(len(p.Damaged), maxDamagedRanges)])
 }
 
 func setDamaged(h http.Header, ranges []core.LostRange) {
 	for _, d := range ranges {
-		h.Add(damagedHeader, fmt.Sprintf("%s/%d:%d-%d", d.Topic, d.Partition, d.From, d.To))
+		h.Add(damagedHeader, formatDamaged(d))
 	}
+}
+
+func formatDamaged(d core.LostRange) string {
+	return fmt.Sprintf("%s/%d:%d-%d", d.Topic, d.Partition, d.From, d.To)
 }
 
 // writeEmptyPoll responds with 204 and, depending on the outcome, a retry delay and a reason.
