@@ -103,7 +103,7 @@ var table = slices.Concat(
 		duration("failure-timeout", "1s", 50*time.Millisecond, 10*time.Minute, "How long a broker may be unresponsive before it is considered down and its first follower takes over "+
 			"its range. Must be at least twice `heartbeat-interval`. A killed process is detected immediately.",
 			func(s *Settings) *time.Duration { return &s.FailureTimeout }),
-		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds.", func(s *Settings) *time.Duration { return &s.Lease }),
+		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds. From feature level 3 this is a maximum: while replicas respond promptly, the lease lasts three times `heartbeat-interval`.", func(s *Settings) *time.Duration { return &s.Lease }),
 		duration("return-delay", "3s", 0, time.Hour, "How long a returning broker waits before it resumes leadership of its ranges.",
 			func(s *Settings) *time.Duration { return &s.ReturnDelay }),
 		automatic("0 for 1/32 of the container or process memory limit, up to 16MiB", size("replication-window", "0", 1<<20, 1<<40,

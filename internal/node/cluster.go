@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topics"
@@ -37,6 +38,9 @@ func (c cluster) Lead(start token.Token) (topology.Version, error) { return c.n.
 func (c cluster) Serve(start token.Token) (topology.Version, error) {
 	v, err := c.n.owner.Lead(start)
 	if err == nil && !c.n.replica.Lease(start) {
+		if c.n.replica.LeaseRenewable(start) {
+			return v, consuming.ErrLeaseRenewing
+		}
 		err = fmt.Errorf("%w: no recent response from a quorum, or the previous leader's lease has not expired", topology.ErrUnavailable)
 	}
 	return v, err

@@ -29,6 +29,7 @@ type CoreConfig struct {
 	Disk   uuid.UUID // O12
 	Run    uuid.UUID // O15
 	Topics TopicView
+	Level  func() topology.FeatureLevel // the active one; must not block; default Level1
 
 	Layouts map[uuid.UUID]topology.Layout // of topics, as Store has persisted them before; the Core keeps it
 
@@ -44,6 +45,9 @@ type CoreConfig struct {
 func (cfg *CoreConfig) setDefaults() {
 	if cfg.Layouts == nil {
 		cfg.Layouts = map[uuid.UUID]topology.Layout{}
+	}
+	if cfg.Level == nil {
+		cfg.Level = func() topology.FeatureLevel { return topology.Level1 }
 	}
 	if cfg.Window <= 0 {
 		cfg.Window = 16 << 20

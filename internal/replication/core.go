@@ -95,6 +95,7 @@ type gen struct {
 	storing   int               // rounds and messages with chunks in the store queue
 	opened    time.Time
 	pollsFrom time.Time
+	usesTerms bool // the leader has requested a lease term, so nothing else grants the lease (P8)
 
 	// A leader's.
 	followers []*follower
@@ -109,9 +110,9 @@ type gen struct {
 	slowness  time.Duration // time spent slow, less the time since spent healthy
 
 	// A follower's.
-	heard   time.Time // when the leader was last heard
-	silent  bool      // Silent was told
-	granted time.Time // when the lease was last granted
+	heard        time.Time // when the leader was last heard
+	silent       bool      // Silent was told
+	grantedUntil time.Time // when all its grants have expired (P8)
 }
 
 // glog is the stretch of a log in a generation.
@@ -293,7 +294,7 @@ func (c *Core) add(g topology.Generation, begins []topology.LogEnd) *gen {
 	begins = topology.EndsIn(begins, g.Range)
 	n := &gen{
 		g: g, id: g.ID(), logs: map[topology.LogID]*glog{}, idle: begins, unchecked: begins,
-		begins: begins, opened: c.now, heard: c.now, granted: c.cfg.Started, lease: &Lease{},
+		begins: begins, opened: c.now, heard: c.now, grantedUntil: grantExpiry(c.cfg.Started, c.cfg.Lease), lease: &Lease{},
 	}
 	if r, ok := g.Replica(c.cfg.Self); ok && r.Disk == c.cfg.Disk {
 		n.role = roleFollower
@@ -317,7 +318,7 @@ func (c *Core) add(g topology.Generation, begins []topology.LogEnd) *gen {
 
 // drop forgets a generation that is closed.
 func (c *Core) drop(g *gen) {
-	g.lease.set(time.Time{}, time.Time{})
+	g.lease.revoke()
 	delete(c.gens, g.id)
 	c.version++
 	c.order = slices.DeleteFunc(c.order, func(o *gen) bool { return o == g })

@@ -178,7 +178,7 @@ func (f *frame) settle(c *Core) {
 		for i := range f.items {
 			a.refuse(f.m.Chunks[i].Log, &f.items[i])
 		}
-		g.granted = c.now
+		c.grantLease(g, 0)
 		c.send(f.cn, a)
 	}
 	c.freeFrame(f)

@@ -65,3 +65,68 @@ func TestP8PromiseTellsOfLeases(t *testing.T) {
 		t.Errorf("after a restart %v are left, want %v", got, want)
 	}
 }
+
+// useTerms raises the feature level of broker 0 and returns its lease.
+func useTerms(c *cluster) *Lease {
+	leader := c.brokers[0].core
+	leader.cfg.Level = func() topology.FeatureLevel { return topology.Level3 }
+	return leader.order[0].lease
+}
+
+func TestP8OnlyGrantedTermsCount(t *testing.T) {
+	c := three(t)
+	lease := useTerms(c)
+	c.tick(2 * time.Second)
+	const granted = 250 * time.Millisecond // less than requested
+	c.brokers[1].core.cfg.Lease, c.brokers[2].core.cfg.Lease = granted, granted
+	c.now = c.now.Add(100 * time.Millisecond)
+	c.brokers[0].step(Tick{})
+	end := c.now.Add(granted)
+	c.now = c.now.Add(200 * time.Millisecond)
+	c.append(0, 1, 0)
+	c.run()
+	if !lease.Valid(end.Add(-1)) || lease.Valid(end) {
+		t.Error("the lease does not end one granted term after the heartbeat was sent")
+	}
+	if !lease.Renewable(end) || lease.Renewable(c.now.Add(time.Second)) {
+		t.Error("the lease is not renewable for exactly the configured time")
+	}
+}
+
+// The long grants from before an upgrade outlast the first terms.
+func TestP8PromiseCoversEveryGrant(t *testing.T) {
+	for since := time.Duration(0); since < 2*time.Second; since += 100 * time.Millisecond {
+		c := three(t)
+		lease := useTerms(c)
+		c.tick(since)
+		c.append(0, 1, 0)
+		c.run()
+		b := c.brokers[1]
+		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+		left := b.sealed[0].LeaseLeft
+		if !lease.Valid(c.now) || lease.Valid(c.now.Add(left)) || since > time.Second && left > 330*time.Millisecond {
+			t.Errorf("%v after the upgrade: the promise reports %v, and the lease has %v left",
+				since, left, time.Unix(0, lease.until.Load()).Sub(c.now))
+		}
+	}
+}
+
+func TestP8TermAdaptsToLatency(t *testing.T) {
+	c := three(t)
+	lease := useTerms(c)
+	c.tick(2 * time.Second)
+	for round := range 10 { // responses arrive only twice a second
+		for range 5 {
+			c.now = c.now.Add(100 * time.Millisecond)
+			c.brokers[0].step(Tick{})
+		}
+		if valid := lease.Valid(c.now); valid != (round > 0) {
+			t.Fatalf("round %d: valid = %v; only the first delay should interrupt the lease", round, valid)
+		}
+		c.run()
+	}
+	c.tick(5 * time.Second)
+	if !lease.Valid(c.now) || lease.Valid(c.now.Add(300*time.Millisecond)) {
+		t.Error("the term did not return to three heartbeats")
+	}
+}

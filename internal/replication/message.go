@@ -2,6 +2,7 @@ package replication
 
 import (
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/topology"
@@ -101,13 +102,15 @@ type Heartbeat struct {
 	Gen   topology.GenerationID
 	Run   uuid.UUID
 	Sent  int64
+	Term  time.Duration // requested lease term (P8); 0 below feature level 3
 	Marks []Mark
 }
 
 // HeartbeatAck answers Heartbeat, and grants the lease with Why ReasonNone (P8).
 type HeartbeatAck struct {
 	Gen  topology.GenerationID
-	Sent int64 // as in Heartbeat
+	Sent int64         // as in Heartbeat
+	Term time.Duration // granted lease term, or 0
 	Why  Reason
 	Full bool // the disk has no room for produce (P5)
 }

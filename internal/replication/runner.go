@@ -59,6 +59,8 @@ type Config struct {
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
+
+	Level func() topology.FeatureLevel // the active one; must not block; default Level1
 }
 
 func (cfg *Config) setDefaults() {
@@ -155,7 +157,7 @@ func New(cfg Config) (*Runner, error) {
 	}
 	r.core = NewCore(CoreConfig{
 		Self: cfg.Self, Disk: cfg.Disk, Run: cfg.Run, Topics: cfg.Topics, Layouts: known,
-		Window: cfg.Window, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
+		Window: cfg.Window, Level: cfg.Level, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
 		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(),
 	})
 	r.views.Store(&[]view{})
@@ -225,11 +227,18 @@ func (r *Runner) Open(gen topology.Generation, begins []topology.LogEnd, pollsFr
 	r.step(Opened{Gen: gen, Begins: begins, PollsFrom: pollsFrom})
 }
 
-// Lease tells whether this broker may serve groups from the partitions that start at start now (P8).
-func (r *Runner) Lease(start token.Token) bool {
+// Lease reports whether this broker may now serve groups on the range that contains start (P8).
+func (r *Runner) Lease(start token.Token) bool { return r.checkLease(start, (*Lease).Valid) }
+
+// LeaseRenewable is like Lease, but tolerates a late renewal: see [Lease.Renewable].
+func (r *Runner) LeaseRenewable(start token.Token) bool {
+	return r.checkLease(start, (*Lease).Renewable)
+}
+
+func (r *Runner) checkLease(start token.Token, check func(*Lease, time.Time) bool) bool {
 	for _, v := range *r.views.Load() {
 		if v.of.Contains(start) {
-			return v.lease.Valid(r.cfg.Now())
+			return check(v.lease, r.cfg.Now())
 		}
 	}
 	return false

@@ -190,7 +190,7 @@ func (c *Core) stop(g *gen) {
 	c.stopDeferring(g)
 	g.sealed = true
 	c.version++
-	g.lease.set(time.Time{}, time.Time{})
+	g.lease.revoke()
 }
 
 // seal answers those who asked, when nothing is in flight and all is flushed.
@@ -209,9 +209,8 @@ func (c *Core) seal(g *gen) {
 	}
 	states := c.states(g)
 	left := max(0, g.pollsFrom.Sub(c.now)) // until then leases of generations before may run, which others may have granted
-	if g.role == roleFollower && !g.granted.IsZero() {
-		// A tenth more, as the clock of the leader may be slower than this one: of the whole lease, not of what is left of it.
-		left = max(left, c.cfg.Lease+c.cfg.Lease/10-c.now.Sub(g.granted))
+	if g.role == roleFollower {
+		left = max(left, g.grantedUntil.Sub(c.now))
 	}
 	for _, b := range g.seals {
 		c.emit(&Sealed{Gen: g.id, Ballot: b, States: states, LeaseLeft: left, WasLeader: g.role == roleLeader})

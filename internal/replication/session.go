@@ -25,8 +25,9 @@ type follower struct {
 	beat     time.Time // when the last heartbeat was sent
 	answered time.Time // when the last thing was sent that it has answered (P8)
 	heard    time.Time // when that answer came
-	behind   []*glog   // logs of which not all was sent
-	reading  *reading  // chunks that are being read for it
+	term     leaseTerm
+	behind   []*glog  // logs of which not all was sent
+	reading  *reading // chunks that are being read for it
 
 	latency       time.Duration // moving average from sending batches to their acknowledgement
 	deferred      []*round      // not sent yet (P11)

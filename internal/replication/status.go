@@ -57,7 +57,7 @@ func (r *Runner) Status() []RangeStatus {
 func (g *gen) status(now time.Time) RangeStatus {
 	s := RangeStatus{
 		Generation: g.g, Role: [...]string{"none", "leader", "follower"}[g.role], Sealed: g.sealed, Stopped: g.stopped,
-		Lease: g.lease.Valid(now), Logs: len(g.idle), Pending: g.held,
+		Lease: g.lease.Renewable(now), Logs: len(g.idle), Pending: g.held,
 	}
 	for _, l := range g.list {
 		if !l.listed {

@@ -2,64 +2,8 @@ package replication
 
 import (
 	"fmt"
-	"sync/atomic"
 	"time"
-
-	"github.com/skeinmq/skein/internal/topology"
 )
-
-// Lease says until when a leader may serve groups (P8). It may be read while the Core is stepped.
-type Lease struct{ until, from atomic.Int64 }
-
-// Valid tells whether the lease runs at now, by the clock of Step.
-func (l *Lease) Valid(now time.Time) bool {
-	t := now.UnixNano()
-	return t < l.until.Load() && t >= l.from.Load()
-}
-
-func (l *Lease) set(until, from time.Time) {
-	if until.IsZero() {
-		l.until.Store(0)
-		return
-	}
-	l.from.Store(from.UnixNano())
-	l.until.Store(until.UnixNano())
-}
-
-// grant takes an answer to what was sent at sent.
-func (f *follower) grant(sent time.Time) {
-	if sent.After(f.answered) {
-		f.answered = sent
-	}
-}
-
-// quorum is when the last thing was sent that a majority, this broker included, has answered.
-func (c *Core) quorum(g *gen) time.Time {
-	need := topology.Majority(len(g.followers)+1) - 1
-	if need == 0 {
-		return c.now
-	}
-	best := time.Time{}
-	for _, f := range g.followers { // at most a few: the latest that enough have reached
-		n := 0
-		for _, o := range g.followers {
-			if !o.answered.Before(f.answered) {
-				n++
-			}
-		}
-		if n >= need && f.answered.After(best) {
-			best = f.answered
-		}
-	}
-	return best
-}
-
-// lease renews the lease of a generation led here.
-func (c *Core) lease(g *gen) {
-	if q := c.quorum(g); !g.sealed && !q.IsZero() {
-		g.lease.set(q.Add(c.cfg.Lease), g.pollsFrom)
-	}
-}
 
 // hear takes note that the leader of g is there.
 func (c *Core) hear(g *gen) {
@@ -196,7 +140,7 @@ func (c *Core) heartbeat(f *follower) {
 			m.Marks = append(m.Marks, Mark{Log: l.log, HighWatermark: l.hw, Start: l.start})
 		}
 	}
-	f.beat = c.now
+	f.beat, m.Term = c.now, c.requestTerm(f)
 	c.send(f.conn, m)
 }
 
@@ -227,7 +171,7 @@ func (c *Core) heartbeatCame(cn *conn, m *Heartbeat) {
 	*a = HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Why: why, Full: c.full}
 	if why == ReasonNone {
 		c.hear(g)
-		g.granted = c.now
+		a.Term = c.grantLease(g, m.Term)
 		for _, mark := range m.Marks {
 			if l := c.activate(g, mark.Log); l != nil {
 				c.take(l, mark.HighWatermark, mark.Start)
@@ -249,6 +193,7 @@ func (c *Core) beatAcked(f *follower, m *HeartbeatAck) {
 	f.heard, f.full = c.now, m.Full
 	if sent := time.Unix(0, m.Sent); !sent.After(c.now) {
 		f.grant(sent)
+		f.term.extend(sent, m.Term)
 		c.lease(f.g)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/cursor"
@@ -97,6 +98,7 @@ func AppendHead(b []byte, m Message) []byte {
 		b = appendGen(b, m.Gen)
 		b = append(b, m.Run[:]...)
 		b = be.AppendUint64(b, uint64(m.Sent))
+		b = appendTerm(b, m.Term)
 		for _, k := range m.Marks {
 			b = appendLog(b, k.Log)
 			b = be.AppendUint64(b, uint64(k.HighWatermark))
@@ -106,12 +108,21 @@ func AppendHead(b []byte, m Message) []byte {
 		b = appendGen(b, m.Gen)
 		b = be.AppendUint64(b, uint64(m.Sent))
 		b = append(b, byte(m.Why))
+		var full byte
 		if m.Full {
-			return append(b, 1)
+			full = 1
 		}
-		b = append(b, 0)
+		b = appendTerm(append(b, full), m.Term)
 	}
 	return b
+}
+
+// appendTerm omits a zero term, which yields the encoding of older releases.
+func appendTerm(b []byte, term time.Duration) []byte {
+	if term == 0 {
+		return b
+	}
+	return be.AppendUint64(b, uint64(term))
 }
 
 // Encode adds the whole payload of m to b.
@@ -173,6 +184,16 @@ func (r *reader) reason() Reason {
 	return Reason(t[0])
 }
 
+// term reads an optional lease term, which only marks can follow.
+func (r *reader) term() time.Duration {
+	if len(r.Rest)%markSize == 0 {
+		return 0
+	}
+	term := time.Duration(r.Uint64())
+	r.Failed = r.Failed || term <= 0
+	return term
+}
+
 // entries is how many entries of that size follow, to the end.
 func (r *reader) entries(size int) int {
 	if r.Failed || len(r.Rest)%size != 0 {
@@ -212,7 +233,7 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		}
 		m = e
 	case kindHeartbeat:
-		h := &Heartbeat{Gen: r.gen(), Run: r.id(), Sent: int64(r.Uint64())}
+		h := &Heartbeat{Gen: r.gen(), Run: r.id(), Sent: int64(r.Uint64()), Term: r.term()}
 		if n := r.entries(markSize); n > 0 {
 			h.Marks = make([]Mark, n)
 			for i := range h.Marks {
@@ -221,7 +242,7 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		}
 		m = h
 	case kindHeartbeatAck:
-		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Why: r.reason(), Full: r.bool()}
+		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Why: r.reason(), Full: r.bool(), Term: r.term()}
 	default:
 		return nil, fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

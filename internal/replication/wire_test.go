@@ -29,6 +29,8 @@ func samples() []Message {
 		&Heartbeat{Gen: gen, Run: run, Sent: -5, Marks: []Mark{{Log: log, HighWatermark: 4, Start: 1}}},
 		&HeartbeatAck{Gen: gen, Sent: 99, Why: ReasonRun},
 		&HeartbeatAck{Gen: gen, Sent: 99, Full: true},
+		&HeartbeatAck{Gen: gen, Sent: 99, Term: 300},
+		&Heartbeat{Gen: gen, Sent: 99, Term: 300, Marks: []Mark{{HighWatermark: 2}}},
 	}
 }
 

@@ -30,6 +30,7 @@ const (
 	session  = "internal/replication/session.go"
 	deferred = "internal/replication/deferred.go"
 	stream   = "internal/replication/stream.go"
+	lease    = "internal/replication/lease.go"
 	tick     = "internal/replication/tick.go"
 
 	balance = "internal/placement/balance.go"
@@ -115,6 +116,9 @@ var faults = []fault{
 	{"P8", attempt, "at.polls = m.unknownLease()", "at.polls = m.now", "TestP8FinishedForAnother"},
 	{"P8", tick, "f.grant(sent)", "f.grant(c.now)", "TestP8F20LeaseCountsFromTheSending"},
 	{"P8", stream, "f.grant(fl.sent)", "f.grant(c.now)", "TestP8ChunksGrantFromTheSending"},
+	{"P8", tick, "f.term.extend(sent,", "f.term.extend(c.now,", "TestP8OnlyGrantedTermsCount"},
+	{"P8", lease, "f.g.usesTerms = true", "f.g.usesTerms = false", "TestP8OnlyGrantedTermsCount"},
+	{"P8", lease, "later(g.grantedUntil, grantExpiry(c.now, length))", "grantExpiry(c.now, length)", "TestP8PromiseCoversEveryGrant"},
 	{"P8", seal, "left := max(0, g.pollsFrom.Sub(c.now))", "left := time.Duration(0)", "TestP8PromiseTellsOfLeases"},
 	{"P8", leader, "case c.alone(g) > c.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},

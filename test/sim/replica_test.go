@@ -67,7 +67,7 @@ func (b *broker) startReplica() {
 	b.replica = r
 	r.core = replication.NewCore(replication.CoreConfig{
 		Self: b.ordinal, Disk: b.disk.id, Run: b.run, Topics: r, Started: b.now(), Window: s.cfg.Window, FlushOnSeal: s.cfg.Interval,
-		IdleAfter: s.cfg.IdleAfter,
+		IdleAfter: s.cfg.IdleAfter, Level: func() topology.FeatureLevel { return b.level },
 	})
 	b.every(40*time.Millisecond, func() { r.step(replication.Tick{}) })
 	b.every(500*time.Millisecond, r.repair)
