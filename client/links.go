@@ -76,7 +76,7 @@ func (l *links) failed(ordinal int32, addr string, err error) bool {
 func (k *link) close() {
 	first, most := 5*time.Second, time.Minute
 	if k.ever {
-		first, most = 250*time.Millisecond, 5*time.Second
+		first, most = 250*time.Millisecond, time.Second // a restarted broker leads again within seconds
 	}
 	k.open = false
 	k.retry = time.Now().Add(min(first<<min(k.failures, 10), most))

@@ -25,7 +25,6 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
 	req.Consumer = consumerOf(r, q)
 	a.selectEncoding(accept, &req)
-	req.Encoding.SendFile = canSendFile(r)
 	if caller.Via != nil {
 		req.AcksByID, req.AckOnly = q.Has(acksByIDParam), q.Has(ackOnlyParam)
 		req.Sequence, _ = strconv.ParseInt(q.Get(sequenceParam), 10, 64)
@@ -36,6 +35,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}
 	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
 	req.Follow = req.Local && !bare && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
+	req.Encoding.SendFile = canSendFile(r) && !req.Follow
 	var frames *deliveryWriter
 	defer func() {
 		if frames != nil {
