@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -91,9 +92,13 @@ func (s *source) hold(a *answer) ([]item, *held, error) {
 	defer k.mu.Unlock()
 	g := s.givers[broker]
 	if g == nil {
-		g = &giver{src: s}
+		g = &giver{src: s, ordinal: -1}
+		if ordinal, err := strconv.ParseInt(broker, 10, 32); err == nil {
+			g.ordinal = int32(ordinal)
+		}
 		s.givers[broker] = g
 	}
+	g.deposed.Store(false)
 	if nonce := id[:end]; g.nonce != nonce {
 		g.kill()
 		g.nonce, g.acked = nonce, ""

@@ -425,7 +425,7 @@ func (k *Consumer) awaitCommitted(ctx context.Context, g *giver, until time.Time
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err == nil || isStatus(err, http.StatusConflict) { // a broker that has forgotten it will not know it later either: that is told once
+	if err == nil || isStatus(err, http.StatusConflict) || g.deposed.Load() { // a final failure is reported once
 		g.loose = g.loose && g.acked != acked
 	}
 	if err != nil {
@@ -439,23 +439,3 @@ const (
 	commitTries = 10 * time.Second
 	commitTime  = 5 * time.Second // for one attempt; brokers hold it for 4 s while a leader is missing
 )
-
-// sendFor sends a request about an answer to the broker that gave it, or through any other one, and tries again until the time is over.
-func (k *Consumer) sendFor(ctx context.Context, g *giver, until time.Time, c *call) (*answer, error) {
-	var b backoff
-	c.within = commitTime
-	for {
-		to, err := g.src.target(ctx)
-		if err != nil {
-			to = anySeed
-		}
-		a, err := k.c.send(ctx, to, c)
-		if err == nil || ctx.Err() != nil || !errors.Is(err, ErrUnavailable) || isStatus(err, http.StatusMisdirectedRequest) || time.Now().After(until) {
-			return a, err
-		}
-		k.c.refresh()
-		if b.wait(ctx, err) != nil {
-			return nil, err
-		}
-	}
-}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -44,6 +45,9 @@ type giver struct {
 	acking *held
 	// loose tells that acked was committed by a poll, so it may not be durable yet.
 	loose bool
+
+	ordinal int32       // immutable; -1 if its poll IDs name no broker
+	deposed atomic.Bool // it leads no subscribed partition; reset by its next delivery
 }
 
 // held is an answer that was not acked. Its fields are under Consumer.mu.

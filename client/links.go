@@ -19,6 +19,9 @@ type links struct {
 	mu    sync.Mutex
 	byKey map[linkKey]*link // under mu
 	first int               // under mu: index of the seed that is asked first
+
+	silent      string // under mu: the address that candidates lists last until silentUntil
+	silentUntil time.Time
 }
 
 type linkKey struct {
@@ -89,16 +92,25 @@ func (c *Client) candidates() []string {
 	c.links.mu.Lock()
 	defer c.links.mu.Unlock()
 	list := slices.Concat(c.links.seeds[c.links.first:], c.links.seeds[:c.links.first])
-	if c.cfg.Via != Direct || set == nil {
-		return list
-	}
-	for _, o := range set.ordinals {
-		addr := set.addrs[o]
-		if k := c.links.byKey[linkKey{o, addr}]; k != nil && k.open && !slices.Contains(list, addr) {
-			list = append(list, addr)
+	if c.cfg.Via == Direct && set != nil {
+		for _, o := range set.ordinals {
+			addr := set.addrs[o]
+			if k := c.links.byKey[linkKey{o, addr}]; k != nil && k.open && !slices.Contains(list, addr) {
+				list = append(list, addr)
+			}
 		}
 	}
+	if i := slices.Index(list, c.links.silent); i >= 0 && time.Now().Before(c.links.silentUntil) {
+		list = append(slices.Delete(list, i, i+1), c.links.silent)
+	}
 	return list
+}
+
+// timedOut makes addr the last candidate for a while, even if it is the only seed.
+func (l *links) timedOut(addr string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.silent, l.silentUntil = addr, time.Now().Add(linkAge)
 }
 
 // pass is told that a server did not serve, so that the next one is asked first from now on.

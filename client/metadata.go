@@ -77,6 +77,8 @@ const (
 	metaIdle     = 10 * time.Minute       // a topic that nobody asked for in that time is forgotten
 	metaParallel = 4                      // topics that are looked up at a time
 	lookTime     = 5 * time.Second        // for one look-up
+
+	quickLookTime = 300 * time.Millisecond // for the first attempt of a refresh
 )
 
 // metadata is what the client knows of the cluster.
@@ -259,8 +261,13 @@ func (m *metadata) clock() time.Duration {
 
 func (c *Client) askBrokers(ctx context.Context) (*brokerSet, error) {
 	var first error
-	for range c.candidates() {
-		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, within: lookTime})
+	timeouts := slices.Repeat([]time.Duration{lookTime}, len(c.candidates()))
+	if len(timeouts) > 1 && c.meta.known() != nil {
+		// The broker whose silence caused this refresh may be the first candidate.
+		timeouts = slices.Insert(timeouts, 0, quickLookTime)
+	}
+	for _, timeout := range timeouts {
+		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, within: timeout})
 		if err == nil {
 			c.meta.noteClock(a.header.Get("Date"), time.Now())
 			return parseBrokers(a.body, slices.ContainsFunc(c.links.seeds, isTLS))

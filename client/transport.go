@@ -148,6 +148,9 @@ func (c *Client) send(ctx context.Context, to target, r *call) (*answer, error) 
 		if ctx.Err() != nil {
 			return nil, err
 		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			c.links.timedOut(addr)
+		}
 		if errors.Is(err, ErrUnavailable) {
 			c.links.pass(addr)
 		}
