@@ -142,7 +142,8 @@ func (kafkaDriver) connect(r round, opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
 	if r.fault != nil {
 		const half = failoverTimeout / 2
-		opts = append(opts, kgo.DialTimeout(half), kgo.ProduceRequestTimeout(half), kgo.RequestTimeoutOverhead(half))
+		opts = append(opts, kgo.DialTimeout(failoverDialTimeout),
+			kgo.ProduceRequestTimeout(half), kgo.RequestTimeoutOverhead(half))
 	}
 	return kgo.NewClient(opts...)
 }

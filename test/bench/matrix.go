@@ -12,6 +12,9 @@ const (
 	// failoverTimeout is how long every client waits for a silent broker in the failover workloads.
 	// The libraries' defaults range from seconds to minutes, and would hide the brokers' recovery.
 	failoverTimeout = 2 * time.Second
+	// failoverDialTimeout is short because franz-go dials an unreachable broker once for each queued
+	// request, and a metadata request may wait behind them all.
+	failoverDialTimeout = 200 * time.Millisecond
 	// fetchWait is the duration of a long poll, as in Kafka's Java client.
 	fetchWait = 500 * time.Millisecond
 )

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -99,7 +100,8 @@ type natsConns []jetstream.JetStream
 func connectNATS(addrs []string, failover bool, jsOpts ...jetstream.JetStreamOpt) (conns natsConns, err error) {
 	opts := []nats.Option{nats.DontRandomize(), nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond)}
 	if failover { // the fourth ping without a response closes the connection
-		opts = append(opts, nats.Timeout(failoverTimeout/2), nats.PingInterval(failoverTimeout/4), nats.MaxPingsOutstanding(3))
+		opts = append(opts, nats.SetCustomDialer(&net.Dialer{Timeout: failoverDialTimeout}),
+			nats.PingInterval(failoverTimeout/4), nats.MaxPingsOutstanding(3))
 		jsOpts = append(jsOpts, jetstream.WithPublishAsyncTimeout(failoverTimeout))
 	}
 	for i := range addrs {

@@ -73,7 +73,7 @@ type skeinDriver struct{}
 func (skeinDriver) connect(r round) (*client.Client, error) {
 	cfg := client.Config{Servers: r.cluster.addrs}
 	if r.fault != nil {
-		cfg.DialTimeout, cfg.RequestTimeout = failoverTimeout/2, failoverTimeout
+		cfg.DialTimeout, cfg.RequestTimeout = failoverDialTimeout, failoverTimeout
 	}
 	return client.New(cfg)
 }
