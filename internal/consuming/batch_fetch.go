@@ -124,7 +124,7 @@ func (f *batchFetch) refresh() (pending []*fetch.BatchRead) {
 
 // read makes one pass over the partitions.
 func (f *batchFetch) read(ctx context.Context) (*fetch.Batches, error) {
-	batches, err := f.reader.ReadBatches(ctx, f.refresh(), min(f.MaxBytes, f.cfg.MaxBytes), f.Zstd)
+	batches, err := f.reader.ReadBatches(ctx, f.refresh(), f.MaxBytes, f.Zstd)
 	if err != nil {
 		return nil, err
 	}

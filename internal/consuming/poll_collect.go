@@ -427,10 +427,12 @@ func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Chun
 		t.version, t.next = h.Version, next
 		return true
 	}
-	if !f.AppendBatch(&core.BatchRun{
+	run := &c.body.Run
+	*run = core.BatchRun{
 		Topic: &cl.topic, Partition: cl.partition, Version: h.Version, First: first, Next: next, Deliveries: 1, Excluded: excluded,
 		Batch: batch.Bytes, Stored: c.body.Pin(batch),
-	}) {
+	}
+	if !f.AppendBatch(run) {
 		return false
 	}
 	t.records += n

@@ -313,6 +313,7 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 			}
 			if total == 0 {
 				res.Bytes = w.bytes(w.pos)
+				res.Chunks = make([]Chunk, 0, min((len(res.Bytes)-1)/len(b)+1, 64)) // if all are this size
 			}
 			res.Bytes = res.Bytes[:total+len(b)]
 			res.Chunks = append(res.Chunks, c)

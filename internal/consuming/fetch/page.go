@@ -123,7 +123,6 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, w
 // page is a fetch response under construction.
 type page struct {
 	*Response
-	batch     core.BatchRun // reused by take
 	topic     *topology.Topic
 	partition topology.Partition
 	info      data.LogInfo
@@ -148,11 +147,11 @@ func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Chunk, work *Scratch
 	if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.Reserve(len(c.Bytes), len(c.Bytes)) {
 		return false
 	}
-	p.batch = core.BatchRun{
+	p.Run = core.BatchRun{
 		Topic: p.topic, Partition: p.partition, Version: c.Header.Version,
 		First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes, Stored: p.Pin(c),
 	}
-	if !encoder.AppendBatch(&p.batch) {
+	if !encoder.AppendBatch(&p.Run) {
 		return false
 	}
 	p.count += int(c.Header.Records)

@@ -27,6 +27,7 @@ type Response struct {
 	core.Encoder
 	mem    *Reservation   // set by Begin
 	single core.RecordRun // reused by appendOne
+	Run    core.BatchRun  // reusable argument of AppendBatch
 
 	sendFile bool
 	pins     data.Pins
@@ -73,7 +74,7 @@ func (b *Response) Payload() (p core.Payload) {
 func (b *Response) Release() {
 	b.mem.Release()
 	b.pins.Release()
-	b.mem, b.Encoder, b.Files, b.single = nil, nil, nil, core.RecordRun{}
+	b.mem, b.Encoder, b.Files, b.single, b.Run = nil, nil, nil, core.RecordRun{}, core.BatchRun{}
 	if cap(b.Bytes) <= maxPooledResponse && cap(b.Scratch) <= maxPooledRead && cap(b.Items) <= maxPooledRead/8 {
 		responses.Put(b)
 	}
