@@ -220,7 +220,7 @@ func (s *Store) publish(p *part) {
 		l.noteLast()
 	}
 	if n := len(l.segs); p.flushed && (n == 1 || !l.segs[n-2].dirty()) { // the dirty segments stay the last ones
-		p.seg.synced = p.seg.size
+		p.seg.synced, p.seg.direct = p.seg.size, true
 		if p.seg.fresh {
 			p.seg.fresh, l.newDir = false, false
 		}

@@ -105,10 +105,11 @@ func (s *Store) captureLog(l *log) *flushing {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := &flushing{l: l, note: s.note(l), newDir: l.newDir}
-	for i := len(l.segs) - 1; i >= 0 && l.segs[i].dirty(); i-- {
+	for i := len(l.segs) - 1; i >= 0 && (l.segs[i].dirty() || l.segs[i].direct); i-- {
 		seg, interval := l.segs[i], int64(s.cfg.IndexInterval)
 		// An index gains one entry per interval, so it is saved no more often than that.
-		index := seg.size/interval > seg.synced/interval || i < len(l.segs)-1
+		index := seg.size/interval > seg.synced/interval || i < len(l.segs)-1 || seg.direct
+		seg.direct = false
 		f.segs = append(f.segs, flushSegment{seg: seg, size: seg.size, fresh: seg.fresh, index: index})
 	}
 	return f

@@ -71,6 +71,9 @@ func (s *Store) Commit(round []*Append) {
 	}
 	s.gather(round)
 	s.admit()
+	// The kernel reports a writeback error to only one fsync, so a checkpoint must not run meanwhile.
+	direct := s.journaled && s.preferDirect() && s.flushMu.TryLock()
+	s.journaled = s.journaled && !direct
 	for i := range s.parts {
 		if p := &s.parts[i]; p.err == nil {
 			p.err = s.prepare(p)
@@ -90,6 +93,9 @@ func (s *Store) Commit(round []*Append) {
 		}
 	}
 	moved := s.finish()
+	if direct {
+		s.flushMu.Unlock()
+	}
 	s.commitMu.Unlock()
 	s.metrics.commits.Observe(time.Since(began).Seconds())
 	if s.cfg.Replicated {
@@ -236,26 +242,10 @@ func (p *part) internal() bool {
 
 // seal writes the round to the journal and flushes it.
 func (s *Store) seal() {
-	var total int64 = recordHeaderSize
-	for i := range s.parts {
-		if p := &s.parts[i]; p.err == nil {
-			total += p.size + entrySize
-			if p.gap.To > 0 {
-				total += entrySize
-			}
-		}
-	}
-	if total == recordHeaderSize {
-		return
-	}
 	kind := byte(kindChunks)
-	if total > s.journal.left() { // ready has found the round too large for one record
+	if !s.journaled {
 		kind = kindExtents
-		for i := range s.parts {
-			if p := &s.parts[i]; p.err == nil {
-				p.err = s.flushPart(p)
-			}
-		}
+		s.syncParts()
 	}
 	j := s.journal
 	j.begin()
@@ -282,22 +272,6 @@ func (s *Store) seal() {
 	if err := j.commit(kind); err != nil {
 		s.breakDown(err)
 	}
-}
-
-// flushPart makes the chunks of a part durable in their segment. A failure leaves the log to be repaired; the chunks do
-// not count, as no journal record names them.
-func (s *Store) flushPart(p *part) error {
-	err := p.handle.Sync()
-	if err == nil && p.seg.fresh {
-		err = s.syncDirs(p.l)
-	}
-	if err != nil {
-		s.metrics.failures.Inc()
-		s.fail(p.l, err)
-		return notWritten(p.l, err)
-	}
-	p.flushed = true
-	return nil
 }
 
 // breakDown ends the round whose journal record failed: its outcome is unknown, and the store takes no more until Repair

@@ -77,8 +77,9 @@ type Config struct {
 	// may read the store, and may return a lower start to keep records for now.
 	BeforeRetain func(log topology.LogID, start topology.Offset) topology.Offset
 
-	workers     int // segments flushed at the same time; default 4. Tests that replay from a seed set 1
-	sortEntries int // entries that a compaction sort holds in memory; tests lower it
+	directBytes int64 // see defaultDirectBytes
+	workers     int   // segments flushed at the same time; default 4. Tests that replay from a seed set 1
+	sortEntries int   // entries that a compaction sort holds in memory; tests lower it
 }
 
 const (
@@ -106,6 +107,7 @@ func (cfg Config) withDefaults(space Space) (Config, error) {
 	setDefault(&cfg.SegmentAge, defaultSegmentAge)
 	setDefault(&cfg.IndexInterval, defaultIndexInterval)
 	setDefault(&cfg.MaxOpenFiles, defaultMaxOpenFiles)
+	setDefault(&cfg.directBytes, defaultDirectBytes)
 	setDefault(&cfg.workers, flushWorkers)
 	setDefault(&cfg.JournalBytes, max(minJournalBytes, min(defaultJournalBytes, space.Total/32)))
 	if cfg.JournalBytes < minJournalBytes {

@@ -70,6 +70,9 @@ func newSim(t *testing.T, seed uint64, flush data.FlushPolicy) *sim {
 	}
 	s.cfg.Replicated = s.rng.IntN(2) == 0
 	data.SerialFlush(&s.cfg)
+	if seed%2 == 1 {
+		data.DirectFrom(&s.cfg, 800)
+	}
 	if *trace {
 		s.cfg.Logger = zerolog.New(zerolog.ConsoleWriter{Out: os.Stdout, NoColor: true})
 	}

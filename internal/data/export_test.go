@@ -31,3 +31,6 @@ func SpillEarly(cfg *Config) { cfg.sortEntries = 40 }
 
 // Admit asks whether produce may write n bytes.
 func (r *Reserve) Admit(n int64) error { return r.admit(n) }
+
+// DirectFrom sets the size from which commits bypass the journal.
+func DirectFrom(cfg *Config, bytes int64) { cfg.directBytes = bytes }

@@ -2,6 +2,8 @@ package data_test
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/data"
@@ -122,6 +124,26 @@ func TestLargeRound(t *testing.T) {
 				t.Errorf("log %d: %s, want %s", log, got, w)
 			}
 		}
+	}
+}
+
+func TestDirectCommitIsDurableAndIndexed(t *testing.T) {
+	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 1 << 20; data.DirectFrom(cfg, 1000) })
+	for range 3 {
+		r.put(logID(0), "v", 100)
+	}
+	must(t, r.store.Checkpoint())
+	if !slices.ContainsFunc(r.fs.Files(), func(name string) bool { return strings.HasSuffix(name, ".index") }) {
+		t.Error("the checkpoint saved no index")
+	}
+	r.put(logID(0), "v", 100)
+	r.fs.Crash()
+	r.open()
+	if rep := r.store.Report(); rep.JournalRecords != 1 || rep.JournalBytes != 0 {
+		t.Errorf("want one journal record without batches: %+v", rep)
+	}
+	if values, damaged := readAll(t, r.store, logID(0)); len(values) != 400 || len(damaged) > 0 {
+		t.Errorf("%d records, damaged %v", len(values), damaged)
 	}
 }
 

@@ -83,6 +83,7 @@ type segment struct {
 	synced int64                       // bytes that are durable in the file
 	hole   int64                       // leading bytes that this process has deallocated
 	sent   bool                        // under log.mu: a socket may refer to its pages; see Pin
+	direct bool                        // under log.mu: a direct commit has synced bytes whose index is not saved
 	fresh  bool                        // the directory entry is not durable yet
 	buffer atomic.Pointer[writeBuffer] // committed bytes that may not be in the file yet
 	handle *handle
