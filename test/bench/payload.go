@@ -13,7 +13,7 @@ const poolSize = 100_000
 // A pool holds pregenerated records of one size, which keeps the load loop cheap.
 type pool struct{ keys, values [poolSize][]byte }
 
-// newPool generates JSON values of ids, words and noise that zstd compresses to about half.
+// newPool generates partly compressible JSON values of ids, words and noise.
 func newPool(size int) *pool {
 	const alphabet = "etaoinshrdlucmfwbgjkpqvxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 	random := rand.New(rand.NewPCG(1, 2))
