@@ -46,6 +46,8 @@ func (k knownTopics) Known(topic uuid.UUID) replication.Knowledge {
 	return replication.TopicUnknown
 }
 
+func (k knownTopics) Deleted(topic uuid.UUID) bool { return k.n.catalogue.IsDeleted(topic) }
+
 func (k knownTopics) Layout(topic uuid.UUID) topology.Layout { return k.n.catalogue.Layout(topic) }
 
 func (k knownTopics) Learn(topic uuid.UUID) { k.n.catalogue.Learn(topic) }

@@ -26,7 +26,8 @@ func checkDecision(d *topology.Decision) error {
 			}
 		}
 	}
-	for i, e := range d.Ends {
+	for i := range d.Ends {
+		e := &d.Ends[i]
 		if !e.Layout.Places(e.Log.Partition) || e.Start < 0 || e.End < 0 {
 			return fmt.Errorf("%w decision %v: end of log %v with layout %d", topology.ErrInvalid, d.Tx, e.Log, e.Layout)
 		}

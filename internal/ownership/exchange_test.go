@@ -110,3 +110,20 @@ func TestPageEncoding(t *testing.T) {
 		}
 	}
 }
+
+func TestO18RecentTablesAreReusedOnlyIfEqual(t *testing.T) {
+	var sender, receiver pageCache
+	own := idleStates(100)
+	receiver.addTable(stateTable(own))
+	changed := slices.Clone(own)
+	changed[50].End++
+	for i, states := range [][]topology.LogState{slices.Clone(own), changed, changed[:99], changed} {
+		got, err := unpack(&receiver, sender.pack(stateTable(states), allPages), asState)
+		if err != nil || !slices.Equal(got, states) {
+			t.Fatalf("table %d was not restored: %v", i, err)
+		}
+		if reused := &got[0] == &own[0]; reused != (i == 0) {
+			t.Errorf("table %d: reused is %v", i, reused)
+		}
+	}
+}

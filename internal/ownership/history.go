@@ -181,7 +181,7 @@ func (m *Machine) replaced(d *topology.Decision) []topology.Replica {
 	return old
 }
 
-// openUp tells replication of a generation that this broker is a replica of.
+// openUp opens a generation in replication if this broker is one of its replicas.
 func (m *Machine) openUp(id topology.GenerationID, pollsFrom time.Time) {
 	g := m.gens[id]
 	if !m.votes(&g) {
@@ -189,7 +189,10 @@ func (m *Machine) openUp(id topology.GenerationID, pollsFrom time.Time) {
 	}
 	d := m.made[id]
 	m.polls[id] = pollsFrom
-	open := Open{Gen: g, Begins: topology.EndsIn(d.Ends, g.Range), PollsFrom: pollsFrom}
+	open := Open{Gen: g, Begins: d.Ends, PollsFrom: pollsFrom}
+	if len(d.Next) > 1 {
+		open.Begins = topology.EndsIn(d.Ends, g.Range)
+	}
 	if r, ok := m.registers[id]; ok {
 		open.Promised = r.promised
 	}

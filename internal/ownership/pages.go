@@ -16,6 +16,8 @@ const (
 
 	// maxCachedPages bounds the page cache, in bytes. It holds the ends of millions of logs.
 	maxCachedPages = 32 << 20
+	// maxRecentTables allows for the states and ends of several ranges that fail over together.
+	maxRecentTables = 8
 )
 
 type pageHash [hashSize]byte
@@ -37,8 +39,29 @@ func missingIn(err error) (missing missingPages) {
 
 // pageCache holds recently seen pages by hash. Losing a page only costs sending it again.
 type pageCache struct {
-	pages map[pageHash][]byte
-	bytes int
+	pages  map[pageHash][]byte
+	bytes  int
+	recent []*pagedTable
+}
+
+// pagedTable is a table with its encodings. A ballot sends, receives and stores the same table
+// several times, but converts it only once.
+type pagedTable struct {
+	list   any // as in table
+	pages  [][]byte
+	hashes []pageHash
+	parts  [][]byte // the stored encoding; nil until endParts needs it
+}
+
+func (c *pageCache) remember(p *pagedTable) {
+	c.recent = append(c.recent[max(0, len(c.recent)+1-maxRecentTables):], p)
+}
+
+// sameSlice reports whether a and b are the same non-empty []T.
+func sameSlice[T any](a, b any) bool {
+	x, _ := a.([]T)
+	y, _ := b.([]T)
+	return len(x) > 0 && len(x) == len(y) && &x[0] == &y[0]
 }
 
 func (c *pageCache) add(page []byte) pageHash {
@@ -54,18 +77,27 @@ func (c *pageCache) add(page []byte) pageHash {
 	return h
 }
 
-func (c *pageCache) addTable(t table) {
-	for _, page := range t.encode() {
-		c.add(page)
+func (c *pageCache) addTable(t table) *pagedTable {
+	for _, p := range c.recent {
+		if sameSlice[topology.LogState](p.list, t.list) || sameSlice[topology.LogEnd](p.list, t.list) {
+			return p
+		}
 	}
+	p := &pagedTable{list: t.list, pages: t.encode()}
+	for _, page := range p.pages {
+		p.hashes = append(p.hashes, c.add(page))
+	}
+	c.remember(p)
+	return p
 }
 
 // pack encodes a table for a peer: the row count, and for each page either its size and rows or,
 // unless full selects it, size 0 and its hash.
 func (c *pageCache) pack(t table, full func(pageHash) bool) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(t.len))
-	for _, page := range t.encode() {
-		if h := c.add(page); full(h) {
+	p := c.addTable(t)
+	for i, page := range p.pages {
+		if h := p.hashes[i]; full(h) {
 			b = append(binary.BigEndian.AppendUint32(b, uint32(len(page))), page...)
 		} else {
 			b = append(binary.BigEndian.AppendUint32(b, 0), h[:]...)
@@ -74,12 +106,14 @@ func (c *pageCache) pack(t table, full func(pageHash) bool) []byte {
 	return b
 }
 
-// unpack reverses pack. It returns missingPages if the cache lacks a page that was not sent.
+// unpack reverses pack. It returns missingPages if the cache lacks a page that was not sent. The
+// result is shared and must not be modified.
 func unpack[T any](c *pageCache, packed []byte, convert func(topology.LogState) T) ([]T, error) {
 	const maxPages = 2 * 256 // a joint promise holds two sorted tables
 	in := cursor.BigEndian{Rest: packed}
 	count := int(in.Uint32())
 	var pages [][]byte
+	var hashes []pageHash
 	var missing missingPages
 	for len(in.Rest) > 0 && !in.Failed && len(pages) < maxPages {
 		var h pageHash
@@ -88,6 +122,7 @@ func unpack[T any](c *pageCache, packed []byte, convert func(topology.LogState) 
 		} else {
 			copy(h[:], in.Bytes(hashSize))
 		}
+		hashes = append(hashes, h)
 		if pages = append(pages, c.pages[h]); c.pages[h] == nil {
 			missing = append(missing, h[:]...)
 		}
@@ -98,9 +133,15 @@ func unpack[T any](c *pageCache, packed []byte, convert func(topology.LogState) 
 	if missing != nil {
 		return nil, missing
 	}
+	for _, p := range c.recent {
+		if list, ok := p.list.([]T); ok && len(list) == count && slices.Equal(p.hashes, hashes) {
+			return list, nil
+		}
+	}
 	list, err := decodeRows(slices.Concat(pages...), count, convert)
 	if err != nil || len(list) != count {
 		return nil, errMalformedRows
 	}
+	c.remember(&pagedTable{list: list, pages: pages, hashes: hashes})
 	return list, nil
 }

@@ -76,15 +76,23 @@ type storedDecision struct {
 
 // endParts encodes ends as JSON arrays or, in a large table, as rows.
 func (m *Machine) endParts(prefix string, id topology.GenerationID, ends []topology.LogEnd) []KV {
-	var kvs []KV
-	for part := range slices.Chunk(ends, endsOfPart) {
-		kv := KV{Key: partKey(prefix, id, len(kvs))}
-		if m.paged(len(ends)) {
-			kv.Value = slices.Concat(endTable(part).encode()...)
-		} else {
-			kv.Value = encode(part)
+	var parts [][]byte
+	if m.paged(len(ends)) {
+		t := m.pages.addTable(endTable(ends))
+		if t.parts == nil {
+			for part := range slices.Chunk(ends, endsOfPart) {
+				t.parts = append(t.parts, slices.Concat(endTable(part).encode()...))
+			}
 		}
-		kvs = append(kvs, kv)
+		parts = t.parts
+	} else {
+		for part := range slices.Chunk(ends, endsOfPart) {
+			parts = append(parts, encode(part))
+		}
+	}
+	var kvs []KV
+	for i, part := range parts {
+		kvs = append(kvs, KV{partKey(prefix, id, i), part})
 	}
 	return kvs
 }

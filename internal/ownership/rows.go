@@ -21,18 +21,19 @@ const (
 
 var errMalformedRows = fmt.Errorf("%w encoding of log ends", topology.ErrInvalid)
 
-// table is a list of log states or decided ends.
+// table is an immutable list of log states or decided ends.
 type table struct {
-	len int
-	row func(i int) topology.LogState
+	list any // the slice
+	len  int
+	row  func(i int) topology.LogState
 }
 
 func stateTable(states []topology.LogState) table {
-	return table{len(states), func(i int) topology.LogState { return states[i] }}
+	return table{states, len(states), func(i int) topology.LogState { return states[i] }}
 }
 
 func endTable(ends []topology.LogEnd) table {
-	return table{len(ends), func(i int) topology.LogState {
+	return table{ends, len(ends), func(i int) topology.LogState {
 		e := &ends[i]
 		return topology.LogState{Log: e.Log, Layout: e.Layout, Start: e.Start, End: e.End, HighWatermark: e.End}
 	}}

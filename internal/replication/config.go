@@ -19,6 +19,8 @@ const (
 // TopicView answers from the memory of this broker, at once. Internal topics and the companion logs of positions are
 // topics here too, known when the topic that they belong to is.
 type TopicView interface {
+	// Deleted reports whether Known returns TopicDeleted. It is cheap enough to call for every log.
+	Deleted(topic uuid.UUID) bool
 	Known(topic uuid.UUID) Knowledge
 	Layout(topic uuid.UUID) topology.Layout // 0: not known
 }

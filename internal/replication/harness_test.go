@@ -151,6 +151,8 @@ func (b *broker) start(run byte, tune ...func(*CoreConfig)) {
 
 func (b *broker) Known(topic uuid.UUID) Knowledge { return b.topics[topic] }
 
+func (b *broker) Deleted(topic uuid.UUID) bool { return b.Known(topic) == TopicDeleted }
+
 func (b *broker) Layout(topic uuid.UUID) topology.Layout {
 	if b.topics[topic] == TopicUnknown {
 		return 0

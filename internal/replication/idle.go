@@ -46,11 +46,16 @@ func (c *Core) activate(g *gen, log topology.LogID) *glog {
 // activateChanged activates the idle logs whose entries differ from the sorted ends. It returns
 // the ends that have no entry.
 func (c *Core) activateChanged(g *gen, ends []topology.LogEnd) (unlisted []topology.LogEnd) {
-	for _, e := range g.idle {
+	for i := range g.idle {
+		if len(ends) > 0 && ends[0] == g.idle[i] {
+			ends = ends[1:]
+			continue
+		}
+		e := &g.idle[i]
 		for len(ends) > 0 && topology.CompareLogs(ends[0].Log, e.Log) < 0 {
 			unlisted, ends = append(unlisted, ends[0]), ends[1:]
 		}
-		if len(ends) == 0 || ends[0] != e {
+		if len(ends) == 0 || ends[0] != *e {
 			c.activate(g, e.Log)
 		}
 		if len(ends) > 0 && ends[0].Log == e.Log {
@@ -149,7 +154,7 @@ func (c *Core) forgetDeleted() {
 	c.forgot = c.now
 	for _, g := range c.order {
 		obsolete := func(e topology.LogEnd) bool {
-			if c.cfg.Topics.Known(e.Log.Topic) != TopicDeleted {
+			if !c.cfg.Topics.Deleted(e.Log.Topic) {
 				return false
 			}
 			_, named := topology.FindEnd(g.begins, e.Log)

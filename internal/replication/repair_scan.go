@@ -92,8 +92,7 @@ func (r *Runner) scan() (lacking []repairLog) {
 				unchecked = append(unchecked, e)
 				continue
 			}
-			known := r.cfg.Topics.Known(e.Log.Topic)
-			if e.End == 0 || known == TopicDeleted {
+			if e.End == 0 || r.cfg.Topics.Deleted(e.Log.Topic) {
 				continue
 			}
 			l := repairLog{gen: id, sources: sources, log: e.Log, layout: e.Layout, end: e.End, internal: internal(e.Log)}
@@ -108,7 +107,7 @@ func (r *Runner) scan() (lacking []repairLog) {
 			for _, gap := range gaps {
 				lacks[id] += int64(gap.To - gap.From)
 			}
-			if known == TopicKnown {
+			if r.cfg.Topics.Known(e.Log.Topic) == TopicKnown {
 				lacking = append(lacking, l)
 			} else { // repair never creates a log of an unknown topic (T3)
 				r.mu.Lock()

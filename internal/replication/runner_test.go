@@ -76,6 +76,8 @@ func (n *node) Known(uuid.UUID) Knowledge {
 	}
 }
 
+func (n *node) Deleted(topic uuid.UUID) bool { return n.Known(topic) == TopicDeleted }
+
 func (n *node) Layout(uuid.UUID) topology.Layout { return testPartitions }
 
 // Stream reads from the store of another node.

@@ -226,7 +226,7 @@ func (c *Core) states(g *gen) []topology.LogState {
 	gone := false
 	for i, e := range ends {
 		if i == 0 || e.Log.Topic != ends[i-1].Log.Topic {
-			gone = c.cfg.Topics.Known(e.Log.Topic) == TopicDeleted
+			gone = c.cfg.Topics.Deleted(e.Log.Topic)
 		}
 		states[i] = topology.LogState{Log: e.Log, Layout: e.Layout, Start: e.Start, End: e.End, HighWatermark: e.End, Gone: gone}
 	}

@@ -314,6 +314,9 @@ func (c *Catalogue) Known(id uuid.UUID) Knowledge {
 	return Unknown
 }
 
+// IsDeleted reports whether Known returns Deleted. It rarely has to search the live topics.
+func (c *Catalogue) IsDeleted(id uuid.UUID) bool { return c.isDead(id) && c.Known(id) == Deleted }
+
 // Layout returns the layout of a topic or its offsets log, or 0 if the id is unknown or deleted.
 func (c *Catalogue) Layout(id uuid.UUID) topology.Layout {
 	if v, ok := c.byID.Load(id); ok {

@@ -124,7 +124,7 @@ var faults = []fault{
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
 	{"P11", deferred, "first.flying.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
-	{"P10", idle, " || ends[0] != e", "", "TestP10OnlyChangedLogsAreExamined"},
+	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
 	{"C1", "internal/data/compact_write.go", "for w.written < w.next {", "for false {", "TestCompactionSurvivesAFaultAtEveryStep"},

@@ -48,6 +48,8 @@ func (r *replica) Known(t uuid.UUID) replication.Knowledge {
 	return replication.TopicUnknown
 }
 
+func (r *replica) Deleted(uuid.UUID) bool { return false }
+
 func (r *replica) Layout(t uuid.UUID) topology.Layout {
 	if r.knows[t] {
 		return topology.Layout(r.b.s.partitions(t))
