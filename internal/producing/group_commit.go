@@ -21,6 +21,7 @@ type groupCommit struct {
 	claimed  []*write           // writes with an idempotency claim
 	sticky   []*stickyPartition // topics whose keyless records go to this commit
 	inbound  []*batch           // sealed batches from brokers and clients
+	few      [8]*batch          // initial storage of inbound
 
 	writers sync.WaitGroup // requests that are copying their records in
 	sealing sync.WaitGroup // closed batches that are not sealed
@@ -34,7 +35,9 @@ type batchKey struct {
 }
 
 func newGroupCommit() *groupCommit {
-	return &groupCommit{logs: make(map[batchKey]*logBatches, 4), done: make(chan struct{})}
+	gc := &groupCommit{done: make(chan struct{})}
+	gc.inbound = gc.few[:0]
+	return gc
 }
 
 // begin records the arrival of the first request.

@@ -94,6 +94,9 @@ func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
 	b := gc.logs[id]
 	if b == nil {
 		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic)}
+		if gc.logs == nil {
+			gc.logs = map[batchKey]*logBatches{}
+		}
 		gc.logs[id] = b
 		gc.order = append(gc.order, b)
 	}

@@ -55,6 +55,20 @@ func BenchmarkBatchRequest(b *testing.B) {
 	}
 }
 
+// BenchmarkLoneBatch posts one record at a time, as the Go client does at a low rate. Each request
+// pays for a whole group commit.
+func BenchmarkLoneBatch(b *testing.B) {
+	d := newTestHandler(b, producing.CoalescerConfig{Replicator: fixture.Replicate(fixture.NewNullStore())}, nil)
+	addr, body := startServer(b, d, true, nil).addr, fixture.Batch(0, "x")
+	req := fmt.Appendf(nil, "POST /v1/topic/a/messages?partition=0&topicId=%s HTTP/1.1\r\nHost: b\r\nAccept: application/json\r\n"+
+		"Content-Type: %s\r\nContent-Length: %d\r\n\r\n%s", fixture.TopicA.ID, typeBatches, len(body), body)
+	var left atomic.Int64
+	left.Store(int64(b.N))
+	b.ReportAllocs()
+	b.ResetTimer()
+	pumpSame(b, addr, req, &left)
+}
+
 // pumpSame sends a request again and again until none is left.
 func pumpSame(b *testing.B, addr string, req []byte, left *atomic.Int64) {
 	nc, err := net.Dial("tcp", addr)

@@ -29,10 +29,10 @@ type FastConfig struct {
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-// FastPath serves plain HTTP/1.1 produce requests without net/http, which costs twice the CPU. It
-// sits between a listener and an HTTP server (httpd.Config.Wrap) and reads each connection first.
-// At the first request that it does not fully understand, it hands the connection and the buffered
-// bytes to the server for good. Clients see the same responses either way.
+// FastPath serves plain HTTP/1.1 produce requests without net/http, which costs more CPU (see
+// BenchmarkHTTP). It sits between a listener and an HTTP server (httpd.Config.Wrap) and reads each
+// connection first. At the first request that it does not fully understand, it hands the connection
+// and the buffered bytes to the server for good. Clients see the same responses either way.
 //
 // One FastPath may wrap several listeners. Run must run as long as the servers do.
 type FastPath struct {
