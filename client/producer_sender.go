@@ -10,9 +10,8 @@ import (
 const (
 	// maxRequestBatches is the broker's limit on the batches of a request for several partitions.
 	maxRequestBatches = 256
-	// senderWindow is the number of requests in flight at which a sender sends only full ones. A
-	// broker writes one group commit while the next one fills, so a third would only wait there.
-	senderWindow = 2
+	// maxWindowWait bounds how long slow requests delay the records of other partitions.
+	maxWindowWait = 100 * time.Millisecond
 )
 
 // sender combines the partitions of a topic that have the same leader into requests.
@@ -131,14 +130,21 @@ func (s *sender) delay(now time.Time) time.Duration {
 	if urgent {
 		wait = 0
 	}
-	if s.inFlight >= senderWindow && bytes < p.cfg.MaxRequestBytes && len(s.lanes) < maxRequestBatches {
+	if s.inFlight >= s.window() && bytes < p.cfg.MaxRequestBytes && len(s.lanes) < maxRequestBatches {
 		wait = max(wait, min(maxWindowWait, p.cfg.Timeout/4))
 	}
 	return wait - now.Sub(oldest)
 }
 
-// maxWindowWait bounds how long slow requests delay the records of other partitions.
-const maxWindowWait = 100 * time.Millisecond
+// window returns the number of requests in flight at which only full ones are sent. A broker writes
+// one group commit while the next fills, so a third request would only wait there. A producer that
+// lingers prefers large requests, and a window of one keeps all partitions together.
+func (s *sender) window() int {
+	if s.topic.p.cfg.Linger > 0 {
+		return 1
+	}
+	return 2
+}
 
 // take removes the batches of the next request from the waiting lanes, and returns them in
 // partition order.
