@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -14,11 +15,14 @@ const listOffsetsTimeout = 8 * time.Second
 func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, listOffsetsTimeout)
 	defer cancel()
+	deadline := time.Now().Add(leaderWait)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			found, err := a.cfg.Core.Logs.FindOffset(ctx, c.caller, partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch), p.Timestamp)
+			found, err := awaitLeader(ctx, deadline, func() (core.FoundOffset, error) {
+				return a.cfg.Core.Logs.FindOffset(ctx, c.caller, partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch), p.Timestamp)
+			})
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{
 				Partition: p.Partition, ErrorCode: logErrorCode(err),
 				Offset: int64(found.Offset), Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch,
