@@ -17,6 +17,7 @@ const roomPause = time.Millisecond
 // of the followers, which have done with rounds that it has yet to write. It returns no round if there was no room in time.
 func (r *Runner) await(ctx context.Context, gen topology.GenerationID, round []*data.Append) []*data.Append {
 	for !r.fits(gen, round) {
+		r.step(Overdue{Gen: gen}) // deferred rounds occupy the window
 		if wait.Sleep(ctx, roomPause) {
 			continue
 		}
