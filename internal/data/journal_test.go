@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -143,6 +145,25 @@ func TestDirectCommitIsDurableAndIndexed(t *testing.T) {
 		t.Errorf("want one journal record without batches: %+v", rep)
 	}
 	if values, damaged := readAll(t, r.store, logID(0)); len(values) != 400 || len(damaged) > 0 {
+		t.Errorf("%d records, damaged %v", len(values), damaged)
+	}
+}
+
+func TestReplayMovesDirectCommitsOutOfABadSegment(t *testing.T) {
+	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 1 << 20; data.DirectFrom(cfg, 1000) })
+	r.put(logID(0), "checkpointed", 1)
+	must(t, r.store.Checkpoint())
+	r.put(logID(0), "journaled", 1)
+	r.put(logID(0), "direct", 100)
+	r.fs.Crash()
+	r.fs.Fail(func(op memfs.Op) error {
+		if op.Kind == memfs.OpWrite && strings.HasSuffix(op.Name, "00000.log") {
+			return syscall.EIO
+		}
+		return nil
+	})
+	r.open()
+	if values, damaged := readAll(t, r.store, logID(0)); len(values) != 102 || len(damaged) > 0 {
 		t.Errorf("%d records, damaged %v", len(values), damaged)
 	}
 }

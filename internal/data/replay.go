@@ -301,6 +301,12 @@ func (s *Store) replayEntry(lsn uint64, e journalEntry, b []byte) error {
 		return s.replayGap(l, e)
 	}
 	if m, ok := s.moves[e.log]; ok && e.segment == m.from && e.pos >= m.at {
+		if b == nil {
+			var err error
+			if b, err = s.readDirect(l, e); err != nil {
+				return err
+			}
+		}
 		e.segment, e.pos = m.to, e.pos-m.at
 	}
 	seg, h, err := s.replaySegment(l, e)
@@ -338,6 +344,16 @@ func (s *Store) replayEntry(lsn uint64, e journalEntry, b []byte) error {
 	l.lsn = lsn
 	s.markDirty(l)
 	return nil
+}
+
+// readDirect returns the batches of a direct commit, which only their original segment holds.
+func (s *Store) readDirect(l *log, e journalEntry) ([]byte, error) {
+	_, h, err := s.replaySegment(l, e)
+	if err != nil || h == nil {
+		return nil, err
+	}
+	defer s.files.release(h)
+	return replayBytes(h, e, nil)
 }
 
 // replayGap leaves a gap again, but for what files hold there where they had to tell: with the notes it is lost that a gap was

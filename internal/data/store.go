@@ -21,7 +21,7 @@ import (
 // time, the others wait.
 //
 // Locks are taken in this order: flushMu, commitMu, log.mu, files.mu or suspectMu. Of these only flushMu and commitMu are
-// held during a flush, so reads never wait for one.
+// held during a flush, so reads never wait for one. A direct commit only tries flushMu under commitMu.
 type Store struct {
 	cfg     Config
 	fs      FS
