@@ -100,7 +100,7 @@ paths:
           description: >-
             The partition of each record batch in the body: up to 256 numbers in ascending order, separated by commas.
             Requires `topicId`, producer IDs and `Accept: application/json`. Each batch gets one attempt, and the
-            status is 200 even if some fail.
+            status is 200 even if some fail. Ranges are written concurrently, and the response waits for the slowest.
           schema: { type: string, pattern: "^[0-9]+(,[0-9]+)*$" }
         - name: timestamp
           in: query

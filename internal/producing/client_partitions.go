@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
+	"sync"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
@@ -55,11 +55,8 @@ func (p *Producer) storePartitions(ctx context.Context, req *request, body *memo
 		}
 		attempts[n].batches = append(attempts[n].batches, b)
 	}
-	for _, a := range attempts {
-		err := topology.ErrUnavailable
-		if time.Now().Before(req.deadline) {
-			err = p.tryBatches(ctx, req, body, a.batches, a.route, true)
-		}
+	write := func(a attempt) {
+		err := p.tryBatches(ctx, req, body, a.batches, a.route, true)
 		for _, b := range a.batches {
 			if b.stored {
 				continue
@@ -69,4 +66,13 @@ func (p *Producer) storePartitions(ctx context.Context, req *request, body *memo
 			}
 		}
 	}
+	if len(attempts) == 0 {
+		return
+	}
+	var others sync.WaitGroup // only the local attempt modifies req.in
+	for _, a := range attempts[1:] {
+		others.Go(func() { write(a) })
+	}
+	write(attempts[0])
+	others.Wait()
 }

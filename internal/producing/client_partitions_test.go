@@ -70,11 +70,7 @@ func TestBatchPartitionsAcrossRanges(t *testing.T) {
 		const sealed = 2
 		w.seal(sealed)
 		topic, began := fixture.TopicA, time.Now()
-		req := core.AppendRequest{Topic: topic.Name, TopicID: topic.ID, WantReceipts: true}
-		for p := range topology.Partition(topic.Partitions) {
-			req.BatchPartitions = append(req.BatchPartitions, p)
-			req.Batches = append(req.Batches, fixture.SealBatch(began.UnixMilli(), 9, 0, 0, fmt.Sprint(p))...)
-		}
+		req := batchPerPartition(topic)
 		var res core.AppendResult
 		for range 2 { // the second request is a retry
 			var err error
@@ -98,4 +94,44 @@ func TestBatchPartitionsAcrossRanges(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestBatchPartitionsWithHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t, 3, 1)
+		defer w.end()
+		topic := fixture.TopicA
+		leader := func(p topology.Partition) topology.Ordinal {
+			return w.gens[w.find(topic.PartitionToken(p))].Generation.Leader
+		}
+		hung := leader(0)
+		w.forwardFault = func(_, to topology.Ordinal) forwardFault {
+			if to == hung {
+				return forwardHangs
+			}
+			return forwardFine
+		}
+		req := batchPerPartition(topic)
+		for attempt := range 2 { // the first may only load the producer state
+			res, err := w.nodes[(hung+1)%3].producer.Append(t.Context(), core.Caller{}, &req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, p := range req.BatchPartitions {
+				if err := res.Receipts.At(i).Err; leader(p) == hung && !isUnknown(err) || leader(p) != hung && attempt > 0 && err != nil {
+					t.Errorf("partition %d of broker %d, while %d hangs: %v", p, leader(p), hung, err)
+				}
+			}
+			res.Receipts.Release()
+		}
+	})
+}
+
+func batchPerPartition(topic topology.Topic) core.AppendRequest {
+	req := core.AppendRequest{Topic: topic.Name, TopicID: topic.ID, WantReceipts: true}
+	for p := range topology.Partition(topic.Partitions) {
+		req.BatchPartitions = append(req.BatchPartitions, p)
+		req.Batches = append(req.Batches, fixture.SealBatch(time.Now().UnixMilli(), 9, 0, 0, fmt.Sprint(p))...)
+	}
+	return req
 }
