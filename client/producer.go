@@ -21,11 +21,14 @@ const (
 
 // ProducerConfig configures a [Producer]. Zero values select the defaults.
 type ProducerConfig struct {
-	// Linger is how long a record waits to be batched when its partition has no request in flight.
-	// The default, 0, sends it immediately. Records that arrive during a request are sent together
-	// afterwards, so batches grow with load. A few milliseconds reduce client and broker overhead
-	// when many records arrive one at a time. Partitions of a topic that have the same leader share
-	// requests: when the linger of one ends, the others are sent with it.
+	// Linger is how long a record waits to be batched. With the default, 0, an idle producer sends it
+	// immediately. A few milliseconds reduce client and broker overhead when many records arrive one
+	// at a time.
+	//
+	// Partitions of a topic that have the same leader share requests: when the linger of one ends,
+	// the others are sent with it. Batches also grow with load. A record waits for its partition's
+	// request in flight, and up to 100 ms while that leader has two requests for the topic in flight
+	// (one if Linger is set). A full request, Flush or Close ends the latter wait.
 	Linger time.Duration
 	// BatchBytes is the target batch size before compression. A larger record gets its own batch.
 	// The default is 64 KiB.
@@ -141,7 +144,7 @@ func newProducerID() int64 { return 1 + rand.Int64N(1<<61-1) }
 //
 // If SendAsync returns nil, it calls done (which may be nil) exactly once, with a receipt or a
 // final error. Callbacks for a partition run in send order and must not block, because they stall
-// the topic's sends. To send from a callback, start a goroutine, since SendAsync may block.
+// that partition. To send from a callback, start a goroutine, since SendAsync may block.
 //
 // If SendAsync returns an error, done is not called. The error matches [ErrNotWritten] and one of
 // [ErrInvalid], [ErrTooLarge], [ErrClosed] or the context's error.

@@ -87,9 +87,9 @@ func (l *lane) schedule() {
 }
 
 // release ends the lane's request and schedules the next one. p.mu must be held.
-func (l *lane) release() {
+func (l *lane) release(retried bool) {
 	l.queue = slices.Insert(l.queue, 0, l.back...)
-	l.back, l.busy = nil, false
+	l.back, l.busy, l.failing = nil, false, retried
 	l.topic.returned()
 	l.schedule()
 	l.hurry() // its records may be older than those that the sender waits for

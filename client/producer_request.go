@@ -80,8 +80,7 @@ func (pt *part) retry() {
 	p.giveSlot()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l.failing = true
-	l.release()
+	l.release(true)
 }
 
 // firstAttempt sends parts in one request and records the outcome in each.

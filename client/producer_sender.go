@@ -12,6 +12,8 @@ const (
 	maxRequestBatches = 256
 	// maxWindowWait bounds how long slow requests delay the records of other partitions.
 	maxWindowWait = 100 * time.Millisecond
+	// callbackGrace bounds how long slow callbacks delay the other partitions of their request.
+	callbackGrace = 10 * time.Millisecond
 )
 
 // sender combines the partitions of a topic that have the same leader into requests.
@@ -80,17 +82,43 @@ func (s *sender) run() {
 	if len(written) == len(parts) && cap(*body) <= maxPooledBody {
 		bodies.Put(body)
 	}
-	defer p.c.callers.enter(s.topic)()
+	s.complete(written)
+}
+
+// complete runs the callbacks of each written part in its own goroutine, because one may block. It
+// releases the lanes together, so that they share the next request, except for those whose
+// callbacks take longer than callbackGrace.
+func (s *sender) complete(written []*part) {
+	p := s.topic.p
+	finished := make(chan *lane, len(written))
 	for _, pt := range written {
-		pt.acknowledge()
+		p.wg.Go(func() {
+			defer func() { finished <- pt.lane }()
+			defer p.c.callers.enter(s.topic)()
+			pt.acknowledge()
+		})
+	}
+	var prompt []*lane
+	for grace := time.After(callbackGrace); grace != nil && len(prompt) < len(written); {
+		select {
+		case l := <-finished:
+			prompt = append(prompt, l)
+		case <-grace:
+			grace = nil
+		}
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	s.inFlight--
 	s.signal()
-	for _, pt := range written {
-		pt.lane.failing = false
-		pt.lane.release()
+	for _, l := range prompt {
+		l.release(false)
+	}
+	p.mu.Unlock()
+	for range len(written) - len(prompt) {
+		l := <-finished
+		p.mu.Lock()
+		l.release(false)
+		p.mu.Unlock()
 	}
 }
 
@@ -115,20 +143,19 @@ func (s *sender) linger() {
 // delay returns the time until the next request is due. p.mu must be held.
 func (s *sender) delay(now time.Time) time.Duration {
 	p := s.topic.p
-	oldest, bytes, urgent := now, 0, p.flushes > 0 || p.closed
+	if p.flushes > 0 || p.closed {
+		return 0
+	}
+	oldest, bytes, wait := now, 0, p.cfg.Linger
 	for _, l := range s.lanes {
 		first := l.open
 		if len(l.queue) > 0 {
-			first, urgent = l.queue[0], true
+			first, wait = l.queue[0], 0
 		}
 		if first != nil && first.born.Before(oldest) {
 			oldest = first.born
 		}
 		bytes += l.waiting
-	}
-	wait := p.cfg.Linger
-	if urgent {
-		wait = 0
 	}
 	if s.inFlight >= s.window() && bytes < p.cfg.MaxRequestBytes && len(s.lanes) < maxRequestBatches {
 		wait = max(wait, min(maxWindowWait, p.cfg.Timeout/4))

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -83,6 +84,7 @@ func TestCombinedRequests(t *testing.T) {
 				if err := p.Flush(t.Context()); err != nil {
 					t.Fatal(err)
 				}
+				nodetest.Await(t, "all partitions are idle", func() bool { return p.InFlight(topic) == 0 })
 			}
 			requests := strings.Join(proxy.Requests(), "\n")
 			if strings.Count(requests, "?batchPartitions=") != c.combined || strings.Count(requests, "?partition=") != c.separate {
@@ -115,6 +117,28 @@ func TestHungPartitionDoesNotFailOthers(t *testing.T) {
 	for offset := range int64(3) {
 		if r, err := p.Send(t.Context(), client.Record{Topic: "orders", Partition: 1}); err != nil || r[0].Offset != offset {
 			t.Fatalf("offset %d: got %+v, %v", offset, r, err)
+		}
+	}
+}
+
+// The second send needs the buffer space and the partition of the first, which shares its request
+// with the blocked callback.
+func TestBlockedCallbackStallsOnlyItsPartition(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	b.Create("orders", 2)
+	for partition := range 2 {
+		b.Add("orders", partition, client.Record{Value: []byte("0")})
+	}
+	p := manualProducer(t, b.URL, client.ProducerConfig{Linger: 20 * time.Millisecond, MaxBuffered: 1000})
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if err := p.SendAsync(ctx, client.Record{Topic: "orders"}, func(client.Receipt, error) { <-t.Context().Done() }); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if _, err := p.Send(ctx, client.Record{Topic: "orders", Partition: 1, Value: make([]byte, 600)}); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
