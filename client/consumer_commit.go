@@ -425,7 +425,7 @@ func (k *Consumer) awaitCommitted(ctx context.Context, g *giver, until time.Time
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err == nil || isStatus(err, http.StatusConflict) || g.deposed.Load() { // a final failure is reported once
+	if err == nil || isStatus(err, http.StatusConflict) { // a final failure is reported once
 		g.loose = g.loose && g.acked != acked
 	}
 	if err != nil {

@@ -11,6 +11,12 @@ import (
 // deposedCheck is how often a pending commit or nack checks whether its broker is still a leader.
 const deposedCheck = 250 * time.Millisecond
 
+// errDeposed is final, like a broker's own rejection after a leader change.
+var errDeposed = &Error{
+	Status: http.StatusConflict, Title: http.StatusText(http.StatusConflict),
+	Detail: "the leader changed; its uncommitted records will be redelivered",
+}
+
 // sendFor sends a commit or nack to the broker that delivered the records, directly if possible. It
 // retries transient failures until the given time. A deposed broker may be dead or silent, so it
 // gets a single attempt through a server.
@@ -40,24 +46,47 @@ func (k *Consumer) sendFor(ctx context.Context, g *giver, until time.Time, c *ca
 			break
 		}
 	}
-	return k.c.send(ctx, anySeed, c)
+	a, err := k.c.send(ctx, anySeed, c)
+	if isStatus(err, http.StatusServiceUnavailable) {
+		err = errDeposed
+	}
+	return a, err
 }
 
 // awaitDeposed refreshes the metadata until it shows that other brokers lead all subscribed
 // partitions. It returns false if ctx ends first.
 func (k *Consumer) awaitDeposed(ctx context.Context, ordinal int32) bool {
 	for ordinal >= 0 && ctx.Err() == nil {
-		err := k.c.lookUp().wait(ctx)
-		var leaders []int32
-		for _, name := range k.cfg.Topics {
-			if _, t := k.c.leader(name, 0); t != nil {
-				leaders = append(leaders, t.leaders...)
-			}
-		}
-		if err == nil && len(leaders) > 0 && !slices.Contains(leaders, ordinal) && !slices.Contains(leaders, -1) {
+		if k.c.lookUp().wait(ctx) == nil && k.ledByOthers(ctx, ordinal) {
 			return true
 		}
 		_ = pause(ctx, deposedCheck)
+	}
+	return false
+}
+
+// ledByOthers requires a fresh description of every subscribed topic that exists.
+func (k *Consumer) ledByOthers(ctx context.Context, ordinal int32) (confirmed bool) {
+	for _, name := range k.cfg.Topics {
+		t, err := k.c.askTopic(ctx, anySeed, name)
+		if isStatus(err, http.StatusNotFound) && !k.hasReceived(name) {
+			continue
+		}
+		if err != nil || slices.Contains(t.leaders, ordinal) || slices.Contains(t.leaders, -1) {
+			return false
+		}
+		confirmed = true
+	}
+	return confirmed
+}
+
+func (k *Consumer) hasReceived(topic string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for at := range k.places {
+		if at.Topic == topic {
+			return true
+		}
 	}
 	return false
 }

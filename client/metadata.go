@@ -84,6 +84,7 @@ const (
 // metadata is what the client knows of the cluster.
 type metadata struct {
 	growths atomic.Uint64 // counts added partitions, so that producers notice them without taking mu
+	latency atomic.Int64  // duration of the last successful request for the broker list
 
 	mu     sync.Mutex
 	set    *brokerSet             // under mu, nil at first
@@ -263,12 +264,15 @@ func (c *Client) askBrokers(ctx context.Context) (*brokerSet, error) {
 	var first error
 	timeouts := slices.Repeat([]time.Duration{lookTime}, len(c.candidates()))
 	if len(timeouts) > 1 && c.meta.known() != nil {
-		// The broker whose silence caused this refresh may be the first candidate.
-		timeouts = slices.Insert(timeouts, 0, quickLookTime)
+		// The broker whose silence caused this refresh may be the first candidate. A new TLS
+		// connection takes up to four round trips.
+		timeouts = slices.Insert(timeouts, 0, min(lookTime, quickLookTime+4*time.Duration(c.meta.latency.Load())))
 	}
 	for _, timeout := range timeouts {
+		began := time.Now()
 		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, within: timeout})
 		if err == nil {
+			c.meta.latency.Store(int64(time.Since(began)))
 			c.meta.noteClock(a.header.Get("Date"), time.Now())
 			return parseBrokers(a.body, slices.ContainsFunc(c.links.seeds, isTLS))
 		}

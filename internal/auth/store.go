@@ -212,7 +212,7 @@ func (s *store) notify(ctx context.Context) {
 	for _, peer := range s.cfg.Cluster.Live() {
 		wg.Go(func() { _, _ = s.cfg.Cluster.Call(ctx, peer, callRefresh, nil) })
 	}
-	_, _ = s.refresh(ctx)
+	_, _ = s.handleRefresh(ctx, s.cfg.Self, nil)
 	wg.Wait()
 }
 
@@ -234,7 +234,13 @@ func (s *store) handleSwap(ctx context.Context, _ topology.Ordinal, body []byte)
 	return nil, s.log.swap(ctx, digest(body), body[sha256.Size:])
 }
 
+// handleRefresh retries briefly, so that a late lease renewal (P8) does not delay a revocation.
 func (s *store) handleRefresh(ctx context.Context, _ topology.Ordinal, _ []byte) ([]byte, error) {
-	_, err := s.refresh(ctx)
-	return nil, err
+	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
+	defer cancel()
+	for {
+		if _, err := s.refresh(ctx); err == nil || !wait.Sleep(ctx, retryInterval) {
+			return nil, err
+		}
+	}
 }

@@ -32,8 +32,8 @@ func TestUnconfirmedAccountsDenyAllButAdmin(t *testing.T) {
 		denies(errNotLoaded)
 		a := c.withAlice(t)
 		c.leaseErr = topology.ErrUnavailable
-		time.Sleep(a.cfg.MaxStaleness)
-		a.store.notify(t.Context())
+		time.Sleep(a.cfg.MaxStaleness - notifyTimeout)
+		a.store.notify(t.Context()) // retries for notifyTimeout
 		wantPrincipal(t, a, aliceLogin, "User:alice")
 		time.Sleep(time.Second)
 		denies(errStale)

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -79,7 +80,7 @@ func (ll *LeaderLogs) inspect(t *topology.Topic, p core.PartitionRef) (ledLog, e
 	// Info includes the history that this broker lacks only for as long as it leads.
 	info := ll.cfg.Logs.Info(id)
 	if after, err := ll.cluster.lease(token); err != nil || after != version {
-		return ledLog{}, topology.ErrNotLeader
+		return ledLog{}, cmp.Or(err, topology.ErrNotLeader)
 	}
 	return ledLog{
 		topic: t, id: id, epoch: int32(version), start: info.Start, readable: info.HighWatermark,

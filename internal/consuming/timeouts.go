@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -146,7 +147,7 @@ func (pb *prober) heldPartitions(ses *session) (held []heldPartition) {
 			if c.holder != ses || c.next == c.committed && len(c.retries) == 0 {
 				continue
 			}
-			if v, err := pb.cluster.lease(sub.topic.PartitionToken(p)); err == nil && v == c.version {
+			if v, err := pb.cluster.lease(sub.topic.PartitionToken(p)); (err == nil || errors.Is(err, ErrLeaseRenewing)) && v == c.version {
 				held = append(held, heldPartition{sub, p, c})
 			}
 		}
