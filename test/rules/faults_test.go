@@ -123,6 +123,7 @@ var faults = []fault{
 	{"P8", leader, "case c.alone(g) > c.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
+	{"P11", deferred, " || len(f.deferred) >= deferRounds", "", "TestP11DeferredBatchesArrive"},
 	{"P11", deferred, "first.flying.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
