@@ -54,7 +54,8 @@ func install(ctx context.Context, cfg *config, cache string) error {
 func checkPrerequisites(ctx context.Context, cfg config) (problems error) {
 	tools := map[string]string{
 		"ip": "iproute2", "nft": "nftables", "unshare": "util-linux", "nsenter": "util-linux",
-		cfg.Skein: "the -skein binary", cfg.Baseline: "the -baseline binary",
+		cfg.Skein:    "a -skein path that is absolute or relative to test/bench",
+		cfg.Baseline: "a -baseline path that is absolute or relative to test/bench",
 	}
 	if slices.Contains(cfg.clusterNames(), apacheKafka) {
 		tools[cfg.Java], tools["mvn"] = "Java 17 or later", "Maven"

@@ -64,7 +64,7 @@ func runCommand() error {
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` for the post workload; the report gives its file name")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
-	update := flag.Bool("update", false, "also write the table and the chart to docs/")
+	update := flag.Bool("update", false, "also write the table and the chart to docs/, if -out has all results")
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:
@@ -73,6 +73,10 @@ func runCommand() error {
 		return errors.New("-rounds and -window must be greater than 0, and -backlog at least 1000")
 	case *reportOnly && cfg.Out == "":
 		return errors.New("-report requires -out")
+	case *update && cfg.Smoke:
+		return errors.New("-update cannot publish the results of -smoke")
+	case *reportOnly && len(cfg.Systems)+len(cfg.Workloads) < len(systems)+len(workloads):
+		return errors.New("-report covers all results; omit -systems and -workloads")
 	case *reportOnly:
 		return writeReport(cfg.Out, *update)
 	case len(cfg.clusterNames()) == 0:
@@ -90,6 +94,9 @@ func runCommand() error {
 	cache = filepath.Join(cache, "skein-bench")
 	cfg.Out = cmp.Or(cfg.Out, filepath.Join(cache, time.Now().Format("results-20060102-150405")))
 	if err := errors.Join(os.MkdirAll(cache, 0o755), os.MkdirAll(cfg.Out, 0o755)); err != nil {
+		return err
+	}
+	if _, err := readResults(cfg.Out); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	// The system's temporary directory may be in memory, where fsync is free.
@@ -113,7 +120,7 @@ func subsetFlag[T any](selected *[]string, flagName string, items []T, name func
 	}
 	*selected = known
 	flag.Func(flagName, "comma-separated `subset` of "+strings.Join(known, ","), func(value string) error {
-		*selected = strings.Split(value, ",")
+		*selected = strings.Fields(strings.ReplaceAll(strings.ToLower(value), ",", " "))
 		for _, s := range *selected {
 			if !slices.Contains(known, s) {
 				return fmt.Errorf("unknown name %q", s)

@@ -193,7 +193,23 @@ func writeReport(dir string, update bool) error {
 	if err := os.WriteFile(filepath.Join(dir, chartFile), chart(all), 0o644); err != nil || !update {
 		return err
 	}
+	if err := all.checkComplete(); err != nil {
+		return err
+	}
 	return publish(all, filepath.Join(repository, "docs"))
+}
+
+// checkComplete keeps a partial run from replacing the published table.
+func (all results) checkComplete() error {
+	for _, w := range workloads {
+		for _, system := range w.systems {
+			measured := func(r result) bool { return r.Workload == w.name && r.System == system }
+			if system != baseline && !slices.ContainsFunc(all, measured) {
+				return fmt.Errorf("cannot update the docs: %s on %s has no results", w.name, system)
+			}
+		}
+	}
+	return nil
 }
 
 func publish(all results, docs string) error {

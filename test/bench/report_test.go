@@ -84,3 +84,19 @@ func TestPublish(t *testing.T) {
 	}
 	requireText(t, string(page), "intro\n"+beginMarker+"\n"+table(example), chartFile+")\n\n"+endMarker+"\nmethod")
 }
+
+func TestPartialResultsAreNotPublished(t *testing.T) {
+	if example.checkComplete() == nil || (results{}).checkComplete() == nil {
+		t.Error("partial results count as complete")
+	}
+}
+
+func TestTruncatedResultsNameTheLine(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, resultsFile), []byte("\ufeff{}\r\n\r\n{"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readResults(dir); err == nil || !strings.Contains(err.Error(), resultsFile+":3:") {
+		t.Errorf("got %v, want an error for line 3", err)
+	}
+}

@@ -91,14 +91,18 @@ type results []result
 
 // readResults returns the attempts of the latest run of each system and workload.
 func readResults(dir string) (all results, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, resultsFile))
+	file := filepath.Join(dir, resultsFile)
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	for line := range strings.Lines(string(text)) {
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+		if strings.TrimSpace(line) == "" {
+			continue
+		}
 		var r result
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
-			return nil, fmt.Errorf("%s: line %.60q: %w", resultsFile, line, err)
+			return nil, fmt.Errorf("%s:%d: %w; delete this line", file, i+1, err)
 		}
 		all = append(slices.DeleteFunc(all, func(old result) bool {
 			return old.System == r.System && old.Workload == r.Workload && old.Setup != r.Setup
