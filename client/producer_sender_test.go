@@ -54,9 +54,6 @@ func TestCombinedRequests(t *testing.T) {
 	} {
 		t.Run(topic, func(t *testing.T) {
 			b.Create(topic, 3)
-			for partition := range 3 { // loads the producer state, so that no attempt fails for that
-				b.Add(topic, partition, client.Record{Value: []byte("0")})
-			}
 			proxy := b.Proxy()
 			proxy.Inject(func(w http.ResponseWriter, r *http.Request) bool {
 				if !r.URL.Query().Has("batchPartitions") {
@@ -70,7 +67,7 @@ func TestCombinedRequests(t *testing.T) {
 				return true
 			})
 			p := manualProducer(t, proxy.URL, client.ProducerConfig{Linger: time.Minute})
-			for offset := int64(1); offset <= 3; offset++ {
+			for offset := range int64(3) {
 				for partition := range int32(3) {
 					err := p.SendAsync(t.Context(), client.Record{Topic: topic, Partition: partition}, func(r client.Receipt, err error) {
 						if err != nil || r.Partition != partition || r.Offset != offset {
@@ -90,8 +87,8 @@ func TestCombinedRequests(t *testing.T) {
 			if strings.Count(requests, "?batchPartitions=") != c.combined || strings.Count(requests, "?partition=") != c.separate {
 				t.Errorf("want %d combined and %d separate requests, got:\n%s", c.combined, c.separate, requests)
 			}
-			if n := b.Count(topic); n != 12 {
-				t.Errorf("%d records are stored, want 12", n)
+			if n := b.Count(topic); n != 9 {
+				t.Errorf("%d records are stored, want 9", n)
 			}
 		})
 	}

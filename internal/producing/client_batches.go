@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -168,6 +169,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	}
 	if len(req.in.BatchPartitions) > 0 {
 		p.storePartitions(ctx, req, body)
+		req.duplicate = req.allDuplicates()
 		return nil
 	}
 	first := true
@@ -192,10 +194,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 				again, err = req.batchesLeft(route.Generation.Leader)
 			}
 			if err == nil {
-				req.duplicate = true
-				for i := range req.batches {
-					req.duplicate = req.duplicate && req.batches[i].code == codeDuplicate
-				}
+				req.duplicate = req.allDuplicates()
 				return nil
 			}
 		}
@@ -211,6 +210,10 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		}
 		delay = min(2*delay, limit)
 	}
+}
+
+func (r *request) allDuplicates() bool {
+	return !slices.ContainsFunc(r.batches, func(b clientBatch) bool { return b.code != codeDuplicate })
 }
 
 // maxResendDelay caps the backoff before large batches are resent to a leader that is busy or saw a

@@ -5,18 +5,20 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // checkBatchPartitions validates the options of a request with BatchPartitions.
 func (r *request) checkBatchPartitions() error {
 	switch in := r.in; {
 	case in.TopicID == uuid.Nil || !in.WantReceipts:
-		return core.Invalid("batchPartitions: requires topicId and a JSON response")
+		return core.Invalid("batchPartitions: requires topicId and Accept: application/json")
 	case in.HasPartition || in.IdempotencyKey != "":
 		return core.Invalid("batchPartitions: cannot be combined with partition or Idempotency-Key")
 	case in.BatchPartitions[0] < 0 || !slices.IsSorted(in.BatchPartitions):
@@ -26,7 +28,7 @@ func (r *request) checkBatchPartitions() error {
 }
 
 // storePartitions makes one attempt to write batches of several partitions, and leaves each outcome
-// in its batch. It neither waits for a leader nor retries, which would delay the other partitions.
+// in its batch. It does not wait for a leader, which would delay the other partitions.
 func (p *Producer) storePartitions(ctx context.Context, req *request, body *memory.Buffer) {
 	// All local ranges share one attempt. Each remote range needs its own frame.
 	type attempt struct {
@@ -55,24 +57,33 @@ func (p *Producer) storePartitions(ctx context.Context, req *request, body *memo
 		}
 		attempts[n].batches = append(attempts[n].batches, b)
 	}
-	write := func(a attempt) {
-		err := p.tryBatches(ctx, req, body, a.batches, a.route, true)
-		for _, b := range a.batches {
-			if b.stored {
-				continue
-			}
-			if b.err = cmp.Or(err, req.batchError(b, b.leader)); b.inDoubt && !isUnknown(b.err) {
-				b.err = errRetryFailed(b.err)
-			}
-		}
-	}
 	if len(attempts) == 0 {
 		return
 	}
 	var others sync.WaitGroup // only the local attempt modifies req.in
 	for _, a := range attempts[1:] {
-		others.Go(func() { write(a) })
+		others.Go(func() { p.storeRange(ctx, req, body, a.batches, a.route) })
 	}
-	write(attempts[0])
+	p.storeRange(ctx, req, body, attempts[0].batches, attempts[0].route)
 	others.Wait()
+}
+
+// storeRange writes batches through one leader. It retries only while that leader loads producer
+// state, as it does for the first write to a partition.
+func (p *Producer) storeRange(ctx context.Context, req *request, body *memory.Buffer, batches []*clientBatch, route topology.Route) {
+	until := time.Now().Add(min(producerStateWait, time.Until(req.deadline)))
+	for delay := minRetryDelay; ; delay *= 2 {
+		err := p.tryBatches(ctx, req, body, batches, route, delay == minRetryDelay)
+		batches = slices.DeleteFunc(batches, func(b *clientBatch) bool { return b.stored })
+		loading := slices.ContainsFunc(batches, func(b *clientBatch) bool { return b.code == codePending || b.code == codeBehind })
+		if loading && delay < time.Until(until) && wait.Sleep(ctx, delay) {
+			continue
+		}
+		for _, b := range batches {
+			if b.err = cmp.Or(err, req.batchError(b, b.leader)); b.inDoubt && !isUnknown(b.err) {
+				b.err = errRetryFailed(b.err)
+			}
+		}
+		return
+	}
 }

@@ -35,6 +35,10 @@ func TestBatchPartitions(t *testing.T) {
 		t.Errorf("a gap in one partition: %s", w.Body)
 	}
 
+	if w := d.batches(query+"1,4", slices.Concat(batch(0, 1), batch(3, 2))); w.Header().Get("Skein-Duplicate") != "true" {
+		t.Errorf("a repeated request lacks Skein-Duplicate: %v", w.Header())
+	}
+
 	two := slices.Concat(batch(0, 2), batch(3, 3))
 	for _, c := range []struct {
 		query string
@@ -112,7 +116,7 @@ func TestBatchPartitionsWithHungLeader(t *testing.T) {
 			return forwardFine
 		}
 		req := batchPerPartition(topic)
-		for attempt := range 2 { // the first may only load the producer state
+		for attempt := range 2 { // the second is a retry
 			res, err := w.nodes[(hung+1)%3].producer.Append(t.Context(), core.Caller{}, &req)
 			if err != nil {
 				t.Fatal(err)
