@@ -177,6 +177,7 @@ type place struct {
 	void      uint64    // records of polls before this tick are not delivered any more
 	corrupt   int       // failures to read what is stored at corruptAt, in a row
 	corruptAt int64
+	outcome   commitOutcome
 	turn      chan struct{} // not under mu: holds an element while a commit is under way, see inTurn
 }
 

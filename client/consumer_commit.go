@@ -34,7 +34,8 @@ func (p *position) isOpen() bool {
 //
 // If a partition has been reassigned or has changed leader, its records are redelivered and the
 // error matches [ErrNotWritten]. Other partitions are still committed. The failure is reported
-// once: a later Commit with no records covers only the records returned since.
+// once: a later Commit with no records covers only the records returned since. After
+// [ErrUnavailable] or a context error, a retry still covers the earlier records.
 func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 	k.mu.Lock()
 	var err error
@@ -43,7 +44,8 @@ func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 		list, err = k.positionsOf(records)
 	}
 	k.mu.Unlock()
-	return k.sinceClosed("commit", errors.Join(err, k.commitEach(ctx, list)))
+	failed := k.commitEach(ctx, slices.Clone(list))
+	return k.sinceClosed("commit", errors.Join(err, k.settleCommit(list, len(records) == 0, failed)))
 }
 
 // sinceClosed is what err of a call means when Close has left the group: brokers say only that they do not know the consumer.
@@ -227,6 +229,7 @@ func (k *Consumer) commitNow(ctx context.Context, list []position, until time.Ti
 // handed out. Whatever of its place is fetched and not handed out yet is dropped, in later answers too, since a commit there would
 // pass over what comes again; and the answers with any of it are not acked. The caller holds Consumer.mu.
 func (p *position) giveUp() {
+	p.place.outcome.abandoned = true
 	if p.retry != nil {
 		p.retry.gone = true
 		p.from.spoiled = true
@@ -427,6 +430,9 @@ func (k *Consumer) awaitCommitted(ctx context.Context, g *giver, until time.Time
 	defer k.mu.Unlock()
 	if err == nil || isStatus(err, http.StatusConflict) { // a final failure is reported once
 		g.loose = g.loose && g.acked != acked
+		if err != nil {
+			g.abandon()
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("client: commit: %w", err)

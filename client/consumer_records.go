@@ -164,6 +164,9 @@ func (k *Consumer) begin(c *chunk) {
 		return
 	}
 	p.from = c.from
+	if p.outcome.abandoned {
+		p.outcome = commitOutcome{}
+	}
 	if p.handed == c.first {
 		return
 	}

@@ -424,6 +424,9 @@ func (s *source) forget() {
 
 // kill drops what is held: it comes again. The caller holds Consumer.mu.
 func (g *giver) kill() {
+	if g.loose || len(g.held) > 0 {
+		g.abandon()
+	}
 	for _, h := range g.held {
 		h.dead = true
 	}
