@@ -21,7 +21,8 @@ func TestStalledClientReceivesExactBacklog(t *testing.T) {
 	b.Create("t", 1)
 	b.Add("t", 0, records...)
 	b.Stop()
-	b = nodetest.Start(t, "--data-dir="+dir) // a clean stop has flushed the segments
+	// A clean stop has flushed the segments. The budget keeps both responses from being shortened.
+	b = nodetest.Start(t, "--data-dir="+dir, "--read-memory-budget=128MiB")
 
 	req := fetchFrom("t", 0)
 	req.Version, req.MinBytes, req.MaxWaitMillis = 11, 1, 10_000
