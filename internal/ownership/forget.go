@@ -50,8 +50,8 @@ func (m *Machine) forgetEnds() {
 }
 
 // endsSpent tells whether nobody will ask again where d ended the logs: what followed it is closed too, by decisions that this
-// broker knows with their ends, and all that were replicas of what it closed or made have cut their logs. Disks that are
-// superseded never come back; for one that is away the ends are kept.
+// broker knows with their ends, and all that were replicas of what it closed or made have cut their logs. The ends are
+// kept for a replica that is away.
 func (m *Machine) endsSpent(d *topology.Decision) bool {
 	for i := range d.Next {
 		next := &d.Next[i]
@@ -72,13 +72,15 @@ func (m *Machine) endsSpent(d *topology.Decision) bool {
 	return true
 }
 
-// allCut tells whether all replicas of g know all decisions that this broker knows, and have cut their logs as those say.
+// allCut reports whether all replicas of g have applied every decision known here. A member with a
+// new disk id still counts, because after a power failure it keeps its logs and needs the ends (P5).
 func (m *Machine) allCut(g *topology.Generation) bool {
 	return !slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool {
-		if r.Ordinal == m.cfg.Self && r.Disk == m.cfg.Disk || m.superseded(r) {
+		replaced := m.superseded(r)
+		if r.Ordinal == m.cfg.Self && (replaced || r.Disk == m.cfg.Disk) || replaced && int(r.Ordinal) >= m.n() {
 			return false
 		}
 		p := m.peers[r.Ordinal]
-		return p == nil || !p.up || p.info.Disk != r.Disk || !p.cut || !slices.Equal(p.open, m.open)
+		return p == nil || !p.up || !replaced && p.info.Disk != r.Disk || !p.cut || !slices.Equal(p.open, m.open)
 	})
 }

@@ -84,3 +84,21 @@ func TestO13EndsAreForgotten(t *testing.T) {
 	}
 	want(1, "after a start")
 }
+
+// After a power failure with flush=interval, a broker has a new disk id but still its old logs.
+func TestO13EndsAreKeptForANewDiskID(t *testing.T) {
+	r := member(t, 0, 3)
+	r.see(1, 2)
+	g := r.gen(0)
+	r.ask(1, topology.Digest{Broker: infoOf(1, 3), Open: r.m.open, Cut: true})
+	r.step(PeerDown{2})
+	r.m.supersede(topology.Replica{Ordinal: 2, Disk: infoOf(2, 3).Disk})
+	if r.m.allCut(&g) {
+		t.Error("the ends may be dropped while the broker is away")
+	}
+	p := r.m.peers[2]
+	p.up, p.info.Disk, p.open, p.cut = true, uuid.UUID{99}, r.m.open, true
+	if !r.m.allCut(&g) {
+		t.Error("the ends are kept after the broker has truncated its logs")
+	}
+}
