@@ -57,7 +57,7 @@ func runCommand() error {
 	subsetFlag(&cfg.Workloads, "workloads", workloads, func(w workload) string { return w.name })
 	flag.IntVar(&cfg.Rounds, "rounds", 5, fmt.Sprintf("rounds per system and workload, at most %d for failovers", failoverRounds))
 	flag.DurationVar(&cfg.Window, "window", 2*time.Second, "measured time of a round")
-	flag.DurationVar(&cfg.Warmup, "warmup", 8*time.Minute, "maximum time to warm up Kafka")
+	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
