@@ -174,6 +174,10 @@ func TestProduceNamesTheLinesThatAreNotStored(t *testing.T) {
 	b := startBroker(t)
 	b.Create("t", 3)
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Has("batchPartitions") { // the client then sends each partition separately
+			nodetest.Reject(w, 400, "one of the partitions is rejected")
+			return true
+		}
 		if !strings.HasSuffix(r.URL.Path, "/messages") || r.URL.Query().Get("partition") != "1" {
 			return false
 		}
