@@ -200,6 +200,9 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 		cl.load = true
 		return cl, true
 	}
+	if c.isolating && c.missedProbe(sub.offsets.Partition(p)) {
+		return claim{}, false
+	}
 	cur := sub.cursor(c.dp.store, p, version)
 	if cur.holder != c.ses {
 		sub.rewind(p, cur)

@@ -114,6 +114,16 @@ func (c *collector) isolate(ctx context.Context) (done func()) {
 	}
 }
 
+// missedProbe reports whether l was loaded after isolate and has a suspect. Later
+// records must not overtake it, so they wait for the next pass. The caller holds group.mu.
+func (c *collector) missedProbe(l *offsets.Log) bool {
+	if c.probe != nil || c.dp.probes.dueSuspect(l, c.ses.group.name, c.dp.cfg.Now().UnixMilli()) == nil {
+		return false
+	}
+	time.AfterFunc(probeRecheck, c.ses.signal)
+	return true
+}
+
 // withholds reports whether r, which is due, must wait for another response.
 func (c *collector) withholds(r *offsets.Retry) bool {
 	if c.probe != nil {
@@ -209,6 +219,17 @@ func (pb *prober) sessionFailed(ses *session) {
 	pb.countTimeout(ses)
 }
 
+// dueSuspect returns the first stored suspect of l that awaits a probe, or nil.
+func (pb *prober) dueSuspect(l *offsets.Log, group string, now int64) *offsets.Retry {
+	due, _ := l.Due(group, now)
+	for _, r := range due {
+		if dead, _ := pb.settings.isDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
+			return r
+		}
+	}
+	return nil
+}
+
 // nextProbe returns the next suspects to deliver to ses, or nil. The caller holds group.mu.
 func (pb *prober) nextProbe(ses *session) *probe {
 	group, now := ses.group.name, pb.cfg.Now().UnixMilli()
@@ -221,11 +242,8 @@ func (pb *prober) nextProbe(ses *session) *probe {
 			if sub.owners.of(p) != ses.id || !pb.store.IsLed(l) {
 				continue
 			}
-			due, _ := l.Due(group, now)
-			for _, r := range due {
-				if dead, _ := pb.settings.isDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
-					return &probe{sub: sub, partition: p, records: 1, retry: r}
-				}
+			if r := pb.dueSuspect(l, group, now); r != nil {
+				return &probe{sub: sub, partition: p, records: 1, retry: r}
 			}
 			if size := l.ProbeSize(group); size > 0 {
 				return &probe{sub: sub, partition: p, records: size}
