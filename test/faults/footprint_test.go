@@ -14,7 +14,7 @@ import (
 
 const mib = 1 << 20
 
-// TestManyTopics reopens 5,000 topics of 24 partitions, two of them with records and committed offsets,
+// TestManyTopics: 5,000 topics of 24 partitions, records in two of them and committed positions, open in under 10 s,
 // with under 256 MiB of resident memory and under 1,000 open files.
 func TestManyTopics(t *testing.T) {
 	const (
@@ -80,6 +80,9 @@ func TestManyTopics(t *testing.T) {
 		}
 		b = harness.Start(t, o)
 		t.Logf("after a clean stop: %v; ready in %v, %d MiB, %d files", !kill, b.ReadyIn.Round(time.Millisecond), b.RSS(t)/mib, b.OpenFiles(t))
+		if b.ReadyIn > 10*time.Second {
+			t.Errorf("ready in %v", b.ReadyIn)
+		}
 		// It serves, and the positions are there: nothing is delivered twice, and what is new comes.
 		b.MustProduce(t, name(77), "123", `{"n":2}`)
 		id := fmt.Sprintf("again%v", kill)
