@@ -8,7 +8,7 @@ import (
 const (
 	minPack    = 512         // bytes of records below which compression is not tried
 	batchGrace = time.Second // a batch that waits takes no records that are younger than its first by more
-	keepBuffer = 256 << 10   // what is larger is not kept for another batch
+	keepBuffer = 2 << 20     // what is larger is not kept for another batch
 )
 
 // batch is records of one partition that are stored together, in their order.

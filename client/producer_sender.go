@@ -53,7 +53,7 @@ func (s *sender) signal() {
 // bodies holds request buffers of up to maxPooledBody bytes.
 var bodies = sync.Pool{New: func() any { return new([]byte) }}
 
-const maxPooledBody = 2 << 20
+const maxPooledBody = 8 << 20
 
 // run sends one request and completes its lanes.
 func (s *sender) run() {

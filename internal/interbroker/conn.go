@@ -57,7 +57,7 @@ func (c *dataConn) KeepPayload() (release func()) {
 		return nil
 	}
 	c.in.held = nil
-	return func() { giveLarge(buf) }
+	return buf.Free
 }
 
 // Queued is how many bytes wait to be sent.

@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"sync"
+
+	"github.com/skeinmq/skein/internal/memory"
 )
 
 // A frame of the data port:
@@ -59,10 +60,10 @@ const readBuffer = 32 << 10
 // frameReader reads frames. Not for concurrent use.
 type frameReader struct {
 	r    *bufio.Reader
-	max  int     // of a payload
-	held *[]byte // the last payload, when it did not fit into r; from largeBuffers
-	skip int     // bytes of r that the last payload takes
-	head [5]byte // what the checksum takes of a header; here, as a local one would be allocated for each frame
+	max  int           // of a payload
+	held *memory.Block // the last payload, when it did not fit into r
+	skip int           // bytes of r that the last payload takes
+	head [5]byte       // what the checksum takes of a header; here, as a local one would be allocated for each frame
 }
 
 func newFrameReader(r io.Reader, maxPayload int) *frameReader {
@@ -129,7 +130,7 @@ func (f *frameReader) free() {
 		f.skip = 0
 	}
 	if f.held != nil {
-		giveLarge(f.held)
+		f.held.Free()
 		f.held = nil
 	}
 }
@@ -137,46 +138,17 @@ func (f *frameReader) free() {
 // large reads a payload that does not fit into the buffer. Its own grows as bytes come in, so that a length alone takes no
 // memory.
 func (f *frameReader) large(size int) ([]byte, error) {
-	f.held = takeLarge(min(size, 4<<20))
+	f.held = memory.NewBlock(min(size, 4<<20))
 	for n := 0; ; {
-		b := *f.held
-		m, err := io.ReadFull(f.r, b[n:min(len(b), size)])
+		b := f.held.Bytes
+		m, err := io.ReadFull(f.r, b[n:])
 		n += m
 		if err != nil || n == size {
 			return b[:n], err
 		}
-		grown := takeLarge(min(size, 4*len(b)))
-		copy(*grown, b)
-		giveLarge(f.held)
+		grown := memory.NewBlock(min(size, 4*len(b)))
+		copy(grown.Bytes, b)
+		f.held.Free()
 		f.held = grown
-	}
-}
-
-// largeBuffers are payloads above readBuffer, by size: the i-th pool has those of smallestLarge << i.
-var largeBuffers [15]sync.Pool
-
-const smallestLarge = 2 * readBuffer
-
-// takeLarge is a buffer of at least size bytes, with a length of a power of two.
-func takeLarge(size int) *[]byte {
-	i, n := 0, smallestLarge
-	for n < size {
-		i, n = i+1, n*2
-	}
-	if i < len(largeBuffers) {
-		if b, ok := largeBuffers[i].Get().(*[]byte); ok {
-			return b
-		}
-	}
-	b := make([]byte, n)
-	return &b
-}
-
-func giveLarge(b *[]byte) {
-	for i := range largeBuffers {
-		if len(*b) == smallestLarge<<i {
-			largeBuffers[i].Put(b)
-			return
-		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -79,8 +80,7 @@ type streams struct {
 // streamAnswer is what came back; body is in a buffer of its own.
 type streamAnswer struct {
 	head streamHead
-	body *[]byte // of largeBuffers
-	size int     // of body
+	body *memory.Block
 }
 
 func newStreams(g *gossiper) *streams {
@@ -121,7 +121,7 @@ func (s *streams) Frame(c Conn, kind byte, payload []byte) {
 		defer s.mu.Unlock()
 		ch := s.asked[c][id]
 		if ch == nil { // given up
-			giveLarge(a.body)
+			a.body.Free()
 			return
 		}
 		delete(s.asked[c], id)
@@ -167,12 +167,12 @@ func (s *streams) done(c Conn) {
 
 // serve reads what was asked for and answers.
 func (s *streams) serve(c Conn, id uint64, q streamRequest) {
-	buf := takeLarge(512 << 10)
+	buf := memory.NewBlock(min(q.MaxBytes, maxStreamPart))
 	release := func() {
-		giveLarge(buf)
+		buf.Free()
 		s.done(c)
 	}
-	head, chunks, err := s.read(q, buf)
+	head, chunks, err := s.read(q, buf.Bytes)
 	if err != nil {
 		code, _ := codeOf(err)
 		head = streamHead{Code: code, Error: clip(err.Error()), Start: head.Start, End: head.End, HighWatermark: head.HighWatermark}
@@ -186,7 +186,7 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 	s.answer(c, id, head, chunks, release)
 }
 
-func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, error) {
+func (s *streams) read(q streamRequest, buf []byte) (streamHead, [][]byte, error) {
 	d := s.g.datalog
 	if d == nil {
 		return streamHead{}, nil, fmt.Errorf("logs are not open yet: %w", topology.ErrUnavailable)
@@ -200,10 +200,7 @@ func (s *streams) read(q streamRequest, buf *[]byte) (streamHead, [][]byte, erro
 		to = max(q.From, min(to, info.HighWatermark))
 	}
 	before := d.Compaction(q.Topic.Log)
-	res, grown, err := d.ReadTo(q.Topic.Log, q.From, to, min(q.MaxBytes, maxStreamPart), *buf)
-	if cap(grown) > cap(*buf) {
-		*buf = grown[:cap(grown)]
-	}
+	res, _, err := d.ReadTo(q.Topic.Log, q.From, to, min(q.MaxBytes, maxStreamPart), buf)
 	if err != nil {
 		return head, nil, err
 	}
@@ -280,8 +277,8 @@ func decodeAnswer(kind byte, payload []byte) (uint64, *streamAnswer, error) {
 	if total != len(chunks) {
 		return 0, nil, fmt.Errorf("%w: record batches of %d bytes in %d", errMessage, total, len(chunks))
 	}
-	a.body, a.size = takeLarge(max(1, len(chunks))), len(chunks)
-	copy(*a.body, chunks)
+	a.body = memory.NewBlock(len(chunks))
+	copy(a.body.Bytes, chunks)
 	return binary.BigEndian.Uint64(payload), &a, nil
 }
 
@@ -321,7 +318,7 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 			return nil, notSent(to, what, errLinkLost)
 		}
 		if a.head.Error != "" || a.head.OutOfRange {
-			giveLarge(a.body)
+			a.body.Free()
 			return nil, s.refusal(to, a.head)
 		}
 		return a, nil
@@ -339,7 +336,7 @@ func (s *streams) giveUp(c Conn, id uint64, ch <-chan *streamAnswer) {
 	select {
 	case a := <-ch:
 		if a != nil {
-			giveLarge(a.body)
+			a.body.Free()
 		}
 	default:
 	}
@@ -366,17 +363,15 @@ func (g *gossiper) StreamFile(ctx context.Context, peers []topology.Ordinal, top
 			errs = append(errs, err)
 			continue
 		}
-		res := a.result(p)
+		res := a.result(p, a.body.Bytes)
 		first := len(res.Chunks) > 0 && !res.lacks(from)
 		if best != nil && !first && (len(best.Chunks) > 0 || len(res.Chunks) == 0 && res.Next <= best.Next) {
-			giveLarge(a.body)
+			a.body.Free()
 			continue
 		}
-		if buf != nil {
-			old := buf[:cap(buf)]
-			giveLarge(&old) // if it is one of those
-		}
-		best, buf = &res, (*a.body)[:a.size]
+		buf = append(buf[:0], a.body.Bytes...)
+		a.body.Free()
+		best = new(a.result(p, buf))
 		if first {
 			break
 		}
@@ -387,11 +382,10 @@ func (g *gossiper) StreamFile(ctx context.Context, peers []topology.Ordinal, top
 	return StreamResult{Next: from}, buf, errors.Join(errs...)
 }
 
-// result is what a peer has answered. The chunks alias the body.
-func (a *streamAnswer) result(peer topology.Ordinal) StreamResult {
+// result returns the response of a peer. Its batches alias rest, which holds the bytes of the body.
+func (a *streamAnswer) result(peer topology.Ordinal, rest []byte) StreamResult {
 	h := a.head
 	res := StreamResult{Peer: peer, Next: h.Next, Missing: fromHeld(h.Missing), Damaged: fromHeld(h.Damaged), Start: h.Start, End: h.End, HighWatermark: h.HighWatermark, Compaction: h.Compaction}
-	rest := (*a.body)[:a.size]
 	for _, n := range h.Sizes {
 		res.Chunks = append(res.Chunks, rest[:n:n])
 		rest = rest[n:]

@@ -5,18 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// Size classes of the pools, so that small request bodies do not pin large buffers. Buffers above
-// their pool's size are left to the garbage collector.
 const (
-	maxPooled = 256 << 10
-	smallBody = 16 << 10
-	largeBody = 1 << 20
+	maxPooled = 256 << 10 // larger batch buffers are left to the garbage collector
+	smallBody = 16 << 10  // larger bodies use a Block
+	// maxPresized limits the pooled memory that a body gets for its declared length alone.
+	maxPresized = 1 << 20
 )
 
 var (
-	buffers     = sync.Pool{New: func() any { return new(Buffer) }}
-	smallBodies = sync.Pool{New: func() any { return &Buffer{body: true} }}
-	largeBodies = sync.Pool{New: func() any { return &Buffer{body: true} }}
+	buffers = sync.Pool{New: func() any { return new(Buffer) }}
+	bodies  = sync.Pool{New: func() any { return &Buffer{body: true} }}
 )
 
 // Buffer holds a record batch or a request body. Every reader holds a reference, and the last
@@ -24,7 +22,8 @@ var (
 type Buffer struct {
 	Bytes  []byte
 	refs   atomic.Int32
-	body   bool    // belongs to a body pool
+	body   bool    // from NewBody
+	block  *Block  // the storage of a large body
 	parent *Buffer // the buffer that Bytes is a slice of, or nil
 }
 
@@ -35,15 +34,34 @@ func NewBuffer() *Buffer {
 	return b
 }
 
-// NewBody returns an empty buffer with one reference, from the pool for bodies of that length.
+// NewBody returns an empty buffer with one reference, for a body that declares the given length.
+// It allocates no storage; call Grow before writing.
 func NewBody(length int64) *Buffer {
-	pool := &smallBodies
-	if length > smallBody {
-		pool = &largeBodies
-	}
-	b := pool.Get().(*Buffer)
+	b := bodies.Get().(*Buffer)
 	b.refs.Store(1)
+	if length > smallBody {
+		if b.block = pooledBlock(int(min(length, maxPresized))); b.block != nil {
+			b.Bytes = b.block.Bytes[:0]
+		}
+	}
 	return b
+}
+
+// Grow gives an unshared body a capacity of at least n bytes, and keeps its content. It invalidates
+// earlier slices of Bytes.
+func (b *Buffer) Grow(n int) {
+	switch {
+	case n <= cap(b.Bytes):
+	case n <= smallBody:
+		b.Bytes = append(make([]byte, 0, n+n/8), b.Bytes...) // the next body is likely to be similar
+	default:
+		old := b.block
+		b.block = NewBlock(n)
+		b.Bytes = append(b.block.Bytes[:0], b.Bytes...)
+		if old != nil {
+			old.Free()
+		}
+	}
 }
 
 // Retain adds a reference.
@@ -77,13 +95,12 @@ func (b *Buffer) View(part []byte) *Buffer {
 	return p
 }
 
-// recycleBody returns an unreferenced body to the pool for its size.
+// recycleBody returns an unreferenced body and its storage to their pools.
 func recycleBody(b *Buffer) {
 	b.Bytes = b.Bytes[:0]
-	switch n := cap(b.Bytes); {
-	case n <= smallBody:
-		smallBodies.Put(b)
-	case n <= largeBody:
-		largeBodies.Put(b)
+	if b.block != nil {
+		b.block.Free()
+		b.block, b.Bytes = nil, nil
 	}
+	bodies.Put(b)
 }

@@ -157,6 +157,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	body := req.in.Buffer
 	if body == nil {
 		body = memory.NewBody(int64(len(req.in.Batches)))
+		body.Grow(len(req.in.Batches))
 		body.Bytes = append(body.Bytes[:0], req.in.Batches...)
 	} else {
 		body.Retain()

@@ -124,9 +124,7 @@ func (c *conn) readBody(ctx context.Context, x *exchange, size int) error {
 		return err
 	}
 	x.body = memory.NewBody(int64(size))
-	if cap(x.body.Bytes) < size {
-		x.body.Bytes = make([]byte, size, size+size/8) // the next request is likely to be similar
-	}
+	x.body.Grow(size)
 	x.body.Bytes = x.body.Bytes[:size]
 	for rest := x.body.Bytes; len(rest) > 0; {
 		c.expect(len(rest), progressTimeout)

@@ -17,36 +17,33 @@ const firstRead = 64 << 10
 //
 // Errors: topology.ErrBusy, httpd.ErrBodyLimit, io.ErrUnexpectedEOF, and those of src.
 func (p *Handler) readInto(buf *memory.Buffer, req *request, src io.Reader, length int64) error {
-	b := buf.Bytes[:0]
-	defer func() { buf.Bytes = b }()
 	limit := p.cfg.MaxRequestBytes
 	bound, step := length, int64(firstRead)
 	if length < 0 {
 		bound, step = limit+1, 4<<10 // the extra byte detects a body that is too large
 	}
-	for reserved := int64(0); int64(len(b)) < bound; {
-		if int64(len(b)) == reserved {
+	for reserved := int64(0); int64(len(buf.Bytes)) < bound; {
+		if int64(len(buf.Bytes)) == reserved {
 			more := min(max(reserved, step), bound-reserved)
 			if err := p.cfg.Budget.Grow(req.Reserved, more); err != nil {
 				return err
 			}
 			req.Reserved += more
-			if reserved += more; int64(cap(b)) < reserved {
-				b = append(make([]byte, 0, reserved), b...)
-			}
+			reserved += more
+			buf.Grow(int(reserved))
 		}
-		n, err := src.Read(b[len(b):reserved])
-		b = b[:len(b)+n]
+		n, err := src.Read(buf.Bytes[len(buf.Bytes):reserved])
+		buf.Bytes = buf.Bytes[:len(buf.Bytes)+n]
 		switch {
-		case err == io.EOF && int64(len(b)) < length:
+		case err == io.EOF && int64(len(buf.Bytes)) < length:
 			return io.ErrUnexpectedEOF
 		case err == io.EOF:
-			bound = int64(len(b))
+			bound = int64(len(buf.Bytes))
 		case err != nil:
 			return err
 		}
 	}
-	if int64(len(b)) > limit {
+	if int64(len(buf.Bytes)) > limit {
 		return httpd.ErrBodyLimit
 	}
 	return nil
