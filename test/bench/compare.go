@@ -126,6 +126,11 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		run.backlogs[p.String()] = r
 		run.settle(r.cluster)
 	}
+	if bulk := w.linger > 0 && r.backlog == 0; bulk && !run.cfg.Smoke {
+		if err := prefaultMemory(); err != nil {
+			return nil, err
+		}
+	}
 	return w.measure(limited, r)
 }
 
