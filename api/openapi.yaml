@@ -322,6 +322,13 @@ paths:
         - $ref: "#/components/parameters/Ahead"
         - $ref: "#/components/parameters/Chunks"
         - $ref: "#/components/parameters/Local"
+        - name: Skein-Verify
+          in: header
+          description: >-
+            With `client` and the recordbatch encoding, the broker may send batches without verifying them. The
+            client must verify them, and omit this header after a mismatch. Other values are ignored. See
+            docs/internals/formats.md.
+          schema: { type: string, example: client }
       responses:
         "200":
           description: >-

@@ -149,6 +149,7 @@ type Consumer struct {
 	begun     time.Time
 	heard     atomic.Int64  // when a broker answered a poll last, ns since begun
 	looking   atomic.Bool   // topics are looked up in the background
+	sawDamage atomic.Bool   // an unverified batch was damaged, so brokers must verify what they send
 	back      chan struct{} // gets an element when a member that is away is to come back
 
 	mu      sync.Mutex

@@ -102,6 +102,8 @@ type request struct {
 	ack   *held    // and all before it of that giver; nil: none
 	ahead []string // the newest answers in hand
 	wait  time.Duration
+	// unverified allows the broker to send batches without reading them.
+	unverified bool
 	// spoiled tells that something of an answer was not handed out: what was is committed one by one, and the rest comes again.
 	spoiled bool
 }
@@ -292,6 +294,9 @@ func (s *source) poll(ctx context.Context, r *request) error {
 		q.Set("local", "true")
 	}
 	c := &call{method: http.MethodPost, path: "/v1/consumer/poll", query: q, header: http.Header{"Accept": {itemsMedia}}, wait: r.wait}
+	if r.unverified = !k.sawDamage.Load(); r.unverified {
+		c.header.Set("Skein-Verify", "client")
+	}
 	var rejected error // by receive; unlike a read error, it says nothing about the connection
 	if s.to != anySeed && s.follow.enabled() {
 		c.header.Set("Accept", deliveriesMedia)
@@ -364,7 +369,7 @@ func (s *source) receive(ctx context.Context, to target, r *request, a *answer) 
 	}
 	s.follow.delivered(now, len(a.body))
 	select {
-	case s.answers <- arrived{items, h, r.tick}: // blocks only behind discarded responses
+	case s.answers <- arrived{items, h, r.tick, r.unverified}: // blocks only behind discarded responses
 		return nil
 	case <-ctx.Done():
 		k.doneReading()

@@ -66,6 +66,28 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 	return it, b[length:], nil
 }
 
+// checkPositions verifies the batch fields that no checksum covers: the batches must have the item's
+// generation and consecutive offsets that include [first, next).
+func (it *item) checkPositions() error {
+	next := it.first
+	for b := it.chunks; len(b) > 0; {
+		h, err := parseHead(b)
+		if err != nil {
+			return err
+		}
+		// The first batch may start early. If damage made it so, the offsets end too early as well.
+		early := len(b) == len(it.chunks) && h.base < next && next < h.base+int64(h.count)
+		if h.base != next && !early || h.generation != it.generation {
+			return fmt.Errorf("%w: offset %d and generation %d instead of %d and %d", errCorrupt, h.base, h.generation, next, it.generation)
+		}
+		next, b = h.base+int64(h.count), b[h.size:]
+	}
+	if next < it.next {
+		return fmt.Errorf("%w: batches end at offset %d instead of %d", errCorrupt, next, it.next)
+	}
+	return nil
+}
+
 // leavesOut tells whether the record at offset is excluded.
 func (it *item) leavesOut(offset int64) bool {
 	for b := it.excluded; len(b) > 0; b = b[8:] {

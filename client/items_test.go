@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -77,6 +78,27 @@ func TestItemsOfBrokersAreRead(t *testing.T) {
 			if again, _ := itemValues(golden[:n]); len(again) >= len(got) {
 				t.Errorf("%d bytes of %d read like all", n, len(golden))
 			}
+		}
+	}
+}
+
+// A broker may send batches unverified, so the client must notice a change of any bit in them.
+func TestEveryBitOfAnItemIsVerified(t *testing.T) {
+	p := &groupPart{records: slices.Repeat([][]byte{[]byte("value")}, 20)}
+	for _, chunks := range [][]byte{p.batch(5, 17), slices.Concat(p.batch(5, 7), p.batch(7, 10), p.batch(10, 17))} {
+		it := item{generation: 1, first: 5, next: 17, chunks: chunks}
+		verify := func() error {
+			return errors.Join(it.checkPositions(), decodeBatches(it.chunks, func(*Record) error { return nil }))
+		}
+		if err := verify(); err != nil {
+			t.Fatal(err)
+		}
+		for bit := range 8 * len(chunks) {
+			chunks[bit/8] ^= 1 << (bit % 8)
+			if verify() == nil {
+				t.Errorf("bit %d of byte %d of %d is not verified", bit%8, bit/8, len(chunks))
+			}
+			chunks[bit/8] ^= 1 << (bit % 8)
 		}
 	}
 }

@@ -240,6 +240,10 @@ func (f *fakeLogs) Read(id topology.LogID, from topology.Offset, maxBytes int, b
 	return r, buf, nil
 }
 
+func (*fakeLogs) Locate(_ topology.LogID, _, _ topology.Offset, _ int, _ *data.Pins) (data.Chunk, bool) {
+	return data.Chunk{}, false
+}
+
 func (f *fakeLogs) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -277,7 +277,7 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 		return false, err
 	}
 	defer c.slot.Release()
-	r, err := c.dp.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t.many), &c.slot)
+	r, err := c.readLog(ctx, cl, log, t)
 	var out *topology.OutOfRange
 	if errors.As(err, &out) {
 		c.reset(cl, t, out)
@@ -295,13 +295,23 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 		c.dp.reader.KeepRemote(log, t.next, r.Chunks)
 	}
 	if n := len(r.Chunks); n > 0 {
-		last := &r.Chunks[n-1]
-		c.average = len(last.Bytes) / max(1, int(last.Header.Records))
-		if len(c.body.Files) > 0 && c.bytes < len(last.Bytes) {
+		last := &r.Chunks[n-1].Header
+		c.average = last.Size() / max(1, int(last.Records))
+		if len(c.body.Files) > 0 && c.bytes < last.Size() {
 			c.full = true // the next batch is probably as large, and would be read in vain
 		}
 	}
 	return whole && !c.full && (t.records == 0 || t.many) && t.next != before, nil
+}
+
+// readLog returns the next batches of a claim.
+func (c *collector) readLog(ctx context.Context, cl *claim, log topology.LogID, t *readProgress) (fetch.Result, error) {
+	if c.work.CatchUp && t.many {
+		if r, ok := c.dp.reader.Locate(c.body, log, t.next, c.records, c.bytes); ok {
+			return r, nil
+		}
+	}
+	return c.dp.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t.many), &c.slot)
 }
 
 // readBytes estimates the read size that fills the rest of the response.
@@ -416,7 +426,7 @@ func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data
 
 // appendBatch appends a dense batch and reports whether all of it fit.
 func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Chunk, t *readProgress) bool {
-	h, size := batch.Header, len(batch.Bytes)
+	h, size := batch.Header, batch.Header.Size()
 	first := max(t.next, h.BaseOffset)
 	n := int(h.Next() - first)
 	if n <= 0 {

@@ -14,6 +14,10 @@ type Encoding struct {
 	New func(*Buffer) Encoder
 	// SendFile allows the response of a BatchEncoder to have Payload.Files.
 	SendFile bool
+	// ClientVerifies allows those files to be unverified, and a BatchRun to span several batches.
+	// The client checks their checksums, offsets and versions, and after a mismatch asks again
+	// without this option. It requires a BatchEncoder.
+	ClientVerifies bool
 }
 
 // Encoder writes the records of one response to a Buffer.
@@ -60,9 +64,12 @@ type BatchRun struct {
 	First, Next topology.Offset
 	Deliveries  int               // delivery count including this one; above 1 only for a retry
 	Excluded    []topology.Offset // offsets in [First, Next) to skip, ascending
-	Batch       []byte            // one whole record batch
+	Batch       []byte            // one whole record batch; nil for unverified batches
 	Stored      FileRange         // the location of Batch, if File is not nil
 }
+
+// Size returns the size of the batch in bytes.
+func (r *BatchRun) Size() int { return max(len(r.Batch), r.Stored.Len) }
 
 // Buffer is the memory of a response under construction.
 type Buffer struct {

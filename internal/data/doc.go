@@ -11,7 +11,7 @@
 //   - An acknowledged chunk survives SIGKILL and, with FlushAlways, a power cut at any point, once and at its offset.
 //     With FlushInterval a power cut takes what was not flushed.
 //   - Nothing is served that does not pass its checksum and does not fit its place: offset, length, epoch. What is
-//     damaged is reported by exact ranges of offsets, everything else is served.
+//     damaged is reported by exact ranges of offsets, everything else is served. Only Locate leaves these checks to the client.
 //   - A log may lack what others wrote before it went on (P2): gaps are named, never guessed, and Fill closes them (P6). In a
 //     replicated store readers see what SetHighWatermark says is on a majority, and no cut goes below it (P4).
 //   - Room is checked before an offset is given. A failed write or sync makes the log (or, for the journal, the store)

@@ -24,7 +24,8 @@ import (
 //  4. An evicted page is read from the disk again, unverified. SendFile therefore stops after
 //     verifiedFor, and a slow client gets the rest through Load, which verifies again.
 //
-// Verifying through mmap was rejected: mapping the pages costs more than copying them.
+// Locate pins batches without verifying them, for clients that do. Verifying through mmap was
+// rejected: mapping the pages costs more than copying them.
 //
 // One goroutine uses a Pin at a time.
 type Pin struct {
@@ -43,7 +44,7 @@ const (
 // maxFolioBytes is the largest unit of the page cache, the size of a huge page.
 var maxFolioBytes = int64(os.Getpagesize()) * int64(os.Getpagesize()/8)
 
-// origin is the read that verified a batch. It holds no reference to view.handle.
+// origin is the read that found a batch. It holds no reference to view.handle.
 type origin struct {
 	view
 	store *Store
@@ -51,26 +52,31 @@ type origin struct {
 }
 
 // allowPins makes the batches of one read pinnable, if they qualify.
-func (s *Store) allowPins(l *log, v view, res *ReadResult) {
+func (s *Store) allowPins(l *log, v view, batches []Chunk) {
 	_, isOS := v.handle.File.(*osFile)
-	if !canSendFile || !isOS || len(res.Bytes) < minPinnedRead || v.gaps || l.compaction.Load() != nil {
+	if !canSendFile || !isOS || v.gaps || l.compaction.Load() != nil {
 		return
 	}
-	for i := range res.Chunks {
-		if c := &res.Chunks[i]; c.Header.Sparse() || c.pos+int64(len(c.Bytes)) > v.synced {
+	size := 0
+	for i := range batches {
+		c := &batches[i]
+		if size += c.Header.Size(); c.Header.Sparse() || c.pos+int64(c.Header.Size()) > v.synced {
 			return
 		}
 	}
+	if size < minPinnedRead {
+		return
+	}
 	o := &origin{view: v, store: s, log: l}
-	for i := range res.Chunks {
-		res.Chunks[i].origin = o
+	for i := range batches {
+		batches[i].origin = o
 	}
 }
 
 // Pins holds the pins of one response. The zero value is empty.
 type Pins []*Pin
 
-// Add pins a batch that Read has just returned, and returns its position in the file. The pin is
+// Add pins a batch that Read or Locate has just returned, and returns its position in the file. The pin is
 // nil if the caller must copy the batch instead.
 func (ps *Pins) Add(c *Chunk) (_ *Pin, pos int64) {
 	o := c.origin
@@ -119,12 +125,13 @@ func (p *Pin) SendFile(to syscall.RawConn, pos int64, n int) (sent int, _ error)
 }
 
 // Load reads and verifies n bytes of whole pinned batches at pos. The first has the given offset.
-// Damage is an error here; the client's next read finds it again and has it repaired.
+// Damage is an error, and is reported for repair.
 func (p *Pin) Load(pos int64, n int, base topology.Offset) ([]byte, error) {
 	w := p.latest.walk(cursor{offset: base, pos: pos}, nil, n)
 	for w.pos < pos+int64(n) {
 		h, _, err := w.peek(w.pos == pos)
 		if err != nil {
+			_, _, _ = p.latest.store.Read(p.latest.log.id, w.next, 1, nil) // Locate would not find it
 			return nil, fmt.Errorf("read %s at %d: %w", p.latest.log.id, w.next, err)
 		}
 		w.skip(h)

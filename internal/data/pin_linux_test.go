@@ -3,7 +3,6 @@ package data_test
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -148,10 +147,7 @@ func TestSlowClientGetsBatchesVerifiedAgain(t *testing.T) {
 		t.Errorf("loaded %d bytes that differ from the batch: %v", len(got), err)
 	}
 
-	f, err := os.OpenFile(fmt.Sprintf("%s/logs/%s/0/%020d.log", r.cfg.Dir, logID(0).Topic, 0), os.O_WRONLY, 0)
-	r.require(err)
-	_, err = f.WriteAt([]byte("damage"), pos+1000)
-	r.require(errors.Join(err, f.Close()))
+	r.damage(pos + 1000)
 	if _, err := pin.Load(pos, len(c.Bytes), 3); err == nil {
 		t.Error("loaded a damaged batch")
 	}

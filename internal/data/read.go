@@ -10,7 +10,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Chunk is a chunk of a log, verified. Bytes is the whole batch, header included.
+// Chunk is a verified record batch of a log, or an unverified run from Locate. Bytes is the whole
+// batch, header included.
 type Chunk struct {
 	Header recordbatch.Header
 	Bytes  []byte
@@ -96,7 +97,7 @@ func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, 
 			return res, buf, fmt.Errorf("read %s at %d: %w", id, res.Next, err)
 		}
 		if to == throughWatermark {
-			s.allowPins(l, v, &res)
+			s.allowPins(l, v, res.Chunks)
 		}
 		if len(res.Chunks) > 0 || res.Next == at { // the next chunk reaches beyond the limit
 			return res, buf, nil

@@ -65,6 +65,14 @@ func (l consumedLogs) Read(log topology.LogID, from topology.Offset, maxBytes in
 	return r, buf, err
 }
 
+// Locate implements consuming.Logs.
+func (l consumedLogs) Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Chunk, bool) {
+	if l.n.checkCopy(log) != nil {
+		return data.Chunk{}, false
+	}
+	return l.Store.Locate(log, from, to, maxBytes, pins)
+}
+
 // OffsetForTime implements consuming.Logs. If a gap precedes the match, it returns the start of the
 // gap, whose records may match too.
 func (l consumedLogs) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {

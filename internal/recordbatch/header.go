@@ -70,6 +70,13 @@ type Header struct {
 	Records         int32            // 0 only after compaction
 }
 
+// RunHeader describes consecutive batches of one version as if they were one. They hold the offsets
+// [from, next) in size bytes.
+func RunHeader(from, next topology.Offset, v topology.Version, size int) Header {
+	n := int32(next - from)
+	return Header{BaseOffset: from, Length: int32(size - lengthOverhead), Version: v, LastOffsetDelta: n - 1, Records: n}
+}
+
 // Size is the size of the whole batch in bytes.
 func (h Header) Size() int { return lengthOverhead + int(h.Length) }
 

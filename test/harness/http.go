@@ -95,6 +95,7 @@ type LogInfo struct {
 	Partition     int    `json:"partition"`
 	Token         string `json:"token"`
 	Generation    int    `json:"generation"`
+	Leader        int    `json:"leader"`
 	Start         int64  `json:"start"`
 	End           int64  `json:"end"`
 	HighWatermark int64  `json:"highWatermark"`

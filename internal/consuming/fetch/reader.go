@@ -24,6 +24,9 @@ type Logs interface {
 	// but at least one, or none at the end of the log. It grows and returns buf. An offset outside
 	// the log yields *topology.OutOfRange.
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	// Locate is like Read, but pins a run of batches instead of reading and verifying them. It may
+	// fail where Read would not.
+	Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Chunk, bool)
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 }
 
@@ -97,6 +100,19 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 		r.Bytes = nil
 	}
 	return r, err
+}
+
+// Locate is like Read, but leaves the batches in their file, unverified, if the client of b verifies
+// them. It returns them as one (see data.Store.Locate). If ok is false, the caller must use Read.
+func (rd *Reader) Locate(b *Response, log topology.LogID, from topology.Offset, maxRecords, maxBytes int) (r Result, ok bool) {
+	if !b.sendFile || !b.clientVerifies {
+		return r, false
+	}
+	run, ok := rd.cfg.Logs.Locate(log, from, from+topology.Offset(maxRecords), maxBytes, &b.pins)
+	if ok {
+		r.Chunks, r.Next = []data.Chunk{run}, run.Header.Next()
+	}
+	return r, ok
 }
 
 // trimFirst removes the records below the log start from the first batch. A client that asks for

@@ -29,15 +29,15 @@ type Response struct {
 	single core.RecordRun // reused by appendOne
 	Run    core.BatchRun  // reusable argument of AppendBatch
 
-	sendFile bool
-	pins     data.Pins
+	sendFile, clientVerifies bool
+	pins                     data.Pins
 }
 
 // NewResponse starts a response in the given encoding. The caller must release it.
 func NewResponse(e core.Encoding) *Response {
 	b := responses.Get().(*Response)
 	b.Bytes, b.Scratch, b.Items = b.Bytes[:0], b.Scratch[:0], b.Items[:0]
-	b.Encoder, b.sendFile = e.New(&b.Buffer), e.SendFile
+	b.Encoder, b.sendFile, b.clientVerifies = e.New(&b.Buffer), e.SendFile, e.ClientVerifies
 	return b
 }
 
@@ -54,7 +54,7 @@ func pin(pins *data.Pins, c *data.Chunk) core.FileRange {
 	if file == nil {
 		return core.FileRange{}
 	}
-	return core.FileRange{File: file, Pos: pos, Len: len(c.Bytes), Base: c.Header.BaseOffset}
+	return core.FileRange{File: file, Pos: pos, Len: c.Header.Size(), Base: c.Header.BaseOffset}
 }
 
 // appendOne encodes a run of one record without allocating.

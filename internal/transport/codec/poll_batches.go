@@ -45,12 +45,12 @@ func (f *batchEncoder) Append(*core.RecordRun) int {
 func (f *batchEncoder) Cost(r *recordbatch.Record) int { return r.Bytes() }
 
 func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
-	if len(r.Excluded) > math.MaxUint16 || len(r.Batch) > math.MaxInt32 {
+	if len(r.Excluded) > math.MaxUint16 || r.Size() > math.MaxInt32 {
 		return false
 	}
 	if f.joins(r) {
 		f.AddBatch(r)
-		f.last.size += len(r.Batch)
+		f.last.size += r.Size()
 		f.last.next = r.Next
 		binary.BigEndian.PutUint64(f.Bytes[f.last.head+1+len(r.Topic.Name)+16:], uint64(r.Next))
 		binary.BigEndian.PutUint32(f.Bytes[f.last.tail:], uint32(f.last.size))
@@ -73,8 +73,8 @@ func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
 	for _, o := range r.Excluded {
 		b = binary.BigEndian.AppendUint64(b, uint64(o))
 	}
-	f.last.tail, f.last.size = len(b), len(r.Batch)
-	f.Bytes = binary.BigEndian.AppendUint32(b, uint32(len(r.Batch)))
+	f.last.tail, f.last.size = len(b), r.Size()
+	f.Bytes = binary.BigEndian.AppendUint32(b, uint32(r.Size()))
 	f.AddBatch(r)
 	f.last.end = len(f.Bytes)
 	return true
@@ -84,7 +84,7 @@ func (f *batchEncoder) AppendBatch(r *core.BatchRun) bool {
 func (f *batchEncoder) joins(r *core.BatchRun) bool {
 	l := &f.last
 	return l.open && l.end == len(f.Bytes) && l.topic == r.Topic && l.partition == r.Partition && l.version == r.Version && l.next == r.First &&
-		r.Deliveries <= 1 && len(r.Excluded) == 0 && l.size+len(r.Batch) < math.MaxInt32
+		r.Deliveries <= 1 && len(r.Excluded) == 0 && l.size+r.Size() < math.MaxInt32
 }
 
 func (f *batchEncoder) Finish() (string, [][]byte) { return itemsType, [][]byte{f.Bytes} }

@@ -22,6 +22,7 @@ const (
 	ackHeader      = "Skein-Ack"     // result of the request's ack
 	damagedHeader  = "Skein-Damaged" // lost ranges: topic/partition:from-to, to exclusive
 	rejectedHeader = "Skein-Refused" // rejected commits: topic/partition
+	verifyHeader   = "Skein-Verify"  // "client" sets core.Encoding.ClientVerifies
 	// assignmentHeader changes when the consumer's assignment does.
 	assignmentHeader = "Skein-Assignment"
 )

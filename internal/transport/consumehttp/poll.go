@@ -36,6 +36,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
 	req.Follow = req.Local && !bare && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
 	req.Encoding.SendFile = canSendFile(r) && !req.Follow
+	req.Encoding.ClientVerifies = accept == codec.BatchType && r.Header.Get(verifyHeader) == "client"
 	var frames *deliveryWriter
 	defer func() {
 		if frames != nil {

@@ -1,0 +1,118 @@
+package data_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// locate returns the end of the run at from, or from if there is none. The run must cover exactly
+// the batches that its header describes.
+func (r *pinRig) locate(from, to topology.Offset, maxBytes int) topology.Offset {
+	r.t.Helper()
+	defer r.pins.Release()
+	run, ok := r.store.Locate(logID(0), from, to, maxBytes, &r.pins)
+	if !ok {
+		return from
+	}
+	pin, pos := r.pins.Add(&run)
+	got, err := pin.Load(pos, run.Header.Size(), from)
+	r.require(err)
+	want, _, err := r.store.ReadTo(logID(0), from, run.Header.Next(), 8<<20, nil)
+	r.require(err)
+	if !bytes.Equal(got, want.Bytes) || run.Header.BaseOffset != from {
+		r.t.Fatalf("run %+v has %d bytes, its batches have %d", run.Header, len(got), len(want.Bytes))
+	}
+	for _, c := range want.Chunks {
+		if c.Header.Version != run.Header.Version {
+			r.t.Fatalf("a run of version %d has a batch of version %d", run.Header.Version, c.Header.Version)
+		}
+	}
+	return run.Header.Next()
+}
+
+func (r *pinRig) damage(pos int64) {
+	f, err := os.OpenFile(fmt.Sprintf("%s/logs/%s/0/%020d.log", r.cfg.Dir, logID(0).Topic, 0), os.O_WRONLY, 0)
+	r.require(err)
+	_, err = f.WriteAt([]byte("damage"), pos)
+	r.require(errors.Join(err, f.Close()))
+}
+
+func TestLocateLimits(t *testing.T) {
+	t.Parallel()
+	r := newPinRig(t)
+	putNewer := func() {
+		for range 5 {
+			a := &data.Append{Log: logID(0), Version: 2, Batch: r.batch(pinValue, 1)}
+			r.store.Commit([]*data.Append{a})
+			r.require(a.Err)
+		}
+	}
+	putNewer()
+	r.require(r.store.Checkpoint())
+	putNewer()
+	for _, tc := range []struct {
+		name           string
+		from, to, want topology.Offset
+		maxBytes       int
+	}{
+		{"bytes", 0, 100, 3, 250_000},
+		{"less than a batch", 3, 100, 3, 69_000},
+		{"offsets", 3, 10, 10, 8 << 20},
+		{"unknown position", 20, 100, 20, 8 << 20},
+		{"next version", 10, 100, 40, 8 << 20},
+		{"flushed bytes", 40, 100, 45, 8 << 20},
+		{"unflushed", 45, 100, 45, 8 << 20},
+		{"beyond the end", 60, 100, 60, 8 << 20},
+	} {
+		if got := r.locate(tc.from, tc.to, tc.maxBytes); got != tc.want {
+			t.Errorf("%s: the run from %d ends at %d, want %d", tc.name, tc.from, got, tc.want)
+		}
+	}
+}
+
+func TestLocateStopsAtTheHighWatermark(t *testing.T) {
+	t.Parallel()
+	r := newPinRig(t)
+	r.close()
+	r.cfg.Replicated = true
+	r.open()
+	for base := topology.Offset(40); base < 50; base++ {
+		r.mustPlace(logID(0), base, 1, pinValue, 1)
+	}
+	r.store.SetHighWatermark(logID(0), 44)
+	r.require(r.store.Checkpoint())
+	if got := r.locate(0, 100, 8<<20); got != 44 {
+		t.Errorf("the run ends at %d, want 44", got)
+	}
+}
+
+func TestLocateLeavesKnownDamageToRead(t *testing.T) {
+	t.Parallel()
+	r := newPinRig(t)
+	size := len(r.read(0).Bytes)
+	r.damage(int64(5*size + 2)) // the base offset
+	if got := r.locate(0, 5, 8<<20); got != 0 {
+		t.Errorf("a run ends at offset %d, whose header is damaged", got)
+	}
+	run, ok := r.store.Locate(logID(0), 0, 10, 8<<20, &r.pins)
+	if !ok {
+		t.Fatal("Locate read the batches")
+	}
+	// A slow client never sees the damage, so it could not ask for a verified read.
+	pin, pos := r.pins.Add(&run)
+	if _, err := pin.Load(pos, run.Header.Size(), 0); err == nil {
+		t.Error("loaded a damaged batch")
+	}
+	if got := r.store.Damaged(logID(0)); len(got) != 1 || got[0] != (data.OffsetRange{From: 5, To: 6}) {
+		t.Errorf("reported damage %v, want offset 5", got)
+	}
+	if got := r.locate(0, 10, 8<<20); got != 0 {
+		t.Errorf("located a run up to %d in a damaged log", got)
+	}
+}
