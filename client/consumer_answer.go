@@ -14,8 +14,6 @@ type arrived struct {
 	items []item
 	held  *held
 	tick  uint64
-	// unverified is set if the broker was allowed to leave verification to this client.
-	unverified bool
 }
 
 // pump hands on the records of one answer after the other, until ctx ends. So the next one is on its way meanwhile.
@@ -33,7 +31,7 @@ func (s *source) pump(ctx context.Context) {
 		}
 		var err error
 		for i := range a.items {
-			if err = s.takeItem(ctx, &a, i); err != nil {
+			if err = s.takeItem(ctx, &a.items[i], a.held, &a.held.spans[i], a.tick); err != nil {
 				break
 			}
 		}
@@ -121,20 +119,11 @@ func (s *source) hold(a *answer) ([]item, *held, error) {
 	return items, h, nil
 }
 
-// takeItem passes on the records of item i of a, batch by batch.
-func (s *source) takeItem(ctx context.Context, a *arrived, i int) error {
-	it, h, sp := &a.items[i], a.held, &a.held.spans[i]
-	if a.unverified {
-		if err := it.checkPositions(); err != nil {
-			return s.k.requireVerification(sp.place, err)
-		}
-	}
+// takeItem hands on the records of an item, batch by batch.
+func (s *source) takeItem(ctx context.Context, it *item, h *held, sp *span, tick uint64) error {
 	at := it.first
 	for b := it.chunks; len(b) > 0; {
 		records, size, err := decodeBatch(b)
-		if err != nil && a.unverified {
-			return s.k.requireVerification(sp.place, err)
-		}
 		next := it.next
 		if err == nil {
 			last := &records[len(records)-1]
@@ -154,7 +143,7 @@ func (s *source) takeItem(ctx context.Context, a *arrived, i int) error {
 			r := &records[i]
 			r.Topic, r.Partition, r.Deliveries = sp.place.Topic, sp.place.Partition, it.deliveries
 		}
-		c := &chunk{records: records, place: sp.place, first: at, next: next, from: h, tick: a.tick, span: sp, retry: sp.retry}
+		c := &chunk{records: records, place: sp.place, first: at, next: next, from: h, tick: tick, span: sp, retry: sp.retry}
 		if at = next; !s.k.add(c) {
 			return nil
 		}
@@ -179,15 +168,6 @@ func (k *Consumer) add(c *chunk) bool {
 	}
 	c.from.left++
 	return true
-}
-
-// requireVerification makes brokers verify all later responses, so that they find damage on their
-// disks, read around it and repair it. It returns err, which discards the rest of the response.
-func (k *Consumer) requireVerification(p *place, err error) error {
-	if !k.sawDamage.Swap(true) {
-		k.log.Warn("received a damaged batch; brokers will verify from now on", "topic", p.Topic, "partition", p.Partition, "error", err)
-	}
-	return err
 }
 
 // patience is how often a batch that cannot be read is asked for again before it is left out.

@@ -8,7 +8,7 @@ import (
 const (
 	minPack    = 512         // bytes of records below which compression is not tried
 	batchGrace = time.Second // a batch that waits takes no records that are younger than its first by more
-	keepBuffer = 2 << 20     // what is larger is not kept for another batch
+	keepBuffer = 256 << 10   // a larger buffer is reused only if its batch filled a quarter of it
 )
 
 // batch is records of one partition that are stored together, in their order.
@@ -34,7 +34,7 @@ func newBatch(now time.Time, ahead time.Duration) *batch {
 
 // free gives the buffers of b to other batches.
 func (b *batch) free() {
-	if cap(b.bytes) > keepBuffer {
+	if cap(b.bytes) > max(keepBuffer, 4*len(b.bytes)) {
 		return
 	}
 	clear(b.done)

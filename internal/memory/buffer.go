@@ -8,8 +8,9 @@ import (
 const (
 	maxPooled = 256 << 10 // larger batch buffers are left to the garbage collector
 	smallBody = 16 << 10  // larger bodies use a Block
-	// maxPresized limits the pooled memory that a body gets for its declared length alone.
-	maxPresized = 1 << 20
+	// maxPresized limits the block that a body asks for on its declared length alone. A pooled
+	// block may be twice as large.
+	maxPresized = 512 << 10
 )
 
 var (
