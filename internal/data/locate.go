@@ -62,9 +62,9 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 	return run[0], true
 }
 
-// intact reports whether l has no known damage.
+// intact reports whether l has no known or suspected damage.
 func (l *log) intact() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.damaged) == 0 && !l.suspect
+	return len(l.damaged) == 0 && !l.suspect && !l.loadFailed && l.ioErrors == 0
 }

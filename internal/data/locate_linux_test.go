@@ -92,27 +92,34 @@ func TestLocateStopsAtTheHighWatermark(t *testing.T) {
 	}
 }
 
-func TestLocateLeavesKnownDamageToRead(t *testing.T) {
-	t.Parallel()
-	r := newPinRig(t)
-	size := len(r.read(0).Bytes)
-	r.damage(int64(5*size + 2)) // the base offset
-	if got := r.locate(0, 5, 8<<20); got != 0 {
-		t.Errorf("a run ends at offset %d, whose header is damaged", got)
-	}
-	run, ok := r.store.Locate(logID(0), 0, 10, 8<<20, &r.pins)
-	if !ok {
-		t.Fatal("Locate read the batches")
-	}
-	// A slow client never sees the damage, so it could not ask for a verified read.
-	pin, pos := r.pins.Add(&run)
-	if _, err := pin.Load(pos, run.Header.Size(), 0); err == nil {
-		t.Error("loaded a damaged batch")
-	}
-	if got := r.store.Damaged(logID(0)); len(got) != 1 || got[0] != (data.OffsetRange{From: 5, To: 6}) {
-		t.Errorf("reported damage %v, want offset 5", got)
-	}
-	if got := r.locate(0, 10, 8<<20); got != 0 {
-		t.Errorf("located a run up to %d in a damaged log", got)
+func TestLocateLeavesDamageToRead(t *testing.T) {
+	for name, find := range map[string]func(*pinRig, *data.Chunk) bool{
+		"read": func(r *pinRig, _ *data.Chunk) bool {
+			res, _, err := r.store.Read(logID(0), 5, 1, nil)
+			return err == nil && len(res.Damaged) == 1
+		},
+		// After a read error or a slow transfer the client gets no damaged bytes, so it keeps asking
+		// for unverified ones.
+		"load": func(r *pinRig, run *data.Chunk) bool {
+			pin, pos := r.pins.Add(run)
+			_, err := pin.Load(pos, run.Header.Size(), 0)
+			return err != nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newPinRig(t)
+			r.damage(int64(5*len(r.read(0).Bytes) + 2)) // the base offset
+			if got := r.locate(0, 5, 8<<20); got != 0 {
+				t.Errorf("a run ends at offset %d, whose header is damaged", got)
+			}
+			run, ok := r.store.Locate(logID(0), 0, 10, 8<<20, &r.pins)
+			if !ok || !find(r, &run) {
+				t.Fatalf("want an unverified run with damage; located: %v", ok)
+			}
+			if _, ok := r.store.Locate(logID(0), 0, 10, 8<<20, &r.pins); ok {
+				t.Error("located a run in a damaged log")
+			}
+		})
 	}
 }

@@ -24,28 +24,29 @@ type log struct {
 	hw      watermark // highest high watermark known, may be above end; Config.Replicated only
 	hwMoved bool      // in Store.moved, and under the same lock: hw is not noted yet
 
-	mu        sync.Mutex
-	start     topology.Offset // start <= end
-	end       topology.Offset
-	gaps      gaps // what was never here, within [start, end); a segment begins where a gap ends
-	stretches stretches
-	oldest    int64           // append time of the first chunk kept, ms; noTime when not known
-	newest    int64           // append time of the last chunk, ms
-	bytes     int64           // of all segments; see grow
-	total     *atomic.Int64   // bytes of all logs
-	hole      int64           // deallocated part of bytes, which total excludes; see trim.go
-	reclaimed topology.Offset // start for which Store.reclaim has nothing left to do
-	segCount  int32
-	last      tail // of the last segment
-	loaded    bool
-	segs      []*segment // by base; complete once loaded
-	cursors   []cursor   // where recent reads ended; at most maxCursors
-	turn      uint8      // next cursor to be replaced
-	damaged   []damage   // by from, disjoint
-	ioErrors  uint8      // reads that the disk has failed
-	cuts      uint32     // how often the log was cut: what a read saw before a cut says nothing of what is there now
-	short     bool       // the last file is shorter than noted, and what is lost was not looked at yet
-	suspect   bool       // unflushed bytes cannot be trusted: they are written again before anything is called damaged
+	mu         sync.Mutex
+	start      topology.Offset // start <= end
+	end        topology.Offset
+	gaps       gaps // what was never here, within [start, end); a segment begins where a gap ends
+	stretches  stretches
+	oldest     int64           // append time of the first chunk kept, ms; noTime when not known
+	newest     int64           // append time of the last chunk, ms
+	bytes      int64           // of all segments; see grow
+	total      *atomic.Int64   // bytes of all logs
+	hole       int64           // deallocated part of bytes, which total excludes; see trim.go
+	reclaimed  topology.Offset // start for which Store.reclaim has nothing left to do
+	segCount   int32
+	last       tail // of the last segment
+	loaded     bool
+	segs       []*segment // by base; complete once loaded
+	cursors    []cursor   // where recent reads ended; at most maxCursors
+	turn       uint8      // next cursor to be replaced
+	damaged    []damage   // by from, disjoint
+	loadFailed bool       // a Pin could not be loaded, so Locate is disabled
+	ioErrors   uint8      // reads that the disk has failed
+	cuts       uint32     // how often the log was cut: what a read saw before a cut says nothing of what is there now
+	short      bool       // the last file is shorter than noted, and what is lost was not looked at yet
+	suspect    bool       // unflushed bytes cannot be trusted: they are written again before anything is called damaged
 
 	slot     int    // 1 + index of the part of the round that is being committed; 0 none
 	lsn      uint64 // last journal record that names the log

@@ -125,14 +125,18 @@ func (p *Pin) SendFile(to syscall.RawConn, pos int64, n int) (sent int, _ error)
 }
 
 // Load reads and verifies n bytes of whole pinned batches at pos. The first has the given offset.
-// Damage is an error, and is reported for repair.
+// Damage is an error here. The client sees only an aborted response, so the log gives up Locate:
+// the next Read then finds the damage and has it repaired.
 func (p *Pin) Load(pos int64, n int, base topology.Offset) ([]byte, error) {
 	w := p.latest.walk(cursor{offset: base, pos: pos}, nil, n)
 	for w.pos < pos+int64(n) {
 		h, _, err := w.peek(w.pos == pos)
 		if err != nil {
-			_, _, _ = p.latest.store.Read(p.latest.log.id, w.next, 1, nil) // Locate would not find it
-			return nil, fmt.Errorf("read %s at %d: %w", p.latest.log.id, w.next, err)
+			l := p.latest.log
+			l.mu.Lock()
+			l.loadFailed = true
+			l.mu.Unlock()
+			return nil, fmt.Errorf("read %s at %d: %w", l.id, w.next, err)
 		}
 		w.skip(h)
 	}
