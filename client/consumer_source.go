@@ -363,13 +363,22 @@ func (s *source) receive(ctx context.Context, to target, r *request, a *answer) 
 	if a.status != http.StatusOK {
 		return nil
 	}
+	// A damaged response is dropped whole, like a lost one, so that no returned record is revoked.
+	// The broker verifies the redelivery, finds the damage and reads from another replica.
+	if r.unverified {
+		if err := verifyItems(a.body); err != nil {
+			k.sawDamage.Store(true)
+			k.log.Warn("received a damaged batch; brokers will verify from now on", "broker", int(s.to), "error", err)
+			return err
+		}
+	}
 	items, h, err := s.hold(a)
 	if err != nil {
 		return err
 	}
 	s.follow.delivered(now, len(a.body))
 	select {
-	case s.answers <- arrived{items, h, r.tick, r.unverified}: // blocks only behind discarded responses
+	case s.answers <- arrived{items, h, r.tick}: // blocks only behind discarded responses
 		return nil
 	case <-ctx.Done():
 		k.doneReading()

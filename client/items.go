@@ -66,12 +66,27 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 	return it, b[length:], nil
 }
 
-// checkPositions verifies the batch fields that no checksum covers: the batches must have the item's
-// generation and consecutive offsets that include [first, next).
-func (it *item) checkPositions() error {
+// verifyItems verifies all batches of a poll response in place of the broker.
+func verifyItems(body []byte) error {
+	for len(body) > 0 {
+		it, rest, err := parseItem(body)
+		if err != nil {
+			return err
+		}
+		if err := it.verify(); err != nil {
+			return fmt.Errorf("%s/%d: %w", it.topic, it.partition, err)
+		}
+		body = rest
+	}
+	return nil
+}
+
+// verify checks the checksums, and the fields that they do not cover: the batches must have the
+// item's generation, and consecutive offsets that include [first, next).
+func (it *item) verify() error {
 	next := it.first
 	for b := it.chunks; len(b) > 0; {
-		h, err := parseHead(b)
+		h, err := parseBatch(b)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -86,10 +85,8 @@ func TestItemsOfBrokersAreRead(t *testing.T) {
 func TestEveryBitOfAnItemIsVerified(t *testing.T) {
 	p := &groupPart{records: slices.Repeat([][]byte{[]byte("value")}, 20)}
 	for _, chunks := range [][]byte{p.batch(5, 17), slices.Concat(p.batch(5, 7), p.batch(7, 10), p.batch(10, 17))} {
-		it := item{generation: 1, first: 5, next: 17, chunks: chunks}
-		verify := func() error {
-			return errors.Join(it.checkPositions(), decodeBatches(it.chunks, func(*Record) error { return nil }))
-		}
+		it := item{topic: []byte("t"), deliveries: 1, generation: 1, first: 5, next: 17, chunks: chunks}
+		verify := func() error { return verifyItems(appendItem(nil, &it)) }
 		if err := verify(); err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func HeaderHint(name string) string {
 	rest, extension := cutPrefixFold(name, "X-")
 	rest, ours := cutPrefixFold(rest, "Skein-")
 	if ours && !extension {
-		if _, named := cutPrefixFold(rest, "Header-"); named || sameName(rest, "Header") || sameName(rest, "Cluster-Id") {
+		if _, named := cutPrefixFold(rest, "Header-"); named || sameName(rest, "Header") || sameName(rest, "Cluster-Id") || sameName(rest, "Verify") {
 			return ""
 		}
 	}
@@ -34,7 +34,7 @@ func HeaderHint(name string) string {
 		}
 	}
 	if ours {
-		return "expected Skein-Header, Skein-Header-NAME or Skein-Cluster-Id"
+		return "expected Skein-Header, Skein-Header-NAME, Skein-Cluster-Id or Skein-Verify"
 	}
 	return ""
 }

@@ -19,16 +19,23 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// damageReports is a log destination that counts the client's reports of damaged batches.
-type damageReports struct{ atomic.Int64 }
+// damageReports is a log destination that counts the client's reports of damaged batches, and
+// allows no warning from a broker.
+type damageReports struct {
+	atomic.Int64
+	t *testing.T
+}
 
 func (r *damageReports) Write(line []byte) (int, error) {
 	r.Add(int64(bytes.Count(line, []byte("received a damaged batch"))))
+	if bytes.Contains(line, []byte("ignored")) {
+		r.t.Errorf("the client logged %s", line)
+	}
 	return len(line), nil
 }
 
 // Brokers send a backlog to the Go client unverified. Whichever field of a stored batch is damaged,
-// the application gets the original records, and the leader repairs its copy.
+// the application gets the original records once, and the leader repairs its copy.
 func TestBacklogWithDamagedBatches(t *testing.T) {
 	t.Parallel()
 	const records = 40
@@ -59,7 +66,7 @@ func TestBacklogWithDamagedBatches(t *testing.T) {
 		cluster.WaitWhole(t, time.Minute)
 	}
 
-	var reports damageReports
+	reports := damageReports{t: t}
 	c, err := client.New(client.Config{Servers: cluster.Hosts, Logger: slog.New(slog.NewTextHandler(&reports, nil))})
 	must(err)
 	defer c.Close()
@@ -76,14 +83,15 @@ func TestBacklogWithDamagedBatches(t *testing.T) {
 		k, err := c.Consumer(client.ConsumerConfig{Group: field, Topics: []string{field}, StartAt: client.Earliest, MaxBytes: 500_000})
 		must(err)
 		for next := int64(0); next < records; {
-			got, err := k.Poll(ctx, 1)
+			got, err := k.Poll(ctx, 3)
 			must(err)
-			for _, r := range got { // the last record before the damage may be redelivered
-				if r.Offset > next || !bytes.Equal(r.Value, value(int(r.Offset))) {
+			for _, r := range got {
+				if r.Offset != next || !bytes.Equal(r.Value, value(int(r.Offset))) {
 					t.Fatalf("damaged %s: got offset %d with %d bytes, want offset %d", field, r.Offset, len(r.Value), next)
 				}
-				next = r.Offset + 1
+				next++
 			}
+			must(k.Commit(ctx))
 		}
 		must(k.Close(ctx))
 	}

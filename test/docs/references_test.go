@@ -47,7 +47,7 @@ func TestLinksBetweenPages(t *testing.T) {
 // TestQuotedMessages checks that the messages in the troubleshooting tables exist in the source.
 func TestQuotedMessages(t *testing.T) {
 	var source strings.Builder
-	for _, path := range filesUnder(t, "internal", ".go") {
+	for _, path := range append(filesUnder(t, "internal", ".go"), filesUnder(t, "client", ".go")...) {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}
