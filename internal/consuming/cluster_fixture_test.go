@@ -362,6 +362,10 @@ func (m *clusterBroker) Info(id topology.LogID) data.LogInfo {
 	return info
 }
 
+func (*clusterBroker) Locate(_ topology.LogID, _, _ topology.Offset, _ int, _ *data.Pins) (data.Chunk, bool) {
+	return data.Chunk{}, false
+}
+
 func (m *clusterBroker) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
 	return m.r.logs.OffsetForTime(id, t)
 }

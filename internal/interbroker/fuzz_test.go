@@ -196,9 +196,9 @@ func FuzzStreams(f *testing.F) {
 		for _, n := range a.head.Sizes {
 			total += n
 		}
-		if total != a.size || a.size > len(in) {
-			t.Fatalf("chunks of %v in %d bytes", a.head.Sizes, a.size)
+		if size := len(a.body.Bytes); total != size || size > len(in) {
+			t.Fatalf("chunks of %v in %d bytes", a.head.Sizes, size)
 		}
-		giveLarge(a.body)
+		a.body.Free()
 	})
 }
