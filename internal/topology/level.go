@@ -15,9 +15,11 @@ const (
 	Level2
 	// Level3 adds balanced placement, any partition count, log compaction and the Kafka listener.
 	Level3
+	// Level4 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	Level4
 
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level3
+	LatestLevel = Level4
 )
 
 // FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first
