@@ -51,6 +51,7 @@ type Core struct {
 	beats    arena[Heartbeat]
 	beatAcks arena[HeartbeatAck]
 	resolves arena[Resolve]
+	released []*round // to be freed when this Step ends
 	rounds   []*round // to be used again
 	frames   []*frame // to be used again
 }
@@ -220,6 +221,7 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 	}
 	c.commit()
 	c.flushMarks()
+	c.freeReleased()
 	return c.out
 }
 

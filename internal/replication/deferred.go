@@ -99,9 +99,7 @@ func (c *Core) sendDeferred(f *follower) {
 // dropDeferred releases the group commits that were kept for f.
 func (c *Core) dropDeferred(f *follower) {
 	for _, r := range f.deferred {
-		if r.live--; r.live == 0 {
-			c.freeRound(r)
-		}
+		c.releaseRound(r)
 	}
 	clear(f.deferred)
 	f.deferred, f.deferredBytes = f.deferred[:0], 0

@@ -11,7 +11,12 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// round is a Round on its way.
+// round is a group commit in progress. Rounds are reused, so their lifetime follows two rules:
+//
+//  1. Between Steps, every reference to a round is counted in live. The store queue needs no count
+//     of its own: a queued round has a batch that is not stored, which stays in its pending list.
+//  2. A round is never freed during a Step, only at its end. Any call may therefore drop the last
+//     reference while its caller still iterates over the round.
 type round struct {
 	id       uint64
 	g        *gen
@@ -52,6 +57,7 @@ func (c *Core) round(ev *Round) {
 		return
 	}
 	r := c.takeRound(len(ev.Chunks))
+	defer c.releaseRound(r)
 	r.id, r.g, r.ref = ev.ID, g, ev.Ref
 	for i, a := range ev.Chunks {
 		ch := &r.chunks[i]
@@ -69,7 +75,6 @@ func (c *Core) round(ev *Round) {
 	}
 	if r.open == 0 {
 		c.resolve(r)
-		c.freeRound(r)
 		return
 	}
 	g.rounds = append(g.rounds, r)
@@ -279,10 +284,7 @@ func (c *Core) finish(ch *chunk, err error) {
 func (c *Core) trim(l *glog) {
 	n := 0
 	for n < len(l.pending) && l.pending[n].done && l.pending[n].stored {
-		r := l.pending[n].r
-		if r.live--; r.live == 0 {
-			c.freeRound(r)
-		}
+		c.releaseRound(l.pending[n].r)
 		n++
 	}
 	if n > 0 {
@@ -300,6 +302,7 @@ func (c *Core) resolve(r *round) {
 	res.Errs = append(res.Errs[:0], r.errs...)
 }
 
+// takeRound returns a round for n batches. The caller holds its only reference.
 func (c *Core) takeRound(n int) *round {
 	var r *round
 	if k := len(c.rounds); k > 0 {
@@ -315,11 +318,30 @@ func (c *Core) takeRound(n int) *round {
 	r.chunks, r.appends, r.bases, r.errs = r.chunks[:n], r.appends[:n], r.bases[:n], r.errs[:n]
 	clear(r.bases)
 	clear(r.errs)
-	r.open, r.live, r.bytes = 0, 0, 0
+	r.open, r.live, r.bytes = 0, 1, 0
 	return r
 }
 
-// freeRound lets go of a round whose chunks nobody needs any more.
+// releaseRound drops one reference to r. The round stays intact until the Step ends.
+func (c *Core) releaseRound(r *round) {
+	switch r.live--; {
+	case r.live < 0:
+		panic("replication: negative group commit reference count")
+	case r.live == 0:
+		c.released = append(c.released, r)
+	}
+}
+
+// freeReleased frees the rounds whose last reference was dropped in this Step.
+func (c *Core) freeReleased() {
+	for _, r := range c.released {
+		c.freeRound(r)
+	}
+	clear(c.released)
+	c.released = c.released[:0]
+}
+
+// freeRound returns the buffers of r to their owner and keeps r for reuse.
 func (c *Core) freeRound(r *round) {
 	if g := r.g; r.bytes > 0 {
 		g.held -= r.bytes
