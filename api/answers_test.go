@@ -466,7 +466,7 @@ func (s *session) upkeep() {
 		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "must be from 5 to"},
 		{sum, topics + "/x/sum", nil, "", 400, "non-negative integer"},
 		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "must be a UUID"},
-		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":3`},
+		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":4`},
 		{recover, "", json, `{"lost":[]}`, 400, "no disk is named"},
 	} {
 		s.do(e)

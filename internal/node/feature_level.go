@@ -143,7 +143,7 @@ type levelPeers struct {
 	n *node
 }
 
-// Digest also starts a new cluster at the latest level. Broker 0 proposes genesis only after every
+// Digest also sets the level of a new cluster. Broker 0 proposes genesis only after every
 // broker has accepted its digest (O11), so all of them have the level before the first write.
 func (p levelPeers) Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error) {
 	if d.Broker.Ordinal == 0 && d.Broker.New && p.n.size() > 1 {
@@ -155,14 +155,19 @@ func (p levelPeers) Digest(ctx context.Context, to topology.Ordinal, d topology.
 	return p.Gossiper.Digest(ctx, to, d)
 }
 
-// levelNewCluster activates the latest level if all other brokers are new and support it. The
+// levelNewCluster activates the highest level that all brokers support, if all others are new. The
 // caller must be new too.
 func (n *node) levelNewCluster() error {
+	level := topology.LatestLevel
 	for o := topology.Ordinal(1); int(o) < max(n.size(), n.members.Cluster().Known()); o++ {
 		peer, up := n.gossip.Peer(o)
-		if (up || int(o) < n.size()) && (!peer.New || peer.Levels.Supported < topology.LatestLevel) {
+		if !up && int(o) >= n.size() {
+			continue
+		}
+		if !peer.New {
 			return nil
 		}
+		level = min(level, peer.Levels.Supported)
 	}
-	return n.raiseLevels(topology.FeatureLevels{Active: topology.LatestLevel, Required: topology.LatestLevel})
+	return n.raiseLevels(topology.FeatureLevels{Active: level, Required: level})
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/test/harness"
 	"golang.org/x/net/http2"
 )
@@ -128,7 +129,7 @@ func (a *attacker) hello(ordinal int, change map[string]any) []byte {
 	if ordinal < len(a.view.Brokers) {
 		broker["disk"], broker["run"] = a.view.Brokers[ordinal].Disk, a.view.Brokers[ordinal].Run
 	}
-	h := map[string]any{"cluster": a.view.ClusterID, "lowest": 1, "highest": 4, "broker": broker, "to": 0, "purpose": "replication"}
+	h := map[string]any{"cluster": a.view.ClusterID, "lowest": 1, "highest": topology.LatestLevel + 1, "broker": broker, "to": 0, "purpose": "replication"}
 	for k, v := range change {
 		if _, of := broker[k]; of {
 			broker[k] = v
