@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,17 +16,17 @@ type Pool struct {
 	name       string
 	limit      int64
 	rejections prometheus.Counter
-	waiting    atomic.Int32 // goroutines in Wait
 
-	mu    sync.Mutex
-	used  int64            // the sum of held
-	held  map[string]int64 // by principal; no entry is 0
-	freed chan struct{}    // closed by the next release; nil if nobody has waited since the last
+	mu      sync.Mutex
+	used    int64            // the sum of held
+	held    map[string]int64 // by principal; no entry is 0
+	waiting map[string]int   // blocked calls by principal; no entry is 0
+	freed   chan struct{}    // closed by the next release; nil if nobody has waited since the last
 }
 
 // NewPool returns an empty pool. name is its label in the metrics.
 func NewPool(name string, limit int64) *Pool {
-	return &Pool{name: name, limit: limit, rejections: newRejections(name), held: map[string]int64{}}
+	return &Pool{name: name, limit: limit, rejections: newRejections(name), held: map[string]int64{}, waiting: map[string]int{}}
 }
 
 // Register exports the pool's metrics. r may be nil.
@@ -37,7 +36,9 @@ func (p *Pool) Register(r prometheus.Registerer) {
 
 // Reserve takes n units, or nothing and returns topology.ErrBusy.
 func (p *Pool) Reserve(principal string, n int64) error {
-	if p.take(principal, n, nil) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.take(principal, n) {
 		return nil
 	}
 	return p.reject(principal)
@@ -45,53 +46,54 @@ func (p *Pool) Reserve(principal string, n int64) error {
 
 // Wait is Reserve, but waits for releases until the timeout expires or ctx ends.
 func (p *Pool) Wait(ctx context.Context, principal string, n int64, timeout time.Duration) error {
-	var freed <-chan struct{}
-	if p.take(principal, n, &freed) {
-		return nil
-	}
-	p.waiting.Add(1)
-	defer p.waiting.Add(-1)
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	for {
-		select {
-		case <-freed:
-		case <-timer.C:
-			return p.reject(principal)
-		case <-ctx.Done():
-			return p.reject(principal)
-		}
-		if p.take(principal, n, &freed) {
-			return nil
-		}
-	}
+	return p.wait(ctx, principal, timeout, func() bool { return p.take(principal, n) })
 }
 
-// take reserves n units if the rule allows it. Otherwise it sets *freed, unless freed is nil, to a
-// channel that the next release closes.
-func (p *Pool) take(principal string, n int64, freed *<-chan struct{}) bool {
-	if n == 0 {
-		return true
-	}
+// wait calls take, with mu held, now and after each release until it succeeds.
+func (p *Pool) wait(ctx context.Context, principal string, timeout time.Duration, take func() bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if Allows(p.limit, p.used, p.held[principal], n) {
-		p.add(principal, n)
-		return true
+	if take() {
+		return nil
 	}
-	if freed != nil {
+	p.waiting[principal]++
+	defer func() {
+		if p.waiting[principal]--; p.waiting[principal] == 0 {
+			delete(p.waiting, principal)
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for ctx.Err() == nil {
 		if p.freed == nil {
 			p.freed = make(chan struct{})
 		}
-		*freed = p.freed
+		freed := p.freed
+		p.mu.Unlock()
+		select {
+		case <-freed:
+		case <-ctx.Done():
+		}
+		if p.mu.Lock(); take() {
+			return nil
+		}
 	}
-	return false
+	return p.reject(principal)
+}
+
+// take reserves n units if the rule allows it. The caller holds mu, as for reject and add.
+func (p *Pool) take(principal string, n int64) bool {
+	ok := Allows(p.limit, p.used, p.held[principal], n)
+	if ok {
+		p.add(principal, n)
+	}
+	return ok
 }
 
 func (p *Pool) reject(principal string) error {
 	p.rejections.Inc()
 	return fmt.Errorf("%w: this principal has used its share of the pool %s (%d; the limit is %d)",
-		topology.ErrBusy, p.name, p.Held(principal), p.limit)
+		topology.ErrBusy, p.name, p.held[principal], p.limit)
 }
 
 // Charge takes n units unconditionally, for state that already exists.
@@ -159,5 +161,15 @@ func (p *Pool) Used() int64 {
 // Limit returns the most that one principal may hold.
 func (p *Pool) Limit() int64 { return p.limit }
 
-// Contended reports whether a call of Wait is blocked.
-func (p *Pool) Contended() bool { return p.waiting.Load() > 0 }
+// Blocks reports whether a principal is in the way of a waiting call: its own, or that of a
+// principal that holds no more than it does.
+func (p *Pool) Blocks(principal string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for waiter := range p.waiting {
+		if p.held[waiter] <= p.held[principal] {
+			return true
+		}
+	}
+	return false
+}

@@ -82,3 +82,29 @@ func TestWaitAndMetrics(t *testing.T) {
 		}
 	})
 }
+
+func TestLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("p", 320)
+		heavy, light := p.Lease("heavy"), p.Lease("light")
+		if err := heavy.Grow(1000); err != nil || heavy.Held() != 320 {
+			t.Fatalf("an oversized lease holds %d, %v; want the limit", heavy.Held(), err)
+		}
+		if err := light.Admit(t.Context(), 200, 0); err != nil {
+			t.Fatalf("a principal's first request: %v", err)
+		}
+		light.Resize(20)
+
+		next := p.Lease("heavy")
+		admitted := make(chan error)
+		go func() { admitted <- next.Admit(t.Context(), 100, time.Minute) }()
+		synctest.Wait()
+		if !heavy.Blocks() || light.Blocks() {
+			t.Errorf("heavy blocks: %t, light blocks: %t; want only the first", heavy.Blocks(), light.Blocks())
+		}
+		heavy.Release()
+		if err := <-admitted; err != nil || p.Used() != 120 {
+			t.Errorf("after a release: %v, with %d used", err, p.Used())
+		}
+	})
+}
