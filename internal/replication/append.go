@@ -191,6 +191,10 @@ func (r *Runner) abandon(id uint64, c *call) bool {
 	}
 	delete(r.calls, id)
 	for _, a := range c.round {
+		if a.Version == 0 { // it has no offset, so its producer's next batch must not follow it
+			a.Err = fmt.Errorf("append to %s: %w: the log is not accepting writes", a.Log, topology.ErrUnavailable)
+			continue
+		}
 		a.Err = fmt.Errorf("append to %s: %w: not yet acknowledged by a quorum", a.Log, topology.ErrOutcomeUnknown)
 	}
 	return true
