@@ -121,6 +121,8 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, limi
 	dest := destinationIn(t, b.Partition)
 	route, ok := c.p.cfg.Coalescer.cfg.Router.Route(dest.start)
 	if !ok || !route.Here || route.Sealed {
+		// A retriable condition that can come and go within a generation does not belong here:
+		// dedup.Sequences must see such a rejection to give the next batches the same error.
 		return errNotHere
 	}
 	spare := memory.NewBuffer()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
@@ -57,4 +58,29 @@ func TestAppendBatchesQueuesInOrder(t *testing.T) {
 		t.Errorf("the queued requests took %d group commits, want 1", n)
 	}
 	fixture.Until(t, "all memory is released", func() bool { return d.budget.Used() == 0 && d.workspace.Used() == 0 })
+}
+
+func TestBatchesBehindARejectedOneGetItsError(t *testing.T) {
+	for _, cause := range []error{topology.ErrUnavailable, topology.ErrGenerationClosed, topology.ErrDiskFull, topology.ErrBusy} {
+		d := newTestProducer(t, CoalescerConfig{}, nil)
+		produce := func(sequence int32, fail, want error) {
+			t.Helper()
+			d.store.Fail = func(*data.Append) error { return fail }
+			for _, b := range d.queueBatches(t, "", sequence)() {
+				if !errors.Is(b.Err, want) || errors.Is(b.Err, core.ErrSequenceGap) || want == nil && b.Offset != topology.Offset(sequence) {
+					t.Fatalf("%v: sequence %d: got offset %d, %v; want %v", cause, sequence, b.Offset, b.Err, want)
+				}
+			}
+		}
+		for first := int32(0); first < 6; first += 3 {
+			for range 3 {
+				produce(first, cause, cause)
+				produce(first+1, nil, cause)
+				produce(first+2, nil, cause)
+			}
+			for i := range int32(3) {
+				produce(first+i, nil, nil)
+			}
+		}
+	}
 }

@@ -38,7 +38,7 @@ var (
 	ErrStale   = fmt.Errorf("%w: the write attempt is older than the deduplication window", topology.ErrOutcomeUnknown)
 
 	ErrOldEpoch    = fmt.Errorf("%w: its epoch has ended", ErrStale)
-	ErrUnconfirmed = fmt.Errorf("%w: the producer is unknown here; resend its oldest unacknowledged batch", topology.ErrUnavailable)
+	ErrUnconfirmed = fmt.Errorf("%w: the preceding batch is not stored here; resend from the oldest unacknowledged batch", topology.ErrUnavailable)
 )
 
 // Sequences remembers each producer's latest batches per log, so that a repeated batch is stored
@@ -84,9 +84,7 @@ type producer struct {
 	batches []StoredBatch // oldest first, of this epoch
 	seen    time.Time
 
-	// offered is the lowest sequence without a known predecessor that generation offeredIn received.
-	offered   int32
-	offeredIn topology.Version
+	rejected pass
 }
 
 // Batch identifies a record batch by its producer.
@@ -142,7 +140,8 @@ func NewSequences(logs LogReader, start func(func(context.Context)) bool, most i
 // means that an earlier attempt may have stored the batch, so the log's tail must be loaded first.
 //
 // It fails with ErrPending (an attempt is in progress), ErrBehind (the tail is loading), ErrGap,
-// ErrStale, ErrOldEpoch, ErrUnconfirmed or core.ErrKeyReused.
+// ErrStale, ErrOldEpoch or core.ErrKeyReused. A pipelined batch that may be behind a rejected one
+// fails with that batch's retriable error, or with ErrUnconfirmed.
 func (p *Sequences) Admit(log topology.LogID, c Batch, gen topology.GenerationID, again bool) (*StoredBatch, error) {
 	s, err := p.decide(log, c, gen, again, nil)
 	if errors.Is(err, errNeedSnapshot) {
@@ -171,6 +170,9 @@ func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationI
 	defer p.mu.Unlock()
 	t := p.table(log)
 	if again && !p.ensureLoaded(log, t, gen.Version) {
+		if c.Pipelined {
+			p.touch(t, c.ProducerID).rejected.add(c, gen.Version, ErrBehind)
+		}
 		return nil, ErrBehind
 	}
 	pr := p.touch(t, c.ProducerID)
@@ -179,7 +181,7 @@ func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationI
 	case c.Epoch < pr.epoch:
 		return nil, ErrOldEpoch
 	case c.Epoch > pr.epoch && c.Pipelined && c.Sequence != 0 && pr.isCurrent():
-		return nil, ErrGap
+		return nil, pr.gap(c, gen.Version)
 	case c.Epoch > pr.epoch:
 		pr.beginEpoch(c.Epoch, c.Sequence)
 	}
@@ -208,46 +210,10 @@ func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationI
 		return nil, err
 	}
 	pr.add(StoredBatch{seq: c.Sequence, records: c.Records, digest: c.digest, gen: gen})
+	if pr.rejected.epoch != c.Epoch || !isAfter(pr.rejected.last, c.Sequence) {
+		pr.rejected = pass{} // the client has caught up
+	}
 	return nil, nil
-}
-
-// isCurrent reports whether the history ends with the producer's last batch.
-func (pr *producer) isCurrent() bool {
-	n := len(pr.batches)
-	return n > 0 && (!pr.batches[n-1].stored || pr.batches[n-1].Base >= pr.table.blindBelow)
-}
-
-// checkNew returns nil if c, which is no known duplicate, may be the producer's next batch.
-//
-// A forgotten producer must be able to continue at any sequence. But a pipelined batch looks the
-// same when it has overtaken a first batch that was rejected, here or by another broker, and
-// accepting it would lose that one. So it is rejected once. The client then resends in order, and
-// the lowest sequence is accepted when it arrives again.
-func (pr *producer) checkNew(c Batch, gen topology.Version) error {
-	switch {
-	case len(pr.batches) == 0:
-	case c.Sequence == pr.next:
-		return nil
-	case !isAfter(c.Sequence, pr.next):
-		return ErrStale
-	case pr.isCurrent() || IsBrokerID(pr.id):
-		return ErrGap
-	}
-	switch {
-	case !c.Pipelined:
-		return nil
-	case c.Sequence == 0:
-		pr.offered, pr.offeredIn = 0, gen
-		return nil
-	case pr.table.to == 0: // the log was never written, so no producer was forgotten
-		return ErrGap
-	case pr.offeredIn != gen || isAfter(pr.offered, c.Sequence):
-		pr.offered, pr.offeredIn = c.Sequence, gen
-		return ErrUnconfirmed
-	case c.Sequence != pr.offered:
-		return ErrGap
-	}
-	return nil
 }
 
 // fate is the state of an admitted batch.
@@ -336,6 +302,8 @@ func (p *Sequences) Settle(log topology.LogID, c Batch, base topology.Offset, ve
 		case err == nil:
 			s.stored, s.majority, s.Base, s.Version = true, true, base, version
 		case !errors.Is(err, topology.ErrOutcomeUnknown):
+			pr.rejected = pass{} // c begins a pass
+			pr.rejected.add(c, s.gen.Version, err)
 			pr.drop(func(o *StoredBatch) bool { return o.seq == c.Sequence })
 		} // with an unknown outcome it may still be stored
 		return

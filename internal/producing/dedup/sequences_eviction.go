@@ -108,7 +108,7 @@ func (a *lru) forget(at *list.Element) {
 
 // beginEpoch discards the history.
 func (pr *producer) beginEpoch(epoch int16, next int32) {
-	pr.epoch, pr.next, pr.batches, pr.offeredIn = epoch, next, nil, 0
+	pr.epoch, pr.next, pr.batches = epoch, next, nil
 }
 
 // trim drops the oldest batches above the limit. For a pipeline it also drops all but a few of

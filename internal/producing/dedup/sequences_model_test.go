@@ -168,7 +168,9 @@ func (m *model) disturb(rng *rand.Rand) {
 }
 
 // Producers keep five batches in flight through lost responses, rejections, truncations, restarts
-// and leaders without history. Each batch is stored once, in order, at its acknowledged offset.
+// and leaders without history. Each batch is stored once, in order, at its acknowledged offset,
+// and none gets a sequence error. Half of the producers begin in mid-sequence, as they do on a
+// re-created topic.
 func TestPipelinedProducersStayExact(t *testing.T) {
 	const producers, batches, inFlight = 6, 25, 5
 	outcomes := [8]error{topology.ErrOutcomeUnknown, topology.ErrOutcomeUnknown, topology.ErrDiskFull}
@@ -184,9 +186,13 @@ func TestPipelinedProducersStayExact(t *testing.T) {
 				first := len(acked[p])
 				for seq := first; seq < min(first+inFlight, batches); seq++ {
 					m.disturb(rng)
-					at, err := m.write(pipelined(int64(p+1), 0, seq), outcomes[rng.IntN(len(outcomes))])
+					if seq == first && rng.IntN(10) == 0 { // the previous leader rejects it
+						m.elect(rng.IntN(3), m.committed)
+						continue
+					}
+					at, err := m.write(pipelined(int64(p+1), 0, p%2*1000+seq), outcomes[rng.IntN(len(outcomes))])
 					switch oldest := seq == len(acked[p]); {
-					case errors.Is(err, ErrStale), oldest && errors.Is(err, ErrGap):
+					case errors.Is(err, ErrStale), errors.Is(err, ErrGap):
 						t.Fatalf("seed %d: producer %d, sequence %d: %v", seed, p, seq, err)
 					case oldest && err == nil && rng.IntN(5) > 0:
 						acked[p] = append(acked[p], at)
@@ -225,7 +231,7 @@ func TestProducerContinuesAfterRetention(t *testing.T) {
 		m.restart(0)
 		m.elect(0, m.end())
 		write(2, ErrUnconfirmed)
-		write(3, ErrGap)
+		write(3, ErrUnconfirmed)
 		write(2, nil)
 		write(4, ErrGap)
 	})

@@ -126,7 +126,7 @@ func TestProduceSequences(t *testing.T) {
 		offset   int64
 		want     error
 	}{
-		{"a new log needs sequence 0", 1, 0, 1, -1, kerr.OutOfOrderSequenceNumber},
+		{"overtakes the first batch of a new log", 1, 0, 1, -1, kerr.NotLeaderForPartition},
 		{"first", 1, 0, 0, 0, nil},
 		{"second", 1, 0, 1, 1, nil},
 		{"gap", 1, 0, 3, -1, kerr.OutOfOrderSequenceNumber},
@@ -147,6 +147,29 @@ func TestProduceSequences(t *testing.T) {
 			t.Errorf("%s: got offset %d, %v; want %d, %v", c.name, got.BaseOffset, err, c.offset, c.want)
 		}
 	}
+}
+
+func TestProducerContinuesOnRecreatedTopic(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	cl := newClient(t, b)
+	produce := func(sequence int32, offset int64, want error) {
+		t.Helper()
+		got := produceBatch(t, cl, "t", batchFrom(1, 0, sequence, recordbatch.Record{}))
+		if err := kerr.ErrorForCode(got.ErrorCode); err != want || got.BaseOffset != offset {
+			t.Fatalf("sequence %d: got offset %d, %v; want %d, %v", sequence, got.BaseOffset, err, offset, want)
+		}
+	}
+	produce(0, 0, nil)
+	b.Do("DELETE /v1/topics/t", "", nil)
+	produce(1, -1, kerr.UnknownTopicOrPartition)
+	b.Create("t", 1)
+	produce(2, -1, kerr.NotLeaderForPartition)
+	produce(1, -1, kerr.NotLeaderForPartition)
+	produce(2, -1, kerr.NotLeaderForPartition)
+	produce(1, 0, nil)
+	produce(2, 1, nil)
 }
 
 func TestTopicSettingsApplyToEveryProducer(t *testing.T) {
