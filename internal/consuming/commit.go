@@ -58,11 +58,12 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	err = cm.store.Flush(ctx, logs)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err != nil && offsets.IsPermanent(err) {
+	discarded := err != nil && offsets.IsPermanent(err)
+	if discarded {
 		ses.lost, ses.committed = true, 0 // records will be redelivered, so a repeated commit must fail
 	}
 	for _, l := range logs {
-		if !l.HasPending() { // written, or discarded and reported in err
+		if written, retired := l.FlushState(); written || retired && discarded {
 			delete(ses.unflushed, l)
 		}
 	}
@@ -95,7 +96,9 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 		return nil, cm.commitPartial(ses, open[len(open)-1], part)
 	case ack.Kind == core.AckID && a == nil:
 		switch n := ses.numberOf(ack.ID); {
-		case n > 0 && (n == ses.committed || n == ses.empty):
+		case n > 0 && n == ses.committed:
+			return ses.rejected, nil
+		case n > 0 && n == ses.empty:
 			return nil, nil
 		case ses.isOlder(ack.ID):
 			return nil, core.ErrStalePoll
@@ -148,7 +151,7 @@ func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reas
 	if done == 0 {
 		return rejected, last
 	}
-	ses.committed = a.number
+	ses.committed, ses.rejected = a.number, rejected
 	return rejected, nil
 }
 

@@ -136,6 +136,7 @@ type unacked struct {
 	relayed      *response                 // the last response, if it came from a peer
 	lost         bool                      // records were released when the session expired; the next commit reports that
 	committed    uint64                    // number of the last committed response
+	rejected     []delivery                // the part of it that was not committed
 	empty        uint64                    // number of the last response, if it had no records
 	unflushed    map[*offsets.Log]struct{} // logs that the next durable commit must flush
 }

@@ -206,6 +206,8 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 			return core.AckUnknown, nil
 		case n == ses.empty && len(ses.responses()) == 0:
 			return core.AckCommitted, nil // the response was empty
+		case n == ses.committed && len(ses.rejected) > 0:
+			return core.AckPartial, nil
 		case n == ses.empty, n == ses.committed:
 			return core.AckRepeated, nil
 		case ses.responseContaining(ack.ID) != nil:

@@ -172,6 +172,13 @@ func (l *Log) HasPending() bool {
 	return len(l.pending) > 0 && l.retired == nil
 }
 
+// FlushState reports whether every change to l is durable, and whether l has discarded its changes.
+func (l *Log) FlushState() (written, retired bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.pending) == 0 && l.current == nil && l.retired == nil, l.retired != nil
+}
+
 // IsDeleted reports whether the topic was deleted, which leaves nothing to commit.
 func (l *Log) IsDeleted() bool {
 	l.mu.Lock()
