@@ -169,6 +169,7 @@ type Consumer struct {
 // place is where a consumer stands on a partition. Its fields are under Consumer.mu.
 type place struct {
 	TopicPartition
+	durability
 	giver     *giver    // whose records are delivered; what another one has left is dropped
 	from      *held     // the answer that was handed out last, of this place
 	handed    int64     // records below were handed out
@@ -178,7 +179,6 @@ type place struct {
 	void      uint64    // records of polls before this tick are not delivered any more
 	corrupt   int       // failures to read what is stored at corruptAt, in a row
 	corruptAt int64
-	outcome   commitOutcome
 	turn      chan struct{} // not under mu: holds an element while a commit is under way, see inTurn
 }
 
@@ -271,7 +271,10 @@ func (k *Consumer) sayGoodbye(ctx context.Context) error {
 	k.c.mu.Unlock()
 	var failed error
 	if k.cfg.Commit == AutoCommit {
-		failed = k.commitFollowed(ctx, nil)
+		k.mu.Lock()
+		owed := k.processedProgress()
+		k.mu.Unlock()
+		failed = k.settleCommit(owed, k.commitFollowed(ctx, nil))
 	}
 	return errors.Join(failed, k.goodbye(ctx))
 }

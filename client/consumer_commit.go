@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,6 +18,13 @@ type position struct {
 	from   *held // the answer that it is in; positions in it say nothing of later ones
 	offset int64
 	retry  *span // nil for a position
+}
+
+func (p *position) progress() progress {
+	if p.retry != nil {
+		return p.retry.progress()
+	}
+	return progress{place: p.place}
 }
 
 // isOpen tells whether there is anything to commit. The caller holds Consumer.mu.
@@ -39,13 +47,19 @@ func (p *position) isOpen() bool {
 func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 	k.mu.Lock()
 	var err error
-	list := k.handed(retryHanded)
-	if len(records) > 0 {
+	var list []position
+	var owed map[progress]int64
+	if len(records) == 0 {
+		list, owed = k.handed(retryHanded), k.owedProgress()
+	} else {
 		list, err = k.positionsOf(records)
+		owed = make(map[progress]int64, len(list))
+		for _, p := range list {
+			owed[p.progress()] = p.offset
+		}
 	}
 	k.mu.Unlock()
-	failed := k.commitEach(ctx, slices.Clone(list))
-	return k.sinceClosed("commit", errors.Join(err, k.settleCommit(list, len(records) == 0, failed)))
+	return k.sinceClosed("commit", errors.Join(err, k.settleCommit(owed, k.commitEach(ctx, list))))
 }
 
 // sinceClosed is what err of a call means when Close has left the group: brokers say only that they do not know the consumer.
@@ -138,7 +152,7 @@ func (k *Consumer) commitOld(ctx context.Context) {
 		k.mu.Unlock()
 		return k.commitAll(ctx, byGiver, until)
 	})
-	if err != nil && ctx.Err() == nil {
+	if err = errors.Join(err, k.confirmOld(ctx)); err != nil && ctx.Err() == nil {
 		k.log.Debug("failed to commit processed records; will retry", "error", err)
 	}
 }
@@ -216,7 +230,7 @@ func (k *Consumer) commitNow(ctx context.Context, list []position, until time.Ti
 	byGiver := byGiver(list)
 	for _, s := range k.sources {
 		for _, g := range s.givers {
-			if _, ok := byGiver[g]; !ok && g.loose {
+			if _, ok := byGiver[g]; !ok && len(g.unconfirmed) > 0 {
 				byGiver[g] = nil
 			}
 		}
@@ -229,7 +243,6 @@ func (k *Consumer) commitNow(ctx context.Context, list []position, until time.Ti
 // handed out. Whatever of its place is fetched and not handed out yet is dropped, in later answers too, since a commit there would
 // pass over what comes again; and the answers with any of it are not acked. The caller holds Consumer.mu.
 func (p *position) giveUp() {
-	p.place.outcome.abandoned = true
 	if p.retry != nil {
 		p.retry.gone = true
 		p.from.spoiled = true
@@ -326,6 +339,9 @@ func (k *Consumer) commitOnce(ctx context.Context, g *giver, list []position, un
 		}
 		k.mu.Lock()
 		same := g.acking == acking && g.acked == acked
+		if same {
+			clear(g.unconfirmed) // the broker may have discarded them, and reports that only once
+		}
 		k.mu.Unlock()
 		if same {
 			return err
@@ -372,6 +388,7 @@ func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position
 	if newest >= 0 {
 		ack = g.held[newest].id
 	}
+	acked := maps.Clone(g.unconfirmed)
 	k.mu.Unlock()
 	switch {
 	case len(sent) == 0:
@@ -390,6 +407,9 @@ func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position
 	if refused := a.header.Values("Skein-Refused"); len(refused) > 0 {
 		return fmt.Errorf("client: commit of %v: reassigned to another member: %w", refused, ErrNotWritten)
 	}
+	k.mu.Lock()
+	g.confirm(acked)
+	k.mu.Unlock()
 	if len(sent) < len(list) {
 		err = k.awaitCommitted(ctx, g, until) // the poll that is about to commit the others may never have arrived
 	}
@@ -401,6 +421,7 @@ func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position
 		} else if p.place.giver == g {
 			p.place.committed = max(p.place.committed, p.offset)
 		}
+		p.progress().confirm(p.offset)
 	}
 	g.src.signal()
 	return err
@@ -409,33 +430,31 @@ func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position
 // awaitCommitted waits until what polls have committed at a broker is durable.
 func (k *Consumer) awaitCommitted(ctx context.Context, g *giver, until time.Time) error {
 	k.mu.Lock()
-	acked, acks := g.acked, []string(nil)
-	if slices.Contains(g.held, g.acking) { // what was acked before may have been forgotten over this one
-		acks = append(acks, g.acking.id)
-	}
-	if g.loose {
-		acks = append(acks, acked)
-	}
+	ack, acked := g.acked, maps.Clone(g.unconfirmed)
+	// The broker forgets an acknowledged response when the poll in flight acknowledges the next one.
+	acking := slices.Clone(g.held[:slices.Index(g.held, g.acking)+1])
 	k.mu.Unlock()
-	var err error
-	for _, ack := range acks {
-		_, err = k.sendFor(ctx, g, until, &call{
-			method: http.MethodPost, path: "/v1/consumer/commit", query: url.Values{"consumerId": {k.cfg.ID}, "ack": {ack}},
-		})
-		if !isStatus(err, http.StatusConflict) {
-			break
-		}
+	if len(acking) > 0 {
+		ack = acking[len(acking)-1].id
+	} else if len(acked) == 0 {
+		return nil
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if err == nil || isStatus(err, http.StatusConflict) { // a final failure is reported once
-		g.loose = g.loose && g.acked != acked
-		if err != nil {
-			g.abandon()
-		}
-	}
+	a, err := k.sendFor(ctx, g, until, &call{
+		method: http.MethodPost, path: "/v1/consumer/commit", query: url.Values{"consumerId": {k.cfg.ID}, "ack": {ack}},
+	})
 	if err != nil {
 		return fmt.Errorf("client: commit: %w", err)
+	}
+	refused := a.header.Values("Skein-Refused")
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	g.confirm(acked)
+	for _, h := range acking {
+		for i := range h.spans {
+			if sp := &h.spans[i]; !slices.Contains(refused, fmt.Sprintf("%s/%d", sp.place.Topic, sp.place.Partition)) {
+				sp.progress().confirm(sp.next)
+			}
+		}
 	}
 	return nil
 }

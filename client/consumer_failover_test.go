@@ -97,3 +97,46 @@ func TestRetriedCommitToDeposedBrokerFails(t *testing.T) {
 		}
 	}
 }
+
+// The broker reported a poll's acknowledgement as committed, and failed before it was written.
+func TestLostPollAcknowledgementIsReported(t *testing.T) {
+	for name, commit := range map[string]func(*Consumer, *Record) error{
+		"Commit":         func(k *Consumer, _ *Record) error { return k.Commit(t.Context()) },
+		"Commit(record)": func(k *Consumer, r *Record) error { return k.Commit(t.Context(), r) },
+		"Close":          func(k *Consumer, _ *Record) error { return k.Close(t.Context()) },
+	} {
+		for _, noticed := range []string{"by a poll", "in the background"} {
+			t.Run(name+" "+noticed, func(t *testing.T) {
+				f, k, record := strandedConsumer(t, AutoCommit)
+				f.failCommits("409")
+				k.mu.Lock()
+				s := k.sources[anySeed]
+				k.mu.Unlock()
+				if noticed == "by a poll" {
+					s.forget()
+				} else {
+					s.startOver(t.Context())
+				}
+				wantFinal(t, commit(k, record))
+				if err := k.Commit(t.Context()); err != nil {
+					t.Errorf("the loss was reported again: %v", err)
+				}
+			})
+		}
+	}
+}
+
+func TestConfirmedAcknowledgementSurvivesItsBroker(t *testing.T) {
+	f, k, record := strandedConsumer(t, AutoCommit)
+	f.do(func() { f.fault = nil })
+	k.mu.Lock()
+	g := k.sources[anySeed].givers["0"]
+	g.unconfirmedSince = time.Now().Add(-autoCommit)
+	k.mu.Unlock()
+	k.commitOld(t.Context())
+	f.failCommits("409")
+	g.src.forget()
+	if err := errors.Join(k.Commit(t.Context()), k.Commit(t.Context(), record), k.Close(t.Context())); err != nil {
+		t.Error(err)
+	}
+}

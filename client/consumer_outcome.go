@@ -143,6 +143,7 @@ func (k *Consumer) seek(ctx context.Context, topic string, partition int32, body
 	for tp, p := range k.places {
 		if tp.Topic == topic && (partition < 0 || tp.Partition == partition) {
 			p.void, p.handed, p.followed, p.committed, p.asked = k.tick, -1, -1, -1, nil
+			p.durability = durability{}
 		}
 	}
 	for _, s := range k.sources {

@@ -120,10 +120,14 @@ func (k *Consumer) hand(ctx context.Context, wait bool) (*Record, error) {
 			switch {
 			case c.retry:
 				c.span.state = retryHanded
+				if c.place.owedRetries == nil {
+					c.place.owedRetries = map[int64]*span{}
+				}
+				c.place.owedRetries[c.span.next] = c.span
 			case k.cur == nil:
-				c.place.handed = c.next
+				c.place.handed, c.place.owed = c.next, max(c.place.owed, c.next)
 			default:
-				c.place.handed = r.Offset + 1
+				c.place.handed, c.place.owed = r.Offset+1, max(c.place.owed, r.Offset+1)
 			}
 			k.mu.Unlock()
 			return r, nil
@@ -164,8 +168,8 @@ func (k *Consumer) begin(c *chunk) {
 		return
 	}
 	p.from = c.from
-	if p.outcome.abandoned {
-		p.outcome = commitOutcome{}
+	if c.first < p.durable { // the group was reset, or the topic re-created
+		p.durability = durability{}
 	}
 	if p.handed == c.first {
 		return

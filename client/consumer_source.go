@@ -43,8 +43,9 @@ type giver struct {
 	acked string  // the last one that was
 	// acking is the one that the poll under way acks, with those before it.
 	acking *held
-	// loose tells that acked was committed by a poll, so it may not be durable yet.
-	loose bool
+	// unconfirmed holds the offsets that polls acknowledged, and that may not be durable yet.
+	unconfirmed      map[progress]int64
+	unconfirmedSince time.Time
 
 	ordinal int32       // immutable; -1 if its poll IDs name no broker
 	deposed atomic.Bool // it leads no subscribed partition; reset by its next delivery
@@ -407,15 +408,22 @@ func (s *source) acked(h *held, result string) {
 	list := g.held[:n]
 	g.held = slices.Clone(g.held[n:])
 	g.acked, g.acking = h.id, nil
-	g.loose = k.cfg.Commit == AutoCommit // else all of it was committed before, which was waited for
+	if len(g.unconfirmed) == 0 {
+		g.unconfirmed, g.unconfirmedSince = map[progress]int64{}, time.Now()
+	}
 	switch result {
 	case "committed", "repeated":
 		for _, done := range list {
 			for i := range done.spans {
-				if sp := &done.spans[i]; sp.retry {
+				sp := &done.spans[i]
+				switch {
+				case sp.retry:
 					sp.state = retryCommitted
-				} else if sp.place.giver == g {
+				case sp.place.giver == g:
 					sp.place.committed = max(sp.place.committed, sp.next)
+				}
+				if k.cfg.Commit == AutoCommit { // otherwise commit requests came first
+					g.unconfirmed[sp.progress()] = sp.next
 				}
 			}
 		}
@@ -438,13 +446,10 @@ func (s *source) forget() {
 
 // kill drops what is held: it comes again. The caller holds Consumer.mu.
 func (g *giver) kill() {
-	if g.loose || len(g.held) > 0 {
-		g.abandon()
-	}
 	for _, h := range g.held {
 		h.dead = true
 	}
-	g.held, g.loose, g.acking = nil, false, nil
+	g.held, g.unconfirmed, g.acking = nil, nil, nil
 }
 
 // startOver commits what was handed out of the answers that are held, and has the rest delivered again.

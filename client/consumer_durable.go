@@ -1,0 +1,127 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+)
+
+// A broker writes the offsets that a poll acknowledges a little later, and may fail first. Only a
+// successful commit request shows that they are durable. The consumer therefore compares what it
+// returned to the application with what commit requests have confirmed. Commit and Close fail if
+// anything is left, however it was lost. Consumer.mu guards all of this state.
+
+// durability is the durable progress of one partition.
+type durability struct {
+	durable int64 // the committed offset is at least this
+	owed    int64 // end of the returned records, unless a Commit has reported their loss
+	// owedRetries holds the returned redeliveries that are neither durable nor reported, by next offset.
+	owedRetries map[int64]*span
+}
+
+// progress identifies a partition's committed offset, or the settlement of one redelivered record.
+type progress struct {
+	place *place
+	retry int64 // the offset after that record, or 0
+}
+
+func (sp *span) progress() progress {
+	if sp.retry {
+		return progress{sp.place, sp.next}
+	}
+	return progress{place: sp.place}
+}
+
+// confirm records that p is durable up to offset.
+func (p progress) confirm(offset int64) {
+	if p.retry != 0 {
+		delete(p.place.owedRetries, p.retry)
+	} else {
+		p.place.durable = max(p.place.durable, offset)
+	}
+}
+
+// confirm records that a commit request succeeded. It covers acked, which g.unconfirmed held before
+// the request was sent.
+func (g *giver) confirm(acked map[progress]int64) {
+	for p, offset := range acked {
+		p.confirm(min(offset, p.place.committed)) // which a rewind has reset
+		if g.unconfirmed[p] == offset {
+			delete(g.unconfirmed, p)
+		}
+	}
+	g.unconfirmedSince = time.Now()
+}
+
+// confirmOld confirms old acknowledgements, so that a later broker failure does not leave them in
+// doubt.
+func (k *Consumer) confirmOld(ctx context.Context) error {
+	old := map[*giver][]position{}
+	k.mu.Lock()
+	for _, s := range k.sources {
+		for _, g := range s.givers {
+			if len(g.unconfirmed) > 0 && time.Since(g.unconfirmedSince) >= autoCommit {
+				old[g] = nil
+			}
+		}
+	}
+	k.mu.Unlock()
+	return k.commitAll(ctx, old, time.Now())
+}
+
+// owedProgress returns everything that a Commit with no records must make durable.
+func (k *Consumer) owedProgress() map[progress]int64 {
+	owed := map[progress]int64{}
+	for _, p := range k.places {
+		if p.owed > p.durable {
+			owed[progress{place: p}] = p.owed
+		}
+		for next := range p.owedRetries {
+			owed[progress{p, next}] = next
+		}
+	}
+	return owed
+}
+
+// processedProgress is owedProgress for Close. It omits unprocessed records, and partitions that
+// another member has taken over.
+func (k *Consumer) processedProgress() map[progress]int64 {
+	owed := k.owedProgress()
+	for p, offset := range owed {
+		switch {
+		case p.place.void != 0 && !slices.Contains(k.owned, p.place.TopicPartition):
+			delete(owed, p)
+		case p.retry == 0:
+			owed[p] = min(offset, p.place.followed)
+		case p.place.owedRetries[p.retry].state < retryFollowed:
+			delete(owed, p)
+		}
+	}
+	return owed
+}
+
+// settleCommit returns the result of a commit that ended with err and had to make owed durable. A
+// loss is reported once, unless err invites a retry.
+func (k *Consumer) settleCommit(owed map[progress]int64, err error) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(owed, func(p progress, offset int64) bool {
+		return p.retry == 0 && offset <= p.place.durable || p.retry != 0 && p.place.owedRetries[p.retry] == nil
+	})
+	if len(owed) == 0 || errors.Is(err, ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return err
+	}
+	for p, offset := range owed {
+		if p.retry != 0 {
+			delete(p.place.owedRetries, p.retry)
+		} else if p.place.owed <= offset {
+			p.place.owed = 0
+		}
+	}
+	if err == nil {
+		return errTakenBack
+	}
+	return err
+}
