@@ -15,6 +15,7 @@ type committer struct {
 	app  *app
 	wake chan struct{} // holds one element while there is something to do
 	done chan struct{} // closed when the goroutine has ended
+	lost error         // the final error of the last commit; read after done
 
 	mu     sync.Mutex
 	last   map[client.TopicPartition]*client.Record // under mu: printed and not committed, the last of each partition
@@ -84,9 +85,13 @@ func (c *committer) run() {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			err := c.k.Commit(ctx, list...)
 			cancel()
+			c.lost = nil
 			switch {
-			case err == nil, errors.Is(err, client.ErrClosed):
+			case err == nil:
+			case errors.Is(err, client.ErrClosed):
+				c.lost = err
 			case errors.Is(err, client.ErrNotWritten) && !errors.Is(err, client.ErrUnavailable):
+				c.lost = err
 				c.app.note("Some printed records will be redelivered: %s", firstLine(plain(err)))
 			default:
 				c.putBack(list) // for the next commit, with what is printed until then
@@ -146,7 +151,7 @@ func (c *committer) close(ctx context.Context) error {
 	<-c.done
 	list, _ := c.take()
 	if len(list) == 0 {
-		return nil
+		return c.lost
 	}
 	return c.k.Commit(ctx, list...)
 }

@@ -236,9 +236,7 @@ func TestConsumeGroupThatCannotCommit(t *testing.T) {
 		return true
 	})
 	r := run(t, b, "", "consume", "orders", "-g", "g", "-n", "2", "-f", "%p/%o ")
-	atLast := r.code == 1 && strings.Contains(r.err, "the last printed records were not committed and will be redelivered: offset was not delivered (status 400)")
-	before := r.code == 0 && strings.Contains(r.err, "Some printed records will be redelivered: offset was not delivered (status 400)")
-	if r.out != "0/0 0/1 " || !atLast && !before {
+	if r.out != "0/0 0/1 " || r.code != 1 || !strings.Contains(r.err, "the last printed records were not committed and will be redelivered: offset was not delivered (status 400)") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", r.code, r.out, r.err)
 	}
 }
