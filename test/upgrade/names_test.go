@@ -9,13 +9,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/test/harness"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.yaml.in/yaml/v3"
 )
 
-// testNames checks that no released command, flag, setting, route, field, metric or chart value
-// has disappeared. Other tests keep the OpenAPI document and the metrics page true.
+// testNames checks that no released command, flag, setting, route, field, metric, chart value or
+// Kafka request version has disappeared. Other tests keep the OpenAPI document and the reference
+// pages true.
 func testNames(t *testing.T, old, current release) {
-	for kind, list := range map[string]func(release) []string{
+	kinds := map[string]func(release) []string{
 		"command or flag": func(r release) []string { return commandNames(t, r.binary) },
 		"chart value":     func(r release) []string { return yamlPaths(t, readFile(t, r.src, "deploy/helm/skein/values.yaml")) },
 		"route or field": func(r release) []string {
@@ -23,10 +28,17 @@ func testNames(t *testing.T, old, current release) {
 			paths := yamlPaths(t, readFile(t, r.src, "api/openapi.yaml"))
 			return slices.DeleteFunc(paths, func(p string) bool { return !name.MatchString(p) })
 		},
+		"setting": func(r release) []string {
+			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(readFile(t, r.src, "docs/configuration.md"), -1)
+		},
 		"metric": func(r release) []string {
 			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/metrics.md"), -1)
 		},
-	} {
+	}
+	if old.level >= topology.Level3 {
+		kinds["Kafka request"] = func(r release) []string { return kafkaVersions(t, r.binary) }
+	}
+	for kind, list := range kinds {
 		released, have := list(old), list(current)
 		if len(released) < 20 {
 			t.Errorf("found only %d released names of kind %q", len(released), kind)
@@ -37,6 +49,22 @@ func testNames(t *testing.T, old, current release) {
 			}
 		}
 	}
+}
+
+// kafkaVersions lists each version of each request that a broker advertises.
+func kafkaVersions(t *testing.T, binary string) (names []string) {
+	b := harness.Start(t, harness.Options{Binary: binary, Env: map[string]string{"SKEIN_KAFKA_PORT": fmt.Sprint(harness.KafkaPort)}})
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr(harness.KafkaPort)))
+	mustAll(t, err)
+	defer cl.Close()
+	res, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), cl)
+	mustAll(t, err)
+	for _, key := range res.ApiKeys {
+		for v := key.MinVersion; v <= key.MaxVersion; v++ {
+			names = append(names, fmt.Sprintf("%s v%d", kmsg.NameForKey(key.ApiKey), v))
+		}
+	}
+	return names
 }
 
 // commandNames lists a command's flags and subcommands, recursively, through shell completion.

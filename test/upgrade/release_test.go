@@ -9,52 +9,96 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// releasedCommit is the first release, which writes format version 1.
-const releasedCommit = "e50e5cd"
-
 // release is a source tree and the broker built from it.
-type release struct{ src, binary string }
+type release struct {
+	commit string
+	level  topology.FeatureLevel // the highest that it supports
 
-// TestReleased builds the first release once and compares it with the broker under test.
+	// formatOnly marks a commit that was not released. It creates clusters at a level that the
+	// next release can run at, but does not start at.
+	formatOnly bool
+
+	src, binary string
+}
+
+// releases has a row for every release and every earlier format version, oldest first.
+var releases = []release{
+	{commit: "e50e5cd", level: topology.Level1}, // 0.1.0
+	{commit: "26f937b", level: topology.Level2, formatOnly: true},
+	{commit: "726e448", level: topology.Level3}, // 0.2.0
+}
+
+// upgradePath describes a cluster that origin created and that old runs at origin's level.
+type upgradePath struct{ origin, old, current release }
+
+// TestReleased builds the releases from Git history and compares each with the broker under test.
 func TestReleased(t *testing.T) {
-	old := release{t.TempDir(), filepath.Join(t.TempDir(), "broker")}
-	archive := filepath.Join(t.TempDir(), "release.tar")
-	run(t, harness.Root(), "git", "archive", "-o", archive, releasedCommit) // needs a full clone
-	run(t, old.src, "tar", "-xf", archive)
-	run(t, old.src, "go", "build", "-o", old.binary, "./cmd/broker")
 	binary, err := harness.Binary()
-	if err != nil {
-		t.Fatal(err)
+	mustAll(t, err)
+	current := release{level: topology.LatestLevel, src: harness.Root(), binary: binary}
+	tools := t.TempDir()
+	run(t, "", "env", "GOBIN="+tools, "go", "install", "golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5")
+	for i := range releases {
+		releases[i].build(t)
 	}
-	current := release{harness.Root(), binary}
 
-	t.Run("DataDirectories", func(t *testing.T) { testDataDirectories(t, old) })
-	t.Run("RollingUpgrade", func(t *testing.T) { testRollingUpgrade(t, old, current) })
-	t.Run("Rebalance", func(t *testing.T) { testRebalance(t, old, current) })
-	t.Run("Names", func(t *testing.T) { testNames(t, old, current) })
-	t.Run("ClientAPI", func(t *testing.T) {
-		const pkg = "github.com/skeinmq/skein/client"
-		apidiff, export := filepath.Join(t.TempDir(), "apidiff"), filepath.Join(t.TempDir(), "client.api")
-		t.Setenv("GOBIN", filepath.Dir(apidiff))
-		run(t, "", "go", "install", "golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5")
-		run(t, old.src, apidiff, "-w", export, pkg)
-		if out := run(t, current.src, apidiff, "-incompatible", export, pkg); out != "" {
-			t.Errorf("incompatible changes:\n%s", out)
+	for i, r := range releases {
+		path := upgradePath{origin: r, old: r, current: current}
+		if r.formatOnly {
+			path.old = releases[i+1]
 		}
-	})
-	t.Run("ClientOnCompactedTopic", func(t *testing.T) {
-		t.Setenv(harness.BinaryEnv, current.binary)
-		const file = "test/cluster/compaction_client_test.go"
-		run(t, old.src, "cp", filepath.Join(current.src, file), file)
-		run(t, old.src, "go", "test", "-vet=off", "-count=1", "-tags=cluster", file)
-	})
-	t.Run("ClientSuite", func(t *testing.T) { // the released Go client and its tests, on today's brokers
-		t.Setenv(harness.BinaryEnv, current.binary)
-		run(t, old.src, "go", "test", "-vet=off", "-count=1", "./test/client")
-	})
+		for _, check := range []struct {
+			name    string
+			applies bool
+			run     func(*testing.T)
+		}{
+			{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, path) }},
+			{"RollingUpgrade", true, func(t *testing.T) { testRollingUpgrade(t, path) }},
+			{"Rebalance", r.level == topology.Level1, func(t *testing.T) { testRebalance(t, r, current) }},
+			{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
+			{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
+			{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, filepath.Join(tools, "apidiff"), r, current) }},
+			{"ClientSuite", !r.formatOnly, func(t *testing.T) { testClientSuite(t, r, current) }},
+		} {
+			if check.applies {
+				t.Run(r.commit+"/"+check.name, func(t *testing.T) {
+					t.Parallel()
+					check.run(t)
+				})
+			}
+		}
+	}
+}
+
+// build extracts and builds the commit. It needs a full clone.
+func (r *release) build(t *testing.T) {
+	r.src, r.binary = t.TempDir(), filepath.Join(t.TempDir(), "broker")
+	archive := filepath.Join(t.TempDir(), "release.tar")
+	run(t, harness.Root(), "git", "archive", "-o", archive, r.commit)
+	run(t, r.src, "tar", "-xf", archive)
+	run(t, r.src, "go", "build", "-o", r.binary, "./cmd/broker")
+}
+
+func testClientAPI(t *testing.T, apidiff string, old, current release) {
+	const pkg = "github.com/skeinmq/skein/client"
+	export := filepath.Join(t.TempDir(), "client.api")
+	run(t, old.src, apidiff, "-w", export, pkg)
+	if out := run(t, current.src, apidiff, "-incompatible", export, pkg); out != "" {
+		t.Errorf("incompatible changes:\n%s", out)
+	}
+}
+
+// The released Go client passes its own tests on today's brokers, and reads a compacted topic.
+func testClientSuite(t *testing.T, old, current release) {
+	const compacted = "test/cluster/compaction_client_test.go"
+	run(t, old.src, "cp", filepath.Join(current.src, compacted), compacted)
+	for _, target := range []string{compacted, "./test/client"} {
+		run(t, old.src, "env", harness.BinaryEnv+"="+current.binary, "go", "test", "-vet=off", "-count=1", "-tags=cluster", target)
+	}
 }
 
 // run returns the standard output of a command that must succeed.

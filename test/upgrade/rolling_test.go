@@ -4,9 +4,11 @@ package upgrade
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,18 +20,18 @@ import (
 // settle allows for the longest failback delay (O8).
 const settle = 2 * time.Minute
 
-// Directories of the first release open after a clean stop and after a crash, and can go back.
-func testDataDirectories(t *testing.T, old release) {
+// Released directories open after a clean stop and after a crash, and can go back.
+func testDataDirectories(t *testing.T, path upgradePath) {
 	for _, size := range []int{1, 3} {
 		for _, crash := range []bool{false, true} {
 			t.Run(fmt.Sprintf("size=%d,crash=%t", size, crash), func(t *testing.T) {
 				t.Parallel()
-				binary := old.binary
+				binary := path.origin.binary
 				c := harness.StartCluster(t, harness.ClusterOptions{
 					Size: size, Env: datasetEnv, Prepare: func(_ int, o *harness.Options) { o.Binary = binary },
 				})
 				writeDataset(t, c.Broker(0))
-				for _, binary = range []string{"", old.binary, ""} {
+				for _, binary = range []string{path.current.binary, path.old.binary, path.current.binary} {
 					for i := range size {
 						if crash {
 							c.Kill(i)
@@ -40,26 +42,52 @@ func testDataDirectories(t *testing.T, old release) {
 					c.StartAll(t)
 					c.WaitServing(t, settle)
 				}
-				wantLevel(t, c.Broker(0), 1)
+				wantLevel(t, c.Broker(0), int(path.origin.level))
 				checkDataset(t, c.Broker(size-1))
 			})
 		}
 	}
 }
 
-// A cluster is updated, partly rolled back, updated again and upgraded, while producers and the
-// consumers of both releases run.
-func testRollingUpgrade(t *testing.T, old, current release) {
+// A new cluster of two releases starts at the older one's level, whichever proposes genesis.
+func testNewMixedCluster(t *testing.T, old, current release) {
+	for _, brokers := range [][]release{{current, old, current}, {old, current, current}} {
+		c := harness.StartCluster(t, harness.ClusterOptions{Prepare: func(i int, o *harness.Options) { o.Binary = brokers[i].binary }})
+		wantLevel(t, c.Broker(2), int(old.level))
+		c.Kill(0, 1, 2)
+	}
+}
+
+// A cluster is updated, rolled back, updated again and upgraded, while the consumers of both
+// releases and all the features of its level are in use.
+func testRollingUpgrade(t *testing.T, path upgradePath) {
 	const topic, partitions = "orders", 12
-	binaries := []string{old.binary, old.binary, old.binary}
-	c := harness.StartCluster(t, harness.ClusterOptions{
-		Env: datasetEnv, Prepare: func(i int, o *harness.Options) { o.Binary = binaries[i] },
-	})
+	old, current, level := path.old, path.current, path.origin.level
+	binaries := slices.Repeat([]string{path.origin.binary}, 3)
+	options := harness.ClusterOptions{
+		Env: maps.Clone(datasetEnv), Prepare: func(i int, o *harness.Options) { o.Binary = binaries[i] },
+	}
+	options.Env["SKEIN_RETURN_DELAY"] = "200ms"
+	if level >= topology.Level2 {
+		options.Security = harness.NewSecurity(t)
+	}
+	if level >= topology.Level3 {
+		options.Env["SKEIN_KAFKA_PORT"] = fmt.Sprint(harness.KafkaPort)
+	}
+	c := harness.StartCluster(t, options)
+	flags := cliFlags(c, options.Security)
 	writeDataset(t, c.Broker(0))
+	var workloads []workload
+	if level >= topology.Level2 {
+		workloads = append(workloads, startAccountChanges(t, c))
+	}
+	if level >= topology.Level3 {
+		workloads = append(workloads, startKafkaLoad(t, c, options.Security))
+	}
 	c.Broker(0).CreateTopic(t, topic, partitions, "")
 	ledger, ranges := harness.NewLedger(), c.RangesOf(t, topic)
 	load := harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "r", Retry: true})
-	outputs := []string{consume(t, c, old.binary, topic, "old"), consume(t, c, current.binary, topic, "current")}
+	outputs := []string{consume(t, old.binary, topic, "old", flags), consume(t, current.binary, topic, "current", flags)}
 	start := func(i int, r release) {
 		t.Helper()
 		binaries[i] = r.binary
@@ -68,19 +96,28 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 		c.WaitWhole(t, settle)
 		since := time.Now()
 		harness.Eventually(t, settle, "all ranges accept writes", func() bool { return load.AckedSince(since, ranges) })
+		for _, w := range workloads {
+			w.step(t, c.Broker(i))
+		}
+	}
+	restart := func(r release, ordinals ...int) {
+		t.Helper()
+		for _, i := range ordinals {
+			c.Stop(t, i)
+			start(i, r)
+		}
 	}
 	wantRejectedUpgrade := func(cause string) {
 		t.Helper()
 		harness.Eventually(t, settle, "the upgrade is rejected: "+cause, func() bool {
 			return strings.Contains(c.Broker(2).Must(t, 409, "POST", port, "/v1/cluster/upgrade", "").Body, cause)
 		})
-		wantLevel(t, c.Broker(2), 1)
+		wantLevel(t, c.Broker(2), int(level))
 	}
 
-	for _, r := range []release{current, old, current} {
-		c.Stop(t, 2)
-		start(2, r)
-	}
+	restart(current, 2, 1, 0)
+	restart(old, 0, 1, 2)
+	restart(current, 2)
 	c.Kill(1)
 	c.Wipe(t, 1) // an empty disk must not be mistaken for a new cluster
 	start(1, current)
@@ -88,10 +125,12 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	c.Stop(t, 0)
 	wantRejectedUpgrade("broker 0 is down")
 	start(0, current)
-	c.Broker(0).Must(t, 409, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
+	if level < topology.Level2 {
+		c.Broker(0).Must(t, 409, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
+	}
 
-	for i := range 2 { // it can be repeated
-		run(t, "", current.binary, "cluster", "upgrade", "--broker", c.Broker(i).Addr(port))
+	for range 2 { // it can be repeated
+		run(t, "", current.binary, append([]string{"cluster", "upgrade"}, flags...)...)
 	}
 	for _, b := range c.Live() {
 		wantLevel(t, b, int(topology.LatestLevel))
@@ -101,7 +140,7 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	// The old release is now locked out, first with its directory and then with an empty one.
 	binaries[2] = old.binary
 	c.Kill(2)
-	for _, cause := range []string{"start the newer version", "versions 1 to 2"} {
+	for _, cause := range []string{"start the newer version", fmt.Sprint("versions 1 to ", old.level+1)} {
 		b := c.Start(t, 2)
 		harness.Eventually(t, settle, "the old release logs: "+cause, func() bool { return strings.Contains(b.Log(), cause) })
 		c.Kill(2)
@@ -111,6 +150,10 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	wantLevel(t, c.Broker(2), int(topology.LatestLevel))
 
 	load.Stop(t)
+	for _, w := range workloads {
+		w.finish(t)
+	}
+	run(t, "", current.binary, append([]string{"cluster", "verify", "--wait", "30s"}, flags...)...)
 	t.Logf("%d acknowledged; %s", ledger.Count(harness.Acked), c.CheckAll(t, ledger, topic, partitions))
 	load.CheckReceipts(t, c.Broker(0), partitions)
 	checkDataset(t, c.Broker(2))
@@ -129,15 +172,24 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	}
 }
 
+// cliFlags returns the flags that connect a command to c, as admin if security is set.
+func cliFlags(c *harness.Cluster, security *harness.Security) []string {
+	flags := []string{"--broker", strings.Join(c.Hosts, ",")}
+	if security != nil {
+		flags = append(flags, "--ca-file", security.CAFile, "--user", "admin", "--password-file", security.PasswordFile)
+	}
+	return flags
+}
+
 // consume starts a group consumer and returns the file that lists the offsets it has received.
-func consume(t *testing.T, c *harness.Cluster, binary, topic, group string) string {
+func consume(t *testing.T, binary, topic, group string, flags []string) string {
 	out, err := os.Create(filepath.Join(t.TempDir(), group))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	cmd := exec.CommandContext(t.Context(), binary, "consume", topic, "--group", group, "--follow",
-		"--format", `%p %o\n`, "--broker", strings.Join(c.Hosts, ","))
+	args := []string{"consume", topic, "--group", group, "--follow", "--format", `%p %o\n`}
+	cmd := exec.CommandContext(t.Context(), binary, append(args, flags...)...)
 	cmd.Stdout, cmd.Stderr = out, t.Output()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
