@@ -431,6 +431,16 @@ func (s *Store) shutOut(topic uuid.UUID) bool {
 	return true
 }
 
+// ForgetDropped stops rejecting appends to dropped topics, which frees the memory that they take.
+// The caller guarantees that no append for them can still arrive.
+func (s *Store) ForgetDropped(topics []uuid.UUID) {
+	s.logsMu.Lock()
+	defer s.logsMu.Unlock()
+	for _, topic := range topics {
+		delete(s.dropped, topic)
+	}
+}
+
 // forgetNotes deletes the notes of logs of a dropped topic. The mark of the drop goes later, so this need not be durable.
 func (s *Store) forgetNotes(ids []topology.LogID) error {
 	for batch := range slices.Chunk(ids, notesPerUpdate) {

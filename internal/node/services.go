@@ -87,6 +87,18 @@ func (d deletedTopics) DropTopic(topic uuid.UUID) error {
 	return d.n.store.DropTopic(topic)
 }
 
+func (d deletedTopics) InUse(ctx context.Context) (map[uuid.UUID]bool, error) {
+	if err := d.n.kafkaGroups.DropDeletedTopics(ctx); err != nil {
+		return nil, err
+	}
+	return d.n.replica.TopicsInUse()
+}
+
+func (d deletedTopics) Forget(topics []uuid.UUID) error {
+	d.n.store.ForgetDropped(topics)
+	return d.n.replica.ForgetTopics(topics)
+}
+
 func (n *node) makeServices() error {
 	var err error
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{

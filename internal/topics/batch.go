@@ -130,6 +130,7 @@ func (c *Catalogue) write(ctx context.Context, p *partition, topics []topology.T
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.AppendTimeout)
 	defer cancel()
 	at, err := c.cfg.Appender.Append(ctx, p.log(), topology.TopicsTopic.PartitionToken(p.id), records)
+	p.unsettled = err != nil
 	if err == nil {
 		err = c.applyWritten(ctx, p, at, topics)
 	} else if errors.Is(err, topology.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {

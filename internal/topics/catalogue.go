@@ -29,6 +29,9 @@ type Catalogue struct {
 	dead   sync.Map // uuid.UUID of a deleted topic or of its positions log → *entry
 	count  atomic.Int64
 
+	tombstones atomic.Int64 // deleted topics in dead
+	departures departures
+
 	loaded     atomic.Bool
 	partitions []*partition // of the log of topics
 
@@ -54,6 +57,9 @@ type partition struct {
 	hash    uint64              // under sem: of all entries, dead ones too, in no order
 	under   topology.Version    // under sem: version whose begin the view covers; 0 when this broker did not lead
 	buf     []byte              // under sem
+
+	floor     topology.Offset // under sem: tombstones with a Next up to here have expired (T6)
+	unsettled bool            // under sem: the last write failed, and may still take effect
 }
 
 // New checks cfg and fills its defaults. It reads nothing.
@@ -73,7 +79,7 @@ func New(cfg Config) (*Catalogue, error) {
 		ids:      make(chan uuid.UUID, 64),
 		asked:    map[uuid.UUID]time.Time{},
 	}
-	c.metrics = newMetrics(cfg.Registerer, func() float64 { return float64(c.count.Load()) })
+	c.metrics = newMetrics(cfg.Registerer, &c.count, &c.tombstones)
 	for i := range topology.TopicsTopic.Partitions {
 		c.partitions = append(c.partitions, &partition{id: topology.Partition(i), sem: make(chan struct{}, 1), waiting: make(chan *pendingChange)})
 	}

@@ -20,6 +20,8 @@ const (
 	callLearn  = "topics/learn"  // []entry → nothing
 	callDigest = "topics/digest" // digests → differences
 	callFind   = "topics/find"   // uuid.UUID → entry
+
+	callRelease = "topics/release" // releaseRequest → []uuid.UUID; needs Level4
 )
 
 type op string
@@ -50,6 +52,7 @@ type result struct {
 func (c *Catalogue) Calls() map[string]Handler {
 	return map[string]Handler{
 		callChange: c.handleChange, callLearn: c.handleLearn, callDigest: c.handleDigest, callFind: c.handleFind,
+		callRelease: c.handleRelease,
 	}
 }
 

@@ -190,7 +190,7 @@ func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, bod
 	return answer, err
 }
 
-// Info implements topics.LogReader.
+// Info implements topics.Log.
 func (b *broker) Info(log topology.LogID) data.LogInfo {
 	if _, err := b.Lead(token.Min); err != nil && !b.c.followed {
 		return data.LogInfo{}
@@ -202,9 +202,14 @@ func (b *broker) Info(log topology.LogID) data.LogInfo {
 	return info
 }
 
-// Read implements topics.LogReader.
+// Read implements topics.Log.
 func (b *broker) Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
 	return b.c.log.Read(log, from, maxBytes, buf)
+}
+
+// SetStart implements topics.Log.
+func (b *broker) SetStart(log topology.LogID, start topology.Offset) error {
+	return b.c.log.SetStart(log, start)
 }
 
 // Append implements topics.Appender: only the leader's is taken.

@@ -14,8 +14,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// LogReader reads the log of topics. data.Store is one.
-type LogReader interface {
+// Log reads and truncates the log of topics. data.Store is one.
+type Log interface {
+	SetStart(log topology.LogID, start topology.Offset) error
 	Info(log topology.LogID) data.LogInfo
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }
@@ -34,10 +35,14 @@ type KV interface {
 	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
 }
 
-// Data drops the logs of deleted topics. data.Store is one.
+// Data is the state that the rest of the broker keeps for topics.
 type Data interface {
 	DropTopic(topic uuid.UUID) error
 	Topics() []uuid.UUID // that have data
+	// InUse returns the ids that state other than data refers to. Their tombstones stay (T6).
+	InUse(ctx context.Context) (map[uuid.UUID]bool, error)
+	// Forget drops what remains of deleted topics, before their tombstones expire.
+	Forget(ids []uuid.UUID) error
 }
 
 // Defaults are what a topic has that says nothing else. All fields of Config must be there.
@@ -49,7 +54,7 @@ type Defaults struct {
 // Config tunes a Catalogue. Log, Appender, KV and Data are required; any other zero field means its default. Without Peers
 // and Leadership, which come together, this broker is the only one and leads all.
 type Config struct {
-	Log        LogReader
+	Log        Log
 	Appender   Appender
 	KV         KV
 	Data       Data
@@ -69,6 +74,7 @@ type Config struct {
 	AutoCreate     bool          // Ensure creates topics
 	MaxTopics      int           // live ones; default 20000
 	MaxRecordBytes int           // bound of the setting maxRecordBytes; default 16 MiB
+	SnapshotAfter  int           // least records in a partition of the log before a snapshot; default 128
 	AppendTimeout  time.Duration // for one change; default 15s
 	SweepInterval  time.Duration // between looks for data of topics deleted lately; default 30s
 	HoldTimeout    time.Duration // how long a change waits while nobody leads its name; default 4s
@@ -115,6 +121,7 @@ func (c *Config) setDefaults() error {
 	})
 	setDefault(&c.MaxTopics, 20000)
 	setDefault(&c.MaxRecordBytes, 16<<20)
+	setDefault(&c.SnapshotAfter, 128)
 	setDefault(&c.AppendTimeout, 15*time.Second)
 	setDefault(&c.SweepInterval, 30*time.Second)
 	setDefault(&c.HoldTimeout, 4*time.Second)

@@ -25,7 +25,8 @@ type difference struct {
 	Partition topology.Partition `json:"partition"`
 	Hash      uint64             `json:"hash,string"`
 	Entries   []json.RawMessage  `json:"entries"`
-	More      bool               `json:"more,omitempty"` // ask again, after the last one
+	More      bool               `json:"more,omitempty"`  // ask again, after the last one
+	Floor     topology.Offset    `json:"floor,omitempty"` // of the sender's partition (T6)
 }
 
 // Bounds of one answer.
@@ -56,14 +57,17 @@ func (c *Catalogue) Run(ctx context.Context) error {
 			return nil
 		case <-sweep.C:
 			c.sweep()
+			c.snapshotAll(ctx)
 		case <-c.drops:
 			c.dropPending()
 		case <-c.lead:
 			c.prepareAll(ctx)
 		case <-digests.C:
+			c.watchMembers()
 			c.followAll(ctx)
 			c.compareAll(ctx)
 		case <-c.compare:
+			c.watchMembers()
 			c.compareAll(ctx)
 		}
 	}
@@ -185,6 +189,10 @@ func (c *Catalogue) compareWith(ctx context.Context, peer topology.Ordinal, list
 				all[diff.Partition] = true
 				now.After = -1
 				next[diff.Partition] = now
+			case now.Hash != diff.Hash && !diff.More && diff.Floor > 0:
+				if err := c.adoptFloor(ctx, c.partitions[diff.Partition], diff.Floor); err != nil {
+					return err
+				}
 			}
 		}
 		ask = next
@@ -273,7 +281,7 @@ func (c *Catalogue) differenceTo(ctx context.Context, d digest, room *int) (diff
 		return difference{}, false, err
 	}
 	defer p.unlock()
-	diff := difference{Partition: d.Partition, Hash: p.hash, Entries: []json.RawMessage{}}
+	diff := difference{Partition: d.Partition, Hash: p.hash, Entries: []json.RawMessage{}, Floor: p.floor}
 	if d.Hash == p.hash {
 		return diff, false, nil
 	}

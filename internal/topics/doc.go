@@ -1,5 +1,5 @@
 // Package topics is the catalogue: which topics exist, with which id, partitions and settings (docs/internals/design.md, section
-// 5, rules T1 to T5).
+// 5, rules T1 to T6).
 //
 // The truth is the internal log __topics. It has 12 partitions; each record has the name of a topic as key and the topic
 // as value, JSON as topology.Topic encodes it, with the state "active" or "deleted". The catalogue is a function of that
@@ -7,8 +7,10 @@
 //
 //   - The first record of a name makes the topic. A later one with the same id changes it.
 //   - A record with another id while the topic lives lost a race between two creations, and changes nothing.
-//   - A record with the state deleted removes the topic of that id, for ever: no later record brings the id back (T3).
-//     The name is free again.
+//   - A record with the state deleted removes the topic of that id and leaves a tombstone: no later record brings the id
+//     back (T3). The name is free again.
+//
+// Snapshots truncate the log and expire the tombstones that no broker needs (T6, snapshot.go).
 //
 // localdb holds the view: the topics, the deleted ones, and for each partition of the log the offset up to which it was
 // applied from the log here, changed together in one transaction. So a crash between the append and the view is made good

@@ -56,7 +56,7 @@ func (e *entry) hash() uint64 {
 type move struct {
 	live   *entry // is made or changed
 	gone   *entry // does not live any more
-	buried *entry // is dead for ever
+	buried *entry // gets a tombstone
 }
 
 // decide is the rule of the package comment, for a record of the log.
@@ -76,6 +76,10 @@ func (c *Catalogue) decide(e *entry) (m move) {
 		m.gone, m.buried = live, e
 	case bury:
 		m.buried = e
+	case keep:
+		if d := c.deadEntry(e.ID); d != nil && d.Next < e.Next && d.hash() == e.hash() {
+			m.buried = e // a snapshot repeats the tombstone, so that it does not expire
+		}
 	}
 	return m
 }
@@ -205,6 +209,9 @@ func (c *Catalogue) removeLive(e *entry) {
 }
 
 func (c *Catalogue) setDead(e *entry) {
+	if !c.isDead(e.ID) {
+		c.tombstones.Add(1)
+	}
 	for _, id := range topology.WithCompanions(e.ID) {
 		c.dead.Store(id, e)
 	}

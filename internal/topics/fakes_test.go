@@ -28,16 +28,18 @@ func TestMain(m *testing.M) {
 // disk is what outlives a catalogue: log, localdb and data of topics. fault, when set, is asked before and after each
 // step ("append", "appended", "update", "updated", "drop"); an error it returns is that of the step.
 type disk struct {
-	mu      sync.Mutex
-	logs    map[topology.LogID][][]byte // batches
-	starts  map[topology.LogID]topology.Offset
-	damaged map[topology.LogID]int // index of a batch that does not pass its checksum
-	late    []lateBatch            // written, but not readable yet
-	kv      map[string][]byte
-	undo    []map[string][]byte // state before each update that is not durable, oldest first
-	data    map[uuid.UUID]bool
-	fault   func(step string) error
-	appends int
+	mu        sync.Mutex
+	logs      map[topology.LogID][][]byte // batches
+	starts    map[topology.LogID]topology.Offset
+	damaged   map[topology.LogID]int // index of a batch that does not pass its checksum
+	late      []lateBatch            // written, but not readable yet
+	kv        map[string][]byte
+	undo      []map[string][]byte // state before each update that is not durable, oldest first
+	data      map[uuid.UUID]bool
+	inUse     map[uuid.UUID]bool
+	forgotten []uuid.UUID
+	fault     func(step string) error
+	appends   int
 }
 
 type lateBatch struct {
@@ -78,7 +80,7 @@ func (d *disk) end(log topology.LogID) topology.Offset {
 	return h.Next()
 }
 
-// Info implements topics.LogReader.
+// Info implements topics.Log.
 func (d *disk) Info(log topology.LogID) data.LogInfo {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,7 +88,7 @@ func (d *disk) Info(log topology.LogID) data.LogInfo {
 	return data.LogInfo{Start: d.starts[log], End: end, HighWatermark: end}
 }
 
-// Read implements topics.LogReader, two batches at a time.
+// Read implements topics.Log, two batches at a time.
 func (d *disk) Read(log topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -229,6 +231,32 @@ func (d *disk) Topics() []uuid.UUID {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Collect(maps.Keys(d.data))
+}
+
+// InUse implements topics.Data.
+func (d *disk) InUse(context.Context) (map[uuid.UUID]bool, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.inUse, nil
+}
+
+// Forget implements topics.Data.
+func (d *disk) Forget(ids []uuid.UUID) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.forgotten = append(d.forgotten, ids...)
+	return nil
+}
+
+// SetStart implements topics.Log.
+func (d *disk) SetStart(log topology.LogID, start topology.Offset) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.fail("start"); err != nil {
+		return err
+	}
+	d.starts[log] = max(d.starts[log], start)
+	return nil
 }
 
 // produce makes data of a topic, as a door would.

@@ -1,10 +1,14 @@
 package topics
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 type metrics struct{ changes *prometheus.CounterVec }
 
-func newMetrics(reg prometheus.Registerer, count func() float64) metrics {
+func newMetrics(reg prometheus.Registerer, count, tombstones *atomic.Int64) metrics {
 	if reg == nil {
 		return metrics{}
 	}
@@ -15,7 +19,10 @@ func newMetrics(reg prometheus.Registerer, count func() float64) metrics {
 	reg.MustRegister(m.changes, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "skein_topics",
 		Help: "Number of topics, excluding internal topics.",
-	}, count))
+	}, func() float64 { return float64(count.Load()) }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "skein_topic_tombstones",
+		Help: "Number of deleted topics that this broker remembers.",
+	}, func() float64 { return float64(tombstones.Load()) }))
 	return m
 }
 

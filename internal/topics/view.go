@@ -21,12 +21,16 @@ import (
 //	t/v/<name>             the live topic of that name, JSON of an entry
 //	t/d/<id:16>            the record that deleted the topic of that id, JSON of an entry
 //	t/a/<partition:2>      first offset of that partition of the log that is not applied:8
+//	t/f/<partition:2>      the floor of that partition:8
+//	t/k                    JSON of a departureRecord
 //
 // Integers are big-endian.
 const (
 	livePrefix    = "t/v/"
 	deadPrefix    = "t/d/"
 	appliedPrefix = "t/a/"
+	floorPrefix   = "t/f/"
+	departuresKey = "t/k"
 )
 
 func liveKey(name string) []byte { return append([]byte(livePrefix), name...) }
@@ -35,6 +39,10 @@ func deadKey(id uuid.UUID) []byte { return append([]byte(deadPrefix), id[:]...) 
 
 func appliedKey(p topology.Partition) []byte {
 	return binary.BigEndian.AppendUint16([]byte(appliedPrefix), uint16(p))
+}
+
+func floorKey(p topology.Partition) []byte {
+	return binary.BigEndian.AppendUint16([]byte(floorPrefix), uint16(p))
 }
 
 func nameToken(name string) token.Token { return token.OfString(name) }
@@ -101,7 +109,7 @@ func (c *Catalogue) Load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the topics: %w", err)
 	}
-	if err := c.loadDead(); err != nil {
+	if err := errors.Join(c.loadDead(), c.loadDepartures()); err != nil {
 		return err
 	}
 	for _, p := range c.partitions {
@@ -120,13 +128,16 @@ func (c *Catalogue) loadPartition(ctx context.Context, p *partition) error {
 		return err
 	}
 	defer p.unlock()
-	value, err := c.cfg.KV.Get(appliedKey(p.id))
-	if err != nil {
-		return fmt.Errorf("read the applied offset of %s: %w", p.log(), err)
+	for offset, key := range map[*topology.Offset][]byte{&p.applied: appliedKey(p.id), &p.floor: floorKey(p.id)} {
+		value, err := c.cfg.KV.Get(key)
+		if err != nil {
+			return fmt.Errorf("read the offsets of %s: %w", p.log(), err)
+		}
+		if len(value) == 8 {
+			*offset = topology.Offset(binary.BigEndian.Uint64(value))
+		}
 	}
-	if len(value) == 8 {
-		p.applied = topology.Offset(binary.BigEndian.Uint64(value))
-	}
+	p.floor = min(p.floor, p.applied) // shorten does not store the floor
 	if c.alone() {
 		c.shorten(p, c.cfg.Log.Info(p.log()).HighWatermark)
 		return c.catchUp(ctx, p, true)
@@ -145,7 +156,7 @@ func (c *Catalogue) shorten(p *partition, end topology.Offset) {
 	}
 	c.log.Error().Int32("partition", int32(p.id)).Int64("applied", int64(max(p.applied, p.highest))).
 		Int64("highWatermark", int64(end)).Msg("topic metadata log ends before the applied offset")
-	p.applied, p.highest = min(p.applied, end), min(p.highest, end)
+	p.applied, p.highest, p.floor = min(p.applied, end), min(p.highest, end), min(p.floor, end)
 	for _, e := range c.entriesOf(p) {
 		if e.Next > end && e.State == topology.TopicActive {
 			e.Next = 0
@@ -169,11 +180,7 @@ func (c *Catalogue) catchUp(ctx context.Context, p *partition, whole bool) error
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("read %s: %w", p.log(), err)
 		}
-		if p.applied < info.Start {
-			if !whole {
-				return errNotWhole
-			}
-			c.lost(p, p.applied, info.Start)
+		if p.applied < info.Start { // the log starts with a snapshot (T6)
 			p.applied = info.Start
 			continue
 		}
