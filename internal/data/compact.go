@@ -3,7 +3,6 @@ package data
 import (
 	"context"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"slices"
 	"time"
@@ -15,7 +14,7 @@ import (
 // A compaction pass brings one replica of a log to its target and horizon (design.md, C1-C5):
 //
 //  1. Close the last segment if the target lies in it, and checkpoint, so that the journal no longer
-//     refers to any byte below the target.
+//     refers to any byte below the target. Set lost records aside (compact_lost.go).
 //  2. Mark: sort the (key hash, offset) pairs of all records below the target. All but the last of
 //     each key are dead, as are tombstones below the horizon. Sort the dead offsets.
 //  3. Sweep: copy each segment without its dead records, merging small segments, and swap the copy
@@ -33,7 +32,8 @@ var ErrCompactionDeferred = errors.New("compaction deferred")
 
 // CompactOptions holds what the store cannot know about a log. Both functions are required.
 type CompactOptions struct {
-	// Lost reports whether a gap is permanent. Other gaps below the target defer the pass.
+	// Lost reports whether missing or damaged records are permanently lost. Any others below the
+	// target defer the pass.
 	Lost func(OffsetRange) bool
 	// Pinned reports whether a batch must stay unchanged for now, which defers the pass.
 	Pinned func(recordbatch.Header) bool
@@ -106,9 +106,6 @@ func (p *compactionPass) run(ctx context.Context) error {
 // begin returns the segments to compact, which are closed, committed and checkpointed.
 func (p *compactionPass) begin() ([]extent, error) {
 	s, l, target := p.s, p.l, p.state.Target
-	if d := s.Damaged(l.id); len(d) > 0 && d[0].From < target {
-		return nil, fmt.Errorf("%w at offset %d", errDamaged, d[0].From)
-	}
 	if slices.ContainsFunc(s.Gaps(l.id, target), func(g OffsetRange) bool { return g.From < target && !p.opt.Lost(g) }) {
 		return nil, ErrCompactionDeferred
 	}
@@ -117,11 +114,15 @@ func (p *compactionPass) begin() ([]extent, error) {
 	if err := s.freezeBelow(l, target); err != nil {
 		return nil, err
 	}
+	lost, err := p.isolateLost()
+	if err != nil {
+		return nil, err
+	}
 	extents, err := s.extents(l, target)
 	if n := len(extents); n > 0 && extents[n-1].until > s.HighWatermark(l.id) {
 		return nil, ErrCompactionDeferred // its tail may still be truncated
 	}
-	return extents, err
+	return withoutLost(extents, lost), err
 }
 
 // each calls fn with the batches of [from, to).
@@ -131,10 +132,8 @@ func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn 
 		switch p.readBuf = buf; {
 		case err != nil:
 			return err
-		case len(res.Damaged) > 0:
-			return fmt.Errorf("%w at offset %d", errDamaged, res.Damaged[0].From)
-		case len(res.Missing) > 0 || res.Next == from:
-			return ErrCompactionDeferred
+		case len(res.Damaged)+len(res.Missing) > 0 || res.Next == from:
+			return ErrCompactionDeferred // until repair restores the records or declares them lost
 		}
 		for _, c := range res.Chunks {
 			if err := fn(c); err != nil {

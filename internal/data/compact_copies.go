@@ -119,8 +119,8 @@ func (s *Store) splitSegment(l *log, at cursor) error {
 		return err
 	}
 	defer s.files.release(v.handle)
-	if v.base != at.base {
-		return nil // a segment begins there already
+	if v.base != at.base || at.pos >= v.size {
+		return nil // a segment begins there already, or the file has no more bytes
 	}
 	file := s.newTempFile(l, "split")
 	defer file.remove()
@@ -150,6 +150,28 @@ func (s *Store) splitSegment(l *log, at cursor) error {
 		}
 		return nil
 	})
+}
+
+// splitAfterDamage makes each matching damaged range the end of its segment. Only there can it be
+// replaced by a different number of bytes. The caller holds flushMu.
+func (s *Store) splitAfterDamage(l *log, match func(damage) bool) error {
+	l.mu.Lock()
+	inner := slices.DeleteFunc(slices.Clone(l.damaged), func(d damage) bool {
+		return d.base < 0 || d.to >= l.nextEdge(d.base) || !match(d)
+	})
+	l.mu.Unlock()
+	for _, d := range slices.Backward(inner) {
+		if err := s.freezeBelow(l, d.to); err != nil {
+			return err
+		}
+		if err := s.splitSegment(l, cursor{offset: d.to, base: d.base, pos: d.end}); err != nil {
+			return err
+		}
+	}
+	if len(inner) == 0 {
+		return nil
+	}
+	return s.checkpointLocked(true) // recovery discards a last segment that no checkpoint names
 }
 
 // edges lists the offsets at which a gap, damage, a generation or the log begins or ends.
@@ -191,6 +213,11 @@ func splitEmpty(batches []filling, edges []topology.Offset) (out []filling) {
 func (s *Store) admitCopy(l *log, batches []filling, source topology.Compaction) ([]filling, error) {
 	c := compactionOf(l)
 	if c.Target == 0 {
+		// Batches that touch neither edge of a damaged range have no known position in it.
+		from, to := batches[0].BaseOffset, batches[len(batches)-1].Next()
+		if err := s.splitAfterDamage(l, func(d damage) bool { return d.from < from && to < d.to }); err != nil {
+			return nil, fillFailed(err)
+		}
 		return batches, nil
 	}
 	batches = splitEmpty(batches, append(l.edges(), c.Horizon))
@@ -207,22 +234,9 @@ func (s *Store) admitCopy(l *log, batches []filling, source topology.Compaction)
 	if err := s.finishSwap(l); err != nil {
 		return nil, fillFailed(err)
 	}
-	// The source's batches may differ in size from damaged ones. Only damage at the end of a segment
-	// can be replaced by a different number of bytes.
-	l.mu.Lock()
-	damaged, end := l.damaged, l.end
-	l.mu.Unlock()
-	for _, d := range slices.Backward(damaged) {
-		if d.base < 0 || d.to <= from || d.from >= to || d.to >= end {
-			continue
-		}
-		err := s.freezeBelow(l, d.to)
-		if err == nil {
-			err = s.splitSegment(l, cursor{offset: d.to, base: d.base, pos: d.end})
-		}
-		if err != nil {
-			return nil, fillFailed(err)
-		}
+	// The source's batches may differ in size from damaged ones.
+	if err := s.splitAfterDamage(l, func(d damage) bool { return from < d.to && d.from < to }); err != nil {
+		return nil, fillFailed(err)
 	}
 	c.Fills++
 	if source.Purged < c.Purged {

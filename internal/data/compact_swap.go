@@ -142,7 +142,7 @@ func (s *Store) installSwap(l *log, swap *pendingSwap) error {
 			return err
 		}
 		s.replaceSegments(l, l.segmentFor(swap.Base), l.segmentFor(swap.Until-1)+1, swap.new)
-		l.damaged = slices.DeleteFunc(slices.Clone(l.damaged), func(d damage) bool { return swap.Base <= d.base && d.base < swap.Until })
+		l.swapDamage(swap.swapIntent)
 		return nil
 	})
 }

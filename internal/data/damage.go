@@ -65,5 +65,5 @@ func (s *Store) damage(l *log, d damage) {
 	s.noteDamage(l.id, OffsetRange{from, d.to})
 	s.logger.Error().Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).
 		Int64("from", int64(from)).Int64("to", int64(d.to)).Int64("segment", int64(d.base)).Int64("position", d.pos).
-		Msg("damaged records will be skipped")
+		Msg("damaged records found")
 }

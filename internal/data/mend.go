@@ -279,14 +279,14 @@ func (p *fillPlan) addToRun(l *log, c filling, largest int64) {
 	p.runs = append(p.runs, run)
 }
 
-// settleMends sees to it that chunks fit in the place of damaged bytes. Where a file ends in the midst of what is damaged they
-// cannot: that range is given up and filled like a gap. The caller holds mu.
+// settleMends sees to it that chunks fit in the place of damaged bytes. At the end of a segment they need
+// not: that range is given up and filled like a gap. The caller holds mu.
 func (l *log) settleMends(plan *fillPlan) error {
 	fitting := plan.mended[:0]
 	for _, m := range plan.mended {
 		if _, err := m.place(); err == nil {
 			fitting = append(fitting, m)
-		} else if i := l.segmentFor(m.damage.base); m.damage.end == m.seg.size && m.damage.to == l.untilOf(i) {
+		} else if i := l.segmentFor(m.damage.base); m.damage.to == l.untilOf(i) {
 			plan.lost = append(plan.lost, m.damage)
 			_, size := runBytes(m.chunks)
 			plan.runs = append(plan.runs, fillRun{chunks: m.chunks, size: size})

@@ -26,7 +26,7 @@ func newMetrics(s *Store) *metrics {
 		records:      counter("skein_log_appended_records_total", "Records appended to logs."),
 		bytes:        counter("skein_log_appended_bytes_total", "Stored bytes of record batches appended to logs."),
 		failures:     counter("skein_log_failures_total", "Failed writes and flushes of logs or the commit journal."),
-		damaged:      counter("skein_log_damaged_records_total", "Damaged records found since the broker started. Reads skip them."),
+		damaged:      counter("skein_log_damaged_records_total", "Damaged records found on the local disk since the broker started."),
 		cut:          counter("skein_log_cut_bytes_total", "Unacknowledged or unflushed bytes truncated from logs during recovery."),
 		retired:      counter("skein_log_retired_bytes_total", "Bytes of segments removed by retention, log start changes or topic deletion."),
 		journalWaits: counter("skein_journal_waits_total", "Group commits that waited for a checkpoint because the journal was full."),

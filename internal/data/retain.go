@@ -116,7 +116,8 @@ func (s *Store) retained(l *log, p Policy, now time.Time) (topology.Offset, erro
 		return 0, nil
 	}
 	// at moves over gaps: what was never here may be kept elsewhere, so the start stays before it. It also moves over what a clock
-	// that was ahead has appended: that is older than what follows, and goes with it.
+	// that was ahead has appended: that is older than what follows, and goes with it. So do segments that are missing or have no
+	// readable batch, whose age is unknown.
 	keep, at := start, start
 	for {
 		size, highest, until, ok := l.judge(at) // without a look at the disk
@@ -133,9 +134,6 @@ func (s *Store) retained(l *log, p Policy, now time.Time) (topology.Offset, erro
 				return 0, err
 			}
 			if v.handle == nil {
-				if !v.missing && keep == at {
-					keep = v.until
-				}
 				at = v.until
 				continue
 			}
@@ -153,7 +151,7 @@ func (s *Store) retained(l *log, p Policy, now time.Time) (topology.Offset, erro
 		at = until
 		if p.removes(now, highest, bytes) {
 			keep = at
-		} else if !p.ahead(now, highest) {
+		} else if highest != noTime && !p.ahead(now, highest) {
 			break
 		}
 	}

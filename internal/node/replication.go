@@ -18,9 +18,10 @@ func (n *node) makeReplication() error {
 	n.replica, err = replication.New(replication.Config{
 		Self: n.members.Self(), Disk: n.db.Identity().Disk, Run: n.run,
 		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
-		Holders: func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
-		GivenUp: func(o topology.Ordinal) bool { return n.owner.GivenUp(o) },
-		Window:  n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
+		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
+		GivenUp:  func(o topology.Ordinal) bool { return n.owner.GivenUp(o) },
+		Departed: func(o topology.Ordinal) bool { return int(o) >= n.size() && !n.gossip.IsHostUp(o) },
+		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
 		DrainRate:  n.drainRate,
 		Level:      func() topology.FeatureLevel { return n.levels().Active },
@@ -86,7 +87,10 @@ type streams struct{ g interbroker.Gossiper }
 
 func (s streams) Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (replication.Streamed, []byte, error) {
 	res, buf, err := s.g.StreamFile(ctx, []topology.Ordinal{peer}, &log, from, to, maxBytes, buf)
-	return replication.Streamed{Chunks: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from, Compaction: res.Compaction}, buf, err
+	return replication.Streamed{
+		Chunks: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from,
+		Damaged: res.Damaged, Compaction: res.Compaction,
+	}, buf, err
 }
 
 // frames passes peer data connections to replication.

@@ -41,6 +41,7 @@ type surplusCopies struct {
 	log   zerolog.Logger
 
 	unlessReplica func(context.Context, token.Token, func() bool) bool // see replication.Runner
+	complete      func(topology.LogID, topology.Offset) bool           // likewise
 
 	// mu keeps a broker that becomes a replica again from confirming a copy that it is deleting.
 	mu sync.RWMutex
@@ -49,7 +50,7 @@ type surplusCopies struct {
 func (n *node) makeSurplusCopies() {
 	n.surplus = &surplusCopies{
 		self: n.members.Self(), store: n.store, open: n.leaderOf, call: cluster{n}.Call, log: n.log,
-		unlessReplica: n.replica.UnlessReplica,
+		unlessReplica: n.replica.UnlessReplica, complete: n.replica.Complete,
 	}
 	n.gossip.HandleCall(holdsCall, n.surplus.handle)
 }
@@ -69,7 +70,7 @@ func (c *surplusCopies) handle(_ context.Context, _ topology.Ordinal, body []byt
 	defer c.mu.RUnlock()
 	open, holds := c.isOpen(req.Generation), make([]bool, len(req.Logs))
 	for i, l := range req.Logs {
-		holds[i] = open && c.store.HighWatermark(l.Log) >= l.End && len(c.store.Gaps(l.Log, l.End)) == 0
+		holds[i] = open && c.store.HighWatermark(l.Log) >= l.End && c.complete(l.Log, l.End)
 	}
 	return json.Marshal(holds)
 }

@@ -63,6 +63,7 @@ func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
 			}}
 		}
 		for o := range brokers {
+			brokers[o].complete = func(log topology.LogID, end topology.Offset) bool { return len(brokers[o].store.Gaps(log, end)) == 0 }
 			brokers[o].unlessReplica = func(_ context.Context, _ token.Token, fn func() bool) bool {
 				return state != "replica again" && fn()
 			}

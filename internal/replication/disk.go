@@ -100,6 +100,8 @@ func (r *Runner) vacant(log topology.LogID, from, to topology.Offset) bool {
 }
 
 // held is what is held of a log: End is where the stretch of version, which begins at begin, is without a gap.
+// Gaps below the high watermark do not count. Those records are committed, so repair restores them or
+// declares them lost (P6), and neither catch-up nor a decision has to wait for them.
 func (r *Runner) held(log topology.LogID, layout topology.Layout, version topology.Version, begin topology.Offset) Held {
 	info := r.cfg.Store.Info(log)
 	h := Held{
@@ -108,7 +110,7 @@ func (r *Runner) held(log topology.LogID, layout topology.Layout, version topolo
 	}
 	if info.Version == version {
 		for _, gap := range r.cfg.Store.Gaps(log, info.End) {
-			if gap.To > begin && gap.From < h.End {
+			if gap.To > max(begin, h.HighWatermark) && gap.From < h.End {
 				h.End = max(begin, gap.From)
 				break
 			}
@@ -303,6 +305,11 @@ func (r *Runner) read(e *Read) {
 	for _, c := range res.Chunks {
 		b.chunks = append(b.chunks, ReadChunk{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
+	if slices.ContainsFunc(slices.Concat(res.Damaged, res.Missing), func(hole data.OffsetRange) bool { return hole.From == e.From }) {
+		// A follower cannot skip offsets within a generation, and these may be lost. In the next
+		// generation it continues at the decided end, and repair takes care of the rest (P3).
+		r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, "a lagging follower needs damaged records") })
+	}
 	if err == nil && len(res.Chunks) == 0 {
 		err = fmt.Errorf("no readable records in [%d, %d) of %s", e.From, e.To, e.Log)
 	}
@@ -372,9 +379,9 @@ func (r *Runner) lacks(p topology.Piece) error {
 	return nil
 }
 
-// fetchPiece copies a piece and stores it, clipped to whole chunks in [From, To). It returns the bytes that came. pace,
-// unless nil, is called after each part.
-func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p topology.Piece, pace func(bytes int) error) (int64, error) {
+// fetchPiece copies a piece and stores it, clipped to whole chunks in [From, To). It returns the bytes that came. each,
+// unless nil, is called after each response.
+func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p topology.Piece, each func(res Streamed, bytes int) error) (int64, error) {
 	var total int64
 	var buf []byte
 	id := topology.TopicDataID{Log: p.Log, Layout: p.Layout, Generation: gen}
@@ -417,8 +424,8 @@ func (r *Runner) fetchPiece(ctx context.Context, gen topology.GenerationID, p to
 			return total, fmt.Errorf("the replica has no records from offset %d", from)
 		}
 		from = res.Next
-		if pace != nil {
-			if err := pace(bytes); err != nil {
+		if each != nil {
+			if err := each(res, bytes); err != nil {
 				return total, err
 			}
 		}

@@ -255,6 +255,7 @@ type FetchPieces struct {
 // ChunksRead.
 type Read struct {
 	ID       uint64
+	Gen      topology.GenerationID
 	Log      topology.LogID
 	From, To topology.Offset
 	Max      int

@@ -123,8 +123,13 @@ func (r *Runner) repairAll(ctx context.Context, internal bool) bool {
 		}
 		gaps := r.gapsOf(&l)
 		for _, gap := range slices.Backward(gaps) {
-			if ctx.Err() != nil || !internal && r.cfg.Store.Admit(readBytes) != nil { // what has no room here is not asked for (P5)
+			if ctx.Err() != nil {
 				return false
+			}
+			// A full disk fetches nothing (P5), but readers must still learn whether damage is permanent.
+			if !internal && r.cfg.Store.Admit(readBytes) != nil && len(within(r.cfg.Store.Damaged(l.log), gap)) == 0 {
+				whole = false
+				continue
 			}
 			whole = r.repairGap(ctx, &l, gap) && whole
 		}
@@ -143,13 +148,7 @@ func (r *Runner) gapsOf(l *repairLog) []data.OffsetRange {
 
 // gapsIn is gapsOf for a part of the log.
 func (r *Runner) gapsIn(l *repairLog, part data.OffsetRange) []data.OffsetRange {
-	var gaps []data.OffsetRange
-	for _, gap := range r.cfg.Store.Gaps(l.log, part.To) {
-		gap.From, gap.To = max(gap.From, part.From), min(gap.To, part.To)
-		if gap.From < gap.To {
-			gaps = append(gaps, gap)
-		}
-	}
+	gaps := within(r.cfg.Store.Gaps(l.log, part.To), part)
 	if len(gaps) == 0 {
 		return nil
 	}
@@ -157,6 +156,22 @@ func (r *Runner) gapsIn(l *repairLog, part data.OffsetRange) []data.OffsetRange 
 		gaps = without(gaps, lost)
 	}
 	return gaps
+}
+
+// Complete reports whether this broker has all records of a log below end, except lost ones.
+func (r *Runner) Complete(log topology.LogID, end topology.Offset) bool {
+	return len(r.gapsOf(&repairLog{log: log, end: end})) == 0
+}
+
+// within clips a list of ranges to part.
+func within(list []data.OffsetRange, part data.OffsetRange) []data.OffsetRange {
+	var clipped []data.OffsetRange
+	for _, r := range list {
+		if r.From, r.To = max(r.From, part.From), min(r.To, part.To); r.From < r.To {
+			clipped = append(clipped, r)
+		}
+	}
+	return clipped
 }
 
 // without takes a range out of a list of ranges.
@@ -177,15 +192,22 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 	if r.cfg.Streams == nil {
 		return false
 	}
-	failed := false
+	failed, departed := false, false
 	left := []data.OffsetRange{gap}
+	neverStored := left // on any broker that responds
+	stored := func(damaged []data.OffsetRange) {
+		for _, d := range damaged {
+			neverStored = without(neverStored, d)
+		}
+	}
+	stored(r.cfg.Store.Damaged(l.log))
 	for _, source := range l.sources {
 		p := topology.Piece{Log: l.log, Layout: l.layout, From: left[0].From, To: left[len(left)-1].To, Source: source}
-		err := r.repairFrom(ctx, p)
+		err := r.repairFrom(ctx, p, stored)
 		var gone *data.OutOfRange
 		if errors.As(err, &gone) && p.From < gone.Start && gone.Start < p.To { // P9: the leader tells where it starts now
 			p.From, failed = gone.Start, true
-			err = r.repairFrom(ctx, p)
+			err = r.repairFrom(ctx, p, stored)
 		}
 		if left = r.gapsIn(l, gap); len(left) == 0 {
 			r.log.Info().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
@@ -196,12 +218,25 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 		}
 		// Out of range is what lies above all that a broker ever held: it has not got that.
 		refused := err != nil && (!errors.As(err, &gone) || gone.Start > p.From)
-		failed = failed || refused && (r.cfg.GivenUp == nil || !r.cfg.GivenUp(source))
+		switch {
+		case !refused || r.cfg.GivenUp != nil && r.cfg.GivenUp(source):
+		case r.cfg.Departed(source):
+			departed = true
+		default:
+			failed = true
+		}
 	}
-	if failed || len(l.sources) == 0 {
+	if failed {
 		return false
 	}
+	// A departed broker is expected back only for records that it did not hand over (P4).
 	lost := true
+	if departed {
+		for _, awaited := range neverStored {
+			lost = lost && len(within(left, awaited)) == 0
+			left = without(left, awaited)
+		}
+	}
 	for _, piece := range left {
 		lost = r.repairing.nobody(l.log, piece, func() {
 			r.metrics.lost.Add(float64(piece.To - piece.From))
@@ -212,12 +247,14 @@ func (r *Runner) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRan
 	return lost
 }
 
-// repairFrom fetches a piece from one source. Internal logs are small and are not throttled.
-func (r *Runner) repairFrom(ctx context.Context, p topology.Piece) error {
+// repairFrom fetches a piece from one source. Internal logs are small and are not throttled. It calls
+// damaged with the ranges that the source cannot read.
+func (r *Runner) repairFrom(ctx context.Context, p topology.Piece, damaged func([]data.OffsetRange)) error {
 	callCtx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	// No generation is named: the source gives what lies below its high watermark, which is decided.
-	_, err := r.fetchPiece(callCtx, topology.GenerationID{}, p, func(bytes int) error {
+	_, err := r.fetchPiece(callCtx, topology.GenerationID{}, p, func(res Streamed, bytes int) error {
+		damaged(res.Damaged)
 		r.metrics.repaired(bytes)
 		if internal(p.Log) {
 			return nil

@@ -36,6 +36,8 @@ type Config struct {
 	Holders func(of token.Range) []topology.Ordinal
 	// GivenUp tells of a broker that does not answer that its disk is lost: what nobody else holds is lost then. nil: of none.
 	GivenUp func(topology.Ordinal) bool
+	// Departed reports whether a broker was removed from the cluster and is no longer running. Optional.
+	Departed func(topology.Ordinal) bool
 
 	Now func() time.Time // runs through suspends and never goes back (P8); default BootClock()
 
@@ -72,6 +74,9 @@ func (cfg *Config) setDefaults() {
 	}
 	if cfg.DrainRate == nil {
 		cfg.DrainRate = func() int64 { return 0 }
+	}
+	if cfg.Departed == nil {
+		cfg.Departed = func(topology.Ordinal) bool { return false }
 	}
 	if cfg.Release == nil {
 		cfg.Release = func([]byte) {}

@@ -43,6 +43,8 @@ type node struct {
 	away     atomic.Bool  // it answers nobody who reads from it
 	busy     atomic.Int64 // so many who read from it are told that it is busy
 	givenUp  atomic.Bool  // its disk is known to be lost
+	departed atomic.Bool  // it was removed from the cluster
+	gaveUp   atomic.Bool  // it has asked to stop leading
 	hung     atomic.Bool  // its disk hangs, so it may give up to lead
 
 	repairRate int64 // of the next start; 0: the default
@@ -59,7 +61,7 @@ func (n *node) Learn(uuid.UUID)                                               { 
 
 // CannotWrite is a mistake where the disk is well.
 func (n *node) CannotWrite(_ topology.GenerationID, why string) {
-	if !n.hung.Load() {
+	if n.gaveUp.Store(true); !n.hung.Load() {
 		n.t.Errorf("cannot write: %s", why)
 	}
 }
@@ -91,7 +93,7 @@ func (n *node) Stream(_ context.Context, peer topology.Ordinal, id topology.Topi
 	}
 	n.nodes[peer].readFrom.Store(int64(from))
 	res, buf, err := n.nodes[peer].store.ReadTo(id.Log, from, to, maxBytes, buf)
-	s := Streamed{Next: res.Next, Ended: err == nil && n.nodes[peer].store.Info(id.Log).End <= from}
+	s := Streamed{Next: res.Next, Damaged: res.Damaged, Ended: err == nil && n.nodes[peer].store.Info(id.Log).End <= from}
 	for _, ch := range res.Chunks {
 		s.Chunks = append(s.Chunks, ch.Bytes)
 	}
@@ -208,6 +210,7 @@ func (n *node) start(self topology.Ordinal) {
 		Heartbeat: 20 * time.Millisecond, FailureTimeout: 500 * time.Millisecond, Lease: 500 * time.Millisecond,
 		RepairRate: n.repairRate,
 		GivenUp:    func(o topology.Ordinal) bool { return n.nodes[o].givenUp.Load() },
+		Departed:   func(o topology.Ordinal) bool { return n.nodes[o].departed.Load() },
 		Release:    func([]byte) { n.released.Add(1) },
 		OnAppended: func(topology.LogID, recordbatch.Header, []byte) { n.appended.Add(1) },
 		OnCut:      func(_ topology.LogID, end topology.Offset) { n.cutTo.Store(int64(end)) },

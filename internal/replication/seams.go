@@ -17,6 +17,7 @@ type Storage interface {
 	Info(log topology.LogID) data.LogInfo
 	Stretches(log topology.LogID) []data.Stretch
 	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
+	Damaged(log topology.LogID) []data.OffsetRange
 	FillFrom(log topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error
 	Truncate(log topology.LogID, end topology.Offset) error
 	SetStart(log topology.LogID, start topology.Offset) error
@@ -77,5 +78,6 @@ type Streamed struct {
 	Start  topology.Offset // of the log of the peer (P9)
 	Ended  bool            // the log of the peer ends where it was asked to begin: it has nothing of what comes after
 
+	Damaged    []data.OffsetRange  // stored by the peer once, but unreadable now
 	Compaction topology.Compaction // of the peer's copy (C4)
 }

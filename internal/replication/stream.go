@@ -163,7 +163,7 @@ func (c *Core) catchUp(f *follower, l *glog) {
 		id := c.nextID()
 		f.reading = rd
 		c.reads[id] = rd
-		c.emit(&Read{ID: id, Log: l.log, From: p.sent, To: l.durable, Max: readBytes})
+		c.emit(&Read{ID: id, Gen: f.g.id, Log: l.log, From: p.sent, To: l.durable, Max: readBytes})
 	}
 	// Else neither here: the own write failed, and the generation is being left.
 }
