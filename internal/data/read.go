@@ -174,7 +174,7 @@ func (s *Store) lookAt(l *log, from, to topology.Offset) (_ view, drops int, _ e
 		return view{}, 0, &OutOfRange{Start: l.start, End: max(l.start, limit)}
 	}
 	v := view{end: l.end, limit: limit, stretches: l.stretches, cuts: l.cuts, gaps: l.ioErrors >= maxReadErrors}
-	if from >= l.end { // the high watermark may be known to be beyond
+	if from >= limit { // no file is needed; the high watermark may be known to be beyond the end
 		return v, 0, nil
 	}
 	if err := s.load(l); err != nil {

@@ -1,0 +1,24 @@
+package data_test
+
+import (
+	"testing"
+
+	"github.com/skeinmq/skein/internal/data"
+)
+
+// A consumer at the high watermark reads nothing while later records wait for a quorum. That must
+// not keep the segment open, or its space would outlive retention and topic deletion.
+func TestEmptyReadReleasesItsFile(t *testing.T) {
+	k := newKeyedLog(t, 1, data.FlushAlways)
+	k.cfg.Replicated = true
+	k.reopen()
+	k.write(2, 6)
+	k.store.SetHighWatermark(keyedID, 4)
+	if res, _, err := k.store.Read(keyedID, 4, 1<<20, nil); err != nil || res.Next != 4 {
+		t.Fatalf("Read = %+v, %v", res, err)
+	}
+	k.must(k.store.DropTopic(keyedID.Topic))
+	if n := k.store.OpenFiles(); n != 0 {
+		t.Errorf("%d files are still open", n)
+	}
+}
