@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -50,9 +51,13 @@ func (w groupAdmin) DescribeGroup(ctx context.Context, c core.Caller, group stri
 	}
 	d, err := w.next.DescribeGroup(ctx, c, group)
 	d.Partitions = without(d.Partitions, func(p topology.GroupPartition) bool { return gr.hidesTopic(p.Topic) })
+	owned := map[string]int{}
+	for _, p := range d.Partitions {
+		owned[p.Owner]++
+	}
 	d.Members = slices.Clone(d.Members)
-	for i := range d.Members {
-		d.Members[i].Topics = without(d.Members[i].Topics, gr.hidesTopic)
+	for i, m := range d.Members {
+		d.Members[i].Topics, d.Members[i].Partitions = without(m.Topics, gr.hidesTopic), owned[m.ID]
 	}
 	return d, err
 }
@@ -118,6 +123,11 @@ func (w groupAdmin) authorizePatch(ctx context.Context, c core.Caller, group str
 	d, err := w.next.DescribeGroup(ctx, c, group)
 	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
 		return err
+	}
+	if d.Kafka != nil {
+		// It has no settings. Its members can assign themselves any topic, so a denial below would
+		// reveal which exist.
+		return fmt.Errorf("%w: %q is a Kafka consumer group, which does not support settings", topology.ErrConflict, group)
 	}
 	var sources []string
 	for _, p := range d.Partitions {

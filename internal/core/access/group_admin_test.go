@@ -33,3 +33,28 @@ func TestListGroupsDescribesNoGroupWithoutVisibleLag(t *testing.T) {
 		t.Errorf("got %+v, %v; want both groups, without the private topic and its lag", got, err)
 	}
 }
+
+// describedGroup describes every group alike.
+type describedGroup struct {
+	core.GroupAdmin
+	detail topology.GroupDetail
+}
+
+func (g describedGroup) DescribeGroup(context.Context, core.Caller, string) (topology.GroupDetail, error) {
+	return g.detail, nil
+}
+
+func TestDescribeGroupCountsOnlyVisiblePartitions(t *testing.T) {
+	w := groupAdmin{
+		g: newTestGuard(
+			core.ACL{Principal: alice.Principal, Resource: core.ResourceGroup, Name: "*", Operation: core.OpDescribe},
+			core.ACL{Principal: alice.Principal, Resource: core.ResourceTopic, Name: "shared", Operation: core.OpDescribe}).Guard,
+		next: describedGroup{detail: topology.GroupDetail{
+			Members:    []topology.GroupMember{{ID: "m", Partitions: 3}},
+			Partitions: []topology.GroupPartition{{Topic: "private", Owner: "m"}, {Topic: "private", Owner: "m"}, {Topic: "shared", Owner: "m"}},
+		}},
+	}
+	if got, err := w.DescribeGroup(t.Context(), alice, "g"); err != nil || got.Members[0].Partitions != 1 {
+		t.Errorf("got %+v, %v; want a member with 1 partition", got, err)
+	}
+}

@@ -53,7 +53,8 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 		for _, m := range group.Members {
 			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost}
 			if group.State == core.GroupStable {
-				out.Protocol, member.ProtocolMetadata, member.MemberAssignment = group.Protocol, m.Metadata, m.Assignment
+				out.Protocol = group.Protocol
+				member.ProtocolMetadata, member.MemberAssignment = g.cfg.withoutHiddenTopics(c, group.ProtocolType, m)
 			}
 			out.Members = append(out.Members, member)
 		}
