@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -21,39 +22,39 @@ type Progress struct {
 	Start     topology.Offset // log start, sampled together with End
 	End       topology.Offset // high watermark
 	Member    string          // owner of the partition, or ""
+	Owner     string          // the principal that the group is charged to, or ""
 }
 
 // progressReloads is how many calls of Progress load all offsets after a leadership change. One is
 // not enough, because some offset logs may be incomplete at first.
 const progressReloads = 3
 
-// Progress lists the progress of the group named only, or of all groups if it is empty, on the
+// Progress yields the progress of the group named only, or of all groups if it is empty, on the
 // partitions that this broker leads. Topics without committed offsets cost nothing, except for the
 // full scans after a leadership change.
-func (ad *Admin) Progress(ctx context.Context, only string) ([]Progress, error) {
+func (ad *Admin) Progress(ctx context.Context, only string, yield func(Progress)) error {
 	if left := ad.reloads.Load(); left > 0 {
 		if err := ad.store.LoadAll(ctx); err != nil {
-			return nil, fmt.Errorf("load committed offsets: %w", err)
+			return fmt.Errorf("load committed offsets: %w", err)
 		}
 		if only == "" { // a burst of single-group queries must not use up the reloads
 			ad.reloads.CompareAndSwap(left, left-1)
 		}
 	}
-	var list []Progress
 	for _, tp := range ad.store.LoadedTopics() {
 		if ctx.Err() != nil {
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
-		list = ad.progressOn(list, tp, only)
+		ad.progressOn(tp, only, yield)
 	}
-	return list, nil
+	return nil
 }
 
-// progressOn appends the results of Progress for one topic.
-func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []Progress {
+// progressOn is Progress for one topic.
+func (ad *Admin) progressOn(tp *offsets.Topic, only string, yield func(Progress)) {
 	t := tp.Topic
 	if !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) }) {
-		return list
+		return
 	}
 	known := make([]bool, t.Partitions) // offsets are loaded; a new leader may lack them
 	for p := range known {
@@ -74,15 +75,17 @@ func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []P
 		}
 	}
 	if now, ok := ad.cfg.Topics.ByID(t.ID); !ok || now.State == topology.TopicDeleted {
-		return list
+		return
 	}
+	infos := make([]data.LogInfo, t.Partitions)
 	for p := range topology.Partition(t.Partitions) {
-		if !known[p] && committed[p] == nil {
-			continue
+		if known[p] || committed[p] != nil {
+			infos[p] = ad.cfg.Logs.Info(t.Log(p))
 		}
-		info := ad.cfg.Logs.Info(t.Log(p))
-		list = slices.Grow(list, len(committed[p]))
-		for group, oldest := range began {
+	}
+	for group, oldest := range began {
+		for p := range topology.Partition(t.Partitions) {
+			info := &infos[p]
 			pos, stored := committed[p][group]
 			if !stored && (info.HighWatermark == 0 || !known[p]) {
 				continue
@@ -90,13 +93,12 @@ func (ad *Admin) progressOn(list []Progress, tp *offsets.Topic, only string) []P
 			if !stored {
 				pos.Timestamp = oldest
 			}
-			list = append(list, Progress{
+			yield(Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
 				Start: info.Start, End: info.HighWatermark, Member: ad.lastOwner(group, t.Name, p),
 			})
 		}
 	}
-	return list
 }
 
 // lastOwner returns the owner of p in the group's last computed assignment, or "".

@@ -13,7 +13,7 @@ import (
 // progress is what Progress tells, as "group topic/partition offset start..end member".
 func progress(t *testing.T, s *Service) (lines []string) {
 	t.Helper()
-	list, err := s.Admin.Progress(t.Context(), "")
+	list, err := listProgress(t, s, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestProgressKnowsWhatCommitsReached(t *testing.T) {
 	w.produce(topic, 0, "4", "5")
 	committed := func() Progress {
 		t.Helper()
-		list, err := w.s.Admin.Progress(t.Context(), "g")
+		list, err := listProgress(t, w.s, "g")
 		if err != nil || len(list) != 1 || list[0].Group != "g" {
 			t.Fatalf("%+v, %v", list, err)
 		}
@@ -110,7 +110,7 @@ func TestProgressOfWhatIsLedHere(t *testing.T) {
 	r.drain("c", func(i int) *clusterBroker { return r.brokers[i%3] }, true, 6)
 	all := map[topology.Partition]int{}
 	for _, b := range r.brokers {
-		list, err := b.s.Admin.Progress(t.Context(), "")
+		list, err := listProgress(t, b.s, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,4 +124,9 @@ func TestProgressOfWhatIsLedHere(t *testing.T) {
 	if len(all) != 3 || all[0] != 1 || all[1] != 1 || all[2] != 1 {
 		t.Errorf("partitions are told %v times, want once each", all)
 	}
+}
+
+func listProgress(t *testing.T, s *Service, group string) (list []Progress, _ error) {
+	err := s.Admin.Progress(t.Context(), group, func(p Progress) { list = append(list, p) })
+	return list, err
 }

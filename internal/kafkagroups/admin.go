@@ -154,19 +154,18 @@ func (co *Coordinator) exists(ctx context.Context, group string) (exists bool, e
 }
 
 func (co *Coordinator) summaries(ctx context.Context, _ struct{}) (list []topology.GroupSummary, _ error) {
-	groups, err := co.Progress(ctx, "")
-	for _, g := range groups {
-		list = append(list, g.summary())
-	}
+	err := co.Progress(ctx, "", func(g Progress) { list = append(list, g.summary()) })
 	return list, err
 }
 
-func (co *Coordinator) detail(ctx context.Context, group string) (topology.GroupDetail, error) {
-	groups, err := co.Progress(ctx, group)
-	if len(groups) == 0 {
-		return topology.GroupDetail{}, cmp.Or(err, topology.ErrUnknownGroup)
+func (co *Coordinator) detail(ctx context.Context, group string) (d topology.GroupDetail, err error) {
+	if group != "" {
+		err = co.Progress(ctx, group, func(g Progress) { d = g.detail() })
 	}
-	return groups[0].detail(), nil
+	if d.Name == "" {
+		return d, cmp.Or(err, topology.ErrUnknownGroup)
+	}
+	return d, nil
 }
 
 type moveRequest struct {
@@ -179,12 +178,19 @@ func (co *Coordinator) move(ctx context.Context, r moveRequest) (struct{}, error
 	for _, c := range r.Changes {
 		offsets = append(offsets, core.KafkaOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To, LeaderEpoch: -1})
 	}
-	err := co.CommitOffsets(ctx, core.Caller{}, core.KafkaSession{Group: r.Group, Generation: -1}, offsets)
+	var owner core.Caller // the group stays charged to the same principal
+	if err := co.shardOf(r.Group).with(ctx, func(m *classic.Machine) { owner.Principal = m.Owner(r.Group) }); err != nil {
+		return struct{}{}, err
+	}
+	err := co.CommitOffsets(ctx, owner, core.KafkaSession{Group: r.Group, Generation: -1}, offsets)
 	if errors.Is(err, core.ErrUnknownMember) {
 		err = errLiveMembers(r.Group)
 	}
 	for _, o := range offsets {
 		err = cmp.Or(err, o.Err)
+	}
+	if errors.Is(err, core.ErrOffsetsFull) {
+		err = fmt.Errorf("%w: %v (kafka-group-memory)", topology.ErrBusy, err)
 	}
 	return struct{}{}, err
 }

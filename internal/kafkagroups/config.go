@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
@@ -18,7 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Config holds the dependencies of a Coordinator. All but Retention and Logger are required.
+// Config holds the dependencies of a Coordinator. The fields from Retention on are optional.
 type Config struct {
 	Self     topology.Ordinal
 	Cluster  Cluster
@@ -32,7 +33,9 @@ type Config struct {
 	TopicDeleted func(uuid.UUID) bool
 	FeatureLevel func() topology.FeatureLevel
 	Retention    time.Duration // of unused groups; 0 keeps them
+	MemoryBytes  int64         // limit on the groups and offsets of all shards together; default 120 MiB
 	Logger       zerolog.Logger
+	Registerer   prometheus.Registerer
 }
 
 // Cluster reports leadership and carries calls to peers.

@@ -27,10 +27,22 @@ type Coordinator struct {
 func New(cfg Config) *Coordinator {
 	co := &Coordinator{cfg: &cfg}
 	t := topology.GroupsTopic
+	co.shards = make([]*shard, t.Partitions)
 	for p := range topology.Partition(t.Partitions) {
-		co.shards = append(co.shards, &shard{cfg: &cfg, log: t.Log(p), token: t.PartitionToken(p), wake: make(chan struct{}, 1)})
+		co.shards[p] = &shard{cfg: &cfg, log: t.Log(p), token: t.PartitionToken(p), wake: make(chan struct{}, 1)}
+	}
+	pools := newPools(&cfg, co.fullestShard)
+	for _, s := range co.shards {
+		s.pools = pools
 	}
 	return co
+}
+
+func (co *Coordinator) fullestShard() (bytes int64) {
+	for _, s := range co.shards {
+		bytes = max(bytes, s.bytes.Load())
+	}
+	return bytes
 }
 
 // Run writes changes and expires members and groups until ctx ends.
@@ -99,7 +111,7 @@ func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.KafkaJoin
 	ctx, cancel := untilDraining(ctx, c)
 	defer cancel()
 	return request(ctx, co.shardOf(r.Group), func(m *classic.Machine, reply classic.Reply[core.KafkaJoined]) {
-		m.Join(time.Now(), r, reply)
+		m.Join(time.Now(), c.Principal, r, reply)
 	})
 }
 
@@ -111,7 +123,7 @@ func (co *Coordinator) Sync(ctx context.Context, c core.Caller, r core.KafkaSync
 	ctx, cancel := untilDraining(ctx, c)
 	defer cancel()
 	return request(ctx, co.shardOf(r.Group), func(m *classic.Machine, reply classic.Reply[core.KafkaSynced]) {
-		m.Sync(time.Now(), r, reply)
+		m.Sync(time.Now(), c.Principal, r, reply)
 	})
 }
 
@@ -205,7 +217,7 @@ func partitionOf(o *core.KafkaOffset) classic.Partition {
 }
 
 // CommitOffsets implements core.KafkaGroups.
-func (co *Coordinator) CommitOffsets(ctx context.Context, _ core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
+func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
 	if err := co.checkName(ctx, s.Group); err != nil {
 		return err
 	}
@@ -224,9 +236,14 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, _ core.Caller, s core.
 	if err != nil {
 		return err
 	}
-	_, err = timedRequest(ctx, co.shardOf(s.Group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
-		m.Commit(time.Now(), s, valid, reply)
+	rejected, err := timedRequest(ctx, co.shardOf(s.Group), func(m *classic.Machine, reply classic.Reply[map[classic.Partition]bool]) {
+		m.Commit(time.Now(), c.Principal, s, valid, reply)
 	})
+	for i := range offsets {
+		if o := &offsets[i]; o.Err == nil && rejected[partitionOf(o)] {
+			o.Err = core.ErrOffsetsFull
+		}
+	}
 	return err
 }
 

@@ -28,35 +28,71 @@ type PartitionProgress struct {
 	Start, End topology.Offset // of the log
 }
 
-// Progress reports on the named group, or on all groups if name is empty, if this broker
-// coordinates them. After an error, the result lacks the groups that are unavailable.
-func (co *Coordinator) Progress(ctx context.Context, name string) ([]Progress, error) {
-	shards := co.shards
+// Progress calls yield for the named group, or for all groups if name is empty, if this broker
+// coordinates them. It copies one page of groups at a time. After an error, the groups that are
+// unavailable have been left out.
+func (co *Coordinator) Progress(ctx context.Context, name string, yield func(Progress)) (failed error) {
+	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
 	if name != "" {
-		shards = []*shard{co.shardOf(name)}
+		views, err := collect(ctx, []*shard{co.shardOf(name)}, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.View(name, reply) })
+		r.report(ctx, views, true, yield)
+		return err
 	}
-	views, err := collect(ctx, shards, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.Views(name, reply) })
-
-	var topics []topology.Topic
-	byName := map[string]*topology.Topic{}
-	lookup := func(name string) *topology.Topic {
-		if byName[name] == nil {
-			t, ok := co.cfg.Topics.Lookup(name)
-			if byName[name] = &t; ok {
-				topics = append(topics, t)
+	for _, s := range co.shards {
+		for after := ""; ; {
+			views, err := collect(ctx, []*shard{s}, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.ViewsAfter(after, reply) })
+			if failed = cmp.Or(err, failed); len(views) == 0 {
+				break
 			}
+			r.report(ctx, views, false, yield)
+			after = views[len(views)-1].Name
 		}
-		return byName[name]
+	}
+	return failed
+}
+
+// progressReader looks up each topic and the bounds of its logs once.
+type progressReader struct {
+	cfg    *Config
+	topics map[string]*topicBounds // existing ones, by name
+}
+
+type topicBounds struct {
+	topology.Topic
+	bounds func(topology.LogID) data.LogInfo
+}
+
+func (r *progressReader) report(ctx context.Context, views []classic.View, wholeTopics bool, yield func(Progress)) {
+	var added []topology.Topic
+	missing := new(topology.Topic)
+	lookup := func(name string) *topology.Topic {
+		if r.topics[name] == nil {
+			t, ok := r.cfg.Topics.Lookup(name)
+			if !ok {
+				return missing
+			}
+			r.topics[name], added = &topicBounds{Topic: t}, append(added, t)
+		}
+		return &r.topics[name].Topic
 	}
 	list := make([]Progress, len(views))
 	for i, v := range views {
-		list[i] = Progress{v, partitionsOf(v, lookup, name != "")}
+		list[i] = Progress{v, partitionsOf(v, lookup, wholeTopics)}
 	}
-	bounds := co.cfg.Native.Bounds(ctx, topics)
+	if len(added) > 0 {
+		bounds := r.cfg.Native.Bounds(ctx, added)
+		for _, t := range added {
+			r.topics[t.Name].bounds = bounds
+		}
+	}
 	for _, g := range list {
-		g.setBounds(bounds)
+		for i := range g.Partitions {
+			p := &g.Partitions[i]
+			info := r.topics[p.Topic.Name].bounds(p.Topic.Log(p.Partition))
+			p.Start, p.End = info.Start, info.HighWatermark
+		}
+		yield(g)
 	}
-	return list, err
 }
 
 // partitionsOf merges a group's offsets and assignments, and omits partitions that do not exist.
@@ -70,7 +106,9 @@ func partitionsOf(v classic.View, lookup func(string) *topology.Topic, wholeTopi
 	}
 	for _, m := range v.Members {
 		for _, p := range classic.Assigned(v.ProtocolType, m.Assignment) {
-			merged[p] = PartitionProgress{Committed: merged[p].Committed, Owner: m.MemberID}
+			if p.Index >= 0 && int(p.Index) < lookup(p.Topic).Partitions {
+				merged[p] = PartitionProgress{Committed: merged[p].Committed, Owner: m.MemberID}
+			}
 		}
 	}
 	if wholeTopics {
@@ -94,14 +132,6 @@ func partitionsOf(v classic.View, lookup func(string) *topology.Topic, wholeTopi
 		}
 	}
 	return list
-}
-
-func (g Progress) setBounds(bounds func(topology.LogID) data.LogInfo) {
-	for i := range g.Partitions {
-		p := &g.Partitions[i]
-		info := bounds(p.Topic.Log(p.Partition))
-		p.Start, p.End = info.Start, info.HighWatermark
-	}
 }
 
 func (g Progress) detail() topology.GroupDetail {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -18,7 +19,6 @@ import (
 
 const (
 	initialDelay  = 500 * time.Millisecond
-	maxShardBytes = 32 << 20
 	snapshotBytes = 2 << 20
 	replayBytes   = 256 << 10
 
@@ -33,9 +33,11 @@ var errLoading = fmt.Errorf("%w: the group coordinator is loading its log", topo
 // shard drives the state machine of one partition of topology.GroupsTopic.
 type shard struct {
 	cfg   *Config
+	pools *pools
 	log   topology.LogID
 	token token.Token
 	wake  chan struct{} // signals run that there are records or an earlier timer
+	bytes atomic.Int64  // of machine, for the metrics
 
 	mu         sync.Mutex
 	machine    *classic.Machine // nil until the first request in a generation
@@ -104,6 +106,7 @@ func (s *shard) try(ctx context.Context, fn func(*classic.Machine)) error {
 	if fn(s.machine); s.machine.HasUnwritten() || !s.machine.NextTick().Equal(next) {
 		s.signal()
 	}
+	s.bytes.Store(int64(s.machine.Bytes()))
 	return nil
 }
 
@@ -123,8 +126,16 @@ func (s *shard) load(ctx context.Context, generation topology.Version) error {
 	}
 	m := classic.New(classic.Config{
 		NewID: uuid.NewString, TopicDeleted: s.cfg.TopicDeleted,
-		InitialDelay: initialDelay, MaxBytes: maxShardBytes, SnapshotBytes: snapshotBytes,
+		InitialDelay: initialDelay, SnapshotBytes: snapshotBytes,
+		MaxBytes: s.pools.shardBytes, Members: s.pools.members,
+		StoresOwners: func() bool { return s.cfg.FeatureLevel() >= topology.Level4 },
+		Rejected:     func(pool classic.Pool, principal string) { s.pools.rejected(pool, s.log.Partition, principal) },
 	})
+	defer func() {
+		if s.machine != m {
+			m.Close(errLoading)
+		}
+	}()
 	info := s.cfg.Logs.Info(s.log)
 	if err := s.replay(ctx, m, info.Start, max(begin, info.HighWatermark)); err != nil {
 		return fmt.Errorf("%w: %v", errLoading, err)
@@ -172,6 +183,7 @@ func (s *shard) unload() {
 	if s.machine != nil {
 		s.machine.Close(topology.ErrNotLeader)
 		s.machine = nil
+		s.bytes.Store(0)
 	}
 }
 

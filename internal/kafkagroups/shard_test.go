@@ -77,8 +77,8 @@ func TestK1ServesOnlyWithLeaseAndLog(t *testing.T) {
 func TestK1RepeatsWritesInItsGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeLeader{failures: 2}
-		_, err := timedRequest(t.Context(), f.start(t).shardOf("g"), func(m *classic.Machine, reply classic.Reply[struct{}]) {
-			m.Commit(time.Now(), core.KafkaSession{Group: "g", Generation: -1}, []classic.Offset{{Offset: 1}}, reply)
+		_, err := timedRequest(t.Context(), f.start(t).shardOf("g"), func(m *classic.Machine, reply classic.Reply[map[classic.Partition]bool]) {
+			m.Commit(time.Now(), "", core.KafkaSession{Group: "g", Generation: -1}, []classic.Offset{{Offset: 1}}, reply)
 		})
 		if want := []topology.Version{7, 7, 7}; err != nil || !slices.Equal(f.appends, want) {
 			t.Errorf("got %v after appends in generations %v, want success after %v", err, f.appends, want)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -20,6 +21,8 @@ type GroupStatus struct {
 	Members    int               `json:"members"`
 	Desired    int               `json:"desiredConsumers,omitempty"` // members that would keep up at the present pace; 0 when not known
 	Partitions []PartitionStatus `json:"partitions"`
+	// Unmonitored means that the status rests on one sample, because the monitor is full.
+	Unmonitored bool `json:"unmonitored,omitempty"`
 }
 
 // PartitionStatus is the verdict on a partition.
@@ -238,6 +241,9 @@ func Summarize(g *GroupStatus, strict bool) {
 		g.Seconds = max(g.Seconds, p.Seconds)
 	}
 	g.Status = min(worst, Err)
+	if g.Unmonitored {
+		g.Cause = strings.TrimPrefix(g.Cause+"; not monitored (lag-max-partitions), so the status rests on one sample", "; ")
+	}
 	if counted > 0 {
 		g.Complete = float64(full) / float64(counted)
 	}

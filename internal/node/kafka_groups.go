@@ -18,6 +18,7 @@ func (n *node) makeKafkaGroups() error {
 		Native: n.consumers.Admin, ReadLog: n.consumers.ReadLog,
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		FeatureLevel: n.featureLevel, Retention: n.cfg.GroupRetention, Logger: n.component("kafka-groups"),
+		Registerer: n.registry,
 	}
 	if n.isSingleNode() {
 		cfg.Cluster = soleLeader{cluster{n}}
@@ -46,24 +47,26 @@ func (n *node) checkNativeGroupName(ctx context.Context, group string) error {
 	return nil
 }
 
-// kafkaProgress returns the committed offsets of the Kafka groups that this broker coordinates, for
+// kafkaProgress yields the committed offsets of the Kafka groups that this broker coordinates, for
 // the lag monitor. An empty group selects all. Unavailable groups are left to the next sample.
-func (n *node) kafkaProgress(ctx context.Context, group string) (list []consuming.Progress) {
+func (n *node) kafkaProgress(ctx context.Context, group string, yield func(consuming.Progress)) {
 	if !n.servesKafka() {
-		return nil
+		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	groups, _ := n.kafkaGroups.Progress(ctx, group)
-	for _, g := range groups {
+	patience := time.AfterFunc(time.Second, cancel) // for each page of groups
+	defer patience.Stop()
+	_ = n.kafkaGroups.Progress(ctx, group, func(g kafkagroups.Progress) {
+		patience.Stop()
+		defer patience.Reset(time.Second)
 		for _, p := range g.Partitions {
 			if c := p.Committed; c != nil {
-				list = append(list, consuming.Progress{
-					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner,
+				yield(consuming.Progress{
+					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
 					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Start, End: p.End,
 				})
 			}
 		}
-	}
-	return list
+	})
 }

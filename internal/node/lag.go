@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
@@ -24,6 +25,7 @@ func (n *node) makeLag() error {
 	}
 	cfg := native.Config{
 		Self: n.members.Self(), Look: n.standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
+		Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
 			return ok && t.Name == topic && t.State != topology.TopicDeleted
@@ -71,35 +73,35 @@ func (n *node) registerLag(r *httpd.Router) {
 	web.RegisterGroup(r, view)
 }
 
-// standings returns committed offsets and backlogs on the partitions led here, and those of the
+// standings yields committed offsets and backlogs on the partitions led here, and those of the
 // Kafka groups coordinated here. An empty group selects all groups.
-func (n *node) standings(ctx context.Context, group string) ([]native.Standing, error) {
+func (n *node) standings(ctx context.Context, group string, yield func(native.Standing)) error {
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
-	list, err := n.consumers.Admin.Progress(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	list = append(list, n.kafkaProgress(ctx, group)...)
-	out := make([]native.Standing, 0, len(list))
 	backlogs := backlogs{}
-	for _, p := range list {
+	report := func(p consuming.Progress) {
 		// Records on a quorum count even if this broker has not written them yet.
 		end := max(p.End, n.store.HighWatermark(p.Topic.Log(p.Partition)))
 		s := native.Standing{
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
 			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(p.Reached), CaughtUp: p.CaughtUp,
-			Start: int64(p.Start), End: int64(end), Member: p.Member, At: now,
+			Start: int64(p.Start), End: int64(end), Member: p.Member, Owner: p.Owner, At: now,
 		}
 		if p.Offset < end {
 			s.Bytes, s.Since = backlogs.of(n.store, p.Topic.Log(p.Partition), p.Offset)
 		}
-		out = append(out, s)
+		yield(s)
 	}
-	return out, nil
+	if err := n.consumers.Admin.Progress(ctx, group, report); err != nil {
+		return err
+	}
+	n.kafkaProgress(ctx, group, report)
+	return nil
 }
 
 // backlogs caches Store.Backlog, which reads the log, for groups at the same offset.
 type backlogs map[logOffset]struct{ bytes, since int64 }
+
+const maxCachedBacklogs = 1 << 15
 
 type logOffset struct {
 	log    topology.LogID
@@ -113,6 +115,9 @@ func (c backlogs) of(store *data.Store, log topology.LogID, offset topology.Offs
 	if !ok {
 		if bytes, since, err := store.Backlog(log, offset); err == nil && !since.IsZero() {
 			b.bytes, b.since = bytes, since.UnixMilli()
+		}
+		if len(c) == maxCachedBacklogs {
+			clear(c)
 		}
 		c[logOffset{log, offset}] = b
 	}
@@ -212,7 +217,13 @@ func (v lagView) Sampled(ctx context.Context, groups []string) (list []lag.Group
 func (v lagView) withoutHiddenTopics(ctx context.Context, g lag.GroupStatus) lag.GroupStatus {
 	hidden := func(p lag.PartitionStatus) bool { return v.hides(ctx, core.ResourceTopic, p.Topic) }
 	if slices.ContainsFunc(g.Partitions, hidden) {
-		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Members: g.Members, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
+		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Unmonitored: g.Unmonitored, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
+		members := map[string]bool{}
+		for _, p := range g.Partitions {
+			members[p.Member] = true
+		}
+		delete(members, "")
+		g.Members = len(members)
 		lag.Summarize(&g, false)
 	}
 	return g

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -72,6 +73,7 @@ func (l *groupLog) load(b *broker, generation topology.GenerationID) *groupCoord
 		NewID:        func() string { l.ids++; return fmt.Sprint(l.ids) },
 		TopicDeleted: func(uuid.UUID) bool { return false },
 		InitialDelay: 100 * time.Millisecond, MaxBytes: 1 << 20, SnapshotBytes: 8 << 10,
+		Members: fair.NewPool("members", 1<<20), StoresOwners: func() bool { return true }, Rejected: func(classic.Pool, string) {},
 	})}
 	begin, _ := l.s.check.made[generation].Ended(l.id)
 	if l.bug == loadTooLittle {

@@ -136,7 +136,7 @@ func (m *groupMember) join() {
 		Protocols: []core.KafkaProtocol{{Name: "cooperative", Metadata: []byte{byte(m.offset.Index)}}},
 	}
 	groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[core.KafkaJoined]) {
-		co.Join(now, r, reply)
+		co.Join(now, "tenant", r, reply)
 	}, func(j core.KafkaJoined, err error) {
 		if m.session.MemberID = cmp.Or(j.MemberID, m.session.MemberID); m.succeeded(err) {
 			m.session.Generation = j.Generation
@@ -153,7 +153,7 @@ func (m *groupMember) sync(members []core.KafkaMember) {
 		for i, p := range s.rng.Perm(len(members)) {
 			r.Assignments[members[i].MemberID] = fmt.Append([]byte{byte(p)}, s.steps)
 		}
-		co.Sync(now, r, reply)
+		co.Sync(now, "tenant", r, reply)
 	}, func(synced core.KafkaSynced, err error) {
 		if !m.succeeded(err) {
 			return
@@ -209,9 +209,9 @@ func (m *groupMember) consume() {
 func (m *groupMember) commit() {
 	h := m.h
 	m.offset.Offset++
-	groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[struct{}]) {
-		co.Commit(now, m.session, []classic.Offset{m.offset}, reply)
-	}, func(_ struct{}, err error) {
+	groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[map[classic.Partition]bool]) {
+		co.Commit(now, "tenant", m.session, []classic.Offset{m.offset}, reply)
+	}, func(_ map[classic.Partition]bool, err error) {
 		if m.succeeded(err) {
 			h.committed[m.offset.Index], m.lastCommit = max(h.committed[m.offset.Index], m.offset.Offset), h.s.now
 			h.s.after(h.s.between(0, 400*time.Millisecond), m.fetch)

@@ -28,11 +28,15 @@ type group struct {
 	membership
 	machine     *Machine
 	name        string
-	offsets     map[Partition]Offset
+	offsets     map[Partition]*Offset
 	invited     map[string]time.Time // ids issued with ErrMemberIDRequired, and when they expire
 	deadline    time.Time            // for joining while Preparing, otherwise for syncing
 	gatherUntil time.Time            // end of Config.InitialDelay
-	memberBytes int                  // estimated memory of Members and invited
+
+	owners
+	memberBytes     int    // estimated memory of Members and invited
+	offsetBytes     int    // estimated memory of offsets
+	stored, members charge // as the pools count them; see recharge
 }
 
 // find returns the member with the identity's instance id or, if it has none, its member id.
@@ -72,16 +76,6 @@ func (g *group) checkSession(s core.KafkaSession) (*member, error) {
 func (g *group) save(now time.Time) {
 	g.Updated = now.UnixMilli()
 	g.machine.write(record{Group: g.name, Membership: &g.membership})
-}
-
-// recount updates the memory estimates after a change to the members.
-func (g *group) recount() {
-	n := len(g.invited) * memberOverhead
-	for _, mb := range g.Members {
-		n += mb.size()
-	}
-	g.machine.bytes += n - g.memberBytes
-	g.memberBytes = n
 }
 
 // schedule requests a tick at the given time, unless it has passed.

@@ -3,6 +3,7 @@ package classic
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -14,6 +15,7 @@ type record struct {
 	Offsets    []Offset    `json:"offsets,omitempty"`
 	Removed    []Partition `json:"removed,omitempty"`
 	Deleted    bool        `json:"deleted,omitempty"`
+	owners                 // of the group, in every record from feature level 4 on
 }
 
 // offsetsPerRecord keeps a record below 6 MiB.
@@ -88,9 +90,9 @@ func (m *Machine) Unwritten() (b Batch) {
 	if len(j.queue) > 0 && j.logBytes > max(m.cfg.SnapshotBytes, 3*j.snapshotBytes) {
 		b.Snapshot, j.logBytes = len(j.queue), 0
 		for _, g := range sorted(m.groups) {
-			j.add(record{Group: g.name, Membership: &g.membership})
+			m.queue(record{Group: g.name, Membership: &g.membership})
 			for part := range slices.Chunk(g.liveOffsets(), offsetsPerRecord) {
-				j.add(record{Group: g.name, Offsets: part})
+				m.queue(record{Group: g.name, Offsets: part})
 			}
 		}
 		j.snapshotBytes = j.logBytes
@@ -118,6 +120,7 @@ func (m *Machine) Apply(encoded []byte) error {
 		return fmt.Errorf("decode group record: %w", err)
 	}
 	m.log.logBytes += len(encoded)
+	m.ensure(r.Group).owners = r.owners
 	m.apply(r)
 	return nil
 }
@@ -125,6 +128,14 @@ func (m *Machine) Apply(encoded []byte) error {
 // write applies and queues a record.
 func (m *Machine) write(r record) {
 	m.apply(r)
+	m.queue(r)
+}
+
+// queue adds the group's owners to a record and queues it.
+func (m *Machine) queue(r record) {
+	if g := m.groups[r.Group]; g != nil && m.cfg.StoresOwners() {
+		r.owners = g.owners
+	}
 	m.log.add(r)
 }
 
@@ -135,18 +146,18 @@ func (m *Machine) apply(r record) {
 		g.recount()
 	}
 	for _, o := range r.Offsets {
-		m.bytes += o.size() - g.offsets[o.Partition].size()
-		g.offsets[o.Partition] = o
+		g.offsetBytes += o.size() - g.offsets[o.Partition].size()
+		g.offsets[o.Partition] = &o
 	}
 	for _, p := range r.Removed {
-		m.bytes -= g.offsets[p].size()
+		g.offsetBytes -= g.offsets[p].size()
 		delete(g.offsets, p)
 	}
-	if r.Deleted {
-		for _, o := range g.offsets {
-			m.bytes -= o.size()
-		}
-		m.bytes -= groupOverhead + len(g.name) + g.memberBytes
+	if len(r.Removed) > len(g.offsets)/8 { // a map never shrinks by itself
+		g.offsets = maps.Collect(maps.All(g.offsets))
+	}
+	if g.recharge(); r.Deleted {
+		g.setCharges(charge{}, charge{})
 		delete(m.groups, g.name)
 		delete(m.active, g.name)
 	}

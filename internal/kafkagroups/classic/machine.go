@@ -22,6 +22,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -38,13 +39,6 @@ const (
 	maxHeldResponses  = 1 << 16
 )
 
-// Estimated memory of each kind of entry, without its variable-length fields.
-const (
-	groupOverhead  = 512
-	memberOverhead = 512
-	offsetOverhead = 128
-)
-
 var errBacklog = fmt.Errorf("%w: too many group changes are waiting to be written", topology.ErrUnavailable)
 
 // Config configures a Machine. All fields are required.
@@ -53,8 +47,12 @@ type Config struct {
 	TopicDeleted func(uuid.UUID) bool
 	// InitialDelay is how long an empty group waits for another member before its first rebalance.
 	InitialDelay  time.Duration
-	MaxBytes      int // estimated memory of all groups
 	SnapshotBytes int // a smaller log is never replaced by a snapshot
+
+	MaxBytes     int         // limit on the estimated memory of groups and offsets; see fair.Allows
+	Members      *fair.Pool  // estimated memory of members; Close releases this Machine's part
+	StoresOwners func() bool // whether records may name principals
+	Rejected     func(pool Pool, principal string)
 }
 
 // Reply receives the response to a request exactly once, during that call or a later one. It must
@@ -67,18 +65,22 @@ type Machine struct {
 	groups map[string]*group
 	active map[string]*group // superset of the groups that have a timer
 	next   time.Time         // <= the earliest timer; zero if there is none
-	bytes  int               // estimated memory of groups
 	log    journal
+
+	bytes     int            // the sum of held
+	held      map[string]int // estimated memory of groups and offsets, by principal
+	inherited int            // the part of bytes that does not count toward the limit; never grows
 }
 
 // New returns a Machine without groups.
 func New(cfg Config) *Machine {
-	return &Machine{cfg: cfg, groups: map[string]*group{}, active: map[string]*group{}}
+	return &Machine{cfg: cfg, groups: map[string]*group{}, active: map[string]*group{}, held: map[string]int{}}
 }
 
 // Start ends the replay. Every member gets a full session timeout to find this coordinator. Stable
 // groups stay stable, and an interrupted rebalance starts again.
 func (m *Machine) Start(now time.Time) {
+	m.inherit()
 	for _, g := range m.groups {
 		for _, mb := range g.Members {
 			g.touch(now, mb)
@@ -95,6 +97,9 @@ func (m *Machine) Close(err error) {
 		for _, mb := range g.Members {
 			mb.failWaiting(err)
 		}
+	}
+	for _, g := range m.groups {
+		g.setCharges(charge{}, charge{})
 	}
 	m.log.abort(err)
 }
@@ -147,18 +152,31 @@ func (m *Machine) Describe(name string, reply Reply[core.KafkaGroup]) {
 // View is a group with its members and offsets.
 type View struct {
 	core.KafkaGroup
+	Owner   string // the principal that it is charged to
 	Offsets []Offset
 }
 
-// Views returns the named group if it exists, or all groups if name is empty.
-func (m *Machine) Views(name string, reply Reply[[]View]) {
+// View returns the named group, or nothing if it does not exist.
+func (m *Machine) View(name string, reply Reply[[]View]) {
 	var views []View
-	if name == "" {
-		for _, g := range sorted(m.groups) {
-			views = append(views, View{g.describe(), g.liveOffsets()})
+	if g := m.groups[name]; g != nil {
+		views = []View{{g.describe(), g.Owner, g.liveOffsets()}}
+	}
+	hold(m, reply)(views, nil)
+}
+
+// viewBytes is the estimated memory of the groups at which ViewsAfter ends a page.
+const viewBytes = 2 << 20
+
+// ViewsAfter returns the next page of groups in the order of their names, or nothing at the end.
+func (m *Machine) ViewsAfter(name string, reply Reply[[]View]) {
+	var views []View
+	size := 0
+	for _, g := range sorted(m.groups) {
+		if g.name > name && size < viewBytes {
+			views = append(views, View{g.describe(), g.Owner, g.liveOffsets()})
+			size += g.stored.bytes + g.memberBytes
 		}
-	} else if g := m.groups[name]; g != nil {
-		views = []View{{g.describe(), g.liveOffsets()}}
 	}
 	hold(m, reply)(views, nil)
 }
@@ -204,14 +222,10 @@ func (m *Machine) Sweep(now, expireBefore time.Time) {
 // ensure returns the named group, which it creates if necessary.
 func (m *Machine) ensure(name string) *group {
 	if m.groups[name] == nil {
-		m.groups[name] = &group{machine: m, name: name, membership: membership{State: core.GroupEmpty}, offsets: map[Partition]Offset{}}
-		m.bytes += groupOverhead + len(name)
+		m.groups[name] = &group{machine: m, name: name, membership: membership{State: core.GroupEmpty}, offsets: map[Partition]*Offset{}}
 	}
 	return m.groups[name]
 }
-
-// fits reports whether the state may grow by the given number of bytes.
-func (m *Machine) fits(growth int) bool { return growth <= 0 || m.bytes+growth <= m.cfg.MaxBytes }
 
 func sorted(groups map[string]*group) []*group {
 	list := make([]*group, 0, len(groups))

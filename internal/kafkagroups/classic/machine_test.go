@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -32,10 +33,16 @@ type driver struct {
 	stalled bool // nothing is written
 	deleted bool // all topics
 	ids     int
+
+	principal  string // of all requests
+	members    *fair.Pool
+	maxBytes   int
+	level3     bool
+	rejections int
 }
 
 func newDriver(t *testing.T) *driver {
-	d := &driver{T: t, now: time.UnixMilli(1_000_000)}
+	d := &driver{T: t, now: time.UnixMilli(1_000_000), members: fair.NewPool("members", 1<<15), maxBytes: 1 << 16}
 	d.failOver()
 	return d
 }
@@ -47,7 +54,9 @@ func (d *driver) failOver() {
 	d.m = New(Config{
 		NewID:        func() string { d.ids++; return fmt.Sprint(d.ids) },
 		TopicDeleted: func(uuid.UUID) bool { return d.deleted },
-		InitialDelay: time.Second, MaxBytes: 1 << 16, SnapshotBytes: 4096,
+		InitialDelay: time.Second, SnapshotBytes: 4096, MaxBytes: d.maxBytes, Members: d.members,
+		StoresOwners: func() bool { return !d.level3 },
+		Rejected:     func(Pool, string) { d.rejections++ },
 	})
 	for _, r := range d.log {
 		d.expect(d.m.Apply(r), nil)
@@ -107,7 +116,7 @@ func (d *driver) client(instance string, protocols ...string) *client {
 
 func (c *client) join() *client {
 	c.request.MemberID = c.value.MemberID
-	c.result = call(c.d, func(r Reply[core.KafkaJoined]) { c.d.m.Join(c.d.now, c.request, r) })
+	c.result = call(c.d, func(r Reply[core.KafkaJoined]) { c.d.m.Join(c.d.now, c.d.principal, c.request, r) })
 	return c
 }
 
@@ -120,15 +129,19 @@ func (c *client) sync(assignment string) *result[core.KafkaSynced] {
 	for _, m := range c.value.Members {
 		req.Assignments[m.MemberID] = []byte(assignment)
 	}
-	return call(c.d, func(r Reply[core.KafkaSynced]) { c.d.m.Sync(c.d.now, req, r) })
+	return call(c.d, func(r Reply[core.KafkaSynced]) { c.d.m.Sync(c.d.now, c.d.principal, req, r) })
 }
 
 func (c *client) heartbeat() error {
 	return call(c.d, func(r Reply[struct{}]) { c.d.m.Heartbeat(c.d.now, c.session(), r) }).err
 }
 
-func (d *driver) commit(s core.KafkaSession, offset topology.Offset) *result[struct{}] {
-	return call(d, func(r Reply[struct{}]) { d.m.Commit(d.now, s, []Offset{{Partition: orders, Offset: offset}}, r) })
+func (d *driver) commit(s core.KafkaSession, offset topology.Offset) *result[map[Partition]bool] {
+	return d.commitAll(s, Offset{Partition: orders, Offset: offset})
+}
+
+func (d *driver) commitAll(s core.KafkaSession, offsets ...Offset) *result[map[Partition]bool] {
+	return call(d, func(r Reply[map[Partition]bool]) { d.m.Commit(d.now, d.principal, s, offsets, r) })
 }
 
 func (d *driver) fetch() *result[[]Offset] {
@@ -298,10 +311,10 @@ func TestLogAndMemoryAreBounded(t *testing.T) {
 		d.commit(outsider, offset)
 		d.expect(len(bytes.Join(d.log, nil)) <= d.m.cfg.SnapshotBytes, true)
 	}
-	for i := 0; d.commit(core.KafkaSession{Group: fmt.Sprint(i), Generation: -1}, 1).err != core.ErrOffsetsFull; i++ {
-		d.expect(d.m.bytes <= d.m.cfg.MaxBytes+groupOverhead, true)
+	for i := 0; d.commit(core.KafkaSession{Group: fmt.Sprint(i), Generation: -1}, 1).value == nil; i++ {
+		d.expect(int64(d.m.bytes) <= fair.Bound(int64(d.maxBytes)), true)
 	}
-	d.expect(d.commit(outsider, 500).err, nil) // existing groups continue
+	d.expect(len(d.commit(outsider, 500).value), 0) // existing groups continue
 	d.stalled = true
 	d.expect(d.commit(outsider, 500).err, nil) // a repeated offset needs no write
 }

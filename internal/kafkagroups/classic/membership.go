@@ -16,15 +16,18 @@ import (
 const maxClientID = 255
 
 // Join adds or updates a member, and replies when the member has a generation.
-func (m *Machine) Join(now time.Time, r core.KafkaJoin, reply Reply[core.KafkaJoined]) {
+func (m *Machine) Join(now time.Time, principal string, r core.KafkaJoin, reply Reply[core.KafkaJoined]) {
 	reply = hold(m, reply)
 	r.ClientID = strings.ToValidUTF8(r.ClientID[:min(len(r.ClientID), maxClientID)], "?")
-	mb, err := m.checkJoin(&r)
+	mb, growth, err := m.checkJoin(principal, &r)
 	if err != nil {
 		reply(core.KafkaJoined{}, err)
 		return
 	}
 	g := m.ensure(r.Group)
+	if g.usedBy(principal, false); growth > 0 {
+		g.MemberOwner = principal
+	}
 	defer g.recount()
 	id := r.MemberID
 	if id == "" {
@@ -72,17 +75,18 @@ func (m *Machine) Join(now time.Time, r core.KafkaJoin, reply Reply[core.KafkaJo
 }
 
 // checkJoin validates r and returns the member that it updates or replaces, or nil for a new one.
-func (m *Machine) checkJoin(r *core.KafkaJoin) (*member, error) {
-	g := cmp.Or(m.groups[r.Group], &group{})
+// growth is the change in the group's memberBytes.
+func (m *Machine) checkJoin(principal string, r *core.KafkaJoin) (_ *member, growth int, _ error) {
+	g := cmp.Or(m.groups[r.Group], &group{name: r.Group})
 	switch {
 	case r.SessionTimeout < minSessionTimeout || r.SessionTimeout > maxSessionTimeout:
-		return nil, core.ErrSessionTimeout
+		return nil, 0, core.ErrSessionTimeout
 	case r.MemberID != "" && !m.Has(r.Group):
-		return nil, core.ErrUnknownMember
+		return nil, 0, core.ErrUnknownMember
 	case len(r.Protocols) > maxProtocols:
-		return nil, fmt.Errorf("%w join: more than %d protocols", topology.ErrInvalid, maxProtocols)
+		return nil, 0, fmt.Errorf("%w join: more than %d protocols", topology.ErrInvalid, maxProtocols)
 	case r.ProtocolType == "", len(g.Members) > 0 && r.ProtocolType != g.ProtocolType, !slices.ContainsFunc(r.Protocols, g.allSupport):
-		return nil, core.ErrInconsistentProtocol
+		return nil, 0, core.ErrInconsistentProtocol
 	}
 	names := []string{r.InstanceID, r.ProtocolType}
 	for _, p := range r.Protocols {
@@ -90,24 +94,27 @@ func (m *Machine) checkJoin(r *core.KafkaJoin) (*member, error) {
 	}
 	for _, name := range names {
 		if err := topology.CheckName("instance id or protocol name", name); name != "" && err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 	}
 	mb := g.find(r.KafkaIdentity)
 	_, invited := g.invited[r.MemberID]
 	if r.MemberID != "" && (!invited || r.InstanceID != "") {
 		if _, err := g.identify(r.KafkaIdentity); err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 	}
-	growth := settingsSize(r.ClientID, r.InstanceID, r.Protocols)
+	growth = settingsSize(r.ClientID, r.InstanceID, r.Protocols)
 	if mb != nil {
 		growth -= mb.size() - len(mb.Assignment)
+	} else if invited {
+		growth -= memberOverhead
 	}
-	if mb == nil && !invited && len(g.Members)+len(g.invited) >= maxMembers || g.memberBytes+growth > maxMemberBytes || !m.fits(growth) {
-		return nil, core.ErrGroupFull
+	if mb == nil && !invited && len(g.Members)+len(g.invited) >= maxMembers || !m.admitsMembers(g, principal, growth) ||
+		!m.Has(r.Group) && !m.admits(g, principal, groupOverhead+len(r.Group), false) {
+		return nil, 0, core.ErrGroupFull
 	}
-	return mb, nil
+	return mb, growth, nil
 }
 
 // replace gives a static member a new id, which fences its previous process. ok reports that the
@@ -135,7 +142,7 @@ func (g *group) replace(now time.Time, mb *member, id string, r *core.KafkaJoin)
 }
 
 // Sync replies with the member's assignment once the leader has supplied it.
-func (m *Machine) Sync(now time.Time, r core.KafkaSync, reply Reply[core.KafkaSynced]) {
+func (m *Machine) Sync(now time.Time, principal string, r core.KafkaSync, reply Reply[core.KafkaSynced]) {
 	reply = hold(m, reply)
 	g := m.groups[r.Group]
 	mb, err := g.checkSession(r.KafkaSession)
@@ -146,7 +153,7 @@ func (m *Machine) Sync(now time.Time, r core.KafkaSync, reply Reply[core.KafkaSy
 	case g.State == core.GroupPreparing:
 		err = core.ErrRebalancing
 	case g.State == core.GroupCompleting && mb.ID == g.Leader:
-		err = g.assign(now, r.Assignments)
+		err = g.assign(now, principal, r.Assignments)
 	}
 	if err != nil {
 		reply(core.KafkaSynced{}, err)
@@ -167,13 +174,15 @@ func (m *Machine) Sync(now time.Time, r core.KafkaSync, reply Reply[core.KafkaSy
 }
 
 // assign stores the only assignment of this generation (K3).
-func (g *group) assign(now time.Time, assignments map[string][]byte) error {
+func (g *group) assign(now time.Time, principal string, assignments map[string][]byte) error {
 	growth := 0
 	for _, mb := range g.Members {
 		growth += len(assignments[mb.ID]) - len(mb.Assignment)
 	}
-	if g.memberBytes+growth > maxMemberBytes || !g.machine.fits(growth) {
+	if !g.machine.admitsMembers(g, principal, growth) {
 		return core.ErrGroupFull
+	} else if growth > 0 {
+		g.MemberOwner = principal
 	}
 	for _, mb := range g.Members {
 		mb.Assignment = bytes.Clone(assignments[mb.ID])

@@ -32,20 +32,26 @@ type Offset struct {
 	End         topology.Offset `json:"end,omitempty"` // high watermark at that time; 0 if unknown
 }
 
-// size estimates the memory of o, which is 0 for the zero value.
-func (o Offset) size() int {
-	if o.Topic == "" {
+// size estimates the memory of o, which may be nil.
+func (o *Offset) size() int {
+	if o == nil {
 		return 0
 	}
-	return offsetOverhead + len(o.Topic) + len(o.Metadata)
+	return offsetOverhead + len(o.Topic) + max(0, len(o.Metadata)-metadataAllowance)
 }
 
-// Commit stores offsets, and sets their Time. It creates the group for a client that is no member.
-func (m *Machine) Commit(now time.Time, s core.KafkaSession, offsets []Offset, reply Reply[struct{}]) {
-	hold(m, reply)(struct{}{}, m.commit(now, s, offsets))
+// Commit stores offsets. It creates the group for a client that is no member. The reply holds the
+// partitions that it rejected for lack of capacity.
+func (m *Machine) Commit(now time.Time, principal string, s core.KafkaSession, offsets []Offset, reply Reply[map[Partition]bool]) {
+	var rejected map[Partition]bool
+	err := m.checkCommit(now, s)
+	if err == nil {
+		rejected = m.commit(now, principal, s.Group, offsets)
+	}
+	hold(m, reply)(rejected, err)
 }
 
-func (m *Machine) commit(now time.Time, s core.KafkaSession, offsets []Offset) error {
+func (m *Machine) checkCommit(now time.Time, s core.KafkaSession) error {
 	g := cmp.Or(m.groups[s.Group], &group{})
 	if s.Generation >= 0 && !m.Has(s.Group) {
 		return topology.ErrUnknownGroup
@@ -60,33 +66,58 @@ func (m *Machine) commit(now time.Time, s core.KafkaSession, offsets []Offset) e
 		}
 		g.touch(now, mb)
 	}
-	growth := 0
-	for i := range offsets {
-		o := &offsets[i]
-		o.Time = now.UnixMilli()
-		growth += max(0, o.size()-g.offsets[o.Partition].size())
-	}
-	if !m.fits(growth) {
-		return core.ErrOffsetsFull
-	}
-	var changed []Offset
+	return nil
+}
+
+// commit accepts or rejects all longer metadata together, and likewise all new partitions.
+func (m *Machine) commit(now time.Time, principal, name string, offsets []Offset) (rejected map[Partition]bool) {
+	g := cmp.Or(m.groups[name], &group{})
 	last := make(map[Partition]int, len(offsets))
 	for i, o := range offsets {
 		last[o.Partition] = i
 	}
+	var changed, longer, added []Offset
 	for i, o := range offsets {
-		switch {
+		o.Time = now.UnixMilli()
+		switch old := g.offsets[o.Partition]; {
 		case last[o.Partition] != i: // a later entry overrides it
-		case o.repeats(g.offsets[o.Partition]):
-			g.offsets[o.Partition] = o
+		case old == nil:
+			added = append(added, o)
+		case o.repeats(*old):
+			*old = o
+		case o.size() > old.size():
+			longer = append(longer, o)
 		default:
 			changed = append(changed, o)
 		}
 	}
-	for part := range slices.Chunk(changed, offsetsPerRecord) {
-		m.write(record{Group: s.Group, Offsets: part})
+	accepted := 0 // growth in bytes
+	admit := func(list []Offset, growth int, onlyMetadata bool) {
+		for i := range list {
+			growth += list[i].size() - g.offsets[list[i].Partition].size()
+		}
+		if len(list) > 0 && m.admits(g, principal, accepted+growth, onlyMetadata) {
+			changed, accepted = append(changed, list...), accepted+growth
+			return
+		}
+		for _, o := range list {
+			if rejected == nil {
+				rejected = map[Partition]bool{}
+			}
+			rejected[o.Partition] = true
+		}
 	}
-	return nil
+	if m.Has(name) {
+		admit(longer, 0, true)
+		admit(added, 0, false)
+	} else if admit(added, groupOverhead+len(name), false); accepted == 0 {
+		return rejected
+	}
+	m.ensure(name).usedBy(principal, accepted > 0)
+	for part := range slices.Chunk(changed, offsetsPerRecord) {
+		m.write(record{Group: name, Offsets: part})
+	}
+	return rejected
 }
 
 // rewriteInterval is how often the time of an unchanged offset is stored.
@@ -109,9 +140,9 @@ func (m *Machine) Fetch(name string, partitions []Partition, reply Reply[[]Offse
 	for _, p := range partitions {
 		o, ok := g.offsets[p]
 		if !ok || m.cfg.TopicDeleted(o.TopicID) {
-			o = Offset{Partition: p, Offset: -1, LeaderEpoch: -1}
+			o = &Offset{Partition: p, Offset: -1, LeaderEpoch: -1}
 		}
-		list = append(list, o)
+		list = append(list, *o)
 	}
 	hold(m, reply)(list, nil)
 }
@@ -155,7 +186,7 @@ func (g *group) liveOffsets() []Offset {
 	list := make([]Offset, 0, len(g.offsets))
 	for _, o := range g.offsets {
 		if !g.machine.cfg.TopicDeleted(o.TopicID) {
-			list = append(list, o)
+			list = append(list, *o)
 		}
 	}
 	slices.SortFunc(list, func(a, b Offset) int { return a.Compare(b.Partition) })

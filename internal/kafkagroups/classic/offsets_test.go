@@ -14,7 +14,7 @@ func TestRepeatedPartitionsAreWrittenOnce(t *testing.T) {
 	written := func() int { return bytes.Count(bytes.Join(d.log, nil), []byte(`"partition"`)) }
 	offsets := []Offset{{Partition: orders, Offset: 9}, {Partition: orders, Offset: 5}}
 	for range 2 {
-		d.expect(call(d, func(r Reply[struct{}]) { d.m.Commit(d.now, outsider, offsets, r) }).err, nil)
+		d.expect(d.commitAll(outsider, offsets...).err, nil)
 		d.failOver()
 		d.expect(d.fetch().value[0].Offset, topology.Offset(5))
 		d.expect(written(), 1)

@@ -41,7 +41,7 @@ func (m *Monitor) Calls() map[string]Handler {
 			if err := json.Unmarshal(body, &group); err != nil || group == "" {
 				return nil, fmt.Errorf("%w group name: %.250q", topology.ErrInvalid, body)
 			}
-			list, err := m.cfg.Look(ctx, group)
+			list, err := m.sample(ctx, group)
 			if err != nil {
 				return nil, err
 			}
@@ -61,12 +61,12 @@ func (m *Monitor) judges(group string, live []topology.Ordinal) bool {
 // judged lists the groups that this broker judges.
 func (m *Monitor) judged() []string {
 	live := m.live()
-	return slices.DeleteFunc(m.state.Groups(), func(g string) bool { return !m.judges(g, live) })
+	return slices.DeleteFunc(m.heldGroups(), func(g string) bool { return !m.judges(g, live) })
 }
 
 // Groups lists the groups of all brokers, sorted.
 func (m *Monitor) Groups(ctx context.Context) []string {
-	all := m.state.Groups()
+	all := m.heldGroups()
 	if m.cfg.Peers == nil {
 		return all
 	}
@@ -94,8 +94,8 @@ func (m *Monitor) Groups(ctx context.Context) []string {
 // judgeNow asks all brokers where a group stands, and judges it by that. A broker that does not answer leaves what it told last.
 func (m *Monitor) judgeNow(ctx context.Context, group string) (lag.GroupStatus, bool) {
 	list := m.standsNow(ctx, group)
-	if len(list) > 0 {
-		m.meet(ctx, group, list)
+	if len(list) > 0 && !m.meet(ctx, group, list) {
+		return m.evaluateOnce(group, list)
 	}
 	m.taking.Lock()
 	defer m.taking.Unlock()
@@ -138,7 +138,7 @@ func (m *Monitor) standsNow(ctx context.Context, group string) []Standing {
 			})
 		}
 	}
-	add(m.cfg.Look(ctx, group))
+	add(m.sample(ctx, group))
 	wg.Wait()
 	return slices.DeleteFunc(all, func(s Standing) bool { return s.Group != group })
 }

@@ -18,6 +18,9 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -39,6 +42,7 @@ type Standing struct {
 	Since      int64    `json:"w,omitempty"` // when the record at Offset was written, ms; 0 when there is none
 	Member     string   `json:"m,omitempty"` // that owns the partition
 	At         int64    `json:"a,omitempty"` // when this was so, by the clock that Committed is of, ms; 0 from brokers that do not tell
+	Owner      string   `json:"x,omitempty"` // the principal that the group belongs to, if known
 }
 
 // Peers carries calls to the other brokers.
@@ -50,14 +54,17 @@ type Peers interface {
 // Config tunes a Monitor.
 type Config struct {
 	Self    topology.Ordinal
-	Peers   Peers                                                       // nil: this broker is the only one
-	Look    func(ctx context.Context, group string) ([]Standing, error) // where a group stands on what this broker leads, or all unless it is named
-	Settled func() bool                                                 // all partitions have a leader that is up; nil: always
-	HasID   func(topic string, id [16]byte) bool                        // whether a topic still exists
-	Refresh time.Duration                                               // between two looks; default 10s
-	File    string                                                      // keeps the windows over a restart; empty: they are lost then
-	State   lag.Config                                                  // Cluster is required
+	Peers   Peers                                                               // nil: this broker is the only one
+	Look    func(ctx context.Context, group string, yield func(Standing)) error // samples a group, or all if it is "", on what this broker leads
+	Settled func() bool                                                         // all partitions have a leader that is up; nil: always
+	HasID   func(topic string, id [16]byte) bool                                // whether a topic still exists
+	Refresh time.Duration                                                       // between two looks; default 10s
+	File    string                                                              // keeps the windows over a restart; empty: they are lost then
+	State   lag.Config                                                          // Cluster is required
 	Logger  zerolog.Logger
+
+	MaxWindows int                   // group-partition pairs that this broker monitors; default 30,000
+	Registerer prometheus.Registerer // optional
 
 	PeersReadGob func() bool // whether all peers know callStandingsGob; nil means false
 }
@@ -68,17 +75,15 @@ type Monitor struct {
 	state *lag.State
 	now   func() time.Time
 
+	rejections prometheus.Counter
+	fullLog    zerolog.Logger
+
 	taking sync.Mutex // held while standings go into state, and until a question that brought them is answered
 
-	mu    sync.Mutex
-	heard map[string]*heard // by group
-	saved int64
-}
-
-// heard is when a group was last told of, and the ids of its topics.
-type heard struct {
-	at     time.Time
-	topics map[string][16]byte
+	mu      sync.Mutex
+	heard   map[string]*heard // by group
+	windows int               // of the monitored groups
+	saved   int64
 }
 
 // The calls between brokers. Bodies are JSON.
@@ -104,6 +109,8 @@ func New(cfg Config) (*Monitor, error) {
 	cfg.Refresh = cmp.Or(cfg.Refresh, 10*time.Second)
 	// Windows hold one commit for each look, however often somebody asks in between.
 	cfg.State.MinDistance = cfg.Refresh * 3 / 4
+	cfg.MaxWindows = cmp.Or(cfg.MaxWindows, 30_000)
+	cfg.State.MaxPartitions = cfg.MaxWindows + cfg.MaxWindows/4 // bounds a restored snapshot
 	if cfg.State.Now == nil {
 		cfg.State.Now = time.Now
 	}
@@ -112,6 +119,17 @@ func New(cfg Config) (*Monitor, error) {
 		return nil, err
 	}
 	m := &Monitor{cfg: cfg, state: state, now: cfg.State.Now, heard: map[string]*heard{}}
+	m.fullLog = cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: 10 * time.Minute})
+	m.rejections = fair.RegisterMetrics(cfg.Registerer, "lag_partitions", int64(cfg.MaxWindows), func() int64 {
+		windows, _ := m.usage()
+		return int64(windows)
+	})
+	promauto.With(cfg.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "skein_lag_unmonitored_groups", Help: "Groups that this broker should monitor but leaves out, because of lag-max-partitions.",
+	}, func() float64 {
+		_, unmonitored := m.usage()
+		return float64(unmonitored)
+	})
 	state.Observe(lag.Health{Up: true, Ready: true})
 	if cfg.File != "" {
 		b, err := os.ReadFile(cfg.File)
@@ -123,7 +141,7 @@ func New(cfg Config) (*Monitor, error) {
 		}
 	}
 	for _, g := range state.Groups() {
-		m.heard[g] = &heard{at: m.now(), topics: map[string][16]byte{}}
+		m.heard[g] = &heard{at: m.now(), topics: map[string]heardTopic{}, monitored: true}
 	}
 	m.saved = state.Changes()
 	return m, nil
@@ -192,34 +210,22 @@ func (m *Monitor) live() []topology.Ordinal {
 
 // look samples the groups on the partitions led here and reports each to its holders.
 func (m *Monitor) look(ctx context.Context) error {
-	list, err := m.cfg.Look(ctx, "")
-	if err != nil {
+	r := reporter{m: m}
+	if err := m.cfg.Look(ctx, "", func(s Standing) { r.add(ctx, s) }); err != nil {
 		return err
 	}
+	for to := range r.pending {
+		r.flush(ctx, to)
+	}
 	m.forget()
-	if len(list) == 0 {
-		return nil
-	}
-	live := m.live()
-	tell := map[topology.Ordinal][]Standing{}
-	for group, standings := range byGroup(list) {
-		for _, o := range m.holders(group, live) {
-			if tell[o] == nil {
-				tell[o] = make([]Standing, 0, min(len(list), 3*len(list)/len(live))) // two holders each, and some slack
-			}
-			tell[o] = append(tell[o], standings...)
-		}
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	for to, part := range tell {
-		if to == m.cfg.Self {
-			m.take(ctx, part)
-			continue
-		}
-		wg.Go(func() { m.send(ctx, to, part) })
-	}
+	m.reselect()
 	return nil
+}
+
+// sample returns the standings of one group on this broker.
+func (m *Monitor) sample(ctx context.Context, group string) (list []Standing, _ error) {
+	err := m.cfg.Look(ctx, group, func(s Standing) { list = append(list, s) })
+	return list, err
 }
 
 func (m *Monitor) call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
@@ -236,27 +242,30 @@ func (m *Monitor) forget() {
 		return
 	}
 	for group, h := range m.heard {
-		for topic, id := range h.topics {
-			if !m.cfg.HasID(topic, id) {
+		for topic, t := range h.topics {
+			if !m.cfg.HasID(topic, t.id) {
 				m.state.Forget(group, topic)
-				delete(h.topics, topic)
+				m.setTopic(h, topic, heardTopic{})
 			}
 		}
 		if m.now().Sub(h.at) > missed*m.cfg.Refresh {
 			delete(m.heard, group)
-			m.state.Observe(lag.GroupGone{Group: group})
+			m.setMonitored(group, h, false)
 		}
 	}
 }
 
-// take applies the standings of a periodic refresh.
+// take applies the standings of a periodic refresh. It overwrites list.
 func (m *Monitor) take(ctx context.Context, list []Standing) {
-	// Ends are compared with every group on their partitions, so they are observed only once.
-	seen := []lag.Observation{m.endsOf("", list)}
+	seen, monitored := make([]lag.Observation, 1), list[:0]
 	for group, standings := range byGroup(list) {
-		m.meet(ctx, group, standings)
-		seen = m.appendGroup(seen, group, standings)
+		if m.meet(ctx, group, standings) {
+			seen = m.appendGroup(seen, group, standings)
+			monitored = append(monitored, standings...)
+		}
 	}
+	// Ends are compared with every group on their partitions, so they are observed only once.
+	seen[0] = m.endsOf("", monitored)
 	m.taking.Lock()
 	defer m.taking.Unlock()
 	m.state.Observe(seen...)
@@ -286,29 +295,6 @@ func (m *Monitor) endsOf(group string, list []Standing) lag.Ends {
 		}
 	}
 	return lag.Ends{At: m.now(), Group: group, Partitions: slices.Collect(maps.Values(ends))}
-}
-
-// meet notes that a group was told of. A new one brings its window from the brokers that held it before.
-func (m *Monitor) meet(ctx context.Context, group string, list []Standing) {
-	m.mu.Lock()
-	h := m.heard[group]
-	if isNew := h == nil || len(h.topics) == 0; isNew {
-		m.mu.Unlock()
-		m.adopt(ctx, group)
-		m.mu.Lock()
-	}
-	if h = m.heard[group]; h == nil {
-		h = &heard{topics: map[string][16]byte{}}
-		m.heard[group] = h
-	}
-	h.at = m.now()
-	for _, s := range list {
-		if old, ok := h.topics[s.Topic]; ok && old != s.TopicID {
-			m.state.Forget(group, s.Topic)
-		}
-		h.topics[s.Topic] = s.TopicID
-	}
-	m.mu.Unlock()
 }
 
 // appendGroup appends the commits, owners and backlogs of one group to seen.

@@ -47,14 +47,14 @@ func (b *broker) open() {
 		Self: b.self, Peers: b, File: b.file, State: lag.Config{Cluster: "skein", Now: func() time.Time { return b.r.now }},
 		PeersReadGob: func() bool { return b.self%2 == 0 }, // as during a feature level upgrade
 		HasID:        func(topic string, _ [16]byte) bool { return !b.r.gone[topic] },
-		Look: func(_ context.Context, group string) (list []Standing, _ error) {
+		Look: func(_ context.Context, group string, yield func(Standing)) error {
 			for _, s := range b.r.stands {
 				if b.r.leader(s.Partition) == b && (group == "" || group == s.Group) {
 					s.At = b.r.now.UnixMilli()
-					list = append(list, s)
+					yield(s)
 				}
 			}
-			return list, nil
+			return nil
 		},
 	})
 	if err != nil {
@@ -224,7 +224,7 @@ func TestStalled(t *testing.T) {
 func TestNoGroups(t *testing.T) {
 	r := newRing(t, 3)
 	m := r.brokers[0].Monitor
-	if n := testing.AllocsPerRun(100, func() { _ = m.look(t.Context()) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { _ = m.look(t.Context()) }); n > 2 { // the empty reporter and its callback
 		t.Errorf("%g allocations a look", n)
 	}
 }
