@@ -11,20 +11,20 @@ import (
 	"net/http"
 	"os"
 	"strings"
-
-	gooidc "github.com/coreos/go-oidc/v3/oidc"
-	"github.com/go-jose/go-jose/v4"
 )
 
 const maxResponseBytes = 1 << 20
 
-// fetchKeys reads the discovery document and the signing keys that it points to.
-func fetchKeys(ctx context.Context, cfg Config) (*gooidc.StaticKeySet, error) {
+// fetchKeys reads the discovery document and returns the entries of the key set that it points to.
+func fetchKeys(ctx context.Context, cfg Config) ([]json.RawMessage, error) {
 	c, err := newClient(cfg)
 	if err != nil {
 		return nil, err
 	}
-	var provider gooidc.ProviderConfig
+	var provider struct {
+		IssuerURL string `json:"issuer"`
+		JWKSURL   string `json:"jwks_uri"`
+	}
 	if err := c.get(ctx, strings.TrimSuffix(cfg.URL, "/")+"/.well-known/openid-configuration", &provider); err != nil {
 		return nil, err
 	}
@@ -35,14 +35,10 @@ func fetchKeys(ctx context.Context, cfg Config) (*gooidc.StaticKeySet, error) {
 	if err := c.get(ctx, provider.JWKSURL, &published); err != nil {
 		return nil, err
 	}
-	keys := &gooidc.StaticKeySet{}
-	for _, raw := range published.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && key.IsPublic() && key.Use != "enc" { // RFC 7517: skip unknown types
-			keys.PublicKeys = append(keys.PublicKeys, key.Key)
-		}
+	if len(published.Keys) == 0 {
+		return nil, fmt.Errorf("GET %s: the response lists no keys", provider.JWKSURL)
 	}
-	return keys, nil
+	return published.Keys, nil
 }
 
 // client sends its token only over TLS and follows no redirects.

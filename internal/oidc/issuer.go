@@ -2,14 +2,17 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"time"
 
-	gooidc "github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
@@ -17,12 +20,27 @@ import (
 )
 
 const (
-	refreshInterval  = 5 * time.Minute
+	refreshInterval  = time.Minute
 	minFetchInterval = 5 * time.Second
 	fetchTimeout     = 5 * time.Second
+	maxKeyAge        = 24 * time.Hour   // how long keys are used while every fetch fails
+	clockSkew        = 30 * time.Second // allowed for exp and nbf, as in Kafka
 )
 
-var errNoKeys = fmt.Errorf("%w: this broker has not fetched the OIDC issuer's keys yet", topology.ErrUnavailable)
+var (
+	errNoKeys     = fmt.Errorf("%w: this broker has no current keys of the OIDC issuer", topology.ErrUnavailable)
+	errUnknownKey = fmt.Errorf("%w: the JWT's key is unknown, and this broker cannot fetch the issuer's keys right now", topology.ErrUnavailable)
+	errMalformed  = rejected("is malformed, or not from the configured issuer")
+	errSignature  = rejected("is not signed by the configured issuer")
+)
+
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+func rejected(reason string) error {
+	return fmt.Errorf("%w: the JWT %s", topology.ErrUnauthenticated, reason)
+}
 
 // Config describes an issuer. Its files are read again for every fetch.
 type Config struct {
@@ -32,11 +50,11 @@ type Config struct {
 	Logger        zerolog.Logger
 }
 
-// Issuer caches an issuer's keys. It does not use go-oidc's remote key set, which contacts the
-// issuer for every forged token and does not notice a withdrawn key.
+// Issuer caches an issuer's keys. Forged tokens cause at most one fetch per minFetchInterval, and a
+// withdrawn key is noticed within refreshInterval.
 type Issuer struct {
-	cfg      Config
-	verifier atomic.Pointer[gooidc.IDTokenVerifier] // nil before the first successful fetch
+	cfg  Config
+	keys atomic.Pointer[keySet] // never nil
 
 	fetching  *semaphore.Weighted
 	lastFetch time.Time // under fetching
@@ -47,10 +65,12 @@ func New(cfg Config) (*Issuer, error) {
 	if _, err := newClient(cfg); err != nil {
 		return nil, err
 	}
-	return &Issuer{cfg: cfg, fetching: semaphore.NewWeighted(1)}, nil
+	i := &Issuer{cfg: cfg, fetching: semaphore.NewWeighted(1)}
+	i.keys.Store(&keySet{})
+	return i, nil
 }
 
-// Run refreshes the keys until ctx ends. The last keys stay in use while the issuer is down.
+// Run refreshes the keys until ctx ends.
 func (i *Issuer) Run(ctx context.Context) {
 	for ok := true; ok; ok = wait.Sleep(ctx, refreshInterval) {
 		i.refresh(ctx)
@@ -67,49 +87,87 @@ func (i *Issuer) refresh(ctx context.Context) {
 	if time.Since(i.lastFetch) < minFetchInterval {
 		return
 	}
-	keys, err := fetchKeys(ctx, i.cfg)
+	entries, err := fetchKeys(ctx, i.cfg)
 	i.lastFetch = time.Now()
-	if err != nil {
-		i.cfg.Logger.Warn().Err(err).Msg("failed to fetch the OIDC issuer's keys")
+	var keys *keySet
+	if err == nil {
+		keys, err = i.keys.Load().next(entries)
+	}
+	if keys == nil {
+		i.cfg.Logger.Warn().Err(err).Msg("failed to fetch the OIDC issuer's keys; keeping the previous ones")
 		return
 	}
-	i.verifier.Store(gooidc.NewVerifier(i.cfg.URL, keys, &gooidc.Config{
-		ClientID: i.cfg.Audience,
-		SupportedSigningAlgs: []string{
-			gooidc.RS256, gooidc.RS384, gooidc.RS512, gooidc.PS256, gooidc.PS384, gooidc.PS512,
-			gooidc.ES256, gooidc.ES384, gooidc.ES512, gooidc.EdDSA,
-		},
-	}))
-}
-
-// Verify checks the signature, issuer, audience and validity period. Errors match
-// topology.ErrUnauthenticated or ErrUnavailable, and contain nothing from the token.
-func (i *Issuer) Verify(ctx context.Context, jwt string) (subject string, expires time.Time, _ error) {
-	t, err := i.verify(ctx, jwt)
 	if err != nil {
-		// The keys may have been rotated. A client that disconnects must not waste the fetch.
-		i.refresh(context.WithoutCancel(ctx))
-		if t, err = i.verify(ctx, jwt); err != nil {
-			return "", time.Time{}, err
-		}
+		i.cfg.Logger.Warn().Err(err).Msg("ignoring invalid keys of the OIDC issuer")
 	}
-	return t.Subject, t.Expiry, nil
+	i.keys.Store(keys)
 }
 
-func (i *Issuer) verify(ctx context.Context, jwt string) (*gooidc.IDToken, error) {
-	v := i.verifier.Load()
-	if v == nil {
-		return nil, errNoKeys
+// Verify checks the signature, issuer, audience and validity period, and returns when the token stops
+// being accepted. Errors match topology.ErrUnauthenticated or ErrUnavailable, and contain nothing
+// from the token.
+func (i *Issuer) Verify(ctx context.Context, token string) (subject string, expires time.Time, _ error) {
+	jws, err := jose.ParseSignedCompact(token, algorithms)
+	if err != nil {
+		return "", time.Time{}, errMalformed
 	}
-	t, err := v.Verify(ctx, jwt)
-	reason := "is malformed, not yet valid, or not signed by the configured issuer"
-	switch {
-	case err == nil:
-		return t, nil
-	case errors.As(err, new(*gooidc.TokenExpiredError)):
-		reason = "has expired"
-	case strings.Contains(err.Error(), "expected audience"):
-		reason = fmt.Sprintf("is not for the audience %q", i.cfg.Audience)
+	// The claims come first, so that only a token that could be valid causes a fetch.
+	if subject, expires, err = i.checkClaims(jws.UnsafePayloadWithoutVerification()); err == nil {
+		err = i.checkSignature(ctx, jws)
 	}
-	return nil, fmt.Errorf("%w: the JWT %s", topology.ErrUnauthenticated, reason)
+	if err != nil {
+		return "", time.Time{}, err
+	}
+	return subject, expires, nil
+}
+
+func (i *Issuer) checkSignature(ctx context.Context, jws *jose.JSONWebSignature) error {
+	before := i.keys.Load()
+	if before.usable() && before.verifies(jws) {
+		return nil
+	}
+	// The keys may have been rotated. A client that disconnects must not waste the fetch.
+	i.refresh(context.WithoutCancel(ctx))
+	switch keys := i.keys.Load(); {
+	case !keys.usable():
+		return errNoKeys
+	case keys != before && keys.verifies(jws):
+		return nil
+	case keys != before, slices.Contains(keys.seen, jws.Signatures[0].Header.KeyID):
+		return errSignature
+	}
+	return errUnknownKey // it may have been published since the last fetch
+}
+
+func (i *Issuer) checkClaims(payload []byte) (subject string, expires time.Time, _ error) {
+	var c struct {
+		Issuer    string       `json:"iss"`
+		Subject   string       `json:"sub"`
+		Audience  jwt.Audience `json:"aud"`
+		Expiry    json.Number  `json:"exp"` // some issuers quote their dates
+		NotBefore json.Number  `json:"nbf"`
+	}
+	err := json.Unmarshal(payload, &c)
+	expires, errExpiry := parseDate(c.Expiry)
+	notBefore, errNotBefore := parseDate(cmp.Or(c.NotBefore, "0"))
+	if c.Issuer == "accounts.google.com" { // Google documents both spellings
+		c.Issuer = "https://accounts.google.com"
+	}
+	switch now := time.Now(); {
+	case errors.Join(err, errExpiry, errNotBefore) != nil, c.Issuer != i.cfg.URL:
+		err = errMalformed
+	case !c.Audience.Contains(i.cfg.Audience):
+		err = rejected(fmt.Sprintf("is not for the audience %q", i.cfg.Audience))
+	case now.After(expires.Add(clockSkew)):
+		err = rejected("has expired")
+	case now.Before(notBefore.Add(-clockSkew)):
+		err = rejected("is not valid yet")
+	}
+	return c.Subject, expires.Add(clockSkew), err
+}
+
+// parseDate clamps a NumericDate to a range that time.Unix represents.
+func parseDate(n json.Number) (time.Time, error) {
+	seconds, err := n.Float64()
+	return time.Unix(int64(min(max(seconds, 0), 1<<40)), 0), err
 }
