@@ -97,3 +97,9 @@ func (c *Client) PutQuota(ctx context.Context, q core.Quota) error {
 	_, err := c.Call(ctx, http.MethodPut, "/v1/quotas", q, nil)
 	return err
 }
+
+// ApproveAccounts ends the review that follows a loss of account changes.
+func (c *Client) ApproveAccounts(ctx context.Context) error {
+	_, err := c.Call(ctx, http.MethodPost, "/v1/accounts/approve", nil, nil)
+	return err
+}

@@ -8,6 +8,8 @@
 //     It then asks the live brokers to refresh before it responds.
 //  3. A broker without a copy confirmed within MaxStaleness denies everyone but the superuser,
 //     whose password comes from a local file.
+//  4. If the end of the log is lost, the last readable document may lack a revocation. The leader
+//     marks it for review, and brokers serve only the superuser until it is approved.
 //
 // The topic catalog's merged view would not do: it cannot tell whether it is complete and current,
 // and a missing deny or revocation must not go unnoticed. Whole documents also make every change
@@ -20,6 +22,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
@@ -66,6 +69,8 @@ type Config struct {
 	AdminPasswordFile string
 	MaxStaleness      time.Duration
 	Issuer            Issuer // nil rejects JWTs
+	// Authorize checks that a caller may manage accounts, according to Accounts.Policy.
+	Authorize func(core.Caller) error
 
 	Self         topology.Ordinal
 	Log          Log
@@ -73,6 +78,7 @@ type Config struct {
 	Cluster      Cluster
 	FeatureLevel func() topology.FeatureLevel
 	Logger       zerolog.Logger
+	Registerer   prometheus.Registerer // may be nil
 }
 
 func (c *Config) errDisabled() error {
@@ -91,10 +97,14 @@ type Accounts struct {
 func New(cfg Config) (*Accounts, error) {
 	s := newStore(&cfg)
 	a := &Accounts{
-		cfg: &cfg, store: s, manager: manager{s},
+		cfg: &cfg, store: s,
 		authenticator: authenticator{
 			store: s, issuer: cfg.Issuer, logins: newLogins(), superuser: superuser{path: cfg.AdminPasswordFile},
 		},
+	}
+	a.manager = manager{s, &a.authenticator}
+	if cfg.Registerer != nil {
+		a.registerMetrics(cfg.Registerer)
 	}
 	if cfg.Enabled {
 		if err := a.superuser.load(); err != nil {
@@ -129,6 +139,29 @@ func (a *Accounts) Ready() error {
 		return errNotLoaded
 	}
 	return nil
+}
+
+// Serving returns nil if this broker can serve principals other than the superuser, and otherwise
+// the reason, which matches topology.ErrUnavailable.
+func (a *Accounts) Serving() error {
+	if !a.cfg.Enabled {
+		return nil
+	}
+	_, err := a.store.current()
+	return err
+}
+
+func (a *Accounts) registerMetrics(reg prometheus.Registerer) {
+	gauge := func(name, help string, states ...error) {
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
+			if isAny(a.Serving(), states...) {
+				return 1
+			}
+			return 0
+		}))
+	}
+	gauge("skein_accounts_stale", "1 while this broker serves only admin because it has no current copy of the users and ACLs.", errNotLoaded, errStale)
+	gauge("skein_accounts_review_required", "1 while this broker serves only admin because account changes may be lost.", ErrReviewRequired)
 }
 
 // Policy returns the ACLs and quotas without blocking. The pointer changes only with the accounts.

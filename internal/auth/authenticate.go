@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -14,8 +15,8 @@ import (
 )
 
 const (
-	tokenPrefix  = "skein_"    // an API token is skein_ID_RANDOM
-	jwtCacheTime = time.Minute // bounds how long a withdrawn signing key stays in effect
+	tokenPrefix  = "skein_"         // an API token is skein_ID_RANDOM
+	jwtCacheTime = 30 * time.Second // adds to how long a withdrawn signing key stays in effect
 )
 
 var errBadToken = fmt.Errorf("%w: the token is unknown, expired or revoked", topology.ErrUnauthenticated)
@@ -26,6 +27,8 @@ type authenticator struct {
 	logins    *logins
 	issuer    Issuer
 	jwts      cache[digest, verifiedJWT]
+
+	localSessions cache[string, apiToken] // by ID
 }
 
 type verifiedJWT struct {
@@ -40,32 +43,74 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 	switch {
 	case !a.store.cfg.Enabled, !hasPassword && cr.Token == "" && cr.Certificate == nil:
 		return "", nil
-	case cr.User == superuserName:
-		return a.password(ctx, a.superuser.user.Load(), cr)
+	case hasPassword:
+		return a.password(ctx, cr)
+	case strings.HasPrefix(cr.Token, tokenPrefix+localSessionPrefix):
+		t, _ := a.localSessions.get(tokenID(cr.Token))
+		return a.tokenPrincipal(t, cr.Token)
 	}
 	s, err := a.store.current()
 	switch {
 	case err != nil:
 		return "", err
-	case hasPassword:
-		u, ok := s.Users[cr.User]
-		if !ok {
-			u = unknownUser
-		}
-		return a.password(ctx, &u, cr)
 	case strings.HasPrefix(cr.Token, tokenPrefix):
-		return tokenPrincipal(s, cr.Token)
+		return a.tokenPrincipal(s.Tokens[tokenID(cr.Token)], cr.Token)
 	case cr.Token != "":
 		return a.jwt(ctx, cr.Token)
 	}
 	return certificatePrincipal(cr.Certificate)
 }
 
-func (a *authenticator) password(ctx context.Context, u *user, cr core.Credentials) (string, error) {
-	if err := a.logins.check(ctx, u, cr); err != nil {
+func (a *authenticator) password(ctx context.Context, cr core.Credentials) (string, error) {
+	u, err := a.lookUp(cr.User)
+	if err != nil {
+		return "", err
+	}
+	// A proof for an earlier password is no guess. Open connections present one after each change.
+	if cr.SCRAM != nil && !bytes.Equal(cr.SCRAM.Salt, u.verifier(cr.SCRAM.Hash).Salt) {
+		return "", errWrongPassword
+	}
+	if err := a.logins.check(ctx, &u, cr); err != nil {
 		return "", err
 	}
 	return userPrefix + cr.User, nil
+}
+
+// lookUp returns a decoy for an unknown name.
+func (a *authenticator) lookUp(name string) (user, error) {
+	if name == superuserName {
+		return a.superuser.login.Load().user, nil
+	}
+	s, err := a.store.current()
+	if err != nil {
+		return user{}, err
+	}
+	if u, ok := s.Users[name]; ok {
+		return u, nil
+	}
+	return decoyUser(s.DecoySeed, name), nil
+}
+
+// recheck verifies a password or API token that was accepted earlier against d. It bypasses the
+// login limits, so that it never waits. cr may be nil.
+func (a *authenticator) recheck(d *document, cr *core.Credentials) error {
+	switch {
+	case cr == nil, strings.HasPrefix(cr.Token, tokenPrefix+localSessionPrefix):
+	case cr.User != "":
+		u, exists := d.Users[cr.User]
+		if cr.User == superuserName {
+			u, exists = a.superuser.login.Load().user, true
+		}
+		if !exists || !u.accepts(cr) {
+			return errWrongPassword
+		}
+	case d.Unreviewed: // the token's revocation may be among the lost changes
+		return ErrReviewRequired
+	case strings.HasPrefix(cr.Token, tokenPrefix):
+		_, err := a.tokenPrincipal(d.Tokens[tokenID(cr.Token)], cr.Token)
+		return err
+	}
+	return nil
 }
 
 func tokenID(secret string) string {
@@ -73,9 +118,13 @@ func tokenID(secret string) string {
 	return id
 }
 
-func tokenPrincipal(s *snapshot, secret string) (string, error) {
-	t, hash := s.Tokens[tokenID(secret)], sha256.Sum256([]byte(secret))
+// tokenPrincipal checks secret against the stored token t, which is zero for an unknown ID.
+func (a *authenticator) tokenPrincipal(t apiToken, secret string) (string, error) {
+	hash := sha256.Sum256([]byte(secret))
 	if !hmac.Equal(t.Hash, hash[:]) || t.expired() {
+		return "", errBadToken
+	}
+	if t.PasswordMAC != nil && !hmac.Equal(t.PasswordMAC, passwordMAC(a.superuser.login.Load().sessionKey, secret)) {
 		return "", errBadToken
 	}
 	return userPrefix + t.User, nil

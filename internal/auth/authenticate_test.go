@@ -1,10 +1,11 @@
 package auth
 
 import (
+	"bytes"
 	"context"
+	"crypto"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"fmt"
 	"net/url"
 	"os"
 	"strings"
@@ -131,50 +132,26 @@ func TestCertificatesAndCachedJWTsExpire(t *testing.T) {
 	})
 }
 
-func TestFailedLoginLimit(t *testing.T) {
+func TestUnknownUserHasOneSaltOnAllBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newCluster(t).withAlice(t)
-		from := func(addr string, cr core.Credentials) core.Credentials { cr.RemoteAddr = addr; return cr }
-		guess := func(i int) core.Credentials {
-			return core.Credentials{User: "alice", Password: fmt.Sprint(i), RemoteAddr: "192.0.2.1:9"}
+		c := newCluster(t)
+		a := c.withAlice(t)
+		if seed := a.store.copy.Load().DecoySeed; seed != nil {
+			t.Fatal("an older broker would drop the seed")
 		}
-		wantPrincipal(t, a, from("192.0.2.1:1", aliceLogin), "User:alice")
-
-		// An outdated password exhausts the address, but not a user who is known there.
-		for range failureBurst + 1 {
-			wantRejected(t, a, guess(0), errWrongPassword)
+		c.level = topology.Level4
+		go a.Run(t.Context())
+		synctest.Wait()
+		a.store.notify(t.Context())
+		real, _ := a.SCRAMKey("alice", crypto.SHA256)
+		want := decoyUser(a.store.copy.Load().DecoySeed, "nobody").SHA256.Salt
+		wantErr(t, a.PutUser(t.Context(), root, "bob", "x"), nil)
+		for _, b := range c.brokers {
+			got, err := b.SCRAMKey("nobody", crypto.SHA256)
+			if err != nil || !bytes.Equal(got.Salt, want) || len(got.Salt) != len(real.Salt) || bytes.Equal(got.Salt, decoyUser(nil, "nobody").SHA256.Salt) {
+				t.Errorf("got salt %s, %v; want %s", got.Salt, err, want)
+			}
 		}
-		wantRejected(t, a, guess(0), errThrottled)
-		wantRejected(t, a, from("192.0.2.1:2", adminLogin), errThrottled)
-		wantPrincipal(t, a, from("192.0.2.1:2", aliceLogin), "User:alice")
-
-		// Guessing blocks new connections from that address only.
-		for i := 1; i < failureBurst; i++ {
-			wantRejected(t, a, guess(i), errWrongPassword)
-		}
-		wantRejected(t, a, from("192.0.2.1:3", aliceLogin), errThrottled)
-		wantPrincipal(t, a, from("192.0.2.1:1", aliceLogin), "User:alice")
-		wantPrincipal(t, a, from("192.0.2.2:1", aliceLogin), "User:alice")
-		time.Sleep(failureInterval)
-		wantPrincipal(t, a, from("192.0.2.1:3", aliceLogin), "User:alice")
-	})
-	if sourceOf("[2001:db8::1]:1") != sourceOf("[2001:db8::2]:2") {
-		t.Error("addresses of one IPv6 network have separate budgets")
-	}
-}
-
-// Clients of a reverse proxy share its connections.
-func TestFailedLoginLimitAppliesToASharedConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a, guess := newCluster(t).withAlice(t), aliceLogin
-		wantPrincipal(t, a, aliceLogin, "User:alice")
-		for i := range failureBurst {
-			guess.Password = fmt.Sprint(i)
-			wantRejected(t, a, guess, errWrongPassword)
-		}
-		wantRejected(t, a, aliceLogin, errThrottled)
-		time.Sleep(failureInterval)
-		wantPrincipal(t, a, aliceLogin, "User:alice")
 	})
 }
 

@@ -43,6 +43,7 @@ func newCluster(t testing.TB, options ...func(*Config)) *fakeCluster {
 		cfg := Config{
 			Enabled: true, AdminPasswordFile: file, MaxStaleness: time.Hour, Self: self,
 			Log: c, Appender: c, Cluster: c, FeatureLevel: func() topology.FeatureLevel { return c.level },
+			Authorize: func(core.Caller) error { return nil },
 		}
 		for _, option := range options {
 			option(&cfg)
@@ -116,6 +117,11 @@ func (c *fakeCluster) Append(_ context.Context, _ topology.LogID, _ token.Token,
 		c.batches = append(c.batches, batch)
 	}
 	return at, nil
+}
+
+// callerWith returns the caller that a transport builds from accepted credentials.
+func callerWith(principal string, cr core.Credentials) core.Caller {
+	return core.Caller{Principal: principal, Login: &cr}
 }
 
 func passwordFile(t testing.TB, content string) string {

@@ -18,6 +18,12 @@ type document struct {
 	Tokens map[string]apiToken `json:"tokens,omitempty"` // by ID
 	ACLs   []core.ACL          `json:"acls,omitempty"`
 	Quotas []core.Quota        `json:"quotas,omitempty"`
+
+	// Unreviewed means that later changes may be lost. It needs no feature level: a broker that
+	// ignores it behaves as it would without it.
+	Unreviewed bool `json:"unreviewed,omitempty"`
+	// DecoySeed lets all brokers derive the same SCRAM salt for an unknown user (level 4).
+	DecoySeed []byte `json:"decoySeed,omitempty"`
 }
 
 type user struct {
@@ -29,13 +35,17 @@ type user struct {
 type apiToken struct {
 	core.TokenInfo
 	Hash []byte `json:"sha256"` // of the secret, which is random and so needs no key derivation
+	// PasswordMAC ties a session of the superuser to its password, which can change without a change
+	// to the document (level 4).
+	PasswordMAC []byte `json:"passwordMac,omitempty"`
 }
 
 func (t apiToken) expired() bool { return !time.Now().Before(t.Expires) }
 
 // editable returns a copy without the expired tokens.
 func (d *document) editable() document {
-	c := document{Users: map[string]user{}, Tokens: map[string]apiToken{}, ACLs: slices.Clone(d.ACLs), Quotas: slices.Clone(d.Quotas)}
+	c := *d
+	c.Users, c.Tokens, c.ACLs, c.Quotas = map[string]user{}, map[string]apiToken{}, slices.Clone(d.ACLs), slices.Clone(d.Quotas)
 	maps.Copy(c.Users, d.Users)
 	for id, t := range d.Tokens {
 		if !t.expired() {
@@ -43,6 +53,16 @@ func (d *document) editable() document {
 		}
 	}
 	return c
+}
+
+// markUnreviewed sets Unreviewed in an encoded document.
+func markUnreviewed(encoded []byte) ([]byte, error) {
+	var d document
+	if err := json.Unmarshal(encoded, &d); err != nil {
+		return nil, fmt.Errorf("decode accounts: %w", err)
+	}
+	d.Unreviewed = true
+	return json.Marshal(d)
 }
 
 // snapshot is an immutable, decoded document.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -33,9 +34,10 @@ type documentLog struct {
 
 	writing sync.Mutex // held during swap, so that reads do not wait for a quorum
 
-	mu         sync.Mutex
-	generation topology.Version // in which head was read
-	head       head
+	mu           sync.Mutex
+	generation   topology.Version // in which head was read
+	head         head
+	missingSince time.Time // when the end of the log was first found missing in this generation
 }
 
 // head is the last valid document below offset next.
@@ -56,34 +58,55 @@ func (l *documentLog) read() (head, error) {
 	if _, ok := l.cfg.Log.Begin(logID); !ok {
 		return head{}, errIncomplete
 	}
-	h := l.head
-	if h.document == nil || generation != l.generation {
-		h = head{document: emptyDocument, digest: sha256.Sum256(emptyDocument)}
+	if l.head.document == nil || generation != l.generation {
+		l.head = head{document: emptyDocument, digest: sha256.Sum256(emptyDocument)}
+		l.generation, l.missingSince = generation, time.Time{}
 	}
-	if h, err = l.advance(h); err != nil {
+	h, missing, err := l.advance(l.head)
+	switch {
+	case err != nil:
 		return head{}, err
+	case !missing:
+		l.head, l.missingSince = h, time.Time{}
+		return h, nil
+	case l.missingSince.IsZero():
+		l.missingSince = time.Now()
+	case time.Since(l.missingSince) > l.cfg.MaxStaleness && l.allBrokersUp():
+		// No replica has supplied the records, so the operator must be able to go on without them.
+		// The head stays where it is, so that a late repair ends the review.
+		return h, nil
 	}
-	l.head, l.generation = h, generation
-	return h, nil
+	return head{}, errIncomplete
 }
 
-// advance reads up to the high watermark. Only gaps after the last valid record matter.
-func (l *documentLog) advance(h head) (head, error) {
+func (l *documentLog) allBrokersUp() bool {
+	live := l.cfg.Cluster.Live()
+	return !slices.ContainsFunc(l.cfg.Cluster.Replicas(), func(o topology.Ordinal) bool {
+		return o != l.cfg.Self && !slices.Contains(live, o)
+	})
+}
+
+// advance reads up to the high watermark. Only gaps after the last valid record matter: they mark
+// the document as unreviewed. missing reports that a replica may still fill such a gap.
+func (l *documentLog) advance(h head) (_ head, missing bool, err error) {
 	info := l.cfg.Log.Info(logID)
 	var decoder recordbatch.Decoder
 	var valid, lostTo, missingTo topology.Offset // end offsets
-	for h.next = max(h.next, info.Start); h.next < info.HighWatermark; {
+	if h.next < info.Start {
+		h.next, lostTo = info.Start, info.Start
+	}
+	for h.next < info.HighWatermark {
 		res, _, err := l.cfg.Log.Read(logID, h.next, 1<<20, nil)
 		if err != nil {
-			return h, fmt.Errorf("%w: %w", errIncomplete, err)
+			return h, false, fmt.Errorf("%w: %w", errIncomplete, err)
 		}
 		if res.Next <= h.next {
-			return h, errIncomplete
+			return h, false, errIncomplete
 		}
 		for _, batch := range res.Chunks {
 			records, err := decoder.Decode(batch.Bytes)
 			if err != nil {
-				return h, fmt.Errorf("%w: %w", errIncomplete, err)
+				return h, false, fmt.Errorf("%w: %w", errIncomplete, err)
 			}
 			for _, r := range records {
 				if string(r.Key) == offsetKey(r.Offset) {
@@ -100,16 +123,16 @@ func (l *documentLog) advance(h head) (head, error) {
 		}
 		h.next = res.Next
 	}
-	if missingTo > valid {
-		return h, errIncomplete
+	gapTo := max(lostTo, missingTo)
+	if gapTo > valid {
+		if h.document, err = markUnreviewed(h.document); err != nil {
+			return h, false, err
+		}
 	}
-	if lostTo > valid {
-		l.cfg.Logger.Error().Msg("the latest account changes may be lost; review users, tokens and ACLs")
-	}
-	if valid > 0 {
+	if max(valid, gapTo) > 0 {
 		h.digest = sha256.Sum256(h.document)
 	}
-	return h, nil
+	return h, missingTo > valid, nil
 }
 
 // swap replaces the document if it still has the digest old.

@@ -17,7 +17,10 @@ import (
 )
 
 // manager implements core.SecurityAdmin. Package access checks the caller's ACLs.
-type manager struct{ store *store }
+type manager struct {
+	store *store
+	auth  *authenticator
+}
 
 // admit rejects anonymous callers whatever the ACLs say. Nobody can therefore plant an account in
 // an open cluster that would be trusted once authentication is required.
@@ -35,7 +38,33 @@ func (m manager) read(c core.Caller) (*snapshot, error) {
 	if err := m.admit(c); err != nil {
 		return nil, err
 	}
-	return m.store.current()
+	return m.store.latest()
+}
+
+// change commits edit only if the caller's credentials and permission hold in the document that it
+// replaces. Otherwise a request that races a revocation could create a credential that outlives it.
+// The check runs after each refresh, and the swap fails if the document has changed since.
+func (m manager) change(ctx context.Context, c core.Caller, edit func(*document) error) error {
+	return m.store.change(ctx, func(d *document) error {
+		if err := m.auth.recheck(d, c.Login); err != nil {
+			return err
+		}
+		if err := m.store.cfg.Authorize(c); err != nil {
+			return err
+		}
+		return edit(d)
+	})
+}
+
+// ApproveAccounts makes the accounts count again after a loss of changes.
+func (m manager) ApproveAccounts(ctx context.Context, c core.Caller) error {
+	if err := m.admit(c); err != nil {
+		return err
+	}
+	return m.change(ctx, c, func(d *document) error {
+		d.Unreviewed = false
+		return nil
+	})
 }
 
 // ListUsers returns the stored users by name, which excludes the superuser.
@@ -59,7 +88,7 @@ func (m manager) PutUser(ctx context.Context, c core.Caller, name, password stri
 	if err != nil {
 		return err
 	}
-	return m.store.change(ctx, func(d *document) error {
+	return m.change(ctx, c, func(d *document) error {
 		d.Users[name] = u
 		maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) })
 		return nil
@@ -71,7 +100,7 @@ func (m manager) DeleteUser(ctx context.Context, c core.Caller, name string) err
 	if err := cmp.Or(m.admit(c), checkUserName(name)); err != nil {
 		return err
 	}
-	return m.store.change(ctx, func(d *document) error {
+	return m.change(ctx, c, func(d *document) error {
 		if _, ok := d.Users[name]; !ok {
 			return fmt.Errorf("user %q %w", name, topology.ErrNotFound)
 		}
@@ -104,7 +133,7 @@ func (m manager) CreateToken(ctx context.Context, c core.Caller, user, descripti
 		return core.TokenInfo{}, "", err
 	}
 	created, secret := newToken("", user, description, cmp.Or(ttl, defaultTokenTTL))
-	err := m.store.change(ctx, func(d *document) error {
+	err := m.change(ctx, c, func(d *document) error {
 		count := 0
 		for _, t := range d.Tokens {
 			if t.User == user && !t.isSessionOf(user) {
@@ -130,7 +159,7 @@ func newToken(idPrefix, user, description string, ttl time.Duration) (_ apiToken
 	}
 	secret = tokenPrefix + info.ID + "_" + rand.Text()
 	hash := sha256.Sum256([]byte(secret))
-	return apiToken{info, hash[:]}, secret
+	return apiToken{TokenInfo: info, Hash: hash[:]}, secret
 }
 
 func checkTokenRequest(c core.Caller, user string, ttl time.Duration) error {
@@ -150,7 +179,7 @@ func (m manager) RevokeToken(ctx context.Context, c core.Caller, id string) erro
 	if err := m.admit(c); err != nil {
 		return err
 	}
-	return m.store.change(ctx, func(d *document) error {
+	return m.change(ctx, c, func(d *document) error {
 		if _, ok := d.Tokens[id]; !ok {
 			return fmt.Errorf("token ID %w", topology.ErrNotFound)
 		}
@@ -174,7 +203,7 @@ func (m manager) AddACLs(ctx context.Context, c core.Caller, acls []core.ACL) er
 	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}
-	return m.store.change(ctx, func(d *document) error {
+	return m.change(ctx, c, func(d *document) error {
 		for _, a := range acls {
 			if err := d.checkExists(a.Principal); err != nil {
 				return err
@@ -193,7 +222,7 @@ func (m manager) RemoveACLs(ctx context.Context, c core.Caller, acls []core.ACL)
 	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}
-	return m.store.change(ctx, func(d *document) error {
+	return m.change(ctx, c, func(d *document) error {
 		for _, a := range acls {
 			if !slices.Contains(d.ACLs, a) {
 				return fmt.Errorf("ACL %w: %s, %s on %s %q, prefix %t, deny %t; nothing was removed",
@@ -223,7 +252,7 @@ func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err
 	if q.ProduceBytesPerSecond < 0 || q.FetchBytesPerSecond < 0 || q.Connections < 0 {
 		return invalid("quota: limits must not be negative; 0 means unlimited")
 	}
-	return m.store.change(ctx, func(d *document) error {
+	return m.change(ctx, c, func(d *document) error {
 		d.Quotas = slices.DeleteFunc(d.Quotas, func(old core.Quota) bool { return old.Principal == q.Principal })
 		if q != (core.Quota{Principal: q.Principal}) {
 			d.Quotas = append(d.Quotas, q)

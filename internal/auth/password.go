@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/xdg-go/scram"
 )
 
@@ -19,9 +20,6 @@ type verifier struct {
 	StoredKey  []byte `json:"storedKey"`
 	ServerKey  []byte `json:"serverKey"`
 }
-
-// unknownUser matches no password, but takes as long to check as a real user.
-var unknownUser = user{SHA256: verifier{Salt: []byte(rand.Text()), Iterations: scramIterations}}
 
 func newUser(password string) (user, error) {
 	if err := checkText("password", password, 1, maxPasswordBytes); err != nil {
@@ -39,6 +37,14 @@ func derive(hash scram.HashGeneratorFcn, password string, salt []byte, iteration
 	}
 	c, err := client.GetStoredCredentialsWithError(scram.KeyFactors{Salt: string(salt), Iters: iterations})
 	return verifier{Salt: salt, Iterations: iterations, StoredKey: c.StoredKey, ServerKey: c.ServerKey}, err
+}
+
+// accepts verifies a password or a SCRAM proof.
+func (u *user) accepts(cr *core.Credentials) bool {
+	if cr.SCRAM != nil {
+		return u.hasProof(cr.SCRAM)
+	}
+	return u.hasPassword(cr.Password)
 }
 
 // hasPassword runs the key derivation, which takes milliseconds.

@@ -3,6 +3,7 @@ package auth
 import (
 	"crypto"
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/subtle"
 	"encoding/base32"
 
@@ -11,21 +12,24 @@ import (
 
 // SCRAMKey implements core.SCRAMKeys.
 func (a *authenticator) SCRAMKey(name string, hash crypto.Hash) (core.SCRAMKey, error) {
-	u := a.superuser.user.Load()
-	if name != superuserName {
-		s, err := a.store.current()
-		if err != nil {
-			return core.SCRAMKey{}, err
-		}
-		u = new(s.Users[name])
-	}
+	u, err := a.lookUp(name)
 	v := u.verifier(hash)
-	if v.StoredKey == nil { // an unknown user gets a salt that looks like a real one
-		seed := unknownUser.SHA256.Salt
-		v.Salt = base32.StdEncoding.AppendEncode(nil, sign(hash, seed, []byte(name)))[:len(seed)]
-		v.Iterations = scramIterations
+	return core.SCRAMKey{Salt: v.Salt, Iterations: v.Iterations, ServerKey: v.ServerKey}, err
+}
+
+// localDecoySeed stands in for document.DecoySeed below feature level 4.
+var localDecoySeed = []byte(rand.Text())
+
+// decoyUser matches no password, but has salts like a real user's and takes as long to check.
+func decoyUser(seed []byte, name string) user {
+	if seed == nil {
+		seed = localDecoySeed
 	}
-	return core.SCRAMKey{Salt: v.Salt, Iterations: v.Iterations, ServerKey: v.ServerKey}, nil
+	decoy := func(hash crypto.Hash) verifier {
+		salt := base32.StdEncoding.AppendEncode(nil, sign(hash, seed, []byte(name)))
+		return verifier{Salt: salt[:len(localDecoySeed)], Iterations: scramIterations} // as long as rand.Text
+	}
+	return user{SHA256: decoy(crypto.SHA256), SHA512: decoy(crypto.SHA512)}
 }
 
 func (u *user) verifier(hash crypto.Hash) verifier {

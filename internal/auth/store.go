@@ -3,6 +3,7 @@ package auth
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -37,6 +38,10 @@ var (
 	errStale     = fmt.Errorf("%w: this broker cannot confirm that its users and ACLs are current", topology.ErrUnavailable)
 )
 
+// ErrReviewRequired means that only the superuser is served, by any broker, until an operator has
+// approved the accounts. It matches topology.ErrUnavailable.
+var ErrReviewRequired = fmt.Errorf("%w: recent changes to users and ACLs may be lost; admin must review them and run 'broker accounts approve'", topology.ErrUnavailable)
+
 // Handler serves a peer call.
 type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
 
@@ -66,8 +71,17 @@ func newStore(cfg *Config) *store {
 	return s
 }
 
-// current returns this broker's copy without blocking.
+// current returns this broker's copy if it may be used to grant access. It does not block.
 func (s *store) current() (*snapshot, error) {
+	c, err := s.latest()
+	if err == nil && c.Unreviewed {
+		return nil, ErrReviewRequired
+	}
+	return c, err
+}
+
+// latest is like current, but also returns a copy that awaits review.
+func (s *store) latest() (*snapshot, error) {
 	c := s.copy.Load()
 	switch {
 	case c == nil:
@@ -80,23 +94,35 @@ func (s *store) current() (*snapshot, error) {
 
 // run refreshes the copy until ctx ends.
 func (s *store) run(ctx context.Context) {
-	for wasStale := false; ; {
+	for reported := error(nil); ; {
 		pause := refreshInterval
-		_, err := s.refresh(ctx)
+		c, err := s.refresh(ctx)
 		if err != nil {
 			pause = retryInterval
+		} else if s.needsDecoySeed(&c.document) { // the cluster was just upgraded
+			s.storeDecoySeed(ctx)
 		}
-		_, state := s.current()
-		stale := errors.Is(state, errStale)
-		if stale && !wasStale {
-			s.cfg.Logger.Error().Err(err).Msg("users and ACLs are stale; rejecting requests")
-		} else if wasStale && !stale {
-			s.cfg.Logger.Info().Msg("users and ACLs are current again")
+		if _, state := s.current(); state != reported && state != errNotLoaded {
+			switch reported = state; state {
+			case errStale:
+				s.cfg.Logger.Error().Err(err).Msg("users and ACLs are stale; rejecting requests")
+			case ErrReviewRequired:
+				s.cfg.Logger.Error().Msg("the latest account changes may be lost; serving only admin until 'broker accounts approve'")
+			default:
+				s.cfg.Logger.Info().Msg("users and ACLs are current again")
+			}
 		}
-		if wasStale = stale; !wait.Sleep(ctx, pause) {
+		if !wait.Sleep(ctx, pause) {
 			return
 		}
 	}
+}
+
+// storeDecoySeed makes one attempt. The next refresh shows whether another one is needed.
+func (s *store) storeDecoySeed(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	_ = s.tryChange(ctx, func(*document) error { return nil })
 }
 
 // refresh reads the document from the leader. All errors match topology.ErrUnavailable.
@@ -175,6 +201,9 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	if err := edit(&d); err != nil {
 		return err
 	}
+	if s.needsDecoySeed(&d) {
+		d.DecoySeed = []byte(rand.Text())
+	}
 	encoded, err := json.Marshal(d)
 	if err != nil || bytes.Equal(encoded, old.encoded) {
 		return err
@@ -187,6 +216,10 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 		return err
 	}
 	return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+}
+
+func (s *store) needsDecoySeed(d *document) bool {
+	return d.DecoySeed == nil && len(d.Users) > 0 && !d.Unreviewed && s.cfg.FeatureLevel() >= topology.Level4
 }
 
 // retriable reports whether nothing was written and another attempt may succeed.

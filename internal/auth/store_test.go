@@ -88,6 +88,50 @@ func TestNewLeaderWaitsOnlyForAMissingTail(t *testing.T) {
 	}
 }
 
+func TestLostTailServesOnlyAdminUntilApproved(t *testing.T) {
+	for _, lost := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, ctx := newCluster(t), t.Context()
+			a := c.withAlice(t)
+			info, secret, err := a.CreateToken(ctx, root, "admin", "", 0)
+			wantErr(t, err, nil)
+			wantErr(t, a.RevokeToken(ctx, root, info.ID), nil)
+			c.batches[2], c.lost, c.generation = nil, lost, 2
+			if !lost { // a repair gets some time first
+				_, err = a.store.refresh(ctx)
+				wantErr(t, err, topology.ErrUnavailable)
+				time.Sleep(a.cfg.MaxStaleness + time.Second)
+			}
+			servesOnlyAdmin := func() {
+				t.Helper()
+				a.store.notify(ctx)
+				for _, b := range c.brokers {
+					wantRejected(t, b, core.Credentials{Token: secret}, ErrReviewRequired)
+					wantRejected(t, b, aliceLogin, ErrReviewRequired)
+					wantPrincipal(t, b, adminLogin, core.Superuser)
+					wantErr(t, b.Serving(), ErrReviewRequired)
+				}
+			}
+			servesOnlyAdmin()
+			wantErr(t, a.ApproveAccounts(ctx, callerWith(core.Superuser, core.Credentials{Token: secret})), ErrReviewRequired)
+
+			// The review outlasts its own corrections and a change of leader.
+			if tokens, err := a.ListTokens(ctx, root); len(tokens) != 1 {
+				t.Fatalf("got %v, %v; want the restored token", tokens, err)
+			}
+			wantErr(t, a.RevokeToken(ctx, root, info.ID), nil)
+			c.generation++
+			servesOnlyAdmin()
+
+			wantErr(t, a.ApproveAccounts(ctx, callerWith(core.Superuser, adminLogin)), nil)
+			c.generation++
+			a.store.notify(ctx)
+			wantPrincipal(t, a, aliceLogin, "User:alice")
+			wantRejected(t, a, core.Credentials{Token: secret}, errBadToken)
+		})
+	}
+}
+
 func TestLevel1StoresNothingButAdmitsAdmin(t *testing.T) {
 	c := newCluster(t)
 	c.level, c.leaseErr = topology.Level1, errors.New("an older release has no such call")

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"crypto"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -20,8 +21,21 @@ const superuserName = "admin"
 type superuser struct {
 	path    string
 	content digest // of the file when it was last loaded
-	user    atomic.Pointer[user]
+	login   atomic.Pointer[superuserLogin]
 }
+
+type superuserLogin struct {
+	user
+	sessionKey digest
+}
+
+// passwordMAC binds a session's secret to a password. Neither the stored MAC nor the secret alone
+// allows offline guessing.
+func passwordMAC(key digest, secret string) []byte {
+	return sign(crypto.SHA256, key[:], []byte(secret))
+}
+
+func sessionKeyOf(password string) digest { return sha256.Sum256([]byte(password)) }
 
 func (s *superuser) load() error {
 	content, err := os.ReadFile(s.path)
@@ -36,12 +50,13 @@ func (s *superuser) load() error {
 	if content, err = units.DecodeText(content); err != nil {
 		return fmt.Errorf("read admin-password-file: %w", err)
 	}
-	u, err := newUser(strings.TrimRight(string(content), "\r\n"))
+	password := strings.TrimRight(string(content), "\r\n")
+	u, err := newUser(password)
 	if err != nil {
 		return fmt.Errorf("read admin-password-file: %w", err)
 	}
 	s.content = sum
-	s.user.Store(&u)
+	s.login.Store(&superuserLogin{u, sessionKeyOf(password)})
 	return nil
 }
 

@@ -42,13 +42,23 @@ type Conn struct {
 // ClientCertificate returns the verified client certificate of nc, or of a connection that nc wraps
 // and exposes through a NetConn method. It returns nil if there is none, and before the first read.
 func ClientCertificate(nc net.Conn) *x509.Certificate {
+	if c := unwrap(nc); c != nil && c.Encrypted() && c.clientChain != nil {
+		return c.clientChain[0]
+	}
+	return nil
+}
+
+// Encrypted reports whether nc is, or wraps, a Conn that uses TLS.
+func Encrypted(nc net.Conn) bool {
+	c := unwrap(nc)
+	return c != nil && c.Encrypted()
+}
+
+func unwrap(nc net.Conn) *Conn {
 	for {
 		switch c := nc.(type) {
 		case *Conn:
-			if !c.Encrypted() || c.clientChain == nil {
-				return nil
-			}
-			return c.clientChain[0]
+			return c
 		case interface{ NetConn() net.Conn }:
 			nc = c.NetConn()
 		default:

@@ -11,6 +11,9 @@ import (
 type Caller struct {
 	// Principal is the authenticated user. It is empty for an anonymous caller.
 	Principal string
+	// Login holds the credentials that Principal came from, so that a change to the accounts can
+	// verify them again. It is nil for in-process callers, proxied requests and produce fast paths.
+	Login *Credentials
 	// Conn is the client's connection, or nil.
 	Conn Conn
 	// Via is the broker that proxied the request, or nil if the client contacted this broker.

@@ -32,6 +32,7 @@ type Credentials struct {
 // SCRAMProof shows that a client knows a password, without revealing it (RFC 5802).
 type SCRAMProof struct {
 	Hash    crypto.Hash // SHA256 or SHA512
+	Salt    []byte      // of the challenge
 	Message []byte      // the exchange, which must include a fresh nonce from this broker
 	Proof   []byte
 }
@@ -147,6 +148,10 @@ type SecurityAdmin interface {
 	ListQuotas(ctx context.Context, c Caller) ([]Quota, error)
 	// PutQuota replaces a principal's quota. A quota without limits removes it.
 	PutQuota(ctx context.Context, c Caller, q Quota) error
+
+	// ApproveAccounts ends the review that follows a loss of account changes, during which only the
+	// superuser is served. It does nothing at other times.
+	ApproveAccounts(ctx context.Context, c Caller) error
 }
 
 // Throttled is the error for an exceeded quota or login limit. It matches topology.ErrBusy.

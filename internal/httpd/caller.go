@@ -26,7 +26,8 @@ func Revoked(ctx context.Context) error {
 // CallerOf returns the origin of r.
 func CallerOf(r *http.Request) core.Caller {
 	ctx := r.Context()
-	c := core.Caller{Principal: core.CallerFrom(ctx).Principal, Draining: Draining(ctx)}
+	admitted := core.CallerFrom(ctx)
+	c := core.Caller{Principal: admitted.Principal, Login: admitted.Login, Draining: Draining(ctx)}
 	c.Via, _ = ctx.Value(peerKey{}).(*topology.Ordinal)
 	if conn := ConnOf(ctx); conn != nil {
 		c.Conn = conn

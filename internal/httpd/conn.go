@@ -40,6 +40,9 @@ func (c *Conn) Certificate() *x509.Certificate {
 	return certs.ClientCertificate(c.nc)
 }
 
+// Encrypted reports whether the client uses TLS. c may be nil.
+func (c *Conn) Encrypted() bool { return c != nil && certs.Encrypted(c.nc) }
+
 // PlainTCP reports whether the connection is a socket without a TLS layer. c may be nil.
 func (c *Conn) PlainTCP() bool {
 	if c == nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/oidc"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -15,7 +16,10 @@ func (n *node) makeAccounts() (err error) {
 		Enabled: s.Enabled(), Optional: s.Mode == conf.AuthOptional,
 		AdminPasswordFile: s.AdminPasswordFile, MaxStaleness: s.MaxStaleness,
 		Self: n.members.Self(), Log: consumedLogs{ledLogs{n.store, n}}, Appender: n.coalescer,
-		Cluster: cluster{n}, FeatureLevel: n.featureLevel, Logger: n.component("auth"),
+		Cluster: cluster{n}, FeatureLevel: n.featureLevel, Logger: n.component("auth"), Registerer: n.registry,
+		Authorize: func(c core.Caller) error {
+			return n.guard.Authorizer.Authorize(c, core.OpAlter, core.ResourceCluster, "")
+		},
 	}
 	switch {
 	case cfg.Optional:

@@ -59,6 +59,7 @@ var routeSamples = map[string]struct {
 	"DELETE /v1/tokens/{id}":            {status: 404},
 	"POST /v1/acls":                     {body: spareACL, status: 204},
 	"POST /v1/acls/remove":              {body: spareACL, status: 204},
+	"POST /v1/accounts/approve":         {status: 204},
 	"PUT /v1/quotas":                    {body: `{"principal":"Cert:spare"}`, status: 204},
 }
 

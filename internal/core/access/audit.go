@@ -58,16 +58,20 @@ func (a *auditLog) denied(c core.Caller, op core.Operation, resource core.Resour
 	withSubject(a.warn(limit), c, name).Str("operation", string(op)).Str("resource", string(resource)).Msg("access denied")
 }
 
-// changed records a permitted change. It omits the text of err, which may quote a secret.
-func (a *auditLog) changed(c core.Caller, action, name string, detail any, err error) {
-	outcome := "failed"
+// outcomeOf omits the text of err, which may quote a secret.
+func outcomeOf(err error) string {
 	switch {
 	case err == nil:
-		outcome = "ok"
+		return "ok"
 	case errors.Is(err, topology.ErrOutcomeUnknown), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		outcome = "unknown"
+		return "unknown"
 	}
-	e := withSubject(a.log.Info(), c, name).Str("action", action).Str("outcome", outcome)
+	return "failed"
+}
+
+// changed records a permitted change.
+func (a *auditLog) changed(c core.Caller, action, name string, detail any, err error) {
+	e := withSubject(a.log.Info(), c, name).Str("action", action).Str("outcome", outcomeOf(err))
 	if detail != nil && !errors.Is(err, topology.ErrInvalid) {
 		e.Interface("detail", detail)
 	}
@@ -77,13 +81,27 @@ func (a *auditLog) changed(c core.Caller, action, name string, detail any, err e
 // LoginFailed audits rejected credentials. It omits the user name, where clients often put a token
 // or password by mistake.
 func (g *Guard) LoginFailed(cr core.Credentials) {
+	withLogin(g.audit.warn(&g.audit.logins), &cr).Msg("login failed")
+}
+
+// SignedIn audits a sign-in to the console. c.Login must be set.
+func (g *Guard) SignedIn(c core.Caller) {
+	withLogin(withSubject(g.audit.log.Info(), c, ""), c.Login).Msg("signed in")
+}
+
+// SignedOut audits a sign-out, with the result of revoking the session. c.Login must be set.
+func (g *Guard) SignedOut(c core.Caller, err error) {
+	withLogin(withSubject(g.audit.log.Info(), c, ""), c.Login).Str("outcome", outcomeOf(err)).Msg("signed out")
+}
+
+func withLogin(e *zerolog.Event, cr *core.Credentials) *zerolog.Event {
 	method := "password"
 	if cr.Token != "" {
 		method = "token"
 	} else if cr.User == "" && cr.Certificate != nil {
 		method = "certificate"
 	}
-	g.audit.warn(&g.audit.logins).Str("method", method).Str("remote", cr.RemoteAddr).Msg("login failed")
+	return e.Str("method", method).Str("remote", cr.RemoteAddr)
 }
 
 func withSubject(e *zerolog.Event, c core.Caller, name string) *zerolog.Event {

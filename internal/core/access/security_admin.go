@@ -105,3 +105,12 @@ func (w securityAdmin) PutQuota(ctx context.Context, c core.Caller, q core.Quota
 	w.g.audit.changed(c, "put-quota", q.Principal, q, err)
 	return err
 }
+
+func (w securityAdmin) ApproveAccounts(ctx context.Context, c core.Caller) error {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return err
+	}
+	err := w.next.ApproveAccounts(ctx, c)
+	w.g.audit.changed(c, "approve-accounts", "", nil, err)
+	return err
+}

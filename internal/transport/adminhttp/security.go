@@ -26,6 +26,7 @@ func (a *API) registerSecurity(r *httpd.Router) {
 	r.HandleFunc("POST /v1/acls/remove", handle(a.removeACLs))
 	r.HandleFunc("GET /v1/quotas", handle(a.listQuotas))
 	r.HandleFunc("PUT /v1/quotas", handle(a.putQuota))
+	r.HandleFunc("POST /v1/accounts/approve", handle(a.approveAccounts))
 }
 
 func whoami(w http.ResponseWriter, r *http.Request) error {
@@ -130,4 +131,8 @@ func (a *API) putQuota(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return noContent(w, a.Security.PutQuota(r.Context(), httpd.CallerOf(r), q))
+}
+
+func (a *API) approveAccounts(w http.ResponseWriter, r *http.Request) error {
+	return noContent(w, a.Security.ApproveAccounts(r.Context(), httpd.CallerOf(r)))
 }

@@ -22,7 +22,8 @@ const (
 
 // Sessions exchanges a verified password for a token that every broker accepts.
 type Sessions interface {
-	OpenSession(ctx context.Context, user string) (secret string, _ error)
+	// OpenSession fails if the password in c.Login has changed since it was verified.
+	OpenSession(ctx context.Context, c core.Caller) (secret string, _ error)
 	// CloseSession revokes a token from OpenSession, and ignores any other.
 	CloseSession(ctx context.Context, secret string) error
 }
@@ -47,6 +48,7 @@ func admit(r *request, cr core.Credentials) error {
 	cr.RemoteAddr = r.in.RemoteAddr
 	caller, err := r.Guard.Admit(r.ctx, r.Caller, cr, guard.Authenticated, "")
 	if err == nil {
+		caller.Login = &cr
 		r.Caller, r.ctx = caller, core.WithCaller(r.ctx, caller)
 	}
 	return err
@@ -63,13 +65,20 @@ func sessionOf(r *request) string {
 func setSession(r *request, secret string) {
 	c := &http.Cookie{
 		Name: sessionCookie, Value: secret, Path: "/ui", HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		// The origin has the browser's scheme even if a load balancer terminates TLS.
-		Secure: strings.HasPrefix(r.in.Header.Get("Origin"), "https://"),
+		Secure: usesTLS(r.in),
 	}
 	if secret == "" {
 		c.MaxAge = -1
 	}
 	http.SetCookie(r.w, c)
+}
+
+// usesTLS reports whether the browser uses HTTPS, possibly to a proxy that terminates it.
+func usesTLS(r *http.Request) bool {
+	if origin := r.Header.Get("Origin"); strings.HasPrefix(origin, "http") {
+		return strings.HasPrefix(origin, "https://")
+	}
+	return httpd.ConnOf(r.Context()).Encrypted() || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https")
 }
 
 func showSignIn(*request) (any, error) { return struct{}{}, nil }
@@ -87,11 +96,12 @@ func signIn(r *request) (string, error) {
 	}
 	secret, err := cr.Token, admit(r, cr)
 	if err == nil && secret == "" {
-		secret, err = r.Sessions.OpenSession(r.ctx, cr.User)
+		secret, err = r.Sessions.OpenSession(r.ctx, r.Caller)
 	}
 	if err != nil {
 		return "", err
 	}
+	r.Guard.Authorizer.SignedIn(r.Caller)
 	setSession(r, secret)
 	return localURL(r.Get("next")), nil
 }
@@ -107,7 +117,13 @@ func localURL(next string) string {
 
 func signOut(r *request) (string, error) {
 	setSession(r, "")
-	if err := r.Sessions.CloseSession(r.ctx, sessionOf(r)); err != nil {
+	cr := core.Credentials{Token: sessionOf(r), RemoteAddr: r.in.RemoteAddr}
+	principal, _ := r.Guard.Authenticator.Authenticate(r.ctx, cr) // only for the audit log
+	err := r.Sessions.CloseSession(r.ctx, cr.Token)
+	if principal != "" {
+		r.Guard.Authorizer.SignedOut(core.Caller{Principal: principal, Login: &cr}, err)
+	}
+	if err != nil {
 		return "", fmt.Errorf("signed out of this browser, but cannot revoke the session: %w", err)
 	}
 	return signInPath, nil

@@ -18,11 +18,13 @@ import (
 // recheckInterval is how often open requests and binary connections are admitted again.
 const recheckInterval = time.Second
 
-// Authorizer checks permissions and the connection quota, and audits failed logins.
+// Authorizer checks permissions and the connection quota, and audits logins.
 type Authorizer interface {
 	core.Authorizer
 	AdmitConn(c core.Caller) error
 	LoginFailed(cr core.Credentials)
+	SignedIn(c core.Caller)
+	SignedOut(c core.Caller, err error)
 }
 
 // Guard admits clients. All fields are required. Transports have a nil *Guard if authentication is

@@ -34,6 +34,7 @@ func (g *Guard) Protect(route string, next http.Handler) http.Handler {
 			deny(w, r, err)
 			return
 		}
+		caller.Login = &cr
 		ctx, revoke := context.WithCancelCause(core.WithCaller(r.Context(), caller))
 		defer revoke(nil)
 		defer g.Watch(ctx, caller, cr, p, name, revoke)()

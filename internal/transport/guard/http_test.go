@@ -32,6 +32,9 @@ func (e expiring) Authenticate(context.Context, core.Credentials) (string, error
 func (expiring) AdmitConn(core.Caller) error  { return nil }
 func (expiring) LoginFailed(core.Credentials) {}
 
+func (expiring) SignedIn(core.Caller)         {}
+func (expiring) SignedOut(core.Caller, error) {}
+
 func (e expiring) serve(route string, header http.Header, h http.HandlerFunc) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader("{}"))
 	r.Header = header

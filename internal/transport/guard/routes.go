@@ -117,6 +117,8 @@ var Routes = map[string]Permission{
 	"GET /v1/quotas":          cluster(core.OpAlter),
 	"PUT /v1/quotas":          cluster(core.OpAlter),
 
+	"POST /v1/accounts/approve": cluster(core.OpAlter),
+
 	// Profiles reveal the command line and slow the broker down.
 	"GET /debug/pprof":           cluster(core.OpAlter),
 	"GET /debug/pprof/{profile}": cluster(core.OpAlter),

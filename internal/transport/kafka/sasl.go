@@ -52,6 +52,7 @@ func (s *session) admit(ctx context.Context, cr core.Credentials) error {
 	if err != nil {
 		return err
 	}
+	caller.Login = &cr
 	s.caller, l.done, l.mechanism, l.bare = caller, true, nil, false
 	l.timer.Stop()
 	caller.Conn.OnClose(l.guard.Watch(ctx, caller, cr, guard.Authenticated, "", l.disconnect))
@@ -104,10 +105,15 @@ func (a saslAPI) authenticate(ctx context.Context, c *call, req *kmsg.SASLAuthen
 		return resp
 	}
 	c.login.disconnect(err)
-	if !errors.Is(err, topology.ErrUnauthenticated) {
-		return nil // clients give up after any SASL error, but retry after a disconnect
+	switch {
+	case errors.Is(err, topology.ErrUnauthenticated):
+		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
+	case errors.Is(err, topology.ErrBusy): // not an authentication error, which clients treat as fatal
+		resp.ErrorCode = kerr.ThrottlingQuotaExceeded.Code
+	default:
+		return nil // clients retry after a disconnect
 	}
-	resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, new(err.Error())
+	resp.ErrorMessage = new(err.Error())
 	return resp
 }
 

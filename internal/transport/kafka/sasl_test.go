@@ -101,3 +101,21 @@ func TestPasswordChangeClosesTheConnection(t *testing.T) {
 	}
 	c.wantClosed()
 }
+
+func TestThrottledLoginGetsARetriableError(t *testing.T) {
+	t.Parallel()
+	b := startWithAuth(t)
+	if err := b.Core.SecurityAdmin.PutQuota(t.Context(), superuser, core.Quota{Principal: "app", Connections: 1}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []int16{0, kerr.ThrottlingQuotaExceeded.Code} {
+		c := dialRaw(t, b)
+		c.send(encodeRequest(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, 1))
+		c.receive()
+		c.send(encodeRequest(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00app\x00" + testPassword)}, 2))
+		var resp kmsg.SASLAuthenticateResponse
+		if err := resp.ReadFrom(c.receive()[4:]); err != nil || resp.ErrorCode != want {
+			t.Errorf("got %+v, %v; want code %d", resp, err, want)
+		}
+	}
+}

@@ -69,6 +69,6 @@ func (e *scramExchange) final(token string) (string, *core.Credentials, error) {
 	}
 	signature := hmac.New(e.hash.New, e.key.ServerKey)
 	signature.Write(signed)
-	cr := &core.Credentials{User: e.user, SCRAM: &core.SCRAMProof{Hash: e.hash, Message: signed, Proof: proof}}
+	cr := &core.Credentials{User: e.user, SCRAM: &core.SCRAMProof{Hash: e.hash, Salt: e.key.Salt, Message: signed, Proof: proof}}
 	return "v=" + base64.StdEncoding.EncodeToString(signature.Sum(nil)), cr, nil
 }
