@@ -1541,6 +1541,25 @@ paths:
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
 
+  /v1/accounts/approve:
+    post:
+      operationId: approveAccounts
+      tags: [security]
+      summary: Serve all principals again after reviewing the accounts.
+      description: >-
+        If the latest changes to users, tokens, ACLs and quotas may be lost, brokers serve only `admin`
+        until this request. At other times it does nothing.
+      responses:
+        "204": { description: The accounts are approved. }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
   /v1/acls/remove:
     post:
       operationId: removeACLs
