@@ -159,6 +159,6 @@ func fillRoute(route, topicID string) string {
 // pathAlias respells a path in every way that the router accepts.
 func pathAlias(path string) string {
 	return "/" + strings.NewReplacer(
-		"/app/messages", "/%61pp/records", "/app", "/%61pp", "/records", "/messages", "/v1/", "/v1s/", "/kafka", "/kafkas",
+		"/approve", "/approve", "/app/messages", "/%61pp/records", "/app", "/%61pp", "/records", "/messages", "/v1/", "/v1s/", "/kafka", "/kafkas",
 	).Replace(path) + "/"
 }
