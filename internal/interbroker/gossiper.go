@@ -38,6 +38,9 @@ type Gossiper interface {
 
 	// IsHostUp reports whether a peer is up. It is true for this broker.
 	IsHostUp(ordinal topology.Ordinal) bool
+	// IsHostStopped reports whether a peer appears not to be running, as opposed to unreachable: the
+	// last dial was refused, or its name does not exist. A firewall can cause the same result.
+	IsHostStopped(ordinal topology.Ordinal) bool
 	// Peer returns a peer's last hello and whether the peer is up.
 	Peer(ordinal topology.Ordinal) (info topology.BrokerInfo, up bool)
 	// ReadBrokerIsUp asks a peer whether another broker is up.

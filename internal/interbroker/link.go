@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
@@ -36,6 +37,7 @@ type link struct {
 
 	ping    chan struct{} // signals that a ping is due
 	calls   atomic.Int32  // requests in flight
+	stopped atomic.Bool   // the last dial found no process
 	suspect atomic.Bool   // leadership has changed since the last ping
 
 	mu   sync.Mutex
@@ -100,7 +102,9 @@ func (l *link) run() {
 				return
 			}
 			var err error
-			if next, err = l.find(); err != nil {
+			next, err = l.find()
+			l.stopped.Store(isNotRunning(err))
+			if err != nil {
 				if asRefusal(err) == nil { // a refusal is logged already
 					l.g.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")
 				}
@@ -122,6 +126,12 @@ func (l *link) run() {
 	if next != nil {
 		next.close()
 	}
+}
+
+// isNotRunning reports whether a dial error shows that nothing listens at the address.
+func isNotRunning(err error) bool {
+	dns, ok := errors.AsType[*net.DNSError](err)
+	return ok && dns.IsNotFound || errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // unlisted takes the link off when the list of brokers does not have the peer, and nothing of it was heard for a time.

@@ -250,6 +250,12 @@ func (g *gossiper) IsHostUp(o topology.Ordinal) bool {
 	return up
 }
 
+// IsHostStopped implements Gossiper.
+func (g *gossiper) IsHostStopped(o topology.Ordinal) bool {
+	l := g.link(o)
+	return l != nil && l.stopped.Load()
+}
+
 // Peer is what is known of a peer.
 func (g *gossiper) Peer(o topology.Ordinal) (topology.BrokerInfo, bool) {
 	if o == g.me {

@@ -190,6 +190,8 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 		c.work()
 	case *Round:
 		c.round(ev)
+	case Probe:
+		c.probe(ev)
 	case Overdue:
 		c.stopDeferring(c.gens[ev.Gen])
 	case Stored:

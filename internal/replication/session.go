@@ -26,6 +26,7 @@ type follower struct {
 	answered time.Time // when the last thing was sent that it has answered (P8)
 	heard    time.Time // when that answer came
 	term     leaseTerm
+	delay    followerLag
 	behind   []*glog  // logs of which not all was sent
 	reading  *reading // chunks that are being read for it
 
@@ -145,7 +146,7 @@ func (c *Core) ask(f *follower) {
 
 // leave ends the session with a follower: nothing that is in flight counts any more, unless it is told again.
 func (c *Core) leave(f *follower) {
-	f.synced = false
+	f.synced, f.delay = false, followerLag{}
 	c.dropDeferred(f)
 	for f.flying.n > 0 {
 		if f.conn != nil {

@@ -27,6 +27,7 @@ type FollowerStatus struct {
 	Ordinal   topology.Ordinal `json:"ordinal"`
 	Connected bool             `json:"connected"`
 	InStep    bool             `json:"inStep"`   // it was sent all there is
+	KeepsUp   bool             `json:"keepsUp"`  // it had stored all records recently (P13)
 	Lag       int64            `json:"lag"`      // records that it has not confirmed
 	LagBytes  int64            `json:"lagBytes"` // of those, what is in flight
 	Heard     time.Duration    `json:"heard"`    // since it was heard; -1: never in this generation
@@ -40,14 +41,18 @@ func (r *Runner) Status() []RangeStatus {
 	defer r.mu.Unlock()
 	list := make([]RangeStatus, 0, len(r.core.order))
 	for _, g := range r.core.order {
-		list = append(list, g.status(now))
+		s := g.status(now)
+		for i, f := range g.followers {
+			s.Followers[i].KeepsUp = r.core.keepsUp(f, now)
+		}
+		list = append(list, s)
 	}
 	r.repairing.mu.Lock()
 	defer r.repairing.mu.Unlock()
 	for i := range list {
 		id := list[i].Generation.ID()
 		list[i].Whole, list[i].Missing = r.repairing.whole[id], -1
-		if n, ok := r.repairing.lacks[id]; ok {
+		if n, ok := r.repairing.lacks[id]; ok && (n > 0 || len(r.core.uncut) == 0) { // untruncated logs are not scanned
 			list[i].Missing = n
 		}
 	}

@@ -107,6 +107,7 @@ func (c *Core) tickLeader(g *gen) {
 	c.watchSpeed(g)
 	beat := false
 	for _, f := range g.followers {
+		f.trackLag(c.now)
 		switch {
 		case f.conn == nil:
 		case !f.synced:
