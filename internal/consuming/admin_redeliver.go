@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -22,9 +23,9 @@ func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.Redeliv
 	if err := topology.CheckTopicName(r.Topic, false); err != nil {
 		return err
 	}
-	t, ok := ad.cfg.Topics.Lookup(r.Topic)
-	if !ok {
-		return fmt.Errorf("redeliver: %w: %q", topology.ErrUnknownTopic, r.Topic)
+	t, err := ad.resolveTopic(ctx, r.Topic)
+	if err != nil {
+		return fmt.Errorf("redeliver: %w", err)
 	}
 	if err := checkPartitions(&t, r.Partition); err != nil {
 		return err
@@ -67,6 +68,9 @@ func (ad *Admin) handleRedeliver(ctx context.Context, _ topology.Ordinal, c rede
 }
 
 func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {
+	if err := ad.cluster.confirm(ctx, &t, r.Partition, time.Now()); err != nil {
+		return fmt.Errorf("redeliver: %w", err)
+	}
 	tp := ad.store.Topic(t)
 	if _, err := ad.store.Load(tp, r.Partition); err != nil {
 		return fmt.Errorf("redeliver: %w", err)

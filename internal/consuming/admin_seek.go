@@ -25,7 +25,7 @@ import (
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict for an unforced seek
 // with live members, and those of the Appender.
 func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	t, partitions, err := ad.checkSeek(group, &r)
+	t, partitions, err := ad.checkSeek(ctx, group, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ type seekCall struct {
 }
 
 // checkSeek validates and normalizes r, and returns the partitions that it applies to.
-func (ad *Admin) checkSeek(group string, r *topology.SeekRequest) (topology.Topic, []topology.Partition, error) {
+func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRequest) (topology.Topic, []topology.Partition, error) {
 	if err := topology.CheckName("group", group); err != nil {
 		return topology.Topic{}, nil, err
 	}
@@ -54,9 +54,9 @@ func (ad *Admin) checkSeek(group string, r *topology.SeekRequest) (topology.Topi
 	if err := normalizeSeek(r); err != nil {
 		return topology.Topic{}, nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
 	}
-	t, ok := ad.cfg.Topics.Lookup(r.Topic)
-	if !ok {
-		return t, nil, fmt.Errorf("seek: %w: %q", topology.ErrUnknownTopic, r.Topic)
+	t, err := ad.resolveTopic(ctx, r.Topic)
+	if err != nil {
+		return t, nil, fmt.Errorf("seek: %w", err)
 	}
 	if r.Partition == nil {
 		all := make([]topology.Partition, t.Partitions)
@@ -195,7 +195,7 @@ func (ad *Admin) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall
 }
 
 func (ad *Admin) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall) ([]byte, error) {
-	t, all, err := ad.checkSeek(c.Group, &c.Request)
+	t, all, err := ad.checkSeek(ctx, c.Group, &c.Request)
 	if err != nil {
 		return nil, err
 	}
@@ -214,6 +214,12 @@ func (ad *Admin) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall)
 // seekLocal is Seek on partitions that this broker leads.
 func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
 	group, partitions, r := call.Group, call.Partitions, call.Request
+	received := time.Now()
+	for _, p := range partitions {
+		if err := ad.cluster.confirm(ctx, &t, p, received); err != nil {
+			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
+		}
+	}
 	tp := ad.store.Topic(t)
 	list, err := ad.store.LoadTopic(tp)
 	if err != nil {

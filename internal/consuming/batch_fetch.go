@@ -94,7 +94,8 @@ func (f *batchFetch) resolve() []topology.LogID {
 }
 
 // refresh updates the bounds and errors of all partitions and returns those with unread records.
-func (f *batchFetch) refresh() (pending []*fetch.BatchRead) {
+func (f *batchFetch) refresh(ctx context.Context) (pending []*fetch.BatchRead) {
+	now := time.Now()
 	var live *topology.Topic
 	for i := range f.reads {
 		p, r := &f.Partitions[i], &f.reads[i]
@@ -111,7 +112,7 @@ func (f *batchFetch) refresh() (pending []*fetch.BatchRead) {
 		}
 		l, err := f.inspect(r.Topic, p.PartitionRef)
 		if err == nil {
-			err = l.checkOffset(p.Offset)
+			err = f.checkOffset(ctx, &l, p.Offset, now)
 		}
 		p.LogStart, p.HighWatermark, p.Err = l.start, l.highWatermark, err
 		if err == nil && r.From < l.readable {
@@ -124,7 +125,7 @@ func (f *batchFetch) refresh() (pending []*fetch.BatchRead) {
 
 // read makes one pass over the partitions.
 func (f *batchFetch) read(ctx context.Context) (*fetch.Batches, error) {
-	batches, err := f.reader.ReadBatches(ctx, f.refresh(), f.MaxBytes, f.Zstd)
+	batches, err := f.reader.ReadBatches(ctx, f.refresh(ctx), f.MaxBytes, f.Zstd)
 	if err != nil {
 		return nil, err
 	}

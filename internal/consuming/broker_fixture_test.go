@@ -57,7 +57,7 @@ func (w *testBroker) open() {
 	cfg := w.cfg
 	cfg.Registerer = prometheus.NewRegistry()
 	one := clusterOfOne{Leadership: cfg.Leadership}
-	cfg.Cluster = Cluster{Lease: one, Leaders: one, Generations: one, Peers: one, Gossiper: gossiper{one}, Forwarder: consumehttp.PeerClient{}, Remote: one, Standalone: true}
+	cfg.Cluster = Cluster{Lease: one, Quorum: one, Leaders: one, Generations: one, Peers: one, Gossiper: gossiper{one}, Forwarder: consumehttp.PeerClient{}, Remote: one, Standalone: true}
 	s, err := New(cfg)
 	if err != nil {
 		w.t.Fatal(err)

@@ -72,6 +72,20 @@ func (cv *clusterView) holdsLease(t *topology.Topic, p topology.Partition) bool 
 	return err == nil
 }
 
+// confirm returns nil if this broker leads p and knows of every write that was acknowledged before
+// since. It must precede any report that an offset does not exist yet (P12).
+func (cv *clusterView) confirm(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) error {
+	return cv.cfg.Cluster.Quorum.Confirm(ctx, t.PartitionToken(p), since)
+}
+
+// logStart returns a start of p that reflects every acknowledged deletion of records (P12).
+func (cv *clusterView) logStart(ctx context.Context, t *topology.Topic, p topology.Partition) (start topology.Offset, err error) {
+	if !cv.holdsLease(t, p) {
+		start, err = cv.cfg.Cluster.Quorum.LogStart(ctx, t.Log(p), t.PartitionToken(p))
+	}
+	return max(start, cv.cfg.Logs.Info(t.Log(p)).Start), err
+}
+
 // isUp reports whether o is this broker or a live peer.
 func (cv *clusterView) isUp(o topology.Ordinal) bool {
 	return o == cv.cfg.Cluster.Self || slices.Contains(cv.cfg.Cluster.Peers.Live(), o)

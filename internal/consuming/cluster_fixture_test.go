@@ -53,9 +53,11 @@ type clusterBroker struct {
 	self topology.Ordinal
 
 	// under testCluster.mu
-	unleased  bool      // it has lost its lease
-	renewedAt time.Time // until then its lease awaits renewal
-	partial   bool      // it has not all of the internal logs
+	unleased  bool            // it has lost its lease
+	deposed   bool            // it has a successor, although its lease may be valid
+	peerStart topology.Offset // of every log on the other replicas
+	renewedAt time.Time       // until then its lease awaits renewal
+	partial   bool            // it has not all of the internal logs
 	missing   map[topology.LogID]data.OffsetRange
 	ends      map[topology.LogID]topology.Offset  // where its store has a log end that is longer
 	broken    map[topology.LogID]data.OffsetRange // what its disk has damaged
@@ -99,7 +101,7 @@ func newTestCluster(t testing.TB, change ...func(*Config)) *testCluster {
 		m := &clusterBroker{r: r, self: topology.Ordinal(i), missing: map[topology.LogID]data.OffsetRange{}, broken: map[topology.LogID]data.OffsetRange{}}
 		m.testBroker = &testBroker{t: t, topics: r.topics, logs: r.logs, kv: newFakeKV()}
 		m.cfg = Config{RetryTimeout: 300 * time.Millisecond, AckGrace: time.Millisecond, Topics: knownTopics{r.topics, m}, Logs: m, Appender: m, KV: m.kv, Leadership: m, Cluster: Cluster{
-			Self: m.self, Lease: m, Leaders: m, Generations: m, Peers: m, Gossiper: gossiper{m}, Forwarder: consumehttp.PeerClient{Transport: m}, Remote: m,
+			Self: m.self, Lease: m, Quorum: m, Leaders: m, Generations: m, Peers: m, Gossiper: gossiper{m}, Forwarder: consumehttp.PeerClient{Transport: m}, Remote: m,
 		}}
 		for _, fn := range change {
 			fn(&m.cfg)
@@ -195,6 +197,24 @@ func (m *clusterBroker) Serve(start token.Token) (topology.Version, error) {
 		return 0, topology.ErrUnavailable
 	}
 	return v, err
+}
+
+func (m *clusterBroker) Confirm(_ context.Context, start token.Token, _ time.Time) error {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	if _, err := m.leadLocked(start); err != nil || m.deposed {
+		return topology.ErrUnavailable
+	}
+	return nil
+}
+
+func (m *clusterBroker) LogStart(context.Context, topology.LogID, token.Token) (topology.Offset, error) {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	if m.r.down[m.self] {
+		return 0, topology.ErrUnavailable
+	}
+	return m.peerStart, nil
 }
 
 func (m *clusterBroker) Leader(start token.Token) (topology.Ordinal, error) {

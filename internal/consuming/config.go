@@ -62,7 +62,7 @@ func (c *Config) applyDefaults() error {
 	if c.Topics == nil || c.Logs == nil || c.Appender == nil || c.KV == nil || c.Leadership == nil {
 		return fmt.Errorf("consuming: Topics, Logs, Appender, KV and Leadership are required")
 	}
-	if cl := c.Cluster; cl.Lease == nil || cl.Leaders == nil || cl.Generations == nil || cl.Peers == nil || cl.Forwarder == nil || cl.Remote == nil || cl.Gossiper == nil {
+	if cl := c.Cluster; cl.Lease == nil || cl.Quorum == nil || cl.Leaders == nil || cl.Generations == nil || cl.Peers == nil || cl.Forwarder == nil || cl.Remote == nil || cl.Gossiper == nil {
 		return fmt.Errorf("consuming: all fields of Cluster are required")
 	}
 	setDefault(&c.IdleTimeout, 2*time.Minute)
@@ -127,6 +127,16 @@ type Lease interface {
 	Serve(start token.Token) (topology.Version, error)
 }
 
+// Quorum consults the replicas of the range that contains start (P12). All errors match
+// topology.ErrUnavailable.
+type Quorum interface {
+	// Confirm returns nil if this broker leads the range and knows of every write that was
+	// acknowledged before since. A lease alone does not prove that.
+	Confirm(ctx context.Context, start token.Token, since time.Time) error
+	// LogStart returns the highest start of log on enough peers to form a majority with this broker.
+	LogStart(ctx context.Context, log topology.LogID, start token.Token) (topology.Offset, error)
+}
+
 // Leaders locates the range that contains start. Leader returns topology.ErrUnavailable while the
 // range has no leader.
 type Leaders interface {
@@ -152,6 +162,7 @@ type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]
 type Cluster struct {
 	Self        topology.Ordinal
 	Lease       Lease
+	Quorum      Quorum
 	Leaders     Leaders
 	Generations offsets.Generations
 	Peers       Peers

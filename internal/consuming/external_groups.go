@@ -11,7 +11,7 @@ import (
 
 // PlanSeek is a dry run of Seek for a group with the given committed offsets.
 func (ad *Admin) PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error) {
-	t, partitions, err := ad.checkSeek(group, &r)
+	t, partitions, err := ad.checkSeek(ctx, group, &r)
 	if err != nil {
 		return nil, err
 	}

@@ -410,6 +410,17 @@ type clusterOfOne struct {
 
 func (c clusterOfOne) Serve(start token.Token) (topology.Version, error) { return c.Lead(start) }
 
+func (c clusterOfOne) Confirm(_ context.Context, start token.Token, _ time.Time) error {
+	if _, err := c.Lead(start); err != nil {
+		return topology.ErrUnavailable
+	}
+	return nil
+}
+
+func (clusterOfOne) LogStart(context.Context, topology.LogID, token.Token) (topology.Offset, error) {
+	return 0, nil
+}
+
 func (clusterOfOne) Leader(token.Token) (topology.Ordinal, error) { return 0, nil }
 
 func (clusterOfOne) Replicas() []topology.Ordinal { return []topology.Ordinal{0} }

@@ -20,14 +20,19 @@ type Fetcher struct {
 
 // FindTopic implements core.Fetcher.
 func (fe *Fetcher) FindTopic(ctx context.Context, _ core.Caller, topic string) (topology.Topic, error) {
+	return fe.resolveTopic(ctx, topic)
+}
+
+// resolveTopic asks the leader of the name before it reports that a topic does not exist (T2).
+func (e *env) resolveTopic(ctx context.Context, topic string) (topology.Topic, error) {
 	if err := topology.CheckTopicName(topic, true); err != nil {
 		return topology.Topic{}, err
 	}
-	t, ok := fe.cfg.Topics.Lookup(topic)
+	t, ok := e.cfg.Topics.Lookup(topic)
 	if !ok && topic == topology.TopicsTopic.Name {
 		t, ok = topology.TopicsTopic, true
 	}
-	if finder, is := fe.cfg.Topics.(TopicFinder); !ok && is {
+	if finder, is := e.cfg.Topics.(TopicFinder); !ok && is {
 		return finder.Find(ctx, topic)
 	} else if !ok {
 		return topology.Topic{}, fmt.Errorf("%w: %q", topology.ErrUnknownTopic, topic)
@@ -35,9 +40,10 @@ func (fe *Fetcher) FindTopic(ctx context.Context, _ core.Caller, topic string) (
 	return t, nil
 }
 
-// Fetch implements core.Fetcher. It needs no lease, because committed records never change (P8).
+// Fetch implements core.Fetcher.
 func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest, respond core.Responder[core.FetchResult]) error {
 	ctx = core.WithCaller(ctx, c)
+	received := time.Now()
 	q.Clamp(fe.cfg.limits())
 	t, p := q.Topic, q.Partition
 	if err := checkPartitions(&t, p); err != nil {
@@ -47,12 +53,7 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 		return err
 	}
 	log := t.Log(p)
-	from, err := fe.reader.Resolve(ctx, log, &q.Start)
-	var out *topology.OutOfRange
-	if errors.As(err, &out) && q.Start.Offset > out.End && !fe.cluster.leads(t, p) {
-		// Only the leader can confirm that the offset is past the end.
-		err = fmt.Errorf("%w: the leader is unreachable and this broker has no records from offset %d", topology.ErrUnavailable, out.End)
-	}
+	from, err := fe.resolve(ctx, &t, p, &q.Start, received)
 	if err != nil {
 		return fmt.Errorf("read %s/%d: %w", t.Name, p, err)
 	}
@@ -81,14 +82,37 @@ func (fe *Fetcher) ListOffsets(ctx context.Context, c core.Caller, t topology.To
 		return nil, err
 	}
 	ctx = core.WithCaller(ctx, c)
+	received := time.Now()
 	for _, p := range partitions {
-		at, err := fe.reader.Resolve(ctx, t.Log(p), &start)
+		at, err := fe.resolve(ctx, &t, p, &start, received)
 		if err != nil {
 			return nil, fmt.Errorf("partition %d: %w", p, err)
 		}
 		list = append(list, core.PartitionPosition{Partition: p, Next: at})
 	}
 	return list, nil
+}
+
+// resolve returns the offset at which a read begins. Committed records never change, so any replica
+// may serve them, but only a quorum knows where the log starts and ends (P12).
+func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Partition, q *core.Start, received time.Time) (topology.Offset, error) {
+	log := t.Log(p)
+	start, err := fe.cluster.logStart(ctx, t, p)
+	if err != nil {
+		return 0, err
+	}
+	end := fe.cfg.Logs.Info(log).HighWatermark
+	if q.Kind == core.FromOffset && q.Offset < start {
+		return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: start, End: max(start, end)})
+	}
+	needsEnd := q.Kind == core.FromEnd || q.Kind == core.FromTime || q.Kind == core.FromOffset && q.Offset > end
+	if needsEnd || start > end || end == 0 && !fe.cfg.Cluster.Leaders.Copies(t.PartitionToken(p)) {
+		if err := fe.cluster.confirm(ctx, t, p, received); err != nil {
+			return 0, fmt.Errorf("the end of the log is unknown: %w", err)
+		}
+	}
+	from, err := fe.reader.Resolve(ctx, log, q)
+	return max(from, start), err
 }
 
 // MemoryContended implements core.Fetcher.
@@ -100,7 +124,7 @@ func (fe *Fetcher) queuedForMemory() int64 {
 }
 
 // fetchFromLeader proxies a read to the leader if this broker is not a replica or may be behind, and
-// reports whether it did. Without a live leader, this broker serves what it has.
+// reports whether it did. Without a live leader, the read is left to this broker.
 func (fe *Fetcher) fetchFromLeader(ctx context.Context, q core.FetchRequest, respond core.Responder[core.FetchResult]) (sent bool, _ error) {
 	c, t, p := fe.cfg.Cluster, &q.Topic, q.Partition
 	if fromPeer(ctx) {
@@ -120,7 +144,7 @@ func (fe *Fetcher) fetchFromLeader(ctx context.Context, q core.FetchRequest, res
 		res, err = c.Forwarder.Fetch(ctx, leader, q, reserve)
 		return res.Len(), err
 	})
-	if errors.Is(err, topology.ErrUnavailable) && replica && info.End > 0 && q.Start.Kind != core.FromOffset {
+	if errors.Is(err, topology.ErrUnavailable) && replica && info.End > 0 && q.Start.Kind == core.FromStart {
 		return false, nil
 	}
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
@@ -44,7 +45,14 @@ type ledLog struct {
 	readable             topology.Offset // below highWatermark while the local write lags the quorum
 }
 
-func (l *ledLog) checkOffset(at topology.Offset) error {
+// checkOffset returns *topology.OutOfRange for an offset that is certainly outside l, which was
+// inspected after since.
+func (ll *LeaderLogs) checkOffset(ctx context.Context, l *ledLog, at topology.Offset, since time.Time) error {
+	if at > l.highWatermark {
+		if err := ll.cluster.confirm(ctx, l.topic, l.id.Partition, since); err != nil {
+			return err
+		}
+	}
 	if at < l.start || at > l.highWatermark {
 		return &topology.OutOfRange{Start: l.start, End: l.highWatermark}
 	}
@@ -100,7 +108,11 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, _ core.Caller, p core.Part
 	if p.Topic == topology.GroupsTopic.Name {
 		t = &topology.GroupsTopic
 	}
+	since := cmp.Or(p.Received, time.Now())
 	l, err := ll.inspect(t, p)
+	if err == nil && timestamp != core.TimeEarliest { // every other result depends on the end
+		err = ll.cluster.confirm(ctx, t, p.Partition, since)
+	}
 	switch {
 	case err != nil:
 		return core.NoOffset, err
@@ -158,6 +170,7 @@ func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.P
 	if p.Topic == topology.GroupsTopic.Name {
 		return -1, errGroupsTopic
 	}
+	received := time.Now()
 	l, err := ll.inspect(ll.findTopic(p.Topic), p)
 	if err != nil {
 		return -1, err
@@ -170,7 +183,7 @@ func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.P
 	} else if before >= 0 {
 		before = max(before, l.start) // still replicated: retention moves the start on the leader first
 	}
-	if err = l.checkOffset(before); err == nil && before > 0 {
+	if err = ll.checkOffset(ctx, &l, before, received); err == nil && before > 0 {
 		err = ll.starts.AdvanceStart(ctx, l.topic, p.Partition, before)
 	}
 	if err != nil {

@@ -265,8 +265,11 @@ func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.
 		}
 		open = append(open, p)
 	}
-	for until := s.cfg.Now().Add(streamOpenTimeout); len(open) > 0; {
+	for until := s.cfg.Now().Add(streamOpenTimeout); ; {
 		found, err := s.resolveOffsets(ctx, t, open, &q.Start)
+		if err == nil {
+			err = s.checkResumed(ctx, t, places)
+		}
 		if err == nil {
 			places = append(places, found...)
 			break
@@ -277,6 +280,24 @@ func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.
 	}
 	slices.SortFunc(places, func(a, b core.PartitionPosition) int { return int(a.Partition) - int(b.Partition) })
 	return places, nil
+}
+
+// checkResumed fails while this broker would deliver records that were deleted without its knowledge.
+func (s *Streamer) checkResumed(ctx context.Context, t *topology.Topic, places []core.PartitionPosition) error {
+	for _, p := range places {
+		log := t.Log(p.Partition)
+		if p.Next >= s.cfg.Logs.Info(log).HighWatermark {
+			continue
+		}
+		start, err := s.cluster.logStart(ctx, t, p.Partition)
+		if err != nil {
+			return err
+		}
+		if start > max(p.Next, s.cfg.Logs.Info(log).Start) {
+			return fmt.Errorf("%w: this broker has not applied the start of partition %d yet", topology.ErrUnavailable, p.Partition)
+		}
+	}
+	return nil
 }
 
 // resolveOffsets resolves from at the source broker of each partition.
@@ -356,10 +377,11 @@ func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.Events
 // response is nil if there are none; otherwise the caller must release it, even after an error.
 func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Encoding, places []core.PartitionPosition, maxBytes, turn int) (b *fetch.Response, err error) {
 	var ready []core.PartitionPosition
+	now := time.Now()
 	for i := range places {
 		p := places[(i+turn)%len(places)]
 		info := s.cfg.Logs.Info(t.Log(p.Partition))
-		if p.Next < info.HighWatermark || p.Next > info.End && s.cluster.leads(*t, p.Partition) && s.cluster.holdsLease(t, p.Partition) {
+		if p.Next < info.HighWatermark || p.Next > info.End && s.cluster.holdsLease(t, p.Partition) && s.cluster.confirm(ctx, t, p.Partition, now) == nil {
 			ready = append(ready, p)
 		}
 	}

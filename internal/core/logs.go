@@ -35,6 +35,9 @@ type PartitionRef struct {
 	Partition topology.Partition
 	// LeaderEpoch is the generation version that the client expects, or NoEpoch to accept any.
 	LeaderEpoch int32
+	// Received is when the request arrived, or zero for now. FindOffset reflects all writes that were
+	// acknowledged before it, so the partitions of a request can share one round trip to a quorum.
+	Received time.Time
 }
 
 // NoEpoch is an unknown leader epoch.

@@ -1,6 +1,9 @@
 package node
 
 import (
+	"context"
+	"time"
+
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -10,12 +13,12 @@ import (
 func (n *node) makeConsumers() (err error) {
 	c := cluster{n}
 	view := consuming.Cluster{
-		Self: n.members.Self(), Lease: c, Leaders: c, Generations: c, Peers: c, Remote: c,
+		Self: n.members.Self(), Lease: c, Quorum: c, Leaders: c, Generations: c, Peers: c, Remote: c,
 		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c},
 	}
 	var logs consuming.Logs = consumedLogs{ledLogs{n.store, n}}
 	if n.isSingleNode() {
-		view.Standalone, view.Lease, view.Generations, logs = true, soleLeader{c}, soleLeader{c}, n.store
+		view.Standalone, view.Lease, view.Quorum, view.Generations, logs = true, soleLeader{c}, soleLeader{c}, soleLeader{c}, n.store
 	}
 	n.consumers, err = consuming.New(consuming.Config{
 		Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
@@ -45,5 +48,11 @@ func (n *node) consumerAPI() *consumehttp.API {
 type soleLeader struct{ cluster }
 
 func (l soleLeader) Serve(start token.Token) (topology.Version, error) { return l.Lead(start) }
+
+func (soleLeader) Confirm(context.Context, token.Token, time.Time) error { return nil }
+
+func (soleLeader) LogStart(context.Context, topology.LogID, token.Token) (topology.Offset, error) {
+	return 0, nil
+}
 
 func (soleLeader) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }

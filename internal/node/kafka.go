@@ -79,19 +79,33 @@ func (c kafkaCluster) Level() topology.FeatureLevel {
 	return c.n.featureLevel()
 }
 
+func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.size()) }
+
+// Brokers includes the peers that are down while this broker reaches no majority. Clients forget
+// brokers that are not listed, and could not find the rest of the cluster again.
 func (c kafkaCluster) Brokers() (brokers []kafka.Broker) {
-	self := c.n.selfInfo()
-	live := append(c.Live(), self.Ordinal)
-	slices.Sort(live)
-	for _, o := range live {
-		info := self
-		if o != self.Ordinal {
-			info, _ = c.n.gossip.Peer(o)
-		}
-		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil {
+	cutOff := c.CutOff()
+	for o := range topology.Ordinal(max(c.n.members.Cluster().Known(), int(c.n.members.Self())+1)) {
+		info, up := c.n.gossip.Peer(o)
+		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil && (up || cutOff) {
 			port, _ := strconv.ParseInt(portText, 10, 32)
 			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: host, Port: int32(port), Zone: info.Zone})
 		}
 	}
 	return brokers
+}
+
+// warnAboutKafkaAddresses logs mistakes that neither broker can detect from its own settings.
+func (n *node) warnAboutKafkaAddresses(peer topology.BrokerInfo) {
+	for i, own := range n.listeners.kafka.advertised {
+		switch {
+		case own == "":
+		case slices.Contains(peer.Kafka[:], own):
+			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
+				Msg("another broker advertises the same Kafka address; clients cannot reach both")
+		case peer.Kafka[i] == "":
+			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
+				Msg("another broker lacks this Kafka listener; clients cannot reach the partitions that it leads")
+		}
+	}
 }

@@ -64,6 +64,8 @@ type node struct {
 	tls        tlsEndpoints
 	loaded     chan struct{} // closed once the catalogue is loaded
 	rollout    *rolloutGate
+	quorum     quorumWatch
+	isr        isrCache
 	stopping   atomic.Bool // shutdown has begun, so readiness fails
 	files      files
 	rejections rejections
@@ -87,6 +89,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		registry: prometheus.NewRegistry(), started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
 	}
+	n.quorum.n = n
 	n.dynamic, _ = members.(*discovery.Members)
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.registerMemberMetrics()

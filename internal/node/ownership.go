@@ -106,7 +106,9 @@ func (n *node) watchRoutes(ctx context.Context) error {
 		}
 		if time.Since(sampled) >= watchSettled {
 			sampled = time.Now()
-			health.observe(n.replica.Status())
+			ranges := n.replica.Status()
+			health.observe(ranges)
+			n.quorum.observe(ranges)
 		}
 		if slices.ContainsFunc(last, serving.unsettled) {
 			timer.Reset(watchUnsettled)

@@ -27,6 +27,8 @@ func (n *node) makeGossip() error {
 // openGossip binds the peer ports. They bypass client authentication, so a broker that
 // authenticates clients and cannot have peers leaves them closed.
 func (n *node) openGossip() error {
+	n.gossip.HandleCall(logFirstCall, cluster{n}.handleLogFirst)
+	n.gossip.HandleCall(replicasCall, cluster{n}.handleReplicas)
 	n.gossip.RegisterHostUpDownListener(peerWatcher{n})
 	if n.cfg.Auth.Enabled() && !mayHavePeers(n.cfg) {
 		return nil
@@ -77,6 +79,7 @@ func (f forwarder) Forward(ctx context.Context, to topology.Ordinal, frame [][]b
 type peerWatcher struct{ n *node }
 
 func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
+	w.n.warnAboutKafkaAddresses(b)
 	w.n.owner.PeerSeen(b)
 	w.n.catalogue.PeerUp()
 	w.n.consumers.PeerUp()

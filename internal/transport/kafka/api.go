@@ -81,6 +81,8 @@ type session struct {
 	software, softwareVersion string
 
 	login login
+	// cutOffSince is when the connection first got Metadata from a broker without a majority, or zero.
+	cutOffSince time.Time
 }
 
 // call is one request in progress.

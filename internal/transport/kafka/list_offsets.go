@@ -15,13 +15,16 @@ const listOffsetsTimeout = 8 * time.Second
 func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, listOffsetsTimeout)
 	defer cancel()
-	deadline := time.Now().Add(leaderWait)
+	received := time.Now()
+	deadline := received.Add(leaderWait)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
+			ref := partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+			ref.Received = received
 			found, err := awaitLeader(ctx, deadline, func() (core.FoundOffset, error) {
-				return a.cfg.Core.Logs.FindOffset(ctx, c.caller, partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch), p.Timestamp)
+				return a.cfg.Core.Logs.FindOffset(ctx, c.caller, ref, p.Timestamp)
 			})
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{
 				Partition: p.Partition, ErrorCode: logErrorCode(err),

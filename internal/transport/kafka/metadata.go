@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,13 +39,23 @@ func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRe
 		c.login.disconnect(err) // the response has no error code, and an empty list would mislead
 		return nil
 	}
+	var inSync map[topology.GenerationID][]topology.Ordinal
+	if len(topics) > 0 {
+		inSync = m.cfg.Cluster.InSync()
+	}
+	brokers, cutOff := m.listBrokers(c)
+	if brokers == nil {
+		return nil
+	}
 	resp := kmsg.NewPtrMetadataResponse()
-	brokers := m.cfg.Cluster.Brokers()
 	resp.ClusterID, resp.ControllerID = new(m.clusterID()), controller(brokers)
 	live := make(map[topology.Ordinal]bool, len(brokers))
 	for _, b := range brokers {
 		live[b.Ordinal] = true
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
+	}
+	if cutOff { // the last known leaders show clients the way to the other brokers
+		live[m.cfg.Self], inSync = false, nil
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")
@@ -62,7 +73,7 @@ func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRe
 			route, _ := m.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
 			id := route.Generation.ID()
 			if _, ok := ranges[id]; !ok {
-				ranges[id] = describeRange(route.Generation, live)
+				ranges[id] = describeRange(route.Generation, live, inSync[id])
 			}
 			out.Partitions[p] = ranges[id]
 			out.Partitions[p].Partition = int32(p)
@@ -151,21 +162,47 @@ func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, 
 	}
 }
 
-// describeRange reports every live replica as in sync, since any of them can complete a quorum.
-func describeRange(g topology.Generation, live map[topology.Ordinal]bool) kmsg.MetadataResponseTopicPartition {
+// describeRange lists the replicas of g. The leader is missing from the ISR while it repairs its
+// own copy.
+func describeRange(g topology.Generation, live map[topology.Ordinal]bool, inSync []topology.Ordinal) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.MetadataResponseTopicPartition{Leader: int32(g.Leader), LeaderEpoch: int32(g.Version)}
 	if g.Version == 0 || !live[g.Leader] {
 		p.Leader, p.ErrorCode = -1, kerr.LeaderNotAvailable.Code
 	}
 	for _, r := range g.Replicas {
 		p.Replicas = append(p.Replicas, int32(r.Ordinal))
-		if live[r.Ordinal] {
-			p.ISR = append(p.ISR, int32(r.Ordinal))
-		} else {
+		if !live[r.Ordinal] {
 			p.OfflineReplicas = append(p.OfflineReplicas, int32(r.Ordinal))
+		} else if slices.Contains(inSync, r.Ordinal) {
+			p.ISR = append(p.ISR, int32(r.Ordinal))
 		}
 	}
 	return p
+}
+
+// cutOffPatience is how long a broker without a majority serves Metadata on one connection.
+const cutOffPatience = 3 * time.Second
+
+var errCutOff = errors.New("this broker cannot reach a majority of the cluster")
+
+// listBrokers returns the brokers for a response, or none if the client must ask elsewhere.
+//
+// A broker that is cut off never lists only itself, because clients would forget the others. It also
+// closes a connection that keeps asking, because clients prefer an open connection to a new one.
+func (m metadataAPI) listBrokers(c *call) (brokers []Broker, cutOff bool) {
+	brokers, cutOff = m.cfg.Cluster.Brokers(), m.cfg.Cluster.CutOff()
+	switch {
+	case !cutOff:
+		c.cutOffSince = time.Time{}
+	case len(brokers) == 1:
+		c.login.disconnect(errCutOff)
+		return nil, true
+	case c.cutOffSince.IsZero():
+		c.cutOffSince = time.Now()
+	case time.Since(c.cutOffSince) > cutOffPatience:
+		c.login.disconnect(errCutOff) // after this response
+	}
+	return brokers, cutOff
 }
 
 func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
@@ -174,7 +211,10 @@ func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.Descr
 		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, new("Skein has no controllers")
 		return resp
 	}
-	brokers := m.cfg.Cluster.Brokers()
+	brokers, _ := m.listBrokers(c)
+	if brokers == nil {
+		return nil
+	}
 	resp.ClusterID, resp.ControllerID = m.clusterID(), controller(brokers)
 	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})

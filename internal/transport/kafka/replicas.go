@@ -37,13 +37,13 @@ func (a replicasAPI) listPartitionReassignments(_ context.Context, c *call, _ *k
 // is always the first replica, which Kafka calls preferred. A request for all partitions gets the
 // list of elections that it started, which is empty.
 func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) kmsg.Response {
-	brokers := a.cfg.Cluster.Brokers()
+	brokers, cutOff := a.cfg.Cluster.Brokers(), a.cfg.Cluster.CutOff()
 	outcome := func(t *topology.Topic, p int32) error {
 		if p < 0 || int(p) >= t.Partitions {
 			return kerr.UnknownTopicOrPartition
 		}
 		route, ok := a.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
-		if !ok || !slices.ContainsFunc(brokers, func(b Broker) bool { return b.Ordinal == route.Generation.Leader }) {
+		if !ok || cutOff || !slices.ContainsFunc(brokers, func(b Broker) bool { return b.Ordinal == route.Generation.Leader }) {
 			return kerr.EligibleLeadersNotAvailable
 		}
 		return kerr.ElectionNotNeeded

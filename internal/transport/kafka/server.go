@@ -19,12 +19,17 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// Cluster tells clients where to send their requests. Its methods do not block.
+// Cluster tells clients where to send their requests. Only InSync blocks.
 type Cluster interface {
 	ID() uuid.UUID
 	Level() topology.FeatureLevel
-	// Brokers returns the live brokers with their addresses for this listener, by ordinal.
+	// Brokers returns the live brokers with their addresses for this listener, by ordinal. A broker
+	// that is cut off from the majority cannot tell which are live, and returns all that it knows.
 	Brokers() []Broker
+	CutOff() bool
+	// InSync returns the replicas that are known to have all data of a generation's range. It may
+	// wait up to a second for peers. The result is read-only.
+	InSync() map[topology.GenerationID][]topology.Ordinal
 	Route(token.Token) (topology.Route, bool)
 }
 

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func TestP13InSyncNeedsBothReports(t *testing.T) {
+	g := topology.Generation{Version: 2}
+	type ranges = [3]replication.RangeStatus
+	for name, tc := range map[string]struct {
+		harm func(*ranges)
+		want []topology.Ordinal
+	}{
+		"healthy":            {func(*ranges) {}, []topology.Ordinal{0, 1, 2}},
+		"repairing":          {func(r *ranges) { r[1].Missing = 7 }, []topology.Ordinal{0, 2}},
+		"not scanned":        {func(r *ranges) { r[1].Missing = -1 }, []topology.Ordinal{0, 2}},
+		"leader repairing":   {func(r *ranges) { r[0].Missing = 7 }, []topology.Ordinal{1, 2}},
+		"lagging":            {func(r *ranges) { r[0].Followers[1].KeepsUp = false }, []topology.Ordinal{0, 1}},
+		"earlier generation": {func(r *ranges) { r[2].Generation.Version = 1 }, []topology.Ordinal{0, 1}},
+		"other disk":         {func(r *ranges) { r[2].Role = "none" }, []topology.Ordinal{0, 1}},
+		"leader sealed":      {func(r *ranges) { r[0].Sealed = true }, nil},
+	} {
+		r := ranges{
+			{Generation: g, Role: "leader", Followers: []replication.FollowerStatus{{Ordinal: 1, KeepsUp: true}, {Ordinal: 2, KeepsUp: true}}},
+			{Generation: g, Role: "follower"}, {Generation: g, Role: "follower"},
+		}
+		tc.harm(&r)
+		reports := map[topology.Ordinal][]replicaReport{}
+		for o := range r {
+			reports[topology.Ordinal(o)] = replicaReports(r[o : o+1])
+		}
+		if got := inSyncReplicas(reports)[g.ID()]; !slices.Equal(got, tc.want) {
+			t.Errorf("%s: ISR = %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+func TestInSyncFromStatusOfOlderBrokers(t *testing.T) {
+	g := topology.Generation{Version: 2}
+	reports := map[topology.Ordinal][]replicaReport{}
+	for o, replicas := range [][]topology.ReplicaStatus{
+		{{Connected: true, InStep: true}, {Ordinal: 1, Connected: true, InStep: true, Missing: -1}, {Ordinal: 2, Connected: true, InStep: true, Missing: -1}},
+		{{Ordinal: 1, Missing: 7}},
+		{{Ordinal: 2}},
+	} {
+		status := topology.BrokerStatus{Ordinal: topology.Ordinal(o), Ranges: []topology.RangeStatus{{Generation: g, State: topology.RangeOpen, Replicas: replicas}}}
+		reports[status.Ordinal] = reportsFromStatus(&status)
+	}
+	if got := inSyncReplicas(reports)[g.ID()]; !slices.Equal(got, []topology.Ordinal{0, 2}) {
+		t.Errorf("ISR = %v, want [0 2]", got)
+	}
+}

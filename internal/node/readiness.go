@@ -1,0 +1,95 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// contactTimeouts is how long, in failure timeouts, all ranges of a broker may be without a quorum
+// before it counts as cut off. An election takes less.
+const contactTimeouts = 4
+
+var errCutOff = fmt.Errorf("%w: this broker cannot reach a quorum of any range", topology.ErrUnavailable)
+
+// quorumWatch detects that this broker is cut off. One range with a quorum is enough, so that the
+// loss of some ranges does not take the brokers of the others out of service.
+type quorumWatch struct {
+	n       *node
+	joined  atomic.Bool               // it has reached a quorum since it started
+	contact atomic.Pointer[time.Time] // when replication last worked; nil before the first sample
+}
+
+// observe records a sample of replication, which can fail while the peers are up.
+func (w *quorumWatch) observe(ranges []replication.RangeStatus) {
+	replicates, works := false, false
+	for _, r := range ranges {
+		replicates = replicates || r.Role != "none"
+		works = works || !r.Sealed && (r.Lease || r.Role == "follower" && r.Heard < w.n.cfg.FailureTimeout)
+	}
+	if !w.reachesQuorum() || works || !replicates { // returning peers get time for an election
+		w.contact.Store(new(time.Now()))
+	}
+}
+
+func (w *quorumWatch) reachesQuorum() bool {
+	reached := slices.ContainsFunc(w.n.owner.Routes(), func(r ownership.Route) bool {
+		up := 0
+		for _, replica := range r.Generation.Replicas {
+			if w.n.gossip.IsHostUp(replica.Ordinal) {
+				up++
+			}
+		}
+		return up >= topology.Majority(len(r.Generation.Replicas))
+	})
+	if reached {
+		w.joined.Store(true)
+	}
+	return reached
+}
+
+// countPeers classifies the listed brokers that are not up.
+func (w *quorumWatch) countPeers() (stopped, unreachable int) {
+	for o := range topology.Ordinal(w.n.size()) {
+		switch {
+		case w.n.gossip.IsHostUp(o):
+		case w.n.gossip.IsHostStopped(o):
+			stopped++
+		default:
+			unreachable++
+		}
+	}
+	return stopped, unreachable
+}
+
+// checkReady is the readiness check. A starting broker passes while it only waits for brokers that
+// are not running: their start may depend on its readiness, and no other broker could serve.
+func (w *quorumWatch) checkReady() error {
+	if w.n.isSingleNode() {
+		return nil
+	}
+	if !w.reachesQuorum() {
+		if stopped, unreachable := w.countPeers(); !w.joined.Load() && stopped > 0 && unreachable == 0 {
+			return nil
+		}
+		return errCutOff
+	}
+	limit := contactTimeouts*w.n.cfg.FailureTimeout + w.n.cfg.Lease
+	if at := w.contact.Load(); at != nil && time.Since(*at) > limit {
+		return fmt.Errorf("%w: none of this broker's ranges has a leader with a quorum", topology.ErrUnavailable)
+	}
+	return nil
+}
+
+// checkConnected fails if the cluster may be making progress without this broker.
+func (w *quorumWatch) checkConnected() error {
+	if _, unreachable := w.countPeers(); unreachable > 0 && !w.reachesQuorum() {
+		return errCutOff
+	}
+	return nil
+}
