@@ -1,0 +1,13 @@
+"""Runs Kafka and HTTP clients against Skein under combined random faults and checks their history.
+
+Three to five brokers and all clients run on loopback in a network namespace of their own. Each
+round overlaps two to four faults, undoes them, and waits for the cluster to recover. A seed fixes
+the settings and the sequence of faults, but not the timing.
+
+    faults    the faults and how a round combines them
+    cluster   broker processes, their disks and the links between them
+    workload  the topics, and the state that all clients share
+    writers, readers, groups, admin
+              the clients
+    history   what the clients were told, and the checks on it
+"""

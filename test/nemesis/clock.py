@@ -1,0 +1,24 @@
+"""Time since the start of the run, and waiting."""
+
+import time
+from collections.abc import Callable
+
+_START = time.monotonic()
+
+
+def now() -> float:
+    return time.monotonic() - _START
+
+
+def say(text: str) -> None:
+    """Prints with the wall-clock time, which the brokers' logs also use."""
+    print(f"{time.strftime('%T')} {now():6.1f} {text}", flush=True)
+
+
+def eventually(condition: Callable[[], object], seconds: float) -> bool:
+    deadline = now() + seconds
+    while not condition():
+        if now() > deadline:
+            return False
+        time.sleep(0.3)
+    return True

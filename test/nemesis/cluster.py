@@ -1,0 +1,179 @@
+"""Broker processes, their disks and the links between them."""
+
+import http.client
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import threading
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from .clock import say
+from .history import History
+
+HOSTS = [f"127.0.0.{i + 1}" for i in range(5)]
+HTTP_PORT, KAFKA_PORT = 9250, 9092
+DATA_PORT, PEER_PORTS = "9256", "9255, 9256"
+DISK_MIB = 400
+
+# Each broker runs under a group id of its own, by which nftables marks the connections it dials.
+FIRST_GID = 61000
+
+
+def nft(command: str) -> None:
+    subprocess.run(["nft", command], check=True)
+
+
+class Response(NamedTuple):
+    host: str
+    status: int  # 0 without a complete response
+    body: Any
+    headers: dict[str, str]
+
+
+class Cluster:
+    """Up to five brokers, each with a tmpfs for its disk."""
+
+    def __init__(
+        self, binary: str, root: Path, settings: dict[str, str], zones: bool, history: History
+    ) -> None:
+        self.binary = binary
+        self.root = root
+        self.settings = settings
+        self.zones = zones
+        self.history = history
+        self.lock = threading.RLock()
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.killed: set[int] = set()  # stay down until revived
+        self.size = 0
+        self.epoch = 0
+
+        nft("add table ip t")
+        nft("add chain ip t cuts { type filter hook input priority 0; }")
+        nft("add chain ip t mark_dialer { type filter hook output priority 0; }")
+        for i in range(len(HOSTS)):
+            self.disk(i).mkdir()
+            mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(self.disk(i))]
+            subprocess.run(mount, check=True)
+            dialed = f"tcp dport {{ {PEER_PORTS} }} meta skgid {FIRST_GID + i}"
+            nft(f"add rule ip t mark_dialer {dialed} ct mark set {i + 1}")
+
+    def disk(self, i: int) -> Path:
+        return self.root / f"disk{i}"
+
+    def data_dir(self, i: int) -> Path:
+        return self.disk(i) / "skein"
+
+    def wipe(self, i: int) -> None:
+        shutil.rmtree(self.data_dir(i), ignore_errors=True)
+
+    def send(self, i: int, sig: signal.Signals) -> None:
+        with self.lock:
+            if i not in self.processes:
+                return
+            self.processes[i].send_signal(sig)
+            if sig == signal.SIGKILL:
+                self.killed.add(i)
+                self.processes.pop(i).wait()
+
+    def revive(self, victims: list[int]) -> None:
+        with self.lock:
+            for i in self.killed & set(victims):
+                self._start(i)
+            self.killed -= set(victims)
+
+    def supervise(self) -> None:
+        """Restarts brokers that exited and deletes the disks of those that were decommissioned."""
+        with self.lock:
+            for i in [i for i, process in self.processes.items() if process.poll() is not None]:
+                status = self.processes.pop(i).returncode
+                say(f"broker {i} exited with status {status}")
+                if status == 0:
+                    self.wipe(i)
+                else:
+                    self.history.violate("a broker exited", f"broker {i}, status {status}")
+                if status != 0 or i < self.size:
+                    self._start(i)
+
+    def resize(self, size: int) -> None:
+        with self.lock:
+            self.size = size
+            self.epoch += 1
+            draft = self.root / "brokers.new"
+            draft.write_text(f"# epoch {self.epoch}\n" + "\n".join(HOSTS[:size]) + "\n")
+            draft.rename(self.root / "brokers")
+            for i in set(range(size)) - set(self.processes) - self.killed:
+                self._start(i)
+
+    def cut(self, source: int, target: int, ports: str, replies: bool) -> None:
+        """Drops what source sends on the connections that it dialed to target.
+
+        With replies, it also drops what source sends on the connections that target dialed.
+        """
+        rule, on = "add rule ip t cuts ct mark", f"{{ {ports} }}"
+        nft(f"{rule} {source + 1} ip daddr {HOSTS[target]} tcp dport {on} drop")
+        if replies:
+            nft(f"{rule} {target + 1} ip saddr {HOSTS[source]} tcp sport {on} drop")
+
+    def heal(self) -> None:
+        nft("flush chain ip t cuts")
+
+    def http(
+        self,
+        method: str,
+        path: str,
+        body: dict[str, Any] | str | bytes | None = None,
+        headers: dict[str, str] | None = None,
+    ) -> Response:
+        """Sends one request to a random broker. A dict is sent as JSON."""
+        host = random.choice(HOSTS[: self.size])
+        if isinstance(body, dict):
+            body = json.dumps(body)
+        connection = http.client.HTTPConnection(host, HTTP_PORT, timeout=6)
+        try:
+            connection.request(method, "/v1" + path, body, headers or {})
+            response = connection.getresponse()
+            data = response.read()
+            decoded = json.loads(data) if data[:1] in (b"{", b"[") else data
+            return Response(host, response.status, decoded, dict(response.headers))
+        except (OSError, http.client.HTTPException):
+            return Response(host, 0, None, {})
+        finally:
+            connection.close()
+
+    def problems(self) -> str:
+        """Returns "" if scaling has finished and `broker cluster verify` finds nothing."""
+        surplus = [i for i in list(self.processes) if i >= self.size]
+        if leaving := [i for i in surplus if b"waiting to be added" not in self._log_tail(i)]:
+            return f"{leaving} did not leave"
+        verify = ["timeout", "60", self.binary, "cluster", "verify", "--broker", HOSTS[0]]
+        result = subprocess.run(verify, capture_output=True, text=True)
+        if result.returncode == 0 and f"{self.size} brokers" in result.stdout:
+            return ""
+        return (result.stdout + result.stderr)[:1500] or "timed out"
+
+    def _log_tail(self, i: int) -> bytes:
+        return (self.root / f"broker{i}.log").read_bytes()[-200:]
+
+    def _start(self, i: int) -> None:
+        settings = {
+            "SKEIN_ORDINAL": str(i),
+            "SKEIN_BROKERS_FILE": str(self.root / "brokers"),
+            "SKEIN_DATA_DIR": str(self.data_dir(i)),
+            "SKEIN_KAFKA_PORT": str(KAFKA_PORT),
+            "SKEIN_TOPIC_AUTO_CREATE": "false",
+            "SKEIN_PPROF": "true",
+            "SKEIN_ZONE": "abc"[i % 3] if self.zones else "",
+        }
+        with open(self.root / f"broker{i}.log", "ab") as log:
+            self.processes[i] = subprocess.Popen(
+                [self.binary, "serve"],
+                env=settings | self.settings | dict(os.environ),
+                stdout=log,
+                stderr=log,
+                group=FIRST_GID + i,
+                start_new_session=True,
+            )

@@ -1,0 +1,130 @@
+"""The faults, and how a round combines them."""
+
+import contextlib
+import itertools
+import random
+import signal
+import time
+from collections.abc import Callable
+
+from .clock import say
+from .cluster import DATA_PORT, DISK_MIB, HOSTS, PEER_PORTS, Cluster
+from .history import History
+
+
+class Nemesis:
+    """Each fault returns a description for the log, and adds its own end to `undo`."""
+
+    def __init__(self, cluster: Cluster, history: History, seed: int, sabotage: bool) -> None:
+        self.cluster = cluster
+        self.history = history
+        self.rng = random.Random(seed)
+        self.sabotage = sabotage
+        self.undo: list[Callable[[], object]] = []
+
+    def run_round(self) -> None:
+        """Overlaps two to four faults. At most one destroys data: the guarantees allow no more."""
+        kills = [self.kill_one, self.kill_one, self.kill_two, self.kill_all, self.kill_zone]
+        pauses = [self.pause, self.pause]
+        cuts = [self.bridge, self.one_way, self.one_way, self.data_ports]
+        others = [self.full_disk, self.scale, self.scale, self.scale]
+        faults = self.rng.sample(kills + pauses + cuts + others, self.rng.randint(2, 3))
+        if self.sabotage or self.rng.random() < 0.6:
+            at = self.rng.randrange(len(faults) + 1)
+            loss = self.wipe if self.sabotage else self.rng.choice([self.wipe, self.damage])
+            faults.insert(at, loss)
+
+        for fault in faults:
+            say(f"fault {fault.__name__} {fault()}")
+            self.history.counts["fault " + fault.__name__] += 1
+            time.sleep(self.rng.choice([0, 0.3, 1, 2, 4]))
+        time.sleep(self.rng.choice([1, 3, 5, 15]))
+
+        self.rng.shuffle(self.undo)
+        while self.undo:
+            self.undo.pop()()
+            time.sleep(self.rng.choice([0, 0.5, 2]))
+        self.history.counts["rounds"] += 1
+
+    def kill_one(self) -> object:
+        return self._kill(self._pick(1))
+
+    def kill_two(self) -> object:
+        return self._kill(self._pick(2))
+
+    def kill_zone(self) -> object:
+        zone = range(self.rng.randrange(3), len(HOSTS), 3)
+        return self._kill([i for i in zone if i in self.cluster.processes])
+
+    def kill_all(self) -> object:
+        victims = self._kill(sorted(self.cluster.processes))
+        self.cluster.revive(victims)
+        return victims
+
+    def pause(self) -> object:
+        [i] = self._pick(1)
+        self.cluster.send(i, signal.SIGSTOP)
+        self.undo.append(lambda: self.cluster.send(i, signal.SIGCONT))
+        return i
+
+    def bridge(self) -> object:
+        """Separates two brokers, which both still reach the others."""
+        return self._cut(list(itertools.permutations(self._pick(2), 2)), PEER_PORTS, True)
+
+    def data_ports(self) -> object:
+        """Stops replication between two brokers, but not their gossip."""
+        return self._cut(list(itertools.permutations(self._pick(2), 2)), DATA_PORT, True)
+
+    def one_way(self) -> object:
+        [i] = self._pick(1)
+        outbound = self.rng.random() < 0.5
+        links = [(i, j) if outbound else (j, i) for j in range(len(HOSTS)) if j != i]
+        return self._cut(links, PEER_PORTS, self.rng.random() < 0.5)
+
+    def full_disk(self) -> object:
+        [i] = self._pick(1)
+        filler = self.cluster.disk(i) / "filler"
+        with contextlib.suppress(OSError), open(filler, "ab", buffering=0) as file:
+            for _ in range(DISK_MIB + 1):
+                file.write(bytes(1 << 20))
+        self.undo.append(lambda: filler.unlink(missing_ok=True))
+        return i
+
+    def scale(self) -> object:
+        self.cluster.resize(self.rng.choice([n for n in (3, 4, 5) if n != self.cluster.size]))
+        return self.cluster.size
+
+    def wipe(self) -> object:
+        victims = self._kill(self._pick(3 if self.sabotage else 1))
+        for i in victims:
+            self.cluster.wipe(i)
+        if self.rng.random() < 0.7:
+            self.undo.pop()()  # restart now instead of at the end of the round
+        return victims
+
+    def damage(self) -> object:
+        """Overwrites eight bytes in each of four segments of one broker."""
+        [i] = self._pick(1)
+        segments = sorted(self.cluster.data_dir(i).glob("data/logs/*/*/*.log"))
+        damaged = self.rng.sample(segments, min(4, len(segments)))
+        for path in damaged:
+            # The segment may be empty, or deleted by now.
+            with contextlib.suppress(OSError, ValueError), open(path, "r+b") as file:
+                file.seek(self.rng.randrange(path.stat().st_size - 8))
+                file.write(self.rng.randbytes(8))
+        return i, [str(path)[-36:] for path in damaged]
+
+    def _pick(self, n: int) -> list[int]:
+        return self.rng.sample(sorted(set(self.cluster.processes) | self.cluster.killed), n)
+
+    def _kill(self, victims: list[int]) -> list[int]:
+        for i in victims:
+            self.cluster.send(i, signal.SIGKILL)
+        self.undo.append(lambda: self.cluster.revive(victims))
+        return victims
+
+    def _cut(self, links: list[tuple[int, int]], ports: str, replies: bool) -> object:
+        for source, target in links:
+            self.cluster.cut(source, target, ports, replies)
+        self.undo.append(self.cluster.heal)
+        return f"{links}, replies {'too' if replies else 'pass'}"
