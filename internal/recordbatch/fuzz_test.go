@@ -17,6 +17,9 @@ func FuzzDecode(f *testing.F) {
 	f.Add(goldenBatch(true))
 	f.Add(rawBatch(flagLogAppendTime, 2, []byte{12, 0, 20, 0, 1, 1, 0, 12, 0, 20, 2, 1, 1, 0}))
 	f.Add(rawBatch(0, 1, append([]byte{14, 0, 0x80, 0}, 0, 1, 1, 0))) // a varint longer than it need be
+	compacted := rawBatch(0, 1, []byte{12, 0, 0, 0, 1, 1, 0})
+	binary.BigEndian.PutUint32(compacted[posAttributes+2:], 5) // the last offset delta
+	f.Add(compacted)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, err := Check(b); err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrShort) {
 			t.Fatalf("Check: %v", err)
@@ -44,8 +47,9 @@ func FuzzDecode(f *testing.F) {
 				t.Fatalf("record %d is %+v, built again %+v", i, records[i], same[i])
 			}
 		}
-		// Bytes without slack (longest varints, record attributes, another's flags) come out as they were.
-		if canonical := h.Attributes&^FlagIdempotent == 0 && len(again) == h.Size(); canonical {
+		// Bytes without slack (longest varints, record attributes, another's flags) come out as they
+		// were, unless compaction has removed the batch's last records.
+		if canonical := h.Attributes&^FlagIdempotent == 0 && len(again) == h.Size() && h.LastOffsetDelta == h.Records-1; canonical {
 			fix(b[:h.Size()])
 			if h.MaxTimestamp == mustParse(again).MaxTimestamp && attributesZero(records, b[:h.Size()]) && !bytes.Equal(again, b[:h.Size()]) {
 				t.Fatalf("built again\n%x, was\n%x", again, b[:h.Size()])

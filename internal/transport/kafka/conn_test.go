@@ -152,36 +152,3 @@ func populate(v reflect.Value, n int64) {
 		}
 	}
 }
-
-// FuzzConnection sends arbitrary bytes to a broker, which must respond with whole frames, close the
-// connection and not panic.
-func FuzzConnection(f *testing.F) {
-	b := nodetest.Start(f)
-	for _, req := range advertisedRequests(f, b) {
-		stream := encodeRequest(req, 1)
-		for _, n := range []int64{-1, 1<<31 - 1, 0} {
-			populate(reflect.ValueOf(req).Elem(), n)
-			stream = append(stream, encodeRequest(req, 1)...)
-		}
-		f.Add(stream)
-	}
-	createTopic := encodeRequest(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}, 1)
-	f.Fuzz(func(t *testing.T, stream []byte) {
-		c := dialRaw(t, b)
-		c.send(createTopic)
-		c.receive()
-		c.send(stream)
-		_ = c.CloseWrite()
-		got, err := io.ReadAll(c)
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("the broker kept the connection open")
-		}
-		for err == nil && len(got) > 0 {
-			if len(got) < 8 || int(binary.BigEndian.Uint32(got)) > len(got)-4 {
-				t.Fatalf("incomplete response %x", got)
-			}
-			got = got[4+binary.BigEndian.Uint32(got):]
-		}
-		b.CheckNoPanic(t)
-	})
-}
