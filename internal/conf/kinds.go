@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -33,6 +34,19 @@ func text(name, def, allowed, help string, at func(*Settings) *string) Setting {
 	}}
 }
 
+// matching makes row accept only texts that match pattern.
+func matching(pattern *regexp.Regexp, row Setting) Setting {
+	row.rule.Pattern = pattern.String()
+	set := row.set
+	row.set = func(s *Settings, v string) error {
+		if !pattern.MatchString(v) {
+			return errNotAllowed
+		}
+		return set(s, v)
+	}
+	return row
+}
+
 func list(name, def, allowed, help string, at func(*Settings) *[]string) Setting {
 	return Setting{Name: name, Default: def, Kind: List, Allowed: allowed, Help: help, set: func(s *Settings, v string) error {
 		*at(s) = nil
@@ -49,6 +63,7 @@ func list(name, def, allowed, help string, at func(*Settings) *[]string) Setting
 // origins is a list of origins (RFC 6454) as browsers send them.
 func origins(name, help string, at func(*Settings) *[]string) Setting {
 	s := list(name, "", "web origins such as `https://shop.example:8443`, or `*` for all", help, at)
+	s.rule.Pattern = `^\s*((\*|[^,\s]+://[^,/\s]+)\s*(,\s*(\*|[^,\s]+://[^,/\s]+)\s*)*)?$`
 	set := s.set
 	s.set = func(to *Settings, v string) error {
 		if err := set(to, v); err != nil {
@@ -67,6 +82,7 @@ func origins(name, help string, at func(*Settings) *[]string) Setting {
 
 func number[T ~int](name, def string, low, high T, help string, at func(*Settings) *T) Setting {
 	return Setting{Name: name, Default: def, Kind: Number, Allowed: fmt.Sprintf("%d to %d", low, high), Help: help,
+		rule: rule{Min: float64(low), Max: float64(high)},
 		set: func(s *Settings, v string) error {
 			n, err := strconv.Atoi(v)
 			if err != nil || T(n) < low || T(n) > high {
@@ -96,6 +112,7 @@ func size[T ~int | ~int64](name, def string, low, high T, help string, at func(*
 		allowed = "from " + units.FormatSize(int64(low))
 	}
 	return Setting{Name: name, Default: def, Kind: Bytes, Allowed: allowed, Help: help,
+		rule: rule{Min: float64(low), Max: float64(high)},
 		set: func(s *Settings, v string) error {
 			n, err := units.ParseSize(v)
 			if err != nil || n < int64(low) || n > int64(high) {
@@ -108,6 +125,7 @@ func size[T ~int | ~int64](name, def string, low, high T, help string, at func(*
 
 func duration(name, def string, low, high time.Duration, help string, at func(*Settings) *time.Duration) Setting {
 	return Setting{Name: name, Default: def, Kind: Duration, Help: help,
+		rule:    rule{Min: float64(low), Max: float64(high)},
 		Allowed: fmt.Sprintf("%s to %s", units.FormatDuration(low), units.FormatDuration(high)),
 		set: func(s *Settings, v string) error {
 			d, err := units.ParseDuration(v)
@@ -121,6 +139,7 @@ func duration(name, def string, low, high time.Duration, help string, at func(*S
 
 func onOff(name, def, help string, at func(*Settings) *bool) Setting {
 	return Setting{Name: name, Default: def, Kind: Switch, Allowed: "true or false", Help: help,
+		rule: rule{Words: units.BoolWords()},
 		set: func(s *Settings, v string) error {
 			on, err := units.ParseBool(v)
 			if err != nil {
@@ -133,7 +152,7 @@ func onOff(name, def, help string, at func(*Settings) *bool) Setting {
 
 func choice(name, def string, words []string, help string, take func(*Settings, string)) Setting {
 	allowed := strings.Join(words[:len(words)-1], ", ") + " or " + words[len(words)-1]
-	return Setting{Name: name, Default: def, Kind: Choice, Allowed: allowed, Help: help, set: func(s *Settings, v string) error {
+	return Setting{Name: name, Default: def, Kind: Choice, Allowed: allowed, Help: help, rule: rule{Words: units.EnumWords(words)}, set: func(s *Settings, v string) error {
 		word, err := units.ParseEnum(v, words...)
 		if err != nil {
 			return errNotAllowed
@@ -146,6 +165,7 @@ func choice(name, def string, words []string, help string, take func(*Settings, 
 // unbounded makes row also accept -1, "none" and their synonyms, which turn the limit off.
 func unbounded[T any](none T, row Setting, at func(*Settings) *T) Setting {
 	row.Allowed += "; -1 for unlimited"
+	row.rule.Words = append(row.rule.Words, units.UnlimitedWords()...)
 	bounded := row.set
 	row.set = func(s *Settings, v string) error {
 		if units.IsUnlimited(v) {
@@ -160,6 +180,7 @@ func unbounded[T any](none T, row Setting, at func(*Settings) *T) Setting {
 // automatic lets row take 0 too, for a value found otherwise.
 func automatic(how string, row Setting) Setting {
 	row.Allowed += "; " + how
+	row.rule.Words = append(row.rule.Words, "0")
 	given := row.set
 	row.set = func(s *Settings, v string) error {
 		if v == "0" {

@@ -20,7 +20,8 @@ type Setting struct {
 	Section string // what it belongs to; settings of a section stand together
 	Scope   string // the commands that take it, with commas
 
-	set func(s *Settings, text string) error // refuses with errNotAllowed or a better reason
+	rule rule
+	set  func(s *Settings, text string) error // refuses with errNotAllowed or a better reason
 }
 
 // Kind says how the text of a setting reads.
@@ -88,8 +89,8 @@ var table = slices.Concat(
 		text("stateful-set", "", "the name of a StatefulSet", "Kubernetes StatefulSet that runs the brokers, instead of `brokers`. The broker watches its replica "+
 			"count, so `kubectl scale` scales the cluster ([deploying.md](deploying.md#scale-up-or-down)).",
 			func(s *Settings) *string { return &s.StatefulSet }),
-		text("zone", "", zoneAllowed, "Availability zone or rack of this broker. The replicas of a range are placed in different zones.",
-			func(s *Settings) *string { return &s.Zone }),
+		matching(zonePattern, text("zone", "", zoneAllowed, "Availability zone or rack of this broker. The replicas of a range are placed in different zones.",
+			func(s *Settings) *string { return &s.Zone })),
 		text("zone-node", "", "the name of a Kubernetes node", "Node whose `topology.kubernetes.io/zone` label is used if `zone` is empty. Requires permission to get nodes.",
 			func(s *Settings) *string { return &s.ZoneNode }),
 		text("advertise", "", "a host name or address, without a port", "Host that a single broker advertises to clients. Defaults to the bind address, then the host name. "+

@@ -8,10 +8,7 @@ const zoneAllowed = "up to 63 letters, digits, hyphens, underscores and dots"
 var zonePattern = regexp.MustCompile(`^[\w.-]{0,63}$`)
 
 func (s *Settings) checkZone(given map[string]value, _ system) error {
-	switch {
-	case !zonePattern.MatchString(s.Zone):
-		return refuse("zone", given["zone"], "allowed: "+zoneAllowed)
-	case s.ZoneNode != "" && s.StatefulSet == "":
+	if s.ZoneNode != "" && s.StatefulSet == "" {
 		return refuse("zone-node", given["zone-node"], "requires stateful-set")
 	}
 	return nil

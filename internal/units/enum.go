@@ -2,6 +2,8 @@ package units
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -42,23 +44,43 @@ func ParseEnum[T ~string](s string, allowed ...T) (T, error) {
 	return "", fmt.Errorf("invalid value %.100q: must be one of %s", s, strings.Join(names, ", "))
 }
 
+// EnumWords returns what ParseEnum accepts, in lower case and without hyphens and underscores.
+func EnumWords(allowed []string) (words []string) {
+	for _, word := range allowed {
+		words = append(words, fold(word))
+	}
+	for _, synonym := range slices.Sorted(maps.Keys(synonyms)) {
+		if slices.Contains(words, synonyms[synonym]) {
+			words = append(words, synonym)
+		}
+	}
+	return words
+}
+
+var (
+	trueWords      = []string{"true", "t", "1", "yes", "on"}
+	falseWords     = []string{"false", "f", "0", "no", "off"}
+	unlimitedWords = []string{"-1", "none", "unlimited", "infinite", "forever"}
+)
+
+// BoolWords returns what ParseBool accepts, in lower case.
+func BoolWords() []string { return slices.Concat(trueWords, falseWords) }
+
+// UnlimitedWords returns what IsUnlimited accepts, in lower case.
+func UnlimitedWords() []string { return slices.Clone(unlimitedWords) }
+
+func isOneOf(s string, words []string) bool {
+	return slices.Contains(words, strings.ToLower(strings.TrimSpace(s)))
+}
+
 // ParseBool parses true/false, t/f, 1/0, yes/no and on/off, ignoring case.
 func ParseBool(s string) (bool, error) {
-	switch strings.ToLower(strings.TrimSpace(s)) {
-	case "true", "t", "1", "yes", "on":
-		return true, nil
-	case "false", "f", "0", "no", "off":
-		return false, nil
+	if on := isOneOf(s, trueWords); on || isOneOf(s, falseWords) {
+		return on, nil
 	}
 	return false, fmt.Errorf("invalid value %.100q: must be true or false", s)
 }
 
 // IsUnlimited reports whether s turns a size or age limit off: -1, none, unlimited, infinite or
 // forever, ignoring case.
-func IsUnlimited(s string) bool {
-	switch strings.ToLower(strings.TrimSpace(s)) {
-	case "-1", "none", "unlimited", "infinite", "forever":
-		return true
-	}
-	return false
-}
+func IsUnlimited(s string) bool { return isOneOf(s, unlimitedWords) }

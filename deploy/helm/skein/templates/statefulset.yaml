@@ -110,14 +110,7 @@ spec:
                 fieldRef:
                   fieldPath: spec.nodeName
             {{- end }}
-            {{- $grace := printf "%ds" (int .Values.drainSeconds) }}
-            {{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" }}
-            {{- $settings = include "skein.securitySettings" . | fromYaml | merge $settings }}
-            {{- $settings = include "skein.kafkaSettings" . | fromYaml | merge $settings }}
-            {{- range $name, $value := .Values.settings }}
-            {{- $_ := set $settings $name $value }}
-            {{- end }}
-            {{- range $name, $value := $settings }}
+            {{- range $name, $value := include "skein.settings" . | fromYaml }}
             - name: SKEIN_{{ $name | replace "-" "_" | upper }}
               value: {{ include "skein.text" $value | quote }}
             {{- end }}
@@ -172,7 +165,7 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           resources:
-            {{- toYaml .Values.resources | nindent 12 }}
+            {{- include "skein.resources" . | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
