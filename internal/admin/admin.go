@@ -34,6 +34,7 @@ type Logs interface {
 	TopicInfo(topic uuid.UUID) map[topology.Partition]data.LogInfo
 	Damaged(log topology.LogID) []data.OffsetRange
 	Room() data.Room
+	CountExpired(log topology.LogID, limits data.Policy) (int64, error)
 
 	// These are used to compare replicas.
 	Logs() []topology.LogID // by topic and partition
@@ -112,6 +113,8 @@ type Config struct {
 	// Ends asks partition leaders for Start and HighWatermark. It is called only if this broker
 	// does not replicate every partition. Optional.
 	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo
+	// Call makes a peer call. It is not needed on a single broker.
+	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 	// Others asks the other brokers for their status. Optional.
 	Others func(ctx context.Context) []topology.BrokerStatus
 	// PeerLogs lists the logs that another broker stores.

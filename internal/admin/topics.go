@@ -73,7 +73,16 @@ func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name str
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
-	return a.topicInfo(t), err
+	if err != nil {
+		return core.TopicInfo{}, err
+	}
+	info := a.topicInfo(t)
+	if n, err := a.countExpired(ctx, info); err == nil {
+		info.RecordsToDelete = &n
+	} else {
+		a.log.Debug().Err(err).Str("topic", name).Msg("could not count the records that a change would delete")
+	}
+	return info, nil
 }
 
 // DeleteTopic implements core.TopicAdmin.

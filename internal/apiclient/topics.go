@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -36,12 +37,43 @@ func (c *Client) CreateTopic(ctx context.Context, t NewTopic) (topic core.TopicI
 // UpdateTopic changes a topic's settings and, unless partitions is 0, raises its partition count.
 // A nil value restores the default.
 func (c *Client) UpdateTopic(ctx context.Context, name string, partitions int, config map[string]any) (topic core.TopicInfo, err error) {
-	body := map[string]any{"config": config}
-	if partitions != 0 {
-		body["partitions"] = partitions
-	}
-	_, err = c.Call(ctx, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), body, &topic)
+	return c.patchTopic(ctx, name, topicPatch{Partitions: partitions, Config: config})
+}
+
+type topicPatch struct {
+	Partitions int            `json:"partitions,omitempty"`
+	Config     map[string]any `json:"config"`
+	DryRun     bool           `json:"dryRun,omitempty"`
+}
+
+func (c *Client) patchTopic(ctx context.Context, name string, patch topicPatch) (topic core.TopicInfo, err error) {
+	_, err = c.Call(ctx, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), patch, &topic)
 	return topic, err
+}
+
+// ValidateNewTopic returns the error that creating t would return, unless the topic exists. A
+// broker without dry runs accepts everything.
+func (c *Client) ValidateNewTopic(ctx context.Context, t NewTopic) error {
+	_, err := c.Call(ctx, http.MethodPost, "/v1/topics", struct {
+		NewTopic
+		DryRun bool `json:"dryRun"`
+	}{t, true}, nil)
+	return unlessNoDryRuns(err)
+}
+
+// ValidateTopicUpdate returns the topic as UpdateTopic would leave it, or the zero value if the
+// broker has no dry runs.
+func (c *Client) ValidateTopicUpdate(ctx context.Context, name string, partitions int, config map[string]any) (core.TopicInfo, error) {
+	topic, err := c.patchTopic(ctx, name, topicPatch{Partitions: partitions, Config: config, DryRun: true})
+	return topic, unlessNoDryRuns(err)
+}
+
+// unlessNoDryRuns drops the error with which older brokers reject the field dryRun.
+func unlessNoDryRuns(err error) error {
+	if StatusOf(err) == http.StatusBadRequest && strings.Contains(err.Error(), `unknown field "dryRun"`) {
+		return nil
+	}
+	return err
 }
 
 // DeleteTopic deletes a topic with its records and committed offsets.

@@ -30,6 +30,10 @@ type TopicInfo struct {
 	topology.Topic
 	EffectiveConfig topology.TopicConfig `json:"effectiveConfig"`
 	Logs            []PartitionInfo      `json:"logs,omitempty"`
+
+	// RecordsToDelete is set by ValidateUpdateTopic if all leaders responded. It counts the offsets
+	// that are outside the retention limits in EffectiveConfig.
+	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
 }
 
 // PartitionInfo describes a log that stores the offsets [Start, End). Readers see those below

@@ -40,13 +40,35 @@ func (s *Store) trimmedStart(l *log, p Policy, now time.Time) (topology.Offset, 
 	if !tooLarge && !tooOld {
 		return 0, nil
 	}
-	v, total, err := s.firstSegment(l)
+	return s.startInSegment(l, info.Start, p, now)
+}
+
+// CountExpired returns the number of offsets of a log that are outside the retention limits of p.
+// It changes nothing.
+func (s *Store) CountExpired(id topology.LogID, p Policy) (int64, error) {
+	l, now := s.lookup(id), s.cfg.Now()
+	if l == nil {
+		return 0, nil
+	}
+	info := s.describe(l)
+	start, err := s.retained(l, p, now)
+	if start = max(start, info.Start); err == nil && start < info.HighWatermark {
+		var trimmed topology.Offset
+		trimmed, err = s.startInSegment(l, start, p, now)
+		start = max(start, trimmed)
+	}
+	return int64(max(0, min(start, info.HighWatermark)-info.Start)), err
+}
+
+// startInSegment returns the first offset that p keeps of the segment that holds oldStart, or 0.
+func (s *Store) startInSegment(l *log, oldStart topology.Offset, p Policy, now time.Time) (topology.Offset, error) {
+	v, total, err := s.firstSegment(l, oldStart)
 	if err != nil || v.handle == nil {
 		return 0, err
 	}
 	defer s.files.release(v.handle)
 	from, err := s.indexed(l, v, func(entries []indexEntry) int {
-		i := byOffset(entries, info.Start)
+		i := byOffset(entries, oldStart)
 		for i+1 < len(entries) && p.removes(now, entries[i+1].time, total-entries[i+1].pos) {
 			i++
 		}
@@ -60,7 +82,7 @@ func (s *Store) trimmedStart(l *log, p Policy, now time.Time) (topology.Offset, 
 		start = from.offset
 	}
 	err = s.scan(l, v, from, func(h recordbatch.Header, pos int64) bool {
-		if h.Next() > info.Start && !p.removes(now, h.AppendTime(), total-pos-int64(h.Size())) {
+		if h.Next() > oldStart && !p.removes(now, h.AppendTime(), total-pos-int64(h.Size())) {
 			return false
 		}
 		start = h.Next()
@@ -69,16 +91,17 @@ func (s *Store) trimmedStart(l *log, p Policy, now time.Time) (topology.Offset, 
 	return start, err
 }
 
-// firstSegment returns a view of the first segment that reaches above the start, and the size of
-// the log's files from that segment on. The handle is nil if there is no such segment; otherwise
-// the caller releases it.
-func (s *Store) firstSegment(l *log) (v view, total int64, err error) {
+// firstSegment returns a view of the first segment that reaches above start and above the
+// log's start, and the size of the log's files from that segment on. The handle is nil if there is
+// no such segment; otherwise the caller releases it.
+func (s *Store) firstSegment(l *log, start topology.Offset) (v view, total int64, err error) {
 	l.mu.Lock()
 	err = s.load(l)
+	start = max(start, l.start)
 	from, total := l.end, l.bytes
 	for i, seg := range l.segs {
-		if l.untilOf(i) > l.start {
-			from = max(l.start, seg.base)
+		if l.untilOf(i) > start {
+			from = max(start, seg.base)
 			break
 		}
 		total -= seg.size
@@ -146,7 +169,7 @@ func (s *Store) findHole(l *log) (hole, error) {
 	if skip {
 		return hole{}, nil
 	}
-	v, total, err := s.firstSegment(l)
+	v, total, err := s.firstSegment(l, start)
 	if err != nil || v.handle == nil {
 		return hole{}, err
 	}

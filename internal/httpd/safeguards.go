@@ -60,5 +60,5 @@ func checkDryRun(name, value string) error {
 	if on, err := units.ParseBool(value); err == nil && !on {
 		return nil
 	}
-	return fmt.Errorf(`%w parameter %.40q: only a seek supports a dry run, with "dryRun": true in the body; nothing was changed`, topology.ErrInvalid, name)
+	return fmt.Errorf(`%w parameter %.40q: only seeks and topic changes support a dry run, with "dryRun": true in the body; nothing was changed`, topology.ErrInvalid, name)
 }

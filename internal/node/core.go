@@ -1,6 +1,9 @@
 package node
 
-import "github.com/skeinmq/skein/internal/core"
+import (
+	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/core"
+)
 
 // makeCore collects the services behind the core interfaces. Transports receive only n.core.
 func (n *node) makeCore() (err error) {
@@ -9,6 +12,7 @@ func (n *node) makeCore() (err error) {
 		return err
 	}
 	n.rollout.localStatus = n.admin.Status
+	n.gossip.HandleCall(admin.ExpiredCall, n.admin.HandleExpired)
 	n.gossip.HandleCall(logStartCall, logStarts{n}.handle)
 	n.core = core.Broker{
 		Appender: n.producer,

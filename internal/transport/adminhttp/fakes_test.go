@@ -37,7 +37,7 @@ var (
 
 // world is everything behind the API; err, when set, is what each change answers.
 type world struct {
-	admin.Topics // for the dry runs, which have no HTTP route
+	admin.Topics // for the dry runs, which the tests of the CLI cover
 
 	topics map[string]topology.Topic
 	groups map[string]topology.GroupDetail
@@ -53,6 +53,8 @@ type world struct {
 	leader      topology.Ordinal // of all ranges
 	asked       error            // what the leader says of a topic that is not known here
 }
+
+func (*world) CountExpired(topology.LogID, data.Policy) (int64, error) { return 0, nil }
 
 func newWorld() *world {
 	return &world{

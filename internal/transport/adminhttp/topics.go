@@ -21,6 +21,7 @@ type newTopic struct {
 	Name       string           `json:"name"`
 	Partitions *json.RawMessage `json:"partitions"`
 	Config     topicSettings    `json:"config"`
+	DryRun     bool             `json:"dryRun"`
 }
 
 // parsePartitions returns a partition count, or 0 if the field is absent.
@@ -47,6 +48,10 @@ func (a *API) createTopic(w http.ResponseWriter, r *http.Request) error {
 	var config topology.TopicConfig
 	if err := body.Config.decode(&config); err != nil {
 		return err
+	}
+	if body.DryRun {
+		_, _, err := a.Topics.ValidateCreateTopic(r.Context(), httpd.CallerOf(r), body.Name, partitions, config)
+		return noContent(w, err)
 	}
 	t, created, err := a.Topics.CreateTopic(r.Context(), httpd.CallerOf(r), body.Name, partitions, config)
 	if err != nil {
@@ -84,6 +89,7 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	var body struct {
 		Partitions *json.RawMessage `json:"partitions"`
 		Config     topicSettings    `json:"config"`
+		DryRun     bool             `json:"dryRun"`
 	}
 	err := readJSON(w, r, &body)
 	if err == nil && body.Config == nil && body.Partitions == nil {
@@ -99,7 +105,11 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	if patch.Partitions, err = parsePartitions(body.Partitions); err != nil {
 		return err
 	}
-	t, err := a.Topics.UpdateTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), patch)
+	update := a.Topics.UpdateTopic
+	if body.DryRun {
+		update = a.Topics.ValidateUpdateTopic
+	}
+	t, err := update(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), patch)
 	return respond(w, t, err)
 }
 

@@ -1,0 +1,79 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ExpiredCall is the peer call that HandleExpired serves.
+const ExpiredCall = "admin/expired"
+
+// expiredQuery asks a leader how many records of its partitions are outside the given limits.
+type expiredQuery struct {
+	Topic          uuid.UUID            `json:"topic"`
+	Partitions     []topology.Partition `json:"partitions"`
+	RetentionMS    int64                `json:"retentionMs"`
+	RetentionBytes int64                `json:"retentionBytes"`
+}
+
+// HandleExpired serves ExpiredCall. The response is the count as a JSON number.
+func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	var q expiredQuery
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, err
+	}
+	limits := data.Policy{RetentionAge: time.Duration(q.RetentionMS) * time.Millisecond, RetentionBytes: q.RetentionBytes}
+	var total int64
+	for _, p := range q.Partitions {
+		n, err := a.cfg.Logs.CountExpired(topology.LogID{Topic: q.Topic, Partition: p}, limits)
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return nil, err
+		}
+		total += n
+	}
+	return json.Marshal(total)
+}
+
+// countExpired asks the leaders of t how many records are outside its effective retention limits.
+func (a *Admin) countExpired(ctx context.Context, t core.TopicInfo) (total int64, _ error) {
+	config := t.EffectiveConfig
+	if !config.Deletes() {
+		return 0, nil
+	}
+	led := map[topology.Ordinal][]topology.Partition{}
+	for p := range topology.Partition(t.Partitions) {
+		g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
+		if !ok {
+			return 0, fmt.Errorf("partition %d has no leader", p)
+		}
+		led[g.Leader] = append(led[g.Leader], p)
+	}
+	for leader, partitions := range led {
+		body, err := json.Marshal(expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes)})
+		if err != nil {
+			return 0, err
+		}
+		if leader == a.cfg.Members.Self() {
+			body, err = a.HandleExpired(ctx, leader, body)
+		} else {
+			body, err = a.cfg.Call(ctx, leader, ExpiredCall, body)
+		}
+		var n int64
+		if err == nil {
+			err = json.Unmarshal(body, &n)
+		}
+		if err != nil {
+			return 0, fmt.Errorf("broker %d: %w", leader, err)
+		}
+		total += n
+	}
+	return total, nil
+}
