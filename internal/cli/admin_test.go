@@ -109,7 +109,7 @@ func TestTopicsApplyRefuses(t *testing.T) {
 		"a wrong name":       {"topics: [{name: a/b}]", "topic 1: invalid topic"},
 		"no name":            {"topics: [{partitions: 3}]", "the name is empty"},
 		"a partition count":  {"topics: [{name: a, partitions: 12289}]", "must be 1 to"},
-		"fewer partitions":   {"topics: [{name: orders, partitions: 2}]", "topic orders has 3 partitions, but the file specifies 2"},
+		"fewer partitions":   {"topics: [{name: orders, partitions: 2}]", "topic orders has 3 partitions, but 2 are specified"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, b, c.file, "topics", "apply", "-f", "-")

@@ -87,6 +87,12 @@ type app struct {
 // share adds what all client commands have: flags, and a quiet end when nobody reads their output any more.
 func (a *app) share(top *cobra.Command) {
 	endWithPipe(top)
+	top.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
+		if watch, _ := c.Flags().GetBool("watch"); !watch {
+			a.warnUnused(c, "interval", "without --watch")
+		}
+		return rejectEmptyFlags(c)
+	}
 	f := top.PersistentFlags()
 	top.SetGlobalNormalizationFunc(flagAliases)
 	a.connectionFlags.register(f)

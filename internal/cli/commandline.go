@@ -44,10 +44,13 @@ func Finish(root *cobra.Command) {
 }
 
 func finishArgs(c *cobra.Command) {
-	c.Flags().VisitAll(readDecimal)
-	c.PersistentFlags().VisitAll(readDecimal)
+	checkFlags(c.Flags())
+	checkFlags(c.PersistentFlags())
 	if check := c.Args; check != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
+			if err := checkSplitValues(c, args); err != nil {
+				return err
+			}
 			if check(c, args) != nil {
 				return Usage(c, argsError(c, args))
 			}

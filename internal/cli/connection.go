@@ -139,9 +139,6 @@ func (a *app) connect(c *cobra.Command) error {
 	if a.broker != "" {
 		return nil
 	}
-	if err := refuseEmpty(c, "context", "ca-file", "cert-file", "user", "password-file", "token-file"); err != nil {
-		return err
-	}
 	n, err := a.selectConnection()
 	if err == nil {
 		err = a.inlineSecrets(&n)

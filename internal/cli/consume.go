@@ -75,8 +75,11 @@ Format placeholders:
   broker consume orders -n 5 --format '%k %p %o %v\n'`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := refuseEmpty(c, "group", "consumer-id", "offset"); err != nil {
-				return err
+			if c.Flags().Changed("from") && f.offset != "" {
+				return usagef(c, "--from and --offset are mutually exclusive")
+			}
+			if f.group == "" {
+				a.warnUnused(c, "max-records", "without --group")
 			}
 			return a.consume(c, f, args)
 		},
@@ -92,7 +95,7 @@ Format placeholders:
 	fs.Int64VarP(&f.number, "num", "n", 0, "exit after this many records (default: no limit)")
 	fs.BoolVar(&f.follow, "follow", false, "keep waiting for new records")
 	fs.BoolVar(&f.json, "json", false, "print each record as a JSON object on one line")
-	fs.StringVarP(&f.format, "format", "f", "", `format string for each record (see the placeholders above)`)
+	fs.StringVarP(&f.format, "format", "f", "", `format string for each record (see the placeholders above), or json`)
 	fs.IntVar(&f.maxRecords, "max-records", 1000, "maximum records per poll and commit (with --group)")
 	completeFlag(c, "group", a.completeGroups(0))
 	completeFlag(c, "from", words("earliest", "latest"))
@@ -230,7 +233,7 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 		return nil, errors.New("--offset and --partition cannot be used with --group; use 'broker groups seek'")
 	case f.group == "" && f.id != "":
 		return nil, errors.New("--consumer-id requires --group")
-	case f.json && f.format != "":
+	case f.json && f.format != "" && f.format != "json":
 		return nil, errors.New("--json and --format are mutually exclusive")
 	case f.number < 0:
 		return nil, fmt.Errorf("invalid --num %d: must not be negative", f.number)
@@ -260,7 +263,7 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 	if f.beginning && r.start != (start{}) {
 		return nil, errors.New("--from-beginning conflicts with the given --from or --offset")
 	}
-	if f.json {
+	if f.json || f.format == "json" {
 		r.form = appendJSON
 	} else if f.format != "" {
 		if r.form, err = parseFormat(f.format); err != nil {

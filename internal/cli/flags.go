@@ -1,24 +1,11 @@
 package cli
 
 import (
-	"regexp"
 	"time"
 
 	"github.com/skeinmq/skein/internal/units"
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
-
-// refuseEmpty refuses flags that are given without a value, as by a variable of a script that is not set: what happens without
-// them is something else.
-func refuseEmpty(c *cobra.Command, names ...string) error {
-	for _, name := range names {
-		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
-			return usagef(c, "--%s must not be empty", name)
-		}
-	}
-	return nil
-}
 
 // durationFlag is a pflag.Value that also takes days and weeks.
 type durationFlag struct{ d *time.Duration }
@@ -63,24 +50,6 @@ func (f bytesFlag) Set(s string) (err error) {
 }
 
 func (f bytesFlag) Type() string { return "size" }
-
-var (
-	integerType  = regexp.MustCompile(`^u?int\d*$`) // pflag's intSlice is already decimal
-	leadingZeros = regexp.MustCompile(`^([+-]?)0[0_]*(\d)`)
-)
-
-// decimalFlag ignores leading zeros, which pflag takes for an octal prefix.
-type decimalFlag struct{ pflag.Value }
-
-func (f decimalFlag) Set(s string) error {
-	return f.Value.Set(leadingZeros.ReplaceAllString(s, "$1$2"))
-}
-
-func readDecimal(f *pflag.Flag) {
-	if integerType.MatchString(f.Value.Type()) {
-		f.Value = decimalFlag{f.Value}
-	}
-}
 
 // flagAliases accepts the names that Kafka tools use for --broker.
 func flagAliases(_ *pflag.FlagSet, name string) pflag.NormalizedName {

@@ -3,13 +3,19 @@ package cli
 import (
 	"encoding/binary"
 	"fmt"
+	"regexp"
 	"strconv"
+	"strings"
+	"unicode"
 
 	"github.com/skeinmq/skein/client"
 )
 
 // appender appends the printed form of a record.
 type appender func(dst []byte, r *client.Record) []byte
+
+// rpkModifier matches a placeholder with one of rpk's modifiers, which would be printed as text.
+var rpkModifier = regexp.MustCompile(`^(h\{.*?\}|.\{(hex|base64|unpack|ascii|number|big|little|byte|bool|json|go|strftime).*?\})`)
 
 // parseFormat compiles a format of kcat's kind. Its tokens are listed in docs/cli.md.
 func parseFormat(format string) (appender, error) {
@@ -31,8 +37,14 @@ func parseFormat(format string) (appender, error) {
 		if !known {
 			return nil, fmt.Errorf("format %q has unknown placeholder %%%c; use %%t %%p %%o %%k %%K %%v %%s %%S %%R %%T %%h or %%%%", format, format[i])
 		}
+		if modifier := rpkModifier.FindString(format[i:]); modifier != "" {
+			return nil, fmt.Errorf(`format %q: modifiers such as %%%s are not supported; use --json for binary values, or \x7b for a literal brace`, format, modifier)
+		}
 		parts = append(parts, literalPart(literal), part)
 		literal = nil
+	}
+	if len(parts) == 0 && strings.ContainsFunc(unescape(format), unicode.IsLetter) {
+		return nil, fmt.Errorf("format %q has no placeholder, so it would print nothing of a record; use json, or a format such as '%%k %%v\\n'", format)
 	}
 	parts = append(parts, literalPart(literal))
 	return func(dst []byte, r *client.Record) []byte {

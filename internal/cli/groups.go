@@ -144,6 +144,14 @@ func liveHint(err error, how string) error {
 	return err
 }
 
+func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name string) error {
+	group, _, err := client.Group(ctx, name)
+	if err == nil && len(group.Members) > 0 {
+		return fmt.Errorf("group %s has live members; stop them, or wait for their sessions to time out", name)
+	}
+	return explain(err, "group "+name)
+}
+
 func (a *app) groupsDeleteCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
@@ -153,6 +161,11 @@ with live members cannot be deleted. On a terminal, asks for confirmation.`,
 		Example: `  broker groups delete billing --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeGroups(0),
 		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			if names = distinct(names); len(names) > 1 {
+				if err := checkEach(names, func(name string) error { return checkGroupDeletion(ctx, client, name) }); err != nil {
+					return err
+				}
+			}
 			if err := a.confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" and all committed offsets?"); err != nil {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -333,8 +334,15 @@ const (
 )
 
 func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
+	unknown := maps.Clone(d.wanted)
+	for i := range letters {
+		delete(unknown, letters[i].at())
+	}
+	if len(unknown) > 0 {
+		return fmt.Errorf("group %s has no dead letter in topic %s at %s; %w",
+			d.group, d.topic, strings.Join(slices.Sorted(maps.Keys(unknown)), ", "), errNothingChanged)
+	}
 	results := []sent{}
-	found := map[string]bool{}
 	gone := false
 	var failed error
 	for i := range letters {
@@ -342,7 +350,6 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 		if !d.all && !d.wanted[l.at()] || d.all && l.SentBack {
 			continue
 		}
-		found[l.at()] = true
 		result, err := d.sendOne(ctx, l)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.at(), explain(err, "group "+d.group)))
@@ -372,16 +379,6 @@ func (a *app) sendBack(ctx context.Context, d *dlq, letters []letter) error {
 	}
 	if err == nil && gone {
 		err = errors.New("some original records no longer exist; use --produce to append copies to their topics")
-	}
-	var unknown []string
-	for at := range d.wanted {
-		if !found[at] {
-			unknown = append(unknown, at)
-		}
-	}
-	if err == nil && len(unknown) > 0 {
-		slices.Sort(unknown)
-		err = fmt.Errorf("group %s has no dead letter in topic %s at %s", d.group, d.topic, strings.Join(unknown, ", "))
 	}
 	return err
 }

@@ -119,14 +119,25 @@ func (a *app) seek(ctx context.Context, client *apiclient.Client, group string, 
 			return nil, err
 		}
 	}
-	changes := []topology.PositionChange{}
-	for i, topic := range topics {
-		if slices.Contains(topics[:i], topic) {
-			continue
+	if topics = distinct(topics); len(topics) > 1 && !request.DryRun {
+		err := checkEach(topics, func(topic string) error {
+			preview := request
+			preview.Topic, preview.DryRun = topic, true
+			if _, err := client.Seek(ctx, group, preview); !isTooOldForDryRun(err) {
+				return explain(err, "group "+group)
+			}
+			_, _, err := client.Topic(ctx, topic)
+			return explain(err, "topic "+topic)
+		})
+		if err != nil {
+			return nil, err
 		}
+	}
+	changes := []topology.PositionChange{}
+	for _, topic := range topics {
 		request.Topic = topic
 		moved, err := client.Seek(ctx, group, request)
-		if apiclient.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field") {
+		if isTooOldForDryRun(err) {
 			return changes, fmt.Errorf("the broker is too old for --dry-run and relative seeks: %w", err)
 		}
 		if err != nil {
@@ -138,6 +149,11 @@ func (a *app) seek(ctx context.Context, client *apiclient.Client, group string, 
 		changes = append(changes, moved...)
 	}
 	return changes, nil
+}
+
+// isTooOldForDryRun reports whether the broker rejected a field of a newer release.
+func isTooOldForDryRun(err error) bool {
+	return apiclient.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field")
 }
 
 // checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.

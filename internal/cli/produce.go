@@ -94,9 +94,6 @@ A missing topic is created, unless auto-creation is disabled.`,
   broker produce images --whole --key cat --receipts cat.png`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := refuseEmpty(c, "key", "key-delimiter", "idempotency-key"); err != nil {
-				return err
-			}
 			f.batchSet, f.partitionSet = c.Flags().Changed("batch"), c.Flags().Changed("partition")
 			return a.produce(c, f, args[0], args[1:])
 		},
@@ -133,6 +130,9 @@ func (a *app) produce(c *cobra.Command, f produceFlags, topic string, files []st
 	p, err := a.newProducer(f, topic)
 	if err != nil {
 		return Usage(c, err)
+	}
+	if err := checkInputs(files); err != nil {
+		return err
 	}
 	if p.client, err = a.client(c); err != nil {
 		return err

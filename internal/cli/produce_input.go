@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/recordjson"
@@ -60,6 +61,29 @@ func (in *input) read(ctx context.Context, files []string) error {
 		}
 	}
 	return nil
+}
+
+// checkInputs reports the files that cannot be read, before any record is sent.
+func checkInputs(files []string) error {
+	return checkEach(files, func(name string) error {
+		if name == "-" {
+			return nil
+		}
+		info, err := os.Stat(name)
+		switch {
+		case err != nil:
+		case info.IsDir():
+			err = fmt.Errorf("%s is a directory", name)
+		case info.Mode().IsRegular(): // opening a named pipe would disturb its writer
+			var f *os.File
+			if f, err = os.Open(name); err == nil {
+				return f.Close()
+			}
+		default:
+			return nil
+		}
+		return fmt.Errorf("read input: %w", err)
+	})
 }
 
 func (in *input) readFile(ctx context.Context, name string) error {

@@ -124,7 +124,7 @@ func TestProduceFiles(t *testing.T) {
 	equal(t, "stored", values(b, "t"), []string{"1", "2", "stdin", "3", "1\n2\n", "3"})
 
 	r := run(t, b, "", "produce", "t", first, filepath.Join(dir, "missing"))
-	if r.code != 1 || !strings.Contains(r.err, "missing: no such file") || !strings.Contains(r.err, "2 records stored in t.") {
+	if r.code != 1 || !strings.Contains(r.err, "missing: no such file") || !strings.Contains(r.err, "nothing was changed") {
 		t.Errorf("a missing file: exit code %d, %q", r.code, r.err)
 	}
 }

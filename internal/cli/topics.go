@@ -93,14 +93,13 @@ func (a *app) topicsDescribeCommand() *cobra.Command {
 
 func (a *app) describeTopic(topic core.TopicInfo) error {
 	out := bufio.NewWriter(a.Out)
-	var records, size int64
+	var size int64
 	for _, l := range topic.Logs {
-		records += int64(l.HighWatermark - l.Start)
 		size += l.Bytes
 	}
 	rows := [][2]string{
 		{"Name", topic.Name}, {"Id", topic.ID.String()}, {"Partitions", decimal(topic.Partitions)},
-		{"Records", bench.Thousands(records)}, {"Size", formatBytes(size)}, {"Created", formatTime(topic.Created)},
+		{"Records", bench.Thousands(recordCount(topic))}, {"Size", formatBytes(size)}, {"Created", formatTime(topic.Created)},
 	}
 	rows = append(rows, configRows(topic)...)
 	if err := fields(out, rows...); err != nil {
@@ -158,8 +157,16 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 				return err
 			}
 			ctx := c.Context()
+			newTopic := func(name string) apiclient.NewTopic {
+				return apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)}
+			}
+			if len(names) > 1 {
+				if err := checkEach(names, func(name string) error { return checkCreation(ctx, client, newTopic(name)) }); err != nil {
+					return err
+				}
+			}
 			for _, name := range names {
-				topic, created, err := client.CreateTopic(ctx, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
+				topic, created, err := client.CreateTopic(ctx, newTopic(name))
 				if err != nil {
 					return explain(conflictHint(err, name), "topic "+name)
 				}
@@ -188,6 +195,17 @@ func checkNewTopics(c *cobra.Command, names []string, partitions int) error {
 		}
 	}
 	return nil
+}
+
+// checkCreation returns the error that creating t would return. Creating a topic that exists only
+// compares the settings.
+func checkCreation(ctx context.Context, client *apiclient.Client, t apiclient.NewTopic) error {
+	_, _, err := client.Topic(ctx, t.Name)
+	if err == nil {
+		_, _, err = client.CreateTopic(ctx, t)
+		return explain(conflictHint(err, t.Name), "topic "+t.Name)
+	}
+	return explain(client.ValidateNewTopic(ctx, t), "topic "+t.Name)
 }
 
 // conflictHint says what to do about a topic that exists with other settings.
@@ -223,6 +241,11 @@ them. This cannot be undone. On a terminal the command asks for confirmation.`,
 		Example: `  broker topics delete orders --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTopics(0),
 		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			if names = distinct(names); len(names) > 1 {
+				if err := checkEach(names, func(name string) error { return checkDeletion(ctx, client, name, ifExists) }); err != nil {
+					return err
+				}
+			}
 			if err := a.confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" with all records?"); err != nil {
 				return err
 			}
@@ -243,6 +266,17 @@ them. This cannot be undone. On a terminal the command asks for confirmation.`,
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&ifExists, "if-exists", false, "ignore topics that do not exist")
 	return c
+}
+
+func checkDeletion(ctx context.Context, client *apiclient.Client, name string, ifExists bool) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return err
+	}
+	_, _, err := client.Topic(ctx, name)
+	if ifExists && apiclient.StatusOf(err) == 404 {
+		return nil
+	}
+	return explain(err, "topic "+name)
 }
 
 // confirm asks a person, where one is there.
@@ -269,80 +303,4 @@ func (a *app) confirm(ctx context.Context, yes bool, question string) error {
 		}
 		return errors.New("canceled; enter y or pass --yes to confirm")
 	}
-}
-
-func (a *app) topicsConfigCommand() *cobra.Command {
-	var partitions int
-	var asJSON bool
-	var settings settingFlags
-	c := &cobra.Command{
-		Use: "config TOPIC...", Short: "Show or change topic settings",
-		Long: `Show topic settings, after applying any given as flags. The value "default"
-restores the broker's default, and "none" removes a limit.
-
---partitions adds partitions. Existing records stay where they are, so a key's
-new records may be consumed before its older ones.`,
-		Example: `  broker topics config orders
-  broker topics config orders --retention 3d --retention-bytes none
-  broker topics config orders --partitions 24
-  broker topics config orders payments --max-record-bytes default`,
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTopics(0),
-		RunE: func(c *cobra.Command, names []string) error {
-			patch, err := settings.patch(c)
-			if err == nil && c.Flags().Changed("partitions") {
-				err = topology.CheckPartitions(partitions)
-			}
-			if err != nil {
-				return Usage(c, err)
-			}
-			client, err := a.client(c)
-			if err != nil {
-				return err
-			}
-			ctx := c.Context()
-			for i, name := range names {
-				if len(patch) > 0 || partitions != 0 {
-					if _, err := client.UpdateTopic(ctx, name, partitions, patch); err != nil {
-						return explain(err, "topic "+name)
-					}
-				}
-				topic, _, err := client.Topic(ctx, name)
-				if err != nil {
-					return explain(err, "topic "+name)
-				}
-				if partitions != 0 {
-					a.note("Topic %s now has %d partitions. Adding partitions moves most keys; existing records stay in place.", name, topic.Partitions)
-				}
-				if err := a.showConfig(topic, asJSON, len(names) > 1, i > 0); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
-	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "raise the partition count to this number")
-	settings.register(c, true)
-	return c
-}
-
-func (a *app) showConfig(topic core.TopicInfo, asJSON, named, gap bool) error {
-	if asJSON {
-		return a.printJSON(struct {
-			Name      string               `json:"name"`
-			Config    topology.TopicConfig `json:"config"`
-			Effective topology.TopicConfig `json:"effectiveConfig"`
-		}{topic.Name, topic.Config, topic.EffectiveConfig})
-	}
-	head := ""
-	if gap {
-		head = "\n"
-	}
-	if named {
-		head += topic.Name + "\n"
-	}
-	if _, err := fmt.Fprint(a.Out, head); err != nil {
-		return err
-	}
-	return fields(a.Out, configRows(topic)...)
 }

@@ -87,6 +87,8 @@ func (s setting) show(value any) string {
 		return fmt.Sprint(value)
 	case n < 0:
 		return "none"
+	case s.bytes && n < 1<<10:
+		return strconv.FormatInt(n, 10) + "B"
 	case s.bytes:
 		return units.FormatSize(n)
 	}
@@ -94,16 +96,38 @@ func (s setting) show(value any) string {
 }
 
 // settingFlags are the flags of all topic settings on one command.
-type settingFlags struct{ values map[string]*string }
+type settingFlags struct{ values map[string]*settingValue }
+
+// settingValue is the unparsed value of a setting's flag.
+type settingValue struct {
+	setting
+	text string
+}
+
+func (v *settingValue) String() string        { return v.text }
+func (v *settingValue) Set(text string) error { v.text = text; return nil }
+
+func (v *settingValue) Type() string {
+	switch {
+	case v.bytes:
+		return "size"
+	case v.plain != "":
+		return "duration"
+	case v.field == "cleanupPolicy":
+		return "policy"
+	}
+	return "string"
+}
 
 func (f *settingFlags) register(c *cobra.Command, change bool) {
-	f.values = map[string]*string{}
+	f.values = map[string]*settingValue{}
 	for _, s := range topicSettings {
 		help := s.help
 		if change {
 			help += ", default"
 		}
-		f.values[s.flag] = c.Flags().String(s.flag, "", help)
+		f.values[s.flag] = &settingValue{setting: s}
+		c.Flags().Var(f.values[s.flag], s.flag, help)
 	}
 }
 
@@ -114,7 +138,7 @@ func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 		if !c.Flags().Changed(s.flag) {
 			continue
 		}
-		value, err := s.parse(*f.values[s.flag])
+		value, err := s.parse(f.values[s.flag].text)
 		if err != nil {
 			return nil, fmt.Errorf("--%s: %w", s.flag, err)
 		}

@@ -1,0 +1,121 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// checkedFlag wraps every flag that takes one value, to catch the slips that pflag accepts: a
+// second value, which would replace the first, and a value with a space in it, whose second half
+// would become an argument.
+type checkedFlag struct {
+	pflag.Value
+	flags *pflag.FlagSet
+
+	given   bool
+	text    string
+	nextArg int // index of the first argument after the flag
+}
+
+func checkFlags(flags *pflag.FlagSet) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		switch f.Value.(type) {
+		case pflag.SliceValue, *checkedFlag:
+		default:
+			f.Value = &checkedFlag{Value: f.Value, flags: flags}
+		}
+	})
+}
+
+var (
+	integerType  = regexp.MustCompile(`^u?int\d*$`) // pflag's intSlice is already decimal
+	leadingZeros = regexp.MustCompile(`^([+-]?)0[0_]*(\d)`)
+	plainNumber  = regexp.MustCompile(`^[\d.]+$`)
+	sizeUnit     = regexp.MustCompile(`(?i)^([kmgtp]i?b?|b|(kilo|kibi|mega|mebi|giga|gibi|tera|tebi|[kmgt])?bytes?|megs?|gigs?)(/s)?$`)
+)
+
+func (f *checkedFlag) Set(text string) error {
+	if f.given && text != f.text {
+		return fmt.Errorf("given twice, as %q and %q; it takes one value", f.text, text)
+	}
+	f.given, f.text, f.nextArg = true, text, f.flags.NArg()
+	if integerType.MatchString(f.Type()) {
+		text = leadingZeros.ReplaceAllString(text, "$1$2") // pflag would read an octal number
+	}
+	return f.Value.Set(text)
+}
+
+// continuedBy reports whether arg reads like the rest of the flag's value. A command's only
+// argument is more likely to be the name that it needs.
+func (f *checkedFlag) continuedBy(arg string, onlyArg bool) bool {
+	kind := f.Type()
+	if kind == "size" && plainNumber.MatchString(f.text) && sizeUnit.MatchString(arg) {
+		return !onlyArg || len(arg) > 1
+	}
+	if onlyArg {
+		return false
+	}
+	var err error
+	switch {
+	case kind == "bool":
+		return strings.EqualFold(arg, "true") || strings.EqualFold(arg, "false")
+	case kind == "size":
+		_, err = units.ParseSize(arg)
+	case kind == "duration":
+		_, err = units.ParseDuration(arg)
+	case kind == "policy":
+		_, err = topology.ParseSettingKeyword("cleanupPolicy", arg)
+	default:
+		return integerType.MatchString(kind) && plainNumber.MatchString(arg)
+	}
+	return err == nil
+}
+
+// checkSplitValues rejects command lines such as "--retention-bytes 10 GB".
+func checkSplitValues(c *cobra.Command, args []string) (err error) {
+	c.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
+		f, ok := flag.Value.(*checkedFlag)
+		if !ok || !f.given || f.nextArg >= len(args) || f.nextArg == c.ArgsLenAtDash() {
+			return
+		}
+		arg := args[f.nextArg]
+		if !f.continuedBy(arg, len(args) == 1) {
+			return
+		}
+		joined := f.text + arg
+		switch f.Type() {
+		case "bool":
+			joined = arg
+		case "policy":
+			joined = f.text + "," + arg
+		}
+		err = usagef(c, "%q reads like part of the value of --%s; write --%s=%s, or put %q before the flags if it is a name",
+			arg, flag.Name, flag.Name, joined, arg)
+	})
+	return err
+}
+
+// rejectEmptyFlags rejects a flag with an empty value, as from an unset shell variable: the command
+// would act as if the flag were absent.
+func rejectEmptyFlags(c *cobra.Command) (err error) {
+	c.Flags().Visit(func(f *pflag.Flag) {
+		list, isList := f.Value.(pflag.SliceValue)
+		if f.Value.String() == "" && f.Name != "description" || isList && len(list.GetSlice()) == 0 {
+			err = usagef(c, "--%s must not be empty", f.Name)
+		}
+	})
+	return err
+}
+
+// warnUnused warns about a flag that was given but has no effect in this use of the command.
+func (a *app) warnUnused(c *cobra.Command, name, when string) {
+	if c.Flags().Changed(name) {
+		a.warn(fmt.Sprintf("--%s has no effect %s", name, when))
+	}
+}
