@@ -245,7 +245,7 @@ func (b *broker) openStore() bool {
 	}
 	for _, log := range store.Logs() {
 		end := store.Info(log).End
-		if end < d.held[log] {
+		if end < d.held[log] && !s.deleted(log) {
 			s.fail("b%d: %s ends at %d after a restart, and was durable up to %d (P5)", b.ordinal, s.logName(log), end, d.held[log])
 		}
 		d.held[log] = end

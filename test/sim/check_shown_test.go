@@ -3,7 +3,6 @@ package sim
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -73,7 +72,7 @@ func (c *checker) show(b *broker, log topology.LogID, from, to topology.Offset) 
 func (c *checker) advanced(b *broker, log topology.LogID, hw topology.Offset) {
 	end := b.store.Info(log).End
 	was := b.disk.marks[log]
-	if hw <= was {
+	if hw <= was || c.s.deleted(log) {
 		return
 	}
 	if to := min(hw, end); to > was {
@@ -86,12 +85,12 @@ func (c *checker) advanced(b *broker, log topology.LogID, hw topology.Offset) {
 // moves to (P1). What a decision ended below is on a majority already.
 func (c *checker) onMajority(b *broker, log topology.LogID, hw topology.Offset) {
 	s := c.s
-	if hw <= c.proved[log] || hw <= c.ended[log] {
+	if hw <= c.proved[log] || hw <= c.ended[log] || s.deleted(log) {
 		return
 	}
 	text := ""
 	for _, g := range b.replica.gens {
-		if !g.Contains(token.At(s.partitions(log.Topic), int(log.Partition))) {
+		if !g.Contains(s.tokenOf(log)) {
 			continue
 		}
 		if e, ok := c.made[g.ID()].Ended(log); ok && hw <= e.End {

@@ -133,7 +133,7 @@ func (c *checker) checkCopies(d topology.Decision) {
 			continue
 		}
 		for _, e := range d.Ends {
-			if before, _ := c.made[id].Ended(e.Log); before.End == e.End || !g.Contains(e.Token()) {
+			if before, _ := c.made[id].Ended(e.Log); before.End == e.End || !g.Contains(e.Token()) || s.deleted(e.Log) {
 				continue
 			}
 			holds, lost := 0, 0
@@ -179,8 +179,8 @@ func (c *checker) checkEnds(d topology.Decision) {
 		if parent := c.made[id]; parent != nil && !parent.NoEnds {
 			g := c.gens[id]
 			for _, e := range parent.Ends {
-				if !g.Contains(e.Token()) {
-					continue // of the other half of a split
+				if !g.Contains(e.Token()) || s.deleted(e.Log) {
+					continue // of the other half of a split, or gone
 				}
 				if now, ok := d.Ended(e.Log); !ok || now.End < e.End {
 					s.fail("%s ended at %d before, and at %d when %s was closed (O2)", s.logName(e.Log), e.End, now.End, s.genName(id))
@@ -190,6 +190,9 @@ func (c *checker) checkEnds(d topology.Decision) {
 	}
 	for _, id := range d.Closes {
 		for _, a := range c.byGen[id] {
+			if s.deleted(a.log) {
+				continue
+			}
 			if a.fate == acked {
 				c.checkAck(a, d)
 			}

@@ -26,6 +26,8 @@ type writer struct {
 	stop    bool
 	once    bool    // it writes one record
 	at      *broker // it writes there, whoever leads
+	roams   bool    // it writes to any partition of the short-lived topic
+	ahead   int     // batches that it sends before each awaited one, without waiting for them
 }
 
 const writerPatience = 4 * time.Second
@@ -38,6 +40,9 @@ func (w *writer) next() {
 	if w.stop {
 		return
 	}
+	if w.roams {
+		w.roam()
+	}
 	leader := w.at
 	if leader == nil {
 		leader = s.findLeader(w.tok)
@@ -46,6 +51,42 @@ func (w *writer) next() {
 		s.after(s.between(20*time.Millisecond, 100*time.Millisecond), w.next)
 		return
 	}
+	var pipeline []*attempt
+	for range w.ahead + 1 {
+		pipeline = append(pipeline, w.newAttempt())
+	}
+	a, tok := pipeline[w.ahead], w.tok
+	w.waiting = a
+	s.after(s.net.delay(), func() {
+		if !leader.up {
+			w.outcome(a, errNotWritten, 0)
+			return
+		}
+		leader.whenAwake(func() {
+			for _, sent := range pipeline {
+				batch := s.batch(leader, sent.values)
+				if s.cfg.Churn && s.chance(0.05) {
+					batch = batch[:len(batch)-1] // the leader rejects it within the group commit
+				}
+				leader.submit(&chunk{attempt: sent, tok: tok, batch: batch, done: func(a *attempt, err error, base topology.Offset) {
+					s.checkPipeline(pipeline)
+					w.outcome(a, err, base)
+				}})
+			}
+		})
+	})
+	s.after(writerPatience, func() {
+		if w.waiting == a {
+			s.tracef(nil, "%s gives up %s", w.name, a.values[0])
+			w.waiting = nil
+			w.next()
+		}
+	})
+}
+
+// newAttempt makes a batch of unique values for the writer's log.
+func (w *writer) newAttempt() *attempt {
+	s := w.s
 	w.try++
 	a := &attempt{writer: w.name, log: w.log}
 	n := 1
@@ -58,23 +99,21 @@ func (w *writer) next() {
 		s.check.attempts[v] = a
 	}
 	s.order = append(s.order, a.values[0])
-	w.waiting = a
-	s.after(s.net.delay(), func() {
-		if !leader.up {
-			w.outcome(a, errNotWritten, 0)
-			return
+	return a
+}
+
+// checkPipeline requires that the acknowledged batches of one send are stored in their order.
+func (s *Sim) checkPipeline(pipeline []*attempt) {
+	last := topology.Offset(-1)
+	for _, a := range pipeline {
+		if a.fate != acked {
+			continue
 		}
-		leader.whenAwake(func() {
-			leader.submit(&chunk{attempt: a, tok: w.tok, batch: s.batch(leader, a.values), done: w.outcome})
-		})
-	})
-	s.after(writerPatience, func() {
-		if w.waiting == a {
-			s.tracef(nil, "%s gives up %s", w.name, a.values[0])
-			w.waiting = nil
-			w.next()
+		if a.base <= last {
+			s.fail("%v is at %d of %s, and a batch sent before it at %d", a.values, a.base, s.logName(a.log), last)
 		}
-	})
+		last = a.base
+	}
 }
 
 // errNotWritten and errLost are outcomes that the simulator itself tells.
@@ -91,13 +130,13 @@ func (w *writer) outcome(a *attempt, err error, base topology.Offset) {
 	}
 	w.waiting = nil
 	if err == nil {
-		if w.acks > 0 && base <= w.last {
+		if w.acks > 0 && base <= w.last && !s.deleted(a.log) {
 			s.fail("%s: its record before is at %d, and the next was acknowledged at %d: order of a key", w.name, w.last, base)
 		}
 		w.last, w.acks = base, w.acks+1
 		w.record, w.try = w.record+1, 0
 		w.stop = w.stop || w.once
-		s.after(s.between(0, s.cfg.Think), w.next)
+		s.after(s.between(0, s.cfg.Think*time.Duration(1+w.ahead)), w.next)
 		return
 	}
 	s.after(s.between(5*time.Millisecond, 50*time.Millisecond), w.next)
@@ -190,6 +229,10 @@ func (b *broker) pump(l *roundLane) {
 func (b *broker) finish(l *roundLane, c *chunk, err error, base topology.Offset) {
 	s := b.s
 	switch {
+	case s.deleted(c.attempt.log): // nothing is promised about its records any more (T3)
+		c.attempt.fate = unknown
+	case errors.Is(err, topology.ErrUnknownTopic):
+		s.fail("b%d rejects %v of %s, whose topic exists: %v", b.ordinal, c.attempt.values, s.logName(c.attempt.log), err)
 	case err == nil:
 		s.tracef(b, "ACK %v at %d of %s", c.attempt.values, base, s.logName(c.attempt.log))
 		s.check.acknowledged(b, c.attempt, base)

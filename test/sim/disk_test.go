@@ -20,6 +20,8 @@ type disk struct {
 	seen  map[topology.Ordinal]uint64        // highest start that each peer has met
 	held  map[topology.LogID]topology.Offset // durable end of each log, as the store has told; kept when the disk is lost
 	marks map[topology.LogID]topology.Offset // highest high watermark that this disk has shown
+
+	tombstones map[uuid.UUID]bool // topics whose deletion the broker has learned (T3)
 }
 
 const diskBytes = 6 << 20

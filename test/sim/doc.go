@@ -24,6 +24,9 @@
 // broker hears of it in its own time, new ones start, with an empty disk or the one they left with, and those that are to
 // leave go when nobody needs them (O10) and what they hold is elsewhere (P6).
 //
+// In half of the runs a topic is created, grown, deleted and re-created under load, and each broker learns of a deletion in its
+// own time. Writers then also pipeline their batches and send malformed ones, so group commits mix accepted and rejected batches.
+//
 // TestPlacementSeeds also loses whole zones, moves brokers between zones and raises the feature level.
 //
 // # What must hold
@@ -35,7 +38,8 @@
 //   - A high watermark is never above what a majority holds (P1), whatever was shown at an offset once is shown there for
 //     ever by everybody, nothing stands twice, and nothing that was refused stands anywhere (P4, P7).
 //   - What a disk told to be durable is there after a restart (P5).
-//   - A writer's records stand in the order in which they were acknowledged.
+//   - A writer's records stand in the order in which they were acknowledged, and pipelined batches in the order sent.
+//   - Every group commit gets its outcome, and in the end no broker stores a deleted topic (T3).
 //   - When faults stop: every range takes a write within 20 seconds, every replica has everything within 30 more, nothing is
 //     decided any more (no duels), and each acknowledged record is read from each replica at its offset.
 //
@@ -94,5 +98,5 @@
 // # What the twins do not show
 //
 // The runners, the wire protocol, the door of producers and consumers are tested where they live. A disk that fills up,
-// topics that come and go, and starts of logs that move (P9) do not happen here.
+// the topic log, producer sequences, and starts of logs that move (P9) do not happen here.
 package sim

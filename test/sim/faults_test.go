@@ -221,7 +221,7 @@ func (s *Sim) repaired() bool {
 				return false
 			}
 			for _, e := range b.replica.begins[g.ID()] {
-				if g.Contains(e.Token()) && (b.store.Info(e.Log).End < e.End || len(b.store.Gaps(e.Log, e.End)) > 0) {
+				if g.Contains(e.Token()) && !s.deleted(e.Log) && (b.store.Info(e.Log).End < e.End || len(b.store.Gaps(e.Log, e.End)) > 0) {
 					return false
 				}
 			}

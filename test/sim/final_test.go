@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -46,7 +45,7 @@ func (r *replica) repair() {
 		for _, e := range r.begins[g.ID()] {
 			for _, gap := range b.store.Gaps(e.Log, e.End) {
 				from, to := gap.From, min(gap.To, e.End)
-				if from >= to || !g.Contains(e.Token()) {
+				if from >= to || !g.Contains(e.Token()) || r.Deleted(e.Log.Topic) {
 					continue
 				}
 				var source *broker
@@ -91,11 +90,11 @@ func (c *checker) openGenerations() []topology.Generation {
 	return list
 }
 
-// logs are all logs that any record was written to.
+// logs are all logs that any record was written to, except those of deleted topics.
 func (s *Sim) logs() []topology.LogID {
-	var list []topology.LogID
+	list := slices.Clone(s.churned)
 	for _, w := range s.writers {
-		if !slices.Contains(list, w.log) {
+		if !w.roams && !slices.Contains(list, w.log) {
 			list = append(list, w.log)
 		}
 	}
@@ -119,7 +118,7 @@ func (s *Sim) notWhole() string {
 				return fmt.Sprintf("b%d has not opened %s", r.Ordinal, s.genName(g.ID()))
 			}
 			for _, log := range s.logs() {
-				if !g.Contains(token.At(s.partitions(log.Topic), int(log.Partition))) {
+				if !g.Contains(s.tokenOf(log)) {
 					continue
 				}
 				end := s.brokers[g.Leader].store.Info(log).End
@@ -162,7 +161,7 @@ func (s *Sim) final() {
 		for _, r := range g.Replicas {
 			b := s.brokers[r.Ordinal]
 			for _, log := range s.logs() {
-				if !g.Contains(token.At(s.partitions(log.Topic), int(log.Partition))) {
+				if !g.Contains(s.tokenOf(log)) {
 					continue
 				}
 				info := b.store.Info(log)
@@ -180,6 +179,9 @@ func (s *Sim) final() {
 	}
 	for _, first := range s.order {
 		a := c.attempts[first]
+		if s.deleted(a.log) {
+			continue
+		}
 		for _, v := range a.values {
 			p, ok := c.where[v]
 			if a.fate == acked && !ok {

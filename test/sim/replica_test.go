@@ -12,7 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -42,16 +41,19 @@ type flight struct {
 
 // Known and Layout make it a replication.TopicView.
 func (r *replica) Known(t uuid.UUID) replication.Knowledge {
+	if r.Deleted(t) {
+		return replication.TopicDeleted
+	}
 	if r.knows[t] {
 		return replication.TopicKnown
 	}
 	return replication.TopicUnknown
 }
 
-func (r *replica) Deleted(uuid.UUID) bool { return false }
+func (r *replica) Deleted(t uuid.UUID) bool { return r.b.disk.tombstones[t] }
 
 func (r *replica) Layout(t uuid.UUID) topology.Layout {
-	if r.knows[t] {
+	if r.Known(t) == replication.TopicKnown {
 		return topology.Layout(r.b.s.partitions(t))
 	}
 	return 0
@@ -73,6 +75,9 @@ func (b *broker) startReplica() {
 	})
 	b.every(40*time.Millisecond, func() { r.step(replication.Tick{}) })
 	b.every(500*time.Millisecond, r.repair)
+	if s.cfg.Churn {
+		b.every(time.Second, b.learnDeletions)
+	}
 }
 
 // ordered lets do happen a moment from now, and after what was ordered before.
@@ -348,7 +353,7 @@ func (r *replica) survey(g topology.Generation, begins, only []topology.LogEnd) 
 	b := r.b
 	var list []replication.Held
 	for _, log := range r.logs(only) {
-		if n := b.s.partitions(log.Topic); !g.Contains(token.At(n, int(log.Partition))) {
+		if !g.Contains(b.s.tokenOf(log)) {
 			continue
 		}
 		begin := beginOf(begins, log)
@@ -391,7 +396,7 @@ func (r *replica) held(log topology.LogID, version topology.Version, begin topol
 	end := info.End
 	if info.Version == version {
 		for _, gap := range store.Gaps(log, end) {
-			if gap.To > begin && gap.From < end {
+			if gap.To > max(begin, store.HighWatermark(log)) && gap.From < end {
 				end = max(gap.From, begin)
 				break
 			}
@@ -418,11 +423,14 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 	}
 	for _, log := range r.logs(only) {
 		info := b.store.Info(log)
-		tok := token.At(s.partitions(log.Topic), int(log.Partition))
+		tok := s.tokenOf(log)
 		if info.Version > version || !slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return g.Contains(tok) }) {
 			continue
 		}
 		e, ok := d.Ended(log)
+		if !ok && s.deleted(log) && b.store.HighWatermark(log) > 0 {
+			continue // the decision omits the logs of deleted topics (T3)
+		}
 		if ok && s.mutation != endedNotMarked {
 			ended = append(ended, e)
 		}
@@ -434,7 +442,7 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 		if b.diskCrashed() {
 			return
 		}
-		if errors.Is(err, data.ErrBelowHighWatermark) {
+		if errors.Is(err, data.ErrBelowHighWatermark) && !s.deleted(log) {
 			s.fail("b%d: cut %s to %d: %v", b.ordinal, s.logName(log), e.End, err)
 		}
 		if err != nil {

@@ -31,7 +31,11 @@ func attemptSeed(seed uint64, cfg Config) error {
 }
 
 // TestSeeds runs clusters with all kinds of faults.
-func TestSeeds(t *testing.T) { runSeeds(t, 120, Config{}) }
+func TestSeeds(t *testing.T) { runSeeds(t, 110, Config{}) }
+
+// TestT3TopicChurnSeeds deletes, re-creates and grows a topic in every run; the other tests do so in
+// half of theirs.
+func TestT3TopicChurnSeeds(t *testing.T) { runSeeds(t, 10, Config{Churn: true}) }
 
 // TestF10SeedsWithFlushInterval acknowledges from page caches: a power cut counts as a lost disk (P5).
 func TestF10SeedsWithFlushInterval(t *testing.T) { runSeeds(t, 40, Config{Interval: true}) }

@@ -32,6 +32,7 @@ type Config struct {
 	Window       int64 // P3
 	Interval     bool  // flush=interval: what is acknowledged may be in page caches only (P5)
 	JSON         bool  // messages are sent as they would be over the wire
+	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
 
@@ -94,6 +95,7 @@ func Draw(seed uint64, cfg Config) Config {
 			cfg.Level = topology.FeatureLevel(draw(1, 3))
 			cfg.Upgrades = cfg.Level == topology.Level1 && rng.IntN(2) == 0
 		}
+		cfg.Churn = cfg.Churn || cfg.Mutation == none && rng.IntN(2) == 0
 	}
 	return cfg
 }
@@ -101,7 +103,9 @@ func Draw(seed uint64, cfg Config) Config {
 // topic is a topic of the simulated cluster.
 type topic struct {
 	id         uuid.UUID
-	partitions int
+	partitions int // at creation, which fixes the layout (T4)
+	added      int // partitions (T5)
+	deleted    bool
 }
 
 // Sim is one run of a cluster in virtual time. All chance comes from its seed, and everything happens in one goroutine.
@@ -121,6 +125,7 @@ type Sim struct {
 	topics  []topic
 	places  map[token.Token]int // of natural ranges on the ring
 	writers []*writer
+	churned []topology.LogID // logs of the latest short-lived topic that writers have chosen
 	check   *checker
 	order   []string // first values of all attempts, in the order they were made
 	builder recordbatch.Builder
@@ -150,7 +155,7 @@ func New(seed uint64, cfg Config) *Sim {
 	}
 	for i, p := range cfg.Partitions {
 		id := uuid.UUID{0: byte(i + 1), 6: 0x40, 8: 0x80, 15: byte(i)}
-		s.topics = append(s.topics, topic{id, p})
+		s.topics = append(s.topics, topic{id: id, partitions: p})
 	}
 	for i := range cfg.Most {
 		b := &broker{s: s, ordinal: topology.Ordinal(i), disk: s.newDisk(), size: s.size, epoch: s.epoch, gone: i >= s.size}
@@ -204,6 +209,9 @@ func (s *Sim) Run() (err error) {
 	if s.cfg.Script != nil {
 		s.cfg.Script(s)
 	} else {
+		if s.cfg.Churn {
+			s.startChurn()
+		}
 		for _, w := range s.writers {
 			w.start()
 		}
@@ -236,6 +244,7 @@ func (s *Sim) settle() {
 		s.quiet()
 	}
 	s.final()
+	s.checkChurn()
 }
 
 // heal ends all faults: the network is whole and quick, and all brokers run.
@@ -272,7 +281,7 @@ func (s *Sim) operate() {
 // awaitWrites waits until a record of each partition with a writer, and one of each range, was acknowledged (liveness).
 func (s *Sim) awaitWrites(bound time.Duration) {
 	for _, r := range s.placement().Ranges {
-		t := topic{s.topics[0].id, s.topics[0].partitions}
+		t := s.topics[0]
 		for p := range t.partitions {
 			if r.Contains(token.At(t.partitions, p)) {
 				w := &writer{s: s, name: fmt.Sprintf("probe%d", len(s.writers)), log: topology.LogID{Topic: t.id, Partition: topology.Partition(p)}, tok: token.At(t.partitions, p)}

@@ -37,7 +37,7 @@ func (r *replica) fetch(id uint64, g topology.Generation, pieces []topology.Piec
 		}
 		p := pieces[at]
 		r.stream(streaming{p.Source, p.Log, p.From, p.To, false}, func(err error) {
-			if err != nil {
+			if err != nil && !r.Deleted(p.Log.Topic) {
 				s.tracef(b, "fetch %s [%d,%d) from b%d: %v", s.logName(p.Log), p.From, p.To, p.Source, err)
 				r.step(&replication.PiecesFetched{ID: id, Err: err})
 				return
