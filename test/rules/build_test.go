@@ -19,8 +19,8 @@ import (
 // brokenEnv names the variable that tells a test binary which fault is in force, by its place in faults.
 const brokenEnv = "SKEIN_TEST_FAULT"
 
-// build makes the test binary of a package, with all its faults in it.
-func build(t *testing.T, pkg string) string {
+// build makes the test binary of tested, with all the faults of pkg in it.
+func build(t *testing.T, pkg, tested string) string {
 	t.Helper()
 	dir := t.TempDir()
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
@@ -53,7 +53,7 @@ func build(t *testing.T, pkg string) string {
 	if err := os.WriteFile(list, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-overlay", list, "-o", binary, "./"+pkg)
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-overlay", list, "-o", binary, "./"+tested)
 	cmd.Dir = harness.Root()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the tests of %s with its faults: %v\n%s", pkg, err, out)

@@ -132,7 +132,7 @@ func TestBrokenRulesAreNoticed(t *testing.T) {
 	}
 	for _, pkg := range packages() {
 		t.Run(pkg, func(t *testing.T) {
-			binary := build(t, pkg)
+			binary := build(t, pkg, pkg)
 			var tests []string
 			for _, f := range faults {
 				if filepath.Dir(f.file) == pkg {
@@ -151,6 +151,20 @@ func TestBrokenRulesAreNoticed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestSimulatorFindsUseAfterRelease frees a group commit as soon as its last reference is dropped.
+// The simulator's fixed seeds must crash on it.
+func TestSimulatorFindsUseAfterRelease(t *testing.T) {
+	if !*mutate || raceEnabled {
+		t.Skip("needs -mutate, which CI sets, and no race detector")
+	}
+	const sim = "test/sim"
+	i := slices.IndexFunc(faults, func(f fault) bool { return f.test == "TestP1RejectedBatchesInAGroupCommit" })
+	out, passes := run(t, build(t, filepath.Dir(faults[i].file), sim), sim, fmt.Sprint(i), "TestT3TopicChurnSeeds")
+	if passes || !strings.Contains(out, "(*round).settle") {
+		t.Errorf("the simulator does not report the panic:\n%.2000s", out)
 	}
 }
 
