@@ -84,6 +84,7 @@ func (ad *Admin) progressOn(tp *offsets.Topic, only string, yield func(Progress)
 		}
 	}
 	for group, oldest := range began {
+		owner := ad.ledger.ownerOf(group)
 		for p := range topology.Partition(t.Partitions) {
 			info := &infos[p]
 			pos, stored := committed[p][group]
@@ -95,7 +96,7 @@ func (ad *Admin) progressOn(tp *offsets.Topic, only string, yield func(Progress)
 			}
 			yield(Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
-				Start: info.Start, End: info.HighWatermark, Member: ad.lastOwner(group, t.Name, p),
+				Start: info.Start, End: info.HighWatermark, Member: ad.lastOwner(group, t.Name, p), Owner: owner,
 			})
 		}
 	}

@@ -32,7 +32,7 @@ func TestPollThroughAnyBroker(t *testing.T) {
 				topic := r.topics.create("t", 12)
 				r.brokers[0].register("c", "g", earliest, "t")
 				for _, m := range r.brokers {
-					if _, err := m.s.members.find("c", nil); err != nil {
+					if _, err := m.s.members.find(consumerKey{ID: "c"}, nil); err != nil {
 						t.Fatalf("broker %d does not know the consumer: %v", m.self, err)
 					}
 				}
@@ -57,7 +57,7 @@ func TestPollThroughAnyBroker(t *testing.T) {
 // quiet is what the brokers know of a consumer that has polled none of them for a while.
 func (r *testCluster) quiet(id string) {
 	for _, m := range r.brokers {
-		if ses, err := m.s.members.find(id, nil); err == nil {
+		if ses, err := m.s.members.find(consumerKey{ID: id}, nil); err == nil {
 			ses.group.mu.Lock()
 			ses.lastDirectPoll = time.Time{}
 			ses.group.mu.Unlock()
@@ -150,7 +150,7 @@ func TestMembershipIsRepaired(t *testing.T) {
 		known := func(id string, want ...bool) {
 			t.Helper()
 			for i, m := range r.brokers {
-				if _, err := m.s.members.find(id, nil); (err == nil) != want[i] {
+				if _, err := m.s.members.find(consumerKey{ID: id}, nil); (err == nil) != want[i] {
 					t.Errorf("broker %d knows %s: %v", i, id, err)
 				}
 			}
@@ -550,7 +550,7 @@ func TestLeaveWhileABrokerIsSilent(t *testing.T) {
 		t.Errorf("%d %s %v", rep.status, rep.body, rep.header)
 	}
 	for i, m := range r.brokers[:2] {
-		if _, err := m.s.members.find("c", nil); err == nil {
+		if _, err := m.s.members.find(consumerKey{ID: "c"}, nil); err == nil {
 			t.Errorf("broker %d still knows the member", i)
 		}
 	}

@@ -36,8 +36,8 @@ func (ses *session) supersede() {
 
 // supersedeRequest is the body of callSupersede.
 type supersedeRequest struct {
-	ID    string `json:"id"`
-	Epoch int64  `json:"life"`
+	consumerKey
+	Epoch int64 `json:"life"`
 }
 
 // markOvertaken records that the consumer polled another broker after this one's open response.
@@ -99,7 +99,7 @@ func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acke
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ar.cfg.PeerTimeout)
 	defer cancel()
-	ar.cluster.broadcast(ctx, ar.cluster.call(callSupersede), supersedeRequest{ses.id, ar.advanceEpoch(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
+	ar.cluster.broadcast(ctx, ar.cluster.call(callSupersede), supersedeRequest{ses.key(), ar.advanceEpoch(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
 		if err != nil { // see step 3, which also covers brokers that predate this call
 			ar.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("cannot supersede responses at a peer")
 		}
@@ -107,7 +107,7 @@ func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acke
 }
 
 func (ar *ackRouter) handleSupersede(_ context.Context, _ topology.Ordinal, r supersedeRequest) ([]byte, error) {
-	if ses, err := ar.members.find(r.ID, nil); err == nil {
+	if ses, err := ar.members.findForPeer(r.consumerKey); err == nil {
 		ses.soleEntry.Store(false)
 		ses.observeEpoch(r.Epoch)
 		ses.supersede()

@@ -8,7 +8,7 @@ import (
 
 // askFirst makes the next poll of consumer c at m start with the given leader.
 func (m *clusterBroker) askFirst(leader int) {
-	ses, err := m.s.members.find("c", nil)
+	ses, err := m.s.members.find(consumerKey{ID: "c"}, nil)
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, consumer co
 
 // Touch implements core.Groups.
 func (co *Coordinator) Touch(_ context.Context, c core.Caller) {
-	if ses, err := co.members.find("", c.Conn); err == nil {
+	if ses, err := co.members.find(consumerKey{}, c.Conn); err == nil {
 		ses.liveness.record(co.cfg.Now(), true, 0)
 	}
 }
@@ -173,10 +173,11 @@ func (co *Coordinator) leave(ctx context.Context, ses *session, commit bool, ack
 // expired connection-bound consumer is registered again.
 func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *session, leave func(), err error) {
 	id, conn := c.ID, core.CallerFrom(ctx).Conn
+	key := consumerKey{id, core.CallerFrom(ctx).Principal}
 	for recalled := false; ; {
-		ses, err = co.members.find(id, conn)
+		ses, err = co.members.find(key, conn)
 		switch {
-		case err == nil && ses.owner != core.CallerFrom(ctx).Principal:
+		case err == nil && ses.owner != key.Owner:
 			return nil, nil, unknownConsumer(id)
 		case err == nil && ses.conn != nil && ses.client != c.Client:
 			return nil, nil, unknownConsumer("") // a proxy reused the connection for another client
@@ -186,7 +187,7 @@ func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *sessi
 			}
 		case id != "" && !recalled:
 			recalled = true
-			if err := co.registrar.fetchMember(ctx, id); err != nil {
+			if err := co.registrar.fetchMember(ctx, key); err != nil {
 				return nil, nil, err
 			}
 		case id != "" || conn == nil:

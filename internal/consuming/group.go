@@ -49,6 +49,7 @@ func (g *group) add(ses *session) (begun int) {
 		sub := g.subs[name]
 		if sub == nil {
 			sub = newSubscription(g, name, ses.policy, ses.registered)
+			sub.creator = ses.owner
 			g.subs[name] = sub
 			begun++
 		}
@@ -66,15 +67,6 @@ func (g *group) add(ses *session) (begun int) {
 		g.changed()
 	}
 	return begun
-}
-
-// remove ends ses and returns the subscriptions left without members. The caller holds mu.
-func (g *group) remove(ses *session) (ended []*subscription) {
-	if ses.closed {
-		return nil
-	}
-	g.end(ses)
-	return g.withdraw(ses)
 }
 
 // end closes ses and releases its responses, but keeps its subscriptions. The caller holds mu.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -50,6 +51,8 @@ func (k *settingsCache) of(group string) (c topology.GroupSettingsChange, known 
 type settingsCall struct {
 	Group string          `json:"group"`
 	Patch json.RawMessage `json:"patch,omitempty"`
+	// Principal is charged for new settings. An older broker ignores it.
+	Principal string `json:"principal,omitempty"`
 }
 
 // settingsSnapshot holds all settings in one partition, as reported by its leader.
@@ -115,15 +118,16 @@ func (ss *settingsStore) isDead(w offsets.RetryQueue, r *offsets.Retry) (dead, u
 func (ss *settingsStore) patch(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
 	p := settingsPartition(group)
 	start := topology.TopicsTopic.PartitionToken(p)
+	call := settingsCall{Group: group, Patch: patch, Principal: core.CallerFrom(ctx).Principal}
 	if ss.cluster.leads(topology.TopicsTopic, p) {
-		return ss.patchLocal(ctx, group, patch)
+		return ss.patchLocal(ctx, call)
 	}
 	var c topology.GroupSettingsChange
 	leader, err := ss.cfg.Cluster.Leaders.Leader(start)
 	if err != nil {
 		return c, err
 	}
-	body, err := json.Marshal(settingsCall{Group: group, Patch: patch})
+	body, err := json.Marshal(call)
 	if err != nil {
 		return c, err
 	}
@@ -141,7 +145,7 @@ func (ss *settingsStore) handleSettings(ctx context.Context, _ topology.Ordinal,
 	if err := topology.CheckName("group", call.Group); err != nil {
 		return nil, err
 	}
-	c, err := ss.patchLocal(ctx, call.Group, call.Patch)
+	c, err := ss.patchLocal(ctx, call)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +153,8 @@ func (ss *settingsStore) handleSettings(ctx context.Context, _ topology.Ordinal,
 }
 
 // patchLocal is patch on the leader of the settings partition.
-func (ss *settingsStore) patchLocal(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
+func (ss *settingsStore) patchLocal(ctx context.Context, call settingsCall) (topology.GroupSettingsChange, error) {
+	group, patch := call.Group, call.Patch
 	p := settingsPartition(group)
 	tp := ss.store.Topic(topology.TopicsTopic)
 	if _, err := ss.store.Load(tp, p); err != nil {
@@ -161,12 +166,18 @@ func (ss *settingsStore) patchLocal(ctx context.Context, group string, patch []b
 	if err != nil || len(patch) == 0 {
 		return c, err
 	}
+	isNew := c == topology.GroupSettingsChange{}
 	if err := c.Patch(patch); err != nil {
 		return c, err
 	}
 	full := c.Over(topology.DefaultGroupSettings(group))
 	if err := full.Check(); err != nil {
 		return c, err
+	}
+	if isNew && c != (topology.GroupSettingsChange{}) {
+		if err := ss.ledger.addOffsets(call.Principal, group, settingsWeight); err != nil {
+			return c, err
+		}
 	}
 	return c, ss.write(ctx, tp, p, group, offsets.Change{Settings: offsets.EncodeSettings(&c), Deleted: c == topology.GroupSettingsChange{}})
 }

@@ -215,8 +215,12 @@ func (rg *registrar) handleMembers(ctx context.Context, _ topology.Ordinal, body
 	return json.Marshal(rg.members.departed(list))
 }
 
-func (rg *registrar) handleMember(_ context.Context, _ topology.Ordinal, id string) ([]byte, error) {
-	ses, err := rg.members.find(id, nil)
+func (rg *registrar) handleMember(ctx context.Context, from topology.Ordinal, id string) ([]byte, error) {
+	return rg.handleScopedMember(ctx, from, consumerKey{ID: id})
+}
+
+func (rg *registrar) handleScopedMember(_ context.Context, _ topology.Ordinal, key consumerKey) ([]byte, error) {
+	ses, err := rg.members.findForPeer(key)
 	if err != nil {
 		return []byte("null"), nil
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // membership is the table of groups and sessions on this broker. It does no I/O.
@@ -20,23 +19,25 @@ type membership struct {
 	idle   *idleClock
 	feeds  *feedIndex
 	probes *prober
+	pools  memberPools
 
 	mu           sync.RWMutex
 	groups       map[string]*group // those with members
-	byID         map[string]*session
+	byID         map[consumerKey]*session
+	lastByID     map[string]*session // the latest session with each id, for as long as ids are not scoped
 	byConn       map[core.Conn]*session
 	expired      map[core.Conn]*expiredSession // idle connections that rejoin with their next request
 	disconnected map[*session]time.Time        // end of the rejoin grace period
-	tombstones   map[string]tombstone          // by consumer id
+	tombstones   map[consumerKey]tombstone     // by tombstoneKey
 }
 
-// find returns the session for id, or for conn if id is empty.
-func (ms *membership) find(id string, conn core.Conn) (*session, error) {
+// find returns the session for key, or for conn if key has no id.
+func (ms *membership) find(key consumerKey, conn core.Conn) (*session, error) {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
 	var ses *session
-	if id != "" {
-		ses = ms.byID[id]
+	if key.ID != "" {
+		ses = ms.byID[key]
 	} else if conn != nil {
 		ses = ms.byConn[conn]
 	}
@@ -139,7 +140,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	if r.Conn != nil {
 		old = ms.byConn[r.Conn]
 	} else {
-		old = ms.byID[r.ID]
+		old = ms.sameID(r.key())
 	}
 	if err := ms.checkOwner(&r, old); err != nil {
 		return nil, nil, err
@@ -179,11 +180,12 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 		case r.fromPeer && !r.registered.After(old.registered): // the latest registration wins
 			return nil, nil, nil
 		case r.Conn == nil && !r.fromPeer:
-			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q is in group %q with topics %.500s. Consumer ids are unique across all groups: "+
+			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q is in group %q with topics %.500s. Your consumer ids must be unique across groups: "+
 				"choose another id, or send goodbye for this one first", r.ID, old.group.name, strings.Join(old.topics, ", "))
 		}
-	} else if len(ms.byID)+len(ms.byConn) >= ms.cfg.MaxConsumers {
-		return nil, nil, consumerLimitError(ms.cfg.MaxConsumers)
+	}
+	if err := ms.reserve(&r, old != nil); err != nil {
+		return nil, nil, err
 	}
 	g := ms.groups[r.Group]
 	if g == nil {
@@ -211,7 +213,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	}
 	g.mu.Unlock()
 	if l != nil {
-		delete(ms.expired, r.Conn)
+		ms.dropExpired(l)
 		if l.cancelOnClose != nil {
 			l.cancelOnClose()
 		}
@@ -219,7 +221,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	if r.Conn != nil {
 		ms.byConn[r.Conn] = ses
 	} else {
-		ms.byID[r.ID] = ses
+		ms.byID[ses.key()], ms.lastByID[ses.id] = ses, ses
 	}
 	return ses, old, nil
 }
@@ -256,17 +258,20 @@ func (ms *membership) afterDetach(ses *session, why string, gone bool, off func(
 func (ms *membership) detach(ses *session) (gone bool, off func()) {
 	g := ses.group
 	if ses.conn == nil {
-		if ms.byID[ses.id] == ses {
-			delete(ms.byID, ses.id)
+		if ms.byID[ses.key()] == ses {
+			delete(ms.byID, ses.key())
+		}
+		if ms.lastByID[ses.id] == ses {
+			delete(ms.lastByID, ses.id)
 		}
 	} else if ms.byConn[ses.conn] == ses {
 		delete(ms.byConn, ses.conn)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	gone = ses.closed
-	for _, sub := range g.remove(ses) {
-		ms.feeds.detach(sub)
+	if gone = ses.closed; !gone {
+		ms.end(ses)
+		ms.unsubscribe(ses)
 	}
 	ms.dropEmpty(g)
 	return gone, ses.cancelOnClose
@@ -290,14 +295,3 @@ func unknownConsumer(id string) error {
 	return core.ErrNotRegistered.WithHint("consumer %.255q left, timed out or never registered by id "+
 		"(a JSON registration without ackMode=explicit is valid only on its own connection, without consumerId); %s", id, core.RegisterUsage)
 }
-
-// consumerLimitError reports that Config.MaxConsumers, which is its value, has been reached.
-type consumerLimitError int
-
-// Error implements error.
-func (e consumerLimitError) Error() string {
-	return fmt.Sprintf("too many consumers are registered: the limit is %d; reuse consumer ids, or send goodbye for unused ones", int(e))
-}
-
-// Unwrap marks the error as retryable.
-func (consumerLimitError) Unwrap() error { return topology.ErrBusy }

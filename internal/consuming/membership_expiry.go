@@ -90,12 +90,24 @@ func (ses *session) resume(l *expiredSession) {
 	}
 }
 
-// keepExpired stores l, up to MaxConsumers entries, until its connection closes or registers. The
-// caller holds membership.mu and calls forgetOnClose after releasing it.
+// keepExpired stores l, if its principal's share allows, until its connection closes or registers.
+// The caller holds membership.mu and calls forgetOnClose after releasing it.
 func (ms *membership) keepExpired(l *expiredSession) {
-	if len(ms.expired) < ms.cfg.MaxConsumers {
-		ms.expired[l.Conn] = l
+	if ms.expired[l.Conn] != nil || ms.pools.expired.Reserve(l.owner, 1) != nil {
+		return
 	}
+	if ms.pools.subscriptions.Reserve(l.owner, topicListBytes(l.Topics)) != nil {
+		ms.pools.expired.Release(l.owner, 1)
+		return
+	}
+	ms.expired[l.Conn] = l
+}
+
+// dropExpired removes an entry of ms.expired. The caller holds mu.
+func (ms *membership) dropExpired(l *expiredSession) {
+	delete(ms.expired, l.Conn)
+	ms.pools.expired.Release(l.owner, 1)
+	ms.pools.subscriptions.Release(l.owner, topicListBytes(l.Topics))
 }
 
 // forgetOnClose forgets l when its connection closes.
@@ -119,7 +131,7 @@ func (ms *membership) forgetExpired(conn core.Conn, l *expiredSession) bool {
 		ms.mu.Unlock()
 		return false
 	}
-	delete(ms.expired, conn)
+	ms.dropExpired(known)
 	off := known.cancelOnClose
 	ms.mu.Unlock()
 	if off != nil {

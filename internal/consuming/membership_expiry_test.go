@@ -104,7 +104,7 @@ func TestWhatIsKeptOfIdleConnections(t *testing.T) {
 	conn, closed := idle()
 	w.registerConn(conn, "other", 1, "t")
 	kept(0)
-	if ses, err := w.s.members.find("", w.s.members.liveGroups()[0].members["other"].sessions[0].conn); err != nil || ses.id != "other" {
+	if ses, err := w.s.members.find(consumerKey{ID: ""}, w.s.members.liveGroups()[0].members["other"].sessions[0].conn); err != nil || ses.id != "other" {
 		t.Errorf("registered is %v, %v", ses, err)
 	}
 	closed()

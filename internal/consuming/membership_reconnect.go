@@ -14,7 +14,7 @@ import (
 func (ms *membership) disconnect(ses *session) {
 	ms.probes.sessionFailed(ses)
 	ms.mu.Lock()
-	if ms.cfg.RejoinGrace <= 0 || len(ms.disconnected) >= ms.cfg.MaxConsumers {
+	if ms.cfg.RejoinGrace <= 0 || !ms.pools.disconnected.Allows(ses.owner, 1) {
 		gone, off := ms.detach(ses)
 		ms.mu.Unlock()
 		ms.afterDetach(ses, "connection closed", gone, off)
@@ -27,7 +27,8 @@ func (ms *membership) disconnect(ses *session) {
 	g.mu.Lock()
 	gone := ses.closed
 	if !gone {
-		g.end(ses)
+		ms.end(ses)
+		ms.pools.disconnected.Charge(ses.owner, 1)
 		ses.member.disconnected = append(ses.member.disconnected, ses)
 		ms.disconnected[ses] = ms.cfg.Now().Add(ms.cfg.RejoinGrace)
 	}
@@ -50,11 +51,10 @@ func (ms *membership) reconnect(ses *session) {
 // group.mu.
 func (ms *membership) withdraw(ses *session) {
 	delete(ms.disconnected, ses)
+	ms.pools.disconnected.Release(ses.owner, 1)
 	m := ses.member
 	m.disconnected = slices.DeleteFunc(m.disconnected, func(o *session) bool { return o == ses })
-	for _, sub := range ses.group.withdraw(ses) {
-		ms.feeds.detach(sub)
-	}
+	ms.unsubscribe(ses)
 }
 
 // expireDisconnected removes the sessions whose grace period has ended.

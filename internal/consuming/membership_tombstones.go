@@ -11,9 +11,9 @@ import (
 
 // leaveNotice ends all registrations of an id up to At.
 type leaveNotice struct {
-	ID     string `json:"id"`
-	At     int64  `json:"at"`               // ms since the epoch
-	Failed bool   `json:"failed,omitempty"` // not a clean leave; see sessionFailed
+	consumerKey
+	At     int64 `json:"at"`               // ms since the epoch
+	Failed bool  `json:"failed,omitempty"` // not a clean leave; see sessionFailed
 }
 
 // tombstone records a leave, so that gossip from a broker that missed it cannot revive the member.
@@ -46,7 +46,7 @@ func (ms *membership) applyLeaves(reply []byte) {
 // applyLeave records a leave and ends the session, unless it registered later.
 func (ms *membership) applyLeave(g leaveNotice) {
 	ms.addTombstone(g)
-	if ses, err := ms.find(g.ID, nil); err == nil && ses.registeredMS() <= g.At {
+	if ses, err := ms.findForPeer(g.consumerKey); err == nil && ses.registeredMS() <= g.At {
 		if g.Failed {
 			ms.probes.sessionFailed(ses)
 		}
@@ -68,22 +68,23 @@ func (ms *membership) departed(list []memberInfo) []leaveNotice {
 	defer ms.mu.RUnlock()
 	gone := []leaveNotice{}
 	for _, m := range list {
-		if t, ok := ms.tombstones[m.ID]; ok && t.at >= m.Registered {
-			gone = append(gone, leaveNotice{ID: m.ID, At: t.at, Failed: t.failed})
+		if t, ok := ms.tombstones[ms.tombstoneKey(m.key())]; ok && t.at >= m.Registered {
+			gone = append(gone, leaveNotice{consumerKey: m.key(), At: t.at, Failed: t.failed})
 		}
 	}
 	return gone
 }
 
-// addTombstone records a leave, up to MaxConsumers entries. Without a tombstone, gossip may revive
-// the member for one idle timeout.
+// addTombstone records a leave, if the principal's share allows. Without a tombstone, gossip may
+// revive the member for one idle timeout.
 func (ms *membership) addTombstone(g leaveNotice) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
-	if old, ok := ms.tombstones[g.ID]; !ok && len(ms.tombstones) >= ms.cfg.MaxConsumers || ok && old.at >= g.At {
+	key := ms.tombstoneKey(g.consumerKey)
+	if old, ok := ms.tombstones[key]; ok && old.at >= g.At || !ok && ms.pools.tombstones.Reserve(key.Owner, 1) != nil {
 		return
 	}
-	ms.tombstones[g.ID] = tombstone{at: g.At, failed: g.Failed, until: ms.cfg.Now().Add(2 * ms.cfg.IdleTimeout)}
+	ms.tombstones[key] = tombstone{at: g.At, failed: g.Failed, until: ms.cfg.Now().Add(2 * ms.cfg.IdleTimeout)}
 }
 
 // expireTombstones drops the tombstones of members that have timed out on all brokers by now.
@@ -91,9 +92,10 @@ func (ms *membership) expireTombstones() {
 	now := ms.cfg.Now()
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
-	for id, t := range ms.tombstones {
+	for key, t := range ms.tombstones {
 		if t.until.Before(now) {
-			delete(ms.tombstones, id)
+			delete(ms.tombstones, key)
+			ms.pools.tombstones.Release(key.Owner, 1)
 		}
 	}
 }
@@ -101,7 +103,7 @@ func (ms *membership) expireTombstones() {
 // registeredAt returns the registration time of r, ordered after any tombstone for its id. ok is
 // false for gossip about a member that has since left. The caller holds mu.
 func (ms *membership) registeredAt(r *registration, now time.Time) (at time.Time, ok bool) {
-	t, gone := ms.tombstones[r.ID]
+	t, gone := ms.tombstones[ms.tombstoneKey(r.key())]
 	gone = gone && r.Conn == nil
 	if r.fromPeer {
 		return r.registered, !gone || r.registered.UnixMilli() > t.at

@@ -100,7 +100,7 @@ func newMetrics(r prometheus.Registerer, s *Service) *metrics {
 			}
 			return float64(n)
 		}),
-		gauge("streams", "Open streams.", func() float64 { return float64(s.Streamer.open.Load()) }),
+		gauge("streams", "Open streams.", func() float64 { return float64(s.Streamer.open.Used()) }),
 		gauge("answers_in_flight_bytes", "Bytes reserved for responses that are being built or written.", func() float64 { return float64(s.reservedMemory()) }),
 		gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.", func() float64 { return float64(s.Fetcher.queuedForMemory()) }),
 	)

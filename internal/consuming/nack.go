@@ -119,7 +119,7 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	if err != nil {
 		return nil, err
 	}
-	if err := cm.checkRetryLimit(ses.group.name, list); err != nil {
+	if err := cm.checkRetryLimit(ses, list); err != nil {
 		return nil, err
 	}
 	logs := map[*offsets.Log]struct{}{}
@@ -191,20 +191,24 @@ func (cm *committer) retryLimitExceeded(group string, d *delivery, n int) error 
 		n, group, d.sub.name, d.partition, cm.cfg.MaxRetries, errRetryLimit)
 }
 
-// checkRetryLimit rejects a nack that would exceed MaxRetries on any partition.
-func (cm *committer) checkRetryLimit(group string, list []nackTarget) error {
-	added := map[*offsets.Log]int{}
+// checkRetryLimit rejects a nack that would exceed MaxRetries on any partition, or the principal's
+// share of all retries.
+func (cm *committer) checkRetryLimit(ses *session, list []nackTarget) error {
+	group, added, bytes := ses.group.name, map[*offsets.Log]int{}, 0
 	for i := range list {
 		d := list[i].d
 		l := d.sub.offsets.Partition(d.partition)
-		if l.Retry(group, list[i].offset) == nil {
+		if old := l.Retry(group, list[i].offset); old == nil {
 			added[l]++
+			bytes += retryBytes + len(list[i].reason)
+		} else {
+			bytes += max(0, len(list[i].reason)-max(len(old.Reason), reasonAllowance))
 		}
 		if n := added[l] + l.RetryEntries(group); added[l] > 0 && n > cm.cfg.MaxRetries {
 			return cm.retryLimitExceeded(group, d, n)
 		}
 	}
-	return nil
+	return cm.ledger.addRetries(ses.owner, group, int64(bytes))
 }
 
 // scheduleRetry schedules the redelivery of a nacked record. The caller holds group.mu.

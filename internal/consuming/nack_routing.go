@@ -45,7 +45,7 @@ func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequ
 	if done {
 		failed = nil
 	}
-	r := settleRequest{ID: ses.id, Epoch: ses.currentEpoch(), Nack: &n}
+	r := settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Nack: &n}
 	ar.cluster.broadcast(ctx, ar.cfg.Cluster.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
 		switch {
 		case err != nil:

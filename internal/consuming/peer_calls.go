@@ -10,8 +10,9 @@ import (
 
 // Peer calls for membership. Bodies are JSON.
 const (
-	callDigest = "consumers/digest" // member digest → whether it matches
-	callMember = "consumers/member" // id → member, or null
+	callDigest       = "consumers/digest"        // member digest → whether it matches
+	callMember       = "consumers/member"        // id → member, or null
+	callScopedMember = "consumers/scoped-member" // consumerKey → member, or null; from feature level 4 on
 
 	callSupersede = "consumers/supersede" // supersedeRequest → nothing
 )
@@ -32,6 +33,7 @@ const (
 func (s *Service) Calls() map[string]Handler {
 	return map[string]Handler{
 		callMember:        decoded(s.registrar.handleMember),
+		callScopedMember:  decoded(s.registrar.handleScopedMember),
 		callDigest:        decoded(s.registrar.handleDigest),
 		callSupersede:     decoded(s.acks.handleSupersede),
 		callHistory:       decoded(s.binder.handleHistory),

@@ -17,7 +17,7 @@ import (
 // settleRequest asks a peer to commit its last response to a consumer, if the consumer is known to
 // have received it. It is sent for client requests that have no poll id.
 type settleRequest struct {
-	ID      string              `json:"id"`
+	consumerKey
 	Epoch   int64               `json:"life,omitempty"`    // see session.observeEpoch
 	Durable bool                `json:"durable"`           // respond once the commit is on a quorum
 	Part    *core.PartialCommit `json:"part,omitempty"`    // commit only this part; returns true if the peer had it
@@ -38,7 +38,7 @@ type settleResponse struct {
 // polls directly. Every registration reaches a majority (replicate), so ses has the latest epoch
 // afterwards unless the error is errNoQuorum.
 func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequest) (direct []topology.Ordinal, failed error) {
-	r.ID, r.Epoch = ses.id, ses.currentEpoch()
+	r.consumerKey, r.Epoch = ses.key(), ses.currentEpoch()
 	timeout := ar.cfg.PeerTimeout
 	if r.Durable {
 		timeout = ar.cfg.AppendTimeout
@@ -78,7 +78,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 
 // settlePartial commits part of a consumer's last response at the peer that delivered it.
 func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.PartialCommit) error {
-	body, err := json.Marshal(settleRequest{ID: ses.id, Epoch: ses.currentEpoch(), Durable: true, Part: &part})
+	body, err := json.Marshal(settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Durable: true, Part: &part})
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.
 }
 
 func (ar *ackRouter) handleSettle(ctx context.Context, from topology.Ordinal, r settleRequest) ([]byte, error) {
-	ses, err := ar.members.find(r.ID, nil)
+	ses, err := ar.members.findForPeer(r.consumerKey)
 	if err != nil {
 		return nil, nil
 	}

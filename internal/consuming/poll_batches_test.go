@@ -117,7 +117,7 @@ func TestAssignmentReportsARebalance(t *testing.T) {
 	waiting := make(chan reply, 1)
 	go func() { waiting <- r.brokers[1].pollItems("a", "local=true", "wait=20s") }()
 	waitUntil(t, func() bool {
-		ses, err := r.brokers[1].s.members.find("a", nil)
+		ses, err := r.brokers[1].s.members.find(consumerKey{ID: "a"}, nil)
 		if err != nil {
 			return false
 		}

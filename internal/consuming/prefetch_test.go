@@ -88,7 +88,7 @@ func TestManyPrefetchedResponses(t *testing.T) {
 		}
 		ids = append(ids, r.id())
 	}
-	ses, err := w.s.members.find("c", nil)
+	ses, err := w.s.members.find(consumerKey{ID: "c"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -145,7 +145,7 @@ func (fw *forwarder) reportDropped(ses *session, id string) {
 	if alone || !ok {
 		return
 	}
-	body, err := json.Marshal(settleRequest{ID: ses.id, Dropped: id})
+	body, err := json.Marshal(settleRequest{consumerKey: ses.key(), Dropped: id})
 	if err != nil {
 		return
 	}

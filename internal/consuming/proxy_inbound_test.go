@@ -86,7 +86,7 @@ func TestDroppedResponseIsReleasedAtOnce(t *testing.T) {
 			r.brokers[0].want(rep, "t@"+strconv.Itoa(i)+"="+strconv.Itoa(i))
 			ack = rep.header.Get(pollIDHeader)
 		}
-		ses, err := r.brokers[1].s.members.find("c", nil)
+		ses, err := r.brokers[1].s.members.find(consumerKey{ID: "c"}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

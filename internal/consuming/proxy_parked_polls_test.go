@@ -52,7 +52,7 @@ func TestPollsAtTheTailStay(t *testing.T) {
 
 		// Whoever does not come again leaves nothing that waits.
 		time.Sleep(2 * parkTimeout)
-		ses, err := r.brokers[0].s.members.find("c", nil)
+		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -183,7 +183,7 @@ func TestAnAckCountsThoughAnotherPollHasCome(t *testing.T) {
 		r.brokers[0].produce(topic, 0, "0")
 		first := r.brokers[1].poll("c", "ack=none")
 		r.brokers[1].want(first, "t@0=0")
-		ses, err := r.brokers[0].s.members.find("c", nil)
+		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,8 +1,10 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -59,7 +61,7 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 		if r.Conn != nil || r.fromPeer {
 			return true, nil
 		}
-		return true, rg.announce(ctx, r.ID)
+		return true, rg.announce(ctx, r.key())
 	}
 	if old != nil {
 		rg.members.remove(old, "replaced")
@@ -75,8 +77,11 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 		return false, err
 	}
 	if r.Conn == nil && !r.fromPeer {
-		if err := rg.announce(ctx, r.ID); err != nil {
+		if err := rg.announce(ctx, r.key()); err != nil {
 			rg.members.remove(ses, "not registered")
+			if errors.Is(err, topology.ErrBusy) { // other peers may have accepted it
+				rg.announceLeave(ctx, ses)
+			}
 			return false, err
 		}
 	}
@@ -87,8 +92,8 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 // announce starts a new epoch for a consumer that registered here by id. The local session adopts
 // it only after a majority has it, so that a failed registration does not spread by gossip: the
 // consumer may have given up and registered elsewhere.
-func (rg *registrar) announce(ctx context.Context, id string) error {
-	ses, err := rg.members.find(id, nil)
+func (rg *registrar) announce(ctx context.Context, key consumerKey) error {
+	ses, err := rg.members.find(key, nil)
 	if err != nil {
 		return nil // it has left since
 	}
@@ -104,13 +109,18 @@ func (rg *registrar) announce(ctx context.Context, id string) error {
 // replicate sends a registration to the peers, since the consumer may contact any of them next. It
 // returns topology.ErrUnavailable without a majority after RetryTimeout. Uninformed brokers could
 // otherwise implicitly commit records that went to the consumer's previous process.
+//
+// It returns topology.ErrBusy if a peer has no capacity, since that peer would not serve the consumer.
 func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
-	return rg.cluster.retry(ctx, func() error {
-		if !rg.cluster.isQuorum(rg.sendRegistration(ctx, info)) {
+	var full error
+	err := rg.cluster.retry(ctx, func() error {
+		var accepted []topology.Ordinal
+		if accepted, full = rg.sendRegistration(ctx, info); full == nil && !rg.cluster.isQuorum(accepted) {
 			return fmt.Errorf("%w: this broker cannot replicate the registration to a majority; try another broker", topology.ErrUnavailable)
 		}
 		return nil
 	})
+	return cmp.Or(full, err)
 }
 
 // registerAttempts limits the attempts to reach a live peer. After them the peer is either
@@ -118,14 +128,17 @@ func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
 const registerAttempts = 3
 
 // sendRegistration broadcasts a registration, repeating it if any peer fails. It returns the peers
-// that accepted it, possibly with duplicates.
-func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (reported []topology.Ordinal) {
+// that accepted it, possibly with duplicates, and the error of a peer that was full at the end.
+func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (reported []topology.Ordinal, full error) {
 	for range registerAttempts {
 		missed := false
+		full = nil
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), rg.cfg.PeerTimeout)
 		rg.cluster.broadcast(call, rg.cfg.Cluster.Gossiper.SendConsumerRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
 			if err == nil {
 				reported = append(reported, peer)
+			} else if errors.Is(err, topology.ErrBusy) {
+				full = fmt.Errorf("broker %d: %w", peer, err)
 			}
 			missed = missed || err != nil
 		})
@@ -134,7 +147,7 @@ func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (re
 			break
 		}
 	}
-	return reported
+	return reported, full
 }
 
 func (rg *registrar) handleRegister(ctx context.Context, _ topology.Ordinal, m memberInfo) ([]byte, error) {
@@ -146,7 +159,7 @@ func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
 	if ses.conn != nil {
 		return
 	}
-	g := leaveNotice{ID: ses.id, At: max(rg.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
+	g := leaveNotice{consumerKey: ses.key(), At: max(rg.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
 	rg.members.addTombstone(g)
 	rg.cluster.notifyAll(ctx, rg.cfg.Cluster.Gossiper.SendConsumerUnregister, g, nil)
 }
@@ -154,30 +167,34 @@ func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
 // fetchMember asks peers for a consumer that is unknown here, for example after a restart. Without
 // a majority it returns topology.ErrUnavailable, because a false "not registered" would make the
 // client register again and start a new epoch.
-func (rg *registrar) fetchMember(ctx context.Context, id string) error {
-	if fromPeer(ctx) || len(id) > offsets.MaxMemberName {
+func (rg *registrar) fetchMember(ctx context.Context, key consumerKey) error {
+	if fromPeer(ctx) || len(key.ID) > offsets.MaxMemberName {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
 	defer cancel()
-	body, err := json.Marshal(id)
+	call, request := callMember, any(key.ID)
+	if rg.scopesIDs() {
+		call, request = callScopedMember, key
+	}
+	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
 	var responded []topology.Ordinal
 	for _, peer := range rg.cfg.Cluster.Peers.Live() {
-		reply, err := rg.cfg.Cluster.Peers.Call(ctx, peer, callMember, body)
+		reply, err := rg.cfg.Cluster.Peers.Call(ctx, peer, call, body)
 		var m *memberInfo
 		if err != nil || json.Unmarshal(reply, &m) != nil {
 			continue
 		}
 		responded = append(responded, peer)
-		if m != nil && m.ID == id && rg.adopt(ctx, *m) == nil {
+		if m != nil && m.ID == key.ID && rg.adopt(ctx, *m) == nil {
 			return nil
 		}
 	}
 	if !rg.cluster.isQuorum(responded) {
-		return fmt.Errorf("consumer %q is not known here: %w", id, errNoQuorum)
+		return fmt.Errorf("consumer %q is not known here: %w", key.ID, errNoQuorum)
 	}
 	return nil
 }

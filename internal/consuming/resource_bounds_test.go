@@ -193,7 +193,7 @@ func TestTopicsThatAreNamedTwice(t *testing.T) {
 	w.register("a", "g", earliest, "t", "u", "t")
 	w.register("b", "g", earliest, "t")
 	g := w.s.members.groups["g"]
-	if n := len(w.s.members.byID["a"].subs); n != 2 {
+	if n := len(w.s.members.byID[consumerKey{ID: "a"}].subs); n != 2 {
 		t.Errorf("%d subscriptions, want 2", n)
 	}
 	for _, id := range []string{"a", "b"} {
@@ -232,7 +232,7 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 			}
 			return n
 		}
-		ses := w.s.members.byID["c"]
+		ses := w.s.members.byID[consumerKey{ID: "c"}]
 		for i := range 3 {
 			got := make(chan pollResult, 1)
 			go func() {

@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -24,6 +25,7 @@ type env struct {
 	cluster *clusterView
 	store   *offsets.Store
 	reader  *fetch.Reader
+	ledger  *groupLedger
 }
 
 // Service assembles the consumer side of a broker and runs its background work. Its exported
@@ -61,6 +63,7 @@ func New(cfg Config) (*Service, error) {
 	s := &Service{env: e}
 	e.metrics = newMetrics(cfg.Registerer, s)
 	e.reader, e.store = newStorage(&cfg, e.metrics)
+	e.ledger = newGroupLedger(&cfg, e.store)
 
 	// Each component uses only earlier ones, except that event ids lead back to their stream.
 	s.idle = &idleClock{env: e, touched: map[string]struct{}{}}
@@ -70,9 +73,9 @@ func New(cfg Config) (*Service, error) {
 	s.commits = &committer{env: e, settings: s.settings, assigner: s.assigner}
 	s.probes = &prober{env: e, settings: s.settings, assigner: s.assigner, commits: s.commits}
 	s.members = &membership{
-		env: e, idle: s.idle, feeds: s.feeds, probes: s.probes,
-		groups: map[string]*group{}, byID: map[string]*session{}, byConn: map[core.Conn]*session{},
-		expired: map[core.Conn]*expiredSession{}, disconnected: map[*session]time.Time{}, tombstones: map[string]tombstone{},
+		env: e, idle: s.idle, feeds: s.feeds, probes: s.probes, pools: newMemberPools(cfg.MaxConsumers, cfg.Registerer),
+		groups: map[string]*group{}, byID: map[consumerKey]*session{}, lastByID: map[string]*session{}, byConn: map[core.Conn]*session{},
+		expired: map[core.Conn]*expiredSession{}, disconnected: map[*session]time.Time{}, tombstones: map[consumerKey]tombstone{},
 	}
 	s.binder = &binder{env: e, feeds: s.feeds, members: s.members}
 	s.registrar = &registrar{env: e, members: s.members, binder: s.binder, peerUp: make(chan struct{}, 1)}
@@ -104,8 +107,9 @@ func New(cfg Config) (*Service, error) {
 	s.Streamer = &Streamer{
 		env: e, commits: s.commits, probes: s.probes, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers, fetcher: s.Fetcher,
-		groupStreams: map[string]*groupStream{},
+		open: fair.NewPool("streams", int64(cfg.Streams.Max)), groupStreams: map[string]*groupStream{},
 	}
+	s.Streamer.open.Register(cfg.Registerer)
 	s.Coordinator = &Coordinator{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin,
@@ -162,6 +166,7 @@ func (s *Service) Run(ctx context.Context) error {
 	spreading.Go(func() { s.redelivery.run(ctx) })
 	spreading.Go(func() { s.redelivery.loadRetries(ctx) })
 	spreading.Go(func() { s.expiry.run(ctx) })
+	spreading.Go(func() { s.ledger.run(ctx) })
 	defer spreading.Wait()
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()

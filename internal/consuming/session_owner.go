@@ -9,18 +9,59 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// A session belongs to the principal that registered it. Other principals cannot find it, and
-// cannot register its id.
+// A session belongs to the principal that registered it, and other principals cannot find it. Each
+// principal has its own consumer ids, except within a group that several principals share.
+//
+// Below feature level 4, ids are unique across principals: an older broker keeps one session for
+// each id, and its messages name no principal.
+
+// consumerKey identifies a consumer that registered by id. Peer messages embed it.
+type consumerKey struct {
+	ID    string `json:"id"`
+	Owner string `json:"owner,omitempty"`
+}
+
+func (ses *session) key() consumerKey    { return consumerKey{ses.id, ses.owner} }
+func (r *registration) key() consumerKey { return consumerKey{r.ID, r.owner} }
+func (m *memberInfo) key() consumerKey   { return consumerKey{m.ID, m.Owner} }
+
+func (e *env) scopesIDs() bool { return e.cfg.FeatureLevel() >= topology.Level4 }
+
+// sameID returns the session that has the id of key in its scope, or nil. The caller holds mu.
+func (ms *membership) sameID(key consumerKey) *session {
+	if ses := ms.byID[key]; ses != nil || ms.scopesIDs() {
+		return ses
+	}
+	return ms.lastByID[key.ID]
+}
+
+// findForPeer returns the session that a peer's message refers to.
+func (ms *membership) findForPeer(key consumerKey) (*session, error) {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	if ses := ms.sameID(key); ses != nil {
+		return ses, nil
+	}
+	return nil, core.ErrNotRegistered
+}
+
+func (ms *membership) tombstoneKey(key consumerKey) consumerKey {
+	if !ms.scopesIDs() {
+		key.Owner = ""
+	}
+	return key
+}
 
 // Subscription returns the group and topics of the caller's consumer, without resetting its idle
 // timer. The topics must not be modified.
 func (co *Coordinator) Subscription(ctx context.Context, c core.Caller, consumer core.Consumer) (group string, topics []string, err error) {
-	r, found := co.members.registrationOf(consumer.ID, c.Conn)
+	key := consumerKey{consumer.ID, c.Principal}
+	r, found := co.members.registrationOf(key, c.Conn)
 	if !found && consumer.ID != "" {
-		if err := co.registrar.fetchMember(core.WithCaller(ctx, c), consumer.ID); err != nil {
+		if err := co.registrar.fetchMember(core.WithCaller(ctx, c), key); err != nil {
 			return "", nil, err
 		}
-		r, found = co.members.registrationOf(consumer.ID, nil)
+		r, found = co.members.registrationOf(key, nil)
 	}
 	if !found || r.owner != c.Principal {
 		return "", nil, unknownConsumer(consumer.ID)
@@ -30,11 +71,11 @@ func (co *Coordinator) Subscription(ctx context.Context, c core.Caller, consumer
 
 // registrationOf returns the owner, group and topics of a consumer. Unlike find, it includes an
 // idle connection that would rejoin with its next request.
-func (ms *membership) registrationOf(id string, conn core.Conn) (r registration, found bool) {
+func (ms *membership) registrationOf(key consumerKey, conn core.Conn) (r registration, found bool) {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
-	ses := ms.byID[id]
-	if id == "" {
+	ses := ms.byID[key]
+	if key.ID == "" {
 		if idle := ms.expired[conn]; idle != nil {
 			return idle.registration, true
 		}

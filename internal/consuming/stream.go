@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -24,7 +25,7 @@ type Streamer struct {
 	peers      *forwarder
 	fetcher    *Fetcher
 
-	open     atomic.Int64  // streams
+	open     *fair.Pool
 	rotation atomic.Uint32 // selects the first partition of FetchEvents
 
 	mu           sync.RWMutex
@@ -41,11 +42,10 @@ func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamReque
 		return fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
-	if n := s.open.Add(1); n > int64(s.cfg.Streams.Max) {
-		s.open.Add(-1)
+	if s.open.Reserve(c.Principal, 1) != nil {
 		return fmt.Errorf("%w (max-streams %d)", errTooManyStreams, s.cfg.Streams.Max)
 	}
-	free := sync.OnceFunc(func() { s.open.Add(-1) })
+	free := sync.OnceFunc(func() { s.open.Release(c.Principal, 1) })
 	defer free()
 	st := &stream{
 		releaseSlot: free, s: s, out: sink, encoding: q.Encoding, conn: c.Conn, topic: q.Topic,
@@ -57,7 +57,7 @@ func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamReque
 	return s.streamPartitions(ctx, st, &q)
 }
 
-// errTooManyStreams means that StreamConfig.Max was reached. It maps to HTTP 429.
+// errTooManyStreams means that the principal has used its share of StreamConfig.Max. It maps to HTTP 429.
 var errTooManyStreams = fmt.Errorf("too many open streams: %w", topology.ErrBusy)
 
 const (

@@ -84,8 +84,8 @@ func (g *groupStream) join(ctx context.Context) error {
 		if _, err := s.registrar.register(ctx, g.reg); err != nil {
 			return err
 		}
-		ses, err := s.members.find(g.reg.ID, nil)
-		if err == nil && ses.owner == g.reg.owner {
+		ses, err := s.members.find(g.reg.key(), nil)
+		if err == nil {
 			if leave, ok := s.members.enter(ctx, ses); ok {
 				ses.isNewestStream(g.started) // marks the session as streaming before any peer is polled
 				g.mu.Lock()

@@ -408,7 +408,7 @@ func TestStreamToOneThatDoesNotRead(t *testing.T) {
 		t.Errorf("streams hold %d bytes", held)
 	}
 	deadline := time.Now().Add(10 * time.Second)
-	for w.s.Streamer.open.Load() > 1 {
+	for w.s.Streamer.open.Used() > 1 {
 		if time.Now().After(deadline) {
 			t.Fatal("the one that does not read is not cut off")
 		}

@@ -17,6 +17,7 @@ import (
 type subscription struct {
 	group   *group
 	name    string
+	creator string     // the principal of the first member, who is charged for it
 	binding sync.Mutex // held during binder.bind; taken before group.mu
 
 	// Under group.mu.

@@ -2,11 +2,14 @@ package consuming
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -56,6 +59,13 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	tp := bd.store.Topic(t)
 	led, err := bd.store.LoadTopic(tp)
 	if err != nil {
+		return err
+	}
+	growth := int64(0)
+	if len(led) > 0 && !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return l.Has(g.name) }) {
+		growth = int64(len(led) + topicWeight)
+	}
+	if err := bd.ledger.addOffsets(sub.creator, g.name, growth); err != nil {
 		return err
 	}
 	if !bd.cfg.Cluster.Standalone {
@@ -125,7 +135,7 @@ func (bd *binder) bindNew(ctx context.Context) {
 		if sub.isBound() && !grown {
 			continue
 		}
-		if err := bd.bind(ctx, sub); err != nil && ctx.Err() == nil {
+		if err := bd.bind(ctx, sub); err != nil && ctx.Err() == nil && !errors.Is(err, topology.ErrBusy) { // the ledger logs that
 			bd.log.Warn().Err(err).Str("group", sub.group.name).Str("topic", sub.name).Msg("failed to bind subscription to topic; will retry")
 		}
 	}

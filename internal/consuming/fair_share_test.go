@@ -1,0 +1,178 @@
+package consuming
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// as sends a consumer request for a principal and returns the response.
+func (w *testBroker) as(principal, target string) reply {
+	method := "POST"
+	if strings.HasPrefix(target, "register") {
+		method = "PUT"
+	}
+	ctx := core.WithCaller(context.Background(), core.Caller{Principal: principal})
+	return w.do(ctx, method, "/v1/consumer/"+target, "application/json", "")
+}
+
+func (w *testBroker) expectAs(status int, principal, target string) reply {
+	w.t.Helper()
+	r := w.as(principal, target)
+	if r.status != status {
+		w.t.Fatalf("%s as %s: got %d %s, want %d", target, principal, r.status, r.body, status)
+	}
+	return r
+}
+
+func TestConsumerIDsAreScopedByPrincipal(t *testing.T) {
+	r := newTestCluster(t)
+	r.produceAll(r.topics.create("t", 3), "1")
+	r.brokers[0].expectAs(200, "a", "register?consumerId=x&group=a.g&topic=t")
+	r.brokers[1].expectAs(409, "b", "poll?consumerId=x")
+	r.brokers[1].expectAs(400, "b", "register?consumerId=x&group=a.g&topic=t")
+	r.brokers[1].expectAs(200, "b", "register?consumerId=x&group=b.g&topic=t&onNewGroup="+earliest)
+
+	r.brokers[2].open() // it has to ask its peers for each consumer
+	r.brokers[2].expectAs(200, "a", "goodbye?consumerId=x")
+	records := 0
+	for i := range 9 {
+		if res := r.brokers[2-i%3].as("b", "poll?consumerId=x"); res.status == 200 {
+			records += len(res.values(t))
+		} else if res.status != 204 {
+			t.Fatalf("poll: %d %s", res.status, res.body)
+		}
+	}
+	if records != 3 {
+		t.Errorf("b got %d records, want 3", records)
+	}
+	for _, m := range r.brokers {
+		m.expectAs(409, "a", "poll?consumerId=x")
+	}
+}
+
+func TestConsumerIDsAreGlobalBelowLevel4(t *testing.T) {
+	r := newTestCluster(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level3 } })
+	r.topics.create("t", 3)
+	r.brokers[0].expectAs(200, "a", "register?consumerId=x&group=a.g&topic=t")
+	r.brokers[1].expectAs(400, "b", "register?consumerId=x&group=b.g&topic=t")
+
+	// Messages of an older broker name no principal.
+	s := r.brokers[0].s
+	if member, _ := s.Calls()[callMember](t.Context(), 2, []byte(`"x"`)); !strings.Contains(string(member), `"owner":"a"`) {
+		t.Errorf("got the member %s, want that of a", member)
+	}
+	notice := fmt.Appendf(nil, `{"id":"x","at":%d}`, time.Now().Add(time.Minute).UnixMilli())
+	if _, err := s.OnUnregisterFromPeer(t.Context(), 2, notice); err != nil {
+		t.Fatal(err)
+	}
+	r.brokers[0].expectAs(409, "a", "poll?consumerId=x")
+}
+
+func TestConsumerSlotsHaveAShare(t *testing.T) {
+	r := newTestCluster(t, func(c *Config) { c.MaxConsumers = 20 })
+	r.topics.create("t", 3)
+	for i := range 20 {
+		r.brokers[i%3].expectAs(200, "a", fmt.Sprintf("register?consumerId=%d&group=a.g&topic=t", i))
+	}
+	for i, m := range r.brokers {
+		m.expectAs(429, "a", "register?consumerId=more&group=a.g&topic=t")
+		m.expectAs(200, "b", fmt.Sprintf("register?consumerId=%d&group=b.g&topic=t", i%2))
+	}
+	for i := range 20 {
+		r.brokers[0].expectAs(200, "a", fmt.Sprint("goodbye?consumerId=", i))
+	}
+	for _, m := range r.brokers {
+		for _, pool := range []*fair.Pool{m.s.members.pools.sessions, m.s.members.pools.subscriptions} {
+			if held := pool.Held("a"); held != 0 {
+				t.Errorf("broker %d still charges a %d", m.self, held)
+			}
+		}
+	}
+}
+
+func TestSubscriptionsHaveAShare(t *testing.T) {
+	w := newTestBroker(t)
+	w.s.members.pools.subscriptions = fair.NewPool("small", 20_000)
+	var topics string
+	for i := range 20 {
+		topics += fmt.Sprint("&topic=t", i)
+	}
+	w.expectAs(200, "a", "register?consumerId=1&group=a.1"+topics)
+	w.expectAs(200, "a", "register?consumerId=2&group=a.1"+topics)
+	w.expectAs(429, "a", "register?consumerId=3&group=a.2"+topics)
+	w.expectAs(200, "b", "register?consumerId=1&group=b.1&topic=t")
+}
+
+func TestGroupOffsetsHaveAShareThatSurvivesARestart(t *testing.T) {
+	const groups = 20
+	w := newTestBroker(t)
+	shrinkPool := func() { w.s.ledger.offsets = fair.NewPool("small", groups*(6+topicWeight)) }
+	shrinkPool()
+	w.topics.create("t", 6)
+	for i := range groups {
+		w.expectAs(200, "a", fmt.Sprintf("register?consumerId=c&group=a.%d&topic=t", i))
+		w.expectAs(200, "a", "goodbye?consumerId=c")
+	}
+	w.expectAs(429, "a", "register?consumerId=c&group=a.more&topic=t")
+	if err := w.s.ledger.save(); err != nil {
+		t.Fatal(err)
+	}
+	w.flush()
+	w.restart()
+	shrinkPool()
+	if err := w.s.ledger.load(); err != nil {
+		t.Fatal(err)
+	}
+	w.expectAs(200, "a", "register?consumerId=old&group=a.0&topic=t")
+	w.s.ledger.recount()
+	w.expectAs(429, "a", "register?consumerId=c&group=a.more&topic=t")
+	w.expectAs(200, "a", "register?consumerId=other&group=a.1&topic=t")
+	w.expectAs(200, "b", "register?consumerId=c&group=b.0&topic=t")
+
+	for _, group := range []string{"a.2", "a.3", "a.4"} {
+		if err := w.s.Admin.DeleteGroup(t.Context(), group); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.s.ledger.recount()
+	w.expectAs(200, "a", "register?consumerId=c&group=a.more&topic=t")
+}
+
+func TestRegistrationFailsIfAPeerIsFull(t *testing.T) {
+	r := newTestCluster(t)
+	r.topics.create("t", 3)
+	full := r.brokers[2].s.ledger.offsets
+	full.Charge("a", full.Limit())
+	r.brokers[0].expectAs(429, "a", "register?consumerId=c&group=g&topic=t")
+	r.brokers[1].expectAs(409, "a", "poll?consumerId=c")
+}
+
+func TestRetriesHaveAShare(t *testing.T) {
+	w := newTestBroker(t)
+	w.s.ledger.retries = fair.NewPool("small", 20*retryBytes)
+	w.produce(w.topics.create("t", 1), 0, "1")
+	nack := func(principal, group string) int {
+		w.expectAs(200, principal, "register?consumerId="+group+"&group="+group+"&topic=t&onNewGroup="+earliest)
+		id := w.expectAs(200, principal, "poll?consumerId="+group).header.Get("Skein-Poll-Id")
+		err := w.s.Coordinator.Nack(t.Context(), core.Caller{Principal: principal}, core.Consumer{ID: group}, core.NackRequest{Ack: id})
+		w.s.ledger.recount()
+		if err != nil {
+			return 0
+		}
+		return 1
+	}
+	accepted := 0
+	for i := range 22 {
+		accepted += nack("a", fmt.Sprint("a.", i))
+	}
+	if other := nack("b", "b.0"); accepted != 20 || other != 1 {
+		t.Errorf("a has %d retries and b %d, want 20 and 1", accepted, other)
+	}
+}

@@ -1,0 +1,246 @@
+package consuming
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+// groupLedger charges the stored state of groups on this broker to principals:
+//
+//  1. A request that adds state reserves it first. The whole group is then charged to the request's
+//     principal. Nothing else is checked, so an existing group can always be joined and can commit.
+//  2. State also appears and disappears with leadership, deletions and acknowledgements. A periodic
+//     recount of the offset store picks that up.
+//  3. The owner of each group is saved in the local database. If it is lost, the group counts as
+//     anonymous until its next registration.
+type groupLedger struct {
+	cfg              *Config
+	store            *offsets.Store
+	offsets, retries *fair.Pool
+	fullLog          zerolog.Logger
+
+	mu      sync.Mutex // no other lock is acquired under it, except those of the pools
+	groups  map[string]*groupAccount
+	holders map[string]bool // the principals that may hold a part of a pool
+	unsaved map[string]bool // groups whose owner has changed
+	changed bool            // a request has asked for more since the last recount
+}
+
+type groupAccount struct {
+	owner            string
+	offsets, retries int64
+	counted          time.Time // when it last had state on this broker
+}
+
+const (
+	// Besides one unit for each partition, these count toward Config.MaxOffsets.
+	topicWeight    = 4  // each topic of a group
+	settingsWeight = 16 // a group's settings, which every broker caches
+
+	reasonAllowance = 64                    // a shorter reason of a repeated nack needs no reservation
+	retryBytes      = 256 + reasonAllowance // estimated memory of a retry, without its reason
+
+	// ownerPrefix and a group's name form the local database key of its owner.
+	ownerPrefix = "o/"
+	// ownerRetention is how long the owner of a group without state on this broker is kept, in
+	// case this broker comes to lead its partitions.
+	ownerRetention = 24 * time.Hour
+	// idleRecount is the interval of recounts while no request adds state.
+	idleRecount = 30 * time.Second
+)
+
+func newGroupLedger(cfg *Config, store *offsets.Store) *groupLedger {
+	gl := &groupLedger{
+		cfg: cfg, store: store,
+		offsets: fair.NewPool("group_offsets", 250_000),
+		retries: fair.NewPool("retry_bytes", int64(max(cfg.MaxRetries, 1000))<<15), // 32 MiB by default
+		fullLog: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute}),
+		groups:  map[string]*groupAccount{}, holders: map[string]bool{}, unsaved: map[string]bool{},
+	}
+	gl.offsets.Register(cfg.Registerer)
+	gl.retries.Register(cfg.Registerer)
+	return gl
+}
+
+// addOffsets reserves n units of Config.MaxOffsets for a group. With n = 0 it never fails, and only
+// assigns a group that has no owner.
+func (gl *groupLedger) addOffsets(principal, group string, n int64) error {
+	if err := gl.add(principal, group, n, 0); err != nil {
+		return fmt.Errorf("no capacity for more offsets of group %q; delete unused groups, or raise max-group-offsets: %w", group, err)
+	}
+	return nil
+}
+
+// addRetries reserves memory for retries of a group.
+func (gl *groupLedger) addRetries(principal, group string, bytes int64) error {
+	if bytes > 0 && gl.add(principal, group, 0, bytes) != nil {
+		return fmt.Errorf("%w in all groups of this principal; commit, or wait for redeliveries", errRetryLimit)
+	}
+	return nil
+}
+
+// add reserves either offsets or retries.
+func (gl *groupLedger) add(principal, group string, offsets, retries int64) error {
+	gl.mu.Lock()
+	defer gl.mu.Unlock()
+	a := gl.groups[group]
+	if a == nil {
+		a = &groupAccount{}
+	}
+	pool, growth, size := gl.offsets, offsets, a.offsets
+	if retries > 0 {
+		pool, growth, size = gl.retries, retries, a.retries
+	}
+	if growth == 0 && (a.owner != "" || principal == "" || size == 0 && !pool.Allows(principal, 1)) {
+		return nil
+	}
+	if principal == "" { // also a request that an older broker has forwarded
+		principal = a.owner
+	}
+	gl.changed = true
+	if growth > 0 && principal != a.owner {
+		growth += size // the next recount credits the previous owner
+	}
+	if err := pool.Reserve(principal, growth); err != nil {
+		gl.fullLog.Warn().Err(err).Str("group", group).Str("principal", principal).Msg("consumer group state is at its limit; rejecting new state")
+		return err
+	}
+	if principal != a.owner {
+		a.owner, gl.unsaved[group] = principal, true
+	}
+	a.offsets, a.retries, a.counted = a.offsets+offsets, a.retries+retries, gl.cfg.Now()
+	gl.groups[group], gl.holders[principal] = a, true
+	return nil
+}
+
+// ownerOf returns the principal that a group is charged to.
+func (gl *groupLedger) ownerOf(group string) string {
+	gl.mu.Lock()
+	defer gl.mu.Unlock()
+	if a := gl.groups[group]; a != nil {
+		return a.owner
+	}
+	return ""
+}
+
+// run recounts the pools and saves the owners until ctx ends.
+func (gl *groupLedger) run(ctx context.Context) {
+	if err := gl.load(); err != nil {
+		gl.cfg.Logger.Warn().Err(err).Msg("failed to load the owners of groups; they count as anonymous until they are used")
+	}
+	for last := (time.Time{}); ctx.Err() == nil; {
+		wait.Sleep(ctx, sweepInterval)
+		gl.mu.Lock()
+		changed := gl.changed
+		gl.changed = false
+		gl.mu.Unlock()
+		if changed || time.Since(last) > idleRecount {
+			last = time.Now()
+			gl.recount()
+		}
+		if err := gl.save(); err != nil {
+			gl.fullLog.Warn().Err(err).Msg("failed to save the owners of groups; will retry")
+		}
+	}
+}
+
+// recount sets both pools to what the offset store holds.
+func (gl *groupLedger) recount() {
+	began := gl.cfg.Now()
+	usage := gl.store.Usage()
+	gl.mu.Lock()
+	defer gl.mu.Unlock()
+	for group := range usage {
+		if gl.groups[group] == nil {
+			gl.groups[group] = &groupAccount{}
+		}
+	}
+	offsets, retries := map[string]int64{}, map[string]int64{}
+	for group, a := range gl.groups {
+		switch u, stored := usage[group]; {
+		case a.counted.After(began): // its latest reservation is newer than usage
+		case stored:
+			a.offsets, a.retries, a.counted = int64(u.Partitions+u.Topics*topicWeight), int64(u.Retries*retryBytes+u.ReasonBytes), began
+			if u.HasSettings {
+				a.offsets += settingsWeight
+			}
+		case a.owner == "":
+			delete(gl.groups, group)
+			continue
+		case began.Sub(a.counted) > ownerRetention:
+			delete(gl.groups, group)
+			gl.unsaved[group] = true
+			continue
+		default:
+			a.offsets, a.retries = 0, 0
+		}
+		offsets[a.owner] += max(1, a.offsets) // the account itself takes memory
+		retries[a.owner] += a.retries
+		gl.holders[a.owner] = true
+	}
+	// State from before the limit must not take the reserve from other principals.
+	for principal := range gl.holders {
+		gl.offsets.Charge(principal, min(offsets[principal], gl.offsets.Limit())-gl.offsets.Held(principal))
+		gl.retries.Charge(principal, min(retries[principal], gl.retries.Limit())-gl.retries.Held(principal))
+		if offsets[principal] == 0 {
+			delete(gl.holders, principal)
+		}
+	}
+}
+
+func (gl *groupLedger) load() error {
+	return gl.cfg.KV.Scan([]byte(ownerPrefix), func(key, owner []byte) error {
+		gl.mu.Lock()
+		defer gl.mu.Unlock()
+		if group := string(key[len(ownerPrefix):]); gl.groups[group] == nil {
+			gl.groups[group] = &groupAccount{owner: string(owner), counted: gl.cfg.Now()}
+		}
+		return nil
+	})
+}
+
+// ownersPerUpdate keeps a database transaction below 64 KiB.
+const ownersPerUpdate = 64
+
+func (gl *groupLedger) save() error {
+	gl.mu.Lock()
+	if gl.cfg.FeatureLevel() < topology.Level4 {
+		maps.DeleteFunc(gl.unsaved, func(group string, _ bool) bool { return gl.groups[group] == nil })
+		gl.mu.Unlock()
+		return nil
+	}
+	groups := slices.Collect(maps.Keys(gl.unsaved))
+	clear(gl.unsaved)
+	gl.mu.Unlock()
+	for part := range slices.Chunk(groups, ownersPerUpdate) {
+		err := gl.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
+			for _, group := range part {
+				if owner := gl.ownerOf(group); owner != "" {
+					put([]byte(ownerPrefix+group), []byte(owner))
+				} else {
+					del([]byte(ownerPrefix + group))
+				}
+			}
+		})
+		if err != nil {
+			gl.mu.Lock()
+			defer gl.mu.Unlock()
+			for _, group := range groups {
+				gl.unsaved[group] = true
+			}
+			return err
+		}
+	}
+	return nil
+}
