@@ -35,6 +35,9 @@ var kafkaSettings = []Setting{
 	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive compressed batches as stored, in zstd, "+
 		"or decompressed. `auto` sends zstd to the Java client, franz-go, Sarama and Confluent's clients.",
 		func(s *Settings, word string) { s.KafkaFetchZstd = word }),
+	size("kafka-group-memory", "120MiB", 1<<20, 1<<40, "Memory for Kafka groups and their offsets, about 220 bytes each, in 12 equal shards. "+
+		"Members get another quarter. At the limit, existing groups keep working, but cannot add partitions.",
+		func(s *Settings) *int64 { return &s.KafkaGroupMemory }),
 }
 
 func kafkaPort(name, help string, at func(*Settings) *KafkaListener) Setting {

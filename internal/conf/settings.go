@@ -45,6 +45,7 @@ type Settings struct {
 	MaxConnections     int    // at one time, on each HTTP port
 
 	Kafka, KafkaExternal KafkaListener
+	KafkaGroupMemory     int64  // bytes
 	KafkaFetchZstd       string // auto, always or never
 
 	TLS, PeerTLS TLS
@@ -87,6 +88,7 @@ type Settings struct {
 	GroupRetention      time.Duration // a group without members is deleted after this long; 0: never
 	MaxRetries          int           // records of a group and partition that wait to be delivered again
 	PollCompression     string        // of binary polls: none or zstd
+	LagMaxPartitions    int           // group-partition pairs that one broker monitors
 	LagRefresh          time.Duration // between two looks at where groups stand; 0: never
 	LagPartitionMetrics bool          // export lag series for each partition
 	LagCluster          string        // what the lag monitor calls this cluster

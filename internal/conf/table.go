@@ -194,6 +194,8 @@ var table = slices.Concat(
 		choice("poll-compression", "none", []string{"none", "zstd"}, "Compression of binary poll responses.",
 			func(s *Settings, word string) { s.PollCompression = word }),
 		duration("lag-refresh", "10s", 0, time.Hour, "How often the lag monitor samples group offsets; 0 disables it. The monitor is idle while there are no groups.", func(s *Settings) *time.Duration { return &s.LagRefresh }),
+		number("lag-max-partitions", "30000", 1, 10_000_000, "Maximum group-partition pairs that the lag monitor tracks on one broker, divided equally among principals. "+
+			"Further groups have no lag metrics.", func(s *Settings) *int { return &s.LagMaxPartitions }),
 		onOff("lag-partition-metrics", "true", "Export lag metrics for each group and partition. Turn it off with thousands of groups; the per-group metrics remain.",
 			func(s *Settings) *bool { return &s.LagPartitionMetrics }),
 		text("lag-cluster", "skein", "a name", "Cluster name that the lag monitor uses in `/v3/kafka` and in metrics.",

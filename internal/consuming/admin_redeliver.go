@@ -89,6 +89,11 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	if l.Retry(group, r.Offset) == nil && l.RetryEntries(group) >= ad.cfg.MaxRetries {
 		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.RetryEntries(group), group, t.Name, r.Partition, ad.cfg.MaxRetries, errRetryLimit)
 	}
+	if l.Retry(group, r.Offset) == nil {
+		if err := ad.ledger.addRetries(ad.ledger.ownerOf(group), group, retryBytes); err != nil {
+			return fmt.Errorf("redeliver: %w", err)
+		}
+	}
 	ad.idle.touch(group)
 	now := ad.cfg.Now().UnixMilli()
 	ad.store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Due: now, FailedAt: now})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
@@ -29,7 +30,7 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 	if err != nil {
 		return nil, err
 	}
-	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r})
+	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal})
 }
 
 // seekCall is a seek on partitions that the receiver leads.
@@ -41,6 +42,8 @@ type seekCall struct {
 	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
 	// From replaces the stored offsets in PlanSeek.
 	From map[topology.Partition]topology.Offset `json:"from,omitempty"`
+	// Principal is charged for new offsets. An older broker ignores it.
+	Principal string `json:"principal,omitempty"`
 }
 
 // checkSeek validates and normalizes r, and returns the partitions that it applies to.
@@ -260,6 +263,9 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	}
 	if r.DryRun {
 		return changes, nil
+	}
+	if err := ad.ledger.addTopic(call.Principal, group, tp, t.Partitions); err != nil {
+		return nil, err
 	}
 	if err := ad.moveAll(ctx, group, tp, changes, r.Force); err != nil {
 		return nil, err

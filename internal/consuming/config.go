@@ -21,7 +21,7 @@ type Config struct {
 	Topics     offsets.Topics
 	Logs       Logs
 	Appender   offsets.Appender
-	KV         offsets.KV // keys begin with p/, r/ or a/
+	KV         offsets.KV // keys begin with p/, r/, a/ or o/
 	Leadership offsets.Leadership
 	Cluster    Cluster
 	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
@@ -48,6 +48,7 @@ type Config struct {
 	SnapshotAfter  int              // offset log records between snapshots; default 4,096
 	GossipInterval time.Duration    // between member digests; default min(3s, IdleTimeout/4)
 	MaxRetries     int              // pending retries per group and partition; default 1,000
+	MaxOffsets     int              // committed offsets of all groups on this broker; default 250,000
 	PeerTimeout    time.Duration    // for broadcasts to peers; default 1s
 	AckGrace       time.Duration    // a proxied poll's wait for an ack via another proxy; default 500ms
 	Now            func() time.Time // default time.Now
@@ -82,6 +83,7 @@ func (c *Config) applyDefaults() error {
 	setDefault(&c.AckGrace, 500*time.Millisecond)
 	c.Streams.applyDefaults()
 	setDefault(&c.MaxRetries, 1000)
+	setDefault(&c.MaxOffsets, 250_000)
 	if c.FeatureLevel == nil {
 		c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 	}

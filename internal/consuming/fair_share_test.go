@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -112,21 +113,23 @@ func TestSubscriptionsHaveAShare(t *testing.T) {
 
 func TestGroupOffsetsHaveAShareThatSurvivesARestart(t *testing.T) {
 	const groups = 20
-	w := newTestBroker(t)
-	shrinkPool := func() { w.s.ledger.offsets = fair.NewPool("small", groups*(6+topicWeight)) }
-	shrinkPool()
+	w := newTestBroker(t, func(c *Config) { c.MaxOffsets, c.RetryTimeout = groups*(6+topicWeight), time.Millisecond })
 	w.topics.create("t", 6)
 	for i := range groups {
 		w.expectAs(200, "a", fmt.Sprintf("register?consumerId=c&group=a.%d&topic=t", i))
 		w.expectAs(200, "a", "goodbye?consumerId=c")
 	}
 	w.expectAs(429, "a", "register?consumerId=c&group=a.more&topic=t")
+	asA := core.WithCaller(t.Context(), core.Caller{Principal: "a"})
+	_, seekErr := w.s.Admin.Seek(asA, "a.more", topology.SeekRequest{Topic: "t", To: topology.SeekEarliest})
+	if _, err := w.s.Admin.PatchGroup(asA, "a.more", []byte(`{"maxDeliveries":3}`)); !errors.Is(err, topology.ErrBusy) || !errors.Is(seekErr, topology.ErrBusy) {
+		t.Errorf("settings: %v; seek: %v; want both to be rejected", err, seekErr)
+	}
 	if err := w.s.ledger.save(); err != nil {
 		t.Fatal(err)
 	}
 	w.flush()
 	w.restart()
-	shrinkPool()
 	if err := w.s.ledger.load(); err != nil {
 		t.Fatal(err)
 	}

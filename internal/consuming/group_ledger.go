@@ -63,7 +63,7 @@ const (
 func newGroupLedger(cfg *Config, store *offsets.Store) *groupLedger {
 	gl := &groupLedger{
 		cfg: cfg, store: store,
-		offsets: fair.NewPool("group_offsets", 250_000),
+		offsets: fair.NewPool("group_offsets", int64(cfg.MaxOffsets)),
 		retries: fair.NewPool("retry_bytes", int64(max(cfg.MaxRetries, 1000))<<15), // 32 MiB by default
 		fullLog: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute}),
 		groups:  map[string]*groupAccount{}, holders: map[string]bool{}, unsaved: map[string]bool{},
@@ -80,6 +80,14 @@ func (gl *groupLedger) addOffsets(principal, group string, n int64) error {
 		return fmt.Errorf("no capacity for more offsets of group %q; delete unused groups, or raise max-group-offsets: %w", group, err)
 	}
 	return nil
+}
+
+// addTopic reserves a group's offsets on some partitions of a topic, unless it has any there.
+func (gl *groupLedger) addTopic(principal, group string, tp *offsets.Topic, partitions int) error {
+	if partitions == 0 || slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return l.Has(group) }) {
+		return gl.addOffsets(principal, group, 0)
+	}
+	return gl.addOffsets(principal, group, int64(partitions+topicWeight))
 }
 
 // addRetries reserves memory for retries of a group.

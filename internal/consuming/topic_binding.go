@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -61,11 +59,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	if err != nil {
 		return err
 	}
-	growth := int64(0)
-	if len(led) > 0 && !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return l.Has(g.name) }) {
-		growth = int64(len(led) + topicWeight)
-	}
-	if err := bd.ledger.addOffsets(sub.creator, g.name, growth); err != nil {
+	if err := bd.ledger.addTopic(sub.creator, g.name, tp, len(led)); err != nil {
 		return err
 	}
 	if !bd.cfg.Cluster.Standalone {

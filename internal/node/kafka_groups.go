@@ -18,7 +18,7 @@ func (n *node) makeKafkaGroups() error {
 		Native: n.consumers.Admin, ReadLog: n.consumers.ReadLog,
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		FeatureLevel: n.featureLevel, Retention: n.cfg.GroupRetention, Logger: n.component("kafka-groups"),
-		Registerer: n.registry,
+		MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
 	if n.isSingleNode() {
 		cfg.Cluster = soleLeader{cluster{n}}

@@ -25,7 +25,7 @@ func (n *node) makeLag() error {
 	}
 	cfg := native.Config{
 		Self: n.members.Self(), Look: n.standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
-		Registerer: n.registry,
+		MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
 			return ok && t.Name == topic && t.State != topology.TopicDeleted
