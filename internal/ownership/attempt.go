@@ -284,6 +284,9 @@ func (m *Machine) enough(at *attempt) {
 		}
 		return
 	}
+	if m.awaitsWritable(at) {
+		return
+	}
 	_, promised := at.promises[at.g.Leader]
 	_, out := at.out[at.g.Leader]
 	if gone, _ := m.leaderGone(&at.g); promised || out || !m.now.Before(at.waits) || gone && !m.saysGoodbye(&at.g) || at.g.ID() == topology.Genesis {
@@ -352,6 +355,9 @@ func (m *Machine) fail(at *attempt, why string) {
 	fields := []Field{{"token", int64(at.g.Start)}, {"version", uint32(at.g.Version)}, {"why", why}}
 	for _, o := range slices.Sorted(maps.Keys(at.out)) {
 		fields = append(fields, Field{fmt.Sprintf("broker%d", o), at.out[o]})
+	}
+	if m.failures[id] >= warnAfterFailures {
+		m.warn("repeatedly failed to close a generation; will retry", fields...)
 	}
 	m.note(Debug, "failed to close a generation", fields...)
 }

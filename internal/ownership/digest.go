@@ -9,6 +9,7 @@ import (
 // digest is what this broker knows, in short (O13).
 func (m *Machine) digest() topology.Digest {
 	d := topology.Digest{Broker: m.Self(), Open: slices.Clone(m.open), Leavers: m.leaversNamed(), Cut: len(m.uncut) == 0, Zones: m.absentZones()}
+	d.Unwritable = m.unwritable
 	for _, disk := range m.diskList() {
 		if disk.Superseded {
 			d.Superseded = append(d.Superseded, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
@@ -53,6 +54,7 @@ func (m *Machine) heardDigest(from topology.Ordinal, d topology.Digest) {
 		m.peerSeen(d.Broker)
 		p.leavers, p.open, p.cut, p.toldAt = d.Leavers, d.Open, d.Cut, m.now
 		p.told = Size{d.Broker.Size, d.Broker.Epoch}
+		p.unwritable = d.Unwritable
 	} else {
 		m.heardSize(d.Broker.Size, d.Broker.Epoch)
 	}
@@ -84,15 +86,22 @@ func (m *Machine) fetchDecisions(from topology.Ordinal) {
 		return
 	}
 	p.asking = true
-	req := topology.FetchDecisions{Above: slices.Clone(m.open)}
+	req := topology.FetchDecisions{Above: slices.Clone(m.open), Derive: m.dueDerivations()}
 	m.call(from, req, 5*m.cfg.ProposeTimeout, func(resp any, err error) { // it may be large
 		p.asking = false
 		ds, ok := resp.(topology.Decisions)
 		if err != nil || !ok {
+			if p.fetchFailures++; p.fetchFailures >= warnAfterFailures {
+				m.warn("replica cannot catch up: failed to fetch decisions", Field{"peer", int(from)}, Field{"error", err})
+			}
 			return
 		}
+		p.fetchFailures = 0
 		n := len(m.order)
 		m.learnAll(ds.Decisions)
+		for i := range ds.Derived {
+			m.derived(&ds.Derived[i])
+		}
 		if ds.More && len(m.order) > n {
 			m.fetchDecisions(from)
 		}

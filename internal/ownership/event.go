@@ -46,6 +46,9 @@ type LostMajority struct{ Gen topology.GenerationID }
 // Slow reports that this broker has persistently been a slow leader of Gen (O8).
 type Slow struct{ Gen topology.GenerationID }
 
+// Writable reports whether this broker's disk accepts records (O19). It does until the first report.
+type Writable bool
+
 // CannotWrite tells that this broker, which leads Gen, cannot write to its logs (P5).
 type CannotWrite struct {
 	Gen topology.GenerationID
@@ -109,6 +112,7 @@ func (LeaderSilent) event() {}
 func (LostMajority) event() {}
 func (CannotWrite) event()  {}
 func (Slow) event()         {}
+func (Writable) event()     {}
 func (Behind) event()       {}
 func (Asked) event()        {}
 func (Answered) event()     {}
@@ -163,6 +167,10 @@ type Fetch struct {
 // role of this broker in it ends. It may come again for a decision that was applied before, also a long time ago.
 type Apply struct{ Decision topology.Decision }
 
+// Truncate is an Apply with derived ends (O20), which may differ from the decided ones where records
+// were deleted. The decision is persisted only after LogsCut has named it.
+type Truncate struct{ Decision topology.Decision }
+
 // Open tells to lead or follow Gen, after the Apply of the decision that made it. Begins is where its stretches begin, of
 // all logs of its range that any decision names; any other log begins at 0. The leader serves group polls from PollsFrom
 // on (P8). With a Promised that is not zero, Gen was sealed before this start: nothing may be appended to it from the
@@ -208,17 +216,18 @@ type Refuse struct {
 // Fatal tells that this broker must end.
 type Fatal struct{ Err error }
 
-func (Persist) effect() {}
-func (Call) effect()    {}
-func (Reply) effect()   {}
-func (Seal) effect()    {}
-func (Fetch) effect()   {}
-func (Apply) effect()   {}
-func (Open) effect()    {}
-func (Changed) effect() {}
-func (Note) effect()    {}
-func (Refuse) effect()  {}
-func (Fatal) effect()   {}
+func (Persist) effect()  {}
+func (Call) effect()     {}
+func (Reply) effect()    {}
+func (Seal) effect()     {}
+func (Fetch) effect()    {}
+func (Apply) effect()    {}
+func (Truncate) effect() {}
+func (Open) effect()     {}
+func (Changed) effect()  {}
+func (Note) effect()     {}
+func (Refuse) effect()   {}
+func (Fatal) effect()    {}
 
 // DiskInfo is what is remembered of a disk of a broker (O12).
 type DiskInfo struct {

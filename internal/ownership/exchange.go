@@ -58,7 +58,7 @@ func mapDecisions(msg any, change func(*topology.Decision)) any {
 		msg.Known = each(msg.Known)
 		return msg
 	case topology.Decisions:
-		msg.Decisions = each(msg.Decisions)
+		msg.Decisions, msg.Derived = each(msg.Decisions), each(msg.Derived)
 		return msg
 	}
 	return msg

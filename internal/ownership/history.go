@@ -110,7 +110,7 @@ func (m *Machine) learn(d topology.Decision, pollsFrom time.Time) error {
 	if m.cluster != uuid.Nil && d.Cluster != m.cluster {
 		return ErrOtherCluster
 	}
-	if d.NoEnds && m.needsEnds(&d) {
+	if d.NoEnds && m.needsEnds(&d) && !m.truncatedFor(&d) {
 		return errEndsMissing
 	}
 	d.Next = slices.Clone(d.Next)
@@ -213,6 +213,7 @@ func (m *Machine) dropRegister(id topology.GenerationID) {
 			delete(m.attempts, g.ID())
 		}
 	}
+	delete(m.derivations, id)
 	delete(m.drainSince, id)
 	delete(m.failures, id)
 	delete(m.notBefore, id)
@@ -228,6 +229,9 @@ func (m *Machine) dropRegister(id topology.GenerationID) {
 // else to lose, so its broker goes on whatever became of its disk; once it has grown, others may have closed g long ago.
 func (m *Machine) votes(g *topology.Generation) bool {
 	r, ok := g.Replica(m.cfg.Self)
+	if d := m.made[g.ID()]; d != nil && d.NoEnds && len(g.Replicas) > 1 {
+		return false // g is closed, and this broker does not know where its spans begin (O20)
+	}
 	return ok && (r.Disk == m.cfg.Disk || len(g.Replicas) == 1 && m.n() == 1)
 }
 
@@ -346,14 +350,17 @@ func (m *Machine) decisionsFor(o topology.Ordinal, f topology.FetchDecisions) to
 		}
 	}
 	known, more := m.bounded(o, list)
-	return topology.Decisions{Decisions: known, More: more}
+	return topology.Decisions{Decisions: known, More: more, Derived: m.derive(f.Derive)}
 }
 
 // learnAll takes in decisions that another broker knows.
 func (m *Machine) learnAll(known []topology.Decision) {
 	for _, d := range known {
-		if err := m.learn(d, m.unknownLease()); err != nil { // those of other ranges may be taken in all the same
-			m.note(Debug, "failed to apply a decision", Field{"tx", d.Tx}, Field{"error", err})
+		switch err := m.learn(d, m.unknownLease()); { // those of other ranges may be taken in all the same
+		case errors.Is(err, errParentUnknown), errors.Is(err, errEndsMissing): // see warnOfDerivations
+			m.note(Debug, "cannot apply a decision yet", Field{"tx", d.Tx}, Field{"error", err})
+		case err != nil:
+			m.warn("failed to apply a decision", Field{"tx", d.Tx}, Field{"error", err})
 		}
 	}
 }

@@ -26,6 +26,7 @@ type Config struct {
 
 	Zone  string                       // of this broker; empty if it has none (R7)
 	Level func() topology.FeatureLevel // returns the active level without blocking; default Level1
+	Logs  Logs                         // if nil, this broker neither derives log ends nor uses derived ones (O20)
 
 	Rand           *rand.Rand    // draws back-offs and ids of transactions: nothing that safety hangs on
 	ProposeTimeout time.Duration // one round to the replicas; default 1s
@@ -127,6 +128,11 @@ type Machine struct {
 	pages    pageCache
 	early    []earlyPromise
 	slow     slowBackoff
+	warned   map[string]time.Time // when warn last logged each message
+
+	unwritable    bool // the disk is full or fails writes (O19)
+	handOverAgain time.Time
+	derivations   map[topology.GenerationID]*derivation // by the first generation that the decision closes
 
 	silent     map[topology.GenerationID]bool
 	lost       map[topology.GenerationID]string // led here, and this broker should not go on: why
@@ -155,37 +161,39 @@ type pendingCall struct {
 // NewMachine makes a machine that goes on from what was persisted. The first Step starts it.
 func NewMachine(cfg Config, st State) *Machine {
 	m := &Machine{
-		cfg:        cfg.withDefaults(),
-		cluster:    st.Cluster,
-		closed:     map[topology.GenerationID]*topology.Decision{},
-		made:       map[topology.GenerationID]*topology.Decision{},
-		gens:       map[topology.GenerationID]topology.Generation{},
-		uncut:      map[uuid.UUID]bool{},
-		polls:      map[topology.GenerationID]time.Time{},
-		registers:  map[topology.GenerationID]*register{},
-		attempts:   map[topology.GenerationID]*attempt{},
-		failures:   map[topology.GenerationID]int{},
-		notBefore:  map[topology.GenerationID]time.Time{},
-		peers:      map[topology.Ordinal]*peer{},
-		disks:      map[uuid.UUID]*DiskInfo{},
-		zones:      map[topology.Ordinal]topology.BrokerZone{},
-		epoch:      cfg.Epoch,
-		size:       cfg.Size,
-		wish:       Size{cfg.Size, cfg.Epoch},
-		told:       st.Told,
-		refused:    st.Refused,
-		obsolete:   st.Obsolete,
-		calls:      map[uint64]pendingCall{},
-		silent:     map[topology.GenerationID]bool{},
-		lost:       map[topology.GenerationID]string{},
-		stepDown:   map[topology.GenerationID]time.Time{},
-		downSince:  map[topology.GenerationID]time.Time{},
-		suspicions: map[suspicionKey]*suspicion{},
-		waiting:    map[topology.GenerationID]*waiting{},
-		deposals:   map[token.Token]*deposal{},
-		leaveAsked: map[topology.GenerationID]time.Time{},
-		splits:     map[topology.Ordinal]splitAsk{},
-		drainSince: map[topology.GenerationID]time.Time{},
+		cfg:         cfg.withDefaults(),
+		cluster:     st.Cluster,
+		closed:      map[topology.GenerationID]*topology.Decision{},
+		made:        map[topology.GenerationID]*topology.Decision{},
+		gens:        map[topology.GenerationID]topology.Generation{},
+		uncut:       map[uuid.UUID]bool{},
+		polls:       map[topology.GenerationID]time.Time{},
+		registers:   map[topology.GenerationID]*register{},
+		attempts:    map[topology.GenerationID]*attempt{},
+		failures:    map[topology.GenerationID]int{},
+		notBefore:   map[topology.GenerationID]time.Time{},
+		peers:       map[topology.Ordinal]*peer{},
+		disks:       map[uuid.UUID]*DiskInfo{},
+		zones:       map[topology.Ordinal]topology.BrokerZone{},
+		epoch:       cfg.Epoch,
+		size:        cfg.Size,
+		wish:        Size{cfg.Size, cfg.Epoch},
+		told:        st.Told,
+		refused:     st.Refused,
+		obsolete:    st.Obsolete,
+		calls:       map[uint64]pendingCall{},
+		silent:      map[topology.GenerationID]bool{},
+		lost:        map[topology.GenerationID]string{},
+		stepDown:    map[topology.GenerationID]time.Time{},
+		downSince:   map[topology.GenerationID]time.Time{},
+		suspicions:  map[suspicionKey]*suspicion{},
+		waiting:     map[topology.GenerationID]*waiting{},
+		deposals:    map[token.Token]*deposal{},
+		leaveAsked:  map[topology.GenerationID]time.Time{},
+		splits:      map[topology.Ordinal]splitAsk{},
+		drainSince:  map[topology.GenerationID]time.Time{},
+		warned:      map[string]time.Time{},
+		derivations: map[topology.GenerationID]*derivation{},
 	}
 	for i := range st.Decisions {
 		d := st.Decisions[i]
@@ -255,6 +263,8 @@ func (m *Machine) take(ev Event) {
 		m.giveUp(ev.Gen, "cannot write: "+ev.Why)
 	case Slow:
 		m.handOverSlow(ev.Gen)
+	case Writable:
+		m.setWritable(bool(ev))
 	case Behind:
 		m.behind(ev)
 	case Asked:
@@ -269,9 +279,7 @@ func (m *Machine) take(ev Event) {
 	case Fetched:
 		m.fetched(ev)
 	case LogsCut:
-		for _, tx := range ev.Decisions {
-			delete(m.uncut, tx)
-		}
+		m.logsCut(ev)
 	case Leave:
 		m.leaving = true
 	case Size:
@@ -331,6 +339,7 @@ func (m *Machine) tick() {
 		watched = m.open
 		m.nextDigest = m.now.Add(m.cfg.DigestInterval)
 		m.gossip()
+		m.warnOfDerivations()
 		m.forgetEnds()
 		m.prune()
 		if len(m.registers)+len(m.attempts) == 0 {
@@ -355,6 +364,20 @@ func (m *Machine) emit(e Effect) {
 
 func (m *Machine) note(level Level, msg string, fields ...Field) {
 	m.emit(Note{level, msg, fields})
+}
+
+const (
+	warnInterval = 30 * time.Second
+	// warnAfterFailures is how often a retried step fails in a row before that is logged as a warning.
+	warnAfterFailures = 5
+)
+
+// warn logs a lasting condition, at most once per warnInterval for each message.
+func (m *Machine) warn(msg string, fields ...Field) {
+	if last, ok := m.warned[msg]; !ok || m.now.Sub(last) >= warnInterval {
+		m.warned[msg] = m.now
+		m.note(Warn, msg, fields...)
+	}
 }
 
 // ask is a request that wants an answer: of another broker, or of this one (call is not 0).

@@ -21,6 +21,9 @@ type peer struct {
 	payAt   time.Time // not before
 	asking  bool      // FetchDecisions is on its way
 
+	fetchFailures int  // consecutive failures of FetchDecisions
+	unwritable    bool // as in its last digest (O19)
+
 	leavers []topology.Ordinal      // that must not go yet, as it said at toldAt
 	open    []topology.GenerationID // that it knows, as it said then
 	cut     bool                    // its logs were cut as all decisions say that it knew then

@@ -78,6 +78,9 @@ func (m *Machine) standingOf(from topology.Ordinal, g *topology.Generation) stan
 		}
 		return standing{outcome: topology.OutcomeUnknown, have: m.least(g.Range)}
 	}
+	if m.isTruncating(id) {
+		return standing{outcome: topology.OutcomeFailed, text: "the generation is closed"}
+	}
 	own := m.gens[id]
 	if !m.votes(&own) {
 		return standing{outcome: topology.OutcomeNotReplica, text: fmt.Sprintf("disk %v of broker %d", m.cfg.Disk, m.cfg.Self)}

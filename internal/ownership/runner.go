@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Peers asks other brokers. A call ends when the other has answered, ctx has ended, or the other is known to be down.
@@ -107,6 +108,13 @@ func New(cfg RunnerConfig) (*Runner, error) {
 // Run works until ctx ends; then it returns nil. Any other end means that the broker must stop: stable storage failed, the
 // disk may not take part, or an invariant broke.
 func (r *Runner) Run(ctx context.Context) error {
+	if err := r.run(ctx); !errors.Is(err, errStopped) {
+		return err
+	}
+	return nil
+}
+
+func (r *Runner) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	tick := time.NewTimer(untilBeat(r.cfg.Tick))
 	defer func() {
@@ -192,7 +200,7 @@ func (r *Runner) step(ctx context.Context, ev Event) error {
 func (r *Runner) carryOut(ctx context.Context, e Effect) error {
 	switch e := e.(type) {
 	case Persist:
-		return r.persist(e)
+		return r.persist(ctx, e)
 	case Call:
 		r.calls.Go(func() { r.call(ctx, e) })
 	case Reply:
@@ -212,6 +220,8 @@ func (r *Runner) carryOut(ctx context.Context, e Effect) error {
 			r.metrics.decided(&e.Decision)
 		}
 		r.cfg.Replication.Apply(e.Decision)
+	case Truncate:
+		r.cfg.Replication.Apply(e.Decision)
 	case Open:
 		if !e.Promised.IsZero() { // first, so that no append comes in between; it is asked for again to be answered
 			r.cfg.Replication.Seal(e.Gen, e.Promised)
@@ -230,8 +240,28 @@ func (r *Runner) carryOut(ctx context.Context, e Effect) error {
 	return nil
 }
 
-// persist is O5: it returns once the change is durable.
-func (r *Runner) persist(p Persist) error {
+// persistRetry is the pause between attempts to write to a full disk.
+const persistRetry = 100 * time.Millisecond
+
+// persist returns once the change is durable (O5). A full disk has written nothing, so persist waits
+// for space: the broker casts no vote meanwhile, but keeps serving reads and applying deletions.
+func (r *Runner) persist(ctx context.Context, p Persist) error {
+	for warned := (time.Time{}); ; {
+		err := r.write(p)
+		if !errors.Is(err, topology.ErrDiskFull) {
+			return err
+		}
+		if time.Since(warned) >= warnInterval {
+			warned = time.Now()
+			r.log.Error().Err(err).Msg("no disk space for promises and decisions; this broker cannot vote until space is freed")
+		}
+		if !wait.Sleep(ctx, persistRetry) {
+			return errStopped
+		}
+	}
+}
+
+func (r *Runner) write(p Persist) error {
 	began := time.Now()
 	err := r.cfg.Ledger.Update(true, func(put func(key, value []byte), del func(key []byte)) {
 		for _, k := range p.Dels {
@@ -368,6 +398,9 @@ func (r *Runner) Behind(peer topology.Ordinal, gen topology.GenerationID) { r.pu
 
 // Slow reports that this broker has persistently been a slow leader of gen.
 func (r *Runner) Slow(gen topology.GenerationID) { r.put(Slow{gen}) }
+
+// Writable reports whether this broker's disk accepts records (O19).
+func (r *Runner) Writable(writable bool) { r.put(Writable(writable)) }
 
 // Sealed and Fetched answer Seal and Fetch.
 func (r *Runner) Sealed(s Sealed) { r.put(s) }

@@ -34,7 +34,7 @@ func (m *Machine) act() {
 	for _, id := range m.relevant() {
 		g := m.gens[id]
 		m.watchLeader(&g)
-		if m.attempts[id] != nil || m.now.Before(m.notBefore[id]) {
+		if m.attempts[id] != nil || m.now.Before(m.notBefore[id]) || m.derivations[id] != nil {
 			continue
 		}
 		if m.forces(&g) {
@@ -56,6 +56,7 @@ func (m *Machine) act() {
 	}
 	m.askSplit()
 	m.sayGoodbye()
+	m.handOverUnwritable()
 	m.settle()
 }
 
@@ -154,15 +155,7 @@ func (m *Machine) failsOver(g *topology.Generation) bool {
 	if !gone || g.Leader == m.cfg.Self || m.restarting(g) {
 		return false
 	}
-	place := 0
-	for _, r := range g.Replicas[1:] {
-		if r.Ordinal == m.cfg.Self {
-			break
-		}
-		if m.canLead(r) {
-			place++
-		}
-	}
+	place := slices.Index(m.successors(g), m.cfg.Self)
 	if m.now.Sub(m.downSince[g.ID()]) < time.Duration(place)*2*m.cfg.FailureTimeout {
 		return false
 	}
@@ -295,19 +288,18 @@ func (m *Machine) mustLeave(g *topology.Generation) bool {
 
 // askToLead sends StepDown to the first live follower; false when there is none.
 func (m *Machine) askToLead(g *topology.Generation, reason string) bool {
-	for _, r := range g.Replicas[1:] {
-		if r.Ordinal != m.cfg.Self && m.canLead(r) {
-			m.leaveAsked[g.ID()] = m.now
-			m.call(r.Ordinal, topology.StepDown{Generation: g.ID(), Reason: reason}, m.cfg.ProposeTimeout, func(any, error) {})
-			return true
-		}
+	successors := m.successors(g)
+	if len(successors) == 0 {
+		return false
 	}
-	return false
+	m.leaveAsked[g.ID()] = m.now
+	m.call(successors[0], topology.StepDown{Generation: g.ID(), Reason: reason}, m.cfg.ProposeTimeout, func(any, error) {})
+	return true
 }
 
 // steppedDown: the leader of a generation asked this broker to take it over.
 func (m *Machine) steppedDown(req topology.StepDown) {
-	if req.Reason == slowReason && m.slow.active(m.now) {
+	if req.Reason == slowReason && m.slow.active(m.now) || req.Reason == unwritableReason && m.unwritable {
 		return
 	}
 	if _, ok := m.gens[req.Generation]; ok && m.closed[req.Generation] == nil {
@@ -350,7 +342,7 @@ func (m *Machine) led(d *topology.Decision) {
 // returns reports whether this broker should take over g as its natural leader (O8). Both it and
 // the current leader must be stable, and must use the same kind of placement (R8).
 func (m *Machine) returns(g *topology.Generation) bool {
-	if g.Leader == m.cfg.Self || m.placement().At(g.Start).Leader() != m.cfg.Self {
+	if g.Leader == m.cfg.Self || m.unwritable || m.placement().At(g.Start).Leader() != m.cfg.Self {
 		return false
 	}
 	if m.registers[g.ID()] != nil || m.now.Sub(m.awake) < m.cfg.ReturnDelay || m.slow.active(m.now) {

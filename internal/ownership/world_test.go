@@ -209,7 +209,7 @@ func (n *node) boot() {
 	n.fatal = nil
 	n.m = NewMachine(Config{
 		Self: topology.Ordinal(n.ordinal), Disk: n.disk, Run: n.run, Start: n.start, Size: n.size, Epoch: n.epoch, ReturnDelay: n.w.returnDelay,
-		Rand: rand.New(rand.NewPCG(n.w.rand.Uint64(), 1)),
+		Rand: rand.New(rand.NewPCG(n.w.rand.Uint64(), 1)), Logs: n.store,
 	}, st)
 	n.w.log("broker %d starts, run %.4s, disk %.4s", n.ordinal, n.run, n.disk)
 	n.beat(n.life)
@@ -328,6 +328,9 @@ func (n *node) carryOut(e Effect) {
 		})
 	case Fetch:
 		n.fetch(e)
+	case Truncate:
+		w.checkDerived(n, &e.Decision)
+		n.carryOut(Apply(e))
 	case Apply:
 		n.apply(e.Decision)
 		w.after(w.delay()/2, func() {

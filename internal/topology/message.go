@@ -94,12 +94,19 @@ type Committed struct {
 // Above. Answers hold the ends where the one who answers has them.
 type FetchDecisions struct {
 	Above []GenerationID `json:"above"` // by start of the ranges that the asker knows: the highest version it has; empty: all
+
+	// Derive lists decisions whose ends the sender needs and has found at no broker (O20).
+	Derive []Decision `json:"derive,omitempty"`
 }
 
 // Decisions answers FetchDecisions, parents before children.
 type Decisions struct {
 	Decisions []Decision `json:"decisions"`
 	More      bool       `json:"more,omitempty"` // the answer was cut: ask again
+
+	// Derived responds to FetchDecisions.Derive. Each entry has the Closes and Tx of a requested
+	// decision, one open generation as Next, and the decision's ends within that generation's range.
+	Derived []Decision `json:"derived,omitempty"`
 }
 
 // StepDown asks the first follower to take over a generation while its leader is alive: the leader says goodbye, or has
@@ -133,6 +140,9 @@ type Digest struct {
 
 	// Cut tells that the logs of the sender are cut as all decisions say that it knows: it will not ask where those ended them.
 	Cut bool `json:"cut,omitempty"`
+
+	// Unwritable reports that the sender's disk is full or fails writes (O19).
+	Unwritable bool `json:"unwritable,omitempty"`
 
 	// Zones holds the zones of the brokers that the sender sees as down (R7).
 	Zones []BrokerZone `json:"zones,omitempty"`
