@@ -25,7 +25,8 @@
 // ahead logs, the one in use and the next, have their room on disk before a byte is written to them, as have the manifest
 // and the file of discard statistics; the value log stays empty, as values are kept with their keys. Before badger goes on
 // to the next log, which also writes a table of up to 2 MiB, and before a compaction, which only DB.compact starts, the
-// disk must have that room and some more; else the update is refused with topology.ErrDiskFull. Of a ballast of 4 MiB so
+// disk must have that room. On a full disk an update borrows it from a ballast of 4 MiB, and is refused with
+// topology.ErrDiskFull only when the tables have used that up. Of the ballast so
 // much is given up as it takes to open or close on a full disk; that is enough for one full log and some that are not. A
 // process killed while several full logs waited to become tables (that takes milliseconds each) needs more, from the owner
 // of the disk (Config.EnsureRoom); without it Open fails with topology.ErrDiskFull, and nothing is lost.

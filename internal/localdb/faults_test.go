@@ -96,7 +96,7 @@ func TestDiskFull(t *testing.T) {
 		t.Errorf("a large update: %v", err)
 	}
 
-	if err := os.Remove(foreign); err != nil {
+	if err := os.Truncate(foreign, 12<<20); err != nil {
 		t.Fatal(err)
 	}
 	second := untilFull(t, db, "second") // the database itself fills the disk
@@ -116,13 +116,31 @@ func TestDiskFull(t *testing.T) {
 	if err := os.Truncate(foreign, 0); err != nil {
 		t.Fatal(err)
 	}
-	if free, _ := freeBytes(dir); free < 6<<20 {
-		t.Skipf("the database has taken the disk, %d bytes are free", free)
-	}
 	db = openDB(t, filepath.Join(dir, "db"))
 	checkStored(t, db, "first", first)
 	checkStored(t, db, "second", second)
 	put(t, db, "third", "v")
+}
+
+// Another program takes every byte that becomes free, between any two updates and across restarts.
+func TestWritesWhileTheDiskIsRefilled(t *testing.T) {
+	dir := mountSmall(t, 32)
+	db := openDB(t, filepath.Join(dir, "db"))
+	value := strings.Repeat("v", 100)
+	for i, first := 0, db.wal.id; db.wal.id < first+2; i++ {
+		if i%50 == 0 || db.wal.used >= memTable && i%5 == 0 {
+			fill(t, dir)
+		}
+		put(t, db, fmt.Sprintf("g/%d", i%100), value)
+	}
+	for range 8 {
+		mustClose(t, db)
+		fill(t, dir)
+		db = openDB(t, filepath.Join(dir, "db"))
+		fill(t, dir)
+		put(t, db, "g/0", value)
+	}
+	checkStored(t, db, "g", 100)
 }
 
 // TestKilledOnFullDisk: a process that was killed on a full disk starts again on it: the ballast gives the room.

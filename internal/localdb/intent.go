@@ -20,11 +20,8 @@ func intentKey(i int) []byte {
 // commitLarge writes b by intents. The caller holds mu.
 func (db *DB) commitLarge(b *batch) error {
 	// Twice for real and as intents, once more for the tables it is flushed to.
-	room := 3*int64(b.bytes) + rotationRoom
-	if err := db.askRoom(room); err != nil {
-		return err
-	}
-	if err := db.checkFree(room); err != nil {
+	// A failure after the mark is fatal, so the space must also cover a log beyond the next one.
+	if err := db.prepareRotation(3*int64(b.bytes) + walRoom); err != nil {
 		return err
 	}
 	cut := parts(b.ops)

@@ -45,6 +45,8 @@ type DB struct {
 	synced  uint64     // last transaction that this process made durable; <= summary.Seq
 	witness witness
 
+	borrowed bool // under mu: part of the ballast is released for a table
+
 	compacting atomic.Bool
 	background sync.WaitGroup // the compaction
 }
@@ -253,6 +255,7 @@ func (db *DB) shut() (err error) {
 		} else {
 			err = db.badger.Close()
 			err = errors.Join(err, removeUnusedLogs(db.kv))
+			db.refillBallast() // the next Open needs the space of the removed logs
 		}
 	}
 	if db.wal.file != nil {

@@ -112,6 +112,7 @@ func (db *DB) write(b *batch) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 	}
+	defer db.returnBallast()
 	if b.fits() {
 		err = db.commit(b.ops)
 	} else {

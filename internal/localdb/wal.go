@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -114,13 +115,58 @@ func (db *DB) makeWay(n int64) error {
 	if db.wal.used < memTable { // badger looks whether the log is full before it writes, so this write goes to it
 		return db.askRoom(0)
 	}
-	if err := db.askRoom(rotationRoom); err != nil {
+	return db.prepareRotation(n)
+}
+
+// prepareRotation secures the next log, the space for a table, and n more bytes. A full disk must
+// not block votes and deletions, so there it borrows the ballast and accepts a smaller margin.
+func (db *DB) prepareRotation(n int64) error {
+	room := int64(rotationRoom)
+	if db.checkFree(room+n) != nil {
+		db.borrowed = db.giveBallast(room+n) == nil
+		if room = tableRoom + restartRoom + n; !db.wal.ready {
+			room += walRoom
+		}
+	}
+	if err := db.askRoom(room); err != nil {
 		return err
 	}
 	if err := db.nextWAL(); err != nil {
 		return err
 	}
-	return db.checkFree(rotationRoom + n)
+	return db.checkFree(tableRoom + restartRoom + n)
+}
+
+// returnBallast takes back borrowed space before another program does. If badger is still flushing
+// the previous log after a second, the space stays free until the next update.
+func (db *DB) returnBallast() {
+	if !db.borrowed {
+		return
+	}
+	for deadline := time.Now().Add(time.Second); !isMissing(db.walPath(db.wal.id - 1)); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			return
+		}
+	}
+	db.borrowed = false
+	_ = db.nextWAL() // prepareRotation tries again
+	db.refillBallast()
+}
+
+// refillBallast grows the ballast toward its full size, as far as there is free space.
+func (db *DB) refillBallast() {
+	f, err := os.OpenFile(db.ballastPath(), os.O_RDWR, 0)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return
+	}
+	if free, err := freeBytes(db.kv); err == nil && free > 0 {
+		_, _ = allocate(f, min(ballastBytes, info.Size()+free), false)
+	}
 }
 
 // wrote notes that n bytes at most went to badger, and follows it to the next log if it went there: that is when the file
@@ -146,6 +192,9 @@ func (db *DB) wrote(n int64) error {
 	_ = full.Close()
 	if err != nil {
 		return fmt.Errorf("sync previous write-ahead log: %w", err)
+	}
+	if db.borrowed {
+		return nil // the table needs the free space
 	}
 	if err := db.nextWAL(); err != nil {
 		db.log.Warn().Err(err).Msg("cannot preallocate the local database's next write-ahead log; will retry")
@@ -193,6 +242,7 @@ func diskFull(err error, what string) error {
 const (
 	ballastBytes = 4 << 20
 	ballastSlack = 32 << 10 // what the file system may take for itself
+	restartRoom  = 1 << 20  // stays free beside a table, so that the ballast still suffices for Open
 )
 
 func (db *DB) ballastPath() string { return filepath.Join(db.dir, "ballast") }
