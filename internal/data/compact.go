@@ -54,7 +54,11 @@ func (s *Store) Compact(ctx context.Context, id topology.LogID, opt CompactOptio
 	if p.state.Done() {
 		return nil
 	}
-	err := p.run(ctx)
+	run := p.run
+	if s.room.isFull() && p.lacksRecords() {
+		run = p.runPartial
+	}
+	err := run(ctx)
 	var removed *OutOfRange
 	if errors.As(err, &removed) {
 		return ErrCompactionDeferred
@@ -68,6 +72,8 @@ type compactionPass struct {
 	opt   CompactOptions
 	state compactionState // at the start of the pass
 
+	partial bool // see runPartial
+
 	dead      *spillSorter // offsets of the records to remove
 	anonymous OffsetRange  // batches that lose their producer fields
 
@@ -77,6 +83,46 @@ type compactionPass struct {
 }
 
 func (p *compactionPass) run(ctx context.Context) error {
+	if p.lacksRecords() {
+		return ErrCompactionDeferred
+	}
+	if err := p.rewrite(ctx); err != nil {
+		return err
+	}
+	p.s.flushMu.Lock()
+	defer p.s.flushMu.Unlock()
+	c := compactionOf(p.l)
+	if c.Fills != p.state.Fills {
+		return ErrCompactionDeferred
+	}
+	c.Cleaned, c.Purged = max(c.Cleaned, p.state.Target), p.state.Horizon
+	return p.s.saveCompaction(p.l, c)
+}
+
+// runPartial compacts the records that a full replica has, because it needs the space to fetch the
+// others (C2). It keeps tombstones and producer fields, and counts as an interrupted pass.
+func (p *compactionPass) runPartial(ctx context.Context) error {
+	p.partial, p.state.Horizon = true, 0
+	p.state.Target = min(p.state.Target, p.s.Info(p.l.id).End)
+	input := int64(p.state.Target) + p.state.Fills
+	if input == p.l.partialPass || len(p.s.Damaged(p.l.id)) > 0 {
+		return ErrCompactionDeferred
+	}
+	if err := p.rewrite(ctx); err != nil {
+		return err
+	}
+	p.l.partialPass = input
+	return ErrCompactionDeferred
+}
+
+// lacksRecords reports whether repair has yet to fetch records below the target.
+func (p *compactionPass) lacksRecords() bool {
+	target := p.state.Target
+	return slices.ContainsFunc(p.s.Gaps(p.l.id, target), func(g OffsetRange) bool { return g.From < target && !p.opt.Lost(g) })
+}
+
+// rewrite removes the dead records below the target.
+func (p *compactionPass) rewrite(ctx context.Context) error {
 	extents, err := p.begin()
 	if err != nil {
 		return err
@@ -93,22 +139,12 @@ func (p *compactionPass) run(ctx context.Context) error {
 		}
 		extents = extents[n:]
 	}
-	p.s.flushMu.Lock()
-	defer p.s.flushMu.Unlock()
-	c := compactionOf(p.l)
-	if c.Fills != p.state.Fills {
-		return ErrCompactionDeferred
-	}
-	c.Cleaned, c.Purged = max(c.Cleaned, p.state.Target), p.state.Horizon
-	return p.s.saveCompaction(p.l, c)
+	return nil
 }
 
 // begin returns the segments to compact, which are closed, committed and checkpointed.
 func (p *compactionPass) begin() ([]extent, error) {
 	s, l, target := p.s, p.l, p.state.Target
-	if slices.ContainsFunc(s.Gaps(l.id, target), func(g OffsetRange) bool { return g.From < target && !p.opt.Lost(g) }) {
-		return nil, ErrCompactionDeferred
-	}
 	s.flushMu.Lock()
 	defer s.flushMu.Unlock()
 	if err := s.freezeBelow(l, target); err != nil {
@@ -150,7 +186,7 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 	keys := p.s.newSorter(p.l, "keys")
 	defer keys.file.remove()
 	seed1, seed2 := maphash.MakeSeed(), maphash.MakeSeed() // secret, so that no client can craft a collision
-	now, expired := p.s.cfg.Now(), true
+	now, expired := p.s.cfg.Now(), !p.partial
 	p.anonymous.From = maxOffset
 	markBatch := func(c Chunk) error {
 		h := c.Header
@@ -197,6 +233,9 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 // sweep replaces the first n extents with one segment, or skips one that needs no change.
 func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ error) {
 	limit, _ := p.s.segmentLimits(p.l.id.Topic)
+	if p.s.room.isFull() {
+		limit = min(limit, 2*compactionIOBytes) // a merge frees its inputs only at the end
+	}
 	absorbs := func(size int64, i int) bool {
 		return size < limit/2 && i < len(extents) && extents[i].seg.base == extents[i-1].until
 	}

@@ -75,7 +75,8 @@ const (
 )
 
 // CompactionDue returns the next target for a log, or its current target if no pass is due. The
-// last segment counts once it is old enough to roll, so that an idle log is compacted too.
+// last segment counts once it is old enough to roll, so that an idle log is compacted too. On a
+// full disk, any uncompacted segment makes a pass due.
 func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 	l := s.lookup(id)
 	c := compactionOf(l)
@@ -84,10 +85,10 @@ func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 	}
 	p, _ := s.cfg.Policy(id.Topic)
 	_, rollAge := s.segmentLimits(id.Topic)
-	now := s.cfg.Now()
+	now, full := s.cfg.Now(), s.room.isFull()
 	l.mu.Lock()
 	limit := s.readable(l)
-	if !l.roll && ageOf(now, l.last.first).Abs() < rollAge {
+	if !l.roll && !full && ageOf(now, l.last.first).Abs() < rollAge {
 		limit = min(limit, l.last.base)
 	}
 	l.mu.Unlock()
@@ -113,7 +114,7 @@ func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 		target, dirty = e.until, dirty+e.size
 		overdue = overdue || age-p.MinCompactionLag >= maxCompactionLag
 	}
-	if dirty < clean && clean > smallLogBytes && !overdue {
+	if dirty < clean && clean > smallLogBytes && !overdue && !full {
 		return c.Target, nil
 	}
 	return target, err

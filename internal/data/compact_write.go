@@ -40,7 +40,7 @@ func (t *tempFile) flush() error {
 	if t.buf = b[:0]; len(b) == 0 {
 		return nil
 	}
-	err := t.s.room.admit(int64(len(b)))
+	err := t.s.room.ensureScratch(int64(len(b)))
 	if err == nil && t.file == nil {
 		t.file, err = t.s.files.openFile(t.name, anew)
 	}

@@ -61,8 +61,9 @@ type log struct {
 
 	filling topology.Version // highest of the chunks that a Fill is about to add: nothing older is appended meanwhile
 
-	compaction atomic.Pointer[compactionState] // nil if never compacted; written under Store.flushMu
-	swap       *pendingSwap                    // under Store.flushMu
+	compaction  atomic.Pointer[compactionState] // nil if never compacted; written under Store.flushMu
+	partialPass int64                           // target plus fills of the last partial pass; only Compact uses it
+	swap        *pendingSwap                    // under Store.flushMu
 }
 
 // tail is the last segment of a log as of its last committed chunk.

@@ -49,7 +49,7 @@ func (s *Store) fill(id topology.LogID, batches [][]byte, source topology.Compac
 		return topology.ErrUnknownTopic
 	}
 	if reserved {
-		err = s.room.Ensure(size)
+		err = s.room.EnsureLast(size) // a range needs these records before it can delete anything
 	} else {
 		err = s.room.admit(size)
 	}

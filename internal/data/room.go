@@ -42,6 +42,7 @@ type Reserve struct {
 	last  Space
 	ample time.Time // when the disk was last seen to have ample room; zero since it had not
 	since int64     // bytes that were admitted since then
+	lent  time.Time // when EnsureLast last provided space for a large write, which may still be running
 }
 
 // While a disk has far more room than the reserve asks for it is not looked at for each write: others would have to write
@@ -56,6 +57,9 @@ const maxHold = 64 << 20
 
 // lastSlack is what a small write takes on disk beside its bytes: blocks, a new file, its directory.
 const lastSlack = 64 << 10
+
+// lentFor is how long the database may take to write a table into the space that it was given.
+const lentFor = 5 * time.Second
 
 // ReserveConfig tunes a Reserve. Dir is required.
 type ReserveConfig struct {
@@ -119,6 +123,12 @@ func (r *Reserve) look(n int64) {
 		r.held = r.hold
 		space.Free -= missing
 	}
+	// The last quarter makes the next deletion possible, so it is restored from any free space.
+	if missing := r.hold/4 - r.held; missing > 0 && space.Free-missing >= r.slack+2*lastSlack && time.Since(r.lent) > lentFor &&
+		r.file.Allocate(r.hold/4) == nil {
+		r.held = r.hold / 4
+		space.Free -= missing
+	}
 	r.seen(space)
 	was := r.full
 	low := r.floor
@@ -154,7 +164,15 @@ func (r *Reserve) admit(n int64) error {
 func (r *Reserve) Ensure(n int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ensure(n)
+	return r.ensure(n, r.hold/4)
+}
+
+// ensureScratch is Ensure for the temporary files of compaction. It leaves half of the reserve file
+// to committed offsets and deletions.
+func (r *Reserve) ensureScratch(n int64) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ensure(n, r.hold/2)
 }
 
 // EnsureLast is Ensure for what comes before room is freed: the deletion of a topic, or the next log of the database. It has the
@@ -162,7 +180,10 @@ func (r *Reserve) Ensure(n int64) error {
 func (r *Reserve) EnsureLast(n int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	err := r.ensure(n)
+	if n > lastSlack {
+		r.lent = time.Now()
+	}
+	err := r.ensure(n, r.hold/4)
 	if err == nil || r.held == 0 {
 		return err
 	}
@@ -172,8 +193,8 @@ func (r *Reserve) EnsureLast(n int64) error {
 	return r.enough(n)
 }
 
-// ensure is Ensure. The caller holds mu.
-func (r *Reserve) ensure(n int64) error {
+// ensure frees n bytes, but does not shrink the reserve file below keep. The caller holds mu.
+func (r *Reserve) ensure(n, keep int64) error {
 	space, err := r.fs.Space(r.dir)
 	if err != nil {
 		return fmt.Errorf("check free space: %w", err)
@@ -182,7 +203,7 @@ func (r *Reserve) ensure(n int64) error {
 	if space.Free >= n+r.slack {
 		return nil
 	}
-	if give := min(r.held-r.hold/4, max(r.piece, n+r.slack-space.Free)); give > 0 {
+	if give := min(r.held-keep, max(r.piece, n+r.slack-space.Free)); give > 0 {
 		if err := r.give(give); err != nil {
 			return err
 		}
@@ -229,6 +250,13 @@ func (r *Reserve) isAmple(n int64) bool {
 	}
 	r.since += n
 	return true
+}
+
+// isFull reports whether produce was rejected when the disk was last checked.
+func (r *Reserve) isFull() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.full
 }
 
 // Room tells how full the disk is.
