@@ -74,6 +74,8 @@ func (o owner) LostMajority(gen topology.GenerationID) { o.n.owner.LostMajority(
 
 func (o owner) Slow(gen topology.GenerationID) { o.n.owner.Slow(gen) }
 
+func (o owner) Writable(writable bool) { o.n.owner.Writable(writable) }
+
 func (o owner) CannotWrite(gen topology.GenerationID, why string) { o.n.owner.CannotWrite(gen, why) }
 
 func (o owner) Behind(peer topology.Ordinal, gen topology.GenerationID) {

@@ -65,7 +65,7 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, round []
 		a.Err, a.Base, a.Version = nil, 0, 0
 	}
 	all := round
-	round = r.admit(gen, r.await(ctx, gen, round))
+	round = r.admit(ctx, gen, r.await(ctx, gen, round))
 	if len(round) == 0 {
 		b.ref.Release()
 		return
@@ -126,7 +126,7 @@ func (r *Runner) small(gen topology.GenerationID) bool {
 // admit refuses chunks for which there is no room on disk, before offsets are given (P1, P5): produce where only the reserve is
 // left, positions and topics where that is used up too. Where another replica can lead instead, these are given their offsets
 // all the same: the write fails, and the other one takes over.
-func (r *Runner) admit(gen topology.GenerationID, round []*data.Append) []*data.Append {
+func (r *Runner) admit(ctx context.Context, gen topology.GenerationID, round []*data.Append) []*data.Append {
 	var produce, internal int64
 	for _, a := range round {
 		if a.Internal {
@@ -138,6 +138,9 @@ func (r *Runner) admit(gen topology.GenerationID, round []*data.Append) []*data.
 	var noProduce error
 	if produce > 0 {
 		noProduce = r.cfg.Store.Admit(produce)
+	}
+	if noProduce != nil && r.awaitHandOver(ctx, gen) {
+		return round // the Core rejects it, and the caller retries in the next generation
 	}
 	reserved := internal > 0 && r.cfg.Store.Admit(internal) != nil && !r.replaceable(gen)
 	if noProduce == nil && !reserved {

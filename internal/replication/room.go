@@ -29,17 +29,6 @@ func (r *Runner) await(ctx context.Context, gen topology.GenerationID, round []*
 	return round
 }
 
-// watchRoom tells the Core when the own disk fills up, and when there is room again.
-func (r *Runner) watchRoom(ctx context.Context) {
-	full := false
-	for wait.Sleep(ctx, r.core.cfg.FailureTimeout/4) {
-		if now := r.cfg.Store.Admit(1) != nil; now != full {
-			full = now
-			r.step(RoomChanged{Full: full})
-		}
-	}
-}
-
 // fits tells whether the Core need not wait to say what becomes of a round: that it takes it, or why it never will. Without a
 // majority there is no room to be waited for.
 func (r *Runner) fits(gen topology.GenerationID, round []*data.Append) bool {

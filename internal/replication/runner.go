@@ -98,6 +98,7 @@ type Runner struct {
 	log     zerolog.Logger
 	metrics *metrics
 	layouts layoutStore
+	watched *watchedStore // cfg.Store
 	views   atomic.Pointer[[]view]
 
 	stores chan *Store // to the storer; there is one at a time
@@ -143,8 +144,11 @@ func New(cfg Config) (*Runner, error) {
 		return nil, errors.New("replication: Store, Ledger, Owner and Topics are required")
 	}
 	cfg.setDefaults()
+	watched := &watchedStore{Storage: cfg.Store, now: cfg.Now}
+	cfg.Store = watched
 	r := &Runner{
 		cfg:      cfg,
+		watched:  watched,
 		log:      cfg.Logger.With().Str("component", "replication").Logger(),
 		stores:   make(chan *Store, 1),
 		calls:    map[uint64]*call{},
@@ -186,7 +190,8 @@ func (r *Runner) Run(ctx context.Context) error {
 	wg.Go(func() { r.repair(ctx, false) })
 	wg.Go(func() { r.scanUntil(ctx) })
 	wg.Go(func() { r.watchStarts(ctx) })
-	wg.Go(func() { r.watchRoom(ctx) })
+	wg.Go(func() { r.watchDisk(ctx) })
+	wg.Go(func() { r.watchRepair(ctx) })
 	every := max(r.core.cfg.Heartbeat/2, time.Millisecond)
 	tick := time.NewTimer(untilBeat(every))
 	defer tick.Stop()
@@ -378,7 +383,7 @@ func (r *Runner) storeUntil(ctx context.Context) {
 
 // store commits a round of chunks, and tells the Core.
 func (r *Runner) store(e *Store) {
-	if err := r.layouts.persist(r.cfg.Ledger, e.Topics); err != nil {
+	if err := r.watched.observe(r.layouts.persist(r.cfg.Ledger, e.Topics)); err != nil {
 		for _, a := range e.Appends {
 			a.Err = fmt.Errorf("append to %s: %w: %w", a.Log, topology.ErrUnavailable, err)
 		}

@@ -47,6 +47,8 @@ type node struct {
 	gaveUp   atomic.Bool  // it has asked to stop leading
 	hung     atomic.Bool  // its disk hangs, so it may give up to lead
 
+	unwritable atomic.Bool // as last reported to ownership
+
 	repairRate int64 // of the next start; 0: the default
 }
 
@@ -56,6 +58,7 @@ func (n *node) LeaderSilent(_ topology.GenerationID, silent bool)             { 
 func (n *node) Slow(topology.GenerationID)                                    {}
 func (n *node) LostMajority(topology.GenerationID)                            {}
 func (n *node) Behind(topology.Ordinal, topology.GenerationID)                {}
+func (n *node) Writable(writable bool)                                        { n.unwritable.Store(!writable) }
 func (n *node) LogsCut([]uuid.UUID)                                           {}
 func (n *node) Learn(uuid.UUID)                                               { n.learned.Add(1) }
 

@@ -47,6 +47,7 @@ type Owner interface {
 	LeaderSilent(gen topology.GenerationID, silent bool)
 	LostMajority(gen topology.GenerationID)
 	Slow(gen topology.GenerationID)
+	Writable(writable bool)
 	CannotWrite(gen topology.GenerationID, why string)
 	Behind(peer topology.Ordinal, gen topology.GenerationID)
 	LogsCut(decisions []uuid.UUID)
