@@ -40,6 +40,7 @@ func (n *node) makeOwnership() error {
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
 			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
 			Level:       func() topology.FeatureLevel { return n.levels().Active },
+			Logs:        n.replica,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
 		},
