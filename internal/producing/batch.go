@@ -36,6 +36,7 @@ type batch struct {
 	duplicate bool             // stored by an earlier attempt
 	sequenced bool             // has a producer ID, epoch and sequence
 	pipelined bool             // from AppendBatches; see dedup.Batch.Pipelined
+	principal string           // of a client batch that this broker received
 	from      *inbound         // the frame that carried it; nil if built here
 	index     int              // position in that frame
 	sentFor   topology.Version // the generation that the frame addressed

@@ -261,7 +261,7 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 		batches = append(batches, &batch{
 			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
 			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
-			index: i, sentFor: b.sentFor,
+			index: i, sentFor: b.sentFor, principal: req.principal,
 		})
 		size += int64(b.to - b.from)
 	}

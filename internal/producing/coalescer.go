@@ -121,6 +121,7 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 	c.budget.Limit = cfg.MemoryBudget
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
+	c.sequences.Register(cfg.Registerer)
 	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.sequences)
 	c.pipelines.Store(&pipelineSet{})
 	c.rebuildPipelines(token.Ranges(cfg.Size))

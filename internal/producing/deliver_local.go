@@ -190,6 +190,6 @@ func (rb *batch) producer() dedup.Batch {
 		panic("producing: a sealed chunk has no header: " + err.Error())
 	}
 	b := dedup.BatchOf(h)
-	b.Pipelined = rb.pipelined
+	b.Pipelined, b.Principal = rb.pipelined, rb.principal
 	return b
 }

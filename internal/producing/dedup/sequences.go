@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
@@ -60,6 +61,7 @@ type Sequences struct {
 
 // producerTable is the producer state of one log.
 type producerTable struct {
+	topic     uuid.UUID
 	producers map[int64]*producer
 	loadedFor topology.Version // generation for which the tail has been loaded
 	loading   chan struct{}    // closed when the running load ends; nil if there is none
@@ -79,6 +81,8 @@ type producer struct {
 	id      int64
 	table   *producerTable
 	element *list.Element // position in its lru
+	share   *share        // of its principal and topic
+	inShare *list.Element // position in share.producers
 	epoch   int16
 	next    int32         // sequence that follows the last batch
 	batches []StoredBatch // oldest first, of this epoch
@@ -97,6 +101,8 @@ type Batch struct {
 	// Pipelined means that the producer may have earlier requests in flight, and starts each epoch at
 	// sequence 0.
 	Pipelined bool
+	// Principal sent the batch to this broker. It is empty if anonymous or unknown.
+	Principal string
 }
 
 // BatchOf returns the identity of the batch with header h. It counts offsets, because compaction
@@ -171,11 +177,11 @@ func (p *Sequences) decide(log topology.LogID, c Batch, gen topology.GenerationI
 	t := p.table(log)
 	if again && !p.ensureLoaded(log, t, gen.Version) {
 		if c.Pipelined {
-			p.touch(t, c.ProducerID).rejected.add(c, gen.Version, ErrBehind)
+			p.touch(t, c.ProducerID, c.Principal).rejected.add(c, gen.Version, ErrBehind)
 		}
 		return nil, ErrBehind
 	}
-	pr := p.touch(t, c.ProducerID)
+	pr := p.touch(t, c.ProducerID, c.Principal)
 	pr.forgetOthers(gen)
 	switch {
 	case c.Epoch < pr.epoch:
@@ -321,7 +327,7 @@ func (p *Sequences) Appended(log topology.LogID, h recordbatch.Header) {
 	t.to = h.Next()
 	t.unsaved += int64(h.Size())
 	if h.ProducerID > 0 {
-		p.touch(t, h.ProducerID).observe(loggedBatchOf(h))
+		p.touch(t, h.ProducerID, "").observe(loggedBatchOf(h))
 	}
 }
 

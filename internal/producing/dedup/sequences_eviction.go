@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -16,6 +18,32 @@ type lru struct {
 	list.List               // of *producer
 	age       time.Duration // idle expiry
 	limit     int
+	shares    share
+	evictions prometheus.Counter // of active producers; nil before Register
+}
+
+// Register exports the usage of the bounded pools. r may be nil.
+func (p *Sequences) Register(r prometheus.Registerer) {
+	for name, pool := range map[string]*lru{"producer_ids": &p.clients, "batch_idempotency_keys": &p.keys} {
+		pool.evictions = fair.RegisterMetrics(r, name, int64(pool.limit), func() (active int64) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			now := time.Now()
+			for at := pool.Back(); at != nil && now.Sub(at.Value.(*producer).seen) <= producerAge; at = at.Prev() {
+				if at.Value.(*producer).isActive(now) {
+					active++
+				}
+			}
+			return active
+		})
+	}
+}
+
+// isActive reports whether pr wrote so recently that it may retry. Idle producers fill a pool in
+// normal operation. pr.seen would not do, because loading renews it.
+func (pr *producer) isActive(now time.Time) bool {
+	n := len(pr.batches)
+	return n > 0 && (!pr.batches[n-1].stored || now.Sub(time.UnixMilli(pr.batches[n-1].AppendTime)) <= producerAge)
 }
 
 // kind returns the list for a producer ID.
@@ -38,7 +66,7 @@ func (p *Sequences) table(log topology.LogID) *producerTable {
 			p.sweep()
 			p.sweepAt = 2 * len(p.tables)
 		}
-		t = &producerTable{}
+		t = &producerTable{topic: log.Topic}
 		p.tables[log] = t
 	}
 	return t
@@ -57,14 +85,18 @@ func (p *Sequences) sweep() {
 }
 
 // touch returns a producer and marks it as recently seen. Creating one evicts expired and excess
-// producers. p.mu must be held.
-func (p *Sequences) touch(t *producerTable, id int64) *producer {
+// producers. principal is empty if unknown. p.mu must be held.
+func (p *Sequences) touch(t *producerTable, id int64, principal string) *producer {
 	kind := p.kind(id)
 	pr := t.producers[id]
 	if pr == nil {
 		kind.forgetOld()
 		if kind.Len() >= kind.limit {
-			kind.forget(kind.Front())
+			victim := kind.shares.victim()
+			if kind.evictions != nil && victim.isActive(time.Now()) {
+				kind.evictions.Inc()
+			}
+			kind.forget(victim.element)
 		}
 		if t.producers == nil {
 			t.producers = map[int64]*producer{}
@@ -72,9 +104,13 @@ func (p *Sequences) touch(t *producerTable, id int64) *producer {
 		pr = &producer{id: id, table: t, epoch: -1}
 		pr.element = kind.PushBack(pr)
 		t.producers[id] = pr
-	} else {
-		kind.MoveToBack(pr.element)
+		kind.shares.add(pr, principal, t.topic)
+	} else if principal != "" && pr.share.parent.key.principal == "" {
+		pr.leaveShare()
+		kind.shares.add(pr, principal, t.topic)
 	}
+	kind.MoveToBack(pr.element)
+	pr.share.producers.MoveToBack(pr.inShare)
 	pr.seen = time.Now()
 	return pr
 }
@@ -103,6 +139,7 @@ func (a *lru) forgetOld() {
 
 func (a *lru) forget(at *list.Element) {
 	pr := a.Remove(at).(*producer)
+	pr.leaveShare()
 	delete(pr.table.producers, pr.id)
 }
 

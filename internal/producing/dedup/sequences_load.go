@@ -58,7 +58,7 @@ func (p *Sequences) load(ctx context.Context, l *loader, t *producerTable, gen t
 		pr.batches = slices.DeleteFunc(pr.batches, func(s StoredBatch) bool { return s.stored && s.Base < l.state.End })
 	}
 	for _, b := range l.state.batches {
-		p.touch(t, b.ProducerID).observe(b)
+		p.touch(t, b.ProducerID, "").observe(b)
 	}
 	t.from, t.to, t.loadedFor = 0, max(t.to, l.end), gen
 	t.blindBelow = max(t.blindBelow, l.state.BlindBelow)
