@@ -103,8 +103,9 @@ func (n *node) makeServices() error {
 	var err error
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
-		Idempotency: dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
-		Logger:      n.log, Registerer: n.registry,
+		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
+		FeatureLevel: n.featureLevel,
+		Logger:       n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

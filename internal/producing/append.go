@@ -25,6 +25,7 @@ type ProducerConfig struct {
 	MaxRequestBytes int64         // largest client batch after decompression; default 16 MiB
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
+	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -49,6 +50,9 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 	}
 	if cfg.ResponseTimeout <= 0 {
 		cfg.ResponseTimeout = 30 * time.Second
+	}
+	if cfg.FeatureLevel == nil {
+		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LevelUnknown }
 	}
 	co := cfg.Coalescer
 	cfg.Idempotency.Logs, cfg.Idempotency.Now, cfg.Idempotency.Registerer = co.cfg.Logs, co.cfg.Now, cfg.Registerer
@@ -155,7 +159,15 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	if len(req.in.Batches) > 0 {
 		return p.storeBatches(ctx, req)
 	}
+	if req.in.IdempotencyKey != "" {
+		return p.writeIdempotent(ctx, req)
+	}
 	req.route()
+	return p.write(ctx, req)
+}
+
+// write writes the groups of req and waits for the outcome.
+func (p *Producer) write(ctx context.Context, req *request) error {
 	for i := range req.groups { // before anything is written
 		if err := p.cfg.Coalescer.checkLeader(&req.groups[i]); err != nil {
 			return err
@@ -176,8 +188,6 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 // claimAll claims the idempotency key in each group's log, or finds the group to be a duplicate.
 // Claims are taken in partition order, so two requests with the same key cannot deadlock.
 func (p *Producer) claimAll(ctx context.Context, req *request) error {
-	key := dedup.ScopeKey(req.principal, req.in.IdempotencyKey)
-	req.mark.Key, req.mark.Request, req.mark.Time = dedup.DigestKey(key), dedup.DigestRequest(req.in), req.now
 	for i := range req.groups {
 		g := &req.groups[i]
 		entry, pending, err := p.claim(ctx, req, g)
@@ -218,10 +228,9 @@ func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (
 			return nil, nil, nil
 		}
 		g.w.pinned = route.Generation.Version
-		entry, pending, err := p.keys.Claim(ctx, g.w.log, route.Generation.Version, &req.mark, len(g.w.records),
-			func(done <-chan struct{}) error { return p.waitDone(ctx, req.draining, done) })
+		entry, pending, err := p.claimKey(ctx, &g.w.destination, knownPartitions(&req.topic), &req.mark, len(g.w.records), req.draining)
 		left := time.Until(req.deadline)
-		if !errors.Is(err, topology.ErrUnavailable) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
+		if !errors.Is(err, topology.ErrUnavailable) || errors.Is(err, errGrown) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
 			return entry, pending, err
 		}
 		wait.For(changed, min(delay, left))

@@ -25,6 +25,7 @@ const (
 	frameResults          = 2
 	frameIdempotent       = 3
 	frameIdempotentResult = 4
+	frameIdempotentV2     = 5 // Level4
 
 	flagAgain = 1
 

@@ -25,6 +25,13 @@ type idempotentWrite struct {
 	draining <-chan struct{} // see core.Caller
 	mark     dedup.Mark
 	records  []recordbatch.Record // may have core.NoTimestamp
+
+	known int // see knownPartitions
+	probe int // if nonzero, only look up a request of so many records; records is empty
+}
+
+func (r *request) idempotentWrite(g *partitionGroup) *idempotentWrite {
+	return &idempotentWrite{destination: g.w.destination, draining: r.draining, mark: r.mark.Clone(), records: g.w.records, known: knownPartitions(&r.topic)}
 }
 
 // idempotentResult is the result of an idempotentWrite.
@@ -57,9 +64,7 @@ func (p *Producer) forwardConcurrently(ctx context.Context, req *request) {
 
 // sendGroup writes g through its leader and records the outcome.
 func (p *Producer) sendGroup(ctx context.Context, req *request, g *partitionGroup) {
-	iw := &idempotentWrite{destination: g.w.destination, records: g.w.records, draining: req.draining}
-	iw.mark.Key, iw.mark.Request, iw.mark.Time = req.mark.Key, req.mark.Request, req.mark.Time
-	res, err := p.writeAtLeader(ctx, iw, req.deadline)
+	res, err := p.writeAtLeader(ctx, req.idempotentWrite(g), req.deadline)
 	if err != nil {
 		g.failed = err
 		return
@@ -96,7 +101,7 @@ func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadl
 				return res, nil
 			}
 			again = code.retry() || code == codeUnknown
-			inDoubt = inDoubt || code == codeUnknown
+			inDoubt = inDoubt || code == codeUnknown && iw.probe == 0
 		}
 		left := time.Until(deadline)
 		if !again || left <= 0 || ctx.Err() != nil {
@@ -132,7 +137,7 @@ func (c *Coalescer) forwardIdempotent(to topology.Ordinal, frame []byte, deadlin
 	return res, code, errs.of(code)
 }
 
-// writeLocal writes iw unless it is a duplicate. It returns errNotHere and the errors of Keys.Claim
+// writeLocal writes iw unless it is a duplicate. It returns errNotHere and the errors of claimKey
 // and put.
 func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempotentResult, error) {
 	co := p.cfg.Coalescer
@@ -140,17 +145,22 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 	if !ok || !route.Here || route.Sealed {
 		return idempotentResult{}, errNotHere
 	}
-	mark := &dedup.Mark{Key: iw.mark.Key, Request: iw.mark.Request, Time: iw.mark.Time}
-	await := func(done <-chan struct{}) error { return p.waitDone(ctx, iw.draining, done) }
-	entry, pending, err := p.keys.Claim(ctx, iw.log, route.Generation.Version, mark, len(iw.records), await)
+	if iw.probe > 0 && !p.learnGrowth(ctx, &topology.Topic{Name: iw.name, ID: iw.log.Topic}, iw.known) {
+		return idempotentResult{}, errLearning
+	}
+	mark, at := new(iw.mark.Clone()), iw.destination
+	at.pinned = route.Generation.Version
+	entry, pending, err := p.claimKey(ctx, &at, iw.known, mark, len(iw.records)+iw.probe, iw.draining)
 	if err != nil {
 		return idempotentResult{}, err
 	}
 	if entry != nil {
 		return idempotentResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}, nil
 	}
-	at := iw.destination
-	at.pinned = route.Generation.Version
+	if iw.probe > 0 {
+		pending.Abandon()
+		return idempotentResult{}, nil
+	}
 	w := &write{destination: at, records: iw.records, bytes: bytesOf(iw.records), now: co.now(), requests: 1, mark: mark, claim: pending}
 	stamped := make([]recordbatch.Record, len(iw.records))
 	for i, rec := range iw.records {
@@ -164,7 +174,7 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 		pending.Abandon()
 		return idempotentResult{}, err
 	}
-	if err := await(w.span.done()); err != nil {
+	if err := p.waitDone(ctx, iw.draining, w.span.done()); err != nil {
 		return idempotentResult{}, err
 	}
 	if err := w.span.err(); err != nil {

@@ -15,8 +15,18 @@ import (
 //
 //	3:1 | topic id:16 | layout:2 | length of name:1 | name | partition:2 | key:16 | request:16 | time:8 | records:4 |
 //	batches, not compressed, one after the other
+//
+// If a field that needs Level4 is set, the first byte is replaced by:
+//
+//	5:1 | known partitions:2 | owner:4 | records of a probe:4
 func encodeIdempotent(iw *idempotentWrite) []byte {
 	b := append(make([]byte, 0, 1<<10+bytesOf(iw.records)), frameIdempotent)
+	if iw.known != 0 || iw.mark.Owner != 0 || iw.probe != 0 {
+		b[0] = frameIdempotentV2
+		b = binary.BigEndian.AppendUint16(b, uint16(iw.known))
+		b = binary.BigEndian.AppendUint32(b, iw.mark.Owner)
+		b = binary.BigEndian.AppendUint32(b, uint32(iw.probe))
+	}
 	b = append(b, iw.log.Topic[:]...)
 	b = binary.BigEndian.AppendUint16(b, uint16(iw.layout))
 	b = append(b, byte(len(iw.name)))
@@ -26,6 +36,9 @@ func encodeIdempotent(iw *idempotentWrite) []byte {
 	b = append(b, iw.mark.Request[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(iw.mark.Time))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(iw.records)))
+	if iw.probe != 0 {
+		return b
+	}
 	builder := newBuilder()
 	defer freeBuilder(builder)
 	builder.SetCompression(false)
@@ -46,7 +59,12 @@ func encodeIdempotent(iw *idempotentWrite) []byte {
 // Errors: errFrame and those of recordList.fill.
 func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*idempotentWrite, error) {
 	r := &cursor.BigEndian{Rest: frame}
-	if kind := r.Uint8(); kind != frameIdempotent {
+	iw := new(idempotentWrite)
+	switch kind := r.Uint8(); kind {
+	case frameIdempotent:
+	case frameIdempotentV2:
+		iw.known, iw.mark.Owner, iw.probe = int(r.Uint16()), r.Uint32(), int(r.Uint32())
+	default:
 		return nil, fmt.Errorf("%w: kind %d", errFrame, kind)
 	}
 	topic, err := readTopic(r)
@@ -57,13 +75,13 @@ func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*ide
 	if err != nil {
 		return nil, err
 	}
-	iw := &idempotentWrite{destination: *at}
+	iw.destination = *at
 	copy(iw.mark.Key[:], r.Bytes(len(iw.mark.Key)))
 	copy(iw.mark.Request[:], r.Bytes(len(iw.mark.Request)))
 	iw.mark.Time = int64(r.Uint64())
 	n := r.Count(1)
-	if r.Failed || n == 0 {
-		return nil, fmt.Errorf("%w: no records", errFrame)
+	if r.Failed || (n == 0) == (iw.probe == 0) {
+		return nil, fmt.Errorf("%w: expected either records or a probe", errFrame)
 	}
 	if err := list.fill(ctx, 0, func() error { return list.addPlainBatches(r.Rest) }); err != nil {
 		return nil, err

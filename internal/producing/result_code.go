@@ -30,7 +30,8 @@ const (
 	codeFailed      resultCode = 14 // the leader logs the cause
 	codeKeyReused   resultCode = 15
 	codeInvalid     resultCode = 16
-	resultCodes     resultCode = 17
+	codeGrown       resultCode = 17 // Level4: the sender must refresh the topic
+	resultCodes     resultCode = 18
 )
 
 // retry reports whether the sender should retry.
@@ -62,7 +63,7 @@ func codeOf(err error) resultCode {
 	}{
 		{dedup.ErrStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // these take precedence
 		{errNotHere, codeNotHere}, {dedup.ErrPending, codePending}, {dedup.ErrBehind, codeBehind}, {dedup.ErrGap, codeGap},
-		{errLearning, codeLearning}, {core.ErrKeyReused, codeKeyReused},
+		{errLearning, codeLearning}, {errGrown, codeGrown}, {core.ErrKeyReused, codeKeyReused},
 		{topology.ErrGenerationClosed, codeNotHere}, {topology.ErrNotLeader, codeNotHere}, {topology.ErrBusy, codeBusy},
 		{topology.ErrShuttingDown, codeStopping}, {topology.ErrUnknownTopic, codeNoTopic}, {topology.ErrDiskFull, codeFull},
 		{topology.ErrUnavailable, codeUnavailable}, {topology.ErrInvalid, codeInvalid}, {errFrame, codeInvalid},
@@ -94,7 +95,7 @@ func (a *resultErrors) of(code resultCode) error {
 		codeNotHere: topology.ErrUnavailable, codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
 		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
 		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
-		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame,
+		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown,
 	}[code]
 	switch {
 	case reason == nil:

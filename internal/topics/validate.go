@@ -72,6 +72,9 @@ func (c *Catalogue) patched(t topology.Topic, patch topology.TopicPatch) (topolo
 	case t.Partitioner() != partitioner:
 		return t, fmt.Errorf("%w config: the partitioner of topic %q is %s and cannot be changed", topology.ErrInvalid, t.Name, partitioner)
 	case patch.Partitions > t.Partitions:
+		if c.cfg.FeatureLevel() >= topology.Level4 {
+			t.RecordGrowth(c.now())
+		}
 		t.InitialPartitions, t.Partitions = cmp.Or(t.InitialPartitions, t.Partitions), patch.Partitions
 	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
 		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)

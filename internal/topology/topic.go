@@ -94,6 +94,8 @@ type Topic struct {
 
 	// InitialPartitions is the count at creation if partitions were added since, and otherwise 0.
 	InitialPartitions int `json:"initialPartitions,omitempty"`
+	// Growths needs Level4. Use GrowthHistory; the pointer keeps topics comparable.
+	Growths *[]Growth `json:"growths,omitempty"`
 	// FixedLayout is 0 if the layout equals the count at creation. Use Layout.
 	FixedLayout Layout `json:"layout,omitempty"`
 }

@@ -17,6 +17,19 @@ func DigestKey(key string) Digest {
 	return Digest(sum[:16])
 }
 
+// ForPartitions returns the digest under which a key is stored when its topic has grown to the given
+// partition count.
+func (d Digest) ForPartitions(n int) Digest {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint32(d[:], uint32(n)))
+	return Digest(sum[:16])
+}
+
+// OwnerOf returns the nonzero Mark.Owner of a principal.
+func OwnerOf(principal string) uint32 {
+	d := DigestKey(principal)
+	return binary.BigEndian.Uint32(d[:]) | 1
+}
+
 // DigestRequest hashes the destination and content of r. The result is stored in the log, so the
 // computation must not change.
 func DigestRequest(r *core.AppendRequest) Digest {

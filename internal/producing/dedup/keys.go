@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -53,7 +54,8 @@ type Keys struct {
 	cfg     KeysConfig
 	started time.Time // start of this incarnation
 
-	loads prometheus.Counter
+	loads     prometheus.Counter
+	evictions prometheus.Counter // of keys younger than producerTail
 
 	mu      sync.Mutex
 	tables  map[topology.LogID]*keyTable // under mu
@@ -65,7 +67,8 @@ type Keys struct {
 type keyTable struct {
 	log         topology.LogID
 	entries     map[Digest]Entry
-	order       []keyAge // oldest first, from head on; may include replaced keys
+	held        map[uint32]int // number of entries by owner
+	order       []keyAge       // next to evict first, from head on; may include replaced keys
 	head        int
 	pending     map[Digest]*Claim
 	loaded      bool
@@ -81,6 +84,7 @@ type keyTable struct {
 
 type Entry struct {
 	request Digest
+	owner   uint32
 	Base    topology.Offset // of the first record
 	records int
 	Version topology.Version
@@ -117,7 +121,29 @@ func NewKeys(cfg KeysConfig) *Keys {
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(d.loads, keys)
 	}
+	d.evictions = fair.RegisterMetrics(cfg.Registerer, "idempotency_keys", int64(cfg.Keys), d.mostRecent)
 	return d
+}
+
+// Window returns how long a key is remembered.
+func (d *Keys) Window() time.Duration { return d.cfg.Window }
+
+// mostRecent returns the most keys younger than producerTail that a partition holds. Older ones do
+// not count, because a busy partition is always full of them.
+func (d *Keys) mostRecent() (most int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	since := d.cfg.Now().Add(-producerTail).UnixMilli()
+	for _, t := range d.tables {
+		n := int64(0)
+		for _, age := range t.order[t.head:] {
+			if age.time >= since {
+				n++
+			}
+		}
+		most = max(most, n)
+	}
+	return most
 }
 
 // Claim looks up a request that has the given number of records in log, which this broker leads in
@@ -144,7 +170,7 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 			continue
 		}
 		d.prune(t)
-		if e, ok := t.entries[mark.Key]; ok {
+		if e, ok := t.entries[mark.Key]; ok && e.Time >= d.oldest() {
 			d.mu.Unlock()
 			if e.request != mark.Request || e.records != records {
 				return nil, nil, core.ErrKeyReused
@@ -173,7 +199,7 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 func (d *Keys) table(log topology.LogID) *keyTable {
 	t := d.tables[log]
 	if t == nil {
-		t = &keyTable{log: log, entries: map[Digest]Entry{}, pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
+		t = &keyTable{log: log, entries: map[Digest]Entry{}, held: map[uint32]int{}, pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
 		d.tables[log] = t
 	}
 	t.lastUsed = d.cfg.Now()
@@ -202,7 +228,7 @@ func (p *Claim) Resolve(base topology.Offset, version topology.Version, err erro
 	defer p.end()
 	switch {
 	case err == nil:
-		e := Entry{request: p.mark.Request, Base: base, records: p.records, Version: version, Time: p.mark.Time}
+		e := Entry{request: p.mark.Request, owner: p.mark.Owner, Base: base, records: p.records, Version: version, Time: p.mark.Time}
 		d.add(p.table, p.mark.Key, e)
 		p.table.order = append(p.table.order, keyAge{p.mark.Key, e.Time})
 		d.prune(p.table)
@@ -213,15 +239,30 @@ func (p *Claim) Resolve(base topology.Offset, version topology.Version, err erro
 
 // add sets an entry but does not update t.order. d.mu must be held.
 func (d *Keys) add(t *keyTable, key Digest, e Entry) {
-	before := len(t.entries)
+	d.remove(t, key)
 	t.entries[key] = e
-	d.total += len(t.entries) - before
+	t.held[e.owner]++
+	d.total++
+}
+
+// remove deletes an entry, if there is one. d.mu must be held.
+func (d *Keys) remove(t *keyTable, key Digest) {
+	e, ok := t.entries[key]
+	if !ok {
+		return
+	}
+	delete(t.entries, key)
+	if t.held[e.owner]--; t.held[e.owner] == 0 {
+		delete(t.held, e.owner)
+	}
+	d.total--
 }
 
 // invalidate empties t so that it is reloaded. d.mu must be held.
 func (d *Keys) invalidate(t *keyTable) {
 	d.total -= len(t.entries)
 	clear(t.entries)
+	clear(t.held)
 	t.order, t.head = nil, 0
 	t.loaded = false
 	t.rescan = true
@@ -239,8 +280,7 @@ func (d *Keys) Truncate(log topology.LogID, end topology.Offset) {
 	}
 	for key, e := range t.entries {
 		if e.Base+topology.Offset(e.records) > end {
-			delete(t.entries, key)
-			d.total--
+			d.remove(t, key)
 		}
 	}
 	if t.loading != nil || !t.loaded {
@@ -258,20 +298,32 @@ func (d *Keys) Appended(log topology.LogID, h recordbatch.Header) {
 	}
 }
 
-// prune drops expired and excess entries. d.mu must be held.
+// oldest returns the arrival time of the oldest key that has not expired, in ms.
+func (d *Keys) oldest() int64 { return d.cfg.Now().Add(-d.cfg.Window).UnixMilli() }
+
+// prune drops expired and excess entries. The keys of an owner that holds fewer than the average
+// are spared, and move to the end of the order. d.mu must be held.
 func (d *Keys) prune(t *keyTable) {
-	oldest := d.cfg.Now().Add(-d.cfg.Window).UnixMilli()
-	for t.head < len(t.order) {
+	oldest := d.oldest()
+	for ; t.head < len(t.order); t.head++ {
 		age := t.order[t.head]
 		e, ok := t.entries[age.key]
-		if ok && e.Time == age.time {
-			if age.time >= oldest && len(t.entries) <= d.cfg.Keys {
+		if !ok || e.Time != age.time {
+			continue
+		}
+		if age.time >= oldest {
+			if len(t.entries) <= d.cfg.Keys {
 				break
 			}
-			delete(t.entries, age.key)
-			d.total--
+			if t.held[e.owner]*len(t.held) < len(t.entries) {
+				t.order = append(t.order, age)
+				continue
+			}
+			if d.cfg.Now().Sub(time.UnixMilli(age.time)) < producerTail {
+				d.evictions.Inc()
+			}
 		}
-		t.head++
+		d.remove(t, age.key)
 	}
 	if t.head > len(t.order)/2 {
 		t.order = append([]keyAge(nil), t.order[t.head:]...)

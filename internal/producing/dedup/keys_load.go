@@ -207,7 +207,7 @@ func (s *keyScan) collect(found []foundKey, c *data.Chunk, decoder *recordbatch.
 		here := min(len(records)-i, p.total-p.index)
 		e := s.partial[p.key]
 		if p.index == 0 {
-			e = Entry{request: p.request, Base: offset, Version: c.Header.Version, Time: p.time}
+			e = Entry{request: p.request, Base: offset, Version: c.Header.Version, Time: p.time, owner: p.owner}
 		} else if e.records != p.index || e.Base+topology.Offset(p.index) != offset || e.request != p.request {
 			delete(s.partial, p.key)
 			continue

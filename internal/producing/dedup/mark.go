@@ -9,12 +9,14 @@ import (
 // markHeader is the hidden header on a request's first record in each batch:
 //
 //	1:1 | key:16 | request:16 | time:8 | index varint | total varint
+//	2:1 | key:16 | request:16 | time:8 | owner:4 | index varint | total varint
 //
 // key and request are digests, and time is the request's arrival in ms since the epoch. total is
 // the number of its records in this log, and index is this record's position among them.
 const (
 	markHeader     = recordbatch.HiddenPrefix + "idem"
 	markVersion    = 1
+	markWithOwner  = 2 // the version that needs Level4
 	markFixedBytes = 1 + 16 + 16 + 8
 )
 
@@ -24,8 +26,14 @@ type Mark struct {
 	Key     Digest
 	Request Digest
 	Time    int64
+	Owner   uint32 // from OwnerOf; 0 if anonymous, and below Level4
 	buf     []byte
 	headers []recordbatch.RecordHeader
+}
+
+// Clone returns a mark that may be used concurrently with m.
+func (m *Mark) Clone() Mark {
+	return Mark{Key: m.Key, Request: m.Request, Time: m.Time, Owner: m.Owner}
 }
 
 // Apply adds the hidden header to r, which is record index of total. The header is valid until the
@@ -35,6 +43,10 @@ func (m *Mark) Apply(r *recordbatch.Record, index, total int) {
 	b = append(b, m.Key[:]...)
 	b = append(b, m.Request[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(m.Time))
+	if m.Owner != 0 {
+		b[0] = markWithOwner
+		b = binary.BigEndian.AppendUint32(b, m.Owner)
+	}
 	b = binary.AppendUvarint(b, uint64(index))
 	b = binary.AppendUvarint(b, uint64(total))
 	m.buf = b
@@ -47,17 +59,22 @@ type storedMark struct {
 	key, request Digest
 	time         int64
 	index, total int
+	owner        uint32
 }
 
 // parseMark reads the value of the hidden header.
 func parseMark(b []byte) (p storedMark, ok bool) {
-	if len(b) < markFixedBytes || b[0] != markVersion {
+	if len(b) < markFixedBytes || b[0] != markVersion && (b[0] != markWithOwner || len(b) < markFixedBytes+4) {
 		return p, false
 	}
 	copy(p.key[:], b[1:])
 	copy(p.request[:], b[17:])
 	p.time = int64(binary.BigEndian.Uint64(b[33:]))
+	version := b[0]
 	b = b[markFixedBytes:]
+	if version == markWithOwner {
+		p.owner, b = binary.BigEndian.Uint32(b), b[4:]
+	}
 	index, n := binary.Uvarint(b)
 	if n <= 0 {
 		return p, false

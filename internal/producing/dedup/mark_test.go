@@ -14,11 +14,12 @@ func TestMarksSurviveTheLog(t *testing.T) {
 		index := rapid.IntRange(0, total-1).Draw(t, "index")
 		m := Mark{Key: DigestKey(rapid.String().Draw(t, "key")), Time: rapid.Int64Min(0).Draw(t, "time")}
 		m.Request = DigestKey(rapid.String().Draw(t, "request"))
+		m.Owner = rapid.Uint32().Draw(t, "owner")
 		r := recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "a"}}}
 		m.Apply(&r, index, total)
 		value, ok := r.Hidden(markHeader)
 		p, ok2 := parseMark(value)
-		if want := (storedMark{m.Key, m.Request, m.Time, index, total}); !ok || !ok2 || p != want {
+		if want := (storedMark{m.Key, m.Request, m.Time, index, total, m.Owner}); !ok || !ok2 || p != want {
 			t.Fatalf("%+v, want %+v", p, want)
 		}
 	})
@@ -34,7 +35,7 @@ func FuzzParseMark(f *testing.F) {
 		if !ok {
 			return
 		}
-		m := Mark{Key: p.key, Request: p.request, Time: p.time}
+		m := Mark{Key: p.key, Request: p.request, Time: p.time, Owner: p.owner}
 		var r recordbatch.Record
 		m.Apply(&r, p.index, p.total)
 		q, ok := parseMark(r.Headers[0].Value)
