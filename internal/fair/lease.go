@@ -36,6 +36,10 @@ func (l *Lease) Grow(size int64) error {
 	return err
 }
 
+// Unknown is the size of a response that cannot be estimated before it is built. Admit counts it as
+// just over a fifth of the limit, so a principal builds four at a time and has room for others.
+const Unknown = -1
+
 // Admit waits like Pool.Wait until l has grown to size, which counts as at most three quarters of
 // the limit so that the pool need not be empty.
 //
@@ -46,6 +50,9 @@ func (l *Lease) Admit(ctx context.Context, size int64, timeout time.Duration) er
 	p := l.pool
 	if p == nil {
 		return nil
+	}
+	if size == Unknown {
+		size = p.limit/5 + 1
 	}
 	more := min(size, p.limit-p.limit/4) - l.held
 	if more <= 0 {

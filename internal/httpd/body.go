@@ -23,8 +23,8 @@ var bodies = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 // converted to UTF-8 (see Transcoder) and has no byte order mark. limit applies both before and
 // after decoding. Unless there is an error, the caller calls release once it is done with the bytes.
 //
-// Errors: topology.ErrTooLarge, topology.ErrInvalid, ErrEncoding and ErrBodyTimeout.
-func ReadBody(_ http.ResponseWriter, r *http.Request, limit int64) (body []byte, release func(), err error) {
+// Errors: topology.ErrTooLarge, topology.ErrInvalid, topology.ErrBusy, ErrEncoding and ErrBodyTimeout.
+func ReadBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte, release func(), err error) {
 	encoding, err := ContentEncoding(r.Header["Content-Encoding"])
 	if err != nil {
 		return nil, nil, err
@@ -42,7 +42,9 @@ func ReadBody(_ http.ResponseWriter, r *http.Request, limit int64) (body []byte,
 		}
 		return err
 	}
-	if err = read(r.Body); err == nil && int64(len(body)) < r.ContentLength {
+	upload := countBody(w, r)
+	defer upload.lease.Release()
+	if err = read(upload); err == nil && int64(len(body)) < r.ContentLength {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {

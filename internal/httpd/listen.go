@@ -35,7 +35,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		}
 		// Embedding the TCP connection keeps its way of sending files without a copy.
 		if tc, ok := c.(*net.TCPConn); ok {
-			return l.s.secure(&countedConn{TCPConn: tc, s: l.s}), nil
+			return l.s.secure(&countedConn{TCPConn: tc, s: l.s, pending: l.s.cfg.Pools.Pending.Add(tc)}), nil
 		}
 		return nil, net.UnknownNetworkError(c.LocalAddr().Network())
 	}
@@ -53,10 +53,11 @@ func (s *Server) enter() bool {
 // countedConn lowers the count of open connections when it is closed, and knows whether the client got what was written.
 type countedConn struct {
 	*net.TCPConn
-	s    *Server
-	once sync.Once
-	cut  atomic.Bool // by the client
-	lost atomic.Bool // at the close there was more than the client had confirmed
+	s       *Server
+	pending *PendingConn
+	once    sync.Once
+	cut     atomic.Bool // by the client
+	lost    atomic.Bool // at the close there was more than the client had confirmed
 
 	closing sync.Once // sets lost
 }
@@ -69,6 +70,7 @@ func (c *countedConn) Close() error {
 	c.recordDelivery()
 	err := c.TCPConn.Close()
 	c.once.Do(func() {
+		c.pending.Remove()
 		c.s.open.Add(-1)
 		c.s.cfg.Room.Leave()
 	})

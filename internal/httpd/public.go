@@ -16,6 +16,8 @@ type Policy struct {
 	StreamOrigins Origins
 	// Protect wraps the handler of each route with authentication. It is nil if that is off.
 	Protect func(route string, h http.Handler) http.Handler
+	// Admit, unless nil, wraps the handler of each route inside Protect.
+	Admit func(route string, h http.Handler) http.Handler
 }
 
 const streamPath = "/v1/topic/{topic}/stream"
@@ -39,6 +41,9 @@ func (r *Router) Public(p Policy) *Router {
 		for method, h := range t.methods {
 			pattern := method + " " + path
 			names, checked := p.Parameters[pattern]
+			if p.Admit != nil {
+				h = p.Admit(pattern, h)
+			}
 			if p.Protect != nil {
 				h = p.Protect(pattern, h)
 			}

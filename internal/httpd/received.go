@@ -7,9 +7,13 @@ import (
 	"os"
 )
 
-// Read remembers that the client has cut the connection instead of closing it.
+// Read counts pending input, and remembers that the client has cut the connection instead of closing it.
 func (c *countedConn) Read(b []byte) (int, error) {
 	n, err := c.TCPConn.Read(b)
+	c.pending.Received(n)
+	if !c.s.cfg.TLS.Enabled() {
+		c.pending.receivedText(b[:n])
+	}
 	if err != nil && err != io.EOF && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
 		c.cut.Store(true)
 	}

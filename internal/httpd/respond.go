@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+
+	"github.com/skeinmq/skein/internal/fair"
 )
 
 // maxPooledJSON is the largest buffer of answers that is kept for the next one.
@@ -34,7 +36,7 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(b.Len()))
 	w.WriteHeader(status)
-	_, _ = w.Write(b.Bytes())
+	writeCounted(w, b.Len(), func(from, to int) (int, error) { return w.Write(b.Bytes()[from:to]) })
 }
 
 // WriteText answers with text as it is, Content-Length included. An empty contentType means text/plain in UTF-8.
@@ -46,7 +48,7 @@ func WriteText(w http.ResponseWriter, status int, contentType, text string) {
 	h.Set("Content-Type", contentType)
 	h.Set("Content-Length", strconv.Itoa(len(text)))
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, text)
+	writeCounted(w, len(text), func(from, to int) (int, error) { return io.WriteString(w, text[from:to]) })
 }
 
 // response is the ResponseWriter that handlers of a Server get: it remembers what was answered.
@@ -55,6 +57,11 @@ type response struct {
 	status int    // 0 until the header is written
 	route  string // pattern of the route that answered; "" when there is none
 	err    error  // what made a 500, for the log
+
+	pools   *Pools
+	pending *PendingConn
+	request fair.Lease // of pools.Requests
+	memory  fair.Lease // of pools.Responses
 }
 
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }

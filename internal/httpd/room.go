@@ -30,3 +30,11 @@ func (r *Room) Leave() {
 		r.open.Add(-1)
 	}
 }
+
+// Limit returns the lower of most and the size of r.
+func (r *Room) Limit(most int64) int64 {
+	if r == nil {
+		return most
+	}
+	return min(most, r.most)
+}

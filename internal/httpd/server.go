@@ -35,6 +35,7 @@ type Config struct {
 	MaxConnections    int           // further connections are answered with 503 and closed; default 10000
 	Room              *Room         // shared with other servers; further connections are treated likewise. nil: no such bound
 	MaxStreams        int           // requests at a time on one HTTP/2 connection; default 256
+	Pools             Pools
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -245,7 +246,11 @@ func (s *Server) ended(counter *atomic.Int64) {
 
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	s.running.Add(1)
-	rw := &response{ResponseWriter: w}
+	rw := &response{ResponseWriter: w, pools: &s.cfg.Pools}
+	if c := ConnOf(r.Context()); c != nil {
+		rw.pending = PendingConnOf(c.nc)
+	}
+	rw.pending.Begin()
 	defer s.finish(rw, r, time.Now())
 	s.cfg.Handler.ServeHTTP(rw, r)
 }
@@ -254,6 +259,9 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 // and counts.
 func (s *Server) finish(w *response, r *http.Request, start time.Time) {
 	defer s.ended(&s.running)
+	w.request.Release()
+	w.memory.Release()
+	w.pending.End()
 	v := recover()
 	if v != nil && v != http.ErrAbortHandler {
 		s.log.Error().Str("method", r.Method).Str("path", r.URL.Path).Str("panic", fmt.Sprint(v)).

@@ -42,6 +42,13 @@ type tlsConn struct {
 // NetConn returns the underlying connection.
 func (c *tlsConn) NetConn() net.Conn { return c.Conn }
 
+// Read implements net.Conn.
+func (c *tlsConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.socket.pending.receivedText(b[:n])
+	return n, err
+}
+
 // Write implements net.Conn. TLS can fail a write on a healthy socket, which must not then report
 // the response as received.
 func (c *tlsConn) Write(b []byte) (int, error) {

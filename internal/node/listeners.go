@@ -22,6 +22,7 @@ import (
 // listeners are the client-facing servers of a broker.
 type listeners struct {
 	routes []string // see Endpoints.Routes
+	pools  pools
 
 	client, producer, consumer, metrics *httpd.Server
 	binary                              *polar.Server
@@ -34,8 +35,10 @@ type listeners struct {
 // numbers, and the kernel chooses those that are configured as 0.
 func (n *node) openListeners() (err error) {
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
+	n.listeners.pools = n.newPools()
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
-		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
+		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies,
+		MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})
 	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{
 		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID, Guard: n.guard,
@@ -44,7 +47,7 @@ func (n *node) openListeners() (err error) {
 	if err != nil {
 		return err
 	}
-	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins}
+	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins, Admit: n.admitHTTP}
 	if n.guard != nil {
 		policy.Protect = n.guard.Protect
 	}
@@ -69,7 +72,7 @@ func (n *node) openListeners() (err error) {
 		s, err := httpd.New(httpd.Config{
 			Name: l.name, Addr: n.cfg.Addr(*l.port), Wrap: l.wrap, TLS: n.tls.forListener(l.name),
 			Handler:        httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
-			MaxConnections: n.cfg.MaxConnections, Room: l.room, DrainTimeout: n.cfg.ShutdownTimeout,
+			MaxConnections: n.cfg.MaxConnections, Room: l.room, Pools: n.listeners.pools.http, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
 			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
 			Logger:      n.log, Registerer: n.registry,
@@ -140,6 +143,7 @@ func (n *node) openBinary() error {
 		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), TLS: n.tls.client,
 		Guard:    n.guard,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
+		Bodies: n.listeners.pools.produceBodies, Pending: n.listeners.pools.http.Pending,
 		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 		Logger: n.log, Registerer: n.registry,
 	})

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/httpd"
@@ -191,10 +190,7 @@ func (a *API) answer(w http.ResponseWriter, r *http.Request, status int, failed 
 		return
 	}
 	a.origin(w)
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	w.WriteHeader(status)
-	_, _ = w.Write(body)
+	httpd.WriteText(w, status, "application/json", string(body))
 }
 
 func (a *API) ok(w http.ResponseWriter, r *http.Request, message string, members envelope) {

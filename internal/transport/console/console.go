@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/topology"
@@ -137,6 +138,11 @@ func (p page) run(r *request) (any, error) {
 	}
 	if r.Guard != nil && p.template != signInTemplate {
 		if err := authenticate(r); err != nil {
+			return nil, err
+		}
+	}
+	if p.template != signInTemplate {
+		if err := httpd.Admit(r.w, r.in, r.Caller.Principal, fair.Unknown); err != nil {
 			return nil, err
 		}
 	}

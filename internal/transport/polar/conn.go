@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/ingest"
@@ -21,14 +22,16 @@ import (
 // their records in order. The writer sends the responses of a group commit in one write. Nothing is
 // allocated per message.
 type conn struct {
-	s   *Server
-	nc  net.Conn
-	ctx context.Context // canceled when the server drains, which ends the reader's waits
+	s     *Server
+	nc    net.Conn
+	login *httpd.PendingConn
+	ctx   context.Context // canceled when the server drains, which ends the reader's waits
 
 	// Owned by the reader.
 	buf        []byte // buf[at:] is unparsed input
 	at         int
-	held       int64 // bytes of the memory budget reserved for a large buffer
+	held       int64      // bytes of the memory budget reserved for a large buffer
+	share      fair.Lease // the same, of Config.Bodies
 	reading    deadline
 	frames     uint64    // frames started
 	framesThen uint64    // value of frames when the deadline was set
@@ -82,6 +85,7 @@ func (c *conn) serve() {
 		c.s.log.Debug().Err(err).Stringer("peer", c.nc.RemoteAddr()).Msg("connection lost")
 	}
 	c.s.cfg.Budget.Release(c.held)
+	c.share.Release()
 	c.mu.Lock()
 	c.ended = true
 	c.mu.Unlock()
@@ -154,7 +158,8 @@ func (c *conn) readFrames() error {
 				c.reject(h.stream, code, text, ingest.OutcomeOf(err))
 				return errEnd
 			}
-			started = true
+			started, c.share = true, c.s.cfg.Bodies.Lease(c.caller.Principal)
+			c.login.Authenticated()
 			c.setDeadline(deadlineNone)
 			c.at += frameHeaderSize
 			c.respondNow(h.stream, opReady, 0, "")

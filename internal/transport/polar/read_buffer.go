@@ -93,10 +93,16 @@ func (c *conn) ensureSpace(n int) error {
 	}
 	size := min(2*cap(c.buf), n)
 	if more := int64(size - maxReadBuffer); more > c.held {
-		if err := c.s.cfg.Budget.Wait(c.ctx, more-c.held, c.s.cfg.BusyTimeout); err != nil {
+		err := c.share.Admit(c.ctx, more, c.s.cfg.BusyTimeout)
+		if err == nil {
+			err = c.s.cfg.Budget.Wait(c.ctx, more-c.held, c.s.cfg.BusyTimeout)
+		}
+		if err != nil {
+			c.share.Resize(c.held)
 			return err
 		}
 		c.held = more
+		c.share.Resize(more)
 	}
 	c.resize(size)
 	return nil
@@ -110,6 +116,7 @@ func (c *conn) resize(size int) {
 	if held := int64(max(0, cap(c.buf)-maxReadBuffer)); held < c.held {
 		c.s.cfg.Budget.Release(c.held - held)
 		c.held = held
+		c.share.Resize(held)
 	}
 }
 

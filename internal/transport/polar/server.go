@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/transport/guard"
@@ -22,16 +23,18 @@ import (
 type Config struct {
 	Addr            string // host:port to bind; port 0 takes a free one
 	Appender        core.Appender
-	Guard           *guard.Guard   // nil if authentication is off
-	Budget          *memory.Budget // the produce budget, charged for large read buffers
-	MaxRequestBytes int            // largest body of a frame; default 16 MiB
-	MaxConnections  int            // further connections are closed at once; default 10000
-	Room            *httpd.Room    // connection limit shared with other servers; may be nil
-	MaxPending      int            // frames awaiting a response before reading pauses; default 65536
-	StartupTimeout  time.Duration  // from connecting to the first frame; default 10s
-	FrameTimeout    time.Duration  // for receiving a started frame and for sending responses; default 30s
-	BusyTimeout     time.Duration  // wait for memory before a frame is rejected; default 1s
-	DrainTimeout    time.Duration  // wait for pending responses at shutdown; default 25s
+	Guard           *guard.Guard        // nil if authentication is off
+	Budget          *memory.Budget      // the produce budget, charged for large read buffers
+	Bodies          *fair.Pool          // each principal's part of Budget; may be nil
+	Pending         *httpd.PendingConns // may be nil
+	MaxRequestBytes int                 // largest body of a frame; default 16 MiB
+	MaxConnections  int                 // further connections are closed at once; default 10000
+	Room            *httpd.Room         // connection limit shared with other servers; may be nil
+	MaxPending      int                 // frames awaiting a response before reading pauses; default 65536
+	StartupTimeout  time.Duration       // from connecting to the first frame; default 10s
+	FrameTimeout    time.Duration       // for receiving a started frame and for sending responses; default 30s
+	BusyTimeout     time.Duration       // wait for memory before a frame is rejected; default 1s
+	DrainTimeout    time.Duration       // wait for pending responses at shutdown; default 25s
 
 	TLS certs.Endpoint
 
@@ -160,10 +163,13 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
 		_ = nc.Close()
 		return nil
 	}
+	login := s.cfg.Pending.Add(nc)
+	login.Begin()
 	if s.cfg.TLS.Enabled() {
-		nc = s.cfg.TLS.Server(nc)
+		nc = s.cfg.TLS.Server(login.Metered(nc))
 	}
 	c := newConn(ctx, s, nc)
+	c.login = login
 	s.conns[c] = struct{}{}
 	return c
 }
@@ -172,6 +178,7 @@ func (s *Server) leave(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
+	c.login.Remove()
 	s.cfg.Room.Leave()
 }
 

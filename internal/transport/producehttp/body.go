@@ -25,6 +25,9 @@ func (p *Handler) readInto(buf *memory.Buffer, req *request, src io.Reader, leng
 	for reserved := int64(0); int64(len(buf.Bytes)) < bound; {
 		if int64(len(buf.Bytes)) == reserved {
 			more := min(max(reserved, step), bound-reserved)
+			if err := req.share.Grow(req.Reserved + more); err != nil {
+				return err
+			}
 			if err := p.cfg.Budget.Grow(req.Reserved, more); err != nil {
 				return err
 			}

@@ -38,12 +38,13 @@ const (
 
 // fastConn is a FastPath connection, served by one goroutine.
 type fastConn struct {
-	l      *fastListener
-	p      *Handler
-	nc     net.Conn
-	caller core.Caller
-	login  *fastLogin
-	state  atomic.Int32
+	l       *fastListener
+	p       *Handler
+	nc      net.Conn
+	pending *httpd.PendingConn
+	caller  core.Caller
+	login   *fastLogin
+	state   atomic.Int32
 
 	buf        []byte // buf[at:end] is unparsed input
 	at, end    int
@@ -56,7 +57,7 @@ type fastConn struct {
 }
 
 func newFastConn(l *fastListener, nc net.Conn) *fastConn {
-	return &fastConn{l: l, p: l.p, nc: nc}
+	return &fastConn{l: l, p: l.p, nc: nc, pending: httpd.PendingConnOf(nc)}
 }
 
 // drain shortens the read deadline of an inactive connection; an active one closes after its
@@ -77,6 +78,7 @@ func (c *fastConn) serve() {
 	_, identity, closed := httpd.WithConn(c.l.f.ctx)
 	defer closed()
 	c.caller.Conn = identity
+	c.pending.Begin() // an unfinished head fits in buf
 	handOver := false
 	defer func() {
 		if v := recover(); v != nil {
@@ -95,6 +97,7 @@ func (c *fastConn) serve() {
 		if v == headOther || !c.sameCluster() {
 			handOver = true
 			closed() // net/http counts the connection from here on
+			c.pending.End()
 			c.l.f.forget(c)
 			c.l.handOver(c.nc, c.buf[c.at:c.end])
 			return
@@ -231,6 +234,7 @@ func (c *fastConn) readFields(req *request) error {
 	if err := c.admit(); err != nil {
 		return err
 	}
+	c.pending.Authenticated()
 	if err := req.readQuery(view(h.query)); err != nil {
 		return err
 	}
@@ -259,6 +263,7 @@ func (c *fastConn) readBody(req *request) (keep bool, err error) {
 	if int64(c.end-c.at) < length {
 		c.setDeadline(c.l.f.cfg.ReadTimeout)
 	}
+	req.share = c.p.cfg.Bodies.Lease(c.caller.Principal)
 	src := fastBody{c: c, left: length}
 	err = c.p.receiveBody(req, &src, length)
 	keep = err == nil || errors.Is(err, topology.ErrBusy) && c.skipBody(src.left)

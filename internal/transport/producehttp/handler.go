@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/transport/ingest"
@@ -17,6 +18,7 @@ import (
 type Config struct {
 	Appender        core.Appender
 	Budget          *memory.Budget        // the produce budget, charged for bodies as they arrive
+	Bodies          *fair.Pool            // each principal's part of Budget; may be nil
 	MaxRequestBytes int64                 // largest body, both as sent and decompressed; default 16 MiB
 	Registerer      prometheus.Registerer // nil disables metrics
 }
@@ -59,6 +61,8 @@ func (p *Handler) Register(r *httpd.Router) {
 func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 	req := newRequest()
 	defer req.free()
+	caller := httpd.CallerOf(hr)
+	req.share = p.cfg.Bodies.Lease(caller.Principal)
 	err := req.read(hr)
 	if err == nil {
 		err = p.readBody(hr, req)
@@ -70,7 +74,7 @@ func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 		}
 	}
 	if err == nil {
-		err = p.produce(hr.Context(), httpd.CallerOf(hr), req)
+		err = p.produce(hr.Context(), caller, req)
 	}
 	p.finish(req, err)
 	respond(w, req, err)
@@ -102,6 +106,7 @@ func (p *Handler) finish(req *request, err error) {
 	}
 	p.counters[outcome].Inc()
 	p.cfg.Budget.Release(req.Reserved)
+	req.share.Release()
 }
 
 func (p *Handler) errEmpty() error {

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/topology"
@@ -33,6 +34,7 @@ func (k bodyKind) hasKeys() bool { return k == bodyRecords || k == bodyEvent || 
 // request is a parsed produce request and its result. It is the source of its own records.
 type request struct {
 	core.AppendRequest
+	share  fair.Lease // of Config.Bodies
 	result core.AppendResult
 
 	contentType    string
