@@ -33,6 +33,7 @@ type batchFetch struct {
 
 // FetchBatches implements core.Logs.
 func (ll *LeaderLogs) FetchBatches(ctx context.Context, c core.Caller, r core.BatchFetch) (release func(), _ error) {
+	ctx = core.WithCaller(ctx, c)
 	f := batchFetch{LeaderLogs: ll, BatchFetch: r, reads: make([]fetch.BatchRead, len(r.Partitions))}
 	logs := f.resolve()
 	deadline := time.Now().Add(min(r.Wait, ll.cfg.MaxWait))

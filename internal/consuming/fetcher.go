@@ -116,7 +116,9 @@ func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Pa
 }
 
 // MemoryContended implements core.Fetcher.
-func (fe *Fetcher) MemoryContended() bool { return fe.queuedForMemory() > 0 }
+func (fe *Fetcher) MemoryContended(c core.Caller) bool {
+	return fe.reader.Memory.Blocks(c.Principal) || fe.peers.memory.Blocks(c.Principal)
+}
 
 // queuedForMemory returns the number of requests that wait for memory.
 func (fe *Fetcher) queuedForMemory() int64 {

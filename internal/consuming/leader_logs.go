@@ -103,7 +103,7 @@ func readFailure(err error) error {
 }
 
 // FindOffset implements core.Logs.
-func (ll *LeaderLogs) FindOffset(ctx context.Context, _ core.Caller, p core.PartitionRef, timestamp int64) (core.FoundOffset, error) {
+func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.PartitionRef, timestamp int64) (core.FoundOffset, error) {
 	t := ll.findTopic(p.Topic)
 	if p.Topic == topology.GroupsTopic.Name {
 		t = &topology.GroupsTopic
@@ -125,7 +125,7 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, _ core.Caller, p core.Part
 	case t == &topology.GroupsTopic: // no readable record can match
 		return core.NoOffset, nil
 	}
-	found, err := ll.reader.FindTime(ctx, l.topic, p.Partition, data.OffsetRange{From: l.start, To: l.highWatermark}, timestamp)
+	found, err := ll.reader.FindTime(core.WithCaller(ctx, c), l.topic, p.Partition, data.OffsetRange{From: l.start, To: l.highWatermark}, timestamp)
 	if err != nil {
 		return core.NoOffset, readFailure(err)
 	}

@@ -70,12 +70,13 @@ type claim struct {
 func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Response, q *pollQuery, mem *fetch.Reservation) *collector {
 	c := &collector{
 		dp: dp, ses: ses, number: number, body: body, work: body.Begin(mem),
-		bytes: dp.reader.Memory.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
+		bytes: mem.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
 	}
+	roomToCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
 	ses.group.mu.Lock()
 	c.scan.start = ses.scanFrom
 	c.scan.next = ses.scanFrom.partition
-	c.work.CatchUp, c.slot.Semaphore = ses.catchingUp && dp.reader.Memory.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes, dp.reader.CatchUp
+	c.work.CatchUp, c.slot.Semaphore = ses.catchingUp && roomToCatchUp, dp.reader.CatchUp
 	c.response = &response{id: ses.pollID(number), number: number, done: make(chan struct{})}
 	ses.group.mu.Unlock()
 	return c

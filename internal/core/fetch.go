@@ -16,9 +16,9 @@ type Fetcher interface {
 	Fetch(ctx context.Context, c Caller, r FetchRequest, respond Responder[FetchResult]) error
 	// ListOffsets resolves start to an offset in each partition, as this broker sees the logs.
 	ListOffsets(ctx context.Context, c Caller, t topology.Topic, partitions []topology.Partition, start Start) ([]PartitionPosition, error)
-	// MemoryContended reports whether requests are waiting for response memory. Transports then
-	// disconnect clients that have stopped reading.
-	MemoryContended() bool
+	// MemoryContended reports whether requests are waiting for response memory, other than those of
+	// principals that hold more than c's. Transports then disconnect c if it has stopped reading.
+	MemoryContended(c Caller) bool
 }
 
 // FetchLimits bounds one response.

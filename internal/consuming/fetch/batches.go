@@ -64,7 +64,7 @@ func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes 
 		return b, nil
 	}
 	err := rd.Memory.Run(ctx, func(mem *Reservation) bool {
-		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, zstd: zstd, maxBytes: rd.Memory.ResponseBytes(maxBytes)}
+		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, zstd: zstd, maxBytes: mem.ResponseBytes(maxBytes)}
 		for _, r := range reads {
 			b.readPartition(ctx, r)
 		}

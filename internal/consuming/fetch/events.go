@@ -34,7 +34,7 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 		mem.Release()
 		return nil, ctx.Err()
 	}
-	room := rd.Memory.ResponseBytes(maxBytes)
+	room := mem.ResponseBytes(maxBytes)
 	share := max(min(room, minPartitionShare), room/len(ready))
 	b := NewResponse(e)
 	work := b.Begin(mem)

@@ -8,7 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -28,15 +30,27 @@ import (
 // moving. A reservation above half of the budget is admitted as if it were half, and charged in
 // full: every stored record stays readable, and used exceeds limit by at most one reservation.
 //
+// Each principal has its own queues, and waits while a lighter principal does. Once the budget is
+// full, lighter principals continue in the reserve of fair.Allows, so that one principal's unread
+// responses do not stall the others.
+//
 // Reserving the worst case in advance was rejected: JSON can expand a record sixfold, so a handful
 // of ordinary polls would fill the budget.
 type Budget struct {
 	Limit  int64
 	used   atomic.Int64 // sum of all reservations; written under mu
-	queued atomic.Int64 // small.Len() + large.Len(); written under mu
+	queued atomic.Int64 // requests in queues; written under mu
 
-	mu           sync.Mutex
-	small, large list.List // of *memoryWaiter
+	rejections prometheus.Counter // nil until Register
+
+	mu     sync.Mutex
+	held   map[string]int64       // by principal; no entry is 0
+	queues map[queueID]*list.List // of *memoryWaiter; none is empty
+}
+
+type queueID struct {
+	principal string
+	large     bool
 }
 
 const (
@@ -53,10 +67,11 @@ var ErrNoMemory = fmt.Errorf("no memory is free for the response (read-memory-bu
 
 // Reservation is one response's share of a budget. One goroutine uses it at a time.
 type Reservation struct {
-	budget *Budget
-	held   int64
-	lacked int64 // total size of the largest step that did not fit; 0 if all did
-	large  bool
+	budget    *Budget
+	principal string
+	held      int64
+	lacked    int64 // total size of the largest step that did not fit; 0 if all did
+	large     bool
 }
 
 type memoryWaiter struct {
@@ -67,6 +82,24 @@ type memoryWaiter struct {
 
 // NewBudget returns a budget of limit bytes.
 func NewBudget(limit int64) *Budget { return &Budget{Limit: limit} }
+
+// Register exports the metrics of m as those of a pool. It must precede the first use.
+func (m *Budget) Register(r prometheus.Registerer, name string) {
+	m.rejections = fair.RegisterMetrics(r, name, m.Limit, m.Used)
+}
+
+// Blocks reports whether a principal is in the way of a queued request: its own, or that of a
+// principal that holds no more than it does.
+func (m *Budget) Blocks(principal string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id := range m.queues {
+		if m.held[id.principal] <= m.held[principal] {
+			return true
+		}
+	}
+	return false
+}
 
 // Used returns the number of reserved bytes.
 func (m *Budget) Used() int64 { return m.used.Load() }
@@ -82,12 +115,26 @@ func (r *Reservation) Starved() bool { return r.lacked > 0 }
 
 // ResponseBytes lowers the requested size of a response as the budget fills, so that the responses
 // of a busy broker count as small unless a single record is large.
-func (m *Budget) ResponseBytes(requested int) int {
-	share := (m.ceiling(true) - m.used.Load()) / 8
-	if m.queued.Load() > 0 {
-		share = 0
+func (r *Reservation) ResponseBytes(requested int) int {
+	m := r.budget
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	used, own := m.used.Load(), m.held[r.principal]
+	share := (m.ceiling(true) - used) / 8
+	if own < used/4 { // a light principal also has the reserve
+		share = max(share, (fair.Bound(m.Limit)-max(used, m.Limit)-own)/16)
+	}
+	for id := range m.queues {
+		if m.held[id.principal] <= own {
+			share = 0
+		}
 	}
 	return min(requested, int(max(1, share, min(SmallResponse/2, m.Limit/2048))))
+}
+
+// ResponseBytes is that of an anonymous reservation.
+func (m *Budget) ResponseBytes(requested int) int {
+	return (&Reservation{budget: m}).ResponseBytes(requested)
 }
 
 func (m *Budget) ceiling(large bool) int64 {
@@ -97,17 +144,22 @@ func (m *Budget) ceiling(large bool) int64 {
 	return m.Limit
 }
 
-func (m *Budget) queue(large bool) *list.List {
-	if large {
-		return &m.large
+func (r *Reservation) queueID() queueID { return queueID{r.principal, r.large} }
+
+// yields reports whether a lighter principal waits in the same class. The caller holds mu.
+func (m *Budget) yields(id queueID) bool {
+	for other := range m.queues {
+		if other.large == id.large && m.held[other.principal] < m.held[id.principal] {
+			return true
+		}
 	}
-	return &m.small
+	return false
 }
 
 // Run calls build until it reports that it is done. build owns the reservation, and must have
 // released it when it reports that it lacked memory. Errors: ErrNoMemory and those of ctx.
 func (m *Budget) Run(ctx context.Context, build func(*Reservation) (done bool)) error {
-	res := &Reservation{budget: m}
+	res := &Reservation{budget: m, principal: core.CallerFrom(ctx).Principal}
 	if build(res) {
 		return nil
 	}
@@ -119,6 +171,9 @@ func (m *Budget) Run(ctx context.Context, build func(*Reservation) (done bool)) 
 	defer cancel()
 	for requeued := false; ; requeued = true {
 		if err := m.wait(ctx, res, requeued); err != nil {
+			if err == ErrNoMemory && m.rejections != nil {
+				m.rejections.Inc()
+			}
 			return err
 		}
 		if build(res) {
@@ -132,8 +187,15 @@ func (m *Budget) Run(ctx context.Context, build func(*Reservation) (done bool)) 
 func (m *Budget) wait(ctx context.Context, res *Reservation, requeued bool) error {
 	w := &memoryWaiter{res: res, size: res.lacked, admitted: make(chan struct{})}
 	res.lacked = 0
-	queue := m.queue(res.large)
 	m.mu.Lock()
+	queue := m.queues[res.queueID()]
+	if queue == nil {
+		if m.queues == nil {
+			m.queues = map[queueID]*list.List{}
+		}
+		queue = list.New()
+		m.queues[res.queueID()] = queue
+	}
 	entry := queue.PushBack(w)
 	if requeued {
 		queue.MoveToFront(entry)
@@ -153,20 +215,37 @@ func (m *Budget) wait(ctx context.Context, res *Reservation, requeued bool) erro
 	return context.Cause(ctx)
 }
 
-// admit serves both queues in order, as far as memory allows. The caller holds mu.
+// admit serves each queue in order, the large ones first, as far as memory allows. The caller
+// holds mu.
 func (m *Budget) admit() {
-	for _, queue := range [...]*list.List{&m.large, &m.small} {
-		for queue.Len() > 0 {
-			w := queue.Front().Value.(*memoryWaiter)
-			if !w.res.fits(w.size) {
-				break
-			}
-			queue.Remove(queue.Front())
-			w.res.set(w.size)
-			close(w.admitted)
+	for _, large := range [...]bool{true, false} {
+		for m.admitClass(large) {
 		}
 	}
-	m.queued.Store(int64(m.small.Len() + m.large.Len()))
+	queued := 0
+	for _, queue := range m.queues {
+		queued += queue.Len()
+	}
+	m.queued.Store(int64(queued))
+}
+
+// admitClass admits the first request of each queue of a class, and reports whether anything changed.
+func (m *Budget) admitClass(large bool) (changed bool) {
+	for id, queue := range m.queues {
+		if first := queue.Front(); first != nil && id.large == large && !m.yields(id) {
+			if w := first.Value.(*memoryWaiter); w.res.fits(w.size) {
+				queue.Remove(first)
+				w.res.set(w.size)
+				close(w.admitted)
+				changed = true
+			}
+		}
+		if queue.Len() == 0 {
+			delete(m.queues, id)
+			changed = true
+		}
+	}
+	return changed
 }
 
 // Grow raises r to a total of size bytes and reports whether they fit. It does not overtake queued
@@ -181,7 +260,7 @@ func (r *Reservation) Grow(size int, large bool) bool {
 	defer m.mu.Unlock()
 	entering := r.held == 0 || large != r.large
 	r.large = large
-	if entering && m.queue(large).Len() > 0 || !r.fits(n) {
+	if entering && (m.queues[r.queueID()] != nil || m.yields(r.queueID())) || !r.fits(n) {
 		r.lacked = max(r.lacked, n)
 		return false
 	}
@@ -206,11 +285,20 @@ func (r *Reservation) Release() { r.Resize(0) }
 // fits reports whether r may have a total of size bytes. The caller holds budget.mu.
 func (r *Reservation) fits(size int64) bool {
 	m := r.budget
-	return m.used.Load()-r.held+min(size, m.Limit/2) <= m.ceiling(r.large)
+	size = min(size, m.Limit/2)
+	used, own, ceiling := m.used.Load()-r.held, m.held[r.principal]-r.held, m.ceiling(r.large)
+	return used+size <= ceiling || own+size <= ceiling && fair.Allows(m.Limit, max(used, m.Limit), own, size)
 }
 
 // set changes the size of r. The caller holds budget.mu.
 func (r *Reservation) set(size int64) {
-	r.budget.used.Add(size - r.held)
+	m := r.budget
+	if m.held == nil {
+		m.held = map[string]int64{}
+	}
+	m.used.Add(size - r.held)
+	if m.held[r.principal] += size - r.held; m.held[r.principal] == 0 {
+		delete(m.held, r.principal)
+	}
 	r.held = size
 }

@@ -78,7 +78,7 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 	work := p.Begin(mem)
 	defer work.Release()
 	log := p.topic.Log(p.partition)
-	bytes, records := rd.Memory.ResponseBytes(q.MaxBytes), q.MaxRecords
+	bytes, records := mem.ResponseBytes(q.MaxBytes), q.MaxRecords
 	p.info = rd.cfg.Logs.Info(log)
 	for records > 0 && bytes > 0 && p.next < p.info.HighWatermark {
 		before := p.next

@@ -37,4 +37,4 @@ func (w fetcher) ListOffsets(ctx context.Context, c core.Caller, t topology.Topi
 	return w.next.ListOffsets(ctx, c, t, partitions, start)
 }
 
-func (w fetcher) MemoryContended() bool { return w.next.MemoryContended() }
+func (w fetcher) MemoryContended(c core.Caller) bool { return w.next.MemoryContended(c) }

@@ -45,7 +45,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}()
 	return unlessCanceled(r, a.cfg.Groups.Poll(r.Context(), caller, req, func(p *core.PollResult) (int, error) {
 		if p.More && frames == nil {
-			frames = a.beginDeliveries(w)
+			frames = a.beginDeliveries(w, r)
 		}
 		if frames != nil {
 			return frames.write(p)

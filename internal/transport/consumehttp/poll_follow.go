@@ -24,12 +24,12 @@ type deliveryWriter struct {
 }
 
 // beginDeliveries starts a framed response. The caller must call close.
-func (a *API) beginDeliveries(w http.ResponseWriter) *deliveryWriter {
+func (a *API) beginDeliveries(w http.ResponseWriter, r *http.Request) *deliveryWriter {
 	h := w.Header()
 	h.Set("Content-Type", deliveriesType)
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no")
-	d := &deliveryWriter{out: a.newResponseWriter(w), began: time.Now(), head: make([]byte, deliveryPrefixBytes, 128)}
+	d := &deliveryWriter{out: a.newResponseWriter(w, r), began: time.Now(), head: make([]byte, deliveryPrefixBytes, 128)}
 	_ = d.out.rc.SetWriteDeadline(d.began.Add(a.cfg.WriteTimeout)) // fails only without a connection
 	return d
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
@@ -22,7 +23,7 @@ func (a *API) writePayload(w http.ResponseWriter, r *http.Request, body core.Pay
 	h := w.Header()
 	h.Set("Content-Type", body.ContentType)
 	h.Set("Content-Length", strconv.Itoa(length))
-	out := a.newResponseWriter(w)
+	out := a.newResponseWriter(w, r)
 	_ = out.rc.SetWriteDeadline(time.Now().Add(a.cfg.WriteTimeout)) // fails only without a connection
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	w.WriteHeader(http.StatusOK)
@@ -75,8 +76,9 @@ type responseWriter struct {
 	writing bool // rc may be used only while the handler runs
 }
 
-func (a *API) newResponseWriter(w http.ResponseWriter) *responseWriter {
-	return &responseWriter{contended: a.cfg.Fetcher.MemoryContended, w: w, rc: http.NewResponseController(w)}
+func (a *API) newResponseWriter(w http.ResponseWriter, r *http.Request) *responseWriter {
+	contended := func() bool { return a.cfg.Fetcher.MemoryContended(httpd.CallerOf(r)) }
+	return &responseWriter{contended: contended, w: w, rc: http.NewResponseController(w)}
 }
 
 func (w *responseWriter) write(p []byte) error {

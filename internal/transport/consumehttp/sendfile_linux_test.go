@@ -34,7 +34,7 @@ func (f alphabetFile) Load(pos int64, n int, _ topology.Offset) ([]byte, error) 
 
 type uncontended struct{ core.Fetcher }
 
-func (uncontended) MemoryContended() bool { return false }
+func (uncontended) MemoryContended(core.Caller) bool { return false }
 
 func TestPayloadWithFileRanges(t *testing.T) {
 	api := &API{cfg: Config{Fetcher: uncontended{}, WriteTimeout: time.Minute}}

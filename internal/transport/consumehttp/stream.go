@@ -54,7 +54,7 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := &streamOutput{responseWriter: a.newResponseWriter(w), timeout: a.cfg.WriteTimeout, explicit: q.Explicit}
+	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, explicit: q.Explicit}
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, sse.NewWriter(out))
 }
