@@ -7,11 +7,13 @@ import (
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/transport/kafka"
 )
 
 // pools are the resources that the clients of all listeners share.
 type pools struct {
 	http          httpd.Pools
+	kafka         kafka.Pools
 	produceBodies *fair.Pool
 }
 
@@ -30,7 +32,7 @@ func (n *node) newPool(name string, limit int64) *fair.Pool {
 
 func (n *node) newPools() pools {
 	connections, bytes := n.files.clients.Limit(int64(n.cfg.MaxConnections)), max(n.cfg.MemoryBudget, minPoolBytes)
-	return pools{
+	p := pools{
 		produceBodies: n.newPool("produce_body_bytes", n.cfg.MemoryBudget),
 		http: httpd.Pools{
 			Pending:   httpd.NewPendingConns(int(max(connections/4, minUnauthenticated)), bytes, n.registry),
@@ -39,6 +41,14 @@ func (n *node) newPools() pools {
 			Responses: n.newPool("http_response_bytes", bytes),
 		},
 	}
+	p.kafka = kafka.Pools{
+		Logins: p.http.Pending, Bodies: p.http.Bodies, ProduceBodies: p.produceBodies,
+		Decoding:  n.newPool("kafka_decode_bytes", bytes),
+		Fetches:   n.newPool("kafka_fetch_request_bytes", bytes),
+		Pending:   n.newPool("kafka_pending_request_bytes", bytes),
+		Responses: n.newPool("kafka_response_bytes", bytes),
+	}
+	return p
 }
 
 // admitHTTP charges the requests of a route to their principal. Health checks and metrics are exempt.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -95,4 +96,10 @@ type call struct {
 	// reserved is the share of Config.Budget that a Produce request holds. A handler subtracts what
 	// it passes on, and the rest is released with body.
 	reserved int64
+	// overShare means that the request holds memory that others need, and must not wait.
+	overShare bool
+	// pause is how long the connection rests after the response.
+	pause time.Duration
+	// response is the lease on Pools.Responses. A handler may correct its estimate.
+	response fair.Lease
 }

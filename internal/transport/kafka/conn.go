@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
@@ -40,6 +41,7 @@ type conn struct {
 	nc      net.Conn
 	in      *bufio.Reader
 	session session
+	pending *httpd.PendingConn
 
 	reading     context.Context // ends when no further request will be read
 	stopReading context.CancelCauseFunc
@@ -53,14 +55,18 @@ type exchange struct {
 	header
 	finish    finisher
 	pipelined bool
-	encoded   int64 // held in Server.encoded
-	decoded   int64 // held in Server.decoded
+	cancel    context.CancelFunc // of overShareTimeout, or nil
+
+	encoded, decoded, parked fair.Lease // see Pools
 }
 
 // serveConn reads requests until draining ends, and abandons them when ctx ends.
 func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
+	pending := s.cfg.Pools.Logins.Add(nc)
+	defer pending.Remove()
+	pending.Begin()
 	if s.cfg.TLS.Enabled() {
-		nc = s.cfg.TLS.Server(nc)
+		nc = s.cfg.TLS.Server(pending.Metered(nc))
 	}
 	defer nc.Close()
 	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
@@ -68,7 +74,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	defer closed()
 
 	c := &conn{
-		s: s, nc: nc, in: bufio.NewReaderSize(nc, readBufferBytes),
+		s: s, nc: nc, pending: pending, in: bufio.NewReaderSize(nc, readBufferBytes),
 		queue: make(chan *exchange, maxPipelined), finished: make(chan struct{}, 1),
 	}
 	c.reading, c.stopReading = context.WithCancelCause(draining)
@@ -148,6 +154,10 @@ func (c *conn) writeResponses() {
 		}
 		c.release(x)
 		if !x.pipelined {
+			c.loggedIn()
+			if x.pause > 0 {
+				wait.Sleep(c.reading, x.pause)
+			}
 			c.finished <- struct{}{}
 		}
 	}
@@ -158,8 +168,22 @@ func (c *conn) release(x *exchange) {
 		x.body.Release()
 	}
 	c.s.cfg.Budget.Release(x.reserved)
-	c.s.encoded.Release(x.encoded)
-	c.s.decoded.Release(x.decoded)
+	x.encoded.Release()
+	x.decoded.Release()
+	x.parked.Release()
+	x.response.Release()
+	if x.cancel != nil {
+		x.cancel()
+	}
+}
+
+// loggedIn reports whether the connection has a principal, and then takes it out of Pools.Logins.
+func (c *conn) loggedIn() bool {
+	done := c.s.cfg.Guard == nil || c.session.login.done
+	if done {
+		c.pending.Authenticated()
+	}
+	return done
 }
 
 // contain turns a panic into an error, as net/http does. Otherwise a client that retries its request

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,6 +54,9 @@ func (a logAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Zstd: a.sendsZstd(c, req.Version),
 		SendFile: !a.cfg.TLS.Enabled(),
 	}
+	if c.overShare {
+		r.Wait, c.pause = 0, min(r.Wait, overSharePause)
+	}
 	count := 0
 	for _, t := range req.Topics {
 		count += len(t.Partitions)
@@ -76,6 +80,9 @@ func (a logAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg
 		for i := range r.Partitions {
 			r.Partitions[i].Err = topology.ErrUnavailable
 		}
+	}
+	if c.overShare && slices.ContainsFunc(r.Partitions, func(p core.PartitionFetch) bool { return p.Size() > 0 }) {
+		c.pause = 0
 	}
 	return &fetchResponse{topics: req.Topics, partitions: r.Partitions, release: release}
 }

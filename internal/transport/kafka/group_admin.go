@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -46,9 +47,15 @@ func nameFilter(names []string) func(string) bool {
 
 func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
+	size := 0
 	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
-		group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
 		out := kmsg.NewDescribeGroupsResponseGroup()
+		if size >= maxGroupsBytes {
+			out.Group, out.ErrorCode = name, groupErrors.code(errResponseFull)
+			resp.Groups = append(resp.Groups, out)
+			continue
+		}
+		group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
 		out.Group, out.ErrorCode, out.State, out.ProtocolType = name, groupErrors.code(err), string(group.State), group.ProtocolType
 		for _, m := range group.Members {
 			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost}
@@ -61,6 +68,7 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 		if req.IncludeAuthorizedOperations && err == nil {
 			out.AuthorizedOperations = g.cfg.authorizedOperations(c, core.ResourceGroup, name)
 		}
+		size += encodedSize(reflect.ValueOf(out))
 		resp.Groups = append(resp.Groups, out)
 	}
 	return resp

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"reflect"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -54,11 +55,17 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= 8 {
-		repeated := seenBefore[string]()
+		repeated, size := seenBefore[string](), 0
 		for _, group := range req.Groups {
-			if !repeated(group.Group) {
-				resp.Groups = append(resp.Groups, g.fetchGroup(ctx, c, req.Version, group))
+			if repeated(group.Group) {
+				continue
 			}
+			out := kmsg.OffsetFetchResponseGroup{Group: group.Group, ErrorCode: groupErrors.code(errResponseFull)}
+			if size < maxGroupsBytes {
+				out = g.fetchGroup(ctx, c, req.Version, group)
+				size += 4 * encodedSize(reflect.ValueOf(out)) // offsets are larger in memory
+			}
+			resp.Groups = append(resp.Groups, out)
 		}
 		return resp
 	}

@@ -32,6 +32,8 @@ var groupErrors = errorMap{
 	// Every client handles NOT_COORDINATOR in every response by finding the coordinator again.
 	{topology.ErrNotLeader, kerr.NotCoordinator},
 	{topology.ErrUnavailable, kerr.NotCoordinator},
+	{errOverShare, kerr.NotCoordinator},
+	{errResponseFull, kerr.CoordinatorLoadInProgress},
 }
 
 // anyCoordinatorErrors suits group requests that any broker may receive.
@@ -96,6 +98,11 @@ func unsupportedCoordinator(req *kmsg.FindCoordinatorRequest) (int16, *string) {
 }
 
 func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {
+	if c.overShare {
+		resp := kmsg.NewPtrJoinGroupResponse()
+		resp.ErrorCode, resp.MemberID, c.pause = groupErrors.code(errOverShare), req.MemberID, overSharePause
+		return resp
+	}
 	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
 	r := core.KafkaJoin{
 		Group: req.Group, KafkaIdentity: groupIdentity(req.MemberID, req.InstanceID), ProtocolType: req.ProtocolType,
@@ -122,6 +129,10 @@ func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest)
 }
 
 func (g groupAPI) sync(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) kmsg.Response {
+	if c.overShare {
+		c.pause = overSharePause
+		return &kmsg.SyncGroupResponse{ErrorCode: groupErrors.code(errOverShare)}
+	}
 	r := core.KafkaSync{
 		KafkaSession: groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID),
 		ProtocolType: emptyIfNull(req.ProtocolType), Protocol: emptyIfNull(req.Protocol), Assignments: map[string][]byte{},

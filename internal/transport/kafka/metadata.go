@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -39,6 +40,9 @@ func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRe
 		c.login.disconnect(err) // the response has no error code, and an empty list would mislead
 		return nil
 	}
+	if c.response.Held() > 0 { // the size is known now, and the next step may wait
+		c.response.Resize(int64(len(topics)*entryBytes + metadataSize(topics)))
+	}
 	var inSync map[topology.GenerationID][]topology.Ordinal
 	if len(topics) > 0 {
 		inSync = m.cfg.Cluster.InSync()
@@ -60,33 +64,32 @@ func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRe
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")
 	}
-	ranges := map[topology.GenerationID]kmsg.MetadataResponseTopicPartition{} // partitions share their replica lists
 	for _, t := range topics {
-		out := kmsg.NewMetadataResponseTopic()
-		out.Topic, out.TopicID, out.ErrorCode = &t.Name, t.ID, t.errorCode()
-		out.IsInternal = t.err == nil && topology.CheckTopicName(t.Name, false) != nil
-		if req.IncludeTopicAuthorizedOperations && t.err == nil {
-			out.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceTopic, t.Name)
+		if t.operations = math.MinInt32; req.IncludeTopicAuthorizedOperations && t.err == nil {
+			t.operations = m.cfg.authorizedOperations(c, core.ResourceTopic, t.Name)
 		}
-		out.Partitions = make([]kmsg.MetadataResponseTopicPartition, t.Partitions)
-		for p := range out.Partitions {
-			route, _ := m.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
-			id := route.Generation.ID()
-			if _, ok := ranges[id]; !ok {
-				ranges[id] = describeRange(route.Generation, live, inSync[id])
-			}
-			out.Partitions[p] = ranges[id]
-			out.Partitions[p].Partition = int32(p)
-		}
-		resp.Topics = append(resp.Topics, out)
 	}
-	return resp
+	ranges := map[topology.GenerationID]*kmsg.MetadataResponseTopicPartition{}
+	partition := func(t *topology.Topic, p topology.Partition) *kmsg.MetadataResponseTopicPartition {
+		route, _ := m.cfg.Cluster.Route(t.PartitionToken(p))
+		id := route.Generation.ID()
+		if ranges[id] == nil {
+			ranges[id] = new(describeRange(route.Generation, live, inSync[id]))
+		}
+		return ranges[id]
+	}
+	return &metadataResponse{*resp, topics, partition}
+}
+
+func wantsAllTopics(req *kmsg.MetadataRequest) bool {
+	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
 // resolvedTopic has only the requested name or ID if err is set.
 type resolvedTopic struct {
 	topology.Topic
-	err error
+	err        error
+	operations int32 // the authorized ones
 }
 
 // errorCode reports transient errors as LEADER_NOT_AVAILABLE, which every client retries.
@@ -102,7 +105,7 @@ func (t resolvedTopic) errorCode() int16 {
 func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+	if wantsAllTopics(req) {
 		all, err := m.cfg.listTopics(ctx, c)
 		for _, t := range all {
 			topics = append(topics, &resolvedTopic{Topic: t.Topic})

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,6 +28,10 @@ const (
 	// Each list entry then takes about entryBytes until its response is sent.
 	entryBytes = 512
 	maxEntries = 1 << 17
+	// A short Fetch is not measured, but it waits too. It counts with shortFetchRatio times its fields
+	// beyond freeFetchBytes.
+	shortFetchRatio = 16
+	freeFetchBytes  = 512
 
 	memoryWait = 30 * time.Second
 	// A request that holds memory must deliver progressBytes in every progressTimeout.
@@ -66,6 +71,15 @@ func (c *conn) readRequest(ctx context.Context, x *exchange) error {
 	req, err := c.decode(x)
 	if err != nil {
 		return fmt.Errorf("decode %s request, version %d: %w", name, x.version, err)
+	}
+	if x.overShare && !api.pipelined {
+		ctx, x.cancel = context.WithTimeout(ctx, overShareTimeout)
+	}
+	x.response = c.s.cfg.Pools.Responses.Lease(x.caller.Principal)
+	if size := responseEstimate(req); size == fair.Unknown || size > freeResponseBytes {
+		if err := x.response.Admit(c.reading, size, memoryWait); err != nil {
+			return fmt.Errorf("respond to a %s request: %w", name, err)
+		}
 	}
 	x.finish, x.pipelined = api.start(ctx, &x.call, req), api.pipelined
 	return nil
@@ -138,20 +152,25 @@ func (c *conn) readBody(ctx context.Context, x *exchange, size int) error {
 }
 
 func (c *conn) reserveBody(x *exchange, size int) error {
-	if kmsg.Key(x.key) == kmsg.Produce {
-		return c.reserve(c.s.cfg.Budget, size, &x.reserved)
-	}
-	return c.reserve(&c.s.encoded, size-freeFieldBytes, &x.encoded)
-}
-
-func (c *conn) reserve(from *memory.Budget, n int, held *int64) error {
-	if n <= 0 {
+	pools := &c.s.cfg.Pools
+	switch {
+	case !c.loggedIn():
+		if !c.s.cfg.TLS.Enabled() { // otherwise the socket is metered
+			c.pending.Received(size)
+		}
 		return nil
+	case kmsg.Key(x.key) != kmsg.Produce:
+		x.encoded = pools.Bodies.Lease(x.caller.Principal)
+		return x.encoded.Admit(c.reading, int64(max(0, size-freeFieldBytes)), memoryWait)
 	}
-	if err := from.Wait(c.reading, int64(n), memoryWait); err != nil {
+	x.encoded = pools.ProduceBodies.Lease(x.caller.Principal)
+	if err := x.encoded.Admit(c.reading, int64(size), memoryWait); err != nil {
 		return err
 	}
-	*held += int64(n)
+	if err := c.s.cfg.Budget.Wait(c.reading, int64(size), memoryWait); err != nil {
+		return err
+	}
+	x.reserved = int64(size)
 	return nil
 }
 
@@ -183,20 +202,24 @@ func (c *conn) decode(x *exchange) (kmsg.Request, error) {
 	if fields > limit {
 		return nil, fmt.Errorf("it has %d bytes that are not records; the limit is %d", fields, limit)
 	}
-	// Long polls keep the budget from ever being empty, so a request must not need all of it.
-	if err := c.reserve(&c.s.decoded, min((fields-freeFieldBytes)*decodedRatio, int(c.s.decoded.Limit/2)), &x.decoded); err != nil {
+	if fields <= freeFieldBytes {
+		if kmsg.Key(x.key) == kmsg.Fetch && fields > freeFetchBytes {
+			c.park(x, (fields-freeFetchBytes)*shortFetchRatio)
+		}
+		return req, req.ReadFrom(r.Src)
+	}
+	x.decoded = c.s.cfg.Pools.Decoding.Lease(x.caller.Principal)
+	if err := x.decoded.Admit(c.reading, int64(fields-freeFieldBytes)*decodedRatio, memoryWait); err != nil {
 		return nil, err
 	}
-	if err := req.ReadFrom(r.Src); err != nil || x.decoded == 0 {
-		return req, err
+	if err := req.ReadFrom(r.Src); err != nil {
+		return nil, err
 	}
 	entries := countEntries(reflect.ValueOf(req).Elem())
 	if entries > maxEntries {
 		return nil, fmt.Errorf("its lists count as %d entries; the limit is %d", entries, maxEntries)
 	}
-	unused := max(0, x.decoded-int64(entries*entryBytes+2*fields))
-	c.s.decoded.Release(unused)
-	x.decoded -= unused
+	c.park(x, entries*entryBytes+2*fields)
 	return req, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,7 +23,10 @@ func (upgradedCluster) Level() topology.FeatureLevel { return topology.Level3 }
 // writes to a new connection, which has no buffer, and returns when the server is idle.
 func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
+		pool := func() *fair.Pool { return fair.NewPool("test", 4<<20) }
+		pools := Pools{nil, pool(), pool(), pool(), pool(), pool(), pool()}
 		s := NewServer(Config{
+			Pools:   pools,
 			Cluster: upgradedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,
 			Metrics: NewMetrics(prometheus.NewRegistry()),
 		})
@@ -36,7 +40,7 @@ func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn
 		})
 		stop()
 		synctest.Wait()
-		if held := s.encoded.Used() + s.decoded.Used(); held != 0 {
+		if held := pools.Bodies.Used() + pools.Decoding.Used() + pools.Pending.Used() + pools.Responses.Used(); held != 0 {
 			t.Errorf("%d bytes are still reserved", held)
 		}
 	})

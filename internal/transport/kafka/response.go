@@ -2,7 +2,9 @@ package kafka
 
 import (
 	"encoding/binary"
+	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/memory"
@@ -23,8 +25,19 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	buf := memory.NewBuffer()
 	defer buf.Release()
 	resp.SetVersion(h.version)
+	estimate := responseSize(resp)
+	if estimate <= freeResponseBytes {
+		x.response.Release()
+	} else {
+		if x.response.Held() == 0 { // a request that holds some must not wait for more
+			if err := x.response.Admit(c.reading, int64(estimate), memoryWait); err != nil {
+				return fmt.Errorf("respond to a %s request: %w", kmsg.NameForKey(h.key), err)
+			}
+		}
+		x.response.Resize(int64(estimate))
+	}
 
-	b := binary.BigEndian.AppendUint64(buf.Bytes[:0], uint64(uint32(h.correlationID))) // after the size
+	b := binary.BigEndian.AppendUint64(slices.Grow(buf.Bytes[:0], estimate+16), uint64(uint32(h.correlationID))) // after the size
 	if resp.IsFlexible() && kmsg.Key(h.key) != kmsg.ApiVersions {
 		b = append(b, 0) // no tagged fields
 	}
@@ -55,9 +68,11 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	binary.BigEndian.PutUint32(b, uint32(size))
 
 	_ = nc.SetWriteDeadline(time.Now().Add(timeout))
-	if decoded := x.decoded > 0; records || decoded {
+	if records || x.decoded.Held() > 0 || x.response.Held() > 0 {
+		// The watcher may outlive this call, so it gets copies.
+		decoded, response, caller := x.decoded, x.response, x.caller
 		defer closeIfStalled(nc, func() bool {
-			return records && c.s.cfg.Core.Fetcher.MemoryContended() || decoded && c.s.decoded.Contended()
+			return records && c.s.cfg.Core.Fetcher.MemoryContended(caller) || decoded.Blocks() || response.Blocks()
 		})()
 	}
 	if records {

@@ -54,6 +54,7 @@ type Config struct {
 	TLS   certs.Endpoint
 
 	Budget          *memory.Budget // the produce budget
+	Pools           Pools
 	MaxRequestBytes int
 	MaxConnections  int
 	Room            *httpd.Room // connection limit shared with other servers
@@ -69,8 +70,6 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	apis     apiTable
-	encoded  memory.Budget  // for request bodies, except those of Produce; reserved before decoded
-	decoded  memory.Budget  // for decoded requests and their responses, except records
 	warnings zerolog.Logger // rate limited, because rejected clients reconnect
 	open     atomic.Int64
 }
@@ -78,7 +77,6 @@ type Server struct {
 // NewServer starts nothing.
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg, warnings: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
-	s.encoded.Limit, s.decoded.Limit = cfg.Budget.Limit, cfg.Budget.Limit
 	s.apis = newAPITable(&s.cfg)
 	return s
 }
