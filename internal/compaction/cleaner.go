@@ -107,6 +107,12 @@ func (c *Cleaner) Step(ctx context.Context) {
 		}
 		return !exists
 	})
+	c.checked.Range(func(log, _ any) bool { // a log can be read and deleted without ever being stored
+		if _, known := c.cfg.Cluster.Placement(log.(topology.LogID)); !known {
+			c.checked.Delete(log)
+		}
+		return true
+	})
 	for _, log := range logs {
 		p, _ := c.cfg.Cluster.Placement(log)
 		state := c.logs[log]

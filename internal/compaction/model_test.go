@@ -33,6 +33,7 @@ type model struct {
 	begin    topology.Offset // of the generation
 	history  []recordbatch.Record
 	calls    int
+	deleted  bool // the topic
 }
 
 type broker struct {
@@ -90,7 +91,7 @@ func (b *broker) Placement(topology.LogID) (compaction.Placement, bool) {
 			p.Holders = append(p.Holders, peer.ordinal)
 		}
 	}
-	return p, true
+	return p, !m.deleted
 }
 
 func (b *broker) Lost(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
@@ -331,5 +332,17 @@ func TestC5FormerReplicaLearnsTheHorizonBeforeItServes(t *testing.T) {
 	m.must(former.cleaner.CheckCopy(t.Context(), log))
 	if got := former.store.Compaction(log).Horizon; before >= want || got != want {
 		t.Errorf("the horizon went from %d to %d, want it to rise to %d", before, got, want)
+	}
+}
+
+func TestChecksOfDeletedTopicsAreForgotten(t *testing.T) {
+	m := newModel(t, 1)
+	cleaner, unwritten := m.replicas[0].cleaner, topology.LogID{Topic: uuid.UUID{2}}
+	m.must(cleaner.CheckCopy(t.Context(), unwritten))
+	m.deleted = true
+	cleaner.Step(t.Context())
+	m.deleted, m.calls = false, 0
+	if m.must(cleaner.CheckCopy(t.Context(), unwritten)); m.calls == 0 {
+		t.Error("the check was remembered")
 	}
 }

@@ -2,9 +2,11 @@ package replication
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -32,13 +34,19 @@ func (r *Runner) TopicsInUse() (map[uuid.UUID]bool, error) {
 	return topics, nil
 }
 
-// ForgetTopics drops the layouts of deleted topics that are no longer in use.
+// ForgetTopics drops the layouts and known losses of deleted topics that are no longer in use.
 func (r *Runner) ForgetTopics(topics []uuid.UUID) error {
 	r.mu.Lock()
 	for _, id := range topics {
 		delete(r.core.layouts, id)
 	}
 	r.mu.Unlock()
+
+	s := &r.repairing
+	s.mu.Lock()
+	maps.DeleteFunc(s.asked, func(k lostKey, _ int) bool { return slices.Contains(topics, k.log.Topic) })
+	maps.DeleteFunc(s.lost, func(log topology.LogID, _ []data.OffsetRange) bool { return slices.Contains(topics, log.Topic) })
+	s.mu.Unlock()
 
 	p := &r.layouts
 	p.mu.Lock()

@@ -37,6 +37,7 @@ func (c *Catalogue) dropPending() {
 		if d == nil {
 			return
 		}
+		c.watchMembers()
 		for _, fn := range hooks {
 			fn(d.topic)
 		}
