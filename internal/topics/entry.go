@@ -119,7 +119,8 @@ func (c *Catalogue) apply(p *partition, at topology.Offset, t topology.Topic) er
 // merge takes an entry of another broker into the view. The caller holds p.
 func (c *Catalogue) merge(p *partition, e *entry) error {
 	m := c.decideLearned(e)
-	if m == (move{}) {
+	expired := m == move{buried: e} && 0 < e.Next && e.Next <= p.floor // the peer has yet to forget it (T6)
+	if m == (move{}) || expired {
 		return nil
 	}
 	if err := c.carry(p, m, p.applied); err != nil {

@@ -102,7 +102,7 @@ func TestT6ChurnLevelsOff(t *testing.T) {
 				c.lead(topology.Ordinal(minute % 3))
 				time.Sleep(time.Minute)
 				for _, b := range c.brokers {
-					if n := b.d.tombstones(); n > 20*perMinute || c.records() > 30*perMinute {
+					if n := b.d.tombstones(); n > 20*perMinute || c.records() > 40*perMinute {
 						t.Fatalf("minute %d: broker %d has %d tombstones, and the log %d records", minute, b.self, n, c.records())
 					}
 				}

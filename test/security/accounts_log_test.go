@@ -19,12 +19,12 @@ func TestAccountsLogIsBounded(t *testing.T) {
 	const changes, limit = 60, 24 << 20
 	for range changes { // the accounts grow to 1.5 MB, so the changes add up to more than retention keeps
 		var acls []string
-		for range 80 {
+		for range 90 {
 			var name string
 			for range 9 {
 				name += rand.Text()
 			}
-			acls = append(acls, fmt.Sprintf(`{"principal":%q,"resource":"topic","name":%q,"operation":"read"}`, rand.Text(), name))
+			acls = append(acls, fmt.Sprintf(`{"principal":"*","resource":"topic","name":%q,"operation":"read"}`, name))
 		}
 		b.Must(t, 204, "POST", harness.AdminPort, "/v1/acls", `{"acls":[`+strings.Join(acls, ",")+`]}`)
 	}
