@@ -744,6 +744,8 @@ paths:
               schema: { type: string }
           content:
             application/json: { schema: { $ref: "#/components/schemas/Topic" } }
+        "204":
+          description: A dry run found the request valid. It does not compare the settings with an existing topic's.
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -821,6 +823,7 @@ paths:
               properties:
                 partitions: { type: integer, minimum: 1, maximum: 12288, description: The new count. It cannot decrease. }
                 config: { $ref: "#/components/schemas/TopicPatch" }
+                dryRun: { type: boolean, description: "Return the topic as it would be, with recordsToDelete, and change nothing." }
               additionalProperties: false
       responses:
         "200":
@@ -2477,6 +2480,7 @@ components:
             Can be raised later. Unless default-partitions is set, defaults
             to 4 per broker, with the broker count rounded up to 3·2^k.
         config: { $ref: "#/components/schemas/TopicPatch" }
+        dryRun: { type: boolean, description: Only validate the request. }
       additionalProperties: false
     Topic:
       type: object
@@ -2496,6 +2500,10 @@ components:
           allOf:
             - $ref: "#/components/schemas/TopicConfig"
             - required: [retentionMs, retentionBytes, maxRecordBytes, segmentBytes, segmentMs]
+        recordsToDelete:
+          type: integer
+          format: int64
+          description: After a dry run, the number of records outside the retention limits. Absent if a leader did not respond.
         logs:
           description: Partition details. Present only when describing a single topic.
           type: array
