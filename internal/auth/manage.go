@@ -197,7 +197,7 @@ func (m manager) ListACLs(_ context.Context, c core.Caller) ([]core.ACL, error) 
 	return slices.Clone(s.ACLs), nil
 }
 
-// AddACLs is atomic and ignores duplicates.
+// AddACLs is atomic. Of two ACLs that differ only in ExcludeConfigs, it keeps the broader one.
 func (m manager) AddACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
 	acls, err := normalizeACLs(acls)
 	if err := cmp.Or(m.admit(c), err); err != nil {
@@ -208,8 +208,15 @@ func (m manager) AddACLs(ctx context.Context, c core.Caller, acls []core.ACL) er
 			if err := d.checkExists(a.Principal); err != nil {
 				return err
 			}
-			if !slices.Contains(d.ACLs, a) {
+			if a.ExcludeConfigs || isConfigOperation(a.Operation) {
+				if err := topology.RequireLevel(m.store.cfg.FeatureLevel(), topology.Level4, "a separate ACL for configs"); err != nil {
+					return err
+				}
+			}
+			if i := indexACL(d.ACLs, a); i < 0 {
 				d.ACLs = append(d.ACLs, a)
+			} else if !a.ExcludeConfigs {
+				d.ACLs[i] = a
 			}
 		}
 		return nil
@@ -224,12 +231,12 @@ func (m manager) RemoveACLs(ctx context.Context, c core.Caller, acls []core.ACL)
 	}
 	return m.change(ctx, c, func(d *document) error {
 		for _, a := range acls {
-			if !slices.Contains(d.ACLs, a) {
+			if indexACL(d.ACLs, a) < 0 {
 				return fmt.Errorf("ACL %w: %s, %s on %s %q, prefix %t, deny %t; nothing was removed",
 					topology.ErrNotFound, a.Principal, a.Operation, a.Resource, a.Name, a.Prefix, a.Deny)
 			}
 		}
-		d.ACLs = slices.DeleteFunc(d.ACLs, func(a core.ACL) bool { return slices.Contains(acls, a) })
+		d.ACLs = slices.DeleteFunc(d.ACLs, func(a core.ACL) bool { return indexACL(acls, a) >= 0 })
 		return nil
 	})
 }

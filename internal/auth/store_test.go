@@ -191,3 +191,20 @@ func TestACLValidation(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestConfigACLsNeedLevel4(t *testing.T) {
+	c, ctx := newCluster(t), t.Context()
+	a, broad := c.withAlice(t), readACL("User:alice", "t")
+	narrow, configs := broad, broad
+	narrow.ExcludeConfigs, configs.Operation = true, "AlterConfigs"
+	for _, acl := range []core.ACL{narrow, configs} {
+		wantErr(t, a.AddACLs(ctx, root, []core.ACL{acl}), topology.ErrConflict)
+	}
+	c.level = topology.Level4
+	wantErr(t, a.AddACLs(ctx, root, []core.ACL{narrow}), nil)
+	wantErr(t, a.RemoveACLs(ctx, root, []core.ACL{broad}), nil)
+	wantErr(t, a.AddACLs(ctx, root, []core.ACL{narrow, broad, narrow}), nil)
+	if got, _ := a.ListACLs(ctx, root); !slices.Equal(got, []core.ACL{broad}) {
+		t.Errorf("got %+v, want only %+v", got, broad)
+	}
+}

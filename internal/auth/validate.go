@@ -3,6 +3,7 @@ package auth
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -34,9 +35,9 @@ var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]*$`)
 
 // operations lists what can be granted on each resource type.
 var operations = map[core.ResourceType][]core.Operation{
-	core.ResourceTopic:   {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe},
+	core.ResourceTopic:   {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 	core.ResourceGroup:   {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe},
-	core.ResourceCluster: {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe},
+	core.ResourceCluster: {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 }
 
 func invalid(format string, args ...any) error {
@@ -98,6 +99,18 @@ func (d *document) checkExists(principal string) error {
 	return nil
 }
 
+func isConfigOperation(op core.Operation) bool {
+	return op == core.OpAlterConfigs || op == core.OpDescribeConfigs
+}
+
+// indexACL ignores ExcludeConfigs, which Kafka's requests and the commands cannot name.
+func indexACL(acls []core.ACL, a core.ACL) int {
+	return slices.IndexFunc(acls, func(b core.ACL) bool {
+		b.ExcludeConfigs = a.ExcludeConfigs
+		return a == b
+	})
+}
+
 func normalizeACLs(acls []core.ACL) (normalized []core.ACL, _ error) {
 	if len(acls) == 0 {
 		return nil, invalid("acls: the list is empty")
@@ -125,6 +138,9 @@ func normalizeACL(a core.ACL) (_ core.ACL, err error) {
 		return a, invalid("operation %q for a %s: must be one of %v", a.Operation, resource, operations[resource])
 	}
 	a.Resource, a.Operation = resource, op
+	if resource == core.ResourceGroup || op == core.OpAll || op == core.OpCreate || isConfigOperation(op) {
+		a.ExcludeConfigs = false // it would make no difference
+	}
 	switch {
 	case resource == core.ResourceCluster:
 		if a.Prefix || a.Name != "" && a.Name != "*" {

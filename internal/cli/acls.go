@@ -47,7 +47,11 @@ func aclTable(acls []core.ACL) *table {
 		if acl.Prefix {
 			match = "prefix"
 		}
-		t.row(acl.Principal, effect, string(acl.Operation), string(acl.Resource), match, acl.Name)
+		op := string(acl.Operation)
+		if acl.ExcludeConfigs {
+			op += "(no-configs)"
+		}
+		t.row(acl.Principal, effect, op, string(acl.Resource), match, acl.Name)
 	}
 	return t
 }
@@ -76,7 +80,7 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
 	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
 	fs.BoolVar(&f.prefix, "prefix", false, "treat topic and group names as prefixes")
-	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe or all (repeatable)")
+	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
 	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics")
 	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics and groups")
 	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
@@ -128,7 +132,8 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 		f.operations = []string{string(core.OpRead)}
 	}
 	for _, text := range f.operations {
-		op, err := units.ParseEnum(text, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAll)
+		op, err := units.ParseEnum(text, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe,
+			core.OpAlterConfigs, core.OpDescribeConfigs, core.OpAll)
 		if err != nil {
 			return nil, fmt.Errorf("--operation: %w", err)
 		}

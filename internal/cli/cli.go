@@ -34,7 +34,7 @@ func Commands(o Options) []*cobra.Command {
 	a := &app{Options: o.withDefaults()}
 	commands := []*cobra.Command{
 		a.produceCommand(), a.consumeCommand(), a.topicsCommand(), a.groupsCommand(), a.clusterCommand(), a.benchCommand(),
-		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.whoamiCommand(), a.contextsCommand(),
+		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.accountsCommand(), a.whoamiCommand(), a.contextsCommand(),
 	}
 	for _, c := range commands {
 		a.share(c)

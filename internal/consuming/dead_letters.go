@@ -31,7 +31,7 @@ type DeadLetters interface {
 	// Write returns once record is on a quorum. It creates the topic if necessary, ignores the
 	// topic's record size limit, and stores one record per key within the idempotency window.
 	// topology.ErrTooLarge means that no topic could hold the record.
-	Write(ctx context.Context, topic, key string, record recordbatch.Record) error
+	Write(ctx context.Context, group, topic, key string, record recordbatch.Record) error
 }
 
 // Headers that the broker adds to a dead letter.
@@ -47,6 +47,9 @@ const (
 	dlqReason     = dlqPrefix + "reason"     // of the last failure
 	dlqPath       = dlqPrefix + "path"       // comma-separated topics, from the first source to this one
 	dlqOmitted    = dlqPrefix + "omitted"    // size of a record that was too large to copy
+
+	// dlqGenuine marks a letter that a broker wrote. Clients can set the others, but not this one.
+	dlqGenuine = recordbatch.HiddenPrefix + "dlq"
 )
 
 const (
@@ -63,10 +66,11 @@ func dlqHeader(key string, value any) recordbatch.RecordHeader {
 }
 
 // deadLetterPath returns the topics that dead-lettering has moved record through, ending in source.
-// A path that ends elsewhere was copied by an application that replayed the letter, and is ignored.
+// It ignores a path that a client supplied, which could otherwise divert the letter.
 func deadLetterPath(source string, record *recordbatch.Record) []string {
+	_, genuine := record.Hidden(dlqGenuine)
 	for h := range record.VisibleHeaders() {
-		if h.Key != dlqPath {
+		if h.Key != dlqPath || !genuine {
 			continue
 		}
 		path := strings.SplitN(string(h.Value), ",", maxDeadLetterPath+1)
@@ -172,14 +176,15 @@ func (rv *redelivery) writeDeadLetter(ctx context.Context, w offsets.RetryQueue,
 			dlqHeader(dlqOffset, int64(r.Offset)), dlqHeader(dlqTimestamp, record.Timestamp),
 			dlqHeader(dlqDeliveries, r.Deliveries), dlqHeader(dlqReason, reason),
 			dlqHeader(dlqTopicID, t.ID), dlqHeader(dlqPath, strings.Join(append(path, target), ",")),
+			dlqHeader(dlqGenuine, ""),
 		}
 		// The key includes the time of the failure: a record that is redelivered on request and
 		// fails again is a new dead letter.
 		key := fmt.Sprintf("dlq:%s:%d:%d:%d:%x", t.ID, p, r.Offset, r.FailedAt, hashOf(w.Group))
-		err := rv.cfg.DeadLetters.Write(ctx, target, key, deadLetter(record, origin))
+		err := rv.cfg.DeadLetters.Write(ctx, w.Group, target, key, deadLetter(record, origin))
 		if errors.Is(err, topology.ErrTooLarge) {
 			reference := recordbatch.Record{Headers: append(origin, dlqHeader(dlqOmitted, record.Bytes()))}
-			err = rv.cfg.DeadLetters.Write(ctx, target, key, reference)
+			err = rv.cfg.DeadLetters.Write(ctx, w.Group, target, key, reference)
 		}
 		if err != nil {
 			return err

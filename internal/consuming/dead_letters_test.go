@@ -21,11 +21,11 @@ type filteredLetters struct {
 	before func(topic string, r recordbatch.Record) error
 }
 
-func (f *filteredLetters) Write(ctx context.Context, topic, key string, r recordbatch.Record) error {
+func (f *filteredLetters) Write(ctx context.Context, group, topic, key string, r recordbatch.Record) error {
 	if err := f.before(topic, r); err != nil {
 		return err
 	}
-	return f.graveyard.Write(ctx, topic, key, r)
+	return f.graveyard.Write(ctx, group, topic, key, r)
 }
 
 func (w *testBroker) configureGroup(group, patch string) {
@@ -112,6 +112,7 @@ func TestDeadLetterCyclesEnd(t *testing.T) {
 		"source":          {map[string]string{"a": "a"}, "", []string{sink}},
 		"two groups":      {map[string]string{"a": "b", "b": "a"}, "", []string{"b", sink}},
 		"sink consumed":   {map[string]string{"a": "a", sink: "a"}, "", []string{sink}},
+		"forged path":     {map[string]string{"a": "b"}, "b,a", []string{"b"}},
 		"replayed letter": {map[string]string{"a": "b"}, "a,b", []string{"b"}},
 	} {
 		t.Run(name, func(t *testing.T) {

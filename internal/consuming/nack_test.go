@@ -31,7 +31,7 @@ type graveyard struct {
 	byKey   map[string]bool
 }
 
-func (g *graveyard) Write(_ context.Context, topic, key string, r recordbatch.Record) error {
+func (g *graveyard) Write(_ context.Context, _, topic, key string, r recordbatch.Record) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.fail != nil {
@@ -483,7 +483,7 @@ func TestDeadLetters(t *testing.T) {
 		w.wantRecords(got)
 		want := map[string]string{
 			"a": "b", dlqGroup: "g", dlqTopic: "t", dlqPartition: "0", dlqOffset: "0", dlqTimestamp: "77", dlqDeliveries: "2", dlqReason: "because",
-			dlqTopicID: topic.ID.String(), dlqPath: "t,dlq.g",
+			dlqTopicID: topic.ID.String(), dlqPath: "t,dlq.g", dlqGenuine: "",
 		}
 		letter := yard.letters[0]
 		if string(letter.Key) != "k" || string(letter.Value) != "v" || yard.topics[0] != "dlq.g" || len(letter.Headers) != len(want) {

@@ -79,6 +79,10 @@ const (
 	OpDelete   Operation = "delete"
 	OpAlter    Operation = "alter"
 	OpDescribe Operation = "describe"
+
+	// These need feature level 4. Altering configs implies describing them.
+	OpDescribeConfigs Operation = "describe-configs"
+	OpAlterConfigs    Operation = "alter-configs"
 )
 
 // ACL allows or denies one operation. A matching deny overrides every allow.
@@ -89,6 +93,9 @@ type ACL struct {
 	Prefix    bool         `json:"prefix,omitempty"`
 	Operation Operation    `json:"operation"`
 	Deny      bool         `json:"deny,omitempty"`
+	// ExcludeConfigs gives the operation Kafka's meaning (level 4). Without it, describe and alter,
+	// whether named or implied, include OpDescribeConfigs and OpAlterConfigs.
+	ExcludeConfigs bool `json:"excludeConfigs,omitempty"`
 }
 
 // Quota limits one principal on each broker. Zero means unlimited. The quota of AnyPrincipal is

@@ -5,25 +5,39 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // deadLetterWriter implements consuming.DeadLetters.
-type deadLetterWriter struct {
-	producer  *producing.Producer
-	catalogue *topics.Catalogue
-}
+type deadLetterWriter struct{ n *node }
 
 // Write creates a missing topic regardless of topic-auto-create, which applies to producers.
-func (d deadLetterWriter) Write(ctx context.Context, topic, key string, record recordbatch.Record) error {
-	if err := d.producer.Write(ctx, topic, key, record); !errors.Is(err, topology.ErrUnknownTopic) {
-		return err
+func (d deadLetterWriter) Write(ctx context.Context, group, topic, key string, record recordbatch.Record) error {
+	_, err := d.n.catalogue.Find(ctx, topic) // first, because writing could auto-create it unchecked
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		err = d.create(ctx, group, topic)
 	}
-	if _, _, err := d.catalogue.Create(ctx, topic, 0, topology.TopicConfig{}); err != nil {
-		return fmt.Errorf("create dead-letter topic %q: %w", topic, err)
+	if err != nil {
+		return fmt.Errorf("find or create dead-letter topic %q: %w", topic, err)
 	}
-	return d.producer.Write(ctx, topic, key, record)
+	return d.n.producer.Write(ctx, topic, key, record)
+}
+
+// create acts for the group's owner, so that the topic counts toward that principal's partition limit.
+func (d deadLetterWriter) create(ctx context.Context, group, topic string) error {
+	var owner core.Caller
+	if d.n.cfg.Auth.Enabled() && topic != topology.DeadLetterCycleTopic {
+		policy, err := d.n.accounts.Policy()
+		if err != nil {
+			return err
+		}
+		if owner.Principal, err = access.DeadLetterOwner(policy, group, topic); err != nil {
+			return err
+		}
+	}
+	_, _, err := d.n.catalogue.Create(core.WithCaller(ctx, owner), topic, 0, topology.TopicConfig{})
+	return err
 }

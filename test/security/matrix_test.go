@@ -137,6 +137,9 @@ func (p *probe) matrixUsers(t *testing.T) (permitted, allOthers map[core.ACL]log
 		if allow == onApp(core.ResourceGroup, core.OpRead) {
 			acls = append(acls, onApp(core.ResourceTopic, core.OpRead))
 		}
+		if need.Operation == core.OpCreate { // the samples name an existing topic
+			acls = append(acls, onApp(core.ResourceTopic, core.OpDescribe))
+		}
 		_, permitted[allow] = p.user(t, acls...)
 		deny.Deny = true
 		_, allOthers[allow] = p.user(t, deny,

@@ -29,7 +29,7 @@ func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendReque
 	if r.Stream != nil { // waiting slows its connection down
 		patience = r.Stream.MemoryWait
 	}
-	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, max(int(r.BodyBytes), len(r.Batches)), patience); err != nil {
+	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, chargedBytes(r), patience); err != nil {
 		return core.AppendResult{}, err
 	}
 	if ops.has(core.OpCreate) || !a.g.cfg.AutoCreate || r.MustExist || r.TopicID != uuid.Nil {
@@ -42,6 +42,18 @@ func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendReque
 		err = a.g.deny(c, core.OpCreate, core.ResourceTopic, r.Topic)
 	}
 	return res, err
+}
+
+// chargedBytes returns the size of a request's input. Decoded records are measured here, because they
+// have no encoded size.
+func chargedBytes(r *core.AppendRequest) int {
+	size := max(int(r.BodyBytes), len(r.Batches))
+	if records, ok := r.Records.(core.Records); ok && size == 0 {
+		for i := range records {
+			size += records[i].Bytes()
+		}
+	}
+	return size
 }
 
 // admit charges size bytes to the produce quota, and waits up to patience for it.

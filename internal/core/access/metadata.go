@@ -21,29 +21,46 @@ func (w metadata) ListTopics(ctx context.Context, c core.Caller) ([]core.TopicIn
 		return nil, err
 	}
 	list, err := w.next.ListTopics(ctx, c)
-	return without(list, func(t core.TopicInfo) bool { return gr.hidesTopic(t.Name) }), err
+	list = without(list, func(t core.TopicInfo) bool { return gr.hidesTopic(t.Name) })
+	for i := range list {
+		gr.redact(&list[i])
+	}
+	return list, err
 }
 
 func (w metadata) DescribeTopic(ctx context.Context, c core.Caller, name string) (core.TopicInfo, error) {
-	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceTopic, name); err != nil {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceTopic, name)
+	if err != nil {
 		return core.TopicInfo{}, err
 	}
-	return w.next.DescribeTopic(ctx, c, name)
+	info, err := w.next.DescribeTopic(ctx, c, name)
+	gr.redact(&info)
+	return info, err
 }
 
+// EnsureTopic needs create for a missing topic, and describe for an existing one.
 func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
-	if !w.g.Permits(c, core.OpCreate, core.ResourceTopic, name) {
+	gr, _ := w.g.grantsOf(c) // without a policy, DescribeTopic fails
+	if !gr.on(core.ResourceTopic, name).has(core.OpCreate) {
 		info, err := w.DescribeTopic(ctx, c, name)
 		if errors.Is(err, topology.ErrUnknownTopic) && w.g.cfg.AutoCreate {
 			err = w.g.deny(c, core.OpCreate, core.ResourceTopic, name)
 		}
 		return info, err
 	}
+	if gr.hidesTopic(name) {
+		if _, err := w.next.DescribeTopic(ctx, c, name); err == nil {
+			return core.TopicInfo{}, w.g.deny(c, core.OpDescribe, core.ResourceTopic, name)
+		} else if !errors.Is(err, topology.ErrUnknownTopic) {
+			return core.TopicInfo{}, err
+		}
+	}
 	info, err := w.next.EnsureTopic(ctx, c, name, p)
 	w.g.audit.changed(c, "ensure-topic", name, nil, err)
-	if !w.g.Permits(c, core.OpDescribe, core.ResourceTopic, name) {
+	if gr.hidesTopic(name) {
 		info.Logs = nil // no more than CreateTopic returns
 	}
+	gr.redact(&info)
 	return info, err
 }
 

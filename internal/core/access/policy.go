@@ -18,6 +18,8 @@ const (
 	canDelete
 	canAlter
 	canDescribe
+	canDescribeConfigs
+	canAlterConfigs
 	canAll opSet = 1<<iota - 1
 )
 
@@ -35,6 +37,10 @@ func setOf(op core.Operation) opSet {
 		return canAlter
 	case core.OpDescribe:
 		return canDescribe
+	case core.OpDescribeConfigs:
+		return canDescribeConfigs
+	case core.OpAlterConfigs:
+		return canAlterConfigs
 	case core.OpAll:
 		return canAll
 	}
@@ -53,11 +59,20 @@ func (e effect) plus(o effect) effect { return effect{e.allow | o.allow, e.deny 
 
 func effectOf(acl core.ACL) effect {
 	ops := setOf(acl.Operation)
+	if !acl.Deny && ops&(canRead|canWrite|canDelete|canAlter) != 0 {
+		ops |= canDescribe
+	}
+	if !acl.ExcludeConfigs && ops&canDescribe != 0 {
+		ops |= canDescribeConfigs
+	}
+	if !acl.ExcludeConfigs && ops&canAlter != 0 {
+		ops |= canAlterConfigs
+	}
 	if acl.Deny {
 		return effect{deny: ops}
 	}
-	if ops&^canCreate != 0 {
-		ops |= canDescribe
+	if ops&canAlterConfigs != 0 {
+		ops |= canDescribeConfigs
 	}
 	return effect{allow: ops}
 }
@@ -164,4 +179,15 @@ func (gr *grants) match(resource core.ResourceType, name string) effect {
 
 func (gr *grants) hidesTopic(name string) bool {
 	return !gr.on(core.ResourceTopic, name).has(core.OpDescribe)
+}
+
+// redact removes the settings of t unless the caller may describe its configs. It keeps those that
+// clients need to produce and consume.
+func (gr *grants) redact(t *core.TopicInfo) {
+	if gr.on(core.ResourceTopic, t.Name).has(core.OpDescribeConfigs) {
+		return
+	}
+	for _, c := range []*topology.TopicConfig{&t.Config, &t.EffectiveConfig} {
+		*c = topology.TopicConfig{Partitioner: c.Partitioner, MaxRecordBytes: c.MaxRecordBytes, CleanupPolicy: c.CleanupPolicy}
+	}
 }

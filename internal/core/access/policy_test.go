@@ -51,16 +51,16 @@ func TestACLMatching(t *testing.T) {
 		principal, topic string
 		want             opSet
 	}{
-		{"User:alice", "orders", canWrite | canDescribe},
+		{"User:alice", "orders", canWrite | canDescribe | canDescribeConfigs},
 		{"User:alice", "orders2", 0},
 		{"User:alice", "*", 0},
 		{"Cert:alice", "orders", 0},
 		{"User:alice", "new", canCreate},
-		{"User:alice", "pub.", canRead | canDescribe},
+		{"User:alice", "pub.", canRead | canDescribe | canDescribeConfigs},
 		{"User:alice", "pub", 0},
-		{"User:alice", "pub.hr.pay", canDescribe},
+		{"User:alice", "pub.hr.pay", canDescribe | canDescribeConfigs},
 		{"User:alice", "inbox", 0},
-		{"", "inbox", canWrite | canDescribe},
+		{"", "inbox", canWrite | canDescribe | canDescribeConfigs},
 		{"", "pub.news", 0},
 		{"User:ops", "pub.hr", canAll &^ canRead},
 		{"User:ops", "__topics", 0},

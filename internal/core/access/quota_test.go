@@ -143,3 +143,12 @@ func TestConnectionQuota(t *testing.T) {
 		t.Errorf("still tracked: %v", g.conns.open)
 	}
 }
+
+func TestDecodedRecordsAreCharged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		send, r := newAppend(1000), &core.AppendRequest{Topic: "t", Records: core.Records{{Value: make([]byte, 4000)}}}
+		if first, second := send(alice, r), send(alice, r); first != nil || !errors.Is(second, topology.ErrBusy) {
+			t.Errorf("got %v and %v, want the second request throttled", first, second)
+		}
+	})
+}

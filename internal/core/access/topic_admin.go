@@ -1,7 +1,11 @@
 package access
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"reflect"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -12,17 +16,42 @@ type topicAdmin struct {
 	next core.TopicAdmin
 }
 
+// CreateTopic tells a caller who may not describe an existing topic only that the name is taken.
 func (w topicAdmin) CreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	if err := w.g.Authorize(c, core.OpCreate, core.ResourceTopic, name); err != nil {
+	gr, err := w.g.require(c, core.OpCreate, core.ResourceTopic, name)
+	if err != nil {
 		return core.TopicInfo{}, false, err
 	}
 	res, created, err := w.next.CreateTopic(ctx, c, name, partitions, cfg)
 	w.g.audit.changed(c, "create-topic", name, cfg, err)
-	return res, created, err
+	const describeAll = canDescribe | canDescribeConfigs
+	if created || gr.on(core.ResourceTopic, name)&describeAll == describeAll {
+		return res, created, err
+	}
+	if errors.Is(err, topology.ErrConflict) { // a limit, or a comparison with the existing settings
+		_, _, err = w.next.ValidateCreateTopic(ctx, c, name, partitions, cfg)
+	}
+	return core.TopicInfo{}, false, cmp.Or(err, fmt.Errorf("%w: topic %q already exists", topology.ErrConflict, name))
+}
+
+// requirePatch checks alter for adding partitions, and alter-configs for any other patch.
+func (w topicAdmin) requirePatch(c core.Caller, name string, patch topology.TopicPatch) (grants, error) {
+	if patch.Partitions != 0 {
+		gr, err := w.g.require(c, core.OpAlter, core.ResourceTopic, name)
+		patch.Partitions = 0
+		if len(patch.Kafka) == 0 {
+			patch.Kafka = nil
+		}
+		if err != nil || reflect.ValueOf(patch).IsZero() {
+			return gr, err
+		}
+	}
+	return w.g.require(c, core.OpAlterConfigs, core.ResourceTopic, name)
 }
 
 func (w topicAdmin) UpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceTopic, name); err != nil {
+	gr, err := w.requirePatch(c, name, patch)
+	if err != nil {
 		return core.TopicInfo{}, err
 	}
 	res, err := w.next.UpdateTopic(ctx, c, name, patch)
@@ -30,6 +59,7 @@ func (w topicAdmin) UpdateTopic(ctx context.Context, c core.Caller, name string,
 	if patch.Partitions != 0 {
 		w.g.audit.changed(c, "add-partitions", name, patch.Partitions, err)
 	}
+	gr.redact(&res)
 	return res, err
 }
 
@@ -46,12 +76,19 @@ func (w topicAdmin) ValidateCreateTopic(ctx context.Context, c core.Caller, name
 	if err := w.g.Authorize(c, core.OpCreate, core.ResourceTopic, name); err != nil {
 		return core.TopicInfo{}, false, err
 	}
-	return w.next.ValidateCreateTopic(ctx, c, name, partitions, cfg)
+	res, isNew, err := w.next.ValidateCreateTopic(ctx, c, name, partitions, cfg)
+	if !isNew && !w.g.Permits(c, core.OpDescribeConfigs, core.ResourceTopic, name) {
+		res = core.TopicInfo{}
+	}
+	return res, isNew, err
 }
 
 func (w topicAdmin) ValidateUpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceTopic, name); err != nil {
+	gr, err := w.requirePatch(c, name, patch)
+	if err != nil {
 		return core.TopicInfo{}, err
 	}
-	return w.next.ValidateUpdateTopic(ctx, c, name, patch)
+	res, err := w.next.ValidateUpdateTopic(ctx, c, name, patch)
+	gr.redact(&res)
+	return res, err
 }

@@ -135,11 +135,25 @@ func showSettings(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := authorizeSettings(r); err != nil {
+		return nil, err
+	}
 	return settingsForm(r, t.TopicInfo), nil
+}
+
+// authorizeSettings guards the pages that show a topic's settings or compare a form with them.
+func authorizeSettings(r *request) error {
+	if r.Guard == nil {
+		return nil
+	}
+	return r.Guard.Authorizer.Authorize(r.Caller, core.OpDescribeConfigs, core.ResourceTopic, r.Get("topic"))
 }
 
 func updateTopic(r *request) (string, error) {
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
+	if err == nil {
+		err = authorizeSettings(r)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -47,6 +47,7 @@ func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p
 		return c, err
 	}
 	switch {
+	case p.Alternative != "" && g.Authorizer.Permits(c, p.Alternative, p.Resource, name):
 	case p.PathValue != "" || p.Resource == core.ResourceCluster:
 		err = g.Authorizer.Authorize(c, p.Operation, p.Resource, name)
 	case c.Principal == "" && !g.anonymousHasGrant():

@@ -7,6 +7,8 @@ type Permission struct {
 	Public    bool // credentials are ignored
 	Operation core.Operation
 	Resource  core.ResourceType
+	// Alternative also admits the request. Core then checks which of the two the body needs.
+	Alternative core.Operation
 	// PathValue is the path wildcard that names the topic or group. If it is empty, only core checks
 	// the operation, because that takes the body, the consumer's registration or the topic catalog.
 	PathValue string
@@ -70,7 +72,7 @@ var Routes = map[string]Permission{
 	"POST /v1/topics":           create,
 	"GET /v1/topics/{topic}":    topic(core.OpDescribe),
 	"PUT /v1/topics/{topic}":    create, // or describe, if the topic exists
-	"PATCH /v1/topics/{topic}":  topic(core.OpAlter),
+	"PATCH /v1/topics/{topic}":  {Operation: core.OpAlter, Alternative: core.OpAlterConfigs, Resource: core.ResourceTopic, PathValue: "topic"},
 	"DELETE /v1/topics/{topic}": topic(core.OpDelete),
 
 	"GET /v1/groups":                    Authenticated,

@@ -1,10 +1,13 @@
 package kafka_test
 
 import (
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -31,11 +34,11 @@ func TestACLRequests(t *testing.T) {
 
 	create(app, read(), kerr.ClusterAuthorizationFailed)
 	create(admin, read().AllowHosts("192.0.2.1"), kerr.InvalidRequest)
-	create(admin, read().Operations(kadm.OpAlterConfigs), kerr.InvalidRequest)
+	create(admin, read().Operations(kadm.OpIdempotentWrite), kerr.InvalidRequest)
 	create(admin, read(), nil)
 	create(admin, kadm.NewACLs().Clusters().ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:*").Operations(kadm.OpAlter), nil)
-	denial := core.ACL{Principal: "*", Resource: "cluster", Operation: "alter", Deny: true}
-	wantStored(core.ACL{Principal: "User:app", Resource: "topic", Name: "ord", Prefix: true, Operation: "read"}, denial)
+	denial := core.ACL{Principal: "*", Resource: "cluster", Operation: "alter", Deny: true, ExcludeConfigs: true}
+	wantStored(core.ACL{Principal: "User:app", Resource: "topic", Name: "ord", Prefix: true, Operation: "read", ExcludeConfigs: true}, denial)
 
 	filter := kadm.NewACLs().AnyResource("orders").Allow().AllowHosts().Deny().DenyHosts().Operations()
 	for want, pattern := range []kadm.ACLPattern{kadm.ACLPatternAny, kadm.ACLPatternMatch} {
@@ -47,4 +50,63 @@ func TestACLRequests(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	wantStored(denial)
+}
+
+func TestConfigOperations(t *testing.T) {
+	t.Parallel()
+	b, ctx := startWithAuth(t), t.Context()
+	admin, app := kadm.NewClient(newClient(t, b, asUser("admin"))), kadm.NewClient(newClient(t, b, asUser("app")))
+	for _, tc := range []struct {
+		op                    kadm.ACLOperation
+		native                bool // added as by the HTTP API
+		describe, alter, grow bool
+	}{
+		{op: kadm.OpRead},
+		{op: kadm.OpAlter, grow: true},
+		{op: kadm.OpDescribeConfigs, describe: true},
+		{op: kadm.OpAlterConfigs, describe: true, alter: true},
+		{op: kadm.OpAll, describe: true, alter: true, grow: true},
+		{op: kadm.OpWrite, native: true, describe: true},
+		{op: kadm.OpAlter, native: true, describe: true, alter: true, grow: true},
+	} {
+		topic := tc.op.String()
+		if tc.native {
+			topic = strings.ToLower(topic)
+			if err := b.Core.SecurityAdmin.AddACLs(ctx, superuser, []core.ACL{{Principal: "app", Resource: "topic", Name: topic, Operation: core.Operation(topic)}}); err != nil {
+				t.Fatal(err)
+			}
+		} else {
+			acl := kadm.NewACLs().Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:app").AllowHosts("*").Operations(tc.op)
+			if got, err := admin.CreateACLs(ctx, acl); err != nil || got[0].Err != nil {
+				t.Fatalf("got %+v, %v", got, err)
+			}
+			if got, err := admin.DescribeACLs(ctx, acl); err != nil || len(got[0].Described) != 1 {
+				t.Errorf("%s: described %+v, %v", topic, got, err)
+			}
+		}
+		if _, _, err := b.Core.TopicAdmin.CreateTopic(ctx, superuser, topic, 1, topology.TopicConfig{}); err != nil {
+			t.Fatal(err)
+		}
+		check := func(request string, allowed bool, err error) {
+			t.Helper()
+			if allowed && err != nil || !allowed && !errors.Is(err, kerr.TopicAuthorizationFailed) {
+				t.Errorf("%s: %s got %v, want allowed %t", topic, request, err, allowed)
+			}
+		}
+		described, err := app.DescribeTopicConfigs(ctx, topic)
+		if err == nil {
+			err = described[0].Err
+		}
+		check("DescribeConfigs", tc.describe, err)
+		altered, err := app.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("1000")}}, topic)
+		if err == nil {
+			err = altered[0].Err
+		}
+		check("IncrementalAlterConfigs", tc.alter, err)
+		grown, err := app.UpdatePartitions(ctx, 2, topic)
+		check("CreatePartitions", tc.grow, errors.Join(err, grown[topic].Err))
+		if info, _ := b.Core.Metadata.DescribeTopic(ctx, core.Caller{Principal: "User:app"}, topic); !tc.describe && info.EffectiveConfig.RetentionMS != nil {
+			t.Errorf("%s: the description reveals the retention", topic)
+		}
+	}
 }

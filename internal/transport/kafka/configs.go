@@ -54,14 +54,14 @@ func (a configsAPI) describeConfigs(ctx context.Context, c *call, req *kmsg.Desc
 func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]configEntry, error) {
 	switch {
 	case r.kind == kmsg.ConfigResourceTypeTopic:
-		t, err := a.cfg.findTopic(ctx, c, r.name)
+		t, err := a.findTopic(ctx, c, core.OpDescribeConfigs, r.name)
 		if err != nil {
 			return nil, err
 		}
 		return a.cfg.topicConfigEntries(t.Config), nil
 	case r.kind != kmsg.ConfigResourceTypeBroker:
 		return nil, withCode(kerr.InvalidRequest, errors.New("only topics and brokers have configs"))
-	case !a.cfg.mayDescribeCluster(c):
+	case a.cfg.Guard != nil && !a.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribeConfigs, core.ResourceCluster, ""):
 		return nil, kerr.ClusterAuthorizationFailed
 	case r.name == "":
 		return nil, nil // there are no dynamic cluster-wide configs
@@ -69,6 +69,18 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("this is broker %d, not %.40q", a.cfg.Self, r.name))
 	}
 	return a.brokerEntries(), nil
+}
+
+// findTopic looks up a topic for a caller who has op on it. As in Kafka, the config operations neither
+// need nor imply describe, which an ordinary lookup checks.
+func (a configsAPI) findTopic(ctx context.Context, c *call, op core.Operation, name string) (topology.Topic, error) {
+	if a.cfg.Guard == nil || topology.CheckTopicName(name, false) != nil { // no ACL applies to such a name
+		return a.cfg.findTopic(ctx, c, name)
+	}
+	if err := a.cfg.Guard.Authorizer.Authorize(c.caller, op, core.ResourceTopic, name); err != nil {
+		return topology.Topic{}, err
+	}
+	return a.cfg.Core.Fetcher.FindTopic(ctx, core.Caller{Principal: core.Superuser}, name)
 }
 
 // topicConfigEntries describes all configs of a topic. Synonyms are in order of precedence.
@@ -177,7 +189,7 @@ func (a configsAPI) incrementalAlterConfigs(ctx context.Context, c *call, req *k
 }
 
 func (a configsAPI) alterIncrementally(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
-	t, err := a.cfg.findTopic(ctx, c, in.ResourceName)
+	t, err := a.findTopic(ctx, c, core.OpAlterConfigs, in.ResourceName)
 	if err != nil {
 		return err
 	}

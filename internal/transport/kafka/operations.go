@@ -10,16 +10,16 @@ var operationsOf = map[core.ResourceType]map[kmsg.ACLOperation]core.Operation{
 	core.ResourceTopic: {
 		kmsg.ACLOperationRead: core.OpRead, kmsg.ACLOperationWrite: core.OpWrite,
 		kmsg.ACLOperationCreate: core.OpCreate, kmsg.ACLOperationDelete: core.OpDelete,
-		kmsg.ACLOperationAlter: core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlter,
-		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribe,
+		kmsg.ACLOperationAlter: core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlterConfigs,
+		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribeConfigs,
 	},
 	core.ResourceGroup: {
 		kmsg.ACLOperationRead: core.OpRead, kmsg.ACLOperationDelete: core.OpDelete, kmsg.ACLOperationDescribe: core.OpDescribe,
 	},
 	core.ResourceCluster: {
 		kmsg.ACLOperationCreate: core.OpCreate,
-		kmsg.ACLOperationAlter:  core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlter,
-		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribe,
+		kmsg.ACLOperationAlter:  core.OpAlter, kmsg.ACLOperationAlterConfigs: core.OpAlterConfigs,
+		kmsg.ACLOperationDescribe: core.OpDescribe, kmsg.ACLOperationDescribeConfigs: core.OpDescribeConfigs,
 	},
 }
 
