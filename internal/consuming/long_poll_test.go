@@ -363,7 +363,7 @@ func TestTheNextPollWaitsForTheLastWrite(t *testing.T) {
 func TestManySlowReaders(t *testing.T) {
 	w := newTestBroker(t, func(c *Config) { c.ResponseMemory = 64 << 10 })
 	slow := occupy(w.s.reader.Memory, 44<<10)
-	if n := w.s.reader.Memory.ResponseBytes(1 << 20); n != 512 {
+	if n := occupy(w.s.reader.Memory, 0).ResponseBytes(1 << 20); n != 512 {
 		t.Errorf("response of %d bytes, want an eighth of what is left for large responses", n)
 	}
 	slow.Resize(48 << 10)

@@ -48,7 +48,7 @@ func (fw *forwarder) withBudget(ctx context.Context, limits *core.FetchLimits, r
 		if mem.Held() > 0 {
 			limits.Wait = 0
 		}
-		limits.MaxBytes = fw.memory.ResponseBytes(maxBytes)
+		limits.MaxBytes = mem.ResponseBytes(maxBytes)
 		ctx, cancel := context.WithTimeout(ctx, limits.Wait+forwardGrace)
 		defer cancel()
 		var size int

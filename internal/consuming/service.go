@@ -88,6 +88,8 @@ func New(cfg Config) (*Service, error) {
 		probes: s.probes, binder: s.binder, redelivery: s.redelivery,
 	}
 	s.peers = &forwarder{env: e, memory: fetch.NewBudget(cfg.ResponseMemory / 2)}
+	s.peers.memory.Register(cfg.Registerer, "proxied_read_bytes")
+	s.reader.Memory.Register(cfg.Registerer, "read_bytes")
 	s.acks = &ackRouter{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers,

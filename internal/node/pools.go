@@ -35,7 +35,7 @@ func (n *node) newPools() pools {
 	p := pools{
 		produceBodies: n.newPool("produce_body_bytes", n.cfg.MemoryBudget),
 		http: httpd.Pools{
-			Pending:   httpd.NewPendingConns(int(max(connections/4, minUnauthenticated)), bytes, n.registry),
+			Pending:   httpd.NewPendingConns(int(max(connections/4, minUnauthenticated)), bytes/2, n.registry),
 			Requests:  n.newPool("http_requests", int64(max(n.cfg.MaxConnections, minPoolRequests))),
 			Bodies:    n.newPool("request_body_bytes", bytes),
 			Responses: n.newPool("http_response_bytes", bytes),

@@ -132,11 +132,6 @@ func (r *Reservation) ResponseBytes(requested int) int {
 	return min(requested, int(max(1, share, min(SmallResponse/2, m.Limit/2048))))
 }
 
-// ResponseBytes is that of an anonymous reservation.
-func (m *Budget) ResponseBytes(requested int) int {
-	return (&Reservation{budget: m}).ResponseBytes(requested)
-}
-
 func (m *Budget) ceiling(large bool) int64 {
 	if large {
 		return m.Limit / 4 * 3
