@@ -19,7 +19,7 @@ func (n *node) makeCore() (err error) {
 		Fetcher:  n.consumers.Fetcher, Streams: n.consumers.Streamer,
 		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
-		Metadata: n.admin, TopicAdmin: n.admin, GroupAdmin: n.admin, ClusterAdmin: n.admin,
+		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts,
 	}
 	if n.cfg.Auth.Enabled() {

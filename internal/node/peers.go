@@ -28,6 +28,7 @@ func (n *node) makeGossip() error {
 // authenticates clients and cannot have peers leaves them closed.
 func (n *node) openGossip() error {
 	n.gossip.HandleCall(logFirstCall, cluster{n}.handleLogFirst)
+	n.gossip.HandleCall(confirmCall, cluster{n}.handleConfirm)
 	n.gossip.HandleCall(replicasCall, cluster{n}.handleReplicas)
 	n.gossip.RegisterHostUpDownListener(peerWatcher{n})
 	if n.cfg.Auth.Enabled() && !mayHavePeers(n.cfg) {

@@ -176,7 +176,21 @@ func decodeResult(b []byte) (result, error) {
 	return result{entry: *e, Made: made.Made}, err
 }
 
+// carryOut executes r at the leader of the name. A result without a write is not fenced by a seal, so
+// a quorum must confirm that no successor could have created or deleted the topic (P12).
 func (c *Catalogue) carryOut(ctx context.Context, r request) (result, error) {
+	received := time.Now()
+	res, err := c.execute(ctx, r)
+	if !c.alone() && (refusesRequest(err) || err == nil && r.Op == opCreate && !res.Made) {
+		start := topology.TopicsTopic.PartitionToken(c.of(r.Name).id)
+		if err := c.cfg.Leadership.Confirm(ctx, start, received); err != nil {
+			return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
+		}
+	}
+	return res, err
+}
+
+func (c *Catalogue) execute(ctx context.Context, r request) (result, error) {
 	switch r.Op {
 	case opFind:
 		live, err := c.change(ctx, r.Name, func(*topology.Topic) (*topology.Topic, error) { return nil, nil })

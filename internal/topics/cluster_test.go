@@ -22,6 +22,8 @@ import (
 
 // cluster is three catalogues with a disk each over one replicated log of topics.
 type cluster struct {
+	unconfirmed bool // under mu: the leader reaches no quorum
+
 	t       testing.TB
 	log     *disk // what is on a majority
 	brokers []*broker
@@ -127,6 +129,16 @@ func (b *broker) Lead(token.Token) (topology.Version, error) {
 		return 0, topology.ErrUnavailable
 	}
 	return 0, topology.ErrNotLeader
+}
+
+// Confirm implements topics.Leadership.
+func (b *broker) Confirm(context.Context, token.Token, time.Time) error {
+	b.c.mu.Lock()
+	defer b.c.mu.Unlock()
+	if b.c.unconfirmed {
+		return topology.ErrUnavailable
+	}
+	return nil
 }
 
 // Leader implements topics.Leadership.
@@ -730,5 +742,21 @@ func TestFollowersApplyTheLogBeforeTheyLead(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		c.wantAll("a", made.ID)
+	})
+}
+
+// P12: a leader without a quorum does not know which topics exist.
+func TestP12UnconfirmedLeaderReportsNoAbsence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.unconfirmed = true
+		for _, b := range c.brokers[:2] {
+			_, err := b.cat.Find(bg(t), "a")
+			for _, err := range []error{err, b.cat.Delete(bg(t), "a")} {
+				if !errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrUnknownTopic) {
+					t.Errorf("broker %d: %v, want ErrUnavailable", b.self, err)
+				}
+			}
+		}
 	})
 }

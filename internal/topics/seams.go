@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"time"
 
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -19,6 +20,8 @@ type Leadership interface {
 	// Lead is the version under which this broker leads the range that contains start. Errors: topology.ErrNotLeader,
 	// topology.ErrUnavailable.
 	Lead(start token.Token) (topology.Version, error)
+	// Confirm returns nil if this broker still led the range at since, as confirmed by a quorum (P12).
+	Confirm(ctx context.Context, start token.Token, since time.Time) error
 	// Leader is who leads it; topology.ErrUnavailable while nobody does.
 	Leader(start token.Token) (topology.Ordinal, error)
 	// Begin is where the stretch of log begins that this broker leads now, by the decision before it. whole tells that this
