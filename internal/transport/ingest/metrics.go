@@ -23,11 +23,12 @@ const (
 	DiskFull     // not written
 	Unknown
 	Failed
+	Throttled // not written: the client exceeded its quota
 	NumOutcomes
 )
 
 var outcomeNames = [NumOutcomes]string{"written", "duplicate", "invalid", "not_leader", "busy", "unavailable",
-	"shutting_down", "disk_full", "unknown", "error"}
+	"shutting_down", "disk_full", "unknown", "error", "throttled"}
 
 // OutcomeOf classifies the result of a request.
 func OutcomeOf(err error) Outcome {
@@ -38,6 +39,8 @@ func OutcomeOf(err error) Outcome {
 		return Unknown
 	case errors.Is(err, topology.ErrNotLeader):
 		return NotLeader
+	case isThrottled(err):
+		return Throttled
 	case errors.Is(err, topology.ErrBusy):
 		return Busy
 	case errors.Is(err, topology.ErrShuttingDown):
@@ -51,6 +54,11 @@ func OutcomeOf(err error) Outcome {
 	default:
 		return Failed
 	}
+}
+
+func isThrottled(err error) bool {
+	_, ok := errors.AsType[*core.Throttled](err)
+	return ok
 }
 
 // isClientFault reports whether an identical retry would fail the same way.
