@@ -72,6 +72,9 @@ type Broker struct {
 	Dir     string                // data directory
 	Flush   string                // flush policy: "always", "interval"
 
+	Settings map[string]string              // those that all brokers must share
+	Kafka    func() topology.KafkaAddresses // advertised; optional
+
 	DrainRate    int64 // bytes per second
 	DrainTimeout time.Duration
 }
@@ -115,6 +118,8 @@ type Config struct {
 	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo
 	// Call makes a peer call. It is not needed on a single broker.
 	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	// Decided returns the decided bounds of the logs that this broker replicates. Optional.
+	Decided func() map[topology.LogID]topology.OffsetSpan
 	// Others asks the other brokers for their status. Optional.
 	Others func(ctx context.Context) []topology.BrokerStatus
 	// PeerLogs lists the logs that another broker stores.

@@ -13,6 +13,10 @@ func (a *Admin) DescribeBroker(context.Context, core.Caller) (topology.Survey, e
 	s := topology.Survey{BrokerStatus: a.Status(), Cluster: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch}
 	s.Host = members.Hosts[s.Ordinal]
 	s.DrainRate, s.DrainTimeoutMS = a.cfg.Broker.DrainRate, a.cfg.Broker.DrainTimeout.Milliseconds()
+	s.Settings = a.cfg.Broker.Settings
+	if a.cfg.Broker.Kafka != nil {
+		s.Kafka = a.cfg.Broker.Kafka()
+	}
 	if s.Ranges == nil {
 		s.Ranges = []topology.RangeStatus{}
 	}

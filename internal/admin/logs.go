@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/fnv"
+	"maps"
 	"slices"
 
 	"github.com/google/uuid"
@@ -14,7 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ListLogs implements core.ClusterAdmin. It omits logs of deleted or not yet known topics.
+// ListLogs implements core.ClusterAdmin. It includes logs that this broker should have but lacks,
+// and omits those of deleted or not yet known topics.
 func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID, limit int) (topology.Holdings, error) {
 	type known struct {
 		topology.Topic
@@ -25,7 +27,13 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		topics[t.ID], topics[topology.PositionsTopic(t.ID)] = known{t, false}, known{t, true}
 	}
 	page := topology.Holdings{Logs: []topology.Holding{}}
-	for _, id := range a.cfg.Logs.Logs() {
+	var decided map[topology.LogID]topology.OffsetSpan
+	if a.cfg.Decided != nil {
+		decided = a.cfg.Decided()
+	}
+	ids := slices.AppendSeq(slices.Clone(a.cfg.Logs.Logs()), maps.Keys(decided))
+	slices.SortFunc(ids, topology.CompareLogs)
+	for _, id := range slices.Compact(ids) {
 		t, ok := topics[id.Topic]
 		if !ok || after != nil && topology.CompareLogs(id, *after) <= 0 {
 			continue
@@ -37,7 +45,7 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		info := a.cfg.Logs.Info(id)
 		h := topology.Holding{
 			Log: id, Name: t.Name, Positions: t.positions, Layout: t.Layout(),
-			Start: info.Start, End: info.End, HighWatermark: info.HighWatermark, Bytes: info.Bytes,
+			Start: info.Start, End: info.End, HighWatermark: info.HighWatermark, Bytes: info.Bytes, Decided: decided[id],
 		}
 		for _, g := range a.cfg.Logs.Gaps(id, info.End) {
 			h.Lacks += int64(max(0, min(g.To, info.End)-max(g.From, info.Start)))

@@ -132,8 +132,7 @@ func (a *Accounts) Run(ctx context.Context) error {
 // Calls returns the peer call handlers by name.
 func (a *Accounts) Calls() map[string]Handler { return a.store.handlers }
 
-// Ready fails until the accounts have been loaded once. A stale broker stays ready, so that the
-// superuser can still reach it through a load balancer.
+// Ready fails until the accounts have been loaded once.
 func (a *Accounts) Ready() error {
 	if a.cfg.Enabled && a.store.copy.Load() == nil {
 		return errNotLoaded

@@ -1,11 +1,14 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/topology"
@@ -92,4 +95,14 @@ func (w *quorumWatch) checkConnected() error {
 		return errCutOff
 	}
 	return nil
+}
+
+// accountsReady fails while the accounts are too stale to serve. It passes while they await a review,
+// which affects all brokers and needs the superuser to reach one.
+func (n *node) accountsReady() error {
+	err := n.accounts.Serving()
+	if n.cfg.Auth.Mode == conf.AuthOptional || errors.Is(err, auth.ErrReviewRequired) {
+		return n.accounts.Ready()
+	}
+	return err
 }

@@ -129,11 +129,13 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 				}
 			},
 			Dir: n.cfg.DataDir, Flush: n.flush().String(),
+			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.listeners.kafka.advertised },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		CaughtUp: n.rollout.checkCaughtUp, StopRequested: n.rollout.stopRequested.Load,
 		Checks: []admin.Check{
-			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accounts.Ready},
+			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accountsReady},
+			{Name: "quorum", Ready: n.quorum.checkReady},
 			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving},
 		},
 		Produced:    n.coalescer.Produced,
@@ -141,6 +143,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Zones:       n.owner.Zones,
 		Founding:    n.owner.Founding,
 		Ranges:      cluster{n}.ranges,
+		Decided:     n.replica.Decided,
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Admin.Ends,

@@ -23,6 +23,9 @@ type Survey struct {
 
 	DrainRate      int64 `json:"drainRate,omitempty"` // bytes per second
 	DrainTimeoutMS int64 `json:"drainTimeoutMs,omitempty"`
+
+	Settings map[string]string `json:"settings,omitempty"` // those that all brokers must share, by name
+	Kafka    KafkaAddresses    `json:"kafka,omitzero"`
 }
 
 // Holding is what one broker holds of a log.
@@ -36,6 +39,10 @@ type Holding struct {
 	HighWatermark Offset `json:"highWatermark"`
 	Bytes         int64  `json:"bytes"`
 	Lacks         int64  `json:"lacks"` // records from Start to End that are not on this disk, or damaged
+
+	// Decided holds the log's bounds at the last change of leader, if this broker is a replica. It
+	// reveals a tail that every replica has lost.
+	Decided OffsetSpan `json:"decided,omitzero"`
 }
 
 // LogEnd is what the holder knows of where the log ends, for a decision.

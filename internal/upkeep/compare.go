@@ -120,7 +120,7 @@ func (c *comparison) subjects(v *View) []subject {
 					}
 				}
 			}
-			s.Start, s.HighWatermark = max(s.Start, h.Start), max(s.HighWatermark, h.HighWatermark)
+			s.Start, s.HighWatermark = max(s.Start, h.Start, h.Decided.From), max(s.HighWatermark, h.HighWatermark, h.Decided.To)
 		}
 	}
 	var list []subject

@@ -34,7 +34,7 @@ func checkRing(v *View) []Finding {
 	if v.Waits != "" {
 		return []Finding{{Kind: kindCluster, Where: "cluster", What: "not bootstrapped; waiting for " + v.Waits, Do: "Start all brokers with the same list and empty data directories."}}
 	}
-	list := checkBrokers(v)
+	list := append(checkBrokers(v), checkSettings(v)...)
 	open := v.open()
 	list = append(list, checkTiles(open)...)
 	for i := range open {

@@ -135,3 +135,18 @@ func TestVerifyKeepsItsRate(t *testing.T) {
 		}
 	})
 }
+
+func TestVerifyFindsLostTails(t *testing.T) {
+	c := upkeeptest.NewCluster(3)
+	for _, m := range c.Members {
+		m.Copies = map[string]*upkeeptest.Copy{
+			"t/0": {Topic: "t", End: 4, Decided: topology.OffsetSpan{To: 10}},
+			"t/1": {Topic: "t", Partition: 1, Decided: topology.OffsetSpan{From: 2, To: 5}},
+			"t/2": {Topic: "t", Partition: 2, Start: 9, End: 9, Decided: topology.OffsetSpan{To: 5}},
+		}
+	}
+	f := verify(t, c).Findings
+	if len(f) != 2 || f[0].What != "no replica holds the offsets 4 to 9" || f[1].What != "no replica holds the offsets 2 to 4" {
+		t.Errorf("findings: %+v", f)
+	}
+}

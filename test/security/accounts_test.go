@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,6 +67,9 @@ func TestAccountsSurviveFailoverLostDiskAndScaling(t *testing.T) {
 	// Without a quorum, only admin gets in. Broker 0 still has the revoked user on its disk.
 	c.Kill(1)
 	awaitAccount(t, c.Broker(2), "alice", 503)
+	if r := c.Broker(2).Must(t, 503, "GET", port, "/healthz/ready", ""); !strings.Contains(r.Body, "accounts: ") {
+		t.Errorf("readiness does not report the stale accounts: %s", r.Body)
+	}
 	c.Kill(2)
 	outdated := c.Start(t, 0)
 	harness.Eventually(t, accountsTimeout, "admin logs in", func() bool {

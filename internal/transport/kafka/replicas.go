@@ -61,7 +61,8 @@ func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectL
 	return &kmsg.ElectLeadersResponse{Topics: results}
 }
 
-// describeLogDirs lists the logs on this broker's disk. A partition has no log until its first write.
+// describeLogDirs lists this broker's logs, with the records that it still has to fetch as their lag.
+// A partition has no log until its first write.
 func (a replicasAPI) describeLogDirs(ctx context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	cluster, clusterErr := a.cfg.Core.Metadata.DescribeCluster(ctx, c.caller)
@@ -85,7 +86,8 @@ func (a replicasAPI) describeLogDirs(ctx context.Context, c *call, req *kmsg.Des
 			dir.Topics = append(dir.Topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: l.Name})
 		}
 		t := &dir.Topics[len(dir.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: p, Size: l.Bytes, OffsetLag: int64(max(l.HighWatermark-l.End, 0))})
+		lag := int64(max(max(l.HighWatermark, l.Decided.To)-max(l.End, l.Start, l.Decided.From), 0)) + l.Lacks
+		t.Partitions = append(t.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: p, Size: l.Bytes, OffsetLag: lag})
 	}
 	resp.Dirs = append(resp.Dirs, dir)
 	return resp

@@ -41,6 +41,7 @@ type Copy struct {
 	Lacks      map[topology.Offset]bool
 	Wrong      map[topology.Offset]bool // offsets whose records differ from the other replicas
 	Compaction topology.Compaction
+	Decided    topology.OffsetSpan
 }
 
 const recordBytes = 100
@@ -124,7 +125,7 @@ func (c *Cluster) Holdings(_ context.Context, o topology.Ordinal) ([]topology.Ho
 		held := int64(l.End-l.Start) - int64(len(l.Lacks))
 		list = append(list, topology.Holding{
 			Log: topology.LogID{Topic: numbered(0xa0, len(l.Topic)), Partition: topology.Partition(l.Partition)}, Name: l.Topic, Layout: partitions,
-			Start: l.Start, End: l.End, HighWatermark: l.End, Bytes: held * recordBytes, Lacks: int64(len(l.Lacks)),
+			Start: l.Start, End: l.End, HighWatermark: l.End, Bytes: held * recordBytes, Lacks: int64(len(l.Lacks)), Decided: l.Decided,
 		})
 	}
 	slices.SortFunc(list, func(a, b topology.Holding) int { return topology.CompareLogs(a.Log, b.Log) })

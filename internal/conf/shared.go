@@ -1,0 +1,38 @@
+package conf
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// Shared returns the settings that must be the same on all brokers, by flag name. If they differ,
+// the outcome of a request depends on the broker that receives it. No value is secret.
+func (s Settings) Shared() map[string]string {
+	shared := map[string]string{}
+	for name, value := range map[string]any{
+		"auth": s.Auth.Mode, "oidc-issuer": strconv.Quote(s.Auth.OIDCIssuer), "oidc-audience": strconv.Quote(s.Auth.OIDCAudience),
+
+		"tls-cert-file": setOrUnset(s.TLS.CertFile != ""), "peer-tls-cert-file": setOrUnset(s.PeerTLS.CertFile != ""),
+		"kafka-port": setOrUnset(s.Kafka.Enabled), "kafka-external-port": setOrUnset(s.KafkaExternal.Enabled),
+
+		// Discovery gives clients one set of ports for all brokers.
+		"client-port": s.ClientPort, "producer-port": s.ProducerPort, "consumer-port": s.ConsumerPort,
+		"producer-binary-port": s.ProducerBinaryPort,
+
+		"topic-auto-create": s.TopicAutoCreate, "default-partitions": s.DefaultPartitions,
+		"retention-age": s.RetentionAge, "retention-bytes": s.RetentionBytes, "group-retention": s.GroupRetention,
+		"max-record-bytes": s.MaxRecordBytes, "max-request-bytes": s.MaxRequestBytes,
+		"idempotency-window": s.IdempotencyWindow, "consumer-idle-timeout": s.ConsumerIdleTimeout,
+		"lease": s.Lease,
+	} {
+		shared[name] = fmt.Sprint(value)
+	}
+	return shared
+}
+
+func setOrUnset(set bool) string {
+	if set {
+		return "set"
+	}
+	return "unset"
+}

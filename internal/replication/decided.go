@@ -1,0 +1,25 @@
+package replication
+
+import "github.com/skeinmq/skein/internal/topology"
+
+// Decided returns the bounds that the latest decisions gave the logs that this broker replicates.
+// The store may lack their records, or the logs altogether.
+func (r *Runner) Decided() map[topology.LogID]topology.OffsetSpan {
+	var tables [][]topology.LogEnd // immutable
+	r.mu.Lock()
+	for _, g := range r.core.order {
+		if g.role != roleNone {
+			tables = append(tables, g.begins)
+		}
+	}
+	r.mu.Unlock()
+	bounds := map[topology.LogID]topology.OffsetSpan{}
+	for _, table := range tables {
+		for _, e := range table {
+			if e.End > bounds[e.Log].To {
+				bounds[e.Log] = topology.OffsetSpan{From: e.Start, To: e.End}
+			}
+		}
+	}
+	return bounds
+}
