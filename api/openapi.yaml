@@ -2060,7 +2060,8 @@ components:
       description: >-
         Result of acknowledging the previous response. `committed`: this request committed it. `partial`: some
         partitions have since been reassigned. `repeated`: it was already committed. `unknown`: it is not this
-        consumer's unacknowledged response.
+        consumer's unacknowledged response. A poll's commit is written within commit-interval; only a commit
+        request confirms that it is durable.
       schema: { type: string, enum: [committed, partial, repeated, unknown] }
     TopicID:
       description: The id of the topic, which changes when the topic is re-created.
@@ -2490,6 +2491,15 @@ components:
         id: { $ref: "#/components/schemas/UUID" }
         partitions: { type: integer, minimum: 1 }
         initialPartitions: { type: integer, minimum: 1, description: "The count at creation, if partitions were added." }
+        growths:
+          type: array
+          description: When partitions were added at feature level 4, oldest first. Holds the first and the latest 63.
+          items:
+            type: object
+            required: [from, time]
+            properties:
+              from: { type: integer, minimum: 1, description: The partition count before. }
+              time: { $ref: "#/components/schemas/Time" }
         layout: { type: integer, description: Opaque placement of the partitions on the ring. }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }

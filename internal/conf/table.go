@@ -167,10 +167,11 @@ var table = slices.Concat(
 		duration("linger", "500us", 0, time.Second, "Maximum time that a record waits to be batched with others when several requests are in flight. A lone request never waits.", func(s *Settings) *time.Duration { return &s.Linger }),
 		duration("idempotency-window", "10m", time.Second, 7*day, "How long an `Idempotency-Key` is remembered.",
 			func(s *Settings) *time.Duration { return &s.IdempotencyWindow }),
-		number("idempotency-keys", "10000", 1, 10_000_000, "Maximum idempotency keys remembered per partition. The oldest are evicted first.",
+		number("idempotency-keys", "10000", 1, 10_000_000, "Maximum idempotency keys remembered per partition. The oldest keys of the principals "+
+			"that hold the most are evicted first.",
 			func(s *Settings) *int { return &s.IdempotencyKeys }),
 		number("max-producers", "50000", 100, 10_000_000, "Maximum producer-partition pairs tracked for sequence number deduplication, at about 0.5 to 5 KiB "+
-			"each. The least recently used are evicted first; idle entries expire after a day.",
+			"each. The principal that holds the most loses its least recently used entries first; idle entries expire after a day.",
 			func(s *Settings) *int { return &s.MaxProducers }),
 	),
 	section(consuming, everyone,

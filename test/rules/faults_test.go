@@ -147,6 +147,7 @@ var faults = []fault{
 	{"T3", follower, "case TopicUnknown:", "case Knowledge(99):", "TestT3UnknownTopic"},
 	{"T4", "internal/topics/validate.go", "cmp.Or(t.InitialPartitions, t.Partitions)", "t.Partitions", "TestGrowthKeepsTheLayout"},
 	{"T5", "internal/topics/validate.go", "patch.Partitions > t.Partitions", "patch.Partitions > 0", "TestGrowthKeepsTheLayout"},
+	{"T5", "internal/producing/idempotent_growth.go", "known < knownPartitions(&t)", "known < 0", "TestKeysWhilePartitionsAreAdded"},
 	{"T6", "internal/topics/tombstones.go", "len(members) < c.cfg.Brokers()-1", "len(members) < 0", "TestT6NeededTombstonesStay"},
 	{"T6", "internal/topics/tombstones.go", "e.Created.Before(keepBefore)", "keepBefore.IsZero()", "TestT6NeededTombstonesStay"},
 	{"T6", "internal/topics/snapshot.go", "if p.unsettled {", "if false {", "TestT6SnapshotKeepsALateChange"},
