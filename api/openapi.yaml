@@ -2863,9 +2863,12 @@ components:
         prefix: { type: boolean, description: Match all names that start with `name`. }
         operation:
           type: string
-          enum: [all, read, write, create, delete, alter, describe]
-          description: Groups have no `write` or `create`. The cluster has no `read`, `write` or `delete`.
+          enum: [all, read, write, create, delete, alter, describe, alter-configs, describe-configs]
+          description: Groups have no `write`, `create` or config operations, which need feature level 4. The cluster has no `read`, `write` or `delete`.
         deny: { type: boolean, description: A matching deny overrides every allow. }
+        excludeConfigs:
+          type: boolean
+          description: As in Kafka, `describe` and `alter` do not include the config operations. Needs feature level 4; ignored when removing.
     ACLList:
       type: object
       additionalProperties: false
