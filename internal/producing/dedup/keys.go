@@ -339,7 +339,7 @@ func (d *Keys) Sweep() {
 	now := d.cfg.Now()
 	for log, t := range d.tables {
 		d.prune(t)
-		if d.idle(t) && len(t.entries) == 0 && t.loaded && now.Sub(t.lastUsed) > d.cfg.Window {
+		if d.idle(t) && len(t.entries) == 0 && now.Sub(t.lastUsed) > d.cfg.Window {
 			delete(d.tables, log) // a reload would find nothing either
 		}
 	}

@@ -30,3 +30,30 @@ func TestCutForgetsKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestKeysAndTablesAreBounded(t *testing.T) {
+	now := time.Now()
+	d := NewKeys(KeysConfig{Logs: fixture.NewStore(), Keys: 10, TotalKeys: 25, Window: time.Minute, Now: func() time.Time { return now }})
+	for p := range topology.Partition(3) {
+		for i := range 100 {
+			_, claim, err := d.Claim(t.Context(), fixture.TopicA.Log(p), 1, &Mark{Key: Digest{byte(i)}, Time: now.UnixMilli()}, 1, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			claim.Resolve(topology.Offset(i), 0, nil)
+		}
+	}
+	d.Sweep()
+	if keys, _ := d.Len(); keys == 0 || keys > 25 {
+		t.Errorf("%d keys, want 1 to 25", keys)
+	}
+	for _, table := range d.tables {
+		d.invalidate(table) // it stays unloaded if its topic is deleted next
+		break
+	}
+	now = now.Add(2 * time.Minute)
+	d.Sweep()
+	if keys, tables := d.Len(); keys+tables > 0 {
+		t.Errorf("%d keys in %d tables after the window", keys, tables)
+	}
+}
