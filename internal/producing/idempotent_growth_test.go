@@ -92,7 +92,7 @@ func TestKeysAcrossAddedPartitions(t *testing.T) {
 	}
 }
 
-// Attempts race through brokers that disagree about the partition count, while frames are lost or
+// T5: attempts race through brokers that disagree about the partition count, while frames are lost or
 // arrive late.
 func TestKeysWhilePartitionsAreAdded(t *testing.T) {
 	const requests = 12
