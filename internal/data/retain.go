@@ -36,7 +36,7 @@ func (s *Store) retentionCandidates() (candidates []*log) {
 	now := s.cfg.Now().UnixMilli()
 	for topic, logs := range byTopic {
 		p, ok := s.cfg.Policy(topic)
-		if !ok || p.RetentionAge <= 0 && p.RetentionBytes <= 0 {
+		if !ok {
 			continue
 		}
 		age := p.RetentionAge.Milliseconds()

@@ -106,6 +106,15 @@ func TestTrimOnFollower(t *testing.T) {
 	r.retain(70, 100)
 }
 
+// Snapshots of internal logs and DeleteRecords move the start of logs that have no retention limit.
+func TestSpaceBelowTheStartIsFreedWithoutLimits(t *testing.T) {
+	r := newTrimRig(t, nil)
+	if err := r.store.SetStart(logID(0), 70); err != nil {
+		t.Fatal(err)
+	}
+	r.retain(70, 100)
+}
+
 func TestTrimStopsAtWatermarkAndHook(t *testing.T) {
 	r := newTrimRig(t, func(cfg *data.Config) {
 		cfg.Replicated = true
