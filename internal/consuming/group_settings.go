@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // settingsStore stores and distributes group settings. They are entries in the offsets logs of the
@@ -25,6 +26,8 @@ type settingsStore struct {
 
 	known settingsCache
 	mu    sync.Mutex // held while settings are changed, until they are durable
+
+	retries wait.Streak // of loading the settings
 }
 
 // settingsPartition returns the metadata partition that stores the settings of group.
@@ -226,7 +229,7 @@ func (ss *settingsStore) snapshots(partitions []topology.Partition) []settingsSn
 		}
 		v, err := ss.store.Load(tp, p)
 		if err != nil {
-			ss.log.Debug().Err(err).Int32("partition", int32(p)).Msg("group settings are not loaded yet")
+			ss.log.WithLevel(ss.retries.Fail()).Err(err).Int32("partition", int32(p)).Msg("group settings are not loaded yet")
 			continue
 		}
 		reported := settingsSnapshot{Partition: p, Groups: map[string]topology.GroupSettingsChange{}, Version: v, Sequence: ss.known.sequence.Add(1)}

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Catalogue knows the topics. Use New, then Load, then Run. All methods but Load and Run may be called from any
@@ -20,6 +21,7 @@ import (
 type Catalogue struct {
 	cfg     Config
 	log     zerolog.Logger
+	retries wait.Streak // of the background synchronization
 	metrics metrics
 	placer  *placer
 

@@ -98,7 +98,7 @@ func (c *Catalogue) prepareAll(ctx context.Context) {
 		err := c.prepare(ctx, p)
 		p.unlock()
 		if err != nil {
-			c.log.Debug().Err(err).Int32("partition", int32(p.id)).Msg("topic metadata partition is not writable yet")
+			c.log.WithLevel(c.retries.Fail()).Err(err).Int32("partition", int32(p.id)).Msg("topic metadata partition is not writable yet")
 		}
 	}
 	c.dropPending()
@@ -117,7 +117,7 @@ func (c *Catalogue) followAll(ctx context.Context) {
 		err := c.catchUp(ctx, p, false)
 		p.unlock()
 		if err != nil {
-			c.log.Debug().Err(err).Int32("partition", int32(p.id)).Msg("topic metadata partition is not fully applied")
+			c.log.WithLevel(c.retries.Fail()).Err(err).Int32("partition", int32(p.id)).Msg("topic metadata partition is not fully applied")
 		}
 	}
 }
@@ -145,7 +145,7 @@ func (c *Catalogue) compareAll(ctx context.Context) {
 	}
 	for peer, list := range byPeer {
 		if err := c.compareWith(ctx, peer, list); err != nil && ctx.Err() == nil {
-			c.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to compare topic metadata")
+			c.log.WithLevel(c.retries.Fail()).Err(err).Int("peer", int(peer)).Msg("failed to compare topic metadata")
 		}
 	}
 	kick(c.drops)

@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 const (
@@ -50,6 +51,8 @@ type Sequences struct {
 	logs  LogReader
 	start func(func(context.Context)) bool
 	log   zerolog.Logger
+
+	retries wait.Streak // of loading and saving snapshots
 
 	mu      sync.Mutex
 	tables  map[topology.LogID]*producerTable // under mu

@@ -51,7 +51,7 @@ func (p *Sequences) load(ctx context.Context, l *loader, t *producerTable, gen t
 	close(t.loading)
 	t.loading = nil
 	if err != nil || t.cuts != l.cuts || t.from > l.end {
-		p.log.Debug().Err(err).Stringer("log", l.log).Msg("cannot load producer state yet")
+		p.log.WithLevel(p.retries.Fail()).Err(err).Stringer("log", l.log).Msg("cannot load producer state yet")
 		return
 	}
 	for _, pr := range t.producers { // the snapshot supersedes what was observed below its end

@@ -84,7 +84,7 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 			err = p.logs.SaveSnapshot(ctx, log, b)
 		}
 		if err != nil {
-			p.log.Debug().Err(err).Stringer("log", log).Msg("cannot save producer state")
+			p.log.WithLevel(p.retries.Fail()).Err(err).Stringer("log", log).Msg("cannot save producer state")
 			covered = snapshotInterval / 16 // try again soon
 		}
 		p.mu.Lock()
