@@ -230,6 +230,7 @@ func (m *Machine) oweBefore(p *peer, owed debt, have topology.Version) {
 		}
 	}
 	if len(list) == 1 {
+		p.payAt = m.now.Add(resendAfter) // the peer may lack its ends, and would reject its successors too (O20)
 		return
 	}
 	var front []debt
