@@ -169,7 +169,7 @@ func (b *broker) start() {
 		Self: b.ordinal, Host: "b", Disk: d.id, Run: b.run, Start: d.start, Size: b.size, Epoch: b.epoch,
 		Rand: rand.New(rand.NewPCG(s.rng.Uint64(), 7)), Above: b.store.HighestVersion(),
 		Zone: b.zone, ReadyFrom: b.now().UnixMilli(), Level: func() topology.FeatureLevel { return b.level },
-		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom,
+		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom, Logs: spanLogs{b},
 	}, st)
 	b.startReplica()
 	b.startLanes()

@@ -154,6 +154,8 @@ func (o *owner) do(eff ownership.Effect) {
 		s.check.decided(b, e.Decision)
 		b.toReplica(replication.Applied{Decision: e.Decision})
 		b.replica.closed(e.Decision)
+	case ownership.Truncate:
+		b.truncateToDerived(e.Decision)
 	case ownership.Open:
 		b.opened(e.Gen, e.Begins)
 		b.toReplica(replication.Opened{Gen: e.Gen, Begins: e.Begins, PollsFrom: e.PollsFrom})

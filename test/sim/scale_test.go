@@ -92,7 +92,7 @@ func (b *broker) mayGo() bool {
 				continue
 			}
 			lacks := slices.ContainsFunc(o.replica.begins[g.ID()], func(e topology.LogEnd) bool {
-				return g.Contains(e.Token()) && (o.store.Info(e.Log).End < e.End || len(o.store.Gaps(e.Log, e.End)) > 0)
+				return g.Contains(e.Token()) && !o.replica.Deleted(e.Log.Topic) && (o.store.Info(e.Log).End < e.End || len(o.store.Gaps(e.Log, e.End)) > 0)
 			})
 			if !lacks {
 				whole++

@@ -1,0 +1,73 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// spanLogs implements ownership.Logs on a broker's store.
+type spanLogs struct{ b *broker }
+
+func (l spanLogs) HighWatermark(log topology.LogID) topology.Offset {
+	return l.b.store.HighWatermark(log)
+}
+
+func (l spanLogs) SpanEnd(begin topology.LogEnd, closed topology.Version) (topology.Offset, bool) {
+	if l.b.replica.Deleted(begin.Log.Topic) {
+		return 0, true
+	}
+	nothingLost := func(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
+	return replication.SpanEnd(l.b.store, nothingLost, begin, closed)
+}
+
+// truncateToDerived checks that derived ends keep no undecided record, and applies them (O20).
+func (b *broker) truncateToDerived(d topology.Decision) {
+	if decided := b.s.check.decisions[d.Closes[0]]; decided != nil && !decided.NoEnds && !d.Pruned {
+		for _, want := range decided.Ends {
+			got, _ := d.Ended(want.Log)
+			b.s.expect(got.End <= want.End, "b%d keeps %s up to %d, the decided end is %d", b.ordinal, b.s.logName(want.Log), got.End, want.End)
+		}
+	}
+	b.toReplica(replication.Applied{Decision: d})
+	b.replica.closed(d)
+}
+
+// Broker 1 crashes with writes in flight. Its fellow replicas change leaders and leave without it.
+func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
+	scale(t, 6, 6, func(s *Sim) {
+		returning := s.brokers[1]
+		writeAll := func() {
+			for o := range topology.Ordinal(6) {
+				s.write(s.natural(o), 10*time.Second)
+			}
+		}
+		writeAll()
+		s.alone(returning, true)
+		s.beginAt(returning, s.natural(1))
+		s.wait(50 * time.Millisecond)
+		returning.crash(true)
+		s.alone(returning, false)
+		s.brokers[3].crash(false)
+		s.brokers[3].start()
+		writeAll()
+		s.resize(3)
+		s.wait(15 * time.Second)
+		for _, b := range s.brokers[3:] {
+			b.crash(false)
+			b.gone = true
+		}
+		returning.start()
+		s.until("broker 1 applies a decision with derived ends", 20*time.Second, func() bool {
+			return slices.ContainsFunc(returning.owner.machine.Decisions(), func(d *topology.Decision) bool {
+				return d.NoEnds && d.Next[0].Reason == "restart" && d.Next[0].Start == s.natural(3)
+			})
+		})
+		s.ring(30 * time.Second)
+		s.brokers[0].crash(false)
+		writeAll()
+	})
+}
