@@ -17,6 +17,7 @@ import (
 var groupOffsetErrors = errorMap{
 	{core.ErrMetadataTooLarge, kerr.OffsetMetadataTooLarge},
 	{core.ErrSubscribed, kerr.GroupSubscribedToTopic},
+	{core.ErrOffsetsFull, kerr.InvalidCommitOffsetSize},
 }
 
 // groupOffsetAPI serves committed offsets.

@@ -25,7 +25,6 @@ var groupErrors = errorMap{
 	{core.ErrRebalancing, kerr.RebalanceInProgress},
 	{core.ErrGroupNotEmpty, kerr.NonEmptyGroup},
 	{core.ErrGroupFull, kerr.GroupMaxSizeReached},
-	{core.ErrOffsetsFull, kerr.InvalidCommitOffsetSize},
 	{topology.ErrUnknownGroup, kerr.GroupIDNotFound},
 	{topology.ErrForbidden, kerr.GroupAuthorizationFailed},
 	{topology.ErrUnauthenticated, kerr.GroupAuthorizationFailed},
