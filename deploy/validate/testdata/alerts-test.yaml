@@ -7,6 +7,8 @@ tests:
     input_series:
       - {series: 'up{job="skein"}', values: 0x40}
       - {series: 'skein_peer_up{job="skein"}', values: 0x40}
+      - {series: 'skein_accounts_stale{job="skein"}', values: 1x40}
+      - {series: 'skein_accounts_review_required{job="skein"}', values: 1x40}
       - {series: 'skein_ownership_ranges{job="skein",state="sealed"}', values: 1x40}
       - {series: 'skein_produce_requests_total{job="skein",outcome="unavailable"}', values: 0+1x40}
       - {series: 'skein_replication_out_of_step_followers{job="skein"}', values: 1x40}
@@ -26,6 +28,9 @@ tests:
         exp_samples:
           - {labels: '{alertname="SkeinBrokerDown"}', value: 1}
           - {labels: '{alertname="SkeinPeerUnreachable"}', value: 1}
+          - {labels: '{alertname="SkeinClusterDown"}', value: 1}
+          - {labels: '{alertname="SkeinAccountsStale"}', value: 1}
+          - {labels: '{alertname="SkeinAccountsNeedReview"}', value: 1}
           - {labels: '{alertname="SkeinRangeUnavailable"}', value: 1}
           - {labels: '{alertname="SkeinWritesRejected"}', value: 1}
           - {labels: '{alertname="SkeinUnderReplicated"}', value: 1}
@@ -43,6 +48,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="skein"}', values: 1x37 0x2}
+      - {series: 'up{job="skein",instance="b"}', values: 1x40}
+      - {series: 'skein_accounts_stale{job="skein"}', values: 0x38 1x1}
+      - {series: 'skein_produce_requests_total{job="skein",outcome="throttled"}', values: 0+9x40}
       - {series: 'skein_peer_up{job="skein"}', values: 1x37 0x2}
       - {series: 'skein_ownership_ranges{job="skein",state="sealed"}', values: 0x37 1x2}
       - {series: 'skein_produce_requests_total{job="skein",outcome="unavailable"}', values: 0x37 9x2}
@@ -67,6 +75,7 @@ tests:
   - name: either condition of a rule suffices
     interval: 1m
     input_series:
+      - {series: 'up{job="skein"}', values: 1x40}
       - {series: 'skein_repair_missing_records{job="skein"}', values: 7x40}
       - {series: 'skein_log_failed{job="skein"}', values: 1x40}
     promql_expr_test:
@@ -79,6 +88,7 @@ tests:
   - name: a group keeps its alert when another broker reports it
     interval: 1m
     input_series:
+      - {series: 'up{job="skein"}', values: 1x40}
       - {series: 'skein_lag_status{job="skein",group="billing",instance="a"}', values: 3x36 stale}
       - {series: 'skein_lag_status{job="skein",group="billing",instance="b"}', values: _x37 3x3}
     promql_expr_test:
@@ -86,3 +96,31 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+
+  - name: an outage without any target fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x9 stale}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="SkeinClusterDown"}', value: 1}
+
+  - name: faults counted before the first scrape fire, and then resolve
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x80}
+      - {series: 'skein_log_failures_total{job="skein"}', values: _x10 3x70}
+      - {series: 'skein_log_damaged_records_total{job="skein"}', values: _x10 3x70}
+      - {series: 'skein_repair_lost_records_total{job="skein"}', values: _x10 3x70}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="SkeinDiskErrors"}', value: 1}
+          - {labels: '{alertname="SkeinRecordsDamaged"}', value: 1}
+          - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples: []

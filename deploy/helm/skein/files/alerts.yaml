@@ -19,6 +19,30 @@ groups:
           summary: The broker cannot reach broker {{ $labels.peer }}.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
 
+      # A pod without an address has no `up` series at all.
+      - alert: SkeinClusterDown
+        expr: absent(up{job="skein"}) or max by (namespace, service) (up{job="skein"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus cannot scrape any broker.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
+
+      - alert: SkeinAccountsStale
+        expr: skein_accounts_stale{job="skein"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker rejects clients because it cannot confirm its users and ACLs.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-not-ready
+
+      - alert: SkeinAccountsNeedReview
+        expr: skein_accounts_review_required{job="skein"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The broker rejects clients because account changes may be lost.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-secured-cluster-rejects-a-client
+
       - alert: SkeinRangeUnavailable
         expr: skein_ownership_ranges{job="skein",state=~"sealed|waiting"} > 0
         for: 5m
@@ -59,22 +83,30 @@ groups:
           summary: The broker rejects writes because its disk is full.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#the-disk-is-full
 
+      # increase() misses what a counter already held at its first scrape; `unless ... offset` adds that.
       - alert: SkeinDiskErrors
-        expr: increase(skein_log_failures_total{job="skein"}[15m]) > 0 or skein_log_failed{job="skein"} > 0
+        expr: >-
+          increase(skein_log_failures_total{job="skein"}[15m]) > 0
+          or (skein_log_failures_total{job="skein"} > 0 unless skein_log_failures_total{job="skein"} offset 15m)
+          or skein_log_failed{job="skein"} > 0
         labels: {severity: warning}
         annotations:
           summary: Writes to the disk failed.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
 
       - alert: SkeinRecordsDamaged
-        expr: increase(skein_log_damaged_records_total{job="skein"}[1h]) > 0
+        expr: >-
+          increase(skein_log_damaged_records_total{job="skein"}[1h]) > 0
+          or (skein_log_damaged_records_total{job="skein"} > 0 unless skein_log_damaged_records_total{job="skein"} offset 1h)
         labels: {severity: warning}
         annotations:
           summary: The broker found damaged records on its disk.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
 
       - alert: SkeinRecordsLost
-        expr: increase(skein_repair_lost_records_total{job="skein"}[1h]) > 0
+        expr: >-
+          increase(skein_repair_lost_records_total{job="skein"}[1h]) > 0
+          or (skein_repair_lost_records_total{job="skein"} > 0 unless skein_repair_lost_records_total{job="skein"} offset 1h)
         labels: {severity: critical}
         annotations:
           summary: No broker has a copy of some committed records.
