@@ -24,7 +24,7 @@ type Topics interface {
 	EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error)
 	Create(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, created bool, _ error)
 	Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
-	ValidateCreate(name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error)
+	ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error)
 	ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
 	Delete(ctx context.Context, name string) error
 }

@@ -34,12 +34,12 @@ func (a *Admin) DescribeTopic(ctx context.Context, _ core.Caller, name string) (
 }
 
 // EnsureTopic implements core.Metadata.
-func (a *Admin) EnsureTopic(ctx context.Context, _ core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
+func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
 	var cfg topology.TopicConfig
 	if p != "" {
 		cfg.Partitioner = &p
 	}
-	t, err := a.cfg.Topics.EnsureWith(ctx, name, cfg)
+	t, err := a.cfg.Topics.EnsureWith(core.WithCaller(ctx, c), name, cfg)
 	if err != nil {
 		return core.TopicInfo{}, err
 	}
@@ -47,8 +47,8 @@ func (a *Admin) EnsureTopic(ctx context.Context, _ core.Caller, name string, p t
 }
 
 // CreateTopic implements core.TopicAdmin.
-func (a *Admin) CreateTopic(ctx context.Context, _ core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	t, created, err := a.cfg.Topics.Create(ctx, name, partitions, cfg)
+func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	t, created, err := a.cfg.Topics.Create(core.WithCaller(ctx, c), name, partitions, cfg)
 	return a.topicInfo(t), created, err
 }
 
@@ -62,8 +62,8 @@ func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, pat
 }
 
 // ValidateCreateTopic implements core.TopicAdmin.
-func (a *Admin) ValidateCreateTopic(_ context.Context, _ core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	t, isNew, err := a.cfg.Topics.ValidateCreate(name, partitions, cfg)
+func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	t, isNew, err := a.cfg.Topics.ValidateCreate(core.WithCaller(ctx, c), name, partitions, cfg)
 	return a.topicInfo(t), isNew, err
 }
 

@@ -48,7 +48,7 @@ func TestDefaults(t *testing.T) {
 		ClientPort: 9250, ProducerPort: 9251, ConsumerPort: 9252, MetricsPort: 9253, ProducerBinaryPort: 9254, GossipPort: 9255,
 		GossipDataPort: 9256, MaxConnections: 10_000,
 		DataDir: "data", FlushAlways: true, FlushInterval: 200 * time.Millisecond, SegmentBytes: 128 << 20, SegmentAge: 24 * time.Hour,
-		TopicAutoCreate: true, DefaultPartitions: 12, RetentionAge: 7 * 24 * time.Hour, RetentionBytes: -1, MaxRecordBytes: 1 << 20,
+		MaxPartitions: 400000, TopicAutoCreate: true, DefaultPartitions: 12, RetentionAge: 7 * 24 * time.Hour, RetentionBytes: -1, MaxRecordBytes: 1 << 20,
 		MaxRequestBytes: 16 << 20, MemoryBudget: 64 << 20, ReadMemoryBudget: 64 << 20, Linger: 500 * time.Microsecond, IdempotencyWindow: 10 * time.Minute,
 		IdempotencyKeys:     10_000,
 		ConsumerIdleTimeout: 2 * time.Minute, RejoinGrace: 3 * time.Second, MaxPollWait: 30 * time.Second, MaxPollBytes: 2 << 20, CommitInterval: 200 * time.Millisecond,

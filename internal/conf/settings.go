@@ -59,6 +59,9 @@ type Settings struct {
 	SegmentAge    time.Duration // and at this age
 	ReserveBytes  int64         // room on disk kept back from produce; 0: the larger of 16 MiB and 2 %
 
+	MaxPartitions          int // of all topics
+	MaxPrincipalPartitions int // of the topics that one principal created; 0: its fair share
+
 	// What a topic has that does not say otherwise.
 
 	TopicAutoCreate   bool          // produce creates topics

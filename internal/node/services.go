@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/topics"
@@ -16,6 +17,10 @@ func (n *node) makeWriter() error {
 	linger := n.cfg.Linger
 	if linger == 0 {
 		linger = -1 // none
+	}
+	var reserve int64
+	if n.cfg.Auth.Enabled() { // one principal may fill the budget with unfinished uploads
+		reserve = fair.Bound(n.cfg.MemoryBudget) - n.cfg.MemoryBudget
 	}
 	n.coalescer, err = producing.NewCoalescer(producing.CoalescerConfig{
 		Replicator: n.replica,
@@ -36,6 +41,7 @@ func (n *node) makeWriter() error {
 		Linger:         linger,
 		Producers:      n.cfg.MaxProducers,
 		MemoryBudget:   n.cfg.MemoryBudget,
+		MemoryReserve:  reserve,
 		ProduceTimeout: n.cfg.ProduceTimeout,
 		Logger:         n.log, Registerer: n.registry,
 	})
@@ -61,8 +67,10 @@ func (n *node) makeCatalogue() error {
 		Brokers:         func() int { return n.members.Cluster().Size() },
 		FeatureLevel:    n.featureLevel,
 		AutoCreate:      n.cfg.TopicAutoCreate,
-		MaxRecordBytes:  n.cfg.MaxRequestBytes,
-		Logger:          n.log, Registerer: n.registry,
+		MaxPartitions:   n.cfg.MaxPartitions,
+		Authenticated:   n.cfg.Auth.Enabled(), MaxPrincipalPartitions: n.cfg.MaxPrincipalPartitions,
+		MaxRecordBytes: n.cfg.MaxRequestBytes,
+		Logger:         n.log, Registerer: n.registry,
 	})
 	return err
 }

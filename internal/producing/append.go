@@ -127,6 +127,9 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err != nil {
 		return err
 	}
+	if req.topic.ID == uuid.Nil { // a new topic counts against the principal's limits
+		ctx = core.WithCaller(ctx, core.Caller{Principal: req.principal})
+	}
 	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, req.in.MustExist); err != nil {
 		return err
 	}

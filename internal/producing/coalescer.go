@@ -43,6 +43,7 @@ type CoalescerConfig struct {
 	BatchBytes     int           // uncompressed size at which a batch closes; default 64 KiB
 	CommitBytes    int64         // size at which a group commit closes; default 4 MiB
 	MemoryBudget   int64         // bytes for request bodies and pending writes; default 64 MiB
+	MemoryReserve  int64         // added to MemoryBudget, without enlarging the workspace
 	ProduceTimeout time.Duration // how long after its arrival a request waits for a writable range; default 4s
 	SealerThreads  int           // goroutines that compress closed batches; default GOMAXPROCS
 
@@ -118,7 +119,7 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 		sealJobs: make(chan *sealJob, cfg.SealerThreads),
 		rings:    make(chan []token.Range, 1),
 	}
-	c.budget.Limit = cfg.MemoryBudget
+	c.budget.Limit = cfg.MemoryBudget + cfg.MemoryReserve
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
 	c.sequences.Register(cfg.Registerer)

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // maxBatch limits the changes in one write to the log.
@@ -24,6 +25,7 @@ type pendingChange struct {
 	name   string
 	decide decider
 	done   chan struct{}
+	charge charge // reserved in Catalogue.capacity, or zero
 	live   *entry
 	err    error
 }
@@ -32,6 +34,15 @@ type pendingChange struct {
 // returns the topic that then has the name. The caller that gets the partition's lock also commits
 // the changes that are waiting for it, so they share one replicated write.
 func (c *Catalogue) change(ctx context.Context, name string, decide decider) (*entry, error) {
+	for {
+		live, err := c.changeOnce(ctx, name, decide)
+		if !errors.Is(err, errCapacityPending) || !wait.Sleep(ctx, firstPause) {
+			return live, err
+		}
+	}
+}
+
+func (c *Catalogue) changeOnce(ctx context.Context, name string, decide decider) (*entry, error) {
 	p := c.of(name)
 	ch := &pendingChange{name: name, decide: decide, done: make(chan struct{})}
 	select {
@@ -41,6 +52,7 @@ func (c *Catalogue) change(ctx context.Context, name string, decide decider) (*e
 		c.dropPending()
 		c.tell(ctx, written)
 		for _, member := range batch {
+			c.capacity.settle(member.charge)
 			close(member.done)
 		}
 	case p.waiting <- ch:
@@ -84,7 +96,6 @@ func (c *Catalogue) commitBatch(ctx context.Context, p *partition, first *pendin
 // decideBatch returns the records of a batch. Each change sees the result of the earlier ones.
 func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topic) {
 	changed := map[string]*topology.Topic{} // nil if deleted
-	created := 0
 	for _, ch := range batch {
 		before, ok := changed[ch.name]
 		if e := c.live(ch.name); !ok && e != nil {
@@ -94,11 +105,14 @@ func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topi
 		if next, ch.err = ch.decide(before); ch.err != nil || next == nil {
 			continue
 		}
-		if before == nil {
-			if ch.err = c.checkCapacity(ch.name, created); ch.err != nil {
+		if added := chargeOf(before, next); added.partitions > 0 {
+			if err := c.capacity.reserve(added); err != nil {
+				ch.err = fmt.Errorf("topic %q: %w", ch.name, err)
 				continue
 			}
-			created++
+			ch.charge = added
+		}
+		if before == nil {
 			// Other counts come from a broker that has already activated Level3.
 			if c.cfg.FeatureLevel() >= topology.Level3 || !token.ValidSize(next.Partitions) {
 				c.placer.place(next)

@@ -19,11 +19,12 @@ import (
 // Catalogue knows the topics. Use New, then Load, then Run. All methods but Load and Run may be called from any
 // goroutine, at any time; before Load has ended nothing is known and nothing can be changed.
 type Catalogue struct {
-	cfg     Config
-	log     zerolog.Logger
-	retries wait.Streak // of the background synchronization
-	metrics metrics
-	placer  *placer
+	cfg      Config
+	log      zerolog.Logger
+	retries  wait.Streak // of the background synchronization
+	metrics  metrics
+	placer   *placer
+	capacity *capacity
 
 	// What lives. Values are never changed in place. A reader may see a change in one map before the other.
 	byName sync.Map // string → *entry
@@ -72,6 +73,7 @@ func New(cfg Config) (*Catalogue, error) {
 	c := &Catalogue{
 		cfg:      cfg,
 		placer:   newPlacer(&cfg),
+		capacity: newCapacity(&cfg),
 		log:      cfg.Logger.With().Str("component", "topics").Logger(),
 		dropping: map[uuid.UUID]*dropState{},
 		finding:  map[string]*finding{},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -30,15 +31,16 @@ func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.To
 
 // Create makes a topic; partitions 0 and fields of cfg that are nil mean the defaults. A topic of that name that is
 // alike in what was asked for is the answer too, with created false (T2); one that is not is topology.ErrConflict. Other
-// errors: ErrInvalid, ErrConflict at MaxTopics, and what the log says (ErrUnavailable, ErrDiskFull, ErrNotLeader,
+// errors: ErrInvalid, ErrConflict at a limit, and what the log says (ErrUnavailable, ErrDiskFull, ErrNotLeader,
 // ErrOutcomeUnknown, ...); after any of them the same call may be made again.
 //
-// The change goes on when ctx ends while the record is being written.
+// The topic counts against the limits of the caller in ctx. The change goes on when ctx ends
+// while the record is being written.
 func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, created bool, _ error) {
 	if err := c.checkNew(name, partitions, cfg); err != nil {
 		return topology.Topic{}, false, err
 	}
-	res, err := c.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg})
+	res, err := c.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg, Principal: core.CallerFrom(ctx).Principal})
 	return res.Topic, res.Made, err
 }
 
@@ -54,6 +56,7 @@ func (c *Catalogue) create(ctx context.Context, r request) (result, error) {
 		}
 		now := c.now()
 		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
+		t.Creator = c.creator(r.Principal)
 		if r.Partitions == 0 {
 			t.Partitions = c.defaultPartitions()
 		}

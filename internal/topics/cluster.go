@@ -40,6 +40,7 @@ type request struct {
 	Partitions int                  `json:"partitions,omitempty"`
 	Config     topology.TopicConfig `json:"config"`
 	Patch      topology.TopicPatch  `json:"patch"`
+	Principal  string               `json:"principal,omitempty"` // of a creation; ignored below Level4
 }
 
 // result is the topic after a change; a deleted one after a deletion.

@@ -71,8 +71,14 @@ type Config struct {
 	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.
 	PartitionsAdded func()
 
+	// Authenticated gives each principal a share of MaxTopics and MaxPartitions, from Level4 on.
+	Authenticated bool
+	// MaxPrincipalPartitions limits the partitions of one creator; 0 means its fair share.
+	MaxPrincipalPartitions int
+
 	AutoCreate     bool          // Ensure creates topics
 	MaxTopics      int           // live ones; default 20000
+	MaxPartitions  int           // of all live topics; default 400000
 	MaxRecordBytes int           // bound of the setting maxRecordBytes; default 16 MiB
 	SnapshotAfter  int           // least records in a partition of the log before a snapshot; default 128
 	AppendTimeout  time.Duration // for one change; default 15s
@@ -120,6 +126,7 @@ func (c *Config) setDefaults() error {
 		TimestampType:      new(topology.CreateTime),
 	})
 	setDefault(&c.MaxTopics, 20000)
+	setDefault(&c.MaxPartitions, 400000)
 	setDefault(&c.MaxRecordBytes, 16<<20)
 	setDefault(&c.SnapshotAfter, 128)
 	setDefault(&c.AppendTimeout, 15*time.Second)

@@ -192,16 +192,23 @@ func (c *Catalogue) setLive(e *entry) {
 		c.byID.Store(id, e)
 	}
 	c.placer.resize(&e.Topic, e.Partitions)
-	if before, had := c.byName.Swap(e.Name, e); !had {
+	old, had := c.byName.Swap(e.Name, e)
+	if !had {
 		c.count.Add(1)
-	} else if before.(*entry).Partitions < e.Partitions && c.cfg.PartitionsAdded != nil {
+		c.capacity.replace(nil, &e.Topic)
+		return
+	}
+	before := &old.(*entry).Topic
+	c.capacity.replace(before, &e.Topic)
+	if before.Partitions < e.Partitions && c.cfg.PartitionsAdded != nil {
 		c.cfg.PartitionsAdded()
 	}
 }
 
 func (c *Catalogue) removeLive(e *entry) {
 	c.placer.resize(&e.Topic, 0)
-	if _, had := c.byName.LoadAndDelete(e.Name); had {
+	if old, had := c.byName.LoadAndDelete(e.Name); had {
+		c.capacity.replace(&old.(*entry).Topic, nil)
 		c.count.Add(-1)
 	}
 	for _, id := range topology.WithCompanions(e.ID) {

@@ -5,20 +5,22 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ValidateCreate returns the topic that Create would create, without an ID, or else the existing
 // topic of that name. It uses only this broker's view.
-func (c *Catalogue) ValidateCreate(name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
+func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
 	if err := cmp.Or(c.checkNew(name, partitions, cfg), c.checkLevel(request{Op: opCreate, Partitions: partitions, Config: cfg})); err != nil {
 		return topology.Topic{}, false, err
 	}
 	if t, ok := c.Lookup(name); ok {
 		return t, false, nil
 	}
-	return topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.defaultPartitions()), Config: cfg}, true, c.checkCapacity(name, 0)
+	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.defaultPartitions()), Config: cfg, Creator: c.creator(core.CallerFrom(ctx).Principal)}
+	return t, true, c.capacity.check(chargeOf(nil, &t))
 }
 
 // ValidateUpdate returns the topic as Update would leave it.
@@ -27,7 +29,11 @@ func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topol
 	if err := cmp.Or(err, c.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
 		return topology.Topic{}, err
 	}
-	return c.patched(t, patch)
+	next, err := c.patched(t, patch)
+	if err != nil {
+		return next, err
+	}
+	return next, c.capacity.check(chargeOf(&t, &next))
 }
 
 // checkLevel rejects a request that older brokers would misread. It runs on the broker that
@@ -56,12 +62,13 @@ func (c *Catalogue) defaultPartitions() int {
 	return n
 }
 
-// checkCapacity enforces MaxTopics. pending counts creations that are not in the view yet.
-func (c *Catalogue) checkCapacity(name string, pending int) error {
-	if n := int(c.count.Load()) + pending; n >= c.cfg.MaxTopics {
-		return fmt.Errorf("create topic %q: %w: %d topics exist, and the limit is %d", name, topology.ErrConflict, n, c.cfg.MaxTopics)
+// creator returns what a new topic records of its principal. An older broker would drop the field,
+// and its digest would then never match.
+func (c *Catalogue) creator(principal string) string {
+	if !c.cfg.Authenticated || c.cfg.FeatureLevel() < topology.Level4 {
+		return ""
 	}
-	return nil
+	return principal
 }
 
 // patched applies a patch to t and validates the result.

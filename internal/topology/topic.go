@@ -98,6 +98,9 @@ type Topic struct {
 	Growths *[]Growth `json:"growths,omitempty"`
 	// FixedLayout is 0 if the layout equals the count at creation. Use Layout.
 	FixedLayout Layout `json:"layout,omitempty"`
+	// Creator is the principal whose limits the topic counts against. It is empty for anonymous
+	// clients and below Level4.
+	Creator string `json:"creator,omitempty"`
 }
 
 // Layout returns the placement of the topic's partitions and of their offset logs.
