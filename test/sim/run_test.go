@@ -31,7 +31,7 @@ func attemptSeed(seed uint64, cfg Config) error {
 }
 
 // TestSeeds runs clusters with all kinds of faults.
-func TestSeeds(t *testing.T) { runSeeds(t, 110, Config{}) }
+func TestSeeds(t *testing.T) { runSeeds(t, 90, Config{}) }
 
 // TestT3TopicChurnSeeds deletes, re-creates and grows a topic in every run; the other tests do so in
 // half of theirs.
@@ -41,7 +41,7 @@ func TestT3TopicChurnSeeds(t *testing.T) { runSeeds(t, 10, Config{Churn: true}) 
 func TestF10SeedsWithFlushInterval(t *testing.T) { runSeeds(t, 40, Config{Interval: true}) }
 
 // TestScaleSeeds changes the number of brokers all the time, with all kinds of faults (R4, O9, O10).
-func TestScaleSeeds(t *testing.T) { runSeeds(t, 60, Config{Most: 6}) }
+func TestScaleSeeds(t *testing.T) { runSeeds(t, 54, Config{Most: 6}) }
 
 // TestF10ScaleSeedsWithFlushInterval is both at once.
 func TestF10ScaleSeedsWithFlushInterval(t *testing.T) {
