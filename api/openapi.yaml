@@ -2501,6 +2501,7 @@ components:
               from: { type: integer, minimum: 1, description: The partition count before. }
               time: { $ref: "#/components/schemas/Time" }
         layout: { type: integer, description: Opaque placement of the partitions on the ring. }
+        creator: { type: string, description: The principal whose topic and partition limits it counts against. }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }
         created: { $ref: "#/components/schemas/Time" }

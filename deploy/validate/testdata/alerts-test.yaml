@@ -20,6 +20,15 @@ tests:
       - {series: 'skein_repair_lost_records_total{job="skein"}', values: 0x35 1x4}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 1x40}
+      - {series: 'skein_pool_used{job="skein",pool="topics"}', values: 95x40}
+      - {series: 'skein_pool_limit{job="skein",pool="topics"}', values: 100x40}
+      - {series: 'skein_pool_rejections_total{job="skein",pool="topics"}', values: 0+1x40}
+      - {series: 'skein_pool_rejections_total{job="skein",pool="streams"}', values: 0+1x40}
+      - {series: 'skein_pool_used{job="skein",pool="partitions"}', values: 95x40}
+      - {series: 'skein_pool_limit{job="skein",pool="partitions"}', values: 100x40}
+      - {series: 'skein_pool_used{job="skein",pool="read_bytes"}', values: 50x30 120x9}
+      - {series: 'skein_pool_limit{job="skein",pool="read_bytes"}', values: 100x40}
+      - {series: 'skein_pool_rejections_total{job="skein",pool="read_bytes"}', values: 0x30 9x9}
       - {series: 'skein_tls_expiry_timestamp_seconds{job="skein"}', values: 500000x40}
       - {series: 'skein_tls_reload_failing{job="skein"}', values: 1x40}
     promql_expr_test:
@@ -41,6 +50,7 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
+          - {labels: '{alertname="SkeinPoolExhausted"}', value: 3} # not the brief burst of read_bytes
           - {labels: '{alertname="SkeinCertificateExpiring"}', value: 1}
           - {labels: '{alertname="SkeinCertificateReloadFailing"}', value: 1}
 

@@ -128,6 +128,16 @@ groups:
           summary: Dead letters cannot be written.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#dead-letters-are-missing
 
+      - alert: SkeinPoolExhausted
+        expr: >-
+          skein_pool_used{job="skein"} / skein_pool_limit{job="skein"} > 0.9
+          or rate(skein_pool_rejections_total{job="skein"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The shared pool {{ $labels.pool }} is nearly full or rejects requests.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-shared-pool-is-full
+
       - alert: SkeinCertificateExpiring
         expr: skein_tls_expiry_timestamp_seconds{job="skein"} - time() < 7 * 86400
         for: 10m
