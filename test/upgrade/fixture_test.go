@@ -35,6 +35,9 @@ func TestFixtures(t *testing.T) {
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)
+			if version >= 4 {
+				checkFormat4(t, b)
+			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
 				checkAccountsAreUnreadable(t, b, 404)
@@ -74,6 +77,9 @@ func writeFixture(t *testing.T, path string, version int) {
 	if version >= 3 {
 		withKafka(t, b.Dir, writeFormat3)
 	}
+	if version >= 4 {
+		writeFormat4(t, b.Dir)
+	}
 	f, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +87,30 @@ func writeFixture(t *testing.T, path string, version int) {
 	w := zip.NewWriter(f)
 	if err := errors.Join(w.AddFS(os.DirFS(b.Dir)), w.Close(), f.Close()); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// writeFormat4 leaves a topic log that starts with a snapshot (T6). The earlier steps have stored
+// the other additions of that version, such as a topic's growths.
+func writeFormat4(t *testing.T, dir string) {
+	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+	for range 70 {
+		b.CreateTopic(t, "recreated", 1, "")
+		b.Must(t, 204, "DELETE", port, "/v1/topics/recreated", "")
+	}
+	b.CreateTopic(t, "recreated", 2, "")
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+	b = harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv}) // it expects no late writes
+	harness.Eventually(t, 2*time.Minute, "the tombstones expire", func() bool { return b.Metric(t, "skein_topic_tombstones") <= 1 })
+	_, err = b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
+func checkFormat4(t *testing.T, b *harness.Broker) {
+	wantBody(t, b, "/v1/topics/recreated", `"partitions":2`)
+	if n := b.Metric(t, "skein_topic_tombstones"); n != 1 { // of the topic "deleted"
+		t.Errorf("%v tombstones, want 1", n)
 	}
 }
 
