@@ -782,6 +782,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "503": { $ref: "#/components/responses/Unavailable" }
     put:
       operationId: ensureTopic
       tags: [topics]
@@ -881,6 +882,7 @@ paths:
                 additionalProperties: false
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/groups/{group}:
     parameters:
@@ -898,6 +900,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "503": { $ref: "#/components/responses/Unavailable" }
     delete:
       operationId: deleteGroup
       tags: [groups]
@@ -2966,6 +2969,8 @@ components:
         usage: { $ref: "#/components/schemas/BrokerUsage" }
         drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
+        settings: { type: object, additionalProperties: { type: string }, description: "The settings that must be the same on all brokers, by name." }
+        kafka: { type: array, items: { type: string }, description: "The advertised addresses of the internal and the external Kafka listener; empty if it is off." }
       additionalProperties: false
     BrokerUsage:
       description: A broker's disk usage, and the writes that it has committed as a leader since it started.
@@ -2997,6 +3002,7 @@ components:
         highWatermark: { type: integer, format: int64, minimum: 0 }
         bytes: { type: integer, format: int64, minimum: 0 }
         lacks: { type: integer, format: int64, minimum: 0, description: Number of records between `start` and `end` that are missing or damaged on this disk. }
+        decided: { $ref: "#/components/schemas/OffsetRange", description: "The log's bounds at the last change of leader, if this broker is a replica." }
       additionalProperties: false
     Sum:
       type: object
