@@ -35,6 +35,10 @@ func (n *node) makeWriter() error {
 			_, ok := n.catalogue.ByID(topic)
 			return ok
 		},
+		Creator: func(topic uuid.UUID) string {
+			t, _ := n.catalogue.ByID(topic)
+			return t.Creator
+		},
 		Learn: func(ctx context.Context, topic uuid.UUID, name string) error {
 			return n.catalogue.Fetch(ctx, topic, name)
 		},

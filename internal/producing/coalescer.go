@@ -32,6 +32,8 @@ type CoalescerConfig struct {
 	// Known reports whether a topic exists. Records of a deleted topic are rejected (T3). It is not
 	// called for internal logs.
 	Known func(topic uuid.UUID) bool
+	// Creator returns the principal that created a topic, if known. It may be nil, and must not block.
+	Creator func(topic uuid.UUID) string
 	// Learn fetches an unknown topic from other brokers. topology.ErrUnknownTopic means that it was
 	// deleted or never existed.
 	Learn     func(ctx context.Context, topic uuid.UUID, name string) error
@@ -122,6 +124,7 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 	c.budget.Limit = cfg.MemoryBudget + cfg.MemoryReserve
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
+	c.sequences.Creator = cfg.Creator
 	c.sequences.Register(cfg.Registerer)
 	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.sequences)
 	c.pipelines.Store(&pipelineSet{})

@@ -48,6 +48,9 @@ var (
 // incarnation did not see are loaded from a snapshot and the log's tail. It is safe for concurrent
 // use.
 type Sequences struct {
+	// Creator, if set before the first use, returns the principal that created a topic. See share.
+	Creator func(topic uuid.UUID) string
+
 	logs  LogReader
 	start func(func(context.Context)) bool
 	log   zerolog.Logger

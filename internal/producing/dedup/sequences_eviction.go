@@ -104,8 +104,11 @@ func (p *Sequences) touch(t *producerTable, id int64, principal string) *produce
 		pr = &producer{id: id, table: t, epoch: -1}
 		pr.element = kind.PushBack(pr)
 		t.producers[id] = pr
+		if principal == "" && p.Creator != nil {
+			principal = p.Creator(t.topic)
+		}
 		kind.shares.add(pr, principal, t.topic)
-	} else if principal != "" && pr.share.parent.key.principal == "" {
+	} else if principal != "" && principal != pr.share.parent.key.principal {
 		pr.leaveShare()
 		kind.shares.add(pr, principal, t.topic)
 	}

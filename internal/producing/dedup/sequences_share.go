@@ -12,7 +12,7 @@ import (
 // principal, so a principal that holds less than another loses nothing.
 //
 // Logs do not name principals. A producer that was only replicated, loaded or forwarded here
-// belongs to the anonymous principal, where the level of topics still keeps tenants apart.
+// counts for its topic's creator, within whose share the level of topics keeps tenants apart.
 type share struct {
 	parent *share
 	key    shareKey

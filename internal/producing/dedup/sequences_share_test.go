@@ -2,9 +2,11 @@ package dedup
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/producing/fixture"
@@ -38,6 +40,7 @@ func TestFloodOfProducersSparesOtherTenants(t *testing.T) {
 		{"own topic", "b", "a", own},
 		{"same partition", "b", "a", func(int64) topology.LogID { return fixture.TopicA.Log(0) }},
 		{"many replicated topics", "b", "", func(id int64) topology.LogID { return fixture.NewTopic(fmt.Sprint(id), 1).Log(0) }},
+		{"many topics of another creator", "", "", func(id int64) topology.LogID { return fixture.NewTopic(fmt.Sprint(id), 1).Log(0) }},
 		{"follower of the victim", "", "a", own},
 		{"follower of both", "", "", own},
 	} {
@@ -45,6 +48,11 @@ func TestFloodOfProducersSparesOtherTenants(t *testing.T) {
 			t.Run(c.name+"/"+pool, func(t *testing.T) {
 				p, reg := NewSequences(fixture.NewStore(), nil, limit, zerolog.Nop()), prometheus.NewRegistry()
 				p.Register(reg)
+				if strings.HasSuffix(c.name, "creator") {
+					p.Creator = func(topic uuid.UUID) string {
+						return map[bool]string{true: "b", false: "a"}[topic == fixture.TopicA.ID]
+					}
+				}
 				write := func(log topology.LogID, id int64, principal string) {
 					h := recordbatch.Header{Length: 100, ProducerID: kind | id, Records: 1, Version: 1, BaseTimestamp: time.Now().UnixMilli()}
 					if principal != "" {
