@@ -89,6 +89,7 @@ type Settings struct {
 	MaxPollBytes        int           // of an answer to a poll, unless one record is larger
 	CommitInterval      time.Duration // commits by polls are written at most this often
 	GroupRetention      time.Duration // a group without members is deleted after this long; 0: never
+	MaxGroupOffsets     int           // of HTTP consumer groups on one broker
 	MaxRetries          int           // records of a group and partition that wait to be delivered again
 	PollCompression     string        // of binary polls: none or zstd
 	LagMaxPartitions    int           // group-partition pairs that one broker monitors

@@ -196,6 +196,8 @@ var table = slices.Concat(
 		automatic("0 to keep groups forever", duration("group-retention", "0", time.Second, 3650*day,
 			"How long a consumer group without members keeps its committed offsets and settings. Time counts only while all brokers are up.",
 			func(s *Settings) *time.Duration { return &s.GroupRetention })),
+		number("max-group-offsets", "250000", 100, 1_000_000_000, "Maximum committed offsets of HTTP consumer groups, on the partitions that one broker leads. "+
+			"At the limit, existing groups keep working; new groups and topics of groups are rejected with 429.", func(s *Settings) *int { return &s.MaxGroupOffsets }),
 		number("max-retries", "1000", 1, 10_000, "Maximum nacked records awaiting redelivery, per group and partition. Further nacks are rejected with 429.", func(s *Settings) *int { return &s.MaxRetries }),
 		choice("poll-compression", "none", []string{"none", "zstd"}, "Compression of binary poll responses.",
 			func(s *Settings, word string) { s.PollCompression = word }),

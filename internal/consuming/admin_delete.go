@@ -58,7 +58,7 @@ func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 		return err
 	}
 	for _, p := range stored {
-		if _, err := ad.store.Load(ad.store.Topic(p.Topic), p.Partition); err != nil {
+		if _, err := ad.store.Load(ad.store.Topic(*p.Topic), p.Partition); err != nil {
 			return err
 		}
 	}
@@ -91,7 +91,7 @@ func (ad *Admin) deleteOffsets(name string, stored []offsets.GroupOffset) ([]*of
 	}
 	logs := make([]*offsets.Log, 0, len(stored))
 	for _, p := range stored {
-		logs = append(logs, ad.store.Set(ad.store.Topic(p.Topic), p.Partition, name, offsets.Change{Deleted: true}))
+		logs = append(logs, ad.store.Set(ad.store.Topic(*p.Topic), p.Partition, name, offsets.Change{Deleted: true}))
 	}
 	return logs, nil
 }

@@ -106,74 +106,6 @@ func lag(log data.LogInfo, at topology.Offset) int64 {
 	return max(0, int64(log.HighWatermark-max(at, log.Start)))
 }
 
-// topicsOf returns the distinct topics in list.
-func topicsOf(list []offsets.GroupOffset) (topics []topology.Topic) {
-	seen := map[uuid.UUID]bool{}
-	for i := range list {
-		if t := list[i].Topic; !seen[t.ID] {
-			seen[t.ID] = true
-			topics = append(topics, t)
-		}
-	}
-	return topics
-}
-
-func emptyNotNil[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
-}
-
-// Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
-// be read, it logs the error and lists the groups with members.
-func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
-	stored, err := ad.listOffsets(ctx, "")
-	if err != nil {
-		ad.log.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
-	}
-	type seen struct {
-		topics  map[string]bool
-		members int
-		lag     int64
-	}
-	groups := map[string]*seen{}
-	of := func(name string) *seen {
-		if groups[name] == nil {
-			groups[name] = &seen{topics: map[string]bool{}}
-		}
-		return groups[name]
-	}
-	ends := ad.logBounds(ctx, topicsOf(stored))
-	sizes := map[uuid.UUID]int64{}
-	for _, p := range stored {
-		g := of(p.Group)
-		if !g.topics[p.Topic.Name] { // partitions without an offset count from the log start
-			g.topics[p.Topic.Name] = true
-			g.lag += ends.records(p.Topic, sizes)
-		}
-		info := ends.info(p.Topic.Log(p.Partition))
-		g.lag += lag(info, p.Offset) - lag(info, 0)
-	}
-	for _, live := range ad.members.liveGroups() {
-		g := of(live.name)
-		live.mu.Lock()
-		g.members = len(live.members)
-		for name := range live.subs {
-			g.topics[name] = true
-		}
-		live.mu.Unlock()
-	}
-	list := make([]topology.GroupSummary, 0, len(groups))
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		g := groups[name]
-		list = append(list, topology.GroupSummary{
-			Name: name, Members: g.members, Topics: emptyNotNil(slices.Sorted(maps.Keys(g.topics))), Lag: max(0, g.lag),
-		})
-	}
-	return list
-}
-
 // Group describes a group's members and its progress on every topic that it subscribes to or has
 // offsets for. ok is false if it has neither members nor offsets. Unreadable offsets are logged and
 // omitted.
@@ -185,7 +117,7 @@ func (ad *Admin) Group(ctx context.Context, name string) (_ topology.GroupDetail
 	v := groupView{ad: ad, at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{}}
 	for _, p := range stored {
 		v.at[p.Topic.Log(p.Partition)] = p
-		v.topics[p.Topic.Name] = p.Topic
+		v.topics[p.Topic.Name] = *p.Topic
 		v.hasOffsets[p.Topic.Name] = true
 	}
 	detail := topology.GroupDetail{Name: name, Members: []topology.GroupMember{}}
@@ -286,7 +218,7 @@ func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.
 				continue
 			}
 			list = append(list, offsets.GroupOffset{
-				Group: i.Group, Topic: t, Partition: i.Partition, Entry: offsets.Entry{Offset: i.Offset, Version: i.Version, Timestamp: i.Timestamp},
+				Group: i.Group, Topic: &t, Partition: i.Partition, Entry: offsets.Entry{Offset: i.Offset, Version: i.Version, Timestamp: i.Timestamp},
 				Retries: i.Retries, Letters: i.DeadLetterStatus,
 			})
 		}

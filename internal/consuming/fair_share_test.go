@@ -179,3 +179,18 @@ func TestRetriesHaveAShare(t *testing.T) {
 		t.Errorf("a has %d retries and b %d, want 20 and 1", accepted, other)
 	}
 }
+
+func TestGroupListSumsLagAtEveryLevel(t *testing.T) {
+	for _, level := range []topology.FeatureLevel{topology.Level3, topology.Level4} {
+		r := newTestCluster(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return level } })
+		topic := r.topics.create("t", 6)
+		r.produceAll(topic, "1")
+		r.brokers[0].register("c", "g", latest, "t")
+		r.produceAll(topic, "2")
+		for _, m := range r.brokers {
+			if got := m.s.Admin.Groups(t.Context()); len(got) != 1 || got[0].Lag != 6 {
+				t.Errorf("level %d, broker %d: got %+v, want one group with a lag of 6", level, m.self, got)
+			}
+		}
+	}
+}

@@ -123,7 +123,7 @@ func (ex *expirer) storedByGroup(ctx context.Context) (map[string][]offsets.Grou
 func (ex *expirer) expirable(groups []string, stored map[string][]offsets.GroupOffset) []string {
 	cutoff := ex.cfg.Now().Add(-ex.cfg.GroupRetention).UnixMilli()
 	needed := func(p offsets.GroupOffset) bool {
-		tp := ex.store.Topic(p.Topic)
+		tp := ex.store.Topic(*p.Topic)
 		if _, err := ex.store.Load(tp, p.Partition); err != nil || p.Timestamp > cutoff {
 			return true
 		}

@@ -20,6 +20,7 @@ const (
 // Peer calls for offsets and settings. Bodies are JSON.
 const (
 	callListOffsets = "consumers/positions"    // group, or "" for all → []offsetInfo
+	callTotals      = "consumers/totals"       // nothing → []topicTotal; from feature level 4 on
 	callSeek        = "consumers/seek"         // seekCall → []topology.PositionChange
 	callPreviewSeek = "consumers/preview-seek" // callSeek for a dry run, which an older broker would execute
 	callDeleteGroup = "consumers/delete"       // group → nothing, or topology.ErrUnknownGroup
@@ -39,6 +40,7 @@ func (s *Service) Calls() map[string]Handler {
 		callHistory:       decoded(s.binder.handleHistory),
 		callProbe:         decoded(s.handleProbe),
 		callListOffsets:   decoded(s.Admin.handleListOffsets),
+		callTotals:        s.Admin.handleTotals,
 		callEnds:          decoded(s.Admin.handleEnds),
 		callSeek:          decoded(s.Admin.handleSeek),
 		callPreviewSeek:   decoded(s.Admin.handleSeek),

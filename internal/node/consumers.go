@@ -29,7 +29,7 @@ func (n *node) makeConsumers() (err error) {
 		Streams: consuming.StreamConfig{
 			Max: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
 		},
-		MaxRetries: n.cfg.MaxRetries, DeadLetters: deadLetterWriter{n},
+		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n},
 		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel, CheckGroupName: n.checkNativeGroupName,
 		Logger: n.component("consuming"), Registerer: n.registry,
 	})

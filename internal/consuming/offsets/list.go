@@ -14,7 +14,7 @@ import (
 // GroupOffset is one result of List.
 type GroupOffset struct {
 	Group     string
-	Topic     topology.Topic
+	Topic     *topology.Topic // shared by the results
 	Partition topology.Partition
 	Entry
 	Retries int // records that await redelivery
@@ -24,32 +24,42 @@ type GroupOffset struct {
 // List returns the offsets of a group, or of all groups if name is empty, on the partitions
 // that this broker leads. Unless strict is set, it skips partitions that are still being
 // replicated.
-func (s *Store) List(ctx context.Context, name string, strict bool) ([]GroupOffset, error) {
-	if err := s.refreshCache(ctx, strict); err != nil {
+func (s *Store) List(ctx context.Context, name string, strict bool) (list []GroupOffset, _ error) {
+	if err := s.Scan(ctx, name, strict, func(part []GroupOffset) { list = append(list, part...) }); err != nil {
 		return nil, err
 	}
+	Sort(list)
+	return list, nil
+}
+
+// Scan is List for one partition at a time, unsorted. yield must not keep its argument, which is
+// never empty.
+func (s *Store) Scan(ctx context.Context, name string, strict bool, yield func([]GroupOffset)) error {
+	if err := s.refreshCache(ctx, strict); err != nil {
+		return err
+	}
 	if err := s.SaveCache(); err != nil {
-		return nil, err
+		return err
 	}
 	var list []GroupOffset
 	for _, t := range s.topicsInUse() {
 		for _, p := range s.ledInUse(t) {
 			var err error
+			list = list[:0]
 			if l := s.loaded(t.Log(p)); l != nil && s.IsLed(l) {
 				// The cache lacks changes that are pending, being written, or written since it was saved.
 				for g, e := range l.Entries(name) {
-					list = append(list, GroupOffset{Group: g, Topic: t, Partition: p, Entry: e, Retries: l.PendingRetries(g), Letters: l.stuckLetters(g)})
+					list = append(list, GroupOffset{Group: g, Topic: &t, Partition: p, Entry: e, Retries: l.PendingRetries(g), Letters: l.stuckLetters(g)})
 				}
-			} else {
-				list, err = s.appendCached(list, t, p, name)
+			} else if list, err = s.appendCached(list, &t, p, name); err != nil {
+				return fmt.Errorf("list committed offsets: %w", err)
 			}
-			if err != nil {
-				return nil, fmt.Errorf("list committed offsets: %w", err)
+			if len(list) > 0 {
+				yield(list)
 			}
 		}
 	}
-	Sort(list)
-	return list, nil
+	return nil
 }
 
 // topicsInUse returns the topics that may have committed offsets, stored or pending, by id.
@@ -80,7 +90,7 @@ func (s *Store) ledInUse(t topology.Topic) (led []topology.Partition) {
 }
 
 // appendCached appends the results of List for a partition that is not loaded.
-func (s *Store) appendCached(list []GroupOffset, t topology.Topic, p topology.Partition, name string) ([]GroupOffset, error) {
+func (s *Store) appendCached(list []GroupOffset, t *topology.Topic, p topology.Partition, name string) ([]GroupOffset, error) {
 	retries := map[string]int{}
 	err := s.cfg.KV.Scan(append(logPrefix(AuxPrefix, t.Log(p)), name...), func(key, value []byte) error {
 		_, k, _ := parseCacheKey(key)

@@ -1,0 +1,142 @@
+package consuming
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// topicTotal sums up a group's offsets on those partitions of a topic that one broker leads. The
+// group list is built from totals, because all offsets together are too large for a peer call.
+type topicTotal struct {
+	Group    string    `json:"group"`
+	Topic    uuid.UUID `json:"topic"`
+	Consumed int64     `json:"consumed"` // stored records below the offsets
+}
+
+func consumed(log data.LogInfo, at topology.Offset) int64 { return lag(log, 0) - lag(log, at) }
+
+// Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
+// be read, it logs the error and lists the groups with members.
+func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
+	totals, err := ad.localTotals(ctx)
+	if err != nil {
+		ad.log.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
+	} else {
+		totals = append(totals, ad.peerTotals(ctx)...)
+	}
+	topics := map[uuid.UUID]topology.Topic{}
+	for _, total := range totals {
+		if t, ok := ad.cfg.Topics.ByID(total.Topic); ok {
+			topics[t.ID] = t
+		}
+	}
+	type seen struct {
+		topics  map[string]bool
+		members int
+		lag     int64
+	}
+	groups := map[string]*seen{}
+	of := func(name string) *seen {
+		if groups[name] == nil {
+			groups[name] = &seen{topics: map[string]bool{}}
+		}
+		return groups[name]
+	}
+	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)))
+	sizes := map[uuid.UUID]int64{}
+	for _, total := range totals {
+		t, ok := topics[total.Topic]
+		if !ok {
+			continue
+		}
+		g := of(total.Group)
+		if !g.topics[t.Name] { // partitions without an offset count from the log start
+			g.topics[t.Name] = true
+			g.lag += ends.records(t, sizes)
+		}
+		g.lag -= total.Consumed
+	}
+	for _, live := range ad.members.liveGroups() {
+		g := of(live.name)
+		live.mu.Lock()
+		g.members = len(live.members)
+		for name := range live.subs {
+			g.topics[name] = true
+		}
+		live.mu.Unlock()
+	}
+	list := make([]topology.GroupSummary, 0, len(groups))
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		g := groups[name]
+		list = append(list, topology.GroupSummary{
+			Name: name, Members: g.members, Topics: append([]string{}, slices.Sorted(maps.Keys(g.topics))...), Lag: max(0, g.lag),
+		})
+	}
+	return list
+}
+
+func (ad *Admin) localTotals(ctx context.Context) (totals []topicTotal, _ error) {
+	sums := map[topicTotal]int64{}
+	err := ad.store.Scan(ctx, "", false, func(part []offsets.GroupOffset) {
+		info := ad.cfg.Logs.Info(part[0].Topic.Log(part[0].Partition))
+		for _, p := range part {
+			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p.Offset)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	for total, sum := range sums {
+		total.Consumed = sum
+		totals = append(totals, total)
+	}
+	return totals, nil
+}
+
+func (ad *Admin) handleTotals(ctx context.Context, _ topology.Ordinal, _ []byte) ([]byte, error) {
+	totals, err := ad.localTotals(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(totals)
+}
+
+// peerTotals omits unreachable peers. While two brokers both claim a partition, it counts twice.
+func (ad *Admin) peerTotals(client context.Context) (totals []topicTotal) {
+	if ad.cfg.FeatureLevel() < topology.Level4 {
+		return ad.totalsOf(client, ad.listPeerOffsets(client, ""))
+	}
+	ctx, cancel := context.WithTimeout(client, 2*ad.cfg.PeerTimeout)
+	defer cancel()
+	ad.cluster.broadcast(ctx, ad.cluster.call(callTotals), nil, func(peer topology.Ordinal, reply []byte, err error) {
+		var part []topicTotal
+		if err == nil {
+			err = json.Unmarshal(reply, &part)
+		}
+		if totals = append(totals, part...); err != nil && client.Err() == nil {
+			ad.log.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
+		}
+	})
+	return totals
+}
+
+// totalsOf converts offsets on partitions that peers lead.
+func (ad *Admin) totalsOf(ctx context.Context, list []offsets.GroupOffset) (totals []topicTotal) {
+	topics := map[uuid.UUID]topology.Topic{}
+	for _, p := range list {
+		topics[p.Topic.ID] = *p.Topic
+	}
+	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)))
+	for _, p := range list {
+		totals = append(totals, topicTotal{p.Group, p.Topic.ID, consumed(ends.info(p.Topic.Log(p.Partition)), p.Offset)})
+	}
+	return totals
+}
