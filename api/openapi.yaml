@@ -237,8 +237,9 @@ paths:
         A consumer that registers with query parameters sends its ID in every request, over any connection. It
         is removed after consumer-idle-timeout (2 minutes) of inactivity. A consumer that registers with a
         JSON body is bound to its connection, and is removed rejoin-grace after that closes. With
-        `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique across all
-        groups. Registration is safe to repeat. JSON fields have the aliases and warnings of query parameters.
+        `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique within a group,
+        and across the groups of a principal (of all principals below feature level 4).
+        Registration is safe to repeat. JSON fields have the aliases and warnings of query parameters.
 
         `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
         the start (earliest). The starting offsets are resolved and stored when the group first subscribes to
@@ -2592,6 +2593,7 @@ components:
         seconds: { type: number, minimum: 0, description: Age of the oldest unconsumed record. }
         members: { type: integer, minimum: 0, description: Number of members with assigned partitions. }
         desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }
+        unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
       additionalProperties: false
     PartitionLag:
