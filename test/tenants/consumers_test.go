@@ -5,6 +5,7 @@ package tenants
 import (
 	"bufio"
 	"fmt"
+	"maps"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -96,7 +97,11 @@ func loadConsumers(t testing.TB, c *cluster) {
 	})
 }
 
-func TestConsumerSlotsStreamsAndIDs(t *testing.T) { loadConsumers(t, start(t, 3, patientConsumers)) }
+func TestConsumerSlotsStreamsAndIDs(t *testing.T) {
+	env := maps.Clone(patientConsumers)
+	env["SKEIN_MAX_GROUP_OFFSETS"] = "10000" // the benchmark uses the default, which is slow to fill
+	loadConsumers(t, start(t, 3, env))
+}
 
 // BenchmarkGroupState fills the pools of Kafka groups and of HTTP consumers together. It then lists
 // groups and scrapes metrics until the lag monitor has saved its windows, which it does every minute.
