@@ -62,16 +62,16 @@ func TestO19NoHandOverWithoutAWritableMajority(t *testing.T) {
 		w.runProducing(2 * time.Second)
 		for _, o := range full {
 			w.step(o, Writable(false))
+			if n := w.runProducing(10 * time.Second); o != full[0] && n > 0 || len(w.leaders()) != 3 {
+				w.fail("unwritable %v: %d leader changes after broker %d, leaders %v", full, n, o, w.leaders())
+			}
 		}
-		w.runProducing(time.Second) // the first broker may act before it hears of the others
-		if n := w.runProducing(15 * time.Second); n > 0 || len(w.leaders()) != 3 {
-			w.fail("unwritable %v: %d leader changes, leaders %v", full, n, w.leaders())
-		}
-		for _, o := range full[1:] {
+		last := full[len(full)-1]
+		for _, o := range full[:len(full)-1] {
 			w.step(o, Writable(true))
 		}
-		if !w.runUntil(2*time.Second, func() bool { return w.leadsNothing(full[0]) }) {
-			w.fail("broker %d did not hand over once the others had space: %v", full[0], w.leaders())
+		if !w.runUntil(2*time.Second, func() bool { return w.leadsNothing(last) }) {
+			w.fail("broker %d did not hand over once the others had space: %v", last, w.leaders())
 		}
 	}
 }

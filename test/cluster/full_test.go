@@ -142,6 +142,18 @@ func TestFullDiskOfASmallerVolume(t *testing.T) {
 	if !strings.Contains(c.Broker(1).Log(), "disk is not writable") {
 		t.Error("the full broker logged no warning")
 	}
+
+	c.Kill(1) // its replacement fills up through repair
+	for _, dir := range []string{"data", "db"} {
+		if err := os.RemoveAll(filepath.Join(c.Dirs[1], dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b := c.Start(t, 1)
+	harness.Eventually(t, time.Minute, "repair fills the volume", func() bool { return strings.Contains(b.Log(), "disk is not writable") })
+	waitUntilLeads(t, c, 1, 0)
+	allPartitionsAcceptWrites(t, c, 1)
+	staysPut(t, c)
 	c.Broker(1).Must(t, http.StatusNoContent, "DELETE", harness.AdminPort, "/v1/topics/bulk", "")
 	waitUntilLeads(t, c, 1, 1)
 	allPartitionsAcceptWrites(t, c, 1)
@@ -168,7 +180,7 @@ func TestReadOnlyLogs(t *testing.T) {
 	c.WaitWhole(t, time.Minute)
 }
 
-// With every disk full, leaders stay, reads and commits continue, and each way of freeing space works,
+// With two or all disks full, leaders stay, reads and commits continue, and each way of freeing space works,
 // even after the reserve is gone and all brokers were killed.
 func TestFullDisksEverywhere(t *testing.T) {
 	t.Parallel()
@@ -181,18 +193,27 @@ func TestFullDisksEverywhere(t *testing.T) {
 		}
 	}
 	allPartitionsAcceptWrites(t, c, 0)
+	b.CreateTopic(t, "compacted", 1, `{"cleanupPolicy":"compact"}`)
+	for range 200 {
+		b.MustProduce(t, "compacted", "key", rand.Text())
+	}
+	uncompacted := b.Topic(t, "compacted").Logs[0].Bytes
 	c.WaitWhole(t, time.Minute)
-	fill(t, c, 0, 1, 2)
-	harness.Eventually(t, 20*time.Second, "writes are rejected", func() bool {
-		return postRandom(t, b, topic, 0, 100) == http.StatusInsufficientStorage
-	})
-	b.Register(t, "c", "g", topic)
-	harness.Eventually(t, 20*time.Second, "a poll returns records", func() bool {
-		records, _, err := b.Poll("c", "wait=1s")
-		return err == nil && len(records) > 0
-	})
-	b.Must(t, http.StatusNoContent, "POST", harness.ConsumePort, "/v1/consumer/commit?consumerId=c", "")
-	staysPut(t, c)
+	for _, full := range [][]int{{0, 1}, {0, 1, 2}} {
+		fill(t, c, full...)
+		harness.Eventually(t, 20*time.Second, "writes are rejected", func() bool {
+			return postRandom(t, b, topic, 0, 100) == http.StatusInsufficientStorage
+		})
+		consumer := fmt.Sprint("c", len(full))
+		b.Register(t, consumer, consumer, topic)
+		harness.Eventually(t, 20*time.Second, "a poll returns records", func() bool {
+			records, _, err := b.Poll(consumer, "wait=1s")
+			return err == nil && len(records) > 0
+		})
+		b.Must(t, http.StatusNoContent, "POST", harness.ConsumePort, "/v1/consumer/commit?consumerId="+consumer, "")
+		staysPut(t, c)
+	}
+	harness.Eventually(t, time.Minute, "compaction runs", func() bool { return b.Topic(t, "compacted").Logs[0].Bytes < uncompacted/2 })
 
 	for range 10 { // each request makes the brokers release more of their reserves
 		fill(t, c, 0, 1, 2)
