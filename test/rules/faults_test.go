@@ -138,6 +138,10 @@ var faults = []fault{
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
 	{"P11", deferred, " || len(f.deferred) >= deferRounds", "", "TestP11DeferredBatchesArrive"},
 	{"P11", deferred, "first.flying.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
+	{"P12", "internal/replication/confirm.go", "since.Add(length).UnixNano()", "since.UnixNano()", "TestP12OnlyLaterResponsesConfirm"},
+	{"P12", "internal/topics/cluster.go", "(refusesRequest(err) || err == nil", "(err == nil", "TestP12UnconfirmedLeaderReportsNoAbsence"},
+	{"P13", "internal/replication/follower_lag.go", "case f.flying.first().sent.After(t.sentAll):", "default:", "TestP13FollowerLagIsMeasuredInTime"},
+	{"P13", session, "f.synced, f.delay = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
