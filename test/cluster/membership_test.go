@@ -34,10 +34,14 @@ type groupView struct {
 // showGroup asks a broker for a group; an unknown one is empty.
 func showGroup(t testing.TB, b *harness.Broker, group string) (v groupView) {
 	t.Helper()
-	r, err := b.Do("GET", harness.AdminPort, "/v1/groups/"+group, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var r harness.Response
+	harness.Eventually(t, 20*time.Second, b.Host+" reaches a quorum", func() bool {
+		var err error
+		if r, err = b.Do("GET", harness.AdminPort, "/v1/groups/"+group, nil); err != nil {
+			t.Fatal(err)
+		}
+		return r.Status != http.StatusServiceUnavailable
+	})
 	if r.Status == http.StatusNotFound {
 		return v
 	}
