@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -52,10 +53,14 @@ var errUnconfirmed = fmt.Errorf("%w: no quorum has confirmed that this broker le
 // Confirm returns nil if this broker leads the range that contains start, and no successor had been
 // elected at the given time. It waits until at most one lease after that time. All errors match
 // topology.ErrUnavailable.
+//
+// Only the generation that this broker leads at the time of the call can confirm. If the broker
+// loses the range and regains it, the caller's state may lack the writes of the leader in between.
 func (r *Runner) Confirm(ctx context.Context, start token.Token, since time.Time) error {
 	age := time.Since(since)
 	since = r.cfg.Now().Add(-age)
 	length := r.core.cfg.Lease // constant
+	var first *view
 	for pause := 200 * time.Microsecond; ; pause = min(2*pause, 20*time.Millisecond) {
 		views := *r.views.Load()
 		i := slices.IndexFunc(views, func(v view) bool { return v.of.Contains(start) })
@@ -63,6 +68,9 @@ func (r *Runner) Confirm(ctx context.Context, start token.Token, since time.Time
 			return errUnconfirmed
 		}
 		v := &views[i]
+		if first = cmp.Or(first, v); v.id != first.id {
+			return errUnconfirmed
+		}
 		if !v.lease.confirmedSince(since, length) {
 			r.step(Probe{Gen: v.id, Since: since})
 		}

@@ -1,9 +1,12 @@
 package replication
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -31,6 +34,30 @@ func TestP12OnlyLaterResponsesConfirm(t *testing.T) {
 	if confirmed() || !g.lease.Valid(c.now) {
 		t.Error("want a valid lease but no confirmation after the followers were sealed")
 	}
+}
+
+// P12: a leader that loses and regains its range during Confirm may have missed writes.
+func TestP12LaterGenerationDoesNotConfirm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Runner{cfg: Config{Now: time.Now}, core: NewCore(CoreConfig{Lease: time.Second})}
+		lead := func(version topology.Version, contact time.Time) {
+			v := view{id: topology.GenerationID{Start: token.Min, Version: version}, of: token.Range{Start: token.Min, End: token.Min}, lease: &Lease{}}
+			v.lease.contact.Store(contact.Add(time.Second).UnixNano())
+			r.views.Store(&[]view{v})
+		}
+		since := time.Now()
+		lead(1, since.Add(-time.Millisecond))
+		result := make(chan error)
+		go func() { result <- r.Confirm(t.Context(), token.Min, since) }()
+		synctest.Wait()
+		lead(3, since)
+		if err := <-result; !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("Confirm across generations = %v, want ErrUnavailable", err)
+		}
+		if err := r.Confirm(t.Context(), token.Min, since); err != nil {
+			t.Errorf("Confirm in the new generation = %v", err)
+		}
+	})
 }
 
 // P13: a follower that always has messages in flight keeps up; one that stops acknowledging does not.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
@@ -180,15 +181,34 @@ func decodeResult(b []byte) (result, error) {
 // carryOut executes r at the leader of the name. A result without a write is not fenced by a seal, so
 // a quorum must confirm that no successor could have created or deleted the topic (P12).
 func (c *Catalogue) carryOut(ctx context.Context, r request) (result, error) {
+	if c.alone() {
+		return c.execute(ctx, r)
+	}
 	received := time.Now()
+	start := topology.TopicsTopic.PartitionToken(c.of(r.Name).id)
+	version, err := c.cfg.Leadership.Lead(start)
+	if err != nil {
+		return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
+	}
 	res, err := c.execute(ctx, r)
-	if !c.alone() && (refusesRequest(err) || err == nil && r.Op == opCreate && !res.Made) {
-		start := topology.TopicsTopic.PartitionToken(c.of(r.Name).id)
-		if err := c.cfg.Leadership.Confirm(ctx, start, received); err != nil {
+	if refusesRequest(err) || err == nil && r.Op == opCreate && !res.Made {
+		if err := c.confirm(ctx, start, version, received); err != nil {
 			return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
 		}
 	}
 	return res, err
+}
+
+// confirm returns nil if a quorum confirms the generation with the given version. A later generation
+// of this broker does not count, because another leader may have changed the topic in between.
+func (c *Catalogue) confirm(ctx context.Context, start token.Token, version topology.Version, since time.Time) error {
+	if err := c.cfg.Leadership.Confirm(ctx, start, since); err != nil {
+		return err
+	}
+	if current, err := c.cfg.Leadership.Lead(start); err != nil || current != version {
+		return fmt.Errorf("%w: the leader changed during the request", topology.ErrUnavailable)
+	}
+	return nil
 }
 
 func (c *Catalogue) execute(ctx context.Context, r request) (result, error) {

@@ -22,7 +22,8 @@ import (
 
 // cluster is three catalogues with a disk each over one replicated log of topics.
 type cluster struct {
-	unconfirmed bool // under mu: the leader reaches no quorum
+	unconfirmed bool   // under mu: the leader reaches no quorum
+	onConfirm   func() // runs at the start of the next Confirm
 
 	t       testing.TB
 	log     *disk // what is on a majority
@@ -133,6 +134,10 @@ func (b *broker) Lead(token.Token) (topology.Version, error) {
 
 // Confirm implements topics.Leadership.
 func (b *broker) Confirm(context.Context, token.Token, time.Time) error {
+	var hook func()
+	if b.c.set(func() { hook, b.c.onConfirm = b.c.onConfirm, nil }); hook != nil {
+		hook()
+	}
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
 	if b.c.unconfirmed {
@@ -757,6 +762,30 @@ func TestP12UnconfirmedLeaderReportsNoAbsence(t *testing.T) {
 					t.Errorf("broker %d: %v, want ErrUnavailable", b.self, err)
 				}
 			}
+		}
+	})
+}
+
+// P12: a result is decided again if its broker loses and regains the range before the confirmation.
+func TestP12RegainedLeadershipConfirmsNoStaleTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		deleted, _, err := c.brokers[0].cat.Create(bg(t), "a", 3, topology.TopicConfig{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.onConfirm = func() {
+			c.set(func() { c.down[0] = true })
+			c.lead(1)
+			if err := c.brokers[1].cat.Delete(bg(t), "a"); err != nil {
+				t.Fatal(err)
+			}
+			c.set(func() { c.down[0] = false })
+			c.lead(0)
+		}
+		got, created, err := c.brokers[0].cat.Create(bg(t), "a", 3, topology.TopicConfig{})
+		if err != nil || !created || got.ID == deleted.ID {
+			t.Errorf("Create = %s, created %v, %v; want a topic other than %s", got.ID, created, err, deleted.ID)
 		}
 	})
 }
