@@ -29,6 +29,7 @@ func (s *session) accounts() {
 	const acls = `{"acls":[{"principal":"alice","resource":"topic","name":"a","prefix":true,"operation":"read"}]}`
 	for _, e := range []exchange{
 		{"GET /v1/whoami", "", h, "", 200, "User:admin"},
+		{"POST /v1/accounts/approve", "", h, "", 204, ""},
 		{put, "/v1/users/alice", h, `{"password":"hunter2"}`, 204, ""},
 		{put, "/v1/users/alice", h, `{"hunter2":""}`, 400, "password"},
 		{put, "/v1/users/alice", h, `{}`, 400, "1 to 1024 bytes"},

@@ -179,6 +179,9 @@ func (s *session) topics() {
 	for _, e := range []exchange{
 		{"GET " + all, "", nil, "", 200, `{"topics":[]}`},
 		{"POST " + all, "", json, `{"name":"orders","partitions":3,"config":{"retentionMs":3600000}}`, 201, `"partitions":3`},
+		{"POST " + all, "", json, `{"name":"dry","dryRun":true}`, 204, ""},
+		{"GET " + one, "/v1/topics/dry", nil, "", 404, "unknown topic"},
+		{"PATCH " + one, "/v1/topics/orders", json, `{"config":{"retentionMs":1000},"dryRun":true}`, 200, `"recordsToDelete":0`},
 		{"POST " + all, "", json, `{"name":"orders"}`, 200, `"partitions":3`},
 		{"POST " + all, "//v1//topics/", json, `{"name":"other"}`, 201, `"partitions":12`},
 		{"POST " + all, "", json, `{"name":"orders","partitions":6}`, 409, "exists with 3 partitions"},
