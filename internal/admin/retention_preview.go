@@ -31,9 +31,17 @@ func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []by
 		return nil, err
 	}
 	limits := data.Policy{RetentionAge: time.Duration(q.RetentionMS) * time.Millisecond, RetentionBytes: q.RetentionBytes}
+	var decided map[topology.LogID]topology.OffsetSpan
+	if a.cfg.Decided != nil {
+		decided = a.cfg.Decided()
+	}
 	var total int64
 	for _, p := range q.Partitions {
-		n, err := a.cfg.Logs.CountExpired(topology.LogID{Topic: q.Topic, Partition: p}, limits)
+		log := topology.LogID{Topic: q.Topic, Partition: p}
+		if end := a.cfg.Logs.Info(log).HighWatermark; end < decided[log].To || len(a.cfg.Logs.Gaps(log, end)) > 0 {
+			return nil, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
+		}
+		n, err := a.cfg.Logs.CountExpired(log, limits)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
 		}

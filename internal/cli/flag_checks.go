@@ -89,11 +89,17 @@ func checkSplitValues(c *cobra.Command, args []string) (err error) {
 			return
 		}
 		joined := f.text + arg
+		for _, more := range args[f.nextArg+1:] {
+			if !f.continuedBy(more, false) {
+				break
+			}
+			joined += more
+		}
 		switch f.Type() {
 		case "bool":
 			joined = arg
 		case "policy":
-			joined = f.text + "," + arg
+			joined = strings.TrimSuffix(f.text, ",") + "," + arg
 		}
 		err = usagef(c, "%q reads like part of the value of --%s; write --%s=%s, or put %q before the flags if it is a name",
 			arg, flag.Name, flag.Name, joined, arg)

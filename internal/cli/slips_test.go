@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 func TestSlipsChangeNothing(t *testing.T) {
@@ -43,10 +45,11 @@ func TestSlipsChangeNothing(t *testing.T) {
 		"topics create b --retention-bytes 10 GB":                    "write --retention-bytes=10GB",
 		"topics create b --retention-bytes=10 G":                     "write --retention-bytes=10G",
 		"topics create --retention-bytes 10 GiB":                     "write --retention-bytes=10GiB",
-		"topics create b --retention-bytes 10 000 000":               "write --retention-bytes=10000",
+		"topics create b --retention-bytes 10 000 000":               "write --retention-bytes=10000000,",
 		"topics create b --retention 1d 12h":                         "write --retention=1d12h",
 		"topics create b -p 1 024":                                   "write --partitions=1024",
 		"topics create b --cleanup-policy compact delete":            "write --cleanup-policy=compact,delete",
+		"topics create b --cleanup-policy compact, delete":           "write --cleanup-policy=compact,delete",
 		"topics create b --json true":                                "write --json=true",
 		"quotas set shop --produce-rate 10 MB/s":                     "write --produce-rate=10MB/s",
 		"topics config orders --retention 30d retention.ms=1000":     "retention.ms=1000",
@@ -112,6 +115,17 @@ func TestCommandLinesThatAreNoSlips(t *testing.T) {
 	}
 	if got := mustRun(t, b, "topics: [{name: b}]", "topics", "apply", "-f", path, "-f", "-"); got != "Topic a created.\nTopic b created.\n" {
 		t.Errorf("apply with two files printed %q", got)
+	}
+}
+
+func TestTopicsThatExceedThePartitionLimitTogether(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t, "--max-partitions=50").Proxy()
+	for _, line := range []string{"topics create a b -p 30", "topics apply -f -"} {
+		r := run(t, b, "topics: [{name: a, partitions: 30}, {name: b, partitions: 30}]", strings.Fields(line)...)
+		if r.code != 1 || !strings.Contains(r.err, "60 partitions together") || strings.Count(mustRun(t, b, "", "topics", "list"), "\n") > 1 {
+			t.Errorf("%s: exit code %d:\n%s%s", line, r.code, r.out, r.err)
+		}
 	}
 }
 

@@ -157,18 +157,19 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 				return err
 			}
 			ctx := c.Context()
-			newTopic := func(name string) apiclient.NewTopic {
-				return apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)}
+			var topics []apiclient.NewTopic
+			for _, name := range distinct(names) {
+				topics = append(topics, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
 			}
-			if len(names) > 1 {
-				if err := checkEach(names, func(name string) error { return checkCreation(ctx, client, newTopic(name)) }); err != nil {
+			if len(topics) > 1 {
+				if err := checkCreations(ctx, client, topics); err != nil {
 					return err
 				}
 			}
-			for _, name := range names {
-				topic, created, err := client.CreateTopic(ctx, newTopic(name))
+			for _, t := range topics {
+				topic, created, err := client.CreateTopic(ctx, t)
 				if err != nil {
-					return explain(conflictHint(err, name), "topic "+name)
+					return explain(conflictHint(err, t.Name), "topic "+t.Name)
 				}
 				if err := a.reportTopic(topic, changeWord(created), asJSON); err != nil {
 					return err
@@ -197,20 +198,26 @@ func checkNewTopics(c *cobra.Command, names []string, partitions int) error {
 	return nil
 }
 
-// checkCreation returns the error that creating t would return. Creating a topic that exists only
-// compares the settings.
-func checkCreation(ctx context.Context, client *apiclient.Client, t apiclient.NewTopic) error {
-	_, _, err := client.Topic(ctx, t.Name)
-	if err == nil {
-		_, _, err = client.CreateTopic(ctx, t)
-		return explain(conflictHint(err, t.Name), "topic "+t.Name)
+// checkCreations returns the errors that creating the topics would return.
+func checkCreations(ctx context.Context, client *apiclient.Client, topics []apiclient.NewTopic) error {
+	var missing []apiclient.NewTopic
+	err := checkEach(topics, func(t apiclient.NewTopic) error {
+		if _, _, err := client.Topic(ctx, t.Name); err == nil {
+			_, _, err = client.CreateTopic(ctx, t) // only compares the settings
+			return explain(conflictHint(err, t.Name), "topic "+t.Name)
+		}
+		missing = append(missing, t)
+		return explain(client.ValidateNewTopic(ctx, t), "topic "+t.Name)
+	})
+	if err != nil {
+		return err
 	}
-	return explain(client.ValidateNewTopic(ctx, t), "topic "+t.Name)
+	return checkTotalPartitions(ctx, client, missing)
 }
 
 // conflictHint says what to do about a topic that exists with other settings.
 func conflictHint(err error, name string) error {
-	if apiclient.StatusOf(err) == 409 {
+	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "exists with") {
 		return fmt.Errorf("%w\nSee 'broker topics describe %s'; change settings with 'broker topics config %s'", err, name, name)
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -64,11 +65,13 @@ func distinct(names []string) (once []string) {
 // planTopics returns the change for each wanted topic, after the broker has validated all of them.
 func planTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, create bool) ([]topicChange, error) {
 	changes := []topicChange{}
+	var created []apiclient.NewTopic
 	err := checkEach(wanted, func(w wantedTopic) error {
 		var change topicChange
 		current, _, err := client.Topic(ctx, w.name)
 		if create && apiclient.StatusOf(err) == http.StatusNotFound {
 			change = topicChange{Name: w.name, Action: "create", Config: withoutNull(w.config)}
+			created = append(created, w.newTopic())
 			err = client.ValidateNewTopic(ctx, w.newTopic())
 		} else if err == nil {
 			change, err = planUpdate(ctx, client, current, w)
@@ -76,7 +79,27 @@ func planTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTo
 		changes = append(changes, change)
 		return explain(err, "topic "+w.name)
 	})
+	if err == nil {
+		err = checkTotalPartitions(ctx, client, created)
+	}
 	return changes, err
+}
+
+// checkTotalPartitions checks that new topics fit the partition limits together, by validating one
+// topic as large as all of them. It counts only the partitions that were asked for explicitly.
+func checkTotalPartitions(ctx context.Context, client *apiclient.Client, topics []apiclient.NewTopic) error {
+	total := 0
+	for _, t := range topics {
+		total += t.Partitions
+	}
+	if len(topics) < 2 || total == 0 {
+		return nil
+	}
+	err := client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: topics[0].Name, Partitions: min(total, token.MaxSize)})
+	if err != nil && strings.Contains(err.Error(), "max-partitions") {
+		return errors.Join(fmt.Errorf("the new topics have %d partitions together: %w", total, err), errNothingChanged)
+	}
+	return nil
 }
 
 func (w wantedTopic) newTopic() apiclient.NewTopic {
@@ -103,6 +126,9 @@ func planUpdate(ctx context.Context, client *apiclient.Client, current core.Topi
 		if field == "retentionMs" || field == "retentionBytes" || field == "cleanupPolicy" {
 			change.changesRetention, change.RecordsToDelete = true, after.RecordsToDelete
 		}
+	}
+	if change.RecordsToDelete != nil {
+		change.records = max(change.records, *change.RecordsToDelete) // a replica under repair reports too few
 	}
 	if after.EffectiveConfig.Compacts() && !current.EffectiveConfig.Compacts() {
 		change.RecordsToCompact = change.records
