@@ -59,10 +59,25 @@ func (l consumedLogs) Read(log topology.LogID, from topology.Offset, maxBytes in
 	if atEnd := err == nil && r.Next == from && len(r.Chunks) == 0; !atEnd && (!errors.As(err, &out) || from < out.End) {
 		return r, buf, err
 	}
-	if begin, ok := l.Begin(log); ok && from < begin {
-		return data.ReadResult{Next: begin, Missing: []data.OffsetRange{{From: from, To: begin}}}, buf, nil
+	if begin, ok := l.Begin(log); ok {
+		r, err = readInheritedTail(from, begin, err)
 	}
 	return r, buf, err
+}
+
+// readInheritedTail is the result of a read at or past the local end of a log whose decided end is
+// begin. localErr is nil at the local end, and otherwise the store's *data.OutOfRange.
+func readInheritedTail(from, begin topology.Offset, localErr error) (data.ReadResult, error) {
+	switch {
+	case from < begin:
+		return data.ReadResult{Next: begin, Missing: []data.OffsetRange{{From: from, To: begin}}}, nil
+	case from == begin: // a consumer that has caught up
+		return data.ReadResult{Next: from}, nil
+	}
+	if out, ok := errors.AsType[*data.OutOfRange](localErr); ok {
+		out.End = max(out.End, begin)
+	}
+	return data.ReadResult{Next: from}, localErr
 }
 
 // Locate implements consuming.Logs.
