@@ -147,7 +147,7 @@ class Cluster:
     def problems(self) -> str:
         """Returns "" if scaling has finished and `broker cluster verify` finds nothing."""
         surplus = [i for i in list(self.processes) if i >= self.size]
-        if leaving := [i for i in surplus if b"waiting to be added" not in self._log_tail(i)]:
+        if leaving := [i for i in surplus if not self._is_waiting_to_join(i)]:
             return f"{leaving} did not leave"
         verify = ["timeout", "60", self.binary, "cluster", "verify", "--broker", HOSTS[0]]
         result = subprocess.run(verify, capture_output=True, text=True)
@@ -155,8 +155,10 @@ class Cluster:
             return ""
         return (result.stdout + result.stderr)[:1500] or "timed out"
 
-    def _log_tail(self, i: int) -> bytes:
-        return (self.root / f"broker{i}.log").read_bytes()[-200:]
+    def _is_waiting_to_join(self, i: int) -> bool:
+        """A broker that starts outside the list waits, and opens its data only once it is added."""
+        log = (self.root / f"broker{i}.log").read_bytes()
+        return log.rfind(b"waiting to be added") > log.rfind(b"data directory opened")
 
     def _start(self, i: int) -> None:
         settings = {
