@@ -113,11 +113,15 @@ func (d deletedTopics) Forget(topics []uuid.UUID) error {
 
 func (n *node) makeServices() error {
 	var err error
+	confirm := cluster{n}.Confirm
+	if n.isSingleNode() {
+		confirm = nil
+	}
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
-		FeatureLevel: n.featureLevel,
-		Logger:       n.log, Registerer: n.registry,
+		FeatureLevel: n.featureLevel, Confirm: confirm,
+		Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
@@ -26,6 +27,10 @@ type ProducerConfig struct {
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
 	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
+
+	// Confirm returns nil if this broker still led the range at since (P12). It is nil on a broker
+	// without peers.
+	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -200,11 +201,23 @@ func (c *batchesCall) Wait(ctx context.Context) {
 		case errors.Is(rb.err, dedup.ErrStale):
 			b.Err = core.ErrStaleSequence
 		case errors.Is(rb.err, dedup.ErrGap):
-			b.Err = core.ErrSequenceGap
+			b.Err = c.confirmGap(ctx, rb.dest.start)
 		case errors.Is(rb.err, dedup.ErrPending):
 			b.Err = errRetryFailed(rb.err)
 		default:
 			b.Err = rb.err
 		}
 	}
+}
+
+// confirmGap returns the error for a batch that skips sequences. That error is fatal to librdkafka,
+// and a deposed leader lacks the batches that its successor stored, so only a confirmed leader
+// reports it (P12).
+func (c *batchesCall) confirmGap(ctx context.Context, start token.Token) error {
+	if confirm := c.p.cfg.Confirm; confirm != nil {
+		if err := confirm(ctx, start, time.Now()); err != nil {
+			return err
+		}
+	}
+	return core.ErrSequenceGap
 }

@@ -1,14 +1,17 @@
 package producing
 
 import (
+	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -82,5 +85,17 @@ func TestBatchesBehindARejectedOneGetItsError(t *testing.T) {
 				produce(first+i, nil, nil)
 			}
 		}
+	}
+}
+
+func TestP12UnconfirmedLeaderReportsNoSequenceGap(t *testing.T) {
+	d := newTestProducer(t, CoalescerConfig{}, func(c *ProducerConfig) {
+		c.Confirm = func(context.Context, token.Token, time.Time) error { return topology.ErrNotLeader }
+	})
+	if err := d.queueBatches(t, "", 0)()[0].Err; err != nil {
+		t.Fatal(err)
+	}
+	if err := d.queueBatches(t, "", 100)()[0].Err; !errors.Is(err, topology.ErrNotLeader) || errors.Is(err, core.ErrSequenceGap) {
+		t.Errorf("got %v, want ErrNotLeader", err)
 	}
 }
