@@ -19,6 +19,9 @@ HTTP_PORT, KAFKA_PORT = 9250, 9092
 DATA_PORT, PEER_PORTS = "9256", "9255, 9256"
 DISK_MIB = 400
 
+# A broker must keep running on a full disk, but it cannot initialize an empty directory on one.
+NEW_DISK_IS_FULL = b"db/SCHEMA: no space left on device\n"
+
 # Each broker runs under a group id of its own, by which nftables marks the connections it dials.
 FIRST_GID = 61000
 
@@ -93,7 +96,7 @@ class Cluster:
                 say(f"broker {i} exited with status {status}")
                 if status == 0:
                     self.wipe(i)
-                else:
+                elif not self._log(i).endswith(NEW_DISK_IS_FULL):
                     self.history.violate("a broker exited", f"broker {i}, status {status}")
                 if status != 0 or i < self.size:
                     self._start(i)
@@ -155,9 +158,12 @@ class Cluster:
             return ""
         return (result.stdout + result.stderr)[:1500] or "timed out"
 
+    def _log(self, i: int) -> bytes:
+        return (self.root / f"broker{i}.log").read_bytes()
+
     def _is_waiting_to_join(self, i: int) -> bool:
         """A broker that starts outside the list waits, and opens its data only once it is added."""
-        log = (self.root / f"broker{i}.log").read_bytes()
+        log = self._log(i)
         return log.rfind(b"waiting to be added") > log.rfind(b"data directory opened")
 
     def _start(self, i: int) -> None:
