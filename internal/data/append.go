@@ -103,6 +103,9 @@ func (s *Store) segmentLimits(topic [16]byte) (int64, time.Duration) {
 	if p.RetentionAge > 0 {
 		age = min(age, max(p.RetentionAge/4, time.Second))
 	}
+	if p.MaxCompactionLag > 0 { // a segment must outlive the minimum lag before its first record is overdue
+		age = min(age, max(p.MaxCompactionLag-p.MinCompactionLag, time.Second))
+	}
 	return bytes, age
 }
 

@@ -69,7 +69,8 @@ func (s *Store) ExpiredTombstones(id topology.LogID) topology.Offset {
 
 const (
 	// A pass may rewrite the whole log, so it normally waits until the log has doubled. That bounds
-	// its writes to twice the appended bytes. The exceptions are small logs and old records.
+	// its writes to twice the appended bytes. The exceptions are small logs, old records and topics
+	// with their own dirty ratio.
 	smallLogBytes    = 64 << 10
 	maxCompactionLag = 24 * time.Hour
 )
@@ -103,7 +104,7 @@ func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 			clean += e.size
 			continue
 		}
-		newest, err := s.newestIn(l, e)
+		oldest, newest, err := s.timesOf(l, e)
 		if err != nil {
 			return c.Target, err
 		}
@@ -112,9 +113,14 @@ func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 			break
 		}
 		target, dirty = e.until, dirty+e.size
-		overdue = overdue || age-p.MinCompactionLag >= maxCompactionLag
+		overdue = overdue || age-p.MinCompactionLag >= maxCompactionLag ||
+			p.MaxCompactionLag > 0 && ageOf(now, oldest) >= p.MaxCompactionLag
 	}
-	if dirty < clean && clean > smallLogBytes && !overdue && !full {
+	enough := dirty >= clean || clean <= smallLogBytes
+	if p.MinDirtyRatio > 0 {
+		enough = float64(dirty) >= p.MinDirtyRatio*float64(dirty+clean)
+	}
+	if !enough && !overdue && !full {
 		return c.Target, nil
 	}
 	return target, err
@@ -125,6 +131,7 @@ type extent struct {
 	seg         *segment
 	from, until topology.Offset // from is at least the log start
 	size        int64
+	oldest      int64 // append time in ms, or noTime
 	newest      int64 // append time in ms, or noTime
 }
 
@@ -136,25 +143,25 @@ func (s *Store) extents(l *log, limit topology.Offset) (list []extent, _ error) 
 		return nil, err
 	}
 	for i, seg := range l.segs {
-		if e := (extent{seg, max(seg.base, l.start), l.untilOf(i), seg.size, seg.max}); e.from < min(e.until, limit) {
+		if e := (extent{seg, max(seg.base, l.start), l.untilOf(i), seg.size, seg.first, seg.max}); e.from < min(e.until, limit) {
 			list = append(list, e)
 		}
 	}
 	return list, nil
 }
 
-// newestIn returns the highest append time of a segment. It reads the disk at most once per segment.
-func (s *Store) newestIn(l *log, e extent) (int64, error) {
-	if e.newest != noTime {
-		return e.newest, nil
+// timesOf returns the first and the highest append time of a segment. It reads the disk at most once
+// per segment.
+func (s *Store) timesOf(l *log, e extent) (oldest, newest int64, _ error) {
+	if e.oldest != noTime && e.newest != noTime {
+		return e.oldest, e.newest, nil
 	}
 	v, err := s.view(l, e.from)
 	if v.handle == nil {
-		return noTime, err
+		return noTime, noTime, err
 	}
 	defer s.files.release(v.handle)
-	_, newest, err := s.segmentTimes(l, v)
-	return newest, err
+	return s.segmentTimes(l, v)
 }
 
 // saveCompaction makes c the state of l, durably. The caller holds flushMu.

@@ -267,6 +267,36 @@ func TestCompactionSchedule(t *testing.T) {
 	}
 }
 
+// C2: a topic's own dirty ratio and maximum lag replace the wait for the log to double.
+func TestCompactionFollowsRatioAndMaximumLag(t *testing.T) {
+	k := newKeyedLog(t, 1, data.FlushInterval)
+	k.policy.SegmentBytes = 1 << 20
+	expect := func(why string, after time.Duration, due topology.Offset) {
+		t.Helper()
+		k.now = k.now.Add(after)
+		if got, err := k.store.CompactionDue(keyedID); err != nil || got != due {
+			t.Fatalf("%s: due up to %d, %v; want %d", why, got, err, due)
+		}
+		k.must(k.compact(due, 0))
+	}
+	k.write(600, 1e9)
+	expect("first pass", time.Minute, 2400)
+	k.policy.MinDirtyRatio = 0.1
+	k.write(30, 1e9)
+	expect("below the ratio", time.Minute, 2400)
+	k.write(60, 1e9)
+	expect("above the ratio", time.Minute, 2760)
+
+	k.policy.SegmentAge, k.policy.MinCompactionLag, k.policy.MaxCompactionLag = 24*time.Hour, 10*time.Second, 30*time.Second
+	for range 2 { // a busy log, whose newest record is always young
+		k.write(1, 1e9)
+		expect("within the lag", 10*time.Second, 2760)
+	}
+	k.write(1, 1e9)
+	expect("just within the lag", 9*time.Second, 2760)
+	expect("the oldest record is overdue", time.Second, 2768)
+}
+
 // C4: a copy that the horizon has passed is neither a source nor kept, wherever a crash occurs.
 func TestStaleCopiesAreDiscarded(t *testing.T) {
 	clean, stale := newKeyedLog(t, 1, data.FlushAlways), newKeyedLog(t, 1, data.FlushAlways)

@@ -50,6 +50,8 @@ type Policy struct {
 	Compact          bool          // keep only the last record of each key
 	DeleteRetention  time.Duration // how long a tombstone outlives the records that it deletes
 	MinCompactionLag time.Duration // younger records are not compacted
+	MaxCompactionLag time.Duration // an older record makes a pass due
+	MinDirtyRatio    float64       // the uncompacted share of a log that makes a pass due; 0 means half, or any in a small log
 }
 
 // Config tunes a Store. Dir and KV are required; any other zero field means its default.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -161,6 +162,16 @@ func (c *Catalogue) EffectiveMaxRecordBytes(t topology.Topic) int {
 	return *c.cfg.Defaults.Config.MaxRecordBytes
 }
 
+// Rules returns the Kafka configs that are in force for t at the cluster's feature level.
+func (c *Catalogue) Rules(t topology.Topic) topology.TopicRules {
+	return t.Config.Rules(c.cfg.FeatureLevel())
+}
+
+// MaxBatchBytes returns the limit on a compressed batch that a Kafka client sends to t.
+func (c *Catalogue) MaxBatchBytes(t topology.Topic) int {
+	return t.Config.MaxBatchBytes(*c.cfg.Defaults.Config.MaxRecordBytes)
+}
+
 // internalSegmentBytes keeps the logs of topics and positions small: what they no longer need goes by whole segments.
 const internalSegmentBytes = 1 << 20
 
@@ -188,6 +199,11 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	}
 	if p.Compact = e.Compacts(); p.Compact {
 		p.DeleteRetention, p.MinCompactionLag = milliseconds(*e.DeleteRetentionMS), milliseconds(*e.MinCompactionLagMS)
+		rules := c.Rules(t)
+		if ratio, ok := rules.MinDirtyRatio(); ok {
+			p.MinDirtyRatio = max(ratio, math.SmallestNonzeroFloat64) // 0 would select the default
+		}
+		p.MaxCompactionLag = milliseconds(rules.MaxCompactionLagMS())
 	}
 	return p, true
 }
