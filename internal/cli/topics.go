@@ -42,7 +42,7 @@ func (a *app) topicsListCommand() *cobra.Command {
 			}
 			t := newTable("NAME", ">PARTITIONS", ">RETENTION", "ID")
 			for _, topic := range topics {
-				if internal || !strings.HasPrefix(topic.Name, "__") {
+				if internal || !topology.IsInternalTopic(topic.Name) {
 					t.row(topic.Name, decimal(topic.Partitions), retentionOf(topic), topic.ID.String())
 				}
 			}
@@ -50,7 +50,7 @@ func (a *app) topicsListCommand() *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	c.Flags().BoolVar(&internal, "internal", false, "include internal topics (names that start with __)")
+	c.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	return c
 }
 

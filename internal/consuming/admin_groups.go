@@ -167,6 +167,11 @@ func (ad *Admin) PatchGroup(ctx context.Context, group string, body []byte) (top
 			return topology.GroupSettings{}, err
 		}
 	}
+	if requested.DeadLetterTopic != nil {
+		if err := topology.RequireTopicNames(ad.cfg.FeatureLevel(), *requested.DeadLetterTopic); err != nil {
+			return topology.GroupSettings{}, err
+		}
+	}
 	ad.idle.touch(group)
 	c, err := ad.settings.patch(ctx, group, body)
 	if err != nil {

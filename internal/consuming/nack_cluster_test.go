@@ -178,7 +178,7 @@ func TestSettingsOfGroups(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		check()
 		for body, want := range map[string]string{
-			`{"maxDeliveries":-1}`: "must be between 0", `{"retryDelay":"10m"}`: "must be between retryDelay", `{"deadLetterTopic":"__x"}`: "reserved", `{"x":1}`: "one of maxDeliveries",
+			`{"maxDeliveries":-1}`: "must be between 0", `{"retryDelay":"10m"}`: "must be between retryDelay", `{"deadLetterTopic":"__skein.x"}`: "reserved", `{"x":1}`: "one of maxDeliveries",
 		} {
 			if _, err := r.brokers[0].s.Admin.PatchGroup(t.Context(), "a", []byte(body)); !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", body, err)

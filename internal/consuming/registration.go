@@ -48,6 +48,11 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 			return false, err
 		}
 	}
+	if !r.fromPeer {
+		if err := topology.RequireTopicNames(rg.cfg.FeatureLevel(), r.Topics...); err != nil {
+			return false, err
+		}
+	}
 	if rg.cfg.CheckGroupName != nil && !r.fromPeer && rg.members.group(r.Group) == nil {
 		if err := rg.cfg.CheckGroupName(ctx, r.Group); err != nil {
 			return false, err

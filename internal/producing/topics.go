@@ -34,7 +34,7 @@ const ensureTimeout = 10 * time.Second
 // lookupTopic validates the name and returns the topic. For an unknown name it returns a
 // placeholder without an ID, which has the default limits.
 func lookupTopic(topics Topics, name string) (topology.Topic, error) {
-	if t, ok := topics.Lookup(name); ok && !isInternalTopic(name) {
+	if t, ok := topics.Lookup(name); ok && !topology.IsInternalTopic(name) {
 		return t, nil
 	}
 	if err := topology.CheckTopicName(name, false); err != nil {
@@ -98,9 +98,6 @@ func checkRecreated(ctx context.Context, topics Topics, t *topology.Topic, err e
 	}
 	return err
 }
-
-// isInternalTopic reports whether a name is reserved for internal logs.
-func isInternalTopic(name string) bool { return len(name) >= 2 && name[0] == '_' && name[1] == '_' }
 
 // errNoLeader wraps err with the text that published clients match on.
 func errNoLeader(err error, token int64) error {

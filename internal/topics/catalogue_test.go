@@ -71,7 +71,7 @@ func TestCreate(t *testing.T) {
 		{"wrong partitions", "c", 12289, topology.TopicConfig{}, false, topology.ErrInvalid, "must be 1 to 12288"},
 		{"wrong settings", "c", 0, ms(0), false, topology.ErrInvalid, "retentionMs"},
 		{"wrong name", "../c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "topic"},
-		{"reserved name", "__c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "reserved"},
+		{"reserved name", "__skein.c", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "reserved"},
 		{"internal topic", "__topics", 0, topology.TopicConfig{}, false, topology.ErrInvalid, "reserved"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 // ValidateCreate returns the topic that Create would create, without an ID, or else the existing
 // topic of that name. It uses only this broker's view.
 func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
-	if err := cmp.Or(c.checkNew(name, partitions, cfg), c.checkLevel(request{Op: opCreate, Partitions: partitions, Config: cfg})); err != nil {
+	if err := cmp.Or(c.checkNew(name, partitions, cfg), c.checkLevel(request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg})); err != nil {
 		return topology.Topic{}, false, err
 	}
 	if t, ok := c.Lookup(name); ok {
@@ -39,6 +39,11 @@ func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topol
 // checkLevel rejects a request that older brokers would misread. It runs on the broker that
 // received the request, because an older leader would drop the fields that it does not know.
 func (c *Catalogue) checkLevel(r request) error {
+	if r.Op == opCreate {
+		if err := topology.RequireTopicNames(c.cfg.FeatureLevel(), r.Name); err != nil {
+			return err
+		}
+	}
 	feature := cmp.Or(r.Config.Level3Setting(), r.Patch.Level3Setting())
 	switch {
 	case feature != "":

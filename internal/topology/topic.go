@@ -130,29 +130,6 @@ func DefaultPartitions(n int) int { return min(4*token.CeilSize(n), token.MaxSiz
 // ErrInvalid is in the chain of each error that refuses a name or a number; its text says what is allowed.
 var ErrInvalid = errors.New("invalid")
 
-// CheckTopicName refuses what is no name of a topic (docs/internals/design.md, section 9). Names that begin with __ are reserved;
-// reading one is allowed, creating or producing to it is not: internal says which is meant.
-func CheckTopicName(name string, internal bool) error {
-	switch {
-	case name == "":
-		return fmt.Errorf("%w topic: the name is empty; must be 1 to 249 characters from A-Z a-z 0-9 . _ -", ErrInvalid)
-	case len(name) > 249:
-		return fmt.Errorf("%w topic: the name has %d characters; must have 1 to 249", ErrInvalid, len(name))
-	case name == "." || name == "..":
-		return fmt.Errorf("%w topic: %q is not allowed as a name", ErrInvalid, name)
-	}
-	for i := range len(name) {
-		c := name[i]
-		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-' {
-			return fmt.Errorf("%w topic: %q has a character outside A-Z a-z 0-9 . _ -", ErrInvalid, name)
-		}
-	}
-	if !internal && len(name) >= 2 && name[:2] == "__" {
-		return fmt.Errorf("%w topic: %q begins with __, which is reserved", ErrInvalid, name)
-	}
-	return nil
-}
-
 // CheckName refuses what is no key, group or consumer id over text protocols: 1 to 255 bytes of UTF-8 without control
 // characters. What names the thing in the error ("group").
 func CheckName(what, name string) error {

@@ -2,7 +2,6 @@ package access
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -159,7 +158,7 @@ type grants struct {
 
 // on returns the operations that are permitted on a resource.
 func (gr *grants) on(resource core.ResourceType, name string) opSet {
-	internal := resource == core.ResourceTopic && strings.HasPrefix(name, "__")
+	internal := resource == core.ResourceTopic && topology.IsInternalTopic(name)
 	switch {
 	case gr.superuser && (!internal || name == topology.TopicsTopic.Name):
 		return canAll

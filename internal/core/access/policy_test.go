@@ -68,7 +68,10 @@ func TestACLMatching(t *testing.T) {
 		{"User:ci", "orders", 0},
 		{core.Superuser, "pub.hr", canAll},
 		{core.Superuser, "__topics", canAll},
-		{core.Superuser, "__other", 0},
+		{core.Superuser, "__accounts", 0},
+		{core.Superuser, "__skein.other", 0},
+		{core.Superuser, "__debezium-heartbeat.a", canAll},
+		{"User:ci", "__debezium-heartbeat.a", canCreate},
 	} {
 		gr, err := g.grantsOf(core.Caller{Principal: tc.principal})
 		if got := gr.on(core.ResourceTopic, tc.topic); err != nil || got != tc.want {

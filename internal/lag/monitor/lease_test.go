@@ -277,7 +277,7 @@ func TestLeaseSettings(t *testing.T) {
 zookeeper-lease: {servers: [z:1]}
 skein-lease:
   brokers: [a, "ftp://b"]
-  topic: __x
+  topic: __skein.x
   timeout: 10ms
 `), Makers{}, quiet)
 	for _, want := range []string{

@@ -46,7 +46,7 @@ func TestRefusals(t *testing.T) {
 		{"no partitions", "POST /v1/topics", `{"name":"a","partitions":0}`, 400, "must be 1 to 12288"},
 		{"no name", "POST /v1/topics", `{}`, 400, "the name is empty"},
 		{"long name", "POST /v1/topics", `{"name":"` + long + `"}`, 400, "must have 1 to 249"},
-		{"reserved name", "POST /v1/topics", `{"name":"__a"}`, 400, "reserved"},
+		{"reserved name", "POST /v1/topics", `{"name":"__skein.a"}`, 400, "reserved"},
 		{"large body", "POST /v1/topics", `{"name":"` + strings.Repeat("x", 70<<10) + `"}`, 413, "the limit is 65536"},
 		{"other partitions", "POST /v1/topics", `{"name":"orders","partitions":6}`, 409, "exists with 3 partitions, not 6"},
 		{"unknown topic", "GET /v1/topics/nothing", "", 404, `unknown topic: "nothing"`},

@@ -106,7 +106,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	if wantsAllTopics(req) {
-		all, err := m.cfg.listTopics(ctx, c)
+		all, err := m.cfg.Core.Metadata.ListTopics(ctx, c.caller)
 		for _, t := range all {
 			topics = append(topics, &resolvedTopic{Topic: t.Topic})
 		}
@@ -114,7 +114,10 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 	}
 
 	index := sync.OnceValues(func() (map[uuid.UUID]*topology.Topic, error) {
-		all, err := m.cfg.listTopics(ctx, c)
+		all, err := m.cfg.Core.Metadata.ListTopics(ctx, c.caller)
+		if t, visible := m.cfg.offsetsTopic(c); visible {
+			all = append(all, core.TopicInfo{Topic: t})
+		}
 		byID := make(map[uuid.UUID]*topology.Topic, len(all))
 		for i := range all {
 			byID[all[i].ID] = &all[i].Topic
@@ -154,8 +157,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 
 func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, create bool) {
 	found, err := m.cfg.findTopic(ctx, c, t.Name)
-	reserved := topology.CheckTopicName(t.Name, false) != nil
-	if errors.Is(err, topology.ErrUnknownTopic) && create && !reserved {
+	if errors.Is(err, topology.ErrUnknownTopic) && create {
 		var info core.TopicInfo
 		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name, topology.PartitionerMurmur2)
 		found = info.Topic

@@ -58,7 +58,7 @@ func (r *metadataResponse) appendTopic(b []byte, t *resolvedTopic) []byte {
 		b = kbin.AppendUuid(b, t.ID)
 	}
 	if r.Version >= 1 {
-		b = kbin.AppendBool(b, t.err == nil && topology.CheckTopicName(t.Name, false) != nil) // internal
+		b = kbin.AppendBool(b, t.err == nil && topology.IsInternalTopic(t.Name))
 	}
 	b = r.appendLength(b, t.Partitions)
 	for i := range topology.Partition(t.Partitions) {

@@ -20,11 +20,11 @@ func TestMetadataEncodingMatchesKmsg(t *testing.T) {
 			Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "h", Port: 9092, Rack: new("z")}},
 		}
 		got := &metadataResponse{want, []*resolvedTopic{
-			{Topic: topology.Topic{Name: "__t", ID: id, Partitions: 2}, operations: 3},
+			{Topic: topology.Topic{Name: "__skein.t", ID: id, Partitions: 2}, operations: 3},
 			{Topic: topology.Topic{Name: "missing"}, err: topology.ErrUnknownTopic},
 		}, func(*topology.Topic, topology.Partition) *kmsg.MetadataResponseTopicPartition { return &p }}
 		want.Topics = []kmsg.MetadataResponseTopic{
-			{Topic: new("__t"), TopicID: id, IsInternal: true, AuthorizedOperations: 3, Partitions: []kmsg.MetadataResponseTopicPartition{p, second}},
+			{Topic: new("__skein.t"), TopicID: id, IsInternal: true, AuthorizedOperations: 3, Partitions: []kmsg.MetadataResponseTopicPartition{p, second}},
 			{Topic: new("missing"), ErrorCode: kerr.UnknownTopicOrPartition.Code},
 		}
 		encoded := want.AppendTo(nil)

@@ -24,7 +24,9 @@ func TestMetadata(t *testing.T) {
 
 	describe(named("orders"), false, kerr.UnknownTopicOrPartition)
 	describe(named("no spaces"), true, kerr.InvalidTopicException)
-	describe(named("__transaction_state"), true, kerr.UnknownTopicOrPartition)
+	describe(named("__transaction_state"), true, kerr.InvalidTopicException)
+	describe(named("__transaction_state"), false, kerr.UnknownTopicOrPartition)
+	describe(named("__topics"), false, kerr.InvalidTopicException)
 	describe(kmsg.MetadataRequestTopic{TopicID: [16]byte{1}}, true, kerr.UnknownTopicID)
 
 	created := describe(named("orders"), true, nil)
@@ -32,7 +34,7 @@ func TestMetadata(t *testing.T) {
 	if last := byID.Partitions[11]; *byID.Topic != "orders" || last.Partition != 11 || last.Leader != 0 || last.LeaderEpoch != 1 || len(last.ISR) != 1 {
 		t.Errorf("got %+v", byID)
 	}
-	for want, topics := range map[int][]kmsg.MetadataRequestTopic{0: {}, 2: nil} { // with __consumer_offsets
+	for want, topics := range map[int][]kmsg.MetadataRequestTopic{0: {}, 1: nil} {
 		if got := request[*kmsg.MetadataResponse](t, cl, &kmsg.MetadataRequest{Topics: topics}).Topics; len(got) != want {
 			t.Errorf("%#v selects %d topics, want %d", topics, len(got), want)
 		}

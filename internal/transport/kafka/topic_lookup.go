@@ -8,15 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// listTopics returns the topics that the caller may describe.
-func (cfg *Config) listTopics(ctx context.Context, c *call) ([]core.TopicInfo, error) {
-	topics, err := cfg.Core.Metadata.ListTopics(ctx, c.caller)
-	if t, visible := cfg.offsetsTopic(c); visible {
-		topics = append(topics, core.TopicInfo{Topic: t})
-	}
-	return topics, err
-}
-
 func (cfg *Config) findTopic(ctx context.Context, c *call, name string) (topology.Topic, error) {
 	if err := topology.CheckTopicName(name, true); err != nil {
 		return topology.Topic{}, withCode(kerr.InvalidTopicException, err)
@@ -26,11 +17,18 @@ func (cfg *Config) findTopic(ctx context.Context, c *call, name string) (topolog
 			return t, nil
 		}
 	}
-	return cfg.Core.Fetcher.FindTopic(ctx, c.caller, name)
+	t, err := cfg.Core.Fetcher.FindTopic(ctx, c.caller, name)
+	if err == nil && topology.IsInternalTopic(name) { // the catalog cannot be fetched
+		return topology.Topic{}, withCode(kerr.InvalidTopicException, topology.CheckTopicName(name, false))
+	}
+	return t, err
 }
 
 // offsetsTopic describes the coordinators' log, which Kafka clients expect to find as an internal
 // topic. Snapshots keep its latest state regardless of retention, so it is reported as compacted.
+//
+// It is never listed. Its records cannot be fetched, and KafkaJS and librdkafka would subscribe to it
+// through a pattern.
 func (cfg *Config) offsetsTopic(c *call) (t topology.Topic, visible bool) {
 	t = topology.GroupsTopic
 	t.Config.CleanupPolicy = new(topology.CleanupCompact)

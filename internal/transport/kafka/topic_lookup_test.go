@@ -4,20 +4,23 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Tools ask for the configs and offsets of every listed topic, and fail on any error.
 func TestOffsetsTopicCanOnlyBeDescribed(t *testing.T) {
 	t.Parallel()
 	const name = "__consumer_offsets"
 	cl := newClient(t, nodetest.Start(t), kgo.ConsumeTopics(name))
 	ctx, admin := t.Context(), kadm.NewClient(cl)
 
-	if topics, err := admin.ListTopicsWithInternal(ctx); err != nil || !topics[name].IsInternal {
+	if topics, err := admin.ListTopicsWithInternal(ctx); err != nil || topics.Has(name) {
+		t.Errorf("a pattern could match the topic: %+v, %v", topics, err)
+	}
+	if topics, err := admin.ListTopicsWithInternal(ctx, name); err != nil || !topics[name].IsInternal {
 		t.Errorf("topics: %+v, %v", topics, err)
 	}
 	if configs, err := admin.DescribeTopicConfigs(ctx, name); err != nil || configs[0].Err != nil {
@@ -38,5 +41,31 @@ func TestOffsetsTopicCanOnlyBeDescribed(t *testing.T) {
 	}
 	if _, err := admin.DeleteTopic(ctx, name); !errors.Is(err, kerr.InvalidTopicException) {
 		t.Errorf("delete topic: %v", err)
+	}
+}
+
+func TestDoubleUnderscoreNamesAnOrdinaryTopic(t *testing.T) {
+	t.Parallel()
+	const name = "__debezium-heartbeat.shop"
+	b := nodetest.Start(t)
+	cl := newClient(t, b, kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics(name))
+	ctx, admin := t.Context(), kadm.NewClient(cl)
+
+	if err := cl.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte("beat")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	if got := cl.PollFetches(ctx); got.NumRecords() != 1 {
+		t.Errorf("fetched %d records: %v", got.NumRecords(), got.Err())
+	}
+	if topics, err := admin.ListTopics(ctx); err != nil || !topics.Has(name) {
+		t.Errorf("topics that are not internal: %v, %v", topics.Names(), err)
+	}
+	b.Add(name, 0, client.Record{Value: []byte("over HTTP")})
+	b.Join("g", "c", name)
+	if n := b.Count(name); n != 2 {
+		t.Errorf("the HTTP API counts %d records, want 2", n)
+	}
+	if _, err := admin.DeleteTopic(ctx, name); err != nil {
+		t.Error(err)
 	}
 }

@@ -157,7 +157,7 @@ var rawRequests = []struct{ name, raw string }{
 	{"empty topic", post("/v1/topic//messages", "", "abc")},
 	{"topic ..", post("/v1/topic/../messages", "", "abc")},
 	{"escaped topic", post("/v1/topic/%61/messages", "", "abc")},
-	{"reserved topic", post("/v1/topic/__a/messages", "", "abc")},
+	{"reserved topic", post("/v1/topic/__skein.a/messages", "", "abc")},
 	{"topic of 300 characters", post("/v1/topic/"+strings.Repeat("t", 300)+"/messages", "", "abc")},
 	{"another path", post("/v1/topic/a/other", "", "abc")},
 	{"absolute target", post("http://b"+messages, "", "abc")},
