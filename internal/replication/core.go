@@ -22,6 +22,8 @@ type Core struct {
 	conns   map[uint64]*conn
 	layouts map[uuid.UUID]topology.Layout // of topics, as persisted or about to be
 
+	readUntil map[topology.Ordinal]time.Time // until when each peer is assumed to serve reads (P14)
+
 	succession succession // of the decision that was applied last
 	swept      time.Time  // when idle logs were last retired
 	ticked     time.Time  // of the previous Tick
@@ -105,6 +107,7 @@ type gen struct {
 	rounds    []*round
 	appended  time.Time // of the latest round
 	changed   []*glog   // whose marks were not told to all
+	committed bool      // a high watermark has moved in this Step
 	lost      time.Time // when LostMajority was told
 	lease     *Lease
 	awaited   time.Time     // when a follower last reported that it has not opened the generation yet
@@ -165,6 +168,8 @@ func NewCore(cfg CoreConfig) *Core {
 		reads:   map[uint64]*reading{},
 		fetch:   map[uint64]FetchAsked{},
 		flush:   map[uint64]*gen{},
+
+		readUntil: map[topology.Ordinal]time.Time{},
 	}
 }
 
@@ -192,6 +197,8 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 		c.round(ev)
 	case Probe:
 		c.probe(ev)
+	case ServesReads:
+		c.readUntil[ev.Peer] = now.Add(servesReadsFor)
 	case Overdue:
 		c.stopDeferring(c.gens[ev.Gen])
 	case Stored:
@@ -223,6 +230,7 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 	}
 	c.commit()
 	c.flushMarks()
+	c.announceCommits()
 	c.freeReleased()
 	return c.out
 }

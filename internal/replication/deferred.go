@@ -38,7 +38,7 @@ func (c *Core) mayDefer(f *follower) bool {
 	if !c.cfg.FlushOnSeal || f.at != 1 || len(g.followers) != 2 || c.now.Sub(g.appended) > busyWithin {
 		return false
 	}
-	if !f.inSync() || f.deferredBytes >= deferBytes || len(f.deferred) >= deferRounds {
+	if !f.inSync() || c.servesReads(f) || f.deferredBytes >= deferBytes || len(f.deferred) >= deferRounds {
 		return false
 	}
 	first := g.followers[0]

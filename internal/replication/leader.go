@@ -235,7 +235,7 @@ func (c *Core) advance(l *glog) {
 	g := l.g
 	if !g.sealed && g.role == roleLeader {
 		if hw := l.majority(); hw > l.hw {
-			l.hw = hw
+			l.hw, g.committed = hw, true
 			c.mark(l)
 			c.change(l)
 			for _, ch := range l.pending {

@@ -99,7 +99,8 @@ type Runner struct {
 	metrics *metrics
 	layouts layoutStore
 	watched *watchedStore // cfg.Store
-	views   atomic.Pointer[[]view]
+
+	views, followed atomic.Pointer[[]view] // the open generations that this broker leads, and follows
 
 	stores chan *Store // to the storer; there is one at a time
 	disk   serial      // surveys, cuts, flushes
@@ -129,7 +130,7 @@ type Runner struct {
 	repairing repairState
 }
 
-// view is what readers need of an open generation that is led here.
+// view is what readers need of an open generation.
 type view struct {
 	id     topology.GenerationID
 	of     token.Range
@@ -170,6 +171,7 @@ func New(cfg Config) (*Runner, error) {
 		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(),
 	})
 	r.views.Store(&[]view{})
+	r.followed.Store(&[]view{})
 	r.repairing.wake = make(chan struct{}, 1)
 	for i := range r.repairing.work {
 		r.repairing.work[i] = make(chan struct{}, 1)
@@ -272,13 +274,16 @@ func (r *Runner) publish() {
 		return
 	}
 	r.opened = r.core.version
-	views := []view{}
+	var views, followed []view
 	for _, g := range r.core.order {
 		if g.role == roleLeader && !g.sealed {
 			views = append(views, view{id: g.id, of: g.g.Range, begins: g.begins, lease: g.lease, small: len(g.followers) < 2})
+		} else if g.role == roleFollower && !g.sealed {
+			followed = append(followed, view{id: g.id, of: g.g.Range, begins: g.begins})
 		}
 	}
 	r.views.Store(&views)
+	r.followed.Store(&followed)
 	r.repairing.poke()
 }
 
