@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -20,6 +21,9 @@ type Caller struct {
 	Via *topology.Ordinal
 	// Draining is closed when the listener starts to shut down, which ends long polls. It may be nil.
 	Draining <-chan struct{}
+	// Received is when a Kafka request was read from its socket. It may have waited behind others
+	// since. It is zero for other callers.
+	Received time.Time
 }
 
 // Conn is a client connection. Requests that share a connection have equal Conn values.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -23,6 +24,32 @@ type Admin struct {
 	co *Coordinator
 }
 
+// peerCalls holds the operations that Admin runs on a group's coordinator.
+type peerCalls struct {
+	handlers statelog.Handlers
+
+	exists   statelog.Call[string, bool]
+	list     statelog.Call[struct{}, []topology.GroupSummary]
+	describe statelog.Call[string, topology.GroupDetail]
+	move     statelog.Call[moveRequest, struct{}]
+	delete   statelog.Call[string, struct{}]
+}
+
+func newPeerCalls(co *Coordinator) peerCalls {
+	cfg, handlers := &co.cfg.Config, statelog.Handlers{}
+	return peerCalls{
+		handlers: handlers,
+		exists:   statelog.NewCall(cfg, handlers, "kafka-groups/exists", co.exists),
+		list:     statelog.NewCall(cfg, handlers, "kafka-groups/list", co.summaries),
+		describe: statelog.NewCall(cfg, handlers, "kafka-groups/describe", co.detail),
+		move:     statelog.NewCall(cfg, handlers, "kafka-groups/move", co.move),
+		delete:   statelog.NewCall(cfg, handlers, "kafka-groups/delete", co.remove),
+	}
+}
+
+// Calls returns the handlers of the calls between brokers.
+func (co *Coordinator) Calls() statelog.Handlers { return co.calls.handlers }
+
 // Admin returns the administration of both kinds of groups.
 func (co *Coordinator) Admin() Admin { return Admin{co.cfg.Native, co} }
 
@@ -31,7 +58,7 @@ func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
 	if a.co.cfg.FeatureLevel() < topology.Level3 {
 		return false, nil
 	}
-	return callExists.atCoordinator(ctx, a.co, group, group)
+	return a.co.calls.exists.AtLeader(ctx, a.co.logs.ShardOf(group), group)
 }
 
 // targetsKafka is isKafka, except that an existing native group takes precedence, as in Group. Its
@@ -66,7 +93,7 @@ func (a Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	for i, broker := range brokers {
 		wg.Go(func() {
 			var err error
-			if parts[i], err = callList.at(ctx, a.co, broker, struct{}{}); err != nil && ctx.Err() == nil {
+			if parts[i], err = a.co.calls.list.At(ctx, broker, struct{}{}); err != nil && ctx.Err() == nil {
 				cfg.Logger.Warn().Err(err).Int("peer", int(broker)).Msg("failed to list Kafka groups; group list is incomplete")
 			}
 		})
@@ -83,7 +110,7 @@ func (a Admin) Group(ctx context.Context, name string) (topology.GroupDetail, bo
 	if ok || a.co.cfg.FeatureLevel() < topology.Level3 {
 		return native, ok
 	}
-	d, err := callDescribe.atCoordinator(ctx, a.co, name, name)
+	d, err := a.co.calls.describe.AtLeader(ctx, a.co.logs.ShardOf(name), name)
 	return d, err == nil
 }
 
@@ -94,7 +121,7 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 	} else if !kafka {
 		return a.NativeGroups.Seek(ctx, group, r)
 	}
-	d, err := callDescribe.atCoordinator(ctx, a.co, group, group)
+	d, err := a.co.calls.describe.AtLeader(ctx, a.co.logs.ShardOf(group), group)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +133,7 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 	}
 	changes, err := a.PlanSeek(ctx, group, r, from)
 	if err == nil && !r.DryRun {
-		_, err = callMove.atCoordinator(ctx, a.co, group, moveRequest{group, changes})
+		_, err = a.co.calls.move.AtLeader(ctx, a.co.logs.ShardOf(group), moveRequest{group, changes})
 	}
 	return changes, err
 }
@@ -118,7 +145,7 @@ func (a Admin) DeleteGroup(ctx context.Context, group string) error {
 	} else if !kafka {
 		return a.NativeGroups.DeleteGroup(ctx, group)
 	}
-	_, err := callDelete.atCoordinator(ctx, a.co, group, group)
+	_, err := a.co.calls.delete.AtLeader(ctx, a.co.logs.ShardOf(group), group)
 	return err
 }
 
@@ -149,7 +176,7 @@ func errLiveMembers(group string) error {
 // The remaining functions are the coordinator's side of Admin.
 
 func (co *Coordinator) exists(ctx context.Context, group string) (exists bool, err error) {
-	err = co.shardOf(group).with(ctx, func(m *classic.Machine) { exists = m.Has(group) })
+	err = co.logs.ShardOf(group).With(ctx, func(m *classic.Machine) { exists = m.Has(group) })
 	return exists, err
 }
 
@@ -179,7 +206,7 @@ func (co *Coordinator) move(ctx context.Context, r moveRequest) (struct{}, error
 		offsets = append(offsets, core.KafkaOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To, LeaderEpoch: -1})
 	}
 	var owner core.Caller // the group stays charged to the same principal
-	if err := co.shardOf(r.Group).with(ctx, func(m *classic.Machine) { owner.Principal = m.Owner(r.Group) }); err != nil {
+	if err := co.logs.ShardOf(r.Group).With(ctx, func(m *classic.Machine) { owner.Principal = m.Owner(r.Group) }); err != nil {
 		return struct{}{}, err
 	}
 	err := co.CommitOffsets(ctx, owner, core.KafkaSession{Group: r.Group, Generation: -1}, offsets)

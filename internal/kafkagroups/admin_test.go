@@ -6,11 +6,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func (f *fakeLeader) Leader(token.Token) (topology.Ordinal, error) { return 0, f.leaseErr }
+type leaderless struct{ statelog.Cluster }
+
+func (leaderless) Leader(token.Token) (topology.Ordinal, error) { return 0, topology.ErrUnavailable }
 
 // oneNativeGroup holds the group "native".
 type oneNativeGroup struct{ NativeGroups }
@@ -27,7 +30,10 @@ func (oneNativeGroup) DeleteGroup(context.Context, string) error { return nil }
 
 func TestNativeGroupNeedsNoCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := Admin{oneNativeGroup{}, (&fakeLeader{leaseErr: topology.ErrUnavailable}).start(t)}
+		a := New(Config{
+			Config: statelog.Config{Cluster: leaderless{}, FeatureLevel: func() topology.FeatureLevel { return topology.Level3 }},
+			Native: oneNativeGroup{},
+		}).Admin()
 		for group, want := range map[string]error{"native": nil, "other": topology.ErrUnavailable} {
 			_, seekErr := a.Seek(t.Context(), group, topology.SeekRequest{})
 			if err := a.DeleteGroup(t.Context(), group); !errors.Is(seekErr, want) || !errors.Is(err, want) {

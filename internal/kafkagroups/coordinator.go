@@ -8,39 +8,55 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-const sweepInterval = 10 * time.Minute
+const (
+	initialDelay  = 500 * time.Millisecond
+	snapshotBytes = 2 << 20
+	writeTimeout  = 5 * time.Second
+	sweepInterval = 10 * time.Minute
+	expiryGrace   = time.Hour // after a load, so that consumers can return from an outage
+)
+
+type shard = statelog.Shard[*classic.Machine]
 
 // Coordinator implements core.KafkaGroups. It is safe for concurrent use.
 type Coordinator struct {
-	cfg    *Config
-	shards []*shard
+	cfg   *Config
+	pools *pools
+	logs  *statelog.Driver[*classic.Machine]
+	calls peerCalls
 }
 
 // New returns a Coordinator, which serves while Run is running.
 func New(cfg Config) *Coordinator {
 	co := &Coordinator{cfg: &cfg}
-	t := topology.GroupsTopic
-	co.shards = make([]*shard, t.Partitions)
-	for p := range topology.Partition(t.Partitions) {
-		co.shards[p] = &shard{cfg: &cfg, log: t.Log(p), token: t.PartitionToken(p), wake: make(chan struct{}, 1)}
-	}
-	pools := newPools(&cfg, co.fullestShard)
-	for _, s := range co.shards {
-		s.pools = pools
-	}
+	co.logs = statelog.New(cfg.Config, statelog.Spec[*classic.Machine]{
+		Name: "a Kafka group", Level: topology.Level3, Topic: topology.GroupsTopic, New: co.newMachine,
+	})
+	co.pools, co.calls = newPools(&cfg, co.fullestShard), newPeerCalls(co)
 	return co
 }
 
+func (co *Coordinator) newMachine(partition topology.Partition) *classic.Machine {
+	return classic.New(classic.Config{
+		NewID: uuid.NewString, TopicDeleted: co.cfg.TopicDeleted,
+		InitialDelay: initialDelay, SnapshotBytes: snapshotBytes,
+		MaxBytes: co.pools.shardBytes, Members: co.pools.members,
+		StoresOwners: func() bool { return co.cfg.FeatureLevel() >= topology.Level4 },
+		Rejected:     func(pool classic.Pool, principal string) { co.pools.rejected(pool, partition, principal) },
+	})
+}
+
 func (co *Coordinator) fullestShard() (bytes int64) {
-	for _, s := range co.shards {
-		bytes = max(bytes, s.bytes.Load())
+	for _, s := range co.logs.Shards() {
+		bytes = max(bytes, s.Bytes())
 	}
 	return bytes
 }
@@ -49,24 +65,39 @@ func (co *Coordinator) fullestShard() (bytes int64) {
 func (co *Coordinator) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, s := range co.shards {
-		wg.Go(func() { s.run(ctx) })
-	}
+	wg.Go(func() { co.logs.Run(ctx) })
 	for wait.Sleep(ctx, min(sweepInterval, cmp.Or(co.cfg.Retention/4, sweepInterval))) {
-		for _, s := range co.shards {
-			s.sweep(ctx)
+		for _, s := range co.logs.Shards() {
+			_ = s.With(ctx, co.sweep) // fails for a shard that this broker cannot serve
 		}
 	}
 	return nil
 }
 
-func (co *Coordinator) shardOf(group string) *shard {
-	return co.shards[topology.GroupsTopic.PartitionOf(token.OfString(group))]
+// sweep removes expired state.
+func (co *Coordinator) sweep(m *classic.Machine) {
+	var expireBefore time.Time
+	if retention := co.cfg.Retention; retention > 0 && time.Since(m.Started()) > min(retention, expiryGrace) {
+		expireBefore = time.Now().Add(-retention)
+	}
+	m.Sweep(time.Now(), expireBefore)
+}
+
+// change submits a client's request that waits only for the log, not for other members.
+func change[T any](ctx context.Context, s *shard, c core.Caller, submit func(*classic.Machine, classic.Reply[T])) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	return statelog.Request(ctx, s, c.Received, submit)
+}
+
+// query is like change, for a request that any generation may serve.
+func query[T any](ctx context.Context, s *shard, submit func(*classic.Machine, classic.Reply[T])) (T, error) {
+	return change(ctx, s, core.Caller{}, submit)
 }
 
 // FindCoordinator implements core.KafkaGroups.
 func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, group string) (topology.Ordinal, error) {
-	return co.cfg.Cluster.Leader(co.shardOf(group).token)
+	return co.logs.ShardOf(group).Leader()
 }
 
 func checkGroupID(group string) error {
@@ -110,7 +141,7 @@ func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.KafkaJoin
 	}
 	ctx, cancel := untilDraining(ctx, c)
 	defer cancel()
-	return request(ctx, co.shardOf(r.Group), func(m *classic.Machine, reply classic.Reply[core.KafkaJoined]) {
+	return statelog.Request(ctx, co.logs.ShardOf(r.Group), c.Received, func(m *classic.Machine, reply classic.Reply[core.KafkaJoined]) {
 		m.Join(time.Now(), c.Principal, r, reply)
 	})
 }
@@ -122,7 +153,7 @@ func (co *Coordinator) Sync(ctx context.Context, c core.Caller, r core.KafkaSync
 	}
 	ctx, cancel := untilDraining(ctx, c)
 	defer cancel()
-	return request(ctx, co.shardOf(r.Group), func(m *classic.Machine, reply classic.Reply[core.KafkaSynced]) {
+	return statelog.Request(ctx, co.logs.ShardOf(r.Group), c.Received, func(m *classic.Machine, reply classic.Reply[core.KafkaSynced]) {
 		m.Sync(time.Now(), c.Principal, r, reply)
 	})
 }
@@ -132,35 +163,35 @@ func (co *Coordinator) Heartbeat(ctx context.Context, _ core.Caller, s core.Kafk
 	if err := checkGroupID(s.Group); err != nil {
 		return err
 	}
-	_, err := timedRequest(ctx, co.shardOf(s.Group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
+	_, err := query(ctx, co.logs.ShardOf(s.Group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
 		m.Heartbeat(time.Now(), s, reply)
 	})
 	return err
 }
 
 // Leave implements core.KafkaGroups.
-func (co *Coordinator) Leave(ctx context.Context, _ core.Caller, group string, members []core.KafkaIdentity) ([]error, error) {
+func (co *Coordinator) Leave(ctx context.Context, c core.Caller, group string, members []core.KafkaIdentity) ([]error, error) {
 	if err := checkGroupID(group); err != nil {
 		return nil, err
 	}
-	return timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[[]error]) {
+	return change(ctx, co.logs.ShardOf(group), c, func(m *classic.Machine, reply classic.Reply[[]error]) {
 		m.Leave(time.Now(), group, members, reply)
 	})
 }
 
 // ListGroups implements core.KafkaGroups.
 func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) ([]core.KafkaGroup, error) {
-	return collect(ctx, co.shards, (*classic.Machine).List)
+	return collect(ctx, co.logs.Shards(), (*classic.Machine).List)
 }
 
 // collect concatenates the replies of those shards that this broker leads. After an error it still
 // returns the replies of the others.
 func collect[T any](ctx context.Context, shards []*shard, submit func(*classic.Machine, classic.Reply[[]T])) (all []T, failed error) {
 	for _, s := range shards {
-		if _, err := s.cfg.Cluster.Lead(s.token); err != nil {
+		if !s.IsLeader() {
 			continue
 		}
-		part, err := timedRequest(ctx, s, submit)
+		part, err := query(ctx, s, submit)
 		if all = append(all, part...); err != nil && !errors.Is(err, topology.ErrNotLeader) {
 			failed = err
 		}
@@ -170,14 +201,14 @@ func collect[T any](ctx context.Context, shards []*shard, submit func(*classic.M
 
 // Describe implements core.KafkaGroups.
 func (co *Coordinator) Describe(ctx context.Context, _ core.Caller, group string) (core.KafkaGroup, error) {
-	return timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[core.KafkaGroup]) {
+	return query(ctx, co.logs.ShardOf(group), func(m *classic.Machine, reply classic.Reply[core.KafkaGroup]) {
 		m.Describe(group, reply)
 	})
 }
 
 // Delete implements core.KafkaGroups.
-func (co *Coordinator) Delete(ctx context.Context, _ core.Caller, group string) error {
-	_, err := timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[struct{}]) {
+func (co *Coordinator) Delete(ctx context.Context, c core.Caller, group string) error {
+	_, err := change(ctx, co.logs.ShardOf(group), c, func(m *classic.Machine, reply classic.Reply[struct{}]) {
 		m.Delete(group, reply)
 	})
 	return err
@@ -228,7 +259,7 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 			return
 		}
 		stored := classic.Offset{Partition: partitionOf(o), TopicID: log.Topic, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: []byte(o.Metadata)}
-		if end := co.cfg.Logs.HighWatermark(log); end >= o.Offset { // otherwise this broker has no current replica
+		if end := co.cfg.HighWatermark(log); end >= o.Offset { // otherwise this broker has no current replica
 			stored.End = end
 		}
 		valid = append(valid, stored)
@@ -236,7 +267,7 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 	if err != nil {
 		return err
 	}
-	rejected, err := timedRequest(ctx, co.shardOf(s.Group), func(m *classic.Machine, reply classic.Reply[map[classic.Partition]bool]) {
+	rejected, err := change(ctx, co.logs.ShardOf(s.Group), c, func(m *classic.Machine, reply classic.Reply[map[classic.Partition]bool]) {
 		m.Commit(time.Now(), c.Principal, s, valid, reply)
 	})
 	for i := range offsets {
@@ -256,7 +287,7 @@ func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, group st
 	for i := range offsets {
 		partitions[i] = partitionOf(&offsets[i])
 	}
-	stored, err := timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
+	stored, err := query(ctx, co.logs.ShardOf(group), func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
 		m.Fetch(group, partitions, reply)
 	})
 	list := make([]core.KafkaOffset, len(stored))
@@ -270,7 +301,7 @@ func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, group st
 }
 
 // DeleteOffsets implements core.KafkaGroups.
-func (co *Coordinator) DeleteOffsets(ctx context.Context, _ core.Caller, group string, offsets []core.KafkaOffset) error {
+func (co *Coordinator) DeleteOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) error {
 	if err := checkGroupID(group); err != nil {
 		return err
 	}
@@ -279,7 +310,7 @@ func (co *Coordinator) DeleteOffsets(ctx context.Context, _ core.Caller, group s
 	if err != nil {
 		return err
 	}
-	subscribed, err := timedRequest(ctx, co.shardOf(group), func(m *classic.Machine, reply classic.Reply[map[string]bool]) {
+	subscribed, err := change(ctx, co.logs.ShardOf(group), c, func(m *classic.Machine, reply classic.Reply[map[string]bool]) {
 		m.DeleteOffsets(group, partitions, reply)
 	})
 	for i, o := range offsets {

@@ -12,8 +12,8 @@ import (
 // DropDeletedTopics durably removes the offsets of deleted topics from the groups that this broker
 // coordinates. Without its tombstone (T6), such an offset would apply to a re-created topic.
 func (co *Coordinator) DropDeletedTopics(ctx context.Context) error {
-	for _, s := range co.shards {
-		_, err := timedRequest(ctx, s, func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
+	for _, s := range co.logs.Shards() {
+		_, err := query(ctx, s, func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
 			m.Sweep(time.Now(), time.Time{})
 			m.Fetch("", nil, reply) // like every reply, it waits until earlier changes are written
 		})

@@ -34,11 +34,11 @@ type PartitionProgress struct {
 func (co *Coordinator) Progress(ctx context.Context, name string, yield func(Progress)) (failed error) {
 	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
 	if name != "" {
-		views, err := collect(ctx, []*shard{co.shardOf(name)}, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.View(name, reply) })
+		views, err := collect(ctx, []*shard{co.logs.ShardOf(name)}, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.View(name, reply) })
 		r.report(ctx, views, true, yield)
 		return err
 	}
-	for _, s := range co.shards {
+	for _, s := range co.logs.Shards() {
 		for after := ""; ; {
 			views, err := collect(ctx, []*shard{s}, func(m *classic.Machine, reply classic.Reply[[]classic.View]) { m.ViewsAfter(after, reply) })
 			if failed = cmp.Or(err, failed); len(views) == 0 {

@@ -8,17 +8,20 @@ import (
 	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/kafkagroups"
+	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topics"
 )
 
 // makeKafkaGroups also runs without a Kafka listener, because peers that have one call this broker.
 func (n *node) makeKafkaGroups() error {
 	cfg := kafkagroups.Config{
-		Self: n.members.Self(), Cluster: cluster{n}, Topics: n.catalogue, Logs: n.store, Appender: n.coalescer,
-		Native: n.consumers.Admin, ReadLog: n.consumers.ReadLog,
+		Config: statelog.Config{
+			Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.consumers.ReadLog,
+			FeatureLevel: n.featureLevel, Logger: n.component("kafka-groups"),
+		},
+		Topics: n.catalogue, Native: n.consumers.Admin, HighWatermark: n.store.HighWatermark,
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		FeatureLevel: n.featureLevel, Retention: n.cfg.GroupRetention, Logger: n.component("kafka-groups"),
-		MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
+		Retention:    n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
 	if n.isSingleNode() {
 		cfg.Cluster = soleLeader{cluster{n}}

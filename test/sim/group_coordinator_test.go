@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -21,7 +22,7 @@ const (
 	loadTooLittle groupBug = "loads without the last records"
 )
 
-// groupLog runs classic.Machine on a simulated replicated log, as kafkagroups does on a real one.
+// groupLog runs classic.Machine on a simulated replicated log, as statelog does on a real one.
 type groupLog struct {
 	s        *Sim
 	bug      groupBug
@@ -39,7 +40,7 @@ const groupToken = token.Min
 type groupCoordinator struct {
 	*classic.Machine
 	generation topology.GenerationID
-	batch      classic.Batch // not yet written
+	batch      journal.Batch // not yet written
 }
 
 // leads returns the open generation that b leads, or zero.
@@ -111,7 +112,7 @@ func (l *groupLog) run(b *broker, co *groupCoordinator) {
 	}
 	l.s.after(20*time.Millisecond, b.guard(func() { l.run(b, co) }))
 	if co.Tick(b.now()); co.batch.Records == nil {
-		co.batch = co.Unwritten()
+		co.batch = co.Journal().Unwritten()
 	}
 	// Only an idle pipeline writes at once, and therefore in this generation.
 	busy := slices.ContainsFunc(b.lanes, func(lane *roundLane) bool { return lane.round != nil })
@@ -124,7 +125,7 @@ func (l *groupLog) run(b *broker, co *groupCoordinator) {
 		l.payloads[tag], l.s.check.attempts[tag], a.values = payload, a, append(a.values, tag)
 	}
 	if l.bug == respondEarly {
-		co.Written(co.batch)
+		co.Journal().Written(co.batch)
 	}
 	b.submit(&chunk{attempt: a, tok: groupToken, batch: l.s.batch(b, a.values), done: func(_ *attempt, err error, base topology.Offset) {
 		if err != nil {
@@ -133,7 +134,7 @@ func (l *groupLog) run(b *broker, co *groupCoordinator) {
 		if co.batch.Snapshot > 0 {
 			l.start = max(l.start, base+topology.Offset(co.batch.Snapshot))
 		}
-		co.Written(co.batch)
-		co.batch = classic.Batch{}
+		co.Journal().Written(co.batch)
+		co.batch = journal.Batch{}
 	}})
 }

@@ -1,21 +1,11 @@
 // Package classic is the coordinator of Kafka's classic group protocol as a pure state machine. It
 // has no clock, I/O or locks, so test/sim can drive it.
 //
-// A Machine serves the groups of one log for one generation of that log's range (K1 to K4):
-//
-//  1. The driver replays the log through Apply, then calls Start.
-//  2. A request changes the state at once and queues records that describe the change.
-//  3. The driver appends the Batch from Unwritten, repeats it until it succeeds, and calls Written.
-//  4. A response is held until all records queued before it are written. No client therefore
-//     learns of an offset, generation or assignment that a failover could undo.
-//  5. When the generation ends, the driver calls Close and discards the Machine.
-//
-// Applying changes only after the write would need a second, tentative state to validate later
-// requests against. Here nothing is ever rolled back.
+// A Machine serves the groups of one log for one generation of that log's range (K1 to K4). Package
+// statelog describes its life cycle.
 package classic
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -23,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -34,12 +25,7 @@ const (
 	maxProtocols      = 32   // of a member
 	maxMembers        = 4096
 	maxMemberBytes    = 8 << 20 // of all members of a group, which share one record
-
-	maxUnwrittenBytes = 16 << 20
-	maxHeldResponses  = 1 << 16
 )
-
-var errBacklog = fmt.Errorf("%w: too many group changes are waiting to be written", topology.ErrUnavailable)
 
 // Config configures a Machine. All fields are required.
 type Config struct {
@@ -55,9 +41,8 @@ type Config struct {
 	Rejected     func(pool Pool, principal string)
 }
 
-// Reply receives the response to a request exactly once, during that call or a later one. It must
-// not block or call the Machine.
-type Reply[T any] func(T, error)
+// Reply receives the response to a request.
+type Reply[T any] = journal.Reply[T]
 
 // Machine holds the groups of one log. It is not safe for concurrent use.
 type Machine struct {
@@ -65,7 +50,8 @@ type Machine struct {
 	groups map[string]*group
 	active map[string]*group // superset of the groups that have a timer
 	next   time.Time         // <= the earliest timer; zero if there is none
-	log    journal
+	log    *journal.Journal
+	start  time.Time // of serving
 
 	bytes     int            // the sum of held
 	held      map[string]int // estimated memory of groups and offsets, by principal
@@ -74,12 +60,15 @@ type Machine struct {
 
 // New returns a Machine without groups.
 func New(cfg Config) *Machine {
-	return &Machine{cfg: cfg, groups: map[string]*group{}, active: map[string]*group{}, held: map[string]int{}}
+	m := &Machine{cfg: cfg, groups: map[string]*group{}, active: map[string]*group{}, held: map[string]int{}}
+	m.log = journal.New(cfg.SnapshotBytes, m.snapshot)
+	return m
 }
 
 // Start ends the replay. Every member gets a full session timeout to find this coordinator. Stable
 // groups stay stable, and an interrupted rebalance starts again.
 func (m *Machine) Start(now time.Time) {
+	m.start = now
 	m.inherit()
 	for _, g := range m.groups {
 		for _, mb := range g.Members {
@@ -91,6 +80,9 @@ func (m *Machine) Start(now time.Time) {
 	}
 }
 
+// Started returns the time that was passed to Start.
+func (m *Machine) Started() time.Time { return m.start }
+
 // Close fails all waiting requests with err.
 func (m *Machine) Close(err error) {
 	for _, g := range sorted(m.active) {
@@ -101,15 +93,7 @@ func (m *Machine) Close(err error) {
 	for _, g := range m.groups {
 		g.setCharges(charge{}, charge{})
 	}
-	m.log.abort(err)
-}
-
-// Admit returns an error while the write backlog is full. The driver then rejects requests.
-func (m *Machine) Admit() error {
-	if m.log.queuedBytes > maxUnwrittenBytes || len(m.log.held) > maxHeldResponses {
-		return errBacklog
-	}
-	return nil
+	m.log.Abort(err)
 }
 
 // NextTick returns when Tick is due, or the zero time if no timer is running.

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -69,11 +70,11 @@ func (d *driver) advance(by time.Duration) {
 	if d.m.Tick(d.now); d.stalled {
 		return
 	}
-	b := d.m.Unwritten()
+	b := d.m.log.Unwritten()
 	if d.log = append(d.log, b.Records...); b.Snapshot > 0 {
 		d.log = b.Records[b.Snapshot:]
 	}
-	d.m.Written(b)
+	d.m.log.Written(b)
 }
 
 func (d *driver) expect(got, want any) {
@@ -329,8 +330,8 @@ func TestStoredFormat(t *testing.T) {
 			`"offset":2,"leaderEpoch":3,"metadata":"BA==","time":5,"end":6}]}`),
 	}
 	d.failOver()
-	d.m.cfg.SnapshotBytes = 0
+	d.m.log = journal.New(0, d.m.snapshot)
 	d.m.write(record{Group: "x", Removed: []Partition{orders}, Deleted: true})
 	want := fmt.Sprintf(`[{"group":"x","removed":[{"topic":"orders","partition":0}],"deleted":true} %s %s]`, d.log[0], d.log[1])
-	d.expect(fmt.Sprintf("%s", d.m.Unwritten().Records), want)
+	d.expect(fmt.Sprintf("%s", d.m.log.Unwritten().Records), want)
 }

@@ -48,6 +48,7 @@ type finisher func() (kmsg.Response, error)
 func handle[R kmsg.Request](min, max int16, fn func(context.Context, *call, R) kmsg.Response) api {
 	var kind R
 	return api{key: kind.Key(), min: min, max: max, start: func(ctx context.Context, c *call, req kmsg.Request) finisher {
+		c.caller.Received = c.received
 		return func() (kmsg.Response, error) { return fn(ctx, c, req.(R)), nil }
 	}}
 }
@@ -90,6 +91,7 @@ type session struct {
 type call struct {
 	*session
 	clientID string
+	received time.Time // when the header was read from the socket
 	// body is the encoded request. The byte slices of the decoded request alias it, but its strings
 	// do not. It is recycled after the response unless a handler retains it.
 	body *memory.Buffer

@@ -39,7 +39,8 @@ var errTooManyConnections = errors.New("the connection limit is reached; see max
 type conn struct {
 	s       *Server
 	nc      net.Conn
-	in      *bufio.Reader
+	socket  *timedReader
+	in      *bufio.Reader // reads socket
 	session session
 	pending *httpd.PendingConn
 
@@ -47,6 +48,18 @@ type conn struct {
 	stopReading context.CancelCauseFunc
 	queue       chan *exchange
 	finished    chan struct{} // signals the response to a request that is not pipelined
+}
+
+// timedReader records when a read last returned.
+type timedReader struct {
+	io.Reader
+	lastRead time.Time
+}
+
+func (r *timedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.lastRead = time.Now()
+	return n, err
 }
 
 // exchange is a request on its way from the reader to the writer.
@@ -74,9 +87,10 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	defer closed()
 
 	c := &conn{
-		s: s, nc: nc, pending: pending, in: bufio.NewReaderSize(nc, readBufferBytes),
+		s: s, nc: nc, pending: pending, socket: &timedReader{Reader: nc},
 		queue: make(chan *exchange, maxPipelined), finished: make(chan struct{}, 1),
 	}
+	c.in = bufio.NewReaderSize(c.socket, readBufferBytes)
 	c.reading, c.stopReading = context.WithCancelCause(draining)
 	context.AfterFunc(c.reading, func() { _ = nc.SetReadDeadline(time.Now()) })
 	c.session = session{

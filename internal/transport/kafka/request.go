@@ -54,6 +54,7 @@ func (c *conn) readRequest(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
+	x.received = c.socket.lastRead
 	name := kmsg.NameForKey(x.key)
 	api, known := c.s.apis[x.key]
 	supported := known && api.min <= x.version && x.version <= api.max
