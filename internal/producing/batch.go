@@ -30,6 +30,9 @@ type batch struct {
 	// appendTime is set if it replaces the timestamps of the records, in ms.
 	appendTime int64
 
+	// quorumOnly exempts the batch from min.insync.replicas.
+	quorumOnly bool
+
 	// Delivery state, owned by the commit loop.
 	settled   bool             // base, version and err are final
 	inDoubt   bool             // a write attempt may have succeeded

@@ -29,6 +29,8 @@ type CoalescerConfig struct {
 	Self       topology.Ordinal            // this broker
 	Size       int                         // initial number of brokers, each range getting a pipeline (R2); default 1
 	Grows      bool                        // brokers may join later even if Size is 1
+	// Replicas enforces min.insync.replicas. If it is nil, a majority is enough for every topic.
+	Replicas Replicas
 	// Known reports whether a topic exists. Records of a deleted topic are rejected (T3). It is not
 	// called for internal logs.
 	Known func(topic uuid.UUID) bool

@@ -21,14 +21,14 @@ func isGenerationOver(err error) bool {
 
 // appendLocal writes the batches of g in a generation that this broker leads.
 func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
-	n := pl.prepare(g)
+	ctx, cancel := context.WithDeadline(context.Background(), until)
+	defer cancel()
+	n := pl.prepare(ctx, g)
 	if n == 0 {
 		return
 	}
-	ctx, cancel := context.WithDeadline(context.Background(), until)
-	defer cancel()
 	pl.c.cfg.Replicator.Append(ctx, g.gen, pl.pointers)
-	unknown := false
+	unknown, committed := false, time.Now()
 	for i, rb := range pl.pending {
 		a := pl.pointers[i]
 		if rb.sequenced {
@@ -36,10 +36,15 @@ func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
 		}
 		switch {
 		case a.Err == nil:
+			end := a.Base + topology.Offset(rb.records)
 			if !rb.dest.internal {
-				pl.c.sequences.Committed(rb.dest.log, g.gen.Version, a.Base+topology.Offset(rb.records))
+				pl.c.sequences.Committed(rb.dest.log, g.gen.Version, end)
 			}
-			pl.settleWritten(rb, a.Base, g.gen.Version)
+			if err := pl.copyRule(rb, g.gen).await(ctx, end, g.gen.Version, committed); err != nil {
+				pl.reject(rb, err)
+			} else {
+				pl.settleWritten(rb, a.Base, g.gen.Version)
+			}
 		case pl.mayRetry(i):
 			rb.err = fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err)
 		case isGenerationOver(a.Err) && rb.dest.pinned != 0:
@@ -81,13 +86,14 @@ func (pl *pipeline) mayRetry(i int) bool {
 // prepare builds the appends for g and returns their number. It drops duplicates among the batches
 // that carry a sequence. A batch that must wait blocks the later batches of its log. Pipelined
 // batches are exempt: their sequences order them, and one client must not fail another.
-func (pl *pipeline) prepare(g *leaderBatches) int {
+func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 	if cap(pl.appends) < len(g.batches) {
 		pl.appends = make([]data.Append, 2*len(g.batches))
 	}
 	pl.appends = pl.appends[:cap(pl.appends)]
 	pl.pointers, pl.pending, pl.blocked = pl.pointers[:0], pl.pending[:0], pl.blocked[:0]
-	now := pl.c.now()
+	now, began := pl.c.now(), time.Now()
+	var refused []*batch // by min.insync.replicas
 	for k, rb := range g.batches {
 		log := rb.dest.log
 		if !rb.pipelined && slices.Contains(pl.blocked, log) {
@@ -115,6 +121,10 @@ func (pl *pipeline) prepare(g *leaderBatches) int {
 				pl.blockLog(rb, err)
 				continue
 			case stored != nil:
+				if err := pl.copyRule(rb, g.gen).confirm(ctx, stored.Base+topology.Offset(rb.records), stored.Version, began); err != nil {
+					pl.reject(rb, err)
+					continue
+				}
 				pl.c.metrics.duplicates.Inc()
 				rb.duplicate = true
 				if usesAppendTime {
@@ -123,6 +133,10 @@ func (pl *pipeline) prepare(g *leaderBatches) int {
 				pl.settle(rb, stored.Base, stored.Version, nil)
 				continue
 			}
+		}
+		if err := pl.admitCopies(rb, g.gen, refused); err != nil {
+			rb.err, refused = err, append(refused, rb)
+			continue
 		}
 		rb.sealed = pl.exclusive(rb.sealed)
 		switch {
@@ -139,6 +153,12 @@ func (pl *pipeline) prepare(g *leaderBatches) int {
 		pl.pointers = append(pl.pointers, &pl.appends[n])
 		pl.pending = append(pl.pending, rb)
 		pl.c.lent.lend(rb.sealed)
+	}
+	for _, rb := range refused { // only now, so that no batch behind them is taken for a gap
+		if rb.sequenced {
+			pl.c.sequences.Settle(rb.dest.log, rb.producer(), 0, 0, rb.err)
+		}
+		pl.reject(rb, rb.err)
 	}
 	return len(pl.pending)
 }

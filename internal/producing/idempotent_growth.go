@@ -139,5 +139,15 @@ func (p *Producer) claimKey(ctx context.Context, at *destination, known int, mar
 			return nil, nil, errGrown
 		}
 	}
+	if entry != nil {
+		route, ok := p.cfg.Coalescer.cfg.Router.Route(at.start)
+		if !ok {
+			return nil, nil, errMoved
+		}
+		rule := p.cfg.Coalescer.copyRule(at, route.Generation.ID())
+		if err := rule.confirm(ctx, entry.Base+topology.Offset(records), entry.Version, time.Now()); err != nil {
+			return nil, nil, err
+		}
+	}
 	return entry, claim, err
 }

@@ -31,7 +31,8 @@ const (
 	codeKeyReused   resultCode = 15
 	codeInvalid     resultCode = 16
 	codeGrown       resultCode = 17 // Level4: the sender must refresh the topic
-	resultCodes     resultCode = 18
+	codeFewReplicas resultCode = 18 // Level4: below min.insync.replicas
+	resultCodes     resultCode = 19
 )
 
 // retry reports whether the sender should retry.
@@ -63,7 +64,7 @@ func codeOf(err error) resultCode {
 	}{
 		{dedup.ErrStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // these take precedence
 		{errNotHere, codeNotHere}, {dedup.ErrPending, codePending}, {dedup.ErrBehind, codeBehind}, {dedup.ErrGap, codeGap},
-		{errLearning, codeLearning}, {errGrown, codeGrown}, {core.ErrKeyReused, codeKeyReused},
+		{errLearning, codeLearning}, {errGrown, codeGrown}, {core.ErrKeyReused, codeKeyReused}, {topology.ErrNotEnoughReplicas, codeFewReplicas},
 		{topology.ErrGenerationClosed, codeNotHere}, {topology.ErrNotLeader, codeNotHere}, {topology.ErrBusy, codeBusy},
 		{topology.ErrShuttingDown, codeStopping}, {topology.ErrUnknownTopic, codeNoTopic}, {topology.ErrDiskFull, codeFull},
 		{topology.ErrUnavailable, codeUnavailable}, {topology.ErrInvalid, codeInvalid}, {errFrame, codeInvalid},
@@ -95,7 +96,7 @@ func (a *resultErrors) of(code resultCode) error {
 		codeNotHere: topology.ErrUnavailable, codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
 		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
 		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
-		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown,
+		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown, codeFewReplicas: topology.ErrNotEnoughReplicas,
 	}[code]
 	switch {
 	case reason == nil:

@@ -1,6 +1,9 @@
 package topology
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // The outcomes of a write that did not simply succeed, kept apart because they tell the client different things
 // (docs/internals/design.md, section 6). All but ErrOutcomeUnknown mean: not written.
@@ -30,4 +33,9 @@ var (
 	ErrForbidden = errors.New("permission denied")
 	// ErrOutcomeUnknown means that the write may or may not be stored: retry with the same idempotency key. HTTP 504.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
+
+	// ErrNotEnoughReplicas means that fewer replicas keep up than the topic's min.insync.replicas.
+	ErrNotEnoughReplicas = fmt.Errorf("%w: fewer replicas are in sync than min.insync.replicas", ErrUnavailable)
+	// ErrNotEnoughCopies means that a write is committed, but not confirmed by that many replicas.
+	ErrNotEnoughCopies = fmt.Errorf("%w: the records are stored, but on fewer replicas than min.insync.replicas", ErrOutcomeUnknown)
 )

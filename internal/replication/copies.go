@@ -1,0 +1,80 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+)
+
+// A topic may require more copies than a majority before a record is acknowledged (P15). That does
+// not change when a record is committed. The write path only observes the leader's state.
+
+// responsive returns how many replicas of g, which this broker leads, can be expected to store a new
+// batch within a failure timeout.
+func (c *Core) responsive(g *gen, now time.Time) int {
+	n := 1
+	for _, f := range g.followers {
+		stalled := f.flying.n > 0 && now.Sub(f.flying.first().sent) > c.cfg.FailureTimeout
+		if c.keepsUp(f, now) && !f.full && !stalled {
+			n++
+		}
+	}
+	return n
+}
+
+// copies returns how many replicas are known to have the span of g in a log up to end.
+func (g *gen) copies(log topology.LogID, end topology.Offset) (n int) {
+	l := g.logs[log]
+	if l == nil {
+		if e, ok := topology.FindEnd(g.idle, log); ok && e.End >= end {
+			return 1 + len(g.followers) // P10
+		}
+		return 0
+	}
+	if l.durable >= end {
+		n++
+	}
+	for _, p := range l.at {
+		if p.acked >= end {
+			n++
+		}
+	}
+	return n
+}
+
+// Responsive returns how many replicas of gen keep up with this broker, its leader, counting itself.
+// It reports false if this broker does not lead gen.
+func (r *Runner) Responsive(gen topology.GenerationID) (int, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.core.gens[gen]
+	if g == nil || g.role != roleLeader || g.sealed {
+		return 0, false
+	}
+	return r.core.responsive(g, r.cfg.Now()), true
+}
+
+// AwaitCopies reports whether need replicas store the records below end that this broker appended to
+// log in gen. It gives up a failure timeout after since, or once too few replicas keep up.
+func (r *Runner) AwaitCopies(ctx context.Context, gen topology.GenerationID, log topology.LogID, end topology.Offset, need int, since time.Time) bool {
+	for pause := 50 * time.Microsecond; ; pause = min(pause+pause/2, 10*time.Millisecond) {
+		r.mu.Lock()
+		g := r.core.gens[gen]
+		leads := g != nil && g.role == roleLeader
+		stored := leads && g.copies(log, end) >= need
+		possible := leads && r.core.responsive(g, r.cfg.Now()) >= need
+		deferred := g.defers()
+		r.mu.Unlock()
+		if stored || !possible || time.Since(since) > r.core.cfg.FailureTimeout {
+			return stored
+		}
+		if deferred {
+			r.step(Overdue{Gen: gen})
+		}
+		if !wait.Sleep(ctx, pause) {
+			return false
+		}
+	}
+}
