@@ -68,14 +68,14 @@ func (ad *Admin) handleRedeliver(ctx context.Context, _ topology.Ordinal, c rede
 }
 
 func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {
-	if err := ad.cluster.confirm(ctx, &t, r.Partition, time.Now()); err != nil {
+	info, err := ad.cluster.confirmedInfo(ctx, &t, r.Partition, time.Now())
+	if err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
 	tp := ad.store.Topic(t)
 	if _, err := ad.store.Load(tp, r.Partition); err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
-	info := ad.cfg.Logs.Info(t.Log(r.Partition))
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
 		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}

@@ -218,10 +218,13 @@ func (ad *Admin) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall)
 func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
 	group, partitions, r := call.Group, call.Partitions, call.Request
 	received := time.Now()
+	bounds := make(map[topology.Partition]data.LogInfo, len(partitions))
 	for _, p := range partitions {
-		if err := ad.cluster.confirm(ctx, &t, p, received); err != nil {
+		info, err := ad.cluster.confirmedInfo(ctx, &t, p, received)
+		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}
+		bounds[p] = info
 	}
 	tp := ad.store.Topic(t)
 	list, err := ad.store.LoadTopic(tp)
@@ -243,7 +246,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 		if !led[p] {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
 		}
-		info := ad.cfg.Logs.Info(t.Log(p))
+		info := bounds[p]
 		from, stored := ad.store.Get(tp, p, group)
 		if call.From != nil {
 			from.Offset, stored = call.From[p]

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
@@ -72,10 +73,36 @@ func (cv *clusterView) holdsLease(t *topology.Topic, p topology.Partition) bool 
 	return err == nil
 }
 
-// confirm returns nil if this broker leads p and knows of every write that was acknowledged before
-// since. It must precede any report that an offset does not exist yet (P12).
-func (cv *clusterView) confirm(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) error {
-	return cv.cfg.Cluster.Quorum.Confirm(ctx, t.PartitionToken(p), since)
+var errNotConfirmed = fmt.Errorf("%w: this broker does not lead the partition, or its leader has just changed", topology.ErrUnavailable)
+
+// confirmed runs read while this broker leads p and knows of every write that was acknowledged before
+// since. Any report that an offset does not exist yet must rest on such a read (P12).
+//
+// What a broker knows of a log's end holds for one generation only. If that ends before read returns,
+// the result is topology.ErrUnavailable, even if this broker leads the next one too.
+func (cv *clusterView) confirmed(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time, read func() error) error {
+	start := t.PartitionToken(p)
+	before, err := cv.cfg.Leadership.Lead(start)
+	if err != nil {
+		return errNotConfirmed
+	}
+	if err := cv.cfg.Cluster.Quorum.Confirm(ctx, start, since); err != nil {
+		return err
+	}
+	readErr := read()
+	if after, err := cv.cfg.Leadership.Lead(start); err != nil || after != before {
+		return errNotConfirmed
+	}
+	return readErr
+}
+
+// confirmedInfo returns the bounds of p as read by a confirmed leader.
+func (cv *clusterView) confirmedInfo(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) (info data.LogInfo, _ error) {
+	err := cv.confirmed(ctx, t, p, since, func() error {
+		info = cv.cfg.Logs.Info(t.Log(p))
+		return nil
+	})
+	return info, err
 }
 
 // logStart returns a start of p that reflects every acknowledged deletion of records (P12).

@@ -55,6 +55,7 @@ type clusterBroker struct {
 	// under testCluster.mu
 	unleased  bool            // it has lost its lease
 	deposed   bool            // it has a successor, although its lease may be valid
+	reelected bool            // it loses and regains its range just before each confirmation
 	peerStart topology.Offset // of every log on the other replicas
 	renewedAt time.Time       // until then its lease awaits renewal
 	partial   bool            // it has not all of the internal logs
@@ -202,6 +203,9 @@ func (m *clusterBroker) Serve(start token.Token) (topology.Version, error) {
 func (m *clusterBroker) Confirm(_ context.Context, start token.Token, _ time.Time) error {
 	m.r.mu.Lock()
 	defer m.r.mu.Unlock()
+	if m.reelected {
+		m.r.version[third(start)] += 2
+	}
 	if _, err := m.leadLocked(start); err != nil || m.deposed {
 		return topology.ErrUnavailable
 	}

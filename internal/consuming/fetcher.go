@@ -106,12 +106,20 @@ func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Pa
 		return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: start, End: max(start, end)})
 	}
 	needsEnd := q.Kind == core.FromEnd || q.Kind == core.FromTime || q.Kind == core.FromOffset && q.Offset > end
-	if needsEnd || start > end || end == 0 && !fe.cfg.Cluster.Leaders.Copies(t.PartitionToken(p)) {
-		if err := fe.cluster.confirm(ctx, t, p, received); err != nil {
-			return 0, fmt.Errorf("the end of the log is unknown: %w", err)
-		}
+	var from topology.Offset
+	read := func() (err error) {
+		from, err = fe.reader.Resolve(ctx, log, q)
+		return err
 	}
-	from, err := fe.reader.Resolve(ctx, log, q)
+	confirm := needsEnd || start > end || end == 0 && !fe.cfg.Cluster.Leaders.Copies(t.PartitionToken(p))
+	if !confirm {
+		err = read()
+		out, ok := errors.AsType[*topology.OutOfRange](err)
+		confirm = ok && q.Offset > out.End // this broker led when it read end, and has been deposed since
+	}
+	if confirm {
+		err = fe.cluster.confirmed(ctx, t, p, received, read)
+	}
 	return max(from, start), err
 }
 

@@ -27,16 +27,17 @@ type LeaderLogs struct {
 	*env
 	history    LogHistory
 	starts     LogStarts
+	replicas   Replicas
 	dispatcher *dispatcher
 }
 
 // LeaderLogs returns a core.Logs that shares the reader and the memory budget of s.
-func (s *Service) LeaderLogs(history LogHistory, starts LogStarts) *LeaderLogs {
-	return &LeaderLogs{env: s.env, history: history, starts: starts, dispatcher: s.dispatcher}
+func (s *Service) LeaderLogs(history LogHistory, starts LogStarts, replicas Replicas) *LeaderLogs {
+	return &LeaderLogs{env: s.env, history: history, starts: starts, replicas: replicas, dispatcher: s.dispatcher}
 }
 
 // ledLog is the state of a partition while this broker held its lease. No later leader reports a
-// lower high watermark.
+// lower high watermark. On a follower, only the offsets are set.
 type ledLog struct {
 	topic                *topology.Topic
 	id                   topology.LogID
@@ -45,11 +46,23 @@ type ledLog struct {
 	readable             topology.Offset // below highWatermark while the local write lags the quorum
 }
 
-// checkOffset returns *topology.OutOfRange for an offset that is certainly outside l, which was
-// inspected after since.
+// confirm updates l so that it includes every write that was acknowledged before since (P12).
+func (ll *LeaderLogs) confirm(ctx context.Context, l *ledLog, since time.Time) error {
+	return ll.cluster.confirmed(ctx, l.topic, l.id.Partition, since, func() error {
+		current, err := ll.inspect(l.topic, core.PartitionRef{Partition: l.id.Partition, LeaderEpoch: core.NoEpoch})
+		if err != nil || current.epoch != l.epoch {
+			return errNotConfirmed
+		}
+		*l = current
+		return nil
+	})
+}
+
+// checkOffset returns *topology.OutOfRange for an offset that was certainly outside the log at some
+// time after since. It may update l.
 func (ll *LeaderLogs) checkOffset(ctx context.Context, l *ledLog, at topology.Offset, since time.Time) error {
 	if at > l.highWatermark {
-		if err := ll.cluster.confirm(ctx, l.topic, l.id.Partition, since); err != nil {
+		if err := ll.confirm(ctx, l, since); err != nil {
 			return err
 		}
 	}
@@ -77,13 +90,8 @@ func (ll *LeaderLogs) inspect(t *topology.Topic, p core.PartitionRef) (ledLog, e
 	}
 	token, id := t.PartitionToken(p.Partition), t.Log(p.Partition)
 	version, err := ll.cluster.lease(token)
-	switch {
-	case err != nil:
+	if err = cmp.Or(err, checkEpoch(p.LeaderEpoch, version)); err != nil {
 		return ledLog{}, err
-	case p.LeaderEpoch > int32(version):
-		return ledLog{}, core.ErrUnknownEpoch
-	case p.LeaderEpoch >= 0 && p.LeaderEpoch < int32(version):
-		return ledLog{}, core.ErrFencedEpoch
 	}
 	// Info includes the history that this broker lacks only for as long as it leads.
 	info := ll.cfg.Logs.Info(id)
@@ -94,6 +102,17 @@ func (ll *LeaderLogs) inspect(t *topology.Topic, p core.PartitionRef) (ledLog, e
 		topic: t, id: id, epoch: int32(version), start: info.Start, readable: info.HighWatermark,
 		highWatermark: max(info.HighWatermark, ll.cfg.Logs.HighWatermark(id)),
 	}, nil
+}
+
+// checkEpoch compares the leader epoch that a client expects with the current generation.
+func checkEpoch(expected int32, version topology.Version) error {
+	switch {
+	case expected > int32(version):
+		return core.ErrUnknownEpoch
+	case expected >= 0 && expected < int32(version):
+		return core.ErrFencedEpoch
+	}
+	return nil
 }
 
 // readFailure makes the error of a read within the log's bounds retriable. In particular it hides
@@ -111,7 +130,7 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.Part
 	since := cmp.Or(p.Received, time.Now())
 	l, err := ll.inspect(t, p)
 	if err == nil && timestamp != core.TimeEarliest { // every other result depends on the end
-		err = ll.cluster.confirm(ctx, t, p.Partition, since)
+		err = ll.confirm(ctx, &l, since)
 	}
 	switch {
 	case err != nil:

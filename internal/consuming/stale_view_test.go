@@ -12,17 +12,26 @@ import (
 
 // P12: a deposed leader may still hold its lease, but it does not know the end of the log.
 func TestP12DeposedLeaderReportsNoEnd(t *testing.T) {
+	wantNoEnd(t, func(leader *clusterBroker) { leader.deposed = true })
+}
+
+// P12: the confirmation of a later generation says nothing about what was read in an earlier one.
+func TestP12ReelectedLeaderReportsNoStaleEnd(t *testing.T) {
+	wantNoEnd(t, func(leader *clusterBroker) { leader.reelected = true })
+}
+
+func wantNoEnd(t *testing.T, disturb func(leader *clusterBroker)) {
 	r := newTestCluster(t)
 	r.produceAll(r.topics.create("t", 1), "v")
 	leader := r.brokers[0]
-	r.set(func() { leader.deposed = true })
+	r.set(func() { disturb(leader) })
 	for query, want := range map[string]int{"offset=0": 200, "offset=2": 503, "last=1": 503, "time=2099-01-01T00:00:00Z": 503} {
 		if rep := leader.do(t.Context(), "GET", readPath+query, "", ""); rep.status != want {
 			t.Errorf("%s: %d %s, want %d", query, rep.status, rep.body, want)
 		}
 	}
 
-	ctx, logs := t.Context(), leader.s.LeaderLogs(nil, nil)
+	ctx, logs := t.Context(), leader.s.LeaderLogs(nil, nil, nil)
 	ref := core.PartitionRef{Topic: "t", LeaderEpoch: core.NoEpoch}
 	fetched := []core.PartitionFetch{{PartitionRef: ref, Offset: 2, MaxBytes: 1}}
 	release, err := logs.FetchBatches(ctx, core.Caller{}, core.BatchFetch{Partitions: fetched, MaxBytes: 1})

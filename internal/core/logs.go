@@ -5,11 +5,12 @@ import (
 	"errors"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Logs operates on the partitions that this broker leads, for clients that route requests
-// themselves. Nothing is proxied.
+// themselves. FetchBatches can also read those that it follows. Nothing is proxied.
 //
 // A partition fails with topology.ErrUnknownTopic if it does not exist, topology.ErrNotLeader,
 // topology.ErrUnavailable while the leader has no lease or cannot reach the records, ErrFencedEpoch
@@ -57,15 +58,26 @@ type BatchFetch struct {
 	MaxBytes   int  // the first batch of a response may exceed this and its partition's limit
 	Zstd       bool // the client decodes zstd; otherwise batches are decompressed
 	SendFile   bool // the results may have Files
+
+	// AnyOrder lets the partitions share MaxBytes in random order instead of the given one.
+	AnyOrder bool
+	// Followers allows reads from a follower, which may not have the latest committed records yet.
+	Followers bool
+	// Zone is where the client runs, or empty. It enables PartitionFetch.ReadFrom.
+	Zone string
 }
 
 // PartitionFetch is the request and the result for one partition of a BatchFetch.
 type PartitionFetch struct {
 	PartitionRef
+	TopicID  uuid.UUID // if set, a topic with another ID counts as unknown
 	Offset   topology.Offset
 	MaxBytes int
 
-	// Err invalidates the other results. A partition that already has an error is not read.
+	// ReadFrom, if set, is the broker that the client should use instead: a follower in its zone, or
+	// with Err the leader. The result has no records.
+	ReadFrom *topology.Ordinal
+	// Err invalidates the results below. A partition that already has an error is not read.
 	Err                     error
 	LogStart, HighWatermark topology.Offset
 	Files                   FileRanges // these precede Batches

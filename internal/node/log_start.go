@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,47 +36,79 @@ func (s logStarts) AdvanceStart(ctx context.Context, t *topology.Topic, p topolo
 		return topology.ErrNotLeader
 	}
 	req := replication.StartRequest{Gen: route.Generation.ID(), Log: t.Log(p), Start: start}
-	if err := s.storeOnFollowers(ctx, &route.Generation, req); err != nil {
-		return err
-	}
-	return s.retry(ctx, req.Gen, func() error { return s.n.replica.StoreStart(req) })
-}
-
-// storeOnFollowers succeeds if the followers that confirm form a majority with this broker.
-func (s logStarts) storeOnFollowers(ctx context.Context, g *topology.Generation, req replication.StartRequest) error {
-	body, err := json.Marshal(req)
+	confirmed, err := s.storeOnFollowers(ctx, &route.Generation, req)
 	if err != nil {
 		return err
+	}
+	if err := s.retry(ctx, req.Gen, func() error { return s.n.replica.StoreStart(req) }); err != nil {
+		return err
+	}
+	return s.awaitReadLeases(ctx, &route.Generation, confirmed, req)
+}
+
+// awaitReadLeases returns once the followers that have not confirmed req cannot serve the deleted
+// records any more (P14).
+func (s logStarts) awaitReadLeases(ctx context.Context, g *topology.Generation, confirmed []topology.Ordinal, req replication.StartRequest) error {
+	s.n.readGrants.retain(cluster(s).leadsGeneration)
+	now := s.n.now()
+	var left time.Duration
+	for _, r := range g.Replicas {
+		if r.Ordinal == g.Leader || slices.Contains(confirmed, r.Ordinal) {
+			continue
+		}
+		if expires := s.n.readGrants.addStart(r.Ordinal, req, now); !s.n.gossip.IsHostStopped(r.Ordinal) {
+			left = max(left, expires.Sub(now))
+		}
+	}
+	if left > 0 && !wait.Sleep(ctx, left+left/10) { // the follower's clock may be slower
+		return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, ctx.Err())
+	}
+	return nil
+}
+
+// storeOnFollowers returns the followers that confirm, if they form a majority with this broker.
+func (s logStarts) storeOnFollowers(ctx context.Context, g *topology.Generation, req replication.StartRequest) (confirmed []topology.Ordinal, _ error) {
+	body, err := json.Marshal(req)
+	if err != nil {
+		return nil, err
 	}
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results, asked := make(chan error, len(g.Replicas)), 0
+	type result struct {
+		follower topology.Ordinal
+		err      error
+	}
+	results, asked := make(chan result, len(g.Replicas)), 0
 	for _, r := range g.Replicas {
 		if r.Ordinal == g.Leader || !s.n.gossip.IsHostUp(r.Ordinal) {
 			continue
 		}
 		asked++
 		calls.Go(func() {
-			results <- s.retry(ctx, req.Gen, func() error {
+			results <- result{r.Ordinal, s.retry(ctx, req.Gen, func() error {
 				_, err := s.n.gossip.Call(ctx, r.Ordinal, logStartCall, body)
 				return err
-			})
+			})}
 		})
 	}
 	missing, failure := len(g.Replicas)/2, topology.ErrUnavailable
 	for range asked {
-		if err := <-results; err != nil {
-			failure = err
-		} else if missing--; missing == 0 {
+		r := <-results
+		if r.err != nil {
+			failure = r.err
+			continue
+		}
+		confirmed = append(confirmed, r.follower)
+		if missing--; missing == 0 {
 			time.AfterFunc(logStartGrace, cancel)
 		}
 	}
 	if missing > 0 {
-		return fmt.Errorf("store the log start on a majority: %w", failure)
+		return nil, fmt.Errorf("store the log start on a majority: %w", failure)
 	}
-	return nil
+	return confirmed, nil
 }
 
 // retry calls store until it succeeds, ctx ends or this broker stops leading gen.

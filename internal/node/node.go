@@ -66,6 +66,7 @@ type node struct {
 	rollout    *rolloutGate
 	quorum     quorumWatch
 	isr        isrCache
+	readGrants readGrants
 	stopping   atomic.Bool // shutdown has begun, so readiness fails
 	files      files
 	rejections rejections

@@ -93,6 +93,7 @@ type deletedTopics struct{ n *node }
 func (d deletedTopics) Topics() []uuid.UUID { return d.n.store.Topics() }
 
 func (d deletedTopics) DropTopic(topic uuid.UUID) error {
+	d.n.readGrants.addDeletion(topic, d.n.now())
 	if err := d.n.consumers.ForgetTopic(topic); err != nil {
 		return err
 	}

@@ -55,16 +55,19 @@ type Batches struct {
 }
 
 // ReadBatches fills in the results of reads, up to maxBytes but at least one batch. It serves them
-// in random order, so that a backlog in one partition cannot starve another. The results are valid
+// in the given order. If the broker's limit is below maxBytes, which a client does not expect, the
+// order is random, so that a backlog in one partition cannot starve another. The results are valid
 // until the response is released. Errors: ErrNoMemory and those of ctx.
 func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes int, zstd bool) (*Batches, error) {
-	rand.Shuffle(len(reads), func(i, j int) { reads[i], reads[j] = reads[j], reads[i] })
 	b := new(Batches)
 	if len(reads) == 0 {
 		return b, nil
 	}
 	err := rd.Memory.Run(ctx, func(mem *Reservation) bool {
 		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, zstd: zstd, maxBytes: mem.ResponseBytes(maxBytes)}
+		if b.maxBytes < maxBytes {
+			Shuffle(reads)
+		}
 		for _, r := range reads {
 			b.readPartition(ctx, r)
 		}
@@ -79,6 +82,11 @@ func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes 
 		return nil, err
 	}
 	return b, nil
+}
+
+// Shuffle puts reads in random order.
+func Shuffle(reads []*BatchRead) {
+	rand.Shuffle(len(reads), func(i, j int) { reads[i], reads[j] = reads[j], reads[i] })
 }
 
 // Release frees the memory of b. It may be called repeatedly.

@@ -18,6 +18,7 @@ func (w logs) FetchBatches(ctx context.Context, c core.Caller, r core.BatchFetch
 	if err != nil {
 		return nil, err
 	}
+	r.AnyOrder = r.AnyOrder || limits.MaxBytes < r.MaxBytes // the client does not expect this limit
 	r.MaxBytes = limits.MaxBytes
 	w.rejectUnreadable(c, r.Partitions)
 	release, err := w.next.FetchBatches(ctx, c, r)
@@ -48,7 +49,7 @@ func (w logs) rejectUnreadable(c core.Caller, partitions []core.PartitionFetch) 
 			checked, p.Err = p, w.g.authorizeRead(c, p.Topic)
 		}
 		if checked.Err != nil {
-			p.Err, p.Files, p.Batches = checked.Err, nil, nil
+			p.Err, p.Files, p.Batches, p.ReadFrom = checked.Err, nil, nil, nil
 		}
 	}
 }

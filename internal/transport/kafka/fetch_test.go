@@ -137,21 +137,25 @@ func TestFetchLimits(t *testing.T) {
 		for p := range 3 {
 			req.Topics[0].Partitions[p].PartitionMaxBytes = tc.each
 		}
-		served := map[int32]bool{}
-		nodetest.Await(t, "every partition to be served", func() bool {
-			records := 0
-			for _, p := range fetchPartitions(t, cl, req) {
-				for range fetchedOffsets(t, p) {
-					records++
-					served[p.Partition] = true
-				}
-			}
-			if records != tc.records {
-				t.Fatalf("%+v: got %d records", tc, records)
-			}
-			return len(served) == 3
-		})
+		records, got := 0, fetchPartitions(t, cl, req)
+		for _, p := range got {
+			records += len(fetchedOffsets(t, p))
+		}
+		if records != tc.records || len(got[0].RecordBatches) == 0 {
+			t.Errorf("%+v: got %d records, and %d bytes of the first partition", tc, records, len(got[0].RecordBatches))
+		}
 	}
+
+	// A client does not know the broker's own limit, so it may never reorder its partitions.
+	b = nodetest.Start(t, "--read-memory-budget=4MiB")
+	b.Create("t", 2)
+	for p := range 2 {
+		b.Add("t", p, noiseRecords(900_000)...)
+	}
+	cl = newClient(t, b)
+	nodetest.Await(t, "the last partition to be served", func() bool {
+		return len(fetchPartitions(t, cl, fetchFrom("t", 0, 0))[1].RecordBatches) > 0
+	})
 }
 
 func TestFetchFailsPartitionsSeparately(t *testing.T) {

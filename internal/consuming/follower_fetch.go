@@ -1,0 +1,71 @@
+package consuming
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Replicas describes the followers that may serve fetches (P14).
+type Replicas interface {
+	// View returns a view that is at least as recent as the call. One goroutine uses it, briefly.
+	View() ReplicaView
+}
+
+// ReplicaView serves one pass over the partitions of a fetch. Its methods may wait for peers.
+type ReplicaView interface {
+	// Follow fails with topology.ErrNotLeader unless this broker is a replica of p, and with
+	// topology.ErrUnavailable unless the leader has recently confirmed that it keeps up.
+	Follow(t *topology.Topic, p topology.Partition) (Followed, error)
+	// InZone returns an in-sync follower in the given zone for a range that this broker leads. It
+	// returns none if this broker is in that zone itself.
+	InZone(start token.Token, zone string) (topology.Ordinal, bool)
+}
+
+// Followed is what a follower knows of a log beyond the contents of its store.
+type Followed struct {
+	Version topology.Version
+	Start   topology.Offset // reflects every acknowledged deletion of records
+	Begin   topology.Offset // the decided end of the previous generation
+}
+
+// redirectWait is how long a follower that cannot serve a partition waits before it sends the client
+// to the leader. That rides out brief delays, and paces a client that the leader sends back.
+const redirectWait = 200 * time.Millisecond
+
+var errFollowerBehind = fmt.Errorf("%w: this follower has not reached the offset", topology.ErrUnavailable)
+
+// follow returns the committed part of this follower's copy of p. Only the leader knows where the log
+// ends, so an offset that the copy lacks is unavailable rather than out of range (P14).
+func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.PartitionFetch) (ledLog, error) {
+	followed, err := view.Follow(t, p.Partition)
+	if err != nil {
+		return ledLog{}, err
+	}
+	if err := checkEpoch(p.LeaderEpoch, followed.Version); err != nil {
+		return ledLog{}, err
+	}
+	info := ll.cfg.Logs.Info(t.Log(p.Partition))
+	start := max(info.Start, followed.Start)
+	committed := max(start, info.HighWatermark)
+	switch {
+	case p.Offset < start:
+		return ledLog{}, &topology.OutOfRange{Start: start, End: committed}
+	case p.Offset > max(info.End, followed.Begin, start):
+		return ledLog{}, errFollowerBehind
+	case committed <= p.Offset && p.Offset < followed.Begin: // only repair will bring these records
+		return ledLog{}, errFollowerBehind
+	}
+	return ledLog{start: start, highWatermark: committed, readable: committed}, nil
+}
+
+// liveLeader returns the leader of a range, or nil unless that is a live peer.
+func (cv *clusterView) liveLeader(start token.Token) *topology.Ordinal {
+	if leader, err := cv.cfg.Cluster.Leaders.Leader(start); err == nil && leader != cv.self() && cv.isUp(leader) {
+		return &leader
+	}
+	return nil
+}

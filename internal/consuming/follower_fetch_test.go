@@ -1,0 +1,146 @@
+package consuming
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// fakeReplicas has an in-sync follower, broker 1, in zone "b".
+type fakeReplicas struct {
+	followed Followed
+	err      error
+}
+
+func (f fakeReplicas) View() ReplicaView { return f }
+
+func (f fakeReplicas) Follow(*topology.Topic, topology.Partition) (Followed, error) {
+	return f.followed, f.err
+}
+
+func (fakeReplicas) InZone(_ token.Token, zone string) (topology.Ordinal, bool) {
+	return 1, zone == "b"
+}
+
+// fetchOne reads partition 0 of topic "t" and returns the offset after the last record, or 0.
+func fetchOne(t *testing.T, logs *LeaderLogs, r core.BatchFetch, offset topology.Offset) (p core.PartitionFetch, next topology.Offset) {
+	t.Helper()
+	r.MinBytes, r.MaxBytes = 1, 1<<20
+	r.Partitions = []core.PartitionFetch{{PartitionRef: core.PartitionRef{Topic: "t", LeaderEpoch: core.NoEpoch}, Offset: offset, MaxBytes: 1 << 20}}
+	release, err := logs.FetchBatches(t.Context(), core.Caller{}, r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	for _, run := range r.Partitions[0].Batches {
+		for len(run) > 0 {
+			h, err := recordbatch.ParseHeader(run)
+			if err != nil {
+				t.Fatal(err)
+			}
+			next, run = h.Next(), run[h.Size():]
+		}
+	}
+	return r.Partitions[0], next
+}
+
+// followerWithTail returns a cluster whose broker 1 stores three records and knows two to be committed.
+func followerWithTail(t *testing.T) *testCluster {
+	r := newTestCluster(t, func(c *Config) {
+		if c.Cluster.Self == 1 {
+			c.Logs = fixedWatermark{c.Logs, 2}
+		}
+	})
+	topic := r.topics.create("t", 1)
+	for range 3 {
+		r.brokers[0].produce(topic, 0, `"v"`)
+	}
+	return r
+}
+
+func TestP14FollowerServesOnlyWhatItKnowsToBeCommitted(t *testing.T) {
+	follower := followerWithTail(t).brokers[1]
+	outOfRange := errors.New("out of range")
+	for name, tc := range map[string]struct {
+		replicas     fakeReplicas
+		offset, next topology.Offset
+		err          error
+	}{
+		"committed":            {offset: 0, next: 2},
+		"uncommitted":          {offset: 2},
+		"at the local end":     {offset: 3},
+		"past the local end":   {offset: 4, err: topology.ErrUnavailable},
+		"awaiting repair":      {replicas: fakeReplicas{followed: Followed{Begin: 9}}, offset: 2, err: topology.ErrUnavailable},
+		"deleted without it":   {replicas: fakeReplicas{followed: Followed{Start: 1}}, err: outOfRange},
+		"without a read lease": {replicas: fakeReplicas{err: topology.ErrUnavailable}, err: topology.ErrUnavailable},
+		"not a replica":        {replicas: fakeReplicas{err: topology.ErrNotLeader}, err: topology.ErrNotLeader},
+	} {
+		p, next := fetchOne(t, follower.s.LeaderLogs(nil, nil, tc.replicas), core.BatchFetch{Followers: true, Zone: "b"}, tc.offset)
+		if _, ok := errors.AsType[*topology.OutOfRange](p.Err); ok {
+			p.Err = outOfRange
+		}
+		if !errors.Is(p.Err, tc.err) || next != tc.next || p.Err == nil && p.HighWatermark != 2 {
+			t.Errorf("%s: records up to %d, high watermark %d, error %v", name, next, p.HighWatermark, p.Err)
+		}
+		if toLeader := p.ReadFrom != nil && *p.ReadFrom == 0; toLeader != (tc.err != nil) {
+			t.Errorf("%s: sent to the leader: %v", name, toLeader)
+		}
+	}
+	if p, _ := fetchOne(t, follower.s.LeaderLogs(nil, nil, fakeReplicas{}), core.BatchFetch{}, 0); !errors.Is(p.Err, topology.ErrNotLeader) {
+		t.Errorf("a fetch that needs the leader: %v", p.Err)
+	}
+}
+
+func TestRedirectsDoNotAwaitTheLongPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := followerWithTail(t)
+		for _, tc := range []struct {
+			broker         int
+			zone           string
+			offset         topology.Offset
+			readFrom, wait any
+		}{
+			{0, "b", 0, topology.Ordinal(1), time.Duration(0)},
+			{0, "b", 3, topology.Ordinal(1), time.Duration(0)},
+			{0, "b", 4, nil, time.Duration(0)}, // only the leader can report this offset as out of range
+			{0, "c", 3, nil, 5 * time.Second},
+			{1, "b", 4, topology.Ordinal(0), redirectWait},
+			{1, "", 4, nil, 5 * time.Second},
+		} {
+			began := time.Now()
+			logs := r.brokers[tc.broker].s.LeaderLogs(nil, nil, fakeReplicas{})
+			p, next := fetchOne(t, logs, core.BatchFetch{Followers: true, Zone: tc.zone, Wait: 5 * time.Second}, tc.offset)
+			var readFrom any
+			if p.ReadFrom != nil {
+				readFrom = *p.ReadFrom
+			}
+			if readFrom != tc.readFrom || next != 0 || time.Since(began) != tc.wait {
+				t.Errorf("%+v: sent to %v after %v, with records up to %d", tc, readFrom, time.Since(began), next)
+			}
+		}
+	})
+}
+
+func TestBatchFetchSeesAcknowledgedRecords(t *testing.T) {
+	for offset := range topology.Offset(2) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestBroker(t, func(c *Config) { c.Logs = fixedWatermark{c.Logs, 2} })
+			topic, logs := w.topics.create("t", 1), w.s.LeaderLogs(nil, nil, nil)
+			w.produce(topic, 0, `"stored"`)
+			if p, _ := fetchOne(t, logs, core.BatchFetch{}, 1); !errors.Is(p.Err, topology.ErrUnavailable) {
+				t.Errorf("while the write hangs: %v", p.Err)
+			}
+			time.AfterFunc(fetch.LocalWriteWait/2, func() { w.produce(topic, 0, `"acknowledged"`) })
+			if p, next := fetchOne(t, logs, core.BatchFetch{}, offset); next != 2 || p.HighWatermark != 2 {
+				t.Errorf("from %d: records up to %d, high watermark %d, error %v", offset, next, p.HighWatermark, p.Err)
+			}
+		})
+	}
+}
