@@ -20,6 +20,8 @@ type BatchesRequest struct {
 	Buffer *memory.Buffer
 	// Reserved is as in AppendRequest.
 	Reserved int64
+	// QuorumOnly acknowledges on a majority, whatever the topics' min.insync.replicas.
+	QuorumOnly bool
 	// Throttle is set by AppendBatches to how long the caller's quota will delay its next request.
 	Throttle time.Duration
 }

@@ -141,6 +141,7 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, limi
 	rb := &batch{
 		dest: &dest, records: int(h.Records), bytes: in.RecordBytes, sequenced: sequenced, inDoubt: sequenced,
 		pipelined: true, principal: c.caller.Principal, from: &c.results, index: i, sentFor: route.Generation.Version,
+		quorumOnly: c.req.QuorumOnly,
 	}
 	if in.Transcoded == nil {
 		rb.sealed = c.req.Buffer.View(b.Bytes)

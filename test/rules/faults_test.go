@@ -144,6 +144,8 @@ var faults = []fault{
 	{"P12", "internal/topics/cluster.go", "current != version", "current < version", "TestP12RegainedLeadershipConfirmsNoStaleTopic"},
 	{"P13", "internal/replication/follower_lag.go", "case f.flying.first().sent.After(t.sentAll):", "default:", "TestP13FollowerLagIsMeasuredInTime"},
 	{"P13", session, "f.synced, f.delay = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
+	{"P15", "internal/replication/copies.go", "if p.acked >= end {", "if max(p.acked, l.hw) >= end {", "TestP15CopiesCountOnlyAcknowledgements"},
+	{"P15", "internal/producing/min_insync.go", "return r.await(ctx, end, version, since)", "return nil", "TestP15AcknowledgementNeedsTheRequiredCopies"},
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 

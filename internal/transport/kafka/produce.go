@@ -36,6 +36,8 @@ var produceErrors = errorMap{
 	{errMessageSets, kerr.UnsupportedVersion},
 	{errAcks, kerr.InvalidRequiredAcks},
 	{errTransactional, kerr.TransactionalIDAuthorizationFailed}, // which no client retries
+	{topology.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
+	{topology.ErrNotEnoughCopies, kerr.NotEnoughReplicasAfterAppend},
 	{core.ErrStaleEpoch, kerr.InvalidProducerEpoch},
 	{core.ErrStaleSequence, kerr.OutOfOrderSequenceNumber},
 	{core.ErrSequenceGap, kerr.OutOfOrderSequenceNumber},
@@ -48,8 +50,9 @@ var produceErrors = errorMap{
 }
 
 // produce queues the batches in socket order. Every write goes to a quorum, whatever acks says.
+// Only acks=all is subject to min.insync.replicas.
 func (a produceAPI) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) finisher {
-	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved}
+	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved, QuorumOnly: req.Acks != -1}
 	pending, err := a.cfg.Core.Appender.AppendBatches(ctx, c.caller, r)
 	c.reserved = r.Reserved
 	if err != nil {
