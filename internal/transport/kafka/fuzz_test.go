@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"flag"
 	"io"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 
 // FuzzConnection sends arbitrary bytes to a broker, which must not panic.
 func FuzzConnection(f *testing.F) {
+	skipMinimization(f)
 	b := nodetest.Start(f)
 	for _, stream := range seedStreams(f, b) {
 		f.Add(stream)
@@ -33,6 +35,7 @@ func FuzzConnection(f *testing.F) {
 // FuzzConnectionWithAuth sends a stream before any login, or as a user who may use only the topic
 // and the group "t". No response may contain another topic's record.
 func FuzzConnectionWithAuth(f *testing.F) {
+	skipMinimization(f)
 	path := filepath.Join(f.TempDir(), "password")
 	if err := os.WriteFile(path, []byte(testPassword), 0o600); err != nil {
 		f.Fatal(err)
@@ -86,6 +89,21 @@ func FuzzConnectionWithAuth(f *testing.F) {
 			t.Fatal("a response contains a record of another topic")
 		}
 	})
+}
+
+// skipMinimization turns minimization off unless -fuzzminimizetime is given. The fuzzer otherwise
+// spends up to a minute on every input with new coverage. That coverage depends on the broker's
+// state and background work, so a shorter input rarely reproduces it.
+func skipMinimization(f *testing.F) {
+	const name = "test.fuzzminimizetime"
+	given := false
+	flag.Visit(func(fl *flag.Flag) { given = given || fl.Name == name })
+	if given {
+		return
+	}
+	if err := flag.Set(name, "0s"); err != nil {
+		f.Fatal(err)
+	}
 }
 
 var createFuzzTopic = encodeRequest(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}, 1)
