@@ -81,6 +81,8 @@ type KafkaSession struct {
 	KafkaIdentity
 	Group      string
 	Generation int32
+	// ClientID and ClientHost are set for a commit, to tell anonymous clients apart.
+	ClientID, ClientHost string
 }
 
 // KafkaProtocol is an assignment strategy that a member supports. Metadata is opaque.

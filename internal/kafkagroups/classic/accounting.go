@@ -2,6 +2,9 @@ package classic
 
 import (
 	"cmp"
+	"fmt"
+	"hash/crc32"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/fair"
 )
@@ -31,10 +34,32 @@ const (
 // release 0.2.0 has filled.
 const maxInherited = 96 << 20
 
-// owners names the principals that a group is charged to. "" is anonymous or unknown.
+// owners names the principals that a group is charged to. "" is anonymous or unknown. Owner may
+// also be the ownerName of an anonymous client.
 type owners struct {
 	Owner       string `json:"owner,omitempty"`
 	MemberOwner string `json:"memberOwner,omitempty"`
+}
+
+// anonymousPrefix starts the names of anonymous holders. No principal can contain it.
+const anonymousPrefix = "\x00"
+
+// ownerName returns the name that a client's groups are charged to. Anonymous clients are told
+// apart by their address and client id.
+func ownerName(principal, host, clientID string) string {
+	if principal != "" || host == "" {
+		return principal
+	}
+	return fmt.Sprintf("%s%s %08x", anonymousPrefix, host, crc32.ChecksumIEEE([]byte(clientID)))
+}
+
+// addressOf returns the name under which all anonymous clients at the owner's address are counted.
+func addressOf(owner string) (address string, anonymous bool) {
+	if owner != "" && !strings.HasPrefix(owner, anonymousPrefix) {
+		return owner, false
+	}
+	address, _, _ = strings.Cut(owner, " ")
+	return address, true
 }
 
 // charge is a number of bytes in one pool.
@@ -78,17 +103,27 @@ func (m *Machine) admits(g *group, principal string, growth int, onlyMetadata bo
 		limit, weight = m.metadataLimit(), int64(growth)
 	}
 	others := int64(m.bytes - m.inherited - g.stored.bytes)
+	address, anonymous := addressOf(principal)
+	held := int64(m.held[address])
 	var ok bool
-	switch {
-	case principal == "": // anonymous clients are indistinguishable, so the reserve goes to small groups
-		ok = others+size <= limit || others+size+32*weight <= fair.Bound(limit)
-	case principal == g.stored.holder:
-		ok = fair.Allows(limit, int64(m.bytes-m.inherited), int64(m.held[principal]), int64(growth))
-	default:
-		ok = fair.Allows(limit, others, int64(m.held[principal]), size)
+	if holder, _ := addressOf(g.stored.holder); holder == address {
+		ok = fair.Allows(limit, int64(m.bytes-m.inherited), held, int64(growth))
+	} else {
+		ok = fair.Allows(limit, others, held, size)
+	}
+	if !ok && anonymous {
+		// The address has used its share, but many clients may be behind it. Their small groups get a
+		// third of the reserve, and another third if their client id holds little. A client can choose
+		// its id, so the last third is only for other addresses.
+		third := (fair.Bound(limit) - limit) / 3
+		ceiling := limit + third
+		if int64(m.held[principal]) <= third {
+			ceiling += third
+		}
+		ok = others+size <= limit || others+size+8*weight <= ceiling
 	}
 	if !ok {
-		m.cfg.Rejected(GroupPool, principal)
+		m.cfg.Rejected(GroupPool, strings.TrimPrefix(address, anonymousPrefix))
 	}
 	return ok
 }
@@ -117,15 +152,17 @@ func (m *Machine) admitsMembers(g *group, principal string, growth int) bool {
 // holder, under a name that no principal can have.
 func (g *group) memberCharge(principal string, size int) charge {
 	if principal == "" {
-		principal = "\x00" + g.name
+		principal = anonymousPrefix + g.name
 	}
 	return charge{principal, max(0, size-memberAllowance-assignmentAllowance*len(g.offsets))}
 }
 
 // usedBy records a successful request. Besides growth, use by an authenticated principal transfers
-// a group without an owner, such as one that was stored before owners were.
+// a group without an authenticated owner, such as one that was stored before owners were.
 func (g *group) usedBy(principal string, enlarged bool) {
-	if enlarged || g.Owner == "" {
+	_, wasAnonymous := addressOf(g.Owner)
+	_, anonymous := addressOf(principal)
+	if enlarged || g.Owner == "" || wasAnonymous && !anonymous {
 		g.Owner = principal
 	}
 	g.recharge()
@@ -161,6 +198,9 @@ func (g *group) setCharges(stored, members charge) {
 }
 
 func (m *Machine) addHeld(principal string, bytes int) {
+	if address, _ := addressOf(principal); address != principal {
+		m.addHeld(address, bytes)
+	}
 	if m.held[principal] += bytes; m.held[principal] == 0 {
 		delete(m.held, principal)
 	}

@@ -87,6 +87,25 @@ func TestLargeAnonymousGroupsLeaveTheReserve(t *testing.T) {
 	}
 }
 
+func TestOneAnonymousClientCannotBlockNewGroups(t *testing.T) {
+	d := newDriverOf(t, 1<<20)
+	create := func(host, clientID string) bool {
+		d.ids++
+		s := core.KafkaSession{Group: fmt.Sprint("g", d.ids), Generation: -1, ClientHost: host, ClientID: clientID}
+		return len(d.commitAll(s, Offset{Partition: Partition{"orders", 0}}).value) == 0
+	}
+	for create("/10.0.0.1", "tool") {
+	}
+	d.failOver()
+	d.expect(create("/10.0.0.1", "tool"), false)
+	d.expect(create("/10.0.0.1", "app"), true)
+	for create("/10.0.0.1", fmt.Sprint("tool-", d.ids)) {
+	}
+	for range 10 {
+		d.expect(create("/10.0.0.2", "tool"), true)
+	}
+}
+
 func TestGrowthOfAnothersGroupIsChargedToTheCaller(t *testing.T) {
 	d := newDriverOf(t, 1<<20)
 	d.expect(d.stores("b", "g", 1, 0), true)

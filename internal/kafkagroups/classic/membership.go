@@ -25,7 +25,7 @@ func (m *Machine) Join(now time.Time, principal string, r core.KafkaJoin, reply 
 		return
 	}
 	g := m.ensure(r.Group)
-	if g.usedBy(principal, false); growth > 0 {
+	if g.usedBy(ownerName(principal, r.ClientHost, r.ClientID), false); growth > 0 {
 		g.MemberOwner = principal
 	}
 	defer g.recount()
@@ -111,7 +111,7 @@ func (m *Machine) checkJoin(principal string, r *core.KafkaJoin) (_ *member, gro
 		growth -= memberOverhead
 	}
 	if mb == nil && !invited && len(g.Members)+len(g.invited) >= maxMembers || !m.admitsMembers(g, principal, growth) ||
-		!m.Has(r.Group) && !m.admits(g, principal, groupOverhead+len(r.Group), false) {
+		!m.Has(r.Group) && !m.admits(g, ownerName(principal, r.ClientHost, r.ClientID), groupOverhead+len(r.Group), false) {
 		return nil, 0, core.ErrGroupFull
 	}
 	return mb, growth, nil

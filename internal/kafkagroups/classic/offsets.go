@@ -46,7 +46,7 @@ func (m *Machine) Commit(now time.Time, principal string, s core.KafkaSession, o
 	var rejected map[Partition]bool
 	err := m.checkCommit(now, s)
 	if err == nil {
-		rejected = m.commit(now, principal, s.Group, offsets)
+		rejected = m.commit(now, ownerName(principal, s.ClientHost, s.ClientID), s.Group, offsets)
 	}
 	hold(m, reply)(rejected, err)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"net"
 	"reflect"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -37,7 +38,10 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 			})
 		}
 	}
-	err := g.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID), offsets)
+	from := groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID)
+	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
+	from.ClientID, from.ClientHost = c.clientID, "/"+host
+	err := g.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, from, offsets)
 	if req.Version < 9 && errors.Is(err, topology.ErrUnknownGroup) {
 		err = core.ErrIllegalGeneration
 	}
