@@ -2,6 +2,7 @@ package topics
 
 import (
 	"fmt"
+	"sort"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -150,13 +151,16 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	var limit string
 	switch {
 	case total.partitions+ch.partitions > maxPartitions:
-		limit = fmt.Sprintf("the cluster has %d, and max-partitions is %d", total.partitions, maxPartitions)
+		limit = fmt.Sprintf("the cluster has %d and may add %d; max-partitions is %d",
+			total.partitions, max(0, maxPartitions-total.partitions), maxPartitions)
 	case !shared:
 	case perPrincipal > 0 && own.partitions+ch.partitions > perPrincipal:
-		limit = fmt.Sprintf("the topic's creator has %d, and max-partitions-per-principal is %d", own.partitions, perPrincipal)
+		limit = fmt.Sprintf("the topic's creator has %d and may add %d; max-partitions-per-principal is %d",
+			own.partitions, max(0, perPrincipal-own.partitions), perPrincipal)
 	case perPrincipal <= share && !fair.Allows(share, total.partitions, own.partitions, ch.partitions):
-		limit = fmt.Sprintf("the topic's creator has %d, and the rest of max-partitions (%d) is reserved for other principals; see max-partitions-per-principal",
-			own.partitions, maxPartitions)
+		allowance := sort.Search(int(ch.partitions), func(n int) bool { return !fair.Allows(share, total.partitions, own.partitions, int64(n)+1) })
+		limit = fmt.Sprintf("the topic's creator has %d and may add %d; the rest of max-partitions (%d) is reserved for other principals. "+
+			"Raise max-partitions, or set max-partitions-per-principal above %d", own.partitions, allowance, maxPartitions, share)
 	}
 	if limit == "" {
 		return nil, nil

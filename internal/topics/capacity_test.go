@@ -61,8 +61,8 @@ func TestOnePrincipalCannotUseUpTheLimits(t *testing.T) {
 		limit                            string
 	}{
 		"topics":     {topics: 20, created: 20, limit: "the limit is 20"},
-		"partitions": {partitions: 100, created: 40, limit: "max-partitions (100) is reserved"},
-		"setting":    {perPrincipal: 10, created: 5, limit: "max-partitions-per-principal is 10"},
+		"partitions": {partitions: 102, created: 40, limit: "has 80 and may add 1; the rest of max-partitions (102) is reserved"},
+		"setting":    {perPrincipal: 10, created: 5, limit: "has 10 and may add 0; max-partitions-per-principal is 10"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cl := newCluster(t, func(cfg *topics.Config) {
