@@ -54,7 +54,7 @@ func finishArgs(c *cobra.Command) {
 			if check(c, args) != nil {
 				return Usage(c, argsError(c, args))
 			}
-			return nil
+			return checkMissingDashes(c, args)
 		}
 	}
 	for _, sub := range c.Commands() {

@@ -107,6 +107,31 @@ func checkSplitValues(c *cobra.Command, args []string) (err error) {
 	return err
 }
 
+// checkMissingDashes rejects command lines such as "topics create orders partitions 12", which
+// would treat the flag and its value as two more names. Arguments after "--" are always names.
+func checkMissingDashes(c *cobra.Command, args []string) error {
+	if dash := c.ArgsLenAtDash(); dash >= 0 {
+		args = args[:dash]
+	}
+	for i := 0; i+1 < len(args); i++ {
+		name, value := args[i], args[i+1]
+		numeric := value != "" && '0' <= value[0] && value[0] <= '9'
+		flag := c.Flags().Lookup(name)
+		if len(name) == 1 && numeric {
+			flag = c.Flags().ShorthandLookup(name)
+		}
+		switch {
+		case flag == nil:
+		case flag.Value.Type() == "bool" && value != "true" && value != "false":
+		case i == 0 && !numeric: // the first argument is more likely to be the name that the command needs
+		default:
+			return usagef(c, "%q reads like a flag without its dashes; write --%s=%s, or put the names after \"--\"",
+				name+" "+value, flag.Name, value)
+		}
+	}
+	return nil
+}
+
 // rejectEmptyFlags rejects a flag with an empty value, as from an unset shell variable: the command
 // would act as if the flag were absent.
 func rejectEmptyFlags(c *cobra.Command) (err error) {
