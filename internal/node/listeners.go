@@ -143,7 +143,7 @@ func (n *node) openBinary() error {
 		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), TLS: n.tls.client,
 		Guard:    n.guard,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
-		Bodies: n.listeners.pools.produceBodies, Pending: n.listeners.pools.http.Pending,
+		Bodies: n.listeners.pools.produceBodies, Buffers: n.listeners.pools.binaryBuffers, Pending: n.listeners.pools.http.Pending,
 		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 		Logger: n.log, Registerer: n.registry,
 	})

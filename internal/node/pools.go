@@ -15,6 +15,7 @@ type pools struct {
 	http          httpd.Pools
 	kafka         kafka.Pools
 	produceBodies *fair.Pool
+	binaryBuffers *fair.Pool
 }
 
 // Floors for the pools whose limits follow from settings.
@@ -30,10 +31,14 @@ func (n *node) newPool(name string, limit int64) *fair.Pool {
 	return p
 }
 
+// connectionLimit returns the most connections that one client port can have.
+func (n *node) connectionLimit() int64 { return n.files.clients.Limit(int64(n.cfg.MaxConnections)) }
+
 func (n *node) newPools() pools {
-	connections, bytes := n.files.clients.Limit(int64(n.cfg.MaxConnections)), max(n.cfg.MemoryBudget, minPoolBytes)
+	connections, bytes := n.connectionLimit(), max(n.cfg.MemoryBudget, minPoolBytes)
 	p := pools{
 		produceBodies: n.newPool("produce_body_bytes", n.cfg.MemoryBudget),
+		binaryBuffers: n.newPool("binary_buffer_bytes", bytes/2),
 		http: httpd.Pools{
 			Pending:   httpd.NewPendingConns(int(max(connections/4, minUnauthenticated)), bytes/2, n.registry),
 			Requests:  n.newPool("http_requests", int64(max(n.cfg.MaxConnections, minPoolRequests))),

@@ -5,15 +5,17 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 )
 
-// AdmitConn counts c.Conn toward the caller's connection quota until it closes, or returns a
-// *core.Throttled. Transports call it for every request; a connection counts once per principal.
+// AdmitConn counts c.Conn toward the caller's connections until it closes, or returns a
+// *core.Throttled. The limit is the caller's quota, or else its share of Config.Connections.
+// Transports call it for every request; a connection counts once per principal.
 func (g *Guard) AdmitConn(c core.Caller) error {
-	gr, _ := g.grantsOf(c) // without a policy, the operation itself is rejected
-	if gr.quota.Connections <= 0 || c.Conn == nil {
+	if c.Conn == nil {
 		return nil
 	}
+	gr, _ := g.grantsOf(c) // without a policy, the operation itself is rejected
 	added, err := g.conns.add(c.Principal, c.Conn, gr.quota.Connections)
 	if added {
 		c.Conn.OnClose(func() { g.conns.remove(c.Principal, c.Conn) })
@@ -21,30 +23,44 @@ func (g *Guard) AdmitConn(c core.Caller) error {
 	return err
 }
 
-// connCounter tracks the connections of principals that have a connection quota.
+// connCounter tracks the connections of each principal.
 type connCounter struct {
+	pool *fair.Pool
+
 	mu   sync.Mutex
-	open map[string]map[core.Conn]bool
+	open map[string]map[core.Conn]fair.Lease
 }
 
-func (cc *connCounter) add(principal string, conn core.Conn, limit int) (added bool, _ error) {
+// add counts conn. A quota of 0 means none. Connections under a quota stay out of the pool, so
+// that a large quota does not use up the reserve.
+func (cc *connCounter) add(principal string, conn core.Conn, quota int) (added bool, _ error) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	switch conns := cc.open[principal]; {
-	case conns[conn]:
+	conns := cc.open[principal]
+	if _, counted := conns[conn]; counted {
 		return false, nil
-	case len(conns) >= limit:
-		return false, &core.Throttled{Limit: "connection quota", RetryAfter: time.Second}
-	case conns == nil:
-		cc.open[principal] = map[core.Conn]bool{}
 	}
-	cc.open[principal][conn] = true
+	lease := cc.pool.Lease(principal)
+	switch {
+	case quota <= 0:
+		if lease.Grow(1) != nil {
+			return false, &core.Throttled{Limit: "share of max-connections", RetryAfter: time.Second}
+		}
+	case len(conns) >= quota:
+		return false, &core.Throttled{Limit: "connection quota", RetryAfter: time.Second}
+	}
+	if conns == nil {
+		cc.open[principal] = map[core.Conn]fair.Lease{}
+	}
+	cc.open[principal][conn] = lease
 	return true, nil
 }
 
 func (cc *connCounter) remove(principal string, conn core.Conn) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
+	lease := cc.open[principal][conn]
+	lease.Release()
 	delete(cc.open[principal], conn)
 	if len(cc.open[principal]) == 0 {
 		delete(cc.open, principal)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/time/rate"
 )
@@ -19,6 +20,8 @@ type Config struct {
 	Policy func() (*core.Policy, error)
 	// AutoCreate states whether producing to a missing topic creates it.
 	AutoCreate bool
+	// Connections gives a share to each principal without a connection quota. It may be nil.
+	Connections *fair.Pool
 	// Audit receives the audit log, regardless of its level.
 	Audit zerolog.Logger
 }
@@ -41,7 +44,7 @@ func New(cfg Config) *Guard {
 		cfg: cfg, audit: newAuditLog(cfg.Audit),
 		produced: byteMeter{name: "produce quota", buckets: map[string]*rate.Limiter{}},
 		fetched:  byteMeter{name: "fetch quota", buckets: map[string]*rate.Limiter{}},
-		conns:    connCounter{open: map[string]map[core.Conn]bool{}},
+		conns:    connCounter{pool: cfg.Connections, open: map[string]map[core.Conn]fair.Lease{}},
 	}
 }
 

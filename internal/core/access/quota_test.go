@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -141,6 +142,33 @@ func TestConnectionQuota(t *testing.T) {
 	second.close()
 	if len(g.conns.open) != 0 {
 		t.Errorf("still tracked: %v", g.conns.open)
+	}
+}
+
+func TestConnectionShare(t *testing.T) {
+	g, pool := newTestGuard(), fair.NewPool("connections", 20)
+	g.conns.pool = pool
+	var conns []*fakeConn
+	admit := func(principal string) error {
+		conns = append(conns, &fakeConn{})
+		return g.AdmitConn(core.Caller{Principal: principal, Conn: conns[len(conns)-1]})
+	}
+	for range pool.Limit() {
+		if err := admit("a"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if a, b := admit("a"), admit("b"); !errors.Is(a, topology.ErrBusy) || b != nil {
+		t.Errorf("a got %v and b got %v, want only a rejected", a, b)
+	}
+	conns[0].close()
+	conns[1].close()
+	if err := admit("a"); err != nil {
+		t.Errorf("after closing connections: %v", err)
+	}
+	g.setQuota(core.Quota{Connections: 100})
+	if err := admit("a"); err != nil {
+		t.Errorf("with a quota above the share: %v", err)
 	}
 }
 

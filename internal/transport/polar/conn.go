@@ -32,6 +32,7 @@ type conn struct {
 	at         int
 	held       int64      // bytes of the memory budget reserved for a large buffer
 	share      fair.Lease // the same, of Config.Bodies
+	buffer     fair.Lease // of Config.Buffers: the size of buf between minReadBuffer and maxReadBuffer
 	reading    deadline
 	frames     uint64    // frames started
 	framesThen uint64    // value of frames when the deadline was set
@@ -86,6 +87,7 @@ func (c *conn) serve() {
 	}
 	c.s.cfg.Budget.Release(c.held)
 	c.share.Release()
+	c.buffer.Release()
 	c.mu.Lock()
 	c.ended = true
 	c.mu.Unlock()
@@ -159,6 +161,8 @@ func (c *conn) readFrames() error {
 				return errEnd
 			}
 			started, c.share = true, c.s.cfg.Bodies.Lease(c.caller.Principal)
+			c.buffer = c.s.cfg.Buffers.Lease(c.caller.Principal)
+			c.buffer.Resize(bufferCharge(cap(c.buf)))
 			c.login.Authenticated()
 			c.setDeadline(deadlineNone)
 			c.at += frameHeaderSize

@@ -10,11 +10,24 @@ import (
 // The read buffer starts small so that idle connections are cheap, doubles while reads fill it, and
 // shrinks when idle. Only a larger frame grows it beyond maxReadBuffer, and the excess is charged
 // to the memory budget.
+//
+// The size between the two limits is charged to Config.Buffers. That is a pool of its own, because
+// full buffers would otherwise hold the budget that their frames need to proceed. While it is more
+// than half full, a buffer is no larger than its current frame.
 const (
 	minReadBuffer = 4 << 10
 	maxReadBuffer = 128 << 10
 	idleBuffer    = 2 * time.Second // idle time after which the buffer shrinks
 )
+
+// bufferCharge returns the part of a buffer's size that counts toward Config.Buffers.
+func bufferCharge(size int) int64 { return int64(min(size, maxReadBuffer) - minReadBuffer) }
+
+// buffersScarce reports whether Config.Buffers is more than half full.
+func (s *Server) buffersScarce() bool {
+	pool := s.cfg.Buffers
+	return pool != nil && pool.Used() > pool.Limit()/2
+}
 
 // deadline is the purpose of the current read deadline.
 type deadline int
@@ -57,8 +70,8 @@ func (c *conn) read() error {
 	n, err := c.nc.Read(free)
 	c.buf = c.buf[:len(c.buf)+n]
 	switch {
-	case n == len(free) && cap(c.buf) < maxReadBuffer:
-		c.resize(2 * cap(c.buf))
+	case n == len(free) && cap(c.buf) < maxReadBuffer && !c.s.buffersScarce():
+		c.resize(min(2*cap(c.buf), maxReadBuffer))
 		return nil
 	case n > 0:
 		return nil
@@ -76,13 +89,16 @@ func (c *conn) read() error {
 }
 
 // ensureSpace frees buffer space for the n bytes needed after c.at. The buffer grows only when a
-// single frame fills it, so memory follows the bytes received instead of the declared length.
+// single frame fills it, so a declared length alone reserves nothing.
 func (c *conn) ensureSpace(n int) error {
 	if c.at == len(c.buf) {
 		c.buf, c.at = c.buf[:0], 0
 	}
 	if cap(c.buf) > maxReadBuffer && n <= maxReadBuffer && len(c.buf)-c.at < maxReadBuffer {
 		c.resize(maxReadBuffer) // a large frame has passed
+	}
+	if size := max(n, minReadBuffer); size < cap(c.buf) && c.s.buffersScarce() {
+		c.resize(size)
 	}
 	if len(c.buf) < cap(c.buf) && c.at+n <= cap(c.buf) {
 		return nil
@@ -91,7 +107,11 @@ func (c *conn) ensureSpace(n int) error {
 	if len(c.buf) < cap(c.buf) {
 		return nil
 	}
-	size := min(2*cap(c.buf), n)
+	// One step up to maxReadBuffer, because connections that each hold a part would block each other.
+	size := min(max(2*cap(c.buf), maxReadBuffer), n)
+	if err := c.buffer.Admit(c.ctx, bufferCharge(size), c.s.cfg.BusyTimeout); err != nil {
+		return err
+	}
 	if more := int64(size - maxReadBuffer); more > c.held {
 		err := c.share.Admit(c.ctx, more, c.s.cfg.BusyTimeout)
 		if err == nil {
@@ -108,11 +128,12 @@ func (c *conn) ensureSpace(n int) error {
 	return nil
 }
 
-// resize moves the unparsed input to a new buffer and releases any excess reservation.
+// resize moves the unparsed input to a new buffer and adjusts the reservations to its size.
 func (c *conn) resize(size int) {
 	rest := c.buf[c.at:]
 	c.buf = append(make([]byte, 0, max(size, len(rest))), rest...)
 	c.at = 0
+	c.buffer.Resize(bufferCharge(cap(c.buf)))
 	if held := int64(max(0, cap(c.buf)-maxReadBuffer)); held < c.held {
 		c.s.cfg.Budget.Release(c.held - held)
 		c.held = held

@@ -26,6 +26,7 @@ type Config struct {
 	Guard           *guard.Guard        // nil if authentication is off
 	Budget          *memory.Budget      // the produce budget, charged for large read buffers
 	Bodies          *fair.Pool          // each principal's part of Budget; may be nil
+	Buffers         *fair.Pool          // read buffers, up to the size from which Budget is charged; may be nil
 	Pending         *httpd.PendingConns // may be nil
 	MaxRequestBytes int                 // largest body of a frame; default 16 MiB
 	MaxConnections  int                 // further connections are closed at once; default 10000
