@@ -2544,6 +2544,12 @@ components:
           description: Offset ranges that are damaged or missing on disk.
           type: array
           items: { $ref: "#/components/schemas/OffsetRange" }
+        repairing:
+          type: boolean
+          description: This broker has yet to copy the partition's last records. The offsets are the leader's, or at least those of the last leader change.
+        endUnknown:
+          type: boolean
+          description: The offsets are lower bounds, because this broker lacks records and the leader did not respond.
       additionalProperties: false
 
     GroupSummary:

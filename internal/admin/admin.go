@@ -113,13 +113,15 @@ type Config struct {
 	Zones func() placement.Zones
 	// Ranges are the ranges of the ring as this broker knows them; nil shows none.
 	Ranges func() []topology.RangeStatus
-	// Ends asks partition leaders for Start and HighWatermark. It is called only if this broker
-	// does not replicate every partition. Optional.
+	// Ends asks partition leaders for Start and HighWatermark. It omits partitions whose leader does
+	// not respond. Optional.
 	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo
 	// Call makes a peer call. It is not needed on a single broker.
 	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 	// Decided returns the decided bounds of the logs that this broker replicates. Optional.
 	Decided func() map[topology.LogID]topology.OffsetSpan
+	// DecidedEnd is Decided for one log, or false if this broker does not replicate it. Optional.
+	DecidedEnd func(topology.LogID, topology.Layout) (topology.LogEnd, bool)
 	// Others asks the other brokers for their status. Optional.
 	Others func(ctx context.Context) []topology.BrokerStatus
 	// PeerLogs lists the logs that another broker stores.

@@ -2,8 +2,8 @@ package admin
 
 import (
 	"context"
-	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -97,46 +97,59 @@ func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
 	return core.TopicInfo{Topic: t, EffectiveConfig: a.cfg.Topics.EffectiveConfig(t)}
 }
 
+// describe reports the local offsets of each partition. It asks the leaders about partitions that
+// this broker does not replicate or is still repairing.
 func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 	v := a.topicInfo(t)
 	infos := a.cfg.Logs.TopicInfo(t.ID)
-	remoteEnds := a.remoteEnds(ctx, t)
+	leaderEnds := sync.OnceValue(func() map[topology.Partition]data.LogInfo { return a.leaderEnds(ctx, t) })
+	self := a.cfg.Members.Self()
 	v.Logs = make([]core.PartitionInfo, t.Partitions)
 	for i := range v.Logs {
-		p := topology.Partition(i)
-		info := infos[p]
-		if there, ok := remoteEnds[p]; ok && there.HighWatermark >= info.HighWatermark {
-			info.Start, info.HighWatermark, info.End = there.Start, there.HighWatermark, max(info.End, there.HighWatermark)
+		p, l := topology.Partition(i), &v.Logs[i]
+		*l = a.partitionInfo(t, p, infos[p])
+		decided, replicates := a.decidedEnd(t, p)
+		l.Repairing = max(l.HighWatermark, decided.Start) < decided.End
+		raiseOffsets(l, decided.Start, decided.End)
+		// A leader's log has nothing beyond the decided end until its own high watermark moves.
+		if replicates && (!l.Repairing || l.Leader != nil && *l.Leader == self) {
+			continue
 		}
-		v.Logs[i] = a.partitionInfo(t, p, info)
+		there, ok := leaderEnds()[p]
+		raiseOffsets(l, there.Start, there.HighWatermark)
+		l.EndUnknown = !ok
 	}
 	return v
 }
 
-// remoteEndsTimeout is short because clients describe topics to find leaders, which one hung broker
-// must not delay.
-const remoteEndsTimeout = 300 * time.Millisecond
+// raiseOffsets applies bounds from another source, unless they are older than those of l.
+func raiseOffsets(l *core.PartitionInfo, start, highWatermark topology.Offset) {
+	if highWatermark >= l.HighWatermark {
+		l.Start, l.HighWatermark, l.End = max(l.Start, start), highWatermark, max(l.End, highWatermark)
+	}
+}
 
-// remoteEnds returns the offsets of the partitions that this broker does not replicate.
-func (a *Admin) remoteEnds(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo {
+// decidedEnd returns the bounds of p at the last leader change, and whether this broker replicates p.
+func (a *Admin) decidedEnd(t topology.Topic, p topology.Partition) (_ topology.LogEnd, replicates bool) {
+	if a.cfg.DecidedEnd != nil {
+		return a.cfg.DecidedEnd(t.Log(p), t.Layout())
+	}
+	g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
+	self := a.cfg.Members.Self()
+	return topology.LogEnd{}, !ok || g.Leader == self || slices.Contains(g.Followers, self)
+}
+
+// leaderEndsTimeout is short because clients describe topics to find leaders, which one hung broker
+// must not delay.
+const leaderEndsTimeout = 300 * time.Millisecond
+
+func (a *Admin) leaderEnds(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo {
 	if a.cfg.Ends == nil {
 		return nil
 	}
-	self := a.cfg.Members.Self()
-	var lacks []topology.Partition
-	for p := range topology.Partition(t.Partitions) {
-		if g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p)); ok && g.Leader != self && !slices.Contains(g.Followers, self) {
-			lacks = append(lacks, p)
-		}
-	}
-	if len(lacks) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, remoteEndsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaderEndsTimeout)
 	defer cancel()
-	ends := a.cfg.Ends(ctx, t)
-	maps.DeleteFunc(ends, func(p topology.Partition, _ data.LogInfo) bool { return !slices.Contains(lacks, p) })
-	return ends
+	return a.cfg.Ends(ctx, t)
 }
 
 func (a *Admin) partitionInfo(t topology.Topic, p topology.Partition, info data.LogInfo) core.PartitionInfo {

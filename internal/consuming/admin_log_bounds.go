@@ -14,7 +14,8 @@ import (
 // a []topicBounds.
 const callEnds = "consumers/ends"
 
-// topicBounds holds the bounds of the partitions that a broker leads, except those never written.
+// topicBounds holds the bounds of the partitions that a broker leads. Those never written are
+// listed only in response to a request for a single topic.
 type topicBounds struct {
 	Topic uuid.UUID         `json:"topic"`
 	Logs  []partitionBounds `json:"logs"`
@@ -113,7 +114,7 @@ func (ad *Admin) handleEnds(_ context.Context, _ topology.Ordinal, ids []uuid.UU
 			if !ad.cluster.leads(t, p) {
 				continue
 			}
-			if info := ad.cfg.Logs.Info(t.Log(p)); info.HighWatermark > 0 {
+			if info := ad.cfg.Logs.Info(t.Log(p)); info.HighWatermark > 0 || len(ids) == 1 {
 				of.Logs = append(of.Logs, partitionBounds{Partition: p, Start: info.Start, End: info.HighWatermark})
 			}
 		}

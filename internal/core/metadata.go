@@ -51,6 +51,13 @@ type PartitionInfo struct {
 	Oldest        time.Time             `json:"oldest,omitzero"` // append times
 	Newest        time.Time             `json:"newest,omitzero"`
 	Damaged       []topology.OffsetSpan `json:"damaged,omitempty"`
+
+	// Repairing means that this broker is a replica that has yet to copy the partition's last
+	// records. The offsets are then the leader's, or at least those of the last decision.
+	Repairing bool `json:"repairing,omitempty"`
+	// EndUnknown means that the offsets are lower bounds, because this broker lacks records and the
+	// leader did not respond.
+	EndUnknown bool `json:"endUnknown,omitempty"`
 }
 
 // ClusterInfo is one broker's view of the cluster.

@@ -33,6 +33,21 @@ func (l ledLogs) Lost(log topology.LogID, at topology.Offset) (topology.Offset, 
 	return l.n.replica.Lost(log, at)
 }
 
+// decidedEnd returns the decided bounds of a log that this broker replicates, without a tail that
+// is lost for good (P4).
+func (n *node) decidedEnd(log topology.LogID, layout topology.Layout) (topology.LogEnd, bool) {
+	if n.isSingleNode() {
+		return topology.LogEnd{}, true
+	}
+	e, ok := n.replica.DecidedEnd(log, layout)
+	if held := n.store.Info(log).HighWatermark; held < e.End {
+		if to, lost := n.replica.Lost(log, held); lost && to >= e.End {
+			e.End = held
+		}
+	}
+	return e, ok
+}
+
 // consumedLogs is the consumers' view of the logs. A new leader may lack the tail that its
 // predecessor wrote (P2). Until the next append, the store takes its local end for the end of the
 // log. consumedLogs reports that tail as missing, so that readers fetch it from a replica.

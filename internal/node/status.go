@@ -144,6 +144,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Founding:    n.owner.Founding,
 		Ranges:      cluster{n}.ranges,
 		Decided:     n.replica.Decided,
+		DecidedEnd:  n.decidedEnd,
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Admin.Ends,

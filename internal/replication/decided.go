@@ -23,3 +23,17 @@ func (r *Runner) Decided() map[topology.LogID]topology.OffsetSpan {
 	}
 	return bounds
 }
+
+// DecidedEnd is Decided for one log. It returns false if this broker does not replicate the log.
+func (r *Runner) DecidedEnd(log topology.LogID, layout topology.Layout) (topology.LogEnd, bool) {
+	at := topology.LogEnd{Log: log, Layout: layout}.Token()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, g := range r.core.order {
+		if g.role != roleNone && g.g.Range.Contains(at) {
+			e, _ := topology.FindEnd(g.begins, log)
+			return e, true
+		}
+	}
+	return topology.LogEnd{}, false
+}

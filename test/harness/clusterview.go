@@ -170,6 +170,9 @@ func (c *Cluster) WaitAlike(t testing.TB, topic string) {
 				if !holds[p][c.Ordinal(b)] {
 					continue
 				}
+				if l.Repairing {
+					return fmt.Sprintf("%s/%d is being repaired at %s", topic, p, b.Host)
+				}
 				if want[p].Token == "" {
 					want[p] = l
 				}

@@ -101,6 +101,7 @@ type LogInfo struct {
 	HighWatermark int64  `json:"highWatermark"`
 	Bytes         int64  `json:"bytes"`
 	Segments      int    `json:"segments"`
+	Repairing     bool   `json:"repairing"`
 }
 
 // Topic describes a topic.

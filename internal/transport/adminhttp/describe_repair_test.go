@@ -1,0 +1,44 @@
+package adminhttp_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// This broker stores partition 1 from 2 to a high watermark of 9, and a further record.
+func TestDescribeDuringRepair(t *testing.T) {
+	type ends = map[topology.Partition]data.LogInfo
+	for name, tc := range map[string]struct {
+		leads, notReplica bool
+		decided           topology.Offset
+		reported          ends
+		want              string // start, highWatermark, repairing, endUnknown
+	}{
+		"a follower in sync":          {decided: 9, want: "2 9 <nil> <nil>"},
+		"a follower":                  {decided: 20, reported: ends{1: {Start: 4, HighWatermark: 30}}, want: "4 30 true <nil>"},
+		"a follower without a leader": {decided: 20, want: "2 20 true true"},
+		"a leader":                    {leads: true, decided: 20, want: "2 20 true <nil>"},
+		"a new disk":                  {notReplica: true, reported: ends{1: {Start: 4, HighWatermark: 30}}, want: "4 30 <nil> <nil>"},
+		"a new disk without a leader": {notReplica: true, want: "2 9 <nil> true"},
+	} {
+		w := newWorld()
+		if !tc.leads {
+			w.leader = 2
+		}
+		r := w.router(t, func(c *config) {
+			c.Ends = func(context.Context, topology.Topic) ends { return tc.reported }
+			c.DecidedEnd = func(topology.LogID, topology.Layout) (topology.LogEnd, bool) {
+				return topology.LogEnd{End: tc.decided}, !tc.notReplica
+			}
+		})
+		_, topic := call(t, r, "GET /v1/topics/"+topicA.Name, "")
+		l := topic["logs"].([]any)[1].(map[string]any)
+		if got := fmt.Sprint(l["start"], l["highWatermark"], l["repairing"], l["endUnknown"]); got != tc.want {
+			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+	}
+}
