@@ -11,8 +11,9 @@ import (
 // one version that holds offsets from from on and below to, and adds it to pins. The result stands
 // for the whole run: it has no Bytes, and its header has only the offsets, version and size.
 //
-// The run ends at an index entry, so its cost does not depend on the number of batches. If ok is
-// false the caller must use Read, which also finds and reports any damage.
+// The run has only batches in a native codec, because the client decodes no others. It ends at an
+// index entry, so its cost does not depend on the number of batches if they were appended since the
+// store opened. If ok is false the caller must use Read, which also finds and reports any damage.
 func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int, pins *Pins) (_ Chunk, ok bool) {
 	l := s.lookup(id)
 	if l == nil || !canSendFile {
@@ -46,6 +47,9 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 	if h, err := w.header(end.pos); err != nil || !w.fits(h, end.pos, end.offset, false) {
 		return Chunk{}, false
 	}
+	if !l.isNative(v, start, end) {
+		return Chunk{}, false
+	}
 	run := []Chunk{{Header: recordbatch.RunHeader(from, end.offset, version, int(end.pos-start.pos)), pos: start.pos}}
 	s.allowPins(l, v, run)
 	if !l.intact() {
@@ -60,6 +64,41 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 		l.remember(start, end)
 	}
 	return run[0], true
+}
+
+// nativeRange is the latest run of appended batches in native codecs. It is valid until the log is cut.
+type nativeRange struct {
+	OffsetRange
+	cuts uint32
+}
+
+func (r *nativeRange) add(h recordbatch.Header, cuts uint32) {
+	switch {
+	case !h.Native():
+		r.From = h.Next()
+	case r.To != h.BaseOffset || r.cuts != cuts:
+		r.From = h.BaseOffset
+	}
+	r.To, r.cuts = h.Next(), cuts
+}
+
+// isNative reports whether all batches from start to end are known to have a native codec.
+func (l *log) isNative(v view, start, end cursor) bool {
+	l.mu.Lock()
+	known := l.native
+	l.mu.Unlock()
+	if known.cuts == v.cuts && known.From <= start.offset && end.offset <= known.To {
+		return true
+	}
+	const step = 4 << 10 // one read serves the headers of several small batches
+	for w := v.walk(start, nil, step); w.pos < end.pos; {
+		h, err := w.header(w.pos)
+		if err != nil || !w.fits(h, w.pos, w.next, false) || !h.Native() {
+			return false
+		}
+		w.skip(h)
+	}
+	return true
 }
 
 // intact reports whether l has no known or suspected damage.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -76,6 +77,29 @@ func TestLocateLimits(t *testing.T) {
 	}
 }
 
+func TestLocateOmitsCodecsOfKafkaClients(t *testing.T) {
+	t.Parallel()
+	r := newPinRig(t)
+	for i := range 6 {
+		batch := r.batch(pinValue, 1)
+		if i == 2 { // offset 42
+			h, _ := recordbatch.Check(batch)
+			batch, _, _ = new(recordbatch.Decoder).Recode(nil, h, batch, recordbatch.LZ4)
+		}
+		a := &data.Append{Log: logID(0), Version: 1, Batch: batch}
+		r.store.Commit([]*data.Append{a})
+		r.require(a.Err)
+	}
+	r.require(r.store.Checkpoint())
+	for _, when := range []string{"appended", "reopened"} {
+		if first, second := r.locate(0, 40, 8<<20), r.locate(40, 100, 8<<20); first != 40 || second != 40 {
+			t.Errorf("%s: the runs end at %d and %d, want 40 and no second run", when, first, second)
+		}
+		r.close()
+		r.open()
+	}
+}
+
 func TestLocateStopsAtTheHighWatermark(t *testing.T) {
 	t.Parallel()
 	r := newPinRig(t)
@@ -109,8 +133,10 @@ func TestLocateLeavesDamageToRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newPinRig(t)
-			r.damage(int64(5*len(r.read(0).Bytes) + 2)) // the base offset
-			if got := r.locate(0, 5, 8<<20); got != 0 {
+			size := int64(len(r.read(0).Bytes))
+			r.damage(5*size + 100) // a record
+			r.damage(15*size + 2)  // a base offset
+			if got := r.locate(0, 15, 8<<20); got != 0 {
 				t.Errorf("a run ends at offset %d, whose header is damaged", got)
 			}
 			run, ok := r.store.Locate(logID(0), 0, 10, 8<<20, &r.pins)

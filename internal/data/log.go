@@ -38,15 +38,16 @@ type log struct {
 	segCount   int32
 	last       tail // of the last segment
 	loaded     bool
-	segs       []*segment // by base; complete once loaded
-	cursors    []cursor   // where recent reads ended; at most maxCursors
-	turn       uint8      // next cursor to be replaced
-	damaged    []damage   // by from, disjoint
-	loadFailed bool       // a Pin could not be loaded, so Locate is disabled
-	ioErrors   uint8      // reads that the disk has failed
-	cuts       uint32     // how often the log was cut: what a read saw before a cut says nothing of what is there now
-	short      bool       // the last file is shorter than noted, and what is lost was not looked at yet
-	suspect    bool       // unflushed bytes cannot be trusted: they are written again before anything is called damaged
+	segs       []*segment  // by base; complete once loaded
+	cursors    []cursor    // where recent reads ended; at most maxCursors
+	turn       uint8       // next cursor to be replaced
+	damaged    []damage    // by from, disjoint
+	loadFailed bool        // a Pin could not be loaded, so Locate is disabled
+	ioErrors   uint8       // reads that the disk has failed
+	native     nativeRange // spares Locate the headers of recent batches
+	cuts       uint32      // how often the log was cut: what a read saw before a cut says nothing of what is there now
+	short      bool        // the last file is shorter than noted, and what is lost was not looked at yet
+	suspect    bool        // unflushed bytes cannot be trusted: they are written again before anything is called damaged
 
 	slot     int    // 1 + index of the part of the round that is being committed; 0 none
 	lsn      uint64 // last journal record that names the log
@@ -229,6 +230,7 @@ func (l *log) publish(seg *segment, h recordbatch.Header, pos int64) {
 		seg.max = max(seg.max, h.AppendTime())
 	}
 	l.newest = h.AppendTime()
+	l.native.add(h, l.cuts)
 	end := pos + int64(h.Size())
 	l.grow(max(0, end-seg.size))
 	seg.size = max(seg.size, end)

@@ -19,7 +19,7 @@ type Builder struct {
 	producerEpoch int16
 	baseSequence  int32
 	idempotent    bool
-	plain         bool    // never compress
+	codec         Codec   // AnyCodec: NativeZstd where it pays
 	payoff        *Payoff // nil: always try
 }
 
@@ -88,15 +88,22 @@ func (b *Builder) SetProducer(id int64, epoch int16, seq int32) {
 	b.producerID, b.producerEpoch, b.baseSequence = id, epoch, seq
 }
 
-// SetCompression says whether Seal tries to compress; it does unless told otherwise.
-func (b *Builder) SetCompression(on bool) { b.plain = !on }
+// SetCodec makes Seal always use c. With AnyCodec, the default, it uses NativeZstd where that pays.
+func (b *Builder) SetCodec(c Codec) { b.codec = c }
+
+// SetCompression is SetCodec with AnyCodec or Uncompressed.
+func (b *Builder) SetCompression(on bool) {
+	if b.codec = Uncompressed; on {
+		b.codec = AnyCodec
+	}
+}
 
 // SetPayoff makes Seal ask p whether to try compression and tell it what came of it. One Payoff serves the builders of
 // one topic. nil (as at first) tries always.
 func (b *Builder) SetPayoff(p *Payoff) { b.payoff = p }
 
 // Seal appends the encoded batch to dst and returns the result. BaseOffset and Version are 0 until SetPosition. The
-// records are compressed where that saves a tenth or more. The builder is unchanged: Seal again gives the same batch;
+// builder is unchanged: Seal again gives the same batch;
 // Reset begins the next. Seal panics when nothing was appended or when a bound was passed.
 func (b *Builder) Seal(dst []byte) []byte {
 	if b.count == 0 || b.count > MaxRecords || len(b.records) > MaxUncompressed-HeaderSize {
@@ -105,7 +112,7 @@ func (b *Builder) Seal(dst []byte) []byte {
 	}
 	start := len(dst)
 	dst = slices.Grow(dst, HeaderSize+len(b.records))[:start+HeaderSize]
-	dst, attributes := b.pack(dst)
+	dst, attributes := b.pack(dst, b.codec)
 	if b.idempotent {
 		attributes |= FlagIdempotent
 	}
@@ -125,9 +132,12 @@ func (b *Builder) Seal(dst []byte) []byte {
 	return dst
 }
 
-// pack appends the records to dst, compressed if that pays, and returns the codec as attributes.
-func (b *Builder) pack(dst []byte) ([]byte, int16) {
-	if b.plain || len(b.records) < minCompress || !b.payoff.try() {
+// pack appends the records to dst in codec c, and returns the attributes of the codec that it used.
+func (b *Builder) pack(dst []byte, c Codec) ([]byte, int16) {
+	if c != AnyCodec && c != NativeZstd && b.count > 0 {
+		return c.encode(dst, b.records), codecAttributes[c]
+	}
+	if len(b.records) < minCompress || !b.payoff.try() {
 		return append(dst, b.records...), codecNone
 	}
 	start := len(dst)

@@ -95,7 +95,6 @@ func (s *stack[T]) all(use func(T)) {
 func Warm() {
 	encoders.all(func(e *zstd.Encoder) { e.EncodeAll(nil, nil) })
 	decoders.all(func(*zstd.Decoder) {})
-	boundedDecoders.all(func(*zstd.Decoder) {})
 }
 
 // window is how far back the encoder looks. Chunks close at 64 KiB; only a batch with large records is longer.
@@ -112,34 +111,11 @@ var encoders = newStack(func() *zstd.Encoder {
 	return e
 })
 
-var decoders = newStack(func() *zstd.Decoder {
-	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-		zstd.WithDecoderMaxMemory(MaxUncompressed))
-	if err != nil {
-		panic("recordbatch: invalid zstd options: " + err.Error())
-	}
-	return d
-})
-
 // compress appends src to dst as a zstd frame that tells its size. The frame has no checksum: the batch has one.
 func compress(dst, src []byte) []byte {
 	e := encoders.take()
 	defer encoders.give(e)
 	return e.EncodeAll(src, dst)
-}
-
-// decompress appends the content of the zstd frames in src to dst, at most MaxUncompressed bytes.
-func decompress(dst, src []byte) ([]byte, error) {
-	if err := checkFrameSize(src); err != nil {
-		return dst, err
-	}
-	d := decoders.take()
-	defer decoders.give(d)
-	out, err := d.DecodeAll(src, dst)
-	if err != nil {
-		return dst, fmt.Errorf("%w: zstd: %w", ErrCorrupt, err)
-	}
-	return out, nil
 }
 
 // checkFrameSize refuses a frame that claims more content than its bytes can hold, before memory is taken for it: a

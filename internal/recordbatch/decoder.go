@@ -19,8 +19,7 @@ type Decoder struct {
 
 // Decode unpacks the batch at the front of batch, which may be longer. It checks the whole structure, but not the
 // checksum: see Check. The slice and all bytes in it alias the decoder or batch and hold until the next call; header
-// keys are strings of their own. Batches without compression and with zstd are accepted, a batch of control records or
-// of a transaction is not.
+// keys are strings of their own. All codecs are accepted; a batch of control records or of a transaction is not.
 //
 // Memory is bounded by MaxUncompressed and MaxRecords, whatever the batch claims. Errors: ErrShort if batch ends before
 // the header says, ErrCorrupt. The decoder stays usable after an error.
@@ -47,19 +46,15 @@ func (d *Decoder) Decode(batch []byte) ([]Record, error) {
 
 // unpack returns the records of a batch as plain bytes.
 func (d *Decoder) unpack(h Header, body []byte) ([]byte, error) {
-	switch codec := h.Attributes & codecMask; codec {
-	case codecNone:
+	if !h.Compressed() {
 		return body, nil
-	case codecZstd:
-		if cap(d.raw) > keepBytes {
-			d.raw = nil
-		}
-		var err error
-		d.raw, err = decompress(d.raw[:0], body)
-		return d.raw, err
-	default:
-		return nil, fmt.Errorf("%w: codec %d is not supported", ErrCorrupt, codec)
 	}
+	if cap(d.raw) > keepBytes {
+		d.raw = nil
+	}
+	var err error
+	d.raw, err = decompress(d.raw[:0], h, body)
+	return d.raw, err
 }
 
 func (d *Decoder) decodeAll(h Header, raw []byte) ([]Record, error) {

@@ -11,14 +11,14 @@ import (
 )
 
 // Export appends to dst a copy of batch that any Kafka client can read: it has no hidden headers,
-// and is uncompressed unless it was produced with gzip. Offsets, timestamps and producer fields are
+// and is uncompressed unless it was transcoded from gzip. Offsets, timestamps and producer fields are
 // kept. The batch must have passed Check, which returned h, because the copy gets a new checksum.
 // Errors: ErrCorrupt.
 func Export(dst []byte, h Header, batch []byte) (_ []byte, err error) {
 	start := len(dst)
 	if !h.Compressed() {
 		dst = append(dst, batch...)
-	} else if dst, err = decompress(append(dst, batch[:HeaderSize]...), batch[HeaderSize:]); err != nil {
+	} else if dst, err = decompress(append(dst, batch[:HeaderSize]...), h, batch[HeaderSize:]); err != nil {
 		return dst[:start], err
 	}
 	if h.Idempotent() {
@@ -28,11 +28,12 @@ func Export(dst []byte, h Header, batch []byte) (_ []byte, err error) {
 		}
 		dst = dst[:start+HeaderSize+n]
 	}
-	var codec int16
-	if wasGzip(h, batch) {
-		dst, codec = gzipTail(dst, start+HeaderSize), codecGzip
+	codec := Uncompressed
+	if wasGzip(h, batch) { // the spare capacity of dst is scratch space
+		dst, codec = append(dst[:start+HeaderSize], encodeGzip(dst[len(dst):], dst[start+HeaderSize:])...), Gzip
 	}
-	h.Attributes = h.Attributes&^(codecMask|FlagIdempotent) | codec
+	h = h.WithCodec(codec)
+	h.Attributes &^= FlagIdempotent
 	h.complete(dst[start:])
 	return dst, nil
 }
@@ -87,11 +88,13 @@ func SkipTo(next topology.Offset) []byte {
 	return batch
 }
 
-// complete writes h to the front of batch, with the length and checksum of batch.
-func (h Header) complete(batch []byte) {
+// complete writes h to the front of batch, with the length and checksum of batch, and returns that header.
+func (h Header) complete(batch []byte) Header {
 	h.Length = int32(len(batch) - lengthOverhead)
 	h.put(batch)
-	binary.BigEndian.PutUint32(batch[posCRC:], crc32.Checksum(batch[posAttributes:], castagnoli))
+	h.CRC = crc32.Checksum(batch[posAttributes:], castagnoli)
+	binary.BigEndian.PutUint32(batch[posCRC:], h.CRC)
+	return h
 }
 
 // BoundsTimestamps reports whether no record's timestamp exceeds h.MaxTimestamp. That is unknown

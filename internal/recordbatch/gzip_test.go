@@ -10,7 +10,7 @@ func TestTranscodedBatchesStayCompressed(t *testing.T) {
 		for _, size := range []int{minSizedFrame, 1 << 20} {
 			codec, raw := clientCodecs[name], encodedValue(make([]byte, size))
 			var d Decoder
-			in, err := d.Import(nil, framed(codec.id, codec.encode(nil, raw)), Limits{})
+			in, err := d.ImportAs(nil, framed(codec.id, codec.encode(nil, raw)), Limits{}, NativeZstd)
 			if err != nil || in.Header.Attributes != codecZstd {
 				t.Fatalf("%s, %d bytes: stored as %+v, %v", name, size, in.Header, err)
 			}
@@ -19,8 +19,9 @@ func TestTranscodedBatchesStayCompressed(t *testing.T) {
 			if err != nil || cap(out) != room || room > 4*size {
 				t.Fatalf("%s, %d bytes: exported into %d bytes, estimated %d: %v", name, size, cap(out), room, err)
 			}
-			h, got, _, err := d.inspect(out, Limits{kafka: true})
-			if err != nil || h.Attributes != exportedAs || !bytes.Equal(got, raw) {
+			h, checkErr := Check(out)
+			got, err := d.unpack(h, out[HeaderSize:])
+			if err != nil || checkErr != nil || h.Attributes != exportedAs || !bytes.Equal(got, raw) {
 				t.Errorf("%s, %d bytes: exported as %+v, %v", name, size, h, err)
 			}
 		}

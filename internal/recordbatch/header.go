@@ -19,15 +19,20 @@ const (
 	maxHeaders      = 1 << 20  // headers of all records of a batch together
 )
 
-// Attributes of a batch. The low bits are Kafka's; FlagStamped and FlagIdempotent are bits that Kafka leaves unused.
+// Attributes of a batch. The low bits are Kafka's; it leaves those from flagChosenZstd on unused.
 const (
 	codecMask          = 0x0007 // 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd
 	codecNone          = 0
+	codecGzip          = 1
+	codecSnappy        = 2
+	codecLZ4           = 3
 	codecZstd          = 4
 	flagLogAppendTime  = 0x0008 // all records carry MaxTimestamp
+	flagChosenZstd     = 0x1000 // the codec is Zstd, not NativeZstd
 	FlagStamped        = 0x2000 // MaxTimestamp is when the leader appended the batch: see SetAppendTime
 	FlagIdempotent     = 0x4000 // some record has a hidden header of idempotency (docs/internals/design.md, section 6)
-	knownAttributes    = codecMask | flagLogAppendTime | FlagStamped | FlagIdempotent
+	codecBits          = codecMask | flagChosenZstd
+	knownAttributes    = codecBits | flagLogAppendTime | FlagStamped | FlagIdempotent
 	magic              = 2
 	lengthOverhead     = 12 // bytes of a batch that its length field leaves out
 	minLength          = HeaderSize - lengthOverhead

@@ -9,7 +9,7 @@ func DecodedSize(h Header, batch []byte) int {
 	if !h.Compressed() {
 		return size
 	}
-	return size + contentSize(batch[HeaderSize:])
+	return size + contentSize(h.Attributes&codecMask, batch[HeaderSize:])
 }
 
 // Held is about how many bytes of buffers d keeps between calls, for those who keep decoders: one large batch shall not

@@ -2,19 +2,24 @@ package recordbatch
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ErrChecksum is the ErrCorrupt of Import that a retransmission may resolve.
-var ErrChecksum = fmt.Errorf("%w: the CRC-32C does not match", ErrCorrupt)
+// Errors of Import, besides those of Inspect.
+var (
+	// ErrChecksum is the ErrCorrupt that a retransmission may resolve.
+	ErrChecksum     = fmt.Errorf("%w: the CRC-32C does not match", ErrCorrupt)
+	ErrUnknownCodec = errors.New("the compression codec is unknown")
+)
 
 // minSizedFrame is the smallest input whose size the zstd encoder records, which DecodedSize needs.
 const minSizedFrame = 256
 
-// Imported is a client's batch in a form that every reader supports.
+// Imported is a client's batch, ready to be stored.
 type Imported struct {
 	Header      Header
 	RecordBytes int64 // sum of Record.Bytes
@@ -22,43 +27,107 @@ type Imported struct {
 	Transcoded []byte
 }
 
-// Import is Inspect with Kafka's rules, for exactly one batch. It also accepts timestamp -1 and any
-// header name that is not hidden. It corrects the highest timestamp in place, which some clients
-// leave unset, and transcodes gzip, snappy and lz4 to zstd or to no compression.
+// Import is ImportAs with NativeZstd.
 func (d *Decoder) Import(dst, b []byte, limits Limits) (Imported, error) {
+	return d.ImportAs(dst, b, limits, NativeZstd)
+}
+
+// ImportAs is Inspect with Kafka's rules, for exactly one batch in any codec. It also accepts any header
+// name that is not hidden, and reports invalid records as RecordErrors. It corrects the header in
+// place: some clients leave the highest timestamp unset, and Kafka ignores most attributes.
+//
+// The records stay as they are if to is AnyCodec or their own codec, unless consumers could misread
+// them. If to is NativeZstd, the result is Native, for clusters below topology.Level4.
+func (d *Decoder) ImportAs(dst, b []byte, limits Limits, to Codec) (Imported, error) {
 	limits.kafka = true
-	h, raw, all, err := d.inspect(b, limits)
+	sent, err := checkImport(b, &limits)
 	if err != nil {
-		if h, e := ParseHeader(b); e == nil && h.Size() == len(b) && h.CRC != crc32.Checksum(b[posAttributes:], castagnoli) {
-			err = ErrChecksum
-		}
 		return Imported{}, err
 	}
-	if h.Size() != len(b) {
-		return Imported{}, fmt.Errorf("%w: %d bytes follow the batch", ErrCorrupt, len(b)-h.Size())
+	h, body := sent, b[HeaderSize:]
+	h.Attributes &= codecMask
+	id, from := h.Attributes, min(h.Codec(), Zstd)
+	clamped := id == codecZstd && clampWindows(body)
+	raw, err := d.unpackWithin(h, body, limits)
+	if err != nil {
+		return Imported{}, err
 	}
-	out := Imported{Header: h, RecordBytes: all.size}
-	if codec := h.Attributes & codecMask; codec != codecNone && codec != codecZstd {
-		dst = append(dst[:0], b[:HeaderSize]...)
-		if len(raw) >= minSizedFrame && pays(len(raw), len(b)-HeaderSize) {
-			dst, h.Attributes = compress(dst, raw), codecZstd
-			if codec == codecGzip {
-				dst[posFrameDescriptor] |= frameWasGzip
-			}
-		} else {
-			dst, h.Attributes = append(dst, raw...), codecNone
+	all, err := inspectRecords(&h, raw, &limits)
+	if err != nil {
+		return Imported{}, err
+	}
+	switch {
+	case to == AnyCodec:
+		to = from
+	case to == NativeZstd && id != codecZstd && (len(raw) < minSizedFrame || !pays(len(raw), len(body))):
+		to = Uncompressed
+	}
+	h.MaxTimestamp = all.timestamp
+	h = h.WithCodec(to)
+	if h.Attributes&codecMask == id && !all.misnumbered && isPortable(id, body, len(raw)) {
+		if h != sent || clamped {
+			h = h.complete(b)
 		}
-		b, out.Transcoded = dst, dst
-		if len(b) > MaxSize {
-			return Imported{}, fmt.Errorf("the batch exceeds %d bytes once transcoded: %w", MaxSize, topology.ErrTooLarge)
-		}
+		return Imported{Header: h, RecordBytes: all.size}, nil
 	}
-	h.Length, h.MaxTimestamp = int32(len(b)-lengthOverhead), all.timestamp
-	if h != out.Header {
-		h.put(b)
-		h.CRC = crc32.Checksum(b[posAttributes:], castagnoli)
-		binary.BigEndian.PutUint32(b[posCRC:], h.CRC)
-		out.Header = h
+
+	if err := limits.reserve(3 * len(raw)); err != nil { // raw, renumbered and encoded
+		return Imported{}, err
 	}
-	return out, nil
+	if all.misnumbered {
+		raw = renumber(raw, int(h.Records))
+	}
+	dst, h = appendBatch(dst[:0], h, to, raw)
+	if from == Gzip && to == NativeZstd {
+		dst[posFrameDescriptor] |= frameWasGzip
+		h = h.complete(dst)
+	}
+	if over(int64(len(dst)), limits.Batch) || max(len(dst), HeaderSize+len(raw)) > MaxSize {
+		return Imported{}, fmt.Errorf("the batch has %d bytes in the topic's codec, which exceeds max.message.bytes: %w", len(dst), topology.ErrTooLarge)
+	}
+	return Imported{Header: h, RecordBytes: all.size, Transcoded: dst}, nil
+}
+
+// checkImport validates the size, header and checksum of b.
+func checkImport(b []byte, limits *Limits) (Header, error) {
+	const transactional, control = 0x10, 0x20
+	if over(int64(len(b)), limits.Batch) {
+		return Header{}, fmt.Errorf("the batch has %d bytes, and max.message.bytes is %d: %w", len(b), limits.Batch, topology.ErrTooLarge)
+	}
+	h, err := ParseHeader(b)
+	switch {
+	case err != nil:
+	case len(b) < h.Size():
+		err = ErrShort
+	case len(b) > h.Size():
+		err = fmt.Errorf("%w: %d bytes follow the batch", ErrCorrupt, len(b)-h.Size())
+	case h.CRC != crc32.Checksum(b[posAttributes:], castagnoli):
+		err = ErrChecksum
+	case h.BaseOffset != 0:
+		err = fmt.Errorf("%w: the base offset is %d, and must be 0", ErrCorrupt, h.BaseOffset)
+	case h.Sparse():
+		err = errSpan
+	case h.Attributes&(transactional|control) != 0:
+		err = fmt.Errorf("%w: transactional and control batches are not supported", ErrCorrupt)
+	case h.Attributes&codecMask > codecZstd:
+		err = ErrUnknownCodec
+	}
+	return h, err
+}
+
+// renumber returns a copy of n valid records with the offset deltas 0 to n-1.
+func renumber(records []byte, n int) []byte {
+	out := make([]byte, 0, len(records)+3*n)
+	all := cursor{b: records}
+	for i := range int64(n) {
+		c := cursor{b: all.bytes(int64(len(records)))}
+		c.skip(1)  // attributes
+		c.varint() // timestamp delta
+		before := c.b[:c.pos]
+		c.varint() // offset delta
+		after := c.b[c.pos:]
+		out = binary.AppendVarint(out, int64(len(before)+varintLen(i)+len(after)))
+		out = append(binary.AppendVarint(append(out, before...), i), after...)
+	}
+	return out
 }

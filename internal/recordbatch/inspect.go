@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"unicode"
 	"unicode/utf8"
 
@@ -12,13 +13,15 @@ import (
 
 // Limits bound what Inspect lets pass. A field that is 0 leaves the bounds of the format alone.
 type Limits struct {
+	Batch      int // the batch as sent and as stored, in bytes; only for Import
 	Unpacked   int // records of a batch once unpacked, in bytes
 	Record     int // key, value and headers of a record, in bytes
 	Headers    int // of a record
 	HeaderName int // in bytes
 
-	Timestamp int64 // highest timestamp of a record
-	Keyed     bool  // null keys are rejected
+	MinTimestamp, Timestamp int64 // lowest and highest timestamp of a record; Import also accepts -1
+	Keyed                   bool  // null keys are rejected
+	RecordErrors            int   // most entries of a RecordErrors, beyond the first
 
 	// CheckKey, if set, is called with each non-empty key. Inspect returns its error.
 	CheckKey func(key []byte) error
@@ -30,11 +33,36 @@ type Limits struct {
 	kafka bool // the rules of Import apply
 }
 
+func (l *Limits) reserve(bytes int) error {
+	if l.Reserve == nil {
+		return nil
+	}
+	return l.Reserve(bytes)
+}
+
 // Errors for well-formed records that may not be stored.
 var (
 	ErrNullKey   = errors.New("a compacted topic requires a key")
 	ErrTimestamp = fmt.Errorf("%w: timestamp", ErrCorrupt)
 )
+
+// RecordErrors lists the well-formed records for which Import rejected a batch (KIP-467).
+type RecordErrors []RecordError
+
+// RecordError is the reason that a record may not be stored.
+type RecordError struct {
+	Index int // in its batch
+	Err   error
+}
+
+func (e RecordErrors) Error() string {
+	return fmt.Sprintf("record %d of the batch is invalid: %v", e[0].Index, e[0].Err)
+}
+
+// Is reports whether the error of any record matches.
+func (e RecordErrors) Is(target error) bool {
+	return slices.ContainsFunc(e, func(r RecordError) bool { return errors.Is(r.Err, target) })
+}
 
 // over tells whether n is beyond a limit.
 func over(n int64, limit int) bool { return limit > 0 && n > int64(limit) }
@@ -46,15 +74,8 @@ func over(n int64, limit int) bool { return limit > 0 && n > int64(limit) }
 //
 // Errors: ErrShort, ErrCorrupt, ErrNullKey and topology.ErrTooLarge.
 func (d *Decoder) Inspect(b []byte, limits Limits) (h Header, size int64, err error) {
-	h, _, all, err := d.inspect(b, limits)
-	if err == nil && all.timestamp != h.MaxTimestamp {
-		err = fmt.Errorf("%w: the highest timestamp is %d, the header declares %d", ErrCorrupt, all.timestamp, h.MaxTimestamp)
-	}
-	return h, all.size, err
-}
-
-// inspect validates a batch, and returns its decompressed records and their summary.
-func (d *Decoder) inspect(b []byte, limits Limits) (h Header, raw []byte, all inspected, err error) {
+	var raw []byte
+	var all inspected
 	switch h, err = Check(b); {
 	case err != nil:
 	case h.Attributes&^codecMask != 0:
@@ -67,7 +88,10 @@ func (d *Decoder) inspect(b []byte, limits Limits) (h Header, raw []byte, all in
 	if err == nil {
 		all, err = inspectRecords(&h, raw, &limits)
 	}
-	return h, raw, all, err
+	if err == nil && all.timestamp != h.MaxTimestamp {
+		err = fmt.Errorf("%w: the highest timestamp is %d, the header declares %d", ErrCorrupt, all.timestamp, h.MaxTimestamp)
+	}
+	return h, all.size, err
 }
 
 func inspectRecords(h *Header, raw []byte, limits *Limits) (inspected, error) {
@@ -76,16 +100,29 @@ func inspectRecords(h *Header, raw []byte, limits *Limits) (inspected, error) {
 		return all, fmt.Errorf("the records are %d bytes uncompressed, and the limit is %d: %w", len(raw), limits.Unpacked, topology.ErrTooLarge)
 	}
 	c := cursor{b: raw}
+	var rejected RecordErrors
 	for i := range int(h.Records) {
 		r, err := c.inspect(h, i, limits)
 		if all.headers += r.headers; err == nil && all.headers > maxHeaders {
 			err = fmt.Errorf("%w: the batch has more than %d headers", ErrCorrupt, maxHeaders)
 		}
+		if err == nil && !limits.kafka {
+			err = r.rejection
+		}
 		if err != nil {
 			return all, fmt.Errorf("record %d of %d: %w", i, h.Records, err)
 		}
+		if r.rejection != nil {
+			if rejected = append(rejected, RecordError{i, r.rejection}); len(rejected) > limits.RecordErrors {
+				break
+			}
+		}
+		all.misnumbered = all.misnumbered || r.misnumbered
 		all.size += r.size
 		all.timestamp = max(all.timestamp, r.timestamp)
+	}
+	if rejected != nil {
+		return all, rejected
 	}
 	if c.pos != len(raw) {
 		return all, fmt.Errorf("%w: %d bytes after the last record", ErrCorrupt, len(raw)-c.pos)
@@ -98,9 +135,11 @@ func wrong(field string) error { return fmt.Errorf("%w: %w", ErrCorrupt, errFiel
 
 // inspected is a summary of one record, or of all records of a batch.
 type inspected struct {
-	size      int64 // as limits speak of it
-	timestamp int64 // >= -1
-	headers   int64
+	size        int64 // as limits speak of it
+	timestamp   int64 // of all records: the highest, and at least -1
+	headers     int64
+	misnumbered bool  // an offset delta is not the record's index
+	rejection   error // of one record that is well-formed, but may not be stored
 }
 
 // inspect passes over record i of a batch.
@@ -112,14 +151,17 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 	}
 	c.skip(1) // attributes, unused
 	r.timestamp = h.BaseTimestamp + c.varint()
-	if delta := c.varint(); c.bad || delta != int64(i) {
+	if r.misnumbered = c.varint() != int64(i); c.bad || r.misnumbered && !limits.kafka {
 		return r, wrong("offset delta")
 	}
-	if r.timestamp < 0 && (r.timestamp != -1 || !limits.kafka) {
-		return r, fmt.Errorf("%w %d must not be negative", ErrTimestamp, r.timestamp)
-	}
-	if limits.Timestamp > 0 && r.timestamp > limits.Timestamp {
-		return r, fmt.Errorf("%w %d must not exceed %d", ErrTimestamp, r.timestamp, limits.Timestamp)
+	switch {
+	case r.timestamp == -1 && limits.kafka:
+	case r.timestamp < 0 && limits.MinTimestamp == 0:
+		r.rejection = fmt.Errorf("%w %d must not be negative", ErrTimestamp, r.timestamp)
+	case r.timestamp < limits.MinTimestamp:
+		r.rejection = fmt.Errorf("%w %d must be at least %d (message.timestamp.before.max.ms)", ErrTimestamp, r.timestamp, limits.MinTimestamp)
+	case limits.Timestamp > 0 && r.timestamp > limits.Timestamp:
+		r.rejection = fmt.Errorf("%w %d must not exceed %d (message.timestamp.after.max.ms)", ErrTimestamp, r.timestamp, limits.Timestamp)
 	}
 	key := c.bytes(end)
 	value := c.bytes(end)
@@ -127,7 +169,7 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 		return r, wrong("key or value")
 	}
 	if key == nil && limits.Keyed {
-		return r, ErrNullKey
+		r.rejection = ErrNullKey
 	}
 	if limits.CheckKey != nil && len(key) > 0 {
 		if err := limits.CheckKey(key); err != nil {
@@ -143,11 +185,9 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 		return r, fmt.Errorf("%w: %d headers exceed the limit of %d", ErrCorrupt, r.headers, limits.Headers)
 	}
 	for range r.headers {
-		n, err := c.inspectHeader(end, limits)
-		if err != nil {
+		if err := c.inspectHeader(&r, end, limits); err != nil {
 			return r, err
 		}
-		r.size += n
 	}
 	if int64(c.pos) != end {
 		return r, wrong("length")
@@ -161,16 +201,17 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 var hiddenPrefix = []byte(HiddenPrefix)
 
 // inspectHeader passes over a header that ends at or before end.
-func (c *cursor) inspectHeader(end int64, limits *Limits) (size int64, err error) {
+func (c *cursor) inspectHeader(r *inspected, end int64, limits *Limits) error {
 	name := c.bytes(end)
 	value := c.bytes(end)
 	switch {
 	case c.bad || name == nil:
-		return 0, wrong("headers")
+		return wrong("headers")
 	case !limits.kafka && (len(name) == 0 || over(int64(len(name)), limits.HeaderName) || !utf8.Valid(name) || bytes.ContainsFunc(name, unicode.IsControl)):
-		return 0, fmt.Errorf("%w: header name %.100q must be 1 to %d bytes of UTF-8 without control characters", ErrCorrupt, name, limits.HeaderName)
+		return fmt.Errorf("%w: header name %.100q must be 1 to %d bytes of UTF-8 without control characters", ErrCorrupt, name, limits.HeaderName)
 	case bytes.HasPrefix(name, hiddenPrefix):
-		return 0, fmt.Errorf("%w: header %.100q: the prefix %q is reserved for the broker", ErrCorrupt, name, HiddenPrefix)
+		r.rejection = fmt.Errorf("%w: header %.100q: the prefix %q is reserved for the broker", ErrCorrupt, name, HiddenPrefix)
 	}
-	return int64(len(name) + len(value)), nil
+	r.size += int64(len(name) + len(value))
+	return nil
 }

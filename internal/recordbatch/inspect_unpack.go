@@ -13,6 +13,8 @@ import (
 const (
 	firstGuess  = 256 << 10 // least buffer for input that does not declare its size
 	decodeSlack = 64        // spare capacity that lets zstd copy whole words
+
+	maxDeflateRatio = 1032 // snappy expands less
 )
 
 // unpackWithin is unpack for untrusted input: it reserves its buffer first and never decompresses
@@ -21,11 +23,19 @@ const (
 func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, error) {
 	id := h.Attributes & codecMask
 	codec := codecs[id]
-	if codec.decode == nil || id != codecZstd && !limits.kafka {
-		return d.unpack(h, body)
+	switch {
+	case id == codecNone:
+		return body, nil
+	case id != codecZstd && !limits.kafka:
+		return nil, fmt.Errorf("%w: codec %d is not supported", ErrCorrupt, id)
 	}
 	size := max(firstGuess, 2*len(body))
-	if id == codecZstd {
+	switch id {
+	case codecGzip, codecSnappy:
+		size = min(contentSize(id, body), maxDeflateRatio*len(body))
+	case codecLZ4:
+		size = max(size, 4*len(body))
+	case codecZstd:
 		if err := checkFrameSize(body); err != nil {
 			return nil, err
 		}
@@ -35,10 +45,8 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 	}
 	for limit := cmp.Or(limits.Unpacked, MaxUncompressed); ; size = max(4*size, firstGuess) {
 		size = min(size, limit)
-		if limits.Reserve != nil {
-			if err := limits.Reserve(size); err != nil {
-				return nil, err
-			}
+		if err := limits.reserve(size); err != nil {
+			return nil, err
 		}
 		if cap(d.raw) < size+decodeSlack {
 			d.raw = make([]byte, 0, size+decodeSlack)
@@ -50,7 +58,7 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 		case !errors.Is(err, io.ErrShortBuffer):
 			return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, codec.name, err)
 		case size == limit:
-			return nil, fmt.Errorf("the records exceed %d bytes uncompressed: %w", size, topology.ErrTooLarge)
+			return nil, fmt.Errorf("the records exceed %d bytes uncompressed, the limit for a batch: %w", size, topology.ErrTooLarge)
 		}
 	}
 }

@@ -1,9 +1,8 @@
 package recordbatch
 
 import (
-	"encoding/binary"
-	"hash/crc32"
 	"math"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -30,9 +29,14 @@ func (h Header) Covering(from, to topology.Offset) Header {
 
 // Rebuild appends a batch with the offsets, version, times and producer of h to dst, and returns
 // its header. The records keep their offsets, which must ascend within h; there may be none. It
-// compresses only if h is compressed, and resets b.
+// keeps the codec of h, except that NativeZstd is dropped where it does not pay. It resets b.
 func (b *Builder) Rebuild(dst []byte, h Header, records []Record) ([]byte, Header) {
 	b.Reset(h.BaseTimestamp)
+	size := 0
+	for i := range records {
+		size += records[i].Bytes() + 2*minRecordSize
+	}
+	b.records = slices.Grow(b.records, size) // a large batch would leave several times its size as garbage
 	for i := range records {
 		r := records[i]
 		if h.Attributes&flagLogAppendTime != 0 {
@@ -40,20 +44,10 @@ func (b *Builder) Rebuild(dst []byte, h Header, records []Record) ([]byte, Heade
 		}
 		b.appendAt(&r, int64(r.Offset-h.BaseOffset))
 	}
-	start, codec := len(dst), int16(codecNone)
-	dst = append(dst, make([]byte, HeaderSize)...)
-	if h.Compressed() {
-		dst, codec = b.pack(dst)
-	} else {
-		dst = append(dst, b.records...)
-	}
-	batch := dst[start:]
-	h.Attributes = h.Attributes&^codecMask | codec
-	h.Length, h.Records = int32(len(batch)-lengthOverhead), int32(len(records))
-	h.put(batch)
-	h.CRC = crc32.Checksum(batch[posAttributes:], castagnoli)
-	binary.BigEndian.PutUint32(batch[posCRC:], h.CRC)
-	return dst, h
+	start := len(dst)
+	dst, codec := b.pack(append(dst, make([]byte, HeaderSize)...), h.Codec())
+	h.Attributes, h.Records = h.Attributes&^codecBits|codec, int32(len(records))
+	return dst, h.complete(dst[start:])
 }
 
 // Consecutive returns the length of the longest prefix of records whose offsets have no holes.

@@ -128,7 +128,7 @@ func TestReadBatchesConvertsStreamedFrameUnderLoad(t *testing.T) {
 	if bound := recordbatch.DecodedSize(c.Header, c.Bytes); bound < len(records) || bound > 2*len(records) {
 		t.Errorf("bound is %d for %d bytes", bound, len(records))
 	}
-	if bound := recordbatch.DecodedSize(c.Header, slices.Concat(c.Bytes, c.Bytes[recordbatch.HeaderSize:])); bound < recordbatch.MaxUncompressed {
+	if bound := recordbatch.DecodedSize(c.Header, slices.Concat(c.Bytes, c.Bytes[recordbatch.HeaderSize:])); bound < 2*len(records) {
 		t.Errorf("two frames are estimated at %d bytes", bound)
 	}
 

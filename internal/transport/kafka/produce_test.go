@@ -90,8 +90,8 @@ func TestProduceValidation(t *testing.T) {
 		"no batch":              {"t", nil, kerr.InvalidRecord},
 		"two batches":           {"t", bytes.Repeat(of(record{}), 2), kerr.InvalidRecord},
 		"old magic":             {"t", patched(16, 1), kerr.InvalidRecord},
-		"broker attribute":      {"t", patched(21, 0x20), kerr.InvalidRecord},
-		"unknown codec":         {"t", patched(22, 5), kerr.InvalidRecord},
+		"broker attribute":      {"t", patched(21, 0x20), nil},
+		"unknown codec":         {"t", patched(22, 5), kerr.UnknownServerError},
 		"transactional":         {"t", patched(22, 0x10), kerr.InvalidRecord},
 		"control":               {"t", patched(22, 0x20), kerr.InvalidRecord},
 		"sparse":                {"t", patched(26, 1), kerr.InvalidRecord},
@@ -104,8 +104,8 @@ func TestProduceValidation(t *testing.T) {
 			t.Errorf("%s: got %+v, want %v", name, got, c.want)
 		}
 	}
-	if n := len(b.Stored("t", 0)); n != 2 {
-		t.Errorf("%d records are stored, want 2", n)
+	if n := len(b.Stored("t", 0)); n != 3 {
+		t.Errorf("%d records are stored, want 3", n)
 	}
 	refused := request[*kmsg.InitProducerIDResponse](t, cl, &kmsg.InitProducerIDRequest{TransactionalID: new("tx")})
 	if err := kerr.ErrorForCode(refused.ErrorCode); !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {

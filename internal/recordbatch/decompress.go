@@ -2,22 +2,40 @@ package recordbatch
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 )
 
-// Codecs that clients may send but that are never stored, because released readers lack them.
-const (
-	codecGzip   = 1
-	codecSnappy = 2
-	codecLZ4    = 3
-)
+// decompress appends the records of a stored, compressed batch to dst. Errors: ErrCorrupt.
+func decompress(dst []byte, h Header, body []byte) ([]byte, error) {
+	id := h.Attributes & codecMask
+	codec := codecs[id]
+	if codec.decode == nil {
+		return dst, fmt.Errorf("%w: codec %d is not supported", ErrCorrupt, id)
+	}
+	if id == codecZstd {
+		if err := checkFrameSize(body); err != nil {
+			return dst, err
+		}
+	}
+	size := contentSize(id, body) + decodeSlack
+	dst = slices.Grow(dst, size)
+	raw, err := codec.decode(dst[len(dst):len(dst):len(dst)+size], body)
+	if err != nil {
+		return dst, fmt.Errorf("%w: %s: %w", ErrCorrupt, codec.name, err)
+	}
+	if len(raw) > 0 && &raw[0] != &dst[:cap(dst)][len(dst)] { // the zstd decoder may move to a buffer of its own
+		return append(dst, raw...), nil
+	}
+	return dst[:len(dst)+len(raw)], nil
+}
 
 // codecs decompress src into the capacity of the empty slice dst, or fail with io.ErrShortBuffer.
 var codecs = [codecMask + 1]struct {
@@ -35,8 +53,8 @@ var (
 	gzipReaders = newStack(func() *gzip.Reader { return new(gzip.Reader) })
 	lz4Readers  = newStack(func() *lz4.Reader { return lz4.NewReader(nil) })
 
-	// boundedDecoders stop at the capacity of the destination instead of growing it.
-	boundedDecoders = newStack(func() *zstd.Decoder {
+	// decoders stop at the capacity of the destination instead of growing it.
+	decoders = newStack(func() *zstd.Decoder {
 		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 			zstd.WithDecoderMaxMemory(MaxUncompressed), zstd.WithDecodeAllCapLimit(true))
 		if err != nil {
@@ -48,8 +66,8 @@ var (
 
 func decodeZstd(dst, src []byte) ([]byte, error) {
 	const maxBlock = 128 << 10
-	z := boundedDecoders.take()
-	defer boundedDecoders.give(z)
+	z := decoders.take()
+	defer decoders.give(z)
 	raw, err := z.DecodeAll(src, dst)
 	// zstd reports a block that overruns the buffer as corrupt.
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || err != nil && len(raw)+maxBlock+decodeSlack > cap(dst) {
@@ -61,7 +79,9 @@ func decodeZstd(dst, src []byte) ([]byte, error) {
 func decodeGzip(dst, src []byte) ([]byte, error) {
 	r := gzipReaders.take()
 	defer gzipReaders.give(r)
-	if err := r.Reset(bytes.NewReader(src)); err != nil {
+	in := bytes.NewReader(src)
+	defer in.Reset(nil) // the idle reader must not pin src
+	if err := r.Reset(in); err != nil {
 		return nil, err
 	}
 	return readInto(dst, r)
@@ -70,7 +90,9 @@ func decodeGzip(dst, src []byte) ([]byte, error) {
 func decodeLZ4(dst, src []byte) ([]byte, error) {
 	r := lz4Readers.take()
 	defer lz4Readers.give(r)
-	r.Reset(bytes.NewReader(src))
+	in := bytes.NewReader(src)
+	defer in.Reset(nil)
+	r.Reset(in)
 	return readInto(dst, r)
 }
 
@@ -88,36 +110,20 @@ func readInto(dst []byte, r io.Reader) ([]byte, error) {
 	return nil, io.ErrShortBuffer
 }
 
-// Java clients frame snappy as xerialMagic, two 4-byte versions, and blocks with a 4-byte length.
-// Other clients send one bare block.
-const (
-	xerialMagic  = "\x82SNAPPY\x00"
-	xerialHeader = len(xerialMagic) + 8
-)
-
-func decodeSnappy(dst, src []byte) (_ []byte, err error) {
-	if len(src) < xerialHeader || string(src[:len(xerialMagic)]) != xerialMagic {
-		return appendSnappyBlock(dst, src)
-	}
-	for src = src[xerialHeader:]; len(src) > 0 && err == nil; {
-		if len(src) < 4 || int64(binary.BigEndian.Uint32(src)) > int64(len(src)-4) {
-			return nil, io.ErrUnexpectedEOF
+func decodeSnappy(dst, src []byte) ([]byte, error) {
+	for block := range snappyBlocks(src) {
+		n, err := snappy.DecodedLen(block)
+		if err != nil {
+			return nil, err
 		}
-		end := 4 + int(binary.BigEndian.Uint32(src))
-		dst, err = appendSnappyBlock(dst, src[4:end])
-		src = src[end:]
+		if n > cap(dst)-len(dst) {
+			return nil, io.ErrShortBuffer
+		}
+		// Decode would accept the extensions of S2, which consumers cannot read.
+		if _, err := snappy.DecodeStrict(dst[len(dst):len(dst)+n], block); err != nil {
+			return nil, err
+		}
+		dst = dst[:len(dst)+n]
 	}
-	return dst, err
-}
-
-func appendSnappyBlock(dst, block []byte) ([]byte, error) {
-	n, err := s2.DecodedLen(block)
-	if err != nil {
-		return nil, err
-	}
-	if n > cap(dst)-len(dst) {
-		return nil, io.ErrShortBuffer
-	}
-	_, err = s2.Decode(dst[len(dst):len(dst)+n], block)
-	return dst[:len(dst)+n], err
+	return dst, nil
 }
