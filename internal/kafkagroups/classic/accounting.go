@@ -34,12 +34,15 @@ const (
 // release 0.2.0 has filled.
 const maxInherited = 96 << 20
 
-// owners names the principals that a group is charged to. "" is anonymous or unknown. Owner may
-// also be the ownerName of an anonymous client.
+// owners names the principals that a group is charged to. "" is anonymous or unknown.
 type owners struct {
 	Owner       string `json:"owner,omitempty"`
 	MemberOwner string `json:"memberOwner,omitempty"`
+	Client      string `json:"client,omitempty"` // the ownerName of an anonymous Owner
 }
+
+// holder returns the ownerName that the group and its offsets are charged to.
+func (o owners) holder() string { return cmp.Or(o.Owner, o.Client) }
 
 // anonymousPrefix starts the names of anonymous holders. No principal can contain it.
 const anonymousPrefix = "\x00"
@@ -80,8 +83,8 @@ const (
 // Bytes returns the estimated memory of all groups and their offsets.
 func (m *Machine) Bytes() int { return m.bytes }
 
-// Owner returns the principal that a group's offsets are charged to.
-func (m *Machine) Owner(name string) string { return cmp.Or(m.groups[name], &group{}).Owner }
+// Owner returns the principal or anonymous client that a group's offsets are charged to.
+func (m *Machine) Owner(name string) string { return cmp.Or(m.groups[name], &group{}).holder() }
 
 // inherit keeps the reserve open if the loaded state is larger than the limit permits, because an
 // earlier release or setting wrote it.
@@ -160,10 +163,11 @@ func (g *group) memberCharge(principal string, size int) charge {
 // usedBy records a successful request. Besides growth, use by an authenticated principal transfers
 // a group without an authenticated owner, such as one that was stored before owners were.
 func (g *group) usedBy(principal string, enlarged bool) {
-	_, wasAnonymous := addressOf(g.Owner)
-	_, anonymous := addressOf(principal)
-	if enlarged || g.Owner == "" || wasAnonymous && !anonymous {
-		g.Owner = principal
+	switch _, anonymous := addressOf(principal); {
+	case anonymous && (enlarged || g.holder() == ""):
+		g.Owner, g.Client = "", principal
+	case !anonymous && (enlarged || g.Owner == ""):
+		g.Owner, g.Client = principal, ""
 	}
 	g.recharge()
 }
@@ -179,7 +183,7 @@ func (g *group) recount() {
 
 // recharge brings both pools up to date with the size and the owners of g.
 func (g *group) recharge() {
-	g.setCharges(charge{g.Owner, groupOverhead + len(g.name) + g.offsetBytes}, g.memberCharge(g.MemberOwner, g.memberBytes))
+	g.setCharges(charge{g.holder(), groupOverhead + len(g.name) + g.offsetBytes}, g.memberCharge(g.MemberOwner, g.memberBytes))
 }
 
 func (g *group) setCharges(stored, members charge) {

@@ -99,6 +99,7 @@ func TestOneAnonymousClientCannotBlockNewGroups(t *testing.T) {
 	d.failOver()
 	d.expect(create("/10.0.0.1", "tool"), false)
 	d.expect(create("/10.0.0.1", "app"), true)
+	d.expect(d.m.groups[fmt.Sprint("g", d.ids)].Owner, "") // the lag monitor sees one principal
 	for create("/10.0.0.1", fmt.Sprint("tool-", d.ids)) {
 	}
 	for range 10 {
