@@ -97,7 +97,7 @@ func (s *suite) testFranzGo(t *testing.T) {
 }
 
 func (s *suite) testKafkaPython(t *testing.T) {
-	source := install(t, `python3 -m pip download --no-deps --no-binary kafka-python kafka-python==3.0.12
+	source := harness.Install(t, `python3 -m pip download --no-deps --no-binary kafka-python kafka-python==3.0.12
 		tar xf *.tar.gz --strip-components=1
 		mv service.py test
 		touch test/__init__.py`, "testdata/service.py")

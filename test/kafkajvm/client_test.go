@@ -56,7 +56,7 @@ func TestClient(t *testing.T) {
 		t.Errorf("got %+v, want two records in one partition", records)
 	}
 	c.curl("/v1/consumer/register?consumerId=c&group=curl&topic=orders&from=earliest&ackMode=explicit", "-XPUT")
-	l.await("curl receives Java's record", func() bool {
+	l.Await("curl receives Java's record", func() bool {
 		return strings.Contains(c.curl("/v1/consumer/poll?consumerId=c&wait=5s", "-XPOST"), `{"from":"java"}`)
 	})
 

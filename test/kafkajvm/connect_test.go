@@ -36,7 +36,7 @@ func startWorker(c *cluster, host string) worker {
 func (w worker) request(method, path, body, want string) {
 	w.t.Helper()
 	client := http.Client{Timeout: timeout}
-	w.await(fmt.Sprintf("%s %s returns %q", method, path, want), func() bool {
+	w.Await(fmt.Sprintf("%s %s returns %q", method, path, want), func() bool {
 		req, err := http.NewRequest(method, w.url+path, strings.NewReader(body))
 		must(w.t, err)
 		req.Header.Set("Content-Type", "application/json")
@@ -67,7 +67,7 @@ func TestConnect(t *testing.T) {
 	first.configure("deleted", 0)
 	first.configure("counter", 100)
 	victim := c.coordinator("connect")
-	first.await("the connector produces", func() bool { return len(c.records("numbers")) > 0 })
+	first.Await("the connector produces", func() bool { return len(c.records("numbers")) > 0 })
 
 	c.Kill(victim)
 	first.awaitOffset(100)

@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -22,80 +21,43 @@ const toolsPackage = "org.apache.kafka.tools."
 
 // jvm is a Java process. The end of the test kills it.
 type jvm struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	stdin  io.Writer
-	exited chan struct{}
-
-	mu     sync.Mutex
-	output strings.Builder // standard output and error
-	read   int             // bytes of output that newLines has returned
+	*harness.Process
+	t     *testing.T
+	cmd   *exec.Cmd
+	stdin io.Writer
+	read  int // bytes of output that newLines has returned
 }
 
 // java starts a class. The environment points the examples at the cluster.
 func (c *cluster) java(jarPattern, class string, args ...string) *jvm {
 	t := c.t
 	t.Helper()
-	j := &jvm{t: t, exited: make(chan struct{})}
+	j := &jvm{t: t}
 	j.cmd = exec.CommandContext(t.Context(), "java", slices.Concat(jvmFlags, []string{
 		"-Djava.io.tmpdir=" + t.TempDir(), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 		"-cp", classPath(jarPattern), class,
 	}, args)...)
 	j.cmd.Env = append(os.Environ(), "KAFKA_BROKERS="+c.bootstrap, "SKEIN_URL="+c.live().URL(harness.AdminPort, ""))
-	j.cmd.Stdout, j.cmd.Stderr = j, j
-	j.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var err error
 	j.stdin, err = j.cmd.StdinPipe()
 	must(t, err)
-	must(t, j.cmd.Start())
-	go func() {
-		defer close(j.exited)
-		_ = j.cmd.Wait() // tests check the output, since most JVMs end by a signal
-	}()
-	t.Cleanup(func() {
-		<-j.exited
-		if out := j.output.String(); t.Failed() {
-			t.Logf("last output of %s:\n%s", class, out[max(0, len(out)-8<<10):])
-		}
-	})
+	j.Process = harness.StartProcess(t, class, timeout, j.cmd)
 	return j
-}
-
-func (j *jvm) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.output.Write(p)
 }
 
 // newLines returns the complete lines written since the previous call.
 func (j *jvm) newLines() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	unread := j.output.String()[j.read:]
+	unread := j.Output()[j.read:]
 	n := strings.LastIndexByte(unread, '\n') + 1
 	j.read += n
 	return unread[:n]
-}
-
-// await waits for a condition, and fails at once if the process exits.
-func (j *jvm) await(what string, ok func() bool) {
-	j.t.Helper()
-	for deadline := time.After(timeout); !ok(); {
-		select {
-		case <-j.exited:
-			j.t.Fatalf("java exited while waiting until %s", what)
-		case <-deadline:
-			j.t.Fatalf("timed out waiting until %s", what)
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
 }
 
 // awaitOutput returns the new output once it contains all of the texts.
 func (j *jvm) awaitOutput(texts ...string) (out string) {
 	j.t.Helper()
 	for _, text := range texts {
-		j.await("it prints "+text, func() bool {
+		j.Await("it prints "+text, func() bool {
 			out += j.newLines()
 			return strings.Contains(out, text)
 		})
@@ -113,7 +75,7 @@ func (j *jvm) stop() {
 func (j *jvm) wait() {
 	j.t.Helper()
 	select {
-	case <-j.exited:
+	case <-j.Done():
 	case <-time.After(timeout):
 		j.t.Fatal("java did not stop")
 	}

@@ -42,7 +42,7 @@ func TestStreams(t *testing.T) {
 	app := start()
 	awaitCounts := func(n int) {
 		t.Helper()
-		app.await(fmt.Sprint("every count reaches ", n), func() bool {
+		app.Await(fmt.Sprint("every count reaches ", n), func() bool {
 			got := slices.Collect(maps.Values(counts()))
 			return len(got) == words && slices.Min(got) >= n
 		})
@@ -55,7 +55,7 @@ func TestStreams(t *testing.T) {
 	c.Kill(victim)
 	sendEachWord(10)
 	awaitCounts(30)
-	app.await("Streams commits its input", func() bool {
+	app.Await("Streams commits its input", func() bool {
 		return !slices.ContainsFunc(c.group("app").Partitions, func(p groupPartition) bool { return p.Lag > 0 })
 	})
 	app.stop()
@@ -72,5 +72,5 @@ func TestStreams(t *testing.T) {
 	}
 	app = start()
 	sendEachWord(1)
-	app.await("the restored counts rise by one", func() bool { return maps.Equal(counts(), want) })
+	app.Await("the restored counts rise by one", func() bool { return maps.Equal(counts(), want) })
 }

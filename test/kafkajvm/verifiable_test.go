@@ -122,7 +122,7 @@ func (v *verifier) awaitCommits(step string, extra int64) {
 	v.t.Helper()
 	v.readEvents()
 	target := v.end
-	v.tools[len(v.tools)-1].await("the group commits after "+step, func() bool {
+	v.tools[len(v.tools)-1].Await("the group commits after "+step, func() bool {
 		v.readEvents()
 		done := v.checkCommitted()
 		for p, end := range target {

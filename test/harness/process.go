@@ -1,0 +1,76 @@
+package harness
+
+import (
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Process is a long-running program other than a broker, such as a client under test.
+type Process struct {
+	t       testing.TB
+	name    string
+	timeout time.Duration
+	exited  chan struct{}
+
+	mu     sync.Mutex
+	output strings.Builder
+}
+
+// StartProcess starts cmd, which must have the test's context so that it ends with the test. A failed
+// test logs the end of its output. The timeout bounds each call of Await.
+func StartProcess(t testing.TB, name string, timeout time.Duration, cmd *exec.Cmd) *Process {
+	t.Helper()
+	p := &Process{t: t, name: name, timeout: timeout, exited: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = p, p, 5*time.Second
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = dieWithParent
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("start %s: %v", name, err)
+	}
+	go func() {
+		defer close(p.exited)
+		_ = cmd.Wait() // tests check the output, since most processes end by a signal
+	}()
+	t.Cleanup(func() {
+		<-p.exited
+		if out := p.Output(); t.Failed() {
+			t.Logf("last output of %s:\n%s", name, out[max(0, len(out)-8<<10):])
+		}
+	})
+	return p
+}
+
+// Write appends to the output.
+func (p *Process) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.output.Write(b)
+}
+
+// Output returns the standard output and error so far.
+func (p *Process) Output() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.output.String()
+}
+
+// Done is closed when the process has exited.
+func (p *Process) Done() <-chan struct{} { return p.exited }
+
+// Await waits for a condition, and fails the test at once if the process exits.
+func (p *Process) Await(what string, ok func() bool) {
+	p.t.Helper()
+	for deadline := time.After(p.timeout); !ok(); {
+		select {
+		case <-p.exited:
+			p.t.Fatalf("%s exited while waiting until %s", p.name, what)
+		case <-deadline:
+			p.t.Fatalf("%s: timed out waiting until %s", p.name, what)
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
