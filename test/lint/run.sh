@@ -6,7 +6,8 @@ cd "$(dirname "$0")/../.."
 # The checks run on a copy, so that imports resolve without packages in the source tree.
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-git ls-files -z --cached --others --exclude-standard examples test/kafkaclients test/nemesis | xargs -0 cp --parents -t "$work"
+git ls-files -z --cached --others --exclude-standard examples test/ecosystem test/kafkaclients test/nemesis |
+  xargs -0 cp --parents -t "$work"
 cp test/lint/* "$work"
 
 (
@@ -16,7 +17,7 @@ cp test/lint/* "$work"
   .python/bin/ruff format --diff examples/python test
   PYTHONPATH=.python python3 -m mypy examples test
 
-  for dir in . examples/javascript; do
+  for dir in . examples/javascript test/ecosystem/testdata; do
     npm install --prefix "$dir" --loglevel=error --ignore-scripts --no-audit --no-fund
   done
   ln -s ../examples/javascript/node_modules test/node_modules
