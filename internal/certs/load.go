@@ -5,10 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 )
@@ -20,10 +17,9 @@ func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 		if path == "" {
 			continue
 		}
-		if contents[i], err = os.ReadFile(path); err != nil {
+		if contents[i], err = readPEM(path); err != nil {
 			return nil, err
 		}
-		contents[i] = bytes.TrimPrefix(contents[i], []byte("\ufeff"))
 	}
 	certPEM, keyPEM, caPEM := contents[0], contents[1], contents[2]
 	s := &snapshot{digest: sha256.Sum256(bytes.Join(contents[:], []byte{0}))}
@@ -34,13 +30,13 @@ func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 	if s.chain, err = parseCertificates(certPEM); err != nil {
 		return nil, fmt.Errorf("%s: %w", c.CertFile, err)
 	}
-	if leaf, now := s.chain[0], time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
-		return nil, fmt.Errorf("%s: certificate is only valid from %s to %s", c.CertFile,
-			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
-	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	pair, err := parseKeyPair(c.CertFile, c.KeyFile, certPEM, keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", c.KeyFile, err)
+		return nil, err
+	}
+	if leaf, now := s.chain[0], time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+		return nil, fmt.Errorf("%s: certificate is only valid from %s to %s; renew it, or correct this machine's clock", c.CertFile,
+			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	}
 	roots := x509.NewCertPool()
 	s.config = &tls.Config{
@@ -81,7 +77,7 @@ var cipherSuites = []uint16{
 // checkPeerName requires an exact match, because a wildcard may have been issued for another purpose.
 func (c Config) checkPeerName(leaf *x509.Certificate) error {
 	if !slices.Contains(leaf.DNSNames, c.PeerName) {
-		return fmt.Errorf("not a broker certificate: it lacks the DNS name %q", c.PeerName)
+		return fmt.Errorf("not a broker certificate: it lacks the DNS name %q; add it as a subject alternative name, or change peer-tls-name", c.PeerName)
 	}
 	return nil
 }
@@ -95,33 +91,8 @@ func (c Config) checkOwnPeerChain(chain []*x509.Certificate, roots *x509.CertPoo
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		opts.KeyUsages = []x509.ExtKeyUsage{usage}
 		if _, err := chain[0].Verify(opts); err != nil {
-			return fmt.Errorf("must be issued by a CA in %s for both serverAuth and clientAuth: %w", c.CAFile, err)
+			return fmt.Errorf("must be issued by a CA in %s for both serverAuth and clientAuth, and be followed by any intermediate CAs: %w", c.CAFile, err)
 		}
 	}
 	return c.checkPeerName(chain[0])
-}
-
-// parseCertificates rejects damaged blocks, which package pem skips, so that a partly written
-// bundle does not drop a CA.
-func parseCertificates(text []byte) ([]*x509.Certificate, error) {
-	var list []*x509.Certificate
-	undecoded := bytes.Count(text, []byte("-----BEGIN"))
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		undecoded--
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, cert)
-	}
-	switch {
-	case undecoded > 0:
-		return nil, errors.New("truncated or malformed PEM block")
-	case len(list) == 0:
-		return nil, errors.New("no PEM certificate found")
-	}
-	return list, nil
 }

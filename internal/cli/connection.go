@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -117,15 +118,16 @@ func (n connection) loadTLS() (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--ca-file: %w", err)
 		}
-		if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--ca-file: %s contains no PEM certificate", n.CAFile)
+		cfg.RootCAs = x509.NewCertPool()
+		if err := certs.AppendCAs(cfg.RootCAs, pem); err != nil {
+			return nil, fmt.Errorf("--ca-file: %s: %w", n.CAFile, err)
 		}
 	}
 	if (n.CertFile == "") != (n.KeyFile == "") {
 		return nil, errors.New("--cert-file and --key-file must be given together")
 	}
 	if n.CertFile != "" {
-		cert, err := tls.LoadX509KeyPair(n.CertFile, n.KeyFile)
+		cert, err := certs.LoadKeyPair(n.CertFile, n.KeyFile)
 		if err != nil {
 			return nil, fmt.Errorf("--cert-file, --key-file: %w", err)
 		}

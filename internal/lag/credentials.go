@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/units"
 )
 
@@ -35,8 +36,8 @@ func (s *TLSSettings) Config(report func(key string, err error)) *tls.Config {
 		}
 		if pem, err := ReadText(file); err != nil {
 			report(key, err)
-		} else if !cfg.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			report(key, fmt.Errorf("%s contains no PEM certificate", file))
+		} else if err := certs.AppendCAs(cfg.RootCAs, []byte(pem)); err != nil {
+			report(key, fmt.Errorf("%s: %w", file, err))
 		}
 	}
 	if s.CAFile != "" {
@@ -57,7 +58,7 @@ func (s *TLSSettings) Config(report func(key string, err error)) *tls.Config {
 	default:
 		// Reload for each connection, so that a renewed certificate needs no restart.
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			pair, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile)
+			pair, err := certs.LoadKeyPair(s.CertFile, s.KeyFile)
 			return &pair, err
 		}
 		if _, err := cfg.GetClientCertificate(nil); err != nil {

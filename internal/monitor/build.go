@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/notify"
 	"github.com/skeinmq/skein/internal/units"
@@ -259,7 +260,7 @@ func (b *builder) listenerTLS(s *ListenerTLS) func(net.Listener) net.Listener {
 	if s == nil {
 		return nil
 	}
-	cert, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile)
+	cert, err := certs.LoadKeyPair(s.CertFile, s.KeyFile)
 	if s.CertFile == "" || s.KeyFile == "" {
 		err = errors.New("cert-file and key-file are required")
 	}

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"os"
 	"strings"
+
+	"github.com/skeinmq/skein/internal/certs"
 )
 
 const maxResponseBytes = 1 << 20
@@ -57,8 +59,8 @@ func newClient(cfg Config) (*client, error) {
 			return nil, fmt.Errorf("read oidc-ca-file: %w", err)
 		}
 		roots := x509.NewCertPool()
-		if !roots.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("oidc-ca-file %s contains no PEM certificate", cfg.CAFile)
+		if err := certs.AppendCAs(roots, pem); err != nil {
+			return nil, fmt.Errorf("oidc-ca-file %s: %w", cfg.CAFile, err)
 		}
 		c.transport.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
