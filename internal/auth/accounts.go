@@ -69,8 +69,8 @@ type Config struct {
 	AdminPasswordFile string
 	MaxStaleness      time.Duration
 	Issuer            Issuer // nil rejects JWTs
-	// Authorize checks that a caller may manage accounts, according to Accounts.Policy.
-	Authorize func(core.Caller) error
+	// Authorize checks a caller's permission on the cluster, according to Accounts.Policy.
+	Authorize func(core.Caller, core.Operation) error
 
 	Self         topology.Ordinal
 	Log          Log

@@ -3,6 +3,7 @@ package auth
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/x509"
@@ -33,7 +34,8 @@ type authenticator struct {
 
 type verifiedJWT struct {
 	principal string
-	until     time.Time
+	until     time.Time // of the cache entry
+	expires   time.Time
 }
 
 // Authenticate implements core.Authenticator. Only passwords are rate limited, because the other
@@ -61,6 +63,19 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 	return certificatePrincipal(cr.Certificate)
 }
 
+// Expiry implements core.Authenticator.
+func (a *authenticator) Expiry(cr core.Credentials) time.Time {
+	if !strings.HasPrefix(cr.Token, tokenPrefix) {
+		v, _ := a.jwts.get(sha256.Sum256([]byte(cr.Token)))
+		return v.expires
+	}
+	t, local := a.localSessions.get(tokenID(cr.Token))
+	if s := a.store.copy.Load(); !local && s != nil {
+		t = s.Tokens[tokenID(cr.Token)]
+	}
+	return t.Expires
+}
+
 func (a *authenticator) password(ctx context.Context, cr core.Credentials) (string, error) {
 	u, err := a.lookUp(cr.User)
 	if err != nil {
@@ -76,7 +91,7 @@ func (a *authenticator) password(ctx context.Context, cr core.Credentials) (stri
 	return userPrefix + cr.User, nil
 }
 
-// lookUp returns a decoy for an unknown name.
+// lookUp returns a decoy for an unknown name, and for a credential that the user lacks.
 func (a *authenticator) lookUp(name string) (user, error) {
 	if name == superuserName {
 		return a.superuser.login.Load().user, nil
@@ -85,10 +100,14 @@ func (a *authenticator) lookUp(name string) (user, error) {
 	if err != nil {
 		return user{}, err
 	}
-	if u, ok := s.Users[name]; ok {
-		return u, nil
+	u := s.Users[name]
+	if u.SHA256.StoredKey == nil {
+		u.SHA256 = decoy(s.DecoySeed, name, crypto.SHA256)
 	}
-	return decoyUser(s.DecoySeed, name), nil
+	if u.SHA512.StoredKey == nil {
+		u.SHA512 = decoy(s.DecoySeed, name, crypto.SHA512)
+	}
+	return u, nil
 }
 
 // recheck verifies a password or API token that was accepted earlier against d. It bypasses the
@@ -144,7 +163,7 @@ func (a *authenticator) jwt(ctx context.Context, jwt string) (string, error) {
 	}
 	principal, err := externalPrincipal(oidcPrefix, "JWT subject", subject)
 	if err == nil {
-		a.jwts.put(key, verifiedJWT{principal, now.Add(min(jwtCacheTime, expires.Sub(now)))})
+		a.jwts.put(key, verifiedJWT{principal, now.Add(min(jwtCacheTime, expires.Sub(now))), expires})
 	}
 	return principal, err
 }

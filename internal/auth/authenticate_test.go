@@ -125,6 +125,9 @@ func TestCertificatesAndCachedJWTsExpire(t *testing.T) {
 			wantPrincipal(t, a, cr, want)
 			wantPrincipal(t, a, cr, want)
 		}
+		if got := a.Expiry(credentials["OIDC:admin"]); !got.Equal(end) || !a.Expiry(aliceLogin).IsZero() {
+			t.Errorf("the JWT expires at %v, want %v, and a password never", got, end)
+		}
 		time.Sleep(2 * time.Second)
 		for _, cr := range credentials {
 			wantRejected(t, a, cr, topology.ErrUnauthenticated)
@@ -144,11 +147,11 @@ func TestUnknownUserHasOneSaltOnAllBrokers(t *testing.T) {
 		synctest.Wait()
 		a.store.notify(t.Context())
 		real, _ := a.SCRAMKey("alice", crypto.SHA256)
-		want := decoyUser(a.store.copy.Load().DecoySeed, "nobody").SHA256.Salt
+		want := decoy(a.store.copy.Load().DecoySeed, "nobody", crypto.SHA256).Salt
 		wantErr(t, a.PutUser(t.Context(), root, "bob", "x"), nil)
 		for _, b := range c.brokers {
 			got, err := b.SCRAMKey("nobody", crypto.SHA256)
-			if err != nil || !bytes.Equal(got.Salt, want) || len(got.Salt) != len(real.Salt) || bytes.Equal(got.Salt, decoyUser(nil, "nobody").SHA256.Salt) {
+			if err != nil || !bytes.Equal(got.Salt, want) || len(got.Salt) != len(real.Salt) || bytes.Equal(got.Salt, decoy(nil, "nobody", crypto.SHA256).Salt) {
 				t.Errorf("got salt %s, %v; want %s", got.Salt, err, want)
 			}
 		}

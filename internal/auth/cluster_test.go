@@ -43,7 +43,7 @@ func newCluster(t testing.TB, options ...func(*Config)) *fakeCluster {
 		cfg := Config{
 			Enabled: true, AdminPasswordFile: file, MaxStaleness: time.Hour, Self: self,
 			Log: c, Appender: c, Cluster: c, FeatureLevel: func() topology.FeatureLevel { return c.level },
-			Authorize: func(core.Caller) error { return nil },
+			Authorize: func(core.Caller, core.Operation) error { return nil },
 		}
 		for _, option := range options {
 			option(&cfg)

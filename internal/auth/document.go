@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -27,8 +28,11 @@ type document struct {
 }
 
 type user struct {
-	SHA256  verifier  `json:"scramSha256"`
-	SHA512  verifier  `json:"scramSha512"`
+	SHA256 verifier `json:"scramSha256,omitzero"`
+	SHA512 verifier `json:"scramSha512,omitzero"`
+	// Latest is empty if both verifiers stem from one password. Otherwise they were set separately,
+	// one may be missing, and Latest names the hash of the one that checks plain passwords (level 4).
+	Latest  string    `json:"latest,omitempty"`
 	Updated time.Time `json:"updated"`
 }
 
@@ -53,6 +57,32 @@ func (d *document) editable() document {
 		}
 	}
 	return c
+}
+
+// putUser also ends the user's console sessions.
+func (d *document) putUser(name string, u user) {
+	u.Updated = time.Now().UTC().Truncate(time.Second)
+	d.Users[name] = u
+	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) })
+}
+
+// deleteUser also revokes the user's tokens.
+func (d *document) deleteUser(name string) {
+	delete(d.Users, name)
+	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.User == name })
+}
+
+func (d *document) indexQuota(principal string) int {
+	return slices.IndexFunc(d.Quotas, func(q core.Quota) bool { return q.Principal == principal })
+}
+
+// putQuota replaces a principal's quota, or removes it if q is empty.
+func (d *document) putQuota(q core.Quota) {
+	d.Quotas = slices.DeleteFunc(d.Quotas, func(old core.Quota) bool { return old.Principal == q.Principal })
+	if !q.IsEmpty() {
+		d.Quotas = append(d.Quotas, q)
+		slices.SortFunc(d.Quotas, func(a, b core.Quota) int { return cmp.Compare(a.Principal, b.Principal) })
+	}
 }
 
 // markUnreviewed sets Unreviewed in an encoded document.

@@ -95,9 +95,12 @@ func newLogins() *logins {
 
 func (l *logins) check(ctx context.Context, u *user, cr core.Credentials) error {
 	var buf [128]byte
-	secret := append(append(buf[:0], u.SHA256.StoredKey...), cr.Password...)
+	var secret []byte
 	if cr.SCRAM != nil {
-		secret = append(secret, u.clientKey(cr.SCRAM)...)
+		secret = append(append(buf[:0], u.verifier(cr.SCRAM.Hash).StoredKey...), u.clientKey(cr.SCRAM)...)
+	} else {
+		v, _ := u.passwordVerifier()
+		secret = append(append(buf[:0], v.StoredKey...), cr.Password...)
 	}
 	fingerprint := sha256.Sum256(secret)
 	known, _ := l.connections.get(connectionKey{cr.RemoteAddr, cr.User})

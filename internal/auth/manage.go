@@ -3,6 +3,7 @@ package auth
 import (
 	"cmp"
 	"context"
+	"crypto"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -45,15 +46,28 @@ func (m manager) read(c core.Caller) (*snapshot, error) {
 // replaces. Otherwise a request that races a revocation could create a credential that outlives it.
 // The check runs after each refresh, and the swap fails if the document has changed since.
 func (m manager) change(ctx context.Context, c core.Caller, edit func(*document) error) error {
+	return m.changeWith(ctx, c, core.OpAlter, edit)
+}
+
+// changeWith is change for a caller who needs op on the cluster.
+func (m manager) changeWith(ctx context.Context, c core.Caller, op core.Operation, edit func(*document) error) error {
 	return m.store.change(ctx, func(d *document) error {
 		if err := m.auth.recheck(d, c.Login); err != nil {
 			return err
 		}
-		if err := m.store.cfg.Authorize(c); err != nil {
+		if err := m.store.cfg.Authorize(c, op); err != nil {
 			return err
 		}
 		return edit(d)
 	})
+}
+
+// requireLevel4 accepts an empty feature at any level.
+func (m manager) requireLevel4(feature string) error {
+	if feature == "" {
+		return nil
+	}
+	return topology.RequireLevel(m.store.cfg.FeatureLevel(), topology.Level4, feature)
 }
 
 // ApproveAccounts makes the accounts count again after a loss of changes.
@@ -74,7 +88,8 @@ func (m manager) ListUsers(_ context.Context, c core.Caller) (list []core.UserIn
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Users)) {
-		list = append(list, core.UserInfo{Name: name, Updated: s.Users[name].Updated})
+		u := s.Users[name]
+		list = append(list, core.UserInfo{Name: name, Updated: u.Updated, SHA256Iterations: u.SHA256.Iterations, SHA512Iterations: u.SHA512.Iterations})
 	}
 	return list, nil
 }
@@ -89,8 +104,48 @@ func (m manager) PutUser(ctx context.Context, c core.Caller, name, password stri
 		return err
 	}
 	return m.change(ctx, c, func(d *document) error {
-		d.Users[name] = u
-		maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) })
+		d.putUser(name, u)
+		return nil
+	})
+}
+
+// PutSCRAM keeps the other credential only if it was set separately. Otherwise a password that the
+// caller means to replace would go on working with the other mechanism.
+func (m manager) PutSCRAM(ctx context.Context, c core.Caller, name string, credential core.SCRAMCredential) error {
+	v, err := verifierOf(credential)
+	if err := cmp.Or(m.admit(c), checkUserName(name), err, m.requireLevel4("a separate SCRAM credential")); err != nil {
+		return err
+	}
+	return m.change(ctx, c, func(d *document) error {
+		u := d.Users[name]
+		if u.Latest == "" {
+			u = user{}
+		}
+		*u.verifier(credential.Hash), u.Latest = v, credential.Hash.String()
+		d.putUser(name, u)
+		return nil
+	})
+}
+
+// DeleteSCRAM implements core.SecurityAdmin.
+func (m manager) DeleteSCRAM(ctx context.Context, c core.Caller, name string, hash crypto.Hash) error {
+	if err := cmp.Or(m.admit(c), checkUserName(name), m.requireLevel4("a separate SCRAM credential")); err != nil {
+		return err
+	}
+	other := crypto.SHA256
+	if hash == other {
+		other = crypto.SHA512
+	}
+	return m.change(ctx, c, func(d *document) error {
+		switch u := d.Users[name]; {
+		case u.verifier(hash).StoredKey == nil:
+			return fmt.Errorf("SCRAM-%s credential of user %q %w", hash, name, topology.ErrNotFound)
+		case u.verifier(other).StoredKey == nil:
+			d.deleteUser(name)
+		default:
+			*u.verifier(hash), u.Latest = verifier{}, other.String()
+			d.putUser(name, u)
+		}
 		return nil
 	})
 }
@@ -104,8 +159,7 @@ func (m manager) DeleteUser(ctx context.Context, c core.Caller, name string) err
 		if _, ok := d.Users[name]; !ok {
 			return fmt.Errorf("user %q %w", name, topology.ErrNotFound)
 		}
-		delete(d.Users, name)
-		maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.User == name })
+		d.deleteUser(name)
 		d.ACLs = slices.DeleteFunc(d.ACLs, func(a core.ACL) bool { return a.Principal == userPrefix+name })
 		d.Quotas = slices.DeleteFunc(d.Quotas, func(q core.Quota) bool { return q.Principal == userPrefix+name })
 		return nil
@@ -199,19 +253,26 @@ func (m manager) ListACLs(_ context.Context, c core.Caller) ([]core.ACL, error) 
 
 // AddACLs is atomic. Of two ACLs that differ only in ExcludeConfigs, it keeps the broader one.
 func (m manager) AddACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
-	acls, err := normalizeACLs(acls)
+	return m.addACLs(ctx, c, acls, strict)
+}
+
+// AddKafkaACLs implements core.SecurityAdmin.
+func (m manager) AddKafkaACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
+	return m.addACLs(ctx, c, acls, lenient)
+}
+
+func (m manager) addACLs(ctx context.Context, c core.Caller, acls []core.ACL, mode validation) error {
+	acls, err := normalizeACLs(acls, mode)
 	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}
 	return m.change(ctx, c, func(d *document) error {
 		for _, a := range acls {
-			if err := d.checkExists(a.Principal); err != nil {
+			if err := d.checkExists(a.Principal); err != nil && mode == strict {
 				return err
 			}
-			if a.ExcludeConfigs || isConfigOperation(a.Operation) {
-				if err := topology.RequireLevel(m.store.cfg.FeatureLevel(), topology.Level4, "a separate ACL for configs"); err != nil {
-					return err
-				}
+			if err := m.requireLevel4(level4Feature(a)); err != nil {
+				return err
 			}
 			if i := indexACL(d.ACLs, a); i < 0 {
 				d.ACLs = append(d.ACLs, a)
@@ -225,7 +286,7 @@ func (m manager) AddACLs(ctx context.Context, c core.Caller, acls []core.ACL) er
 
 // RemoveACLs is atomic. It fails if an ACL does not exist, so that a typo cannot pass for a revocation.
 func (m manager) RemoveACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
-	acls, err := normalizeACLs(acls)
+	acls, err := normalizeACLs(acls, lenient)
 	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}
@@ -253,18 +314,42 @@ func (m manager) ListQuotas(_ context.Context, c core.Caller) ([]core.Quota, err
 // PutQuota replaces or removes a principal's quota.
 func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err error) {
 	q.Principal, err = normalizePrincipal(q.Principal)
-	if err := cmp.Or(m.admit(c), err); err != nil {
+	if err := cmp.Or(m.admit(c), err, checkLimits(q)); err != nil {
 		return err
 	}
-	if q.ProduceBytesPerSecond < 0 || q.FetchBytesPerSecond < 0 || q.Connections < 0 {
-		return invalid("quota: limits must not be negative; 0 means unlimited")
+	if q.Inherit || isSubject(q.Principal) {
+		if err := m.requireLevel4("a quota that inherits or names a certificate's subject"); err != nil {
+			return err
+		}
 	}
 	return m.change(ctx, c, func(d *document) error {
-		d.Quotas = slices.DeleteFunc(d.Quotas, func(old core.Quota) bool { return old.Principal == q.Principal })
-		if q != (core.Quota{Principal: q.Principal}) {
-			d.Quotas = append(d.Quotas, q)
-			slices.SortFunc(d.Quotas, func(a, b core.Quota) int { return cmp.Compare(a.Principal, b.Principal) })
+		if d.indexQuota(q.Principal) < 0 { // ChangeQuota may have added it before its user
+			if err := d.checkExists(q.Principal); err != nil {
+				return err
+			}
 		}
-		return d.checkExists(q.Principal)
+		d.putQuota(q)
+		return nil
+	})
+}
+
+// ChangeQuota implements core.SecurityAdmin.
+func (m manager) ChangeQuota(ctx context.Context, c core.Caller, change core.QuotaChange) error {
+	principal, err := normalizePrincipal(change.Principal)
+	if err := cmp.Or(m.admit(c), err, m.requireLevel4("a quota that inherits")); err != nil {
+		return err
+	}
+	return m.changeWith(ctx, c, core.OpAlterConfigs, func(d *document) error {
+		q := core.Quota{Principal: principal, Inherit: principal != core.AnyPrincipal}
+		if i := d.indexQuota(principal); i >= 0 {
+			q = d.Quotas[i]
+		}
+		q.ProduceBytesPerSecond = *cmp.Or(change.ProduceBytesPerSecond, &q.ProduceBytesPerSecond)
+		q.FetchBytesPerSecond = *cmp.Or(change.FetchBytesPerSecond, &q.FetchBytesPerSecond)
+		err := checkLimits(q)
+		if err == nil && !change.ValidateOnly {
+			d.putQuota(q)
+		}
+		return err
 	})
 }

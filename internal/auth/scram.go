@@ -20,23 +20,20 @@ func (a *authenticator) SCRAMKey(name string, hash crypto.Hash) (core.SCRAMKey, 
 // localDecoySeed stands in for document.DecoySeed below feature level 4.
 var localDecoySeed = []byte(rand.Text())
 
-// decoyUser matches no password, but has salts like a real user's and takes as long to check.
-func decoyUser(seed []byte, name string) user {
+// decoy matches no password, but has a salt like a real user's and takes as long to check.
+func decoy(seed []byte, name string, hash crypto.Hash) verifier {
 	if seed == nil {
 		seed = localDecoySeed
 	}
-	decoy := func(hash crypto.Hash) verifier {
-		salt := base32.StdEncoding.AppendEncode(nil, sign(hash, seed, []byte(name)))
-		return verifier{Salt: salt[:len(localDecoySeed)], Iterations: scramIterations} // as long as rand.Text
-	}
-	return user{SHA256: decoy(crypto.SHA256), SHA512: decoy(crypto.SHA512)}
+	salt := base32.StdEncoding.AppendEncode(nil, sign(hash, seed, []byte(name)))
+	return verifier{Salt: salt[:len(localDecoySeed)], Iterations: scramIterations} // as long as rand.Text
 }
 
-func (u *user) verifier(hash crypto.Hash) verifier {
+func (u *user) verifier(hash crypto.Hash) *verifier {
 	if hash == crypto.SHA512 {
-		return u.SHA512
+		return &u.SHA512
 	}
-	return u.SHA256
+	return &u.SHA256
 }
 
 // clientKey recovers the secret that a proof conceals (RFC 5802, section 3).
@@ -47,9 +44,13 @@ func (u *user) clientKey(p *core.SCRAMProof) []byte {
 }
 
 func (u *user) hasProof(p *core.SCRAMProof) bool {
-	stored := p.Hash.New()
-	stored.Write(u.clientKey(p))
-	return hmac.Equal(stored.Sum(nil), u.verifier(p.Hash).StoredKey)
+	return hmac.Equal(storedKey(p.Hash, u.clientKey(p)), u.verifier(p.Hash).StoredKey)
+}
+
+func storedKey(hash crypto.Hash, clientKey []byte) []byte {
+	h := hash.New()
+	h.Write(clientKey)
+	return h.Sum(nil)
 }
 
 func sign(hash crypto.Hash, key, message []byte) []byte {

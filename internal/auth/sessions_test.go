@@ -80,7 +80,7 @@ func TestChangeThatLosesTheRaceIsCheckedAgain(t *testing.T) {
 		_, _, err = a.CreateToken(t.Context(), callerWith("User:alice", core.Credentials{Token: secret}), "alice", "", 0)
 		wantErr(t, err, errBadToken)
 
-		a.cfg.Authorize = func(core.Caller) error { return topology.ErrForbidden }
+		a.cfg.Authorize = func(core.Caller, core.Operation) error { return topology.ErrForbidden }
 		wantErr(t, a.AddACLs(t.Context(), callerWith("User:alice", aliceLogin), []core.ACL{readACL("alice", "t")}), topology.ErrForbidden)
 	})
 }

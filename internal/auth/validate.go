@@ -40,6 +40,31 @@ var operations = map[core.ResourceType][]core.Operation{
 	core.ResourceCluster: {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 }
 
+// validation says which ACLs are accepted.
+type validation int
+
+const (
+	strict  validation = iota // only those that have an effect
+	lenient                   // also those that Kafka stores, and that nothing checks here
+)
+
+var (
+	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceCluster}
+	kafkaResources = slices.Concat(resources, []core.ResourceType{"transactional-id", "delegation-token", "user"})
+	// Kafka accepts each of its operations on each resource type.
+	kafkaOperations = slices.Concat(operations[core.ResourceTopic], []core.Operation{core.OpIdempotentWrite, "cluster-action", "create-tokens", "describe-tokens"})
+)
+
+// subjectName matches a distinguished name as certs.Subject formats it. Another spelling would never
+// match a certificate.
+var subjectName = regexp.MustCompile(`^` + subjectAttribute + `([,+]` + subjectAttribute + `)*$`)
+
+const subjectAttribute = `((CN|L|ST|O|OU|C|STREET|DC|UID)=([^,+\\]|\\.)*|[0-9.]+=#[0-9a-f]+)`
+
+func isSubject(principal string) bool {
+	return strings.HasPrefix(principal, userPrefix) && strings.Contains(principal, "=")
+}
+
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w %s", topology.ErrInvalid, fmt.Sprintf(format, args...))
 }
@@ -82,6 +107,11 @@ func normalizePrincipal(p string) (string, error) {
 		return "", invalid("principal %q: patterns are not supported; * alone matches every authenticated principal", p)
 	case prefix != userPrefix:
 		return prefix + name, checkText("principal", name, 1, maxNameBytes)
+	case isSubject(prefix + name):
+		if !subjectName.MatchString(name) {
+			return "", invalid("principal %q: a certificate's subject must be written as in RFC 2253, such as User:CN=app,O=example", p)
+		}
+		return prefix + name, checkText("principal", name, 1, maxNameBytes)
 	case strings.EqualFold(prefix+name, core.Anonymous):
 		return core.Anonymous, nil
 	case name == superuserName:
@@ -93,7 +123,7 @@ func normalizePrincipal(p string) (string, error) {
 // checkExists rejects a misspelled user, whose deny or quota would silently have no effect.
 func (d *document) checkExists(principal string) error {
 	name, isUser := strings.CutPrefix(principal, userPrefix)
-	if _, ok := d.Users[name]; isUser && !ok && principal != core.Anonymous && principal != core.Superuser {
+	if _, ok := d.Users[name]; isUser && !ok && principal != core.Anonymous && principal != core.Superuser && !isSubject(principal) {
 		return invalid("user %q: does not exist; create it first", name)
 	}
 	return nil
@@ -101,6 +131,28 @@ func (d *document) checkExists(principal string) error {
 
 func isConfigOperation(op core.Operation) bool {
 	return op == core.OpAlterConfigs || op == core.OpDescribeConfigs
+}
+
+// level4Feature names a part of a that an older broker would ignore, or returns "".
+func level4Feature(a core.ACL) string {
+	switch {
+	case a.Host != "":
+		return "an ACL for a host"
+	case isSubject(a.Principal), a.Principal == core.Superuser:
+		return "an ACL for " + a.Principal
+	case a.ExcludeConfigs, isConfigOperation(a.Operation):
+		return "a separate ACL for configs"
+	case !slices.Contains(operations[a.Resource], a.Operation):
+		return fmt.Sprintf("an ACL for %s on a %s", a.Operation, a.Resource)
+	}
+	return ""
+}
+
+func checkLimits(q core.Quota) error {
+	if q.ProduceBytesPerSecond < 0 || q.FetchBytesPerSecond < 0 || q.Connections < 0 {
+		return invalid("quota: limits must not be negative; 0 means unlimited")
+	}
+	return nil
 }
 
 // indexACL ignores ExcludeConfigs, which Kafka's requests and the commands cannot name.
@@ -111,12 +163,12 @@ func indexACL(acls []core.ACL, a core.ACL) int {
 	})
 }
 
-func normalizeACLs(acls []core.ACL) (normalized []core.ACL, _ error) {
+func normalizeACLs(acls []core.ACL, mode validation) (normalized []core.ACL, _ error) {
 	if len(acls) == 0 {
 		return nil, invalid("acls: the list is empty")
 	}
 	for i, a := range acls {
-		a, err := normalizeACL(a)
+		a, err := normalizeACL(a, mode)
 		if err != nil {
 			return nil, fmt.Errorf("acls[%d]: %w", i, err)
 		}
@@ -125,23 +177,34 @@ func normalizeACLs(acls []core.ACL) (normalized []core.ACL, _ error) {
 	return normalized, nil
 }
 
-func normalizeACL(a core.ACL) (_ core.ACL, err error) {
-	if a.Principal, err = normalizePrincipal(a.Principal); err != nil {
-		return a, err
+func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
+	if redundant := a.Principal == core.Superuser && !a.Deny; mode == strict || !redundant {
+		if a.Principal, err = normalizePrincipal(a.Principal); err != nil {
+			return a, err
+		}
 	}
-	resource, err := units.ParseEnum(string(a.Resource), core.ResourceTopic, core.ResourceGroup, core.ResourceCluster)
-	if err != nil {
+	resource, err := units.ParseEnum(string(a.Resource), kafkaResources...)
+	if err != nil || mode == strict && !slices.Contains(resources, resource) {
 		return a, invalid("resource %q: must be topic, group or cluster", a.Resource)
 	}
-	op, err := units.ParseEnum(string(a.Operation), operations[resource]...)
+	allowed := operations[resource]
+	if mode == lenient {
+		allowed = kafkaOperations
+	}
+	op, err := units.ParseEnum(string(a.Operation), allowed...)
 	if err != nil {
-		return a, invalid("operation %q for a %s: must be one of %v", a.Operation, resource, operations[resource])
+		return a, invalid("operation %q for a %s: must be one of %v", a.Operation, resource, allowed)
 	}
 	a.Resource, a.Operation = resource, op
 	if resource == core.ResourceGroup || op == core.OpAll || op == core.OpCreate || isConfigOperation(op) {
 		a.ExcludeConfigs = false // it would make no difference
 	}
+	if a.Host == "*" {
+		a.Host = ""
+	}
 	switch {
+	case a.Host != "" && !a.Network().IsValid():
+		return a, invalid("host %.100q: must be an IP address, a network such as 10.0.0.0/8, or *", a.Host)
 	case resource == core.ResourceCluster:
 		if a.Prefix || a.Name != "" && a.Name != "*" {
 			return a, invalid("cluster ACL: takes no name or prefix")
@@ -157,5 +220,5 @@ func normalizeACL(a core.ACL) (_ core.ACL, err error) {
 	case resource == core.ResourceTopic:
 		return a, topology.CheckTopicName(a.Name, true)
 	}
-	return a, checkText("group name", a.Name, 1, maxNameBytes)
+	return a, checkText(string(resource)+" name", a.Name, 1, maxNameBytes)
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,11 @@ func principalArg(arg string) string {
 }
 
 func aclTable(acls []core.ACL) *table {
-	t := newTable("PRINCIPAL", "EFFECT", "OPERATION", "RESOURCE", "MATCH", "NAME")
+	columns := []string{"PRINCIPAL", "EFFECT", "OPERATION", "RESOURCE", "MATCH", "NAME"}
+	if slices.ContainsFunc(acls, func(acl core.ACL) bool { return acl.Host != "" }) {
+		columns = append(columns, "HOST")
+	}
+	t := newTable(columns...)
 	for _, acl := range acls {
 		effect, match := "allow", "literal"
 		if acl.Deny {
@@ -51,7 +56,8 @@ func aclTable(acls []core.ACL) *table {
 		if acl.ExcludeConfigs {
 			op += "(no-configs)"
 		}
-		t.row(acl.Principal, effect, op, string(acl.Resource), match, acl.Name)
+		cells := []string{acl.Principal, effect, op, string(acl.Resource), match, acl.Name, cmp.Or(acl.Host, "*")}
+		t.row(cells[:len(columns)]...)
 	}
 	return t
 }
@@ -83,6 +89,7 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
 	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics")
 	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics and groups")
+	fs.StringVar(&f.host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
 	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
 	return c
 }
@@ -91,6 +98,7 @@ type aclFlags struct {
 	topics, groups, operations []string
 	producer, consumer         bool
 	cluster, prefix, deny      bool
+	host                       string
 }
 
 func (f aclFlags) check() error {
@@ -121,7 +129,7 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 	}
 	add := func(op core.Operation, resource core.ResourceType, names ...string) {
 		for _, name := range names {
-			acls = append(acls, core.ACL{Principal: principal, Resource: resource, Name: name, Prefix: f.prefix && name != "", Operation: op, Deny: f.deny})
+			acls = append(acls, core.ACL{Principal: principal, Resource: resource, Name: name, Prefix: f.prefix && name != "", Operation: op, Deny: f.deny, Host: f.host})
 		}
 	}
 	if f.producer {

@@ -17,15 +17,18 @@ func (a *app) quotasCommand() *cobra.Command {
 }
 
 func quotaTable(quotas []core.Quota) *table {
-	limit := func(n int64, text string) string {
-		if n == 0 {
-			return "unlimited"
-		}
-		return text
-	}
-	rate := func(n int64) string { return limit(n, units.FormatSize(n)+"/s") }
 	t := newTable("PRINCIPAL", ">PRODUCE", ">FETCH", ">CONNECTIONS")
 	for _, q := range quotas {
+		limit := func(n int64, text string) string {
+			switch {
+			case n != 0:
+				return text
+			case q.Inherit:
+				return "default"
+			}
+			return "unlimited"
+		}
+		rate := func(n int64) string { return limit(n, units.FormatSize(n)+"/s") }
 		t.row(q.Principal, rate(q.ProduceBytesPerSecond), rate(q.FetchBytesPerSecond), limit(int64(q.Connections), decimal(q.Connections)))
 	}
 	return t
@@ -67,7 +70,7 @@ func (a *app) quotasSetCommand() *cobra.Command {
 		if err := client.PutQuota(ctx, q); err != nil {
 			return explain(err, "quotas")
 		}
-		if q == (core.Quota{Principal: q.Principal}) {
+		if q.IsEmpty() {
 			a.note("Removed the quota of %s. The default quota applies, if there is one.", q.Principal)
 			return nil
 		}

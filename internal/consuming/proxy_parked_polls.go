@@ -101,7 +101,7 @@ func (st *parkedPolls) cancelAll() {
 
 // longPoll polls peer for up to wait. old reports that it resumed a parked poll.
 func (fw *forwarder) longPoll(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery, wait time.Duration) (a peerResult, old bool, err error) {
-	p, old := fw.resumeOrStart(peer, ses, q)
+	p, old := fw.resumeOrStart(peer, ses, q, core.CallerFrom(ctx).Origin)
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	select {
@@ -119,7 +119,7 @@ func (fw *forwarder) longPoll(ctx context.Context, peer topology.Ordinal, ses *s
 }
 
 // resumeOrStart resumes a matching parked poll or starts a new one.
-func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQuery) (p *parkedPoll, old bool) {
+func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQuery, from core.Origin) (p *parkedPoll, old bool) {
 	key := parkKey(peer, q)
 	st := &ses.parked
 	st.mu.Lock()
@@ -131,7 +131,7 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 		}
 		p.cancel() // the new poll also supersedes it at the peer
 	}
-	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.owner}))
+	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.owner, Origin: from}))
 	p = &parkedPoll{key: key, cancel: cancel, done: make(chan struct{}), waited: true}
 	if st.byPeer == nil {
 		st.byPeer = map[topology.Ordinal]*parkedPoll{}

@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
@@ -12,6 +13,8 @@ import (
 type Caller struct {
 	// Principal is the authenticated user. It is empty for an anonymous caller.
 	Principal string
+	// Origin selects the ACLs that name a host or a certificate's subject.
+	Origin Origin
 	// Login holds the credentials that Principal came from, so that a change to the accounts can
 	// verify them again. It is nil for in-process callers, proxied requests and produce fast paths.
 	Login *Credentials
@@ -24,6 +27,13 @@ type Caller struct {
 	// Received is when a Kafka request was read from its socket. It may have waited behind others
 	// since. It is zero for other callers.
 	Received time.Time
+}
+
+// Origin is what ACLs know of a client besides its principal.
+type Origin struct {
+	Addr netip.Addr // invalid if unknown
+	// Subject is the distinguished name of the certificate that the principal came from, or empty.
+	Subject string
 }
 
 // Conn is a client connection. Requests that share a connection have equal Conn values.

@@ -4,13 +4,16 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
+	"net/netip"
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Well-known principals. Others are "User:NAME" for a password or API token, "Cert:NAME" for a
-// client certificate and "OIDC:SUBJECT" for a JWT, so that no issuer can impersonate another.
+// client certificate and "OIDC:SUBJECT" for a JWT, so that no issuer can impersonate another. As in
+// Kafka, ACLs and quotas can also name a certificate's subject, as in "User:CN=app,O=example". That
+// is unambiguous, because user names have no "=".
 const (
 	// Anonymous names a caller without credentials in ACLs and quotas.
 	Anonymous = "User:ANONYMOUS"
@@ -44,6 +47,13 @@ type SCRAMKey struct {
 	ServerKey  []byte
 }
 
+// SCRAMCredential is a password that the client has already salted (RFC 5802).
+type SCRAMCredential struct {
+	Hash                 crypto.Hash // SHA256 or SHA512
+	Iterations           int
+	Salt, SaltedPassword []byte
+}
+
 // SCRAMKeys looks up SCRAM keys.
 type SCRAMKeys interface {
 	// SCRAMKey also succeeds for an unknown user, whose proof is rejected later.
@@ -55,6 +65,8 @@ type Authenticator interface {
 	// Authenticate returns the principal, or "" for empty credentials. Repeating a successful call
 	// is cheap, so transports call it for each request and periodically for open streams.
 	Authenticate(ctx context.Context, cr Credentials) (principal string, err error)
+	// Expiry returns when a token that was just authenticated expires, and zero for other credentials.
+	Expiry(cr Credentials) time.Time
 }
 
 // ResourceType is the kind of object that an ACL protects.
@@ -83,6 +95,8 @@ const (
 	// These need feature level 4. Altering configs implies describing them.
 	OpDescribeConfigs Operation = "describe-configs"
 	OpAlterConfigs    Operation = "alter-configs"
+	// OpIdempotentWrite on the cluster allows getting a producer ID, as write on any topic does.
+	OpIdempotentWrite Operation = "idempotent-write"
 )
 
 // ACL allows or denies one operation. A matching deny overrides every allow.
@@ -93,9 +107,23 @@ type ACL struct {
 	Prefix    bool         `json:"prefix,omitempty"`
 	Operation Operation    `json:"operation"`
 	Deny      bool         `json:"deny,omitempty"`
+	// Host limits the ACL to clients with an IP address, or in a CIDR network (level 4).
+	Host string `json:"host,omitempty"`
 	// ExcludeConfigs gives the operation Kafka's meaning (level 4). Without it, describe and alter,
-	// whether named or implied, include OpDescribeConfigs and OpAlterConfigs.
+	// whether named or implied, include OpDescribeConfigs and OpAlterConfigs, and listing users and
+	// ACLs is part of alter instead of describe.
 	ExcludeConfigs bool `json:"excludeConfigs,omitempty"`
+}
+
+// Network parses Host. The result is invalid if Host is empty or malformed.
+func (a ACL) Network() netip.Prefix {
+	if addr, err := netip.ParseAddr(a.Host); err == nil {
+		return netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen())
+	}
+	if network, err := netip.ParsePrefix(a.Host); err == nil && !network.Addr().Is4In6() {
+		return network
+	}
+	return netip.Prefix{}
 }
 
 // Quota limits one principal on each broker. Zero means unlimited. The quota of AnyPrincipal is
@@ -105,6 +133,19 @@ type Quota struct {
 	ProduceBytesPerSecond int64  `json:"produceBytesPerSecond,omitempty"`
 	FetchBytesPerSecond   int64  `json:"fetchBytesPerSecond,omitempty"`
 	Connections           int    `json:"connections,omitempty"`
+	// Inherit takes each limit that is zero from the default, as Kafka does (level 4).
+	Inherit bool `json:"inherit,omitempty"`
+}
+
+// IsEmpty reports whether q sets no limit.
+func (q Quota) IsEmpty() bool { return q == Quota{Principal: q.Principal, Inherit: q.Inherit} }
+
+// QuotaChange changes some of a principal's byte rates. Nil keeps a rate, and zero removes it.
+type QuotaChange struct {
+	Principal             string `json:"principal"`
+	ProduceBytesPerSecond *int64 `json:"produceBytesPerSecond,omitempty"`
+	FetchBytesPerSecond   *int64 `json:"fetchBytesPerSecond,omitempty"`
+	ValidateOnly          bool   `json:"-"`
 }
 
 // Policy is an immutable snapshot of the ACLs and quotas.
@@ -125,6 +166,8 @@ type Authorizer interface {
 type UserInfo struct {
 	Name    string    `json:"name"`
 	Updated time.Time `json:"updated"`
+	// The iteration counts of the user's SCRAM credentials. Zero means that there is none.
+	SHA256Iterations, SHA512Iterations int `json:"-"`
 }
 
 // TokenInfo describes an API token, without its secret.
@@ -142,6 +185,12 @@ type SecurityAdmin interface {
 	PutUser(ctx context.Context, c Caller, name, password string) error
 	// DeleteUser also removes the user's tokens, ACLs and quota.
 	DeleteUser(ctx context.Context, c Caller, name string) error
+	// PutSCRAM sets one of a user's two credentials, and creates the user if necessary. It replaces a
+	// password from PutUser entirely. Plain passwords are checked against the latest credential.
+	PutSCRAM(ctx context.Context, c Caller, name string, credential SCRAMCredential) error
+	// DeleteSCRAM removes one credential. With the last one it removes the user and its tokens but,
+	// as in Kafka, not its ACLs and quota.
+	DeleteSCRAM(ctx context.Context, c Caller, name string, hash crypto.Hash) error
 
 	ListTokens(ctx context.Context, c Caller) ([]TokenInfo, error)
 	// CreateToken returns the secret, which cannot be retrieved again.
@@ -150,11 +199,16 @@ type SecurityAdmin interface {
 
 	ListACLs(ctx context.Context, c Caller) ([]ACL, error)
 	AddACLs(ctx context.Context, c Caller, acls []ACL) error
+	// AddKafkaACLs is like AddACLs, but also accepts what that rejects as a likely mistake and Kafka
+	// does not: a user that does not exist yet, and an operation or resource that nothing checks.
+	AddKafkaACLs(ctx context.Context, c Caller, acls []ACL) error
 	RemoveACLs(ctx context.Context, c Caller, acls []ACL) error
 
 	ListQuotas(ctx context.Context, c Caller) ([]Quota, error)
 	// PutQuota replaces a principal's quota. A quota without limits removes it.
 	PutQuota(ctx context.Context, c Caller, q Quota) error
+	// ChangeQuota is atomic. A quota that it creates inherits, and its user need not exist yet.
+	ChangeQuota(ctx context.Context, c Caller, change QuotaChange) error
 
 	// ApproveAccounts ends the review that follows a loss of account changes, during which only the
 	// superuser is served. It does nothing at other times.

@@ -17,8 +17,8 @@ func (n *node) makeAccounts() (err error) {
 		AdminPasswordFile: s.AdminPasswordFile, MaxStaleness: s.MaxStaleness,
 		Self: n.members.Self(), Log: consumedLogs{ledLogs{n.store, n}}, Appender: n.coalescer,
 		Cluster: cluster{n}, FeatureLevel: n.featureLevel, Logger: n.component("auth"), Registerer: n.registry,
-		Authorize: func(c core.Caller) error {
-			return n.guard.Authorizer.Authorize(c, core.OpAlter, core.ResourceCluster, "")
+		Authorize: func(c core.Caller, op core.Operation) error {
+			return n.guard.Authorizer.Authorize(c, op, core.ResourceCluster, "")
 		},
 	}
 	switch {

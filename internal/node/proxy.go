@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/http"
+	"net/netip"
 	"net/url"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -11,9 +12,12 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// principalHeader carries the percent-encoded principal of a proxied request. Only the peer port
-// reads it.
-const principalHeader = "Skein-Principal"
+// These headers carry the percent-encoded caller of a proxied request. Only the peer port reads them.
+const (
+	principalHeader = "Skein-Principal"
+	addrHeader      = "Skein-Client-Address"
+	subjectHeader   = "Skein-Client-Subject"
+)
 
 // proxy sends a request to a peer on behalf of the caller in ctx.
 func (n *node) proxy(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
@@ -23,11 +27,18 @@ func (n *node) proxy(ctx context.Context, to topology.Ordinal, r *http.Request) 
 // forPeer returns a copy of r with the caller's principal in place of the client's credentials.
 func forPeer(ctx context.Context, r *http.Request) *http.Request {
 	r = r.Clone(ctx)
-	for _, name := range []string{"Authorization", "Proxy-Authorization", "Cookie", principalHeader} {
+	for _, name := range []string{"Authorization", "Proxy-Authorization", "Cookie", principalHeader, addrHeader, subjectHeader} {
 		r.Header.Del(name)
 	}
-	if principal := core.CallerFrom(ctx).Principal; principal != "" {
-		r.Header.Set(principalHeader, url.PathEscape(principal))
+	c := core.CallerFrom(ctx)
+	if c.Principal != "" {
+		r.Header.Set(principalHeader, url.PathEscape(c.Principal))
+	}
+	if c.Origin.Addr.IsValid() {
+		r.Header.Set(addrHeader, c.Origin.Addr.String())
+	}
+	if c.Origin.Subject != "" {
+		r.Header.Set(subjectHeader, url.PathEscape(c.Origin.Subject))
 	}
 	return r
 }
@@ -37,9 +48,11 @@ func fromPeers(router http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if from, ok := interbroker.ForwardedBy(r); ok {
 			r.Header.Del(interbroker.ForwardedHeader)
-			principal, _ := url.PathUnescape(r.Header.Get(principalHeader)) // anonymous if malformed
-			ctx := core.WithCaller(r.Context(), core.Caller{Principal: principal})
-			r = r.WithContext(httpd.WithPeer(ctx, from))
+			var c core.Caller
+			c.Principal, _ = url.PathUnescape(r.Header.Get(principalHeader)) // anonymous if malformed
+			c.Origin.Addr, _ = netip.ParseAddr(r.Header.Get(addrHeader))
+			c.Origin.Subject, _ = url.PathUnescape(r.Header.Get(subjectHeader))
+			r = r.WithContext(httpd.WithPeer(core.WithCaller(r.Context(), c), from))
 		}
 		router.ServeHTTP(w, r)
 	})

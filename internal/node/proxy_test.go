@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -14,13 +15,17 @@ import (
 
 func TestPeersReceiveThePrincipalWithoutCredentials(t *testing.T) {
 	for _, principal := range []string{"", "User:alice", "Cert:Zoë 100%\n "} {
+		var origin core.Origin
+		if principal != "" {
+			origin = core.Origin{Addr: netip.IPv6Loopback(), Subject: "CN=" + principal}
+		}
 		r := httptest.NewRequest("GET", "/", nil)
-		r.Header = http.Header{"Authorization": {"Bearer secret"}, "Cookie": {"a=secret"}, principalHeader: {core.Superuser}}
-		r = forPeer(core.WithCaller(t.Context(), core.Caller{Principal: principal}), r).WithContext(t.Context())
+		r.Header = http.Header{"Authorization": {"Bearer secret"}, "Cookie": {"a=secret"}, principalHeader: {core.Superuser}, addrHeader: {"10.0.0.1"}, subjectHeader: {"CN=forged"}}
+		r = forPeer(core.WithCaller(t.Context(), core.Caller{Principal: principal, Origin: origin}), r).WithContext(t.Context())
 		r.Header.Set(interbroker.ForwardedHeader, "1")
 		var got core.Caller
 		fromPeers(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = httpd.CallerOf(r) })).ServeHTTP(nil, r)
-		if got.Principal != principal || got.Via == nil || strings.Contains(fmt.Sprint(r.Header), "secret") {
+		if got.Principal != principal || got.Origin != origin || got.Via == nil || strings.Contains(fmt.Sprint(r.Header), "secret") {
 			t.Errorf("%q arrived as %+v with %v", principal, got, r.Header)
 		}
 	}

@@ -1,8 +1,10 @@
 package access
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"net/netip"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -18,7 +20,8 @@ import (
 func DeadLetterOwner(p *core.Policy, group, topic string) (owner string, err error) {
 	x, best := newIndex(p), -1
 	for _, acl := range p.ACLs {
-		rank, gr := specificity(acl, group), x.grantsOf(acl.Principal)
+		from := core.Origin{Addr: cmp.Or(acl.Network().Addr(), netip.IPv4Unspecified())}
+		rank, gr := specificity(acl, group), x.grantsOf(acl.Principal, from)
 		if rank < max(best, 0) || !gr.on(core.ResourceGroup, group).has(core.OpRead) {
 			continue
 		}

@@ -92,7 +92,7 @@ func (g *Guard) require(c core.Caller, op core.Operation, resource core.Resource
 // for credentials, because an empty list would mislead.
 func (g *Guard) requireList(c core.Caller, resource core.ResourceType) (grants, error) {
 	gr, err := g.grantsOf(c)
-	if err == nil && c.Principal == "" && gr.own == nil {
+	if err == nil && c.Principal == "" && gr.own == nil && gr.narrow == nil {
 		err = g.deny(c, core.OpDescribe, resource, "*")
 	}
 	return gr, err
@@ -141,7 +141,7 @@ func (g *Guard) grantsOf(c core.Caller) (grants, error) {
 	if x == nil || x.source != p {
 		x = g.reindex(p)
 	}
-	gr := x.grantsOf(principalOf(c))
+	gr := x.grantsOf(principalOf(c), c.Origin)
 	if c.Via != nil {
 		gr.quota = core.Quota{}
 	}

@@ -1,6 +1,8 @@
 package access
 
 import (
+	"cmp"
+	"net/netip"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -8,7 +10,7 @@ import (
 )
 
 // opSet is a set of operations.
-type opSet uint8
+type opSet uint16
 
 const (
 	canRead opSet = 1 << iota
@@ -19,6 +21,9 @@ const (
 	canDescribe
 	canDescribeConfigs
 	canAlterConfigs
+	canIdempotentWrite
+	canListAccounts // users and ACLs
+	canListQuotas
 	canAll opSet = 1<<iota - 1
 )
 
@@ -40,6 +45,8 @@ func setOf(op core.Operation) opSet {
 		return canDescribeConfigs
 	case core.OpAlterConfigs:
 		return canAlterConfigs
+	case core.OpIdempotentWrite:
+		return canIdempotentWrite
 	case core.OpAll:
 		return canAll
 	}
@@ -61,6 +68,9 @@ func effectOf(acl core.ACL) effect {
 	if !acl.Deny && ops&(canRead|canWrite|canDelete|canAlter) != 0 {
 		ops |= canDescribe
 	}
+	if acl.Resource == core.ResourceCluster {
+		ops |= listsOf(acl, ops)
+	}
 	if !acl.ExcludeConfigs && ops&canDescribe != 0 {
 		ops |= canDescribeConfigs
 	}
@@ -74,6 +84,20 @@ func effectOf(acl core.ACL) effect {
 		ops |= canDescribeConfigs
 	}
 	return effect{allow: ops}
+}
+
+// listsOf returns the lists that ops on the cluster cover. Describe reveals them only where it has
+// Kafka's meaning, so that older ACLs grant no more than they did.
+func listsOf(acl core.ACL, ops opSet) opSet {
+	switch {
+	case acl.ExcludeConfigs && ops&canDescribe != 0:
+		return canListAccounts
+	case !acl.ExcludeConfigs && ops&canAlter != 0:
+		return canListAccounts | canListQuotas
+	case ops&canDescribeConfigs != 0, !acl.Deny && ops&canAlterConfigs != 0:
+		return canListQuotas
+	}
+	return 0
 }
 
 // patterns holds the ACLs of one principal for one resource type.
@@ -112,24 +136,41 @@ func (p *patterns) match(name string) effect {
 // rules holds the ACLs of one principal.
 type rules map[core.ResourceType]*patterns
 
+func (r rules) add(acl core.ACL) {
+	if r[acl.Resource] == nil {
+		r[acl.Resource] = &patterns{literals: map[string]effect{}, prefixes: map[string]effect{}}
+	}
+	r[acl.Resource].add(acl)
+}
+
+// scope is the clients that an ACL applies to.
+type scope struct {
+	principal string
+	network   netip.Prefix // zero for all hosts
+}
+
 // index is a core.Policy arranged for lookups. It is immutable.
 type index struct {
-	source *core.Policy
-	rules  map[string]rules
-	quotas map[string]core.Quota
+	source   *core.Policy
+	rules    map[scope]rules
+	networks map[string][]netip.Prefix // of each principal's scopes
+	quotas   map[string]core.Quota
 }
 
 func newIndex(p *core.Policy) *index {
-	x := &index{source: p, rules: map[string]rules{}, quotas: map[string]core.Quota{}}
+	x := &index{source: p, rules: map[scope]rules{}, networks: map[string][]netip.Prefix{}, quotas: map[string]core.Quota{}}
 	for _, acl := range p.ACLs {
-		if x.rules[acl.Principal] == nil {
-			x.rules[acl.Principal] = rules{}
+		s := scope{principal: acl.Principal}
+		if acl.Host != "" {
+			s.network = acl.Network()
 		}
-		r := x.rules[acl.Principal]
-		if r[acl.Resource] == nil {
-			r[acl.Resource] = &patterns{literals: map[string]effect{}, prefixes: map[string]effect{}}
+		if x.rules[s] == nil {
+			x.rules[s] = rules{}
+			if acl.Host != "" {
+				x.networks[s.principal] = append(x.networks[s.principal], s.network)
+			}
 		}
-		r[acl.Resource].add(acl)
+		x.rules[s].add(acl)
 	}
 	for _, q := range p.Quotas {
 		x.quotas[q.Principal] = q
@@ -137,22 +178,51 @@ func newIndex(p *core.Policy) *index {
 	return x
 }
 
-func (x *index) grantsOf(principal string) grants {
-	gr := grants{own: x.rules[principal]}
+func (x *index) grantsOf(principal string, from core.Origin) grants {
+	gr := grants{own: x.rules[scope{principal: principal}]}
+	x.addHostRules(&gr, principal, from.Addr)
 	if principal != core.Anonymous {
-		gr.shared = x.rules[core.AnyPrincipal]
+		gr.shared = x.rules[scope{principal: core.AnyPrincipal}]
+		x.addHostRules(&gr, core.AnyPrincipal, from.Addr)
 	}
-	var ok bool
-	if gr.quota, ok = x.quotas[principal]; !ok {
-		gr.quota = x.quotas[core.AnyPrincipal]
+	quota, hasQuota := x.quotas[principal]
+	if from.Subject != "" {
+		subject := "User:" + from.Subject
+		if r := x.rules[scope{principal: subject}]; r != nil {
+			gr.narrow = append(gr.narrow, r)
+		}
+		x.addHostRules(&gr, subject, from.Addr)
+		if !hasQuota {
+			quota, hasQuota = x.quotas[subject]
+		}
+	}
+	if gr.quota = quota; !hasQuota || quota.Inherit {
+		fallback := x.quotas[core.AnyPrincipal]
+		gr.quota.ProduceBytesPerSecond = cmp.Or(quota.ProduceBytesPerSecond, fallback.ProduceBytesPerSecond)
+		gr.quota.FetchBytesPerSecond = cmp.Or(quota.FetchBytesPerSecond, fallback.FetchBytesPerSecond)
+		gr.quota.Connections = cmp.Or(quota.Connections, fallback.Connections)
 	}
 	return gr
+}
+
+// addHostRules adds the ACLs of a principal that name a host. An unknown address gets every deny and
+// no allow.
+func (x *index) addHostRules(gr *grants, principal string, addr netip.Addr) {
+	for _, network := range x.networks[principal] {
+		if r := x.rules[scope{principal, network}]; !addr.IsValid() {
+			gr.denying = append(gr.denying, r)
+		} else if network.Contains(addr) {
+			gr.narrow = append(gr.narrow, r)
+		}
+	}
 }
 
 // grants is the part of a policy that applies to one caller. The zero value permits nothing.
 type grants struct {
 	superuser   bool
 	own, shared rules
+	narrow      []rules // for the caller's host or certificate subject
+	denying     []rules // only their denies count
 	quota       core.Quota
 }
 
@@ -173,7 +243,14 @@ func (gr *grants) on(resource core.ResourceType, name string) opSet {
 }
 
 func (gr *grants) match(resource core.ResourceType, name string) effect {
-	return gr.own[resource].match(name).plus(gr.shared[resource].match(name))
+	e := gr.own[resource].match(name).plus(gr.shared[resource].match(name))
+	for _, r := range gr.narrow {
+		e = e.plus(r[resource].match(name))
+	}
+	for _, r := range gr.denying {
+		e.deny |= r[resource].match(name).deny
+	}
+	return e
 }
 
 func (gr *grants) hidesTopic(name string) bool {

@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"net/netip"
 	"sync/atomic"
 	"testing"
 
@@ -80,5 +81,64 @@ func TestACLMatching(t *testing.T) {
 	}
 	if g.Permits(alice, "unknown", "group", "g") {
 		t.Error("an unknown operation is permitted")
+	}
+}
+
+func TestHostAndSubjectACLs(t *testing.T) {
+	g := newTestGuard(
+		core.ACL{Principal: "Cert:app", Operation: "read", Resource: "topic", Name: "t", Host: "10.0.0.0/8"},
+		core.ACL{Principal: "User:CN=app,O=a", Operation: "write", Resource: "topic", Name: "t"},
+		core.ACL{Principal: "*", Operation: "all", Resource: "topic", Name: "*", Host: "10.0.0.13", Deny: true},
+	)
+	for _, tc := range []struct {
+		addr, subject string
+		want          opSet
+	}{
+		{"10.0.0.1", "CN=app,O=a", canRead | canWrite},
+		{"10.0.0.1", "CN=app,O=b", canRead},
+		{"11.0.0.1", "CN=app,O=a", canWrite},
+		{"10.0.0.13", "CN=app,O=a", 0},
+		{"unknown", "CN=app,O=a", 0},
+	} {
+		addr, _ := netip.ParseAddr(tc.addr)
+		gr, _ := g.grantsOf(core.Caller{Principal: "Cert:app", Origin: core.Origin{Addr: addr, Subject: tc.subject}})
+		if got := gr.on(core.ResourceTopic, "t") & (canRead | canWrite); got != tc.want {
+			t.Errorf("%+v: got %b", tc, got)
+		}
+	}
+}
+
+func TestOnlyKafkasDescribeListsAccounts(t *testing.T) {
+	asKafka := func(a core.ACL) core.ACL { a.ExcludeConfigs = true; return a }
+	denied := func(a core.ACL) core.ACL { a.Deny = true; return a }
+	for want, cases := range map[opSet][][]core.ACL{
+		0: {
+			{allow("describe", "cluster", "")},
+			{allow("all", "cluster", ""), denied(allow("alter", "cluster", ""))},
+		},
+		canListAccounts:                 {{asKafka(allow("describe", "cluster", ""))}},
+		canListQuotas:                   {{allow("describe-configs", "cluster", "")}, {allow("alter-configs", "cluster", "")}},
+		canListAccounts | canListQuotas: {{allow("alter", "cluster", ""), denied(allow("describe", "cluster", ""))}},
+	} {
+		for _, acls := range cases {
+			gr, _ := newTestGuard(acls...).grantsOf(alice)
+			if got := gr.on(core.ResourceCluster, "") & (canListAccounts | canListQuotas); got != want {
+				t.Errorf("%+v: got %b, want %b", acls, got, want)
+			}
+		}
+	}
+}
+
+func TestQuotaInheritsOnlyIfMarked(t *testing.T) {
+	x := newIndex(&core.Policy{Quotas: []core.Quota{
+		{Principal: "*", ProduceBytesPerSecond: 1, FetchBytesPerSecond: 2},
+		{Principal: "User:own", ProduceBytesPerSecond: 3},
+		{Principal: "User:CN=app", ProduceBytesPerSecond: 4, Inherit: true},
+	}})
+	if q := x.grantsOf("User:own", core.Origin{}).quota; q.ProduceBytesPerSecond != 3 || q.FetchBytesPerSecond != 0 {
+		t.Errorf("got %+v", q)
+	}
+	if q := x.grantsOf("Cert:app", core.Origin{Subject: "CN=app"}).quota; q.ProduceBytesPerSecond != 4 || q.FetchBytesPerSecond != 2 {
+		t.Errorf("got %+v", q)
 	}
 }

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"crypto"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -12,8 +13,17 @@ type securityAdmin struct {
 	next core.SecurityAdmin
 }
 
+// authorizeList permits a caller who has alter on the cluster, or the narrower permission that Kafka
+// requires for a list.
+func (w securityAdmin) authorizeList(c core.Caller, list opSet) error {
+	if gr, err := w.g.grantsOf(c); err != nil || gr.on(core.ResourceCluster, "")&list != 0 {
+		return err
+	}
+	return w.g.Authorize(c, core.OpAlter, core.ResourceCluster, "")
+}
+
 func (w securityAdmin) ListUsers(ctx context.Context, c core.Caller) ([]core.UserInfo, error) {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+	if err := w.authorizeList(c, canListAccounts); err != nil {
 		return nil, err
 	}
 	return w.next.ListUsers(ctx, c)
@@ -34,6 +44,24 @@ func (w securityAdmin) DeleteUser(ctx context.Context, c core.Caller, name strin
 	}
 	err := w.next.DeleteUser(ctx, c, name)
 	w.g.audit.changed(c, "delete-user", name, nil, err)
+	return err
+}
+
+func (w securityAdmin) PutSCRAM(ctx context.Context, c core.Caller, name string, credential core.SCRAMCredential) error {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return err
+	}
+	err := w.next.PutSCRAM(ctx, c, name, credential)
+	w.g.audit.changed(c, "put-scram", name, credential.Hash.String(), err)
+	return err
+}
+
+func (w securityAdmin) DeleteSCRAM(ctx context.Context, c core.Caller, name string, hash crypto.Hash) error {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return err
+	}
+	err := w.next.DeleteSCRAM(ctx, c, name, hash)
+	w.g.audit.changed(c, "delete-scram", name, hash.String(), err)
 	return err
 }
 
@@ -66,7 +94,7 @@ func (w securityAdmin) RevokeToken(ctx context.Context, c core.Caller, id string
 }
 
 func (w securityAdmin) ListACLs(ctx context.Context, c core.Caller) ([]core.ACL, error) {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+	if err := w.authorizeList(c, canListAccounts); err != nil {
 		return nil, err
 	}
 	return w.next.ListACLs(ctx, c)
@@ -81,6 +109,15 @@ func (w securityAdmin) AddACLs(ctx context.Context, c core.Caller, acls []core.A
 	return err
 }
 
+func (w securityAdmin) AddKafkaACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return err
+	}
+	err := w.next.AddKafkaACLs(ctx, c, acls)
+	w.g.audit.changed(c, "add-acls", "", acls, err)
+	return err
+}
+
 func (w securityAdmin) RemoveACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
 	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
 		return err
@@ -91,7 +128,7 @@ func (w securityAdmin) RemoveACLs(ctx context.Context, c core.Caller, acls []cor
 }
 
 func (w securityAdmin) ListQuotas(ctx context.Context, c core.Caller) ([]core.Quota, error) {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+	if err := w.authorizeList(c, canListQuotas); err != nil {
 		return nil, err
 	}
 	return w.next.ListQuotas(ctx, c)
@@ -103,6 +140,17 @@ func (w securityAdmin) PutQuota(ctx context.Context, c core.Caller, q core.Quota
 	}
 	err := w.next.PutQuota(ctx, c, q)
 	w.g.audit.changed(c, "put-quota", q.Principal, q, err)
+	return err
+}
+
+func (w securityAdmin) ChangeQuota(ctx context.Context, c core.Caller, change core.QuotaChange) error {
+	if err := w.g.Authorize(c, core.OpAlterConfigs, core.ResourceCluster, ""); err != nil {
+		return err
+	}
+	err := w.next.ChangeQuota(ctx, c, change)
+	if !change.ValidateOnly {
+		w.g.audit.changed(c, "change-quota", change.Principal, change, err)
+	}
 	return err
 }
 

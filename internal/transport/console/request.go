@@ -99,14 +99,11 @@ func (r *request) Can(op core.Operation, resource core.ResourceType) bool {
 // CanCreateTopics reports whether the caller may create a topic of any name, or of a name or prefix
 // that one of the caller's ACLs lists.
 func (r *request) CanCreateTopics() bool {
-	permits := func(name string) bool {
-		return r.Guard.Authorizer.Permits(r.Caller, core.OpCreate, core.ResourceTopic, name)
-	}
-	if r.Guard == nil || permits("") {
+	if r.Guard == nil {
 		return true
 	}
-	policy, err := r.Guard.Policy()
-	return err == nil && slices.ContainsFunc(policy.ACLs, func(acl core.ACL) bool { return permits(acl.Name) })
+	permitted, _ := r.Guard.PermitsSomeTopic(r.Caller, core.OpCreate)
+	return permitted
 }
 
 // With returns the page's URL with some parameters replaced.

@@ -8,9 +8,11 @@ package guard
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -35,7 +37,8 @@ type Guard struct {
 	Policy        func() (*core.Policy, error)
 }
 
-// Admit authenticates cr, checks p on the named resource, and returns c with its principal.
+// Admit authenticates cr, checks p on the named resource, and returns c with its principal and
+// origin.
 func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p Permission, name string) (_ core.Caller, err error) {
 	if c.Principal, err = g.Authenticator.Authenticate(ctx, cr); err != nil {
 		if errors.Is(err, topology.ErrUnauthenticated) {
@@ -43,6 +46,7 @@ func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p
 		}
 		return c, err
 	}
+	c.Origin = originOf(cr, c.Origin)
 	if err := g.Authorizer.AdmitConn(c); err != nil {
 		return c, err
 	}
@@ -50,10 +54,38 @@ func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p
 	case p.Alternative != "" && g.Authorizer.Permits(c, p.Alternative, p.Resource, name):
 	case p.PathValue != "" || p.Resource == core.ResourceCluster:
 		err = g.Authorizer.Authorize(c, p.Operation, p.Resource, name)
-	case c.Principal == "" && !g.anonymousHasGrant():
+	case c.Principal == "" && !g.anonymousHasGrant(c.Origin.Addr):
 		err = g.Authorizer.Authorize(c, core.OpDescribe, core.ResourceCluster, "") // denies and audits
 	}
 	return c, err
+}
+
+// originOf reuses the subject of the connection's previous request, because formatting one is slow.
+func originOf(cr core.Credentials, previous core.Origin) (o core.Origin) {
+	remote, _ := netip.ParseAddrPort(cr.RemoteAddr)
+	o.Addr = remote.Addr().Unmap().WithZone("")
+	if cr.Certificate != nil && cr.User == "" && cr.Token == "" {
+		if o.Subject = previous.Subject; o.Subject == "" {
+			o.Subject = certs.Subject(cr.Certificate)
+		}
+	}
+	return o
+}
+
+// PermitsSomeTopic reports whether the caller may perform op on a topic of some name, which need not
+// exist.
+func (g *Guard) PermitsSomeTopic(c core.Caller, op core.Operation) (bool, error) {
+	const other = "\x00" // no literal ACL has such a name
+	if g.Authorizer.Permits(c, op, core.ResourceTopic, other) {
+		return true, nil
+	}
+	policy, err := g.Policy()
+	return err == nil && slices.ContainsFunc(policy.ACLs, func(a core.ACL) bool {
+		if a.Prefix {
+			a.Name += other
+		}
+		return a.Resource == core.ResourceTopic && !a.Deny && g.Authorizer.Permits(c, op, core.ResourceTopic, a.Name)
+	}), err
 }
 
 // Disconnects reports whether an error from Admit should also close the client's connection.
@@ -63,10 +95,10 @@ func Disconnects(err error) bool {
 
 // anonymousHasGrant reports whether any ACL allows something without credentials. Such a grant
 // would be useless without discovery, so anonymous clients then count as authenticated.
-func (g *Guard) anonymousHasGrant() bool {
+func (g *Guard) anonymousHasGrant(from netip.Addr) bool {
 	policy, err := g.Policy()
 	return err == nil && slices.ContainsFunc(policy.ACLs, func(a core.ACL) bool {
-		return a.Principal == core.Anonymous && !a.Deny
+		return a.Principal == core.Anonymous && !a.Deny && (a.Host == "" || a.Network().Contains(from))
 	})
 }
 

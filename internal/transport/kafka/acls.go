@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,7 +25,7 @@ var aclErrors = errorMap{
 	{topology.ErrUnavailable, kerr.RequestTimedOut},
 }
 
-var errAuthOff = fmt.Errorf("ACLs need the auth setting: %w", kerr.SecurityDisabled)
+var errAuthOff = fmt.Errorf("users, ACLs and quotas need the auth setting: %w", kerr.SecurityDisabled)
 
 // The ACL requests repeat the same fields in different types. These two stand for all of them.
 type (
@@ -47,7 +48,7 @@ func (a aclAPI) create(ctx context.Context, c *call, req *kmsg.CreateACLsRequest
 		if a.cfg.Guard == nil {
 			err = errAuthOff
 		} else if err == nil {
-			err = a.cfg.Core.SecurityAdmin.AddACLs(ctx, c.caller, []core.ACL{acl})
+			err = a.cfg.Core.SecurityAdmin.AddKafkaACLs(ctx, c.caller, []core.ACL{acl})
 		}
 		resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = aclErrors.describe(err)
 	}
@@ -126,10 +127,10 @@ func filterMatches(f aclFilter, b aclBinding) bool {
 }
 
 // aclOf rejects what Skein cannot express, because an approximation could grant more than intended.
-// Resource types and operations have Kafka's names, and AddACLs validates them.
+// Resource types and operations have Kafka's names, and AddKafkaACLs validates them.
 func aclOf(b aclBinding) (core.ACL, error) {
 	acl := core.ACL{
-		Principal: b.Principal, Name: b.ResourceName,
+		Principal: b.Principal, Name: b.ResourceName, Host: b.Host,
 		Resource:  core.ResourceType(strings.ToLower(b.ResourceType.String())),
 		Operation: core.Operation(strings.ToLower(b.Operation.String())),
 		Prefix:    b.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
@@ -142,8 +143,8 @@ func aclOf(b aclBinding) (core.ACL, error) {
 		acl.Name = ""
 	}
 	switch {
-	case b.Host != "*":
-		return acl, core.Invalid("host %q: ACLs apply to all hosts; use *", b.Host)
+	case b.Host == "":
+		return acl, core.Invalid("host: must not be empty; use * for all hosts")
 	case !acl.Prefix && b.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
 		return acl, core.Invalid("pattern type %s: must be LITERAL or PREFIXED", b.ResourcePatternType)
 	case !acl.Deny && b.PermissionType != kmsg.ACLPermissionTypeAllow:
@@ -154,7 +155,7 @@ func aclOf(b aclBinding) (core.ACL, error) {
 
 func bindingOf(acl core.ACL) aclBinding {
 	b := aclBinding{
-		Principal: acl.Principal, ResourceName: acl.Name, Host: "*",
+		Principal: acl.Principal, ResourceName: acl.Name, Host: cmp.Or(acl.Host, "*"),
 		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, PermissionType: kmsg.ACLPermissionTypeAllow,
 	}
 	b.ResourceType, _ = kmsg.ParseACLResourceType(string(acl.Resource))

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestACLRequests(t *testing.T) {
@@ -33,8 +34,8 @@ func TestACLRequests(t *testing.T) {
 	}
 
 	create(app, read(), kerr.ClusterAuthorizationFailed)
-	create(admin, read().AllowHosts("192.0.2.1"), kerr.InvalidRequest)
-	create(admin, read().Operations(kadm.OpIdempotentWrite), kerr.InvalidRequest)
+	create(admin, read().AllowHosts("app.example.com"), kerr.InvalidRequest)
+	create(admin, read().Allow("User:CN=app, O=example"), kerr.InvalidRequest)
 	create(admin, read(), nil)
 	create(admin, kadm.NewACLs().Clusters().ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:*").Operations(kadm.OpAlter), nil)
 	denial := core.ACL{Principal: "*", Resource: "cluster", Operation: "alter", Deny: true, ExcludeConfigs: true}
@@ -107,6 +108,29 @@ func TestConfigOperations(t *testing.T) {
 		check("CreatePartitions", tc.grow, errors.Join(err, grown[topic].Err))
 		if info, _ := b.Core.Metadata.DescribeTopic(ctx, core.Caller{Principal: "User:app"}, topic); !tc.describe && info.EffectiveConfig.RetentionMS != nil {
 			t.Errorf("%s: the description reveals the retention", topic)
+		}
+	}
+}
+
+func TestEveryACLThatKafkaStoresReadsBack(t *testing.T) {
+	t.Parallel()
+	admin := newClient(t, startWithAuth(t), asUser("admin"))
+	type binding = kmsg.CreateACLsRequestCreation
+	for _, b := range []binding{
+		{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", Principal: "User:later", Host: "*", Operation: kmsg.ACLOperationRead},
+		{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", Principal: "User:admin", Host: "0:0:0:0:0:0:0:1", Operation: kmsg.ACLOperationAll},
+		{ResourceType: kmsg.ACLResourceTypeGroup, ResourceName: "g", Principal: `User:CN=a\,b,O=example`, Host: "*", Operation: kmsg.ACLOperationDescribeConfigs},
+		{ResourceType: kmsg.ACLResourceTypeCluster, ResourceName: "kafka-cluster", Principal: "User:app", Host: "*", Operation: kmsg.ACLOperationClusterAction},
+		{ResourceType: kmsg.ACLResourceTypeTransactionalId, ResourceName: "x", Principal: "User:app", Host: "*", Operation: kmsg.ACLOperationWrite},
+	} {
+		b.ResourcePatternType, b.PermissionType = kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLPermissionTypeAllow
+		created := request[*kmsg.CreateACLsResponse](t, admin, &kmsg.CreateACLsRequest{Creations: []binding{b}})
+		deleted := request[*kmsg.DeleteACLsResponse](t, admin, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{
+			ResourceType: b.ResourceType, ResourceName: &b.ResourceName, ResourcePatternType: b.ResourcePatternType,
+			Principal: &b.Principal, Host: &b.Host, Operation: b.Operation, PermissionType: b.PermissionType,
+		}}})
+		if created.Results[0].ErrorCode != 0 || len(deleted.Results[0].MatchingACLs) != 1 {
+			t.Errorf("%+v: got %+v and %+v", b, created, deleted)
 		}
 	}
 }

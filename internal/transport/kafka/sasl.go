@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/certs"
@@ -17,17 +18,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// login is the authentication state of a connection. Its principal never changes: the server
-// announces no session lifetime, and closes the connection when the credentials stop being valid.
+// login is the authentication state of a connection. Its principal never changes. The connection
+// closes when its credentials stop being valid, so a client with a token renews it earlier (KIP-368):
+//
+//  1. The response to a login has a session lifetime, which ends before the token expires.
+//  2. The client repeats the SASL exchange with a new token. The old one counts meanwhile.
+//  3. If the new token has the same principal, it replaces the old one. Any failure disconnects.
 type login struct {
 	guard      *guard.Guard // nil if authentication is off
 	nc         net.Conn
 	disconnect func(cause error) // after the pending responses
-	timer      *time.Timer       // disconnects unless the login completes
+	timer      *time.Timer       // disconnects unless the first login completes
 
 	mechanism mechanism // set during a SASL exchange
 	bare      bool      // its tokens have no request header
 	done      bool
+	renewable bool   // the credentials expire
+	unwatch   func() // stops checking the current credentials
+}
+
+const (
+	// renewalMargin lets requests that were sent within the session arrive before the token expires.
+	renewalMargin = 30 * time.Second
+	// maxSessionLifetime keeps the timers of clients from overflowing.
+	maxSessionLifetime = 7 * 24 * time.Hour
+)
+
+// sessionLifetime returns the milliseconds after which a token with the given time left needs renewal.
+func sessionLifetime(left time.Duration) int64 {
+	return max(1, min(left-min(renewalMargin, left/2), maxSessionLifetime).Milliseconds()) // 0 means never
 }
 
 // A mechanism handles one SASL token. With the last one it returns credentials, which must be
@@ -45,6 +64,8 @@ func (s *session) requireLogin(ctx context.Context) error {
 	return s.admit(ctx, core.Credentials{Certificate: certs.ClientCertificate(s.login.nc)})
 }
 
+var errOtherPrincipal = fmt.Errorf("%w: reauthentication must not change the principal", topology.ErrUnauthenticated)
+
 func (s *session) admit(ctx context.Context, cr core.Credentials) error {
 	l := &s.login
 	cr.RemoteAddr = s.remoteAddr.String()
@@ -52,10 +73,18 @@ func (s *session) admit(ctx context.Context, cr core.Credentials) error {
 	if err != nil {
 		return err
 	}
+	if l.done {
+		if caller.Principal != s.caller.Principal {
+			return errOtherPrincipal
+		}
+		l.unwatch()
+	}
 	caller.Login = &cr
 	s.caller, l.done, l.mechanism, l.bare = caller, true, nil, false
 	l.timer.Stop()
-	caller.Conn.OnClose(l.guard.Watch(ctx, caller, cr, guard.Authenticated, "", l.disconnect))
+	stop := sync.OnceFunc(l.guard.Watch(ctx, caller, cr, guard.Authenticated, "", l.disconnect))
+	forget := caller.Conn.OnClose(stop)
+	l.unwatch = func() { forget(); stop() }
 	return nil
 }
 
@@ -68,11 +97,18 @@ func (a saslAPI) apis() []api {
 
 func (a saslAPI) handshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) kmsg.Response {
 	resp, l := kmsg.NewPtrSASLHandshakeResponse(), &c.login
-	if l.guard == nil || l.done || l.mechanism != nil {
-		resp.ErrorCode = kerr.IllegalSaslState.Code
+	resp.ErrorCode = kerr.IllegalSaslState.Code
+	switch {
+	case l.guard == nil || l.mechanism != nil:
 		l.disconnect(errors.New("unexpected SASL handshake: authentication is off or has already started"))
 		return resp
+	case l.done && !l.renewable: // as in Kafka, the session goes on
+		return resp
+	case l.done && (req.Mechanism != "OAUTHBEARER" || req.Version == 0):
+		l.disconnect(errors.New("reauthentication needs the same mechanism, and SaslHandshake version 1"))
+		return resp
 	}
+	resp.ErrorCode = 0
 	resp.SupportedMechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"}
 	switch req.Mechanism {
 	case "PLAIN":
@@ -91,20 +127,27 @@ func (a saslAPI) handshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRe
 }
 
 func (a saslAPI) authenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
-	resp := kmsg.NewPtrSASLAuthenticateResponse()
-	if c.login.mechanism == nil {
+	resp, l := kmsg.NewPtrSASLAuthenticateResponse(), &c.login
+	if l.mechanism == nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new("no SASL exchange is in progress")
 		return resp
 	}
-	reply, cr, err := c.login.mechanism(string(req.SASLAuthBytes))
+	reply, cr, err := l.mechanism(string(req.SASLAuthBytes))
 	if err == nil && cr != nil {
-		err = c.admit(ctx, *cr)
+		if err = c.admit(ctx, *cr); err == nil {
+			expires := l.guard.Authenticator.Expiry(*cr)
+			if l.renewable = !expires.IsZero(); l.renewable {
+				resp.SessionLifetimeMillis = sessionLifetime(time.Until(expires))
+			}
+		} else if cr.Token != "" && errors.Is(err, topology.ErrUnauthenticated) && !errors.Is(err, errOtherPrincipal) {
+			reply, l.mechanism, err = invalidTokenChallenge, failWith(err), nil
+		}
 	}
 	if err == nil {
 		resp.SASLAuthBytes = []byte(reply)
 		return resp
 	}
-	c.login.disconnect(err)
+	l.disconnect(err)
 	switch {
 	case errors.Is(err, topology.ErrUnauthenticated):
 		resp.ErrorCode = kerr.SaslAuthenticationFailed.Code
@@ -139,4 +182,12 @@ func oauthBearer(token string) (string, *core.Credentials, error) {
 		}
 	}
 	return "", nil, errBadToken
+}
+
+// invalidTokenChallenge reports a rejected token. The exchange fails once the client has acknowledged
+// it (RFC 7628, section 3.2.2).
+const invalidTokenChallenge = `{"status":"invalid_token"}`
+
+func failWith(err error) mechanism {
+	return func(string) (string, *core.Credentials, error) { return "", nil, err }
 }

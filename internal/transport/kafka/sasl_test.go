@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -118,4 +119,71 @@ func TestThrottledLoginGetsARetriableError(t *testing.T) {
 			t.Errorf("got %+v, %v; want code %d", resp, err, want)
 		}
 	}
+}
+
+// authenticate sends one SASL token, after a handshake unless mechanism is empty.
+func (c rawConn) authenticate(mechanism, token string) kmsg.SASLAuthenticateResponse {
+	c.t.Helper()
+	if mechanism != "" {
+		c.send(encodeRequest(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism}, 1))
+		c.receive()
+	}
+	c.send(encodeRequest(&kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: []byte(token)}, 2))
+	resp := kmsg.SASLAuthenticateResponse{Version: 1}
+	if err := resp.ReadFrom(c.receive()[4:]); err != nil {
+		c.t.Fatal(err)
+	}
+	return resp
+}
+
+func TestReauthentication(t *testing.T) {
+	t.Parallel()
+	b, ctx := startWithAuth(t), t.Context()
+	issue := func(user string, ttl time.Duration) (message string, revoke func()) {
+		info, secret, err := b.Core.SecurityAdmin.CreateToken(ctx, superuser, user, "", ttl)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return "n,,\x01auth=Bearer " + secret + "\x01\x01", func() {
+			if err := b.Core.SecurityAdmin.RevokeToken(ctx, superuser, info.ID); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	logIn := func(c rawConn, message string, ttl time.Duration) rawConn {
+		t.Helper()
+		resp := c.authenticate("OAUTHBEARER", message)
+		if lifetime := time.Duration(resp.SessionLifetimeMillis) * time.Millisecond; resp.ErrorCode != 0 || lifetime < ttl-5*time.Minute || lifetime >= ttl {
+			t.Fatalf("got %+v, want a lifetime just below %v", resp, ttl)
+		}
+		return c
+	}
+	first, revokeFirst := issue("app", time.Hour)
+	second, revokeSecond := issue("app", 2*time.Hour)
+	other, _ := issue("admin", time.Hour)
+	failed := kerr.SaslAuthenticationFailed.Code
+
+	c := logIn(dialRaw(t, b), first, time.Hour)
+	if resp := c.authenticate("OAUTHBEARER", other); resp.ErrorCode != failed {
+		t.Errorf("another principal: got %+v", resp)
+	}
+	c.wantClosed()
+
+	c = logIn(dialRaw(t, b), first, time.Hour)
+	if resp := c.authenticate("OAUTHBEARER", "n,,\x01auth=Bearer x\x01\x01"); resp.ErrorCode != 0 || string(resp.SASLAuthBytes) != `{"status":"invalid_token"}` {
+		t.Errorf("invalid token: got %+v, want the error challenge", resp)
+	}
+	if resp := c.authenticate("", "\x01"); resp.ErrorCode != failed {
+		t.Errorf("after the challenge: got %+v", resp)
+	}
+	c.wantClosed()
+
+	renewed := logIn(logIn(dialRaw(t, b), first, time.Hour), second, 2*time.Hour)
+	stale := logIn(dialRaw(t, b), first, time.Hour)
+	revokeFirst()
+	stale.wantClosed()
+	renewed.send(encodeRequest(&kmsg.MetadataRequest{}, 3))
+	renewed.receive()
+	revokeSecond()
+	renewed.wantClosed()
 }

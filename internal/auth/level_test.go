@@ -1,0 +1,34 @@
+package auth
+
+import (
+	"crypto"
+	"errors"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+func TestKafkaAccountFeaturesNeedLevel4(t *testing.T) {
+	c, ctx := newCluster(t), t.Context()
+	a := c.withAlice(t)
+	add := func(acl core.ACL) error { return a.AddKafkaACLs(ctx, root, []core.ACL{acl}) }
+	wantErr(t, add(readACL("later", "t")), nil)
+	for _, want := range []error{topology.ErrConflict, nil} {
+		for i, err := range []error{
+			add(core.ACL{Principal: "alice", Resource: "topic", Name: "t", Operation: "read", Host: "10.0.0.1"}),
+			add(core.ACL{Principal: "alice", Resource: "group", Name: "g", Operation: "write"}),
+			add(readACL("User:CN=app", "t")),
+			a.PutSCRAM(ctx, root, "bob", core.SCRAMCredential{Hash: crypto.SHA512, Iterations: 4096, Salt: []byte("s"), SaltedPassword: make([]byte, 64)}),
+			a.DeleteSCRAM(ctx, root, "alice", crypto.SHA256),
+			a.PutQuota(ctx, root, core.Quota{Principal: "alice", Connections: 1, Inherit: true}),
+			a.ChangeQuota(ctx, root, core.QuotaChange{Principal: "later", FetchBytesPerSecond: new(int64(1))}),
+		} {
+			if !errors.Is(err, want) {
+				t.Errorf("change %d at level %d: got %v, want %v", i, c.level, err, want)
+			}
+		}
+		c.level = topology.Level4
+	}
+	wantPrincipal(t, a, aliceLogin, "User:alice") // by her remaining credential
+}
