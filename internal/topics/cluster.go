@@ -67,7 +67,7 @@ const (
 )
 
 // do has the leader of the name carry out r (T1), and waits up to HoldTimeout while there is none. What was tried without
-// knowing its outcome is tried again: all of it may be done twice.
+// knowing its outcome is tried again, for a change until the deadline of ctx: all of it may be done twice.
 func (c *Catalogue) do(ctx context.Context, r request) (result, error) {
 	if !c.loaded.Load() {
 		return result{}, fmt.Errorf("%w: %w", topology.ErrUnavailable, errNotLoaded)
@@ -86,6 +86,9 @@ func (c *Catalogue) do(ctx context.Context, r request) (result, error) {
 			return result{}, nil
 		case errors.Is(err, errNoAnswer):
 			unknown = true
+			if deadline, ok := ctx.Deadline(); ok && r.Op != opFind { // the leader may only be slow
+				until = deadline
+			}
 		case !retriable(err):
 			return res, err
 		}

@@ -32,6 +32,7 @@ var suites = []suite{
 	{"configs", configCases, false},
 	{"metadata", metadataCases, false},
 	{"topics", topicCases, false},
+	{"assignments", assignmentCases, false},
 	{"produce", produceCases, false},
 	{"idempotence", idempotenceCases, false},
 	{"fetch", fetchCases, false},

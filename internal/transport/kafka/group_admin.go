@@ -48,7 +48,7 @@ func nameFilter(names []string) func(string) bool {
 func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	size := 0
-	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
+	for _, name := range req.Groups {
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		if size >= maxGroupsBytes {
 			out.Group, out.ErrorCode = name, groupErrors.code(errResponseFull)
@@ -59,9 +59,11 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 		out.Group, out.ErrorCode, out.State, out.ProtocolType = name, groupErrors.code(err), string(group.State), group.ProtocolType
 		for _, m := range group.Members {
 			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost}
+			member.ProtocolMetadata, member.MemberAssignment = g.cfg.withoutHiddenTopics(c, group.ProtocolType, m)
 			if group.State == core.GroupStable {
 				out.Protocol = group.Protocol
-				member.ProtocolMetadata, member.MemberAssignment = g.cfg.withoutHiddenTopics(c, group.ProtocolType, m)
+			} else { // Kafka still reports the previous assignment
+				member.ProtocolMetadata = nil
 			}
 			out.Members = append(out.Members, member)
 		}

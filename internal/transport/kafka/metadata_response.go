@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,9 +50,12 @@ func (r *metadataResponse) appendEnd(b []byte) []byte {
 
 func (r *metadataResponse) appendTopic(b []byte, t *resolvedTopic) []byte {
 	b = kbin.AppendInt16(b, t.errorCode())
-	if r.IsFlexible() {
+	switch {
+	case r.Version >= 12 && t.Name == "" && t.ID != uuid.Nil: // an unknown ID
+		b = kbin.AppendCompactNullableString(b, nil)
+	case r.IsFlexible():
 		b = kbin.AppendCompactString(b, t.Name)
-	} else {
+	default:
 		b = kbin.AppendString(b, t.Name)
 	}
 	if r.Version >= 10 {

@@ -24,6 +24,14 @@ func (cfg *Config) findTopic(ctx context.Context, c *call, name string) (topolog
 	return t, err
 }
 
+// findExistingTopic is findTopic for requests in which Kafka reports an invalid name as unknown.
+func (cfg *Config) findExistingTopic(ctx context.Context, c *call, name string) (topology.Topic, error) {
+	if err := topology.CheckTopicName(name, true); err != nil {
+		return topology.Topic{}, withCode(kerr.UnknownTopicOrPartition, err)
+	}
+	return cfg.findTopic(ctx, c, name)
+}
+
 // offsetsTopic describes the coordinators' log, which Kafka clients expect to find as an internal
 // topic. Snapshots keep its latest state regardless of retention, so it is reported as compacted.
 //

@@ -36,10 +36,7 @@ var topicAdminErrors = errorMap{
 	{topology.ErrUnavailable, kerr.NotController},
 }
 
-var (
-	errNamedTwice       = withCode(kerr.InvalidRequest, errors.New("the request names this resource more than once"))
-	errManualAssignment = withCode(kerr.InvalidReplicaAssignment, errors.New("replicas are placed automatically; specify only a partition count"))
-)
+var errNamedTwice = withCode(kerr.InvalidRequest, errors.New("the request names this resource more than once"))
 
 // codedError sets the Kafka code of an error without changing its text.
 type codedError struct {
@@ -90,7 +87,10 @@ func eachResource[In, Out any, K comparable](ctx context.Context, items []In, ke
 type topicsAPI struct{ cfg *Config }
 
 func (a topicsAPI) apis() []api {
-	return []api{handle(0, 7, a.createTopics), handle(0, 6, a.deleteTopics), handle(0, 3, a.createPartitions)}
+	return []api{
+		handle(0, 7, a.createTopics), handle(0, 6, a.deleteTopics), handle(0, 3, a.createPartitions),
+		timed(0, 1, a.alterPartitionReassignments),
+	}
 }
 
 func (a topicsAPI) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) kmsg.Response {
@@ -116,11 +116,17 @@ func (a topicsAPI) createTopics(ctx context.Context, c *call, req *kmsg.CreateTo
 
 func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequestTopic, validateOnly bool) (core.TopicInfo, error) {
 	partitions, config, err := parseNewTopic(in)
-	if err != nil {
-		return core.TopicInfo{}, err
-	}
 	admin := a.cfg.Core.TopicAdmin
-	t, isNew, err := admin.ValidateCreateTopic(ctx, c.caller, in.Topic, partitions, config)
+	var t core.TopicInfo
+	isNew := true
+	if err == nil {
+		t, isNew, err = admin.ValidateCreateTopic(ctx, c.caller, in.Topic, partitions, config)
+	}
+	if err != nil && !errors.Is(err, topology.ErrForbidden) { // Kafka reports an existing topic first
+		if _, missing, again := admin.ValidateCreateTopic(ctx, c.caller, in.Topic, 0, topology.TopicConfig{}); again == nil && !missing {
+			isNew, err = false, nil
+		}
+	}
 	if err == nil && isNew && !validateOnly {
 		t, isNew, err = admin.CreateTopic(ctx, c.caller, in.Topic, partitions, config)
 		if errors.Is(err, topology.ErrConflict) { // a concurrent creation, or the topic limit
@@ -140,7 +146,7 @@ func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequ
 func parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions int, _ topology.TopicConfig, err error) {
 	switch factor := in.ReplicationFactor; {
 	case len(in.ReplicaAssignment) > 0:
-		err = errManualAssignment
+		partitions, err = len(in.ReplicaAssignment), checkNewAssignment(in)
 	case factor != -1 && (factor < 1 || factor > maxReplicationFactor):
 		err = withCode(kerr.InvalidReplicationFactor, fmt.Errorf("invalid replication factor %d: must be -1, or 1 to %d", factor, maxReplicationFactor))
 	case in.NumPartitions != -1:
@@ -175,14 +181,15 @@ func (a topicsAPI) createPartitions(ctx context.Context, c *call, req *kmsg.Crea
 }
 
 func (a topicsAPI) grow(ctx context.Context, c *call, in kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
-	t, err := a.cfg.findTopic(ctx, c, in.Topic)
+	t, err := a.cfg.findExistingTopic(ctx, c, in.Topic)
 	switch {
 	case err != nil:
 		return err
 	case int(in.Count) <= t.Partitions:
 		return withCode(kerr.InvalidPartitions, fmt.Errorf("topic %s already has %d partitions; the new count must be higher", t.Name, t.Partitions))
-	case len(in.Assignment) > 0:
-		return errManualAssignment
+	}
+	if err := checkAddedAssignment(in.Assignment, int(in.Count)-t.Partitions); err != nil {
+		return err
 	}
 	err = a.cfg.updateTopic(ctx, c, t.Name, topology.TopicPatch{Partitions: int(in.Count)}, validateOnly)
 	if errors.Is(err, topology.ErrInvalid) {
@@ -214,8 +221,13 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 	results := eachResource(ctx, targets, func(t target) target { return t }, func(ctx context.Context, t target, err error) kmsg.DeleteTopicsResponseTopic {
 		switch {
 		case err != nil:
+		case t.id == uuid.Nil && topology.CheckTopicName(t.name, true) != nil:
+			err = kerr.UnknownTopicOrPartition
 		case t.id == uuid.Nil:
-			err = checkWritableName(t.name)
+			if err = checkWritableName(t.name); err == nil && req.Version >= 6 {
+				found, _ := a.cfg.findTopic(ctx, c, t.name) // the deletion reports any error
+				t.id = found.ID
+			}
 		case t.name != "":
 			err = withCode(kerr.InvalidRequest, errors.New("specify a topic name or a topic ID, not both"))
 		default:
@@ -228,7 +240,11 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 			err = a.cfg.Core.TopicAdmin.DeleteTopic(ctx, c.caller, t.name)
 		}
 		code, message := topicAdminErrors.describe(err)
-		return kmsg.DeleteTopicsResponseTopic{Topic: &t.name, TopicID: t.id, ErrorCode: code, ErrorMessage: message}
+		out := kmsg.DeleteTopicsResponseTopic{Topic: &t.name, TopicID: t.id, ErrorCode: code, ErrorMessage: message}
+		if t.id != uuid.Nil {
+			out.Topic = nullIfEmpty(t.name)
+		}
+		return out
 	})
 	return &kmsg.DeleteTopicsResponse{Topics: results}
 }
