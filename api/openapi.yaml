@@ -1914,8 +1914,8 @@ components:
       in: path
       required: true
       description: >-
-        1 to 249 characters from A-Z a-z 0-9 . _ -, except "." and "..". Topics that begin with __ are
-        read-only.
+        1 to 249 characters from A-Z a-z 0-9 . _ -, except "." and "..". The names of internal topics, such as
+        __topics, and the prefix __skein. are reserved.
       schema: { type: string }
     Group:
       name: group

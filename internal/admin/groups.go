@@ -15,7 +15,7 @@ func (a *Admin) ListGroups(ctx context.Context, _ core.Caller) ([]topology.Group
 
 // DescribeGroup implements core.GroupAdmin.
 func (a *Admin) DescribeGroup(ctx context.Context, _ core.Caller, group string) (topology.GroupDetail, error) {
-	if err := topology.CheckName("group", group); err != nil {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return topology.GroupDetail{}, err
 	}
 	g, ok := a.cfg.Groups.Group(ctx, group)
@@ -27,7 +27,7 @@ func (a *Admin) DescribeGroup(ctx context.Context, _ core.Caller, group string) 
 
 // SeekGroup implements core.GroupAdmin.
 func (a *Admin) SeekGroup(ctx context.Context, _ core.Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	if err := topology.CheckName("group", group); err != nil {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return nil, err
 	}
 	return a.cfg.Groups.Seek(ctx, group, r)
@@ -35,7 +35,7 @@ func (a *Admin) SeekGroup(ctx context.Context, _ core.Caller, group string, r to
 
 // DeleteGroup implements core.GroupAdmin.
 func (a *Admin) DeleteGroup(ctx context.Context, _ core.Caller, group string) error {
-	if err := topology.CheckName("group", group); err != nil {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return err
 	}
 	return a.cfg.Groups.DeleteGroup(ctx, group)

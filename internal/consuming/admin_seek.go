@@ -26,6 +26,9 @@ import (
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict for an unforced seek
 // with live members, and those of the Appender.
 func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	if err := topology.CheckName("group", group); err != nil {
+		return nil, err
+	}
 	t, partitions, err := ad.checkSeek(ctx, group, &r)
 	if err != nil {
 		return nil, err
@@ -48,7 +51,7 @@ type seekCall struct {
 
 // checkSeek validates and normalizes r, and returns the partitions that it applies to.
 func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRequest) (topology.Topic, []topology.Partition, error) {
-	if err := topology.CheckName("group", group); err != nil {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return topology.Topic{}, nil, err
 	}
 	if err := topology.CheckTopicName(r.Topic, false); err != nil {

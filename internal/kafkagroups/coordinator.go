@@ -101,7 +101,7 @@ func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, group s
 }
 
 func checkGroupID(group string) error {
-	if err := topology.CheckName("group", group); err != nil {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
 	}
 	return nil
@@ -111,6 +111,9 @@ func checkGroupID(group string) error {
 func (co *Coordinator) checkName(ctx context.Context, group string) error {
 	if err := checkGroupID(group); err != nil {
 		return err
+	}
+	if err := topology.CheckName("group", group); err != nil && co.cfg.FeatureLevel() < topology.Level4 {
+		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err) // an older coordinator would reject its members
 	}
 	if exists, err := co.exists(ctx, group); err != nil || exists {
 		return err

@@ -91,7 +91,7 @@ func (a *API) Register(r *httpd.Router) {
 func RegisterGroup(r *httpd.Router, c Cluster) {
 	r.HandleFunc("GET /v1/groups/{group}/lag", func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("group")
-		if err := topology.CheckName("group", name); err != nil {
+		if err := topology.CheckKafkaGroupID(name); err != nil {
 			httpd.RefuseError(w, err)
 			return
 		}
