@@ -79,6 +79,16 @@ func (c kafkaCluster) Level() topology.FeatureLevel {
 	return c.n.featureLevel()
 }
 
+func (c kafkaCluster) TopicName(id uuid.UUID) string {
+	if id == topology.GroupsTopic.ID {
+		return topology.GroupsTopic.Name
+	}
+	if t, ok := c.n.catalogue.ByID(id); ok {
+		return t.Name
+	}
+	return ""
+}
+
 func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.size()) }
 
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget

@@ -52,6 +52,8 @@ func (n *node) newPools() pools {
 		Fetches:   n.newPool("kafka_fetch_request_bytes", bytes),
 		Pending:   n.newPool("kafka_pending_request_bytes", bytes),
 		Responses: n.newPool("kafka_response_bytes", bytes),
+
+		FetchSessions: n.newPool("kafka_fetch_session_bytes", bytes),
 	}
 	return p
 }

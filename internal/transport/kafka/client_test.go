@@ -8,8 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// newClient defaults to the last version of Fetch that takes topic names.
 func newClient(t testing.TB, b *nodetest.Broker, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
+	opts = append([]kgo.Opt{withFetchVersion(12)}, opts...)
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(b.KafkaAddr))...)
 	if err != nil {
 		t.Fatal(err)

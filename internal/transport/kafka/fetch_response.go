@@ -16,12 +16,11 @@ const (
 	smallFetchBytes = 8 << 10
 )
 
-// fetchResponse is a Fetch response in versions 4 to 12. kmsg would copy the records.
+// fetchResponse is a Fetch response in versions 4 to 18. kmsg would copy the records.
 type fetchResponse struct {
-	kmsg.FetchResponse // only for the version
+	kmsg.FetchResponse // only for the version and the session ID
 
-	topics     []kmsg.FetchRequestTopic
-	partitions []core.PartitionFetch // of all topics, in order
+	partitions []core.PartitionFetch
 	release    func()
 
 	fields  []byte
@@ -42,25 +41,40 @@ func (r *fetchResponse) appendFields(b []byte) []byte {
 	r.fields = kbin.AppendInt32(r.fields, 0) // throttle time
 	if r.Version >= 7 {
 		r.fields = kbin.AppendInt16(r.fields, 0) // error code
-		r.fields = kbin.AppendInt32(r.fields, 0) // session ID
+		r.fields = kbin.AppendInt32(r.fields, r.SessionID)
 	}
-	r.appendLength(len(r.topics))
-	rest := r.partitions
-	for _, t := range r.topics {
-		if r.IsFlexible() {
-			r.fields = kbin.AppendCompactString(r.fields, t.Topic)
-		} else {
-			r.fields = kbin.AppendString(r.fields, t.Topic)
+	topics := splitByTopic(r.partitions)
+	r.appendLength(len(topics))
+	for _, partitions := range topics {
+		switch first := &partitions[0]; {
+		case fetchesByID(r.Version):
+			r.fields = kbin.AppendUuid(r.fields, first.TopicID)
+		case r.IsFlexible():
+			r.fields = kbin.AppendCompactString(r.fields, first.Topic)
+		default:
+			r.fields = kbin.AppendString(r.fields, first.Topic)
 		}
-		r.appendLength(len(t.Partitions))
-		for i := range t.Partitions {
-			r.appendPartition(&rest[i])
+		r.appendLength(len(partitions))
+		for i := range partitions {
+			r.appendPartition(&partitions[i])
 		}
-		rest = rest[len(t.Partitions):]
 		r.appendTags()
 	}
 	r.appendTags()
 	return r.fields
+}
+
+// splitByTopic returns the runs of consecutive partitions of one topic. As in Kafka, a topic can have
+// several, because the order of a session mixes topics.
+func splitByTopic(partitions []core.PartitionFetch) (runs [][]core.PartitionFetch) {
+	for len(partitions) > 0 {
+		n := 1
+		for n < len(partitions) && partitions[n].Topic == partitions[0].Topic && partitions[n].TopicID == partitions[0].TopicID {
+			n++
+		}
+		runs, partitions = append(runs, partitions[:n]), partitions[n:]
+	}
+	return runs
 }
 
 // writeTo sends the result of appendFields with the inserts.
@@ -116,7 +130,11 @@ func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 	}
 	r.appendLength(0) // aborted transactions
 	if r.Version >= 11 {
-		r.fields = kbin.AppendInt32(r.fields, -1) // preferred read replica
+		preferred := int32(-1)
+		if p.ReadFrom != nil {
+			preferred = int32(*p.ReadFrom)
+		}
+		r.fields = kbin.AppendInt32(r.fields, preferred)
 	}
 	r.appendLength(p.Size())
 	for i := range p.Files {

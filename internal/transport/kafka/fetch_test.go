@@ -99,7 +99,7 @@ func TestFetchInEveryVersion(t *testing.T) {
 			b.Create(topic, 3)
 			b.Add(topic, 1, want...)
 		}
-		for version := int16(4); version <= 12; version++ {
+		for version := int16(4); version <= 18; version++ {
 			cl := newClient(t, b, withFetchVersion(version), kgo.ConsumeTopics("a", "b"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 			next := map[string]int{}
 			nodetest.Await(t, "all records", func() bool {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -12,20 +13,48 @@ import (
 // clients, whose retry continues where the lookup stopped.
 const listOffsetsTimeout = 8 * time.Second
 
+// Special timestamps for tiered storage. Every record is local here.
+const (
+	timeEarliestLocal         = -4
+	timeLatestTiered          = -5
+	timeEarliestPendingUpload = -6
+)
+
+// specialTimestamps gives the version of ListOffsets that introduced each negative timestamp.
+var specialTimestamps = map[int64]int16{
+	core.TimeLatest: 0, core.TimeEarliest: 0, core.TimeMax: 7, timeEarliestLocal: 8, timeLatestTiered: 9, timeEarliestPendingUpload: 11,
+}
+
+// listOffsets responds once for each partition, and rejects one that the request names twice.
 func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, listOffsetsTimeout)
 	defer cancel()
 	received := time.Now()
-	deadline := received.Add(leaderWait)
+	type key struct {
+		topic     string
+		partition int32
+	}
+	mentions := map[key]int{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			mentions[key{t.Topic, p.Partition}]++
+		}
+	}
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			ref := partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch)
-			ref.Received = received
-			found, err := awaitLeader(ctx, deadline, func() (core.FoundOffset, error) {
-				return a.cfg.Core.Logs.FindOffset(ctx, c.caller, ref, p.Timestamp)
-			})
+			n := mentions[key{t.Topic, p.Partition}]
+			if n == 0 {
+				continue
+			}
+			delete(mentions, key{t.Topic, p.Partition})
+			found, err := core.NoOffset, error(kerr.InvalidRequest)
+			if n == 1 {
+				ref := partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch)
+				ref.Received = received
+				found, err = a.findOffset(ctx, c, ref, p.Timestamp, req.Version)
+			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{
 				Partition: p.Partition, ErrorCode: logErrorCode(err),
 				Offset: int64(found.Offset), Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch,
@@ -34,4 +63,21 @@ func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsR
 		resp.Topics = append(resp.Topics, topic)
 	}
 	return resp
+}
+
+func (a logAPI) findOffset(ctx context.Context, c *call, ref core.PartitionRef, timestamp int64, version int16) (core.FoundOffset, error) {
+	if since, known := specialTimestamps[timestamp]; timestamp < 0 && (!known || version < since) {
+		return core.NoOffset, kerr.UnsupportedVersion
+	}
+	remote := timestamp == timeLatestTiered || timestamp == timeEarliestPendingUpload
+	if remote || timestamp == timeEarliestLocal {
+		timestamp = core.TimeEarliest
+	}
+	found, err := awaitLeader(ctx, ref.Received.Add(leaderWait), func() (core.FoundOffset, error) {
+		return a.cfg.Core.Logs.FindOffset(ctx, c.caller, ref, timestamp)
+	})
+	if remote { // the lookup has only checked the permission and the leader
+		found = core.NoOffset
+	}
+	return found, err
 }

@@ -46,6 +46,9 @@ func TestListOffsetsUsesRecordTime(t *testing.T) {
 		if from, to := offsetAt(t, cl, core.TimeEarliest).Offset, offsetAt(t, cl, core.TimeLatest).Offset; int(from) != start || int(to) != len(times) {
 			t.Fatalf("got bounds [%d, %d), want [%d, %d)", from, to, start, len(times))
 		}
+		if local, tiered := offsetAt(t, cl, -4).Offset, offsetAt(t, cl, -5).Offset; int(local) != start || tiered != -1 {
+			t.Fatalf("got earliest local offset %d and latest tiered offset %d, want %d and none", local, tiered, start)
+		}
 	}
 	check(0)
 	record := noiseRecords(900_000)[0] // five fill a span of the index

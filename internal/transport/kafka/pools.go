@@ -24,6 +24,8 @@ type Pools struct {
 	Logins *httpd.PendingConns // connections and their requests until they authenticate; may be nil
 
 	Bodies, ProduceBodies, Decoding, Fetches, Pending, Responses *fair.Pool
+
+	FetchSessions *fair.Pool // outlive their requests; nothing waits for this pool
 }
 
 const (

@@ -24,7 +24,7 @@ func (upgradedCluster) Level() topology.FeatureLevel { return topology.Level3 }
 func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := func() *fair.Pool { return fair.NewPool("test", 4<<20) }
-		pools := Pools{nil, pool(), pool(), pool(), pool(), pool(), pool()}
+		pools := Pools{nil, pool(), pool(), pool(), pool(), pool(), pool(), pool()}
 		s := NewServer(Config{
 			Pools:   pools,
 			Cluster: upgradedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,

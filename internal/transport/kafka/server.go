@@ -31,6 +31,8 @@ type Cluster interface {
 	// wait up to a second for peers. The result is read-only.
 	InSync() map[topology.GenerationID][]topology.Ordinal
 	Route(token.Token) (topology.Route, bool)
+	// TopicName returns the name of the topic with an ID, or "" if this broker knows none.
+	TopicName(id uuid.UUID) string
 }
 
 // Broker is an advertised address.
