@@ -36,6 +36,7 @@ var suites = []suite{
 	{"produce", produceCases, false},
 	{"idempotence", idempotenceCases, false},
 	{"fetch", fetchCases, false},
+	{"sessions", fetchSessionCases, false},
 	{"offsets", listOffsetsCases, false},
 	{"static", staticCases, false},
 	{"commits", commitCases, false},

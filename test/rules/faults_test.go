@@ -146,6 +146,11 @@ var faults = []fault{
 	{"P13", session, "f.synced, f.delay = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
 	{"P15", "internal/replication/copies.go", "if p.acked >= end {", "if max(p.acked, l.hw) >= end {", "TestP15CopiesCountOnlyAcknowledgements"},
 	{"P15", "internal/producing/min_insync.go", "return r.await(ctx, end, version, since)", "return nil", "TestP15AcknowledgementNeedsTheRequiredCopies"},
+	{"P12", "internal/consuming/cluster.go", "after != before", "after < before", "TestP12ReelectedLeaderReportsNoStaleEnd"},
+	{"P14", "internal/replication/follower_reads.go", "if !g.committed {", "if true {", "TestP14CommitReachesAFollowerThatServesReads"},
+	{"P14", follower, "c.take(l, w.HighWatermark, w.Start)", "c.take(l, h.Next(), w.Start)", "TestP14FollowerLearnsOnlyCommittedOffsets"},
+	{"P14", "internal/consuming/follower_fetch.go", "max(start, info.HighWatermark)", "max(start, info.End)", "TestP14FollowerServesOnlyWhatItKnowsToBeCommitted"},
+	{"P14", "internal/consuming/follower_fetch.go", "max(info.Start, followed.Start)", "info.Start", "TestP14FollowerServesOnlyWhatItKnowsToBeCommitted"},
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
