@@ -2815,7 +2815,7 @@ components:
       type: string
       description: >-
         `User:NAME` or just `NAME` for an existing user, `Cert:NAME`, `OIDC:SUBJECT`, `User:ANONYMOUS`, or `*` for every
-        authenticated principal.
+        authenticated principal. At feature level 4, also a certificate's subject, as in `User:CN=app,O=example`.
     Identity:
       type: object
       additionalProperties: false
@@ -2870,14 +2870,20 @@ components:
       required: [principal, resource, operation]
       properties:
         principal: { $ref: "#/components/schemas/Principal" }
-        resource: { type: string, enum: [topic, group, cluster] }
+        resource:
+          type: string
+          enum: [topic, group, cluster, transactional-id, delegation-token, user]
+          description: Only Kafka clients can add ACLs for the last three, which have no effect.
         name: { type: string, description: "A topic or group name, or `*` for all. Omit it for the cluster." }
         prefix: { type: boolean, description: Match all names that start with `name`. }
         operation:
           type: string
-          enum: [all, read, write, create, delete, alter, describe, alter-configs, describe-configs]
-          description: Groups have no `write`, `create` or config operations, which need feature level 4. The cluster has no `read`, `write` or `delete`.
+          enum: [all, read, write, create, delete, alter, describe, alter-configs, describe-configs, idempotent-write, cluster-action, create-tokens, describe-tokens]
+          description: >-
+            Groups have no `write`, `create` or config operations, which need feature level 4. The cluster has no `read`, `write` or `delete`.
+            Only Kafka clients can add those combinations, or the last four operations.
         deny: { type: boolean, description: A matching deny overrides every allow. }
+        host: { type: string, description: Applies only to clients with this IP address or in this CIDR network. Needs feature level 4. }
         excludeConfigs:
           type: boolean
           description: As in Kafka, `describe` and `alter` do not include the config operations. Needs feature level 4; ignored when removing.
@@ -2896,6 +2902,7 @@ components:
         produceBytesPerSecond: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
         fetchBytesPerSecond: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
         connections: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
+        inherit: { type: boolean, description: "Limits that are 0 come from the quota of `*`. Needs feature level 4." }
     QuotaList:
       type: object
       additionalProperties: false
