@@ -56,8 +56,12 @@ func (a *app) topicsListCommand() *cobra.Command {
 
 func retentionOf(t core.TopicInfo) string {
 	config := t.EffectiveConfig
-	if !config.Deletes() {
+	switch {
+	case config.Deletes():
+	case config.Compacts():
 		return "by compaction"
+	default:
+		return "none"
 	}
 	var parts []string
 	if config.RetentionMS != nil && *config.RetentionMS >= 0 {

@@ -31,7 +31,7 @@ var topicSettings = []setting{
 	{flag: "segment-bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
 	{flag: "segment-age", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
 	{flag: "partitioner", field: "partitioner", help: "hash of keys, fixed at creation: ring, murmur2, crc32, fnv1a"},
-	{flag: "cleanup-policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete"`},
+	{flag: "cleanup-policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete", none`},
 	{flag: "delete-retention", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
 	{flag: "compaction-lag", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
 	{flag: "timestamp-type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},

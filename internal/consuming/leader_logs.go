@@ -194,7 +194,7 @@ func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.P
 	if err != nil {
 		return -1, err
 	}
-	if !l.topic.Config.Deletes() {
+	if l.topic.Config.Compacts() && !l.topic.Config.Deletes() {
 		return -1, fmt.Errorf("%w: the cleanup policy of topic %q does not include delete", topology.ErrConflict, p.Topic)
 	}
 	if before == -1 {

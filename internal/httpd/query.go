@@ -120,7 +120,7 @@ func suggest(name string, names []string) string {
 	folded := foldName(name[:min(len(name), 40)])
 	best := parameterHints[folded]
 	if !slices.Contains(names, best) {
-		distance := func(n string) int { return editDistance(folded, foldName(n)) }
+		distance := func(n string) int { return EditDistance(folded, foldName(n)) }
 		best = slices.MinFunc(names, func(a, b string) int { return distance(a) - distance(b) })
 		if distance(best) > 2 {
 			return "expected " + strings.Join(names, ", ")
@@ -129,8 +129,8 @@ func suggest(name string, names []string) string {
 	return fmt.Sprintf("did you mean %q?", best)
 }
 
-// editDistance is the Levenshtein distance in bytes.
-func editDistance(a, b string) int {
+// EditDistance is the Levenshtein distance in bytes.
+func EditDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

@@ -44,6 +44,9 @@ func (c *Catalogue) checkLevel(r request) error {
 			return err
 		}
 	}
+	if feature := c.level4Setting(r.Patch.Apply(r.Config)); feature != "" {
+		return topology.RequireLevel(c.cfg.FeatureLevel(), topology.Level4, feature)
+	}
 	feature := cmp.Or(r.Config.Level3Setting(), r.Patch.Level3Setting())
 	switch {
 	case feature != "":
@@ -56,6 +59,18 @@ func (c *Catalogue) checkLevel(r request) error {
 		return nil
 	}
 	return topology.RequireLevel(c.cfg.FeatureLevel(), topology.Level3, feature)
+}
+
+// level4Setting names a value that an older broker would misread, or would reject in later changes.
+func (c *Catalogue) level4Setting(cfg topology.TopicConfig) string {
+	_, fromKafka := cfg.KafkaConfigs()[topology.ConfigMaxMessageBytes]
+	switch {
+	case cfg.CleanupPolicy != nil && *cfg.CleanupPolicy == topology.CleanupNone:
+		return "a topic without a cleanup policy"
+	case fromKafka && cfg.MaxRecordBytes != nil && *cfg.MaxRecordBytes > c.cfg.MaxRecordBytes:
+		return "max.message.bytes above max-request-bytes"
+	}
+	return ""
 }
 
 // defaultPartitions returns the default count, rounded up if older brokers would reject it.
@@ -78,7 +93,7 @@ func (c *Catalogue) creator(principal string) string {
 
 // patched applies a patch to t and validates the result.
 func (c *Catalogue) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
-	partitioner := t.Partitioner()
+	partitioner, old := t.Partitioner(), t.Config
 	t.Config = patch.Apply(t.Config)
 	switch {
 	case t.Partitioner() != partitioner:
@@ -91,5 +106,5 @@ func (c *Catalogue) patched(t topology.Topic, patch topology.TopicPatch) (topolo
 	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
 		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)
 	}
-	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicConfig(t.Config, c.cfg.MaxRecordBytes))
+	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.cfg.MaxRecordBytes))
 }

@@ -37,8 +37,9 @@ type TopicConfig struct {
 	MinCompactionLagMS *int64         `json:"minCompactionLagMs,omitempty" yaml:"minCompactionLagMs,omitempty"` // younger records are not compacted
 	TimestampType      *TimestampType `json:"timestampType,omitempty" yaml:"timestampType,omitempty"`
 
-	// Kafka holds Kafka topic configs that have no effect and are only reported back. The map is
-	// immutable; the pointer keeps topics comparable.
+	// Kafka holds Kafka topic configs as a client wrote them: those without a field above (see Rules),
+	// and those whose field would read back differently. The map is immutable; the pointer keeps
+	// topics comparable.
 	Kafka *map[string]string `json:"kafka,omitempty" yaml:"-"`
 }
 
@@ -57,16 +58,17 @@ const (
 	CleanupDelete        CleanupPolicy = "delete"
 	CleanupCompact       CleanupPolicy = "compact"
 	CleanupCompactDelete CleanupPolicy = "compact,delete"
+	CleanupNone          CleanupPolicy = "none" // keeps all records; needs Level4
 )
 
 // Compacts reports whether the topic keeps only the latest record of each key.
 func (c TopicConfig) Compacts() bool {
-	return c.CleanupPolicy != nil && *c.CleanupPolicy != CleanupDelete
+	return c.CleanupPolicy != nil && (*c.CleanupPolicy == CleanupCompact || *c.CleanupPolicy == CleanupCompactDelete)
 }
 
 // Deletes reports whether RetentionMS and RetentionBytes apply.
 func (c TopicConfig) Deletes() bool {
-	return c.CleanupPolicy == nil || *c.CleanupPolicy != CleanupCompact
+	return c.CleanupPolicy == nil || *c.CleanupPolicy == CleanupDelete || *c.CleanupPolicy == CleanupCompactDelete
 }
 
 // TimestampType selects whether consumers see the producer's or the broker's timestamp.

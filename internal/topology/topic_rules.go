@@ -124,3 +124,31 @@ func (r TopicRules) MinDirtyRatio() (float64, bool) {
 	ratio, err := strconv.ParseFloat(text, 64)
 	return ratio, err == nil && ratio >= 0 && ratio <= 1
 }
+
+// StoredRule is a stored Kafka config that is inert below Level4.
+type StoredRule struct {
+	Name, Value string
+	Valid       bool // an invalid value stays without effect
+}
+
+// StoredRules lists the configs of c that Level4 puts in force.
+func (c TopicConfig) StoredRules() (list []StoredRule) {
+	r := c.Rules(Level4)
+	_, hasRatio := r.MinDirtyRatio()
+	for _, rule := range []StoredRule{
+		{Name: ConfigCompressionType, Valid: r.CompressionType() != "" || r.values[ConfigCompressionType] == "producer"},
+		{Name: ConfigMaxCompactionLagMS, Valid: r.integer(ConfigMaxCompactionLagMS, 1, 0) > 0},
+		{Name: ConfigMaxDecompressedBytes, Valid: r.MaxDecompressedRecordBytes() > 0},
+		{Name: ConfigTimestampAfterMS, Valid: r.integer(ConfigTimestampAfterMS, 0, -1) >= 0},
+		{Name: ConfigTimestampBeforeMS, Valid: r.integer(ConfigTimestampBeforeMS, 0, -1) >= 0},
+		{Name: ConfigTimestampDiffMS, Valid: r.integer(ConfigTimestampDiffMS, 0, -1) >= 0},
+		{Name: ConfigMinDirtyRatio, Valid: hasRatio},
+		{Name: ConfigMinInSyncReplicas, Valid: r.MinInSyncReplicas() > 0},
+	} {
+		if value, ok := r.values[rule.Name]; ok {
+			rule.Value = value
+			list = append(list, rule)
+		}
+	}
+	return list
+}

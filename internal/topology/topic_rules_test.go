@@ -59,3 +59,15 @@ func TestRulesIgnoreInvalidAndPrematureValues(t *testing.T) {
 		t.Errorf("rules in force: %d valid, %d below level 4, %d invalid; want 5, 0, 0", a, b, c)
 	}
 }
+
+func TestInvalidStoredValuesBlockNoOtherChange(t *testing.T) {
+	stored := withKafka(topology.ConfigMaxCompactionLagMS, "5", topology.ConfigMinInSyncReplicas, "0")
+	stored.MinCompactionLagMS, stored.MaxRecordBytes = new(int64(9)), new(2000)
+	change := func(p topology.TopicPatch) error { return topology.CheckTopicChange(stored, p.Apply(stored), 1000) }
+	if err := change(topology.TopicPatch{RetentionMS: topology.Change[int64]{Set: true, Value: new(int64(7))}}); err != nil {
+		t.Error(err)
+	}
+	if change(topology.TopicPatch{MinCompactionLagMS: topology.Change[int64]{Set: true, Value: new(int64(6))}}) == nil {
+		t.Error("a new minimum lag above the maximum was accepted")
+	}
+}

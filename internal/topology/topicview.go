@@ -105,6 +105,15 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	p.TimestampType.apply(&c.TimestampType)
 	kafka := map[string]string{}
 	maps.Copy(kafka, c.KafkaConfigs())
+	for name, changed := range map[string]bool{ // a new value replaces the old one's text
+		"retention.ms": p.RetentionMS.Set, "retention.bytes": p.RetentionBytes.Set, ConfigMaxMessageBytes: p.MaxRecordBytes.Set,
+		"segment.bytes": p.SegmentBytes.Set, "segment.ms": p.SegmentMS.Set, "cleanup.policy": p.CleanupPolicy.Set,
+		"delete.retention.ms": p.DeleteRetentionMS.Set, "min.compaction.lag.ms": p.MinCompactionLagMS.Set,
+	} {
+		if changed {
+			delete(kafka, name)
+		}
+	}
 	for name, value := range p.Kafka {
 		if delete(kafka, name); value != nil {
 			kafka[name] = *value
@@ -168,26 +177,36 @@ const (
 	MaxSegmentBytes = 1 << 40
 	MinSegmentMS    = 1000
 	MaxSettingMS    = math.MaxInt64 / int64(time.Millisecond)
+	MaxKafkaConfigs = 80 // entries of TopicConfig.Kafka, about twice as many as Kafka 4.4 has
 )
 
 // CheckTopicConfig refuses values of settings that cannot work, with ErrInvalid and a text that names the setting, the
-// value and what is allowed. maxRecordBytes bounds the setting of that name.
+// value and what is allowed. maxRecordBytes bounds the setting of that name, unless a Kafka client set it.
 func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
+	return CheckTopicChange(TopicConfig{}, c, maxRecordBytes)
+}
+
+// CheckTopicChange is CheckTopicConfig for the values that differ from old. A stored value that is no
+// longer valid thus blocks no other change.
+func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
+	if _, ok := c.KafkaConfigs()[ConfigMaxMessageBytes]; ok {
+		maxRecordBytes = math.MaxInt32
+	}
 	for _, s := range []struct {
-		name     string
-		value    *int64
-		min, max int64
-		none     bool // -1 stands for no bound
+		name       string
+		value, old *int64
+		min, max   int64
+		none       bool // -1 stands for no bound
 	}{
-		{"retentionMs", c.RetentionMS, 1, MaxSettingMS, true},
-		{"retentionBytes", c.RetentionBytes, 1, math.MaxInt64, true},
-		{"maxRecordBytes", widen(c.MaxRecordBytes), 1, int64(maxRecordBytes), false},
-		{"segmentBytes", c.SegmentBytes, MinSegmentBytes, MaxSegmentBytes, false},
-		{"segmentMs", c.SegmentMS, MinSegmentMS, MaxSettingMS, false},
-		{"deleteRetentionMs", c.DeleteRetentionMS, 0, MaxSettingMS, false},
-		{"minCompactionLagMs", c.MinCompactionLagMS, 0, MaxSettingMS, false},
+		{"retentionMs", c.RetentionMS, old.RetentionMS, 1, MaxSettingMS, true},
+		{"retentionBytes", c.RetentionBytes, old.RetentionBytes, 1, math.MaxInt64, true},
+		{"maxRecordBytes", widen(c.MaxRecordBytes), widen(old.MaxRecordBytes), 1, int64(maxRecordBytes), false},
+		{"segmentBytes", c.SegmentBytes, old.SegmentBytes, MinSegmentBytes, MaxSegmentBytes, false},
+		{"segmentMs", c.SegmentMS, old.SegmentMS, MinSegmentMS, MaxSettingMS, false},
+		{"deleteRetentionMs", c.DeleteRetentionMS, old.DeleteRetentionMS, 0, MaxSettingMS, false},
+		{"minCompactionLagMs", c.MinCompactionLagMS, old.MinCompactionLagMS, 0, MaxSettingMS, false},
 	} {
-		if s.value == nil || s.none && *s.value == -1 || *s.value >= s.min && *s.value <= s.max {
+		if s.value == nil || s.old != nil && *s.old == *s.value || s.none && *s.value == -1 || *s.value >= s.min && *s.value <= s.max {
 			continue
 		}
 		none := ""
@@ -196,6 +215,13 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 		}
 		return fmt.Errorf("%w config: %s is %d; must be %s%d to %d", ErrInvalid, s.name, *s.value, none, s.min, s.max)
 	}
+	if n := len(c.KafkaConfigs()); n > max(MaxKafkaConfigs, len(old.KafkaConfigs())) {
+		return fmt.Errorf("%w config: %d Kafka configs; the limit is %d", ErrInvalid, n, MaxKafkaConfigs)
+	}
+	least, most := c.compactionLags()
+	if oldLeast, oldMost := old.compactionLags(); most > 0 && least > most && (least != oldLeast || most != oldMost) {
+		return fmt.Errorf("%w config: the minimum compaction lag, %d ms, exceeds %s=%d", ErrInvalid, least, ConfigMaxCompactionLagMS, most)
+	}
 	return cmp.Or(
 		checkChoice("partitioner", c.Partitioner),
 		checkChoice("cleanupPolicy", c.CleanupPolicy),
@@ -203,10 +229,15 @@ func CheckTopicConfig(c TopicConfig, maxRecordBytes int) error {
 	)
 }
 
+// compactionLags returns the minimum and maximum lag in ms, each 0 if it is not set.
+func (c TopicConfig) compactionLags() (least, most int64) {
+	return *cmp.Or(c.MinCompactionLagMS, new(int64)), c.Rules(LatestLevel).MaxCompactionLagMS()
+}
+
 // SettingKeywords lists the values of the settings that are not numbers.
 var SettingKeywords = map[string][]string{
 	"partitioner":   {string(PartitionerRing), string(PartitionerMurmur2), string(PartitionerCRC32), string(PartitionerFNV1a)},
-	"cleanupPolicy": {string(CleanupDelete), string(CleanupCompact), string(CleanupCompactDelete)},
+	"cleanupPolicy": {string(CleanupDelete), string(CleanupCompact), string(CleanupCompactDelete), string(CleanupNone)},
 	"timestampType": {string(CreateTime), string(LogAppendTime)},
 }
 

@@ -17,10 +17,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Limits of requests and groups. maxSessionTimeout and MaxMetadataBytes are Kafka's defaults.
+// Limits of requests and groups. MaxSessionTimeout and MaxMetadataBytes are Kafka's defaults.
 const (
-	minSessionTimeout = time.Second
-	maxSessionTimeout = 30 * time.Minute
+	MinSessionTimeout = time.Second
+	MaxSessionTimeout = 30 * time.Minute
 	MaxMetadataBytes  = 4096 // of a committed offset
 	maxProtocols      = 32   // of a member
 	maxMembers        = 4096

@@ -79,7 +79,7 @@ func (m *Machine) Join(now time.Time, principal string, r core.KafkaJoin, reply 
 func (m *Machine) checkJoin(principal string, r *core.KafkaJoin) (_ *member, growth int, _ error) {
 	g := cmp.Or(m.groups[r.Group], &group{name: r.Group})
 	switch {
-	case r.SessionTimeout < minSessionTimeout || r.SessionTimeout > maxSessionTimeout:
+	case r.SessionTimeout < MinSessionTimeout || r.SessionTimeout > MaxSessionTimeout:
 		return nil, 0, core.ErrSessionTimeout
 	case r.MemberID != "" && !m.Has(r.Group):
 		return nil, 0, core.ErrUnknownMember
