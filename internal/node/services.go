@@ -24,6 +24,7 @@ func (n *node) makeWriter() error {
 	}
 	n.coalescer, err = producing.NewCoalescer(producing.CoalescerConfig{
 		Replicator: n.replica,
+		Replicas:   ledReplicas{n},
 		Router:     cluster{n},
 		Forwarder:  forwarder{n.gossip},
 		PeerUp:     n.gossip.IsHostUp,
