@@ -42,6 +42,7 @@ func (n *node) openKafka() (err error) {
 			TopicDefaults: kafka.TopicDefaults{
 				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
 			},
+			Settings:  n.kafkaSettings(k.sockets[i].Addr()),
 			FetchZstd: n.cfg.KafkaFetchZstd,
 			Guard:     n.guard, SCRAM: n.accounts, TLS: n.tls.client,
 			Budget: n.coalescer.Budget(), Pools: n.listeners.pools.kafka, MaxRequestBytes: n.cfg.MaxRequestBytes,

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -22,210 +20,279 @@ type TopicDefaults struct {
 	AutoCreate bool
 }
 
-// topicConfig maps one Kafka topic config to Skein.
+// topicConfig describes one Kafka topic config. Its text is stored in topology.TopicConfig.Kafka,
+// unless it has a field and the field's value reads back the same.
 type topicConfig struct {
-	name    string
-	synonym string // the broker config that holds the default, if any
-	kind    kmsg.ConfigType
-	// get returns the value in a config, or nil.
-	get func(topology.TopicConfig) *string
-	// set validates a value and adds it to a patch. A nil value restores the default.
-	set func(p *topology.TopicPatch, value *string) error
-	// fallback is the default of a config that has no effect.
-	fallback string
+	name     string
+	synonym  string // the broker config that holds the default, if any
+	values   valueType
+	fallback string // Kafka's default
+	field    *configField
+	doc      string
 }
 
 const (
-	partitionerConfig = "partitioner"
-	minInSyncConfig   = "min.insync.replicas"
-	maxLong           = "9223372036854775807"
-	maxConfigBytes    = 256 // of a value that has no effect
+	partitionerConfig   = "partitioner"
+	flushMessagesConfig = "flush.messages"
+	flushMSConfig       = "flush.ms"
+	maxLong             = "9223372036854775807"
+
+	docInert     = "Has no effect in Skein."
+	docNoTiering = "Has no effect: Skein has no tiered storage."
 )
 
-// topicConfigs lists Skein's settings first, and then Kafka's other topic configs.
+// topicConfigs lists the configs of Kafka 4.4, with its types and ranges, and Skein's partitioner.
 var topicConfigs = func() []topicConfig {
 	type (
 		config = topology.TopicConfig
 		patch  = topology.TopicPatch
 		long   = topology.Change[int64]
 	)
+	const maxMS, anyLong, anyInt = topology.MaxSettingMS, math.MaxInt64, math.MaxInt32
 	return []topicConfig{
-		keywordConfig("cleanup.policy", "log.cleanup.policy", "cleanupPolicy", kmsg.ConfigTypeList,
-			func(c config) *topology.CleanupPolicy { return c.CleanupPolicy },
-			func(p *patch) *topology.Change[topology.CleanupPolicy] { return &p.CleanupPolicy }),
-		keywordConfig("message.timestamp.type", "log.message.timestamp.type", "timestampType", kmsg.ConfigTypeString,
-			func(c config) *topology.TimestampType { return c.TimestampType },
-			func(p *patch) *topology.Change[topology.TimestampType] { return &p.TimestampType }),
-		keywordConfig(partitionerConfig, "", "partitioner", kmsg.ConfigTypeString,
-			func(c config) *topology.Partitioner { return c.Partitioner },
-			func(p *patch) *topology.Change[topology.Partitioner] { return &p.Partitioner }),
-		numberConfig("retention.ms", "log.retention.ms", kmsg.ConfigTypeLong, 1, topology.MaxSettingMS,
-			func(c config) *int64 { return c.RetentionMS }, func(p *patch) *long { return &p.RetentionMS }),
-		numberConfig("retention.bytes", "log.retention.bytes", kmsg.ConfigTypeLong, 1, math.MaxInt64,
-			func(c config) *int64 { return c.RetentionBytes }, func(p *patch) *long { return &p.RetentionBytes }),
-		numberConfig("max.message.bytes", "message.max.bytes", kmsg.ConfigTypeInt, 1, math.MaxInt32,
-			func(c config) *int { return c.MaxRecordBytes }, func(p *patch) *topology.Change[int] { return &p.MaxRecordBytes }),
-		numberConfig("segment.bytes", "log.segment.bytes", kmsg.ConfigTypeInt, topology.MinSegmentBytes, topology.MaxSegmentBytes,
-			func(c config) *int64 { return c.SegmentBytes }, func(p *patch) *long { return &p.SegmentBytes }),
-		numberConfig("segment.ms", "log.roll.ms", kmsg.ConfigTypeLong, topology.MinSegmentMS, topology.MaxSettingMS,
-			func(c config) *int64 { return c.SegmentMS }, func(p *patch) *long { return &p.SegmentMS }),
-		numberConfig("delete.retention.ms", "log.cleaner.delete.retention.ms", kmsg.ConfigTypeLong, 0, topology.MaxSettingMS,
-			func(c config) *int64 { return c.DeleteRetentionMS }, func(p *patch) *long { return &p.DeleteRetentionMS }),
-		numberConfig("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", kmsg.ConfigTypeLong, 0, topology.MaxSettingMS,
-			func(c config) *int64 { return c.MinCompactionLagMS }, func(p *patch) *long { return &p.MinCompactionLagMS }),
+		{"cleanup.policy", "log.cleanup.policy", listOf("^(compact|delete)$", "compact or delete"), "delete", cleanupField,
+			"Whether old records are deleted, compacted, or both. An empty list keeps all records."},
+		{"message.timestamp.type", "log.message.timestamp.type", oneOf(topology.SettingKeywords["timestampType"]...), "CreateTime",
+			keywordField(func(c config) *topology.TimestampType { return c.TimestampType },
+				func(p *patch) *topology.Change[topology.TimestampType] { return &p.TimestampType }),
+			"Whether records have the producer's timestamp or the broker's."},
+		{partitionerConfig, "", oneOf(topology.SettingKeywords["partitioner"]...), "",
+			keywordField(func(c config) *topology.Partitioner { return c.Partitioner },
+				func(p *patch) *topology.Change[topology.Partitioner] { return &p.Partitioner }),
+			"How HTTP and Go producers map keys to partitions. It is fixed at creation."},
+		{"retention.ms", "log.retention.ms", longFrom(-1), "604800000",
+			numberField(1, maxMS, func(c config) *int64 { return c.RetentionMS }, func(p *patch) *long { return &p.RetentionMS }),
+			"How long records are kept after they were appended. -1 is unlimited."},
+		{"retention.bytes", "log.retention.bytes", longFrom(math.MinInt64), "-1",
+			numberField(1, anyLong, func(c config) *int64 { return c.RetentionBytes }, func(p *patch) *long { return &p.RetentionBytes }),
+			"How many bytes each partition keeps. A negative value is unlimited."},
+		{topology.ConfigMaxMessageBytes, "message.max.bytes", intIn(0, anyInt), "1048588",
+			numberField(1, anyInt, func(c config) *int { return c.MaxRecordBytes }, func(p *patch) *topology.Change[int] { return &p.MaxRecordBytes }),
+			"The largest record batch, after compression."},
+		{"segment.bytes", "log.segment.bytes", intIn(1<<20, anyInt), "1073741824",
+			numberField(topology.MinSegmentBytes, topology.MaxSegmentBytes, func(c config) *int64 { return c.SegmentBytes }, func(p *patch) *long { return &p.SegmentBytes }),
+			"The size at which a segment file rolls."},
+		{"segment.ms", "log.roll.ms", longFrom(1), "604800000",
+			numberField(topology.MinSegmentMS, maxMS, func(c config) *int64 { return c.SegmentMS }, func(p *patch) *long { return &p.SegmentMS }),
+			"The age at which a segment file rolls. Values below one second act as one second."},
+		{"delete.retention.ms", "log.cleaner.delete.retention.ms", longFrom(0), "86400000",
+			numberField(0, maxMS, func(c config) *int64 { return c.DeleteRetentionMS }, func(p *patch) *long { return &p.DeleteRetentionMS }),
+			"How long compaction keeps a tombstone."},
+		{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", longFrom(0), "0",
+			numberField(0, maxMS, func(c config) *int64 { return c.MinCompactionLagMS }, func(p *patch) *long { return &p.MinCompactionLagMS }),
+			"How long a record is exempt from compaction."},
 
-		inertConfig("compression.type", "compression.type", kmsg.ConfigTypeString, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
-		inertConfig("compression.gzip.level", "compression.gzip.level", kmsg.ConfigTypeInt, "-1"),
-		inertConfig("compression.lz4.level", "compression.lz4.level", kmsg.ConfigTypeInt, "9"),
-		inertConfig("compression.zstd.level", "compression.zstd.level", kmsg.ConfigTypeInt, "3"),
-		inertConfig("file.delete.delay.ms", "log.segment.delete.delay.ms", kmsg.ConfigTypeLong, "60000"),
-		inertConfig("flush.messages", "log.flush.interval.messages", kmsg.ConfigTypeLong, maxLong),
-		inertConfig("flush.ms", "log.flush.interval.ms", kmsg.ConfigTypeLong, maxLong),
-		inertConfig("follower.replication.throttled.replicas", "", kmsg.ConfigTypeList, ""),
-		inertConfig("index.interval.bytes", "log.index.interval.bytes", kmsg.ConfigTypeInt, "4096"),
-		inertConfig("leader.replication.throttled.replicas", "", kmsg.ConfigTypeList, ""),
-		inertConfig("local.retention.bytes", "log.local.retention.bytes", kmsg.ConfigTypeLong, "-2"),
-		inertConfig("local.retention.ms", "log.local.retention.ms", kmsg.ConfigTypeLong, "-2"),
-		inertConfig("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", kmsg.ConfigTypeLong, maxLong),
-		inertConfig("message.downconversion.enable", "", kmsg.ConfigTypeBoolean, "true"),
-		inertConfig("message.format.version", "", kmsg.ConfigTypeString, "3.0-IV1"),
-		inertConfig("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", kmsg.ConfigTypeLong, maxLong),
-		inertConfig("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", kmsg.ConfigTypeLong, maxLong),
-		inertConfig("message.timestamp.difference.max.ms", "", kmsg.ConfigTypeLong, maxLong),
-		inertConfig("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", kmsg.ConfigTypeDouble, "0.5"),
-		inertConfig(minInSyncConfig, minInSyncConfig, kmsg.ConfigTypeInt, ""), // see defaultOf
-		inertConfig("preallocate", "log.preallocate", kmsg.ConfigTypeBoolean, "false"),
-		inertConfig("remote.log.copy.disable", "", kmsg.ConfigTypeBoolean, "false"),
-		inertConfig("remote.log.delete.on.disable", "", kmsg.ConfigTypeBoolean, "false"),
-		inertConfig("remote.storage.enable", "", kmsg.ConfigTypeBoolean, "false"),
-		inertConfig("segment.index.bytes", "log.index.size.max.bytes", kmsg.ConfigTypeInt, "10485760"),
-		inertConfig("segment.jitter.ms", "log.roll.jitter.ms", kmsg.ConfigTypeLong, "0"),
-		inertConfig("unclean.leader.election.enable", "unclean.leader.election.enable", kmsg.ConfigTypeBoolean, "false"),
+		{topology.ConfigCompressionType, "compression.type", oneOf(append([]string{"producer"}, topology.CompressionTypes...)...), "producer", nil,
+			"The codec in which batches are stored. With producer, each batch keeps its own."},
+		{topology.ConfigMaxCompactionLagMS, "log.cleaner.max.compaction.lag.ms", longFrom(1), maxLong, nil,
+			"The age at which a record makes compaction start."},
+		{topology.ConfigMinDirtyRatio, "log.cleaner.min.cleanable.ratio", ratio, "0.5", nil,
+			"The uncompacted share of a partition at which compaction starts."},
+		{topology.ConfigMaxDecompressedBytes, "max.decompressed.message.bytes", intIn(1, anyInt-8), "2147483639", nil,
+			"The largest record in a compressed batch, after decompression."},
+		{topology.ConfigTimestampAfterMS, "log.message.timestamp.after.max.ms", longFrom(0), strconv.Itoa(topology.DefaultTimestampAfterMS), nil,
+			"How far a record's timestamp may be ahead of the broker's clock."},
+		{topology.ConfigTimestampBeforeMS, "log.message.timestamp.before.max.ms", longFrom(0), maxLong, nil,
+			"How far a record's timestamp may be behind the broker's clock."},
+		{topology.ConfigMinInSyncReplicas, "min.insync.replicas", intIn(1, anyInt), "1", nil,
+			"How many replicas must store a record before acks=all succeeds. A majority always must."},
+		{flushMessagesConfig, "log.flush.interval.messages", longFrom(1), maxLong, nil,
+			"The most records that may be unflushed. With flush=always, none is."},
+		{flushMSConfig, "log.flush.interval.ms", longFrom(0), maxLong, nil,
+			"How long a record may be unflushed. With flush=always, none is."},
+		{"remote.storage.enable", "", onlyFalse("Skein has no tiered storage"), "false", nil, "Must be false: Skein has no tiered storage."},
+
+		{"compression.gzip.level", "compression.gzip.level", gzipLevel, "-1", nil, docInert},
+		{"compression.lz4.level", "compression.lz4.level", intIn(1, 17), "9", nil, docInert},
+		{"compression.zstd.level", "compression.zstd.level", intIn(-131072, 22), "3", nil, docInert},
+		{"errors.deadletterqueue.group.enable", "", boolean, "false", nil, "Has no effect: Skein has no share groups."},
+		{"file.delete.delay.ms", "log.segment.delete.delay.ms", longFrom(0), "60000", nil, docInert},
+		{"follower.replication.throttled.replicas", "", replicaList, "", nil, docInert},
+		{"index.interval.bytes", "log.index.interval.bytes", intIn(0, anyInt), "4096", nil, docInert},
+		{"leader.replication.throttled.replicas", "", replicaList, "", nil, docInert},
+		{"local.retention.bytes", "log.local.retention.bytes", longFrom(-2), "-2", nil, docNoTiering},
+		{"local.retention.ms", "log.local.retention.ms", longFrom(-2), "-2", nil, docNoTiering},
+		{"preallocate", "log.preallocate", boolean, "false", nil, docInert},
+		{"remote.copy.lag.bytes", "log.remote.copy.lag.bytes", longFrom(-1), "-1", nil, docNoTiering},
+		{"remote.copy.lag.ms", "log.remote.copy.lag.ms", longFrom(-1), "0", nil, docNoTiering},
+		{"remote.log.copy.disable", "", boolean, "false", nil, docNoTiering},
+		{"remote.log.delete.on.disable", "", boolean, "false", nil, docNoTiering},
+		{"segment.index.bytes", "log.index.size.max.bytes", intIn(4, anyInt), "10485760", nil, docInert},
+		{"segment.jitter.ms", "log.roll.jitter.ms", longFrom(0), "0", nil, docInert},
+		{"unclean.leader.election.enable", "unclean.leader.election.enable", boolean, "false", nil,
+			`Has no effect: only "broker cluster recover" elects a leader without a majority.`},
 	}
 }()
 
-func topicConfigNamed(name string) (*topicConfig, error) {
-	i := slices.IndexFunc(topicConfigs, func(c topicConfig) bool { return c.name == name })
-	if i < 0 {
-		return nil, core.Invalid("config: unknown topic config %.100q", name)
+// retiredConfigs were removed in Kafka 4. They are accepted, so that topics can be copied from Kafka
+// 3, but described only if they are set.
+var retiredConfigs = []topicConfig{
+	{name: "message.downconversion.enable", values: boolean, doc: docInert},
+	{name: "message.format.version", values: matching(kmsg.ConfigTypeString, `^[3-9]\.`, "3.0 or later"), doc: docInert},
+	{name: topology.ConfigTimestampDiffMS, values: longFrom(0), doc: "The default of both timestamp limits."},
+}
+
+var knownConfigs = slices.Concat(topicConfigs, retiredConfigs)
+
+// topicConfigNamed treats an unknown name as a string without effect.
+func topicConfigNamed(name string) (_ *topicConfig, known bool) {
+	for i := range knownConfigs {
+		if knownConfigs[i].name == name {
+			return &knownConfigs[i], true
+		}
 	}
-	return &topicConfigs[i], nil
+	return &topicConfig{name: name, values: anyText, doc: "Unknown to Skein, and without effect."}, false
+}
+
+// override returns the topic's own value as it was written, or nil.
+func (tc *topicConfig) override(c topology.TopicConfig) *string {
+	text, stored := c.KafkaConfigs()[tc.name]
+	if tc.field == nil {
+		if !stored {
+			return nil
+		}
+		return &text
+	}
+	value := tc.field.get(c)
+	// An older broker changes the field without removing the text.
+	if value != nil && stored && tc.field.normalize(text) == *value {
+		return &text
+	}
+	return value
 }
 
 func (cfg *Config) defaultOf(tc *topicConfig) *string {
-	if tc.name == minInSyncConfig {
-		return new(strconv.Itoa(cfg.replicationFactor()/2 + 1))
+	defaults := cfg.TopicDefaults.Config
+	switch {
+	case tc.name == topology.ConfigMinInSyncReplicas:
+		return new(strconv.Itoa(topology.Majority(cfg.replicationFactor())))
+	case tc.name == topology.ConfigMaxMessageBytes:
+		return new(strconv.Itoa(topology.TopicConfig{}.MaxBatchBytes(*defaults.MaxRecordBytes)))
+	case tc.name == topology.ConfigTimestampAfterMS && cfg.Cluster.Level() < topology.Level4:
+		return new(maxLong)
 	}
-	return cmp.Or(tc.get(cfg.TopicDefaults.Config), &tc.fallback)
+	return cmp.Or(tc.override(defaults), &tc.fallback)
 }
 
-// settingConfig completes tc for a field of topology.TopicConfig.
-func settingConfig[T any](tc topicConfig, get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T], parse func(string) (T, error)) topicConfig {
-	tc.get = func(c topology.TopicConfig) *string {
-		if v := get(c); v != nil {
-			return new(fmt.Sprint(*v))
+// configField connects a config to a field of topology.TopicConfig.
+type configField struct {
+	get func(topology.TopicConfig) *string
+	// set adds a valid value to a patch. nil restores the default.
+	set func(*topology.TopicPatch, *string)
+}
+
+// normalize returns what get reports after text was set.
+func (f *configField) normalize(text string) string {
+	var p topology.TopicPatch
+	f.set(&p, &text)
+	return *f.get(p.Apply(topology.TopicConfig{}))
+}
+
+func newField[T any](get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T], parse func(string) T, format func(T) string) *configField {
+	return &configField{
+		get: func(c topology.TopicConfig) *string {
+			if v := get(c); v != nil {
+				return new(format(*v))
+			}
+			return nil
+		},
+		set: func(p *topology.TopicPatch, text *string) {
+			if at(p).Set = true; text != nil {
+				at(p).Value = new(parse(*text))
+			}
+		},
+	}
+}
+
+func keywordField[T ~string](get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T]) *configField {
+	return newField(get, at, func(text string) T { return T(text) }, func(v T) string { return string(v) })
+}
+
+// numberField stores the nearest value in [low, high], because Kafka applications commonly use 0 and
+// Long.MAX_VALUE. A negative value means unlimited.
+func numberField[T int | int64](low, high int64, get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T]) *configField {
+	parse := func(text string) T {
+		n, _ := strconv.ParseInt(text, 10, 64)
+		if n < 0 {
+			return -1
 		}
+		return T(min(max(n, low), high))
+	}
+	return newField(get, at, parse, func(v T) string { return strconv.FormatInt(int64(v), 10) })
+}
+
+var cleanupField = newField(
+	func(c topology.TopicConfig) *topology.CleanupPolicy { return c.CleanupPolicy },
+	func(p *topology.TopicPatch) *topology.Change[topology.CleanupPolicy] { return &p.CleanupPolicy },
+	func(text string) topology.CleanupPolicy {
+		items := splitList(text)
+		slices.Sort(items)
+		return cmp.Or(topology.CleanupPolicy(strings.Join(slices.Compact(items), ",")), topology.CleanupNone)
+	},
+	func(policy topology.CleanupPolicy) string {
+		if policy == topology.CleanupNone {
+			return ""
+		}
+		return string(policy)
+	},
+)
+
+// valueType is the set of values that a config accepts.
+type valueType struct {
+	kind    kmsg.ConfigType
+	allows  func(string) bool
+	allowed string // completes "must be"
+}
+
+var (
+	anyText     = valueType{kind: kmsg.ConfigTypeString, allows: func(string) bool { return true }}
+	boolean     = matching(kmsg.ConfigTypeBoolean, "^(?i:true|false)$", "true or false")
+	gzipLevel   = matching(kmsg.ConfigTypeInt, `^(-1|\+?0*[1-9])$`, "-1, or 1 to 9")
+	replicaList = matching(kmsg.ConfigTypeList, `^(\*|(\d+:\d+)?(\s*,\s*(\d+:\d+)?)*)$`, "* or a list of PARTITION:BROKER")
+	ratio       = valueType{kmsg.ConfigTypeDouble, func(text string) bool {
+		f, err := strconv.ParseFloat(text, 64)
+		return err == nil && f >= 0 && f <= 1
+	}, "a number from 0 to 1"}
+)
+
+func matching(kind kmsg.ConfigType, pattern, allowed string) valueType {
+	return valueType{kind, regexp.MustCompile(pattern).MatchString, allowed}
+}
+
+func onlyFalse(reason string) valueType {
+	return matching(kmsg.ConfigTypeBoolean, "^(?i:false)$", "false, because "+reason)
+}
+
+func oneOf(choices ...string) valueType {
+	return valueType{kmsg.ConfigTypeString, func(text string) bool { return slices.Contains(choices, text) }, "one of " + strings.Join(choices, ", ")}
+}
+
+func listOf(pattern, allowed string) valueType {
+	item := regexp.MustCompile(pattern)
+	return valueType{kmsg.ConfigTypeList, func(text string) bool {
+		return !slices.ContainsFunc(splitList(text), func(s string) bool { return !item.MatchString(s) })
+	}, "a list of " + allowed}
+}
+
+func splitList(text string) (items []string) {
+	if text == "" {
 		return nil
 	}
-	tc.set = func(p *topology.TopicPatch, value *string) error {
-		if at(p).Set = true; value == nil {
-			return nil
-		}
-		v, err := parse(*value)
-		at(p).Value = &v
-		return err
+	for item := range strings.SplitSeq(text, ",") {
+		items = append(items, strings.TrimSpace(item))
 	}
-	return tc
+	return items
 }
 
-func keywordConfig[T ~string](name, synonym, setting string, kind kmsg.ConfigType, get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T]) topicConfig {
-	return settingConfig(topicConfig{name: name, synonym: synonym, kind: kind}, get, at, func(text string) (T, error) {
-		keyword, err := topology.ParseSettingKeyword(setting, text)
-		return T(keyword), err
-	})
-}
-
-// numberConfig clamps non-negative values to [low, high], because Kafka applications commonly use 0
-// and Long.MAX_VALUE. The catalog validates negative ones.
-func numberConfig[T int | int64](name, synonym string, kind kmsg.ConfigType, low, high int64, get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T]) topicConfig {
-	return settingConfig(topicConfig{name: name, synonym: synonym, kind: kind}, get, at, func(text string) (T, error) {
+func intIn(low, high int64) valueType {
+	return valueType{kmsg.ConfigTypeInt, func(text string) bool {
 		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("%.40q is not an integer", text)
-		}
-		if n >= 0 {
-			n = min(max(n, low), high)
-		}
-		return T(n), nil
-	})
+		return err == nil && n >= low && n <= high
+	}, fmt.Sprintf("an integer from %d to %d", low, high)}
 }
 
-// inertConfig is stored and reported back, but has no effect. If others are given, the value must
-// be one of them or the fallback.
-func inertConfig(name, synonym string, kind kmsg.ConfigType, fallback string, others ...string) topicConfig {
-	return topicConfig{
-		name: name, synonym: synonym, kind: kind, fallback: fallback,
-		get: func(c topology.TopicConfig) *string {
-			if value, ok := c.KafkaConfigs()[name]; ok {
-				return &value
-			}
-			return nil
-		},
-		set: func(p *topology.TopicPatch, value *string) error {
-			switch {
-			case value == nil:
-			case len(*value) > maxConfigBytes:
-				return fmt.Errorf("the value has %d bytes; the limit is %d", len(*value), maxConfigBytes)
-			case !hasType(*value, kind):
-				return fmt.Errorf("%.40q is not of type %s", *value, kind)
-			case len(others) > 0 && *value != fallback && !slices.Contains(others, *value):
-				return fmt.Errorf("%.40q is not one of %s, %s", *value, fallback, strings.Join(others, ", "))
-			}
-			if p.Kafka == nil {
-				p.Kafka = map[string]*string{}
-			}
-			p.Kafka[name] = value
-			return nil
-		},
-	}
-}
-
-func hasType(value string, kind kmsg.ConfigType) bool {
-	var err error
-	switch kind {
-	case kmsg.ConfigTypeBoolean:
-		return strings.EqualFold(value, "true") || strings.EqualFold(value, "false")
-	case kmsg.ConfigTypeInt:
-		_, err = strconv.ParseInt(value, 10, 32)
-	case kmsg.ConfigTypeLong:
-		_, err = strconv.ParseInt(value, 10, 64)
-	case kmsg.ConfigTypeDouble:
-		_, err = strconv.ParseFloat(value, 64)
-	}
-	return err == nil && utf8.ValidString(value)
-}
-
-// configChanges builds a patch from the configs of a request. It keeps the first error.
-type configChanges struct {
-	patch topology.TopicPatch
-	names []string
-	err   error
-}
-
-// set changes a config. A nil value restores its default.
-func (ch *configChanges) set(name string, value *string) {
-	tc, err := topicConfigNamed(name)
-	if slices.Contains(ch.names, name) {
-		err = withCode(kerr.InvalidRequest, fmt.Errorf("config %s is set twice", name))
-	}
-	if ch.err = cmp.Or(ch.err, err); ch.err != nil {
-		return
-	}
-	ch.names = append(ch.names, name)
-	if value != nil {
-		value = new(strings.TrimSpace(*value))
-	}
-	if err := tc.set(&ch.patch, value); err != nil {
-		ch.err = core.Invalid("config %s: %w", name, err)
-	}
+func longFrom(low int64) valueType {
+	t := intIn(low, math.MaxInt64)
+	t.kind = kmsg.ConfigTypeLong
+	return t
 }

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-type configEntry = kmsg.DescribeConfigsResponseResourceConfig
+type (
+	configEntry   = kmsg.DescribeConfigsResponseResourceConfig
+	configSynonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
+)
 
 // configResource identifies a topic or a broker.
 type configResource struct {
@@ -28,7 +31,10 @@ type configResource struct {
 type configsAPI struct{ cfg *Config }
 
 func (a configsAPI) apis() []api {
-	return []api{handle(0, 4, a.describeConfigs), handle(0, 2, a.alterConfigs), handle(0, 1, a.incrementalAlterConfigs)}
+	return []api{
+		handle(0, 4, a.describeConfigs), handle(0, 2, a.alterConfigs), handle(0, 1, a.incrementalAlterConfigs),
+		timed(0, 1, a.listConfigResources),
+	}
 }
 
 func (a configsAPI) describeConfigs(ctx context.Context, c *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
@@ -41,6 +47,9 @@ func (a configsAPI) describeConfigs(ctx context.Context, c *call, req *kmsg.Desc
 		for _, e := range entries {
 			if !req.IncludeSynonyms {
 				e.ConfigSynonyms = nil
+			}
+			if !req.IncludeDocumentation {
+				e.Documentation = nil
 			}
 			if len(in.ConfigNames) == 0 || slices.Contains(in.ConfigNames, e.Name) {
 				out.Configs = append(out.Configs, e)
@@ -59,16 +68,70 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 			return nil, err
 		}
 		return a.cfg.topicConfigEntries(t.Config), nil
-	case r.kind != kmsg.ConfigResourceTypeBroker:
-		return nil, withCode(kerr.InvalidRequest, errors.New("only topics and brokers have configs"))
-	case a.cfg.Guard != nil && !a.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribeConfigs, core.ResourceCluster, ""):
+	case !slices.Contains(configResourceTypes, r.kind):
+		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("unknown resource type %d", r.kind))
+	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
+		return nil, nil // classic groups have no configs
+	case !a.mayDescribeBrokers(c):
 		return nil, kerr.ClusterAuthorizationFailed
-	case r.name == "":
-		return nil, nil // there are no dynamic cluster-wide configs
+	case r.kind == kmsg.ConfigResourceTypeClientMetrics:
+		return nil, nil // there are no subscriptions
+	case r.kind == kmsg.ConfigResourceTypeBroker && r.name == "":
+		return a.cfg.topicDefaultEntries(true), nil
 	case r.name != strconv.Itoa(int(a.cfg.Self)):
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("this is broker %d, not %.40q", a.cfg.Self, r.name))
+	case r.kind == kmsg.ConfigResourceTypeBrokerLogger:
+		return nil, nil // there are no named loggers
 	}
-	return a.brokerEntries(), nil
+	return a.cfg.brokerEntries(), nil
+}
+
+func (a configsAPI) mayDescribeBrokers(c *call) bool {
+	return a.cfg.Guard == nil || a.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribeConfigs, core.ResourceCluster, "")
+}
+
+var configResourceTypes = []kmsg.ConfigResourceType{
+	kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger,
+	kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig,
+}
+
+// listConfigResources lists topics and brokers. Version 0 asks only for client metrics subscriptions.
+func (a configsAPI) listConfigResources(ctx context.Context, c *call, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
+	resp := &kmsg.ListConfigResourcesResponse{}
+	fail := func(err error) kmsg.Response {
+		return &kmsg.ListConfigResourcesResponse{ErrorCode: topicAdminErrors.code(err)}
+	}
+	wants := func(kind kmsg.ConfigResourceType) bool {
+		return req.Version > 0 && (len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(kind)))
+	}
+	add := func(kind kmsg.ConfigResourceType, name string) {
+		resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
+	}
+	if !a.mayDescribeBrokers(c) {
+		return fail(kerr.ClusterAuthorizationFailed)
+	}
+	for _, kind := range req.ResourceTypes {
+		if !slices.Contains(configResourceTypes, kmsg.ConfigResourceType(kind)) {
+			return fail(kerr.UnsupportedVersion)
+		}
+	}
+	for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger} {
+		if wants(kind) {
+			for _, b := range a.cfg.Cluster.Brokers() {
+				add(kind, strconv.Itoa(int(b.Ordinal)))
+			}
+		}
+	}
+	if wants(kmsg.ConfigResourceTypeTopic) {
+		topics, err := a.cfg.Core.Metadata.ListTopics(ctx, c.caller)
+		if err != nil {
+			return fail(err)
+		}
+		for _, t := range topics {
+			add(kmsg.ConfigResourceTypeTopic, t.Name)
+		}
+	}
+	return resp
 }
 
 // findTopic looks up a topic for a caller who has op on it. As in Kafka, the config operations neither
@@ -83,89 +146,77 @@ func (a configsAPI) findTopic(ctx context.Context, c *call, op core.Operation, n
 	return a.cfg.Core.Fetcher.FindTopic(ctx, core.Caller{Principal: core.Superuser}, name)
 }
 
-// topicConfigEntries describes all configs of a topic. Synonyms are in order of precedence.
+// topicConfigEntries describes all configs of a topic, and then those that only it has.
 func (cfg *Config) topicConfigEntries(config topology.TopicConfig) []configEntry {
-	type synonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 	entries := make([]configEntry, len(topicConfigs))
 	for i := range topicConfigs {
-		tc := &topicConfigs[i]
-		own, fallback := tc.get(config), cfg.defaultOf(tc)
-		e := configEntry{Name: tc.name, Value: cmp.Or(own, fallback), ConfigType: tc.kind, Source: kmsg.ConfigSourceDefaultConfig, IsDefault: true}
-		// The partitioner is never an override, so that tools do not copy it to a Kafka cluster.
-		if e.ReadOnly = tc.name == partitionerConfig; own != nil && !e.ReadOnly {
-			e.Source, e.IsDefault = kmsg.ConfigSourceDynamicTopicConfig, false
-			e.ConfigSynonyms = []synonym{{Name: tc.name, Value: own, Source: e.Source}}
-		}
-		if tc.synonym != "" {
-			e.ConfigSynonyms = append(e.ConfigSynonyms, synonym{Name: tc.synonym, Value: fallback, Source: kmsg.ConfigSourceDefaultConfig})
-		}
-		entries[i] = e
+		entries[i] = cfg.topicConfigEntry(&topicConfigs[i], config)
 	}
-	return entries
-}
-
-func (a configsAPI) brokerEntries() (entries []configEntry) {
-	add := func(name string, kind kmsg.ConfigType, source kmsg.ConfigSource, value any) {
-		text := new(fmt.Sprint(value))
-		entries = append(entries, configEntry{
-			Name: name, Value: text, ConfigType: kind, ReadOnly: true, Source: source, IsDefault: source == kmsg.ConfigSourceDefaultConfig,
-			ConfigSynonyms: []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: name, Value: text, Source: source}},
-		})
-	}
-	const static = kmsg.ConfigSourceStaticBrokerConfig
-	add("broker.id", kmsg.ConfigTypeInt, static, a.cfg.Self)
-	add("node.id", kmsg.ConfigTypeInt, static, a.cfg.Self)
-	for _, b := range a.cfg.Cluster.Brokers() {
-		if b.Ordinal == a.cfg.Self {
-			add("advertised.listeners", kmsg.ConfigTypeList, static, a.securityProtocol()+"://"+net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
-		}
-	}
-	add("auto.create.topics.enable", kmsg.ConfigTypeBoolean, static, a.cfg.TopicDefaults.AutoCreate)
-	add("delete.topic.enable", kmsg.ConfigTypeBoolean, static, true)
-	add("num.partitions", kmsg.ConfigTypeInt, static, a.cfg.TopicDefaults.Partitions())
-	add("default.replication.factor", kmsg.ConfigTypeInt, static, a.cfg.replicationFactor())
-	add("socket.request.max.bytes", kmsg.ConfigTypeInt, static, a.cfg.MaxRequestBytes)
-	add("max.connections", kmsg.ConfigTypeInt, static, a.cfg.MaxConnections)
-	for i, tc := range topicConfigs {
-		if tc.synonym != "" {
-			add(tc.synonym, tc.kind, kmsg.ConfigSourceDefaultConfig, *a.cfg.defaultOf(&topicConfigs[i]))
+	for _, name := range slices.Sorted(maps.Keys(config.KafkaConfigs())) {
+		if !slices.ContainsFunc(topicConfigs, func(tc topicConfig) bool { return tc.name == name }) {
+			tc, _ := topicConfigNamed(name)
+			entries = append(entries, cfg.topicConfigEntry(tc, config))
 		}
 	}
 	return entries
 }
 
-func (a configsAPI) securityProtocol() string {
-	protocol := "PLAINTEXT"
-	if a.cfg.TLS.Enabled() {
-		protocol = "SSL"
+// topicConfigEntry lists the synonyms in order of precedence.
+func (cfg *Config) topicConfigEntry(tc *topicConfig, config topology.TopicConfig) configEntry {
+	own, fallback := tc.override(config), cfg.defaultOf(tc)
+	e := configEntry{Name: tc.name, Value: cmp.Or(own, fallback), ConfigType: tc.values.kind, Source: tc.defaultSource(), Documentation: &tc.doc}
+	// The partitioner is never an override, so that tools do not copy it to a Kafka cluster.
+	if e.ReadOnly = tc.name == partitionerConfig; own != nil && !e.ReadOnly {
+		e.Source = kmsg.ConfigSourceDynamicTopicConfig
+		e.ConfigSynonyms = []configSynonym{{Name: tc.name, Value: own, Source: e.Source}}
 	}
-	if a.cfg.Guard != nil {
-		return "SASL_" + protocol
+	if tc.synonym != "" && (*fallback != tc.fallback || !slices.Contains(unsetSynonyms, tc.synonym)) {
+		e.ConfigSynonyms = append(e.ConfigSynonyms, configSynonym{Name: tc.synonym, Value: fallback, Source: tc.defaultSource()})
 	}
-	return protocol
+	e.IsDefault = e.Source == kmsg.ConfigSourceDefaultConfig
+	return e
 }
 
-// alterConfigs replaces all of a topic's overrides. The partitioner is kept.
+// unsetSynonyms have no default in Kafka, which lists them only if a broker sets them.
+var unsetSynonyms = []string{"log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms"}
+
+// defaultSource reports min.insync.replicas as a cluster-wide default, as Kafka 4 does.
+func (tc *topicConfig) defaultSource() kmsg.ConfigSource {
+	if tc.name == topology.ConfigMinInSyncReplicas {
+		return kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	return kmsg.ConfigSourceDefaultConfig
+}
+
 func (a configsAPI) alterConfigs(ctx context.Context, c *call, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	type resource = kmsg.AlterConfigsRequestResource
 	key := func(r resource) configResource { return configResource{r.ResourceType, r.ResourceName} }
 	results := eachResource(ctx, req.Resources, key, func(ctx context.Context, in resource, err error) kmsg.AlterConfigsResponseResource {
-		var changes configChanges
-		for _, e := range in.Configs {
-			changes.set(e.Name, e.Value)
-		}
-		for _, tc := range topicConfigs {
-			if tc.name != partitionerConfig && !slices.Contains(changes.names, tc.name) {
-				changes.set(tc.name, nil)
-			}
-		}
-		if err = cmp.Or(err, checkAlterable(in.ResourceType), changes.err); err == nil {
-			err = a.cfg.updateTopic(ctx, c, in.ResourceName, changes.patch, req.ValidateOnly)
+		if err = cmp.Or(err, checkAlterable(in.ResourceType)); err == nil {
+			err = a.replaceAll(ctx, c, in, req.ValidateOnly)
 		}
 		code, message := topicAdminErrors.describe(err)
 		return kmsg.AlterConfigsResponseResource{ResourceType: in.ResourceType, ResourceName: in.ResourceName, ErrorCode: code, ErrorMessage: message}
 	})
 	return &kmsg.AlterConfigsResponse{Resources: results}
+}
+
+// replaceAll replaces all of a topic's overrides.
+func (a configsAPI) replaceAll(ctx context.Context, c *call, in kmsg.AlterConfigsRequestResource, validateOnly bool) error {
+	t, err := a.findTopic(ctx, c, core.OpAlterConfigs, in.ResourceName)
+	if err != nil {
+		return err
+	}
+	var changes []configChange
+	for _, e := range in.Configs {
+		changes = append(changes, configChange{e.Name, e.Value})
+	}
+	patch, err := a.cfg.configPatch(t.Config, changes)
+	if err != nil {
+		return err
+	}
+	resetOthers(&patch, t.Config, changes)
+	return a.cfg.updateTopic(ctx, c, t.Name, patch, validateOnly)
 }
 
 func checkAlterable(kind kmsg.ConfigResourceType) error {
@@ -193,39 +244,43 @@ func (a configsAPI) alterIncrementally(ctx context.Context, c *call, in kmsg.Inc
 	if err != nil {
 		return err
 	}
-	var changes configChanges
+	var changes []configChange
 	for _, e := range in.Configs {
 		value, err := a.valueAfter(e, t.Config)
 		if err != nil {
 			return err
 		}
-		if changes.set(e.Name, value); changes.err != nil {
-			return changes.err
-		}
+		changes = append(changes, configChange{e.Name, value})
 	}
-	return a.cfg.updateTopic(ctx, c, t.Name, changes.patch, validateOnly)
+	patch, err := a.cfg.configPatch(t.Config, changes)
+	if err != nil {
+		return err
+	}
+	return a.cfg.updateTopic(ctx, c, t.Name, patch, validateOnly)
 }
 
 // valueAfter returns the value that results from an operation, or nil for the default.
 func (a configsAPI) valueAfter(e kmsg.IncrementalAlterConfigsRequestResourceConfig, current topology.TopicConfig) (*string, error) {
-	tc, err := topicConfigNamed(e.Name)
+	tc, _ := topicConfigNamed(e.Name)
 	switch {
-	case err != nil, e.Op == kmsg.IncrementalAlterConfigOpDelete:
-		return nil, err
+	case e.Op == kmsg.IncrementalAlterConfigOpDelete:
+		return nil, nil
 	case e.Value == nil:
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("config %s: the value is null", e.Name))
 	case e.Op == kmsg.IncrementalAlterConfigOpSet:
 		return e.Value, nil
 	case e.Op != kmsg.IncrementalAlterConfigOpAppend && e.Op != kmsg.IncrementalAlterConfigOpSubtract:
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("config %s: unknown operation %d", e.Name, e.Op))
-	case tc.kind != kmsg.ConfigTypeList || len(*e.Value) > maxConfigBytes:
+	case tc.values.kind != kmsg.ConfigTypeList || len(*e.Value) > maxConfigBytes:
 		return nil, core.Invalid("config %s: append and subtract need a list of at most %d bytes", e.Name, maxConfigBytes)
 	}
-	split := func(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
-	operands := split(*e.Value)
-	items := slices.DeleteFunc(split(*cmp.Or(tc.get(current), a.cfg.defaultOf(tc))), func(item string) bool { return slices.Contains(operands, item) })
-	if e.Op == kmsg.IncrementalAlterConfigOpAppend {
-		items = append(items, operands...)
+	items := splitList(*cmp.Or(tc.override(current), a.cfg.defaultOf(tc)))
+	for _, operand := range splitList(strings.TrimSpace(*e.Value)) {
+		if e.Op == kmsg.IncrementalAlterConfigOpSubtract {
+			items = slices.DeleteFunc(items, func(item string) bool { return item == operand })
+		} else if !slices.Contains(items, operand) {
+			items = append(items, operand)
+		}
 	}
 	return new(strings.Join(items, ",")), nil
 }

@@ -68,7 +68,7 @@ func (c *conn) park(x *exchange, retained int) {
 func responseEstimate(req kmsg.Request) int64 {
 	lists := false
 	switch r := req.(type) {
-	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.DescribeLogDirsRequest,
+	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.DescribeLogDirsRequest, *kmsg.ListConfigResourcesRequest,
 		*kmsg.DescribeACLsRequest, *kmsg.DeleteACLsRequest:
 		lists = true
 	case *kmsg.MetadataRequest:

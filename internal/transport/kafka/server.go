@@ -50,6 +50,7 @@ type Config struct {
 	Self    topology.Ordinal
 
 	TopicDefaults TopicDefaults
+	Settings      Settings
 
 	Guard *guard.Guard   // nil if authentication is off
 	SCRAM core.SCRAMKeys // required with Guard

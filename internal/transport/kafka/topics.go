@@ -115,7 +115,7 @@ func (a topicsAPI) createTopics(ctx context.Context, c *call, req *kmsg.CreateTo
 }
 
 func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequestTopic, validateOnly bool) (core.TopicInfo, error) {
-	partitions, config, err := parseNewTopic(in)
+	partitions, config, err := a.parseNewTopic(in)
 	admin := a.cfg.Core.TopicAdmin
 	var t core.TopicInfo
 	isNew := true
@@ -143,7 +143,7 @@ func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequ
 }
 
 // parseNewTopic returns 0 partitions for the default.
-func parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions int, _ topology.TopicConfig, err error) {
+func (a topicsAPI) parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions int, _ topology.TopicConfig, err error) {
 	switch factor := in.ReplicationFactor; {
 	case len(in.ReplicaAssignment) > 0:
 		partitions, err = len(in.ReplicaAssignment), checkNewAssignment(in)
@@ -153,15 +153,16 @@ func parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions int, _ topology
 		partitions = int(in.NumPartitions)
 		err = withCode(kerr.InvalidPartitions, topology.CheckPartitions(partitions))
 	}
-	var changes configChanges
+	var changes []configChange
 	for _, e := range in.Configs {
 		if e.Value == nil && err == nil {
 			err = core.Invalid("config %.100q: the value is null", e.Name)
 		}
-		changes.set(e.Name, e.Value)
+		changes = append(changes, configChange{e.Name, e.Value})
 	}
-	config := changes.patch.Apply(topology.TopicConfig{Partitioner: new(topology.PartitionerMurmur2)})
-	return partitions, config, cmp.Or(checkWritableName(in.Topic), err, changes.err)
+	patch, configErr := a.cfg.configPatch(topology.TopicConfig{}, changes)
+	config := patch.Apply(topology.TopicConfig{Partitioner: new(topology.PartitionerMurmur2)})
+	return partitions, config, cmp.Or(checkWritableName(in.Topic), err, configErr)
 }
 
 func checkWritableName(name string) error {

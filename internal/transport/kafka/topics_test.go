@@ -96,7 +96,7 @@ func TestTopicLifecycle(t *testing.T) {
 func TestTopicConfigs(t *testing.T) {
 	t.Parallel()
 	admin, ctx := kadm.NewClient(newClient(t, nodetest.Start(t))), t.Context()
-	if _, err := admin.CreateTopic(ctx, 1, 1, map[string]*string{"retention.ms": new("0"), "flush.ms": new("5")}, "t"); err != nil {
+	if _, err := admin.CreateTopic(ctx, 1, 1, map[string]*string{"retention.ms": new("0"), "file.delete.delay.ms": new("5")}, "t"); err != nil {
 		t.Fatal(err)
 	}
 	incremental := admin.AlterTopicConfigs
@@ -107,12 +107,12 @@ func TestTopicConfigs(t *testing.T) {
 		err         error
 		overrides   string
 	}{
-		{admin.ValidateAlterTopicConfigs, kadm.SetConfig, "segment.ms", "5000", nil, "retention.ms=1 flush.ms=5"},
-		{incremental, kadm.DeleteConfig, "retention.ms", "", nil, "flush.ms=5"},
-		{incremental, kadm.SetConfig, "partitioner", "crc32", kerr.InvalidConfig, "flush.ms=5"},
-		{incremental, kadm.AppendConfig, "flush.ms", "1", kerr.InvalidConfig, "flush.ms=5"},
-		{incremental, kadm.AppendConfig, "cleanup.policy", "compact", nil, "cleanup.policy=compact,delete flush.ms=5"},
-		{incremental, kadm.SubtractConfig, "cleanup.policy", "delete", nil, "cleanup.policy=compact flush.ms=5"},
+		{admin.ValidateAlterTopicConfigs, kadm.SetConfig, "segment.ms", "5000", nil, "retention.ms=0 file.delete.delay.ms=5"},
+		{incremental, kadm.DeleteConfig, "retention.ms", "", nil, "file.delete.delay.ms=5"},
+		{incremental, kadm.SetConfig, "partitioner", "crc32", kerr.InvalidConfig, "file.delete.delay.ms=5"},
+		{incremental, kadm.AppendConfig, "file.delete.delay.ms", "1", kerr.InvalidConfig, "file.delete.delay.ms=5"},
+		{incremental, kadm.AppendConfig, "cleanup.policy", "compact", nil, "cleanup.policy=delete,compact file.delete.delay.ms=5"},
+		{incremental, kadm.SubtractConfig, "cleanup.policy", "delete", nil, "cleanup.policy=compact file.delete.delay.ms=5"},
 		{admin.AlterTopicConfigsState, kadm.SetConfig, "max.message.bytes", "2000", nil, "max.message.bytes=2000"},
 	} {
 		altered, err := step.alter(ctx, []kadm.AlterConfig{{Op: step.op, Name: step.name, Value: &step.value}}, "t")
@@ -125,7 +125,7 @@ func TestTopicConfigs(t *testing.T) {
 		for _, c := range described[0].Configs {
 			if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
 				overrides = append(overrides, c.Key+"="+c.MaybeValue())
-				if len(c.Synonyms) != 2 || c.Synonyms[1].Source != kmsg.ConfigSourceDefaultConfig {
+				if len(c.Synonyms) == 0 || c.Synonyms[0].Source != c.Source || *c.Synonyms[0].Value != *c.Value {
 					t.Errorf("synonyms of %s: %+v", c.Key, c.Synonyms)
 				}
 			}

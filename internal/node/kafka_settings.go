@@ -1,0 +1,20 @@
+package node
+
+import (
+	"net"
+
+	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/transport/kafka"
+)
+
+// kafkaSettings returns the settings that the Kafka listener at addr reports as broker configs.
+func (n *node) kafkaSettings(addr net.Addr) kafka.Settings {
+	s := kafka.Settings{
+		ListenAddr: addr.String(), DataDir: n.cfg.DataDir, GroupRetention: n.cfg.GroupRetention,
+		MinSessionTimeout: classic.MinSessionTimeout, MaxSessionTimeout: classic.MaxSessionTimeout, MaxOffsetMetadataBytes: classic.MaxMetadataBytes,
+	}
+	if !n.cfg.FlushAlways {
+		s.FlushInterval = n.cfg.FlushInterval
+	}
+	return s
+}
