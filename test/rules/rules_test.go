@@ -168,6 +168,19 @@ func TestSimulatorFindsUseAfterRelease(t *testing.T) {
 	}
 }
 
+// TestSimulatorFindsUncommittedFollowerReads lets a follower take its own log end for committed (P14).
+func TestSimulatorFindsUncommittedFollowerReads(t *testing.T) {
+	if !*mutate || raceEnabled {
+		t.Skip("needs -mutate, which CI sets, and no race detector")
+	}
+	const sim = "test/sim"
+	i := slices.IndexFunc(faults, func(f fault) bool { return f.test == "TestP14FollowerLearnsOnlyCommittedOffsets" })
+	out, passes := run(t, build(t, filepath.Dir(faults[i].file), sim), sim, fmt.Sprint(i), "TestP14FollowersShowOnlyCommittedRecords")
+	if passes || !strings.Contains(out, "which no majority holds") {
+		t.Errorf("the simulator does not report the read:\n%.2000s", out)
+	}
+}
+
 // run runs tests of a package with a fault in force, none if that is empty, and answers whether they pass.
 func run(t *testing.T, binary, pkg, inForce string, tests ...string) (string, bool) {
 	cmd := exec.Command(binary, "-test.run", "^("+strings.Join(tests, "|")+")$", "-test.timeout", "2m")
