@@ -2436,7 +2436,7 @@ components:
           description: Maps keys to partitions. Fixed at creation.
         cleanupPolicy:
           type: string
-          enum: [delete, compact, "compact,delete"]
+          enum: [delete, compact, "compact,delete", none]
           description: Whether retention, compaction or both discard old records.
         deleteRetentionMs:
           type: integer
@@ -2455,7 +2455,7 @@ components:
         kafka:
           type: object
           additionalProperties: { type: string }
-          description: Configs that a Kafka client set and that have no effect.
+          description: Configs as a Kafka client wrote them, unless another field shows the same.
       additionalProperties: false
     TopicPatch:
       description: Settings to apply. null is the broker's default. Strings take units ("7d", "1Gi") or "unlimited".
