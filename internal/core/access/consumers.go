@@ -30,7 +30,7 @@ func (w consumers) subscription(ctx context.Context, c core.Caller, consumer cor
 	if err != nil {
 		return "", nil, err
 	}
-	if !gr.superuser && gr.own[core.ResourceGroup] == nil && gr.shared[core.ResourceGroup] == nil {
+	if !gr.superuser && !gr.covers(core.ResourceGroup) {
 		return "", nil, w.g.deny(c, core.OpRead, "the group of consumer", consumer.ID)
 	}
 	return w.subs.Subscription(ctx, c, consumer)

@@ -253,6 +253,12 @@ func (gr *grants) match(resource core.ResourceType, name string) effect {
 	return e
 }
 
+// covers reports whether any of the ACLs is for a type of resource.
+func (gr *grants) covers(resource core.ResourceType) bool {
+	has := func(r rules) bool { return r[resource] != nil }
+	return has(gr.own) || has(gr.shared) || slices.ContainsFunc(gr.narrow, has)
+}
+
 func (gr *grants) hidesTopic(name string) bool {
 	return !gr.on(core.ResourceTopic, name).has(core.OpDescribe)
 }
