@@ -28,7 +28,7 @@ func dialGossip(t *testing.T, a *node) *clientConn {
 	}
 	c := &watchedConn{Conn: nc, gone: make(chan struct{})}
 	t.Cleanup(func() { _ = c.Close() })
-	cc, err := a.transport.NewClientConn(c)
+	cc, err := a.peers.hello.transport.NewClientConn(c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,9 +82,9 @@ func TestACrowdOfStrangers(t *testing.T) {
 		}
 	}
 	open := func() int {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		return len(a.conns)
+		a.accepted.mu.Lock()
+		defer a.accepted.mu.Unlock()
+		return len(a.accepted.conns)
 	}
 	eventually(t, "the crowd to be thinned", func() bool {
 		return open() <= maxStrangers+1 && refusals(t, a, reasonCrowd) >= 1500-maxStrangers-1
@@ -205,9 +205,9 @@ func TestConnectionsOfAPeerAreBounded(t *testing.T) {
 	h := strangerHello()
 	nc, _ := net.Pipe()
 	slow := &inbound{nc: &accepted{Conn: nc}, peer: &h.Broker} // cut, but its goroutine has not noticed
-	a.mu.Lock()
-	a.inbound[slow] = struct{}{}
-	a.mu.Unlock()
+	a.accepted.mu.Lock()
+	a.accepted.gossip[slow] = struct{}{}
+	a.accepted.mu.Unlock()
 	var list []*clientConn
 	for range 3 * maxInbound {
 		c := dialGossip(t, a)
@@ -217,9 +217,9 @@ func TestConnectionsOfAPeerAreBounded(t *testing.T) {
 		list = append(list, c)
 	}
 	eventually(t, "the bound", func() bool {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		return len(a.inbound) == maxInbound+1 // with the slow one
+		a.accepted.mu.Lock()
+		defer a.accepted.mu.Unlock()
+		return len(a.accepted.gossip) == maxInbound+1 // with the slow one
 	})
 	if !list[len(list)-1].usable() {
 		t.Error("the newest one was cut")

@@ -17,12 +17,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/net/http2"
 )
 
-// watchedConn tells when a connection is of no further use.
+// watchedConn signals when a connection has failed.
 type watchedConn struct {
 	net.Conn
 	once sync.Once
@@ -74,51 +75,52 @@ func (c *clientConn) close() {
 	_ = c.nc.Close()
 }
 
-func (g *gossiper) newTransport() *http2.Transport {
+func newTransport(cfg conf.GossipConfig) *http2.Transport {
 	return &http2.Transport{
 		AllowHTTP: true, DisableCompression: true, MaxReadFrameSize: 256 << 10,
-		ReadIdleTimeout:  10 * g.cfg.FailureTimeout, // of connections for forwards; control connections are pinged more often
-		PingTimeout:      g.cfg.FailureTimeout,
-		WriteByteTimeout: 5 * g.cfg.FailureTimeout,
+		ReadIdleTimeout:  10 * cfg.FailureTimeout, // of connections for forwards; control connections are pinged more often
+		PingTimeout:      cfg.FailureTimeout,
+		WriteByteTimeout: 5 * cfg.FailureTimeout,
 	}
 }
 
-// dialHello connects to the gossip port of a peer at host and says hello. Errors: *refusal, by either side, or what the network said.
-func (g *gossiper) dialHello(ctx context.Context, to topology.Ordinal, host string) (*clientConn, hello, int, error) {
-	addr := discovery.Join(host, g.cfg.GossipPort)
-	nc, err := g.dial(ctx, to, addr)
+// dialHello connects to a peer's gossip port and exchanges hellos. A rejection by either side is a
+// *refusal.
+func (hs *handshaker) dialHello(ctx context.Context, to topology.Ordinal, host string) (*clientConn, hello, int, error) {
+	addr := discovery.Join(host, hs.cfg.GossipPort)
+	nc, err := hs.dial(ctx, to, addr)
 	if err != nil {
 		return nil, hello{}, 0, err
 	}
 	w := &watchedConn{Conn: nc, gone: make(chan struct{})}
 	stop := context.AfterFunc(ctx, func() { _ = w.Close() })
-	cc, err := g.transport.NewClientConn(w)
+	cc, err := hs.transport.NewClientConn(w)
 	if err != nil {
 		stop()
 		_ = w.Close()
 		return nil, hello{}, 0, err
 	}
 	c := &clientConn{cc: cc, nc: w}
-	h, version, err := g.sayHello(ctx, c, to)
+	h, version, err := hs.sayHello(ctx, c, to)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
 	if err != nil {
 		c.close()
 		if no := asRefusal(err); no != nil {
-			g.refused(to, addr, no)
+			hs.refused(to, addr, no)
 		}
 		return nil, hello{}, 0, err
 	}
-	g.greeted(to, true)
+	hs.greeted(to, true)
 	if version >= 2 && h.Digest != nil {
-		g.takeDigest(to, *h.Digest)
+		hs.takeDigest(to, *h.Digest)
 	}
 	return c, h, version, nil
 }
 
-func (g *gossiper) sayHello(ctx context.Context, c *clientConn, to topology.Ordinal) (hello, int, error) {
-	body, err := json.Marshal(g.greetWithDigest(to, g.opt.HighestVersion))
+func (hs *handshaker) sayHello(ctx context.Context, c *clientConn, to topology.Ordinal) (hello, int, error) {
+	body, err := json.Marshal(hs.greetWithDigest(to, hs.opt.HighestVersion))
 	if err != nil {
 		return hello{}, 0, err
 	}
@@ -137,14 +139,14 @@ func (g *gossiper) sayHello(ctx context.Context, c *clientConn, to topology.Ordi
 	if err != nil {
 		return hello{}, 0, err
 	}
-	version, no := g.check(h, to)
+	version, no := hs.check(h, to, nil)
 	if no != nil {
 		return hello{}, 0, no
 	}
 	return h, version, nil
 }
 
-// exchange sends a request with a body and reads the answer, of at most limit bytes.
+// exchange sends a request and reads a response of at most limit bytes.
 func (c *clientConn) exchange(ctx context.Context, method, path string, body []byte, limit int) (int, []byte, error) {
 	req := &http.Request{
 		Method: method, URL: &url.URL{Scheme: "http", Host: "peer", Path: path}, Host: "peer",
@@ -165,10 +167,10 @@ func (c *clientConn) exchange(ctx context.Context, method, path string, body []b
 	return resp.StatusCode, answer, err
 }
 
-// timeoutHeader tells how long the caller waits, in milliseconds, so that the one who answers gives up too.
+// timeoutHeader carries the caller's timeout in milliseconds, so that the handler gives up too.
 const timeoutHeader = "Skein-Timeout-Ms"
 
-// readBounded reads a body. What its length promises is taken for granted up to 64 KiB only.
+// readBounded reads a body. It trusts the declared length for at most 64 KiB of memory.
 func readBounded(r io.Reader, length int64, limit int) ([]byte, error) {
 	if length > int64(limit) {
 		return nil, fmt.Errorf("body of %d bytes exceeds the limit of %d: %w", length, limit, topology.ErrTooLarge)
@@ -190,16 +192,16 @@ func readBounded(r io.Reader, length int64, limit int) ([]byte, error) {
 	}
 }
 
-// Bounds of bodies.
+// Limits of bodies.
 const (
-	maxDecision = 32 << 20 // of steps of ownership: a decision holds the end of each log, 100 bytes for one
+	maxDecision = 32 << 20 // of ownership messages; a decision holds about 100 bytes for each log
 	maxCall     = 16 << 20
 
-	largeBody = 1 << 20 // such bodies are read and answered few at a time
+	largeBody = 1 << 20 // at most maxLarge larger bodies are handled at a time
 	maxLarge  = 2
 )
 
-// lost is the error of a call that may have arrived.
+// lost returns the error of a call that may have arrived.
 func lost(ctx context.Context, to topology.Ordinal, what string, cause error) error {
 	if ctx.Err() != nil && !errors.Is(cause, ctx.Err()) {
 		cause = ctx.Err()
@@ -210,26 +212,26 @@ func lost(ctx context.Context, to topology.Ordinal, what string, cause error) er
 	return fmt.Errorf("%s: broker %d: %w: %w (%w)", what, to, topology.ErrOutcomeUnknown, ErrPeerDown, cause)
 }
 
-// post sends a call and returns the body of its answer. name is the label of metrics.
-func (g *gossiper) post(ctx context.Context, to topology.Ordinal, name, path string, body []byte, limit int) ([]byte, error) {
+// post sends a call and returns the response body. name labels the metrics.
+func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path string, body []byte, limit int) ([]byte, error) {
 	if len(body) > limit {
 		return nil, fmt.Errorf("%s: body of %d bytes exceeds the limit of %d: %w", name, len(body), limit, topology.ErrTooLarge)
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.opt.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ps.opt.CallTimeout)
 	defer cancel()
 	began := time.Now()
 	if err := ctx.Err(); err != nil {
 		return nil, notSent(to, name, err)
 	}
-	s := g.sessionOf(to)
+	s := ps.sessionOf(to)
 	if s == nil || !s.control.usable() {
-		g.metrics.call(name, "down", 0)
+		ps.metrics.call(name, "down", 0)
 		return nil, notSent(to, name, errors.New("no connection"))
 	}
 	if body == nil {
 		body = []byte{}
 	}
-	defer g.beginCall(to)()
+	defer ps.beginCall(to)()
 	status, answer, err := s.control.exchange(ctx, http.MethodPost, path, body, limit)
 	result := "ok"
 	switch {
@@ -243,15 +245,15 @@ func (g *gossiper) post(ctx context.Context, to topology.Ordinal, name, path str
 		result = "refused"
 		err = readError(name, to, status, answer)
 	}
-	g.metrics.call(name, result, time.Since(began))
+	ps.metrics.call(name, result, time.Since(began))
 	if err != nil {
 		return nil, err
 	}
 	return answer, nil
 }
 
-func (g *gossiper) sessionOf(to topology.Ordinal) *session {
-	if l := g.link(to); l != nil {
+func (ps *peerSet) sessionOf(to topology.Ordinal) *session {
+	if l := ps.link(to); l != nil {
 		return l.session()
 	}
 	return nil

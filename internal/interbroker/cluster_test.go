@@ -51,13 +51,13 @@ func TestTheListOfBrokersChanges(t *testing.T) {
 	eventually(t, "the new broker", func() bool { return a.IsHostUp(2) })
 	w.together(a, b, c)
 	d.set(w.hosts[:2])
-	a.follow()
+	a.peers.follow()
 	if !a.IsHostUp(2) {
 		t.Error("the leaver is down while it is there")
 	}
 	w.together(a)
 	c.stop()
-	eventually(t, "the end of the link", func() bool { return a.link(2) == nil })
+	eventually(t, "the end of the link", func() bool { return a.peers.link(2) == nil })
 }
 
 // shrinking is a source whose list gets shorter by one when it is told to.
@@ -190,7 +190,7 @@ func TestALeaverIsBackAtTheLastMoment(t *testing.T) {
 				if at := time.Since(began); at < (leftPatience-3)*time.Second {
 					return nil, errRefused
 				} else if at < leftPatience*time.Second {
-					g.heard(back, &net.TCPAddr{})
+					g.peers.heard(back, &net.TCPAddr{})
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
@@ -204,7 +204,7 @@ func TestALeaverIsBackAtTheLastMoment(t *testing.T) {
 			t.Error("it said hello, and was not dialed again")
 		}
 		time.Sleep(2 * leftPatience * time.Second)
-		if g.link(1) != nil {
+		if g.peers.link(1) != nil {
 			t.Error("it is dialed for ever")
 		}
 		g.Close()

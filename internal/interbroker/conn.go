@@ -36,7 +36,7 @@ type dataConn struct {
 	out outgoing
 }
 
-func newDataConn(nc net.Conn, in *frameReader, info topology.BrokerInfo, p Purpose, dialed bool, door dataDoor, maxSize int) *dataConn {
+func newDataConn(nc net.Conn, in *frameReader, info topology.BrokerInfo, p Purpose, dialed bool, door dataEndpoint, maxSize int) *dataConn {
 	c := &dataConn{
 		nc: nc, in: in, info: info, purpose: p, dialed: dialed, handler: door.handler, max: door.max, maxSize: maxSize,
 		metrics: door.metrics, done: make(chan struct{}),

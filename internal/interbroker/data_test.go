@@ -142,7 +142,7 @@ func dialed(t *testing.T, n *node, to topology.Ordinal, p Purpose) Conn {
 	t.Helper()
 	var c Conn
 	eventually(t, "data connection", func() (ok bool) {
-		c, ok = n.dataConnection(t.Context(), to, p)
+		c, ok = n.peers.dataConnection(t.Context(), to, p)
 		return ok
 	})
 	return c
@@ -367,7 +367,7 @@ func TestADataConnectionIsMadeAgain(t *testing.T) {
 			w.faults.cut(func(f *faultyConn) bool { return f.from == w.hosts[0] && f.to == nodes[1].DataAddr() })
 		}
 		eventually(t, "another connection", func() bool {
-			again, ok := nodes[0].dataConnection(t.Context(), 1, Replication)
+			again, ok := nodes[0].peers.dataConnection(t.Context(), 1, Replication)
 			return ok && again != c
 		})
 	}
@@ -553,7 +553,7 @@ func BenchmarkExchange(b *testing.B) {
 			there.frame = func(c Conn, _ byte, _ []byte) { send(c, answer) }
 			back.frame = func(Conn, byte, []byte) { got <- struct{}{} }
 			open := func(nc net.Conn, h DataHandler) *dataConn {
-				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataDoor{handler: h, max: 1 << 30}, 64<<20)
+				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataEndpoint{handler: h, max: 1 << 30}, 64<<20)
 			}
 			from, to := open(out, back), open(in, there)
 			var all sync.WaitGroup
@@ -591,7 +591,7 @@ func BenchmarkFrames(b *testing.B) {
 			r := newDataRecorder()
 			r.frame = func(Conn, byte, []byte) { got <- struct{}{} }
 			open := func(nc net.Conn, h DataHandler) *dataConn {
-				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataDoor{handler: h, max: 1 << 30}, 64<<20)
+				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataEndpoint{handler: h, max: 1 << 30}, 64<<20)
 			}
 			from, to := open(out, newDataRecorder()), open(in, r)
 			var all sync.WaitGroup

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"time"
 
 	"github.com/skeinmq/skein/internal/discovery"
@@ -14,17 +13,17 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// dataMagic are the first bytes in each direction of a data connection; a frame with the hello follows.
+// dataMagic starts each direction of a data connection. A frame with the hello follows.
 const dataMagic = "skein/da"
 
-// dataDoor is who takes the connections of a purpose.
-type dataDoor struct {
+// dataEndpoint receives the connections of one purpose.
+type dataEndpoint struct {
 	handler DataHandler
 	max     int64
 	metrics *purposeMetrics
 }
 
-// acceptedKey: a peer has one accepted connection of each purpose.
+// acceptedKey identifies an accepted data connection: a peer has one for each purpose.
 type acceptedKey struct {
 	peer    topology.Ordinal
 	purpose Purpose
@@ -41,15 +40,15 @@ func purposeOf(name string) Purpose {
 
 // keepData keeps slot connected to one incarnation of a peer until ctx ends. It calls attempted after
 // each attempt to dial.
-func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Purpose, slot *dataSlot, attempted func()) {
+func (ps *peerSet) keepData(ctx context.Context, info topology.BrokerInfo, p Purpose, slot *dataSlot, attempted func()) {
 	defer attempted()
 	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	for ctx.Err() == nil {
 		began := time.Now()
-		c, err := g.dialData(ctx, info, p)
-		g.metrics.connect("data", err)
+		c, err := ps.dialData(ctx, info, p)
+		ps.metrics.connect("data", err)
 		if err == nil {
-			err = g.runDialed(ctx, c, func() {
+			err = ps.runDialed(ctx, c, func() {
 				slot.conn.Store(c)
 				attempted()
 			})
@@ -59,56 +58,55 @@ func (g *gossiper) keepData(ctx context.Context, info topology.BrokerInfo, p Pur
 		if ctx.Err() != nil {
 			return
 		}
-		if asRefusal(err) == nil { // a refusal is logged already
-			g.log.Debug().Err(err).Int("peer", int(info.Ordinal)).Stringer("purpose", p).Msg("data connection")
+		if asRefusal(err) == nil { // a rejection is logged already
+			ps.log.Debug().Err(err).Int("peer", int(info.Ordinal)).Stringer("purpose", p).Msg("data connection")
 		}
-		if time.Since(began) > g.cfg.FailureTimeout {
+		if time.Since(began) > ps.cfg.FailureTimeout {
 			backoff.Reset()
 		}
 		wait.Sleep(ctx, backoff.NextWithin())
 	}
 }
 
-// runDialed serves a connection until it is cut or ctx ends.
-func (g *gossiper) runDialed(ctx context.Context, c *dataConn, connected func()) error {
+// runDialed serves a connection until it is closed or ctx ends.
+func (ps *peerSet) runDialed(ctx context.Context, c *dataConn, connected func()) error {
 	stop := context.AfterFunc(ctx, c.Close)
 	defer stop()
 	c.metrics.opened(1)
 	defer c.metrics.opened(-1)
 	err := c.run(connected)
-	g.noteBroken(c, err)
+	ps.hello.noteBroken(c, err)
 	return err
 }
 
-// noteBroken counts a connection that ended with bytes that are no frame, and says so once: a network, or a peer, does what
-// it must not.
-func (g *gossiper) noteBroken(c *dataConn, err error) {
+// noteBroken counts and logs a connection that ended with a malformed frame.
+func (hs *handshaker) noteBroken(c *dataConn, err error) {
 	if !errors.Is(err, errFrame) {
 		return
 	}
-	g.metrics.brokenFrame(c.purpose)
-	if g.firstOf(refusalKey{c.info.Ordinal, reasonFrame, !c.dialed}) {
-		g.log.Warn().Err(err).Int("peer", int(c.info.Ordinal)).Stringer("purpose", c.purpose).
+	hs.metrics.brokenFrame(c.purpose)
+	if hs.firstOf(refusalKey{c.info.Ordinal, reasonFrame, !c.dialed}) {
+		hs.log.Warn().Err(err).Int("peer", int(c.info.Ordinal)).Stringer("purpose", c.purpose).
 			Msg("malformed frame; closing the data connection")
 	}
 }
 
-// dialData connects to the data port of a peer and says hello.
-func (g *gossiper) dialData(ctx context.Context, info topology.BrokerInfo, p Purpose) (*dataConn, error) {
-	s := g.sessionOf(info.Ordinal)
+// dialData connects to a peer's data port and exchanges hellos.
+func (ps *peerSet) dialData(ctx context.Context, info topology.BrokerInfo, p Purpose) (*dataConn, error) {
+	s := ps.sessionOf(info.Ordinal)
 	if s == nil {
 		return nil, fmt.Errorf("broker %d is down", info.Ordinal)
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.cfg.FailureTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ps.cfg.FailureTimeout)
 	defer cancel()
-	addr := discovery.Join(s.host, g.cfg.DataPort)
-	nc, err := g.dial(ctx, info.Ordinal, addr)
+	addr := discovery.Join(s.host, ps.cfg.DataPort)
+	nc, err := ps.hello.dial(ctx, info.Ordinal, addr)
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	in := newHelloReader(nc)
-	h := g.greet(info.Ordinal)
+	h := ps.hello.greet(info.Ordinal)
 	h.Purpose = p.String()
 	if err = writeHello(nc, h); err == nil {
 		h, err = readHello(in)
@@ -116,7 +114,7 @@ func (g *gossiper) dialData(ctx context.Context, info topology.BrokerInfo, p Pur
 	if err == nil && h.Refused != "" {
 		err = &refusal{reason: h.Refused, detail: h.Detail, theirs: true}
 	} else if err == nil {
-		if _, no := g.check(h, info.Ordinal); no != nil {
+		if _, no := ps.hello.check(h, info.Ordinal, nil); no != nil {
 			err = no
 		} else if !sameRun(h.Broker, info) {
 			err = errors.New("a different incarnation of the broker responded")
@@ -128,17 +126,17 @@ func (g *gossiper) dialData(ctx context.Context, info topology.BrokerInfo, p Pur
 	if err != nil {
 		_ = nc.Close()
 		if no := asRefusal(err); no != nil {
-			g.refused(info.Ordinal, addr, no)
+			ps.hello.refused(info.Ordinal, addr, no)
 		}
 		return nil, err
 	}
-	in.grow(g.opt.MaxFrameBytes)
-	return newDataConn(nc, in, h.Broker, p, true, g.doors[p], g.opt.MaxFrameBytes), nil
+	in.grow(ps.opt.MaxFrameBytes)
+	return newDataConn(nc, in, h.Broker, p, true, ps.endpoints[p], ps.opt.MaxFrameBytes), nil
 }
 
 // serveData serves an accepted connection of the data port.
-func (g *gossiper) serveData(nc *accepted) {
-	_ = nc.SetDeadline(time.Now().Add(5 * g.cfg.FailureTimeout)) // a connection without deadlines fails at the first read
+func (srv *server) serveData(nc *accepted) {
+	_ = nc.SetDeadline(time.Now().Add(5 * srv.cfg.FailureTimeout)) // a connection without deadlines fails at the first read
 	in := newHelloReader(nc)
 	h, err := readHello(in)
 	if err == nil && h.Refused != "" {
@@ -150,71 +148,33 @@ func (g *gossiper) serveData(nc *accepted) {
 	case errors.Is(err, errMessage) || errors.Is(err, errFrame):
 		no = &refusal{reason: reasonMalformed, detail: err.Error()}
 	case err != nil:
-		if nc.heard.Load() && g.ctx.Err() == nil {
-			g.refused(-1, nc.RemoteAddr().String(), noHello)
+		if nc.heard.Load() && srv.ctx.Err() == nil {
+			srv.hello.refused(-1, nc.RemoteAddr().String(), noHello)
 		}
-		return // who dialed went away, or is too slow
-	case p == 0 || g.doors[p].handler == nil:
+		return // the dialer has disconnected or is too slow
+	case p == 0 || srv.endpoints[p].handler == nil:
 		peer, no = h.Broker.Ordinal, &refusal{reason: reasonMalformed, detail: fmt.Sprintf("no handler for %q data connections", clip(h.Purpose))}
 	default:
 		peer = h.Broker.Ordinal
-		_, no = g.check(h, -1)
+		_, no = srv.hello.check(h, -1, srv.peers.vouch)
 	}
 	if no != nil {
-		g.refused(peer, nc.RemoteAddr().String(), no)
-		answer := g.greet(max(peer, 0))
+		srv.hello.refused(peer, nc.RemoteAddr().String(), no)
+		answer := srv.hello.greet(max(peer, 0))
 		answer.Refused, answer.Detail = no.reason, clip(no.detail)
 		_ = writeHello(nc, answer) // the peer may be gone
 		return
 	}
-	if err := writeHello(nc, g.greet(peer)); err != nil {
+	if err := writeHello(nc, srv.hello.greet(peer)); err != nil {
 		return
 	}
 	_ = nc.SetDeadline(time.Time{})
-	g.introduced(nc)
-	in.grow(g.opt.MaxFrameBytes)
-	c := newDataConn(nc.Conn, in, h.Broker, p, false, g.doors[p], g.opt.MaxFrameBytes)
-	g.greeted(peer, false)
-	g.heard(h.Broker, nc.RemoteAddr())
-	g.runAccepted(c)
-}
-
-// runAccepted serves an accepted connection. The one that the peer had for that purpose before is gone first.
-func (g *gossiper) runAccepted(c *dataConn) {
-	key := acceptedKey{c.info.Ordinal, c.purpose}
-	g.mu.Lock()
-	before := g.accepted[key]
-	g.accepted[key] = c
-	g.mu.Unlock()
-	defer func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.accepted[key] == c {
-			delete(g.accepted, key)
-		}
-	}()
-	if before != nil {
-		before.Close()
-		<-before.done
-	}
-	c.metrics.opened(1)
-	defer c.metrics.opened(-1)
-	err := c.run(func() {})
-	g.noteBroken(c, err)
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, ErrConnClosed) && !errors.Is(err, net.ErrClosed) {
-		g.log.Debug().Err(err).Int("peer", int(c.info.Ordinal)).Stringer("purpose", c.purpose).Msg("data connection")
-	}
-}
-
-// cutAccepted closes the accepted data connections that which holds for.
-func (g *gossiper) cutAccepted(which func(*dataConn) bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, c := range g.accepted {
-		if which(c) {
-			c.Close()
-		}
-	}
+	srv.accepted.introduced(nc)
+	in.grow(srv.opt.MaxFrameBytes)
+	c := newDataConn(nc.Conn, in, h.Broker, p, false, srv.endpoints[p], srv.opt.MaxFrameBytes)
+	srv.hello.greeted(peer, false)
+	srv.peers.heard(h.Broker, nc.RemoteAddr())
+	srv.accepted.runAccepted(c)
 }
 
 func writeHello(w io.Writer, h hello) error {

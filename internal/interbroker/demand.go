@@ -34,14 +34,13 @@ type dataSlot struct {
 	dialed atomic.Pointer[chan struct{}]
 }
 
-// SetNeighbors implements Replicator.
-func (g *gossiper) SetNeighbors(neighbors []topology.Ordinal) {
-	g.neighbors.Store(&neighbors)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, l := range g.links {
+func (ps *peerSet) setNeighbors(neighbors []topology.Ordinal) {
+	ps.neighbors.Store(&neighbors)
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, l := range ps.links {
 		l.suspect.Store(true)
-		if g.isNeighbor(l.to) {
+		if ps.isNeighbor(l.to) {
 			for p := range l.data {
 				l.data[p].want()
 			}
@@ -49,8 +48,8 @@ func (g *gossiper) SetNeighbors(neighbors []topology.Ordinal) {
 	}
 }
 
-func (g *gossiper) isNeighbor(o topology.Ordinal) bool {
-	neighbors := g.neighbors.Load()
+func (ps *peerSet) isNeighbor(o topology.Ordinal) bool {
+	neighbors := ps.neighbors.Load()
 	return neighbors == nil || slices.Contains(*neighbors, o)
 }
 
@@ -62,8 +61,8 @@ func (s *dataSlot) want() {
 }
 
 // dataConnection returns the connection to a peer, and dials it if it was idle.
-func (g *gossiper) dataConnection(ctx context.Context, to topology.Ordinal, p Purpose) (Conn, bool) {
-	l := g.link(to)
+func (ps *peerSet) dataConnection(ctx context.Context, to topology.Ordinal, p Purpose) (Conn, bool) {
+	l := ps.link(to)
 	if l == nil {
 		return nil, false
 	}
@@ -91,7 +90,7 @@ func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Pur
 	slot := &l.data[p]
 	defer func() { attempted() }()
 	for ctx.Err() == nil {
-		if !slot.used.Load() && !l.g.isNeighbor(l.to) {
+		if !slot.used.Load() && !l.peers.isNeighbor(l.to) {
 			select {
 			case <-slot.wake:
 			case <-ctx.Done():
@@ -101,10 +100,10 @@ func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Pur
 		wanted, stop := context.WithCancel(ctx)
 		var keeper sync.WaitGroup
 		first := attempted
-		keeper.Go(func() { l.g.keepData(wanted, peer, p, slot, first) })
+		keeper.Go(func() { l.peers.keepData(wanted, peer, p, slot, first) })
 		// A former neighbor keeps its connections for a whole period, for frames in flight.
-		for slot.used.Store(true); slot.used.Swap(l.g.isNeighbor(l.to)); {
-			if !wait.Sleep(ctx, l.g.opt.DataIdleTimeout) {
+		for slot.used.Store(true); slot.used.Swap(l.peers.isNeighbor(l.to)); {
+			if !wait.Sleep(ctx, l.peers.opt.DataIdleTimeout) {
 				break
 			}
 		}
@@ -115,28 +114,28 @@ func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Pur
 }
 
 // pingInterval is the time between pings of a neighbor. Replication heartbeats are more frequent.
-func (g *gossiper) pingInterval() time.Duration {
-	return max(g.cfg.HeartbeatInterval, g.cfg.FailureTimeout/5)
+func (e *env) pingInterval() time.Duration {
+	return max(e.cfg.HeartbeatInterval, e.cfg.FailureTimeout/5)
 }
 
 // schedulePings tells the links when to ping, with one timer for all of them.
-func (g *gossiper) schedulePings() {
-	every := g.pingInterval()
-	quietBeats := int(quietTimeouts * g.cfg.FailureTimeout / every)
-	for beat := 1; wait.Sleep(g.ctx, untilBeat(every)); beat++ {
-		g.mu.Lock()
-		for _, l := range g.links {
-			if l.suspect.Swap(false) || l.calls.Load() > 0 || g.isNeighbor(l.to) || beat%quietBeats == 0 {
+func (ps *peerSet) schedulePings() {
+	every := ps.pingInterval()
+	quietBeats := int(quietTimeouts * ps.cfg.FailureTimeout / every)
+	for beat := 1; wait.Sleep(ps.ctx, untilBeat(every)); beat++ {
+		ps.mu.Lock()
+		for _, l := range ps.links {
+			if l.suspect.Swap(false) || l.calls.Load() > 0 || ps.isNeighbor(l.to) || beat%quietBeats == 0 {
 				signal(l.ping)
 			}
 		}
-		g.mu.Unlock()
+		ps.mu.Unlock()
 	}
 }
 
 // beginCall has a peer pinged until end is called, so that its failure ends the call.
-func (g *gossiper) beginCall(to topology.Ordinal) (end func()) {
-	l := g.link(to)
+func (ps *peerSet) beginCall(to topology.Ordinal) (end func()) {
+	l := ps.link(to)
 	if l == nil {
 		return func() {}
 	}

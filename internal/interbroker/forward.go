@@ -14,14 +14,15 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ForwardedHeader marks a request that a broker has sent on: its value is the ordinal of that broker. Doors of clients must
-// take it from what clients send.
+// ForwardedHeader holds the ordinal of the broker that proxied a request. Client listeners must remove it
+// from incoming requests.
 const ForwardedHeader = "Skein-Forwarded"
 
 // hopHeaders concern one connection, not the request (RFC 9110, 7.6.1).
 var hopHeaders = []string{"Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Expect", ForwardedHeader, timeoutHeader}
 
-// Forward sends a client request on. Errors: topology.ErrUnavailable (it has not left), topology.ErrOutcomeUnknown.
+// Forward implements Gossiper. The error is topology.ErrUnavailable if the request was not sent, and
+// otherwise topology.ErrOutcomeUnknown.
 func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
 	u := &url.URL{Scheme: "http", Host: "peer", Path: pathForward + r.URL.Path, RawQuery: r.URL.RawQuery}
 	if raw := r.URL.RawPath; raw != "" {
@@ -29,14 +30,14 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 	}
 	const name = "forward"
 	ctx, cancel := context.WithTimeout(ctx, g.opt.ForwardTimeout)
-	context.AfterFunc(ctx, g.beginCall(to))
+	context.AfterFunc(ctx, g.peers.beginCall(to))
 	began := time.Now()
 	fail := func(result string, err error) (*http.Response, error) {
 		cancel()
 		g.metrics.call(name, result, time.Since(began))
 		return nil, err
 	}
-	s := g.sessionOf(to)
+	s := g.peers.sessionOf(to)
 	if s == nil {
 		return fail("down", notSent(to, name, errors.New("no connection")))
 	}
@@ -56,7 +57,7 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 	}
 	out := (&http.Request{Method: r.Method, URL: u, Host: "peer", Header: header, ContentLength: r.ContentLength}).WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
-		out.Body = io.NopCloser(r.Body) // it stays the caller's
+		out.Body = io.NopCloser(r.Body) // the caller closes it
 	}
 	resp, err := c.cc.RoundTrip(out)
 	if err != nil {
@@ -67,7 +68,7 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 	return resp, nil
 }
 
-// cancelBody ends the context of a request with its answer.
+// cancelBody cancels a request's context when its response is closed.
 type cancelBody struct {
 	io.ReadCloser
 	cancel context.CancelFunc
@@ -79,10 +80,10 @@ func (b *cancelBody) Close() error {
 	return err
 }
 
-// serveForward gives a request that a peer sent on to the handler, as the client sent it.
-func (g *gossiper) serveForward(w http.ResponseWriter, r *http.Request) {
-	if g.forward == nil {
-		g.metrics.request("forward", http.StatusServiceUnavailable)
+// serveForward passes a proxied request to the handler, as the client sent it.
+func (srv *server) serveForward(w http.ResponseWriter, r *http.Request) {
+	if srv.forward == nil {
+		srv.metrics.request("forward", http.StatusServiceUnavailable)
 		writeError(w, fmt.Errorf("this broker is not serving requests yet: %w", topology.ErrUnavailable))
 		return
 	}
@@ -100,11 +101,11 @@ func (g *gossiper) serveForward(w http.ResponseWriter, r *http.Request) {
 	out.Header.Del(timeoutHeader)
 	out.Header.Set(ForwardedHeader, strconv.Itoa(int(from.Ordinal)))
 	status := &statusWriter{ResponseWriter: w, status: http.StatusOK}
-	g.forward.ServeHTTP(status, out)
-	g.metrics.request("forward", status.status)
+	srv.forward.ServeHTTP(status, out)
+	srv.metrics.request("forward", status.status)
 }
 
-// statusWriter remembers the status of an answer.
+// statusWriter records the status of a response.
 type statusWriter struct {
 	http.ResponseWriter
 	status int
@@ -123,7 +124,7 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 // Flush sends what is written so far.
 func (w *statusWriter) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
 
-// ForwardedBy tells which broker sent a request on.
+// ForwardedBy returns the broker that proxied a request.
 func ForwardedBy(r *http.Request) (topology.Ordinal, bool) {
 	n, err := strconv.Atoi(r.Header.Get(ForwardedHeader))
 	return topology.Ordinal(n), err == nil && n >= 0

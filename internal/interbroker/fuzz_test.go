@@ -54,7 +54,7 @@ func TestFrameAboveTheBound(t *testing.T) {
 // What the writer gathers, in parts and arenas, is what the reader reads.
 func TestFramesOfAllShapes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataDoor{}, 64<<20)
+		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataEndpoint{}, 64<<20)
 		var want bytes.Buffer
 		var frames []outFrame
 		for range rapid.IntRange(1, 2500).Draw(t, "frames") {
@@ -161,12 +161,13 @@ func FuzzMessages(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	w := &gossiper{ownership: func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil }}
+	w := &server{env: &env{ownership: func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil }}}
+	w.peers = &peerSet{env: w.env}
 	w.self = func() topology.BrokerInfo { return topology.BrokerInfo{} }
 	f.Fuzz(func(t *testing.T, in []byte) {
-		for _, fn := range []answerer{
+		for _, fn := range []callFunc{
 			w.serveCommit, w.serveUp,
-			step[topology.Copy](w), step[topology.FetchDecisions](w), step[topology.Digest](w), step[topology.StepDown](w), step[topology.SplitStart](w),
+			step[topology.Copy](w.env), step[topology.FetchDecisions](w.env), step[topology.Digest](w.env), step[topology.StepDown](w.env), step[topology.SplitStart](w.env),
 		} {
 			answer, err := fn(t.Context(), topology.BrokerInfo{Ordinal: 1}, in)
 			if err != nil {

@@ -2,145 +2,191 @@ package interbroker
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"net/http"
+	"strconv"
+	"time"
 
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Gossiper communicates with the other brokers. Call Init, register all listeners and handlers,
-// then call AcceptConnections, OpenConnections and finally Close.
-type Gossiper interface {
-	Initializer
-	Closer
-	Replicator
-	GenerationGossiper
-	ConsumerGossiper
+// gossiper implements Gossiper. Each of its parts has its own lock and uses only those before it:
+// handshaker, acceptor, peerSet, server.
+type gossiper struct {
+	*env
+	cancel context.CancelFunc
 
-	// SetSelf sets how this broker describes itself in each hello. The default uses the identity
-	// of the local database.
-	SetSelf(self func() topology.BrokerInfo)
-	// SetAdmission sets the check of each peer's hello (O12). Its error is sent to the peer.
-	SetAdmission(admit func(topology.BrokerInfo) error)
-	// SetDigest sets the summary of known generations that each hello carries (O13).
-	SetDigest(digest func() topology.Digest)
-	// HandleRefused sets a callback for each rejection of this broker's hello. ReasonAdmission
-	// can mean that its disk was superseded or restored from a copy (O12). fn must not block.
-	HandleRefused(fn func(by topology.Ordinal, reason, detail string))
-
-	// AcceptConnections binds both peer ports and starts accepting connections.
-	AcceptConnections() error
-	// OpenConnections starts dialing the listed brokers.
-	OpenConnections()
-	// Refuse closes all connections of a peer, which must then send a new hello.
-	Refuse(peer topology.Ordinal, why error)
-	// SendGoodbye announces the shutdown. It returns when all live peers have responded or ctx ends.
-	SendGoodbye(ctx context.Context)
-
-	// IsHostUp reports whether a peer is up. It is true for this broker.
-	IsHostUp(ordinal topology.Ordinal) bool
-	// IsHostStopped reports whether a peer appears not to be running, as opposed to unreachable: the
-	// last dial was refused, or its name does not exist. A firewall can cause the same result.
-	IsHostStopped(ordinal topology.Ordinal) bool
-	// Peer returns a peer's last hello and whether the peer is up.
-	Peer(ordinal topology.Ordinal) (info topology.BrokerInfo, up bool)
-	// ReadBrokerIsUp asks a peer whether another broker is up.
-	ReadBrokerIsUp(ctx context.Context, to, about topology.Ordinal) (bool, error)
-
-	// SendToLeader forwards a frame of record batches, given in pieces, and waits for the reply.
-	// release, if not nil, is called once the pieces are no longer needed, possibly after the call
-	// returns. After any error other than ErrNotSent the outcome is unknown.
-	SendToLeader(ctx context.Context, leader topology.Ordinal, pieces [][]byte, release func()) ([]byte, error)
-	// RegisterReroutedMessageListener sets the receiver of SendToLeader and enables forwarding
-	// connections, each with a send queue of maxQueuedBytes.
-	RegisterReroutedMessageListener(maxQueuedBytes int64, listener ReroutingListener)
-
-	// StreamFile reads whole batches of the offsets [from, to) from the first peer that has them:
-	// about maxBytes, and at least one batch. They alias buf, which is grown and returned.
-	StreamFile(ctx context.Context, peers []topology.Ordinal, topic *topology.TopicDataID, from, to topology.Offset,
-		maxBytes int, buf []byte) (StreamResult, []byte, error)
-
-	// Call invokes a named handler on a peer.
-	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
-	// HandleCall registers a handler. Names consist of letters, digits, '-', '_' and '/'.
-	HandleCall(name string, h CallHandler)
-
-	// Forward proxies a client request to a peer. The caller must close the response body. An error
-	// status is not an error.
-	Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error)
-	// HandleForward sets the handler of proxied requests, which carry ForwardedHeader.
-	HandleForward(h http.Handler)
+	accepted *acceptor
+	peers    *peerSet
+	server   *server
+	streams  *streams
+	rerouter *rerouter
 }
 
-// Initializer validates the configuration.
-type Initializer interface{ Init() error }
+// env holds what all parts of a gossiper share. Only work changes once connections are open.
+type env struct {
+	cfg     conf.GossipConfig
+	opt     Options
+	disc    discovery.Discoverer
+	me      topology.Ordinal
+	log     zerolog.Logger
+	metrics *metrics
+	ctx     context.Context // ends with Close
+	work    tracker
 
-// Closer stops everything that was started and waits for it.
-type Closer interface{ Close() }
-
-// Replicator provides the data connections that carry binary frames.
-type Replicator interface {
-	// HandleData passes all dialed and accepted connections of a purpose to h. Each has a send
-	// queue of maxQueuedBytes.
-	HandleData(p Purpose, maxQueuedBytes int64, h DataHandler)
-	// SetNeighbors names the peers that share a range with this broker. Only they get replication
-	// connections. Call it after each change of leadership; until the first call, all peers count.
-	SetNeighbors(neighbors []topology.Ordinal)
+	self      func() topology.BrokerInfo
+	admit     func(topology.BrokerInfo) error
+	digest    func() topology.Digest
+	onRefused func(by topology.Ordinal, reason, detail string)
+	ownership GenListener
+	calls     map[string]CallHandler
+	forward   http.Handler
+	endpoints [purposes + 1]dataEndpoint
 }
 
-// GenerationGossiper carries the ownership protocol. The peer's GenListener handles each request.
-type GenerationGossiper interface {
-	// SetGenerationAsProposed is phase 1: the replica promises the ballot and seals the range (O1).
-	SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error)
-	// Copy makes a replica fetch the log tails that it needs before it can accept (O2).
-	Copy(ctx context.Context, to topology.Ordinal, c topology.Copy) (topology.Copied, error)
-	// SetGenerationAsAccepted is phase 2: the replica persists the decision (O2).
-	SetGenerationAsAccepted(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error)
-	// SetAsCommitted announces a decision that a majority has accepted (O3).
-	SetAsCommitted(ctx context.Context, to topology.Ordinal, c topology.Commit) (topology.Committed, error)
-	// GetGenerations fetches the decisions that follow the given generations (O13).
-	GetGenerations(ctx context.Context, to topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error)
-	// Digest exchanges summaries of the known generations (O13).
-	Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error)
-	// StepDown asks a follower to take over a generation (O8).
-	StepDown(ctx context.Context, to topology.Ordinal, s topology.StepDown) error
-	// RangeSplitStart asks a leader to split its range at this broker's token (O9).
-	RangeSplitStart(ctx context.Context, to topology.Ordinal, s topology.SplitStart) error
-
-	// RegisterGenListener sets the receiver of the requests above.
-	RegisterGenListener(listener GenListener)
-	// RegisterHostUpDownListener adds a liveness listener. It is not notified of peers that are
-	// already up.
-	RegisterHostUpDownListener(listener PeerStateListener)
+// NewGossiper returns a Gossiper for the broker that discoverer names. It binds and starts nothing.
+// datalog may be nil if the broker serves no logs.
+func NewGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, localDb localdb.Client, datalog data.Datalog, options ...Options) Gossiper {
+	return newGossiper(config, discoverer, localDb, datalog, options...)
 }
 
-// ConsumerGossiper carries consumer group state. Package consuming encodes the bodies.
-type ConsumerGossiper interface {
-	// SendConsumerGroups exchanges snapshots of group membership.
-	SendConsumerGroups(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	// SendConsumerRegister announces a registration.
-	SendConsumerRegister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	// SendConsumerCommit commits, nacks or releases deliveries of partitions that the peer leads.
-	SendConsumerCommit(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	// SendConsumerUnregister announces that a member has left its group.
-	SendConsumerUnregister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-
-	// RegisterConsumerInfoListener sets the receiver of the messages above.
-	RegisterConsumerInfoListener(listener ConsumerInfoListener)
+func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, localDb localdb.Client, datalog data.Datalog, options ...Options) *gossiper {
+	var opt Options
+	if len(options) > 0 {
+		opt = options[0]
+	}
+	opt.setDefaults()
+	if config.HeartbeatInterval <= 0 {
+		config.HeartbeatInterval = 100 * time.Millisecond
+	}
+	if config.FailureTimeout <= 0 {
+		config.FailureTimeout = time.Second
+	}
+	e := &env{
+		cfg: config, opt: opt, disc: discoverer, me: discoverer.Self(), metrics: newMetrics(opt.Registerer),
+		log:  opt.Logger.With().Str("component", "interbroker").Logger(),
+		self: defaultSelf(discoverer, localDb), calls: map[string]CallHandler{},
+	}
+	e.work.idle.L = &e.work.mu
+	hello := &handshaker{env: e, transport: newTransport(config), refusals: map[refusalKey]time.Time{}}
+	accepted := &acceptor{env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{}}
+	peers := &peerSet{env: e, hello: hello, accepted: accepted, links: map[topology.Ordinal]*link{}}
+	g := &gossiper{env: e, accepted: accepted, peers: peers, streams: newStreams(peers, datalog)}
+	g.server = &server{env: e, hello: hello, accepted: accepted, peers: peers, large: make(chan struct{}, maxLarge)}
+	g.server.mux = g.server.routes()
+	e.ctx, g.cancel = context.WithCancel(context.Background())
+	g.HandleData(Streaming, streamQueue, g.streams)
+	return g
 }
 
-// GenListener handles a request of GenerationGossiper, and returns that method's result type or
-// topology.Acknowledged. It also receives topology.AskUp for ReadBrokerIsUp; if that fails, the
-// failure detector responds instead.
-type GenListener func(ctx context.Context, from topology.Ordinal, req any) (resp any, err error)
-
-// CallHandler handles a named call. It may keep body.
-type CallHandler func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
-
-// PeerStateListener is notified of changes in peer liveness. Calls for one peer are sequential and
-// must not block. Close causes no calls.
-type PeerStateListener interface {
-	OnHostUp(broker topology.BrokerInfo)
-	OnHostDown(broker topology.BrokerInfo)
-	// OnHostShuttingDown is called when the peer announces a graceful shutdown.
-	OnHostShuttingDown(broker topology.BrokerInfo)
+// defaultSelf describes this broker unless SetSelf is called.
+func defaultSelf(disc discovery.Discoverer, db localdb.Client) func() topology.BrokerInfo {
+	run, started := uuid.New(), time.Now().UnixMilli()
+	return func() topology.BrokerInfo {
+		c := disc.Cluster()
+		info := topology.BrokerInfo{Ordinal: disc.Self(), Run: run, Size: c.Size(), Epoch: c.Epoch, ReadyFrom: started}
+		info.Host, _ = c.Host(info.Ordinal)
+		if db != nil {
+			id := db.Identity()
+			info.Disk, info.Start = id.Disk, id.Start
+		}
+		return info
+	}
 }
+
+// Init validates the configuration.
+func (g *gossiper) Init() error {
+	if g.opt.LowestVersion > g.opt.HighestVersion {
+		return fmt.Errorf("%w protocol versions: %d to %d", topology.ErrInvalid, g.opt.LowestVersion, g.opt.HighestVersion)
+	}
+	if g.cfg.FailureTimeout < 2*g.cfg.HeartbeatInterval {
+		return fmt.Errorf("%w failure-timeout: %s; must be at least twice heartbeat-interval (%s)", topology.ErrInvalid, g.cfg.FailureTimeout, g.cfg.HeartbeatInterval)
+	}
+	return nil
+}
+
+func (g *gossiper) SetSelf(self func() topology.BrokerInfo)            { g.self = self }
+func (g *gossiper) SetAdmission(admit func(topology.BrokerInfo) error) { g.admit = admit }
+func (g *gossiper) SetDigest(digest func() topology.Digest)            { g.digest = digest }
+func (g *gossiper) RegisterGenListener(h GenListener)                  { g.ownership = h }
+func (g *gossiper) HandleForward(h http.Handler)                       { g.forward = h }
+
+// HandleRefused implements Gossiper.
+func (g *gossiper) HandleRefused(fn func(by topology.Ordinal, reason, detail string)) {
+	g.onRefused = fn
+}
+
+// HandleCall implements Gossiper.
+func (g *gossiper) HandleCall(name string, h CallHandler) {
+	if !callName(name) {
+		panic("interbroker: call names may contain only letters, digits, '-', '_' and '/': " + strconv.Quote(name))
+	}
+	g.calls[name] = h
+}
+
+func callName(name string) bool {
+	for _, c := range []byte(name) {
+		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '/') {
+			return false
+		}
+	}
+	return name != "" && len(name) <= 200
+}
+
+// HandleData implements Replicator.
+func (g *gossiper) HandleData(p Purpose, maxQueuedBytes int64, h DataHandler) {
+	if !p.valid() {
+		panic("interbroker: unknown data connection purpose")
+	}
+	g.endpoints[p] = dataEndpoint{handler: h, max: maxQueuedBytes, metrics: g.metrics.of(p)}
+}
+
+// host returns a broker's host, or false if no broker list has named it.
+func (e *env) host(o topology.Ordinal) (string, bool) { return e.disc.Cluster().Host(o) }
+
+func (g *gossiper) RegisterHostUpDownListener(l PeerStateListener)      { g.peers.addListener(l) }
+func (g *gossiper) OpenConnections()                                    { g.peers.open() }
+func (g *gossiper) SetNeighbors(neighbors []topology.Ordinal)           { g.peers.setNeighbors(neighbors) }
+func (g *gossiper) IsHostUp(o topology.Ordinal) bool                    { return g.peers.isUp(o) }
+func (g *gossiper) Peer(o topology.Ordinal) (topology.BrokerInfo, bool) { return g.peers.peer(o) }
+
+func (g *gossiper) AcceptConnections() error {
+	return g.accepted.listen(g.server.serveGossip, g.server.serveData)
+}
+
+// IsHostStopped implements Gossiper.
+func (g *gossiper) IsHostStopped(o topology.Ordinal) bool {
+	l := g.peers.link(o)
+	return l != nil && l.stopped.Load()
+}
+
+// Refuse implements Gossiper.
+func (g *gossiper) Refuse(peer topology.Ordinal, why error) {
+	g.log.Warn().Int("peer", int(peer)).AnErr("reason", why).Msg("disconnecting peer")
+	g.accepted.cutInbound(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
+	g.accepted.cutAccepted(func(c *dataConn) bool { return c.info.Ordinal == peer })
+	if l := g.peers.link(peer); l != nil {
+		if s := l.session(); s != nil {
+			s.kill(downRefused)
+		}
+	}
+}
+
+// Close closes all connections and waits for all goroutines.
+func (g *gossiper) Close() {
+	g.cancel()
+	g.accepted.close()
+	g.work.close()
+}
+
+const (
+	backoffMin = 50 * time.Millisecond
+	backoffMax = 2 * time.Second
+)

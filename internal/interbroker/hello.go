@@ -1,28 +1,33 @@
+//lint:file-ignore SA1019 pings and connections one by one need golang.org/x/net/http2 (docs/internals/dependencies.md)
+
 package interbroker
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/net/http2"
 )
 
-// hello opens each connection, in both directions. What a later version adds is ignored by earlier ones.
+// hello opens each connection, in both directions. Older versions ignore unknown fields.
 type hello struct {
 	Cluster  uuid.UUID           `json:"cluster"` // zero before genesis is known (O11)
-	Lowest   int                 `json:"lowest"`  // versions of the protocol that the sender speaks
+	Lowest   int                 `json:"lowest"`  // protocol versions that the sender supports
 	Highest  int                 `json:"highest"`
-	Features []string            `json:"features,omitempty"` // for what a number is too coarse; none yet
+	Features []string            `json:"features,omitempty"` // reserved for capabilities within a version
 	Broker   topology.BrokerInfo `json:"broker"`
-	To       topology.Ordinal    `json:"to"`                // whom the sender means to speak to
+	To       topology.Ordinal    `json:"to"`                // the intended recipient
 	Purpose  string              `json:"purpose,omitempty"` // of a data connection
 	Digest   *topology.Digest    `json:"digest,omitempty"`  // from version 2 on, on the gossip port (O13)
 
-	Refused string `json:"refused,omitempty"` // in an answer on the data port: the reason
+	Refused string `json:"refused,omitempty"` // the reason, in a response on the data port
 	Detail  string `json:"detail,omitempty"`
 }
 
@@ -32,7 +37,7 @@ const (
 	maxFeatures  = 64
 )
 
-// decodeHello checks what can be checked without knowing who reads.
+// decodeHello makes the checks that do not depend on the recipient.
 func decodeHello(b []byte) (hello, error) {
 	var h hello
 	if err := json.Unmarshal(b, &h); err != nil {
@@ -55,27 +60,27 @@ func decodeHello(b []byte) (hello, error) {
 	return h, nil
 }
 
-// ReasonAdmission is the reason when the owner of a broker does not admit a peer (O12).
+// ReasonAdmission means that the check of SetAdmission rejected a peer (O12).
 const ReasonAdmission = "admission"
 
-// Reasons of refusals, in answers, logs and metrics.
+// Reasons for rejections, in responses, logs and metrics.
 const (
 	reasonCluster   = "cluster"
 	reasonVersion   = "version"
 	reasonOrdinal   = "ordinal"
 	reasonAdmission = ReasonAdmission
 	reasonMalformed = "malformed"
-	reasonTwice     = "twice" // another broker answers at the address of the peer
+	reasonTwice     = "twice" // another incarnation responds at the peer's address
 	reasonTLS       = "tls"
-	reasonCrowd     = "crowd" // too many connections without a hello; those are cut without a word
-	reasonFrame     = "frame" // of log lines only
+	reasonCrowd     = "crowd" // too many connections without a hello; they get no response
+	reasonFrame     = "frame" // only in logs
 )
 
-// refusal tells why a peer is not talked to.
+// refusal is the rejection of a hello.
 type refusal struct {
 	reason string
 	detail string
-	theirs bool // the peer refused this broker
+	theirs bool // the peer rejected this broker
 }
 
 func (r *refusal) Error() string {
@@ -85,54 +90,63 @@ func (r *refusal) Error() string {
 	return "rejected (" + r.reason + "): " + r.detail
 }
 
+// handshaker dials peers, exchanges and checks hellos, and logs rejections.
+type handshaker struct {
+	*env
+	transport *http2.Transport
+
+	mu       sync.Mutex
+	refusals map[refusalKey]time.Time // when each was last logged
+}
+
 // lowestVersion returns the oldest protocol version that this broker accepts. It rises with the
 // required feature level, which locks out older releases even if their disk is empty.
-func (g *gossiper) lowestVersion(self topology.BrokerInfo) int {
+func (hs *handshaker) lowestVersion(self topology.BrokerInfo) int {
 	if required := self.Levels.Required; required > topology.Level1 {
 		return int(required) + 1
 	}
-	return g.opt.LowestVersion
+	return hs.opt.LowestVersion
 }
 
-// greet is the hello of this broker to a peer.
-func (g *gossiper) greet(to topology.Ordinal) hello {
-	self := g.self()
-	return hello{Cluster: self.Cluster, Lowest: g.lowestVersion(self), Highest: g.opt.HighestVersion, Broker: self, To: to}
+// greet returns this broker's hello to a peer.
+func (hs *handshaker) greet(to topology.Ordinal) hello {
+	self := hs.self()
+	return hello{Cluster: self.Cluster, Lowest: hs.lowestVersion(self), Highest: hs.opt.HighestVersion, Broker: self, To: to}
 }
 
-// greetWithDigest adds what is known of generations, for peers that may speak version 2.
-func (g *gossiper) greetWithDigest(to topology.Ordinal, version int) hello {
-	h := g.greet(to)
-	if version >= 2 && g.digest != nil {
-		d := g.digest()
+// greetWithDigest adds the digest of known generations, for peers that may support version 2.
+func (hs *handshaker) greetWithDigest(to topology.Ordinal, version int) hello {
+	h := hs.greet(to)
+	if version >= 2 && hs.digest != nil {
+		d := hs.digest()
 		h.Digest = &d
 	}
 	return h
 }
 
-// check judges the hello of a peer, and tells the version to speak. want is whom this broker dialed; negative when the peer
-// dialed.
-func (g *gossiper) check(h hello, want topology.Ordinal) (version int, no *refusal) {
-	self := g.self()
-	version = min(h.Highest, g.opt.HighestVersion)
+// check validates a peer's hello and returns the protocol version to use. If this broker dialed, want is
+// the expected ordinal. Otherwise want is negative, and vouch must accept the peer too.
+func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.BrokerInfo) *refusal) (version int, no *refusal) {
+	self := hs.self()
+	version = min(h.Highest, hs.opt.HighestVersion)
 	switch {
 	case h.Cluster != uuid.Nil && self.Cluster != uuid.Nil && h.Cluster != self.Cluster:
 		return 0, &refusal{reason: reasonCluster, detail: fmt.Sprintf("broker %d at %s belongs to cluster %s, broker %d to cluster %s",
 			h.Broker.Ordinal, h.Broker.Host, h.Cluster, self.Ordinal, self.Cluster)}
-	case version < max(h.Lowest, g.lowestVersion(self)):
+	case version < max(h.Lowest, hs.lowestVersion(self)):
 		return 0, &refusal{reason: reasonVersion, detail: fmt.Sprintf("broker %d supports interbroker protocol versions %d to %d, broker %d supports %d to %d",
-			h.Broker.Ordinal, h.Lowest, h.Highest, self.Ordinal, g.lowestVersion(self), g.opt.HighestVersion)}
+			h.Broker.Ordinal, h.Lowest, h.Highest, self.Ordinal, hs.lowestVersion(self), hs.opt.HighestVersion)}
 	case want >= 0 && h.Broker.Ordinal != want, h.To != self.Ordinal, h.Broker.Ordinal == self.Ordinal:
 		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s dialed broker %d, but this is broker %d; every broker needs the same list of hosts",
 			h.Broker.Ordinal, h.Broker.Host, h.To, self.Ordinal)}
 	}
 	if want < 0 {
-		if no := g.vouch(h.Broker); no != nil {
+		if no := vouch(h.Broker); no != nil {
 			return 0, no
 		}
 	}
-	if g.admit != nil {
-		if err := g.admit(h.Broker); err != nil {
+	if hs.admit != nil {
+		if err := hs.admit(h.Broker); err != nil {
 			return 0, &refusal{reason: reasonAdmission, detail: err.Error()}
 		}
 	}
@@ -145,48 +159,49 @@ type refusalKey struct {
 	theirs bool
 }
 
-// refused counts a refusal, and logs it once for each peer and reason until a hello with that peer succeeds.
-func (g *gossiper) refused(peer topology.Ordinal, addr string, no *refusal) {
-	g.metrics.refusal(no)
-	if no.theirs && g.onRefused != nil {
-		g.onRefused(peer, no.reason, no.detail)
+// refused counts a rejection, and logs it once for each peer and reason until a hello succeeds.
+func (hs *handshaker) refused(peer topology.Ordinal, addr string, no *refusal) {
+	hs.metrics.refusal(no)
+	if no.theirs && hs.onRefused != nil {
+		hs.onRefused(peer, no.reason, no.detail)
 	}
-	if !g.firstOf(refusalKey{peer, no.reason, no.theirs}) {
+	if !hs.firstOf(refusalKey{peer, no.reason, no.theirs}) {
 		return
 	}
 	msg := "peer rejected"
 	if no.theirs {
 		msg = "rejected by peer"
 	}
-	g.log.Warn().Int("peer", int(peer)).Str("address", addr).Str("reason", no.reason).Str("detail", no.detail).Msg(msg)
+	hs.log.Warn().Int("peer", int(peer)).Str("address", addr).Str("reason", no.reason).Str("detail", no.detail).Msg(msg)
 }
 
-// firstOf tells whether something is to be logged: it was not in the last ten minutes. Whoever is in no list of brokers is
-// one and the same, so that strangers fill neither memory nor the log.
-func (g *gossiper) firstOf(key refusalKey) bool {
-	if _, listed := g.host(key.peer); !listed {
+// firstOf reports whether a rejection should be logged. Unlisted peers share one key, so they fill neither
+// memory nor the log.
+func (hs *handshaker) firstOf(key refusalKey) bool {
+	if _, listed := hs.host(key.peer); !listed {
 		key.peer = -1
 	}
 	now := time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if at, known := g.refusals[key]; known && now.Sub(at) < sayAgain {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if at, known := hs.refusals[key]; known && now.Sub(at) < sayAgain {
 		return false
 	}
-	g.refusals[key] = now
+	hs.refusals[key] = now
 	return true
 }
 
-// sayAgain is how long after a line of the log that of another such refusal follows.
+// sayAgain is the time between log lines for the same rejection.
 const sayAgain = 10 * time.Minute
 
-// greeted forgets the refusals of a peer; those by the peer only when it has accepted the hello of this broker.
-func (g *gossiper) greeted(peer topology.Ordinal, dialed bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for key := range g.refusals {
+// greeted forgets this broker's rejections of a peer and, if this broker dialed, the peer's rejections of
+// it.
+func (hs *handshaker) greeted(peer topology.Ordinal, dialed bool) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	for key := range hs.refusals {
 		if key.peer == peer && key.reason != reasonTwice && key.reason != reasonFrame && (dialed || !key.theirs) {
-			delete(g.refusals, key)
+			delete(hs.refusals, key)
 		}
 	}
 }
@@ -199,45 +214,26 @@ func asRefusal(err error) *refusal {
 	return nil
 }
 
-// sameRun tells whether two hellos come from one start of one disk of a broker.
+// sameRun reports whether two hellos come from the same incarnation.
 func sameRun(a, b topology.BrokerInfo) bool {
 	return a.Ordinal == b.Ordinal && a.Disk == b.Disk && a.Run == b.Run
 }
 
-// vouch refuses a hello of another run than the one that is up, if the latter still answers where the list of brokers has
-// the peer: the list says who a broker is, so a second one with its ordinal ends nothing. Where nobody answers, or the one
-// who says hello, that one is believed.
-func (g *gossiper) vouch(info topology.BrokerInfo) *refusal {
-	l := g.link(info.Ordinal)
-	if l == nil {
-		return nil
-	}
-	if s := l.session(); s == nil || sameRun(s.info, info) {
-		return nil
-	}
-	l.vouching.Lock() // one dial at a time, however many come
-	defer l.vouching.Unlock()
-	s := l.session()
-	if s == nil || sameRun(s.info, info) || g.ctx.Err() != nil {
-		return nil
-	}
-	host, listed := g.host(info.Ordinal)
-	if !listed {
-		return nil
-	}
-	again, err := l.connect(host, g.cfg.FailureTimeout/2)
-	if err != nil {
-		return nil
-	}
-	again.close()
-	if !sameRun(again.info, s.info) {
-		return nil
-	}
-	return &refusal{reason: reasonTwice, detail: fmt.Sprintf("broker %d responds at %s as incarnation %s, but this is incarnation %s at %s: two brokers have this ordinal",
-		info.Ordinal, s.info.Host, s.info.Run, info.Run, info.Host)}
-}
-
-// supersedes tells whether a is another run of the broker of b, and not one that started before it.
+// supersedes reports whether a is another incarnation of b's broker that did not start before b.
 func supersedes(a, b topology.BrokerInfo) bool {
 	return a.Ordinal == b.Ordinal && !sameRun(a, b) && (a.Disk != b.Disk || a.Start >= b.Start)
+}
+
+// takeDigest passes the digest of a hello to the ownership handler, like a Digest call (O13).
+func (hs *handshaker) takeDigest(from topology.Ordinal, d topology.Digest) {
+	if hs.ownership == nil {
+		return
+	}
+	hs.work.start(func() {
+		ctx, cancel := context.WithTimeout(hs.ctx, hs.opt.CallTimeout)
+		defer cancel()
+		if _, err := hs.ownership(ctx, from, d); err != nil {
+			hs.log.Debug().Err(err).Int("peer", int(from)).Msg("failed to process the digest in a hello")
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,20 +16,20 @@ import (
 
 // Reasons for which a peer is down, in logs and metrics.
 const (
-	downSilent    = "silent"    // pings were not answered within the failure timeout
-	downClosed    = "closed"    // the connection was reset and could not be made again
-	downRestarted = "restarted" // another run of the broker answers
+	downSilent    = "silent"    // no response to a ping within the failure timeout
+	downClosed    = "closed"    // the connection was reset, and redialing failed
+	downRestarted = "restarted" // another incarnation responds
 	downRefused   = "refused"   // by Refuse
 )
 
 // link keeps the connections that this broker dials to one peer, in a goroutine of its own.
 type link struct {
-	g    *gossiper
-	to   topology.Ordinal
-	kick chan struct{} // holds one: dial now
+	peers *peerSet
+	to    topology.Ordinal
+	kick  chan struct{} // signals an immediate dial
 
-	hello time.Time // under gossiper.mu: when the peer said one last
-	came  string    // under gossiper.mu: the host that it came from
+	hello time.Time // under peerSet.mu: when the peer last sent a hello
+	came  string    // under peerSet.mu: the source host of that hello
 
 	vouching sync.Mutex             // held while vouch dials
 	data     [purposes + 1]dataSlot // by purpose
@@ -45,15 +44,15 @@ type link struct {
 	info topology.BrokerInfo // under mu: of the last hello
 }
 
-// session is one tenure of a control connection, from an accepted hello on.
+// session lasts from an accepted hello until its control connection ends.
 type session struct {
-	g       *gossiper
+	hello   *handshaker
 	host    string // that was dialed
 	info    topology.BrokerInfo
 	version int
 	control *clientConn // ownership, calls, pings
 
-	dialing chan struct{} // holds one: who dials bulk
+	dialing chan struct{} // held while bulk is dialed
 
 	mu     sync.Mutex
 	bulk   *clientConn // under mu: forwarded requests, nil until the first
@@ -61,15 +60,15 @@ type session struct {
 	reason string      // under mu: why it was killed
 }
 
-func newLink(g *gossiper, to topology.Ordinal) *link {
-	l := &link{g: g, to: to, kick: make(chan struct{}, 1), ping: make(chan struct{}, 1), info: topology.BrokerInfo{Ordinal: to}}
+func newLink(peers *peerSet, to topology.Ordinal) *link {
+	l := &link{peers: peers, to: to, kick: make(chan struct{}, 1), ping: make(chan struct{}, 1), info: topology.BrokerInfo{Ordinal: to}}
 	for p := range l.data {
 		l.data[p].wake = make(chan struct{}, 1)
 	}
 	return l
 }
 
-// state is what the peer said last, and whether it is up.
+// state returns the peer's last hello and whether it is up.
 func (l *link) state() (topology.BrokerInfo, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,18 +84,18 @@ func (l *link) session() *session {
 // dialNow ends the wait between two attempts.
 func (l *link) dialNow() { signal(l.kick) }
 
-// leftPatience is for how many failure timeouts a broker is dialed that is not in the list any more: it may be back, to go on
-// leaving. Later it is dialed when it says hello.
+// leftPatience is for how many failure timeouts a removed broker is dialed, since it may restart and go on
+// decommissioning. After that, only its hello starts a link.
 const leftPatience = 10
 
-// run dials until the broker has left the list of brokers and does not answer, or everything ends.
+// run dials until the broker is removed and does not respond, or the gossiper closes.
 func (l *link) run() {
 	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	down := time.Now()
-	defer l.g.metrics.forget(l.to)
-	l.g.metrics.peer(l.to, false)
+	defer l.peers.metrics.forget(l.to)
+	l.peers.metrics.peer(l.to, false)
 	var next *session
-	for l.g.ctx.Err() == nil {
+	for l.peers.ctx.Err() == nil {
 		if next == nil {
 			if l.unlisted(down) {
 				return
@@ -105,8 +104,8 @@ func (l *link) run() {
 			next, err = l.find()
 			l.stopped.Store(isNotRunning(err))
 			if err != nil {
-				if asRefusal(err) == nil { // a refusal is logged already
-					l.g.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")
+				if asRefusal(err) == nil { // a rejection is logged already
+					l.peers.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")
 				}
 				if !l.pause(backoff.NextWithin()) {
 					return
@@ -117,7 +116,7 @@ func (l *link) run() {
 		began := time.Now()
 		next = l.serve(next)
 		down = time.Now()
-		if time.Since(began) > l.g.cfg.FailureTimeout {
+		if time.Since(began) > l.peers.cfg.FailureTimeout {
 			backoff.Reset()
 		} else if next == nil && !l.pause(backoff.NextWithin()) {
 			return
@@ -134,22 +133,22 @@ func isNotRunning(err error) bool {
 	return ok && dns.IsNotFound || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// unlisted takes the link off when the list of brokers does not have the peer, and nothing of it was heard for a time.
+// unlisted removes the link if the peer is not in the broker list and has been silent for long enough.
 func (l *link) unlisted(down time.Time) bool {
-	c := l.g.disc.Cluster()
-	l.g.mu.Lock()
-	defer l.g.mu.Unlock()
-	if l.hello.After(down) { // it came while the peer was dialed, and is not answered yet
+	c := l.peers.disc.Cluster()
+	l.peers.mu.Lock()
+	defer l.peers.mu.Unlock()
+	if l.hello.After(down) { // it arrived during the last dial
 		down = l.hello
 	}
-	if _, known := c.Host(l.to); int(l.to) < c.Size() || known && time.Since(down) < leftPatience*l.g.cfg.FailureTimeout {
+	if _, known := c.Host(l.to); int(l.to) < c.Size() || known && time.Since(down) < leftPatience*l.peers.cfg.FailureTimeout {
 		return false
 	}
-	delete(l.g.links, l.to)
+	delete(l.peers.links, l.to)
 	return true
 }
 
-// pause waits, unless the peer is heard of before; false when everything ends.
+// pause waits for d or for dialNow. It returns false if the gossiper closes.
 func (l *link) pause(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -157,66 +156,67 @@ func (l *link) pause(d time.Duration) bool {
 	case <-t.C:
 		return true
 	case <-l.kick:
-	case <-l.g.ctx.Done():
+	case <-l.peers.ctx.Done():
 		return false
 	}
-	t.Reset(min(d, backoffMin/5)) // two brokers whose connections do not last must not wake each other without a rest
+	t.Reset(min(d, backoffMin/5)) // keeps two brokers with failing connections from waking each other in a tight loop
 	select {
 	case <-t.C:
 		return true
-	case <-l.g.ctx.Done():
+	case <-l.peers.ctx.Done():
 		return false
 	}
 }
 
-// find dials the peer where the list has it, and then where its own last hello came from: for a while after a broker has moved its name may lead to
-// where it was.
+// find dials the peer's listed host, and then the source of its last hello. After a broker moves, its name
+// may resolve to the old address for a while.
 func (l *link) find() (*session, error) {
-	host, listed := l.g.host(l.to)
+	host, listed := l.peers.host(l.to)
 	if !listed {
 		return nil, fmt.Errorf("broker %d is not in the list of brokers", l.to)
 	}
-	l.g.mu.Lock()
+	l.peers.mu.Lock()
 	came := l.came
-	l.g.mu.Unlock()
-	s, err := l.connect(host, l.g.cfg.FailureTimeout)
+	l.peers.mu.Unlock()
+	s, err := l.connect(host, l.peers.cfg.FailureTimeout)
 	if err == nil || came == "" {
 		return s, err
 	}
-	s, again := l.connect(came, l.g.cfg.FailureTimeout)
+	s, again := l.connect(came, l.peers.cfg.FailureTimeout)
 	if again != nil {
 		return nil, err
 	}
-	l.g.log.Info().Err(err).Int("peer", int(l.to)).Str("listed", host).Str("address", came).Msg("peer is not at its listed address; using the source address of its hello")
+	l.peers.log.Info().Err(err).Int("peer", int(l.to)).Str("listed", host).Str("address", came).Msg("peer is not at its listed address; using the source address of its hello")
 	return s, nil
 }
 
-// connect dials a host and says hello.
+// connect dials a host and exchanges hellos.
 func (l *link) connect(host string, timeout time.Duration) (*session, error) {
-	ctx, cancel := context.WithTimeout(l.g.ctx, timeout)
+	ctx, cancel := context.WithTimeout(l.peers.ctx, timeout)
 	defer cancel()
-	c, h, version, err := l.g.dialHello(ctx, l.to, host)
-	l.g.metrics.connect("gossip", err)
+	c, h, version, err := l.peers.hello.dialHello(ctx, l.to, host)
+	l.peers.metrics.connect("gossip", err)
 	if err != nil {
 		return nil, err
 	}
-	return &session{g: l.g, host: host, info: h.Broker, version: version, control: c, dialing: make(chan struct{}, 1)}, nil
+	return &session{hello: l.peers.hello, host: host, info: h.Broker, version: version, control: c, dialing: make(chan struct{}, 1)}, nil
 }
 
-// serve has the peer up until it is down. It returns a session with another run of the peer, if that answers already.
+// serve reports the peer as up until it fails. It returns a session with the peer's next incarnation, if
+// that responds already.
 func (l *link) serve(s *session) (next *session) {
-	dataCtx, stopData := context.WithCancel(l.g.ctx)
+	dataCtx, stopData := context.WithCancel(l.peers.ctx)
 	var dialers sync.WaitGroup
-	began := time.Now() // before anybody can know of it: what listeners do counts too
+	began := time.Now() // includes the time that listeners take
 	l.set(s)
-	l.g.cutOthers(s.info)
-	l.g.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
-	for _, x := range l.g.stateListeners() {
+	l.peers.cutOthers(s.info)
+	l.peers.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
+	for _, x := range l.peers.stateListeners() {
 		x.OnHostUp(s.info)
 	}
-	run := s.info // another session may take the place of s before a dialer has begun
+	run := s.info // another session may replace s before a dialer starts
 	for p := Replication; p <= Streaming; p++ {
-		if l.g.doors[p].handler != nil {
+		if l.peers.endpoints[p].handler != nil {
 			attempted := l.data[p].arm()
 			dialers.Go(func() { l.dialOnDemand(dataCtx, run, p, attempted) })
 		}
@@ -225,11 +225,11 @@ func (l *link) serve(s *session) (next *session) {
 	for {
 		reason = l.watch(s)
 		s.close()
-		if reason != downClosed || time.Since(began) < 2*l.g.cfg.HeartbeatInterval || l.g.ctx.Err() != nil {
+		if reason != downClosed || time.Since(began) < 2*l.peers.cfg.HeartbeatInterval || l.peers.ctx.Err() != nil {
 			break
 		}
-		// A reset may be that of one connection: one attempt at once tells.
-		again, err := l.connect(s.host, l.g.cfg.FailureTimeout-l.g.cfg.HeartbeatInterval)
+		// One immediate attempt shows whether only this connection was reset.
+		again, err := l.connect(s.host, l.peers.cfg.FailureTimeout-l.peers.cfg.HeartbeatInterval)
 		if err == nil && sameRun(again.info, s.info) {
 			s, began = again, time.Now()
 			l.set(s)
@@ -243,11 +243,11 @@ func (l *link) serve(s *session) (next *session) {
 	info := s.info
 	l.set(nil)
 	stopData()
-	l.g.cutAccepted(func(c *dataConn) bool { return sameRun(c.info, info) })
-	if l.g.ctx.Err() == nil {
-		l.g.metrics.down(reason)
-		l.g.log.Warn().Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")
-		for _, x := range l.g.stateListeners() {
+	l.peers.accepted.cutAccepted(func(c *dataConn) bool { return sameRun(c.info, info) })
+	if l.peers.ctx.Err() == nil {
+		l.peers.metrics.down(reason)
+		l.peers.log.Warn().Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")
+		for _, x := range l.peers.stateListeners() {
 			x.OnHostDown(info)
 		}
 	}
@@ -255,7 +255,7 @@ func (l *link) serve(s *session) (next *session) {
 	return next
 }
 
-// set changes the session that calls go over.
+// set replaces the session that calls use.
 func (l *link) set(s *session) {
 	l.mu.Lock()
 	l.sess = s
@@ -263,22 +263,22 @@ func (l *link) set(s *session) {
 		l.info = s.info
 	}
 	l.mu.Unlock()
-	l.g.metrics.peer(l.to, s != nil)
+	l.peers.metrics.peer(l.to, s != nil)
 }
 
 // watch pings until the peer is down, and returns the reason.
 func (l *link) watch(s *session) (reason string) {
 	// A peer that fails just after one ping is down a failure timeout later.
-	patience := max(l.g.cfg.FailureTimeout-l.g.pingInterval(), l.g.cfg.FailureTimeout/2)
+	patience := max(l.peers.cfg.FailureTimeout-l.peers.pingInterval(), l.peers.cfg.FailureTimeout/2)
 	for {
 		select {
 		case <-l.ping:
 		case <-s.control.dead():
 			return s.why(downClosed)
-		case <-l.g.ctx.Done():
+		case <-l.peers.ctx.Done():
 			return downClosed
 		}
-		ctx, cancel := context.WithTimeout(l.g.ctx, patience)
+		ctx, cancel := context.WithTimeout(l.peers.ctx, patience)
 		err := s.control.cc.Ping(ctx)
 		cancel()
 		switch {
@@ -291,11 +291,11 @@ func (l *link) watch(s *session) (reason string) {
 	}
 }
 
-// untilBeat is how long it is until the clock shows a multiple of d. What happens regularly happens then, all over a broker and
-// the cluster: an idle broker wakes once for its own timers and for what its peers send, instead of once for each.
+// untilBeat returns the time until the clock shows a multiple of d. Periodic work is aligned to it across
+// the cluster, so an idle broker wakes once for its own timers and its peers' messages.
 func untilBeat(d time.Duration) time.Duration {
 	rest := d - time.Duration(time.Now().UnixNano()%int64(d))
-	if rest < d/4 { // it came a little early
+	if rest < d/4 { // the timer fired a little early
 		rest += d
 	}
 	return rest
@@ -320,7 +320,7 @@ func (s *session) why(otherwise string) string {
 	return otherwise
 }
 
-// close cuts the connections, so that calls in flight end.
+// close closes the connections, which ends the calls in flight.
 func (s *session) close() {
 	s.mu.Lock()
 	s.closed = true
@@ -332,8 +332,8 @@ func (s *session) close() {
 	}
 }
 
-// forwarding is the connection for whole requests, which is dialed when it is first needed: large bodies do not hold up
-// calls and pings.
+// forwarding returns the connection for proxied requests, and dials it on first use. It is separate so
+// that large bodies do not delay calls and pings.
 func (s *session) forwarding(ctx context.Context) (*clientConn, error) {
 	select {
 	case s.dialing <- struct{}{}:
@@ -353,10 +353,10 @@ func (s *session) forwarding(ctx context.Context) (*clientConn, error) {
 	if bulk != nil {
 		bulk.close()
 	}
-	dial, cancel := context.WithTimeout(ctx, s.g.cfg.FailureTimeout)
+	dial, cancel := context.WithTimeout(ctx, s.hello.cfg.FailureTimeout)
 	defer cancel()
-	c, h, _, err := s.g.dialHello(dial, s.info.Ordinal, s.host)
-	s.g.metrics.connect("gossip", err)
+	c, h, _, err := s.hello.dialHello(dial, s.info.Ordinal, s.host)
+	s.hello.metrics.connect("gossip", err)
 	if err != nil {
 		return nil, err
 	}
@@ -371,68 +371,3 @@ func (s *session) forwarding(ctx context.Context) (*clientConn, error) {
 }
 
 var errLinkLost = errors.New("the connection was lost")
-
-// cutOthers closes what other runs of a broker than the one that answers at its address have dialed. One that has begun
-// meanwhile dials again.
-func (g *gossiper) cutOthers(info topology.BrokerInfo) {
-	other := func(b topology.BrokerInfo) bool { return b.Ordinal == info.Ordinal && !sameRun(b, info) }
-	g.cutAccepted(func(c *dataConn) bool { return other(c.info) })
-	g.cutInbound(other)
-}
-
-// heard acts on a hello of a peer that dialed: it is there, so dial it; and if it is another run, the old one is gone. A
-// hello that comes late, from an earlier start of the same disk, ends nothing.
-func (g *gossiper) heard(info topology.BrokerInfo, from net.Addr) {
-	g.cutAccepted(func(c *dataConn) bool { return supersedes(info, c.info) })
-	g.mu.Lock()
-	l := g.links[info.Ordinal]
-	if l != nil {
-		l.hello, l.came = time.Now(), hostOf(from)
-	}
-	g.mu.Unlock()
-	if l == nil {
-		g.meet(info.Ordinal)
-		return
-	}
-	if s := l.session(); s == nil {
-		l.dialNow()
-	} else if supersedes(info, s.info) {
-		s.kill(downRestarted)
-		l.dialNow()
-	}
-}
-
-// hostOf is the host of who dialed; empty for what every broker of one machine comes from.
-func hostOf(from net.Addr) string {
-	at, err := netip.ParseAddrPort(from.String())
-	if host := at.Addr().Unmap(); err == nil && host != netip.AddrFrom4([4]byte{127, 0, 0, 1}) && host != netip.IPv6Loopback() {
-		return host.String()
-	}
-	return ""
-}
-
-// meet begins to dial a broker that has said hello and is not dialed: it is new in the list, or has left it and is back.
-func (g *gossiper) meet(o topology.Ordinal) {
-	g.mu.Lock()
-	opened := g.opened
-	g.mu.Unlock()
-	if _, known := g.host(o); !known || !opened {
-		return
-	}
-	g.follow()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.begin(o)
-}
-
-// Refuse cuts a peer off.
-func (g *gossiper) Refuse(peer topology.Ordinal, why error) {
-	g.log.Warn().Int("peer", int(peer)).AnErr("reason", why).Msg("disconnecting peer")
-	g.cutInbound(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
-	g.cutAccepted(func(c *dataConn) bool { return c.info.Ordinal == peer })
-	if l := g.link(peer); l != nil {
-		if s := l.session(); s != nil {
-			s.kill(downRefused)
-		}
-	}
-}

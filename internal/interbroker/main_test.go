@@ -391,3 +391,12 @@ func (c *faultyConn) Close() error {
 	c.mu.Unlock()
 	return c.TCPConn.Close()
 }
+
+func (n *node) GossipAddr() string { return n.bound(0) }
+func (n *node) DataAddr() string   { return n.bound(1) }
+
+func (n *node) bound(i int) string {
+	n.accepted.mu.Lock()
+	defer n.accepted.mu.Unlock()
+	return n.accepted.listeners[i].Addr().String()
+}

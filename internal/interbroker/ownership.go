@@ -9,7 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ask sends a step of ownership and decodes the answer. A call to this broker itself goes to the handler right away.
+// ask sends an ownership request and decodes the response. A request to this broker goes directly to the
+// handler.
 func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name string, req, message any) (Resp, error) {
 	var resp Resp
 	if to == g.me {
@@ -27,7 +28,7 @@ func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name s
 	if err != nil {
 		return resp, fmt.Errorf("%s: %w", name, err)
 	}
-	answer, err := g.post(ctx, to, name, pathOwnership+name, body, maxDecision)
+	answer, err := g.peers.post(ctx, to, name, pathOwnership+name, body, maxDecision)
 	if err != nil {
 		return resp, err
 	}
@@ -37,11 +38,11 @@ func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name s
 	return resp, nil
 }
 
-func (g *gossiper) owner(ctx context.Context, from topology.Ordinal, req any) (any, error) {
-	if g.ownership == nil {
+func (e *env) owner(ctx context.Context, from topology.Ordinal, req any) (any, error) {
+	if e.ownership == nil {
 		return nil, fmt.Errorf("no generation handler is registered: %w", topology.ErrUnavailable)
 	}
-	return g.ownership(ctx, from, req)
+	return e.ownership(ctx, from, req)
 }
 
 func (g *gossiper) SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error) {
@@ -82,8 +83,8 @@ func (g *gossiper) Digest(ctx context.Context, to topology.Ordinal, d topology.D
 	return ask[topology.Digest](ctx, g, to, "digest", d, d)
 }
 
-// step answers a message that is on the wire as the owner takes it.
-func step[Req any](g *gossiper) answerer {
+// step decodes a request that needs no conversion and passes it to the ownership handler.
+func step[Req any](g *env) callFunc {
 	return func(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 		var req Req
 		if err := decode(body, &req); err != nil {
@@ -93,7 +94,8 @@ func step[Req any](g *gossiper) answerer {
 	}
 }
 
-// decode reads a JSON message. One of countless empty values, which would take a hundred times its size in memory, is none.
+// decode decodes a JSON message. It rejects one made of empty values, which would need a hundred times its
+// size in memory.
 func decode(body []byte, v any) error {
 	if n := bytes.Count(body, []byte{'{'}) + bytes.Count(body, []byte("null")); n > 4096 && n > len(body)/12 {
 		return fmt.Errorf("%w: %d values in %d bytes", errMessage, n, len(body))
@@ -105,12 +107,12 @@ func decode(body []byte, v any) error {
 }
 
 // servePropose handles both phases of a proposal, which share one route.
-func (g *gossiper) servePropose(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
+func (srv *server) servePropose(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 	req, err := decodePropose(body)
 	if err != nil {
 		return nil, err
 	}
-	return g.owner(ctx, from.Ordinal, req)
+	return srv.owner(ctx, from.Ordinal, req)
 }
 
 // decodePropose returns a topology.Propose or a topology.Accept.
@@ -125,7 +127,7 @@ func decodePropose(body []byte) (any, error) {
 	return m.propose()
 }
 
-func (g *gossiper) serveCommit(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
+func (srv *server) serveCommit(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 	var m GenerationCommitMessage
 	if err := decode(body, &m); err != nil {
 		return nil, err
@@ -133,10 +135,10 @@ func (g *gossiper) serveCommit(ctx context.Context, from topology.BrokerInfo, bo
 	if m.Decision == nil {
 		return nil, fmt.Errorf("%w: commit without a decision", errMessage)
 	}
-	return g.owner(ctx, from.Ordinal, topology.Commit{Decision: *m.Decision})
+	return srv.owner(ctx, from.Ordinal, topology.Commit{Decision: *m.Decision})
 }
 
-// originMessage says who asks.
+// originMessage names the sender.
 type originMessage struct {
 	Origin topology.Ordinal `json:"origin"`
 }
@@ -148,7 +150,7 @@ func send[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name,
 	if err != nil {
 		return resp, fmt.Errorf("%s: %w", name, err)
 	}
-	answer, err := g.post(ctx, to, name, path, body, maxCall)
+	answer, err := g.peers.post(ctx, to, name, path, body, maxCall)
 	if err != nil {
 		return resp, err
 	}

@@ -125,7 +125,7 @@ func TestAPeerThatHangsIsDown(t *testing.T) {
 func TestAResetConnectionIsMadeAgain(t *testing.T) {
 	w := newWorld(t, 2)
 	nodes := w.startAll(setup{})
-	before, began := nodes[0].sessionOf(1), time.Now()
+	before, began := nodes[0].peers.sessionOf(1), time.Now()
 	// A session that ends sooner is taken for a peer that cannot hold one.
 	eventually(t, "the age", func() bool { return time.Since(began) > 3*w.cfg.HeartbeatInterval })
 	gossip := func(c *faultyConn) bool {
@@ -134,7 +134,7 @@ func TestAResetConnectionIsMadeAgain(t *testing.T) {
 	if w.faults.cut(gossip) == 0 {
 		t.Fatal("no connection to cut")
 	}
-	eventually(t, "another session", func() bool { s := nodes[0].sessionOf(1); return s != nil && s != before && s.control.usable() })
+	eventually(t, "another session", func() bool { s := nodes[0].peers.sessionOf(1); return s != nil && s != before && s.control.usable() })
 	if got := nodes[0].events.all(); len(got) != 1 {
 		t.Errorf("callbacks %v, want the first up only", got)
 	}
@@ -155,12 +155,12 @@ func TestAResetConnectionIsMadeAgainAfterSlowListeners(t *testing.T) {
 	a := w.start(0, setup{before: func(g *gossiper) { g.RegisterHostUpDownListener(slow) }})
 	w.start(1, setup{})
 	w.together(a)
-	before, began := a.sessionOf(1), time.Now()
+	before, began := a.peers.sessionOf(1), time.Now()
 	eventually(t, "the age", func() bool { return time.Since(began) > 3*w.cfg.HeartbeatInterval })
 	w.faults.cut(func(c *faultyConn) bool { return c.from == w.hosts[0] })
 	eventually(t, "its end", func() bool { return !before.control.usable() })
 	close(slow.goOn)
-	eventually(t, "another session", func() bool { s := a.sessionOf(1); return s != nil && s != before && s.control.usable() })
+	eventually(t, "another session", func() bool { s := a.peers.sessionOf(1); return s != nil && s != before && s.control.usable() })
 	if got := a.events.all(); len(got) != 1 {
 		t.Errorf("callbacks %v, want the first up only", got)
 	}
@@ -352,7 +352,7 @@ func TestNothingIsAnsweredBeforeTheHello(t *testing.T) {
 	}
 	c := &watchedConn{Conn: nc, gone: make(chan struct{})}
 	defer func() { _ = c.Close() }()
-	cc, err := a.transport.NewClientConn(c)
+	cc, err := a.peers.hello.transport.NewClientConn(c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,8 +49,8 @@ func (g *gossiper) RegisterReroutedMessageListener(maxQueuedBytes int64, l Rerou
 
 func (g *gossiper) SendToLeader(ctx context.Context, to topology.Ordinal, pieces [][]byte, release func()) ([]byte, error) {
 	r := g.rerouter
-	defer g.beginCall(to)()
-	c, ok := g.dataConnection(ctx, to, Forwarding)
+	defer g.peers.beginCall(to)()
+	c, ok := g.peers.dataConnection(ctx, to, Forwarding)
 	if !ok {
 		if release != nil {
 			release()

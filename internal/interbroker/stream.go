@@ -69,7 +69,8 @@ type streamHead struct {
 
 // streams is the DataHandler of streaming connections: it asks on those that were dialed and answers on the others.
 type streams struct {
-	g *gossiper
+	peers   *peerSet
+	datalog data.Datalog // nil if this broker serves no logs
 
 	mu    sync.Mutex
 	last  uint64                                   // under mu: id of the last ask
@@ -83,8 +84,8 @@ type streamAnswer struct {
 	body *memory.Block
 }
 
-func newStreams(g *gossiper) *streams {
-	return &streams{g: g, asked: map[Conn]map[uint64]chan<- *streamAnswer{}, busy: map[Conn]int{}}
+func newStreams(peers *peerSet, datalog data.Datalog) *streams {
+	return &streams{peers: peers, datalog: datalog, asked: map[Conn]map[uint64]chan<- *streamAnswer{}, busy: map[Conn]int{}}
 }
 
 // Connected implements DataHandler.
@@ -143,16 +144,16 @@ func (s *streams) Frame(c Conn, kind byte, payload []byte) {
 		s.answer(c, id, streamHead{Code: "busy", Error: topology.ErrBusy.Error()}, nil, nil)
 		return
 	}
-	if !s.g.work.start(func() { s.serve(c, id, q) }) {
+	if !s.peers.work.start(func() { s.serve(c, id, q) }) {
 		s.done(c)
 	}
 }
 
 // cut closes a connection on which something came that makes no sense. It is counted and logged as a broken frame is.
 func (s *streams) cut(c Conn, err error) {
-	s.g.metrics.brokenFrame(Streaming)
-	if s.g.firstOf(refusalKey{c.Peer(), reasonFrame, !c.Dialed()}) {
-		s.g.log.Warn().Err(err).Int("peer", int(c.Peer())).Msg("closing the streaming connection")
+	s.peers.metrics.brokenFrame(Streaming)
+	if s.peers.hello.firstOf(refusalKey{c.Peer(), reasonFrame, !c.Dialed()}) {
+		s.peers.log.Warn().Err(err).Int("peer", int(c.Peer())).Msg("closing the streaming connection")
 	}
 	c.Close()
 }
@@ -187,7 +188,7 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 }
 
 func (s *streams) read(q streamRequest, buf []byte) (streamHead, [][]byte, error) {
-	d := s.g.datalog
+	d := s.datalog
 	if d == nil {
 		return streamHead{}, nil, fmt.Errorf("logs are not open yet: %w", topology.ErrUnavailable)
 	}
@@ -234,7 +235,7 @@ func (s *streams) answer(c Conn, id uint64, head streamHead, chunks [][]byte, re
 		}
 		s.answer(c, id, streamHead{Code: code, Error: clip(err.Error())}, nil, nil)
 	default:
-		s.g.log.Debug().Err(err).Int("peer", int(c.Peer())).Msg("failed to respond on a streaming connection")
+		s.peers.log.Debug().Err(err).Int("peer", int(c.Peer())).Msg("failed to respond on a streaming connection")
 		c.Close()
 	}
 }
@@ -285,10 +286,10 @@ func decodeAnswer(kind byte, payload []byte) (uint64, *streamAnswer, error) {
 // ask has one peer answer.
 func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest) (*streamAnswer, error) {
 	const what = "stream"
-	ctx, cancel := context.WithTimeout(ctx, s.g.opt.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.peers.opt.CallTimeout)
 	defer cancel()
-	defer s.g.beginCall(to)()
-	c, ok := s.g.dataConnection(ctx, to, Streaming)
+	defer s.peers.beginCall(to)()
+	c, ok := s.peers.dataConnection(ctx, to, Streaming)
 	if !ok {
 		return nil, notSent(to, what, errors.New("no connection"))
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Call has a handler of a peer answer, or that of this broker.
+// Call implements Gossiper. A call to this broker runs its handler directly.
 func (g *gossiper) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
 	if to == g.me {
 		h := g.calls[name]
@@ -22,10 +22,10 @@ func (g *gossiper) Call(ctx context.Context, to topology.Ordinal, name string, b
 	if !callName(name) {
 		return nil, fmt.Errorf("%w call name: %q", topology.ErrInvalid, name)
 	}
-	return g.post(ctx, to, name, pathCall+name, body, maxCall)
+	return g.peers.post(ctx, to, name, pathCall+name, body, maxCall)
 }
 
-// upMessage asks whether a broker is up, or tells.
+// upMessage is the request and the response of ReadBrokerIsUp.
 type upMessage struct {
 	Ordinal topology.Ordinal `json:"ordinal"`
 	Up      bool             `json:"up"`
@@ -40,14 +40,14 @@ func (g *gossiper) ReadBrokerIsUp(ctx context.Context, to, about topology.Ordina
 	return a.Up, err
 }
 
-func (g *gossiper) serveUp(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
+func (srv *server) serveUp(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 	var q upMessage
 	if err := decode(body, &q); err != nil {
 		return nil, err
 	}
-	q.Up = g.IsHostUp(q.Ordinal)
-	if g.ownership != nil { // the owner knows more: a leader may be up and silent
-		if a, err := g.ownership(ctx, from.Ordinal, topology.AskUp{About: q.Ordinal}); err == nil {
+	q.Up = srv.peers.isUp(q.Ordinal)
+	if srv.ownership != nil { // ownership also knows of leaders that are up but stalled
+		if a, err := srv.ownership(ctx, from.Ordinal, topology.AskUp{About: q.Ordinal}); err == nil {
 			if up, ok := a.(topology.Up); ok {
 				q.Up = up.Up
 			}
@@ -56,10 +56,10 @@ func (g *gossiper) serveUp(ctx context.Context, from topology.BrokerInfo, body [
 	return q, nil
 }
 
-// SendGoodbye tells all peers that are up.
+// SendGoodbye implements Gossiper.
 func (g *gossiper) SendGoodbye(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, o := range g.peersUp() {
+	for _, o := range g.peers.peersUp() {
 		all.Go(func() {
 			if _, err := send[struct{}](ctx, g, o, "goodbye", pathGoodbye, originMessage{g.me}); err != nil {
 				g.log.Debug().Err(err).Int("peer", int(o)).Msg("goodbye")
@@ -69,9 +69,9 @@ func (g *gossiper) SendGoodbye(ctx context.Context) {
 	all.Wait()
 }
 
-func (g *gossiper) serveGoodbye(_ context.Context, from topology.BrokerInfo, _ []byte) (any, error) {
-	g.log.Info().Int("peer", int(from.Ordinal)).Stringer("run", from.Run).Msg("peer is shutting down")
-	for _, l := range g.stateListeners() {
+func (srv *server) serveGoodbye(_ context.Context, from topology.BrokerInfo, _ []byte) (any, error) {
+	srv.log.Info().Int("peer", int(from.Ordinal)).Stringer("run", from.Run).Msg("peer is shutting down")
+	for _, l := range srv.peers.stateListeners() {
 		l.OnHostShuttingDown(from)
 	}
 	return struct{}{}, nil

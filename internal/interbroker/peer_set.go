@@ -1,0 +1,218 @@
+package interbroker
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// peerSet keeps a link to every other broker, and sends calls over them.
+type peerSet struct {
+	*env
+	hello     *handshaker
+	accepted  *acceptor
+	neighbors atomic.Pointer[[]topology.Ordinal] // nil means all peers
+
+	mu     sync.Mutex
+	opened bool
+	links  map[topology.Ordinal]*link
+	size   int // of the cluster at the last check
+	states []PeerStateListener
+}
+
+func (ps *peerSet) addListener(l PeerStateListener) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.states = append(ps.states, l)
+}
+
+func (ps *peerSet) stateListeners() []PeerStateListener {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return slices.Clone(ps.states)
+}
+
+// followInterval is how often the broker list is checked.
+const followInterval = 500 * time.Millisecond
+
+// open starts a link to each other broker, and then follows the broker list.
+func (ps *peerSet) open() {
+	ps.mu.Lock()
+	was := ps.opened
+	ps.opened = true
+	ps.mu.Unlock()
+	if was {
+		return
+	}
+	ps.follow()
+	ps.work.start(ps.schedulePings)
+	ps.work.start(func() {
+		tick := time.NewTicker(max(ps.cfg.HeartbeatInterval, followInterval))
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				ps.follow()
+			case <-ps.ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+// follow starts links to brokers that are new in the list. The first call also starts links to removed
+// brokers, which may still be decommissioning (O10). Those links end when nobody responds.
+func (ps *peerSet) follow() {
+	c := ps.disc.Cluster()
+	ps.mu.Lock()
+	before, most := ps.size, c.Size()
+	if before == 0 {
+		most = c.Known()
+	}
+	ps.size = c.Size()
+	for o := range topology.Ordinal(most) {
+		ps.begin(o)
+	}
+	ps.mu.Unlock()
+}
+
+// begin starts the link to a broker, unless there is one. The caller holds mu.
+func (ps *peerSet) begin(o topology.Ordinal) {
+	if o == ps.me || ps.links[o] != nil {
+		return
+	}
+	l := newLink(ps, o)
+	if ps.work.start(l.run) {
+		ps.links[o] = l
+	}
+}
+
+func (ps *peerSet) link(o topology.Ordinal) *link {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return ps.links[o]
+}
+
+// isUp reports whether a peer is up.
+func (ps *peerSet) isUp(o topology.Ordinal) bool {
+	_, up := ps.peer(o)
+	return up
+}
+
+// peer returns a peer's last hello and whether it is up.
+func (ps *peerSet) peer(o topology.Ordinal) (topology.BrokerInfo, bool) {
+	if o == ps.me {
+		return ps.self(), true
+	}
+	if l := ps.link(o); l != nil {
+		return l.state()
+	}
+	return topology.BrokerInfo{Ordinal: o}, false
+}
+
+// peersUp returns the ordinals of the peers that are up, sorted.
+func (ps *peerSet) peersUp() []topology.Ordinal {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	var up []topology.Ordinal
+	for o, l := range ps.links {
+		if _, is := l.state(); is {
+			up = append(up, o)
+		}
+	}
+	slices.Sort(up)
+	return up
+}
+
+// cutOthers closes the connections from all of a broker's incarnations but the one that responds at its
+// address. An incarnation that has started since will dial again.
+func (ps *peerSet) cutOthers(info topology.BrokerInfo) {
+	other := func(b topology.BrokerInfo) bool { return b.Ordinal == info.Ordinal && !sameRun(b, info) }
+	ps.accepted.cutAccepted(func(c *dataConn) bool { return other(c.info) })
+	ps.accepted.cutInbound(other)
+}
+
+// heard handles the hello of a peer that dialed. It dials back, and ends the session with an older
+// incarnation. A delayed hello from an earlier start on the same disk ends nothing.
+func (ps *peerSet) heard(info topology.BrokerInfo, from net.Addr) {
+	ps.accepted.cutAccepted(func(c *dataConn) bool { return supersedes(info, c.info) })
+	ps.mu.Lock()
+	l := ps.links[info.Ordinal]
+	if l != nil {
+		l.hello, l.came = time.Now(), hostOf(from)
+	}
+	ps.mu.Unlock()
+	if l == nil {
+		ps.meet(info.Ordinal)
+		return
+	}
+	if s := l.session(); s == nil {
+		l.dialNow()
+	} else if supersedes(info, s.info) {
+		s.kill(downRestarted)
+		l.dialNow()
+	}
+}
+
+// hostOf returns the source host of a connection, or "" for the loopback address that all brokers on one
+// machine share.
+func hostOf(from net.Addr) string {
+	at, err := netip.ParseAddrPort(from.String())
+	if host := at.Addr().Unmap(); err == nil && host != netip.AddrFrom4([4]byte{127, 0, 0, 1}) && host != netip.IPv6Loopback() {
+		return host.String()
+	}
+	return ""
+}
+
+// meet starts a link to a broker that sent a hello and has none: a new broker, or a removed one that has
+// restarted.
+func (ps *peerSet) meet(o topology.Ordinal) {
+	ps.mu.Lock()
+	opened := ps.opened
+	ps.mu.Unlock()
+	if _, known := ps.host(o); !known || !opened {
+		return
+	}
+	ps.follow()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.begin(o)
+}
+
+// vouch rejects a hello from a new incarnation while the current one still responds at the listed address.
+// The broker list defines identity, so a second process with that ordinal displaces nothing.
+func (ps *peerSet) vouch(info topology.BrokerInfo) *refusal {
+	l := ps.link(info.Ordinal)
+	if l == nil {
+		return nil
+	}
+	if s := l.session(); s == nil || sameRun(s.info, info) {
+		return nil
+	}
+	l.vouching.Lock() // concurrent hellos dial one at a time
+	defer l.vouching.Unlock()
+	s := l.session()
+	if s == nil || sameRun(s.info, info) || ps.ctx.Err() != nil {
+		return nil
+	}
+	host, listed := ps.host(info.Ordinal)
+	if !listed {
+		return nil
+	}
+	again, err := l.connect(host, ps.cfg.FailureTimeout/2)
+	if err != nil {
+		return nil
+	}
+	again.close()
+	if !sameRun(again.info, s.info) {
+		return nil
+	}
+	return &refusal{reason: reasonTwice, detail: fmt.Sprintf("broker %d responds at %s as incarnation %s, but this is incarnation %s at %s: two brokers have this ordinal",
+		info.Ordinal, s.info.Host, s.info.Run, info.Run, info.Host)}
+}
