@@ -105,6 +105,9 @@ func (a *app) describeTopic(topic core.TopicInfo) error {
 		{"Name", topic.Name}, {"Id", topic.ID.String()}, {"Partitions", decimal(topic.Partitions)},
 		{"Records", bench.Thousands(recordCount(topic))}, {"Size", formatBytes(size)}, {"Created", formatTime(topic.Created)},
 	}
+	if topic.Creator != "" {
+		rows = append(rows, [2]string{"Creator", topic.Creator})
+	}
 	rows = append(rows, configRows(topic)...)
 	if err := fields(out, rows...); err != nil {
 		return err
@@ -119,6 +122,9 @@ func (a *app) describeTopic(topic core.TopicInfo) error {
 		return err
 	}
 	for _, l := range topic.Logs {
+		if l.EndUnknown {
+			fmt.Fprintf(out, "Partition %d: its leader did not respond, so it may have more records.\n", l.Partition)
+		}
 		for _, d := range l.Damaged {
 			fmt.Fprintf(out, "Partition %d: records %d to %d are damaged on disk and are skipped.\n", l.Partition, d.From, d.To-1)
 		}
