@@ -258,6 +258,9 @@ const (
 	budgetShare     = 4
 	readBudgetShare = 8
 
+	kafkaRequestBytes = 100 << 20 // Kafka's default socket.request.max.bytes
+	bufferedShare     = 4         // a request, its decoded strings and its response may each have this size
+
 	leastWindow = 1 << 20
 	mostWindow  = 16 << 20
 	windowShare = 32
@@ -275,6 +278,11 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	if s.MemoryBudget == 0 {
 		s.MemoryBudget = max(min(mostBudget, limit/budgetShare), int64(s.MaxRequestBytes))
 	}
+	s.KafkaFrameBytes = s.MaxRequestBytes
+	if given["max-request-bytes"].source == "" {
+		s.KafkaFrameBytes = max(s.MaxRequestBytes, kafkaRequestBytes)
+	}
+	s.KafkaBufferedBytes = int(min(int64(s.KafkaFrameBytes), 2*s.MemoryBudget, limit/bufferedShare))
 	if s.ReadMemoryBudget == 0 {
 		s.ReadMemoryBudget = min(mostBudget, limit/readBudgetShare)
 	}

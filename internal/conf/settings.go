@@ -72,13 +72,15 @@ type Settings struct {
 
 	// How records are taken in.
 
-	MaxRequestBytes   int           // body of a request, unpacked; >= MaxRecordBytes
-	MemoryBudget      int64         // of requests and chunks in flight; > 0, >= MaxRequestBytes
-	ProduceTimeout    time.Duration // a request whose range has no leader, or no majority, is answered after this long
-	Linger            time.Duration // longest wait for others when several requests are in flight; 0: none
-	IdempotencyWindow time.Duration // how long a key is remembered
-	IdempotencyKeys   int           // and how many per partition
-	MaxProducers      int           // that number their batches
+	MaxRequestBytes    int           // body of a request, unpacked; >= MaxRecordBytes
+	KafkaFrameBytes    int           // of a Kafka Produce request; derived
+	KafkaBufferedBytes int           // of any other Kafka request; derived, <= KafkaFrameBytes
+	MemoryBudget       int64         // of requests and chunks in flight; > 0, >= MaxRequestBytes
+	ProduceTimeout     time.Duration // a request whose range has no leader, or no majority, is answered after this long
+	Linger             time.Duration // longest wait for others when several requests are in flight; 0: none
+	IdempotencyWindow  time.Duration // how long a key is remembered
+	IdempotencyKeys    int           // and how many per partition
+	MaxProducers       int           // that number their batches
 
 	// How they are read.
 

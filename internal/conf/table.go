@@ -161,7 +161,7 @@ var table = slices.Concat(
 			func(s *Settings) *int { return &s.MaxRecordBytes }),
 	),
 	section(producing, everyone,
-		size("max-request-bytes", "16MiB", 1<<10, 512<<20, "Maximum request body size after decompression.",
+		size("max-request-bytes", "16MiB", 1<<10, 512<<20, "Maximum request body size after decompression. Unless this is set, a Kafka request may have 100MiB, and only each of its batches has this limit.",
 			func(s *Settings) *int { return &s.MaxRequestBytes }),
 		automatic("0 for 1/4 of the container or process memory limit, up to 64MiB", size("memory-budget", "0", 1<<20, 1<<40,
 			"Memory for the bodies of produce requests; their parsed records may use three times as much again (32MiB at least). "+

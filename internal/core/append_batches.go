@@ -22,6 +22,8 @@ type BatchesRequest struct {
 	Reserved int64
 	// QuorumOnly acknowledges on a majority, whatever the topics' min.insync.replicas.
 	QuorumOnly bool
+	// Continued marks the rest of a client request that an earlier call began. Its quota does not delay it.
+	Continued bool
 	// Throttle is set by AppendBatches to how long the caller's quota will delay its next request.
 	Throttle time.Duration
 }

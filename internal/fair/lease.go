@@ -47,6 +47,16 @@ const Unknown = -1
 // free for it. Every principal can therefore run one request of any size while another fills the
 // pool. The caller corrects the lease with Resize.
 func (l *Lease) Admit(ctx context.Context, size int64, timeout time.Duration) error {
+	return l.admit(ctx, size, timeout, true)
+}
+
+// AdmitFully is Admit without the exception for a principal that holds nothing. It suits sizes so
+// large that one for each principal would exhaust the broker's memory.
+func (l *Lease) AdmitFully(ctx context.Context, size int64, timeout time.Duration) error {
+	return l.admit(ctx, size, timeout, false)
+}
+
+func (l *Lease) admit(ctx context.Context, size int64, timeout time.Duration, partly bool) error {
 	p := l.pool
 	if p == nil {
 		return nil
@@ -61,7 +71,7 @@ func (l *Lease) Admit(ctx context.Context, size int64, timeout time.Duration) er
 	return p.wait(ctx, l.principal, timeout, func() bool {
 		n := more
 		if !p.take(l.principal, n) {
-			if n = min(n, (p.limit+31)/32); p.held[l.principal] > 0 || !p.take(l.principal, n) {
+			if n = min(n, (p.limit+31)/32); !partly || p.held[l.principal] > 0 || !p.take(l.principal, n) {
 				return false
 			}
 		}

@@ -94,7 +94,9 @@ func (a appender) AppendBatches(ctx context.Context, c core.Caller, r *core.Batc
 		}
 		size += len(b.Bytes)
 	}
-	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, size, maxQuotaWait); err != nil {
+	if perSecond := gr.quota.ProduceBytesPerSecond; r.Continued && perSecond > 0 {
+		a.g.produced.charge(c, perSecond, size)
+	} else if err := a.admit(ctx, c, perSecond, size, maxQuotaWait); err != nil {
 		return nil, err
 	}
 	r.Throttle = a.g.produced.admit(c, gr.quota.ProduceBytesPerSecond, 0)

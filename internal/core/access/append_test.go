@@ -19,8 +19,11 @@ func TestAppendBatchesDeniesByTopicAndThrottles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGuard(core.ACL{Principal: "*", Operation: "write", Resource: "topic", Name: "t"})
 		g.setQuota(core.Quota{ProduceBytesPerSecond: 1000})
-		for _, want := range []struct{ waited, throttle time.Duration }{{0, 3 * time.Second}, {3 * time.Second, 4 * time.Second}} {
-			r := &core.BatchesRequest{Batches: []core.PartitionBatch{{Topic: "u"}, {Topic: "u"}, {Topic: "t", Bytes: make([]byte, 4000)}, {}}}
+		for _, want := range []struct {
+			continued        bool
+			waited, throttle time.Duration
+		}{{false, 0, 3 * time.Second}, {false, 3 * time.Second, 4 * time.Second}, {true, 0, maxRetryAfter}} {
+			r := &core.BatchesRequest{Continued: want.continued, Batches: []core.PartitionBatch{{Topic: "u"}, {Topic: "u"}, {Topic: "t", Bytes: make([]byte, 4000)}, {}}}
 			start := time.Now()
 			_, err := appender{g.Guard, nopAppender{}}.AppendBatches(t.Context(), alice, r)
 			if err != nil || time.Since(start) != want.waited || r.Throttle != want.throttle {

@@ -98,6 +98,8 @@ type call struct {
 	// reserved is the share of Config.Budget that a Produce request holds. A handler subtracts what
 	// it passes on, and the rest is released with body.
 	reserved int64
+	// continued marks each part of a Produce request but the first; see partReader.
+	continued bool
 	// overShare means that the request holds memory that others need, and must not wait.
 	overShare bool
 	// pause is how long the connection rests after the response.

@@ -63,7 +63,7 @@ func (cfg *Config) brokerEntries() []configEntry {
 		}
 	}
 	add("log.dirs", list, s.DataDir, "The data directory.")
-	add("socket.request.max.bytes", integer, cfg.MaxRequestBytes, "The largest request.")
+	add("socket.request.max.bytes", integer, cfg.MaxFrameBytes, "The largest request.")
 	add("max.connections", integer, cfg.MaxConnections, "The most connections to this listener.")
 
 	add("auto.create.topics.enable", flag, defaults.AutoCreate, "Whether a Metadata request can create a topic.")

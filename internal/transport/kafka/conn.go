@@ -68,9 +68,12 @@ type exchange struct {
 	header
 	finish    finisher
 	pipelined bool
-	cancel    context.CancelFunc // of overShareTimeout, or nil
+	cancel    context.CancelFunc // of the request's timeout, or nil
 
 	encoded, decoded, parked fair.Lease // see Pools
+	// unparked means that the request is too large for the pools of waiting requests. It keeps encoded
+	// and decoded, for at most requestTimeout.
+	unparked bool
 }
 
 // serveConn reads requests until draining ends, and abandons them when ctx ends.

@@ -99,7 +99,7 @@ func TestInvalidFramesCloseTheConnection(t *testing.T) {
 		"transaction":     encodeRequest(&kmsg.EndTxnRequest{}, 1),
 		"KIP-848":         encodeRequest(&kmsg.ConsumerGroupDescribeRequest{}, 1),
 		"unknown version": encodeRequest(&kmsg.MetadataRequest{Version: 99}, 1),
-		"long list":       encodeRequest(&kmsg.MetadataRequest{Version: 12, Topics: make([]kmsg.MetadataRequestTopic, 60_000)}, 1),
+		"long list":       encodeRequest(&kmsg.MetadataRequest{Version: 12, Topics: make([]kmsg.MetadataRequestTopic, 200_000)}, 1),
 		"long Produce":    encodeRequest(&kmsg.ProduceRequest{Version: 7, Acks: -1, Topics: make([]kmsg.ProduceRequestTopic, 200_000)}, 1),
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -21,6 +21,10 @@ var groupOffsetErrors = errorMap{
 	{core.ErrOffsetsFull, kerr.InvalidCommitOffsetSize},
 }
 
+// maxRepeatedOffsets limits how many repeated partitions of a group OffsetFetch returns again, as
+// Kafka does. Each can have 4 KiB of metadata.
+const maxRepeatedOffsets = 256
+
 // groupOffsetAPI serves committed offsets.
 type groupOffsetAPI struct{ cfg *Config }
 
@@ -46,13 +50,13 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 		err = core.ErrIllegalGeneration
 	}
 	resp := kmsg.NewPtrOffsetCommitResponse()
-	for topic, run := range offsetsByTopic(offsets) {
-		out := kmsg.OffsetCommitResponseTopic{Topic: topic}
-		for _, o := range run {
+	for _, t := range req.Topics {
+		out := kmsg.OffsetCommitResponseTopic{Topic: t.Topic}
+		for _, o := range offsets[:len(t.Partitions)] {
 			code := cmp.Or(groupOffsetErrors.code(o.Err), groupErrors.code(err))
 			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: int32(o.Partition), ErrorCode: code})
 		}
-		resp.Topics = append(resp.Topics, out)
+		resp.Topics, offsets = append(resp.Topics, out), offsets[len(t.Partitions):]
 	}
 	return resp
 }
@@ -99,12 +103,16 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, version int16, 
 	if req.Topics != nil {
 		wanted = []core.KafkaOffset{}
 	}
-	repeated := seenBefore[core.KafkaOffset]()
+	repeated, repeats := seenBefore[core.KafkaOffset](), 0
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			if o := (core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p), Offset: -1, LeaderEpoch: -1}); !repeated(o) {
-				wanted = append(wanted, o)
+			o := core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p), Offset: -1, LeaderEpoch: -1}
+			if repeated(o) {
+				if repeats++; repeats > maxRepeatedOffsets {
+					continue
+				}
 			}
+			wanted = append(wanted, o)
 		}
 	}
 	offsets, err := g.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, req.Group, wanted)

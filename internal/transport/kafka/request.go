@@ -1,31 +1,34 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
+	"runtime"
 	"time"
 
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
 	readBufferBytes = 8 << 10
-	// maxFieldBytes limits a request without its records, and maxLoginBytes one that is permitted
-	// before authentication.
-	maxFieldBytes = 1 << 20
+	// maxDeclaredBytes is above every configurable limit. A larger size is another protocol's text.
+	maxDeclaredBytes = 1 << 30
+	// maxLoginBytes limits a request that is permitted before authentication.
 	maxLoginBytes = 32 << 10
-	// Decoding takes up to decodedRatio times the encoded fields. The first freeFieldBytes are not
-	// counted, so that heartbeats never wait for memory.
-	decodedRatio   = 64
+	// A body above largeBodyBytes waits for all of its memory, even as its principal's only request.
+	largeBodyBytes = 1 << 20
+	// The first freeFieldBytes of a request are not counted, so that heartbeats never wait for memory.
 	freeFieldBytes = 2 << 10
-	// Each list entry then takes about entryBytes until its response is sent.
+	// Each list entry takes about entryBytes until its response is sent.
 	entryBytes = 512
 	maxEntries = 1 << 17
 	// A short Fetch is not measured, but it waits too. It counts with shortFetchRatio times its fields
@@ -34,10 +37,13 @@ const (
 	freeFetchBytes  = 512
 
 	memoryWait = 30 * time.Second
-	// A request that holds memory must deliver progressBytes in every progressTimeout.
-	progressBytes   = 128 << 10
-	progressTimeout = 10 * time.Second
 )
+
+var errTooManyEntries = fmt.Errorf("%w: the request has more than %d list entries", topology.ErrTooLarge, maxEntries)
+
+func requestTooLarge(size, limit int) error {
+	return fmt.Errorf("%w: the request has %d bytes; the limit is %d (see max-request-bytes)", topology.ErrTooLarge, size, limit)
+}
 
 // header is the fixed part of a request header.
 type header struct {
@@ -61,20 +67,41 @@ func (c *conn) readRequest(ctx context.Context, x *exchange) error {
 	if !supported && kmsg.Key(x.key) != kmsg.ApiVersions {
 		return fmt.Errorf("unsupported request: %s (key %d), version %d", name, x.key, x.version)
 	}
-	if err := c.readBody(ctx, x, size); err != nil {
+	if err := c.checkLogin(ctx, x, size); err != nil {
+		return fmt.Errorf("read %s request: %w", name, err)
+	}
+	// A declared size alone reserves nothing.
+	if _, err := c.peek(min(size, readBufferBytes), progressTimeout); err != nil {
 		return fmt.Errorf("read %s request: %w", name, err)
 	}
 	c.s.cfg.Metrics.requests.WithLabelValues(name).Inc()
+	switch produce := kmsg.Key(x.key) == kmsg.Produce; {
+	case produce && size+headerBytes > c.s.cfg.partBytes():
+		if err := c.readProduceInParts(ctx, x, api, size); err != nil {
+			return fmt.Errorf("read %s request: %w", name, err)
+		}
+		return nil
+	case !produce && supported && size+headerBytes > c.s.cfg.MaxBufferedBytes:
+		return c.rejectRequest(x, size, requestTooLarge(size+headerBytes, c.s.cfg.MaxBufferedBytes))
+	}
+	if err := c.readBody(x, size); err != nil {
+		return fmt.Errorf("read %s request: %w", name, err)
+	}
 	if !supported {
 		x.version, x.finish = 0, c.s.apis.rejectVersion
 		return nil
 	}
 	req, err := c.decode(x)
+	if errors.Is(err, errTooManyEntries) {
+		return c.rejectRequest(x, 0, err)
+	}
 	if err != nil {
 		return fmt.Errorf("decode %s request, version %d: %w", name, x.version, err)
 	}
 	if x.overShare && !api.pipelined {
 		ctx, x.cancel = context.WithTimeout(ctx, overShareTimeout)
+	} else if x.unparked && !api.pipelined {
+		ctx, x.cancel = context.WithTimeout(ctx, requestTimeout)
 	}
 	x.response = c.s.cfg.Pools.Responses.Lease(x.caller.Principal)
 	if size := responseEstimate(req); size == fair.Unknown || size > freeResponseBytes {
@@ -96,8 +123,8 @@ func (c *conn) readHeader(h *header) (size int, _ error) {
 	switch {
 	case b[0] == 0x16 && b[1] == 0x03:
 		return 0, errors.New("the client uses TLS, but this port does not")
-	case size < 0 || size > c.s.cfg.MaxRequestBytes:
-		return 0, fmt.Errorf("the request declares %d bytes (%q); max-request-bytes is %d", size, b, c.s.cfg.MaxRequestBytes)
+	case size < 0 || size > maxDeclaredBytes:
+		return 0, fmt.Errorf("the request declares %d bytes (%q); the limit is %d", size, b, c.s.cfg.MaxFrameBytes)
 	case c.session.login.bare:
 		*h = header{key: int16(kmsg.SASLAuthenticate), bare: true}
 		_, err = c.in.Discard(4)
@@ -114,41 +141,65 @@ func (c *conn) readHeader(h *header) (size int, _ error) {
 	return size - headerBytes, err
 }
 
-// readBody reserves the whole body at once, because readers that each hold a part could deadlock.
-// It first waits for a full read buffer, so that a declared size alone reserves nothing.
-func (c *conn) readBody(ctx context.Context, x *exchange, size int) error {
-	limit := maxFieldBytes
+// checkLogin requires a login for all requests but the small ones that lead to it.
+func (c *conn) checkLogin(ctx context.Context, x *exchange, size int) error {
 	switch kmsg.Key(x.key) {
 	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
-		limit = maxLoginBytes
-	case kmsg.Produce:
-		limit = c.s.cfg.MaxRequestBytes
-		fallthrough
-	default:
-		if err := c.session.requireLogin(ctx); err != nil {
-			return err
+		if size > maxLoginBytes {
+			return fmt.Errorf("it has %d bytes; the limit is %d", size, maxLoginBytes)
 		}
+		return nil
 	}
-	if size > limit {
-		return fmt.Errorf("it has %d bytes; the limit is %d", size, limit)
+	return c.session.requireLogin(ctx)
+}
+
+// rejectRequest skips the unread bytes of a request that is beyond a limit, and responds with
+// INVALID_REQUEST, which clients do not retry. If the response has error codes only for the
+// request's entries, or the client has not logged in, it returns cause instead.
+func (c *conn) rejectRequest(x *exchange, unread int, cause error) error {
+	cause = fmt.Errorf("%s: %w", kmsg.NameForKey(x.key), cause)
+	req := kmsg.RequestForKey(x.key)
+	req.SetVersion(x.version)
+	resp := req.ResponseKind()
+	success, fields := resp.AppendTo(nil), reflect.ValueOf(resp).Elem()
+	if code := fields.FieldByName("ErrorCode"); code.IsValid() {
+		code.SetInt(int64(kerr.InvalidRequest.Code))
 	}
-	if _, err := c.peek(min(size, readBufferBytes), progressTimeout); err != nil {
+	if bytes.Equal(success, resp.AppendTo(nil)) || !c.loggedIn() {
+		return cause
+	}
+	if message := fields.FieldByName("ErrorMessage"); message.IsValid() {
+		message.Set(reflect.ValueOf(new(cause.Error())))
+	}
+	c.s.warnings.Warn().Err(cause).Stringer("client", c.nc.RemoteAddr()).Msg("rejecting a Kafka request")
+	x.finish = func() (kmsg.Response, error) { return resp, nil }
+	f := frame{c: c, left: unread}
+	f.skip(unread)
+	return f.err
+}
+
+// readBody reserves the whole body at once, because readers that each hold a part could deadlock.
+func (c *conn) readBody(x *exchange, size int) error {
+	if err := c.allocateBody(x, size); err != nil {
 		return err
 	}
+	x.body.Bytes = x.body.Bytes[:size]
+	f := frame{c: c, left: size}
+	f.resume(&x.encoded)
+	f.read(x.body.Bytes)
+	return f.err
+}
+
+// allocateBody gives x an empty body with the given capacity.
+func (c *conn) allocateBody(x *exchange, size int) error {
 	if err := c.reserveBody(x, size); err != nil {
 		return err
 	}
+	if kmsg.Key(x.key) != kmsg.Produce && int64(size) > c.s.cfg.Pools.Bodies.Limit()/2 {
+		runtime.GC() // or the garbage of the previous such request would double the peak
+	}
 	x.body = memory.NewBody(int64(size))
 	x.body.Grow(size)
-	x.body.Bytes = x.body.Bytes[:size]
-	for rest := x.body.Bytes; len(rest) > 0; {
-		c.expect(len(rest), progressTimeout)
-		n, err := io.ReadAtLeast(c.in, rest, min(len(rest), progressBytes))
-		if err != nil {
-			return err
-		}
-		rest = rest[n:]
-	}
 	return nil
 }
 
@@ -162,6 +213,9 @@ func (c *conn) reserveBody(x *exchange, size int) error {
 		return nil
 	case kmsg.Key(x.key) != kmsg.Produce:
 		x.encoded = pools.Bodies.Lease(x.caller.Principal)
+		if size > largeBodyBytes {
+			return x.encoded.AdmitFully(c.reading, int64(size), memoryWait)
+		}
 		return x.encoded.Admit(c.reading, int64(max(0, size-freeFieldBytes)), memoryWait)
 	}
 	x.encoded = pools.ProduceBodies.Lease(x.caller.Principal)
@@ -191,101 +245,45 @@ func (c *conn) decode(x *exchange) (kmsg.Request, error) {
 	if !r.Ok() {
 		return nil, kbin.ErrNotEnoughData
 	}
-	fields, limit := len(r.Src), maxFieldBytes
-	switch kmsg.Key(x.key) {
-	case kmsg.Produce:
-		fields -= recordBytes(r, req)
-	case kmsg.SASLAuthenticate: // opaque bytes
+	fields := len(r.Src)
+	var size extent
+	switch key := kmsg.Key(x.key); {
+	case fields <= freeFieldBytes:
+	case key == kmsg.SASLAuthenticate: // opaque bytes
 		fields = 0
-	case kmsg.ApiVersions, kmsg.SASLHandshake: // the client is not authenticated yet
-		limit = freeFieldBytes
+	case key == kmsg.ApiVersions || key == kmsg.SASLHandshake: // the client is not authenticated yet
+		return nil, fmt.Errorf("its fields have %d bytes; the limit is %d", fields, freeFieldBytes)
+	default:
+		var err error
+		if size, err = measure(req, r.Src); err != nil {
+			return nil, err
+		}
+		if size.entries > maxEntries {
+			return nil, errTooManyEntries
+		}
+		if key == kmsg.Produce { // the records have their own budget
+			fields -= size.opaque
+		}
 	}
-	if fields > limit {
-		return nil, fmt.Errorf("it has %d bytes that are not records; the limit is %d", fields, limit)
-	}
+	pools := &c.s.cfg.Pools
 	if fields <= freeFieldBytes {
 		if kmsg.Key(x.key) == kmsg.Fetch && fields > freeFetchBytes {
 			c.park(x, (fields-freeFetchBytes)*shortFetchRatio)
 		}
 		return req, req.ReadFrom(r.Src)
 	}
-	x.decoded = c.s.cfg.Pools.Decoding.Lease(x.caller.Principal)
-	if err := x.decoded.Admit(c.reading, int64(fields-freeFieldBytes)*decodedRatio, memoryWait); err != nil {
+	decoded := size.entries*entryBytes + size.text
+	x.decoded = pools.Decoding.Lease(x.caller.Principal)
+	if err := x.decoded.Admit(c.reading, int64(decoded), memoryWait); err != nil {
 		return nil, err
 	}
 	if err := req.ReadFrom(r.Src); err != nil {
 		return nil, err
 	}
-	entries := countEntries(reflect.ValueOf(req).Elem())
-	if entries > maxEntries {
-		return nil, fmt.Errorf("its lists count as %d entries; the limit is %d", entries, maxEntries)
+	if x.unparked = int64(fields) > pools.Pending.Limit()/4; !x.unparked {
+		c.park(x, decoded+fields)
 	}
-	c.park(x, entries*entryBytes+2*fields)
 	return req, nil
-}
-
-// countEntries returns the number of list entries and unknown tags in a decoded message. Handlers
-// look up a topic's name once per partition, so entries under an overlong name count several times.
-func countEntries(v reflect.Value) (n int) {
-	switch v.Kind() {
-	case reflect.Map:
-		return v.Len()
-	case reflect.Slice:
-		if v.Type().Elem().Kind() == reflect.Uint8 {
-			return 0
-		}
-		for i := range v.Len() {
-			n += 1 + countEntries(v.Index(i))
-		}
-	case reflect.Struct:
-		text := 0
-		for i := range v.NumField() {
-			if field := v.Field(i); field.Kind() == reflect.String {
-				text += field.Len()
-			} else {
-				n += countEntries(field)
-			}
-		}
-		n *= 1 + text/freeFieldBytes
-	}
-	return n
-}
-
-// recordBytes returns the size of the records in an encoded Produce request, or 0 if it is
-// malformed. Unlike decoding, it needs constant memory.
-func recordBytes(r kbin.Reader, req kmsg.Request) (total int) {
-	flexible := req.IsFlexible()
-	length := func(width int) int { // of a string, byte slice or array; null counts as empty
-		switch {
-		case flexible:
-			return max(0, int(int32(r.Uvarint()))-1)
-		case width == 2:
-			return max(0, int(r.Int16()))
-		}
-		return max(0, int(r.Int32()))
-	}
-	skipTags := func() {
-		if flexible {
-			kmsg.SkipTags(&r)
-		}
-	}
-	if req.GetVersion() >= 3 {
-		r.Span(length(2)) // transactional ID
-	}
-	r.Span(2 + 4) // acks and timeout
-	for topics := length(4); topics > 0 && r.Ok(); topics-- {
-		r.Span(length(2))
-		for partitions := length(4); partitions > 0 && r.Ok(); partitions-- {
-			r.Int32()
-			total += len(r.Span(length(4)))
-			skipTags()
-		}
-		skipTags()
-	}
-	if !r.Ok() {
-		return 0
-	}
-	return total
 }
 
 func (c *conn) peek(n int, timeout time.Duration) ([]byte, error) {

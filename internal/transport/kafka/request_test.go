@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"context"
+	"encoding/binary"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -28,6 +31,7 @@ func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn
 		s := NewServer(Config{
 			Pools:   pools,
 			Cluster: upgradedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,
+			MaxFrameBytes: 8 << 20, MaxBufferedBytes: 8 << 20,
 			Metrics: NewMetrics(prometheus.NewRegistry()),
 		})
 		ctx, stop := context.WithCancel(t.Context())
@@ -81,23 +85,60 @@ func TestStalledClientsDoNotStarveOthers(t *testing.T) {
 	}
 }
 
+// The holder keeps the minimum rate, so only the waiting request ends its upload.
+func TestSlowLargeUploadYieldsItsMemory(t *testing.T) {
+	req := &kmsg.ListPartitionReassignmentsRequest{}
+	req.UnknownTags.Set(0, make([]byte, 5<<20))
+	large := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
+	withServer(t, func(t *testing.T, send func([]byte) net.Conn) {
+		slow := send(large[:progressBytes])
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for range time.Tick(progressTimeout / 3) {
+				if _, err := slow.Write(make([]byte, progressBytes)); err != nil {
+					return
+				}
+			}
+		}()
+		if !respondsWithin(send(listRequest("t", 20_000)), time.Second) {
+			t.Error("a smaller request waited")
+		}
+		waiting := send(large)
+		if respondsWithin(waiting, uploadTimeout) {
+			t.Error("two large requests were in memory at once")
+		}
+		if !respondsWithin(waiting, progressTimeout) {
+			t.Error("the slow upload kept its memory")
+		}
+		<-done
+	})
+}
+
 func TestRequestLimits(t *testing.T) {
+	const disconnected = -1
 	long := strings.Repeat("t", 20_000)
 	versions := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long}
 	withServer(t, func(t *testing.T, send func([]byte) net.Conn) {
 		for name, c := range map[string]struct {
-			frame  []byte
-			served bool
+			frame []byte
+			code  int16
 		}{
-			"most entries":             {listRequest(long[:249], maxEntries-1), true},
-			"too many entries":         {listRequest("t", maxEntries), false},
-			"long name":                {listRequest(long, 1), true},
-			"long name, many entries":  {listRequest(long, 20_000), false},
-			"long fields before login": {kmsg.NewRequestFormatter().AppendRequest(nil, versions, 1), false},
+			"most entries":             {listRequest(long[:249], maxEntries-1), 0},
+			"too many entries":         {listRequest("t", maxEntries), kerr.InvalidRequest.Code},
+			"too many bytes":           {listRequest("t", 2<<20), kerr.InvalidRequest.Code},
+			"long name":                {listRequest(long, 1), 0},
+			"long name, many entries":  {listRequest(long, 20_000), kerr.InvalidRequest.Code},
+			"long fields before login": {kmsg.NewRequestFormatter().AppendRequest(nil, versions, 1), disconnected},
 		} {
 			nc := send(c.frame)
-			if served := respondsWithin(nc, time.Second); served != c.served {
-				t.Errorf("%s: served is %t, want %t", name, served, c.served)
+			var head [4 + 4 + 1 + 4 + 2]byte // size, correlation ID, tags, throttle time and error code
+			code := int16(disconnected)
+			if _, err := io.ReadFull(nc, head[:]); err == nil {
+				code = int16(binary.BigEndian.Uint16(head[len(head)-2:]))
+			}
+			if code != c.code {
+				t.Errorf("%s: got code %d, want %d", name, code, c.code)
 			}
 			nc.Close()
 		}

@@ -68,11 +68,11 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	binary.BigEndian.PutUint32(b, uint32(size))
 
 	_ = nc.SetWriteDeadline(time.Now().Add(timeout))
-	if records || x.decoded.Held() > 0 || x.response.Held() > 0 {
+	if records || x.unparked || x.decoded.Held() > 0 || x.response.Held() > 0 {
 		// The watcher may outlive this call, so it gets copies.
-		decoded, response, caller := x.decoded, x.response, x.caller
+		encoded, decoded, response, caller := x.encoded, x.decoded, x.response, x.caller
 		defer closeIfStalled(nc, func() bool {
-			return records && c.s.cfg.Core.Fetcher.MemoryContended(caller) || decoded.Blocks() || response.Blocks()
+			return records && c.s.cfg.Core.Fetcher.MemoryContended(caller) || encoded.Blocks() || decoded.Blocks() || response.Blocks()
 		})()
 	}
 	if records {

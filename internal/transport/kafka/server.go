@@ -56,12 +56,14 @@ type Config struct {
 	SCRAM core.SCRAMKeys // required with Guard
 	TLS   certs.Endpoint
 
-	Budget          *memory.Budget // the produce budget
-	Pools           Pools
-	MaxRequestBytes int
-	MaxConnections  int
-	Room            *httpd.Room // connection limit shared with other servers
-	DrainTimeout    time.Duration
+	Budget           *memory.Budget // the produce budget
+	Pools            Pools
+	MaxRequestBytes  int // the setting; a batch of this size is always read
+	MaxFrameBytes    int // of a Produce request
+	MaxBufferedBytes int // of any other request, which is held in memory at once
+	MaxConnections   int
+	Room             *httpd.Room // connection limit shared with other servers
+	DrainTimeout     time.Duration
 
 	FetchZstd string // auto, always or never
 
