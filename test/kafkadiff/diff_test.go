@@ -30,6 +30,7 @@ var suites = []suite{
 	{"acls", aclCases, true},
 	{"groups", groupCases, false},
 	{"configs", configCases, false},
+	{"config-rules", configRuleCases, false},
 	{"metadata", metadataCases, false},
 	{"topics", topicCases, false},
 	{"assignments", assignmentCases, false},
