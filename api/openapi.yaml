@@ -2506,6 +2506,7 @@ components:
               time: { $ref: "#/components/schemas/Time" }
         layout: { type: integer, description: Opaque placement of the partitions on the ring. }
         creator: { type: string, description: The principal whose topic and partition limits it counts against. }
+        kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }
         created: { $ref: "#/components/schemas/Time" }

@@ -187,7 +187,7 @@ func (f *batchFetch) awaitLocalWrite(ctx context.Context, l *ledLog, i int, dead
 
 // read makes one pass over the partitions.
 func (f *batchFetch) read(ctx context.Context) (*fetch.Batches, error) {
-	batches, err := f.reader.ReadBatches(ctx, f.refresh(ctx), f.MaxBytes, f.Zstd)
+	batches, err := f.reader.ReadBatches(ctx, f.refresh(ctx), f.MaxBytes, f.Lacks)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -55,9 +56,9 @@ type BatchFetch struct {
 	Partitions []PartitionFetch
 	Wait       time.Duration // for MinBytes; a failed partition or a full response ends it early
 	MinBytes   int
-	MaxBytes   int  // the first batch of a response may exceed this and its partition's limit
-	Zstd       bool // the client decodes zstd; otherwise batches are decompressed
-	SendFile   bool // the results may have Files
+	MaxBytes   int                  // the first batch of a response may exceed this and its partition's limit
+	Lacks      recordbatch.CodecSet // batches in these codecs are decompressed
+	SendFile   bool                 // the results may have Files
 
 	// AnyOrder lets the partitions share MaxBytes in random order instead of the given one.
 	AnyOrder bool

@@ -23,7 +23,7 @@ import (
 type ProducerConfig struct {
 	Coalescer       *Coalescer
 	Topics          Topics
-	MaxRequestBytes int64         // largest client batch after decompression; default 16 MiB
+	MaxRequestBytes int64         // largest batch of a native client after decompression; default 16 MiB
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
 	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
@@ -142,12 +142,15 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		if i := slices.IndexFunc(req.records, func(r recordbatch.Record) bool { return r.Key == nil }); i >= 0 {
 			return core.Invalid("record %d: %w", i, recordbatch.ErrNullKey)
 		}
-		if !known && len(req.batches) > 0 { // they were validated under the default settings
-			req.batches = req.batches[:0]
-			if err := p.parseBatches(ctx, req, limit); err != nil {
-				return err
-			}
+	}
+	if !known && len(req.batches) > 0 && req.topic.Config != (topology.TopicConfig{}) { // they were validated under the default settings
+		req.batches = req.batches[:0]
+		if err := p.parseBatches(ctx, req, limit); err != nil {
+			return err
 		}
+	}
+	if err := p.checkTimestamps(req); err != nil {
+		return err
 	}
 	req.now = p.cfg.Coalescer.now()
 	if req.checkPartition() != nil { // this broker may not know yet that the topic has grown

@@ -13,7 +13,6 @@ import (
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/recordjson"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -24,6 +23,11 @@ const (
 	// producerStateWait is how long a request waits for a log's producer state to load. A rejection
 	// would cost the client a backoff and a metadata refresh on its first write to every new leader.
 	producerStateWait = time.Second
+	// slowExpansion is how much a request must have decompressed for a timeout to be its own fault,
+	// which a retry would repeat.
+	slowExpansion = 1 << 30
+	// maxRecordErrors bounds the invalid records that are listed for one request.
+	maxRecordErrors = 10_000
 )
 
 // batchesCall is the state of one AppendBatches call. The broker never forwards or retries its
@@ -37,6 +41,9 @@ type batchesCall struct {
 	queued  []*batch // batch.index is the position in req.Batches
 	bytes   int64    // encoded size of queued
 	results inbound
+
+	expanded     int64 // bytes decompressed so far
+	recordErrors int   // listed so far
 }
 
 // AppendBatches implements core.Appender.
@@ -67,12 +74,7 @@ func (c *batchesCall) validate(ctx context.Context) error {
 	defer freeInspector(d)
 	scratch := recordList{workspace: &co.workspace}
 	defer scratch.release()
-	limits := recordbatch.Limits{Unpacked: c.p.maxUnpacked(), Timestamp: recordjson.MaxTimestamp, Reserve: func(n int) error {
-		if time.Until(c.deadline) < 0 {
-			return fmt.Errorf("%w: the request was not validated within %s", topology.ErrBusy, queueTimeout)
-		}
-		return scratch.reserve(ctx, int64(n))
-	}}
+	reserve := func(n int) error { return c.reserve(ctx, &scratch, int64(n)) }
 	var name string
 	var topic topology.Topic
 	var topicErr error
@@ -84,10 +86,9 @@ func (c *batchesCall) validate(ctx context.Context) error {
 		if b.Topic != name || name == "" {
 			name = b.Topic
 			topic, topicErr = c.findTopic(ctx, name)
-			limits.Record, limits.Keyed = c.p.cfg.Topics.EffectiveMaxRecordBytes(topic), topic.Config.Compacts()
 		}
 		if b.Err = topicErr; b.Err == nil {
-			b.Err = c.add(i, &topic, d, limits)
+			b.Err = c.add(i, &topic, d, reserve)
 		}
 		if errors.Is(b.Err, topology.ErrBusy) {
 			return b.Err
@@ -102,6 +103,22 @@ func (c *batchesCall) validate(ctx context.Context) error {
 	return nil
 }
 
+// reserve waits for the workspace of an n-byte buffer until the request's deadline.
+func (c *batchesCall) reserve(ctx context.Context, scratch *recordList, n int64) error {
+	if n > maxPooledInspector { // the buffer will be garbage, and the collector lets the heap double
+		n = min(2*n, maxReservation(scratch.workspace))
+	}
+	for time.Until(c.deadline) > 0 {
+		if err := scratch.reserve(ctx, n); err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	if c.expanded >= slowExpansion {
+		return fmt.Errorf("the request's batches take more than %s to decompress; send smaller requests: %w", queueTimeout, topology.ErrTooLarge)
+	}
+	return fmt.Errorf("%w: the request was not validated within %s", topology.ErrBusy, queueTimeout)
+}
+
 // findTopic returns an existing topic, and asks the other brokers if it is unknown here.
 func (c *batchesCall) findTopic(ctx context.Context, name string) (topology.Topic, error) {
 	t, err := lookupTopic(c.p.cfg.Topics, name)
@@ -114,7 +131,7 @@ func (c *batchesCall) findTopic(ctx context.Context, name string) (topology.Topi
 }
 
 // add validates batch i of the request and appends it to c.queued.
-func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, limits recordbatch.Limits) error {
+func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, reserve func(int) error) error {
 	b := &c.req.Batches[i]
 	if b.Partition < 0 || int(b.Partition) >= t.Partitions {
 		return fmt.Errorf("%w: %s has no partition %d", topology.ErrUnknownTopic, t.Name, b.Partition)
@@ -128,14 +145,22 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, limi
 	}
 	spare := memory.NewBuffer()
 	defer spare.Release()
-	in, err := d.Import(spare.Bytes, b.Bytes, limits)
+	limits := c.p.kafkaLimits(t, len(b.Bytes))
+	limits.Reserve, limits.RecordErrors = reserve, maxRecordErrors-c.recordErrors
+	in, err := d.Import(spare.Bytes, b.Bytes, limits, c.p.kafkaCodec(t))
 	if err != nil {
+		c.expanded += int64(d.Held())
+		if invalid, ok := errors.AsType[recordbatch.RecordErrors](err); ok {
+			c.recordErrors += len(invalid)
+			b.LogStart = c.p.cfg.Coalescer.cfg.Logs.Info(dest.log).Start
+		}
 		return err
 	}
+	c.expanded += in.RecordBytes
 	h := &in.Header
 	// Some clients without idempotence send producer ID 0.
 	sequenced := h.ProducerID > 0
-	if sequenced && (h.ProducerID > core.MaxProducerID || h.ProducerEpoch < 0 || h.BaseSequence < 0) {
+	if h.ProducerID >= 0 && h.BaseSequence < 0 || sequenced && (h.ProducerID > core.MaxProducerID || h.ProducerEpoch < 0) {
 		return fmt.Errorf("%w: producer id %d, epoch %d or sequence %d is out of range", recordbatch.ErrCorrupt, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
 	rb := &batch{

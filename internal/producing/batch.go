@@ -61,6 +61,7 @@ type destination struct {
 type logBatches struct {
 	destination
 	payoff *recordbatch.Payoff // the topic's compression statistics
+	codec  recordbatch.Codec   // that the topic requires
 
 	// full is set once a batch has closed. Keyless records then move to another partition.
 	full atomic.Bool
@@ -190,6 +191,7 @@ func (b *logBatches) begin(gc *groupCommit, now int64) {
 	c := &batch{dest: &b.destination, commit: gc, builder: newBuilder()}
 	c.builder.Reset(b.now)
 	c.builder.SetPayoff(b.payoff)
+	c.builder.SetCodec(b.codec)
 	if b.last == nil {
 		b.first = c
 	} else {

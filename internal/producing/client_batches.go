@@ -46,9 +46,12 @@ type clientBatch struct {
 // inspectors decompress and validate batches.
 var inspectors = sync.Pool{New: func() any { return new(recordbatch.Decoder) }}
 
-// freeInspector pools d, unless its buffer is far above the 1 MB batches that Kafka clients send.
+// maxPooledInspector is well above the 1 MB batches that Kafka clients send.
+const maxPooledInspector = 2 << 20
+
+// freeInspector pools d, unless its buffer is large.
 func freeInspector(d *recordbatch.Decoder) {
-	if d.Held() <= 2<<20 {
+	if d.Held() <= maxPooledInspector {
 		inspectors.Put(d)
 	}
 }
@@ -73,6 +76,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 	limits := recordbatch.Limits{Unpacked: p.maxUnpacked(), Record: limit, Keyed: req.topic.Config.Compacts(),
 		Headers: recordjson.MaxHeaders, HeaderName: core.MaxHeaderNameBytes,
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
+	limits.MinTimestamp, limits.Timestamp = p.nativeTimestamps(&req.topic)
 	if req.in.ClassicClient && !req.topic.HasClassicPartitioning() {
 		limits.CheckKey = req.checkKey
 	}
@@ -155,7 +159,12 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		b.dest = at
 	}
 	body := req.in.Buffer
-	if body == nil {
+	if codec := p.codecOf(&req.topic); codec != recordbatch.AnyCodec {
+		var err error
+		if body, err = p.recodeBatches(ctx, req, codec); err != nil {
+			return err
+		}
+	} else if body == nil {
 		body = memory.NewBody(int64(len(req.in.Batches)))
 		body.Grow(len(req.in.Batches))
 		body.Bytes = append(body.Bytes[:0], req.in.Batches...)

@@ -93,7 +93,7 @@ func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
 	id := batchKey{at.log, at.pinned}
 	b := gc.logs[id]
 	if b == nil {
-		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic)}
+		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic), codec: pl.c.codecAt(at)}
 		if gc.logs == nil {
 			gc.logs = map[batchKey]*logBatches{}
 		}

@@ -26,6 +26,8 @@ type Topics interface {
 	// EffectiveMaxRecordBytes returns the topic's limit on a record's key, value and headers
 	// together.
 	EffectiveMaxRecordBytes(t topology.Topic) int
+	// MaxBatchBytes returns its limit on a Kafka client's batch, as sent.
+	MaxBatchBytes(t topology.Topic) int
 }
 
 // ensureTimeout bounds how long a request waits for its topic to be created.

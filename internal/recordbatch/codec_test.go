@@ -52,7 +52,7 @@ func TestImportKeepsOrAppliesTheCodec(t *testing.T) {
 				body, own := codec.encode(nil, raw), min(Header{Attributes: codec.id}.Codec(), Zstd)
 				for to := AnyCodec; to <= Zstd; to++ {
 					batch := framed(codec.id, body)
-					in, err := new(Decoder).ImportAs(nil, batch, Limits{}, to)
+					in, err := new(Decoder).Import(nil, batch, Limits{}, to)
 					switch {
 					case err != nil:
 						t.Fatal(err)
@@ -83,13 +83,13 @@ func TestImportRewritesWhatKafkaClientsCannotRead(t *testing.T) {
 		codec Codec
 		body  []byte
 	}{{Gzip, halves("gzip")}, {LZ4, halves("lz4")}, {LZ4, legacy(nil, raw)}} {
-		in, err := new(Decoder).ImportAs(nil, framed(codecAttributes[c.codec], c.body), Limits{}, AnyCodec)
+		in, err := new(Decoder).Import(nil, framed(codecAttributes[c.codec], c.body), Limits{}, AnyCodec)
 		if err != nil || in.Transcoded == nil {
 			t.Fatalf("codec %d was stored as sent: %v", c.codec, err)
 		}
 		wantRecords(t, in.Transcoded, c.codec, raw)
 	}
-	if _, err := new(Decoder).ImportAs(nil, framed(codecSnappy, s2.EncodeBest(nil, raw)), Limits{}, AnyCodec); !errors.Is(err, ErrCorrupt) {
+	if _, err := new(Decoder).Import(nil, framed(codecSnappy, s2.EncodeBest(nil, raw)), Limits{}, AnyCodec); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("S2 as snappy: %v", err)
 	}
 }
@@ -101,7 +101,7 @@ func TestImportAcceptsLargeZstdWindows(t *testing.T) {
 	}
 	for to, want := range map[Codec]Codec{AnyCodec: Zstd, NativeZstd: NativeZstd} {
 		batch := framed(codecZstd, slices.Concat(frame(raw[:4]), frame(raw[4:])))
-		if in, err := new(Decoder).ImportAs(nil, batch, Limits{}, to); err != nil || in.Transcoded != nil {
+		if in, err := new(Decoder).Import(nil, batch, Limits{}, to); err != nil || in.Transcoded != nil {
 			t.Fatalf("got %+v, %v", in, err)
 		}
 		wantRecords(t, batch, want, raw)
@@ -116,7 +116,7 @@ func TestImportLimitsTheBatchAsSentAndAsStored(t *testing.T) {
 		to    Codec
 		want  error
 	}{{size, AnyCodec, nil}, {size - 1, AnyCodec, topology.ErrTooLarge}, {size, Uncompressed, topology.ErrTooLarge}} {
-		if _, err := new(Decoder).ImportAs(nil, batch(), Limits{Batch: c.limit}, c.to); !errors.Is(err, c.want) {
+		if _, err := new(Decoder).Import(nil, batch(), Limits{Batch: c.limit}, c.to); !errors.Is(err, c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -132,7 +132,7 @@ func TestImportRenumbersRecords(t *testing.T) {
 		want.Append(r)
 	}
 	sent.SetCodec(LZ4)
-	in, err := new(Decoder).ImportAs(nil, sent.Seal(nil), Limits{}, AnyCodec)
+	in, err := new(Decoder).Import(nil, sent.Seal(nil), Limits{}, AnyCodec)
 	if err != nil {
 		t.Fatal(err)
 	}

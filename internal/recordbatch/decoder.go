@@ -49,7 +49,7 @@ func (d *Decoder) unpack(h Header, body []byte) ([]byte, error) {
 	if !h.Compressed() {
 		return body, nil
 	}
-	if cap(d.raw) > keepBytes {
+	if cap(d.raw) > keepBytes && cap(d.raw) > 2*contentSize(h.Attributes&codecMask, body) {
 		d.raw = nil
 	}
 	var err error

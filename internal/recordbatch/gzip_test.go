@@ -10,7 +10,7 @@ func TestTranscodedBatchesStayCompressed(t *testing.T) {
 		for _, size := range []int{minSizedFrame, 1 << 20} {
 			codec, raw := clientCodecs[name], encodedValue(make([]byte, size))
 			var d Decoder
-			in, err := d.ImportAs(nil, framed(codec.id, codec.encode(nil, raw)), Limits{}, NativeZstd)
+			in, err := d.Import(nil, framed(codec.id, codec.encode(nil, raw)), Limits{}, NativeZstd)
 			if err != nil || in.Header.Attributes != codecZstd {
 				t.Fatalf("%s, %d bytes: stored as %+v, %v", name, size, in.Header, err)
 			}

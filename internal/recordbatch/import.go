@@ -27,18 +27,13 @@ type Imported struct {
 	Transcoded []byte
 }
 
-// Import is ImportAs with NativeZstd.
-func (d *Decoder) Import(dst, b []byte, limits Limits) (Imported, error) {
-	return d.ImportAs(dst, b, limits, NativeZstd)
-}
-
-// ImportAs is Inspect with Kafka's rules, for exactly one batch in any codec. It also accepts any header
+// Import is Inspect with Kafka's rules, for exactly one batch in any codec. It also accepts any header
 // name that is not hidden, and reports invalid records as RecordErrors. It corrects the header in
 // place: some clients leave the highest timestamp unset, and Kafka ignores most attributes.
 //
 // The records stay as they are if to is AnyCodec or their own codec, unless consumers could misread
 // them. If to is NativeZstd, the result is Native, for clusters below topology.Level4.
-func (d *Decoder) ImportAs(dst, b []byte, limits Limits, to Codec) (Imported, error) {
+func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, error) {
 	limits.kafka = true
 	sent, err := checkImport(b, &limits)
 	if err != nil {
@@ -48,6 +43,7 @@ func (d *Decoder) ImportAs(dst, b []byte, limits Limits, to Codec) (Imported, er
 	h.Attributes &= codecMask
 	id, from := h.Attributes, min(h.Codec(), Zstd)
 	clamped := id == codecZstd && clampWindows(body)
+	limits.rewrites = to != AnyCodec && codecAttributes[to]&codecMask != id
 	raw, err := d.unpackWithin(h, body, limits)
 	if err != nil {
 		return Imported{}, err
@@ -71,8 +67,11 @@ func (d *Decoder) ImportAs(dst, b []byte, limits Limits, to Codec) (Imported, er
 		return Imported{Header: h, RecordBytes: all.size}, nil
 	}
 
-	if err := limits.reserve(3 * len(raw)); err != nil { // raw, renumbered and encoded
-		return Imported{}, err
+	if !limits.rewrites { // start again, because waiting for more memory must not hold any
+		limits.rewrites = true
+		if raw, err = d.unpackWithin(sent, body, limits); err != nil {
+			return Imported{}, err
+		}
 	}
 	if all.misnumbered {
 		raw = renumber(raw, int(h.Records))
@@ -92,7 +91,7 @@ func (d *Decoder) ImportAs(dst, b []byte, limits Limits, to Codec) (Imported, er
 func checkImport(b []byte, limits *Limits) (Header, error) {
 	const transactional, control = 0x10, 0x20
 	if over(int64(len(b)), limits.Batch) {
-		return Header{}, fmt.Errorf("the batch has %d bytes, and max.message.bytes is %d: %w", len(b), limits.Batch, topology.ErrTooLarge)
+		return Header{}, fmt.Errorf("the batch has %d bytes, and the limit is %d (max.message.bytes, and at most 63 MiB): %w", len(b), limits.Batch, topology.ErrTooLarge)
 	}
 	h, err := ParseHeader(b)
 	switch {

@@ -60,14 +60,14 @@ func TestImportCodecs(t *testing.T) {
 			raw := encodedValue(value)
 			body := codec.encode(nil, raw)
 			var d Decoder
-			if _, err := d.ImportAs(nil, framed(codec.id, body), Limits{Unpacked: size / 8}, AnyCodec); !errors.Is(err, topology.ErrTooLarge) || d.Held() > size/4+128 {
+			if _, err := d.Import(nil, framed(codec.id, body), Limits{Unpacked: size / 8}, AnyCodec); !errors.Is(err, topology.ErrTooLarge) || d.Held() > size/4+128 {
 				t.Errorf("%s, %d bytes, above the limit: %v, with a buffer of %d", name, size, err, d.Held())
 			}
-			if _, err := d.ImportAs(nil, framed(codec.id, body[:len(body)/2]), Limits{}, AnyCodec); !errors.Is(err, ErrCorrupt) {
+			if _, err := d.Import(nil, framed(codec.id, body[:len(body)/2]), Limits{}, AnyCodec); !errors.Is(err, ErrCorrupt) {
 				t.Errorf("%s, %d bytes, truncated: %v", name, size, err)
 			}
 			batch := framed(codec.id, body)
-			in, err := d.ImportAs(nil, batch, Limits{Unpacked: len(raw)}, NativeZstd)
+			in, err := d.Import(nil, batch, Limits{Unpacked: len(raw)}, NativeZstd)
 			if err != nil {
 				t.Fatalf("%s, %d bytes: %v", name, size, err)
 			}
@@ -92,7 +92,7 @@ func FuzzImport(f *testing.F) {
 	f.Fuzz(func(t *testing.T, codec int16, body []byte) {
 		var d Decoder
 		batch := framed(codec, body)
-		in, err := d.ImportAs(nil, batch, Limits{Unpacked: 1 << 16}, AnyCodec)
+		in, err := d.Import(nil, batch, Limits{Unpacked: 1 << 16}, AnyCodec)
 		if err != nil {
 			return
 		}

@@ -13,11 +13,12 @@ import (
 
 // Limits bound what Inspect lets pass. A field that is 0 leaves the bounds of the format alone.
 type Limits struct {
-	Batch      int // the batch as sent and as stored, in bytes; only for Import
-	Unpacked   int // records of a batch once unpacked, in bytes
-	Record     int // key, value and headers of a record, in bytes
-	Headers    int // of a record
-	HeaderName int // in bytes
+	Batch            int // the batch as sent and as stored, in bytes; only for Import
+	Unpacked         int // records of a batch once unpacked, in bytes
+	CompressedRecord int // a record of a compressed batch, in bytes; ErrCorrupt beyond it, as in Kafka
+	Record           int // key, value and headers of a record, in bytes
+	Headers          int // of a record
+	HeaderName       int // in bytes
 
 	MinTimestamp, Timestamp int64 // lowest and highest timestamp of a record; Import also accepts -1
 	Keyed                   bool  // null keys are rejected
@@ -30,12 +31,16 @@ type Limits struct {
 	// Inspect returns its error.
 	Reserve func(bytes int) error
 
-	kafka bool // the rules of Import apply
+	kafka    bool // the rules of Import apply
+	rewrites bool // the records will be copied twice
 }
 
 func (l *Limits) reserve(bytes int) error {
 	if l.Reserve == nil {
 		return nil
+	}
+	if l.rewrites {
+		bytes *= 3
 	}
 	return l.Reserve(bytes)
 }
@@ -191,6 +196,9 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 	}
 	if int64(c.pos) != end {
 		return r, wrong("length")
+	}
+	if h.Compressed() && over(length, limits.CompressedRecord) {
+		r.rejection = fmt.Errorf("%w: %d bytes exceed max.decompressed.message.bytes, which is %d", ErrCorrupt, length, limits.CompressedRecord)
 	}
 	if over(r.size, limits.Record) {
 		return r, fmt.Errorf("%d bytes exceed the limit of %d: %w", r.size, limits.Record, topology.ErrTooLarge)

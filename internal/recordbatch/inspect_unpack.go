@@ -24,26 +24,33 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 	id := h.Attributes & codecMask
 	codec := codecs[id]
 	switch {
+	case id == codecNone && limits.rewrites:
+		return body, limits.reserve(len(body))
 	case id == codecNone:
 		return body, nil
 	case id != codecZstd && !limits.kafka:
 		return nil, fmt.Errorf("%w: codec %d is not supported", ErrCorrupt, id)
 	}
-	size := max(firstGuess, 2*len(body))
+	size, limit := max(firstGuess, 2*len(body)), cmp.Or(limits.Unpacked, MaxUncompressed)
 	switch id {
 	case codecGzip, codecSnappy:
 		size = min(contentSize(id, body), maxDeflateRatio*len(body))
 	case codecLZ4:
-		size = max(size, 4*len(body))
+		size = max(size, min(4*len(body), keepBytes*3/2)) // a larger buffer would not be reused
 	case codecZstd:
+		if frame := (zstd.Header{}); frame.Decode(body) == nil && frame.HasFCS {
+			if size = contentSize(id, body); size >= limit && frame.FrameContentSize > uint64(limit) {
+				return nil, errExpansion(limit)
+			}
+		}
 		if err := checkFrameSize(body); err != nil {
 			return nil, err
 		}
-		if frame := (zstd.Header{}); frame.Decode(body) == nil && frame.HasFCS {
-			size = int(frame.FrameContentSize)
-		}
 	}
-	for limit := cmp.Or(limits.Unpacked, MaxUncompressed); ; size = max(4*size, firstGuess) {
+	for {
+		if cap(d.raw) > 2*keepBytes {
+			d.raw = nil // Reserve may give up the reservation while it waits
+		}
 		size = min(size, limit)
 		if err := limits.reserve(size); err != nil {
 			return nil, err
@@ -58,7 +65,14 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 		case !errors.Is(err, io.ErrShortBuffer):
 			return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, codec.name, err)
 		case size == limit:
-			return nil, fmt.Errorf("the records exceed %d bytes uncompressed, the limit for a batch: %w", size, topology.ErrTooLarge)
+			return nil, errExpansion(limit)
+		}
+		if size = max(4*size, firstGuess); size > limit/2 {
+			size = limit
 		}
 	}
+}
+
+func errExpansion(limit int) error {
+	return fmt.Errorf("the records exceed %d bytes uncompressed, the limit for a batch: %w", limit, topology.ErrTooLarge)
 }

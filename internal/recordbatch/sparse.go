@@ -31,12 +31,13 @@ func (h Header) Covering(from, to topology.Offset) Header {
 // its header. The records keep their offsets, which must ascend within h; there may be none. It
 // keeps the codec of h, except that NativeZstd is dropped where it does not pay. It resets b.
 func (b *Builder) Rebuild(dst []byte, h Header, records []Record) ([]byte, Header) {
-	b.Reset(h.BaseTimestamp)
-	size := 0
+	size, buffer := 0, b.records[:0]
 	for i := range records {
 		size += records[i].Bytes() + 2*minRecordSize
 	}
-	b.records = slices.Grow(b.records, size) // a large batch would leave several times its size as garbage
+	if b.Reset(h.BaseTimestamp); size > keepBytes { // large batches would leave several times their size as garbage
+		b.records = slices.Grow(buffer, size)
+	}
 	for i := range records {
 		r := records[i]
 		if h.Attributes&flagLogAppendTime != 0 {

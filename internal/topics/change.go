@@ -56,7 +56,7 @@ func (c *Catalogue) create(ctx context.Context, r request) (result, error) {
 		}
 		now := c.now()
 		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
-		t.Creator = c.creator(r.Principal)
+		t.Creator, t.KafkaLimits = c.creator(r.Principal), c.cfg.FeatureLevel() >= topology.Level4
 		if r.Partitions == 0 {
 			t.Partitions = c.defaultPartitions()
 		}

@@ -103,6 +103,9 @@ type Topic struct {
 	// Creator is the principal whose limits the topic counts against. It is empty for anonymous
 	// clients and below Level4.
 	Creator string `json:"creator,omitempty"`
+	// KafkaLimits is set on topics created from Level4 on. Without it, Kafka clients may also send what
+	// earlier releases accepted: any batch of small enough records, and timestamps far in the future.
+	KafkaLimits bool `json:"kafkaLimits,omitempty"`
 }
 
 // Layout returns the placement of the topic's partitions and of their offset logs.

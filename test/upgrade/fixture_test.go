@@ -32,6 +32,9 @@ func TestFixtures(t *testing.T) {
 			if version >= 3 {
 				withKafka(t, dir, checkFormat3)
 			}
+			if version >= 4 {
+				withKafka(t, dir, checkCodecs)
+			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)
@@ -78,6 +81,7 @@ func writeFixture(t *testing.T, path string, version int) {
 		withKafka(t, b.Dir, writeFormat3)
 	}
 	if version >= 4 {
+		withKafka(t, b.Dir, writeCodecs)
 		writeFormat4(t, b.Dir)
 	}
 	f, err := os.Create(path)

@@ -48,7 +48,7 @@ type Batches struct {
 	rd       *Reader
 	buffers  batchBuffers
 	pins     data.Pins
-	zstd     bool
+	lacks    recordbatch.CodecSet
 	maxBytes int
 	full     bool
 	unsent   int // bytes of first batches that were read, but exceeded their partition's limit
@@ -56,15 +56,16 @@ type Batches struct {
 
 // ReadBatches fills in the results of reads, up to maxBytes but at least one batch. It serves them
 // in the given order. If the broker's limit is below maxBytes, which a client does not expect, the
-// order is random, so that a backlog in one partition cannot starve another. The results are valid
-// until the response is released. Errors: ErrNoMemory and those of ctx.
-func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes int, zstd bool) (*Batches, error) {
+// order is random, so that a backlog in one partition cannot starve another. Batches in the
+// codecs that the client lacks are converted. The results are valid until the response is released.
+// Errors: ErrNoMemory and those of ctx.
+func (rd *Reader) ReadBatches(ctx context.Context, reads []*BatchRead, maxBytes int, lacks recordbatch.CodecSet) (*Batches, error) {
 	b := new(Batches)
 	if len(reads) == 0 {
 		return b, nil
 	}
 	err := rd.Memory.Run(ctx, func(mem *Reservation) bool {
-		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, zstd: zstd, maxBytes: mem.ResponseBytes(maxBytes)}
+		*b = Batches{rd: rd, buffers: batchBuffers{mem: mem}, lacks: lacks, maxBytes: mem.ResponseBytes(maxBytes)}
 		if b.maxBytes < maxBytes {
 			Shuffle(reads)
 		}
@@ -119,7 +120,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	defer slot.Release()
 	limit := min(max(b.room(r), 1), batchReadBytes)
 	sendFile := r.SendFile && len(r.Runs) == 0
-	if sendFile || !b.zstd {
+	if sendFile || b.lacks != 0 {
 		// A small read stays in the CPU cache, and decompressed batches fill the response sooner.
 		limit = min(limit, ReadBytes)
 	}
@@ -159,7 +160,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 }
 
 func (b *Batches) needsChange(c data.Chunk) bool {
-	return c.Header.Records == 0 || c.Header.Idempotent() || c.Header.Compressed() && !b.zstd
+	return c.Header.Records == 0 || c.Header.Idempotent() || b.lacks.Has(c.Header.Codec())
 }
 
 // addPinned adds batches, whose first is pinned, and reports whether all of them fit.

@@ -49,7 +49,7 @@ func TestReadBatchesReadsOnToARecord(t *testing.T) {
 		50: recordbatch.SkipTo(60),
 	} {
 		r := &BatchRead{Topic: &topology.Topic{Partitions: 1}, From: from, To: 60, MaxBytes: 1}
-		b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1, true)
+		b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1, 0)
 		if got := slices.Concat(r.Runs...); err != nil || !bytes.Equal(got, want) {
 			t.Fatalf("from %d: got %x, want %x: %v", from, got, want, err)
 		}
@@ -75,7 +75,7 @@ func TestReadBatchesStopsReadingWhatItCannotSend(t *testing.T) {
 	for i := range reads {
 		reads[i] = &BatchRead{Topic: &topology.Topic{Partitions: 1}, To: 10, MaxBytes: 64 << 10}
 	}
-	b, err := NewReader(Config{Logs: l, Memory: 64 << 20}).ReadBatches(t.Context(), reads, maxBytes, true)
+	b, err := NewReader(Config{Logs: l, Memory: 64 << 20}).ReadBatches(t.Context(), reads, maxBytes, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestReadBatchesStaysWithinTheBudget(t *testing.T) {
 			var unsent []*Batches
 			for sent := 0; ; {
 				r := &BatchRead{Topic: &topology.Topic{Partitions: 1}, To: 10, MaxBytes: 1 << 20}
-				b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1<<20, true)
+				b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1<<20, 0)
 				if errors.Is(err, ErrNoMemory) && sent > 0 {
 					break
 				} else if err != nil || b.Records != 10 {
@@ -135,7 +135,7 @@ func TestReadBatchesConvertsStreamedFrameUnderLoad(t *testing.T) {
 	rd := NewReader(Config{Logs: l, Memory: 64 << 20}) // the default for a 512 MiB broker
 	(&Reservation{budget: rd.Memory}).Resize(32 << 20) // other clients
 	r := &BatchRead{Topic: &topology.Topic{Partitions: 1}, To: 10, MaxBytes: 1 << 20}
-	b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1<<20, false)
+	b, err := rd.ReadBatches(t.Context(), []*BatchRead{r}, 1<<20, recordbatch.CodecSet(0).With(recordbatch.NativeZstd))
 	if err != nil || !bytes.HasSuffix(slices.Concat(r.Runs...), records) {
 		t.Fatalf("got %+v, %v; want the uncompressed records", b, err)
 	}

@@ -15,6 +15,15 @@ var ErrNoRecord = topology.ErrGone
 
 // BatchAt reads a dense batch that contains an offset. Errors other than ErrNoRecord are transient.
 func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
+	c, err := rd.storedAt(ctx, t, p, at, work)
+	if err != nil {
+		return c, err
+	}
+	return work.denseAt(&c, at)
+}
+
+// storedAt reads the batch that covers an offset.
+func (rd *Reader) storedAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
 	r, err := rd.Read(ctx, work, t, p, at, 1, &Slot{})
 	var out *topology.OutOfRange
 	beyond := errors.As(err, &out) && at >= out.End
@@ -27,7 +36,7 @@ func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Par
 	}
 	for _, c := range r.Chunks {
 		if c.Header.BaseOffset <= at && at < c.Header.Next() {
-			return work.denseAt(&c, at)
+			return c, nil
 		}
 	}
 	if rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
@@ -38,7 +47,7 @@ func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Par
 
 // RecordAt returns one record and its generation version. The record is valid until work is reused.
 func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (*recordbatch.Record, topology.Version, error) {
-	chunk, err := rd.BatchAt(ctx, t, p, at, work)
+	chunk, err := rd.storedAt(ctx, t, p, at, work)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -104,10 +104,12 @@ func (b *Response) trim() {
 type Scratch struct {
 	read    []byte
 	decoder recordbatch.Decoder
+	native  []byte // the last batch that was converted for a native client
 
 	out          *Response // the response being built; nil for background work, which is not charged
 	readBytes    int       // charged for read
 	decodedBytes int       // charged for decoder
+	copiedBytes  int       // charged for batches that Dense builds
 	CatchUp      bool      // the response is expected to be large
 }
 
@@ -119,14 +121,14 @@ func (w *Scratch) Release() {
 	if w.out != nil {
 		w.out.trim()
 	}
-	*w = Scratch{read: w.read, decoder: w.decoder}
+	*w = Scratch{read: w.read, decoder: w.decoder, native: w.native}
 	if w.small() {
 		scratches.Put(w)
 	}
 }
 
 func (w *Scratch) small() bool {
-	return cap(w.read) <= maxPooledRead && w.decoder.Held() <= maxPooledRead
+	return max(cap(w.read), cap(w.native)) <= maxPooledRead && w.decoder.Held() <= maxPooledRead
 }
 
 // Reserve reports whether the response may grow by records of the given size, which occupy at most
@@ -138,7 +140,7 @@ func (w *Scratch) Reserve(size, encoded int) bool {
 	body := w.out.Len() + encoded
 	body += body / 4 // append over-allocates
 	large := w.CatchUp || w.out.Len()+size > SmallResponse
-	return w.out.mem.lacked == 0 && w.out.mem.Grow(w.readBytes+w.decodedBytes+body, large)
+	return w.out.mem.lacked == 0 && w.out.mem.Grow(w.readBytes+w.decodedBytes+w.copiedBytes+body, large)
 }
 
 // Upper bounds for a record in any response encoding.

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -93,7 +92,7 @@ func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequ
 func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, entries []fetchEntry) (_ *fetchResponse, throttled *kmsg.FetchResponse) {
 	r := core.BatchFetch{
 		Wait:     time.Duration(req.MaxWaitMillis) * time.Millisecond,
-		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Zstd: a.sendsZstd(c, req.Version),
+		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Lacks: a.lackedCodecs(c, req.Version),
 		SendFile: !a.cfg.TLS.Enabled(),
 	}
 	r.Partitions = a.partitionFetches(entries, req.Version)
@@ -148,17 +147,4 @@ func throttleFetch(c *call, delay, maxWait time.Duration) *kmsg.FetchResponse {
 	case <-c.caller.Draining:
 	}
 	return &kmsg.FetchResponse{ThrottleMillis: int32(max(1, (delay - pause).Milliseconds()))}
-}
-
-// sendsZstd reports whether a client gets compressed batches as stored. The Fetch version is no
-// proof: kafkajs uses version 11 without zstd, and the codec is optional in the pure Python clients
-// and in builds of librdkafka other than Confluent's.
-func (a logAPI) sendsZstd(c *call, version int16) bool {
-	if version < 10 || a.cfg.FetchZstd == "never" {
-		return false
-	}
-	// Older Go clients do not send ApiVersions on every connection, but their name is their default ID.
-	name := cmp.Or(c.software, c.clientID)
-	return a.cfg.FetchZstd == "always" || name == "apache-kafka-java" || name == "kgo" || name == "sarama" ||
-		strings.HasPrefix(c.software, "confluent-kafka-")
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
@@ -108,7 +109,8 @@ func produceOutcome(batches []core.PartitionBatch) (_ ingest.Outcome, err error)
 	switch {
 	case duplicate:
 		outcome = ingest.Duplicate
-	case outcome == ingest.Failed && produceErrors.code(err) != kerr.UnknownServerError.Code:
+	case errors.Is(err, recordbatch.ErrUnknownCodec), // for which Kafka has no code
+		outcome == ingest.Failed && produceErrors.code(err) != kerr.UnknownServerError.Code:
 		outcome = ingest.Invalid
 	}
 	return outcome, err
@@ -134,20 +136,59 @@ func produceResponse(req *kmsg.ProduceRequest, r *core.BatchesRequest) *kmsg.Pro
 		default:
 			p.ErrorCode = produceErrors.code(b.Err)
 		}
+		if invalid, ok := errors.AsType[recordbatch.RecordErrors](b.Err); ok {
+			p.LogStartOffset = int64(b.LogStart)
+			for _, e := range invalid {
+				_, message := produceErrors.describe(e.Err)
+				p.ErrorRecords = append(p.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: int32(e.Index), ErrorMessage: message})
+			}
+		}
 	}
 	resp := &kmsg.ProduceResponse{ThrottleMillis: int32(r.Throttle.Milliseconds()), Topics: make([]kmsg.ProduceResponseTopic, len(req.Topics))}
 	for i, t := range req.Topics {
-		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: partitions[:len(t.Partitions)]}
+		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: slices.Clip(partitions[:len(t.Partitions)])}
 		partitions = partitions[len(t.Partitions):]
 	}
+	if len(resp.Topics) > 1 {
+		resp.Topics = mergeRepeats(resp.Topics, func(t *kmsg.ProduceResponseTopic) string { return t.Topic }, func(first, t *kmsg.ProduceResponseTopic) {
+			first.Partitions = append(first.Partitions, t.Partitions...)
+		})
+	}
+	type partition = kmsg.ProduceResponseTopicPartition
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		t.Partitions = mergeRepeats(t.Partitions, func(p *partition) int32 { return p.Partition }, func(first, p *partition) {
+			if first.ErrorCode == 0 && p.ErrorCode != 0 {
+				*first = *p
+			}
+		})
+	}
 	return resp
+}
+
+// mergeRepeats merges each element into the first with the same key, in place. Kafka responds once
+// for a topic or partition that a request names twice.
+func mergeRepeats[T any, K comparable](list []T, key func(*T) K, merge func(first, repeat *T)) []T {
+	seen, out := map[K]int{}, list[:0]
+	for i := range list {
+		if first, ok := seen[key(&list[i])]; ok {
+			merge(&out[first], &list[i])
+		} else {
+			seen[key(&list[i])], out = len(out), append(out, list[i])
+		}
+	}
+	return out
 }
 
 // initProducerID draws a random ID, which needs no coordination: among a million IDs, the chance of
 // any collision is 2e-7. It needs no permission either, because an ID grants nothing.
 func (produceAPI) initProducerID(_ context.Context, _ *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
-	if req.TransactionalID != nil && *req.TransactionalID != "" {
-		return &kmsg.InitProducerIDResponse{ErrorCode: produceErrors.code(errTransactional), ProducerID: -1, ProducerEpoch: -1}
+	if req.TransactionalID != nil {
+		code := produceErrors.code(errTransactional)
+		if *req.TransactionalID == "" {
+			code = kerr.InvalidRequest.Code
+		}
+		return &kmsg.InitProducerIDResponse{ErrorCode: code, ProducerID: -1, ProducerEpoch: -1}
 	}
 	return &kmsg.InitProducerIDResponse{ProducerID: 1 + rand.Int64N(core.MaxProducerID)}
 }

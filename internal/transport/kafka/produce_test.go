@@ -85,7 +85,7 @@ func TestProduceValidation(t *testing.T) {
 		"many nameless headers": {"t", of(record{Headers: make([]recordbatch.RecordHeader, 200)}), nil},
 		"huge timestamp":        {"t", of(record{Timestamp: math.MaxInt64}), kerr.InvalidTimestamp},
 		"hidden header":         {"t", of(record{Headers: []recordbatch.RecordHeader{{Key: "__skein.idem"}}}), kerr.InvalidRecord},
-		"large record":          {"t", of(record{Value: make([]byte, 2001)}), kerr.MessageTooLarge},
+		"large record":          {"t", of(record{Value: noiseRecords(2001)[0].Value}), kerr.MessageTooLarge},
 		"checksum":              {"t", damaged, kerr.CorruptMessage},
 		"no batch":              {"t", nil, kerr.InvalidRecord},
 		"two batches":           {"t", bytes.Repeat(of(record{}), 2), kerr.InvalidRecord},

@@ -1,0 +1,122 @@
+package producing
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// This file applies a topic's size limits, timestamp limits and compression.type to every protocol.
+
+func (p *Producer) rules(t *topology.Topic) topology.TopicRules {
+	return t.Config.Rules(p.cfg.FeatureLevel())
+}
+
+// codecOf returns the codec that a topic requires, or AnyCodec.
+func (p *Producer) codecOf(t *topology.Topic) recordbatch.Codec {
+	return recordbatch.CodecNamed(p.rules(t).CompressionType())
+}
+
+// codecAt is codecOf for the batches that this broker builds.
+func (c *Coalescer) codecAt(at *destination) recordbatch.Codec {
+	p := c.producer.Load()
+	if p == nil || at.internal {
+		return recordbatch.AnyCodec
+	}
+	t, _ := p.cfg.Topics.Lookup(at.name)
+	return p.codecOf(&t)
+}
+
+// kafkaCodec returns the codec in which a Kafka client's batch is stored.
+func (p *Producer) kafkaCodec(t *topology.Topic) recordbatch.Codec {
+	if p.cfg.FeatureLevel() < topology.Level4 {
+		return recordbatch.NativeZstd
+	}
+	return p.codecOf(t)
+}
+
+// kafkaLimits returns the limits on a Kafka client's batch of size bytes.
+//
+// As in Kafka, the topic limits the batch as sent. Kafka has no limit on its expansion, but here
+// brokers and native clients decompress whole batches, and JSON may enlarge a record sixfold.
+func (p *Producer) kafkaLimits(t *topology.Topic, size int) recordbatch.Limits {
+	rules, maxBatch, maxRecord := p.rules(t), p.cfg.Topics.MaxBatchBytes(*t), p.cfg.Topics.EffectiveMaxRecordBytes(*t)
+	lowest, highest := rules.TimestampRange(p.cfg.Coalescer.now(), t.KafkaLimits)
+	limits := recordbatch.Limits{
+		Batch:            min(maxBatch, maxWriteBytes),
+		Unpacked:         int(min(maxWriteBytes, max(maxReservation(&p.cfg.Coalescer.workspace), p.cfg.MaxRequestBytes))),
+		Record:           max(maxRecord, int(p.cfg.MaxRequestBytes), minRecordExpansion),
+		CompressedRecord: rules.MaxDecompressedRecordBytes(),
+		MinTimestamp:     max(lowest, -recordjson.MaxTimestamp), Timestamp: min(highest, recordjson.MaxTimestamp),
+		Keyed: t.Config.Compacts(),
+	}
+	if !t.KafkaLimits { // it also accepts what earlier releases did: any batch of small enough records
+		if limits.Batch = maxWriteBytes; size > maxBatch {
+			limits.Record, limits.Unpacked = maxRecord, min(limits.Unpacked, p.maxUnpacked())
+		}
+	}
+	return limits
+}
+
+// minRecordExpansion is the size to which a record from a Kafka client may always decompress.
+const minRecordExpansion = 16 << 20
+
+// nativeTimestamps returns the timestamp range for native clients, as in recordbatch.Limits.
+func (p *Producer) nativeTimestamps(t *topology.Topic) (lowest, highest int64) {
+	lowest, highest = p.rules(t).TimestampRange(p.cfg.Coalescer.now(), false)
+	return max(lowest, 0), highest
+}
+
+// checkTimestamps applies the topic's timestamp limits to the decoded records of req.
+func (p *Producer) checkTimestamps(req *request) error {
+	if req.topic.Config.Kafka == nil {
+		return nil
+	}
+	lowest, highest := p.nativeTimestamps(&req.topic)
+	if lowest == 0 && highest == math.MaxInt64 {
+		return nil
+	}
+	for i := range req.records {
+		if ms := req.records[i].Timestamp; ms != core.NoTimestamp && (ms < lowest || ms > highest) {
+			return core.Invalid("record %d: timestamp %d: must be %d to %d (the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms)",
+				i, ms, lowest, min(highest, recordjson.MaxTimestamp))
+		}
+	}
+	return nil
+}
+
+// recodeBatches returns a body with the validated batches of req in the given codec, and points
+// req.batches at it. Its memory is reserved until req is freed.
+func (p *Producer) recodeBatches(ctx context.Context, req *request, to recordbatch.Codec) (*memory.Buffer, error) {
+	size := 0
+	for i := range req.batches {
+		b := &req.batches[i]
+		size += b.to - b.from + recordbatch.DecodedSize(b.head, req.in.Batches[b.from:b.to])
+	}
+	if err := req.reserve(ctx, 3*int64(min(size, p.maxUnpacked()))); err != nil {
+		return nil, err
+	}
+	d := inspectors.Get().(*recordbatch.Decoder)
+	defer freeInspector(d)
+	body := memory.NewBuffer()
+	body.Bytes = body.Bytes[:0]
+	for i := range req.batches {
+		b, from := &req.batches[i], len(body.Bytes)
+		var err error
+		body.Bytes, b.head, err = d.Recode(body.Bytes, b.head, req.in.Batches[b.from:b.to], to)
+		if b.from, b.to = from, len(body.Bytes); err == nil && b.to > p.maxUnpacked() {
+			err = fmt.Errorf("the batches exceed %d bytes in the topic's compression.type: %w", p.maxUnpacked(), topology.ErrTooLarge)
+		}
+		if err != nil {
+			body.Release()
+			return nil, err
+		}
+	}
+	return body, nil
+}
