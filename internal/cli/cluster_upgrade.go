@@ -77,8 +77,7 @@ func level4Changes(topics []core.TopicInfo) string {
 			fmt.Fprintf(list, "  %s: %s=%s\n", t.Name, rule.Name, rule.Value)
 		}
 	}
-	text := "From feature level 4, timestamps from Kafka clients may be at most one hour ahead,\n" +
-		"unless the topic sets " + topology.ConfigTimestampAfterMS + ".\n"
+	var text string
 	if valid.Len() > 0 {
 		text += "These stored topic configs start to apply:\n" + valid.String()
 	}

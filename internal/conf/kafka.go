@@ -32,8 +32,8 @@ var kafkaSettings = []Setting{
 	kafkaAdvertise("kafka-external-advertise", "Address at which clients of `kafka-external-port` reach this broker, such as "+
 		"`skein-{ordinal}.example.com:9094` or `example.com:{ordinal+31090}`.",
 		func(s *Settings) *KafkaListener { return &s.KafkaExternal }),
-	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive compressed batches as stored, in zstd, "+
-		"or decompressed. `auto` sends zstd to the Java client, franz-go, Sarama and Confluent's clients.",
+	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive zstd batches as stored, or decompressed. "+
+		"`auto` sends zstd that a Kafka producer or the topic chose, and other zstd only to franz-go, Sarama and Confluent's clients.",
 		func(s *Settings, word string) { s.KafkaFetchZstd = word }),
 	size("kafka-group-memory", "120MiB", 1<<20, 1<<40, "Memory for Kafka groups and their offsets, about 220 bytes each, in 12 equal shards. "+
 		"Members get another quarter. At the limit, existing groups keep working, but cannot add partitions.",

@@ -67,7 +67,13 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		if err != nil {
 			return nil, err
 		}
-		return a.cfg.topicConfigEntries(t.Config), nil
+		entries := a.cfg.topicConfigEntries(t.Config)
+		for i := range entries {
+			if e := &entries[i]; !t.KafkaLimits && e.Name == topology.ConfigTimestampAfterMS && e.Source != kmsg.ConfigSourceDynamicTopicConfig {
+				e.Value, e.ConfigSynonyms = new(maxLong), nil // Kafka's default does not apply
+			}
+		}
+		return entries, nil
 	case !slices.Contains(configResourceTypes, r.kind):
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("unknown resource type %d", r.kind))
 	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
