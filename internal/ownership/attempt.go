@@ -1,566 +1,254 @@
 package ownership
 
 import (
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/ownership/history"
+	"github.com/skeinmq/skein/internal/ownership/pages"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// attempt is one try of this broker to close a generation, with one ballot: it asks for promises, makes up what the ends
-// need, asks for acceptance, and tells the outcome (O1 to O3). It lives in memory only: a restart begins with a new ballot.
+// noSplit is the value of attempt.split when the range keeps its boundaries.
+const noSplit topology.Ordinal = -1
+
+// attemptSet holds the running attempts, a joint one under both generations. Only the proposer
+// modifies it.
+type attemptSet map[topology.GenerationID]*attempt
+
+// attempt is one ballot of this broker's. It is not persisted: a restart uses a new ballot.
 type attempt struct {
-	g        topology.Generation  // what it closes
-	with     *topology.Generation // and this neighbour, in one decision; nil: g alone (O10)
-	place    int                  // of g among what it closes
-	split    topology.Ordinal     // g is split at the token of this broker (O9); -1: it is not
-	forced   bool                 // all replicas that are left must promise and accept (O17)
-	ballot   topology.Ballot
-	reason   string
-	began    time.Time
-	reported time.Time // when progress was last reported (O7)
-	deadline time.Time // the attempt is given up then
-	phase    phase
-	waits    time.Time // with promises enough, for that of a leader that is up: until then
-	whole    bool      // the promisers hold all that any of them knows to be acknowledged
-	looked   int       // at so many promises
+	g      topology.Generation  // the generation to close
+	with   *topology.Generation // the neighbor that a joint attempt also closes (O10)
+	place  int                  // index of g in closing()
+	split  topology.Ordinal     // the broker that gets a part of g (O9), or noSplit
+	forced bool                 // all remaining replicas must promise and accept (O17)
+	reason string
+
+	ballot     topology.Ballot
+	phase      phase
+	began      time.Time
+	reported   time.Time // when progress was last reported (O7)
+	deadline   time.Time // of the phase
+	graceUntil time.Time // how long a quorum of promises waits for the leader's
 
 	promises map[topology.Ordinal]topology.Promise
-	answered map[topology.Ordinal]uuid.UUID // disks that answered during the attempt (R4)
-	asked    map[topology.Ordinal]bool      // brokers that were asked whether they are there; true: and have not answered
-	out      map[topology.Ordinal]string    // replicas that cannot be counted on, and why
+	excluded map[topology.Ordinal]string    // replicas that will not vote in this phase, and why
+	present  map[topology.Ordinal]uuid.UUID // disks that have responded during the attempt (R4)
+	probing  map[topology.Ordinal]bool      // brokers that were probed; true until they respond
+	checked  int                            // number of promises at which intact was computed
+	intact   bool                           // the promisers hold every acknowledged record
 
-	decision *topology.Decision
-	polls    time.Time
-	missing  []shortage // what is not durable at enough promisers yet
-	accepts  map[topology.Ordinal]bool
+	decision  *topology.Decision
+	pollsFrom time.Time
+	shortages []shortage
+	accepts   map[topology.Ordinal]bool
 }
 
 type phase int
 
 const (
-	proposing  phase = iota
-	inviting         // before: the broker for which a range is split is asked whether it is there; writes go on meanwhile
-	confirming       // the replicas of what follows are asked whether they are there (R4)
-	copyingEnds
-	accepting
+	inviting   phase = iota // probing the new broker of a split, while writes continue
+	proposing               // collecting promises
+	confirming              // probing the replicas of the successors (R4)
+	copying                 // copying log tails
+	accepting               // collecting acceptances
 )
 
-// need is how many replicas of g promise and accept (O12): a majority; where fewer than that are superseded all of the
-// others, and of no more than a majority. A superseded disk never votes again, so whatever it took part in is at each of
-// those.
-func (m *Machine) need(g *topology.Generation) int {
-	n, superseded := len(g.Replicas), 0
-	for _, r := range g.Replicas {
-		if m.superseded(r) {
-			superseded++
-		}
-	}
-	if majority := topology.Majority(n); superseded < majority {
-		return min(majority, n-superseded)
-	}
-	return topology.Majority(n)
+// shortage is a log tail that too few promisers hold (O2).
+type shortage struct {
+	gen     topology.GenerationID
+	lacking int                       // how many more promisers must hold it
+	copiers map[topology.Ordinal]bool // promisers that are fetching it
 }
 
-// needFor is need, or all that are left, by the word of an operator (O17).
-func (m *Machine) needFor(at *attempt) int {
-	if left, lost := m.remaining(&at.g); at.forced && lost {
-		return left
-	}
-	return m.need(&at.g)
-}
-
-// counted is how many of those that answered count for need: one whose disk was replaced meanwhile does not.
-func counted[V any](m *Machine, g *topology.Generation, answers map[topology.Ordinal]V) int {
-	n := 0
-	for _, r := range g.Replicas {
-		if _, ok := answers[r.Ordinal]; ok && !m.superseded(r) {
-			n++
-		}
-	}
-	return n
-}
-
-// closing are the generations that an attempt closes, in ring order.
+// closing returns the generations that the attempt closes, in ring order.
 func (at *attempt) closing() []topology.Generation {
-	switch {
-	case at.with == nil:
+	if at.with == nil {
 		return []topology.Generation{at.g}
-	case at.place == 0:
-		return []topology.Generation{at.g, *at.with}
 	}
-	return []topology.Generation{*at.with, at.g}
+	return slices.Insert([]topology.Generation{*at.with}, at.place, at.g)
 }
 
-// owns is the generation of an attempt that a log belongs to.
-func (at *attempt) owns(log topology.LogID, layout topology.Layout) topology.Generation {
+// generationOf returns the closing generation that a log belongs to.
+func (at *attempt) generationOf(log topology.LogID, layout topology.Layout) topology.GenerationID {
 	if at.with != nil && at.with.Contains(layout.Token(log.Partition)) {
-		return *at.with
+		return at.with.ID()
 	}
-	return at.g
+	return at.g.ID()
 }
 
-// begin starts an attempt to close g alone, unless one is on its way.
-func (m *Machine) begin(g topology.Generation, reason string) {
-	if _, ok := m.attempts[g.ID()]; !ok {
-		m.launch(&attempt{g: g, reason: reason, split: -1})
-	}
-}
+func (at *attempt) isPresent(r topology.Replica) bool { return at.present[r.Ordinal] == r.Disk }
 
-// launch starts an attempt. Other replicas are asked first, so that they work while this one persists its own promise.
-func (m *Machine) launch(at *attempt) {
-	id := at.g.ID()
-	m.round++
-	at.began, at.deadline = m.now, m.now.Add(2*m.patience(id))
-	at.ballot = topology.Ballot{Round: m.round, Ordinal: m.cfg.Self, Run: m.cfg.Run}
-	at.promises = map[topology.Ordinal]topology.Promise{}
-	at.answered = map[topology.Ordinal]uuid.UUID{m.cfg.Self: m.cfg.Disk}
-	at.asked = map[topology.Ordinal]bool{}
-	at.out = map[topology.Ordinal]string{}
-	at.accepts = map[topology.Ordinal]bool{}
-	if at.with != nil {
-		if other := m.attempts[at.with.ID()]; other != nil {
-			m.fail(other, "superseded by a joint attempt")
+// highestAccepted returns the accepted decision with the highest ballot in the promises for the
+// generation at an index of closing().
+func (at *attempt) highestAccepted(place int) (highest *topology.Decision) {
+	for _, o := range sortedOrdinals(at.promises) {
+		d := at.promises[o].Accepted
+		if p := at.promises[o]; len(p.Joint) > 0 {
+			d = p.Joint[place]
 		}
-		m.attempts[at.with.ID()] = at
+		if d != nil && (highest == nil || d.Ballot.Compare(highest.Ballot) > 0) {
+			highest = d
+		}
 	}
-	m.attempts[id] = at
-	if at.split >= 0 && at.split != m.cfg.Self {
-		at.phase = inviting
-		m.askPresence(at, at.split)
-		return
-	}
-	m.seekPromises(at)
+	return highest
 }
 
-// seekPromises asks the replicas to seal what the attempt closes.
-func (m *Machine) seekPromises(at *attempt) {
-	g := &at.g
-	at.phase, at.deadline = proposing, m.phaseDeadline(at)
-	fields := []Field{{"token", int64(g.Start)}, {"version", uint32(g.Version)}, {"reason", at.reason}, {"round", at.ballot.Round}}
-	if why := m.whyGone(g); at.reason == "failover" && why != "" {
-		fields = append(fields, Field{"leader", int(g.Leader)}, Field{"why", why})
+// addPromise validates and records a promise.
+func (at *attempt) addPromise(from topology.Ordinal, p topology.Promise) error {
+	if p.Ballot != at.ballot {
+		return errors.New("replica promised another ballot")
 	}
-	if at.split >= 0 {
-		fields = append(fields, Field{"for", int(at.split)})
+	if at.with != nil && len(p.Joint) != 2 {
+		return fmt.Errorf("%w promise: joint ballot with %d registers", topology.ErrInvalid, len(p.Joint))
 	}
-	if at.with != nil {
-		fields = append(fields, Field{"with", int64(at.with.Start)}, Field{"withVersion", uint32(at.with.Version)})
-	}
-	m.note(Info, "closing a generation", fields...)
-	for _, r := range othersFirst(g.Replicas, m.cfg.Self) {
-		if why := m.absent(r); why != "" {
-			at.out[r.Ordinal] = why
-			continue
+	for _, s := range p.States {
+		if !s.Layout.Places(s.Log.Partition) || s.Start < 0 || s.End < 0 || s.HighWatermark < 0 {
+			return fmt.Errorf("%w state of log %v with layout %d", topology.ErrInvalid, s.Log, s.Layout)
 		}
-		m.sendPropose(at, r.Ordinal)
 	}
-	m.failIfHopeless(at)
+	if !slices.IsSortedFunc(p.States, compareStates) { // a joint promise lists one range after the other
+		p.States = slices.SortedFunc(slices.Values(p.States), compareStates)
+	}
+	at.promises[from] = p
+	return nil
 }
 
-func othersFirst(replicas []topology.Replica, self topology.Ordinal) []topology.Replica {
-	list := slices.Clone(replicas)
-	slices.SortStableFunc(list, func(a, b topology.Replica) int {
-		switch {
-		case (a.Ordinal == self) == (b.Ordinal == self):
-			return 0
-		case a.Ordinal == self:
-			return 1
-		}
-		return -1
-	})
-	return list
-}
+func compareStates(a, b topology.LogState) int { return topology.CompareLogs(a.Log, b.Log) }
 
-// patience is how long a replica may take to answer: longer after each attempt that failed, as the ends of very many logs, or
-// a slow disk, may take more than one round should.
-func (m *Machine) patience(id topology.GenerationID) time.Duration {
-	return m.cfg.ProposeTimeout * time.Duration(1+min(m.failures[id], 4))
-}
-
-// current tells whether an answer to at still matters.
-func (m *Machine) current(at *attempt, ph phase) bool {
-	return m.attempts[at.g.ID()] == at && at.phase == ph
-}
-
-func (m *Machine) sendPropose(at *attempt, to topology.Ordinal) {
-	var tx *uuid.UUID
-	if at.g.Tx != uuid.Nil {
-		tx = &at.g.Tx
-	}
-	req := topology.Propose{
-		Closing: at.closing(), Next: m.nextOf(at), Ballot: at.ballot, ExpectedTx: tx,
-		Size: m.n(), Epoch: m.nEpoch(),
-	}
-	m.callReplica(at, to, req, func(resp any, err error) {
-		if !m.current(at, proposing) {
-			m.sideEffects(resp)
-			r, named := at.g.Replica(to)
-			if p, ok := resp.(topology.Promise); ok && named && p.Outcome == topology.OutcomePromised && m.current(at, confirming) {
-				at.answered[to] = r.Disk
-				m.confirm(at)
-			}
-			return
-		}
-		m.promised(at, to, resp, err)
-	})
-}
-
-// sideEffects takes what an answer tells that came too late for its attempt.
-func (m *Machine) sideEffects(resp any) {
-	switch r := resp.(type) {
-	case topology.Promise:
-		m.seeBallot(r.Ballot)
-		m.learnAll(r.Known)
-	case topology.Accepted:
-		m.seeBallot(r.Ballot)
-		m.learnAll(r.Known)
-	}
-}
-
-func (m *Machine) promised(at *attempt, from topology.Ordinal, resp any, err error) {
-	p, ok := resp.(topology.Promise)
-	if err != nil || !ok {
-		m.without(at, from, fmt.Sprint(err))
-		return
-	}
-	m.seeBallot(p.Ballot)
-	switch p.Outcome {
-	case topology.OutcomePromised:
-		if p.Ballot != at.ballot {
-			m.without(at, from, "replica promised another ballot")
-			return
-		}
-		err := checkStates(p.States)
-		if at.with != nil && len(p.Joint) != 2 {
-			err = fmt.Errorf("%w promise: joint ballot with %d registers", topology.ErrInvalid, len(p.Joint))
-		}
-		if err != nil {
-			m.without(at, from, err.Error())
-			return
-		}
-		p.States = sortedStates(p.States)
-		at.promises[from] = p
-		if r, ok := at.g.Replica(from); ok && from != m.cfg.Self {
-			at.answered[from] = r.Disk
-		}
-		m.enough(at)
-	case topology.OutcomeHigher:
-		m.fail(at, "a higher ballot was promised")
-	case topology.OutcomeClosed:
-		m.closedAt(at, from, p.Known)
-	case topology.OutcomeUnknown:
-		m.owe(from, m.chainOf(at, p.Have), func() {
-			if m.current(at, proposing) {
-				m.sendPropose(at, from)
-			}
+// narrow reduces a joint attempt to g.
+func (at *attempt) narrow() {
+	for o, p := range at.promises {
+		p.Accepted, p.Joint = p.Joint[at.place], nil
+		p.States = slices.DeleteFunc(slices.Clone(p.States), func(s topology.LogState) bool {
+			return !at.g.Contains(s.Layout.Token(s.Log.Partition))
 		})
-	default:
-		m.without(at, from, string(p.Outcome)+" "+p.Text)
+		at.promises[o] = p
+	}
+	at.with, at.place = nil, 0
+	if at.reason == "join" {
+		at.reason = "finish"
 	}
 }
 
-// leaderGrace is how long an attempt that has promises enough waits for that of a leader that is up: with it nothing needs
-// to be copied, and no lease needs to run out (P8).
-const leaderGrace = 50 * time.Millisecond
-
-// enough goes on when the promises suffice.
-func (m *Machine) enough(at *attempt) {
-	if at.phase != proposing || counted(m, &at.g, at.promises) < m.needFor(at) {
-		return
+// state returns the state of a log in a replica's promise, or the zero value.
+func (at *attempt) state(o topology.Ordinal, log topology.LogID) topology.LogState {
+	states := at.promises[o].States
+	if i, ok := slices.BinarySearchFunc(states, topology.LogState{Log: log}, compareStates); ok {
+		return states[i]
 	}
-	if at.waits.IsZero() {
-		at.waits = m.now.Add(leaderGrace)
-	}
-	if !at.forced && m.needFor(at) < topology.Majority(len(at.g.Replicas)) && !m.witnessed(&at.g) {
-		return
-	}
-	if !m.covered(at) {
-		if len(at.promises)+len(at.out) >= len(at.g.Replicas) {
-			m.fail(at, "acknowledged records are missing on all responding replicas")
-		}
-		return
-	}
-	if m.awaitsWritable(at) {
-		return
-	}
-	_, promised := at.promises[at.g.Leader]
-	_, out := at.out[at.g.Leader]
-	if gone, _ := m.leaderGone(&at.g); promised || out || !m.now.Before(at.waits) || gone && !m.saysGoodbye(&at.g) || at.g.ID() == topology.Genesis {
-		m.confirm(at)
-	}
+	return topology.LogState{}
 }
 
-// witnessed: a broker whose disk replaced one of g is up, or is this one. Where this one may decide alone for the lack of others, that one knows
-// whether it has done so before: if this disk is an earlier copy of itself, it is refused there (O12).
-func (m *Machine) witnessed(g *topology.Generation) bool {
-	for _, r := range g.Replicas {
-		p, ok := m.peers[r.Ordinal]
-		if m.superseded(r) && (ok && p.up || r.Ordinal == m.cfg.Self) {
-			return true
+// unsettled returns the logs whose end differs from the high watermark in some promise, sorted. No
+// other log can lack records or need a copy.
+func (at *attempt) unsettled() (logs []topology.LogID) {
+	for _, p := range at.promises {
+		for i := range p.States {
+			if s := &p.States[i]; s.End != s.HighWatermark {
+				logs = append(logs, s.Log)
+			}
 		}
 	}
-	return false
+	slices.SortFunc(logs, topology.CompareLogs)
+	return slices.Compact(logs)
 }
 
-// saysGoodbye: the leader of g wants to go, and still answers.
-func (m *Machine) saysGoodbye(g *topology.Generation) bool {
-	p, ok := m.peers[g.Leader]
-	return ok && p.up && p.leaving && p.info.Run == g.Run && !m.silent[g.ID()]
-}
-
-// closedAt is an answer that the generation is closed. When the decisions that came with it do not tell by what, the rest
-// is asked for.
-func (m *Machine) closedAt(at *attempt, from topology.Ordinal, known []topology.Decision) {
-	m.learnAll(known)
-	if m.attempts[at.g.ID()] == at {
-		m.fail(at, "already closed by another broker")
-		m.fetchDecisions(from)
+// findLoss returns a log state whose high watermark is above the end that any promiser holds.
+func (at *attempt) findLoss(h *history.History) (_ topology.LogState, held topology.Offset, found bool) {
+	ordinals := sortedOrdinals(at.promises)
+	for _, log := range at.unsettled() {
+		held = 0
+		for _, o := range ordinals {
+			held = max(held, at.state(o, log).End)
+		}
+		for _, o := range ordinals {
+			s := at.state(o, log)
+			if s.HighWatermark > held && s.HighWatermark > max(s.Start, h.SpanStart(at.generationOf(log, s.Layout), log)) {
+				return s, held, true
+			}
+		}
 	}
+	return topology.LogState{}, 0, false
 }
 
-// without goes on when a replica cannot be counted on.
-func (m *Machine) without(at *attempt, o topology.Ordinal, why string) {
-	at.out[o] = why
-	m.failIfHopeless(at)
-	if m.attempts[at.g.ID()] == at {
-		m.enough(at)
-	}
-}
-
-func (m *Machine) failIfHopeless(at *attempt) {
-	if len(at.g.Replicas)-len(at.out) < m.needFor(at) {
-		m.fail(at, "too few replicas responded")
-	}
-}
-
-// fail gives an attempt up. The next one comes after a random wait, longer each time, so that two proposers do not keep
-// each other from deciding.
-func (m *Machine) fail(at *attempt, why string) {
-	id := at.g.ID()
-	if m.attempts[id] != at {
-		return
-	}
+// mergeEnds returns the decided end of each log: the highest end among the promises, but never less
+// than the start of the span (F5). It drops a log only if all promises report its topic as deleted.
+func (at *attempt) mergeEnds(h *history.History) []topology.LogEnd {
+	var ends []topology.LogEnd
 	for _, g := range at.closing() {
-		id := g.ID()
-		delete(m.attempts, id)
-		m.failures[id]++
-		grow := time.Duration(1 + min(m.failures[id]-1, 5))
-		m.notBefore[id] = m.now.Add(m.between(m.cfg.BackOff, 6*m.cfg.BackOff) * grow)
-		m.scheduleFinish(id)
+		if parent := h.CreatedBy(g.ID()); parent != nil {
+			ends = pages.Ends(ends).Raise(topology.EndsIn(parent.Ends, g.Range))
+		}
 	}
-	fields := []Field{{"token", int64(at.g.Start)}, {"version", uint32(at.g.Version)}, {"why", why}}
-	for _, o := range slices.Sorted(maps.Keys(at.out)) {
-		fields = append(fields, Field{fmt.Sprintf("broker%d", o), at.out[o]})
+	var previous []topology.LogState
+	deleted := map[topology.LogID]int{}
+	for _, o := range sortedOrdinals(at.promises) {
+		states := at.promises[o].States
+		if !slices.Equal(states, previous) {
+			ends, previous = pages.States(states).Raise(ends), states
+		}
+		for i := range states {
+			if states[i].Gone {
+				deleted[states[i].Log]++
+			}
+		}
 	}
-	if m.failures[id] >= warnAfterFailures {
-		m.warn("repeatedly failed to close a generation; will retry", fields...)
+	if len(deleted) == 0 {
+		return ends
 	}
-	m.note(Debug, "failed to close a generation", fields...)
+	return slices.DeleteFunc(ends, func(e topology.LogEnd) bool { return deleted[e.Log] == len(at.promises) })
 }
 
-// confirm makes sure that a majority of those that the decision names as replicas is there, and each leader (R4). A
-// decision that was accepted before is finished as it is.
-func (m *Machine) confirm(at *attempt) {
-	if at.phase == proposing {
-		d, ok := m.bound(at)
+// planCopies records the tails above the high watermark that fewer than quorum promisers hold, and
+// returns the pieces that each promiser must fetch (F9). A piece starts at the high watermark even if
+// that leaves a gap, because lower records are on a majority and repair fills it (P6).
+func (at *attempt) planCopies(h *history.History, quorum int) map[topology.Ordinal][]topology.Piece {
+	ordinals, pieces := sortedOrdinals(at.promises), map[topology.Ordinal][]topology.Piece{}
+	for _, log := range at.unsettled() {
+		e, ok := at.decision.Ended(log)
 		if !ok {
-			return
+			continue // its topic was deleted
 		}
-		if d != nil {
-			m.takeOver(at, d)
-			return
-		}
-		at.phase = confirming
-	}
-	if at.split >= 0 && (!m.isUp(at.split) || m.leaver(at.split)) { // R4: N may have changed meanwhile
-		m.unsplit(at)
-	}
-	next := m.nextOf(at)
-	if next == nil {
-		m.fail(at, "not all brokers are known")
-		return
-	}
-	if m.present(at, next) {
-		m.decide(at, next)
-		return
-	}
-	waits := false
-	for i := range next {
-		for _, r := range next[i].Replicas {
-			if _, ok := at.asked[r.Ordinal]; !ok && at.answered[r.Ordinal] != r.Disk && m.absent(r) == "" {
-				m.askPresence(at, r.Ordinal)
-			}
-			waits = waits || at.asked[r.Ordinal] && at.answered[r.Ordinal] != r.Disk
-		}
-	}
-	switch {
-	case waits:
-	case at.split >= 0: // rather as it was than not at all
-		m.unsplit(at)
-		m.confirm(at)
-	default:
-		m.fail(at, "too few replicas of the next generation are available")
-	}
-}
-
-// unsplit goes on without the broker for which a range was to be split.
-func (m *Machine) unsplit(at *attempt) {
-	delete(m.splits, at.split)
-	at.split, at.reason = -1, "finish"
-}
-
-// withdraw gives up an attempt that has sealed nothing: the broker for which a range was to be split does not answer. It asks again.
-func (m *Machine) withdraw(at *attempt) {
-	delete(m.splits, at.split)
-	delete(m.attempts, at.g.ID())
-}
-
-// askPresence asks a broker whether it is there. While a range is split those who write to it are held up, so there is a moment only.
-func (m *Machine) askPresence(at *attempt, to topology.Ordinal) {
-	at.asked[to] = true
-	patience := m.cfg.ProposeTimeout
-	if at.split >= 0 && at.phase != inviting {
-		patience /= 4
-	}
-	m.call(to, m.digest(), patience, func(resp any, err error) {
-		at.asked[to] = false
-		if d, ok := resp.(topology.Digest); ok && err == nil {
-			m.heardDigest(to, d)
-			at.answered[to] = d.Broker.Disk
-		}
-		switch {
-		case m.current(at, confirming):
-			m.confirm(at)
-		case m.current(at, inviting) && at.answered[to] == uuid.Nil:
-			m.withdraw(at)
-		case m.current(at, inviting):
-			m.seekPromises(at)
-		}
-	})
-}
-
-// present is R4 for all generations that would follow.
-func (m *Machine) present(at *attempt, next []topology.Generation) bool {
-	for i := range next {
-		here := 0
-		for j, r := range next[i].Replicas {
-			if at.answered[r.Ordinal] == r.Disk {
-				here++
-			} else if j == 0 {
-				return false
+		id := at.generationOf(log, e.Layout)
+		watermark := max(h.SpanStart(id, log), e.Start)
+		holders, source := 0, topology.Ordinal(-1)
+		for _, o := range ordinals {
+			watermark = max(watermark, at.state(o, log).HighWatermark)
+			if at.state(o, log).End >= e.End {
+				if holders++; holders == 1 {
+					source = o
+				}
 			}
 		}
-		if here < topology.Majority(len(next[i].Replicas)) {
-			return false
-		}
-	}
-	return true
-}
-
-// takeOver finishes the decision of another attempt: it may have been decided (O2). Its ends are durable at a majority, as
-// its proposer saw to that before it asked anybody to accept it.
-func (m *Machine) takeOver(at *attempt, d *topology.Decision) {
-	own := *d
-	own.Ballot = at.ballot
-	at.decision = &own
-	at.polls = m.unknownLease()
-	m.askAccept(at)
-}
-
-func (m *Machine) askAccept(at *attempt) {
-	at.phase = accepting
-	at.deadline = m.phaseDeadline(at)
-	at.out = map[topology.Ordinal]string{}
-	for _, r := range othersFirst(at.g.Replicas, m.cfg.Self) {
-		if why := m.absent(r); why != "" {
-			at.out[r.Ordinal] = why
+		if e.End <= watermark || holders >= quorum {
 			continue
 		}
-		m.sendAccept(at, r.Ordinal)
-	}
-	m.failIfHopeless(at)
-}
-
-func (m *Machine) sendAccept(at *attempt, to topology.Ordinal) {
-	req := topology.Accept{Closing: at.closing(), Decision: *at.decision}
-	m.callReplica(at, to, req, func(resp any, err error) {
-		if !m.current(at, accepting) {
-			m.sideEffects(resp)
-			return
-		}
-		m.accepted(at, to, resp, err)
-	})
-}
-
-func (m *Machine) accepted(at *attempt, from topology.Ordinal, resp any, err error) {
-	a, ok := resp.(topology.Accepted)
-	if err != nil || !ok {
-		m.without(at, from, fmt.Sprint(err))
-		return
-	}
-	m.seeBallot(a.Ballot)
-	switch a.Outcome {
-	case topology.OutcomeAccepted:
-		if a.Ballot != at.ballot {
-			m.without(at, from, "replica accepted another ballot")
-			return
-		}
-		at.accepts[from] = true
-		if counted(m, &at.g, at.accepts) >= m.needFor(at) {
-			m.decided(at)
-		}
-	case topology.OutcomeHigher:
-		m.fail(at, "a higher ballot was promised")
-	case topology.OutcomeClosed:
-		m.closedAt(at, from, a.Known)
-	case topology.OutcomeUnknown:
-		m.owe(from, m.chainOf(at, a.Have), func() {
-			if m.current(at, accepting) {
-				m.sendAccept(at, from)
+		s := shortage{id, quorum - holders, map[topology.Ordinal]bool{}}
+		for _, o := range ordinals {
+			if end := at.state(o, log).End; end < e.End {
+				s.copiers[o] = true
+				pieces[o] = append(pieces[o], topology.Piece{Log: log, Layout: e.Layout, From: max(watermark, end), To: e.End, Source: source})
 			}
-		})
-	default:
-		m.without(at, from, string(a.Outcome)+" "+a.Text)
+		}
+		at.shortages = append(at.shortages, s)
 	}
+	return pieces
 }
 
-// decided: a majority has accepted, which nothing can change any more. It is persisted here before anybody hears of it and
-// before the first append (O3).
-func (m *Machine) decided(at *attempt) {
-	for _, g := range at.closing() {
-		delete(m.attempts, g.ID())
+// leaseLeft returns how long a lease of the closing generation may still run (P8): the longest that a
+// promiser granted. A leader that has promised has stopped, so only the leases before its own count.
+func (at *attempt) leaseLeft() time.Duration {
+	var longest int64
+	for _, p := range at.promises {
+		longest = max(longest, p.LeaseMS)
 	}
-	d := *at.decision
-	if err := m.learn(d, at.polls); err != nil {
-		m.note(Warn, "failed to apply a local decision", Field{"tx", d.Tx}, Field{"error", err})
-		return
+	if p := at.promises[at.g.Leader]; p.WasLeader {
+		longest = p.LeaseMS
 	}
-	known := m.closed[at.g.ID()]
-	for _, o := range m.peerOrdinals() {
-		m.owe(o, []*topology.Decision{known}, nil)
-	}
-}
-
-// expire goes on with attempts that have waited enough, and gives up those that take too long.
-func (m *Machine) expire() {
-	if len(m.attempts) == 0 {
-		return
-	}
-	ids := slices.SortedFunc(maps.Keys(m.attempts), compareIDs)
-	for _, id := range ids {
-		at := m.attempts[id]
-		if at == nil {
-			continue // it ended with another
-		}
-		if !m.now.Before(at.deadline) {
-			m.fail(at, "timed out")
-		} else {
-			m.reportProgress(at)
-			m.enough(at)
-		}
-	}
+	return time.Duration(longest) * time.Millisecond
 }

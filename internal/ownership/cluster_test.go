@@ -95,7 +95,7 @@ func chaos(t *testing.T, seed uint64, n int) *world {
 		clear(w.cut)
 		w.drop, w.dup, w.maxDelay, w.crashMid = 0, 0, 5*time.Millisecond, 0
 		for _, n := range w.nodes {
-			if n.m != nil && n.m.leaving {
+			if n.m != nil && n.m.members.stopping {
 				n.crash()
 			}
 			n.boot()
@@ -120,7 +120,7 @@ func chaos(t *testing.T, seed uint64, n int) *world {
 		w.fail("nothing was acknowledged")
 	}
 	everywhere := func() bool { // O13
-		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return len(n.m.order) != len(w.decided) }) && w.natural()
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return len(n.m.Decisions()) != len(w.decided) }) && w.natural()
 	}
 	if !w.runUntil(10*time.Second, everywhere) {
 		w.fail("not all brokers know all %d decisions", len(w.decided))
@@ -146,8 +146,8 @@ func (w *world) fault() {
 		w.step(w.rand.IntN(n), Leave{})
 	case 9, 10:
 		i := w.rand.IntN(n)
-		if m := w.nodes[i].m; m != nil && len(m.open) > 0 {
-			id := m.open[w.rand.IntN(len(m.open))]
+		if m := w.nodes[i].m; m != nil && len(m.history.OpenIDs()) > 0 {
+			id := m.history.OpenIDs()[w.rand.IntN(len(m.history.OpenIDs()))]
 			w.step(i, []Event{LostMajority{id}, CannotWrite{id, "disk"}, LeaderSilent{id, true}, LeaderSilent{id, false}}[w.rand.IntN(4)])
 		}
 	}

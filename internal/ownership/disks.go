@@ -12,42 +12,49 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Why a broker may not take part. Each needs an operator.
+// Reasons to reject a broker. Each needs an operator. Peers match on the texts (see RefusalError).
 var (
-	// ErrSuperseded means that a broker came with a disk that another one has replaced: it may hold neither votes nor
-	// records any more (O12). Its data must be set aside.
+	// ErrSuperseded means that another disk has replaced the broker's, which may not vote again (O12).
 	ErrSuperseded = errors.New("the disk was replaced by another one and may not take part any more: set its data aside")
-	// ErrRestoredCopy means that a disk came with a start number that is not above the highest one it was seen with: an
-	// older copy of it, which has forgotten promises (O12).
+	// ErrRestoredCopy means that the disk is an older copy of itself, which has lost promises (O12).
 	ErrRestoredCopy = errors.New("the disk is a restored copy: its start number has not grown")
-	// ErrOtherCluster means that a broker belongs to another cluster (O11).
+	// ErrOtherCluster means that the broker belongs to another cluster (O11).
 	ErrOtherCluster = errors.New("it belongs to another cluster")
-	// ErrSameOrdinal means that a broker claims the ordinal of the one it talks to.
+	// ErrSameOrdinal means that the broker claims this broker's ordinal.
 	ErrSameOrdinal = errors.New("it claims the ordinal of this broker")
 )
 
-// Admit tells whether a broker may take part (O12); nil when it may.
-func (m *Machine) Admit(info topology.BrokerInfo) error {
-	return admit(info, m.cfg.Self, m.cluster, func(disk uuid.UUID) (DiskInfo, bool) {
-		d, ok := m.disks[disk]
-		if !ok {
-			return DiskInfo{}, false
-		}
-		return *d, true
-	})
+// DiskInfo is the persisted record of a broker's disk (O12).
+type DiskInfo struct {
+	Ordinal    topology.Ordinal `json:"ordinal"`
+	Disk       uuid.UUID        `json:"disk"`
+	Start      uint64           `json:"start"` // the highest start number seen
+	Run        uuid.UUID        `json:"run"`   // the incarnation of that start
+	Superseded bool             `json:"superseded,omitempty"`
 }
 
-func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, disk func(uuid.UUID) (DiskInfo, bool)) error {
-	if info.Ordinal == self {
+// diskRegistry records every disk that this broker has seen (O12). All its state is persisted.
+type diskRegistry struct {
+	*env
+	known    map[uuid.UUID]DiskInfo
+	rejected bool // peers have rejected this broker's disk
+}
+
+func newDiskRegistry(e *env, st State) *diskRegistry {
+	d := &diskRegistry{env: e, known: map[uuid.UUID]DiskInfo{}, rejected: st.Refused}
+	for _, disk := range st.Disks {
+		d.known[disk.Disk] = disk
+	}
+	return d
+}
+
+func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, disks map[uuid.UUID]DiskInfo) error {
+	switch known, ok := disks[info.Disk]; {
+	case info.Ordinal == self:
 		return fmt.Errorf("broker %d at %s: %w", info.Ordinal, info.Host, ErrSameOrdinal)
-	}
-	if info.Cluster != uuid.Nil && cluster != uuid.Nil && info.Cluster != cluster {
+	case info.Cluster != uuid.Nil && cluster != uuid.Nil && info.Cluster != cluster:
 		return fmt.Errorf("broker %d is in cluster %v, this one in %v: %w", info.Ordinal, info.Cluster, cluster, ErrOtherCluster)
-	}
-	known, ok := disk(info.Disk)
-	switch {
 	case !ok:
-		return nil
 	case known.Superseded || known.Ordinal != info.Ordinal:
 		return fmt.Errorf("broker %d with disk %v: %w", info.Ordinal, info.Disk, ErrSuperseded)
 	case info.Start < known.Start || info.Start == known.Start && known.Run != info.Run:
@@ -56,99 +63,82 @@ func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, d
 	return nil
 }
 
-// rememberDisk persists the highest start of a disk, and that a disk replaced those that the broker had before (O12).
-func (m *Machine) rememberDisk(info topology.BrokerInfo) {
+// record persists a peer's start number, and supersedes its other disks, including those in gens.
+func (d *diskRegistry) record(info topology.BrokerInfo, gens []*topology.Generation) {
 	var puts []KV
-	for _, d := range m.diskList() {
-		if d.Ordinal == info.Ordinal && d.Disk != info.Disk {
-			puts = append(puts, m.supersede(topology.Replica{Ordinal: d.Ordinal, Disk: d.Disk})...)
+	for _, old := range d.list() {
+		if old.Ordinal == info.Ordinal && old.Disk != info.Disk {
+			puts = append(puts, d.supersede(topology.Replica{Ordinal: old.Ordinal, Disk: old.Disk})...)
 		}
 	}
-	for _, id := range m.open {
-		g := m.gens[id]
+	for _, g := range gens {
 		if r, ok := g.Replica(info.Ordinal); ok && r.Disk != info.Disk {
-			puts = append(puts, m.supersede(r)...)
+			puts = append(puts, d.supersede(r)...)
 		}
 	}
-	if reg := m.registers[topology.Genesis]; reg != nil { // a disk that was lost before the first decision (F16)
-		if r, ok := reg.closing.Replica(info.Ordinal); ok && r.Disk != info.Disk {
-			puts = append(puts, m.supersede(r)...)
-		}
-	}
-	known, ok := m.disks[info.Disk]
-	if !ok {
-		known = &DiskInfo{Ordinal: info.Ordinal, Disk: info.Disk}
-		m.disks[info.Disk] = known
-	}
-	if !ok || known.Run != info.Run {
-		known.Start, known.Run = info.Start, info.Run
+	if known, ok := d.known[info.Disk]; !ok || known.Run != info.Run {
+		known.Ordinal, known.Disk, known.Start, known.Run = info.Ordinal, info.Disk, info.Start, info.Run
+		d.known[info.Disk] = known
 		puts = append(puts, diskKV(known))
 	}
-	if len(puts) > 0 {
-		m.emit(Persist{Puts: puts})
-	}
+	d.persist(puts)
 }
 
-// supersede notes that a disk never votes or acknowledges again; nil when that is known.
-func (m *Machine) supersede(r topology.Replica) []KV {
-	d, ok := m.disks[r.Disk]
-	if !ok {
-		d = &DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk}
-		m.disks[r.Disk] = d
+// supersede bars disks from voting or acknowledging again. The caller must persist the result.
+func (d *diskRegistry) supersede(replicas ...topology.Replica) (puts []KV) {
+	for _, r := range replicas {
+		disk, ok := d.known[r.Disk]
+		if !ok {
+			disk = DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk}
+		}
+		if !disk.Superseded && r != d.ownDisk() {
+			disk.Superseded = true
+			d.log(Warn, "disk replaced", Field{"peer", int(r.Ordinal)}, Field{"disk", r.Disk})
+			puts = append(puts, diskKV(disk))
+		}
+		d.known[r.Disk] = disk
 	}
-	if d.Superseded || r.Ordinal == m.cfg.Self && r.Disk == m.cfg.Disk {
-		return nil
-	}
-	d.Superseded = true
-	m.note(Warn, "disk replaced", Field{"peer", int(r.Ordinal)}, Field{"disk", r.Disk})
-	return []KV{diskKV(d)}
+	return puts
 }
 
-func (m *Machine) superseded(r topology.Replica) bool {
-	d, ok := m.disks[r.Disk]
-	return ok && d.Superseded
-}
+func (d *diskRegistry) superseded(r topology.Replica) bool { return d.known[r.Disk].Superseded }
 
-func (m *Machine) diskList() []*DiskInfo {
-	return slices.SortedFunc(maps.Values(m.disks), func(a, b *DiskInfo) int {
+func (d *diskRegistry) list() []DiskInfo {
+	return slices.SortedFunc(maps.Values(d.known), func(a, b DiskInfo) int {
 		return cmp.Or(cmp.Compare(a.Ordinal, b.Ordinal), slices.Compare(a.Disk[:], b.Disk[:]))
 	})
 }
 
-// lastDisk is the disk of a broker that is not superseded, zero when none is known.
-func (m *Machine) lastDisk(o topology.Ordinal) uuid.UUID {
-	for _, d := range m.diskList() {
-		if d.Ordinal == o && !d.Superseded {
-			return d.Disk
+// current returns the disk of a broker that is not superseded, or zero.
+func (d *diskRegistry) current(o topology.Ordinal) uuid.UUID {
+	for _, disk := range d.list() {
+		if disk.Ordinal == o && !disk.Superseded {
+			return disk.Disk
 		}
 	}
 	return uuid.Nil
 }
 
-// refusedBy: a peer does not let this broker take part.
-func (m *Machine) refusedBy(ev Refused) {
-	for _, why := range []error{ErrSuperseded, ErrRestoredCopy} {
-		if errors.Is(ev.Why, why) {
-			m.stayOut(fmt.Errorf("broker %d: %w", ev.Peer, ev.Why))
-		}
+func (d *diskRegistry) rejectedByPeer(ev Refused) {
+	if errors.Is(ev.Why, ErrSuperseded) || errors.Is(ev.Why, ErrRestoredCopy) {
+		d.rejectSelf(fmt.Errorf("broker %d: %w", ev.Peer, ev.Why))
 	}
 }
 
-// stayOut ends this broker for good: its disk has forgotten what it promised, or others have replaced it (F1). That is
-// persisted, as its start number grows with each start and would be admitted some day.
-func (m *Machine) stayOut(why error) {
-	m.refused = true
-	m.emit(Persist{Puts: []KV{refusedKV()}})
-	m.emit(Fatal{advise(why)})
+// rejectSelf stops this broker for good (F1). The rejection is persisted, because repeated starts
+// would otherwise raise the start number until peers admit the disk.
+func (d *diskRegistry) rejectSelf(why error) {
+	d.rejected = true
+	d.persist([]KV{{[]byte(rejectedKey), []byte{}}})
+	d.emit(Fatal{advise(why)})
 }
 
-// advise adds what the operator of a broker with such a disk does.
+// advise adds the remedy for a rejected disk.
 func advise(why error) error {
 	return fmt.Errorf("%w; start this broker with an empty data directory to restore it from its replicas", why)
 }
 
-// RefusalError turns the text of a refusal, which comes from another broker as text only, into the error of this package
-// that it stands for; any other text into an error without meaning.
+// RefusalError converts the text of a peer's rejection to an error that wraps its sentinel, if any.
 func RefusalError(text string) error {
 	for _, why := range []error{ErrSuperseded, ErrRestoredCopy, ErrOtherCluster, ErrSameOrdinal} {
 		if strings.Contains(text, why.Error()) {

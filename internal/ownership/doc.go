@@ -1,20 +1,32 @@
-// Package ownership decides who leads which range of the ring, in generations that are closed exactly once
-// (docs/internals/design.md, section 3). It decides and moves nothing.
+// Package ownership elects the leader of each range of the ring. A single-decree Paxos round among a
+// generation's replicas closes it and creates its successors (docs/internals/design.md, section 3).
 //
-// Machine is one broker's part in that, as a pure state machine (O6): Step takes an Event and tells with Effects what is
-// to be persisted, asked, answered, and done to the logs. It is a replica (register.go: promises, acceptances, copies and
-// commits), a proposer (attempt.go, decide.go), and it judges when to propose (trigger.go, genesis.go). What it knows of
-// decisions is in history.go, of other brokers and their disks in peers.go, digest.go and disks.go; what it persists, and
-// how that is read again, in persist.go and load.go. How many brokers there are, and who leaves, is in size.go; whom a
-// generation names in replicas.go; splits, joins and what an operator forces in split.go, join.go and recover.go.
+// Machine is one broker's part in this, as a pure state machine (O6): Step takes an Event and returns
+// Effects. It only routes events to its parts, each in the file of the same name. A part owns its
+// state and refers only to parts listed below it:
 //
-// Runner drives a Machine with real time, storage, peers and replication, and shows what it knows to the hot paths as an
-// immutable snapshot (view.go).
+//	policy        when to propose; with handover, scaler and bootstrapper
+//	proposer      runs attempts: propose, copy, accept, commit (O1-O4)
+//	gossiper      digests and catching up on decisions (O13); announcer pushes new ones
+//	acceptor      promises and acceptances (O1, O2)
+//	learner       commits decisions (O3); deriver replaces lost log ends, pruner drops old ones
+//	recovery      forced recovery (O17)
+//	backoff       when a generation may be proposed for again (O7)
+//	detector      whether a leader has failed (O8)
+//	planner       the placement, and the successors that approach it (R4-R7)
+//	members       which brokers are up and may vote; with disks (O12) and size (R4)
+//	rpc           calls to peers and to this broker; encoder (storage.go) builds the stored values
 //
-// Guarantees, with at most a minority of the disks of a generation lost: one decision closes a generation; it ends each
-// log at or above all that was acknowledged; all below a decided end is on a majority; nothing is answered before it is
-// persisted. Left to others: the logs themselves and who may append (replication), the transport and the failure detector
-// (interbroker), stable storage (localdb). Old decisions lose their log ends (forget.go) and are merged (prune.go).
+// A part reports upward only through the callbacks whose names start with "on".
 //
-// Solo is the ownership of a cluster of one broker without all that.
+// Packages history and pages hold the known decisions and the encoding of log ends. Runner drives a
+// Machine with real time, storage, peers and replication, and publishes a snapshot (view.go).
+//
+// Nothing is answered before it is durable (O5). For a promise, acceptor.go emits Persist ahead of the
+// response, storage.go defines the key and value, and runner.go syncs them to the Ledger before it
+// executes the next effect.
+//
+// Invariants, while at most a minority of a generation's disks is lost: exactly one decision closes
+// the generation; it ends each log at or above every acknowledged record; and every record below a
+// decided end is on a majority.
 package ownership

@@ -75,7 +75,7 @@ func TestO10Join(t *testing.T) {
 	r.answer(Call{ID: lastCall(r), To: 0}, topology.Accepted{Outcome: topology.OutcomeAccepted, Ballot: d.Ballot})
 }
 
-func lastCall(r *rig) uint64 { return r.m.lastCall }
+func lastCall(r *rig) uint64 { return r.m.rpc.lastCall }
 
 // O10: a joint ballot is promised and accepted for both generations or for neither, in one change of stable storage, and sealed
 // in both before it is answered.
@@ -87,10 +87,10 @@ func TestO10BothOrNeither(t *testing.T) {
 	if p := r.promiseJoint(1, ballot(4, 1), a, b); p.Outcome != topology.OutcomeHigher || p.Ballot != ballot(5, 1) {
 		t.Fatalf("promised below what one has: %+v", p)
 	}
-	if r.m.registers[a.ID()] != nil {
+	if r.m.acceptor.registers[a.ID()] != nil {
 		t.Fatal("one of the two was promised")
 	}
-	if got := r.acceptJoint(1, jointOf(a, b, ballot(4, 1)), a, b); got.Outcome != topology.OutcomeHigher || r.m.registers[a.ID()] != nil {
+	if got := r.acceptJoint(1, jointOf(a, b, ballot(4, 1)), a, b); got.Outcome != topology.OutcomeHigher || r.m.acceptor.registers[a.ID()] != nil {
 		t.Fatalf("accepted below what one has promised: %+v", got)
 	}
 	r.holdSeal, r.seals = true, nil
@@ -166,7 +166,7 @@ func (r *rig) drive(to topology.Ordinal, done func(acc topology.Accept) bool) bo
 			}
 			r.answer(c, resp)
 		} else if c, acc, ok := call[topology.Accept](r, to); ok {
-			if r.m.attempts[acc.Closing[0].ID()] != nil && done(acc) {
+			if r.m.proposer.attempts[acc.Closing[0].ID()] != nil && done(acc) {
 				return true
 			}
 			r.answer(c, topology.Accepted{Outcome: topology.OutcomeAccepted, Ballot: acc.Decision.Ballot})
@@ -213,7 +213,7 @@ func TestF6NoJointDecisionOverAClosedOne(t *testing.T) {
 	if got := r.acceptJoint(1, jointOf(a, b, ballot(5, 1)), a, b); got.Outcome != topology.OutcomeClosed {
 		t.Fatalf("%+v", got)
 	}
-	if r.m.registers[a.ID()] != nil {
+	if r.m.acceptor.registers[a.ID()] != nil {
 		t.Fatal("the other one is sealed")
 	}
 }

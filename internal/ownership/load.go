@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,25 +9,36 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/ownership/pages"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Ledger is stable storage for decisions. Update with sync returns once the changes are durable, all or none (O5).
+// Ledger is stable storage. Update is atomic, and with sync it returns once it is durable (O5).
 type Ledger interface {
 	Get(key []byte) ([]byte, error) // nil, nil when absent
 	Scan(prefix []byte, fn func(key, value []byte) error) error
 	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
 }
 
-// ErrLargerCluster means that the data folder belongs to a cluster of more brokers than one: it must be started as a
-// member of that cluster.
+// ErrLargerCluster means that a data directory must be started as a member of its multi-node cluster.
 var ErrLargerCluster = errors.New("data directory belongs to a larger cluster")
 
-// Load reads what a Machine persisted. A folder of the version before, which knew clusters of one broker only, is taken
-// over: its generations stay as history.
+// State is what a Machine persisted before it started.
+type State struct {
+	Cluster   uuid.UUID
+	Decisions []topology.Decision // parents first
+	Registers []RegisterState
+	Disks     []DiskInfo
+	Zones     []topology.BrokerZone
+	Told      Size     // as reported to the proposer of genesis, if N is not 0 (O11)
+	Refused   bool     // peers have rejected this disk for good (O12)
+	Obsolete  [][]byte // keys of the legacy single-node format, which Decisions replaces
+}
+
+// Load reads the state of a Machine. It converts generations in the legacy format to decisions.
 func Load(ledger Ledger) (State, error) {
 	var st State
-	id, err := ledger.Get(clusterKey)
+	id, err := ledger.Get([]byte(clusterKey))
 	if err != nil {
 		return State{}, fmt.Errorf("read the cluster id: %w", err)
 	}
@@ -35,7 +47,7 @@ func Load(ledger Ledger) (State, error) {
 			return State{}, fmt.Errorf("read the cluster id: %w", err)
 		}
 	}
-	for _, load := range []func(Ledger, *State) error{loadNotes, loadZones, loadDecisions, loadRegisters, loadSolo} {
+	for _, load := range []func(Ledger, *State) error{loadMembership, loadDecisions, loadRegisters, loadLegacy} {
 		if err := load(ledger, &st); err != nil {
 			return State{}, err
 		}
@@ -43,34 +55,35 @@ func Load(ledger Ledger) (State, error) {
 	return st, nil
 }
 
-func loadNotes(ledger Ledger, st *State) error {
+// scanJSON decodes each value under a prefix.
+func scanJSON[T any](ledger Ledger, prefix, kind string, fn func(key []byte, value T) error) error {
+	return ledger.Scan([]byte(prefix), func(key, encoded []byte) error {
+		var value T
+		if err := json.Unmarshal(encoded, &value); err != nil {
+			return fmt.Errorf("read %s %x: %w", kind, key, err)
+		}
+		return fn(key, value)
+	})
+}
+
+func loadMembership(ledger Ledger, st *State) error {
 	size, err := ledger.Get([]byte(sizeKey))
 	if err != nil {
 		return fmt.Errorf("read the cluster size: %w", err)
 	}
 	if size != nil {
-		if json.Unmarshal(size, &st.Told.N) == nil { // of the version before
+		if json.Unmarshal(size, &st.Told.N) == nil { // the legacy encoding
 			st.Told.Epoch = 1
 		} else if err := json.Unmarshal(size, &st.Told); err != nil {
 			return fmt.Errorf("read the cluster size: %w", err)
 		}
 	}
-	err = ledger.Scan([]byte(diskPrefix), func(key, value []byte) error {
-		var d DiskInfo
-		if err := json.Unmarshal(value, &d); err != nil {
-			return fmt.Errorf("read disk %x: %w", key, err)
-		}
-		st.Disks = append(st.Disks, d)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	// The value is empty, so Get could not tell it from what is absent.
-	return ledger.Scan([]byte(refusedKey), func([]byte, []byte) error {
-		st.Refused = true
-		return nil
-	})
+	return cmp.Or(
+		scanJSON(ledger, diskPrefix, "disk", func(_ []byte, d DiskInfo) error { st.Disks = append(st.Disks, d); return nil }),
+		// The value is empty, so Get cannot distinguish it from an absent key.
+		ledger.Scan([]byte(rejectedKey), func(_, _ []byte) error { st.Refused = true; return nil }),
+		scanJSON(ledger, zonePrefix, "zone", func(_ []byte, z topology.BrokerZone) error { st.Zones = append(st.Zones, z); return nil }),
+	)
 }
 
 // loadParts reads all ends under a prefix, by the id of their generation.
@@ -91,10 +104,10 @@ func loadParts(ledger Ledger, prefix string) (map[string][][]topology.LogEnd, er
 	return parts, err
 }
 
-// decodePart reverses endParts. Rows start with their flags, which are below any JSON character.
+// decodePart reverses encoder.endParts.
 func decodePart(value []byte) (ends []topology.LogEnd, err error) {
-	if len(value) > 0 && value[0] == rowTopic {
-		return decodeRows(value, endsOfPart, asEnd)
+	if pages.IsRows(value) {
+		return pages.DecodePart(value)
 	}
 	err = json.Unmarshal(value, &ends)
 	return ends, err
@@ -114,11 +127,7 @@ func loadDecisions(ledger Ledger, st *State) error {
 		return err
 	}
 	var all []topology.Decision
-	err = ledger.Scan([]byte(decisionPrefix), func(key, value []byte) error {
-		var stored storedDecision
-		if err := json.Unmarshal(value, &stored); err != nil {
-			return fmt.Errorf("read decision %x: %w", key, err)
-		}
+	err = scanJSON(ledger, decisionPrefix, "decision", func(key []byte, stored storedDecision) error {
 		d := stored.Decision
 		if len(d.Closes) == 0 || len(d.Next) == 0 {
 			return fmt.Errorf("decision %x must close and create at least one generation", key)
@@ -134,7 +143,7 @@ func loadDecisions(ledger Ledger, st *State) error {
 	return err
 }
 
-// parentsFirst orders decisions so that each comes after those that made what it closes.
+// parentsFirst orders decisions so that each comes after those that created what it closes.
 func parentsFirst(all []topology.Decision) ([]topology.Decision, error) {
 	known := map[topology.GenerationID]bool{topology.Genesis: true}
 	sorted := make([]topology.Decision, 0, len(all))
@@ -164,11 +173,7 @@ func loadRegisters(ledger Ledger, st *State) error {
 	if err != nil {
 		return err
 	}
-	return ledger.Scan([]byte(promisePrefix), func(key, value []byte) error {
-		var stored storedRegister
-		if err := json.Unmarshal(value, &stored); err != nil {
-			return fmt.Errorf("read promise %x: %w", key, err)
-		}
+	return scanJSON(ledger, promisePrefix, "promise", func(key []byte, stored storedRegister) error {
 		r := stored.RegisterState
 		if r.Accepted != nil {
 			ends, err := joinParts(parts[strings.TrimPrefix(string(key), promisePrefix)], stored.Parts, key)
@@ -182,28 +187,22 @@ func loadRegisters(ledger Ledger, st *State) error {
 	})
 }
 
-// loadSolo takes over the generations of a cluster of one broker, which were persisted without decisions.
-func loadSolo(ledger Ledger, st *State) error {
-	before := topology.Genesis
-	taken := len(st.Decisions) > 0 // before
-	err := ledger.Scan(generationPrefix, func(key, value []byte) error {
-		var g topology.Generation
-		if err := json.Unmarshal(value, &g); err != nil {
-			return fmt.Errorf("read generation %x: %w", key, err)
-		}
+// loadLegacy converts the generations that early single-node brokers stored without decisions.
+func loadLegacy(ledger Ledger, st *State) error {
+	before, converted := topology.Genesis, len(st.Decisions) > 0
+	return scanJSON(ledger, legacyPrefix, "generation", func(key []byte, g topology.Generation) error {
 		if g.ClusterSize != 1 {
 			return fmt.Errorf("generation %d of token %d was decided by %d brokers: %w", g.Version, g.Start, g.ClusterSize, ErrLargerCluster)
 		}
 		st.Obsolete = append(st.Obsolete, slices.Clone(key))
-		if taken {
+		if converted {
 			return nil
 		}
 		st.Decisions = append(st.Decisions, topology.Decision{
-			Closes: []topology.GenerationID{before}, Next: []topology.Generation{g}, NoEnds: true, // it never said where logs end
+			Closes: []topology.GenerationID{before}, Next: []topology.Generation{g}, NoEnds: true,
 			Ballot: topology.Ballot{Round: 1, Ordinal: g.Leader, Run: g.Run}, Tx: g.Tx, Cluster: st.Cluster,
 		})
 		before = g.ID()
 		return nil
 	})
-	return err
 }

@@ -43,7 +43,7 @@ func TestTakeOver(t *testing.T) {
 	if next.Version != 5 || next.Run != r.run || next.Parents[0] != old[1].ID() || !r.m.Routes()[0].Here {
 		t.Fatalf("next is %+v", next)
 	}
-	if e, _ := r.m.closed[old[1].ID()].Ended(logAt(0)); e.End != 77 {
+	if e, _ := r.m.history.ClosedBy(old[1].ID()).Ended(logAt(0)); e.End != 77 {
 		t.Fatalf("the log ends at %d", e.End)
 	}
 	for range 2 {

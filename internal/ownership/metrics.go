@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// metrics of the package; docs/metrics.md describes them. With a nil Registerer they are counted and never shown.
+// metrics of the package; docs/metrics.md describes them. A nil Registerer exports none.
 type metrics struct {
 	decisions *prometheus.CounterVec
 	persists  prometheus.Histogram
@@ -33,7 +33,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 	return m
 }
 
-// reasons are those for which a generation opens; others, which carry free text, count as "lost".
+// reasons are the values of the reason label. Free-text reasons count as "lost".
 var reasons = map[string]bool{
 	"genesis": true, "restart": true, "failover": true, "return": true, "goodbye": true, "new disk": true, "finish": true,
 	"split": true, "join": true, "drain": true, "replicas": true, "recover": true,
@@ -51,7 +51,7 @@ func (m *metrics) decided(d *topology.Decision) {
 
 func (m *metrics) persisted(took time.Duration) { m.persists.Observe(took.Seconds()) }
 
-func (m *metrics) show(v *view) {
+func (m *metrics) countRanges(v *view) {
 	counts := map[string]int{"led": 0, "elsewhere": 0, "sealed": 0, "waiting": 0}
 	for _, r := range v.ranges {
 		switch {

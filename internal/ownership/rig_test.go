@@ -1,3 +1,5 @@
+// Scenario ids such as F3 refer to docs/internals/protocol-scenarios.md.
+
 package ownership
 
 import (
@@ -222,7 +224,7 @@ func (r *rig) answer(c Call, resp any) {
 	r.step(Answered{Call: c.ID, From: c.To, Req: c.Req, Resp: wire(resp)})
 }
 
-func (r *rig) gen(i int) topology.Generation { return r.m.gens[r.m.open[i]] }
+func (r *rig) gen(i int) topology.Generation { return *r.m.history.Open()[i] }
 
 // find is the index of the first effect of a type from an index on; -1 when there is none.
 func find[E Effect](effects []Effect) int {

@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/wait"
 )
 
-// Peers asks other brokers. A call ends when the other has answered, ctx has ended, or the other is known to be down.
+// Peers calls other brokers. A call returns on a response, when ctx ends or when the peer is down.
 type Peers interface {
 	SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error)
 	SetGenerationAsAccepted(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error)
@@ -29,8 +29,8 @@ type Peers interface {
 	ReadBrokerIsUp(ctx context.Context, to, about topology.Ordinal) (bool, error)
 }
 
-// Replication does what a decision means for the logs. The calls queue what they ask for, in order, and do not wait; Seal
-// and Fetch are answered by Sealed and Fetched of the Runner.
+// Replication applies the effects of the same names to the logs. Its methods queue the work in order
+// and do not block. It completes Seal and Fetch by calling Runner.Sealed and Runner.Fetched.
 type Replication interface {
 	Seal(gen topology.Generation, b topology.Ballot)
 	Fetch(gen topology.Generation, b topology.Ballot, pieces []topology.Piece)
@@ -38,48 +38,47 @@ type Replication interface {
 	Open(gen topology.Generation, begins []topology.LogEnd, pollsFrom time.Time)
 }
 
-// RunnerConfig is what a Runner is made of. Machine, State, Ledger, Peers and Replication are required; any other zero
-// field means its default.
+// RunnerConfig configures a Runner. Machine, State, Ledger, Peers and Replication are required.
 type RunnerConfig struct {
 	Machine     Config
-	State       State // by Load
+	State       State // from Load
 	Ledger      Ledger
 	Peers       Peers
 	Replication Replication
-	Now         func() time.Time                       // default time.Now; one that runs through suspend is better (P8)
-	Tick        time.Duration                          // how often the machine looks at the time; default 50ms
-	Refuse      func(peer topology.Ordinal, why error) // drops the connection of a peer; default: nothing
+	Now         func() time.Time                       // default time.Now; prefer a clock that counts suspend (P8)
+	Tick        time.Duration                          // default 50ms
+	Refuse      func(peer topology.Ordinal, why error) // drops a peer's connection; optional
 	Logger      zerolog.Logger                         // the zero Logger discards
-	Registerer  prometheus.Registerer                  // nil: metrics are not shown
+	Registerer  prometheus.Registerer                  // nil: metrics are not exported
 }
 
-// maxAsked bounds the requests of other brokers that wait for an answer.
-const maxAsked = 1024
+// maxPending bounds the peer requests that await a response.
+const maxPending = 1024
 
 // errStopped means that the Runner has ended.
 var errStopped = fmt.Errorf("ownership has stopped: %w", topology.ErrShuttingDown)
 
-// Runner drives a Machine: it gives it events, one at a time, and carries out what the machine wants. All methods but Run
-// may be called from any goroutine, also before Run.
+// Runner drives a Machine: it delivers one event at a time and executes the effects. Its other
+// methods may be called from any goroutine, even before Run.
 type Runner struct {
 	cfg     RunnerConfig
 	log     zerolog.Logger
 	metrics *metrics
 	view    atomic.Pointer[view]
 	done    chan struct{} // closed when Run has ended
-	wake    chan struct{} // holds one when queue is not empty
+	wake    chan struct{} // signals that queue is not empty
 	calls   sync.WaitGroup
 
-	mu    sync.Mutex // guards queue, asked and asks
-	queue []Event
-	asked map[uint64]chan any
-	asks  uint64
+	mu      sync.Mutex // guards the fields below
+	queue   []Event
+	pending map[uint64]chan any
+	lastID  uint64
 
-	machine *Machine // of the goroutine of Run, and of New
-	begun   bool     // the first Step is over
+	machine *Machine // owned by Run's goroutine
+	started bool     // the first Step has returned
 }
 
-// New makes a Runner from what was persisted. Nothing is asked, answered or changed before Run.
+// New returns a Runner that resumes from the persisted state. It does nothing before Run.
 func New(cfg RunnerConfig) (*Runner, error) {
 	switch {
 	case cfg.Ledger == nil || cfg.Peers == nil || cfg.Replication == nil:
@@ -98,15 +97,15 @@ func New(cfg RunnerConfig) (*Runner, error) {
 	}
 	r := &Runner{
 		cfg: cfg, log: cfg.Logger, done: make(chan struct{}), wake: make(chan struct{}, 1),
-		asked: map[uint64]chan any{}, machine: NewMachine(cfg.Machine, cfg.State),
+		pending: map[uint64]chan any{}, machine: NewMachine(cfg.Machine, cfg.State),
 	}
 	r.metrics = newMetrics(cfg.Registerer)
 	r.publish()
 	return r, nil
 }
 
-// Run works until ctx ends; then it returns nil. Any other end means that the broker must stop: stable storage failed, the
-// disk may not take part, or an invariant broke.
+// Run returns nil when ctx ends. An error means that the broker must stop: stable storage failed,
+// peers rejected its disk, or an invariant broke.
 func (r *Runner) Run(ctx context.Context) error {
 	if err := r.run(ctx); !errors.Is(err, errStopped) {
 		return err
@@ -116,7 +115,7 @@ func (r *Runner) Run(ctx context.Context) error {
 
 func (r *Runner) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	tick := time.NewTimer(untilBeat(r.cfg.Tick))
+	tick := time.NewTimer(untilAlignedTick(r.cfg.Tick))
 	defer func() {
 		tick.Stop()
 		cancel()
@@ -126,13 +125,13 @@ func (r *Runner) run(ctx context.Context) error {
 	if err := r.step(ctx, Tick{}); err != nil {
 		return err
 	}
-	r.begun = true
+	r.started = true
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			tick.Reset(untilBeat(r.cfg.Tick))
+			tick.Reset(untilAlignedTick(r.cfg.Tick))
 			if err := r.step(ctx, Tick{}); err != nil {
 				return err
 			}
@@ -146,11 +145,11 @@ func (r *Runner) run(ctx context.Context) error {
 	}
 }
 
-// untilBeat is how long it is until the clock shows a multiple of d. What happens regularly happens then, all over a broker and
-// the cluster: an idle broker wakes once for its own timers and for what its peers send, instead of once for each.
-func untilBeat(d time.Duration) time.Duration {
+// untilAlignedTick returns the time until the wall clock reaches a multiple of d. Periodic work is aligned
+// across the cluster, so an idle broker wakes once for its own timers and its peers' messages.
+func untilAlignedTick(d time.Duration) time.Duration {
 	rest := d - time.Duration(time.Now().UnixNano()%int64(d))
-	if rest < d/4 { // it came a little early
+	if rest < d/4 { // the timer fired slightly early
 		rest += d
 	}
 	return rest
@@ -181,23 +180,23 @@ func (r *Runner) next() (Event, bool) {
 
 func (r *Runner) step(ctx context.Context, ev Event) error {
 	effects := r.machine.Step(r.cfg.Now(), ev)
-	show := false
+	changed := false
 	for _, e := range effects {
 		switch e.(type) {
 		case Changed, Persist:
-			show = true
+			changed = true
 		}
-		if err := r.carryOut(ctx, e); err != nil {
+		if err := r.execute(ctx, e); err != nil {
 			return err
 		}
 	}
-	if show || r.view.Load().stale(r.machine) {
+	if changed || r.view.Load().stale(r.machine) {
 		r.publish()
 	}
 	return nil
 }
 
-func (r *Runner) carryOut(ctx context.Context, e Effect) error {
+func (r *Runner) execute(ctx context.Context, e Effect) error {
 	switch e := e.(type) {
 	case Persist:
 		return r.persist(ctx, e)
@@ -205,30 +204,30 @@ func (r *Runner) carryOut(ctx context.Context, e Effect) error {
 		r.calls.Go(func() { r.call(ctx, e) })
 	case Reply:
 		r.mu.Lock()
-		answer := r.asked[e.ID]
-		delete(r.asked, e.ID)
+		response := r.pending[e.ID]
+		delete(r.pending, e.ID)
 		r.mu.Unlock()
-		if answer != nil {
-			answer <- e.Resp // has room for one
+		if response != nil {
+			response <- e.Resp // buffered
 		}
 	case Seal:
 		r.cfg.Replication.Seal(e.Gen, e.Ballot)
 	case Fetch:
 		r.cfg.Replication.Fetch(e.Gen, e.Ballot, e.Pieces)
 	case Apply:
-		if r.begun { // not again at a start
+		if r.started { // the first Step replays old decisions
 			r.metrics.decided(&e.Decision)
 		}
 		r.cfg.Replication.Apply(e.Decision)
 	case Truncate:
 		r.cfg.Replication.Apply(e.Decision)
 	case Open:
-		if !e.Promised.IsZero() { // first, so that no append comes in between; it is asked for again to be answered
+		if !e.Promised.IsZero() { // seal first, so that no append slips in; a Seal effect follows
 			r.cfg.Replication.Seal(e.Gen, e.Promised)
 		}
 		r.cfg.Replication.Open(e.Gen, e.Begins, e.PollsFrom)
 	case Note:
-		r.note(e)
+		r.writeLog(e)
 	case Refuse:
 		r.log.Warn().Int("peer", int(e.Peer)).Err(e.Why).Msg("peer rejected")
 		if r.cfg.Refuse != nil {
@@ -281,11 +280,11 @@ func (r *Runner) write(p Persist) error {
 func (r *Runner) call(ctx context.Context, c Call) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	resp, err := r.ask(ctx, c)
+	resp, err := r.send(ctx, c)
 	r.put(Answered{Call: c.ID, From: c.To, Req: c.Req, Resp: resp, Err: err})
 }
 
-func (r *Runner) ask(ctx context.Context, c Call) (any, error) {
+func (r *Runner) send(ctx context.Context, c Call) (any, error) {
 	peers := r.cfg.Peers
 	switch req := c.Req.(type) {
 	case topology.Propose:
@@ -311,7 +310,7 @@ func (r *Runner) ask(ctx context.Context, c Call) (any, error) {
 	panic(fmt.Sprintf("ownership: unexpected call type %T", c.Req))
 }
 
-func (r *Runner) note(n Note) {
+func (r *Runner) writeLog(n Note) {
 	ev := r.log.Debug()
 	switch n.Level {
 	case Info:
@@ -329,8 +328,8 @@ func (r *Runner) note(n Note) {
 	ev.Msg(n.Msg)
 }
 
-// Handle answers a request of another broker: a topology.Propose, Accept, Copy, Commit, FetchDecisions, StepDown,
-// SplitStart, Digest or AskUp, answered as Asked says. Errors: ctx ended, topology.ErrBusy, topology.ErrShuttingDown.
+// Handle serves a peer's request; Asked lists the types. It fails with the error of ctx,
+// topology.ErrBusy or topology.ErrShuttingDown.
 func (r *Runner) Handle(ctx context.Context, from topology.Ordinal, req any) (any, error) {
 	switch req.(type) {
 	case topology.Propose, topology.Accept, topology.Copy, topology.Commit, topology.FetchDecisions, topology.StepDown, topology.SplitStart,
@@ -342,53 +341,53 @@ func (r *Runner) Handle(ctx context.Context, from topology.Ordinal, req any) (an
 }
 
 func (r *Runner) handle(ctx context.Context, from topology.Ordinal, req any) (any, error) {
-	answer := make(chan any, 1)
+	response := make(chan any, 1)
 	r.mu.Lock()
-	if len(r.asked) >= maxAsked {
+	if len(r.pending) >= maxPending {
 		r.mu.Unlock()
-		return nil, fmt.Errorf("ownership has %d requests waiting: %w", maxAsked, topology.ErrBusy)
+		return nil, fmt.Errorf("ownership has %d requests waiting: %w", maxPending, topology.ErrBusy)
 	}
-	r.asks++
-	id := r.asks
-	r.asked[id] = answer
+	r.lastID++
+	id := r.lastID
+	r.pending[id] = response
 	r.mu.Unlock()
 	r.put(Asked{ID: id, From: from, Req: req})
 	select {
-	case resp := <-answer:
+	case resp := <-response:
 		return resp, nil
 	case <-ctx.Done():
-		r.forget(id)
+		r.abandon(id)
 		return nil, ctx.Err()
 	case <-r.done:
-		r.forget(id)
+		r.abandon(id)
 		return nil, errStopped
 	}
 }
 
-// forget takes back a request that nobody waits for any more. While the disk hangs its peer asks again and again: what is left
-// of that would fill the memory, and each would be written down, one after the other, before the one that is waited for.
-func (r *Runner) forget(id uint64) {
+// abandon withdraws a request whose caller has gone. While the disk hangs, a peer's retries would
+// otherwise fill the memory, and each would be persisted ahead of the one that still matters.
+func (r *Runner) abandon(id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.asked, id)
+	delete(r.pending, id)
 	r.queue = slices.DeleteFunc(r.queue, func(ev Event) bool {
 		a, ok := ev.(Asked)
 		return ok && a.ID == id
 	})
 }
 
-// PeerSeen, PeerDown and PeerLeaving tell what the failure detector sees.
+// PeerSeen, PeerDown and PeerLeaving deliver the failure detector's events.
 func (r *Runner) PeerSeen(info topology.BrokerInfo) { r.put(PeerSeen{info}) }
 func (r *Runner) PeerDown(o topology.Ordinal)       { r.put(PeerDown{o}) }
 func (r *Runner) PeerLeaving(o topology.Ordinal)    { r.put(PeerLeaving{Ordinal: o}) }
 
-// Goodbye is PeerLeaving by the run that said it: one that comes late does not count for the run after it.
+// Goodbye is PeerLeaving for one incarnation, so that a late goodbye does not affect the next.
 func (r *Runner) Goodbye(info topology.BrokerInfo) { r.put(PeerLeaving{info.Ordinal, info.Run}) }
 
-// Refused tells that a peer refused this broker, with what it said (see RefusalError).
+// Refused reports that a peer rejected this broker (see RefusalError).
 func (r *Runner) Refused(peer topology.Ordinal, why error) { r.put(Refused{peer, why}) }
 
-// LeaderSilent, LostMajority, CannotWrite and Behind tell what replication sees.
+// LeaderSilent, LostMajority, CannotWrite and Behind deliver replication's events.
 func (r *Runner) LeaderSilent(gen topology.GenerationID, silent bool) {
 	r.put(LeaderSilent{gen, silent})
 }
@@ -402,20 +401,19 @@ func (r *Runner) Slow(gen topology.GenerationID) { r.put(Slow{gen}) }
 // Writable reports whether this broker's disk accepts records (O19).
 func (r *Runner) Writable(writable bool) { r.put(Writable(writable)) }
 
-// Sealed and Fetched answer Seal and Fetch.
+// Sealed and Fetched complete Seal and Fetch.
 func (r *Runner) Sealed(s Sealed) { r.put(s) }
 func (r *Runner) Fetched(gen topology.GenerationID, b topology.Ballot, err error) {
 	r.put(Fetched{gen, b, err})
 }
 
-// Resize tells that discovery sees another N, or another epoch of it (R4).
+// Resize reports a new cluster size or epoch from discovery (R4).
 func (r *Runner) Resize(n int, epoch int64) { r.put(Size{n, epoch}) }
 
-// LogsCut tells that the logs are cut as decisions say.
+// LogsCut reports that the logs are durably truncated for these decisions.
 func (r *Runner) LogsCut(decisions []uuid.UUID) { r.put(LogsCut{decisions}) }
 
-// Leave asks others to lead what this broker leads. It returns nil when they do, or nobody is left who could, and the
-// error of ctx when that ends before.
+// Leave hands over this broker's ranges. It returns nil once no other broker can take over any more.
 func (r *Runner) Leave(ctx context.Context) error {
 	r.put(Leave{})
 	for {
@@ -431,4 +429,21 @@ func (r *Runner) Leave(ctx context.Context) error {
 			return errStopped
 		}
 	}
+}
+
+// Recover declares disks permanently lost (O17). This broker closes each range that lost its majority
+// once the remaining replicas are up. A rejected request returns topology.ErrInvalid.
+func (r *Runner) Recover(ctx context.Context, req topology.Recover) (topology.Recovered, error) {
+	resp, err := r.handle(ctx, r.cfg.Machine.Self, req)
+	if err != nil {
+		return topology.Recovered{}, err
+	}
+	result, ok := resp.(topology.Recovered)
+	switch {
+	case !ok:
+		return result, errors.New("recover: no response")
+	case result.Refused != "":
+		return result, fmt.Errorf("%w: %s", topology.ErrInvalid, result.Refused)
+	}
+	return result, nil
 }

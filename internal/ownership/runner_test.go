@@ -324,7 +324,7 @@ func TestGivenUpRequestsAreForgotten(t *testing.T) {
 		}
 	}
 	r.PeerDown(1)
-	if len(r.queue) != 1 || len(r.asked) != 0 {
-		t.Errorf("%d events wait, and %d requests; want the one that is none", len(r.queue), len(r.asked))
+	if len(r.queue) != 1 || len(r.pending) != 0 {
+		t.Errorf("%d events wait, and %d requests; want the one that is none", len(r.queue), len(r.pending))
 	}
 }

@@ -1,166 +1,97 @@
 package ownership
 
 import (
-	"maps"
 	"slices"
+	"time"
 
+	"github.com/skeinmq/skein/internal/ownership/history"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Size tells that discovery sees another N, or the same one with another epoch (R4).
-type Size struct {
-	N     int   `json:"n"`
-	Epoch int64 `json:"epoch"`
+// clusterSize tracks N, the number of brokers (R4). Ordinals from N up are decommissioning.
+type clusterSize struct {
+	*env
+	history   *history.History
+	registers registerSet
+
+	latest       Size      // the highest epoch seen from discovery, a peer or a decision
+	discovered   Size      // from this broker's discovery
+	discoveredAt time.Time // when discovered.N last changed
+	reported     Size      // to the proposer of genesis, if N is not 0 (O11); persisted
 }
 
-func (Size) event() {}
-
-// inForce is the N that counts, with its epoch. Before the first decision that is the one that discovery sees; or the one that
-// this broker told to who proposes the first decision, until discovery sees a higher epoch, and longer where it has promised
-// something already (O11). Afterwards it is the one with the highest epoch that anybody here has heard of (R4).
-func (m *Machine) inForce() Size {
+// current returns the size that this broker uses. Before genesis, a reported size holds until
+// discovery has a higher epoch, and for good once this broker has promised (O11).
+func (s *clusterSize) current() Size {
 	switch {
-	case len(m.order) > 0:
-		return Size{m.size, m.epoch}
-	case m.told.N != 0 && (m.wish.Epoch <= m.told.Epoch || !m.isNew()):
-		return m.told
+	case s.history.Formed():
+		return s.latest
+	case s.reported.N != 0 && (s.discovered.Epoch <= s.reported.Epoch || !s.isNew()):
+		return s.reported
 	}
-	return m.wish
+	return s.discovered
 }
 
-func (m *Machine) n() int        { return m.inForce().N }
-func (m *Machine) nEpoch() int64 { return m.inForce().Epoch }
+func (s *clusterSize) n() int { return s.current().N }
 
-// resized is a wish of those who run the cluster. It counts once there is a cluster.
-func (m *Machine) resized(ev Size) {
-	if ev.N < 1 || ev.N > token.MaxSize {
-		return
-	}
-	if ev.Epoch < m.wish.Epoch {
-		m.note(Warn, "ignoring an outdated broker count from discovery", Field{"brokers", ev.N}, Field{"epoch", ev.Epoch})
-		return
-	}
-	if ev.N != m.wish.N {
-		m.wished = m.now
-	}
-	m.wish, m.probe = ev, nil
-	m.heardSize(ev.N, ev.Epoch)
+// isNew reports whether this database has never promised, accepted or learned anything (O11).
+func (s *clusterSize) isNew() bool { return !s.history.Formed() && len(s.registers) == 0 }
+
+func (s *clusterSize) decommissioning(o topology.Ordinal) bool { return int(o) >= s.n() }
+
+// namesDecommissioning reports whether one of g's replicas is decommissioning.
+func (s *clusterSize) namesDecommissioning(g *topology.Generation) bool {
+	return slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool { return s.decommissioning(r.Ordinal) })
 }
 
-// heardSize takes the N with the highest epoch. Of two with the same epoch the larger one counts, so that brokers which were
-// given different ones do not take ranges from each other all the time.
-func (m *Machine) heardSize(size int, epoch int64) {
-	if size < 1 || size > token.MaxSize || epoch < m.epoch || epoch == m.epoch && size <= m.size {
-		return
-	}
-	was := m.n()
-	m.epoch, m.size = epoch, size
-	if now := m.n(); now != was && len(m.order) > 0 {
-		m.note(Info, "broker count changed", Field{"from", was}, Field{"to", now}, Field{"epoch", epoch})
-		if m.isLeaver() {
-			m.note(Warn, "this broker is being decommissioned; handing over its ranges")
-		}
-	}
-}
-
-// heardSizeOf takes the N of a decision, which may be an old one: only a higher epoch counts.
-func (m *Machine) heardSizeOf(d *topology.Decision) {
-	for i := range d.Next {
-		if g := &d.Next[i]; g.Epoch > m.epoch {
-			m.heardSize(g.ClusterSize, g.Epoch)
-		}
-	}
-}
-
-// isLeaver is R4: this broker is no part of the cluster that is in force.
-func (m *Machine) isLeaver() bool { return m.leaver(m.cfg.Self) }
-
-func (m *Machine) leaver(o topology.Ordinal) bool { return int(o) >= m.n() }
-
-// hasLeaver tells whether a generation names a broker that leaves.
-func (m *Machine) hasLeaver(g *topology.Generation) bool {
-	for _, r := range g.Replicas {
-		if m.leaver(r.Ordinal) {
-			return true
-		}
-	}
-	return false
-}
-
-// leaversNamed are the ordinals beyond N that must not go yet, as far as this broker knows: an open generation names them, or
-// a decision that was accepted or that it is making. One that goes before such a decision is made would be missing in it.
-func (m *Machine) leaversNamed() []topology.Ordinal {
-	named := map[topology.Ordinal]bool{}
-	note := func(list []topology.Generation) {
-		for i := range list {
-			for _, r := range list[i].Replicas {
-				if m.leaver(r.Ordinal) {
-					named[r.Ordinal] = true
-				}
-			}
-		}
-	}
-	for _, id := range m.open {
-		note([]topology.Generation{m.gens[id]})
-	}
-	for _, r := range m.registers {
-		if r.accepted != nil {
-			note(r.accepted.Next)
-		}
-	}
-	for _, at := range m.attempts {
-		if at.decision != nil {
-			note(at.decision.Next)
-		}
-	}
-	if len(named) == 0 {
-		return nil
-	}
-	return slices.Sorted(maps.Keys(named))
-}
-
-// deadLeaver is for how many failure timeouts others that are to leave wait for one of them that is down.
-const deadLeaver = 10
-
-// hasLeft reports whether a peer said goodbye and knew by then that it replicates no open
-// generation. One that merely stopped still needs the log ends of the decisions that replaced it.
-func (m *Machine) hasLeft(p *peer) bool {
-	return p.leaving && p.told == m.inForce() && !slices.Contains(p.leavers, p.info.Ordinal)
-}
-
-// Released tells whether this broker is to leave and nobody needs it any more for what is open or may be decided: all that stay
-// have said so, and all that leave too, under the N that it goes by (O10). What it holds must be elsewhere too before it goes (P6).
-//
-// Where a decision ended the logs is known only to those that it is about (O13). So everybody who is there, and those that
-// are to leave too, must have heard of all decisions: else who comes back later would find nobody to tell it what to cut.
-func (m *Machine) Released() bool {
-	if len(m.order) == 0 || !m.isLeaver() || slices.Contains(m.leaversNamed(), m.cfg.Self) {
+// discover records a size from discovery. It returns false if the size is invalid or outdated.
+func (s *clusterSize) discover(size Size) bool {
+	if size.N < 1 || size.N > token.MaxSize {
 		return false
 	}
-	for o := range topology.Ordinal(m.n()) {
-		if p := m.peers[o]; p == nil || !p.up {
-			return false
-		}
+	if size.Epoch < s.discovered.Epoch {
+		s.log(Warn, "ignoring an outdated broker count from discovery", Field{"brokers", size.N}, Field{"epoch", size.Epoch})
+		return false
 	}
-	for _, d := range m.diskList() {
-		if d.Superseded || d.Ordinal == m.cfg.Self {
-			continue
-		}
-		p, seen := m.peers[d.Ordinal]
-		switch {
-		case seen && p.up:
-			if m.now.Sub(p.toldAt) > 3*m.cfg.DigestInterval || !slices.Equal(p.open, m.open) || p.told != m.inForce() {
-				return false
-			}
-			if slices.Contains(p.leavers, m.cfg.Self) { // one that leaves too may stay after all, and finish what names this one
-				return false
-			}
-		case seen && m.now.Sub(p.downAt) < deadLeaver*m.cfg.FailureTimeout, m.now.Sub(m.started) < deadLeaver*m.cfg.FailureTimeout:
-			if !seen || !m.hasLeft(p) {
-				return false
-			}
-		}
+	if size.N != s.discovered.N {
+		s.discoveredAt = s.now
 	}
+	s.discovered = size
+	s.observe(size.N, size.Epoch)
 	return true
+}
+
+// observe keeps the size with the highest epoch. At equal epochs the larger one wins, so that brokers
+// with different lists do not take ranges from each other indefinitely.
+func (s *clusterSize) observe(n int, epoch int64) {
+	if n < 1 || n > token.MaxSize || epoch < s.latest.Epoch || epoch == s.latest.Epoch && n <= s.latest.N {
+		return
+	}
+	was := s.latest.N
+	s.latest = Size{n, epoch}
+	if n != was && s.history.Formed() {
+		s.log(Info, "broker count changed", Field{"from", was}, Field{"to", n}, Field{"epoch", epoch})
+		if s.decommissioning(s.cfg.Self) {
+			s.log(Warn, "this broker is being decommissioned; handing over its ranges")
+		}
+	}
+}
+
+// observeDecision observes the size in a decision. It may be old, so only a higher epoch counts.
+func (s *clusterSize) observeDecision(d *topology.Decision) {
+	for i := range d.Next {
+		if g := &d.Next[i]; g.Epoch > s.latest.Epoch {
+			s.observe(g.ClusterSize, g.Epoch)
+		}
+	}
+}
+
+// pinForGenesis persists the size that this broker reports to the proposer of genesis, so that a
+// restart with other settings does not change it (O11).
+func (s *clusterSize) pinForGenesis(from topology.Ordinal, b topology.BrokerInfo) {
+	if size := s.current(); from == 0 && s.isNew() && b.New && b.Size == size.N && s.reported != size {
+		s.reported = size
+		s.persist([]KV{{[]byte(sizeKey), encode(size)}})
+	}
 }

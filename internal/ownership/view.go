@@ -4,15 +4,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/ownership/history"
 	"github.com/skeinmq/skein/internal/placement"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// view is what a Machine knows, as others may read it without waiting. It never changes.
+// view is an immutable snapshot of a Machine, which other goroutines read without locking.
 type view struct {
 	number      uint64
 	changed     chan struct{} // closed when there is a newer view
@@ -24,23 +26,21 @@ type view struct {
 	digest      topology.Digest
 	left        bool
 	released    bool
-	founding    string // what the first decision waits for
+	bootstrap   string // what genesis waits for
 	placement   *placement.Placement
 	zones       placement.Zones
 }
 
-// publish makes a new view and wakes those that wait for it. It runs in the goroutine of Run, after the effects of a step
-// were handed over: nobody sees a generation that replication was not told of.
+// publish stores a new view and wakes its waiters. It runs after the effects of a step have been
+// executed, so no reader sees a generation before replication does.
 func (r *Runner) publish() {
 	m, old := r.machine, r.view.Load()
 	v := &view{
-		changed: make(chan struct{}), routes: m.Routes(), ranges: m.Info(), self: m.Self(), digest: m.digest(), left: m.Left(), released: m.Released(), founding: m.founding(),
-		disks: map[uuid.UUID]DiskInfo{}, placement: m.placement(), zones: m.Zones(),
+		changed: make(chan struct{}), routes: m.Routes(), ranges: m.Info(), self: m.Self(), digest: m.gossiper.digest(),
+		left: m.Left(), released: m.Released(), bootstrap: m.bootstrapper.waitingFor(),
+		disks: maps.Clone(m.disks.known), placement: m.planner.placement(), zones: m.Zones(),
 	}
-	for _, d := range m.diskList() {
-		v.disks[d.Disk] = *d
-	}
-	if old != nil && slices.Equal(old.digest.Open, m.open) {
+	if old != nil && slices.Equal(old.digest.Open, m.history.OpenIDs()) {
 		v.generations = old.generations
 	} else {
 		v.generations = m.Generations()
@@ -52,36 +52,35 @@ func (r *Runner) publish() {
 	if old != nil {
 		close(old.changed)
 	}
-	r.metrics.show(v)
+	r.metrics.countRanges(v)
 }
 
 // stale reports whether the view is outdated in a way that no Changed effect announces.
 func (v *view) stale(m *Machine) bool {
 	for i := range v.ranges {
-		if r := &v.ranges[i]; r.Waits != m.waits(&r.Generation) {
+		if r := &v.ranges[i]; r.Waits != m.members.waitingFor(&r.Generation) {
 			return true
 		}
 	}
-	return v.placement != m.placement() || v.self.Epoch != m.nEpoch() || v.left != m.Left() ||
-		v.released != m.Released() || v.founding != m.founding()
+	return v.placement != m.planner.placement() || v.self.Epoch != m.size.current().Epoch || v.left != m.Left() ||
+		v.released != m.Released() || v.bootstrap != m.bootstrapper.waitingFor()
 }
 
-// Released tells whether this broker is to leave the cluster, as N is smaller now, and nobody needs it for what is open or may
-// be decided (O10). It goes once what it holds is elsewhere too (P6).
+// Released is Machine.Released.
 func (r *Runner) Released() bool { return r.view.Load().released }
 
-// Founding tells, for people, what the first decision of the cluster waits for; empty once there is one (O11, O14).
-func (r *Runner) Founding() string { return r.view.Load().founding }
+// Founding describes what genesis waits for. It is empty once the cluster has formed (O11, O14).
+func (r *Runner) Founding() string { return r.view.Load().bootstrap }
 
-// Route is who takes what belongs to start; false before the first decision is known.
+// Route returns the route of the range that contains start, or false before genesis.
 func (r *Runner) Route(start token.Token) (Route, bool) {
 	routes := r.view.Load().routes
 	i, found := slices.BinarySearchFunc(routes, start, func(x Route, t token.Token) int { return cmp.Compare(x.Generation.Start, t) })
 	if !found {
-		i-- // the range that begins before
+		i-- // the preceding range
 	}
 	if i < 0 {
-		i = len(routes) - 1 // the one that wraps
+		i = len(routes) - 1 // the range that wraps
 	}
 	if i < 0 || !routes[i].Generation.Contains(start) {
 		return Route{}, false
@@ -89,8 +88,8 @@ func (r *Runner) Route(start token.Token) (Route, bool) {
 	return routes[i], true
 }
 
-// Lead is the version of the open generation of start, which this broker leads. Errors: topology.ErrUnavailable while the
-// range is between generations or was never decided, topology.ErrNotLeader when another broker leads it.
+// Lead returns the version of the generation that contains start, if this broker leads it. It returns
+// topology.ErrNotLeader if another broker does, and topology.ErrUnavailable if none does yet.
 func (r *Runner) Lead(start token.Token) (topology.Version, error) {
 	route, ok := r.Route(start)
 	switch {
@@ -113,10 +112,10 @@ func (e ledByError) Error() string {
 
 func (ledByError) Unwrap() error { return topology.ErrNotLeader }
 
-// Changed is closed at the next change of what Route, Generations or Ranges tell. Take it before looking.
+// Changed is closed at the next change of Route, Generations or Ranges. Call it before them.
 func (r *Runner) Changed() <-chan struct{} { return r.view.Load().changed }
 
-// WaitChange waits until something has changed since a number that it returned before; 0 returns at once.
+// WaitChange waits for a view newer than the one whose number it returned before. 0 does not wait.
 func (r *Runner) WaitChange(ctx context.Context, since uint64) (uint64, error) {
 	for {
 		v := r.view.Load()
@@ -133,13 +132,13 @@ func (r *Runner) WaitChange(ctx context.Context, since uint64) (uint64, error) {
 	}
 }
 
-// Routes are all latest generations, by start. The caller must not change them.
+// Routes returns the open generations by start. The caller must not modify them.
 func (r *Runner) Routes() []Route { return r.view.Load().routes }
 
 // Zones returns the last known zone of each broker (R7). The caller must not modify it.
 func (r *Runner) Zones() placement.Zones { return r.view.Load().zones }
 
-// Pieces cuts the ring wherever a range starts now or will start under the current placement. Each
+// Pieces divides the ring wherever a range starts now or will start under the current placement. Each
 // piece has a single leader before, during and after a rebalance.
 func (r *Runner) Pieces() []token.Range {
 	v := r.view.Load()
@@ -150,19 +149,19 @@ func (r *Runner) Pieces() []token.Range {
 	return v.placement.Pieces(starts)
 }
 
-// Ranges are the Routes with what each waits for.
+// Ranges returns the Routes with the brokers that each waits for.
 func (r *Runner) Ranges() []RangeInfo { return r.view.Load().ranges }
 
-// Generations are all that were committed, parents first. The caller must not change them.
+// Generations returns the committed generations, parents first. The caller must not modify them.
 func (r *Runner) Generations() []topology.Generation { return r.view.Load().generations }
 
-// Holders are the brokers that were replicas of any generation over a part of r with a disk that may still be there, the latest
-// first: who may hold older stretches (P6), also those that have left the cluster since.
+// Holders returns the brokers that may hold spans of a range (P6), latest first: all current and
+// former replicas whose disks are not superseded, including decommissioned ones.
 func (r *Runner) Holders(of token.Range) []topology.Ordinal {
 	v := r.view.Load()
 	var list []topology.Ordinal
 	for _, g := range slices.Backward(v.generations) {
-		if !overlap(g.Range, of) {
+		if !history.Overlap(g.Range, of) {
 			continue
 		}
 		for _, rep := range g.Replicas {
@@ -174,8 +173,7 @@ func (r *Runner) Holders(of token.Range) []topology.Ordinal {
 	return list
 }
 
-// GivenUp tells whether all disks that are known of a broker are superseded (O12, O17): until it comes with another one, nothing that was
-// stored is there.
+// GivenUp reports whether all known disks of a broker are superseded (O12, O17).
 func (r *Runner) GivenUp(o topology.Ordinal) bool {
 	known := false
 	for _, d := range r.view.Load().disks {
@@ -187,21 +185,18 @@ func (r *Runner) GivenUp(o topology.Ordinal) bool {
 	return known
 }
 
-// ClusterID is the id that genesis made; zero before it is known.
+// ClusterID returns the cluster id, which is zero before genesis.
 func (r *Runner) ClusterID() uuid.UUID { return r.view.Load().self.Cluster }
 
-// Self is what this broker says of itself.
+// Self describes this broker to its peers.
 func (r *Runner) Self() topology.BrokerInfo { return r.view.Load().self }
 
-// Digest is what this broker knows, in short (O13).
+// Digest summarizes this broker's state for its peers (O13).
 func (r *Runner) Digest() topology.Digest { return r.view.Load().digest }
 
-// Admit tells whether a broker may take part; nil when it may. Errors: ErrSuperseded, ErrRestoredCopy, ErrOtherCluster,
-// ErrSameOrdinal.
+// Admit returns nil if a broker may join, and otherwise ErrSuperseded, ErrRestoredCopy,
+// ErrOtherCluster or ErrSameOrdinal.
 func (r *Runner) Admit(info topology.BrokerInfo) error {
 	v := r.view.Load()
-	return admit(info, v.self.Ordinal, v.self.Cluster, func(disk uuid.UUID) (DiskInfo, bool) {
-		d, ok := v.disks[disk]
-		return d, ok
-	})
+	return admit(info, v.self.Ordinal, v.self.Cluster, v.disks)
 }

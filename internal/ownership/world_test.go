@@ -416,7 +416,7 @@ func (n *node) checkPersisted() {
 	if n.m == nil {
 		return
 	}
-	for _, d := range n.m.order {
+	for _, d := range n.m.Decisions() {
 		ok := true
 		for _, c := range d.Closes { // each register has one decision, a joint one is in both (O10)
 			tx, known := w.decided[c]
@@ -432,8 +432,8 @@ func (n *node) checkPersisted() {
 			}
 			w.log("decided: %v closed by broker %d, next %s, ends %v", d.Closes, n.ordinal, nextText(d), short(d.Ends))
 			for _, id := range d.Closes {
-				if g, ok := n.m.gens[id]; ok {
-					w.checkDecision(n, &g, d)
+				if g := n.m.history.Generation(id); g != nil {
+					w.checkDecision(n, g, d)
 				}
 			}
 		}

@@ -99,6 +99,9 @@ func withFaults(file string, list []int) (string, error) {
 			for _, n := range p.Names {
 				args = append(args, n.Name)
 			}
+			if _, variadic := p.Type.(*ast.Ellipsis); variadic {
+				args[len(args)-1] += "..."
+			}
 		}
 		call += "(" + strings.Join(args, ", ") + ")"
 		if fn.Type.Results != nil {

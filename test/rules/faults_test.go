@@ -1,24 +1,28 @@
 package rules
 
 const (
-	check    = "internal/ownership/check.go"
-	digest   = "internal/ownership/digest.go"
-	forget   = "internal/ownership/forget.go"
-	attempt  = "internal/ownership/attempt.go"
-	decide   = "internal/ownership/decide.go"
-	disks    = "internal/ownership/disks.go"
-	genesis  = "internal/ownership/genesis.go"
-	history  = "internal/ownership/history.go"
-	join     = "internal/ownership/join.go"
-	machine  = "internal/ownership/machine.go"
-	exchange = "internal/ownership/exchange.go"
-	forced   = "internal/ownership/recover.go"
-	register = "internal/ownership/register.go"
-	runner   = "internal/ownership/runner.go"
-	size     = "internal/ownership/size.go"
-	split    = "internal/ownership/split.go"
-	trigger  = "internal/ownership/trigger.go"
-	zones    = "internal/ownership/placement.go"
+	acceptor     = "internal/ownership/acceptor.go"
+	attempt      = "internal/ownership/attempt.go"
+	backoff      = "internal/ownership/backoff.go"
+	bootstrapper = "internal/ownership/bootstrapper.go"
+	deriver      = "internal/ownership/deriver.go"
+	detector     = "internal/ownership/detector.go"
+	disks        = "internal/ownership/disks.go"
+	env          = "internal/ownership/env.go"
+	gossiper     = "internal/ownership/gossiper.go"
+	handover     = "internal/ownership/handover.go"
+	learner      = "internal/ownership/learner.go"
+	machine      = "internal/ownership/machine.go"
+	members      = "internal/ownership/members.go"
+	planner      = "internal/ownership/planner.go"
+	policy       = "internal/ownership/policy.go"
+	proposer     = "internal/ownership/proposer.go"
+	pruner       = "internal/ownership/pruner.go"
+	recovery     = "internal/ownership/recovery.go"
+	rpc          = "internal/ownership/rpc.go"
+	runner       = "internal/ownership/runner.go"
+	scaler       = "internal/ownership/scaler.go"
+	size         = "internal/ownership/size.go"
 
 	core     = "internal/replication/core.go"
 	disk     = "internal/replication/disk.go"
@@ -44,69 +48,71 @@ var faults = []fault{
 	{"R1", ring, "2*(ordinal-size/2)+1", "2*(size-1-ordinal)+1", "TestRingOrder"},
 	{"R2", ring, "End: OfOrdinal(ring[(i+1)%n])", "End: OfOrdinal(ring[min(i+1, n-1)])", "TestRingProperties"},
 	{"R3", ring, "if OfOrdinal(a) < OfOrdinal(b)", "if a < b", "TestRingProperties"},
-	{"R4", size, "epoch < m.epoch ||", "", "TestR4SizeGoesByEpoch"},
-	{"R4", attempt, "if m.present(at, next) {", "if true {", "TestR4NamesThoseThatAnswered"},
+	{"R4", size, "epoch < s.latest.Epoch ||", "", "TestR4SizeGoesByEpoch"},
+	{"R4", proposer, "if viable(next, at.isPresent) {", "if true {", "TestR4NamesThoseThatAnswered"},
 	{"R5", balance, "t.even(&t.leads, t.takeLeader)", "", "TestR5DefaultTopicIsBalanced"},
 	{"R6", balance, "if t.perZone() < perZone {", "if perZone < 0 {", "TestR6AnyZonesAreSafe"},
-	{"R7", zones, "z.Started > old.Started", "z.Started != old.Started", "TestR7LatestZoneWins"},
-	{"R8", trigger, "p.info.Balanced == m.balanced()", "true", "TestR8TakeoverWaitsForTheSameLevel"},
+	{"R7", planner, "z.Started > old.Started", "z.Started != old.Started", "TestR7LatestZoneWins"},
+	{"R8", policy, "leader.info.Balanced == p.balanced()", "true", "TestR8TakeoverWaitsForTheSameLevel"},
 
-	{"O1", register, "if s == nil {\n\t\t\tcontinue", "if s == nil {\n\t\t\tsealed++\n\t\t\tcontinue", "TestF8PromiseWaitsForTheSeal"},
-	{"O1", history, "open.Promised = r.promised", "_ = r", "TestO1RestartSealsFirst"},
+	{"O1", acceptor, "ready = false", "", "TestF8PromiseWaitsForTheSeal"},
+	{"O1", learner, "open.Promised = r.Promised", "_ = r", "TestO1RestartSealsFirst"},
 	{"O1", seal, "if g.storing > 0 || g.flushing != 0 {\n\t\treturn\n\t}\n\tif c.cfg", "if c.cfg", "TestO1F8SealWaitsForWhatIsInFlight"},
 	{"O1", seal, "c.early[id] = true", "", "TestO1F25SealedBeforeItIsOpen"},
-	{"O2", decide, "d.Ballot.Compare(highest.Ballot) > 0", "d.Ballot.Compare(highest.Ballot) < 0", "TestO2TakesOverTheHighestAccepted"},
-	{"O2", decide, "if holders >= need {", "if holders >= 1 {", "TestF9CopyAboveTheHighWatermark"},
-	{"O2", decide, "mergeEnds(before, at.promises)", "mergeEnds(nil, at.promises)", "TestF5EndsAreCarried"},
-	{"O2", register, "if b.Compare(r.promised) > 0 {", "if r.promised.IsZero() {", "TestO2AcceptingIsAPromise"},
-	{"O3", attempt, "counted(m, &at.g, at.accepts) >= m.needFor(at)", "len(at.accepts) > 0", "TestO3AMajorityDecides"},
-	{"O4", register, "p.Ballot.Compare(higher) < 0", "p.Ballot.Compare(higher) <= 0", "TestF23EqualBallot"},
-	{"O4", machine, "m.seeBallot(r.Promised)", "", "TestF23RoundsGrow"},
-	{"O5", register, "if len(kept.Puts) > 0 {\n\t\tm.emit(kept)\n\t}\n\tfor _, r := range list", "defer func() { m.emit(kept) }()\n\tfor _, r := range list", "TestO5PromiseIsPersistedFirst"},
-	{"O5", register, "if len(kept.Puts) > 0 {\n\t\tm.emit(kept)\n\t}\n\tfor _, r := range higher", "defer func() { m.emit(kept) }()\n\tfor _, r := range higher", "TestO5AcceptanceIsPersistedFirst"},
+	{"O2", attempt, "d.Ballot.Compare(highest.Ballot) > 0", "d.Ballot.Compare(highest.Ballot) < 0", "TestO2TakesOverTheHighestAccepted"},
+	{"O2", attempt, "holders >= quorum {", "holders >= 1 {", "TestF9CopyAboveTheHighWatermark"},
+	{"O2", attempt, "parent != nil {", "parent != nil && false {", "TestF5EndsAreCarried"},
+	{"O2", acceptor, "if b.Compare(r.Promised) > 0 {", "if r.Promised.IsZero() {", "TestO2AcceptingIsAPromise"},
+	{"O3", proposer, "countVotes(p.members.disks, &at.g, at.accepts) >= p.quorum(at)", "len(at.accepts) > 0", "TestO3AMajorityDecides"},
+	{"O4", acceptor, "p.Ballot.Compare(higher) < 0", "p.Ballot.Compare(higher) <= 0", "TestF23EqualBallot"},
+	{"O4", machine, "m.proposer.observe(r.Promised)", "_ = r", "TestF23RoundsGrow"},
+	{"O5", acceptor, "a.persist(promises)", "defer a.persist(promises)", "TestO5PromiseIsPersistedFirst"},
+	{"O5", acceptor, "a.persist(change.Puts,", "defer a.persist(change.Puts,", "TestO5AcceptanceIsPersistedFirst"},
 	{"O5", runner, "Ledger.Update(true,", "Ledger.Update(false,", "TestO5PersistWaitsForTheDisk"},
 	{"O5", runner, "if !errors.Is(err, topology.ErrDiskFull) {", "if true {", "TestO5PersistWaitsForSpace"},
-	{"O6", machine, "v := m.cfg.Rand.Uint64()", "v := rand.Uint64()", "TestSameSeedSameRun"},
-	{"O7", register, "r.contests++", "", "TestO7ThoseWhoContendWaitLonger"},
-	{"O7", trigger, "case r != nil && m.finishes(r):", "case false:", "TestF22SealedIsFinished"},
-	{"O7", machine, "m.sawProgress(req.Proposing)", "", "TestO7ProgressIsNotOutbid"},
+	{"O6", env, "id[8:], e.cfg.Rand.Uint64()", "id[8:], uint64(uuid.New().ID())", "TestSameSeedSameRun"},
+	{"O7", backoff, "t.yields++", "", "TestO7ThoseWhoContendWaitLonger"},
+	{"O7", policy, "case r != nil && p.backoff.shouldFinish(r):", "case false:", "TestF22SealedIsFinished"},
+	{"O7", machine, "m.backoff.sawProgress(req.Proposing)", "", "TestO7ProgressIsNotOutbid"},
 	{"O8", session, "f.g.awaited = c.now", "", "TestO8OpeningFollowerCountsAsAlive"},
-	{"O8", trigger, "case m.failsOver(g):", "case false:", "TestFailoverAndReturn"},
-	{"O8", trigger, "m.othersAgree(g)", "true", "TestF22SilentLeader"},
-	{"O8", trigger, "case m.mustLeave(g):", "case false:", "TestF22LeaderGivesUp"},
-	{"O9", split, "return o\n", "return -1\n", "TestO9Split"},
-	{"O9", attempt, "at.answered[to] == uuid.Nil", "false", "TestO9NewBrokerDoesNotAnswer"},
-	{"O10", trigger, "case r == nil && m.drains(g):", "case false:", "TestO10LeaderNamesNoLeavers"},
-	{"O10", trigger, "case m.drains(g):", "case false:", "TestO10OutsiderClosesTheRangeOfALeaver"},
-	{"O10", register, "for i := range closing {", "for i := range closing[:1] {", "TestF6NoJointDecisionOverAClosedOne"},
-	{"O10", size, "if slices.Contains(p.leavers, m.cfg.Self) {", "if !m.leaver(d.Ordinal) && slices.Contains(p.leavers, m.cfg.Self) {", "TestO10ReleasedByThoseThatLeaveToo"},
-	{"O10", size, "|| p.told != m.inForce()", "", "TestO10ReleasedUnderTheNInForce"},
-	{"O11", genesis, "if len(m.probe.ok) == m.n()-1 {", "if true {", "TestF7Genesis"},
-	{"O11", genesis, "if m.peers[o].info.Cluster != uuid.Nil {", "if m.peers[o].leaving {", "TestO11NoSecondCluster"},
-	{"O12", history, "return ok && (r.Disk == m.cfg.Disk || len(g.Replicas) == 1 && m.n() == 1)", "return ok && r.Ordinal == m.cfg.Self", "TestF1NewDiskDoesNotVote"},
-	{"O12", trigger, "case m.namesNewDisk(g):", "case false:", "TestF1LeaderNamesTheNewDisk"},
+	{"O8", policy, "case p.detector.shouldFailOver(g):", "case false:", "TestFailoverAndReturn"},
+	{"O8", detector, "d.witnessAgrees(g)", "true", "TestF22SilentLeader"},
+	{"O8", policy, "case p.handover.mustCloseItself(g):", "case false:", "TestF22LeaderGivesUp"},
+	{"O9", scaler, "return o\n", "return -1\n", "TestO9Split"},
+	{"O9", proposer, "at.present[to] == uuid.Nil", "false", "TestO9NewBrokerDoesNotAnswer"},
+	{"O10", policy, "case r == nil && p.scaler.shouldDrain(g):", "case false:", "TestO10LeaderNamesNoLeavers"},
+	{"O10", policy, "case p.scaler.shouldDrain(g):", "case false:", "TestO10OutsiderClosesTheRangeOfALeaver"},
+	{"O10", acceptor, "for i := range closing {", "for i := range closing[:1] {", "TestF6NoJointDecisionOverAClosedOne"},
+	{"O10", scaler, "slices.Contains(r.pinned, s.cfg.Self) {", "int(d.Ordinal) < size.N && slices.Contains(r.pinned, s.cfg.Self) {", "TestO10ReleasedByThoseThatLeaveToo"},
+	{"O10", scaler, "|| r.size != size ", "", "TestO10ReleasedUnderTheNInForce"},
+	{"O11", bootstrapper, "if len(b.probe.ready) == n-1 {", "if true {", "TestF7Genesis"},
+	{"O11", bootstrapper, "if p.info.Cluster != uuid.Nil {", "if p.stopping {", "TestO11NoSecondCluster"},
+	{"O12", members, "return ok && (r.Disk == m.cfg.Disk || len(g.Replicas) == 1 && m.size.n() == 1)", "return ok && r.Ordinal == m.cfg.Self", "TestF1NewDiskDoesNotVote"},
+	{"O12", policy, "case p.followerHasNewDisk(g):", "case false:", "TestF1LeaderNamesTheNewDisk"},
 	{"O12", disks, "case info.Start < known.Start || info.Start == known.Start && known.Run != info.Run:", "case info.Start < known.Start:", "TestO12Admit"},
-	{"O12", attempt, "ok && !m.superseded(r)", "ok", "TestO12ReplacedWhileItIsDecided"},
-	{"O13", history, "if !m.named(d, o) {", "if false {", "TestO13EndsGoToReplicas"},
-	{"O13", forget, "|| !p.cut ", "", "TestO13EndsAreForgotten"},
-	{"O13", digest, "m.fetchDecisions(from)\n\t\t\treturn", "return", "TestO13Digests"},
-	{"O13", history, "m.attach(&d); ", "", "TestO13PruningKeepsTheChainUsable"},
-	{"O14", trigger, "if m.live(&g) < m.need(&g) {\n\t\t\tcontinue\n\t\t}\n\t\tif reason", "if m.live(&g) < len(g.Replicas) {\n\t\t\tcontinue\n\t\t}\n\t\tif reason", "TestO14TwoOfThreeStart"},
+	{"O12", proposer, "ok && !disks.superseded(r)", "ok", "TestO12ReplacedWhileItIsDecided"},
+	{"O13", "internal/ownership/history/catchup.go", "if !h.Names(d, o) {", "if false {", "TestO13OnlyReplicasGetTheEnds"},
+	{"O13", gossiper, "g.history.Missing(from,", "g.history.Missing(g.cfg.Self,", "TestO13EndsGoToReplicas"},
+	{"O13", pruner, "|| !peer.report.truncated ", "", "TestO13EndsAreForgotten"},
+	{"O13", gossiper, "!g.history.Pruned(id) })", "false })", "TestO13Digests"},
+	{"O13", learner, "h.Attach(&d); ", "", "TestO13PruningKeepsTheChainUsable"},
+	{"O14", policy, "if !p.members.hasQuorum(g) ||", "if p.members.liveVoters(g) < len(g.Replicas) ||", "TestO14TwoOfThreeStart"},
 	{"O14", runner, "context.WithTimeout(ctx, c.Timeout)", "context.WithCancel(ctx)", "TestO14CallsEnd"},
-	{"O15", trigger, "g.Leader == m.cfg.Self && g.Run == m.cfg.Run && m.votes(g)", "g.Leader == m.cfg.Self && m.votes(g)", "TestF2OneRun"},
+	{"O15", members, "g.Leader == m.cfg.Self && g.Run == m.cfg.Run && m.votes(g)", "g.Leader == m.cfg.Self && m.votes(g)", "TestF2OneRun"},
 	{"O15", follower, "case g.g.Run != run:", "case false:", "TestP2O15OnlyTheNamedRun"},
-	{"O16", join, "max(a.Version, b.Version) + 1", "a.Version + 1", "TestO16JoinIsAboveBoth"},
-	{"O16", check, "|| g.Version != highest+1 && !d.Pruned", "", "TestO16Tree"},
-	{"O17", forced, "len(g.Replicas)-left >= topology", "len(g.Replicas)-left > topology", "TestO17AllThatAreLeft"},
-	{"O17", forced, "if m.recovery.lost[r.Disk] {", "if m.superseded(r) {", "TestO17NotForWhatIsLostLater"},
-	{"O17", forced, "e.End += m.recovery.margin", "", "TestO17Recover"},
-	{"O18", exchange, "x.req, x.missing.has", "x.req, allPages", "TestO18MessagesCarryOnlyWhatDiffers"},
-	{"O19", trigger, "|| m.unwritable || m.placement()", "|| m.placement()", "TestO19UnwritableLeaderHandsOverAndReturns"},
-	{"O19", "internal/ownership/unwritable.go", "len(writable) < topology.Majority(len(g.Replicas))", "len(writable) == 0", "TestO19NoHandOverWithoutAWritableMajority"},
-	{"O19", attempt, "if m.awaitsWritable(at) {", "if false {", "TestO19AttemptWaitsForAWritablePromise"},
+	{"O16", planner, "max(next.Version, g.Version+1)", "parents[0].Version + 1", "TestO16JoinIsAboveBoth"},
+	{"O16", "internal/ownership/history/validate.go", "|| g.Version != highest+1 && !d.Pruned", "", "TestO16SuccessorsCoverTheClosedRange"},
+	{"O16", learner, "h.ValidateRanges(&d); err != nil", "h.ValidateRanges(&d); false", "TestO16Tree"},
+	{"O17", members, "superseded >= topology", "superseded > topology", "TestO17AllThatAreLeft"},
+	{"O17", recovery, "return r.lost[replica.Disk]", "return r.members.disks.superseded(replica)", "TestO17NotForWhatIsLostLater"},
+	{"O17", recovery, "e.End += r.margin", "", "TestO17Recover"},
+	{"O18", rpc, "x.req, x.missing.Has", "x.req, pages.All", "TestO18MessagesCarryOnlyWhatDiffers"},
+	{"O19", policy, "|| p.members.unwritable ||", "||", "TestO19UnwritableLeaderHandsOverAndReturns"},
+	{"O19", handover, "len(writable) >= topology.Majority(len(g.Replicas))", "len(writable) > 0", "TestO19NoHandOverWithoutAWritableMajority"},
+	{"O19", proposer, "if p.awaitsWritable(at) {", "if false {", "TestO19AttemptWaitsForAWritablePromise"},
 	{"O19", "internal/replication/disk_health.go", "return ended", "return ended && failure == nil", "TestO19WriteWaitsForTheHandOver"},
-	{"O20", "internal/ownership/derive.go", "Layout: e.Layout, End: end}", "Layout: e.Layout, End: max(end, e.End)}", "TestO20ReplicaCatchesUpAfterItsPeersLeft"},
-	{"O20", "internal/ownership/derive.go", "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
+	{"O20", deriver, "Layout: e.Layout, End: end}", "Layout: e.Layout, End: max(end, e.End)}", "TestO20ReplicaCatchesUpAfterItsPeersLeft"},
+	{"O20", deriver, "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
 	{"O20", "internal/replication/span_end.go", "; !ok || to < end {", "; ok && to < end {", "TestO20SpanEnd"},
 
 	{"P1", leader, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
@@ -125,8 +131,8 @@ var faults = []fault{
 	{"P5", leader, "case ch.failed && !g.stopped:", "case false:", "TestP1F4AnOffsetIsGivenOnce"},
 	{"P6", repair, "for _, gap := range slices.Backward(gaps) {", "for _, gap := range gaps[:0] {", "TestP6RunnerRepairs"},
 	{"P6", disk, "gap.To > max(begin, h.HighWatermark)", "gap.To > begin", "TestP6CommittedDamageKeepsTheLogEnd"},
-	{"P7", decide, "at.whole = false\n", "return true\n", "TestF21LostEndIsNotDecided"},
-	{"P8", attempt, "at.polls = m.unknownLease()", "at.polls = m.now", "TestP8FinishedForAnother"},
+	{"P7", proposer, "at.intact = false\n", "return true\n", "TestF21LostEndIsNotDecided"},
+	{"P8", proposer, "&adopted, p.leaseExpiry(p.cfg.Lease)", "&adopted, p.now", "TestP8FinishedForAnother"},
 	{"P8", tick, "f.grant(sent)", "f.grant(c.now)", "TestP8F20LeaseCountsFromTheSending"},
 	{"P8", stream, "f.grant(fl.sent)", "f.grant(c.now)", "TestP8ChunksGrantFromTheSending"},
 	{"P8", tick, "f.term.extend(sent,", "f.term.extend(c.now,", "TestP8OnlyGrantedTermsCount"},

@@ -1,0 +1,92 @@
+package ownership
+
+import (
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// maxYieldDoublings bounds the wait after promising another broker's ballot.
+const maxYieldDoublings = 4
+
+// backoff spaces out attempts, so that competing proposers do not preempt each other forever (O7).
+type backoff struct {
+	*env
+	registers registerSet
+	members   *members
+
+	timers byGeneration[retryTimers]
+}
+
+type retryTimers struct {
+	failures  int       // this broker's failed attempts
+	yields    int       // promises to other proposers
+	notBefore time.Time // this broker starts no attempt earlier
+	finishAt  time.Time // when this replica completes a sealed generation that has no decision
+}
+
+func (b *backoff) failures(id topology.GenerationID) int { return b.timers[id].failures }
+func (b *backoff) waiting(id topology.GenerationID) bool { return b.now.Before(b.timers[id].notBefore) }
+func (b *backoff) forget(id topology.GenerationID)       { delete(b.timers, id) }
+
+// jitter returns a random time between scale*lo and scale*hi from now.
+func (b *backoff) jitter(lo, hi time.Duration, scale int) time.Time {
+	return b.now.Add((lo + time.Duration(b.cfg.Rand.Int64N(int64(hi-lo)))) * time.Duration(scale))
+}
+
+// failed delays the next attempt, for longer after each failure.
+func (b *backoff) failed(id topology.GenerationID) {
+	t := b.timers[id]
+	t.failures++
+	t.notBefore = b.jitter(b.cfg.BackOff, 6*b.cfg.BackOff, min(t.failures, 6))
+	b.timers[id] = t
+	b.scheduleFinish(id)
+}
+
+// yield leaves a generation to another proposer, for twice as long each time. Many logs or busy
+// brokers can make an attempt slow.
+func (b *backoff) yield(id topology.GenerationID) {
+	t := b.timers[id]
+	t.notBefore = b.jitter(b.cfg.FinishWait, 3*b.cfg.FinishWait, 1<<min(t.yields, maxYieldDoublings))
+	t.yields++
+	b.timers[id] = t
+}
+
+// sawProgress delays this broker's own attempts on the generations for which it promised a ballot.
+func (b *backoff) sawProgress(ballot topology.Ballot) {
+	until := b.now.Add(b.cfg.ProposeTimeout)
+	for id, r := range b.registers {
+		if t := b.timers[id]; r.Promised == ballot && ballot.Ordinal != b.cfg.Self && t.notBefore.Before(until) {
+			t.notBefore = until
+			b.timers[id] = t
+		}
+	}
+}
+
+// proposerDown shortens the waits for a proposer that has failed.
+func (b *backoff) proposerDown(o topology.Ordinal) {
+	soon := b.now.Add(3 * b.cfg.FinishWait)
+	for id, r := range b.registers {
+		if t := b.timers[id]; r.Promised.Ordinal == o && t.notBefore.After(soon) {
+			t.notBefore = soon
+			b.timers[id] = t
+		}
+	}
+}
+
+// scheduleFinish restarts the wait after which this replica completes a sealed generation.
+func (b *backoff) scheduleFinish(id topology.GenerationID) {
+	if t := b.timers[id]; b.registers[id] != nil {
+		t.finishAt = b.jitter(b.cfg.FinishWait, 3*b.cfg.FinishWait, 1+min(t.failures, 4))
+		b.timers[id] = t
+	}
+}
+
+// shouldFinish reports whether that wait is over. A proposer that is up gets one more round.
+func (b *backoff) shouldFinish(r *register) bool {
+	at := b.timers[r.Closing.ID()].finishAt
+	if p := b.members.livePeer(r.Promised.Ordinal); p != nil && p.info.Run == r.Promised.Run {
+		at = at.Add(b.cfg.ProposeTimeout)
+	}
+	return !b.now.Before(at)
+}

@@ -1,0 +1,115 @@
+package ownership
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// O12: admission of peers.
+func TestO12Admit(t *testing.T) {
+	r := member(t, 0, 3)
+	r.see(1)
+	restarted := func(change func(*topology.BrokerInfo)) topology.BrokerInfo {
+		i := infoOf(1, 3)
+		i.Run, i.Start = named(0x41, 1), 2
+		change(&i)
+		return i
+	}
+	for _, tc := range []struct {
+		name string
+		info topology.BrokerInfo
+		want error
+	}{
+		{"the same run", infoOf(1, 3), nil},
+		{"a restart", restarted(func(*topology.BrokerInfo) {}), nil},
+		{"the start has not grown", restarted(func(i *topology.BrokerInfo) { i.Start = 1 }), ErrRestoredCopy},
+		{"the start is lower", restarted(func(i *topology.BrokerInfo) { i.Start = 0 }), ErrRestoredCopy},
+		{"another cluster", restarted(func(i *topology.BrokerInfo) { i.Cluster = named(0xc2, 0) }), ErrOtherCluster},
+		{"no cluster yet", restarted(func(i *topology.BrokerInfo) { i.Cluster = uuid.Nil; i.Disk = named(0xd9, 1) }), nil},
+		{"the ordinal of this broker", restarted(func(i *topology.BrokerInfo) { i.Ordinal = 0 }), ErrSameOrdinal},
+	} {
+		if err := r.m.Admit(tc.info); !errors.Is(err, tc.want) || tc.want == nil && err != nil {
+			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
+		}
+	}
+	r.step(PeerSeen{restarted(func(i *topology.BrokerInfo) { i.Disk = named(0xd2, 1) })})
+	for range 2 { // persistently
+		if err := r.m.Admit(restarted(func(i *topology.BrokerInfo) { i.Start = 9 })); !errors.Is(err, ErrSuperseded) {
+			t.Fatalf("a replaced disk: %v", err)
+		}
+		r.start()
+	}
+}
+
+// O12: a disk's highest start number survives a peer's restart, so an older copy is recognized.
+func TestO12StartsAreRemembered(t *testing.T) {
+	r := member(t, 0, 3)
+	info := infoOf(1, 3)
+	info.Start = 5
+	r.step(PeerSeen{info})
+	r.start()
+	info.Start, info.Run = 4, named(0x41, 1)
+	if err := r.m.Admit(info); !errors.Is(err, ErrRestoredCopy) {
+		t.Errorf("a copy is admitted: %v", err)
+	}
+	info.Start = 6
+	if err := r.m.Admit(info); err != nil {
+		t.Errorf("the next start is refused: %v", err)
+	}
+}
+
+// O12: a broker that learns that its disk was replaced stops, and does not start again.
+func TestO12RefusedStaysRefused(t *testing.T) {
+	r := member(t, 1, 3)
+	r.ask(0, topology.Digest{Broker: infoOf(0, 3), Superseded: []topology.Replica{{Ordinal: 1, Disk: diskOf(1)}}})
+	if i := find[Fatal](r.out); i < 0 || !errors.Is(r.out[i].(Fatal).Err, ErrSuperseded) {
+		t.Fatal("it goes on")
+	}
+	st, err := Load(r)
+	if err != nil || !st.Refused {
+		t.Fatalf("%v, refused %v", err, st.Refused)
+	}
+}
+
+// F1, O12: a rejection as a restored copy is final too. Other rejections are not.
+func TestF1RestoredCopyStaysRefused(t *testing.T) {
+	peer := member(t, 0, 3)
+	peer.see(1)
+	copied := infoOf(1, 3)
+	copied.Run = named(0x41, 1) // the start number that was seen before, in another run
+	why := peer.m.Admit(copied)
+	r := member(t, 1, 3)
+	r.step(Refused{0, RefusalError(ErrOtherCluster.Error())})
+	if find[Fatal](r.out) >= 0 {
+		t.Fatal("it ends for a refusal that may pass")
+	}
+	r.step(Refused{0, RefusalError(why.Error())})
+	if i := find[Fatal](r.out); i < 0 || !errors.Is(r.out[i].(Fatal).Err, ErrRestoredCopy) {
+		t.Fatal("it goes on")
+	}
+	if st, err := Load(r); err != nil || !st.Refused {
+		t.Fatalf("%v, refused %v", err, st.Refused)
+	}
+}
+
+// O12: a single node may continue with another disk, but not once the cluster has grown, because its
+// generation may have been closed since.
+func TestO12NotAloneAnyMore(t *testing.T) {
+	r := newRig(t, 0, 3)
+	r.disk, r.run = named(0xd2, 0), named(0x41, 0)
+	r.start()
+	r.see(1, 2)
+	d := genesisOf(1)
+	d.Ends, d.NoEnds = nil, true
+	if got := r.ask(1, topology.Commit{Decision: d}).(topology.Committed); got.Outcome != topology.OutcomeAccepted {
+		t.Fatalf("%+v", got)
+	}
+	r.pass(10 * time.Second)
+	if len(r.seals) > 0 || len(r.m.history.Decisions()) > 1 {
+		t.Fatal("it closes what its old disk was in alone")
+	}
+}

@@ -1,0 +1,203 @@
+package ownership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/ownership/history"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// digestFanout is how many peers get the periodic digest of an idle broker.
+const digestFanout = 2
+
+// gossiper exchanges digests with the peers, passes their content to the parts that track it, and
+// fetches the decisions that this broker lacks (O13).
+type gossiper struct {
+	*env
+	history   *history.History
+	registers registerSet
+	attempts  attemptSet
+	members   *members
+	planner   *planner
+	detector  *detector
+	learner   *learner
+	deriver   *deriver
+	announcer *announcer
+	rpc       *rpc
+
+	rotation      int
+	fetching      map[topology.Ordinal]bool // a FetchDecisions is in flight
+	fetchFailures map[topology.Ordinal]int  // consecutive
+}
+
+func (g *gossiper) digest() topology.Digest {
+	d := topology.Digest{
+		Broker: g.members.self(), Open: slices.Clone(g.history.OpenIDs()), Leavers: g.pinned(), Cut: g.learner.allTruncated(),
+		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable,
+	}
+	for _, disk := range g.members.disks.list() {
+		if disk.Superseded {
+			d.Superseded = append(d.Superseded, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
+		}
+	}
+	return d
+}
+
+// pinned returns the decommissioning brokers that must not exit yet, because an open generation, an
+// accepted decision or one of this broker's attempts names them (O10).
+func (g *gossiper) pinned() (list []topology.Ordinal) {
+	pin := func(gens ...topology.Generation) {
+		for i := range gens {
+			for _, r := range gens[i].Replicas {
+				if g.members.size.decommissioning(r.Ordinal) {
+					list = append(list, r.Ordinal)
+				}
+			}
+		}
+	}
+	for _, open := range g.history.Open() {
+		pin(*open)
+	}
+	for _, r := range g.registers {
+		if r.Accepted != nil {
+			pin(r.Accepted.Next...)
+		}
+	}
+	for _, at := range g.attempts {
+		if at.decision != nil {
+			pin(at.decision.Next...)
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// gossip sends the periodic digest to a few live peers in rotation, and to those whose last digest
+// differed. Genesis and departing depend on fresh digests from all peers (O10, O11).
+func (g *gossiper) gossip() {
+	live := slices.DeleteFunc(sortedOrdinals(g.members.peers), func(o topology.Ordinal) bool { return !g.members.isUp(o) })
+	all := !g.history.Formed() || g.members.departing()
+	g.rotation += digestFanout
+	for i, o := range live {
+		p := g.members.peers[o]
+		agrees := p.report.truncated && len(p.report.pinned) == 0 && p.report.size == g.members.size.current() &&
+			p.info.Balanced == g.balanced() && slices.Equal(p.report.open, g.history.OpenIDs())
+		if all || !agrees || (i+int(g.cfg.Self)+g.rotation)%len(live) < digestFanout {
+			g.send(o)
+		}
+	}
+}
+
+func (g *gossiper) send(to topology.Ordinal) {
+	if g.members.livePeer(to) != nil {
+		g.exchange(to, g.cfg.ProposeTimeout, func(*topology.BrokerInfo) {})
+	}
+}
+
+// exchange swaps digests with a peer. done gets the peer's description, or nil if the call failed.
+func (g *gossiper) exchange(to topology.Ordinal, timeout time.Duration, done func(*topology.BrokerInfo)) {
+	g.rpc.call(to, g.digest(), timeout, func(resp any, err error) {
+		if d, ok := resp.(topology.Digest); ok && err == nil {
+			g.receive(to, d)
+			done(&d.Broker)
+		} else {
+			done(nil)
+		}
+	})
+}
+
+// setWritable records the state of this broker's disk and notifies all peers of a change (O19).
+func (g *gossiper) setWritable(writable bool) {
+	if g.members.unwritable == writable {
+		g.members.unwritable = !writable
+		g.emit(Changed{})
+		for _, o := range sortedOrdinals(g.members.peers) {
+			g.send(o)
+		}
+	}
+}
+
+// peerSeen admits a peer and records its description.
+func (g *gossiper) peerSeen(info topology.BrokerInfo) {
+	if err := g.members.admit(info); err != nil {
+		g.emit(Refuse{info.Ordinal, err})
+		return
+	}
+	g.members.size.observe(info.Size, info.Epoch)
+	open := g.history.Open()
+	if r := g.registers[topology.Genesis]; r != nil { // a disk can be lost before the first decision (F16)
+		open = append(slices.Clip(open), &r.Closing)
+	}
+	g.members.disks.record(info, open)
+	g.planner.recordZone(info)
+	if g.members.markUp(info) {
+		g.announcer.peerCameUp(info.Ordinal)
+		g.detector.peerCameUp(info.Ordinal)
+		g.send(info.Ordinal)
+	}
+}
+
+// receive handles a peer's digest. One from an earlier incarnation does not count as its report.
+func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
+	if p := g.members.livePeer(from); d.Broker.Ordinal == from && p != nil && p.info.Run == d.Broker.Run {
+		g.peerSeen(d.Broker)
+		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Leavers, truncated: d.Cut}
+		p.unwritable = d.Unwritable
+	} else {
+		g.members.size.observe(d.Broker.Size, d.Broker.Epoch)
+	}
+	g.members.size.pinForGenesis(from, d.Broker)
+	g.planner.mergeZones(d.Zones)
+	if i := slices.Index(d.Superseded, g.ownDisk()); i >= 0 {
+		g.members.disks.supersede(d.Superseded[:i]...)
+		g.members.disks.rejectSelf(ErrSuperseded)
+		return
+	}
+	g.persist(g.members.disks.supersede(d.Superseded...))
+	if slices.ContainsFunc(d.Open, func(id topology.GenerationID) bool { return g.history.Generation(id) == nil && !g.history.Pruned(id) }) {
+		g.fetch(from)
+	}
+}
+
+// fetch asks a peer for the decisions that this broker lacks.
+func (g *gossiper) fetch(from topology.Ordinal) {
+	if g.members.livePeer(from) == nil || g.fetching[from] {
+		return
+	}
+	g.fetching[from] = true
+	req := topology.FetchDecisions{Above: slices.Clone(g.history.OpenIDs()), Derive: g.deriver.due()}
+	g.rpc.call(from, req, 5*g.cfg.ProposeTimeout, func(resp any, err error) { // the response may be large
+		g.fetching[from] = false
+		ds, ok := resp.(topology.Decisions)
+		if err != nil || !ok {
+			if g.fetchFailures[from]++; g.fetchFailures[from] >= warnAfterFailures {
+				g.warn("replica cannot catch up: failed to fetch decisions", Field{"peer", int(from)}, Field{"error", err})
+			}
+			return
+		}
+		g.fetchFailures[from] = 0
+		known := len(g.history.Decisions())
+		g.learner.learnAll(ds.Decisions)
+		for i := range ds.Derived {
+			g.deriver.collect(&ds.Derived[i])
+		}
+		if ds.More && len(g.history.Decisions()) > known {
+			g.fetch(from)
+		}
+	})
+}
+
+func (g *gossiper) fetchFromAll() {
+	for _, o := range sortedOrdinals(g.members.peers) {
+		g.fetch(o)
+	}
+}
+
+func (g *gossiper) serveFetch(from topology.Ordinal, req topology.FetchDecisions) (resp topology.Decisions) {
+	resp.Decisions, resp.More = g.history.Missing(from, req.Above)
+	if g.learner.allTruncated() {
+		resp.Derived = g.deriver.derive(req.Derive)
+	}
+	return resp
+}

@@ -1,0 +1,174 @@
+package ownership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/ownership/history"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	slowReason       = "slow leader"
+	unwritableReason = "disk is not writable"
+
+	// A slow broker declines leadership for a time between these bounds, which doubles with each
+	// relapse.
+	minSlowBackoff = 30 * time.Second
+	maxSlowBackoff = 16 * time.Minute
+)
+
+// handover moves leadership away from a broker that is stopping, impaired or slow (O8, O19). The leader
+// sends StepDown to a follower, and the generation stays open until that follower proposes.
+type handover struct {
+	*env
+	history   *history.History
+	registers registerSet
+	members   *members
+	rpc       *rpc
+
+	resigned     byGeneration[string]    // why this leader cannot continue
+	requestedAt  byGeneration[time.Time] // when it last sent StepDown, for a resignation or shutdown
+	invitedUntil byGeneration[time.Time] // how long this follower acts on a StepDown
+	nextShed     time.Time
+	slow         slowBackoff
+}
+
+// slowBackoff is the period in which a broker that was a slow leader takes over a range only from
+// a leader that has failed or is stopping (O8).
+type slowBackoff struct {
+	length time.Duration
+	until  time.Time
+}
+
+func (b *slowBackoff) active(now time.Time) bool { return now.Before(b.until) }
+
+// extend restarts the period. Reports within one period, as from several ranges, count as one.
+func (b *slowBackoff) extend(now time.Time) {
+	if now.Sub(b.until) > maxSlowBackoff {
+		b.length = minSlowBackoff
+	} else if !b.active(now) {
+		b.length = min(2*b.length, maxSlowBackoff)
+	}
+	b.until = now.Add(b.length)
+}
+
+func (h *handover) forget(id topology.GenerationID) {
+	delete(h.resigned, id)
+	delete(h.requestedAt, id)
+	delete(h.invitedUntil, id)
+}
+
+// led returns a generation if it is open and this broker leads it, and otherwise nil.
+func (h *handover) led(id topology.GenerationID) *topology.Generation {
+	if g := h.history.Generation(id); h.history.IsOpen(id) && h.members.leads(g) {
+		return g
+	}
+	return nil
+}
+
+// request sends StepDown to the first candidate. It returns false if there is none.
+func (h *handover) request(g *topology.Generation, reason string) bool {
+	candidates := h.members.candidates(g)
+	if len(candidates) > 0 {
+		h.requestedAt[g.ID()] = h.now
+		h.rpc.call(candidates[0], topology.StepDown{Generation: g.ID(), Reason: reason}, h.cfg.ProposeTimeout, ignoreResponse)
+	}
+	return len(candidates) > 0
+}
+
+// invited handles a leader's StepDown. A broker with the same impairment ignores it.
+func (h *handover) invited(req topology.StepDown) {
+	impaired := req.Reason == slowReason && h.slow.active(h.now) || req.Reason == unwritableReason && h.members.unwritable
+	if !impaired && h.history.IsOpen(req.Generation) {
+		h.invitedUntil[req.Generation] = h.now.Add(2 * h.cfg.FailureTimeout)
+	}
+}
+
+func (h *handover) isInvited(g *topology.Generation) bool {
+	return h.now.Before(h.invitedUntil[g.ID()]) && g.Leader != h.cfg.Self
+}
+
+// resign records that this broker cannot continue to lead a generation.
+func (h *handover) resign(id topology.GenerationID, why string) {
+	if h.led(id) != nil {
+		h.resigned[id] = why
+		h.log(Warn, "giving up leadership of a range", about(id, Field{"why", why})...)
+	}
+}
+
+// lostMajority resigns if a quorum has been up for a lease. Otherwise that would gain nothing:
+// replication resumes with the replicas that return, or reports the loss again.
+func (h *handover) lostMajority(id topology.GenerationID) {
+	steady := func(r topology.Replica) bool {
+		return h.members.available(r) && (r.Ordinal == h.cfg.Self || h.since(h.members.peers[r.Ordinal].upSince) >= h.cfg.Lease)
+	}
+	if g := h.led(id); g != nil && countReplicas(g, steady) >= h.members.quorum(g) {
+		h.resign(id, "no quorum for a lease")
+	}
+}
+
+// mustCloseItself asks a follower to take over a generation that this broker has resigned. It returns
+// true if there is no candidate, or if none has acted within a failure timeout.
+func (h *handover) mustCloseItself(g *topology.Generation) bool {
+	why := h.resigned[g.ID()]
+	if why == "" || !h.members.leads(g) {
+		return false
+	}
+	if at, requested := h.requestedAt[g.ID()]; requested {
+		return h.since(at) >= h.cfg.FailureTimeout
+	}
+	return !h.request(g, why)
+}
+
+// slowLeader hands over a range, provided that the other replicas form a quorum without this one.
+func (h *handover) slowLeader(id topology.GenerationID) {
+	if g := h.led(id); g != nil && h.members.liveVoters(g) > h.members.quorum(g) {
+		h.slow.extend(h.now)
+		h.log(Warn, "leader is slow; handing over a range", about(id, Field{"backoff", h.slow.length.Seconds()})...)
+		h.request(g, slowReason)
+		delete(h.requestedAt, id) // a later resignation must ask again
+	}
+}
+
+// shedIfUnwritable hands over the ranges that would accept writes under another leader (O19). Any
+// other range stays here, because it still serves reads, commits and deletions. Only writable brokers
+// take over or fail back, so leadership cannot move in a circle.
+func (h *handover) shedIfUnwritable(open []*topology.Generation) {
+	if !h.members.unwritable || h.members.stopping || h.now.Before(h.nextShed) {
+		return
+	}
+	for _, g := range open {
+		if !h.members.leads(g) || h.registers[g.ID()] != nil || h.resigned[g.ID()] != "" {
+			continue
+		}
+		writable := slices.DeleteFunc(h.members.candidates(g), func(o topology.Ordinal) bool {
+			return h.members.isUnwritable(o) || h.members.peers[o].report.at.IsZero()
+		})
+		if len(writable) >= topology.Majority(len(g.Replicas)) {
+			h.nextShed = h.now.Add(h.cfg.FailureTimeout / 2)
+			h.warn("disk is not writable; handing over leadership")
+			h.request(g, unwritableReason)
+			delete(h.requestedAt, g.ID()) // a later resignation must ask again
+		}
+	}
+}
+
+// sayGoodbye hands over the ranges of a broker that is shutting down.
+func (h *handover) sayGoodbye() {
+	if !h.members.stopping {
+		return
+	}
+	for _, g := range h.history.Open() {
+		if h.members.leads(g) && h.members.hasQuorum(g) && h.since(h.requestedAt[g.ID()]) >= h.cfg.FailureTimeout/2 {
+			h.request(g, "goodbye")
+		}
+	}
+}
+
+// complete reports whether a broker that is shutting down has handed over all that it can.
+func (h *handover) complete() bool {
+	return h.members.stopping && !slices.ContainsFunc(h.history.Open(), func(g *topology.Generation) bool {
+		return h.members.leads(g) && h.members.hasQuorum(g) && slices.ContainsFunc(g.Replicas[1:], h.members.canLead)
+	})
+}

@@ -1,0 +1,107 @@
+package history
+
+import (
+	"slices"
+
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// A response holds at most maxDecisions decisions and, unless it holds only one, MaxEnds log ends.
+const (
+	maxDecisions = 64
+	MaxEnds      = 20000
+)
+
+// Chain returns the decisions that created a generation above a version in one of the ranges.
+func (h *History) Chain(above topology.Version, of []topology.Generation) []*topology.Decision {
+	return chain(h.order, above, of)
+}
+
+// Ancestors returns the part of the Chain of d's successors that precedes d.
+func (h *History) Ancestors(d *topology.Decision, above topology.Version) []*topology.Decision {
+	return chain(h.order[:max(0, slices.Index(h.order, d))], above, d.Next)
+}
+
+func chain(order []*topology.Decision, above topology.Version, of []topology.Generation) []*topology.Decision {
+	return slices.DeleteFunc(slices.Clone(order), func(d *topology.Decision) bool {
+		return !slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return g.Version > above && AnyOverlaps(of, g.Range) })
+	})
+}
+
+// AnyOverlaps reports whether one of the generations overlaps r.
+func AnyOverlaps(gens []topology.Generation, r token.Range) bool {
+	return slices.ContainsFunc(gens, func(g topology.Generation) bool { return Overlap(g.Range, r) })
+}
+
+// Descendants returns the decision that closed a generation and those that follow it, for broker o.
+func (h *History) Descendants(o topology.Ordinal, id topology.GenerationID) []topology.Decision {
+	follows := map[topology.GenerationID]bool{id: true}
+	var list []*topology.Decision
+	for _, d := range h.order {
+		if slices.ContainsFunc(d.Closes, func(c topology.GenerationID) bool { return follows[c] }) {
+			list = append(list, d)
+			for i := range d.Next {
+				follows[d.Next[i].ID()] = true
+			}
+		}
+	}
+	batch, _ := h.Batch(o, list)
+	return batch
+}
+
+// Missing returns the first decisions that broker o lacks, given its open generations.
+func (h *History) Missing(o topology.Ordinal, open []topology.GenerationID) (_ []topology.Decision, more bool) {
+	has := map[*topology.Decision]bool{}
+	var mark func(id topology.GenerationID)
+	mark = func(id topology.GenerationID) {
+		for d := h.createdBy[id]; d != nil && !has[d]; d = h.createdBy[d.Closes[0]] {
+			has[d] = true
+			for _, c := range d.Closes[1:] {
+				mark(c)
+			}
+		}
+	}
+	for _, id := range open {
+		mark(h.nearestKnown(id))
+	}
+	return h.Batch(o, slices.DeleteFunc(slices.Clone(h.order), func(d *topology.Decision) bool { return has[d] }))
+}
+
+// nearestKnown returns id if it is in the history, and otherwise its latest ancestor that is.
+func (h *History) nearestKnown(id topology.GenerationID) topology.GenerationID {
+	if h.gens[id] != nil {
+		return id
+	}
+	for _, d := range slices.Backward(h.order) {
+		for i := range d.Next {
+			if g := &d.Next[i]; g.Contains(id.Start) && g.Version < id.Version {
+				return g.ID()
+			}
+		}
+	}
+	return topology.Genesis
+}
+
+// Batch returns the prefix of list that fits into one response to broker o.
+func (h *History) Batch(o topology.Ordinal, list []*topology.Decision) (batch []topology.Decision, more bool) {
+	ends := 0
+	for _, d := range list {
+		sent := h.ForPeer(d, o)
+		ends += len(sent.Ends)
+		if len(batch) > 0 && (len(batch) == maxDecisions || ends > MaxEnds) {
+			return batch, true
+		}
+		batch = append(batch, sent)
+	}
+	return batch, false
+}
+
+// ForPeer returns d as it is sent to broker o. Only replicas get the log ends.
+func (h *History) ForPeer(d *topology.Decision, o topology.Ordinal) topology.Decision {
+	sent := *d
+	if !h.Names(d, o) {
+		sent.Ends, sent.NoEnds = nil, true
+	}
+	return sent
+}

@@ -1,0 +1,176 @@
+package ownership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/ownership/history"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// stableTenure is how long a broker must lead a range before its earlier losses are forgotten.
+const stableTenure = time.Minute
+
+// policy decides when this broker proposes (O7-O10). It runs at the end of every Step and reads only
+// the current state, so the order of events does not matter. Safety does not depend on it.
+type policy struct {
+	*env
+	history   *history.History
+	registers registerSet
+	members   *members
+	planner   *planner
+	detector  *detector
+	backoff   *backoff
+	recovery  *recovery
+	deriver   *deriver
+	proposer  *proposer
+	scaler    *scaler
+	handover  *handover
+
+	tenures map[token.Token]tenure // of the ranges that this incarnation has led, by start
+}
+
+// tenure delays failback for a broker that keeps losing a range, since each change stalls producers.
+type tenure struct {
+	since      time.Time // zero while another broker leads
+	losses     int       // consecutive
+	failbackAt time.Time
+}
+
+// relevant returns the open generations on which this broker may act. Any broker may force a recovery.
+func (p *policy) relevant() []*topology.Generation {
+	if p.recovery.requested() || !p.history.Formed() {
+		return p.history.Open()
+	}
+	return p.planner.relevant()
+}
+
+// run starts the attempts that are due, and sends the requests that make other brokers propose.
+func (p *policy) run() {
+	relevant := p.relevant()
+	for _, g := range relevant {
+		p.detector.watch(g)
+		if id := g.ID(); p.proposer.attempts[id] == nil && !p.backoff.waiting(id) && p.deriver.pending[id] == nil {
+			p.consider(g)
+		}
+	}
+	p.scaler.requestSplits(relevant)
+	p.handover.sayGoodbye()
+	p.handover.shedIfUnwritable(relevant)
+}
+
+func (p *policy) consider(g *topology.Generation) {
+	if p.recovery.shouldForce(g) {
+		p.proposer.start(&attempt{g: *g, reason: "recover", split: noSplit, forced: true})
+		return
+	}
+	if !p.members.hasQuorum(g) || p.members.departing() { // R4
+		return
+	}
+	if reason := p.reasonToLead(g); reason != "" {
+		p.proposer.start(&attempt{g: *g, reason: reason, split: noSplit})
+	} else if o := p.scaler.splitFor(g); o != noSplit {
+		p.proposer.start(&attempt{g: *g, reason: "split", split: o})
+	} else if with := p.scaler.joinWith(g); with != nil {
+		p.proposer.start(&attempt{g: *g, with: with, reason: "join", split: noSplit})
+	}
+}
+
+// reasonToLead returns why this broker should close g and lead its successor, or "".
+func (p *policy) reasonToLead(g *topology.Generation) string {
+	if !p.members.votes(g) {
+		_, otherDisk := g.Replica(p.cfg.Self) // then the leader names the new disk (O12)
+		switch {
+		case p.scaler.shouldDrain(g):
+			return "drain"
+		case !otherDisk && p.shouldFailBack(g) && p.members.feasible(p.planner.successor("return", *g)):
+			return "return"
+		}
+		return ""
+	}
+	switch r := p.registers[g.ID()]; {
+	case r != nil && r.copying != nil:
+	case g.Leader == p.cfg.Self && g.Run != p.cfg.Run:
+		return "restart" // O15
+	case p.handover.isInvited(g):
+		return "goodbye"
+	case p.detector.shouldFailOver(g):
+		return "failover"
+	case p.followerHasNewDisk(g):
+		return "new disk" // O12
+	case p.handover.mustCloseItself(g):
+		return p.handover.resigned[g.ID()]
+	case r == nil && p.scaler.shouldDrain(g):
+		return "drain" // O10
+	case p.shouldFailBack(g):
+		return "return"
+	case r != nil && p.backoff.shouldFinish(r):
+		return "finish" // O7
+	case r == nil && p.shouldRestoreReplicas(g):
+		return "replicas"
+	}
+	return ""
+}
+
+func (p *policy) followerHasNewDisk(g *topology.Generation) bool {
+	return p.members.leads(g) && slices.ContainsFunc(g.Replicas[1:], func(r topology.Replica) bool {
+		peer := p.members.livePeer(r.Ordinal)
+		return peer != nil && peer.info.Disk != r.Disk
+	})
+}
+
+// stablePeer returns a peer if it has been up for the failback delay, and otherwise nil.
+func (p *policy) stablePeer(o topology.Ordinal) *peer {
+	if peer := p.members.livePeer(o); peer != nil && p.since(peer.upSince) >= p.cfg.ReturnDelay {
+		return peer
+	}
+	return nil
+}
+
+// shouldFailBack reports whether this broker should take over g as its natural leader (O8). Both it
+// and the current leader must be stable, and must use the same kind of placement (R8).
+func (p *policy) shouldFailBack(g *topology.Generation) bool {
+	if g.Leader == p.cfg.Self || p.members.unwritable || p.planner.placement().At(g.Start).Leader() != p.cfg.Self {
+		return false
+	}
+	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || p.handover.slow.active(p.now) {
+		return false
+	}
+	leader := p.stablePeer(g.Leader)
+	return !p.now.Before(p.tenures[g.Start].failbackAt) && leader != nil && leader.info.Balanced == p.balanced()
+}
+
+// shouldRestoreReplicas reports whether this broker is g's natural leader and should replace its
+// followers with the natural ones, which have all been up for a while (R4).
+func (p *policy) shouldRestoreReplicas(g *topology.Generation) bool {
+	natural := p.planner.placement().At(g.Start).Replicas
+	if !p.members.leads(g) || natural[0] != p.cfg.Self {
+		return false
+	}
+	same := len(natural) == len(g.Replicas)
+	for _, o := range natural[1:] {
+		if peer := p.stablePeer(o); peer == nil || peer.stopping {
+			return false
+		}
+		_, named := g.Replica(o)
+		same = same && named
+	}
+	return !same
+}
+
+// recordTenures records the ranges that d gives to this incarnation or takes from it.
+func (p *policy) recordTenures(d *topology.Decision) {
+	for i := range d.Next {
+		g := &d.Next[i]
+		if t := p.tenures[g.Start]; g.Leader == p.cfg.Self && g.Run == p.cfg.Run {
+			t.since = p.now
+			p.tenures[g.Start] = t
+		} else if !t.since.IsZero() {
+			if p.since(t.since) >= stableTenure {
+				t.losses = 0
+			}
+			p.tenures[g.Start] = tenure{losses: t.losses + 1, failbackAt: p.now.Add(p.cfg.ReturnDelay << min(t.losses, 5))}
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package ownership
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/ownership/history"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// defaultMargin is how many offsets a forced decision skips above the highest known end of a log,
+// because the lost disks may have assigned more.
+const defaultMargin = 1_000_000
+
+// recovery holds an operator's request to close the generations that have lost their majority (O17).
+// It is not persisted, so the operator must repeat it after a restart.
+type recovery struct {
+	*env
+	history *history.History
+	members *members
+
+	lost   map[uuid.UUID]bool // disks that were superseded at the time of the request; nil without one
+	ends   map[topology.LogID]topology.LogEnd
+	margin topology.Offset
+}
+
+func (r *recovery) requested() bool { return r.lost != nil }
+
+// start supersedes the lost disks. That is persisted and gossiped, so they can never vote again.
+func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
+	if resp.Refused = r.validate(req); resp.Refused != "" {
+		return resp
+	}
+	r.lost, r.ends, r.margin = map[uuid.UUID]bool{}, map[topology.LogID]topology.LogEnd{}, cmp.Or(req.Margin, defaultMargin)
+	for _, e := range req.Heard {
+		r.ends[e.Log] = e
+	}
+	r.persist(r.members.disks.supersede(req.Lost...))
+	for id, d := range r.members.disks.known {
+		r.lost[id] = d.Superseded
+	}
+	for _, g := range r.history.Open() {
+		if left, lost := r.members.remaining(g); lost && left == 0 {
+			resp.Gone = append(resp.Gone, g.ID())
+		} else if lost {
+			resp.Ranges = append(resp.Ranges, g.ID())
+		}
+	}
+	r.log(Warn, "operator declared disks lost", Field{"disks", len(req.Lost)}, Field{"ranges", len(resp.Ranges)}, Field{"gone", len(resp.Gone)})
+	return resp
+}
+
+// validate returns the reason to reject a request, or "".
+func (r *recovery) validate(req topology.Recover) string {
+	switch {
+	case !r.history.Formed():
+		return "the cluster has not formed yet"
+	case r.members.departing():
+		return "this broker is about to leave"
+	case len(req.Lost) == 0:
+		return "no disk is named"
+	case req.Margin < 0:
+		return fmt.Sprintf("margin %d must not be negative", req.Margin)
+	}
+	for _, lost := range req.Lost {
+		_, seen := r.members.disks.known[lost.Disk]
+		switch p := r.members.livePeer(lost.Ordinal); {
+		case lost == r.ownDisk():
+			return "this broker's own disk is named as lost"
+		case p != nil && p.info.Disk == lost.Disk:
+			return fmt.Sprintf("broker %d is up with disk %v", lost.Ordinal, lost.Disk)
+		case !seen && !slices.ContainsFunc(r.history.Open(), func(g *topology.Generation) bool { return slices.Contains(g.Replicas, lost) }):
+			return fmt.Sprintf("disk %v of broker %d is unknown", lost.Disk, lost.Ordinal)
+		}
+	}
+	for _, e := range req.Heard {
+		if !e.Layout.Places(e.Log.Partition) || e.End < 0 || e.Start < 0 {
+			return fmt.Sprintf("invalid end of log %v with layout %d", e.Log, e.Layout)
+		}
+	}
+	return ""
+}
+
+// shouldForce reports whether the request covers g and all its remaining replicas are up. A range
+// that loses its majority later needs another request.
+func (r *recovery) shouldForce(g *topology.Generation) bool {
+	if !r.requested() || r.members.departing() {
+		return false
+	}
+	named := countReplicas(g, func(replica topology.Replica) bool { return r.lost[replica.Disk] })
+	left, _ := r.members.remaining(g)
+	return named >= topology.Majority(len(g.Replicas)) && left > 0 && r.members.liveVoters(g) == left
+}
+
+// forcedEnds raises the ends of g above every offset known to any broker, plus the margin.
+func (r *recovery) forcedEnds(g *topology.Generation, ends []topology.LogEnd, promises map[topology.Ordinal]topology.Promise) []topology.LogEnd {
+	highest := map[topology.LogID]topology.LogEnd{}
+	add := func(list ...topology.LogEnd) {
+		for _, e := range list {
+			if was := highest[e.Log]; g.Contains(e.Token()) {
+				e.Start, e.End = max(e.Start, was.Start), max(e.End, was.End)
+				highest[e.Log] = e
+			}
+		}
+	}
+	add(ends...)
+	add(slices.Collect(maps.Values(r.ends))...)
+	for _, d := range r.history.Decisions() {
+		add(d.Ends...)
+	}
+	for _, p := range promises {
+		for _, s := range p.States {
+			add(topology.LogEnd{Log: s.Log, Layout: s.Layout, Start: s.Start, End: s.HighWatermark})
+		}
+	}
+	ends = ends[:0:0]
+	for _, e := range highest {
+		e.End += r.margin
+		ends = append(ends, e)
+	}
+	slices.SortFunc(ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
+	r.log(Warn, "forcing range recovery; records stored only on the lost disks are lost",
+		about(g.ID(), Field{"logs", len(ends)}, Field{"margin", int64(r.margin)})...)
+	return ends
+}

@@ -1,0 +1,166 @@
+package ownership
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/ownership/history"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// splitRetry is how often a new broker repeats SplitStart.
+	splitRetry = 200 * time.Millisecond
+	// releaseTimeouts is for how many failure timeouts a decommissioning broker waits for a dead peer.
+	releaseTimeouts = 10
+)
+
+// scaler finds the splits (O9), drains and joins (O10) that move the ring toward the placement.
+type scaler struct {
+	*env
+	history   *history.History
+	registers registerSet
+	attempts  attemptSet
+	members   *members
+	planner   *planner
+	detector  *detector
+	backoff   *backoff
+	rpc       *rpc
+
+	splits      map[topology.Ordinal]splitRequest // received by this leader
+	nextRequest time.Time                         // when this broker next sends SplitStart
+	drainSince  byGeneration[time.Time]           // since when another broker should have drained it
+}
+
+// splitRequest is a broker's pending request to split off its natural ranges.
+type splitRequest struct {
+	disk, incarnation uuid.UUID
+	until             time.Time
+}
+
+func (s *scaler) forget(id topology.GenerationID) { delete(s.drainSince, id) }
+func (s *scaler) cancelSplit(o topology.Ordinal)  { delete(s.splits, o) }
+
+// requestSplits sends SplitStart to the leader of each generation that has the start of one of this
+// broker's natural ranges inside it. That leader may be this broker.
+func (s *scaler) requestSplits(open []*topology.Generation) {
+	if s.members.departing() || s.now.Before(s.nextRequest) {
+		return
+	}
+	for _, g := range open {
+		if _, ok := s.planner.splitPoint(g, s.cfg.Self); ok && s.members.isUp(g.Leader) {
+			s.nextRequest = s.now.Add(splitRetry)
+			size := s.members.size.current()
+			req := topology.SplitStart{Ordinal: s.cfg.Self, Disk: s.cfg.Disk, Run: s.cfg.Run, Size: size.N, Epoch: size.Epoch}
+			s.rpc.call(g.Leader, req, s.cfg.ProposeTimeout, ignoreResponse)
+		}
+	}
+}
+
+func (s *scaler) splitRequested(req topology.SplitStart) {
+	s.members.size.observe(req.Size, req.Epoch)
+	if !s.members.size.decommissioning(req.Ordinal) {
+		s.splits[req.Ordinal] = splitRequest{req.Disk, req.Run, s.now.Add(2 * s.cfg.FailureTimeout)}
+	}
+}
+
+// wantsSplit reports whether broker o has asked recently, and is still up in the same incarnation.
+func (s *scaler) wantsSplit(o topology.Ordinal) bool {
+	req, p := s.splits[o], s.members.livePeer(o)
+	return s.now.Before(req.until) && (o == s.cfg.Self && req.disk == s.cfg.Disk && req.incarnation == s.cfg.Run ||
+		p != nil && !p.stopping && req.disk == p.info.Disk && req.incarnation == p.info.Run)
+}
+
+// splitFor returns the broker for which this one should split g now, or noSplit. It splits from the
+// end, so that the part that changes hands seldom has to be split again.
+func (s *scaler) splitFor(g *topology.Generation) topology.Ordinal {
+	if !s.members.leads(g) || s.registers[g.ID()] != nil {
+		return noSplit
+	}
+	for _, r := range slices.Backward(s.planner.placement().Inside(g.Range)) {
+		if o := r.Leader(); s.wantsSplit(o) && s.members.feasible(s.planner.split(g, o)...) {
+			return o
+		}
+	}
+	return noSplit
+}
+
+// shouldDrain reports whether this broker should close g because it names a decommissioning broker.
+// That is the leader's job. If the leader is decommissioning too, the placement's candidates step in
+// one after another, even if they are not replicas.
+func (s *scaler) shouldDrain(g *topology.Generation) bool {
+	id, m := g.ID(), s.members
+	switch {
+	case !m.size.namesDecommissioning(g):
+		delete(s.drainSince, id)
+		return false
+	case g.Leader == s.cfg.Self:
+		if !m.leads(g) && (m.votes(g) || slices.ContainsFunc(g.Replicas[1:], m.canLead)) {
+			return false // the rules for a new incarnation or disk apply
+		}
+	case !m.size.decommissioning(g.Leader) && !s.detector.abandoned(g):
+		return false // the leader drains it, or a follower fails over (O8)
+	default:
+		s.drainSince[id] = cmp.Or(s.drainSince[id], s.now)
+		rank := 0
+		for _, o := range s.planner.placement().Candidates(g.Start) {
+			if o == s.cfg.Self {
+				break
+			}
+			if m.isUp(o) {
+				rank++
+			}
+		}
+		if s.since(s.drainSince[id]) < time.Duration(rank)*2*s.cfg.FailureTimeout {
+			return false
+		}
+	}
+	next := s.planner.successor("drain", *g)
+	return !m.size.namesDecommissioning(&next) && m.feasible(next)
+}
+
+// joinWith returns the generation after g if this broker should join the two, or nil.
+func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
+	if !s.members.leads(g) || s.registers[g.ID()] != nil || s.planner.placement().At(g.End).Start == g.End {
+		return nil
+	}
+	for _, next := range s.history.Open() {
+		if id := next.ID(); id.Start == g.End && s.registers[id] == nil && s.attempts[id] == nil && !s.backoff.waiting(id) &&
+			s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas) && s.members.feasible(s.planner.successor("join", *g, *next)) {
+			return next
+		}
+	}
+	return nil
+}
+
+// releasedByPeers reports whether every peer has confirmed, under the current size, that it does not
+// need this broker. Decommissioning peers count too, because one may stay after all and complete a
+// decision that names this broker. Each must also know every decision, since only the brokers that a
+// decision names hold its log ends (O13).
+func (s *scaler) releasedByPeers() bool {
+	size, timeout := s.members.size.current(), releaseTimeouts*s.cfg.FailureTimeout
+	for o := range topology.Ordinal(size.N) {
+		if s.members.livePeer(o) == nil {
+			return false
+		}
+	}
+	for _, d := range s.members.disks.known {
+		switch p := s.members.peers[d.Ordinal]; {
+		case d.Superseded || d.Ordinal == s.cfg.Self:
+		case p != nil && p.up:
+			r := &p.report
+			if s.since(r.at) > 3*s.cfg.DigestInterval || r.size != size || !slices.Equal(r.open, s.history.OpenIDs()) ||
+				slices.Contains(r.pinned, s.cfg.Self) {
+				return false
+			}
+		case p != nil && s.since(p.downSince) < timeout, s.since(s.started) < timeout:
+			// A peer that stopped while it was still named needs the ends of the decisions that replaced it.
+			if p == nil || !p.stopping || p.report.size != size || slices.Contains(p.report.pinned, d.Ordinal) {
+				return false
+			}
+		}
+	}
+	return true
+}
