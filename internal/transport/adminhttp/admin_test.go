@@ -63,7 +63,7 @@ func TestRefusals(t *testing.T) {
 		{"delete the log of topics", "DELETE /v1/topics/__topics", "", 400, "reserved"},
 		{"unknown group", "GET /v1/groups/nothing", "", 404, `unknown group: "nothing"`},
 		{"group that is no name", "GET /v1/groups/a%01b", "", 400, "control character U+0001"},
-		{"long group", "GET /v1/groups/" + long, "", 400, "must be 1 to 255"},
+		{"long group", "GET /v1/groups/" + strings.Repeat("x", 1<<15), "", 400, "must be 1 to 32767"},
 		{"group that is not UTF-8", "DELETE /v1/groups/%ff", "", 400, "not valid UTF-8"},
 		{"seek of a partition in words", "POST /v1/groups/billing/seek", `{"topic":"orders","to":"latest","partition":"all"}`, 400, "partition is a JSON string; expected a whole number"},
 		{"seek of an unknown group", "POST /v1/groups/nothing/seek", `{"topic":"orders","to":"latest"}`, 404, "unknown group"},
