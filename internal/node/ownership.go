@@ -45,7 +45,7 @@ func (n *node) makeOwnership() error {
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
 		},
 		State: state, Ledger: n.db, Peers: levelPeers{n.gossip, n}, Replication: n.replica, Now: n.now,
-		Refuse: n.gossip.Refuse,
+		Reject: n.gossip.Refuse,
 		Logger: n.component("ownership"), Registerer: n.registry,
 	})
 	if err != nil {
@@ -62,7 +62,7 @@ func (n *node) makeOwnership() error {
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
 		n.rejections.record(by, reason, detail)
 		if reason == interbroker.ReasonAdmission {
-			n.owner.Refused(by, ownership.RefusalError(detail))
+			n.owner.Rejected(by, ownership.RejectionError(detail))
 		}
 	})
 	return nil

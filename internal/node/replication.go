@@ -19,7 +19,7 @@ func (n *node) makeReplication() error {
 		Self: n.members.Self(), Disk: n.db.Identity().Disk, Run: n.run,
 		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
-		GivenUp:  func(o topology.Ordinal) bool { return n.owner.GivenUp(o) },
+		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
 		Departed: func(o topology.Ordinal) bool { return int(o) >= n.size() && !n.gossip.IsHostUp(o) },
 		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
@@ -82,7 +82,7 @@ func (o owner) Behind(peer topology.Ordinal, gen topology.GenerationID) {
 	o.n.owner.Behind(peer, gen)
 }
 
-func (o owner) LogsCut(decisions []uuid.UUID) { o.n.owner.LogsCut(decisions) }
+func (o owner) LogsCut(decisions []uuid.UUID) { o.n.owner.LogsTruncated(decisions) }
 
 // streams reads logs of other brokers for replication.
 type streams struct{ g interbroker.Gossiper }

@@ -141,7 +141,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Produced:    n.coalescer.Produced,
 		StoredBytes: n.store.Bytes,
 		Zones:       n.owner.Zones,
-		Founding:    n.owner.Founding,
+		Founding:    n.owner.BootstrapStatus,
 		Ranges:      cluster{n}.ranges,
 		Decided:     n.replica.Decided,
 		DecidedEnd:  n.decidedEnd,

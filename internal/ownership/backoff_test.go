@@ -88,7 +88,7 @@ func TestO7SlowReplicaGetsTheSameBallot(t *testing.T) {
 	r.ask(0, topology.StepDown{Generation: r.gen(0).ID()})
 	c, first := must[topology.Propose](r, 2)
 	r.pass(c.Timeout)
-	r.step(Answered{Call: c.ID, From: c.To, Req: c.Req, Err: context.DeadlineExceeded})
+	r.step(Response{Call: c.ID, From: c.To, Req: c.Req, Err: context.DeadlineExceeded})
 	if _, again := must[topology.Propose](r, 2); again.Ballot != first.Ballot {
 		t.Errorf("ballot = %v, want %v", again.Ballot, first.Ballot)
 	}

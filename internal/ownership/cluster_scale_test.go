@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// resize tells all brokers of another N, each in its own time, and starts those that are new.
+// resize notifies each broker of a new N at a different time, and starts the new brokers.
 func (w *world) resize(n int) {
 	w.epoch++
 	w.size = n
@@ -30,7 +30,7 @@ func (w *world) resize(n int) {
 	}
 }
 
-// leave ends brokers that no generation names any more; what they hold is elsewhere by then (P6).
+// leave stops the brokers that no generation names, after their records are repaired elsewhere (P6).
 func (w *world) leave() {
 	for _, n := range w.nodes[w.size:] { // one after the other, and each says so
 		for _, o := range w.nodes {
@@ -45,7 +45,8 @@ func (w *world) leave() {
 	}
 }
 
-// R2, R4, O9, O10: the cluster grows and shrinks, step by step and at once, and the ring is that of N each time.
+// R2, R4, O9, O10: the cluster grows and shrinks, gradually and at once, and reaches the ring of N
+// each time.
 func TestScale(t *testing.T) {
 	for _, steps := range [][]int{
 		{3, 4}, {3, 6, 12}, {3, 12}, {1, 2}, {1, 3}, {1, 5}, {2, 3}, {4, 3}, {6, 3}, {12, 3}, {3, 1}, {2, 1}, {5, 2, 7, 1, 4}, {3, 4, 5, 6, 5, 4, 3},
@@ -79,7 +80,7 @@ func TestScale(t *testing.T) {
 	}
 }
 
-// The same with faults, and with N changing its mind half-way.
+// The same with faults, and with N changing again during scaling.
 func TestScaleChaos(t *testing.T) {
 	if *seedFlag >= 0 {
 		scaleChaos(t, uint64(*seedFlag))

@@ -14,7 +14,7 @@ var (
 	seedsFlag = flag.Int("seeds", 30, "how many seeds TestChaos takes")
 )
 
-// O11: genesis, for each size: all ranges are led by their natural leaders.
+// O11: after genesis at any size, every range has its natural leader.
 func TestGenesis(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 4, 6} {
 		w := newWorld(t, uint64(n), n)
@@ -29,7 +29,7 @@ func TestGenesis(t *testing.T) {
 	}
 }
 
-// O8: the leader is gone: its first follower leads within a short time; O15: then it comes back in a new run and leads again.
+// O8: the first follower soon replaces a failed leader. O15: the leader restarts and fails back.
 func TestFailoverAndReturn(t *testing.T) {
 	w := newWorld(t, 1, 3)
 	w.startAll()
@@ -54,8 +54,9 @@ func TestFailoverAndReturn(t *testing.T) {
 	}
 }
 
-// Faults drawn from a seed: crashes (also in the middle of a step), cut links, lost, late and repeated messages. One
-// decision closes each generation, none cuts what was acknowledged, and in the end everything is led again.
+// Seeded faults: crashes, even within a step, partitions, and lost, late or repeated messages. One
+// decision closes each generation, none truncates acknowledged records, and every range ends up with a
+// leader.
 func TestChaos(t *testing.T) {
 	if *seedFlag >= 0 {
 		chaos(t, uint64(*seedFlag), 2+*seedFlag%5)
@@ -155,7 +156,7 @@ func (w *world) fault() {
 
 func (w *world) step(i int, ev Event) { w.nodes[i].step(ev) }
 
-// O6: the same events give the same effects; no order of a map decides anything.
+// O6: the same events produce the same effects, whatever the map order.
 func TestSameSeedSameRun(t *testing.T) {
 	one, two := chaos(t, 4, 6), chaos(t, 4, 6)
 	if len(one.trace) != len(two.trace) {

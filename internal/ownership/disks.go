@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Reasons to reject a broker. Each needs an operator. Peers match on the texts (see RefusalError).
+// Reasons to reject a broker. Each needs an operator. Peers match on the texts (see RejectionError).
 var (
 	// ErrSuperseded means that another disk has replaced the broker's, which may not vote again (O12).
 	ErrSuperseded = errors.New("the disk was replaced by another one and may not take part any more: set its data aside")
@@ -41,7 +41,7 @@ type diskRegistry struct {
 }
 
 func newDiskRegistry(e *env, st State) *diskRegistry {
-	d := &diskRegistry{env: e, known: map[uuid.UUID]DiskInfo{}, rejected: st.Refused}
+	d := &diskRegistry{env: e, known: map[uuid.UUID]DiskInfo{}, rejected: st.Rejected}
 	for _, disk := range st.Disks {
 		d.known[disk.Disk] = disk
 	}
@@ -119,7 +119,7 @@ func (d *diskRegistry) current(o topology.Ordinal) uuid.UUID {
 	return uuid.Nil
 }
 
-func (d *diskRegistry) rejectedByPeer(ev Refused) {
+func (d *diskRegistry) rejectedByPeer(ev Rejected) {
 	if errors.Is(ev.Why, ErrSuperseded) || errors.Is(ev.Why, ErrRestoredCopy) {
 		d.rejectSelf(fmt.Errorf("broker %d: %w", ev.Peer, ev.Why))
 	}
@@ -138,8 +138,8 @@ func advise(why error) error {
 	return fmt.Errorf("%w; start this broker with an empty data directory to restore it from its replicas", why)
 }
 
-// RefusalError converts the text of a peer's rejection to an error that wraps its sentinel, if any.
-func RefusalError(text string) error {
+// RejectionError converts the text of a peer's rejection to an error that wraps its sentinel, if any.
+func RejectionError(text string) error {
 	for _, why := range []error{ErrSuperseded, ErrRestoredCopy, ErrOtherCluster, ErrSameOrdinal} {
 		if strings.Contains(text, why.Error()) {
 			return fmt.Errorf("refused: %w", why)

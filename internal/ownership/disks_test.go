@@ -70,8 +70,8 @@ func TestO12RefusedStaysRefused(t *testing.T) {
 		t.Fatal("it goes on")
 	}
 	st, err := Load(r)
-	if err != nil || !st.Refused {
-		t.Fatalf("%v, refused %v", err, st.Refused)
+	if err != nil || !st.Rejected {
+		t.Fatalf("%v, refused %v", err, st.Rejected)
 	}
 }
 
@@ -83,16 +83,16 @@ func TestF1RestoredCopyStaysRefused(t *testing.T) {
 	copied.Run = named(0x41, 1) // the start number that was seen before, in another run
 	why := peer.m.Admit(copied)
 	r := member(t, 1, 3)
-	r.step(Refused{0, RefusalError(ErrOtherCluster.Error())})
+	r.step(Rejected{0, RejectionError(ErrOtherCluster.Error())})
 	if find[Fatal](r.out) >= 0 {
 		t.Fatal("it ends for a refusal that may pass")
 	}
-	r.step(Refused{0, RefusalError(why.Error())})
+	r.step(Rejected{0, RejectionError(why.Error())})
 	if i := find[Fatal](r.out); i < 0 || !errors.Is(r.out[i].(Fatal).Err, ErrRestoredCopy) {
 		t.Fatal("it goes on")
 	}
-	if st, err := Load(r); err != nil || !st.Refused {
-		t.Fatalf("%v, refused %v", err, st.Refused)
+	if st, err := Load(r); err != nil || !st.Rejected {
+		t.Fatalf("%v, refused %v", err, st.Rejected)
 	}
 }
 

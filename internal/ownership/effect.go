@@ -20,7 +20,7 @@ type Persist struct {
 	Dels [][]byte
 }
 
-// Call sends a request (see Asked) to a peer. Exactly one Answered completes it, within Timeout.
+// Call sends a request (see Request) to a peer. Exactly one Response completes it, within Timeout.
 type Call struct {
 	ID      uint64
 	To      topology.Ordinal
@@ -28,7 +28,7 @@ type Call struct {
 	Timeout time.Duration
 }
 
-// Reply is the response to the Asked with that ID.
+// Reply is the response to the Request with that ID.
 type Reply struct {
 	ID   uint64
 	Resp any
@@ -53,7 +53,7 @@ type Fetch struct {
 type Apply struct{ Decision topology.Decision }
 
 // Truncate is an Apply with derived ends (O20), which may differ from the decided ones where records
-// were deleted. The decision is persisted only after LogsCut has named it.
+// were deleted. The decision is persisted only after LogsTruncated has named it.
 type Truncate struct{ Decision topology.Decision }
 
 // Open starts leading or following Gen, after the Apply of the decision that created it.
@@ -69,7 +69,7 @@ type Open struct {
 // Changed reports that Routes has changed.
 type Changed struct{}
 
-// Level is the severity of a Note.
+// Level is the severity of a LogEntry.
 type Level int
 
 const (
@@ -78,21 +78,21 @@ const (
 	Warn
 )
 
-// Field is a value of a Note.
+// Field is a value of a LogEntry.
 type Field struct {
 	Key   string
 	Value any
 }
 
-// Note is a log message.
-type Note struct {
+// LogEntry is a log message.
+type LogEntry struct {
 	Level  Level
 	Msg    string
 	Fields []Field
 }
 
-// Refuse drops the connection to a peer that Admit rejects (O12).
-type Refuse struct {
+// Reject drops the connection to a peer that Admit rejects (O12).
+type Reject struct {
 	Peer topology.Ordinal
 	Why  error
 }
@@ -109,6 +109,6 @@ func (Apply) effect()    {}
 func (Truncate) effect() {}
 func (Open) effect()     {}
 func (Changed) effect()  {}
-func (Note) effect()     {}
-func (Refuse) effect()   {}
+func (LogEntry) effect() {}
+func (Reject) effect()   {}
 func (Fatal) effect()    {}

@@ -46,7 +46,7 @@ func (e *env) persist(puts []KV, dels ...[]byte) {
 	}
 }
 
-func (e *env) log(level Level, msg string, fields ...Field) { e.emit(Note{level, msg, fields}) }
+func (e *env) log(level Level, msg string, fields ...Field) { e.emit(LogEntry{level, msg, fields}) }
 
 // warn logs a lasting condition, at most once per warnInterval for each message.
 func (e *env) warn(msg string, fields ...Field) {

@@ -26,8 +26,8 @@ type PeerLeaving struct {
 	Run     uuid.UUID
 }
 
-// Refused reports that a peer's Admit rejected this broker. ErrSuperseded and ErrRestoredCopy are final.
-type Refused struct {
+// Rejected reports that a peer's Admit rejected this broker. ErrSuperseded and ErrRestoredCopy are final.
+type Rejected struct {
 	Peer topology.Ordinal
 	Why  error
 }
@@ -59,17 +59,17 @@ type Behind struct {
 	Gen  topology.GenerationID
 }
 
-// Asked is a peer's request, which gets a Reply with the same ID. Req is a topology.Propose, Accept,
+// Request is a peer's request, which gets a Reply with the same ID. Req is a topology.Propose, Accept,
 // Copy, Commit, FetchDecisions, StepDown, SplitStart, Digest or AskUp. The response is, respectively,
 // a Promise, Accepted, Copied, Committed, Decisions, Acknowledged, Acknowledged, Digest or Up.
-type Asked struct {
+type Request struct {
 	ID   uint64
 	From topology.Ordinal
 	Req  any
 }
 
-// Answered completes a Call with either its response or an error.
-type Answered struct {
+// Response completes a Call with either its response or an error.
+type Response struct {
 	Call uint64
 	From topology.Ordinal
 	Req  any
@@ -94,8 +94,8 @@ type Fetched struct {
 	Err    error
 }
 
-// LogsCut reports that the logs are durably truncated for these decisions, identified by Tx.
-type LogsCut struct{ Decisions []uuid.UUID }
+// LogsTruncated reports that the logs are durably truncated for these decisions, identified by Tx.
+type LogsTruncated struct{ Decisions []uuid.UUID }
 
 // Leave reports that this broker is shutting down and should hand over its ranges (O8).
 type Leave struct{}
@@ -106,21 +106,21 @@ type Size struct {
 	Epoch int64 `json:"epoch"`
 }
 
-func (Size) event()         {}
-func (Tick) event()         {}
-func (PeerSeen) event()     {}
-func (PeerDown) event()     {}
-func (PeerLeaving) event()  {}
-func (Refused) event()      {}
-func (LeaderSilent) event() {}
-func (LostMajority) event() {}
-func (CannotWrite) event()  {}
-func (Slow) event()         {}
-func (Writable) event()     {}
-func (Behind) event()       {}
-func (Asked) event()        {}
-func (Answered) event()     {}
-func (Sealed) event()       {}
-func (Fetched) event()      {}
-func (LogsCut) event()      {}
-func (Leave) event()        {}
+func (Size) event()          {}
+func (Tick) event()          {}
+func (PeerSeen) event()      {}
+func (PeerDown) event()      {}
+func (PeerLeaving) event()   {}
+func (Rejected) event()      {}
+func (LeaderSilent) event()  {}
+func (LostMajority) event()  {}
+func (CannotWrite) event()   {}
+func (Slow) event()          {}
+func (Writable) event()      {}
+func (Behind) event()        {}
+func (Request) event()       {}
+func (Response) event()      {}
+func (Sealed) event()        {}
+func (Fetched) event()       {}
+func (LogsTruncated) event() {}
+func (Leave) event()         {}

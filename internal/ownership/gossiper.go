@@ -121,7 +121,7 @@ func (g *gossiper) setWritable(writable bool) {
 // peerSeen admits a peer and records its description.
 func (g *gossiper) peerSeen(info topology.BrokerInfo) {
 	if err := g.members.admit(info); err != nil {
-		g.emit(Refuse{info.Ordinal, err})
+		g.emit(Reject{info.Ordinal, err})
 		return
 	}
 	g.members.size.observe(info.Size, info.Epoch)

@@ -34,7 +34,7 @@ func TestLateDigestOfAnEarlierRun(t *testing.T) {
 	now.Run, now.Start = named(0x41, 1), 2
 	r.step(PeerSeen{now})
 	r.ask(1, topology.Digest{Broker: infoOf(1, 3)})
-	if find[Refuse](r.out) >= 0 || r.m.members.peers[1].info.Run != now.Run {
+	if find[Reject](r.out) >= 0 || r.m.members.peers[1].info.Run != now.Run {
 		t.Fatal("the later run is cut off")
 	}
 }
@@ -94,7 +94,7 @@ func TestO14CallsEnd(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		r.call(ctx, Call{ID: 7, To: 1, Req: topology.AskUp{About: 2}, Timeout: time.Second})
-		if a, ok := r.next(); !ok || a.(Answered).Call != 7 || ctx.Err() != nil {
+		if a, ok := r.next(); !ok || a.(Response).Call != 7 || ctx.Err() != nil {
 			t.Errorf("the call ended with %+v, and the hour with %v", a, ctx.Err())
 		}
 	})

@@ -9,8 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// pair is broker self of three, with N = 2 wished: 2 leaves, and its range was taken over by 1, the next staying broker before
-// it, so that 1 leads two neighbours with the same replicas.
+// pair returns broker self of a cluster that shrinks from three to two. Broker 1 has taken over the
+// range of broker 2, and so leads two neighbors with the same replicas.
 func pair(t *testing.T, self topology.Ordinal) (r *rig, a, b topology.Generation) {
 	r = member(t, self, 3)
 	first := genesisOf(3).Next
@@ -49,7 +49,8 @@ func (r *rig) acceptJoint(from topology.Ordinal, d topology.Decision, gens ...to
 	return r.ask(from, topology.Accept{Closing: gens, Decision: d}).(topology.Accepted)
 }
 
-// O10: two neighbours with the same leader and replicas, that are one range under N, are joined by one decision with two parents.
+// O10: neighbors with the same leader and replicas that form one natural range are joined by one
+// decision.
 func TestO10Join(t *testing.T) {
 	r, a, b := pair(t, 1)
 	r.states[a.ID()] = []topology.LogState{{Log: logAt(5), Layout: 12, End: 7, HighWatermark: 7}}
@@ -77,8 +78,8 @@ func TestO10Join(t *testing.T) {
 
 func lastCall(r *rig) uint64 { return r.m.rpc.lastCall }
 
-// O10: a joint ballot is promised and accepted for both generations or for neither, in one change of stable storage, and sealed
-// in both before it is answered.
+// O10: a joint ballot is promised and accepted for both generations or neither, in one write, and both
+// are sealed before the response.
 func TestO10BothOrNeither(t *testing.T) {
 	r, a, b := pair(t, 0)
 	if p := r.promise(1, b, ballot(5, 1)); p.Outcome != topology.OutcomePromised {
@@ -96,7 +97,7 @@ func TestO10BothOrNeither(t *testing.T) {
 	r.holdSeal, r.seals = true, nil
 	r.id++
 	id := r.id
-	effects := r.step(Asked{ID: id, From: 1, Req: topology.Propose{Closing: []topology.Generation{a, b}, Ballot: ballot(6, 1), Size: 2, Epoch: 2}})
+	effects := r.step(Request{ID: id, From: 1, Req: topology.Propose{Closing: []topology.Generation{a, b}, Ballot: ballot(6, 1), Size: 2, Epoch: 2}})
 	persists := 0
 	for _, e := range effects {
 		if _, ok := e.(Persist); ok {
@@ -127,7 +128,7 @@ func TestO10BothOrNeither(t *testing.T) {
 	}
 }
 
-// finder is a replica, 0, that finishes a after it has accepted what list holds, in this order; it tells what it proposes next to 1.
+// finder returns replica 0, which accepts the listed decisions in order and then completes a.
 func finder(t *testing.T, accept func(r *rig, a, b topology.Generation)) (r *rig, a, b topology.Generation) {
 	r, a, b = pair(t, 0)
 	accept(r, a, b)
@@ -138,7 +139,8 @@ func finder(t *testing.T, accept func(r *rig, a, b topology.Generation)) (r *rig
 	return r, a, b
 }
 
-// F6: a proposer that finds a joint decision in one register first gets promises for both; what is highest in both must be finished.
+// F6: a proposer that finds a joint decision gets promises for both generations, and completes it if
+// it is the highest in both.
 func TestF6JointDecisionIsFinished(t *testing.T) {
 	var joint topology.Decision
 	r, a, b := finder(t, func(r *rig, a, b topology.Generation) {
@@ -156,7 +158,7 @@ func TestF6JointDecisionIsFinished(t *testing.T) {
 	}
 }
 
-// drive answers the proposals to a broker that has promised and accepted nothing before, until done says so of an Accept to it.
+// drive responds for a broker with empty registers, until done accepts an Accept sent to it.
 func (r *rig) drive(to topology.Ordinal, done func(acc topology.Accept) bool) bool {
 	for range 50 {
 		if c, p, ok := call[topology.Propose](r, to); ok {
@@ -177,7 +179,8 @@ func (r *rig) drive(to topology.Ordinal, done func(acc topology.Accept) bool) bo
 	return false
 }
 
-// F6: a joint decision that is not the highest in both binds nobody: what was accepted for one alone is finished alone.
+// F6: a joint decision that is not the highest in both registers is void. A decision for one
+// generation is completed by itself.
 func TestF6JointDecisionIsDismissed(t *testing.T) {
 	var single topology.Decision
 	r, a, b := finder(t, func(r *rig, a, b topology.Generation) {

@@ -30,8 +30,8 @@ type State struct {
 	Registers []RegisterState
 	Disks     []DiskInfo
 	Zones     []topology.BrokerZone
-	Told      Size     // as reported to the proposer of genesis, if N is not 0 (O11)
-	Refused   bool     // peers have rejected this disk for good (O12)
+	Reported  Size     // as reported to the proposer of genesis, if N is not 0 (O11)
+	Rejected  bool     // peers have rejected this disk for good (O12)
 	Obsolete  [][]byte // keys of the legacy single-node format, which Decisions replaces
 }
 
@@ -72,16 +72,16 @@ func loadMembership(ledger Ledger, st *State) error {
 		return fmt.Errorf("read the cluster size: %w", err)
 	}
 	if size != nil {
-		if json.Unmarshal(size, &st.Told.N) == nil { // the legacy encoding
-			st.Told.Epoch = 1
-		} else if err := json.Unmarshal(size, &st.Told); err != nil {
+		if json.Unmarshal(size, &st.Reported.N) == nil { // the legacy encoding
+			st.Reported.Epoch = 1
+		} else if err := json.Unmarshal(size, &st.Reported); err != nil {
 			return fmt.Errorf("read the cluster size: %w", err)
 		}
 	}
 	return cmp.Or(
 		scanJSON(ledger, diskPrefix, "disk", func(_ []byte, d DiskInfo) error { st.Disks = append(st.Disks, d); return nil }),
 		// The value is empty, so Get cannot distinguish it from an absent key.
-		ledger.Scan([]byte(rejectedKey), func(_, _ []byte) error { st.Refused = true; return nil }),
+		ledger.Scan([]byte(rejectedKey), func(_, _ []byte) error { st.Rejected = true; return nil }),
 		scanJSON(ledger, zonePrefix, "zone", func(_ []byte, z topology.BrokerZone) error { st.Zones = append(st.Zones, z); return nil }),
 	)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// soloGeneration is what the version before, of clusters of one broker, persisted.
+// soloGeneration returns a generation in the legacy single-node format.
 func soloGeneration(v topology.Version, parents ...topology.GenerationID) topology.Generation {
 	return topology.Generation{
 		Range: token.Range{Start: token.Min, End: token.Min}, Version: v, Followers: []topology.Ordinal{},
@@ -27,8 +27,8 @@ func soloFolder(r *rig) []topology.Generation {
 	return []topology.Generation{g1, g4}
 }
 
-// A folder of the version before is taken over: same cluster, its generations are the history, and the start closes the
-// last one with the ends of all that the logs hold (O15).
+// A legacy directory keeps its cluster id and generations. The start closes the last one with the ends
+// of the logs (O15).
 func TestTakeOver(t *testing.T) {
 	r := newRig(t, 0, 1)
 	old := soloFolder(r)
@@ -58,8 +58,8 @@ func TestTakeOver(t *testing.T) {
 	}
 }
 
-// A cluster of one goes on with a disk that counts as new, and stays above the versions that its logs hold when its
-// ledger is lost (O16).
+// A single node continues with a new disk id, and stays above the versions in its logs if its ledger
+// is lost (O16).
 func TestClusterOfOne(t *testing.T) {
 	r := newRig(t, 0, 1)
 	if !r.m.Routes()[0].Here || r.gen(0).Version != 1 {

@@ -12,7 +12,7 @@ import (
 // notes returns the log lines so far, with their fields.
 func (r *rig) notes() (lines []string) {
 	for _, e := range r.out {
-		if n, ok := e.(Note); ok {
+		if n, ok := e.(LogEntry); ok {
 			line := n.Msg
 			for _, f := range n.Fields {
 				line += fmt.Sprintf(" %s=%v", f.Key, f.Value)

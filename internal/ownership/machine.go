@@ -49,7 +49,7 @@ func NewMachine(cfg Config, st State) *Machine {
 	m := &Machine{env: e, obsolete: st.Obsolete, history: h, encoder: &encoder{env: e}}
 	m.rpc = &rpc{env: e, encoder: m.encoder, pending: map[uint64]responseHandler{}}
 	configured := Size{cfg.Size, cfg.Epoch}
-	m.size = &clusterSize{env: e, history: h, registers: registers, latest: configured, discovered: configured, reported: st.Told}
+	m.size = &clusterSize{env: e, history: h, registers: registers, latest: configured, discovered: configured, reported: st.Reported}
 	m.disks = newDiskRegistry(e, st)
 	m.members = &members{env: e, history: h, size: m.size, disks: m.disks, peers: map[topology.Ordinal]*peer{}}
 	m.planner = newPlanner(e, h, m.members, st.Zones)
@@ -160,7 +160,7 @@ func (m *Machine) dispatch(ev Event) {
 		}
 	case PeerLeaving:
 		m.members.markStopping(ev)
-	case Refused:
+	case Rejected:
 		m.disks.rejectedByPeer(ev)
 	case LeaderSilent:
 		m.detector.setSilent(ev)
@@ -174,15 +174,15 @@ func (m *Machine) dispatch(ev Event) {
 		m.gossiper.setWritable(bool(ev))
 	case Behind:
 		m.announcer.peerBehind(ev)
-	case Asked:
+	case Request:
 		m.rpc.receiveRequest(ev, m.serve)
-	case Answered:
+	case Response:
 		m.rpc.complete(ev.Call, ev.Resp, ev.Err)
 	case Sealed:
 		m.acceptor.sealed(ev, m.proposer.attempts[ev.Gen] != nil)
 	case Fetched:
 		m.acceptor.fetched(ev)
-	case LogsCut:
+	case LogsTruncated:
 		m.learner.logsTruncated(ev.Decisions, m.gossiper.fetchFromAll)
 	case Leave:
 		m.members.stopping = true

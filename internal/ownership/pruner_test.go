@@ -62,7 +62,7 @@ func TestO13EndsAreForgotten(t *testing.T) {
 	tell(1, r.m.history.OpenIDs(), true)
 	tell(2, r.m.history.OpenIDs(), true)
 	want(4, "this broker has yet to cut")
-	r.step(LogsCut{cut()})
+	r.step(LogsTruncated{cut()})
 	tell(2, r.m.history.OpenIDs(), false)
 	want(4, "another has yet to cut")
 	tell(2, before, true)
@@ -107,7 +107,7 @@ func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 	// Brokers 2 and 4 of 6 do not replicate the first range, so they get no ends.
 	r, lagging := member(t, 2, 6), member(t, 4, 6)
 	r.m.cfg.History = 2
-	r.step(LogsCut{Decisions: []uuid.UUID{genesisOf(6).Tx}})
+	r.step(LogsTruncated{Decisions: []uuid.UUID{genesisOf(6).Tx}})
 	var all []topology.Decision
 	for round := range uint64(12) {
 		d := after(r.gen(0), ballot(2+round, 0), topology.Ordinal(round%2))
@@ -154,7 +154,7 @@ func TestViewFollowsAPrunedHistory(t *testing.T) {
 	r := member(t, 2, 6)
 	r.m.cfg.History = 2
 	r.setLevel(topology.Level3)
-	r.step(LogsCut{Decisions: []uuid.UUID{genesisOf(6).Tx}})
+	r.step(LogsTruncated{Decisions: []uuid.UUID{genesisOf(6).Tx}})
 	runner := &Runner{machine: r.m, metrics: newMetrics(nil)}
 	for round := range uint64(8) {
 		d := after(r.gen(0), ballot(2+round, 0), topology.Ordinal(round%2))

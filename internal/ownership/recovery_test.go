@@ -12,8 +12,8 @@ func lostDisk(o topology.Ordinal) topology.Replica {
 	return topology.Replica{Ordinal: o, Disk: diskOf(o)}
 }
 
-// O17: a range that has lost its majority is closed by the replica that is left, above all that anybody has heard, and only by
-// the word of an operator. The lost disks never take part again.
+// O17: only on an operator's request, the remaining replica closes a range above every known offset.
+// The lost disks never vote again.
 func TestO17Recover(t *testing.T) {
 	r := member(t, 0, 3)
 	g := r.gen(0)
@@ -71,7 +71,7 @@ func TestO17AllThatAreLeft(t *testing.T) {
 	}
 }
 
-// O17: nothing is done for a disk that is there, or that nobody knows.
+// O17: a request that names a live or unknown disk is rejected.
 func TestO17Refuses(t *testing.T) {
 	other := lostDisk(1)
 	other.Disk = named(0xd7, 1)
@@ -91,7 +91,7 @@ func TestO17Refuses(t *testing.T) {
 	}
 }
 
-// O17: the word of an operator is about the disks that were lost when he gave it. A majority that is replaced later waits for him again.
+// O17: a request covers only the disks that were lost when it was made.
 func TestO17NotForWhatIsLostLater(t *testing.T) {
 	r := member(t, 0, 6)
 	g, other := r.gen(0), r.gen(4) // 0, 3, 1 and 2, 5, 0

@@ -167,7 +167,7 @@ func (r *rig) sealed(e Seal) {
 func (r *rig) ask(from topology.Ordinal, req any) any {
 	r.id++
 	id := r.id
-	r.step(Asked{ID: id, From: from, Req: wire(req)})
+	r.step(Request{ID: id, From: from, Req: wire(req)})
 	return r.replies[id]
 }
 
@@ -221,7 +221,7 @@ func must[Req any](r *rig, to topology.Ordinal) (Call, Req) {
 }
 
 func (r *rig) answer(c Call, resp any) {
-	r.step(Answered{Call: c.ID, From: c.To, Req: c.Req, Resp: wire(resp)})
+	r.step(Response{Call: c.ID, From: c.To, Req: c.Req, Resp: wire(resp)})
 }
 
 func (r *rig) gen(i int) topology.Generation { return *r.m.history.Open()[i] }

@@ -28,7 +28,7 @@ func ignoreResponse(any, error) {}
 // caller is the sender of a request that awaits a response.
 type caller struct {
 	broker  topology.Ordinal
-	id      uint64 // of the Asked or, if local, of the call
+	id      uint64 // of the Request or, if local, of the call
 	local   bool
 	missing pages.Missing // pages that a promise must carry in full
 }
@@ -89,7 +89,7 @@ func (c *rpc) deliverLocal(serve func(caller, any)) {
 }
 
 // receiveRequest restores and serves a peer's request, or responds with the pages that it lacks.
-func (c *rpc) receiveRequest(ev Asked, serve func(caller, any)) {
+func (c *rpc) receiveRequest(ev Request, serve func(caller, any)) {
 	from := caller{broker: ev.From, id: ev.ID}
 	req, err := c.restore(ev.Req)
 	if p, ok := req.(topology.Propose); ok {

@@ -47,7 +47,7 @@ type RunnerConfig struct {
 	Replication Replication
 	Now         func() time.Time                       // default time.Now; prefer a clock that counts suspend (P8)
 	Tick        time.Duration                          // default 50ms
-	Refuse      func(peer topology.Ordinal, why error) // drops a peer's connection; optional
+	Reject      func(peer topology.Ordinal, why error) // drops a peer's connection; optional
 	Logger      zerolog.Logger                         // the zero Logger discards
 	Registerer  prometheus.Registerer                  // nil: metrics are not exported
 }
@@ -86,7 +86,7 @@ func New(cfg RunnerConfig) (*Runner, error) {
 	case cfg.Machine.Size < 1 || cfg.Machine.Rand == nil:
 		return nil, errors.New("ownership: Size and Rand of the machine are required")
 	}
-	if cfg.State.Refused {
+	if cfg.State.Rejected {
 		return nil, fmt.Errorf("disk %v: %w", cfg.Machine.Disk, advise(ErrSuperseded))
 	}
 	if cfg.Now == nil {
@@ -226,12 +226,12 @@ func (r *Runner) execute(ctx context.Context, e Effect) error {
 			r.cfg.Replication.Seal(e.Gen, e.Promised)
 		}
 		r.cfg.Replication.Open(e.Gen, e.Begins, e.PollsFrom)
-	case Note:
+	case LogEntry:
 		r.writeLog(e)
-	case Refuse:
+	case Reject:
 		r.log.Warn().Int("peer", int(e.Peer)).Err(e.Why).Msg("peer rejected")
-		if r.cfg.Refuse != nil {
-			r.cfg.Refuse(e.Peer, e.Why)
+		if r.cfg.Reject != nil {
+			r.cfg.Reject(e.Peer, e.Why)
 		}
 	case Fatal:
 		return e.Err
@@ -281,7 +281,7 @@ func (r *Runner) call(ctx context.Context, c Call) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	resp, err := r.send(ctx, c)
-	r.put(Answered{Call: c.ID, From: c.To, Req: c.Req, Resp: resp, Err: err})
+	r.put(Response{Call: c.ID, From: c.To, Req: c.Req, Resp: resp, Err: err})
 }
 
 func (r *Runner) send(ctx context.Context, c Call) (any, error) {
@@ -310,7 +310,7 @@ func (r *Runner) send(ctx context.Context, c Call) (any, error) {
 	panic(fmt.Sprintf("ownership: unexpected call type %T", c.Req))
 }
 
-func (r *Runner) writeLog(n Note) {
+func (r *Runner) writeLog(n LogEntry) {
 	ev := r.log.Debug()
 	switch n.Level {
 	case Info:
@@ -328,7 +328,7 @@ func (r *Runner) writeLog(n Note) {
 	ev.Msg(n.Msg)
 }
 
-// Handle serves a peer's request; Asked lists the types. It fails with the error of ctx,
+// Handle serves a peer's request; Request lists the types. It fails with the error of ctx,
 // topology.ErrBusy or topology.ErrShuttingDown.
 func (r *Runner) Handle(ctx context.Context, from topology.Ordinal, req any) (any, error) {
 	switch req.(type) {
@@ -351,7 +351,7 @@ func (r *Runner) handle(ctx context.Context, from topology.Ordinal, req any) (an
 	id := r.lastID
 	r.pending[id] = response
 	r.mu.Unlock()
-	r.put(Asked{ID: id, From: from, Req: req})
+	r.put(Request{ID: id, From: from, Req: req})
 	select {
 	case resp := <-response:
 		return resp, nil
@@ -371,7 +371,7 @@ func (r *Runner) abandon(id uint64) {
 	defer r.mu.Unlock()
 	delete(r.pending, id)
 	r.queue = slices.DeleteFunc(r.queue, func(ev Event) bool {
-		a, ok := ev.(Asked)
+		a, ok := ev.(Request)
 		return ok && a.ID == id
 	})
 }
@@ -384,8 +384,8 @@ func (r *Runner) PeerLeaving(o topology.Ordinal)    { r.put(PeerLeaving{Ordinal:
 // Goodbye is PeerLeaving for one incarnation, so that a late goodbye does not affect the next.
 func (r *Runner) Goodbye(info topology.BrokerInfo) { r.put(PeerLeaving{info.Ordinal, info.Run}) }
 
-// Refused reports that a peer rejected this broker (see RefusalError).
-func (r *Runner) Refused(peer topology.Ordinal, why error) { r.put(Refused{peer, why}) }
+// Rejected reports that a peer rejected this broker (see RejectionError).
+func (r *Runner) Rejected(peer topology.Ordinal, why error) { r.put(Rejected{peer, why}) }
 
 // LeaderSilent, LostMajority, CannotWrite and Behind deliver replication's events.
 func (r *Runner) LeaderSilent(gen topology.GenerationID, silent bool) {
@@ -410,8 +410,8 @@ func (r *Runner) Fetched(gen topology.GenerationID, b topology.Ballot, err error
 // Resize reports a new cluster size or epoch from discovery (R4).
 func (r *Runner) Resize(n int, epoch int64) { r.put(Size{n, epoch}) }
 
-// LogsCut reports that the logs are durably truncated for these decisions.
-func (r *Runner) LogsCut(decisions []uuid.UUID) { r.put(LogsCut{decisions}) }
+// LogsTruncated reports that the logs are durably truncated for these decisions.
+func (r *Runner) LogsTruncated(decisions []uuid.UUID) { r.put(LogsTruncated{decisions}) }
 
 // Leave hands over this broker's ranges. It returns nil once no other broker can take over any more.
 func (r *Runner) Leave(ctx context.Context) error {

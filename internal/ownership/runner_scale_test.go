@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// O9, O10: runners that are told of another N split and join ranges, and tell who may go.
+// O9, O10: runners split and join ranges for a new N, and report which brokers are released.
 func TestRunnersScale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClub(t, 4)
@@ -53,7 +53,7 @@ func TestRunnersScale(t *testing.T) {
 	})
 }
 
-// O17: an operator names the disks that are lost; what cannot be is refused with the reason.
+// O17: an operator names the lost disks. An invalid request is rejected with the reason.
 func TestRunnerRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClub(t, 3)
@@ -72,7 +72,7 @@ func TestRunnerRecovers(t *testing.T) {
 		}
 		for i := range 3 {
 			c.await(0, token.OfOrdinal(i))
-			if c.runners[0].GivenUp(topology.Ordinal(i)) != (i > 0) {
+			if c.runners[0].AllDisksLost(topology.Ordinal(i)) != (i > 0) {
 				t.Errorf("whether the disk of broker %d is given up is told wrongly", i)
 			}
 		}

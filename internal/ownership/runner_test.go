@@ -306,7 +306,7 @@ func TestWaitChange(t *testing.T) {
 	})
 }
 
-// What peers ask while a write of the disk hangs does not pile up: they give up and ask again.
+// Requests that peers abandon while the disk hangs do not accumulate.
 func TestGivenUpRequestsAreForgotten(t *testing.T) {
 	kept := &memory{rig: rig{kept: map[string][]byte{}}}
 	r, err := New(RunnerConfig{

@@ -109,7 +109,7 @@ func TestO9NewBrokerDoesNotAnswer(t *testing.T) {
 	r.ask(3, r.joiner(3, 4))
 	for _, call := range slices.Clone(r.calls) {
 		if _, ok := call.Req.(topology.Digest); ok && call.To == 3 {
-			r.step(Answered{Call: call.ID, From: 3, Req: call.Req, Err: topology.ErrUnavailable})
+			r.step(Response{Call: call.ID, From: 3, Req: call.Req, Err: topology.ErrUnavailable})
 		}
 	}
 	r.pass(100 * time.Millisecond)

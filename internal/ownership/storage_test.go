@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Persists that follow each other are one change: as if one was made after the other.
+// Combining two Persists has the same result as applying them in order.
 func TestPersistThen(t *testing.T) {
 	key := rapid.SampledFrom([]string{"a", "b", "c"})
 	draw := func(t *rapid.T, name string) Persist {

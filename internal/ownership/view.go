@@ -69,8 +69,8 @@ func (v *view) stale(m *Machine) bool {
 // Released is Machine.Released.
 func (r *Runner) Released() bool { return r.view.Load().released }
 
-// Founding describes what genesis waits for. It is empty once the cluster has formed (O11, O14).
-func (r *Runner) Founding() string { return r.view.Load().bootstrap }
+// BootstrapStatus describes what genesis waits for. It is empty once the cluster has formed (O11, O14).
+func (r *Runner) BootstrapStatus() string { return r.view.Load().bootstrap }
 
 // Route returns the route of the range that contains start, or false before genesis.
 func (r *Runner) Route(start token.Token) (Route, bool) {
@@ -173,8 +173,8 @@ func (r *Runner) Holders(of token.Range) []topology.Ordinal {
 	return list
 }
 
-// GivenUp reports whether all known disks of a broker are superseded (O12, O17).
-func (r *Runner) GivenUp(o topology.Ordinal) bool {
+// AllDisksLost reports whether all known disks of a broker are superseded (O12, O17).
+func (r *Runner) AllDisksLost(o topology.Ordinal) bool {
 	known := false
 	for _, d := range r.view.Load().disks {
 		if d.Ordinal == o && !d.Superseded {

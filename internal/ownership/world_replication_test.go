@@ -61,7 +61,7 @@ func logsIn(g *topology.Generation) []topology.LogID {
 	return list
 }
 
-// end is the end of the stretch of a role.
+// end returns the end of a role's span.
 func (n *node) end(r *role, log topology.LogID) topology.Offset {
 	o := r.begins[log]
 	for {
@@ -233,7 +233,7 @@ func (n *node) fetch(e Fetch) {
 	})
 }
 
-// checkDecision is what must hold of a decision when it is made.
+// checkDecision checks the invariants of a new decision.
 func (w *world) checkDecision(n *node, g *topology.Generation, d *topology.Decision) {
 	if d.NoEnds {
 		return
@@ -311,8 +311,8 @@ func (w *world) leaders() map[token.Token]int {
 	return leads
 }
 
-// natural tells whether the ring is that of the brokers there are, each range is led by the broker at its start, and all
-// brokers know it.
+// natural reports whether all brokers know the natural ring, with every range led by its natural
+// leader.
 func (w *world) natural() bool {
 	ranges := token.Ranges(w.size)
 	for _, n := range w.nodes[:w.size] {

@@ -275,7 +275,7 @@ func (n *node) detect() {
 	}
 }
 
-// step gives an event to the machine and carries out what follows, unless the broker crashes in between.
+// step delivers an event and executes its effects, unless the broker crashes in between.
 func (n *node) step(ev Event) {
 	if n.m == nil || n.fatal != nil {
 		return
@@ -335,16 +335,16 @@ func (n *node) carryOut(e Effect) {
 		n.apply(e.Decision)
 		w.after(w.delay()/2, func() {
 			if n.life == life {
-				n.step(LogsCut{[]uuid.UUID{e.Decision.Tx}})
+				n.step(LogsTruncated{[]uuid.UUID{e.Decision.Tx}})
 			}
 		})
 	case Open:
 		n.open(e)
-	case Note:
+	case LogEntry:
 		if e.Level > Debug || true {
 			w.log("broker %d: %s %v", n.ordinal, e.Msg, e.Fields)
 		}
-	case Refuse:
+	case Reject:
 		n.refused = append(n.refused, e.Why)
 		delete(n.seen, int(e.Peer))
 	case Fatal:
@@ -355,14 +355,14 @@ func (n *node) carryOut(e Effect) {
 	}
 }
 
-// send carries a request and its answer. What goes over the wire is what JSON keeps of it.
+// send delivers a request and its response, both through JSON.
 func (n *node) send(c Call) {
 	w, life := n.w, n.life
 	answered := false
 	finish := func(resp any, err error) {
 		if n.life == life && !answered {
 			answered = true
-			n.step(Answered{c.ID, c.To, c.Req, resp, err})
+			n.step(Response{c.ID, c.To, c.Req, resp, err})
 		}
 	}
 	w.after(c.Timeout, func() { finish(nil, errors.New("no answer in time")) })
@@ -392,7 +392,7 @@ func (n *node) send(c Call) {
 				}
 				w.after(w.delay(), func() { finish(resp, nil) })
 			}
-			p.step(Asked{p.ask, topology.Ordinal(n.ordinal), req})
+			p.step(Request{p.ask, topology.Ordinal(n.ordinal), req})
 		})
 	}
 }
@@ -409,8 +409,8 @@ func wire(v any) any {
 	return p.Elem().Interface()
 }
 
-// checkPersisted looks at each decision the moment somebody has it: there is one for each generation (O2), it ends above
-// all that was acknowledged, and a majority holds what lies below.
+// checkPersisted checks each decision when it is first persisted: it is the only one for its
+// generation (O2), it ends above every acknowledged record, and a majority holds the records below.
 func (n *node) checkPersisted() {
 	w := n.w
 	if n.m == nil {

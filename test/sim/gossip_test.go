@@ -58,7 +58,7 @@ func (b *broker) ping(o topology.Ordinal) {
 	}, func(resp any, err error) {
 		if r, ok := resp.(refusal); ok {
 			s.tracef(b, "b%d: %s", o, r.text)
-			b.ownerEvent(ownership.Refused{Peer: o, Why: ownership.RefusalError(r.text)})
+			b.ownerEvent(ownership.Rejected{Peer: o, Why: ownership.RejectionError(r.text)})
 			return
 		}
 		switch info, ok := resp.(topology.BrokerInfo); {

@@ -39,7 +39,7 @@ func (o *owner) ask(from topology.Ordinal, req any, reply func(any)) {
 	}
 	o.asked++
 	o.replies[o.asked] = reply
-	o.b.ownerEvent(ownership.Asked{ID: o.asked, From: from, Req: o.b.s.wire(req)})
+	o.b.ownerEvent(ownership.Request{ID: o.asked, From: from, Req: o.b.s.wire(req)})
 }
 
 // acceptAnyway asks again for a decision that was refused for a higher ballot, now with one a little higher than that.
@@ -61,7 +61,7 @@ func (o *owner) acceptAnyway(from topology.Ordinal, a topology.Accept, reply fun
 			}
 			reply(resp)
 		}
-		o.b.ownerEvent(ownership.Asked{ID: o.asked, From: from, Req: a})
+		o.b.ownerEvent(ownership.Request{ID: o.asked, From: from, Req: a})
 	}
 }
 
@@ -126,7 +126,7 @@ func (o *owner) do(eff ownership.Effect) {
 	case nil:
 	case ownership.Call:
 		if _, ok := e.Req.(topology.Copy); ok && s.mutation == noCopy {
-			b.toOwner(ownership.Answered{Call: e.ID, From: e.To, Req: e.Req, Resp: topology.Copied{Outcome: topology.OutcomeCopied}})
+			b.toOwner(ownership.Response{Call: e.ID, From: e.To, Req: e.Req, Resp: topology.Copied{Outcome: topology.OutcomeCopied}})
 			return
 		}
 		s.net.call(b, e.To, e.Req, e.Timeout, func(to *broker, reply func(any)) {
@@ -139,7 +139,7 @@ func (o *owner) do(eff ownership.Effect) {
 			if r, ok := resp.(error); ok {
 				resp, err = nil, r
 			}
-			b.ownerEvent(ownership.Answered{Call: e.ID, From: e.To, Req: e.Req, Resp: s.mutation.answer(s.wire(resp)), Err: err})
+			b.ownerEvent(ownership.Response{Call: e.ID, From: e.To, Req: e.Req, Resp: s.mutation.answer(s.wire(resp)), Err: err})
 		})
 	case ownership.Reply:
 		if reply := o.replies[e.ID]; reply != nil {
@@ -161,8 +161,8 @@ func (o *owner) do(eff ownership.Effect) {
 		b.toReplica(replication.Opened{Gen: e.Gen, Begins: e.Begins, PollsFrom: e.PollsFrom})
 	case ownership.Changed:
 		b.routes = nil
-	case ownership.Note:
-	case ownership.Refuse:
+	case ownership.LogEntry:
+	case ownership.Reject:
 		b.drop(e.Peer)
 	case ownership.Fatal:
 		s.tracef(b, "ends: %v", e.Err)
@@ -200,13 +200,13 @@ func (s *Sim) traceEvent(b *broker, ev ownership.Event, effects []ownership.Effe
 	switch e := ev.(type) {
 	case ownership.Tick:
 		quiet = true
-	case ownership.Asked:
+	case ownership.Request:
 		if _, ok := e.Req.(topology.Digest); ok {
 			quiet = true
 		} else {
 			s.tracef(b, "<- b%d asks %s", e.From, s.message(e.Req))
 		}
-	case ownership.Answered:
+	case ownership.Response:
 		if _, ok := e.Req.(topology.Digest); ok {
 			quiet = true
 		} else if e.Err != nil {
@@ -245,9 +245,9 @@ func (s *Sim) traceEvent(b *broker, ev ownership.Event, effects []ownership.Effe
 			s.tracef(b, "  apply %s", s.decisionName(e.Decision))
 		case ownership.Open:
 			s.tracef(b, "  open %s led by b%d", s.genName(e.Gen.ID()), e.Gen.Leader)
-		case ownership.Note:
+		case ownership.LogEntry:
 			s.tracef(b, "  note %s %v", e.Msg, e.Fields)
-		case ownership.Refuse:
+		case ownership.Reject:
 			s.tracef(b, "  refuse b%d: %v", e.Peer, e.Why)
 		}
 	}

@@ -247,7 +247,7 @@ func (r *replica) do(eff replication.Effect) {
 	case replication.Behind:
 		b.toOwner(ownership.Behind{Peer: e.Peer, Gen: e.Gen})
 	case replication.LogsCut:
-		b.toOwner(ownership.LogsCut{Decisions: e.Decisions})
+		b.toOwner(ownership.LogsTruncated{Decisions: e.Decisions})
 	case replication.Learn:
 		topic := e.Topic
 		s.after(s.between(time.Millisecond, 300*time.Millisecond), b.guard(func() { r.knows[topic] = true }))
