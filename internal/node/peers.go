@@ -27,6 +27,7 @@ func (n *node) makeGossip() error {
 // openGossip binds the peer ports. They bypass client authentication, so a broker that
 // authenticates clients and cannot have peers leaves them closed.
 func (n *node) openGossip() error {
+	n.gossip.HandleCall(accountsEndCall, cluster{n}.handleAccountsEnd)
 	n.gossip.HandleCall(logFirstCall, cluster{n}.handleLogFirst)
 	n.gossip.HandleCall(confirmCall, cluster{n}.handleConfirm)
 	n.gossip.HandleCall(replicasCall, cluster{n}.handleReplicas)

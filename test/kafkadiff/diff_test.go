@@ -42,6 +42,7 @@ var suites = []suite{
 	{"static", staticCases, false},
 	{"commits", commitCases, false},
 	{"sasl", saslCases, true},
+	{"accounts", accountCases, true},
 }
 
 func TestAgainstKafka(t *testing.T) {
@@ -64,9 +65,19 @@ func TestAgainstKafka(t *testing.T) {
 	t.Logf("%d of %d cases agree", agreed.Load(), total.Load())
 }
 
+// turns has a *sync.Mutex for the address of each secured broker.
+var turns sync.Map
+
 func compareSuite(t *testing.T, s suite, brokers *brokers, intended map[string]bool) (cases, agreed int) {
 	base := time.Now().Add(-time.Minute).UnixMilli()
-	run := func(addr string) (outcomes, error) { return newTarget(addr, s, base).run(s) }
+	run := func(addr string) (outcomes, error) {
+		if s.secured { // these suites change the same ACLs, so they take turns
+			turn, _ := turns.LoadOrStore(addr, new(sync.Mutex))
+			turn.(*sync.Mutex).Lock()
+			defer turn.(*sync.Mutex).Unlock()
+		}
+		return newTarget(addr, s, base).run(s)
+	}
 	var kafka outcomes
 	var kafkaErr error
 	var wg sync.WaitGroup

@@ -92,7 +92,8 @@ func TestTLSWithSCRAMAndACLs(t *testing.T) {
 	c.live().CreateTopic(t, "orders", 3, "")
 	c.live().Must(t, http.StatusNoContent, "PUT", harness.AdminPort, "/v1/users/ann", `{"password":"`+password+`"}`)
 	sha256, sha512 := login("SCRAM-SHA-256", "ann", password), login("SCRAM-SHA-512", "ann", password)
-	acls := c.tool("AclCommand") + "--command-config " + login("SCRAM-SHA-512", "admin", security.AdminPassword)
+	asAdmin := "--command-config " + login("SCRAM-SHA-512", "admin", security.AdminPassword)
+	acls, configs := c.tool("AclCommand")+asAdmin, c.tool("ConfigCommand")+asAdmin
 
 	l.run("Client "+login("SCRAM-SHA-256", "ann", "wrong")+" produce orders k=0", 1, "SaslAuthenticationException")
 	l.run("Client "+sha256+" produce orders k=0", 1, "TopicAuthorizationException")
@@ -104,5 +105,17 @@ func TestTLSWithSCRAMAndACLs(t *testing.T) {
 
 	l.run(acls+" --remove --force --allow-principal User:ann --operation Write --topic orders", 0)
 	l.run(acls+" --list --topic orders", 0, "operation=READ")
-	l.run("Client "+sha512+" produce orders k=0", 1, "TopicAuthorizationException")
+	l.run("Client "+sha512+" produce orders k=0", 1, "(Topic|Cluster)AuthorizationException")
+
+	l.run(acls+" --add --allow-principal User:bob --allow-host 127.0.0.0/8 --producer --idempotent --topic orders", 0)
+	l.run(configs+" --alter --user bob --add-config SCRAM-SHA-512=[iterations=5000,password=secret]", 0, "Completed")
+	l.run(configs+" --alter --user bob --add-config producer_byte_rate=1000000", 0, "Completed")
+	l.run(configs+" --alter --user-defaults --add-config consumer_byte_rate=2000000", 0, "Completed")
+	l.run(configs+" --describe --entity-type users", 0, "'bob' are producer_byte_rate=1000000", "'bob' are SCRAM-SHA-512=iterations=5000", "default.*consumer_byte_rate=2000000")
+	l.produce(login("SCRAM-SHA-512", "bob", "secret"), "orders", "d=4")
+	l.run(configs+" --describe --entity-type clients", 0, noOutput)
+	l.run(configs+" --alter --client c --add-config producer_byte_rate=1", 1, "quotas apply to users")
+	l.run(configs+" --alter --user bob --delete-config SCRAM-SHA-512", 0, "Completed")
+	l.run(configs+" --alter --user bob --delete-config producer_byte_rate", 0, "Completed")
+	l.run(configs+" --describe --user bob", 0, noOutput)
 }

@@ -24,6 +24,10 @@ func TestTools(t *testing.T) {
 	l.produce(c.properties(), "events", "k=0", "k=1", "k=2", "k=3")
 	checkGroupTool(c, l)
 	checkOffsetTools(c, l)
+
+	l.run(c.tool("FeatureCommand")+"describe", 0, `^Feature: skein.feature.level\s+SupportedMinVersion: 1\s.*FinalizedVersionLevel: \d`)
+	l.run(c.tool("MetadataQuorumCommand")+"describe --status", 0, `^LeaderId: +\d`, `^MaxFollowerLag: +0`, `^CurrentVoters: +\[(\{"id": \d.*?\}(, *)?){3}\]`)
+	l.run(c.tool("MetadataQuorumCommand")+"describe --replication", 0, `Leader\s*\n.*Follower\s*\n.*Follower`)
 }
 
 func checkTopicTools(c *cluster, l launcher) {

@@ -81,8 +81,13 @@ func (a aclAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeACLsReq
 
 func (a aclAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := &kmsg.DeleteACLsResponse{Results: make([]kmsg.DeleteACLsResponseResult, len(req.Filters))}
+	denied := a.cfg.authorizeAccountChange(c, core.OpAlter) // also if nothing matches
 	for i, filter := range req.Filters {
-		acls, err := a.find(ctx, c, filter)
+		var acls []core.ACL
+		err := denied
+		if err == nil {
+			acls, err = a.find(ctx, c, filter)
+		}
 		if len(acls) > 0 {
 			err = a.cfg.Core.SecurityAdmin.RemoveACLs(ctx, c.caller, acls)
 		}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -14,15 +15,24 @@ type apiTable map[int16]api
 
 func newAPITable(cfg *Config) apiTable {
 	t := apiTable{}
-	for _, a := range append(supportedAPIs(cfg), handle(0, 4, t.apiVersions)) {
+	apiVersions := func(_ context.Context, c *call, req *kmsg.ApiVersionsRequest) kmsg.Response {
+		c.software, c.softwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
+		return withFeatures(t.advertise(c.session), cfg.Cluster.Level())
+	}
+	for _, a := range append(supportedAPIs(cfg), handle(0, 4, apiVersions)) {
 		t[a.key] = a
 	}
 	return t
 }
 
-func (t apiTable) apiVersions(_ context.Context, c *call, req *kmsg.ApiVersionsRequest) kmsg.Response {
-	c.software, c.softwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
-	return t.advertise(c.session)
+// withFeatures adds Skein's feature level (KIP-584). Kafka's own features are left out, because
+// clients would take them as a promise of requests that Skein lacks.
+func withFeatures(resp *kmsg.ApiVersionsResponse, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
+	const name = "skein.feature.level"
+	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MinVersion: int16(topology.Level1), MaxVersion: int16(topology.LatestLevel)}}
+	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: name, MinVersionLevel: int16(level), MaxVersionLevel: int16(level)}}
+	resp.FinalizedFeaturesEpoch = int64(level) // which only grows
+	return resp
 }
 
 // rejectVersion responds to an ApiVersions request that is too new. The client then retries with a

@@ -181,14 +181,20 @@ func mergeRepeats[T any, K comparable](list []T, key func(*T) K, merge func(firs
 }
 
 // initProducerID draws a random ID, which needs no coordination: among a million IDs, the chance of
-// any collision is 2e-7. It needs no permission either, because an ID grants nothing.
-func (produceAPI) initProducerID(_ context.Context, _ *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
+// any collision is 2e-7.
+func (a produceAPI) initProducerID(_ context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	if req.TransactionalID != nil {
 		code := produceErrors.code(errTransactional)
 		if *req.TransactionalID == "" {
 			code = kerr.InvalidRequest.Code
 		}
 		return &kmsg.InitProducerIDResponse{ErrorCode: code, ProducerID: -1, ProducerEpoch: -1}
+	}
+	if g := a.cfg.Guard; g != nil && !g.Authorizer.Permits(c.caller, core.OpIdempotentWrite, core.ResourceCluster, "") {
+		// Without current ACLs it issues an ID, which grants nothing, because a denial is fatal.
+		if writes, err := g.PermitsSomeTopic(c.caller, core.OpWrite); err == nil && !writes {
+			return &kmsg.InitProducerIDResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code, ProducerID: -1, ProducerEpoch: -1}
+		}
 	}
 	return &kmsg.InitProducerIDResponse{ProducerID: 1 + rand.Int64N(core.MaxProducerID)}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// Cluster tells clients where to send their requests. Only InSync blocks.
+// Cluster tells clients where to send their requests. Only InSync and AccountsQuorum block.
 type Cluster interface {
 	ID() uuid.UUID
 	Level() topology.FeatureLevel
@@ -31,6 +31,8 @@ type Cluster interface {
 	// wait up to a second for peers. The result is read-only.
 	InSync() map[topology.GenerationID][]topology.Ordinal
 	Route(token.Token) (topology.Route, bool)
+	// AccountsQuorum asks the replicas of the accounts log for their state.
+	AccountsQuorum(context.Context) (Quorum, error)
 	// TopicName returns the name of the topic with an ID, or "" if this broker knows none.
 	TopicName(id uuid.UUID) string
 }

@@ -1,0 +1,85 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// metadataTopic is the log that Kafka's tools ask about.
+const metadataTopic = "__cluster_metadata"
+
+// Quorum is the state of a replicated log, as confirmed by its leader.
+type Quorum struct {
+	Generation    topology.Generation
+	HighWatermark topology.Offset
+	Ends          map[topology.Ordinal]topology.Offset // of the replicas that responded
+}
+
+// quorumAPI serves kafka-metadata-quorum. Skein has no controller, and each range has a quorum of its
+// own. It reports the one that all clients can depend on, which stores the users and ACLs.
+type quorumAPI struct{ cfg *Config }
+
+func (a quorumAPI) apis() []api { return []api{timed(0, 2, a.describeQuorum)} }
+
+func (a quorumAPI) describeQuorum(ctx context.Context, c *call, req *kmsg.DescribeQuorumRequest) kmsg.Response {
+	resp := kmsg.NewPtrDescribeQuorumResponse()
+	if !a.cfg.mayDescribeCluster(c) {
+		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+		return resp
+	}
+	for _, t := range req.Topics {
+		out := kmsg.DescribeQuorumResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			result := kmsg.DescribeQuorumResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.UnknownTopicOrPartition.Code}
+			if len(req.Topics) == 1 && len(t.Partitions) == 1 && t.Topic == metadataTopic && p.Partition == 0 {
+				result = a.describeVoters(ctx)
+				resp.Nodes = a.nodes(result.CurrentVoters)
+			}
+			out.Partitions = append(out.Partitions, result)
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+// describeVoters uses -1 for what is unknown. That includes fetch times, because leaders push records.
+func (a quorumAPI) describeVoters(ctx context.Context) (p kmsg.DescribeQuorumResponseTopicPartition) {
+	asked := time.Now().UnixMilli()
+	q, err := a.cfg.Cluster.AccountsQuorum(ctx)
+	if err != nil {
+		p.LeaderID, p.LeaderEpoch, p.HighWatermark = -1, -1, -1
+		p.ErrorCode, p.ErrorMessage = commonErrors.describe(err)
+		return p
+	}
+	g := q.Generation
+	p.LeaderID, p.LeaderEpoch, p.HighWatermark = int32(g.Leader), int32(g.Version), int64(q.HighWatermark)
+	inSync := a.cfg.Cluster.InSync()[g.ID()]
+	for _, r := range g.Replicas {
+		voter := kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: int32(r.Ordinal), LogEndOffset: -1, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
+		if end, known := q.Ends[r.Ordinal]; known {
+			voter.LogEndOffset = int64(end)
+			if end >= q.HighWatermark && slices.Contains(inSync, r.Ordinal) {
+				voter.LastCaughtUpTimestamp = asked
+			}
+		}
+		p.CurrentVoters = append(p.CurrentVoters, voter)
+	}
+	return p
+}
+
+func (a quorumAPI) nodes(voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState) (nodes []kmsg.DescribeQuorumResponseNode) {
+	for _, b := range a.cfg.Cluster.Brokers() {
+		if slices.ContainsFunc(voters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
+			return v.ReplicaID == int32(b.Ordinal)
+		}) {
+			listener := kmsg.DescribeQuorumResponseNodeListener{Name: a.cfg.securityProtocol(), Host: b.Host, Port: uint16(b.Port)}
+			nodes = append(nodes, kmsg.DescribeQuorumResponseNode{NodeID: int32(b.Ordinal), Listeners: []kmsg.DescribeQuorumResponseNodeListener{listener}})
+		}
+	}
+	return nodes
+}
