@@ -69,10 +69,17 @@ func (a fetchAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) km
 // fetchChanges serves an incremental request.
 func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
 	s, err := a.sessions.resume(c.caller.Principal, req)
+	if err == kerr.InvalidFetchSessionEpoch && a.sessions.overlaps(c.caller.Principal, req.SessionID, c.received) {
+		// After a leader change, @platformatic/kafka retries a fetch in the session of the new leader,
+		// which its regular fetch is using. Every retry would collide again, and the last one ends the
+		// stream. An empty response without a session ID ends the retries, and a full request follows.
+		return &kmsg.FetchResponse{}
+	}
 	if err != nil {
 		return &kmsg.FetchResponse{ErrorCode: err.Code}
 	}
 	resp, throttled := a.read(ctx, c, req, s.entries)
+	a.sessions.markAnswered(s)
 	if throttled != nil {
 		a.sessions.finish(s)
 		throttled.SessionID = s.id

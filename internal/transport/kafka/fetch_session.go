@@ -105,7 +105,8 @@ type fetchSession struct {
 	principal string
 	byID      bool
 	idle      *time.Timer
-	closed    bool // under fetchSessions.mu
+	closed    bool      // under fetchSessions.mu
+	answered  time.Time // likewise; when the latest incremental response was ready to be sent
 
 	// turn is full while a request uses the session, and guards the fields below. One request at a
 	// time also lets the session's memory cover the handling of that request.
@@ -226,6 +227,22 @@ func (ss *fetchSessions) resume(principal string, req *kmsg.FetchRequest) (*fetc
 	}
 	ss.finish(s)
 	return nil, err
+}
+
+// markAnswered must be called before the response is sent; see overlaps.
+func (ss *fetchSessions) markAnswered(s *fetchSession) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	s.answered = time.Now()
+}
+
+// overlaps reports whether a request arrived before its client can have seen the session's previous
+// response, from which it takes the next epoch.
+func (ss *fetchSessions) overlaps(principal string, id int32, received time.Time) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	s := ss.byID[id]
+	return s != nil && s.principal == principal && received.Before(s.answered)
 }
 
 // finish ends a request's use of s.
