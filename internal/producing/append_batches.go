@@ -227,7 +227,7 @@ func (c *batchesCall) Wait(ctx context.Context) {
 		case errors.Is(rb.err, dedup.ErrStale):
 			b.Err = core.ErrStaleSequence
 		case errors.Is(rb.err, dedup.ErrGap):
-			b.Err = c.confirmGap(ctx, rb.dest.start)
+			b.Err = c.confirmGap(ctx, rb.dest.start, rb.sentFor)
 		case errors.Is(rb.err, dedup.ErrPending):
 			b.Err = errRetryFailed(rb.err)
 		default:
@@ -239,11 +239,14 @@ func (c *batchesCall) Wait(ctx context.Context) {
 // confirmGap returns the error for a batch that skips sequences. That error is fatal to librdkafka,
 // and a deposed leader lacks the batches that its successor stored, so only a confirmed leader
 // reports it (P12).
-func (c *batchesCall) confirmGap(ctx context.Context, start token.Token) error {
+func (c *batchesCall) confirmGap(ctx context.Context, start token.Token, generation topology.Version) error {
 	if confirm := c.p.cfg.Confirm; confirm != nil {
 		if err := confirm(ctx, start, time.Now()); err != nil {
 			return err
 		}
+	}
+	if route, _ := c.p.cfg.Coalescer.cfg.Router.Route(start); route.Generation.Version != generation {
+		return errNotHere // another broker may have led in between
 	}
 	return core.ErrSequenceGap
 }

@@ -3,6 +3,7 @@ package producing
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -91,6 +92,31 @@ func TestBatchesBehindARejectedOneGetItsError(t *testing.T) {
 func TestP12UnconfirmedLeaderReportsNoSequenceGap(t *testing.T) {
 	d := newTestProducer(t, CoalescerConfig{}, func(c *ProducerConfig) {
 		c.Confirm = func(context.Context, token.Token, time.Time) error { return topology.ErrNotLeader }
+	})
+	if err := d.queueBatches(t, "", 0)()[0].Err; err != nil {
+		t.Fatal(err)
+	}
+	if err := d.queueBatches(t, "", 100)()[0].Err; !errors.Is(err, topology.ErrNotLeader) || errors.Is(err, core.ErrSequenceGap) {
+		t.Errorf("got %v, want ErrNotLeader", err)
+	}
+}
+
+// reelectedRouter reports a later generation once elections is set.
+type reelectedRouter struct {
+	fixture.Router
+	elections atomic.Int32
+}
+
+func (r *reelectedRouter) Route(start token.Token) (topology.Route, bool) {
+	route, ok := r.Router.Route(start)
+	route.Generation.Version += topology.Version(r.elections.Load())
+	return route, ok
+}
+
+func TestP12ReelectedLeaderReportsNoSequenceGap(t *testing.T) {
+	router := &reelectedRouter{}
+	d := newTestProducer(t, CoalescerConfig{Router: router}, func(c *ProducerConfig) {
+		c.Confirm = func(context.Context, token.Token, time.Time) error { router.elections.Store(2); return nil }
 	})
 	if err := d.queueBatches(t, "", 0)()[0].Err; err != nil {
 		t.Fatal(err)
