@@ -26,6 +26,8 @@ func AppendValue(b, value []byte, exact bool) (_ []byte, isText bool) {
 			return AppendBase64(b, value), false
 		}
 		return append(b, value...), false
+	case expandsTooMuch(value):
+		return AppendBase64(b, value), false
 	}
 	return AppendString(b, value), true
 }
@@ -35,10 +37,31 @@ func AppendBytes(b, p []byte) []byte {
 	switch {
 	case p == nil:
 		return append(b, "null"...)
-	case utf8.Valid(p):
+	case utf8.Valid(p) && !expandsTooMuch(p):
 		return AppendString(b, p)
 	}
 	return AppendBase64(b, p)
+}
+
+// maxEscapedBytes is the largest text that is a string however much its escapes enlarge it.
+const maxEscapedBytes = 16 << 20
+
+// expandsTooMuch reports whether text is very large and would be shorter in base64. Control
+// characters take six bytes each, so such a record alone could exhaust a broker's memory.
+func expandsTooMuch(text []byte) bool {
+	if len(text) <= maxEscapedBytes {
+		return false
+	}
+	added := 0
+	for _, c := range text {
+		switch {
+		case c == '"' || c == '\\' || c == '\n' || c == '\r' || c == '\t':
+			added++
+		case c < ' ':
+			added += 5
+		}
+	}
+	return added > len(text)/3
 }
 
 // AppendBase64 appends p as {"$base64":"..."}.
