@@ -18,7 +18,10 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-var deletionsFlag = flag.Int("deletions", 0, "deletions of TestTopicDeletionUnderLoad; default 100 per cluster, or 5000 with SKEIN_SOAK=1")
+var (
+	deletionsFlag = flag.Int("deletions", 0, "deletions of TestTopicDeletionUnderLoad; default 100 per cluster, or 5000 with SKEIN_SOAK=1")
+	burstFlag     = flag.Int("deletion-burst", 6, "requests of each producer around a deletion; lower it for a broker built with -race")
+)
 
 // TestTopicDeletionUnderLoad deletes and re-creates a topic while group commits mix its batches with
 // those of a topic that stays (T3). The harness fails the test on a panic or a race report.
@@ -67,7 +70,7 @@ func deleteUnderLoad(t *testing.T, brokers []*harness.Broker, deletions int) {
 		var load sync.WaitGroup
 		for i := range 8 {
 			load.Go(func() {
-				for range 6 {
+				for range *burstFlag {
 					if b := brokers[i%len(brokers)]; i%2 == 0 {
 						produce(b, topic, 32)
 					} else {

@@ -23,6 +23,7 @@ def kafka_member(w: Workload) -> None:
         "auto.offset.reset": "earliest",
         "session.timeout.ms": 6000,
         "heartbeat.interval.ms": 1000,
+        "client.rack": random.choice(["", "a", "b", "c"]),
     }
     consumer = Consumer(KAFKA_CONFIG | config)
     positions: dict[Log, int] = {}

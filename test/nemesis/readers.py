@@ -93,6 +93,7 @@ def scanner(w: Workload) -> None:
         "check.crcs": True,
         "auto.offset.reset": "error",
         "fetch.wait.max.ms": 100,
+        "client.rack": "b",  # reads from followers if the brokers have zones
     }
     consumer = Consumer(KAFKA_CONFIG | config)
     for turn in itertools.takewhile(lambda _: w.writing, itertools.count()):
