@@ -53,7 +53,7 @@ var produceErrors = errorMap{
 // produce queues the batches in socket order. Every write goes to a quorum, whatever acks says.
 // Only acks=all is subject to min.insync.replicas.
 func (a produceAPI) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) finisher {
-	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved, QuorumOnly: req.Acks != -1}
+	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved, Continued: c.continued, QuorumOnly: req.Acks != -1}
 	pending, err := a.cfg.Core.Appender.AppendBatches(ctx, c.caller, r)
 	c.reserved = r.Reserved
 	if err != nil {
@@ -92,6 +92,10 @@ func producedBatches(req *kmsg.ProduceRequest) []core.PartitionBatch {
 	}
 	batches := make([]core.PartitionBatch, 0, n)
 	for _, t := range req.Topics {
+		err := err
+		if err == nil { // as in Kafka, only Metadata reports a name as invalid
+			err = withCode(kerr.UnknownTopicOrPartition, topology.CheckTopicName(t.Topic, true))
+		}
 		for _, p := range t.Partitions {
 			batches = append(batches, core.PartitionBatch{Topic: t.Topic, Partition: topology.Partition(p.Partition), Bytes: p.Records, Err: err})
 		}
