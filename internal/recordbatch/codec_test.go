@@ -122,6 +122,15 @@ func TestImportLimitsTheBatchAsSentAndAsStored(t *testing.T) {
 	}
 }
 
+func TestImportDecompressesAUsualBatchOnce(t *testing.T) {
+	body := encodeLZ4(nil, encodedValue(append(text(150_000), make([]byte, 850_000)...)))
+	attempts := 0
+	_, err := new(Decoder).Import(nil, framed(codecLZ4, body), Limits{Reserve: func(int) error { attempts++; return nil }}, AnyCodec)
+	if err != nil || attempts != 1 {
+		t.Errorf("%d attempts for %d bytes: %v", attempts, len(body), err)
+	}
+}
+
 func TestImportRenumbersRecords(t *testing.T) {
 	var sent, want Builder
 	sent.Reset(0)

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	firstGuess  = 256 << 10 // least buffer for input that does not declare its size
-	decodeSlack = 64        // spare capacity that lets zstd copy whole words
+	firstGuess  = 256 << 10  // least buffer for input that does not declare its size
+	usualBatch  = 1536 << 10 // holds the 1 MB that Kafka clients put into a batch, and is small enough to reuse
+	decodeSlack = 64         // spare capacity that lets zstd copy whole words
 
 	maxDeflateRatio = 1032 // snappy expands less
 )
@@ -31,12 +32,10 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 	case id != codecZstd && !limits.kafka:
 		return nil, fmt.Errorf("%w: codec %d is not supported", ErrCorrupt, id)
 	}
-	size, limit := max(firstGuess, 2*len(body)), cmp.Or(limits.Unpacked, MaxUncompressed)
+	size, limit := max(firstGuess, 2*len(body), min(16*len(body), usualBatch)), cmp.Or(limits.Unpacked, MaxUncompressed)
 	switch id {
 	case codecGzip, codecSnappy:
 		size = min(contentSize(id, body), maxDeflateRatio*len(body))
-	case codecLZ4:
-		size = max(size, min(4*len(body), keepBytes*3/2)) // a larger buffer would not be reused
 	case codecZstd:
 		if frame := (zstd.Header{}); frame.Decode(body) == nil && frame.HasFCS {
 			if size = contentSize(id, body); size >= limit && frame.FrameContentSize > uint64(limit) {
