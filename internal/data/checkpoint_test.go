@@ -8,9 +8,10 @@ import (
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-type oldKernelFS struct{ data.FS }
+type oldKernelFS struct{ vfs.FS }
 
 func (oldKernelFS) CanSyncAll() bool { return false }
 

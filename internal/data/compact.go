@@ -7,6 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/spill"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -39,23 +42,20 @@ type CompactOptions struct {
 	Pinned func(recordbatch.Header) bool
 }
 
-const (
-	// producerRetention is how long a batch keeps its own header and producer fields, from which a
-	// new leader recognizes retries.
-	producerRetention = time.Hour
-	compactionIOBytes = 256 << 10
-)
+// producerRetention is how long a batch keeps its own header and producer fields, from which a
+// new leader recognizes retries.
+const producerRetention = time.Hour
 
 // Compact runs a compaction pass if the log is behind its target or horizon. Appends and reads
 // continue meanwhile. Calls must not overlap.
 func (s *Store) Compact(ctx context.Context, id topology.LogID, opt CompactOptions) error {
-	l := s.lookup(id)
-	p := compactionPass{s: s, l: l, opt: opt, state: compactionOf(l)}
+	l := s.logs.lookup(id)
+	p := compactionPass{compactor: s.compactor, log: l, opt: opt, state: compactionOf(l)}
 	if p.state.Done() {
 		return nil
 	}
 	run := p.run
-	if s.room.isFull() && p.lacksRecords() {
+	if s.reserve.IsFull() && p.lacksRecords() {
 		run = p.runPartial
 	}
 	err := run(ctx)
@@ -67,15 +67,15 @@ func (s *Store) Compact(ctx context.Context, id topology.LogID, opt CompactOptio
 }
 
 type compactionPass struct {
-	s     *Store
-	l     *log
-	opt   CompactOptions
-	state compactionState // at the start of the pass
+	compactor *compactor
+	log       *log
+	opt       CompactOptions
+	state     checkpoint.Compaction // at the start of the pass
 
 	partial bool // see runPartial
 
-	dead      *spillSorter // offsets of the records to remove
-	anonymous OffsetRange  // batches that lose their producer fields
+	dead      *spill.Sorter // offsets of the records to remove
+	anonymous OffsetRange   // batches that lose their producer fields
 
 	readBuf, batchBuf []byte
 	decoder           recordbatch.Decoder
@@ -89,36 +89,36 @@ func (p *compactionPass) run(ctx context.Context) error {
 	if err := p.rewrite(ctx); err != nil {
 		return err
 	}
-	p.s.flushMu.Lock()
-	defer p.s.flushMu.Unlock()
-	c := compactionOf(p.l)
+	p.compactor.checkpoints.flushMu.Lock()
+	defer p.compactor.checkpoints.flushMu.Unlock()
+	c := compactionOf(p.log)
 	if c.Fills != p.state.Fills {
 		return ErrCompactionDeferred
 	}
 	c.Cleaned, c.Purged = max(c.Cleaned, p.state.Target), p.state.Horizon
-	return p.s.saveCompaction(p.l, c)
+	return p.compactor.saveCompaction(p.log, c)
 }
 
 // runPartial compacts the records that a full replica has, because it needs the space to fetch the
 // others (C2). It keeps tombstones and producer fields, and counts as an interrupted pass.
 func (p *compactionPass) runPartial(ctx context.Context) error {
 	p.partial, p.state.Horizon = true, 0
-	p.state.Target = min(p.state.Target, p.s.Info(p.l.id).End)
+	p.state.Target = min(p.state.Target, p.log.info().End)
 	input := int64(p.state.Target) + p.state.Fills
-	if input == p.l.partialPass || len(p.s.Damaged(p.l.id)) > 0 {
+	if input == p.log.partialPass || len(p.log.damagedRanges()) > 0 {
 		return ErrCompactionDeferred
 	}
 	if err := p.rewrite(ctx); err != nil {
 		return err
 	}
-	p.l.partialPass = input
+	p.log.partialPass = input
 	return ErrCompactionDeferred
 }
 
 // lacksRecords reports whether repair has yet to fetch records below the target.
 func (p *compactionPass) lacksRecords() bool {
 	target := p.state.Target
-	return slices.ContainsFunc(p.s.Gaps(p.l.id, target), func(g OffsetRange) bool { return g.From < target && !p.opt.Lost(g) })
+	return slices.ContainsFunc(p.log.missing(target), func(g OffsetRange) bool { return g.From < target && !p.opt.Lost(g) })
 }
 
 // rewrite removes the dead records below the target.
@@ -127,8 +127,8 @@ func (p *compactionPass) rewrite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.dead = p.s.newSorter(p.l, "offsets")
-	defer p.dead.file.remove()
+	p.dead = p.log.scratch().NewSorter("offsets", p.log.cfg.sortEntries)
+	defer p.dead.File.Remove()
 	if err := p.mark(ctx, extents); err != nil {
 		return err
 	}
@@ -144,18 +144,18 @@ func (p *compactionPass) rewrite(ctx context.Context) error {
 
 // begin returns the segments to compact, which are closed, committed and checkpointed.
 func (p *compactionPass) begin() ([]extent, error) {
-	s, l, target := p.s, p.l, p.state.Target
-	s.flushMu.Lock()
-	defer s.flushMu.Unlock()
-	if err := s.freezeBelow(l, target); err != nil {
+	l, target := p.log, p.state.Target
+	p.compactor.checkpoints.flushMu.Lock()
+	defer p.compactor.checkpoints.flushMu.Unlock()
+	if err := p.compactor.freezeBelow(l, target); err != nil {
 		return nil, err
 	}
 	lost, err := p.isolateLost()
 	if err != nil {
 		return nil, err
 	}
-	extents, err := s.extents(l, target)
-	if n := len(extents); n > 0 && extents[n-1].until > s.HighWatermark(l.id) {
+	extents, err := l.extents(target)
+	if n := len(extents); n > 0 && extents[n-1].until > l.highWatermark() {
 		return nil, ErrCompactionDeferred // its tail may still be truncated
 	}
 	return withoutLost(extents, lost), err
@@ -164,7 +164,7 @@ func (p *compactionPass) begin() ([]extent, error) {
 // each calls fn with the batches of [from, to).
 func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn func(Chunk) error) error {
 	for from < to && ctx.Err() == nil {
-		res, buf, err := p.s.ReadTo(p.l.id, from, to, compactionIOBytes, p.readBuf)
+		res, buf, err := p.log.read(from, to, spill.IOBytes, p.readBuf)
 		switch p.readBuf = buf; {
 		case err != nil:
 			return err
@@ -183,10 +183,10 @@ func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn 
 
 // mark computes p.dead and p.anonymous.
 func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
-	keys := p.s.newSorter(p.l, "keys")
-	defer keys.file.remove()
+	keys := p.log.scratch().NewSorter("keys", p.log.cfg.sortEntries)
+	defer keys.File.Remove()
 	seed1, seed2 := maphash.MakeSeed(), maphash.MakeSeed() // secret, so that no client can craft a collision
-	now, expired := p.s.cfg.Now(), !p.partial
+	now, expired := p.log.cfg.Now(), !p.partial
 	p.anonymous.From = maxOffset
 	markBatch := func(c Chunk) error {
 		h := c.Header
@@ -196,7 +196,7 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 		// Producers are forgotten in log order. Otherwise an old batch could pass for a producer's last.
 		expired = expired && ageOf(now, h.AppendTime()).Abs() >= producerRetention
 		if expired && h.ProducerID >= 0 {
-			p.anonymous = OffsetRange{min(p.anonymous.From, h.BaseOffset), h.Next()}
+			p.anonymous = OffsetRange{From: min(p.anonymous.From, h.BaseOffset), To: h.Next()}
 		}
 		records, err := p.decoder.Decode(c.Bytes)
 		for i := 0; i < len(records) && err == nil; i++ {
@@ -204,10 +204,10 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 			if r.Key == nil { // written before the topic was compacted; nothing supersedes it
 				continue
 			}
-			err = keys.add(sortEntry{[2]uint64{maphash.Bytes(seed1, r.Key), maphash.Bytes(seed2, r.Key)}, r.Offset})
+			err = keys.Add(spill.Entry{Key: [2]uint64{maphash.Bytes(seed1, r.Key), maphash.Bytes(seed2, r.Key)}, Offset: r.Offset})
 			// The last record stays, so that a consumer that commits it reaches the end of the log.
 			if err == nil && r.Value == nil && r.Offset < min(p.state.Horizon, p.state.Target-1) {
-				err = p.dead.add(sortEntry{offset: r.Offset})
+				err = p.dead.Add(spill.Entry{Offset: r.Offset})
 			}
 		}
 		return err
@@ -217,41 +217,41 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 			return err
 		}
 	}
-	err := keys.sort()
-	for err == nil && keys.peek() != lastEntry {
-		e := keys.peek()
-		if err = errors.Join(keys.next(), ctx.Err()); err == nil && keys.peek().key == e.key {
-			err = p.dead.add(sortEntry{offset: e.offset})
+	err := keys.Sort()
+	for err == nil && keys.Peek() != spill.End {
+		e := keys.Peek()
+		if err = errors.Join(keys.Next(), ctx.Err()); err == nil && keys.Peek().Key == e.Key {
+			err = p.dead.Add(spill.Entry{Offset: e.Offset})
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return p.dead.sort()
+	return p.dead.Sort()
 }
 
 // sweep replaces the first n extents with one segment, or skips one that needs no change.
 func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ error) {
-	limit, _ := p.s.segmentLimits(p.l.id.Topic)
-	if p.s.room.isFull() {
-		limit = min(limit, 2*compactionIOBytes) // a merge frees its inputs only at the end
+	limit, _ := p.log.segmentLimits()
+	if p.log.reserve.IsFull() {
+		limit = min(limit, 2*spill.IOBytes) // a merge frees its inputs only at the end
 	}
 	absorbs := func(size int64, i int) bool {
-		return size < limit/2 && i < len(extents) && extents[i].seg.base == extents[i-1].until
+		return size < limit/2 && i < len(extents) && extents[i].seg.Base == extents[i-1].until
 	}
 	first := extents[0]
-	changes := p.dead.peek().offset < first.until || p.anonymous.From < first.until && first.from < p.anonymous.To
+	changes := p.dead.Peek().Offset < first.until || p.anonymous.From < first.until && first.from < p.anonymous.To
 	if !changes && !absorbs(first.size, 1) {
 		return 1, nil
 	}
-	w := p.s.newSegmentWriter(p.l, first.seg.base)
-	for ; n == 0 || absorbs(w.file.size, n); n++ {
+	w := newSegmentWriter(p.log, first.seg.Base)
+	for ; n == 0 || absorbs(w.file.Size, n); n++ {
 		if err := p.each(ctx, extents[n].from, extents[n].until, func(c Chunk) error { return p.sweepBatch(w, c) }); err != nil {
-			w.file.remove()
+			w.file.Remove()
 			return 0, err
 		}
 	}
-	return n, p.s.swapIn(p.l, w, extents[:n], p.state.Fills)
+	return n, p.compactor.swapIn(p.log, w, extents[:n], p.state.Fills)
 }
 
 // sweepBatch writes the surviving records of a batch.
@@ -259,7 +259,7 @@ func (p *compactionPass) sweepBatch(w *segmentWriter, c Chunk) error {
 	h := c.Header
 	if h.ProducerID >= 0 && h.Next() <= p.anonymous.To {
 		h = h.Covering(h.BaseOffset, h.Next())
-	} else if p.dead.peek().offset >= h.Next() {
+	} else if p.dead.Peek().Offset >= h.Next() {
 		return w.append(h, c.Bytes)
 	}
 	records, err := p.decoder.Decode(c.Bytes)
@@ -268,11 +268,11 @@ func (p *compactionPass) sweepBatch(w *segmentWriter, c Chunk) error {
 	}
 	kept := records[:0]
 	for _, r := range records {
-		if r.Offset != p.dead.peek().offset {
+		if r.Offset != p.dead.Peek().Offset {
 			kept = append(kept, r)
 		}
-		for r.Offset == p.dead.peek().offset { // a tombstone can be both expired and superseded
-			if err := p.dead.next(); err != nil {
+		for r.Offset == p.dead.Peek().Offset { // a tombstone can be both expired and superseded
+			if err := p.dead.Next(); err != nil {
 				return err
 			}
 		}
@@ -280,4 +280,79 @@ func (p *compactionPass) sweepBatch(w *segmentWriter, c Chunk) error {
 	w.removed += len(records) - len(kept)
 	p.batchBuf, h = p.builder.Rebuild(p.batchBuf[:0], h, kept)
 	return w.append(h, p.batchBuf)
+}
+
+func (l *log) scratch() spill.Scratch {
+	return spill.Scratch{Dir: l.dir, Log: l.id, Reserve: l.reserve, Written: l.metrics.compactionBytes}
+}
+
+// Compaction works around damaged records that no broker can restore (C2):
+//
+//  1. The segment is split behind them, so that they are the end of their segment.
+//  2. The pass treats that segment as ending where they begin.
+//  3. Its compacted copy therefore ends early, which reads report as the same damaged range.
+//
+// Covering the range with an empty batch would be simpler, but readers and `cluster verify` could
+// then no longer tell lost records from superseded ones.
+
+// isolateLost performs step 1 for the segments below the target, which are frozen, and returns the
+// lost ranges. The caller holds flushMu.
+func (p *compactionPass) isolateLost() ([]OffsetRange, error) {
+	l := p.log
+	lost := slices.DeleteFunc(l.damagedRanges(), func(r OffsetRange) bool { return !p.opt.Lost(r) })
+	isLost := func(d segment.Damage) bool {
+		return d.Base >= 0 && d.Base < p.state.Target &&
+			slices.ContainsFunc(lost, func(r OffsetRange) bool { return r.From < d.To && d.To <= r.To })
+	}
+	if err := p.compactor.splitAfterDamage(l, isLost); err != nil {
+		return nil, err
+	}
+	// A split leaves the old file at its full length, and no pass rewrites a segment that has only
+	// lost records.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range l.damaged {
+		i := l.segmentFor(d.Base)
+		if !isLost(d) || d.From > max(d.Base, l.start) || i < 0 {
+			continue
+		}
+		seg := l.segs[i]
+		size, err := p.log.fs.Stat(p.log.dir.SegmentPath(l.id, seg.Base))
+		if err == nil && size > seg.Size {
+			l.rewrites++
+			err = l.truncateFile(seg, seg.Size)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return lost, nil
+}
+
+// withoutLost ends each extent at its first lost record, and drops those that become empty.
+func withoutLost(extents []extent, lost []OffsetRange) []extent {
+	for i := range extents {
+		e := &extents[i]
+		for _, r := range lost {
+			if r.From < e.until && e.until <= r.To {
+				e.until = r.From
+			}
+		}
+	}
+	return slices.DeleteFunc(extents, func(e extent) bool { return e.until <= e.from })
+}
+
+// swapDamage updates the known damage after a swap. Lost records that followed the last batch of the
+// replaced segments now lie at the end of the new file. The caller holds mu.
+func (l *log) swapDamage(swap checkpoint.SwapIntent) {
+	var kept []segment.Damage
+	for _, d := range l.damaged {
+		switch {
+		case d.Base < swap.Base || d.Base >= swap.Until:
+			kept = append(kept, d)
+		case d.From >= swap.Until:
+			kept = append(kept, segment.Damage{From: d.From, To: d.To, Base: swap.Base, Pos: swap.Size, End: swap.Size})
+		}
+	}
+	l.damaged = kept
 }

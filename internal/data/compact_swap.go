@@ -1,12 +1,23 @@
 package data
 
 import (
-	"errors"
-	"io/fs"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
+	"github.com/skeinmq/skein/internal/data/spill"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
+
+// compactor splits and replaces closed segments, and stores compaction state.
+type compactor struct {
+	*env
+	db          checkpoint.DB
+	writes      *writeState
+	checkpoints *checkpointer
+}
 
 // A swap replaces adjacent segments with their compacted copy:
 //
@@ -18,181 +29,183 @@ import (
 // After an I/O error the swap stays in log.swap. It is completed before anything else rewrites or
 // fills the log.
 
-// swapIntent says that a file of Size bytes replaces the segments in [Base, Until). Its fields are
-// its stored layout.
-type swapIntent struct {
-	Base, Until topology.Offset
-	Size        int64
-}
-
 type pendingSwap struct {
-	swapIntent
-	old, new *segment // old is the first replaced segment
+	checkpoint.SwapIntent
+	old, new *segment.Segment // old is the first replaced segment
 }
 
 // freezeBelow ensures that neither appends nor journal replay write to the segments that begin below
 // limit. The caller holds flushMu.
-func (s *Store) freezeBelow(l *log, limit topology.Offset) error {
-	if err := s.finishSwap(l); err != nil {
+func (cp *compactor) freezeBelow(l *log, limit topology.Offset) error {
+	if err := cp.finishSwap(l); err != nil {
 		return err
 	}
-	err := s.editSegments(l, func() error {
-		l.roll = l.roll || l.last.ok && l.last.base < limit
+	err := cp.writes.editSegments(l, func() error {
+		l.roll = l.roll || l.last.Exists && l.last.Base < limit
 		return nil
 	})
 	if err == nil {
-		err = s.checkpointLocked(true)
+		err = cp.checkpoints.runLocked(true)
 	}
 	return err
 }
 
-// editSegments runs edit on a loaded log between two group commits, and schedules the log for the
-// next checkpoint. The caller holds flushMu.
-func (s *Store) editSegments(l *log, edit func() error) error {
-	s.commitMu.Lock()
-	defer s.commitMu.Unlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.gone {
-		return topology.ErrUnknownTopic
-	}
-	if err := s.load(l); err != nil {
-		return err
-	}
-	s.markDirty(l)
-	return edit()
-}
-
-// replaceSegments replaces l.segs[i:j] in memory. Reads in progress start over instead of reporting
-// damage. The caller is within editSegments.
-func (s *Store) replaceSegments(l *log, i, j int, with ...*segment) {
-	for _, seg := range l.segs[i:j] {
-		s.files.drop(seg)
-		l.grow(-seg.size)
-	}
-	for _, seg := range with {
-		l.grow(seg.size)
-	}
-	l.segs = slices.Concat(l.segs[:i], with, l.segs[j:])
-	l.segCount, l.oldest = int32(len(l.segs)), noTime
-	l.cuts++
-	l.noteLast()
-	l.forget()
-}
-
 // swapIn replaces old with the output of w, unless the log has changed there since the pass began.
-func (s *Store) swapIn(l *log, w *segmentWriter, old []extent, fills int64) error {
+func (cp *compactor) swapIn(l *log, w *segmentWriter, old []extent, fills int64) error {
 	err := w.finish()
-	s.flushMu.Lock()
-	defer s.flushMu.Unlock()
-	if err == nil && (compactionOf(l).Fills != fills || !l.holds(old[0].seg) || s.Info(l.id).End < w.next) {
+	cp.checkpoints.flushMu.Lock()
+	defer cp.checkpoints.flushMu.Unlock()
+	if err == nil && (compactionOf(l).Fills != fills || !l.hasSegment(old[0].seg) || l.info().End < w.next) {
 		err = ErrCompactionDeferred
 	}
 	if err != nil {
-		w.file.remove()
+		w.file.Remove()
 		return err
 	}
-	l.swap = &pendingSwap{swapIntent{w.seg.base, w.next, w.seg.size}, old[0].seg, w.seg}
-	s.metrics.compactedRecords.Add(float64(w.removed))
-	return s.finishSwap(l)
-}
-
-func (l *log) holds(seg *segment) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.Contains(l.segs, seg)
+	l.swap = &pendingSwap{checkpoint.SwapIntent{Base: w.seg.Base, Until: w.next, Size: w.seg.Size}, old[0].seg, w.seg}
+	cp.metrics.compactedRecords.Add(float64(w.removed))
+	return cp.finishSwap(l)
 }
 
 // finishSwap runs the remaining steps of the log's swap, if it has one. The caller holds flushMu.
-func (s *Store) finishSwap(l *log) error {
+func (cp *compactor) finishSwap(l *log) error {
 	if l.swap == nil {
 		return nil
 	}
-	if l.holds(l.swap.old) { // otherwise it was replaced already, or removed by retention
-		if err := s.installSwap(l, l.swap); err != nil {
+	if l.hasSegment(l.swap.old) { // otherwise it was replaced already, or removed by retention
+		if err := cp.installSwap(l, l.swap); err != nil {
 			return err
 		}
 	}
-	if err := s.removeReplaced(l, l.swap.Base+1, l.swap.Until); err != nil {
+	if err := l.removeReplaced(l.swap.Base+1, l.swap.Until); err != nil {
 		return err
 	}
-	if err := s.checkpointLocked(true); err != nil {
+	if err := cp.checkpoints.runLocked(true); err != nil {
 		return err
 	}
-	err := s.kv.Update(true, func(_ func(key, value []byte), del func(key []byte)) { del(logKey(keySwap, l.id)) })
+	err := cp.db.DeleteSwap(l.id)
 	if err == nil {
 		l.swap = nil
 	}
 	return err
 }
 
-func (s *Store) installSwap(l *log, swap *pendingSwap) error {
-	if err := s.putFixed(keySwap, l, swap.swapIntent); err != nil {
+func (cp *compactor) installSwap(l *log, swap *pendingSwap) error {
+	if l.dropped {
+		return topology.ErrUnknownTopic
+	}
+	if err := cp.db.PutSwap(l.id, swap.SwapIntent); err != nil {
 		return err
 	}
 	// An open file defers freeing the old blocks until the locks are released.
-	h, err := s.acquire(l, swap.old, mustExist)
+	h, err := cp.files.Acquire(l.id, swap.old, segment.MustExist)
 	if err != nil {
 		return err
 	}
-	defer s.files.release(h)
-	return s.editSegments(l, func() error {
-		s.files.drop(swap.old) // no reader may open the new file as the old segment
-		if err := s.renameToSegment(l, s.paths.temp(l.id, compactedName), swap.Base); err != nil {
+	defer cp.files.Release(h)
+	return cp.writes.editSegments(l, func() error {
+		cp.files.Drop(swap.old) // no reader may open the new file as the old segment
+		if err := cp.dir.RenameToSegment(l.id, cp.dir.TempPath(l.id, compactedName), swap.Base); err != nil {
 			return err
 		}
-		s.replaceSegments(l, l.segmentFor(swap.Base), l.segmentFor(swap.Until-1)+1, swap.new)
-		l.swapDamage(swap.swapIntent)
+		l.replaceSegments(l.segmentFor(swap.Base), l.segmentFor(swap.Until-1)+1, swap.new)
+		l.swapDamage(swap.SwapIntent)
 		return nil
 	})
 }
 
-// renameToSegment makes a file the segment at base. Its index is rebuilt on first use.
-func (s *Store) renameToSegment(l *log, name string, base topology.Offset) error {
-	if err := s.fs.Remove(s.paths.file(l.id, base, indexExt)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return s.fs.Rename(name, s.paths.file(l.id, base, segmentExt))
-}
-
 // removeReplaced durably removes the segment files in [from, to) that are not among l.segs.
-func (s *Store) removeReplaced(l *log, from, to topology.Offset) error {
-	bases, err := s.listSegments(l.id)
+func (l *log) removeReplaced(from, to topology.Offset) error {
+	bases, err := l.dir.List(l.id)
 	if len(bases) == 0 {
 		return err
 	}
 	l.mu.Lock()
 	bases = slices.DeleteFunc(bases, func(base topology.Offset) bool {
 		i := l.segmentFor(base)
-		return base < from || base >= to || i >= 0 && l.segs[i].base == base
+		return base < from || base >= to || i >= 0 && l.segs[i].Base == base
 	})
 	l.mu.Unlock()
 	// Recovery without the database has no intent, so a rename must be durable before any removal.
-	err = s.fs.SyncDir(s.paths.log(l.id))
+	err = l.fs.SyncDir(l.dir.LogPath(l.id))
 	for i := 0; i < len(bases) && err == nil; i++ {
-		err = s.removeFiles(l.id, bases[i])
+		err = l.dir.Remove(l.id, bases[i])
 	}
 	if err != nil || len(bases) == 0 {
 		return err
 	}
-	return s.fs.SyncDir(s.paths.log(l.id))
+	return l.fs.SyncDir(l.dir.LogPath(l.id))
 }
 
-// recoverSwap completes an interrupted swap of a log that is not loaded yet.
-func (s *Store) recoverSwap(l *log, swap swapIntent) error {
-	if err := s.renameToSegment(l, s.paths.temp(l.id, compactedName), swap.Base); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// saveCompaction makes c the state of l, durably. The caller holds flushMu.
+func (cp *compactor) saveCompaction(l *log, c checkpoint.Compaction) error {
+	if c.Aging <= c.Horizon {
+		c.Aging, c.AgingSince = c.Cleaned, cp.cfg.Now().UnixMilli()
+	}
+	if l.dropped {
+		return topology.ErrUnknownTopic
+	}
+	if err := cp.db.PutCompaction(l.id, c); err != nil {
 		return err
 	}
-	if err := s.removeReplaced(l, swap.Base+1, swap.Until); err != nil {
+	l.compaction.Store(&c)
+	return nil
+}
+
+// segmentWriter writes a compacted segment. It merges adjacent empty batches of one generation that
+// have no producer.
+type segmentWriter struct {
+	file      *spill.TempFile
+	seg       *segment.Segment
+	spans     span.Table
+	written   topology.Offset // end of the batches in the file
+	next      topology.Offset // [written, next) is empty and not written yet
+	emptyTime int64           // its last append time
+	removed   int             // records
+}
+
+const compactedName = "segment"
+
+func newSegmentWriter(l *log, base topology.Offset) *segmentWriter {
+	return &segmentWriter{file: l.scratch().NewTempFile(compactedName), seg: segment.New(base, 0), spans: l.copySpans(), written: base, next: base}
+}
+
+func (w *segmentWriter) append(h recordbatch.Header, batch []byte) error {
+	if w.seg.FirstTime == noTime { // offsets before the first batch are below the log start
+		w.seg.FirstTime, w.next, w.emptyTime = h.AppendTime(), h.BaseOffset, h.AppendTime()
+	}
+	w.seg.MaxTime = max(w.seg.MaxTime, h.AppendTime())
+	mergeable := h.Records == 0 && h.ProducerID < 0
+	if !mergeable || h.Version != w.spans.At(w.written) || h.Next()-w.written > recordbatch.MaxSpan {
+		if err := w.writeEmpty(); err != nil {
+			return err
+		}
+	}
+	if w.next, w.emptyTime = h.Next(), h.AppendTime(); mergeable {
+		return nil
+	}
+	w.written = w.next
+	_, err := w.file.Write(batch)
+	return err
+}
+
+func (w *segmentWriter) writeEmpty() error {
+	for w.written < w.next {
+		h := recordbatch.Header{Version: w.spans.At(w.written), BaseTimestamp: w.emptyTime, MaxTimestamp: w.emptyTime}
+		batch, h := new(recordbatch.Builder).Rebuild(nil, h.Covering(w.written, min(w.next, w.written+recordbatch.MaxSpan)), nil)
+		if _, err := w.file.Write(batch); err != nil {
+			return err
+		}
+		w.written = h.Next()
+	}
+	return nil
+}
+
+// finish makes the segment durable under its temporary name.
+func (w *segmentWriter) finish() error {
+	if err := w.writeEmpty(); err != nil {
 		return err
 	}
-	if l.last.ok && swap.Base <= l.last.base && l.last.base < swap.Until {
-		l.last.base, l.last.size = swap.Base, swap.Size
-	}
-	n := s.note(l)
-	n.cutting = l.cutting
-	return s.kv.Update(true, func(put func(key, value []byte), del func(key []byte)) {
-		put(logKey(keyLog, l.id), n.encode())
-		del(logKey(keySwap, l.id))
-	})
+	w.seg.Size, w.seg.Synced = w.file.Size, w.file.Size
+	return w.file.Finish()
 }

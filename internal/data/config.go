@@ -8,6 +8,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/diskspace"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -29,15 +32,6 @@ func (p FlushPolicy) String() string {
 	return "always"
 }
 
-// KV is the small database that notes live in; localdb.DB satisfies it. The keys of this package begin with "n/".
-// Methods may be called at the same time. An Update is atomic, and durable on return if sync is set; updates become
-// durable in order.
-type KV interface {
-	Get(key []byte) ([]byte, error) // nil, nil when absent
-	Scan(prefix []byte, fn func(key, value []byte) error) error
-	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
-}
-
 // Policy are the settings of the logs of one topic. A field that is 0 or below means no bound for retention and the
 // store's default for segments.
 type Policy struct {
@@ -57,8 +51,8 @@ type Policy struct {
 // Config tunes a Store. Dir and KV are required; any other zero field means its default.
 type Config struct {
 	Dir           string
-	FS            FS                             // default OS{}
-	KV            KV                             //
+	FS            vfs.FS                         // default OS{}
+	KV            checkpoint.KV                  //
 	Now           func() time.Time               // default time.Now
 	Flush         FlushPolicy                    // default FlushAlways
 	Replicated    bool                           // the high watermark is what SetHighWatermark says, not the end of the log
@@ -69,7 +63,7 @@ type Config struct {
 	IndexInterval int                            // bytes of a segment between index entries; default 64 KiB
 	JournalBytes  int64                          // size of each of the two journal files; default 32 MiB, less on a small disk
 	ReserveBytes  int64                          // room kept back from produce; default the larger of 16 MiB and 2 %
-	Reserve       *Reserve                       // opened before, with its own size; default one of ReserveBytes
+	Reserve       *diskspace.Reserve             // opened before, with its own size; default one of ReserveBytes
 	MaxOpenFiles  int                            // segment files open at a time; default 512
 	Policy        func(uuid.UUID) (Policy, bool) // settings of a topic; false leaves its logs alone. Default: no retention
 	Logger        zerolog.Logger                 // the zero Logger discards
@@ -92,12 +86,11 @@ const (
 	defaultIndexInterval = 64 << 10
 	defaultJournalBytes  = 32 << 20
 	minJournalBytes      = 64 << 10
-	defaultReserve       = 16 << 20
 	defaultMaxOpenFiles  = 512
 )
 
 // withDefaults fills cfg and refuses what cannot work. space is that of Dir.
-func (cfg Config) withDefaults(space Space) (Config, error) {
+func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 	if cfg.KV == nil {
 		return cfg, errors.New("data: Config.KV is required")
 	}
@@ -128,4 +121,16 @@ func setDefault[T int | int64 | time.Duration](field *T, value T) {
 	if *field <= 0 {
 		*field = value
 	}
+}
+
+// Sequential makes a store flush one segment after the other instead of several at a time, so that a simulator sees the
+// same steps in the same order on every run.
+func (cfg Config) Sequential() Config {
+	cfg.workers = 1
+	return cfg
+}
+
+func (cfg *Config) freesSpace(log topology.LogID) bool {
+	p, ok := cfg.Policy(log.Topic)
+	return ok && p.FreesRoom
 }

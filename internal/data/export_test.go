@@ -1,36 +1,39 @@
 package data
 
-import "github.com/skeinmq/skein/internal/topology"
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/skeinmq/skein/internal/data/journal"
+)
 
 // JournalFileStart is where the records of a journal file begin.
-const JournalFileStart = journalFileStart
+const JournalFileStart = journal.FileStart
 
 // OpenFiles is the number of segment files that are open.
-func (s *Store) OpenFiles() int { return s.files.count() }
+func (s *Store) OpenFiles() int { return s.files.Len() }
 
 // WatchRoom looks at the disk.
-func (s *Store) WatchRoom() { s.room.watch() }
+func (s *Store) WatchRoom() { s.reserve.Refresh() }
 
-// IndexFile makes an index file of entries {offset, position, time}.
+// IndexFile returns the bytes of an index file with entries {offset, position, time}.
 func IndexFile(base int64, entries [][3]int64) []byte {
-	b := appendIndexHeader(nil, topology.Offset(base))
+	b := binary.BigEndian.AppendUint64([]byte("SKIX\x00\x00\x00\x01"), uint64(base))
 	for _, e := range entries {
-		b = appendIndexEntry(b, indexEntry{topology.Offset(e[0]), e[1], e[2]})
+		entry, _ := binary.Append(nil, binary.BigEndian, e)
+		b = binary.BigEndian.AppendUint32(append(b, entry...), crc32.Checksum(entry, crc32.MakeTable(crc32.Castagnoli)))
 	}
 	return b
 }
 
 // FillJournal writes a new journal file that is not in use.
-func (s *Store) FillJournal() { s.fillJournal(0) }
+func (s *Store) FillJournal() { s.checkpoints.zeroJournal(0) }
 
 // SerialFlush lets checkpoints flush one segment after the other, in an order that a seed replays.
 func SerialFlush(cfg *Config) { cfg.workers = 1 }
 
 // SpillEarly makes compaction sort on disk even for small logs.
 func SpillEarly(cfg *Config) { cfg.sortEntries = 40 }
-
-// Admit asks whether produce may write n bytes.
-func (r *Reserve) Admit(n int64) error { return r.admit(n) }
 
 // DirectFrom sets the size from which commits bypass the journal.
 func DirectFrom(cfg *Config, bytes int64) { cfg.directBytes = bytes }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 // BenchmarkFlushRound compares ways to make a round with chunks for 24 logs durable: the measurement of
@@ -32,7 +32,7 @@ func BenchmarkFlushRound(b *testing.B) {
 			}},
 			{"parallel4", func(b *testing.B, r *flushRig) { r.write(b, chunk); r.parallel(b, 4) }},
 			{"parallel24", func(b *testing.B, r *flushRig) { r.write(b, chunk); r.parallel(b, 24) }},
-			{"syncfs", func(b *testing.B, r *flushRig) { r.write(b, chunk); must(b, data.OS{}.SyncAll(r.dir)) }},
+			{"syncfs", func(b *testing.B, r *flushRig) { r.write(b, chunk); must(b, vfs.OS{}.SyncAll(r.dir)) }},
 			{"journal", func(b *testing.B, r *flushRig) { r.write(b, chunk); r.journaled(b, chunk) }},
 		}
 		for _, way := range ways {
@@ -62,9 +62,9 @@ func must(b testing.TB, err error) {
 // full the segments are flushed in the background, as a checkpoint does.
 type flushRig struct {
 	dir     string
-	logs    []data.File
+	logs    []vfs.File
 	at      int64
-	journal [2]data.File
+	journal [2]vfs.File
 	active  int
 	pos     int64
 	bufs    [][]byte
@@ -84,8 +84,8 @@ func newFlushRig(b *testing.B, logs int) *flushRig {
 		b.Cleanup(func() { _ = os.RemoveAll(dir) })
 	}
 	r := &flushRig{dir: dir, flushed: make(chan error, 1)}
-	open := func(name string) data.File {
-		f, err := data.OS{}.Open(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE)
+	open := func(name string) vfs.File {
+		f, err := vfs.OS{}.Open(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE)
 		must(b, err)
 		b.Cleanup(func() { _ = f.Close() })
 		return f
@@ -103,7 +103,7 @@ func newFlushRig(b *testing.B, logs int) *flushRig {
 		}
 		must(b, r.journal[i].Sync())
 	}
-	must(b, data.OS{}.SyncDir(dir))
+	must(b, vfs.OS{}.SyncDir(dir))
 	r.flushed <- nil
 	return r
 }
@@ -117,7 +117,7 @@ func (r *flushRig) write(b *testing.B, chunk []byte) {
 
 func (r *flushRig) parallel(b *testing.B, workers int) {
 	var wg sync.WaitGroup
-	next := make(chan data.File, len(r.logs))
+	next := make(chan vfs.File, len(r.logs))
 	for _, f := range r.logs {
 		next <- f
 	}

@@ -3,6 +3,7 @@ package data
 import (
 	"sort"
 
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -15,20 +16,20 @@ import (
 // index entry, so its cost does not depend on the number of batches if they were appended since the
 // store opened. If ok is false the caller must use Read, which also finds and reports any damage.
 func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int, pins *Pins) (_ Chunk, ok bool) {
-	l := s.lookup(id)
-	if l == nil || !canSendFile {
+	l := s.logs.lookup(id)
+	if l == nil || !vfs.CanSendFile {
 		return Chunk{}, false
 	}
-	v, err := s.viewTo(l, from, throughWatermark)
+	v, err := l.viewTo(from, throughWatermark)
 	if err != nil || v.handle == nil {
 		return Chunk{}, false
 	}
-	defer s.files.release(v.handle)
-	start, version := v.near, v.stretches.at(from)
+	defer s.files.Release(v.handle)
+	start, version := v.near, v.spans.At(from)
 	if start.offset != from || v.synced-start.pos < minPinnedRead {
 		return Chunk{}, false
 	}
-	entries, err := s.entries(l, v)
+	entries, err := v.indexEntries()
 	if err != nil {
 		return Chunk{}, false
 	}
@@ -36,22 +37,22 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 	last := min(v.synced, start.pos+int64(min(maxBytes, recordbatch.MaxSize)))
 	i := sort.Search(len(entries), func(i int) bool {
 		e := &entries[i]
-		return e.pos > last || e.offset > to || e.offset > from && v.stretches.at(e.offset-1) != version
+		return e.Pos > last || e.Offset > to || e.Offset > from && v.spans.At(e.Offset-1) != version
 	})
-	if i == 0 || entries[i-1].offset <= from {
+	if i == 0 || entries[i-1].Offset <= from {
 		return Chunk{}, false
 	}
-	end := cursor{offset: entries[i-1].offset, base: v.base, pos: entries[i-1].pos}
+	end := cursor{offset: entries[i-1].Offset, base: v.base, pos: entries[i-1].Pos}
 	// The next read starts at the entry, which is only a hint until a header confirms it.
-	w := v.walk(end, nil, recordbatch.HeaderSize)
-	if h, err := w.header(end.pos); err != nil || !w.fits(h, end.pos, end.offset, false) {
+	w := v.scanner(end, nil, recordbatch.HeaderSize)
+	if h, err := w.Header(end.pos); err != nil || !w.Fits(h, end.pos, end.offset, false) {
 		return Chunk{}, false
 	}
-	if !l.isNative(v, start, end) {
+	if !v.isNative(start, end) {
 		return Chunk{}, false
 	}
 	run := []Chunk{{Header: recordbatch.RunHeader(from, end.offset, version, int(end.pos-start.pos)), pos: start.pos}}
-	s.allowPins(l, v, run)
+	v.allowPins(run)
 	if !l.intact() {
 		return Chunk{}, false
 	}
@@ -60,8 +61,8 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.cuts == v.cuts {
-		l.remember(start, end)
+	if l.rewrites == v.rewrites {
+		l.cursors.remember(start, end)
 	}
 	return run[0], true
 }
@@ -69,41 +70,34 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 // nativeRange is the latest run of appended batches in native codecs. It is valid until the log is cut.
 type nativeRange struct {
 	OffsetRange
-	cuts uint32
+	rewrites uint32
 }
 
 func (r *nativeRange) add(h recordbatch.Header, cuts uint32) {
 	switch {
 	case !h.Native():
 		r.From = h.Next()
-	case r.To != h.BaseOffset || r.cuts != cuts:
+	case r.To != h.BaseOffset || r.rewrites != cuts:
 		r.From = h.BaseOffset
 	}
-	r.To, r.cuts = h.Next(), cuts
+	r.To, r.rewrites = h.Next(), cuts
 }
 
 // isNative reports whether all batches from start to end are known to have a native codec.
-func (l *log) isNative(v view, start, end cursor) bool {
-	l.mu.Lock()
-	known := l.native
-	l.mu.Unlock()
-	if known.cuts == v.cuts && known.From <= start.offset && end.offset <= known.To {
+func (v view) isNative(start, end cursor) bool {
+	v.log.mu.Lock()
+	known := v.log.native
+	v.log.mu.Unlock()
+	if known.rewrites == v.rewrites && known.From <= start.offset && end.offset <= known.To {
 		return true
 	}
 	const step = 4 << 10 // one read serves the headers of several small batches
-	for w := v.walk(start, nil, step); w.pos < end.pos; {
-		h, err := w.header(w.pos)
-		if err != nil || !w.fits(h, w.pos, w.next, false) || !h.Native() {
+	for w := v.scanner(start, nil, step); w.Pos < end.pos; {
+		h, err := w.Header(w.Pos)
+		if err != nil || !w.Fits(h, w.Pos, w.Next, false) || !h.Native() {
 			return false
 		}
-		w.skip(h)
+		w.Skip(h)
 	}
 	return true
-}
-
-// intact reports whether l has no known or suspected damage.
-func (l *log) intact() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.damaged) == 0 && !l.suspect && !l.loadFailed && l.ioErrors == 0
 }

@@ -41,13 +41,13 @@ func newMetrics(s *Store) *metrics {
 			Name: "skein_log_checkpoint_seconds", Help: "Duration of a checkpoint, including segment flushes.", Buckets: times,
 		}),
 		gauges: []prometheus.Collector{
-			gauge("skein_disk_free_bytes", "Free space on the data directory's file system.", func() float64 { return float64(s.room.Room().Free) }),
-			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.room.Room().Total) }),
-			gauge("skein_disk_reserve_bytes", "Size of the reserve file.", func() float64 { return float64(s.room.Room().Reserve) }),
-			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return boolGauge(s.room.Room().Full) }),
-			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.failedLogs()) }),
-			gauge("skein_logs", "Partition logs stored on this broker.", func() float64 { return float64(s.logCount()) }),
-			gauge("skein_log_open_files", "Open segment files.", func() float64 { return float64(s.files.count()) }),
+			gauge("skein_disk_free_bytes", "Free space on the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Free) }),
+			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Total) }),
+			gauge("skein_disk_reserve_bytes", "Size of the reserve file.", func() float64 { return float64(s.reserve.Usage().Reserve) }),
+			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return boolGauge(s.reserve.Usage().Full) }),
+			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.writes.failedLogs()) }),
+			gauge("skein_logs", "Partition logs stored on this broker.", func() float64 { return float64(s.logs.count()) }),
+			gauge("skein_log_open_files", "Open segment files.", func() float64 { return float64(s.files.Len()) }),
 		},
 	}
 }

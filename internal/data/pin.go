@@ -2,11 +2,12 @@ package data
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"syscall"
 	"time"
 
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -29,10 +30,9 @@ import (
 //
 // One goroutine uses a Pin at a time.
 type Pin struct {
-	handle  *handle
-	pos     int64 // of the first pinned batch; all later ones are pinned too
+	file    segment.Pin
 	expires time.Time
-	latest  *origin
+	latest  *view // the last read that added a batch; it holds no reference to its handle
 }
 
 const (
@@ -44,17 +44,10 @@ const (
 // maxFolioBytes is the largest unit of the page cache, the size of a huge page.
 var maxFolioBytes = int64(os.Getpagesize()) * int64(os.Getpagesize()/8)
 
-// origin is the read that found a batch. It holds no reference to view.handle.
-type origin struct {
-	view
-	store *Store
-	log   *log
-}
-
 // allowPins makes the batches of one read pinnable, if they qualify.
-func (s *Store) allowPins(l *log, v view, batches []Chunk) {
-	_, isOS := v.handle.File.(*osFile)
-	if !canSendFile || !isOS || v.gaps || l.compaction.Load() != nil {
+func (v view) allowPins(batches []Chunk) {
+	_, isOS := v.handle.File.(*vfs.OSFile)
+	if !vfs.CanSendFile || !isOS || v.zeroBadBlocks || v.log.compaction.Load() != nil {
 		return
 	}
 	size := 0
@@ -67,7 +60,7 @@ func (s *Store) allowPins(l *log, v view, batches []Chunk) {
 	if size < minPinnedRead {
 		return
 	}
-	o := &origin{view: v, store: s, log: l}
+	o := new(v)
 	for i := range batches {
 		batches[i].origin = o
 	}
@@ -84,18 +77,18 @@ func (ps *Pins) Add(c *Chunk) (_ *Pin, pos int64) {
 		return nil, 0
 	}
 	if n := len(*ps); n > 0 {
-		if p := (*ps)[n-1]; p.handle == o.handle && p.pos <= c.pos {
+		if p := (*ps)[n-1]; p.file.Handle == o.handle && p.file.Pos <= c.pos {
 			p.latest = o
 			return p, c.pos
 		}
 	}
-	p := &Pin{handle: o.handle, pos: c.pos, expires: o.store.cfg.Now().Add(verifiedFor), latest: o}
+	p := &Pin{file: segment.Pin{Handle: o.handle, Pos: c.pos}, expires: o.log.cfg.Now().Add(verifiedFor), latest: o}
 	o.log.mu.Lock()
 	defer o.log.mu.Unlock()
-	if o.log.cuts != o.cuts || !o.store.files.pin(p) {
+	if o.log.rewrites != o.rewrites || !o.log.files.Pin(&p.file) {
 		return nil, 0
 	}
-	o.seg.sent = true
+	o.seg.Sent = true
 	*ps = append(*ps, p)
 	return p, c.pos
 }
@@ -103,7 +96,7 @@ func (ps *Pins) Add(c *Chunk) (_ *Pin, pos int64) {
 // Release frees all pins. It may be called repeatedly.
 func (ps *Pins) Release() {
 	for _, p := range *ps {
-		p.latest.store.files.unpin(p)
+		p.latest.log.files.Unpin(&p.file)
 	}
 	*ps = nil
 }
@@ -112,8 +105,8 @@ func (ps *Pins) Release() {
 // count without an error, the caller must Load the rest.
 func (p *Pin) SendFile(to syscall.RawConn, pos int64, n int) (sent int, _ error) {
 	err := to.Write(func(socket uintptr) (done bool) {
-		for sent < n && p.latest.store.cfg.Now().Before(p.expires) {
-			moved, err := p.handle.File.(*osFile).sendFile(socket, pos+int64(sent), n-sent)
+		for sent < n && p.latest.log.cfg.Now().Before(p.expires) {
+			moved, err := p.file.Handle.File.(*vfs.OSFile).SendFile(socket, pos+int64(sent), n-sent)
 			if moved <= 0 {
 				return err != syscall.EAGAIN // Load or the next write reports a lasting error
 			}
@@ -128,49 +121,17 @@ func (p *Pin) SendFile(to syscall.RawConn, pos int64, n int) (sent int, _ error)
 // Damage is an error here. The client sees only an aborted response, so the log gives up Locate:
 // the next Read then finds the damage and has it repaired.
 func (p *Pin) Load(pos int64, n int, base topology.Offset) ([]byte, error) {
-	w := p.latest.walk(cursor{offset: base, pos: pos}, nil, n)
-	for w.pos < pos+int64(n) {
-		h, _, err := w.peek(w.pos == pos)
+	w := p.latest.scanner(cursor{offset: base, pos: pos}, nil, n)
+	for w.Pos < pos+int64(n) {
+		h, _, err := w.Peek(w.Pos == pos)
 		if err != nil {
 			l := p.latest.log
 			l.mu.Lock()
 			l.loadFailed = true
 			l.mu.Unlock()
-			return nil, fmt.Errorf("read %s at %d: %w", l.id, w.next, err)
+			return nil, fmt.Errorf("read %s at %d: %w", l.id, w.Next, err)
 		}
-		w.skip(h)
+		w.Skip(h)
 	}
-	return w.buf[:n], nil
-}
-
-// pin acquires the handle of p if it is still open. Slow clients may hold a quarter of the cache.
-func (c *files) pin(p *Pin) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if p.handle.seg.handle != p.handle || len(c.pins) >= c.max/4 {
-		return false
-	}
-	c.use(p.handle)
-	c.pins[p] = struct{}{}
-	return true
-}
-
-func (c *files) unpin(p *Pin) {
-	c.mu.Lock()
-	delete(c.pins, p)
-	c.mu.Unlock()
-	c.release(p.handle)
-}
-
-// firstPinned returns the lowest pinned position of seg, or one beyond any file.
-func (c *files) firstPinned(seg *segment) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	first := int64(math.MaxInt64)
-	for p := range c.pins {
-		if p.handle.seg == seg {
-			first = min(first, p.pos)
-		}
-	}
-	return first
+	return w.Buf[:n], nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -26,7 +27,7 @@ var pinValue = strings.Repeat("x", 70_000)
 
 func newPinRig(t *testing.T) *pinRig {
 	r := &pinRig{rig: newRig(t, func(cfg *data.Config) {
-		cfg.FS, cfg.Dir, cfg.Flush = data.OS{}, t.TempDir(), data.FlushInterval
+		cfg.FS, cfg.Dir, cfg.Flush = vfs.OS{}, t.TempDir(), data.FlushInterval
 		cfg.SegmentBytes, cfg.MaxOpenFiles = 8<<20, 8
 		cfg.Policy = func(uuid.UUID) (data.Policy, bool) { return data.Policy{RetentionBytes: 1 << 30}, true }
 	})}

@@ -6,6 +6,9 @@ import (
 	"io"
 	"syscall"
 
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -16,8 +19,8 @@ type Chunk struct {
 	Header recordbatch.Header
 	Bytes  []byte
 
-	origin *origin // nil unless the batch may be pinned
-	pos    int64   // in its segment
+	origin *view // nil unless the batch may be pinned
+	pos    int64 // in its segment
 }
 
 // ReadResult is what Read found.
@@ -53,16 +56,20 @@ const throughWatermark topology.Offset = -1
 
 // read reads up to an offset.
 func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error) {
-	res := ReadResult{Next: from}
-	l := s.lookup(id)
-	if l == nil {
-		if from != 0 {
-			return res, buf, &OutOfRange{}
-		}
-		return res, buf, nil
+	if l := s.logs.lookup(id); l != nil {
+		return l.read(from, to, maxBytes, buf)
 	}
+	if from != 0 {
+		return ReadResult{Next: from}, buf, &OutOfRange{}
+	}
+	return ReadResult{}, buf, nil
+}
+
+// read implements Store.Read and Store.ReadTo.
+func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error) {
+	res := ReadResult{Next: from}
 	for first := true; ; first = false {
-		v, err := s.viewTo(l, res.Next, to)
+		v, err := l.viewTo(res.Next, to)
 		if err != nil {
 			var out *OutOfRange
 			if errors.As(err, &out) && !first && res.Next <= out.End {
@@ -73,31 +80,31 @@ func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, 
 		if res.Next >= v.limit {
 			return res, buf, nil
 		}
-		if v.handle == nil && v.missing {
-			res.pass(min(v.until, v.limit))
-			if to == throughWatermark && s.cfg.Replicated {
+		if v.handle == nil && v.inGap {
+			res.skipGap(min(v.until, v.limit))
+			if to == throughWatermark && l.cfg.Replicated {
 				return res, buf, nil
 			}
 			continue
 		}
 		if v.handle == nil {
-			res.skip(res.Next, min(v.until, v.limit))
+			res.skipDamaged(res.Next, min(v.until, v.limit))
 			continue
 		}
 		at := res.Next
-		buf, err = s.readSegment(l, v, &res, maxBytes, buf)
-		s.files.release(v.handle)
-		if errors.Is(err, errCut) {
+		buf, err = v.readSegment(&res, maxBytes, buf)
+		l.files.Release(v.handle)
+		if errors.Is(err, errRewritten) {
 			continue // look again
 		}
 		if err != nil {
-			if s.unreadable(l, err) {
+			if l.countReadError(err) {
 				continue
 			}
-			return res, buf, fmt.Errorf("read %s at %d: %w", id, res.Next, err)
+			return res, buf, fmt.Errorf("read %s at %d: %w", l.id, res.Next, err)
 		}
 		if to == throughWatermark {
-			s.allowPins(l, v, res.Chunks)
+			v.allowPins(res.Chunks)
 		}
 		if len(res.Chunks) > 0 || res.Next == at { // the next chunk reaches beyond the limit
 			return res, buf, nil
@@ -105,109 +112,106 @@ func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, 
 	}
 }
 
-// pass notes that a gap up to offset to was passed over.
-func (r *ReadResult) pass(to topology.Offset) {
+// skipGap notes that a gap up to offset to was passed over.
+func (r *ReadResult) skipGap(to topology.Offset) {
 	if to > r.Next {
-		r.Missing = append(r.Missing, OffsetRange{r.Next, to})
+		r.Missing = append(r.Missing, OffsetRange{From: r.Next, To: to})
 		r.Next = to
 	}
 }
 
-// skip notes that the damaged offsets [from, to) were passed over.
-func (r *ReadResult) skip(from, to topology.Offset) {
+// skipDamaged notes that the damaged offsets [from, to) were passed over.
+func (r *ReadResult) skipDamaged(from, to topology.Offset) {
 	from = max(from, r.Next)
 	if to > from {
-		r.Damaged = append(r.Damaged, OffsetRange{from, to})
+		r.Damaged = append(r.Damaged, OffsetRange{From: from, To: to})
 		r.Next = to
 	}
 }
 
 // view is what one read needs to know of a log, taken at one moment.
 type view struct {
-	seg       *segment
-	base      topology.Offset
-	handle    *handle // acquired; nil: no segment holds the offset, it is missing or damaged up to until
-	missing   bool    // the offset is in a gap
-	size      int64
-	synced    int64           // durable part of size
-	until     topology.Offset // where the segment must end
-	end       topology.Offset // of the log
-	limit     topology.Offset // of what is read: the high watermark, or what the reader has asked for
-	stretches stretches
-	gaps      bool   // blocks that the disk cannot read are read as zeros
-	cuts      uint32 // of the log
-	near      cursor // the place of the offset, if known, else that of the segment's first chunk
+	log           *log
+	seg           *segment.Segment
+	base          topology.Offset
+	handle        *segment.Handle // acquired; nil: no segment holds the offset, it is missing or damaged up to until
+	inGap         bool            // the offset is in a gap
+	size          int64
+	synced        int64           // durable part of size
+	until         topology.Offset // where the segment must end
+	end           topology.Offset // of the log
+	limit         topology.Offset // of what is read: the high watermark, or what the reader has asked for
+	spans         span.Table
+	zeroBadBlocks bool   // blocks that the disk cannot read are read as zeros
+	rewrites      uint32 // of the log
+	near          cursor // the place of the offset, if known, else that of the segment's first chunk
 }
 
 // view looks at the segment that from falls into. The caller releases its handle.
-func (s *Store) view(l *log, from topology.Offset) (view, error) {
-	return s.viewTo(l, from, maxOffset)
+func (l *log) view(from topology.Offset) (view, error) {
+	return l.viewTo(from, maxOffset)
 }
 
 // viewTo is view for a read up to offset to. A file that is not open is opened without the lock of the log: whoever reads what is
 // old, from a slow disk, holds up nobody who appends.
-func (s *Store) viewTo(l *log, from, to topology.Offset) (view, error) {
+func (l *log) viewTo(from, to topology.Offset) (view, error) {
 	for {
-		v, drops, err := s.lookAt(l, from, to)
+		v, drops, err := l.snapshot(from, to)
 		if err != nil || v.seg == nil || v.handle != nil {
 			return v, err
 		}
-		f, err := s.files.openFile(s.paths.file(l.id, v.seg.base, segmentExt), mustExist)
-		if err == nil {
-			v.handle = s.files.keep(v.seg, f, drops)
-		}
-		if v.handle != nil || err != nil && !s.files.dropped(v.seg, drops) {
+		if v.handle, err = l.files.Reopen(l.id, v.seg, drops); v.handle != nil || err != nil {
 			return v, err
 		} // else the segment has gone meanwhile, or has another file
 	}
 }
 
-// lookAt is viewTo with a handle only if the file is open; drops is of the segment.
-func (s *Store) lookAt(l *log, from, to topology.Offset) (_ view, drops int, _ error) {
+// snapshot is viewTo with a handle only if the file is open; drops is of the segment.
+func (l *log) snapshot(from, to topology.Offset) (_ view, drops int, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	limit := min(l.end, to)
 	if to == throughWatermark {
-		limit = s.readable(l)
+		limit = l.readLimit()
 	}
-	if from < l.start || from > l.end && (to != throughWatermark || !s.cfg.Replicated || from > l.hw.get()) {
+	if from < l.start || from > l.end && (to != throughWatermark || !l.cfg.Replicated || from > l.hw.get()) {
 		return view{}, 0, &OutOfRange{Start: l.start, End: max(l.start, limit)}
 	}
-	v := view{end: l.end, limit: limit, stretches: l.stretches, cuts: l.cuts, gaps: l.ioErrors >= maxReadErrors}
+	v := view{log: l, end: l.end, limit: limit, spans: l.spans, rewrites: l.rewrites, zeroBadBlocks: l.ioErrors >= maxReadErrors}
 	if from >= limit { // no file is needed; the high watermark may be known to be beyond the end
 		return v, 0, nil
 	}
-	if err := s.load(l); err != nil {
+	if err := l.load(); err != nil {
 		return view{}, 0, err
 	}
-	if g, ok := l.gaps.at(from); ok {
-		v.missing, v.until = true, g.To
+	if g, ok := l.gaps.At(from); ok {
+		v.inGap, v.until = true, g.To
 		return v, 0, nil
 	}
 	i := l.segmentFor(from)
 	if i >= 0 {
-		v.until = l.untilOf(i)
+		v.until = l.segmentEnd(i)
 	}
 	if i < 0 || v.until <= from {
-		v.until = l.nextEdge(from)
+		v.until = l.nextBoundary(from)
 		return v, 0, nil
 	}
 	v.seg = l.segs[i]
-	v.base, v.size, v.synced = v.seg.base, v.seg.size, v.seg.synced
-	if c, ok := l.seek(v.base, from); ok {
+	v.base, v.size, v.synced = v.seg.Base, v.seg.Size, v.seg.Synced
+	if c, ok := l.cursors.seek(v.base, from); ok {
 		v.near = c
 	} else {
 		v.near = cursor{offset: v.base, base: v.base}
 	}
-	v.handle, drops = s.files.opened(v.seg)
+	v.handle, drops = l.files.Lookup(v.seg)
 	return v, drops, nil
 }
 
-// walk begins a walk through the segment of v at the place c.
-func (v view) walk(c cursor, buf []byte, step int) walk {
-	w := walk{file: v.handle, size: v.size, until: v.until, stretches: v.stretches, pos: c.pos, next: c.offset, buf: buf[:0], step: step}
-	if v.gaps {
-		w.file = gapReader{v.handle}
+// scanner begins a walk through the segment of v at the place c.
+func (v view) scanner(c cursor, buf []byte, step int) segment.Scanner {
+	w := segment.Scanner{File: v.handle, Size: v.size, Until: v.until, Spans: v.spans, Pos: c.pos, Next: c.offset, Buf: buf[:0], Step: step}
+	if v.zeroBadBlocks {
+		w.File = vfs.ZeroBadBlocks(v.handle)
 	}
 	return w
 }
@@ -215,9 +219,9 @@ func (v view) walk(c cursor, buf []byte, step int) walk {
 // maxReadErrors is how often a read of a log may fail before what cannot be read counts as damaged: it may be a hiccup.
 const maxReadErrors = 3
 
-// unreadable counts a failed read, and says whether to read on as if the blocks that fail were zeros. They do not pass
+// countReadError counts a failed read, and says whether to read on as if the blocks that fail were zeros. They do not pass
 // the checksums then, and all others are served.
-func (s *Store) unreadable(l *log, err error) bool {
+func (l *log) countReadError(err error) bool {
 	if !errors.Is(err, syscall.EIO) {
 		return false
 	}
@@ -225,83 +229,57 @@ func (s *Store) unreadable(l *log, err error) bool {
 	defer l.mu.Unlock()
 	if l.ioErrors < maxReadErrors {
 		if l.ioErrors++; l.ioErrors == maxReadErrors {
-			s.logger.Error().Err(err).Stringer("topic", l.id.Topic).Int32("partition", int32(l.id.Partition)).
-				Msg("repeated read errors; treating unreadable blocks as damaged")
+			withLog(l.logger.Error().Err(err), l.id).Msg("repeated read errors; treating unreadable blocks as damaged")
 			return true
 		}
 	}
 	return false
 }
 
-// gapReader reads a file, and zeros where the disk fails.
-type gapReader struct{ io.ReaderAt }
-
-// ReadAt implements io.ReaderAt.
-func (r gapReader) ReadAt(b []byte, off int64) (int, error) {
-	const block = 4096
-	n, err := r.ReaderAt.ReadAt(b, off)
-	if !errors.Is(err, syscall.EIO) {
-		return n, err
-	}
-	for n = 0; n < len(b); {
-		end := min(len(b), n+block-int((off+int64(n))%block))
-		got, err := r.ReaderAt.ReadAt(b[n:end], off+int64(n))
-		if errors.Is(err, syscall.EIO) {
-			clear(b[n:end])
-			got, err = end-n, nil
-		}
-		n += got
-		if err != nil {
-			return n, err
-		}
-	}
-	return n, nil
-}
-
 // readSegment reads from one segment into res, whose Next is the offset wanted, and moves Next on: behind the last chunk
 // read, behind damage, or to the end of the segment.
-func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf []byte) ([]byte, error) {
-	place, hint, err := s.hint(l, v, res.Next)
+func (v view) readSegment(res *ReadResult, maxBytes int, buf []byte) ([]byte, error) {
+	place, hint, err := v.seekUnverified(res.Next)
 	if err != nil {
 		return buf, err
 	}
-	w := v.walk(place, buf, maxBytes)
-	if err := w.fillBatches(); err != nil {
-		return w.buf, err
+	w := v.scanner(place, buf, maxBytes)
+	if err := w.Prefetch(); err != nil {
+		return w.Buf, err
 	}
 	total := 0
 	for total == 0 || total < maxBytes {
-		h, b, err := w.peek(total == 0)
-		if errors.Is(err, recordbatch.ErrShort) || errors.Is(err, errDamaged) && total > 0 {
+		h, b, err := w.Peek(total == 0)
+		if errors.Is(err, recordbatch.ErrShort) || errors.Is(err, segment.ErrDamaged) && total > 0 {
 			break
 		}
-		if errors.Is(err, errDamaged) || errors.Is(err, io.EOF) {
+		if errors.Is(err, segment.ErrDamaged) || errors.Is(err, io.EOF) {
 			if total > 0 {
 				break
 			}
-			if hint && w.pos == place.pos { // the index itself may be wrong
+			if hint && w.Pos == place.pos { // the index itself may be wrong
 				hint = false
-				if place, err = s.place(l, v, res.Next); err != nil {
-					return w.buf, err
+				if place, err = v.seek(res.Next); err != nil {
+					return w.Buf, err
 				}
-				w = v.walk(place, w.buf, maxBytes)
+				w = v.scanner(place, w.Buf, maxBytes)
 				continue
 			}
-			d, err := s.pass(l, v, &w, err)
+			d, err := v.skipDamage(&w, err)
 			if err != nil {
-				return w.buf, err
+				return w.Buf, err
 			}
-			res.skip(d.from, min(d.to, v.limit))
-			if w.pos >= w.size || res.Next >= v.limit {
+			res.skipDamaged(d.From, min(d.To, v.limit))
+			if w.Pos >= w.Size || res.Next >= v.limit {
 				res.Next = max(res.Next, min(v.until, v.limit))
-				return w.buf, nil
+				return w.Buf, nil
 			}
 			continue
 		}
 		if err != nil {
-			return w.buf, err
+			return w.Buf, err
 		}
-		c := Chunk{Header: h, Bytes: b, pos: w.pos}
+		c := Chunk{Header: h, Bytes: b, pos: w.Pos}
 		if h.Records == 0 {
 			c = clipEmpty(c, res.Next, v.limit)
 		}
@@ -313,7 +291,7 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 				break
 			}
 			if total == 0 {
-				res.Bytes = w.bytes(w.pos)
+				res.Bytes = w.Bytes(w.Pos)
 				res.Chunks = make([]Chunk, 0, min((len(res.Bytes)-1)/len(b)+1, 64)) // if all are this size
 			}
 			res.Bytes = res.Bytes[:total+len(b)]
@@ -321,162 +299,104 @@ func (s *Store) readSegment(l *log, v view, res *ReadResult, maxBytes int, buf [
 			res.Next = c.Header.Next()
 			total += len(b)
 		}
-		w.skip(h)
+		w.Skip(h)
 	}
-	l.mu.Lock()
-	if l.cuts != v.cuts {
-		l.mu.Unlock()
-		return w.buf, nil
+	v.log.mu.Lock()
+	if v.log.rewrites != v.rewrites {
+		v.log.mu.Unlock()
+		return w.Buf, nil
 	}
-	l.remember(place, cursor{offset: w.next, base: v.base, pos: w.pos})
-	l.mu.Unlock()
-	return w.buf, nil
+	v.log.cursors.remember(place, cursor{offset: w.Next, base: v.base, pos: w.Pos})
+	v.log.mu.Unlock()
+	return w.Buf, nil
 }
 
-// errCut means that a log was cut while it was read: what does not fit may be new and good.
-var errCut = fmt.Errorf("%w: the log is being truncated", topology.ErrUnavailable)
+// errRewritten means that a log was cut while it was read: what does not fit may be new and good.
+var errRewritten = fmt.Errorf("%w: the log is being truncated", topology.ErrUnavailable)
 
-// pass moves w over the damage it stands at, or over what is missing at the end of its segment (cause is io.EOF), and
+// skipDamage moves w over the damage it stands at, or over what is missing at the end of its segment (cause is io.EOF), and
 // reports it.
 //
 // Bytes that were not flushed yet are not given up: after a failed flush the page cache may have dropped them, and Repair
 // brings them back (F21). Until then the error wraps topology.ErrUnavailable.
-func (s *Store) pass(l *log, v view, w *walk, cause error) (damage, error) {
-	l.mu.Lock()
-	if l.cuts != v.cuts {
-		l.mu.Unlock()
-		return damage{}, errCut
+func (v view) skipDamage(w *segment.Scanner, cause error) (segment.Damage, error) {
+	v.log.mu.Lock()
+	if v.log.rewrites != v.rewrites {
+		v.log.mu.Unlock()
+		return segment.Damage{}, errRewritten
 	}
-	unflushed := v.seg.synced < v.size && w.pos >= v.seg.synced
-	if unflushed || l.suspect {
-		s.distrust(l)
-		l.mu.Unlock()
-		return damage{}, fmt.Errorf("%w: %w", topology.ErrUnavailable, errSuspect)
+	unflushed := v.seg.Synced < v.size && w.Pos >= v.seg.Synced
+	if unflushed || v.log.suspect {
+		v.log.markSuspect()
+		v.log.mu.Unlock()
+		return segment.Damage{}, fmt.Errorf("%w: %w", topology.ErrUnavailable, errSuspect)
 	}
-	l.mu.Unlock()
+	v.log.mu.Unlock()
 	if errors.Is(cause, io.EOF) {
-		d := damage{from: w.next, to: w.until, base: v.base, pos: w.pos, end: w.pos}
-		w.next = w.until
-		s.reportDamage(l, d)
+		d := segment.Damage{From: w.Next, To: w.Until, Base: v.base, Pos: w.Pos, End: w.Pos}
+		w.Next = w.Until
+		v.log.mu.Lock()
+		defer v.log.mu.Unlock()
+		v.log.reportDamage(d)
 		return d, nil
 	}
-	l.mu.Lock()
-	for _, d := range l.damaged {
-		if d.base == v.base && d.pos == w.pos && d.from == w.next && d.to <= w.until {
-			l.mu.Unlock()
-			w.pos, w.next = d.end, d.to
+	v.log.mu.Lock()
+	for _, d := range v.log.damaged {
+		if d.Base == v.base && d.Pos == w.Pos && d.From == w.Next && d.To <= w.Until {
+			v.log.mu.Unlock()
+			w.Pos, w.Next = d.End, d.To
 			return d, nil
 		}
 	}
-	l.mu.Unlock()
-	entries, err := s.entries(l, v)
+	v.log.mu.Unlock()
+	entries, err := v.indexEntries()
 	if err != nil {
-		return damage{}, err
+		return segment.Damage{}, err
 	}
-	d, err := w.resync(entries)
+	d, err := w.Resync(entries)
 	if err != nil {
-		return damage{}, err
+		return segment.Damage{}, err
 	}
-	d.base = v.base
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.cuts != v.cuts {
-		return damage{}, errCut
+	d.Base = v.base
+	v.log.mu.Lock()
+	defer v.log.mu.Unlock()
+	if v.log.rewrites != v.rewrites {
+		return segment.Damage{}, errRewritten
 	}
-	s.damage(l, d)
+	v.log.reportDamage(d)
 	return d, nil
 }
 
-// hint finds a place at or not far before offset: where an earlier read ended, or that of an index entry, which was not
-// held against the segment: then hint is true.
-func (s *Store) hint(l *log, v view, offset topology.Offset) (c cursor, hint bool, err error) {
-	if v.near.pos > 0 || v.size <= int64(s.cfg.IndexInterval) {
-		return v.near, false, nil
+// clipEmpty narrows an empty batch to [from, to), in place. Replicas merge empty batches
+// differently, so a peer may ask for a range that begins or ends within one.
+func clipEmpty(c Chunk, from, to topology.Offset) Chunk {
+	h := c.Header
+	if from, to = max(from, h.BaseOffset), min(to, h.Next()); from < to && to-from < topology.Offset(h.Span()) {
+		c.Bytes, c.Header = new(recordbatch.Builder).Rebuild(c.Bytes[:0], h.Covering(from, to), nil)
 	}
-	entries, err := s.entries(l, v)
-	if err != nil {
-		return cursor{}, false, err
-	}
-	i := byOffset(entries, offset)
-	if i < 0 {
-		return v.near, false, nil
-	}
-	return cursor{offset: entries[i].offset, base: v.base, pos: entries[i].pos}, true, nil
+	return c
 }
 
-// place is the same with an index that was held against the segment.
-func (s *Store) place(l *log, v view, offset topology.Offset) (cursor, error) {
-	if v.near.pos > 0 || v.size <= int64(s.cfg.IndexInterval) {
-		return v.near, nil
-	}
-	return s.indexed(l, v, func(entries []indexEntry) int { return byOffset(entries, offset) })
-}
-
-// indexed is the place of the index entry that find chooses, or the start of the segment when it answers -1. An index that
-// does not fit its segment is made again.
-func (s *Store) indexed(l *log, v view, find func([]indexEntry) int) (cursor, error) {
-	entries, err := s.entries(l, v)
-	if err != nil {
-		return cursor{}, err
-	}
-	i := find(entries)
-	ok, err := s.trust(v, entries, i)
-	if err != nil {
-		return cursor{}, err
-	}
-	if !ok {
-		if entries, err = s.reindex(l, v); err != nil {
-			return cursor{}, err
+// scan reads the headers of the good chunks of a segment from place c on, until fn answers false. Damage is passed over
+// and reported.
+func (v view) scan(c cursor, fn func(h recordbatch.Header, pos int64) bool) error {
+	w := v.scanner(c, nil, v.log.cfg.IndexInterval)
+	for {
+		h, _, err := w.Peek(true)
+		switch {
+		case err == nil:
+			if !fn(h, w.Pos) {
+				return nil
+			}
+			w.Skip(h)
+		case errors.Is(err, segment.ErrDamaged) || errors.Is(err, io.EOF) && w.Next < w.Until:
+			if _, err := v.skipDamage(&w, err); err != nil {
+				return err
+			}
+		case errors.Is(err, io.EOF):
+			return nil
+		default:
+			return err
 		}
-		i = find(entries)
 	}
-	if i < 0 {
-		return cursor{offset: v.base, base: v.base}, nil
-	}
-	return cursor{offset: entries[i].offset, base: v.base, pos: entries[i].pos}, nil
-}
-
-// trust checks that entry i of an index names a chunk. Where no good chunk is there, either it is damaged or the index is
-// wrong: the chunks before it tell.
-func (s *Store) trust(v view, entries []indexEntry, i int) (bool, error) {
-	if i < 0 {
-		return true, nil
-	}
-	at := func(i int) cursor {
-		if i < 0 {
-			return cursor{offset: v.base, base: v.base}
-		}
-		return cursor{offset: entries[i].offset, base: v.base, pos: entries[i].pos}
-	}
-	probe := v.walk(at(i), nil, recordbatch.HeaderSize)
-	if _, _, err := probe.peek(true); !errors.Is(err, errDamaged) {
-		return true, ignoreEOF(err)
-	}
-	for from := i - 1; from >= -1; from-- {
-		w := v.walk(at(from), nil, s.cfg.IndexInterval)
-		h, _, err := w.peek(true)
-		if errors.Is(err, errDamaged) {
-			continue // this one is damaged too, or the index is wrong here too
-		}
-		for err == nil && w.pos < entries[i].pos {
-			w.skip(h)
-			h, _, err = w.peek(true)
-		}
-		if err != nil && !errors.Is(err, errDamaged) && !errors.Is(err, io.EOF) {
-			return false, err
-		}
-		if w.pos == entries[i].pos {
-			return w.next == entries[i].offset, nil
-		}
-		// A damage in between hides the way; if the way led past the entry, the index is wrong.
-		return w.pos < entries[i].pos, nil
-	}
-	return true, nil
-}
-
-func ignoreEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
 }

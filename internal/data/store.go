@@ -4,102 +4,85 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/diskspace"
+	"github.com/skeinmq/skein/internal/data/journal"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/sync/errgroup"
 )
 
-// Store holds the logs of one data folder. All methods may be called at the same time; of Commit one call works at a
-// time, the others wait.
+// Types of the subpackages that are part of the API.
+type (
+	OffsetRange   = span.Range
+	Stretch       = span.Span
+	Room          = diskspace.Usage
+	ReserveConfig = diskspace.Config
+)
+
+// OpenReserve opens the disk reserve for Config.Reserve.
+var OpenReserve = diskspace.Open
+
+// Store holds the logs of one data directory, and coordinates the parts that the package comment
+// lists. Its methods are safe for concurrent use.
 //
-// Locks are taken in this order: flushMu, commitMu, log.mu, files.mu or suspectMu. Of these only flushMu and commitMu are
-// held during a flush, so reads never wait for one. A direct commit only tries flushMu under commitMu.
+// Locks are taken in this order:
+//
+//  1. checkpointer.flushMu: one checkpoint, truncation, fill, swap or repair at a time.
+//  2. writeState.commitMu: one group commit at a time. A direct commit only tries flushMu under it.
+//  3. The build lock of an index.Index, while it is loaded or saved.
+//  4. log.mu: what readers see of one log.
+//  5. Any one of logTable.logsMu, logEvents.suspectMu and the locks of index.Index, segment.Cache and
+//     diskspace.Reserve.
+//
+// Group commits and checkpoints sync without log.mu, so reads do not wait for them.
 type Store struct {
-	cfg     Config
-	fs      FS
-	kv      KV
-	paths   paths
-	logger  zerolog.Logger
-	files   files
-	room    *Reserve
-	metrics *metrics
+	*env
+	db          checkpoint.DB
+	events      *logEvents
+	logs        *logTable
+	writes      *writeState
+	checkpoints *checkpointer
+	committer   *committer
+	truncator   *truncator
+	repairer    *repairer
+	filler      *filler
+	retention   *retention
+	compactor   *compactor
+
 	report  RecoveryReport
-
-	total atomic.Int64 // bytes of the segments of all logs
-
-	logsMu  sync.RWMutex // guards what follows
-	logs    map[topology.LogID]*log
-	byTopic map[uuid.UUID][]*log   // the same logs
-	dropped map[uuid.UUID]struct{} // topics dropped in this run: nothing is appended to them any more (T3)
-
-	listeners []func(topology.LogID, topology.Offset) // set before Run
-
-	flushMu sync.Mutex              // one checkpoint, cut or repair at a time; guards what follows
-	unnoted map[topology.LogID]note // durable state that is not written down yet
-	buried  []uuid.UUID             // dropped topics whose files are gone for good
-	skip    uint64                  // journal record that a failed flush left and that must not be replayed
-	notedAt time.Time               // when notes were written last; FlushInterval only
-
-	commitMu sync.Mutex // guards what follows, and all that writers own in logs
-	journal  *journal
-	parts    []part // scratch of Commit
-	dirty    []*log // logs with unflushed bytes, or changed notes
-	failing  []*log // logs that refuse appends until repaired
-	broken   error  // why the whole store refuses appends: the journal failed
-	closed   bool
-
-	journaled bool  // the journal will hold the batches of the commit in progress
-	buffered  int64 // bytes added to write buffers since the last checkpoint began
-
-	suspectMu sync.Mutex // guards what follows
-	suspects  []*log     // logs whose unflushed bytes a reader or a flush found wrong
-	moved     []*log     // logs whose high watermark is to be noted
-
-	startMoves atomic.Uint64 // see StartMoves
-
-	kick chan struct{} // asks Run for a checkpoint
-	mend chan struct{} // asks Run for a repair
-
-	// Set by Open, then constant.
-	boot     string                             // run of the machine
-	unclean  bool                               // the machine restarted without a clean stop under FlushInterval
-	opened   bool                               // recovery is over
-	passTorn bool                               // during recovery: a torn end does not end a log that has segments behind it
-	salvage  bool                               // during recovery: the notes are lost, all must be found out from the files
-	starts   map[topology.LogID]topology.Offset // during recovery: starts that were noted apart
-	moves    map[topology.LogID]move            // during recovery: segments that could not be written
+	unclean bool // see UncleanReboot
 }
 
-// Open opens the data folder, makes it if there is none, and recovers: the journal is replayed, tails are cut to what was
-// durable or whole, and what cannot be mended is named in Report and logged. It starts no goroutine. Errors: the folder
-// cannot be read or written, or is of a newer version.
+// env holds the settings and services that all parts share. It has no methods, and its fields are
+// constant after Open.
+type env struct {
+	cfg     Config
+	fs      vfs.FS
+	dir     segment.Dir
+	files   *segment.Cache
+	reserve *diskspace.Reserve
+	logger  zerolog.Logger
+	metrics *metrics
+}
+
+// Open opens or creates a data directory and recovers it. Report describes what recovery found.
+// Open starts no goroutine. It fails if the directory is inaccessible or of a newer version.
 func Open(cfg Config) (*Store, error) {
 	if cfg.FS == nil {
-		cfg.FS = OS{}
+		cfg.FS = vfs.OS{}
 	}
-	s := &Store{
-		fs:      cfg.FS,
-		kv:      cfg.KV,
-		paths:   paths{cfg.Dir},
-		logger:  cfg.Logger.With().Str("component", "data").Logger(),
-		logs:    make(map[topology.LogID]*log),
-		byTopic: make(map[uuid.UUID][]*log),
-		dropped: make(map[uuid.UUID]struct{}),
-		moves:   make(map[topology.LogID]move),
-		starts:  make(map[topology.LogID]topology.Offset),
-		unnoted: make(map[topology.LogID]note),
-		kick:    make(chan struct{}, 1),
-		mend:    make(chan struct{}, 1),
-	}
-	if err := s.makeDirs(cfg.Dir); err != nil {
+	e := &env{cfg: cfg, fs: cfg.FS, dir: segment.NewDir(cfg.FS, cfg.Dir), logger: cfg.Logger.With().Str("component", "data").Logger()}
+	s := &Store{env: e, db: checkpoint.NewDB(cfg.KV)}
+	if err := s.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", cfg.Dir, err)
 	}
 	space, err := s.fs.Space(cfg.Dir)
@@ -109,27 +92,41 @@ func Open(cfg Config) (*Store, error) {
 	if s.cfg, err = cfg.withDefaults(space); err != nil {
 		return nil, err
 	}
-	s.files = files{fs: s.fs, max: s.cfg.MaxOpenFiles}
-	s.files.init()
-	s.metrics = newMetrics(s)
-	if s.room = cfg.Reserve; s.room == nil {
-		s.room, err = OpenReserve(ReserveConfig{Dir: cfg.Dir, FS: s.fs, Bytes: cfg.ReserveBytes, Logger: cfg.Logger})
+	s.files, s.metrics = segment.NewCache(s.dir, s.cfg.MaxOpenFiles), newMetrics(s)
+	if s.reserve = cfg.Reserve; s.reserve == nil {
+		s.reserve, err = diskspace.Open(diskspace.Config{Dir: cfg.Dir, FS: s.fs, Bytes: cfg.ReserveBytes, Logger: cfg.Logger})
 		if err != nil {
 			return nil, fmt.Errorf("open data directory %s: %w", cfg.Dir, err)
 		}
 	}
-	if err := s.recover(); err != nil {
-		_ = s.shut()
+	s.events = &logEvents{recovering: &s.report, repairDue: make(chan struct{}, 1)}
+	s.logs = newLogTable(e, s.events)
+	s.writes = &writeState{env: e, events: s.events}
+	s.checkpoints = &checkpointer{env: e, db: s.db, logs: s.logs, writes: s.writes, due: make(chan struct{}, 1), unsaved: map[topology.LogID]checkpoint.Log{}}
+	s.committer = &committer{env: e, events: s.events, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints}
+	s.truncator = &truncator{env: e, db: s.db, writes: s.writes, checkpoints: s.checkpoints}
+	s.repairer = &repairer{env: e, events: s.events, writes: s.writes, checkpoints: s.checkpoints, truncator: s.truncator}
+	s.filler = &filler{db: s.db, writes: s.writes, checkpoints: s.checkpoints}
+	s.retention = &retention{env: e, logs: s.logs, checkpoints: s.checkpoints, truncator: s.truncator}
+	s.compactor = &compactor{env: e, db: s.db, writes: s.writes, checkpoints: s.checkpoints}
+	rec := &recovery{
+		env: e, db: s.db, events: s.events, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints, repairer: s.repairer,
+		report: &s.report, relocations: map[topology.LogID]relocation{},
+	}
+	if err := rec.run(); err != nil {
+		_ = s.closeFiles()
 		return nil, fmt.Errorf("recover data directory %s: %w", cfg.Dir, err)
 	}
+	s.unclean = rec.unclean
 	if err := s.metrics.register(s.cfg.Registerer); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Store) makeDirs(root string) error {
-	for _, dir := range []string{root, s.paths.logs(), s.paths.journal()} {
+func (s *Store) makeDirs() error {
+	root := s.cfg.Dir
+	for _, dir := range []string{root, s.dir.LogsPath(), journal.Dir(s.cfg.Dir)} {
 		if err := s.fs.MkdirAll(dir); err != nil {
 			return err
 		}
@@ -143,127 +140,35 @@ func (s *Store) makeDirs(root string) error {
 // SetHighWatermark that moved it: it must be quick. Calls at the same time may come in any order, and one may come again, or
 // before the records are here, while the log is busy. Listeners are added before the first Commit.
 func (s *Store) OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset)) {
-	s.listeners = append(s.listeners, fn)
-}
-
-func (s *Store) advanced(id topology.LogID, hw topology.Offset) {
-	for _, fn := range s.listeners {
-		fn(id, hw)
-	}
-}
-
-// lookup finds a log, nil if it was never written.
-func (s *Store) lookup(id topology.LogID) *log {
-	s.logsMu.RLock()
-	defer s.logsMu.RUnlock()
-	return s.logs[id]
-}
-
-// logFor finds or makes a log. nil if its topic was dropped.
-func (s *Store) logFor(id topology.LogID) *log {
-	if l := s.lookup(id); l != nil {
-		return l
-	}
-	s.logsMu.Lock()
-	defer s.logsMu.Unlock()
-	if _, gone := s.dropped[id.Topic]; gone {
-		return nil
-	}
-	if l := s.logs[id]; l != nil {
-		return l
-	}
-	l := s.newLog(id)
-	l.start = s.starts[id] // nil after recovery
-	s.addLog(l)
-	return l
-}
-
-// addLog makes a log known. The caller holds logsMu, or is Open.
-func (s *Store) addLog(l *log) {
-	s.logs[l.id] = l
-	s.byTopic[l.id.Topic] = append(s.byTopic[l.id.Topic], l)
-}
-
-// removeTopic makes the logs of a dropped topic unknown, for the rest of this run.
-func (s *Store) removeTopic(topic uuid.UUID) []*log {
-	s.logsMu.Lock()
-	defer s.logsMu.Unlock()
-	s.dropped[topic] = struct{}{}
-	logs := s.byTopic[topic]
-	delete(s.byTopic, topic)
-	for _, l := range logs {
-		delete(s.logs, l.id)
-	}
-	return logs
-}
-
-func (s *Store) newLog(id topology.LogID) *log {
-	return &log{id: id, total: &s.total, oldest: noTime, newest: noTime, loaded: true}
+	s.events.listeners = append(s.events.listeners, fn)
 }
 
 // Info describes a log; zero for one that was never written.
 func (s *Store) Info(id topology.LogID) LogInfo {
-	l := s.lookup(id)
+	l := s.logs.lookup(id)
 	if l == nil {
 		return LogInfo{}
 	}
-	return s.describe(l)
-}
-
-func (s *Store) describe(l *log) LogInfo {
-	l.mu.Lock()
-	info, lookup := s.info(l), l.oldest == noTime && l.end > l.start
-	l.mu.Unlock()
-	if lookup {
-		if t, err := s.appendTime(l, info.Start); err == nil {
-			l.mu.Lock()
-			if l.start == info.Start {
-				l.oldest = t
-			}
-			l.mu.Unlock()
-			info.Oldest = time.UnixMilli(t)
-		}
-	}
-	return info
+	return l.info()
 }
 
 // TopicInfo describes the logs of a topic that were ever written.
 func (s *Store) TopicInfo(topic uuid.UUID) map[topology.Partition]LogInfo {
 	infos := make(map[topology.Partition]LogInfo)
-	for _, l := range s.logsOf(topic) {
-		if info := s.describe(l); info.End > 0 {
+	for _, l := range s.logs.ofTopic(topic) {
+		if info := l.info(); info.End > 0 {
 			infos[l.id.Partition] = info
 		}
 	}
 	return infos
 }
 
-func (s *Store) logsOf(topic uuid.UUID) []*log {
-	s.logsMu.RLock()
-	defer s.logsMu.RUnlock()
-	return slices.Clone(s.byTopic[topic])
-}
-
-// allLogs is a snapshot of all logs, by topic and partition: so that a test replays from its seed.
-func (s *Store) allLogs() []*log {
-	s.logsMu.RLock()
-	defer s.logsMu.RUnlock()
-	list := make([]*log, 0, len(s.logs))
-	for _, l := range s.logs {
-		list = append(list, l)
-	}
-	slices.SortFunc(list, func(a, b *log) int { return compareLogs(a.id, b.id) })
-	return list
-}
-
 // Topics lists the ids of the topics that have logs, in no order.
 func (s *Store) Topics() []uuid.UUID {
-	s.logsMu.RLock()
-	byTopic := maps.Clone(s.byTopic) // a log may be locked for long, while the disk is slow
-	s.logsMu.RUnlock()
+	byTopic := s.logs.topics()
 	list := make([]uuid.UUID, 0, len(byTopic))
 	for topic, logs := range byTopic {
-		if slices.ContainsFunc(logs, (*log).written) {
+		if slices.ContainsFunc(logs, (*log).everWritten) {
 			list = append(list, topic)
 		}
 	}
@@ -273,21 +178,14 @@ func (s *Store) Topics() []uuid.UUID {
 // InternalTopics lists the topic ids of the internal logs, in no order. It includes logs of which
 // only the high watermark is known, so a new leader finds those that it has yet to fetch.
 func (s *Store) InternalTopics() (list []uuid.UUID) {
-	s.logsMu.RLock()
-	defer s.logsMu.RUnlock()
-	for topic := range s.byTopic {
+	s.logs.logsMu.RLock()
+	defer s.logs.logsMu.RUnlock()
+	for topic := range s.logs.byTopic {
 		if topic.Version() == 5 { // derived from a name; the ids of user topics are random
 			list = append(list, topic)
 		}
 	}
 	return list
-}
-
-// written says whether the log ever held a record.
-func (l *log) written() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.end > 0
 }
 
 // Report tells what Open found.
@@ -300,8 +198,7 @@ func (s *Store) UncleanReboot() bool { return s.unclean }
 
 // ForgetReboot says that the disk has its new id, durably. A disk that was told twice would count as lost twice.
 func (s *Store) ForgetReboot() error {
-	err := s.kv.Update(true, func(_ func(key, value []byte), del func(key []byte)) { del([]byte(keyReboot)) })
-	if err != nil {
+	if err := s.db.DeleteRebooted(); err != nil {
 		return fmt.Errorf("clear the unclean reboot marker: %w", err)
 	}
 	s.unclean = false
@@ -309,71 +206,43 @@ func (s *Store) ForgetReboot() error {
 }
 
 // Bytes is the size of all segments.
-func (s *Store) Bytes() int64 { return s.total.Load() }
+func (s *Store) Bytes() int64 { return s.events.totalBytes.Load() }
 
 // Room tells how full the disk is.
-func (s *Store) Room() Room { return s.room.Room() }
+func (s *Store) Room() Room { return s.reserve.Usage() }
 
 // Admit tells whether there is room for n more bytes of produce; nil when there is. The error wraps topology.ErrDiskFull. A leader
 // asks before it gives offsets, as a chunk that has one must be written (P1).
-func (s *Store) Admit(n int64) error { return s.room.admit(n) }
+func (s *Store) Admit(n int64) error { return s.reserve.Admit(n) }
 
 // EnsureRoom makes sure that n bytes that are no produce can be written to a log, giving up parts of the reserve where somebody
 // else has filled the disk. The error wraps topology.ErrDiskFull.
 func (s *Store) EnsureRoom(log topology.LogID, n int64) error {
-	if s.freesRoom(log) {
-		return s.room.EnsureLast(n)
+	if s.cfg.freesSpace(log) {
+		return s.reserve.EnsureLast(n)
 	}
-	return s.room.Ensure(n)
-}
-
-func (s *Store) freesRoom(log topology.LogID) bool {
-	p, ok := s.cfg.Policy(log.Topic)
-	return ok && p.FreesRoom
+	return s.reserve.Ensure(n)
 }
 
 const (
-	idleCheckpoint = 3 * time.Second        // FlushAlways: between checkpoints, but see checkpointDelay
-	noteInterval   = time.Second            // FlushInterval: between writes of notes, likewise
-	roomInterval   = 250 * time.Millisecond // the disk is looked at this often
-	retainInterval = 5 * time.Second
-	repairInterval = 500 * time.Millisecond // between attempts
+	idleCheckpoint    = 3 * time.Second        // FlushAlways: between checkpoints, but see checkpointDelay
+	saveInterval      = time.Second            // FlushInterval: between writes of notes, likewise
+	diskCheckInterval = 250 * time.Millisecond // the disk is looked at this often
+	retainInterval    = 5 * time.Second
+	repairInterval    = 500 * time.Millisecond // between attempts
 )
 
 // Run flushes, checkpoints, keeps the notes, retires old segments, watches the room on disk and repairs what failed,
 // until ctx ends. One call at a time.
 func (s *Store) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { s.runFlush(ctx); return nil })
-	g.Go(func() error { s.runKeep(ctx); return nil })
+	g.Go(func() error { s.checkpoints.loop(ctx); return nil })
+	g.Go(func() error { s.maintain(ctx); return nil })
 	return g.Wait()
 }
 
-func (s *Store) runFlush(ctx context.Context) {
-	every := idleCheckpoint
-	if s.cfg.Flush == FlushInterval {
-		every = s.cfg.FlushInterval
-	}
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for last := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.kick:
-		case <-tick.C:
-			if s.cfg.Flush == FlushAlways && time.Since(last) < checkpointDelay(s.dirtyLogs()) {
-				continue
-			}
-		}
-		last = time.Now()
-		_ = s.Checkpoint() // what failed is logged there, and repaired by runKeep
-		s.fillJournal(fillAfter)
-	}
-}
-
-func (s *Store) runKeep(ctx context.Context) {
-	roomTick, retainTick := time.NewTicker(roomInterval), time.NewTicker(retainInterval)
+func (s *Store) maintain(ctx context.Context) {
+	roomTick, retainTick := time.NewTicker(diskCheckInterval), time.NewTicker(retainInterval)
 	defer roomTick.Stop()
 	defer retainTick.Stop()
 	var retry <-chan time.Time
@@ -382,10 +251,10 @@ func (s *Store) runKeep(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-roomTick.C:
-			s.room.watch()
+			s.reserve.Refresh()
 		case <-retainTick.C:
 			s.Retain()
-		case <-s.mend:
+		case <-s.events.repairDue:
 			retry = time.After(0)
 		case <-retry:
 			retry = nil
@@ -399,9 +268,9 @@ func (s *Store) runKeep(ctx context.Context) {
 // HighestVersion is the highest version of a generation that any log holds: the next one must be above it (O16).
 func (s *Store) HighestVersion() topology.Version {
 	var v topology.Version
-	for _, l := range s.allLogs() {
+	for _, l := range s.logs.all() {
 		l.mu.Lock()
-		v = max(v, l.stretches.last())
+		v = max(v, l.spans.Last())
 		l.mu.Unlock()
 	}
 	return v
@@ -410,49 +279,87 @@ func (s *Store) HighestVersion() topology.Version {
 // Close flushes everything, notes that the stop was clean, and closes all files. Appends are refused from now on. Run and
 // all readers must have returned. After an error the next start recovers.
 func (s *Store) Close() error {
-	s.commitMu.Lock()
-	if s.closed {
-		s.commitMu.Unlock()
+	s.writes.commitMu.Lock()
+	if s.writes.closed {
+		s.writes.commitMu.Unlock()
 		return nil
 	}
-	s.closed = true
-	s.commitMu.Unlock()
+	s.writes.closed = true
+	s.writes.commitMu.Unlock()
 	s.Repair()
-	s.flushMu.Lock()
-	err := s.checkpointLocked(true)
+	s.checkpoints.flushMu.Lock()
+	err := s.checkpoints.runLocked(true)
 	if err == nil {
-		err = s.markRun(true)
+		err = s.checkpoints.saveRunMarker(true)
 	}
-	s.flushMu.Unlock()
-	err = errors.Join(err, s.shut())
+	s.checkpoints.flushMu.Unlock()
+	err = errors.Join(err, s.closeFiles())
 	if err != nil {
-		return fmt.Errorf("close data directory %s: %w", s.paths.root, err)
+		return fmt.Errorf("close data directory %s: %w", s.cfg.Dir, err)
 	}
 	return nil
 }
 
-// shut closes all files.
-func (s *Store) shut() error {
-	for _, l := range s.allLogs() {
+// closeFiles closes all files.
+func (s *Store) closeFiles() error {
+	for _, l := range s.logs.all() {
 		l.mu.Lock()
 		segs := l.segs
 		l.mu.Unlock()
 		for _, seg := range segs {
-			s.files.drop(seg)
+			s.files.Drop(seg)
 		}
 	}
-	s.commitMu.Lock()
-	defer s.commitMu.Unlock()
-	err := s.room.Close()
-	if s.journal != nil {
-		err = errors.Join(err, s.journal.close())
+	s.writes.commitMu.Lock()
+	defer s.writes.commitMu.Unlock()
+	err := s.reserve.Close()
+	if s.writes.journal != nil {
+		err = errors.Join(err, s.writes.journal.Close())
 	}
 	return err
 }
 
-func nudge(ch chan struct{}) {
+func signal(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
 	default:
 	}
+}
+
+// Datalog is the read side of a Store, for those who send its logs to other brokers.
+type Datalog interface {
+	// Logs lists the logs that were ever written.
+	Logs() []topology.LogID
+	// Info describes a log; zero for one that was never written.
+	Info(id topology.LogID) LogInfo
+	// ReadTo reads whole chunks up to an offset, also above the high watermark.
+	ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error)
+	// Gaps lists what a log does not hold up to its end or to, whichever is higher.
+	Gaps(id topology.LogID, to topology.Offset) []OffsetRange
+	// Compaction returns the compaction progress of a log.
+	Compaction(id topology.LogID) topology.Compaction
+	// Stretches lists the generations that wrote a log.
+	Stretches(id topology.LogID) []Stretch
+}
+
+var _ Datalog = (*Store)(nil)
+
+// Stretches lists the stretches of a log, ascending.
+func (s *Store) Stretches(id topology.LogID) []Stretch {
+	l := s.logs.lookup(id)
+	if l == nil {
+		return nil
+	}
+	return append([]Stretch{}, l.copySpans().List...)
+}
+
+// Logs lists the logs that were ever written and not dropped, by topic and partition.
+func (s *Store) Logs() []topology.LogID {
+	var ids []topology.LogID
+	for _, l := range s.logs.all() {
+		if l.everWritten() {
+			ids = append(ids, l.id)
+		}
+	}
+	return ids
 }

@@ -17,63 +17,17 @@ const (
 	maxBuffered = 16 << 20 // bytes that all logs may buffer between two checkpoints
 )
 
-// writeBuffer holds the last committed bytes of a segment. It is immutable.
-type writeBuffer struct {
-	pos   int64
-	bytes []byte
-}
-
 // reserveBuffer reports whether p is to be buffered. The caller holds commitMu.
-func (s *Store) reserveBuffer(p *part) bool {
+func (c *committer) reserveBuffer(p *part) bool {
 	// Buffered batches are not indexed, so they must not span an index interval.
-	block := min(blockSize, int64(s.cfg.IndexInterval))
-	if !s.journaled || p.pos == 0 || (p.pos-1)/block != (p.pos+p.size-1)/block || !s.files.wouldEvict(p.seg) {
+	block := min(blockSize, int64(c.cfg.IndexInterval))
+	if !c.journaled || p.pos == 0 || (p.pos-1)/block != (p.pos+p.size-1)/block || !c.files.WouldEvict(p.seg) {
 		return false
 	}
-	if s.buffered+p.size > maxBuffered {
-		nudge(s.kick)
+	if c.writes.buffered+p.size > maxBuffered {
+		signal(c.checkpoints.due)
 		return false
 	}
-	s.buffered += p.size
+	c.writes.buffered += p.size
 	return true
-}
-
-// bufferAt copies batches to the write buffer at pos, the segment's end. The caller holds commitMu.
-func (seg *segment) bufferAt(batches [][]byte, pos int64) {
-	next := &writeBuffer{pos: pos}
-	if old := seg.buffer.Load(); old != nil {
-		*next = *old // a checkpoint may be writing old; writing it twice is harmless
-	}
-	for _, batch := range batches {
-		next.bytes = append(next.bytes, batch...)
-	}
-	seg.buffer.Store(next)
-}
-
-// writeBuffered writes the segment's write buffer to its file.
-func (h *handle) writeBuffered() error {
-	buffer := h.seg.buffer.Load()
-	if buffer == nil {
-		return nil
-	}
-	if err := h.WriteV([][]byte{buffer.bytes}, buffer.pos); err != nil {
-		return err
-	}
-	h.seg.buffer.CompareAndSwap(buffer, nil)
-	return nil
-}
-
-// ReadAt reads the segment, including its write buffer.
-func (h *handle) ReadAt(b []byte, off int64) (n int, err error) {
-	buffer := h.seg.buffer.Load()
-	if buffer == nil || off+int64(len(b)) <= buffer.pos {
-		return h.File.ReadAt(b, off)
-	}
-	if off < buffer.pos {
-		if n, err = h.File.ReadAt(b[:buffer.pos-off], off); off+int64(n) < buffer.pos {
-			return n, err
-		}
-	}
-	rest, err := byteReader(buffer.bytes).ReadAt(b[n:], off+int64(n)-buffer.pos)
-	return n + rest, err
 }

@@ -160,8 +160,8 @@ var faults = []fault{
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
-	{"C1", "internal/data/compact_write.go", "for w.written < w.next {", "for false {", "TestCompactionSurvivesAFaultAtEveryStep"},
-	{"C2", "internal/data/compact_state.go", " || age.Abs() < p.MinCompactionLag {", " {", "TestCompactionSchedule"},
+	{"C1", "internal/data/compact_swap.go", "for w.written < w.next {", "for false {", "TestCompactionSurvivesAFaultAtEveryStep"},
+	{"C2", "internal/data/compact_schedule.go", " || age.Abs() < p.MinCompactionLag {", " {", "TestCompactionSchedule"},
 	{"C2", "internal/data/compact.go", "withoutLost(extents, lost)", "withoutLost(extents, lost[:0])", "TestC2CompactionWorksAroundLostRecords"},
 	{"C3", "internal/compaction/cleaner.go", "horizon = min(horizon, peers[o].Expired)", "_ = o", "TestDeletedKeysNeverReturn"},
 	{"C4", "internal/data/compact_copies.go", "if c.Cleaned < horizon {", "if false {", "TestStaleCopiesAreDiscarded"},

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// file implements data.File.
+// file implements vfs.File.
 type file struct {
 	fs     *FS
 	n      *node
@@ -43,14 +43,14 @@ func (f *file) ReadAt(b []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// WriteV implements data.File.
+// WriteV implements vfs.File.
 func (f *file) WriteV(bufs [][]byte, off int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	return f.write(bufs, off)
 }
 
-// WriteSync implements data.File. It is two steps.
+// WriteSync implements vfs.File. It is two steps.
 func (f *file) WriteSync(bufs [][]byte, off int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -115,7 +115,7 @@ func (f *file) resize(size int64) {
 	f.n.resized = true
 }
 
-// Sync implements data.File.
+// Sync implements vfs.File.
 func (f *file) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -133,7 +133,7 @@ func (f *file) sync() error {
 	return nil
 }
 
-// Truncate implements data.File.
+// Truncate implements vfs.File.
 func (f *file) Truncate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -152,7 +152,7 @@ func (f *file) Truncate(size int64) error {
 	return nil
 }
 
-// Allocate implements data.File.
+// Allocate implements vfs.File.
 func (f *file) Allocate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -171,7 +171,7 @@ func (f *file) Allocate(size int64) error {
 	return nil
 }
 
-// DiscardPrefix implements data.File. It models the contents, of which a power cut may restore any
+// DiscardPrefix implements vfs.File. It models the contents, of which a power cut may restore any
 // part, but not the freed space.
 func (f *file) DiscardPrefix(n int64) error {
 	f.fs.mu.Lock()
@@ -183,7 +183,7 @@ func (f *file) DiscardPrefix(n int64) error {
 	return nil
 }
 
-// Size implements data.File.
+// Size implements vfs.File.
 func (f *file) Size() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -193,10 +193,10 @@ func (f *file) Size() (int64, error) {
 	return int64(len(f.n.data)), nil
 }
 
-// DontNeed implements data.File.
+// DontNeed implements vfs.File.
 func (f *file) DontNeed(int64, int64) {}
 
-// Close implements data.File.
+// Close implements vfs.File.
 func (f *file) Close() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

@@ -29,7 +29,7 @@ func NewKV(f *FS) *KV {
 	return kv
 }
 
-// Get implements data.KV.
+// Get implements checkpoint.KV.
 func (kv *KV) Get(key []byte) ([]byte, error) {
 	kv.fs.mu.Lock()
 	defer kv.fs.mu.Unlock()
@@ -43,7 +43,7 @@ func (kv *KV) Get(key []byte) ([]byte, error) {
 	return []byte(v), nil
 }
 
-// Scan implements data.KV.
+// Scan implements checkpoint.KV.
 func (kv *KV) Scan(prefix []byte, fn func(key, value []byte) error) error {
 	kv.fs.mu.Lock()
 	if kv.fs.crashed {
@@ -67,7 +67,7 @@ func (kv *KV) Scan(prefix []byte, fn func(key, value []byte) error) error {
 	return nil
 }
 
-// Update implements data.KV. It is atomic: a crash in it keeps all of it or nothing.
+// Update implements checkpoint.KV. It is atomic: a crash in it keeps all of it or nothing.
 func (kv *KV) Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error {
 	var list []change
 	fn(func(key, value []byte) {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 // ErrCrashed is what every operation answers between CrashAt's step and the next Crash or Kill, and what files opened
@@ -47,7 +47,7 @@ type Op struct {
 	Off  int64  // where
 }
 
-// FS implements data.FS. Its zero value is not usable: see New.
+// FS implements vfs.FS. Its zero value is not usable: see New.
 type FS struct {
 	mu       sync.Mutex
 	rng      *rand.Rand
@@ -320,8 +320,8 @@ func split(name string) []string {
 	return strings.Split(name, "/")
 }
 
-// Open implements data.FS.
-func (f *FS) Open(name string, flag int) (data.File, error) {
+// Open implements vfs.FS.
+func (f *FS) Open(name string, flag int) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.crashed {
@@ -348,7 +348,7 @@ func (f *FS) Open(name string, flag int) (data.File, error) {
 	return &file{fs: f, n: n, name: name, epoch: f.epoch}, nil
 }
 
-// MkdirAll implements data.FS.
+// MkdirAll implements vfs.FS.
 func (f *FS) MkdirAll(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -373,8 +373,8 @@ func (f *FS) MkdirAll(name string) error {
 	return nil
 }
 
-// ReadDir implements data.FS.
-func (f *FS) ReadDir(name string) ([]data.Entry, error) {
+// ReadDir implements vfs.FS.
+func (f *FS) ReadDir(name string) ([]vfs.Entry, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, err := f.step(Op{Kind: OpRead, Name: name}); err != nil {
@@ -384,15 +384,15 @@ func (f *FS) ReadDir(name string) ([]data.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	var list []data.Entry
+	var list []vfs.Entry
 	for _, k := range sortedKeys(n.children) {
-		list = append(list, data.Entry{Name: k, Dir: n.children[k].isDir})
+		list = append(list, vfs.Entry{Name: k, Dir: n.children[k].isDir})
 	}
 	f.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	return list, nil
 }
 
-// Stat implements data.FS.
+// Stat implements vfs.FS.
 func (f *FS) Stat(name string) (int64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -406,7 +406,7 @@ func (f *FS) Stat(name string) (int64, error) {
 	return int64(len(n.data)), nil
 }
 
-// Remove implements data.FS.
+// Remove implements vfs.FS.
 func (f *FS) Remove(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -436,7 +436,7 @@ func (f *FS) unlink(name string, n *node) error {
 	return nil
 }
 
-// Rename implements data.FS. Both names are in one directory.
+// Rename implements vfs.FS. Both names are in one directory.
 func (f *FS) Rename(from, to string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -461,7 +461,7 @@ func (f *FS) Rename(from, to string) error {
 	return nil
 }
 
-// RemoveAll implements data.FS. It removes file by file, so a crash may come in the middle.
+// RemoveAll implements vfs.FS. It removes file by file, so a crash may come in the middle.
 func (f *FS) RemoveAll(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -487,7 +487,7 @@ func (f *FS) removeAll(name string, n *node) error {
 	return f.unlink(name, n)
 }
 
-// SyncDir implements data.FS.
+// SyncDir implements vfs.FS.
 func (f *FS) SyncDir(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -508,7 +508,7 @@ func (f *FS) SyncDir(name string) error {
 	return nil
 }
 
-// SyncAll implements data.FS.
+// SyncAll implements vfs.FS.
 func (f *FS) SyncAll(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -545,20 +545,20 @@ func (d *node) flush() {
 	d.dirty, d.resized = nil, false
 }
 
-// Space implements data.FS.
-func (f *FS) Space(string) (data.Space, error) {
+// Space implements vfs.FS.
+func (f *FS) Space(string) (vfs.Space, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.crashed {
-		return data.Space{}, ErrCrashed
+		return vfs.Space{}, ErrCrashed
 	}
-	return data.Space{Total: f.capacity, Free: max(0, f.capacity-f.foreign-f.used)}, nil
+	return vfs.Space{Total: f.capacity, Free: max(0, f.capacity-f.foreign-f.used)}, nil
 }
 
-// CanSyncAll implements data.FS.
+// CanSyncAll implements vfs.FS.
 func (f *FS) CanSyncAll() bool { return true }
 
-// BootID implements data.FS.
+// BootID implements vfs.FS.
 func (f *FS) BootID() (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

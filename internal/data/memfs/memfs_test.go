@@ -6,12 +6,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-var _ data.FS = (*memfs.FS)(nil)
-var _ data.KV = (*memfs.KV)(nil)
+var _ vfs.FS = (*memfs.FS)(nil)
+var _ checkpoint.KV = (*memfs.KV)(nil)
 
 func read(t *testing.T, f *memfs.FS, name string) string {
 	t.Helper()
@@ -25,7 +26,7 @@ func read(t *testing.T, f *memfs.FS, name string) string {
 	return string(b)
 }
 
-func create(t *testing.T, f *memfs.FS, name, content string) data.File {
+func create(t *testing.T, f *memfs.FS, name, content string) vfs.File {
 	t.Helper()
 	h, err := f.Open(name, os.O_RDWR|os.O_CREATE)
 	if err == nil {

@@ -1,6 +1,0 @@
-package data
-
-import "syscall"
-
-// BootID implements FS.
-func (OS) BootID() (string, error) { return syscall.Sysctl("kern.bootsessionuuid") }

@@ -1,0 +1,263 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/index"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// write writes chunks over damaged bytes: the file is as long as it was. A crash midway leaves what is damaged anyway.
+func (m overwrite) write(l *log) error {
+	d := m.damage
+	bufs, size := runBytes(m.batches)
+	first, next := m.batches[0].BaseOffset, m.batches[len(m.batches)-1].Next()
+	pos, err := m.position()
+	if err != nil {
+		return err
+	}
+	h, err := l.files.Acquire(l.id, m.seg, segment.MustExist)
+	if err != nil {
+		return err
+	}
+	defer l.files.Release(h)
+	if err := h.WriteV(bufs, pos); err != nil {
+		return err
+	}
+	if err := h.Sync(); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := slices.Index(l.damaged, d)
+	if i < 0 {
+		return nil
+	}
+	l.damaged = slices.Clone(l.damaged)
+	switch {
+	case size == d.End-d.Pos:
+		l.damaged = slices.Delete(l.damaged, i, i+1)
+	case first == d.From:
+		l.damaged[i].From, l.damaged[i].Pos = next, d.Pos+size
+	default:
+		l.damaged[i].To, l.damaged[i].End = first, pos
+	}
+	return nil
+}
+
+func runBytes(run []fillBatch) (bufs [][]byte, size int64) {
+	for _, c := range run {
+		bufs = append(bufs, c.bytes)
+		size += int64(len(c.bytes))
+	}
+	return bufs, size
+}
+
+// convertLost makes gaps of lost ranges, durably: what a crash leaves of a segment that is to fill a gap is known for what it is.
+// No round goes on meanwhile: the note must not be ahead of the files.
+func (f *filler) convertLost(l *log, plan *fillPlan) error {
+	if len(plan.lost) == 0 {
+		return nil
+	}
+	f.writes.commitMu.Lock()
+	defer f.writes.commitMu.Unlock()
+	l.mu.Lock()
+	for _, d := range plan.lost {
+		l.damageToGap(d)
+	}
+	l.mu.Unlock()
+	f.writes.markDirty(l)
+	state := l.capture()
+	f.checkpoints.flushAll([]*logFlush{state})
+	if state.err != nil {
+		f.writes.fail(l, state.err)
+		return state.err
+	}
+	plan.state = state
+	delete(f.checkpoints.unsaved, l.id)
+	return f.db.PutLog(l.id, state.state)
+}
+
+// damageToGap makes a gap of a lost range in memory. A segment that holds nothing else goes. The caller holds mu.
+func (l *log) damageToGap(d segment.Damage) {
+	l.gaps.Add(max(d.From, l.start), d.To)
+	l.damaged = slices.DeleteFunc(slices.Clone(l.damaged), func(known segment.Damage) bool { return known == d })
+	i := l.segmentFor(d.Base)
+	if i < 0 || l.segs[i].Base != d.Base {
+		return
+	}
+	if i == len(l.segs)-1 {
+		l.roll = true // its last bytes are no chunk
+	}
+	if d.Pos > 0 {
+		return
+	}
+	seg := l.segs[i]
+	l.files.Drop(seg)
+	l.segs = slices.Delete(slices.Clone(l.segs), i, i+1)
+	l.segCount = int32(len(l.segs))
+	l.grow(-seg.Size)
+	l.refreshTail()
+	l.cursors.list = nil
+	l.strayFiles = true
+}
+
+// writeRuns writes the chunks of a fill, durably, to new segments and behind the contents of others. Until they are noted they
+// mean nothing: a segment ends where a gap begins, whatever follows in its file.
+func (p *fillPlan) writeRuns() error {
+	if p.newDir {
+		if err := p.log.fs.MkdirAll(p.log.dir.LogPath(p.log.id)); err != nil {
+			return err
+		}
+	}
+	for i := range p.runs {
+		run := &p.runs[i]
+		bufs, _ := runBytes(run.batches)
+		if run.into != nil && run.extend(p.log, bufs) {
+			continue
+		}
+		run.into = nil
+		base := run.batches[0].BaseOffset
+		if err := p.log.dir.WriteSegment(p.log.id, base, bufs); err != nil {
+			return fmt.Errorf("write segment %d: %w", base, err)
+		}
+	}
+	return p.log.dir.SyncDirs(p.log.id, p.newDir)
+}
+
+// extend writes a run behind the contents of a segment. False if that cannot be: then it gets a segment of its own. What
+// a fill that failed has left behind the contents is cut off first.
+func (run *fillRun) extend(l *log, bufs [][]byte) bool {
+	base := run.batches[0].BaseOffset
+	v, err := l.view(base - 1)
+	if err != nil || v.handle == nil {
+		return false
+	}
+	defer l.files.Release(v.handle)
+	if v.seg != run.into || v.until != base {
+		return false
+	}
+	place, err := v.seek(base - 1)
+	if err != nil {
+		return false
+	}
+	w := v.scanner(place, nil, l.cfg.IndexInterval)
+	for w.Next < base {
+		h, _, err := w.Peek(true)
+		if err != nil {
+			return false
+		}
+		w.Skip(h)
+	}
+	run.pos = w.Pos
+	if err := v.handle.Truncate(w.Pos); err != nil {
+		return false
+	}
+	if err := v.handle.WriteV(bufs, w.Pos); err != nil {
+		return false
+	}
+	return v.handle.Sync() == nil
+}
+
+// checkpointRuns makes the chunks of a fill part of the log as noted: from here on no crash takes them back.
+func (f *filler) checkpointRuns(l *log, plan *fillPlan) error {
+	n := plan.state.state
+	for _, run := range plan.runs {
+		for _, c := range run.batches {
+			insertFilled(&n.Spans, &n.Gaps, n.End, c)
+		}
+		n.Bytes += run.size
+		if run.into != nil {
+			n.Bytes += run.pos - run.into.Size
+			continue
+		}
+		n.Segments++
+		if seg := run.segment(); !n.Last.Exists || seg.Base > n.Last.Base {
+			n.Last = checkpoint.Tail{Base: seg.Base, Size: seg.Size, FirstTime: seg.FirstTime, MaxTime: seg.MaxTime, Exists: true}
+			n.Roll = true
+		}
+	}
+	n.Oldest = noTime
+	delete(f.checkpoints.unsaved, l.id)
+	return f.db.PutLog(l.id, n)
+}
+
+// segment is the new segment of a run.
+func (run *fillRun) segment() *segment.Segment {
+	first := run.batches[0]
+	return &segment.Segment{Base: first.BaseOffset, Size: run.size, Synced: run.size, FirstTime: first.AppendTime(), MaxTime: run.newest()}
+}
+
+// newest is the highest append time of a run.
+func (run *fillRun) newest() int64 {
+	t := noTime
+	for _, c := range run.batches {
+		t = max(t, c.AppendTime())
+	}
+	return t
+}
+
+// insertFilled takes a chunk out of the gaps and into the stretches.
+func insertFilled(table *span.Table, holes *span.Gaps, end topology.Offset, c fillBatch) {
+	held := c.Next()
+	if g, ok := holes.At(held); ok {
+		held = g.To
+	}
+	if held >= end {
+		held = maxOffset
+	}
+	table.Insert(c.Version, c.BaseOffset, c.Next(), held)
+	holes.Remove(c.BaseOffset, c.Next())
+}
+
+// publishRuns makes the chunks of a fill part of the log for readers. Rounds may have made it longer meanwhile.
+func (f *filler) publishRuns(l *log, plan *fillPlan) {
+	f.writes.commitMu.Lock()
+	defer f.writes.commitMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, run := range plan.runs {
+		for _, c := range run.batches {
+			insertFilled(&l.spans, &l.gaps, l.end, c)
+		}
+		if run.into != nil {
+			run.publishExtension(l)
+			continue
+		}
+		seg := run.segment()
+		l.insertSegment(seg)
+		l.grow(seg.Size)
+		if seg == l.segs[len(l.segs)-1] {
+			l.roll = true // it ends before the log does, or is not made to go on
+			l.newest = run.batches[len(run.batches)-1].AppendTime()
+		}
+	}
+	l.oldest = noTime
+	f.writes.markDirty(l)
+}
+
+// publishExtension makes a run part of the segment that it was written to. The caller holds l.mu.
+func (run *fillRun) publishExtension(l *log) {
+	seg := run.into
+	l.grow(run.pos + run.size - seg.Size)
+	seg.Size, seg.Synced = run.pos+run.size, run.pos+run.size
+	if seg.MaxTime != noTime {
+		seg.MaxTime = max(seg.MaxTime, run.newest())
+	}
+	h, _ := l.files.Lookup(seg)
+	if h == nil {
+		return // its index is made again when it is opened
+	}
+	defer l.files.Release(h)
+	h.Index.Lock()
+	defer h.Index.Unlock()
+	pos := run.pos
+	for _, c := range run.batches {
+		h.Index.Add(index.Entry{Offset: c.BaseOffset, Pos: pos, Time: c.AppendTime()}, int64(l.cfg.IndexInterval))
+		pos += int64(len(c.bytes))
+	}
+}

@@ -1,0 +1,161 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/data/vfs"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// A log that cannot be flushed keeps its chunks in the journal, and so would keep the journal from being used again: one bad
+// log would stop all. Instead what it has there is carried over to a file of its own before the journal lets go of it.
+//
+// Records keep their numbers there. The note of a log tells which of them it has already, so it does not matter that the
+// journal as a whole is done with them, nor that some log has been repaired, cut or written again since.
+
+// carriedFiles are the numbers that such files take in turn: while one is written the other is still needed.
+const carriedFiles = 2
+
+// findCarried opens the files that an earlier run left.
+func (j *Journal) findCarried() error {
+	for i := fileCount; i < fileCount+carriedFiles; i++ {
+		if _, err := j.fs.Stat(j.name(i)); errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		f, err := j.open(j.name(i), FileStart, false)
+		if err != nil {
+			return err
+		}
+		j.carried = append(j.carried, f)
+	}
+	return nil
+}
+
+// DropCarried removes all files but one. Durable on return: what they name must not come back when its topic is dropped.
+func (j *Journal) DropCarried(but *File) error {
+	if len(j.carried) == 0 || len(j.carried) == 1 && j.carried[0] == but {
+		return nil
+	}
+	var errs []error
+	j.carried = slices.DeleteFunc(j.carried, func(f *File) bool {
+		if f == but {
+			return false
+		}
+		if err := vfs.RemoveIfExists(j.fs, f.Name); err != nil {
+			errs = append(errs, err)
+			return false
+		}
+		_ = f.Close()
+		return true
+	})
+	return errors.Join(append(errs, j.fs.SyncDir(j.dir))...)
+}
+
+// CarryOver writes a new file with what the failed logs have in journal records up to lsn; nil if that is nothing.
+func (j *Journal) CarryOver(lsn, skip uint64, failed map[topology.LogID]uint64, ensureSpace func(int64) error) (*File, error) {
+	list, _, err := j.Scan(j.Released.Load())
+	if err != nil {
+		return nil, err
+	}
+	var needed []Record
+	size := int64(FileStart)
+	for _, r := range list {
+		if r.LSN > lsn || r.LSN == skip {
+			continue
+		}
+		meta, bufs, err := r.extract(failed)
+		if err != nil {
+			return nil, err
+		}
+		if len(meta) == RecordHeaderSize {
+			continue
+		}
+		needed = append(needed, r)
+		for _, b := range append(bufs, meta) {
+			size += int64(len(b))
+		}
+	}
+	if len(needed) == 0 {
+		return nil, nil
+	}
+	if err := ensureSpace(size); err != nil {
+		return nil, err
+	}
+	f, err := j.newCarried(size)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range needed {
+		meta, bufs, err := r.extract(failed)
+		if err == nil {
+			err = f.write(r.Kind, r.LSN, meta, bufs)
+		}
+		if err != nil {
+			return nil, errors.Join(err, j.dropLast())
+		}
+	}
+	if err := j.fs.SyncDir(j.dir); err != nil {
+		return nil, errors.Join(err, j.dropLast())
+	}
+	return f, nil
+}
+
+// newCarried makes a file under a number that is not in use. From here on it must not be forgotten before it is removed.
+func (j *Journal) newCarried(size int64) (*File, error) {
+	for i := fileCount; i < fileCount+carriedFiles; i++ {
+		name := j.name(i)
+		if slices.ContainsFunc(j.carried, func(f *File) bool { return f.Name == name }) {
+			continue
+		}
+		f, err := j.open(name, size, true)
+		if err != nil {
+			return nil, err
+		}
+		j.carried = append(j.carried, f)
+		return f, nil
+	}
+	return nil, errors.New("all journal carry-over files are in use")
+}
+
+// dropLast removes the newest file, which could not be finished.
+func (j *Journal) dropLast() error {
+	last := len(j.carried) - 1
+	if err := vfs.RemoveIfExists(j.fs, j.carried[last].Name); err != nil {
+		return err
+	}
+	_ = j.carried[last].Close()
+	j.carried = j.carried[:last]
+	return j.fs.SyncDir(j.dir)
+}
+
+// extract returns the share of the failed logs in a record: the entries, behind room for a header, and the chunks, behind a
+// place that is left free.
+func (r Record) extract(failed map[topology.LogID]uint64) (meta []byte, bufs [][]byte, err error) {
+	entries, chunks, _, err := r.Read(nil)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read journal record %d: %w", r.LSN, err)
+	}
+	meta, bufs = make([]byte, RecordHeaderSize), [][]byte{nil}
+	for _, e := range entries {
+		var b []byte
+		if r.Kind == KindBatches {
+			b, chunks = chunks[:e.Size], chunks[e.Size:]
+		}
+		if last, ok := failed[e.Log]; !ok || r.LSN > last { // beyond that it names a round that was cut off
+			continue
+		}
+		meta = appendEntry(meta, e)
+		if b != nil {
+			bufs = append(bufs, b)
+		}
+	}
+	return meta, bufs, nil
+}
+
+// HasCarried reports whether a carry-over file exists.
+func (j *Journal) HasCarried() bool { return len(j.carried) > 0 }

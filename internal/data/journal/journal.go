@@ -1,0 +1,321 @@
+package journal
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/skeinmq/skein/internal/data/vfs"
+)
+
+// Journal is the commit journal: a few preallocated files that are filled in turn. One goroutine writes.
+type Journal struct {
+	fs          vfs.FS
+	dir         string
+	size        int64
+	files       []*File
+	carried     []*File // what failed logs have in records that are released; see carry.go
+	active      int
+	switchEarly bool          // go on to the next file as soon as that is free
+	LSN         uint64        // of the last record written, or tried to be
+	Released    atomic.Uint64 // records up to here are in flushed segments and in the notes
+
+	kind byte     // of the record being built
+	meta []byte   // its header and entries
+	bufs [][]byte // a slot for meta, then its batches
+}
+
+// File is one file. last is the lsn of its last record, 0 when it holds none that counts.
+type File struct {
+	vfs.File
+	Name       string
+	salt       uint32
+	size       int64
+	pos        int64 // where the next record goes
+	last       uint64
+	unreadable bool // its header cannot be read, nor then its records: until recovery is over it stays as it is
+
+	unwritten bool // made in this run: its blocks have room on disk, but were perhaps never written
+	zeroing   bool // they are being written: no record may go there
+}
+
+// MaxRecord is the largest record that goes into the journal as a whole; a larger round is flushed in its segments.
+func (j *Journal) MaxRecord() int64 { return j.Capacity() / 2 }
+
+// Capacity is the size of the smallest file.
+func (j *Journal) Capacity() int64 {
+	size := j.files[0].size
+	for _, f := range j.files {
+		size = min(size, f.size)
+	}
+	return size - FileStart
+}
+
+// Available is the largest record that goes into the active file without another look.
+func (j *Journal) Available() int64 {
+	f := j.files[j.active]
+	return min(j.MaxRecord(), f.size-f.pos)
+}
+
+// Reserve makes sure that a record of n bytes fits into the active file, going on to the next one where it must. It answers
+// false when that one holds records which are not released: a checkpoint must come first.
+func (j *Journal) Reserve(n int64) (ok, switched bool) {
+	f := j.files[j.active]
+	fits := f.pos+n <= f.size
+	if fits && !j.switchEarly {
+		return true, false
+	}
+	next := (j.active + 1) % len(j.files)
+	if f := j.files[next]; f.last > j.Released.Load() || f.zeroing {
+		return fits, false
+	}
+	j.active, j.switchEarly = next, false
+	j.files[next].pos = FileStart
+	j.files[next].last = 0
+	return true, true
+}
+
+// Begin starts a record; the entries are appended to meta and the bytes of their chunks to bufs.
+func (j *Journal) Begin(kind byte) {
+	j.kind = kind
+	j.meta = append(j.meta[:0], make([]byte, RecordHeaderSize)...)
+	j.bufs = append(j.bufs[:0], nil)
+}
+
+// AddEntry adds an entry to the record.
+func (j *Journal) AddEntry(e Entry) { j.meta = appendEntry(j.meta, e) }
+
+// AddBatch adds a batch of the last entry. The record refers to it until Commit returns.
+func (j *Journal) AddBatch(batch []byte) { j.bufs = append(j.bufs, batch) }
+
+// Commit writes the record and makes it durable. After an error it is not known whether it is: the journal must be made
+// anew before it is used again.
+func (j *Journal) Commit() error {
+	if len(j.meta) == RecordHeaderSize {
+		return nil
+	}
+	j.LSN++
+	err := j.files[j.active].write(j.kind, j.LSN, j.meta, j.bufs)
+	clear(j.bufs)
+	return err
+}
+
+// write writes a record and makes it durable. meta is room for the header, then the entries; bufs are the chunks, behind one
+// that is left free for meta.
+func (f *File) write(kind byte, lsn uint64, meta []byte, bufs [][]byte) error {
+	h := recordHeader{Kind: kind, Count: (len(meta) - RecordHeaderSize) / EntrySize, LSN: lsn}
+	bufs[0] = meta
+	h.crc = crc32.Checksum(meta[RecordHeaderSize:], castagnoli)
+	h.Length = len(meta) - RecordHeaderSize
+	for _, b := range bufs[1:] {
+		h.crc = crc32.Update(h.crc, castagnoli, b)
+		h.Length += len(b)
+	}
+	h.put(meta, f.salt)
+	if err := f.WriteSync(bufs, f.pos); err != nil {
+		return fmt.Errorf("journal record %d: %w", lsn, err)
+	}
+	f.pos += RecordHeaderSize + int64(h.Length)
+	f.last = lsn
+	return nil
+}
+
+// Open opens the files of the journal, or makes them. Existing files keep their size where a new one does not fit
+// on the disk.
+func Open(fsys vfs.FS, dir string, size int64, create bool) (*Journal, error) {
+	j := &Journal{fs: fsys, dir: dir, size: size}
+	if !create {
+		if _, err := fsys.Stat(j.name(0)); errors.Is(err, fs.ErrNotExist) {
+			return j, nil
+		}
+	}
+	for i := range fileCount {
+		f, err := j.open(j.name(i), size, false)
+		if err != nil {
+			return nil, errors.Join(err, j.Close())
+		}
+		j.files = append(j.files, f)
+	}
+	err := j.findCarried()
+	if err == nil {
+		err = fsys.SyncDir(dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, j.Close())
+	}
+	return j, nil
+}
+
+func (j *Journal) name(i int) string { return filepath.Join(j.dir, strconv.Itoa(i)+".journal") }
+
+// open opens one file, or makes it of size bytes, or with anew replaces it.
+func (j *Journal) open(name string, size int64, anew bool) (*File, error) {
+	if anew {
+		if err := vfs.RemoveIfExists(j.fs, name); err != nil {
+			return nil, err
+		}
+	}
+	file, err := j.fs.Open(name, os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return nil, fmt.Errorf("open journal: %w", err)
+	}
+	f := &File{File: file, Name: name, pos: FileStart}
+	if err := j.loadHeader(f, size); err != nil {
+		_ = file.Close()
+		return nil, fmt.Errorf("open journal %s: %w", name, err)
+	}
+	return f, nil
+}
+
+// loadHeader checks the header of a file, or writes it. Only a file that was never finished has none at all; where there is
+// something that cannot be read, the file is lost.
+func (j *Journal) loadHeader(f *File, size int64) error {
+	have, err := f.Size()
+	if err != nil {
+		return err
+	}
+	var start [headerCopyAt + fileHeaderSize]byte
+	if have >= FileStart {
+		if _, err := f.ReadAt(start[:], 0); err != nil {
+			return err
+		}
+	}
+	blank := true
+	for _, head := range [][]byte{start[:fileHeaderSize], start[headerCopyAt:]} {
+		blank = blank && [fileHeaderSize]byte(head) == [fileHeaderSize]byte{}
+		if binary.BigEndian.Uint32(head) != fileMagic || binary.BigEndian.Uint32(head[12:]) != crc32.Checksum(head[:12], castagnoli) {
+			continue
+		}
+		if v := binary.BigEndian.Uint32(head[4:]); v != version {
+			return fmt.Errorf("unsupported version %d (supported: %d)", v, version)
+		}
+		f.size, f.salt = have, binary.BigEndian.Uint32(head[8:])
+		if have < size && f.Allocate(size) == nil {
+			f.size = size
+		}
+		// Where the flush of a new file failed, the header can be seen and yet not be durable (F21): it is written again.
+		return f.writeHeader([fileHeaderSize]byte(head))
+	}
+	f.size = have
+	if f.unreadable = !blank; f.unreadable {
+		return nil
+	}
+	return f.format(size)
+}
+
+// format makes a file begin anew: what it holds is not read any more.
+func (f *File) format(size int64) error {
+	if err := f.Allocate(size); err != nil {
+		return err
+	}
+	var head [fileHeaderSize]byte
+	binary.BigEndian.PutUint32(head[:], fileMagic)
+	binary.BigEndian.PutUint32(head[4:], version)
+	if _, err := rand.Read(head[8:12]); err != nil {
+		return err
+	}
+	binary.BigEndian.PutUint32(head[12:], crc32.Checksum(head[:12], castagnoli))
+	f.size, f.salt = max(size, f.size), binary.BigEndian.Uint32(head[8:])
+	f.unreadable, f.unwritten = false, true
+	return f.writeHeader(head)
+}
+
+// writeHeader writes the header twice, and makes it durable: without it no record of the file could be read.
+func (f *File) writeHeader(head [fileHeaderSize]byte) error {
+	var start [headerCopyAt + fileHeaderSize]byte
+	copy(start[:], head[:])
+	copy(start[headerCopyAt:], head[:])
+	return f.WriteSync([][]byte{start[:]}, 0)
+}
+
+// Unreadable says whether the header of a file cannot be read; formatLost makes such files usable, once nothing in them is missed.
+func (j *Journal) Unreadable() bool {
+	return slices.ContainsFunc(slices.Concat(j.files, j.carried), func(f *File) bool { return f.unreadable })
+}
+
+func (j *Journal) FormatUnreadable() error {
+	for _, f := range j.files {
+		if !f.unreadable {
+			continue
+		}
+		if err := f.format(j.size); err != nil {
+			return fmt.Errorf("open journal %s: %w", f.Name, err)
+		}
+	}
+	return nil
+}
+
+// Recreate replaces all files by new ones, after one has failed: what the old ones hold is released. The lsn goes on.
+func (j *Journal) Recreate() error {
+	for i, old := range j.files {
+		f, err := j.open(old.Name, j.size, true)
+		if err != nil {
+			return err
+		}
+		_ = old.Close()
+		j.files[i] = f
+	}
+	j.active, j.switchEarly = 0, false
+	return j.fs.SyncDir(j.dir)
+}
+
+func (j *Journal) Close() error {
+	var errs []error
+	for _, f := range append(j.files, j.carried...) {
+		errs = append(errs, f.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// Dir returns the directory of the journal within a data directory.
+func Dir(root string) string { return filepath.Join(root, "journal") }
+
+// BeginZeroing takes an unused new file out of rotation, so that the caller can Zero it while
+// commits continue. The first write to a block that is only allocated also changes file metadata,
+// which doubles the time of a sync. The result is nil if there is no such file, or if fewer than
+// after bytes of a new active file are used.
+func (j *Journal) BeginZeroing(after int64) *File {
+	if len(j.files) == 0 || j.files[j.active].pos < after && j.files[j.active].unwritten {
+		return nil
+	}
+	for i, f := range j.files {
+		if i != j.active && f.unwritten && f.last <= j.Released.Load() {
+			f.zeroing = true
+			return f
+		}
+	}
+	return nil
+}
+
+// Zero durably overwrites the record area with zeros.
+func (f *File) Zero() error {
+	zeros := make([]byte, 1<<20)
+	for at := int64(FileStart); at < f.size; at += int64(len(zeros)) {
+		if err := f.WriteV([][]byte{zeros[:min(int64(len(zeros)), f.size-at)]}, at); err != nil {
+			return err
+		}
+	}
+	return f.Sync()
+}
+
+// EndZeroing returns f to rotation. If it was zeroed, it takes over early from a new active file,
+// which can then be zeroed too.
+func (j *Journal) EndZeroing(f *File, zeroed bool) {
+	f.unwritten, f.zeroing = false, false
+	if zeroed {
+		j.switchEarly = j.files[j.active].unwritten
+	}
+}
+
+// NextInUse reports whether the next file in rotation has unreleased records.
+func (j *Journal) NextInUse() bool {
+	return j.files[(j.active+1)%len(j.files)].last > j.Released.Load()
+}

@@ -1,0 +1,113 @@
+package data
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Damaged lists the ranges of a log that cannot be served, as far as this run has come across them, ascending and
+// disjoint.
+func (s *Store) Damaged(id topology.LogID) []OffsetRange {
+	if l := s.logs.lookup(id); l != nil {
+		return l.damagedRanges()
+	}
+	return nil
+}
+
+func (l *log) damagedRanges() (list []OffsetRange) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range l.damaged {
+		from := max(d.From, l.start)
+		if d.To <= from {
+			continue
+		}
+		if n := len(list); n > 0 && list[n-1].To >= from {
+			list[n-1].To = max(list[n-1].To, d.To)
+			continue
+		}
+		list = append(list, OffsetRange{From: from, To: d.To})
+	}
+	return list
+}
+
+// reportDamage registers a damage once: in the log, in the metric, and for Damaged. The caller holds l.mu.
+func (l *log) reportDamage(d segment.Damage) {
+	from := max(d.From, l.start)
+	if d.To <= from {
+		return
+	}
+	i := sort.Search(len(l.damaged), func(i int) bool { return l.damaged[i].From >= d.From })
+	if i < len(l.damaged) && l.damaged[i].From == d.From && l.damaged[i].To >= d.To {
+		return
+	}
+	if i > 0 && l.damaged[i-1].To >= d.To {
+		return
+	}
+	fresh := d.To - from
+	for _, known := range l.damaged {
+		if lo, hi := max(from, known.From), min(d.To, known.To); lo < hi {
+			fresh -= hi - lo
+		}
+	}
+	// Who reads from further down may have come across a part of it before.
+	l.damaged = slices.DeleteFunc(slices.Insert(slices.Clone(l.damaged), i, d), func(known segment.Damage) bool {
+		return known != d && d.From <= known.From && known.To <= d.To
+	})
+	l.metrics.damaged.Add(float64(fresh))
+	if r := l.events.recovering; r != nil && len(r.Damaged) < maxReported {
+		r.Damaged = append(r.Damaged, LogDamage{Log: l.id, OffsetRange: OffsetRange{From: from, To: d.To}})
+	}
+	withLog(l.logger.Error(), l.id).
+		Int64("from", int64(from)).Int64("to", int64(d.To)).Int64("segment", int64(d.Base)).Int64("position", d.Pos).
+		Msg("damaged records found")
+}
+
+// dropDamage forgets damage that lies below start. The caller holds mu.
+func (l *log) dropDamage(start topology.Offset) {
+	n := 0
+	for n < len(l.damaged) && l.damaged[n].To <= start {
+		n++
+	}
+	l.damaged = l.damaged[n:]
+}
+
+// Gaps lists what a log does not hold of [its start, to) or [its start, its end), whichever ends later: gaps, the missing
+// tail, and what is damaged as far as this run has come across it. Ascending and disjoint. Files that are missing or shorter
+// than noted are found at the first call.
+func (s *Store) Gaps(id topology.LogID, to topology.Offset) []OffsetRange {
+	if l := s.logs.lookup(id); l != nil {
+		return l.missing(to)
+	}
+	if to <= 0 {
+		return nil
+	}
+	return []OffsetRange{{From: 0, To: to}}
+}
+
+func (l *log) missing(to topology.Offset) []OffsetRange {
+	l.checkTail()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := slices.Clone(l.gaps.List)
+	for _, d := range l.damaged {
+		if from := max(d.From, l.start); d.To > from {
+			list = append(list, OffsetRange{From: from, To: d.To})
+		}
+	}
+	if to > l.end {
+		list = append(list, OffsetRange{From: l.end, To: to})
+	}
+	return span.Merge(list)
+}
+
+// intact reports whether l has no known or suspected damage.
+func (l *log) intact() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.damaged) == 0 && !l.suspect && !l.loadFailed && l.ioErrors == 0
+}

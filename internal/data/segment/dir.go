@@ -1,0 +1,158 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/data/index"
+	"github.com/skeinmq/skein/internal/data/vfs"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	logsDir    = "logs"
+	segmentExt = ".log"
+	indexExt   = ".index"
+)
+
+// Dir knows where things are below the data folder.
+type Dir struct {
+	FS   vfs.FS
+	root string
+}
+
+// NewDir returns the layout below the data directory root.
+func NewDir(fs vfs.FS, root string) Dir { return Dir{fs, root} }
+
+// OpenMode says how a file that is not open is opened.
+type OpenMode int
+
+const (
+	MustExist OpenMode = iota
+	MayExist           // make it if there is none
+	Overwrite          // make it, and empty what a failed round left
+)
+
+// SyncDirs makes the entries of a new segment file and of the directories above it durable.
+func (p Dir) SyncDirs(id topology.LogID, parents bool) error {
+	dirs := []string{p.LogPath(id)}
+	if parents {
+		dirs = append(dirs, p.TopicPath(id.Topic), p.LogsPath())
+	}
+	for _, dir := range dirs {
+		if err := p.FS.SyncDir(dir); err != nil {
+			return fmt.Errorf("sync directory %s: %w", dir, err)
+		}
+	}
+	return nil
+}
+
+// RenameToSegment makes a file the segment at base. Its index is rebuilt on first use.
+func (p Dir) RenameToSegment(id topology.LogID, name string, base topology.Offset) error {
+	if err := vfs.RemoveIfExists(p.FS, p.file(id, base, indexExt)); err != nil {
+		return err
+	}
+	return p.FS.Rename(name, p.SegmentPath(id, base))
+}
+
+func (p Dir) TempPath(id topology.LogID, name string) string {
+	return filepath.Join(p.LogPath(id), name+".tmp")
+}
+
+func (p Dir) LogsPath() string { return filepath.Join(p.root, logsDir) }
+
+func (p Dir) TopicPath(t uuid.UUID) string { return filepath.Join(p.root, logsDir, t.String()) }
+
+func (p Dir) LogPath(id topology.LogID) string {
+	return filepath.Join(p.TopicPath(id.Topic), strconv.Itoa(int(id.Partition)))
+}
+
+func (p Dir) file(id topology.LogID, base topology.Offset, ext string) string {
+	return filepath.Join(p.root, fmt.Sprintf("%s/%s/%d/%020d%s", logsDir, id.Topic, id.Partition, base, ext))
+}
+
+// OpenFile opens a file in a log directory, bypassing the cache.
+func (p Dir) OpenFile(name string, mode OpenMode) (vfs.File, error) {
+	if mode == MustExist {
+		return p.FS.Open(name, os.O_RDWR)
+	}
+	f, err := p.FS.Open(name, os.O_RDWR|os.O_CREATE)
+	if err != nil || mode == MayExist {
+		return f, err
+	}
+	size, err := f.Size()
+	if err == nil && size > 0 {
+		err = f.Truncate(0)
+	}
+	if err != nil {
+		_ = f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// SegmentPath returns the name of a segment file.
+func (p Dir) SegmentPath(id topology.LogID, base topology.Offset) string {
+	return p.file(id, base, segmentExt)
+}
+
+// IndexFile returns the index file of a segment.
+func (p Dir) IndexFile(id topology.LogID, base topology.Offset) index.File {
+	return index.File{FS: p.FS, Name: p.file(id, base, indexExt), Base: base}
+}
+
+// List lists the first offsets of the segment files of a log, ascending.
+func (p Dir) List(id topology.LogID) ([]topology.Offset, error) {
+	entries, err := p.FS.ReadDir(p.LogPath(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var bases []topology.Offset
+	for _, e := range entries {
+		digits, ok := strings.CutSuffix(e.Name, segmentExt)
+		if !ok || len(digits) != 20 || e.Dir {
+			continue
+		}
+		if base, err := strconv.ParseInt(digits, 10, 64); err == nil && base >= 0 {
+			bases = append(bases, topology.Offset(base))
+		}
+	}
+	slices.Sort(bases)
+	return bases, nil
+}
+
+// Remove removes the files of a segment. Not durable until the directory is synced: what comes back after a crash
+// is found again and removed again.
+func (p Dir) Remove(id topology.LogID, base topology.Offset) error {
+	for _, ext := range []string{indexExt, segmentExt} {
+		if err := vfs.RemoveIfExists(p.FS, p.file(id, base, ext)); err != nil {
+			return fmt.Errorf("remove segment %d of %s: %w", base, id, err)
+		}
+	}
+	return nil
+}
+
+// WriteSegment writes and flushes the file of a segment that is not part of its log.
+func (p Dir) WriteSegment(id topology.LogID, base topology.Offset, bufs [][]byte) error {
+	if err := vfs.RemoveIfExists(p.FS, p.file(id, base, indexExt)); err != nil {
+		return err
+	}
+	f, err := p.FS.Open(p.SegmentPath(id, base), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	if err = f.Truncate(0); err == nil {
+		err = f.WriteSync(bufs, 0)
+	}
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,85 @@
+package segment
+
+import (
+	"bytes"
+	"sync/atomic"
+
+	"github.com/skeinmq/skein/internal/data/index"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Segment is one file of chunks. size, the times and synced are under log.mu (the last is read by writers without it);
+// fresh belongs to writers.
+type Segment struct {
+	Base      topology.Offset
+	Size      int64                       // bytes that hold committed chunks
+	FirstTime int64                       // append time of the first chunk, ms; noTime when not known
+	MaxTime   int64                       // no chunk was appended later, ms; noTime when not known
+	Synced    int64                       // bytes that are durable in the file
+	Hole      int64                       // leading bytes that this process has deallocated
+	Sent      bool                        // under log.mu: a socket may refer to its pages; see Pin
+	Direct    bool                        // under log.mu: a direct commit has synced bytes whose index is not saved
+	Fresh     bool                        // the directory entry is not durable yet
+	buffer    atomic.Pointer[writeBuffer] // committed bytes that may not be in the file yet
+	handle    *Handle
+	drops     int // how often its file was given up; with handle under files.mu
+}
+
+// New returns a segment of size durable bytes, whose append times are unknown.
+func New(base topology.Offset, size int64) *Segment {
+	return &Segment{Base: base, Size: size, Synced: size, FirstTime: index.NoTime, MaxTime: index.NoTime}
+}
+
+func (seg *Segment) Dirty() bool { return seg.Fresh || seg.Synced < seg.Size }
+
+// writeBuffer holds the last committed bytes of a segment. It is immutable.
+type writeBuffer struct {
+	pos   int64
+	bytes []byte
+}
+
+// Buffer copies batches to the write buffer at pos, the segment's end. The caller holds commitMu.
+func (seg *Segment) Buffer(batches [][]byte, pos int64) {
+	next := &writeBuffer{pos: pos}
+	if old := seg.buffer.Load(); old != nil {
+		*next = *old // a checkpoint may be writing old; writing it twice is harmless
+	}
+	for _, batch := range batches {
+		next.bytes = append(next.bytes, batch...)
+	}
+	seg.buffer.Store(next)
+}
+
+// Buffered reports whether the segment has a write buffer.
+func (seg *Segment) Buffered() bool { return seg.buffer.Load() != nil }
+
+// DropBuffer forgets the write buffer, once repair has written its bytes.
+func (seg *Segment) DropBuffer() { seg.buffer.Store(nil) }
+
+// FlushBuffer writes the segment's write buffer to its file.
+func (h *Handle) FlushBuffer() error {
+	buffer := h.seg.buffer.Load()
+	if buffer == nil {
+		return nil
+	}
+	if err := h.WriteV([][]byte{buffer.bytes}, buffer.pos); err != nil {
+		return err
+	}
+	h.seg.buffer.CompareAndSwap(buffer, nil)
+	return nil
+}
+
+// ReadAt reads the segment, including its write buffer.
+func (h *Handle) ReadAt(b []byte, off int64) (n int, err error) {
+	buffer := h.seg.buffer.Load()
+	if buffer == nil || off+int64(len(b)) <= buffer.pos {
+		return h.File.ReadAt(b, off)
+	}
+	if off < buffer.pos {
+		if n, err = h.File.ReadAt(b[:buffer.pos-off], off); off+int64(n) < buffer.pos {
+			return n, err
+		}
+	}
+	rest, err := bytes.NewReader(buffer.bytes).ReadAt(b[n:], off+int64(n)-buffer.pos)
+	return n + rest, err
+}

@@ -1,0 +1,379 @@
+package data
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// truncator shortens logs at either end.
+type truncator struct {
+	*env
+	db          checkpoint.DB
+	writes      *writeState
+	checkpoints *checkpointer
+	startMoves  atomic.Uint64 // see Store.StartMoves
+}
+
+// SetStart moves the start of a log up (P9): reads below it are out of range, and segments that lie wholly below it are
+// removed. A start that is not above the present one changes nothing. Durable on return. In a replicated store it may be
+// beyond the end, as that of a leader is for a follower that is behind: the log is empty then and goes on there. Errors: start is
+// beyond the end (*OutOfRange); topology.ErrUnavailable while a Truncate that failed is being finished; or the database cannot be written.
+func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
+	l := s.logs.lookup(id)
+	if l == nil && start > 0 && s.cfg.Replicated {
+		if l = s.logs.getOrCreate(id); l == nil {
+			return fmt.Errorf("set the start of %s to %d: %w", id, start, topology.ErrUnknownTopic)
+		}
+	}
+	if l == nil {
+		if start <= 0 {
+			return nil
+		}
+		return fmt.Errorf("set the start of %s to %d: %w", id, start, &OutOfRange{})
+	}
+	s.checkpoints.flushMu.Lock()
+	defer s.checkpoints.flushMu.Unlock()
+	return s.truncator.setStarts([]*log{l}, []topology.Offset{start})
+}
+
+// StartMoves counts the changes of log start offsets. While it is unchanged, so are they.
+func (s *Store) StartMoves() uint64 { return s.truncator.startMoves.Load() }
+
+// setStarts moves the starts of some logs, with one write to the database. The caller holds flushMu.
+//
+// The new start is durable before a file goes: a file that a crash brings back lies below the start and is removed again.
+func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
+	for i, l := range logs {
+		l.mu.Lock()
+		end := l.end
+		first := l.start
+		l.mu.Unlock()
+		if l.truncating {
+			return fmt.Errorf("set the start of %s to %d: %w: truncation in progress", l.id, starts[i], topology.ErrUnavailable)
+		}
+		if starts[i] > end && !t.cfg.Replicated || starts[i] > maxOffset {
+			return fmt.Errorf("set the start of %s to %d: %w", l.id, starts[i], &OutOfRange{Start: first, End: end})
+		}
+	}
+	for from := 0; from < len(logs); from += checkpoint.MaxLogsPerUpdate {
+		moved := map[topology.LogID]topology.Offset{}
+		for i := from; i < min(from+checkpoint.MaxLogsPerUpdate, len(logs)); i++ {
+			if l := logs[i]; starts[i] > l.start && !l.dropped {
+				moved[l.id] = starts[i]
+			}
+		}
+		if err := t.db.PutStarts(moved); err != nil {
+			return fmt.Errorf("set the start of %d logs: %w", len(logs), err)
+		}
+	}
+	var errs []error
+	for i, l := range logs {
+		errs = append(errs, t.applyStart(l, starts[i]))
+	}
+	return errors.Join(errs...)
+}
+
+// applyStart moves the start of a log in memory and removes the segments below. The caller holds flushMu.
+func (t *truncator) applyStart(l *log, start topology.Offset) error {
+	below, err := t.moveStart(l, start)
+	errs := []error{err}
+	for _, seg := range below {
+		t.files.Drop(seg)
+		errs = append(errs, t.dir.Remove(l.id, seg.Base))
+	}
+	return errors.Join(errs...)
+}
+
+// moveStart does what must be done between two rounds, and returns the segments that go.
+func (t *truncator) moveStart(l *log, start topology.Offset) ([]*segment.Segment, error) {
+	t.writes.commitMu.Lock()
+	defer t.writes.commitMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if start <= l.start || l.dropped {
+		return nil, nil
+	}
+	t.startMoves.Add(1) // under l.mu, so that an Info after StartMoves sees the new start
+	if start > l.end {
+		l.end, l.roll = start, true
+	}
+	if err := l.load(); err != nil {
+		l.setStart(start) // it is durable; the load that succeeds removes what lies below
+		return nil, err
+	}
+	l.setStart(start)
+	n := 0
+	for n < len(l.segs) && l.segmentEnd(n) <= start {
+		n++
+	}
+	below := l.segs[:n]
+	l.segs = l.segs[n:len(l.segs):len(l.segs)]
+	l.segCount = int32(len(l.segs))
+	for _, seg := range below {
+		l.grow(-seg.Size)
+		t.metrics.retired.Add(float64(seg.Size))
+	}
+	if len(l.segs) > 0 {
+		l.spans.TrimBelow(l.segs[0].Base)
+	} else {
+		l.spans.TrimBelow(l.end)
+	}
+	l.refreshTail()
+	l.cursors.list = nil
+	l.dropDamage(start)
+	t.writes.markDirty(l)
+	return below, nil
+}
+
+// Truncate cuts a log so that it ends at end (P4), which must be where a chunk begins, or in a range that is damaged or a gap.
+// Durable on return: no crash brings back what was cut. An end that is not below the present one changes nothing. Errors:
+// end is below the start (*OutOfRange), in a replicated store below the known high watermark (ErrBelowHighWatermark), or
+// within a chunk, or the disk or the database failed; then the log takes no
+// appends until it is repaired, and the call must be repeated.
+func (s *Store) Truncate(id topology.LogID, end topology.Offset) error {
+	l := s.logs.lookup(id)
+	if l == nil {
+		return nil
+	}
+	s.checkpoints.flushMu.Lock()
+	defer s.checkpoints.flushMu.Unlock()
+	s.writes.commitMu.Lock()
+	defer s.writes.commitMu.Unlock()
+	l.mu.Lock()
+	first, was, hw := l.start, l.end, l.hw.get()
+	l.mu.Unlock()
+	switch {
+	case l.dropped || end >= was:
+		return nil
+	case end < first:
+		return fmt.Errorf("truncate %s at %d: %w", id, end, &OutOfRange{Start: first, End: was})
+	case s.cfg.Replicated && end < hw:
+		return fmt.Errorf("truncate %s at %d: %w (%d)", id, end, ErrBelowHighWatermark, hw)
+	}
+	if err := s.truncator.truncate(l, end); err != nil {
+		return fmt.Errorf("truncate %s at %d: %w", id, end, err)
+	}
+	return nil
+}
+
+// truncate flushes what stays and cuts the log in memory, then for good. From here on the log is short: where the rest
+// fails it takes no appends until Repair has finished the cut.
+func (t *truncator) truncate(l *log, end topology.Offset) error {
+	if l.failed != nil {
+		return fmt.Errorf("%w: log is being repaired: %w", topology.ErrUnavailable, l.failed)
+	}
+	pos, ragged, err := l.truncationPoint(end)
+	if err != nil {
+		return err
+	}
+	return t.truncateAt(l, end, pos, ragged)
+}
+
+// truncateAt is truncate with a known result of boundary.
+func (t *truncator) truncateAt(l *log, end topology.Offset, pos int64, ragged bool) error {
+	newest := l.newestBelow(end)
+	flush := l.capture()
+	t.checkpoints.flushAll([]*logFlush{flush})
+	if flush.err != nil {
+		t.writes.fail(l, flush.err)
+		return flush.err
+	}
+	l.newDir = false
+	l.mu.Lock()
+	for _, seg := range l.truncateInMemory(end, pos, ragged) {
+		t.files.Drop(seg)
+	}
+	l.newest = newest
+	l.mu.Unlock()
+	l.truncating = true
+	if err := t.finishTruncation(l); err != nil {
+		t.writes.fail(l, err)
+		return err
+	}
+	return nil
+}
+
+// newestBelow is the append time of the last chunk below end, or what comes near to it.
+func (l *log) newestBelow(end topology.Offset) int64 {
+	if res, _, err := l.read(max(end-1, 0), end, 1, nil); err == nil && len(res.Chunks) > 0 {
+		return res.Chunks[0].Header.AppendTime()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := l.segmentFor(end - 1); i >= 0 && l.segs[i].MaxTime != noTime { // end lies in a gap
+		return l.segs[i].MaxTime
+	}
+	return l.newest
+}
+
+// finishTruncation makes the files of a log as short as the log is, in three steps: the note of the shorter log, marked as being
+// cut, becomes durable, so that recovery replays nothing from before the cut and goes on with it; the files are cut; the
+// mark is taken off.
+func (t *truncator) finishTruncation(l *log) error {
+	l.mu.Lock()
+	n := l.state()
+	segs := l.segs
+	l.mu.Unlock()
+	n.LSN = t.writes.journal.LSN
+	l.lsn = n.LSN
+	n.Truncating = true
+	delete(t.checkpoints.unsaved, l.id)
+	if err := t.db.PutLog(l.id, n); err != nil {
+		return err
+	}
+	if err := l.truncateFiles(segs); err != nil {
+		return err
+	}
+	n.Truncating = false
+	if err := t.db.PutLog(l.id, n); err != nil {
+		return err
+	}
+	l.truncating = false
+	return nil
+}
+
+// truncationPoint is where a log is cut to end at end: the position, within the segment that end falls into, of the chunk that
+// begins there; -1 when no segment has the offset. Where end lies in a range that is lost or a gap there is no such chunk:
+// what comes before stays, the offsets from there to end stay lost, and ragged says so.
+func (l *log) truncationPoint(end topology.Offset) (pos int64, ragged bool, err error) {
+	v, err := l.view(end)
+	if err != nil {
+		return 0, false, err
+	}
+	if v.handle == nil {
+		return -1, true, nil
+	}
+	defer l.files.Release(v.handle)
+	place, err := v.seek(end)
+	if err != nil {
+		return 0, false, err
+	}
+	w := v.scanner(place, nil, l.cfg.IndexInterval)
+	for w.Next < end {
+		h, _, err := w.Peek(true)
+		switch {
+		case err == nil:
+			w.Skip(h)
+		case errors.Is(err, segment.ErrDamaged) || errors.Is(err, io.EOF):
+			d, err := v.skipDamage(&w, err)
+			if err != nil {
+				return 0, false, err
+			}
+			if d.To > end {
+				return d.Pos, true, nil
+			}
+		default:
+			return 0, false, err
+		}
+	}
+	if w.Next != end {
+		return 0, false, fmt.Errorf("%w: offset is not a batch boundary", topology.ErrInvalid)
+	}
+	return w.Pos, false, nil
+}
+
+// truncateInMemory cuts the log in memory and returns the segments that go. The caller holds mu.
+func (l *log) truncateInMemory(end topology.Offset, pos int64, ragged bool) []*segment.Segment {
+	i := l.segmentFor(end)
+	keep := max(i, 0)
+	if pos < 0 {
+		keep = i + 1
+	}
+	if pos > 0 {
+		keep = i + 1
+		seg := l.segs[i]
+		l.grow(pos - seg.Size)
+		seg.Size, seg.Synced = pos, min(seg.Synced, pos)
+	}
+	beyond := l.segs[keep:]
+	for _, seg := range beyond {
+		l.grow(-seg.Size)
+	}
+	l.segs = l.segs[:keep:keep]
+	l.segCount = int32(keep)
+	l.gaps.Remove(end, l.end)
+	l.end = end
+	l.rewrites++
+	l.spans.Truncate(end)
+	l.refreshTail()
+	l.cursors.list = nil
+	for n := len(l.damaged); n > 0 && l.damaged[n-1].To > end; n-- {
+		if d := &l.damaged[n-1]; d.From < end {
+			d.To = end
+			continue
+		}
+		l.damaged = l.damaged[:n-1]
+	}
+	l.roll = keep > 0 && (ragged || pos <= 0) // the segment before may be shorter than it should be
+	return beyond
+}
+
+// truncateFiles removes the segments that are not among segs and cuts the last one to its size.
+func (l *log) truncateFiles(segs []*segment.Segment) error {
+	if err := l.removeOtherSegments(segs); err != nil {
+		return err
+	}
+	if n := len(segs); n > 0 {
+		return l.truncateFile(segs[n-1], segs[n-1].Size)
+	}
+	return nil
+}
+
+// Discard durably deletes the last segment of a log that other brokers store (P6), and reports
+// whether more remain. Appends to all logs wait meanwhile, so a call deletes only one file. Unlike
+// SetStart, it leaves the start offset alone: the records count as missing, and repair can fetch
+// them again. It does nothing if the log has grown beyond end.
+func (s *Store) Discard(id topology.LogID, end topology.Offset) (more bool, _ error) {
+	l := s.logs.lookup(id)
+	if l == nil {
+		return false, nil
+	}
+	s.checkpoints.flushMu.Lock()
+	defer s.checkpoints.flushMu.Unlock()
+	s.writes.commitMu.Lock()
+	defer s.writes.commitMu.Unlock()
+	if l.dropped || l.end > end {
+		return false, nil
+	}
+	err := l.failed
+	if err == nil {
+		err = s.truncator.dropLastSegment(l)
+	}
+	if err != nil {
+		return false, fmt.Errorf("discard %s: %w", id, err)
+	}
+	return len(l.segs) > 0 && l.end > l.start, nil
+}
+
+// dropLastSegment truncates a log by one segment. With the only segment it truncates to the start,
+// which need not be a batch boundary. The caller holds flushMu and commitMu.
+func (t *truncator) dropLastSegment(l *log) error {
+	l.mu.Lock()
+	if err := l.load(); err != nil || len(l.segs) == 0 {
+		l.mu.Unlock()
+		return err
+	}
+	if base := l.segs[len(l.segs)-1].Base; len(l.segs) > 1 && base > l.start {
+		l.mu.Unlock()
+		return t.truncateAt(l, base, 0, false)
+	}
+	for _, seg := range l.truncateInMemory(l.start, 0, false) {
+		t.files.Drop(seg)
+	}
+	l.spans, l.oldest, l.newest = span.Table{}, noTime, noTime
+	l.countHole()
+	l.mu.Unlock()
+	l.truncating = true
+	err := t.finishTruncation(l)
+	if err != nil {
+		t.writes.fail(l, err)
+	}
+	return err
+}
