@@ -10,7 +10,7 @@ func (n *node) restrictAccess() {
 	acls := access.New(access.Config{
 		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"),
 		// With its reserve, the pool leaves a quarter of the limit to clients that have not logged in.
-		Connections: n.newPool("connections", max(1, n.connectionLimit()*3/5)),
+		Connections: newPool(n.registry, "connections", max(1, n.files.connections(n.cfg.MaxConnections)*3/5)),
 	})
 	n.core = acls.Wrap(n.core, n.consumers.Coordinator)
 	n.guard = &guard.Guard{Authenticator: n.accounts, Authorizer: acls, Policy: n.accounts.Policy}

@@ -38,9 +38,7 @@ func (n *node) makeAccounts() (err error) {
 	if n.accounts, err = auth.New(cfg); err != nil {
 		return err
 	}
-	for name, h := range n.accounts.Calls() {
-		n.gossip.HandleCall(name, h)
-	}
+	n.handleCalls(n.accounts.Calls())
 	return nil
 }
 
@@ -50,5 +48,5 @@ func (n *node) adoptAccounts() error {
 	if n.store.Info(topology.AccountsTopic.Log(0)).End == 0 {
 		return nil
 	}
-	return n.raiseLevels(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2})
+	return n.levels.raise(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2})
 }

@@ -30,8 +30,6 @@ func (n *node) makeCleaner() error {
 	return nil
 }
 
-func (n *node) runCleaner(ctx context.Context) error { return n.cleaner.Run(ctx) }
-
 // checkCopy returns fetch.ErrGap while the local copy of a compacted log may hold deleted keys (C5).
 func (n *node) checkCopy(log topology.LogID) error {
 	if t, ok := n.catalogue.ByID(log.Topic); !ok || !t.Config.Compacts() {

@@ -17,7 +17,7 @@ func (n *node) makeConsumers() (err error) {
 		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c},
 	}
 	var logs consuming.Logs = consumedLogs{ledLogs{n.store, n}}
-	if n.isSingleNode() {
+	if n.members.isSingleNode() {
 		view.Standalone, view.Lease, view.Quorum, view.Generations, logs = true, soleLeader{c}, soleLeader{c}, soleLeader{c}, n.store
 	}
 	n.consumers, err = consuming.New(consuming.Config{

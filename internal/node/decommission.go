@@ -7,61 +7,68 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// isRemoved reports whether this broker was removed from the cluster (O10).
-func (n *node) isRemoved() bool { return n.dynamic != nil && int(n.members.Self()) >= n.size() }
+// decommissioner keeps a removed broker running until other brokers have replaced it (O10).
+type decommissioner struct {
+	cfg          *conf.Settings
+	log          zerolog.Logger
+	members      *membership
+	disk         uuid.UUID
+	store        *data.Store
+	owner        *ownership.Runner
+	peerStatuses func(context.Context) []topology.BrokerStatus
+	abort        <-chan struct{} // closed when a component that draining needs has stopped
+
+	blockers atomic.Pointer[string] // why it has not finished
+	err      error                  // set before the listeners close if it timed out
+}
 
 // wasEverReplica distinguishes a removed broker from a new one that the cluster has yet to list.
-func (n *node) wasEverReplica() bool {
-	disk := n.db.Identity().Disk
-	return n.store.HighestVersion() > 0 || slices.ContainsFunc(n.owner.Generations(), func(g topology.Generation) bool {
-		r, ok := g.Replica(n.members.Self())
-		return ok && r.Disk == disk
+func (d *decommissioner) wasEverReplica() bool {
+	return d.store.HighestVersion() > 0 || slices.ContainsFunc(d.owner.Generations(), func(g topology.Generation) bool {
+		r, ok := g.Replica(d.members.Self())
+		return ok && r.Disk == d.disk
 	})
 }
 
-// drainRate returns drain-rate while a decommissioning peer is running, and 0 otherwise.
-func (n *node) drainRate() int64 {
-	for o := n.size(); o < n.members.Cluster().Known(); o++ {
-		if n.gossip.IsHostUp(topology.Ordinal(o)) {
-			return n.cfg.DrainRate
-		}
-	}
-	return 0
-}
-
 // notLeaving is a readiness check.
-func (n *node) notLeaving() error {
-	if !n.isRemoved() {
+func (d *decommissioner) notLeaving() error {
+	if !d.members.isRemoved() {
 		return nil
 	}
-	if why := n.waits.Load(); why != nil && *why != "" {
+	if why := d.blockers.Load(); why != nil && *why != "" {
 		return errors.New(*why)
 	}
 	return errors.New("handing over to the remaining brokers")
 }
 
 // awaitRemoval blocks until ctx ends or this broker has been removed and drained.
-func (n *node) awaitRemoval(ctx context.Context) (left bool) {
-	if n.dynamic == nil {
+func (d *decommissioner) awaitRemoval(ctx context.Context) (left bool) {
+	if d.members.dynamic == nil {
 		<-ctx.Done()
 		return false
 	}
 	logWaiting := sync.OnceFunc(func() {
-		n.log.Warn().Int64("epoch", n.members.Cluster().Epoch).Int64("clusterEpoch", n.owner.Self().Epoch).
+		d.log.Warn().Int64("epoch", d.members.Cluster().Epoch).Int64("clusterEpoch", d.owner.Self().Epoch).
 			Msg("waiting to join: the cluster's broker list has a higher epoch and omits this broker; update it on the other brokers")
 	})
 	for {
-		listChanged, ringChanged := n.dynamic.Changed(), n.owner.Changed()
+		listChanged, ringChanged := d.members.dynamic.Changed(), d.owner.Changed()
 		switch {
-		case !n.isRemoved():
-		case !n.dynamic.Beyond() && !n.wasEverReplica():
+		case !d.members.isRemoved():
+		case !d.members.dynamic.Beyond() && !d.wasEverReplica():
 			logWaiting()
-		case n.drain():
+		case d.drain():
 			return true
 		}
 		select {
@@ -75,14 +82,14 @@ func (n *node) awaitRemoval(ctx context.Context) (left bool) {
 
 // awaitShutdownDelay waits for the shutdown delay or the end of ctx. A broker that learns of its
 // removal during the delay drains first.
-func (n *node) awaitShutdownDelay(ctx context.Context, left bool) {
-	wait := time.NewTimer(n.cfg.ShutdownDelay)
+func (d *decommissioner) awaitShutdownDelay(ctx context.Context, left bool) {
+	wait := time.NewTimer(d.cfg.ShutdownDelay)
 	defer wait.Stop()
 	for {
 		var listChanged, ringChanged <-chan struct{}
-		if n.dynamic != nil && !left {
-			listChanged, ringChanged = n.dynamic.Changed(), n.owner.Changed()
-			left = n.isRemoved() && n.drain()
+		if d.members.dynamic != nil && !left {
+			listChanged, ringChanged = d.members.dynamic.Changed(), d.owner.Changed()
+			left = d.members.isRemoved() && d.drain()
 		}
 		select {
 		case <-wait.C:
@@ -101,55 +108,55 @@ const (
 )
 
 // drain waits until other brokers have replaced this one (O10) and copied its data (P6). After the
-// drain timeout it sets n.drainErr and gives up. It returns false if the broker is listed again. It
+// drain timeout it sets d.err and gives up. It returns false if the broker is listed again. It
 // takes no context, because SIGTERM must not interrupt it.
-func (n *node) drain() bool {
+func (d *decommissioner) drain() bool {
 	began := time.Now()
-	n.log.Info().Dur("timeout", n.cfg.DrainTimeout).Msg("decommissioning started")
+	d.log.Info().Dur("timeout", d.cfg.DrainTimeout).Msg("decommissioning started")
 	tick := time.NewTicker(drainCheckInterval)
 	defer tick.Stop()
 	for logged := began; ; {
-		if !n.isRemoved() {
-			n.log.Info().Msg("decommissioning canceled; the broker is listed again")
+		if !d.members.isRemoved() {
+			d.log.Info().Msg("decommissioning canceled; the broker is listed again")
 			return false
 		}
-		why := n.drainBlockers()
-		n.waits.Store(&why)
+		why := d.drainBlockers()
+		d.blockers.Store(&why)
 		switch now := time.Now(); {
 		case why == "":
-			n.log.Info().Dur("took", now.Sub(began)).Msg("broker has left the cluster; its data is fully replicated")
-			if err := n.dynamic.Left(); err != nil {
-				n.log.Error().Err(err).Msg("failed to persist decommission state; will recheck on restart")
+			d.log.Info().Dur("took", now.Sub(began)).Msg("broker has left the cluster; its data is fully replicated")
+			if err := d.members.dynamic.Left(); err != nil {
+				d.log.Error().Err(err).Msg("failed to persist decommission state; will recheck on restart")
 			}
 			return true
-		case now.Sub(began) >= n.cfg.DrainTimeout:
-			n.drainErr = fmt.Errorf("decommissioning timed out after %s: %s; keep %s and restart the broker to resume", n.cfg.DrainTimeout, why, n.cfg.DataDir)
+		case now.Sub(began) >= d.cfg.DrainTimeout:
+			d.err = fmt.Errorf("decommissioning timed out after %s: %s; keep %s and restart the broker to resume", d.cfg.DrainTimeout, why, d.cfg.DataDir)
 			return true
 		case now.Sub(logged) >= drainLogInterval:
 			logged = now
-			n.log.Info().Str("waits", why).Msg("decommissioning in progress")
+			d.log.Info().Str("waits", why).Msg("decommissioning in progress")
 		}
 		select {
 		case <-tick.C:
-		case <-n.broken:
+		case <-d.abort:
 			return true
 		}
 	}
 }
 
 // drainBlockers describes why this broker must keep running. It returns "" once it may exit.
-func (n *node) drainBlockers() string {
-	if !n.owner.Released() {
+func (d *decommissioner) drainBlockers() string {
+	if !d.owner.Released() {
 		return "it is still a replica, or some brokers have not learned of its replacement"
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	reported := map[topology.Ordinal]topology.BrokerStatus{}
-	for _, s := range (cluster{n}).peerStatuses(ctx) {
+	for _, s := range d.peerStatuses(ctx) {
 		reported[s.Ordinal] = s
 	}
 	var out []string
-	size := n.size()
+	size := d.members.size()
 	for o := range topology.Ordinal(size) {
 		s, ok := reported[o]
 		if !ok {

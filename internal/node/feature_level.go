@@ -7,7 +7,9 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -29,29 +31,28 @@ import (
 // levelCall names the peer call that raises a broker's levels.
 const levelCall = "cluster/level"
 
-// featureLevel returns the active feature level. It does not block.
-func (n *node) featureLevel() topology.FeatureLevel {
-	level := n.levels().Active
-	if level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
-		return topology.LevelUnknown
-	}
-	return level
+// featureLevels stores and raises this broker's feature levels.
+type featureLevels struct {
+	db             *localdb.DB
+	gossip         interbroker.Gossiper
+	members        *membership
+	live, replicas func() []topology.Ordinal // see cluster.Live and cluster.Replicas
+	log            zerolog.Logger
 }
 
-func (n *node) levels() topology.FeatureLevels { return n.db.Identity().Levels() }
+func (l *featureLevels) stored() topology.FeatureLevels { return l.db.Identity().Levels() }
 
-// raiseLevels persists the maximum of this broker's levels and to, and disconnects the peers that
-// no longer qualify.
-func (n *node) raiseLevels(to topology.FeatureLevels) error {
-	raised, err := n.db.RaiseLevels(to)
+// raise persists the maximum of the stored levels and to, and disconnects peers that lack support.
+func (l *featureLevels) raise(to topology.FeatureLevels) error {
+	raised, err := l.db.RaiseLevels(to)
 	if !raised {
 		return err
 	}
-	now := n.levels()
-	n.log.Info().Int("active", int(now.Active)).Int("required", int(now.Required)).Msg("feature level raised")
-	for _, o := range (cluster{n}).Live() {
-		if peer, _ := n.gossip.Peer(o); peer.Levels.Supported < now.Required {
-			n.gossip.Refuse(o, fmt.Errorf("its release does not support feature level %d", now.Required))
+	now := l.stored()
+	l.log.Info().Int("active", int(now.Active)).Int("required", int(now.Required)).Msg("feature level raised")
+	for _, o := range l.live() {
+		if peer, _ := l.gossip.Peer(o); peer.Levels.Supported < now.Required {
+			l.gossip.Refuse(o, fmt.Errorf("its release does not support feature level %d", now.Required))
 		}
 	}
 	return nil
@@ -59,18 +60,17 @@ func (n *node) raiseLevels(to topology.FeatureLevels) error {
 
 // upgrade raises the cluster to the latest feature level. All brokers must be up, including those
 // being decommissioned.
-func (n *node) upgrade(ctx context.Context) error {
+func (l *featureLevels) upgrade(ctx context.Context) error {
 	const latest = topology.LatestLevel
-	c := cluster{n}
-	peers := append(c.Replicas(), c.Live()...)
-	for o := range topology.Ordinal(n.size()) {
+	peers := append(l.replicas(), l.live()...)
+	for o := range topology.Ordinal(l.members.size()) {
 		peers = append(peers, o)
 	}
 	slices.Sort(peers)
-	peers = slices.DeleteFunc(slices.Compact(peers), func(o topology.Ordinal) bool { return o == n.members.Self() })
+	peers = slices.DeleteFunc(slices.Compact(peers), func(o topology.Ordinal) bool { return o == l.members.Self() })
 
 	for _, o := range peers {
-		switch peer, up := n.gossip.Peer(o); {
+		switch peer, up := l.gossip.Peer(o); {
 		case !up:
 			return fmt.Errorf("%w: broker %d is down; an upgrade needs all brokers", topology.ErrConflict, o)
 		case peer.Levels.Supported < latest:
@@ -84,36 +84,86 @@ func (n *node) upgrade(ctx context.Context) error {
 			return err
 		}
 		for _, o := range peers {
-			if _, err := c.Call(ctx, o, levelCall, body); err != nil {
+			if _, err := l.gossip.Call(ctx, o, levelCall, body); err != nil {
 				return fmt.Errorf("%w: upgrade interrupted at broker %d; repeat it: %v", topology.ErrUnavailable, o, err)
 			}
 		}
-		if err := n.raiseLevels(pass); err != nil {
+		if err := l.raise(pass); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// selfInfo is what this broker tells its peers about itself.
-func (n *node) selfInfo() topology.BrokerInfo {
-	self := n.owner.Self()
-	self.Levels, self.Kafka = n.levels(), n.listeners.kafka.advertised
-	return self
+// adopt takes over a peer's levels. A peer that belongs to no cluster cannot raise the levels of a
+// broker that does.
+func (l *featureLevels) adopt(peer topology.BrokerInfo, cluster uuid.UUID) error {
+	if peer.Cluster == uuid.Nil && cluster != uuid.Nil {
+		return nil
+	}
+	return l.raise(peer.Levels)
+}
+
+// levelPeers adds the levels to outgoing digests.
+type levelPeers struct {
+	interbroker.Gossiper
+	levels *featureLevels
+}
+
+// Digest also sets the level of a new cluster. Broker 0 proposes genesis only after every
+// broker has accepted its digest (O11), so all of them have the level before the first write.
+func (p levelPeers) Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error) {
+	if d.Broker.Ordinal == 0 && d.Broker.New && p.levels.members.size() > 1 {
+		if err := p.levels.activateNewCluster(); err != nil {
+			return topology.Digest{}, err
+		}
+	}
+	d.Broker.Levels = p.levels.stored()
+	return p.Gossiper.Digest(ctx, to, d)
+}
+
+// activateNewCluster activates the highest level that all brokers support, if all others are new. The
+// caller must be new too.
+func (l *featureLevels) activateNewCluster() error {
+	level := topology.LatestLevel
+	for o := topology.Ordinal(1); int(o) < max(l.members.size(), l.members.Cluster().Known()); o++ {
+		peer, up := l.gossip.Peer(o)
+		if !up && int(o) >= l.members.size() {
+			continue
+		}
+		if !peer.New {
+			return nil
+		}
+		level = min(level, peer.Levels.Supported)
+	}
+	return l.raise(topology.FeatureLevels{Active: level, Required: level})
+}
+
+// featureLevel returns the active feature level. It does not block.
+func (n *node) featureLevel() topology.FeatureLevel {
+	level := n.levels.stored().Active
+	if level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
+		return topology.LevelUnknown
+	}
+	return level
 }
 
 // connectOwnership registers ownership with the gossiper and adds the levels to what they exchange.
 func (n *node) connectOwnership() {
-	n.gossip.SetSelf(n.selfInfo)
+	n.gossip.SetSelf(func() topology.BrokerInfo {
+		self := n.owner.Self()
+		self.Levels, self.Kafka = n.levels.stored(), n.listeners.kafka.advertised
+		return self
+	})
 	n.gossip.SetAdmission(func(peer topology.BrokerInfo) error {
 		if err := n.owner.Admit(peer); err != nil {
 			return err
 		}
-		return n.adoptLevels(peer)
+		return n.levels.adopt(peer, n.owner.ClusterID())
 	})
 	n.gossip.RegisterGenListener(func(ctx context.Context, from topology.Ordinal, req any) (any, error) {
 		if d, ok := req.(topology.Digest); ok {
-			if err := n.adoptLevels(d.Broker); err != nil {
+			if err := n.levels.adopt(d.Broker, n.owner.ClusterID()); err != nil {
 				return nil, err
 			}
 		}
@@ -124,50 +174,6 @@ func (n *node) connectOwnership() {
 		if err := json.Unmarshal(body, &to); err != nil {
 			return nil, err
 		}
-		return nil, n.raiseLevels(to)
+		return nil, n.levels.raise(to)
 	})
-}
-
-// adoptLevels takes over a peer's levels. A peer that belongs to no cluster cannot raise the
-// levels of a broker that does.
-func (n *node) adoptLevels(peer topology.BrokerInfo) error {
-	if peer.Cluster == uuid.Nil && n.owner.ClusterID() != uuid.Nil {
-		return nil
-	}
-	return n.raiseLevels(peer.Levels)
-}
-
-// levelPeers adds the levels to outgoing digests.
-type levelPeers struct {
-	interbroker.Gossiper
-	n *node
-}
-
-// Digest also sets the level of a new cluster. Broker 0 proposes genesis only after every
-// broker has accepted its digest (O11), so all of them have the level before the first write.
-func (p levelPeers) Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error) {
-	if d.Broker.Ordinal == 0 && d.Broker.New && p.n.size() > 1 {
-		if err := p.n.levelNewCluster(); err != nil {
-			return topology.Digest{}, err
-		}
-	}
-	d.Broker.Levels = p.n.levels()
-	return p.Gossiper.Digest(ctx, to, d)
-}
-
-// levelNewCluster activates the highest level that all brokers support, if all others are new. The
-// caller must be new too.
-func (n *node) levelNewCluster() error {
-	level := topology.LatestLevel
-	for o := topology.Ordinal(1); int(o) < max(n.size(), n.members.Cluster().Known()); o++ {
-		peer, up := n.gossip.Peer(o)
-		if !up && int(o) >= n.size() {
-			continue
-		}
-		if !peer.New {
-			return nil
-		}
-		level = min(level, peer.Levels.Supported)
-	}
-	return n.raiseLevels(topology.FeatureLevels{Active: level, Required: level})
 }

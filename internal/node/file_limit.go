@@ -22,6 +22,9 @@ const (
 	metricsReaders = 32
 )
 
+// connections returns the most connections that one client port can have.
+func (f files) connections(configured int) int64 { return f.clients.Limit(int64(configured)) }
+
 // shareFiles divides limit, where 0 means unlimited.
 func shareFiles(limit int64) (files, error) {
 	if limit == 0 {

@@ -41,7 +41,7 @@ func (n *node) trimFormerReplicas(ctx context.Context) error {
 	for {
 		select {
 		case <-tick.C:
-			if n.featureLevel() >= topology.Level3 && !n.isRemoved() {
+			if n.featureLevel() >= topology.Level3 && !n.members.isRemoved() {
 				n.surplus.drop(ctx, n.catalogue.List())
 			}
 			copies.trim(ctx)

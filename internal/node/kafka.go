@@ -91,7 +91,7 @@ func (c kafkaCluster) TopicName(id uuid.UUID) string {
 	return ""
 }
 
-func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.size()) }
+func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.members.size()) }
 
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget
 // brokers that are not listed, and could not find the rest of the cluster again.

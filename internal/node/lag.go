@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/kafkagroups"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
 	"github.com/skeinmq/skein/internal/lag/web"
@@ -19,12 +20,16 @@ import (
 )
 
 // makeLag creates the lag monitor for this cluster's consumer groups.
-func (n *node) makeLag() error {
+func (n *node) makeLag() (err error) {
 	if n.cfg.LagRefresh == 0 {
 		return nil
 	}
+	source := lagSource{store: n.store, consumers: n.consumers}
+	if n.servesKafka() {
+		source.kafka = n.kafkaGroups
+	}
 	cfg := native.Config{
-		Self: n.members.Self(), Look: n.standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
+		Self: n.members.Self(), Look: source.standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
 		MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
@@ -34,16 +39,13 @@ func (n *node) makeLag() error {
 		File:         filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
 		State: lag.Config{Cluster: n.cfg.LagCluster, Limits: lag.Limits{StopAfterLeast: n.cfg.LagStopLeast, StopAfterMost: n.cfg.LagStopMost}},
 	}
-	if !n.isSingleNode() {
+	if !n.members.isSingleNode() {
 		cfg.Peers = cluster{n}
 	}
-	var err error
 	if n.lag, err = native.New(cfg); err != nil {
 		return err
 	}
-	for name, h := range n.lag.Calls() {
-		n.gossip.HandleCall(name, h)
-	}
+	n.handleCalls(n.lag.Calls())
 	collector := web.NewCollector(n.lag)
 	collector.OmitPartitions = !n.cfg.LagPartitionMetrics
 	return n.registry.Register(collector)
@@ -73,29 +75,68 @@ func (n *node) registerLag(r *httpd.Router) {
 	web.RegisterGroup(r, view)
 }
 
+// allLed reports whether every range has a live leader, so that every committed offset is reported.
+func (n *node) allLed() bool {
+	return !slices.ContainsFunc(n.owner.Routes(), func(r ownership.Route) bool {
+		leader := r.Generation.Leader
+		return r.Sealed || leader != n.members.Self() && !n.gossip.IsHostUp(leader)
+	})
+}
+
+// lagSource supplies the lag monitor with this broker's committed offsets.
+type lagSource struct {
+	store     *data.Store
+	consumers *consuming.Service
+	kafka     *kafkagroups.Coordinator // nil without a Kafka listener
+}
+
 // standings yields committed offsets and backlogs on the partitions led here, and those of the
 // Kafka groups coordinated here. An empty group selects all groups.
-func (n *node) standings(ctx context.Context, group string, yield func(native.Standing)) error {
+func (l lagSource) standings(ctx context.Context, group string, yield func(native.Standing)) error {
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
 	report := func(p consuming.Progress) {
 		// Records on a quorum count even if this broker has not written them yet.
-		end := max(p.End, n.store.HighWatermark(p.Topic.Log(p.Partition)))
+		end := max(p.End, l.store.HighWatermark(p.Topic.Log(p.Partition)))
 		s := native.Standing{
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
 			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(p.Reached), CaughtUp: p.CaughtUp,
 			Start: int64(p.Start), End: int64(end), Member: p.Member, Owner: p.Owner, At: now,
 		}
 		if p.Offset < end {
-			s.Bytes, s.Since = backlogs.of(n.store, p.Topic.Log(p.Partition), p.Offset)
+			s.Bytes, s.Since = backlogs.of(l.store, p.Topic.Log(p.Partition), p.Offset)
 		}
 		yield(s)
 	}
-	if err := n.consumers.Admin.Progress(ctx, group, report); err != nil {
+	if err := l.consumers.Admin.Progress(ctx, group, report); err != nil {
 		return err
 	}
-	n.kafkaProgress(ctx, group, report)
+	l.kafkaProgress(ctx, group, report)
 	return nil
+}
+
+// kafkaProgress yields the committed offsets of the Kafka groups that this broker coordinates.
+// An empty group selects all. Unavailable groups are left to the next sample.
+func (l lagSource) kafkaProgress(ctx context.Context, group string, yield func(consuming.Progress)) {
+	if l.kafka == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := time.AfterFunc(time.Second, cancel) // for each page of groups
+	defer patience.Stop()
+	_ = l.kafka.Progress(ctx, group, func(g kafkagroups.Progress) {
+		patience.Stop()
+		defer patience.Reset(time.Second)
+		for _, p := range g.Partitions {
+			if c := p.Committed; c != nil {
+				yield(consuming.Progress{
+					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
+					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Start, End: p.End,
+				})
+			}
+		}
+	})
 }
 
 // backlogs caches Store.Backlog, which reads the log, for groups at the same offset.
@@ -122,14 +163,6 @@ func (c backlogs) of(store *data.Store, log topology.LogID, offset topology.Offs
 		c[logOffset{log, offset}] = b
 	}
 	return b.bytes, b.since
-}
-
-// allLed reports whether every range has a live leader, so that every committed offset is reported.
-func (n *node) allLed() bool {
-	return !slices.ContainsFunc(n.owner.Routes(), func(r ownership.Route) bool {
-		leader := r.Generation.Leader
-		return r.Sealed || leader != n.members.Self() && !n.gossip.IsHostUp(leader)
-	})
 }
 
 // lagView implements web.Cluster across all brokers.

@@ -35,7 +35,7 @@ type listeners struct {
 // numbers, and the kernel chooses those that are configured as 0.
 func (n *node) openListeners() (err error) {
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
-	n.listeners.pools = n.newPools()
+	n.listeners.pools = newPools(&n.cfg, n.files.connections(n.cfg.MaxConnections), n.registry)
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies,
 		MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
@@ -47,7 +47,7 @@ func (n *node) openListeners() (err error) {
 	if err != nil {
 		return err
 	}
-	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins, Admit: n.admitHTTP}
+	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins, Admit: httpAdmission{n.catalogue}.admit}
 	if n.guard != nil {
 		policy.Protect = n.guard.Protect
 	}
@@ -119,13 +119,9 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	n.gossip.HandleCall(statusCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
 		return json.Marshal(n.admin.Status())
 	})
-	for name, h := range n.catalogue.Calls() {
-		n.gossip.HandleCall(name, h)
-	}
+	n.handleCalls(n.catalogue.Calls())
 	n.gossip.RegisterConsumerInfoListener(n.consumers)
-	for name, h := range n.consumers.Calls() {
-		n.gossip.HandleCall(name, h)
-	}
+	n.handleCalls(n.consumers.Calls())
 	client.Handle("GET /v1/brokers", discovery.Handler(n.members, n.discoveryPorts()))
 	client.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
 	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
@@ -137,8 +133,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	n.listeners.routes = slices.Concat(client.Routes(), produce.Routes(), consume.Routes(), metrics.Routes())
 }
 
-func (n *node) openBinary() error {
-	var err error
+func (n *node) openBinary() (err error) {
 	n.listeners.binary, err = polar.NewServer(polar.Config{
 		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), TLS: n.tls.client,
 		Guard:    n.guard,
@@ -164,25 +159,25 @@ func (n *node) discoveryPorts() discovery.Ports {
 // last.
 func (n *node) runListeners(ctx context.Context) error {
 	n.awaitLead(ctx)
-	if n.startedEmpty && n.size() == 1 && !n.isRemoved() {
-		if err := n.levelNewCluster(); err != nil {
+	if n.startedEmpty && n.members.size() == 1 && !n.members.isRemoved() {
+		if err := n.levels.activateNewCluster(); err != nil {
 			return err
 		}
 	}
 	delayed, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	go func() {
-		left := n.awaitRemoval(ctx)
+		left := n.decommissioner.awaitRemoval(ctx)
 		n.rollout.awaitSafeStop(delayed)
 		n.stopping.Store(true)
 		n.log.Info().Dur("delay", n.cfg.ShutdownDelay).Msg("broker is shutting down")
 		var asked sync.WaitGroup
 		if !left {
-			asked.Go(func() { n.refreshMembers(delayed) })
+			asked.Go(func() { n.members.refresh(delayed) })
 		}
 		n.handOver(delayed)
 		asked.Wait()
-		n.awaitShutdownDelay(delayed, left)
+		n.decommissioner.awaitShutdownDelay(delayed, left)
 		stop()
 	}()
 	return layered(delayed,

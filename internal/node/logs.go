@@ -36,7 +36,7 @@ func (l ledLogs) Lost(log topology.LogID, at topology.Offset) (topology.Offset, 
 // decidedEnd returns the decided bounds of a log that this broker replicates, without a tail that
 // is lost for good (P4).
 func (n *node) decidedEnd(log topology.LogID, layout topology.Layout) (topology.LogEnd, bool) {
-	if n.isSingleNode() {
+	if n.members.isSingleNode() {
 		return topology.LogEnd{}, true
 	}
 	e, ok := n.replica.DecidedEnd(log, layout)

@@ -40,7 +40,7 @@ func TestOldRecordsAreReadFromThoseWhoWereReplicas(t *testing.T) {
 		t.Fatal(err)
 	}
 	for start, want := range map[token.Token][]topology.Ordinal{-1: {4, 5, 0, 1, 2}, 1: {6, 7, 8, 0, 1, 2}} {
-		if got := (cluster{&node{owner: owner, members: members}}).holders(start); !slices.Equal(got, want) {
+		if got := (cluster{&node{owner: owner, members: &membership{Discoverer: members}}}).holders(start); !slices.Equal(got, want) {
 			t.Errorf("what starts at %d is read from %v, want %v", start, got, want)
 		}
 	}

@@ -48,8 +48,8 @@ type node struct {
 	gossip     interbroker.Gossiper
 	replica    *replication.Runner
 	owner      *ownership.Runner
-	members    discovery.Discoverer
-	dynamic    *discovery.Members // same as members; nil if the broker list is static
+	members    *membership
+	levels     *featureLevels
 	surplus    *surplusCopies
 	coalescer  *producing.Coalescer
 	producer   *producing.Producer
@@ -70,12 +70,11 @@ type node struct {
 	stopping   atomic.Bool // shutdown has begun, so readiness fails
 	files      files
 	rejections rejections
-	waits      atomic.Pointer[string] // why decommissioning has not finished
-	drainErr   error                  // set before the listeners close if decommissioning timed out
-	broken     chan struct{}          // closed when a component below the listeners has stopped
-	brokenOnce sync.Once              // closes broken
+	broken     chan struct{} // closed when a component below the listeners has stopped
+	brokenOnce sync.Once     // closes broken
 
-	kafkaGroups *kafkagroups.Coordinator
+	kafkaGroups    *kafkagroups.Coordinator
+	decommissioner *decommissioner
 
 	startedEmpty bool   // the data directory was new at this start
 	stopBarrier  func() // Config.StopBarrier
@@ -86,14 +85,15 @@ type node struct {
 func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (_ *node, err error) {
 	n := &node{
 		cfg: cfg.Settings, dirLock: lock, version: cfg.Version, stopBarrier: cfg.StopBarrier,
-		log: cfg.Logger.With().Int("broker", int(members.Self())).Logger(), members: members,
+		log:      cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
 		registry: prometheus.NewRegistry(), started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
 	}
 	n.quorum.n = n
-	n.dynamic, _ = members.(*discovery.Members)
+	n.members = &membership{Discoverer: members, log: n.log}
+	n.members.dynamic, _ = members.(*discovery.Members)
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	n.registerMemberMetrics()
+	n.members.registerMetrics(n.registry)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.close())
@@ -102,8 +102,14 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	if n.files, err = shareFiles(conf.FileLimit()); err != nil {
 		return nil, err
 	}
+	if n.tls, err = loadTLS(&n.cfg, n.component("tls"), n.registry); err != nil {
+		return nil, err
+	}
+	for _, warning := range exposureWarnings(n.cfg) {
+		n.log.Warn().Msg(warning)
+	}
 	for _, step := range []func() error{
-		n.loadTLS, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
+		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
 		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
@@ -128,12 +134,12 @@ func (n *node) serve(ctx context.Context) error {
 	}
 	close(n.loaded)
 	return layered(ctx,
-		n.essential(parallel(n.store.Run, n.watchDatabase, n.reloadTLS)),
+		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload)),
 		n.essential(n.replica.Run),
-		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.watchMembers)),
+		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.watch)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.runLag, n.runCleaner, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.runLag, n.cleaner.Run, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

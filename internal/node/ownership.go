@@ -29,7 +29,7 @@ func (n *node) makeOwnership() error {
 			return err
 		}
 	}
-	zone, err := n.zone()
+	zone, err := zoneOf(&n.cfg, n.db, n.log)
 	if err != nil {
 		return err
 	}
@@ -39,17 +39,22 @@ func (n *node) makeOwnership() error {
 			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
 			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
-			Level:       func() topology.FeatureLevel { return n.levels().Active },
+			Level:       func() topology.FeatureLevel { return n.levels.stored().Active },
 			Logs:        n.replica,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
 		},
-		State: state, Ledger: n.db, Peers: levelPeers{n.gossip, n}, Replication: n.replica, Now: n.now,
+		State: state, Ledger: n.db, Peers: levelPeers{n.gossip, n.levels}, Replication: n.replica, Now: n.now,
 		Reject: n.gossip.Refuse,
 		Logger: n.component("ownership"), Registerer: n.registry,
 	})
 	if err != nil {
 		return err
+	}
+	n.members.owner = n.owner
+	n.decommissioner = &decommissioner{
+		cfg: &n.cfg, log: n.log, members: n.members, disk: id.Disk, store: n.store, owner: n.owner,
+		peerStatuses: cluster{n}.peerStatuses, abort: n.broken,
 	}
 	if members.Size() == 2 {
 		n.log.Warn().Msg("a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
@@ -154,7 +159,7 @@ const firstLeadTimeout = 10 * time.Second
 // awaitLead delays the listeners of a single-node cluster until the broker leads, which takes two
 // database writes. Larger clusters do not wait, because an election can take arbitrarily long.
 func (n *node) awaitLead(ctx context.Context) {
-	if n.size() > 1 || n.isRemoved() {
+	if n.members.size() > 1 || n.members.isRemoved() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstLeadTimeout)
@@ -177,7 +182,7 @@ const handOverTimeout = 5 * time.Second
 
 // handOver announces the shutdown and waits for other brokers to lead this broker's ranges (O8).
 func (n *node) handOver(ctx context.Context) {
-	if n.stopBarrier != nil || n.size() == 1 && !n.isRemoved() {
+	if n.stopBarrier != nil || n.members.size() == 1 && !n.members.isRemoved() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)

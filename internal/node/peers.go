@@ -20,6 +20,7 @@ func (n *node) makeGossip() error {
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
 		Logger: n.log, Registerer: n.registry, TLS: n.tls.peer,
 	})
+	n.levels = &featureLevels{db: n.db, gossip: n.gossip, members: n.members, live: cluster{n}.Live, replicas: cluster{n}.Replicas, log: n.log}
 	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.receive)
 	return n.gossip.Init()
 }
@@ -36,6 +37,12 @@ func (n *node) openGossip() error {
 		return nil
 	}
 	return n.gossip.AcceptConnections()
+}
+
+func (n *node) handleCalls(calls map[string]func(context.Context, topology.Ordinal, []byte) ([]byte, error)) {
+	for name, h := range calls {
+		n.gossip.HandleCall(name, h)
+	}
 }
 
 // runGossip keeps connections to the other brokers until ctx ends.

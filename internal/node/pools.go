@@ -4,8 +4,11 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 )
@@ -25,45 +28,45 @@ const (
 	minUnauthenticated = 256
 )
 
-func (n *node) newPool(name string, limit int64) *fair.Pool {
+func newPool(registry prometheus.Registerer, name string, limit int64) *fair.Pool {
 	p := fair.NewPool(name, limit)
-	p.Register(n.registry)
+	p.Register(registry)
 	return p
 }
 
-// connectionLimit returns the most connections that one client port can have.
-func (n *node) connectionLimit() int64 { return n.files.clients.Limit(int64(n.cfg.MaxConnections)) }
-
-func (n *node) newPools() pools {
-	connections, bytes := n.connectionLimit(), max(n.cfg.MemoryBudget, minPoolBytes)
+func newPools(cfg *conf.Settings, connections int64, registry prometheus.Registerer) pools {
+	bytes := max(cfg.MemoryBudget, minPoolBytes)
 	p := pools{
-		produceBodies: n.newPool("produce_body_bytes", n.cfg.MemoryBudget),
-		binaryBuffers: n.newPool("binary_buffer_bytes", bytes/2),
+		produceBodies: newPool(registry, "produce_body_bytes", cfg.MemoryBudget),
+		binaryBuffers: newPool(registry, "binary_buffer_bytes", bytes/2),
 		http: httpd.Pools{
-			Pending:   httpd.NewPendingConns(int(max(connections/4, minUnauthenticated)), bytes/2, n.registry),
-			Requests:  n.newPool("http_requests", int64(max(n.cfg.MaxConnections, minPoolRequests))),
-			Bodies:    n.newPool("request_body_bytes", bytes),
-			Responses: n.newPool("http_response_bytes", bytes),
+			Pending:   httpd.NewPendingConns(int(max(connections/4, minUnauthenticated)), bytes/2, registry),
+			Requests:  newPool(registry, "http_requests", int64(max(cfg.MaxConnections, minPoolRequests))),
+			Bodies:    newPool(registry, "request_body_bytes", bytes),
+			Responses: newPool(registry, "http_response_bytes", bytes),
 		},
 	}
 	p.kafka = kafka.Pools{
 		Logins: p.http.Pending, Bodies: p.http.Bodies, ProduceBodies: p.produceBodies,
-		Decoding:  n.newPool("kafka_decode_bytes", bytes),
-		Fetches:   n.newPool("kafka_fetch_request_bytes", bytes),
-		Pending:   n.newPool("kafka_pending_request_bytes", bytes),
-		Responses: n.newPool("kafka_response_bytes", bytes),
+		Decoding:  newPool(registry, "kafka_decode_bytes", bytes),
+		Fetches:   newPool(registry, "kafka_fetch_request_bytes", bytes),
+		Pending:   newPool(registry, "kafka_pending_request_bytes", bytes),
+		Responses: newPool(registry, "kafka_response_bytes", bytes),
 
-		FetchSessions: n.newPool("kafka_fetch_session_bytes", bytes),
+		FetchSessions: newPool(registry, "kafka_fetch_session_bytes", bytes),
 	}
 	return p
 }
 
-// admitHTTP charges the requests of a route to their principal. Health checks and metrics are exempt.
-func (n *node) admitHTTP(route string, next http.Handler) http.Handler {
+// httpAdmission charges HTTP requests to their principal.
+type httpAdmission struct{ topics *topics.Catalogue }
+
+// admit wraps the handler of a route. Health checks and metrics are exempt.
+func (a httpAdmission) admit(route string, next http.Handler) http.Handler {
 	if guard.Routes[route].Public {
 		return next
 	}
-	estimate := n.responseEstimate(route)
+	estimate := a.responseEstimate(route)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := httpd.Admit(w, r, httpd.CallerOf(r).Principal, estimate(r)); err != nil {
 			httpd.RefuseError(w, err)
@@ -78,11 +81,11 @@ const describedPartitionBytes = 1 << 10
 
 // responseEstimate returns the memory needed to build the responses of a route. Records have the
 // read budget.
-func (n *node) responseEstimate(route string) func(*http.Request) int64 {
+func (a httpAdmission) responseEstimate(route string) func(*http.Request) int64 {
 	switch route {
 	case "GET /v1/topics/{topic}", "PUT /v1/topics/{topic}":
 		return func(r *http.Request) int64 {
-			t, _ := n.catalogue.Lookup(r.PathValue("topic"))
+			t, _ := a.topics.Lookup(r.PathValue("topic"))
 			return int64(t.Partitions) * describedPartitionBytes
 		}
 	case "GET /v1/topics", "GET /v1/groups", "GET /v1/groups/{group}", "GET /v1/groups/{group}/lag", "POST /v1/groups/{group}/seek",

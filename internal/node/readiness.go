@@ -58,7 +58,7 @@ func (w *quorumWatch) reachesQuorum() bool {
 
 // countPeers classifies the listed brokers that are not up.
 func (w *quorumWatch) countPeers() (stopped, unreachable int) {
-	for o := range topology.Ordinal(w.n.size()) {
+	for o := range topology.Ordinal(w.n.members.size()) {
 		switch {
 		case w.n.gossip.IsHostUp(o):
 		case w.n.gossip.IsHostStopped(o):
@@ -73,7 +73,7 @@ func (w *quorumWatch) countPeers() (stopped, unreachable int) {
 // checkReady is the readiness check. A starting broker passes while it only waits for brokers that
 // are not running: their start may depend on its readiness, and no other broker could serve.
 func (w *quorumWatch) checkReady() error {
-	if w.n.isSingleNode() {
+	if w.n.members.isSingleNode() {
 		return nil
 	}
 	if !w.reachesQuorum() {

@@ -13,18 +13,17 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func (n *node) makeReplication() error {
-	var err error
+func (n *node) makeReplication() (err error) {
 	n.replica, err = replication.New(replication.Config{
 		Self: n.members.Self(), Disk: n.db.Identity().Disk, Run: n.run,
 		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
 		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
-		Departed: func(o topology.Ordinal) bool { return int(o) >= n.size() && !n.gossip.IsHostUp(o) },
+		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.size() && !n.gossip.IsHostUp(o) },
 		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
 		DrainRate:  n.drainRate,
-		Level:      func() topology.FeatureLevel { return n.levels().Active },
+		Level:      func() topology.FeatureLevel { return n.levels.stored().Active },
 		Release:    func(batch []byte) { n.coalescer.Release(batch) },
 		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
 		OnCut:      func(log topology.LogID, end topology.Offset) { n.coalescer.OnCut(log, end) },
@@ -32,6 +31,16 @@ func (n *node) makeReplication() error {
 	})
 	n.gossip.HandleData(interbroker.Replication, 2*n.cfg.ReplicationWindow+replicationSlack, frames{n.replica})
 	return err
+}
+
+// drainRate returns drain-rate while a decommissioning peer is running, and 0 otherwise.
+func (n *node) drainRate() int64 {
+	for o := n.members.size(); o < n.members.Cluster().Known(); o++ {
+		if n.gossip.IsHostUp(topology.Ordinal(o)) {
+			return n.cfg.DrainRate
+		}
+	}
+	return 0
 }
 
 // knownTopics adapts the catalogue for replication. It includes internal topics.

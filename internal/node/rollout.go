@@ -33,7 +33,7 @@ type rolloutGate struct {
 func (g *rolloutGate) observe(ctx context.Context) *upkeep.Rollout {
 	ctx, cancel := context.WithTimeout(ctx, rolloutStatusTimeout)
 	defer cancel()
-	return upkeep.NewRollout(g.n.size(), append(cluster{g.n}.peerStatuses(ctx), g.localStatus()))
+	return upkeep.NewRollout(g.n.members.size(), append(cluster{g.n}.peerStatuses(ctx), g.localStatus()))
 }
 
 // checkCaughtUp is the readiness check that paces a rolling restart. It must not leave a load
@@ -66,7 +66,7 @@ func (g *rolloutGate) awaitSafeStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ShutdownQuorumTimeout)
 	defer cancel()
 	var logged time.Time
-	for sawStaying := time.Now(); !n.isRemoved(); {
+	for sawStaying := time.Now(); !n.members.isRemoved(); {
 		state := g.observe(ctx)
 		blocker := state.SafeToStop(n.members.Self())
 		if blocker == nil {

@@ -12,8 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func (n *node) makeWriter() error {
-	var err error
+func (n *node) makeWriter() (err error) {
 	linger := n.cfg.Linger
 	if linger == 0 {
 		linger = -1 // none
@@ -30,7 +29,7 @@ func (n *node) makeWriter() error {
 		PeerUp:     n.gossip.IsHostUp,
 		Self:       n.members.Self(),
 		Size:       n.members.Cluster().Size(),
-		Grows:      n.dynamic != nil,
+		Grows:      n.members.dynamic != nil,
 		Logs:       producerLogs{ledLogs{n.store, n}},
 		Known: func(topic uuid.UUID) bool {
 			_, ok := n.catalogue.ByID(topic)
@@ -53,8 +52,7 @@ func (n *node) makeWriter() error {
 	return err
 }
 
-func (n *node) makeCatalogue() error {
-	var err error
+func (n *node) makeCatalogue() (err error) {
 	n.catalogue, err = topics.New(topics.Config{
 		Log: n.store, Appender: n.coalescer, KV: n.db, Data: deletedTopics{n}, Peers: cluster{n}, Leadership: cluster{n},
 		Defaults: topics.Defaults{
@@ -113,10 +111,9 @@ func (d deletedTopics) Forget(topics []uuid.UUID) error {
 	return d.n.replica.ForgetTopics(topics)
 }
 
-func (n *node) makeServices() error {
-	var err error
+func (n *node) makeServices() (err error) {
 	confirm := cluster{n}.Confirm
-	if n.isSingleNode() {
+	if n.members.isSingleNode() {
 		confirm = nil
 	}
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -100,26 +100,18 @@ func replicaStatus(g *topology.Generation, s *replication.RangeStatus, now time.
 	return list
 }
 
-// leaderOf returns the open generation that contains start.
-func (n *node) leaderOf(start token.Token) (topology.Generation, bool) {
-	r, ok := n.owner.Route(start)
-	return r.Generation, ok && !r.Sealed
-}
-
 // history adapts ownership for the admin API.
-type history struct{ n *node }
+type history struct{ *ownership.Runner }
 
-func (h history) ClusterID() uuid.UUID { return h.n.owner.ClusterID() }
-
-func (h history) Generations() []topology.Generation { return h.n.owner.Generations() }
-
+// Leader returns the open generation that contains start.
 func (h history) Leader(start token.Token) (topology.Generation, bool) {
-	return h.n.leaderOf(start)
+	r, ok := h.Route(start)
+	return r.Generation, ok && !r.Sealed
 }
 
 func (n *node) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
-		Topics: n.catalogue, Logs: n.store, Groups: n.groupAdmin(), Ownership: history{n}, Members: n.members,
+		Topics: n.catalogue, Logs: n.store, Groups: n.groupAdmin(), Ownership: history{n.owner}, Members: n.members,
 		Broker: admin.Broker{
 			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {
@@ -136,7 +128,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Checks: []admin.Check{
 			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accountsReady},
 			{Name: "quorum", Ready: n.quorum.checkReady},
-			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.notLeaving},
+			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.decommissioner.notLeaving},
 		},
 		Produced:    n.coalescer.Produced,
 		StoredBytes: n.store.Bytes,
@@ -151,8 +143,8 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Call:        cluster{n}.Call,
 		PeerLogs:    adminhttp.Forwarder(n.proxy).Logs,
 		Recover:     n.owner.Recover,
-		Levels:      n.levels,
-		Upgrade:     n.upgrade,
+		Levels:      n.levels.stored,
+		Upgrade:     n.levels.upgrade,
 		Logger:      n.log,
 	})
 }

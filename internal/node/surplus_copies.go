@@ -49,7 +49,7 @@ type surplusCopies struct {
 
 func (n *node) makeSurplusCopies() {
 	n.surplus = &surplusCopies{
-		self: n.members.Self(), store: n.store, open: n.leaderOf, call: cluster{n}.Call, log: n.log,
+		self: n.members.Self(), store: n.store, open: history{n.owner}.Leader, call: cluster{n}.Call, log: n.log,
 		unlessReplica: n.replica.UnlessReplica, complete: n.replica.Complete,
 	}
 	n.gossip.HandleCall(holdsCall, n.surplus.handle)

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/certs"
 	"github.com/skeinmq/skein/internal/conf"
 )
@@ -22,35 +24,30 @@ func (t tlsEndpoints) forListener(name string) certs.Endpoint {
 	return t.client
 }
 
-func (n *node) loadTLS() (err error) {
-	if n.tls.client, err = n.loadEndpoint(n.cfg.TLS); err != nil {
-		return fmt.Errorf("load TLS files: %w", err)
+func loadTLS(cfg *conf.Settings, log zerolog.Logger, registry prometheus.Registerer) (t tlsEndpoints, err error) {
+	load := func(files conf.TLS) (e certs.Endpoint, err error) {
+		if files.CertFile != "" {
+			e.Optional = files.Optional
+			e.Source, err = certs.NewSource(certs.Config{
+				CertFile: files.CertFile, KeyFile: files.KeyFile, CAFile: files.CAFile, PeerName: files.PeerName, Logger: log, Registerer: registry,
+			})
+		}
+		return e, err
 	}
-	if n.tls.peer, err = n.loadEndpoint(n.cfg.PeerTLS); err != nil {
-		return fmt.Errorf("load peer TLS files: %w", err)
+	if t.client, err = load(cfg.TLS); err != nil {
+		return t, fmt.Errorf("load TLS files: %w", err)
 	}
-	for _, warning := range exposureWarnings(n.cfg) {
-		n.log.Warn().Msg(warning)
+	if t.peer, err = load(cfg.PeerTLS); err != nil {
+		return t, fmt.Errorf("load peer TLS files: %w", err)
 	}
-	return nil
+	return t, nil
 }
 
-func (n *node) loadEndpoint(t conf.TLS) (certs.Endpoint, error) {
-	if t.CertFile == "" {
-		return certs.Endpoint{}, nil
-	}
-	source, err := certs.NewSource(certs.Config{
-		CertFile: t.CertFile, KeyFile: t.KeyFile, CAFile: t.CAFile, PeerName: t.PeerName,
-		Logger: n.component("tls"), Registerer: n.registry,
-	})
-	return certs.Endpoint{Source: source, Optional: t.Optional}, err
-}
-
-// reloadTLS keeps the certificates current until ctx ends.
-func (n *node) reloadTLS(ctx context.Context) error {
+// reload keeps the certificates current until ctx ends.
+func (t tlsEndpoints) reload(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, e := range []certs.Endpoint{n.tls.client, n.tls.peer} {
+	for _, e := range []certs.Endpoint{t.client, t.peer} {
 		if e.Enabled() {
 			running.Go(func() { e.Source.Run(ctx) })
 		}
