@@ -146,7 +146,11 @@ func (g *group) prepareRebalance(now time.Time) {
 			mb.failWaiting(core.ErrRebalancing)
 			g.touch(now, mb)
 		}
+		if g.State == core.GroupCompleting { // as in Kafka: this generation never had an assignment
+			mb.Assignment = nil
+		}
 	}
+	g.recount()
 	g.State = core.GroupPreparing
 	g.resetDeadline(now)
 }
