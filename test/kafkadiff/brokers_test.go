@@ -3,16 +3,11 @@
 package kafkadiff
 
 import (
-	"crypto/sha256"
-	"encoding/json"
-	"flag"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
-	"runtime"
 	"strconv"
 	"sync"
 	"syscall"
@@ -21,8 +16,6 @@ import (
 
 	"github.com/skeinmq/skein/test/harness"
 )
-
-var cacheDir = flag.String("cache", "", "`directory` that keeps Kafka's outcomes until a suite's source file changes")
 
 // password is that of the users admin and app on the secured brokers.
 const password = "differential"
@@ -100,29 +93,4 @@ func startKafka(t *testing.T, secured bool) (addr string, _ error) {
 		text, _ := os.ReadFile(log.Name())
 		return "", fmt.Errorf("the broker did not start:\n%s", text[max(0, len(text)-4000):])
 	}
-}
-
-// cached returns the outcomes of run, from the -cache directory if possible.
-func cached(s suite, run func() (outcomes, error)) (o outcomes, _ error) {
-	if *cacheDir == "" {
-		return run()
-	}
-	pc := reflect.ValueOf(s.run).Pointer()
-	file, _ := runtime.FuncForPC(pc).FileLine(pc)
-	source, err := os.ReadFile(filepath.Base(file))
-	if err != nil {
-		return nil, err
-	}
-	path := filepath.Join(*cacheDir, fmt.Sprintf("%s-%.8x.json", s.name, sha256.Sum256(source)))
-	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &o) == nil {
-		return o, nil
-	}
-	if o, err = run(); err != nil {
-		return nil, err
-	}
-	text, err := json.MarshalIndent(o, "", " ")
-	if err != nil {
-		return nil, err
-	}
-	return o, os.WriteFile(path, text, 0o644)
 }

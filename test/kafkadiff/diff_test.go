@@ -82,13 +82,10 @@ func compareSuite(t *testing.T, s suite, brokers *brokers, intended map[string]b
 	var kafkaErr error
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		kafka, kafkaErr = cached(s, func() (outcomes, error) {
-			addr, err := brokers.kafka[s.secured]()
-			if err != nil {
-				return nil, err
-			}
-			return run(addr)
-		})
+		var addr string
+		if addr, kafkaErr = brokers.kafka[s.secured](); kafkaErr == nil {
+			kafka, kafkaErr = run(addr)
+		}
 	})
 	skein, err := run(brokers.skein[s.secured])
 	wg.Wait()

@@ -4,7 +4,7 @@
 // It does not compare error texts, broker ids, epochs, the order of lists, batch boundaries, or
 // null with empty lists.
 //
-//	go test -tags kafka ./test/kafkadiff [-run Kafka/SUITE] [-v] [-cache DIR]
+//	go test -tags kafka ./test/kafkadiff [-run Kafka/SUITE] [-v]
 //
 // It needs Java and Maven, which fetches Kafka.
 package kafkadiff
