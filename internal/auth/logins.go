@@ -93,16 +93,24 @@ func newLogins() *logins {
 	return &logins{deriving: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))}
 }
 
-func (l *logins) check(ctx context.Context, u *user, cr core.Credentials) error {
-	var buf [128]byte
-	var secret []byte
+// fingerprintOf hashes the stored key and the secret in cr. The key's length comes first. Otherwise a
+// deleted user, whose decoy has no key, could match a cached login by sending the old key as part of
+// the secret.
+func fingerprintOf(u *user, cr *core.Credentials) digest {
+	v, _ := u.passwordVerifier()
 	if cr.SCRAM != nil {
-		secret = append(append(buf[:0], u.verifier(cr.SCRAM.Hash).StoredKey...), u.clientKey(cr.SCRAM)...)
-	} else {
-		v, _ := u.passwordVerifier()
-		secret = append(append(buf[:0], v.StoredKey...), cr.Password...)
+		v = u.verifier(cr.SCRAM.Hash)
 	}
-	fingerprint := sha256.Sum256(secret)
+	var buf [160]byte
+	b := append(append(buf[:0], byte(len(v.StoredKey))), v.StoredKey...)
+	if cr.SCRAM != nil {
+		return sha256.Sum256(append(b, u.clientKey(cr.SCRAM)...))
+	}
+	return sha256.Sum256(append(b, cr.Password...))
+}
+
+func (l *logins) check(ctx context.Context, u *user, cr core.Credentials) error {
+	fingerprint := fingerprintOf(u, &cr)
 	known, _ := l.connections.get(connectionKey{cr.RemoteAddr, cr.User})
 	if known == fingerprint {
 		return nil

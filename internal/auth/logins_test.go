@@ -128,3 +128,17 @@ func TestOutdatedProofsAreFree(t *testing.T) {
 		}
 	})
 }
+
+// A user can derive its stored key from its password and the salt that SCRAM reveals.
+func TestDeletedUserMatchesNoCachedLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newCluster(t).withAlice(t)
+		wantPrincipal(t, a, from(1, aliceLogin), "User:alice")
+		u, err := a.lookUp("alice")
+		wantErr(t, err, nil)
+		wantErr(t, a.DeleteUser(t.Context(), root, "alice"), nil)
+		cr := core.Credentials{User: "alice", Password: string(u.SHA256.StoredKey) + aliceLogin.Password}
+		wantRejected(t, a, from(1, cr), errWrongPassword)
+		wantRejected(t, a, from(2, cr), errWrongPassword)
+	})
+}
