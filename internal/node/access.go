@@ -8,7 +8,7 @@ import (
 // restrictAccess puts n.core behind the ACLs and quotas, and makes the transports authenticate.
 func (n *node) restrictAccess() {
 	acls := access.New(access.Config{
-		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"),
+		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"), FeatureLevel: n.featureLevel,
 		// With its reserve, the pool leaves a quarter of the limit to clients that have not logged in.
 		Connections: newPool(n.registry, "connections", max(1, n.files.connections(n.cfg.MaxConnections)*3/5)),
 	})

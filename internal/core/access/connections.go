@@ -6,6 +6,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // AdmitConn counts c.Conn toward the caller's connections until it closes, or returns a
@@ -16,6 +17,9 @@ func (g *Guard) AdmitConn(c core.Caller) error {
 		return nil
 	}
 	gr, _ := g.grantsOf(c) // without a policy, the operation itself is rejected
+	if gr.superuser {
+		return nil // it must be able to connect, and set quotas, while the pool is full
+	}
 	added, err := g.conns.add(c.Principal, c.Conn, gr.quota.Connections)
 	if added {
 		c.Conn.OnClose(func() { g.conns.remove(c.Principal, c.Conn) })
@@ -25,7 +29,8 @@ func (g *Guard) AdmitConn(c core.Caller) error {
 
 // connCounter tracks the connections of each principal.
 type connCounter struct {
-	pool *fair.Pool
+	pool  *fair.Pool
+	level func() topology.FeatureLevel // required with pool
 
 	mu   sync.Mutex
 	open map[string]map[core.Conn]fair.Lease
@@ -42,6 +47,8 @@ func (cc *connCounter) add(principal string, conn core.Conn, quota int) (added b
 	}
 	lease := cc.pool.Lease(principal)
 	switch {
+	case quota <= 0 && cc.pool != nil && cc.level() < topology.Level4:
+		lease.Resize(1) // only counted, so that a rolling upgrade cuts off no client
 	case quota <= 0:
 		if lease.Grow(1) != nil {
 			return false, &core.Throttled{Limit: "share of max-connections", RetryAfter: time.Second}

@@ -22,6 +22,8 @@ type Config struct {
 	AutoCreate bool
 	// Connections gives a share to each principal without a connection quota. It may be nil.
 	Connections *fair.Pool
+	// FeatureLevel is required with Connections, whose shares are enforced from level 4.
+	FeatureLevel func() topology.FeatureLevel
 	// Audit receives the audit log, regardless of its level.
 	Audit zerolog.Logger
 }
@@ -44,7 +46,7 @@ func New(cfg Config) *Guard {
 		cfg: cfg, audit: newAuditLog(cfg.Audit),
 		produced: byteMeter{name: "produce quota", buckets: map[string]*rate.Limiter{}},
 		fetched:  byteMeter{name: "fetch quota", buckets: map[string]*rate.Limiter{}},
-		conns:    connCounter{pool: cfg.Connections, open: map[string]map[core.Conn]fair.Lease{}},
+		conns:    connCounter{pool: cfg.Connections, level: cfg.FeatureLevel, open: map[string]map[core.Conn]fair.Lease{}},
 	}
 }
 

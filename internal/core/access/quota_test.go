@@ -147,7 +147,8 @@ func TestConnectionQuota(t *testing.T) {
 
 func TestConnectionShare(t *testing.T) {
 	g, pool := newTestGuard(), fair.NewPool("connections", 20)
-	g.conns.pool = pool
+	level := topology.Level4
+	g.conns.pool, g.conns.level = pool, func() topology.FeatureLevel { return level }
 	var conns []*fakeConn
 	admit := func(principal string) error {
 		conns = append(conns, &fakeConn{})
@@ -165,6 +166,16 @@ func TestConnectionShare(t *testing.T) {
 	conns[1].close()
 	if err := admit("a"); err != nil {
 		t.Errorf("after closing connections: %v", err)
+	}
+	level = topology.Level3
+	for range pool.Limit() {
+		if err := admit("a"); err != nil {
+			t.Fatalf("before the upgrade: %v", err)
+		}
+	}
+	level = topology.Level4
+	if b, admin := admit("b"), admit(core.Superuser); !errors.Is(b, topology.ErrBusy) || admin != nil {
+		t.Errorf("with a full pool, b got %v and admin got %v, want only b rejected", b, admin)
 	}
 	g.setQuota(core.Quota{Connections: 100})
 	if err := admit("a"); err != nil {
