@@ -154,7 +154,7 @@ func (f *batchFetch) locate(ctx context.Context, view ReplicaView, i int, now ti
 	if err != nil {
 		return l, err
 	}
-	if f.Followers && f.Zone != "" {
+	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) {
 		if follower, ok := view.InZone(t.PartitionToken(p.Partition), f.Zone); ok {
 			p.ReadFrom = new(follower)
 			return l, nil

@@ -2,8 +2,11 @@ package consuming
 
 import (
 	"fmt"
+	"maps"
+	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -68,4 +71,41 @@ func (cv *clusterView) liveLeader(start token.Token) *topology.Ordinal {
 		return &leader
 	}
 	return nil
+}
+
+// pendingDeletions holds the requested log starts that followers may have stored without the leader,
+// which stores them last (P9). After a failed request that lasts indefinitely. The leader serves the
+// offsets below such a start itself, because the follower would send the client straight back.
+type pendingDeletions struct {
+	mu     sync.RWMutex
+	starts map[topology.LogID]topology.Offset
+}
+
+// begin records a requested start, and forgets those of deleted topics.
+func (d *pendingDeletions) begin(log topology.LogID, start topology.Offset, topics offsets.Topics) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.starts == nil {
+		d.starts = map[topology.LogID]topology.Offset{}
+	}
+	maps.DeleteFunc(d.starts, func(log topology.LogID, _ topology.Offset) bool {
+		_, exists := topics.ByID(log.Topic)
+		return !exists
+	})
+	d.starts[log] = max(d.starts[log], start)
+}
+
+// finish records that the leader has stored start.
+func (d *pendingDeletions) finish(log topology.LogID, start topology.Offset) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.starts[log] <= start {
+		delete(d.starts, log)
+	}
+}
+
+func (d *pendingDeletions) covers(log topology.LogID, offset topology.Offset) bool {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return offset < d.starts[log]
 }

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -142,5 +143,26 @@ func TestBatchFetchSeesAcknowledgedRecords(t *testing.T) {
 				t.Errorf("from %d: records up to %d, high watermark %d, error %v", offset, next, p.HighWatermark, p.Err)
 			}
 		})
+	}
+}
+
+type failingStarts struct{}
+
+func (failingStarts) AdvanceStart(context.Context, *topology.Topic, topology.Partition, topology.Offset) error {
+	return topology.ErrOutcomeUnknown
+}
+
+func TestLeaderServesWhatAFollowerMayHaveDeleted(t *testing.T) {
+	logs := followerWithTail(t).brokers[0].s.LeaderLogs(nil, failingStarts{}, fakeReplicas{})
+	ref := core.PartitionRef{Topic: "t", LeaderEpoch: core.NoEpoch}
+	if _, err := logs.DeleteRecords(t.Context(), core.Caller{}, ref, 2); !errors.Is(err, topology.ErrOutcomeUnknown) {
+		t.Fatal(err)
+	}
+	inZone := core.BatchFetch{Followers: true, Zone: "b"}
+	if p, next := fetchOne(t, logs, inZone, 1); p.ReadFrom != nil || next != 3 {
+		t.Errorf("below the requested start: steered %v, records up to %d", p.ReadFrom != nil, next)
+	}
+	if p, _ := fetchOne(t, logs, inZone, 2); p.ReadFrom == nil {
+		t.Error("at the requested start: not sent to the follower")
 	}
 }

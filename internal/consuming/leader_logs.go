@@ -29,6 +29,7 @@ type LeaderLogs struct {
 	starts     LogStarts
 	replicas   Replicas
 	dispatcher *dispatcher
+	deletions  pendingDeletions
 }
 
 // LeaderLogs returns a core.Logs that shares the reader and the memory budget of s.
@@ -203,7 +204,10 @@ func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.P
 		before = max(before, l.start) // still replicated: retention moves the start on the leader first
 	}
 	if err = ll.checkOffset(ctx, &l, before, received); err == nil && before > 0 {
-		err = ll.starts.AdvanceStart(ctx, l.topic, p.Partition, before)
+		ll.deletions.begin(l.id, before, ll.cfg.Topics)
+		if err = ll.starts.AdvanceStart(ctx, l.topic, p.Partition, before); err == nil {
+			ll.deletions.finish(l.id, before)
+		}
 	}
 	if err != nil {
 		return -1, err
