@@ -82,12 +82,12 @@ func deadLetterPath(source string, record *recordbatch.Record) []string {
 	return []string{source}
 }
 
-// deadLetter returns a deep copy of record in which origin replaces any dead-letter headers.
+// deadLetter returns record with origin in place of any dead-letter headers.
 func deadLetter(record *recordbatch.Record, origin []recordbatch.RecordHeader) recordbatch.Record {
-	out := recordbatch.Record{Key: slices.Clone(record.Key), Value: slices.Clone(record.Value)}
+	out := recordbatch.Record{Key: record.Key, Value: record.Value}
 	for h := range record.VisibleHeaders() {
 		if !strings.HasPrefix(h.Key, dlqPrefix) {
-			out.Headers = append(out.Headers, recordbatch.RecordHeader{Key: strings.Clone(h.Key), Value: slices.Clone(h.Value)})
+			out.Headers = append(out.Headers, h)
 		}
 	}
 	out.Headers = append(out.Headers, origin...)
@@ -149,10 +149,8 @@ func (rv *redelivery) writeDeadLetter(ctx context.Context, w offsets.RetryQueue,
 	}
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
 	defer cancel()
-	work := fetch.NewScratch()
-	defer work.Release()
 	p := w.Log.Source.Partition
-	record, _, err := rv.reader.RecordAt(ctx, &t, p, r.Offset, work)
+	record, err := rv.reader.CopyRecord(ctx, &t, p, r.Offset)
 	if errors.Is(err, fetch.ErrNoRecord) {
 		rv.dropRetry(w.Log, w.Group, &t, r)
 		return nil
@@ -162,7 +160,7 @@ func (rv *redelivery) writeDeadLetter(ctx context.Context, w offsets.RetryQueue,
 	}
 
 	set, _ := rv.settings.get(w.Group)
-	path, target := deadLetterPath(t.Name, record), set.DeadLetterTopic
+	path, target := deadLetterPath(t.Name, &record), set.DeadLetterTopic
 	if slices.Contains(path, target) || len(path) >= maxDeadLetterPath {
 		target = topology.DeadLetterCycleTopic
 	}
@@ -181,7 +179,7 @@ func (rv *redelivery) writeDeadLetter(ctx context.Context, w offsets.RetryQueue,
 		// The key includes the time of the failure: a record that is redelivered on request and
 		// fails again is a new dead letter.
 		key := fmt.Sprintf("dlq:%s:%d:%d:%d:%x", t.ID, p, r.Offset, r.FailedAt, hashOf(w.Group))
-		err := rv.cfg.DeadLetters.Write(ctx, w.Group, target, key, deadLetter(record, origin))
+		err := rv.cfg.DeadLetters.Write(ctx, w.Group, target, key, deadLetter(&record, origin))
 		if errors.Is(err, topology.ErrTooLarge) {
 			reference := recordbatch.Record{Headers: append(origin, dlqHeader(dlqOmitted, record.Bytes()))}
 			err = rv.cfg.DeadLetters.Write(ctx, w.Group, target, key, reference)

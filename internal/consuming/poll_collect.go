@@ -410,6 +410,10 @@ func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgre
 // batch headers.
 func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data.Chunk, t *readProgress) bool {
 	for i := range batches {
+		if c.isExhausted() {
+			c.full = true
+			return false
+		}
 		h := &batches[i].Header
 		for run, err := range c.work.Dense(&batches[i], t.next) {
 			if err != nil && !errors.Is(err, fetch.ErrNoMemory) {
@@ -459,6 +463,9 @@ func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Chun
 
 // isEmpty reports whether the response has no records. The first is exempt from the byte limit.
 func (c *collector) isEmpty() bool { return len(c.response.deliveries) == 0 && c.body.Empty() }
+
+// isExhausted reports whether the response has records and has decompressed its share.
+func (c *collector) isExhausted() bool { return c.work.Exhausted() && !c.isEmpty() }
 
 // fitting returns how many of records go into the response, and their cost, and reserves their
 // memory. Unless many is set, the byte limit splits only the first batch of a response.

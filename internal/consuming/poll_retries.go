@@ -17,7 +17,7 @@ type readRetry struct {
 }
 
 func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress, r *offsets.Retry) error {
-	if c.records <= 0 || c.bytes <= 0 {
+	if c.records <= 0 || c.bytes <= 0 || c.isExhausted() {
 		c.full, t.more = true, true
 		return nil
 	}

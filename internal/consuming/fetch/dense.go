@@ -64,7 +64,7 @@ func (w *Scratch) inNativeCodec(c *data.Chunk) (out data.Chunk, err error) {
 	if c.Header.Codec() != recordbatch.Zstd {
 		size := recordbatch.DecodedSize(c.Header, c.Bytes)
 		to, copied = nativeCodec(size), max(2*copied, min(size, maxPlainConversion))
-		w.decodedBytes = max(w.decodedBytes, size)
+		w.decodedBytes, w.expanded = max(w.decodedBytes, size), w.expanded+size
 	}
 	if w.copiedBytes = max(w.copiedBytes, copied); !w.Reserve(0, 0) {
 		return out, ErrNoMemory

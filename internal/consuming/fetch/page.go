@@ -164,6 +164,9 @@ func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Chunk, work *Scratch
 // take adds the records of a batch from p.next on and reports whether all of them fit. The first
 // record of a page is limited only by memory.
 func (p *page) take(c *data.Chunk, work *Scratch, bytes, records *int) bool {
+	if p.count > 0 && work.Exhausted() {
+		return false
+	}
 	if encoder, ok := p.Encoder.(core.BatchEncoder); ok {
 		for run, err := range work.Dense(c, p.next) {
 			if err != nil {

@@ -1,8 +1,10 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
@@ -64,4 +66,23 @@ func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Pa
 		}
 	}
 	return nil, 0, ErrNoRecord
+}
+
+// CopyRecord returns a deep copy of one record. Its batch is charged to the budget while it is decoded.
+func (rd *Reader) CopyRecord(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset) (out recordbatch.Record, err error) {
+	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
+		work := new(Response).Begin(mem)
+		defer work.Release()
+		var r *recordbatch.Record
+		if r, _, err = rd.RecordAt(ctx, t, p, at, work); err != nil {
+			return !mem.Starved()
+		}
+		out = *r
+		out.Key, out.Value, out.Headers = slices.Clone(r.Key), slices.Clone(r.Value), slices.Clone(r.Headers)
+		for i := range out.Headers {
+			out.Headers[i].Value = slices.Clone(out.Headers[i].Value)
+		}
+		return true
+	})
+	return out, cmp.Or(queueErr, err)
 }

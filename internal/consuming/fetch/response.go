@@ -82,7 +82,7 @@ func (b *Response) Release() {
 
 // Begin takes ownership of mem and returns the scratch space for filling b. Both are charged to mem.
 func (b *Response) Begin(mem *Reservation) *Scratch {
-	w := NewScratch()
+	w := scratches.Get().(*Scratch)
 	b.mem, w.out = mem, b
 	return w
 }
@@ -106,21 +106,24 @@ type Scratch struct {
 	decoder recordbatch.Decoder
 	native  []byte // the last batch that was converted for a native client
 
-	out          *Response // the response being built; nil for background work, which is not charged
+	out          *Response // the response being built
 	readBytes    int       // charged for read
 	decodedBytes int       // charged for decoder
 	copiedBytes  int       // charged for batches that Dense builds
+	expanded     int       // bytes decoded so far
 	CatchUp      bool      // the response is expected to be large
 }
 
-// NewScratch returns scratch space that is not charged to a budget. The caller must release it.
-func NewScratch() *Scratch { return scratches.Get().(*Scratch) }
+// maxExpanded is how many bytes a response decompresses before it ends. Its size does not bound that
+// work: a converted batch is compressed again, and a redelivery decodes a batch for one record.
+const maxExpanded = 64 << 20
+
+// Exhausted reports whether a response that has records should take no further batch.
+func (w *Scratch) Exhausted() bool { return w.expanded >= maxExpanded }
 
 // Release returns w to the pool and shrinks the reservation to the size of the response.
 func (w *Scratch) Release() {
-	if w.out != nil {
-		w.out.trim()
-	}
+	w.out.trim()
 	*w = Scratch{read: w.read, decoder: w.decoder, native: w.native}
 	if w.small() {
 		scratches.Put(w)
@@ -134,9 +137,6 @@ func (w *Scratch) small() bool {
 // Reserve reports whether the response may grow by records of the given size, which occupy at most
 // encoded bytes in it.
 func (w *Scratch) Reserve(size, encoded int) bool {
-	if w.out == nil {
-		return true
-	}
 	body := w.out.Len() + encoded
 	body += body / 4 // append over-allocates
 	large := w.CatchUp || w.out.Len()+size > SmallResponse
@@ -163,7 +163,8 @@ func (w *Scratch) ReserveRecords(records []recordbatch.Record) bool {
 // Decode returns the records of c, which are valid until w is used again. Any error other than
 // ErrNoMemory means that the batch was stored corrupt.
 func (w *Scratch) Decode(c *data.Chunk) ([]recordbatch.Record, error) {
-	w.decodedBytes = max(w.decodedBytes, recordbatch.DecodedSize(c.Header, c.Bytes))
+	size := recordbatch.DecodedSize(c.Header, c.Bytes)
+	w.decodedBytes, w.expanded = max(w.decodedBytes, size), w.expanded+size
 	if !w.Reserve(0, 0) {
 		return nil, ErrNoMemory
 	}
