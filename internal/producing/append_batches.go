@@ -26,8 +26,11 @@ const (
 	// slowExpansion is how much a request must have decompressed for a timeout to be its own fault,
 	// which a retry would repeat.
 	slowExpansion = 1 << 30
-	// maxRecordErrors bounds the invalid records that are listed for one request.
-	maxRecordErrors = 10_000
+	// A request lists freeRecordErrors invalid records, and one more for each recordErrorBytes of its
+	// batches. Thousands of records compress into a few bytes, and the list is charged to no budget.
+	freeRecordErrors = 256
+	recordErrorBytes = 256
+	maxRecordErrors  = 10_000 // that the size of one batch allows
 )
 
 // batchesCall is the state of one AppendBatches call. The broker never forwards or retries its
@@ -43,7 +46,7 @@ type batchesCall struct {
 	results inbound
 
 	expanded     int64 // bytes decompressed so far
-	recordErrors int   // listed so far
+	recordErrors int   // listed so far, less those that the size of the batches allows
 }
 
 // AppendBatches implements core.Appender.
@@ -146,7 +149,8 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	spare := memory.NewBuffer()
 	defer spare.Release()
 	limits := c.p.kafkaLimits(t, len(b.Bytes))
-	limits.Reserve, limits.RecordErrors = reserve, maxRecordErrors-c.recordErrors
+	c.recordErrors -= min(len(b.Bytes)/recordErrorBytes, maxRecordErrors)
+	limits.Reserve, limits.RecordErrors = reserve, freeRecordErrors-c.recordErrors
 	in, err := d.Import(spare.Bytes, b.Bytes, limits, c.p.kafkaCodec(t))
 	if err != nil {
 		c.expanded += int64(d.Held())

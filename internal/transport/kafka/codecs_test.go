@@ -195,8 +195,10 @@ func TestInvalidRecordsAreListed(t *testing.T) {
 			t.Errorf("%s: got %v for records %v, want %v for %v", c.topic, err, invalid, c.want, c.invalid)
 		}
 	}
-	if n := len(produceBatch(t, cl, "keyed", batchIn("zstd", make(records, 20_000)...)).ErrorRecords); n != 10_001 {
-		t.Errorf("%d of 20,000 invalid records are listed", n)
+	// The list takes no more memory than the request accounts for.
+	many := batchIn("zstd", make(records, 20_000)...)
+	if n, want := len(produceBatch(t, cl, "keyed", many).ErrorRecords), 257+len(many)/256; n != want {
+		t.Errorf("%d of 20,000 invalid records in %d bytes are listed, want %d", n, len(many), want)
 	}
 
 	// HTTP producers are held to the topic's limits, but not to Kafka's default.

@@ -87,6 +87,28 @@ func TestProduceIsReadInParts(t *testing.T) {
 	}
 }
 
+func TestPartsHaveTheOutcomeOfOneRequest(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t, "--max-request-bytes=1MiB", "--memory-budget=1MiB", "--produce-timeout=1m") // parts of 64 KiB
+	b.Create("a", 1)
+	c := dialRaw(t, b)
+	good, corrupt := sizedBatches("a", 60_000), sizedBatches("a", 60_000)
+	corrupt.Partitions[0].Records[1000]++
+	req := &kmsg.ProduceRequest{Version: 9, Acks: -1, Topics: []kmsg.ProduceRequestTopic{good, corrupt}}
+	got := c.roundTrip(req).(*kmsg.ProduceResponse).Topics
+	if len(got) != 1 || len(got[0].Partitions) != 1 || got[0].Partitions[0].ErrorCode != kerr.CorruptMessage.Code {
+		t.Errorf("a partition in two parts: %+v", got)
+	}
+
+	// With acks=0, a failure disconnects the client only after the other batches are written.
+	req.Acks, req.Topics = 0, append([]kmsg.ProduceRequestTopic{corrupt}, slices.Repeat(req.Topics[:1], 16)...)
+	c.send(encodeRequest(req, 2))
+	c.wantClosed()
+	if n := b.Count("a"); n != 1+16 {
+		t.Errorf("acks=0: %d records are stored, want 17", n)
+	}
+}
+
 func TestLargeRequestsWithDefaultSettings(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t)

@@ -153,6 +153,12 @@ func produceResponse(req *kmsg.ProduceRequest, r *core.BatchesRequest) *kmsg.Pro
 		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: slices.Clip(partitions[:len(t.Partitions)])}
 		partitions = partitions[len(t.Partitions):]
 	}
+	mergeResults(resp)
+	return resp
+}
+
+// mergeResults leaves one entry for each topic and partition. A partition's first error prevails.
+func mergeResults(resp *kmsg.ProduceResponse) {
 	if len(resp.Topics) > 1 {
 		resp.Topics = mergeRepeats(resp.Topics, func(t *kmsg.ProduceResponseTopic) string { return t.Topic }, func(first, t *kmsg.ProduceResponseTopic) {
 			first.Partitions = append(first.Partitions, t.Partitions...)
@@ -167,7 +173,6 @@ func produceResponse(req *kmsg.ProduceRequest, r *core.BatchesRequest) *kmsg.Pro
 			}
 		})
 	}
-	return resp
 }
 
 // mergeRepeats merges each element into the first with the same key, in place. Kafka responds once

@@ -45,6 +45,7 @@ type partReader struct {
 	entries int
 
 	rejected, written produceResults // only the writer uses written
+	failure           error          // of the first part that had to disconnect; only the writer uses it
 }
 
 func (c *conn) readProduceInParts(ctx context.Context, x *exchange, api api, size int) error {
@@ -161,7 +162,8 @@ func (r *partReader) startPart(ctx context.Context) {
 		if resp != nil {
 			r.written.merge(resp.(*kmsg.ProduceResponse))
 		}
-		return nil, err
+		r.failure = cmp.Or(r.failure, err) // with acks=0, the other parts are still written
+		return nil, nil
 	}
 	r.part, r.batches = nil, kmsg.ProduceRequest{}
 	r.parts++
@@ -176,8 +178,11 @@ func (r *partReader) finish() (kmsg.Response, error) {
 		r.c.s.cfg.Metrics.produced[ingest.OutcomeOf(topology.ErrTooLarge)].Inc()
 	}
 	switch {
+	case r.failure != nil:
+		return nil, r.failure
 	case r.head.Acks != 0:
 		r.written.merge(&r.rejected.ProduceResponse)
+		mergeResults(&r.written.ProduceResponse)
 		return &r.written.ProduceResponse, nil
 	case rejected:
 		return nil, fmt.Errorf("produce with acks=0: %w", topology.ErrTooLarge)
@@ -185,28 +190,23 @@ func (r *partReader) finish() (kmsg.Response, error) {
 	return nil, nil
 }
 
-// produceResults builds a response that lists each topic once.
+// produceResults collects the results of a request's batches, and limits their error messages.
 type produceResults struct {
 	kmsg.ProduceResponse
-	index    map[string]int // into Topics
 	messages int
 }
 
 func (r *produceResults) add(topic string, p kmsg.ProduceResponseTopicPartition) {
-	i, ok := r.index[topic]
-	if !ok {
-		if r.index == nil {
-			r.index = map[string]int{}
-		}
-		i, r.index[topic] = len(r.Topics), len(r.Topics)
+	if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != topic {
 		r.Topics = append(r.Topics, kmsg.ProduceResponseTopic{Topic: topic})
 	}
-	if p.ErrorCode != 0 {
-		if r.messages++; r.messages > maxProduceMessages {
-			p.ErrorMessage, p.ErrorRecords = nil, nil
-		}
+	if r.messages >= maxProduceMessages {
+		p.ErrorMessage, p.ErrorRecords = nil, nil
+	} else if p.ErrorCode != 0 {
+		r.messages += 1 + len(p.ErrorRecords)
 	}
-	r.Topics[i].Partitions = append(r.Topics[i].Partitions, p)
+	t := &r.Topics[len(r.Topics)-1]
+	t.Partitions = append(t.Partitions, p)
 }
 
 func (r *produceResults) merge(resp *kmsg.ProduceResponse) {
