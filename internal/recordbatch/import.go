@@ -43,6 +43,9 @@ func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, erro
 	h.Attributes &= codecMask
 	id, from := h.Attributes, min(h.Codec(), Zstd)
 	clamped := id == codecZstd && clampWindows(body)
+	if to == NativeZstd && id == codecNone {
+		to = Uncompressed // which is Native already, and needs no memory for a copy
+	}
 	limits.rewrites = to != AnyCodec && codecAttributes[to]&codecMask != id
 	raw, err := d.unpackWithin(h, body, limits)
 	if err != nil {

@@ -105,3 +105,19 @@ func FuzzImport(f *testing.F) {
 		}
 	})
 }
+
+func TestImportReservesNothingForAnUncompressedBatch(t *testing.T) {
+	var b Builder
+	b.Reset(0)
+	b.SetCodec(Uncompressed)
+	b.Append(&Record{Value: make([]byte, 4096)})
+	limits := Limits{Reserve: func(n int) error {
+		t.Errorf("reserved %d bytes", n)
+		return nil
+	}}
+	for _, to := range []Codec{AnyCodec, Uncompressed, NativeZstd} {
+		if in, err := new(Decoder).Import(nil, b.Seal(nil), limits, to); err != nil || in.Transcoded != nil {
+			t.Errorf("to codec %d: %d bytes were transcoded: %v", to, len(in.Transcoded), err)
+		}
+	}
+}
