@@ -2418,7 +2418,7 @@ components:
         maxRecordBytes:
           type: integer
           minimum: 1
-          description: Maximum record size, including key and headers.
+          description: Maximum record size, including key and headers. For Kafka clients it limits the compressed batch.
         segmentBytes:
           type: integer
           format: int64

@@ -157,11 +157,11 @@ var table = slices.Concat(
 			func(s *Settings) *time.Duration { return &s.RetentionAge }),
 		unbounded(int64(-1), size("retention-bytes", "-1", 1, math.MaxInt64, "Partition size above which the oldest records are deleted. Topics can override it.", func(s *Settings) *int64 { return &s.RetentionBytes }),
 			func(s *Settings) *int64 { return &s.RetentionBytes }),
-		size("max-record-bytes", "1MiB", 1, 32<<20, "Maximum record size, including key, value and headers. Topics can override it.",
+		size("max-record-bytes", "1MiB", 1, 32<<20, "Maximum record size, including key, value and headers. For Kafka clients it limits the compressed batch. Topics can override it.",
 			func(s *Settings) *int { return &s.MaxRecordBytes }),
 	),
 	section(producing, everyone,
-		size("max-request-bytes", "16MiB", 1<<10, 512<<20, "Maximum request body size after decompression. Unless this is set, a Kafka request may have 100MiB, and only each of its batches has this limit.",
+		size("max-request-bytes", "16MiB", 1<<10, 512<<20, "Maximum request body size after decompression. For Kafka clients it limits the request as sent, and only if it is set; otherwise their limit is 100MiB.",
 			func(s *Settings) *int { return &s.MaxRequestBytes }),
 		automatic("0 for 1/4 of the container or process memory limit, up to 64MiB", size("memory-budget", "0", 1<<20, 1<<40,
 			"Memory for the bodies of produce requests; their parsed records may use three times as much again (32MiB at least). "+
@@ -186,7 +186,7 @@ var table = slices.Concat(
 			"Applies to connection-bound consumers and streams. A goodbye releases partitions immediately.", func(s *Settings) *time.Duration { return &s.RejoinGrace }),
 		duration("max-poll-wait", "30s", 0, 10*time.Minute, "Maximum time that a poll may wait for records.",
 			func(s *Settings) *time.Duration { return &s.MaxPollWait }),
-		size("max-poll-bytes", "2MiB", 1<<10, 512<<20, "Maximum poll response size. A larger record batch is returned on its own.",
+		size("max-poll-bytes", "2MiB", 1<<10, 512<<20, "Maximum poll response size. A larger record batch is returned on its own. A response may also end once 64MiB were decompressed for it.",
 			func(s *Settings) *int { return &s.MaxPollBytes }),
 		automatic("0 for 1/8 of the container or process memory limit, up to 64MiB", size("read-memory-budget", "0", 1<<20, 1<<40,
 			"Memory for responses to polls, reads and streams; responses proxied from other brokers get half as much again. "+
