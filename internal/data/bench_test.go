@@ -29,7 +29,7 @@ func benchStore(b *testing.B, flush data.FlushPolicy) *data.Store {
 	return s
 }
 
-// benchRound is a round with a chunk of about size bytes for each of n logs.
+// benchRound is a group commit with a batch of about size bytes for each of n logs.
 func benchRound(r *rig, n, size int) []*data.Append {
 	topic := uuid.New()
 	var round []*data.Append
@@ -41,7 +41,7 @@ func benchRound(r *rig, n, size int) []*data.Append {
 	return round
 }
 
-// BenchmarkCommit appends rounds: bytes are those of the chunks, an operation is a round.
+// BenchmarkCommit appends group commits: bytes are those of the batches, an operation is a group commit.
 func BenchmarkCommit(b *testing.B) {
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		for _, logs := range []int{1, 12} {
@@ -127,7 +127,7 @@ func BenchmarkRead(b *testing.B) {
 	})
 }
 
-// BenchmarkFollow appends rounds as a follower does: chunks are placed, and the high watermark follows.
+// BenchmarkFollow appends group commits as a follower does: batches are placed, and the high watermark follows.
 func BenchmarkFollow(b *testing.B) {
 	s, err := data.Open(data.Config{Dir: b.TempDir(), KV: memfs.NewKV(memfs.New(1, 1<<30)), Flush: data.FlushInterval, ReserveBytes: 16 << 20, Replicated: true})
 	must(b, err)

@@ -1,17 +1,21 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/journal"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -40,8 +44,7 @@ type checkpointer struct {
 	skip    uint64                            // LSN of a failed journal record, which must not be replayed
 }
 
-// Checkpoint flushes all segments that have unflushed bytes and notes what is durable now, so that the journal can be
-// used again. Rounds go on meanwhile: they are held up only while the list of dirty logs is taken.
+// Checkpoint syncs all dirty segments and stores their state, so that the journal can be reused.
 func (s *Store) Checkpoint() error { return s.checkpoints.run(false) }
 
 // checkpointDelay is the minimum time between periodic checkpoints of so many changed logs. A
@@ -51,14 +54,13 @@ func checkpointDelay(logs int) time.Duration {
 	return min(time.Duration(logs)*2*time.Millisecond, 30*time.Second)
 }
 
-// run does that. final says that it is the last one: notes are written and flushed whatever the policy.
+// run takes a checkpoint. If final is set, it stores and syncs the states under any flush policy.
 func (c *checkpointer) run(final bool) error {
 	c.flushMu.Lock()
 	defer c.flushMu.Unlock()
 	return c.runLocked(final)
 }
 
-// runLocked is checkpoint for a caller that holds flushMu.
 func (c *checkpointer) runLocked(final bool) error {
 	began := time.Now()
 	c.writes.commitMu.Lock()
@@ -69,10 +71,7 @@ func (c *checkpointer) runLocked(final bool) error {
 		c.flushAll(list)
 		defer func() { c.metrics.checkpoints.Observe(time.Since(began).Seconds()) }()
 	}
-	err := c.writes.recordFlushed(list)
-	if err == nil {
-		err = blocked
-	}
+	err := cmp.Or(c.writes.recordFlushed(list), blocked)
 	all, carried := err == nil, (*journal.File)(nil)
 	if !all && !final {
 		carried, all = c.carryOver(lsn)
@@ -80,8 +79,8 @@ func (c *checkpointer) runLocked(final bool) error {
 	return errors.Join(err, c.save(list, lsn, all, carried, final))
 }
 
-// save stores the state of the flushed logs. If all were flushed or carried over, it releases
-// the journal up to lsn. With FlushInterval, notes are written less often and are not synced.
+// save stores the state of the flushed logs. If all were flushed or carried over, it releases the
+// journal up to lsn. With FlushInterval, states are stored less often and are not synced.
 func (c *checkpointer) save(list []*logFlush, lsn uint64, all bool, carried *journal.File, final bool) error {
 	for _, f := range list {
 		if f.err == nil {
@@ -112,32 +111,28 @@ func (c *checkpointer) save(list []*logFlush, lsn uint64, all bool, carried *jou
 	return c.release(lsn, carried)
 }
 
-// release writes down that journal records up to lsn are in flushed segments, or carried over, and lets the journal reuse
-// their room.
+// release durably records that the journal is not needed up to lsn, and lets it reuse the space.
 func (c *checkpointer) release(lsn uint64, carried *journal.File) error {
 	var purged []uuid.UUID
 	if !c.writes.journal.HasCarried() { // carried records may name the topics, which then keep their markers
 		purged = c.purged
 	}
-	if err := c.db.PutRun(c.runMarker(lsn, false), purged...); err != nil {
-		return fmt.Errorf("release the journal: %w", err)
+	err := c.db.PutRun(c.runMarker(lsn, false), purged...)
+	if err == nil {
+		c.purged = c.purged[len(purged):]
+		c.writes.journal.Released.Store(lsn)
+		err = c.writes.journal.DropCarried(carried)
 	}
-	if purged != nil {
-		c.purged = nil
-	}
-	c.writes.journal.Released.Store(lsn)
-	if err := c.writes.journal.DropCarried(carried); err != nil {
+	if err != nil {
 		return fmt.Errorf("release the journal: %w", err)
 	}
 	return nil
 }
 
-// runMarker is the mark of this run.
 func (c *checkpointer) runMarker(lsn uint64, clean bool) checkpoint.Run {
 	return checkpoint.Run{LSN: lsn, Skip: c.skip, Flush: byte(c.cfg.Flush), Clean: clean, Boot: c.boot}
 }
 
-// saveRunMarker writes the mark down.
 func (c *checkpointer) saveRunMarker(clean bool) error {
 	if err := c.db.PutRun(c.runMarker(c.writes.journal.Released.Load(), clean)); err != nil {
 		return fmt.Errorf("write run marker: %w", err)
@@ -145,16 +140,15 @@ func (c *checkpointer) saveRunMarker(clean bool) error {
 	return nil
 }
 
-// carryOver carries over what failed logs have in records up to lsn, if that is what keeps the journal from being used
-// again. It says whether the journal may let go of these records, and which file holds what is still needed, if any. The
-// caller holds flushMu.
+// carryOver copies the failed logs' records up to lsn out of the journal, if they block its reuse. It
+// returns the new file, if any, and whether the journal may be released. The caller holds flushMu.
 func (c *checkpointer) carryOver(lsn uint64) (*journal.File, bool) {
 	if c.cfg.Flush != FlushAlways {
 		return nil, false
 	}
 	c.writes.commitMu.Lock()
 	due := c.writes.journalErr != nil || c.writes.journal.NextInUse()
-	failed := make(map[topology.LogID]uint64) // by log the last record that counts
+	failed := make(map[topology.LogID]uint64) // each log's last committed LSN
 	for _, l := range c.writes.dirty {
 		if l.failed != nil && !l.dropped {
 			failed[l.id] = l.lsn
@@ -172,7 +166,7 @@ func (c *checkpointer) carryOver(lsn uint64) (*journal.File, bool) {
 	return f, true
 }
 
-// zeroJournalAfter is how many bytes of a new journal file are used before it is worth while to write the other one.
+// zeroJournalAfter is how much of a new journal file is used before the other is worth zeroing.
 const zeroJournalAfter = 1 << 20
 
 // zeroJournal zero-fills an unused new journal file, once after bytes of the other one are used.
@@ -215,7 +209,175 @@ func (c *checkpointer) loop(ctx context.Context) {
 			}
 		}
 		last = time.Now()
-		_ = c.run(false) // what failed is logged there, and repaired by runKeep
+		_ = c.run(false) // maintain repairs the logs that fail
 		c.zeroJournal(zeroJournalAfter)
 	}
+}
+
+// logFlush is the state of one log that a checkpoint makes durable.
+type logFlush struct {
+	log    *log
+	state  checkpoint.Log
+	segs   []segmentFlush
+	newDir bool
+	err    error
+}
+
+type segmentFlush struct {
+	seg       *segment.Segment
+	size      int64
+	fresh     bool
+	saveIndex bool // its index is due to be saved
+}
+
+// capture returns the state of l to flush. Its dirty segments are always its last ones.
+func (l *log) capture() *logFlush {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := &logFlush{log: l, state: l.state(), newDir: l.newDir}
+	for i := len(l.segs) - 1; i >= 0 && (l.segs[i].Dirty() || l.segs[i].Direct); i-- {
+		seg, interval := l.segs[i], int64(l.cfg.IndexInterval)
+		// An index gains one entry per interval, so it is saved no more often than that.
+		save := seg.Size/interval > seg.Synced/interval || i < len(l.segs)-1 || seg.Direct
+		seg.Direct = false
+		f.segs = append(f.segs, segmentFlush{seg: seg, size: seg.Size, fresh: seg.Fresh, saveIndex: save})
+	}
+	return f
+}
+
+const (
+	flushWorkers = 4
+	fewSegments  = 8   // up to this many are synced sequentially
+	manySegments = 256 // above this, one syncfs replaces the fsyncs
+)
+
+// flushAll syncs the segments and new directory entries of the logs. Each log has its own outcome.
+func (c *checkpointer) flushAll(list []*logFlush) {
+	segments := 0
+	for _, f := range list {
+		segments += len(f.segs)
+	}
+	all := segments > manySegments && c.fs.CanSyncAll()
+	workers := 1
+	if segments > fewSegments && !all {
+		workers = c.cfg.workers
+	}
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range workers {
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
+				c.flushLog(list[i], !all)
+			}
+		})
+	}
+	wg.Wait()
+	if all {
+		c.syncFileSystem(list)
+		return
+	}
+	c.syncTopicDirs(list)
+}
+
+// flushNow syncs one log, and fails it after an error. The caller holds flushMu and commitMu.
+func (c *checkpointer) flushNow(l *log) *logFlush {
+	f := l.capture()
+	if c.flushAll([]*logFlush{f}); f.err != nil {
+		c.writes.fail(l, f.err)
+	}
+	return f
+}
+
+// flushLog saves the indexes of a log and, if flush is set, syncs its segments and directory.
+func (c *checkpointer) flushLog(f *logFlush, flush bool) {
+	for _, fs := range f.segs {
+		if f.err == nil {
+			f.err = c.flushSegment(f.log, fs, flush)
+		}
+	}
+	if f.err == nil && flush && slices.ContainsFunc(f.segs, func(fs segmentFlush) bool { return fs.fresh }) {
+		f.err = c.fs.SyncDir(c.dir.LogPath(f.log.id))
+	}
+}
+
+// syncFileSystem syncs all logs at once, which is far cheaper when there are many.
+func (c *checkpointer) syncFileSystem(list []*logFlush) {
+	err := c.fs.SyncAll(c.cfg.Dir)
+	if err == nil {
+		return
+	}
+	for _, f := range list {
+		f.log.mu.Lock()
+		f.log.markSuspect()
+		f.log.mu.Unlock()
+		f.err = errors.Join(f.err, err)
+	}
+}
+
+// syncTopicDirs makes the directory entries of new logs and topics durable.
+func (c *checkpointer) syncTopicDirs(list []*logFlush) {
+	topics := make(map[uuid.UUID]error)
+	var root error
+	for _, f := range list {
+		if _, done := topics[f.log.id.Topic]; f.newDir && !done {
+			topics[f.log.id.Topic] = c.fs.SyncDir(c.dir.TopicPath(f.log.id.Topic))
+		}
+	}
+	if len(topics) > 0 {
+		root = c.fs.SyncDir(c.dir.LogsPath())
+	}
+	for _, f := range list {
+		if f.newDir && f.err == nil {
+			f.err = errors.Join(topics[f.log.id.Topic], root)
+		}
+	}
+}
+
+// keepCached is how many of the newest bytes of all logs stay in the page cache for readers.
+const keepCached = 256 << 20
+
+// flushSegment writes a segment's buffer and, if flush is set, syncs the file. When the index is
+// due, it saves that and drops all but the segment's tail from the page cache.
+func (c *checkpointer) flushSegment(l *log, fs segmentFlush, flush bool) error {
+	if !flush && !fs.saveIndex && !fs.seg.Buffered() {
+		return nil
+	}
+	h, err := c.files.Acquire(l.id, fs.seg, segment.MustExist)
+	if err != nil {
+		return fmt.Errorf("flush segment %d of %s: %w", fs.seg.Base, l.id, err)
+	}
+	defer c.files.Release(h)
+	if err := h.FlushBuffer(); err != nil {
+		return fmt.Errorf("write segment %d of %s: %w", fs.seg.Base, l.id, err)
+	}
+	if flush {
+		if err := h.Sync(); err != nil {
+			l.mu.Lock()
+			l.markSuspect()
+			l.mu.Unlock()
+			return fmt.Errorf("flush segment %d of %s: %w", fs.seg.Base, l.id, err)
+		}
+	}
+	if !fs.saveIndex {
+		return nil
+	}
+	if err := l.saveIndex(h, fs); err != nil && !vfs.IsNoSpace(err) {
+		withLog(c.logger.Warn().Err(err), l.id).Msg("failed to save index")
+	}
+	keep := max(1<<20, keepCached/int64(max(1, c.logs.count())))
+	if cold := min(fs.size-keep, c.files.FirstPinned(fs.seg)); cold > 0 && fs.seg.Synced < cold {
+		h.DontNeed(0, cold)
+	}
+	return nil
+}
+
+// saveIndex saves the entries of the synced batches. It loads the index first, to extend the file.
+func (l *log) saveIndex(h *segment.Handle, fs segmentFlush) error {
+	l.mu.Lock()
+	v := view{log: l, seg: fs.seg, base: fs.seg.Base, handle: h, size: fs.seg.Size, until: l.segmentEnd(l.segmentFor(fs.seg.Base)), end: l.end, spans: l.spans, rewrites: l.rewrites}
+	l.mu.Unlock()
+	if _, err := v.indexEntries(); err != nil {
+		return err
+	}
+	return h.Index.Save(l.dir.IndexFile(l.id, fs.seg.Base), fs.size)
 }

@@ -3,6 +3,7 @@ package data
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/data/journal"
@@ -17,8 +18,8 @@ import (
 //  1. Reserve journal space. If both files are full, run a checkpoint first.
 //  2. Group the batches into one part for each log, and check disk space (P5).
 //  3. Choose each part's segment, assign offsets, and write the batches to the page cache.
-//  4. With FlushAlways, write one journal record with all batches, and sync only that. A direct
-//     commit instead syncs its segments and journals their locations.
+//  4. With FlushAlways, write one journal record with all batches, and sync only that. A large,
+//     "direct" commit instead syncs its segments and journals their locations.
 //  5. Publish the batches to readers, and mark their logs dirty for the next checkpoint.
 //
 // Readers see a batch only after step 4, and the batches of one log succeed or fail together. A
@@ -27,7 +28,6 @@ import (
 // docs/internals/adr/0001-commit-journal.md.
 type committer struct {
 	*env
-	events      *logEvents
 	logs        *logTable
 	writes      *writeState
 	checkpoints *checkpointer
@@ -36,33 +36,33 @@ type committer struct {
 	journaled bool   // its journal record holds the batches
 }
 
-// Append is one chunk of a round. Commit sets Base, the offset that its first record has got, and Err.
+// Append is one record batch of a group commit. Commit sets Err, and Base to its first offset.
 //
-// A placed chunk comes with its Base, as the leader gave it (P2). Where that is above the end of the log, a gap is left:
-// only the first chunk of a log in a round may leave one, and only in a store with Config.Replicated.
+// A placed batch already has the Base that its leader assigned (P2). With Config.Replicated, the first
+// batch of a log in a commit may be placed above the log's end, which leaves a gap.
 type Append struct {
 	Log      topology.LogID
-	Version  topology.Version // generation that appends; never below that of what the log holds
-	Batch    []byte           // one whole, sealed batch; Commit writes offset and version into it
-	Internal bool             // may use the room that produce must leave: positions, topics, and what has an offset already (P1, P5)
+	Version  topology.Version // of the appending generation; at least that of the log
+	Batch    []byte           // one sealed batch; Commit writes its offset and version
+	Internal bool             // may use the disk reserve: internal logs and batches that have offsets (P1, P5)
 	Placed   bool             // Base is given
 
 	Base topology.Offset
 	Err  error
 }
 
-// part is the share of one log in a round.
+// part is one log's share of a group commit.
 type part struct {
 	log     *log
 	seg     *segment.Segment
 	handle  *segment.Handle // acquired; nil if the batches go to the write buffer
 	isNew   bool            // seg is not part of the log yet
-	flushed bool            // seg is durable with these chunks
-	pos     int64           // where the chunks go in seg
+	flushed bool            // seg is durable with these batches
+	pos     int64           // where the batches go in seg
 	size    int64
-	gap     OffsetRange     // left before the first chunk; empty for none
-	next    topology.Offset // behind the last chunk
-	hw      topology.Offset // what readers see has moved to here; 0: it did not
+	gap     OffsetRange     // before the first batch; may be empty
+	next    topology.Offset // offset after the last batch
+	hw      topology.Offset // the new read limit, or 0 if unchanged
 	appends []*Append
 	headers []recordbatch.Header
 	bufs    [][]byte
@@ -71,35 +71,30 @@ type part struct {
 
 var errClosed = errors.New("the store is closed")
 
-// Commit appends the chunks of a round, each log's in the order given, and returns when they are durable by the flush
-// policy. The high watermarks have moved then. Err of each is nil or wraps
+// Commit appends the batches, in order within each log, and returns once they are durable by the flush
+// policy. It retains neither the slice nor the batches. Each Err is nil or wraps:
 //
-//   - topology.ErrDiskFull: not written, there is no room (P5);
-//   - topology.ErrUnavailable: not written, the log or the store cannot be written to now and is being repaired;
-//   - topology.ErrUnknownTopic: not written, the topic was dropped;
-//   - topology.ErrOutcomeUnknown: a write or flush failed midway. The chunk is not served in this run; whether a later
-//     one finds it is open.
-//   - recordbatch.ErrCorrupt: not written, Batch is no batch;
-//   - ErrMisplaced: not written, a placed chunk does not follow.
-//
-// Chunks of one log stand or fall together. Commit does not keep round or the batches.
-func (s *Store) Commit(round []*Append) { s.committer.commit(round) }
+//   - topology.ErrDiskFull: not written, for lack of space (P5).
+//   - topology.ErrUnavailable: not written, because the log or the journal is being repaired.
+//   - topology.ErrUnknownTopic: not written, because the topic was dropped.
+//   - recordbatch.ErrCorrupt or ErrMisplaced: not written, because the request is invalid.
+//   - topology.ErrOutcomeUnknown: a write or sync failed. Only a later run may serve the batch.
+func (s *Store) Commit(appends []*Append) { s.committer.commit(appends) }
 
-// commit runs the steps of a group commit.
-func (c *committer) commit(round []*Append) {
-	if len(round) == 0 {
+func (c *committer) commit(appends []*Append) {
+	if len(appends) == 0 {
 		return
 	}
 	began := time.Now()
 	c.writes.commitMu.Lock()
-	if err := c.reserveJournal(round); err != nil {
+	if err := c.reserveJournal(appends); err != nil {
 		c.writes.commitMu.Unlock()
-		for _, a := range round {
+		for _, a := range appends {
 			a.Err = err
 		}
 		return
 	}
-	c.gather(round)
+	c.gather(appends)
 	c.admit()
 	// The kernel reports a writeback error to only one fsync, so a checkpoint must not run meanwhile.
 	direct := c.journaled && c.preferDirect() && c.checkpoints.flushMu.TryLock()
@@ -134,21 +129,21 @@ func (c *committer) commit(round []*Append) {
 		}
 		return
 	}
-	c.notifyListeners(round)
+	c.notifyListeners(appends)
 }
 
-// reserveJournal refuses a round while the store cannot write, and makes sure that the journal takes it. The caller holds
-// commitMu, which is given up while a checkpoint makes room.
-func (c *committer) reserveJournal(round []*Append) error {
+// reserveJournal checks that the store is writable, and reserves space for the journal record. The
+// caller holds commitMu, which is released while a checkpoint frees the journal.
+func (c *committer) reserveJournal(appends []*Append) error {
 	var need, entries int64 = journal.RecordHeaderSize, 0
-	for i, a := range round {
+	for i, a := range appends {
 		need += int64(len(a.Batch))
-		if i > 0 && round[i-1].Log == a.Log {
-			continue // chunks of one log share an entry
+		if i > 0 && appends[i-1].Log == a.Log {
+			continue // batches of one log share an entry
 		}
 		entries++
 		if a.Placed {
-			entries++ // there may be a gap before them
+			entries++ // for a possible gap
 		}
 	}
 	need += entries * journal.EntrySize
@@ -162,12 +157,12 @@ func (c *committer) reserveJournal(round []*Append) error {
 		if c.cfg.Flush != FlushAlways {
 			return nil
 		}
-		n := need // the record may be a little smaller, where the chunks of a log do not follow each other
+		n := need // an upper bound
 		if n > c.writes.journal.MaxRecord() {
-			n = journal.RecordHeaderSize + entries*journal.EntrySize // only places go into the journal
+			n = journal.RecordHeaderSize + entries*journal.EntrySize // a direct commit journals only locations
 		}
 		if n > c.writes.journal.Capacity() {
-			return fmt.Errorf("%w: group commit of %d batches exceeds the commit journal size", topology.ErrUnavailable, len(round))
+			return fmt.Errorf("%w: group commit of %d batches exceeds the commit journal size", topology.ErrUnavailable, len(appends))
 		}
 		if ok, switched := c.writes.journal.Reserve(n); ok {
 			c.journaled = need <= c.writes.journal.Available()
@@ -189,17 +184,13 @@ func (c *committer) reserveJournal(round []*Append) error {
 	}
 }
 
-// gather sorts the chunks by log into parts.
-func (c *committer) gather(round []*Append) {
+func (c *committer) gather(appends []*Append) {
 	c.parts = c.parts[:0]
-	for _, a := range round {
+	for _, a := range appends {
 		if a.Err = nil; !a.Placed {
 			a.Base = 0
 		}
-		h, err := recordbatch.Check(a.Batch)
-		if err == nil && h.Size() != len(a.Batch) {
-			err = fmt.Errorf("%w: batch has %d bytes, but its header declares %d", recordbatch.ErrCorrupt, len(a.Batch), h.Size())
-		}
+		h, err := checkBatch(a.Batch)
 		if err != nil {
 			a.Err = fmt.Errorf("append to %s: %w", a.Log, err)
 			continue
@@ -219,20 +210,24 @@ func (c *committer) gather(round []*Append) {
 	}
 }
 
-// addPart begins the part of a log, reusing what an earlier round left.
-func (c *committer) addPart(l *log) {
-	if n := len(c.parts); n < cap(c.parts) {
-		c.parts = c.parts[:n+1]
-		p := &c.parts[n]
-		*p = part{appends: p.appends[:0], headers: p.headers[:0], bufs: p.bufs[:0]}
-	} else {
-		c.parts = append(c.parts, part{})
+// checkBatch verifies that b is exactly one batch.
+func checkBatch(b []byte) (recordbatch.Header, error) {
+	h, err := recordbatch.Check(b)
+	if err == nil && h.Size() != len(b) {
+		err = fmt.Errorf("%w: batch has %d bytes, but its header declares %d", recordbatch.ErrCorrupt, len(b), h.Size())
 	}
-	c.parts[len(c.parts)-1].log = l
-	l.slot = len(c.parts)
+	return h, err
 }
 
-// admit refuses what there is no room for (P5): produce below the reserve, anything when not even the reserve helps.
+// addPart starts the part of a log, and reuses the slices of an earlier commit.
+func (c *committer) addPart(l *log) {
+	l.slot = len(c.parts) + 1
+	c.parts = slices.Grow(c.parts, 1)[:l.slot]
+	p := &c.parts[l.slot-1]
+	*p = part{log: l, appends: p.appends[:0], headers: p.headers[:0], bufs: p.bufs[:0]}
+}
+
+// admit rejects the parts that do not fit on the disk (P5). Only internal ones may use the reserve.
 func (c *committer) admit() {
 	var produce, internal int64
 	for i := range c.parts {
@@ -246,7 +241,7 @@ func (c *committer) admit() {
 	if produce > 0 {
 		noProduce = c.reserve.Admit(produce + internal)
 	}
-	if internal > 0 && c.reserve.Admit(internal) != nil { // which mostly knows without a look at the disk
+	if internal > 0 && c.reserve.Admit(internal) != nil { // Admit usually needs no system call
 		noInternal = c.reserve.Ensure(internal)
 	}
 	for i := range c.parts {
@@ -262,17 +257,11 @@ func (c *committer) admit() {
 	}
 }
 
-// internal says whether all chunks of a part may use the reserve.
+// internal reports whether all batches of p may use the reserve.
 func (p *part) internal() bool {
-	for _, a := range p.appends {
-		if !a.Internal {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.appends, func(a *Append) bool { return !a.Internal })
 }
 
-// writeJournal writes the round to the journal and flushes it.
 func (c *committer) writeJournal() {
 	kind := byte(journal.KindBatches)
 	if !c.journaled {
@@ -303,15 +292,13 @@ func (c *committer) writeJournal() {
 	}
 }
 
-// failJournal ends the round whose journal record failed: its outcome is unknown, and the store takes no more until Repair
-// has cut the round off and made the journal anew.
+// failJournal gives the commit an unknown outcome, and rejects appends until the journal is repaired.
 func (c *committer) failJournal(err error) {
 	c.metrics.failures.Inc()
 	c.logger.Error().Err(err).Msg("commit journal failed; rejecting appends until it is repaired")
 	c.writes.journalErr = err
 	for i := range c.parts {
-		p := &c.parts[i]
-		if p.err == nil {
+		if p := &c.parts[i]; p.err == nil {
 			c.writes.fail(p.log, err)
 			p.err = fmt.Errorf("append to %s: %w: %w", p.log.id, topology.ErrOutcomeUnknown, err)
 		}
@@ -319,14 +306,13 @@ func (c *committer) failJournal(err error) {
 	signal(c.events.repairDue)
 }
 
-// movedWatermark is a high watermark that has moved.
 type movedWatermark struct {
 	log topology.LogID
 	to  topology.Offset
 }
 
-// finish hands the outcome of each part to its chunks and lets go of what the round held. It returns what readers of a
-// replicated store see now that they did not see before: followers know the high watermark before they hold the records.
+// finish reports each part's outcome and releases its files. It returns the read limits that moved,
+// which happens on followers because they learn the high watermark before they have the records.
 func (c *committer) finish() (moved []movedWatermark) {
 	for i := range c.parts {
 		p := &c.parts[i]
@@ -336,7 +322,7 @@ func (c *committer) finish() (moved []movedWatermark) {
 			p.handle = nil
 		}
 		if p.isNew && p.err != nil {
-			// A file may be left behind. The next append removes it, so that it never lies between good segments.
+			// The next append removes the leftover file, so that it never lies between valid segments.
 			c.files.Drop(p.seg)
 			p.log.roll, p.log.strayFiles = true, true
 		}
@@ -358,10 +344,10 @@ func (c *committer) finish() (moved []movedWatermark) {
 	return moved
 }
 
-// notifyListeners tells the listeners. Chunks of one log may be announced in several steps, each with the end so far.
-func (c *committer) notifyListeners(round []*Append) {
-	for i, a := range round {
-		if a.Err != nil || i+1 < len(round) && round[i+1].Log == a.Log && round[i+1].Err == nil {
+// notifyListeners reports the new log ends. It may report one log several times.
+func (c *committer) notifyListeners(appends []*Append) {
+	for i, a := range appends {
+		if a.Err != nil || i+1 < len(appends) && appends[i+1].Log == a.Log && appends[i+1].Err == nil {
 			continue
 		}
 		if h, err := recordbatch.ParseHeader(a.Batch); err == nil {
@@ -370,15 +356,11 @@ func (c *committer) notifyListeners(round []*Append) {
 	}
 }
 
-// ErrMisplaced means that a placed chunk does not go where the caller says: below the end of the log, or apart from the chunk
-// before it in its round. Nothing was written.
+// ErrMisplaced means that a batch cannot be stored at its given offset. Nothing was written.
 var ErrMisplaced = errors.New("record batch is misplaced")
 
-// The journal turns one fsync per log into one per commit, at the price of writing every byte
-// twice. A direct commit instead syncs its segments, and journals only the locations. That is
-// required if it does not fit into the journal, and cheaper if it is large for each log.
-
 // defaultDirectBytes is the size from which a commit is direct, if its logs average a quarter of it.
+// At that size, one fsync per log is cheaper than writing every byte twice.
 const defaultDirectBytes = 512 << 10
 
 // preferDirect reports whether the gathered commit is cheaper without the journal.

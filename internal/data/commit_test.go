@@ -10,9 +10,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestManySmallChunksFitIntoASmallJournal: a follower that catches up is given thousands of small chunks of one log at once.
-// They share an entry of the journal, so they are not refused on a small disk, where they would be refused for ever.
-func TestManySmallChunksFitIntoASmallJournal(t *testing.T) {
+// TestManySmallBatchesFitIntoASmallJournal: a follower that catches up is given thousands of small batches of one log at once.
+// They share an entry of the journal, so they are not rejected on a small disk, where they would be rejected for ever.
+func TestManySmallBatchesFitIntoASmallJournal(t *testing.T) {
 	fs := memfs.New(1, 64<<20)
 	now := func() time.Time { return time.UnixMilli(1_700_000_000_000) }
 	cfg := data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 64 << 10, ReserveBytes: 64 << 10, Now: now}

@@ -39,7 +39,7 @@ func (c *committer) prepare(p *part) error {
 	return nil
 }
 
-// chooseSegment finds the segment that a part goes to, or thinks of a new one.
+// chooseSegment checks the version and offsets of p, and picks the last segment or a new one.
 func (c *committer) chooseSegment(p *part) error {
 	l, version := p.log, topology.Version(0)
 	for _, a := range p.appends {
@@ -60,32 +60,28 @@ func (c *committer) chooseSegment(p *part) error {
 		return err
 	}
 	if n := len(l.segs); n > 0 && base == l.end && !l.mustRoll(l.segs[n-1], p.size) {
-		p.seg = l.segs[n-1]
-		p.pos = p.seg.Size
+		p.seg, p.pos = l.segs[n-1], l.segs[n-1].Size
 	} else {
 		p.seg, p.isNew = segment.New(base, 0), true
 	}
 	return nil
 }
 
-// mustRoll says whether n more bytes go to a new segment. The caller holds l.mu.
+// mustRoll reports whether n more bytes need a new segment. The caller holds mu.
 func (l *log) mustRoll(seg *segment.Segment, n int64) bool {
-	if l.roll {
-		return true
-	}
-	if seg.Size == 0 {
-		return false
+	if l.roll || seg.Size == 0 {
+		return l.roll
 	}
 	bytes, age := l.segmentLimits()
 	if seg.Size+n > bytes {
 		return true
 	}
 	first := l.last.FirstTime
-	return first != noTime && ageOf(l.cfg.Now(), first).Abs() >= age // ahead by as much: the clock was wrong
+	return first != noTime && ageOf(l.cfg.Now(), first).Abs() >= age // Abs: the clock may have been ahead
 }
 
-// segmentLimits are the size and age at which segments of a topic roll. Retention removes whole segments, so they are kept
-// to a quarter of what it keeps.
+// segmentLimits returns the size and age at which segments roll. Retention removes entire segments, so
+// they are limited to a quarter of what it keeps.
 func (l *log) segmentLimits() (int64, time.Duration) {
 	const smallest = 64 << 10
 	bytes, age := l.cfg.SegmentBytes, l.cfg.SegmentAge
@@ -111,12 +107,8 @@ func (l *log) segmentLimits() (int64, time.Duration) {
 	return bytes, age
 }
 
-// notWritten tells an append that failed before anything could count.
 func notWritten(l *log, err error) error {
-	if vfs.IsNoSpace(err) {
-		return fmt.Errorf("append to %s: %w: %w", l.id, topology.ErrDiskFull, err)
-	}
-	return fmt.Errorf("append to %s: %w: %w", l.id, topology.ErrUnavailable, err)
+	return fmt.Errorf("append to %s: %w", l.id, writeFailed(err))
 }
 
 // write assigns offsets to the batches of p and, unless they are buffered, appends them to their
@@ -146,17 +138,16 @@ func (c *committer) write(p *part) error {
 		return nil
 	}
 	c.metrics.failures.Inc()
-	cut := p.handle.Truncate(p.pos)
-	if cut != nil || !vfs.IsNoSpace(err) {
-		c.writes.fail(l, errors.Join(err, cut))
+	truncateErr := p.handle.Truncate(p.pos)
+	if truncateErr != nil || !vfs.IsNoSpace(err) {
+		c.writes.fail(l, errors.Join(err, truncateErr))
 	}
-	if cut != nil && c.cfg.Flush == FlushInterval {
+	if truncateErr != nil && c.cfg.Flush == FlushInterval {
 		return fmt.Errorf("append to %s: %w: %w", l.id, topology.ErrOutcomeUnknown, err)
 	}
 	return notWritten(l, err)
 }
 
-// publish makes the batches of p visible to readers.
 func (c *committer) publish(p *part) {
 	l := p.log
 	interval := int64(c.cfg.IndexInterval)
@@ -184,11 +175,11 @@ func (c *committer) publish(p *part) {
 		}
 		pos += int64(len(p.appends[i].Batch))
 	}
-	if p.isNew { // by our clock: a segment shall not roll at once, whatever the chunks say
+	if p.isNew { // use the local clock, so that old batch times do not roll the segment at once
 		p.seg.FirstTime = c.cfg.Now().UnixMilli()
 		l.refreshTail()
 	}
-	if n := len(l.segs); p.flushed && (n == 1 || !l.segs[n-2].Dirty()) { // the dirty segments stay the last ones
+	if n := len(l.segs); p.flushed && (n == 1 || !l.segs[n-2].Dirty()) { // dirty segments must stay the last ones
 		p.seg.Synced, p.seg.Direct = p.seg.Size, true
 		if p.seg.Fresh {
 			p.seg.Fresh, l.newDir = false, false
@@ -201,10 +192,9 @@ func (c *committer) publish(p *part) {
 	}
 }
 
-// locate is where the first chunk of a part goes. It notes the gap that is left there, if any. The caller holds mu.
+// locate returns the first offset of p, and records any gap before it. The caller holds log.mu.
 func (p *part) locate() (topology.Offset, error) {
-	l := p.log
-	base := l.end
+	l, base := p.log, p.log.end
 	if a := p.appends[0]; a.Placed {
 		if a.Base < l.end || a.Base > maxOffset {
 			return 0, fmt.Errorf("append to %s at %d: %w: the log ends at %d", l.id, a.Base, ErrMisplaced, l.end)
@@ -224,4 +214,36 @@ func (p *part) locate() (topology.Offset, error) {
 		next += topology.Offset(p.headers[i].Span())
 	}
 	return base, nil
+}
+
+// When more logs are active than the file cache holds, a small append would open, write and close
+// a file. With FlushAlways the journal makes the append durable, so the segment write can wait:
+//
+//  1. Commit journals the batches as usual, and adds them to the segment's write buffer.
+//  2. Reads see the buffer in place of the end of the file.
+//  3. The next checkpoint, or the next append that cannot be buffered, writes the buffer out. If
+//     that fails, the buffer stays and the log is repaired like after any failed flush.
+//
+// The buffer lies above Segment.Synced, so the journal keeps its batches, and recovery replays them
+// as it does after losing the page cache. It never extends past the file's last block, so writing
+// it needs no new disk space. FlushInterval has no journal and never buffers.
+
+const (
+	blockSize   = 4 << 10
+	maxBuffered = 16 << 20 // bytes that all logs may buffer between two checkpoints
+)
+
+// reserveBuffer reports whether p is to be buffered. The caller holds commitMu.
+func (c *committer) reserveBuffer(p *part) bool {
+	// Buffered batches are not indexed, so they must not span an index interval.
+	block := min(blockSize, int64(c.cfg.IndexInterval))
+	if !c.journaled || p.pos == 0 || (p.pos-1)/block != (p.pos+p.size-1)/block || !c.files.WouldEvict(p.seg) {
+		return false
+	}
+	if c.writes.buffered+p.size > maxBuffered {
+		signal(c.checkpoints.due)
+		return false
+	}
+	c.writes.buffered += p.size
+	return true
 }

@@ -17,18 +17,15 @@ import (
 // A compaction pass brings one replica of a log to its target and horizon (design.md, C1-C5):
 //
 //  1. Close the last segment if the target lies in it, and checkpoint, so that the journal no longer
-//     refers to any byte below the target. Set lost records aside (compact_lost.go).
+//     refers to any byte below the target. Set lost records aside (isolateLost).
 //  2. Mark: sort the (key hash, offset) pairs of all records below the target. All but the last of
 //     each key are dead, as are tombstones below the horizon. Sort the dead offsets.
-//  3. Sweep: copy each segment without its dead records, merging small segments, and swap the copy
-//     in (compact_swap.go).
+//  3. Sweep: copy each segment without its dead records, merging small ones, and swap the copy in.
 //  4. Record the pass as complete.
 //
 // Segments are swapped in offset order, so a tombstone never goes before the records that it deletes.
-// An interrupted pass leaves a correct log and is simply repeated.
-//
-// Both sorts spill to disk. A key map in memory would need one pass, and one rewrite of the log,
-// for each mapful of keys.
+// An interrupted pass leaves a correct log and is simply repeated. Both sorts spill to disk: a key map
+// in memory would need one rewrite of the log for each mapful of keys.
 
 // ErrCompactionDeferred means that a pass cannot run yet, or was overtaken by a change to the log.
 var ErrCompactionDeferred = errors.New("compaction deferred")

@@ -217,7 +217,7 @@ func (cp *compactor) admitCopy(l *log, batches []fillBatch, source topology.Comp
 		// Batches that touch neither edge of a damaged range have no known position in it.
 		from, to := batches[0].BaseOffset, batches[len(batches)-1].Next()
 		if err := cp.splitAfterDamage(l, func(d segment.Damage) bool { return d.From < from && to < d.To }); err != nil {
-			return nil, fillFailed(err)
+			return nil, writeFailed(err)
 		}
 		return batches, nil
 	}
@@ -233,11 +233,11 @@ func (cp *compactor) admitCopy(l *log, batches []fillBatch, source topology.Comp
 		return nil, fmt.Errorf("%w: the source is compacted up to %d, this replica up to %d", topology.ErrUnavailable, source.Cleaned, c.Cleaned)
 	}
 	if err := cp.finishSwap(l); err != nil {
-		return nil, fillFailed(err)
+		return nil, writeFailed(err)
 	}
 	// The source's batches may differ in size from damaged ones.
 	if err := cp.splitAfterDamage(l, func(d segment.Damage) bool { return from < d.To && d.From < to }); err != nil {
-		return nil, fillFailed(err)
+		return nil, writeFailed(err)
 	}
 	c.Fills++
 	if source.Purged < c.Purged {

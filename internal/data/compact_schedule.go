@@ -28,9 +28,7 @@ func (s *Store) Compaction(id topology.LogID) topology.Compaction {
 func (s *Store) CompactedLogs() (ids []topology.LogID) {
 	for topic := range s.logs.topics() {
 		if p, _ := s.cfg.Policy(topic); p.Compact {
-			for _, l := range s.logs.ofTopic(topic) {
-				ids = append(ids, l.id)
-			}
+			ids = append(ids, idsOf(s.logs.ofTopic(topic))...)
 		}
 	}
 	slices.SortFunc(ids, compareLogs)
@@ -110,11 +108,10 @@ func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 
 // extent is a segment as it was at one moment.
 type extent struct {
-	seg         *segment.Segment
-	from, until topology.Offset // from is at least the log start
-	size        int64
-	oldest      int64 // append time in ms, or noTime
-	newest      int64 // append time in ms, or noTime
+	seg            *segment.Segment
+	from, until    topology.Offset // from is at least the log start
+	size           int64
+	oldest, newest int64 // append times in ms, or noTime
 }
 
 // extents lists the segments that hold retained offsets below limit.

@@ -11,23 +11,21 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// compactor splits and replaces closed segments, and stores compaction state.
+// compactor splits closed segments, and swaps adjacent ones for their compacted copy:
+//
+//  1. The copy becomes durable under a temporary name.
+//  2. A checkpoint.SwapIntent becomes durable. From here on, recovery completes the swap.
+//  3. The copy is renamed over the first segment, and readers switch to it.
+//  4. The other segments are removed, the log is checkpointed, and the intent is deleted.
+//
+// Readers see either the old segments or the copy. After an I/O error the swap stays in log.swap,
+// and is completed before anything else rewrites or fills the log.
 type compactor struct {
 	*env
 	db          checkpoint.DB
 	writes      *writeState
 	checkpoints *checkpointer
 }
-
-// A swap replaces adjacent segments with their compacted copy:
-//
-//  1. The copy becomes durable under a temporary name.
-//  2. A swapIntent becomes durable. From here on, recovery completes the swap.
-//  3. The copy is renamed over the first segment, and readers switch to it.
-//  4. The other segments are removed, the log is checkpointed, and the intent is deleted.
-//
-// After an I/O error the swap stays in log.swap. It is completed before anything else rewrites or
-// fills the log.
 
 type pendingSwap struct {
 	checkpoint.SwapIntent

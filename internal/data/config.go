@@ -14,17 +14,17 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// FlushPolicy says when an acknowledged chunk is on disk (P5).
+// FlushPolicy determines when an acknowledged batch is durable (P5).
 type FlushPolicy int
 
 const (
-	// FlushAlways makes a chunk durable before it is acknowledged.
+	// FlushAlways makes a batch durable before it is acknowledged.
 	FlushAlways FlushPolicy = iota
 	// FlushInterval acknowledges from the page cache and flushes at least every Config.FlushInterval.
 	FlushInterval
 )
 
-// String is the name of the policy as settings write it.
+// String returns the name that the setting uses.
 func (p FlushPolicy) String() string {
 	if p == FlushInterval {
 		return "interval"
@@ -32,14 +32,13 @@ func (p FlushPolicy) String() string {
 	return "always"
 }
 
-// Policy are the settings of the logs of one topic. A field that is 0 or below means no bound for retention and the
-// store's default for segments.
+// Policy holds a topic's log settings. Zero or less means unlimited retention, or default segments.
 type Policy struct {
-	RetentionAge   time.Duration // chunks appended longer ago go
+	RetentionAge   time.Duration // older batches are removed
 	RetentionBytes int64         // the oldest batches are removed while at least this many bytes remain
 	SegmentBytes   int64         // a segment rolls before it grows past this
-	SegmentAge     time.Duration // and when its first chunk is older than this
-	FreesRoom      bool          // room is freed after its records, as they delete topics: they have the last of the reserve
+	SegmentAge     time.Duration // and when its first batch is older than this
+	FreesRoom      bool          // its records delete topics, so they may use the last of the reserve
 
 	Compact          bool          // keep only the last record of each key
 	DeleteRetention  time.Duration // how long a tombstone outlives the records that it deletes
@@ -51,21 +50,21 @@ type Policy struct {
 // Config tunes a Store. Dir and KV are required; any other zero field means its default.
 type Config struct {
 	Dir           string
-	FS            vfs.FS                         // default OS{}
-	KV            checkpoint.KV                  //
+	FS            vfs.FS // default vfs.OS
+	KV            checkpoint.KV
 	Now           func() time.Time               // default time.Now
 	Flush         FlushPolicy                    // default FlushAlways
-	Replicated    bool                           // the high watermark is what SetHighWatermark says, not the end of the log
-	Retains       func(topology.LogID) bool      // whether Retain may move the start of a log (P9: its leader does); nil: of all
-	FlushInterval time.Duration                  // longest time a chunk is unflushed with FlushInterval; default 200ms
+	Replicated    bool                           // SetHighWatermark sets the high watermark; otherwise it is the log end
+	Retains       func(topology.LogID) bool      // whether Retain may move a log's start (P9); nil means always
+	FlushInterval time.Duration                  // longest time a batch is unflushed with FlushInterval; default 200ms
 	SegmentBytes  int64                          // default 128 MiB
 	SegmentAge    time.Duration                  // default 24h
 	IndexInterval int                            // bytes of a segment between index entries; default 64 KiB
 	JournalBytes  int64                          // size of each of the two journal files; default 32 MiB, less on a small disk
-	ReserveBytes  int64                          // room kept back from produce; default the larger of 16 MiB and 2 %
-	Reserve       *diskspace.Reserve             // opened before, with its own size; default one of ReserveBytes
+	ReserveBytes  int64                          // space withheld from produce; default 16 MiB or 2%, whichever is larger
+	Reserve       *diskspace.Reserve             // an already open reserve; overrides ReserveBytes
 	MaxOpenFiles  int                            // segment files open at a time; default 512
-	Policy        func(uuid.UUID) (Policy, bool) // settings of a topic; false leaves its logs alone. Default: no retention
+	Policy        func(uuid.UUID) (Policy, bool) // a topic's settings; false, the default, disables retention
 	Logger        zerolog.Logger                 // the zero Logger discards
 	Registerer    prometheus.Registerer          // nil: no metrics
 
@@ -74,7 +73,7 @@ type Config struct {
 	BeforeRetain func(log topology.LogID, start topology.Offset) topology.Offset
 
 	directBytes int64 // see defaultDirectBytes
-	workers     int   // segments flushed at the same time; default 4. Tests that replay from a seed set 1
+	workers     int   // concurrent segment syncs; default 4
 	sortEntries int   // entries that a compaction sort holds in memory; tests lower it
 }
 
@@ -89,7 +88,7 @@ const (
 	defaultMaxOpenFiles  = 512
 )
 
-// withDefaults fills cfg and refuses what cannot work. space is that of Dir.
+// withDefaults validates cfg and applies defaults. space is that of Dir.
 func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 	if cfg.KV == nil {
 		return cfg, errors.New("data: Config.KV is required")
@@ -123,8 +122,7 @@ func setDefault[T int | int64 | time.Duration](field *T, value T) {
 	}
 }
 
-// Sequential makes a store flush one segment after the other instead of several at a time, so that a simulator sees the
-// same steps in the same order on every run.
+// Sequential makes the store sync one segment at a time, so that a simulation is deterministic.
 func (cfg Config) Sequential() Config {
 	cfg.workers = 1
 	return cfg

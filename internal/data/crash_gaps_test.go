@@ -11,8 +11,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// place gives a chunk its offset as a leader would: most often the end of the log, sometimes one above it (P2). next are
-// the ends within the round.
+// place gives a batch its offset as a leader would: most often the end of the log, sometimes one above it (P2). next are
+// the ends within the group commit.
 func (s *sim) place(a *data.Append, next map[topology.LogID]topology.Offset) {
 	at, begun := next[a.Log]
 	if !begun {
@@ -29,7 +29,7 @@ func (s *sim) place(a *data.Append, next map[topology.LogID]topology.Offset) {
 	next[a.Log] = at + topology.Offset(h.Records)
 }
 
-// holes are the offsets from the start on, up to more behind the end, that no chunk of the model has.
+// holes are the offsets from the start on, up to more behind the end, that no batch of the model has.
 func (m *modelLog) holes(more topology.Offset) []data.OffsetRange {
 	var list []data.OffsetRange
 	at := m.start
@@ -119,7 +119,7 @@ func (s *sim) fill() {
 	}
 }
 
-// add notes chunks that are there for sure.
+// add checkpoints batches that are there for sure.
 func (m *modelLog) add(chunks []modelChunk) {
 	m.chunks = append(slices.Clone(m.chunks), chunks...)
 	sort.SliceStable(m.chunks, func(i, j int) bool { return m.chunks[i].base < m.chunks[j].base })
@@ -143,7 +143,7 @@ func (s *sim) setWatermark() {
 	}
 }
 
-// verifyWatermark: it is never above what was known, nor below what was noted.
+// verifyWatermark: it is never above what was known, nor below what was checkpointed.
 func (s *sim) verifyWatermark(id topology.LogID, m *modelLog, info data.LogInfo) {
 	if !s.cfg.Replicated {
 		if info.HighWatermark != info.End {
@@ -161,7 +161,7 @@ func (s *sim) verifyWatermark(id topology.LogID, m *modelLog, info data.LogInfo)
 	m.hw = known
 }
 
-// skipped says whether all of [from, to) is missing.
+// skipped reports whether all of [from, to) is missing.
 func skipped(from, to topology.Offset, missing []data.OffsetRange) bool {
 	for _, r := range missing {
 		if r.From <= from && from < r.To {
@@ -171,7 +171,7 @@ func skipped(from, to topology.Offset, missing []data.OffsetRange) bool {
 	return from >= to
 }
 
-// verifyGaps: what is not held is a gap, nothing else is, and the log is at the version of its last chunk.
+// verifyGaps: what is not held is a gap, nothing else is, and the log is at the version of its last batch.
 func (s *sim) verifyGaps(id topology.LogID, info data.LogInfo, kept []modelChunk, missing []data.OffsetRange) {
 	var want []data.OffsetRange
 	at := info.Start

@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// modelChunk is a chunk that the model knows of.
+// modelChunk is a batch that the model knows of.
 type modelChunk struct {
 	base, next topology.Offset
 	version    topology.Version
@@ -22,14 +22,14 @@ type modelChunk struct {
 	filled     bool // came by Fill
 }
 
-// modelLog is what a log must hold. chunks were acknowledged. maybe are those of the last round whose outcome is unknown.
+// modelLog is what a log must hold. batches were acknowledged. maybe are those of the last group commit whose outcome is unknown.
 type modelLog struct {
 	start    topology.Offset
 	starts   []topology.Offset // asked for, outcome unknown
 	chunks   []modelChunk
 	maybe    []modelChunk
 	cut      topology.Offset // asked for, outcome unknown; -1 none
-	first    topology.Offset // of chunks
+	first    topology.Offset // of batches
 	anyStart bool            // retention was interrupted
 	end      topology.Offset
 	flushEnd topology.Offset // everything below was flushed
@@ -123,7 +123,7 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 				delete(values, o)
 			}
 			for o := c.base; o < info.Start; o++ {
-				delete(values, o) // the first chunk may begin before the start
+				delete(values, o) // the first batch may begin before the start
 			}
 			kept = append(kept, c)
 			end = c.next
@@ -157,7 +157,7 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 	}
 }
 
-// verifyTimes checks that a log goes by append times, however often it was recovered: no chunk was appended by a clock that
+// verifyTimes checks that a log goes by append times, however often it was recovered: no batch was appended by a clock that
 // is a day off (§5). A log whose start was interrupted may not know its times yet.
 func (s *sim) verifyTimes(id topology.LogID, info data.LogInfo) {
 	for _, at := range []time.Time{info.Oldest, info.Newest} {
@@ -174,7 +174,7 @@ func (s *sim) verifyTimes(id topology.LogID, info data.LogInfo) {
 	}{{simBegan, info.Start}, {s.now.Add(time.Millisecond), info.End}} {
 		got, err := s.store.OffsetForTime(id, c.at)
 		if err == nil && c.want == info.Start && got > info.Start {
-			continue // the first chunks are missing, or not on a majority
+			continue // the first batches are missing, or not on a majority
 		}
 		if err == nil && got != min(c.want, info.HighWatermark) {
 			s.fatalf("%s of %+v: the offset of %v is %d, want %d", id, info, c.at, got, c.want)
@@ -182,7 +182,7 @@ func (s *sim) verifyTimes(id topology.LogID, info data.LogInfo) {
 	}
 }
 
-// last says whether the last record of c is there. Of chunks that may be there several may have the same place.
+// last reports whether the last record of c is there. Of batches that may be there several may have the same place.
 func (c modelChunk) last(values map[topology.Offset]string) bool {
 	return strings.HasPrefix(values[c.next-1], fmt.Sprintf("%s.%d|", c.tag, c.next-1-c.base))
 }

@@ -135,7 +135,7 @@ func (s *sim) chunk(tag string) []byte {
 	return batch
 }
 
-// commit appends a round.
+// commit appends a group commit.
 func (s *sim) commit() {
 	var round []*data.Append
 	var tags []string
@@ -424,7 +424,7 @@ func (s *sim) step() {
 	case n < 94:
 		s.version++
 	case n < 95:
-		s.store.FillJournal()
+		s.store.ZeroJournal()
 	case n < 97:
 		s.now = s.now.Add(time.Duration(s.rng.IntN(40)) * time.Minute)
 	default:
@@ -477,7 +477,7 @@ func TestCrash(t *testing.T) {
 }
 
 // TestFaults lets steps of the disk fail by chance (EIO, ENOSPC, failed flushes), with crashes in between: what was
-// refused is never there, what was acknowledged always is, and the store heals by itself (P5, F21).
+// rejected is never there, what was acknowledged always is, and the store heals by itself (P5, F21).
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	runSeeds(t, 150, func(t *testing.T, seed uint64) {

@@ -15,14 +15,14 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// place is where a chunk lies on disk.
+// place is where a batch lies on disk.
 type place struct {
 	file       string
 	pos, size  int64
 	base, next topology.Offset
 }
 
-// places finds all chunks of a log in its files.
+// places finds all batches of a log in its files.
 func (r *rig) places(log topology.LogID) []place {
 	r.t.Helper()
 	var list []place
@@ -70,7 +70,7 @@ func checkDamage(t *testing.T, s *data.Store, log topology.LogID, want map[topol
 	}
 }
 
-// TestFlippedByte flips a bit of each byte of each chunk of a log, in turn, and wants exactly that chunk to be missing
+// TestFlippedByte flips a bit of each byte of each batch of a log, in turn, and wants exactly that batch to be missing
 // and reported, and all others served (section 5 of docs/internals/design.md): with and without an index, in sealed segments and
 // in the last one, before and after a restart.
 func TestFlippedByte(t *testing.T) {
@@ -116,7 +116,7 @@ func TestFlippedByte(t *testing.T) {
 	checkDamage(t, r.store, log, want)
 }
 
-// TestDamagedPair damages two chunks next to each other, and the first with the last.
+// TestDamagedPair damages two batches next to each other, and the first with the last.
 func TestDamagedPair(t *testing.T) {
 	for _, byteAt := range []int64{3, 9, 11, 16, 20, 24, 30, 59, 70} {
 		for _, pair := range [][2]int{{2, 3}, {0, 1}, {0, 9}, {8, 9}, {4, 6}} {
@@ -148,9 +148,9 @@ func TestDamagedPair(t *testing.T) {
 	}
 }
 
-// TestFakeChunk puts a valid chunk that fits into a record of another one, damages the length of the outer, and wants the
+// TestFakeBatch puts a valid batch that fits into a record of another one, damages the length of the outer, and wants the
 // inner not to be served.
-func TestFakeChunk(t *testing.T) {
+func TestFakeBatch(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 1 << 20 })
 	log := logID(0)
 	r.put(log, "before", 1)
@@ -179,8 +179,8 @@ func TestFakeChunk(t *testing.T) {
 	}
 }
 
-// TestSwappedChunks swaps two chunks of the same size: both are good in themselves and in the wrong place.
-func TestSwappedChunks(t *testing.T) {
+// TestSwappedBatches swaps two batches of the same size: both are good in themselves and in the wrong place.
+func TestSwappedBatches(t *testing.T) {
 	r := newRig(t, nil)
 	log := logID(0)
 	for i := range 5 {
@@ -207,7 +207,7 @@ func TestSwappedChunks(t *testing.T) {
 	}
 }
 
-// TestShortenedSegment: a log that opens shorter than noted is damaged, not torn (F21). Its end does not move, and the
+// TestShortenedSegment: a log that opens shorter than checkpointed is damaged, not torn (F21). Its end does not move, and the
 // next append goes there.
 func TestShortenedSegment(t *testing.T) {
 	for _, cut := range []int64{1, 50, 200, 1 << 20} {
@@ -376,7 +376,7 @@ func TestDamagedIndex(t *testing.T) {
 	check("index that lies")
 }
 
-func TestLostNotes(t *testing.T) {
+func TestLostCheckpoints(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 700; cfg.IndexInterval = 300 })
 	want := map[topology.Offset]string{}
 	version := topology.Version(1)
@@ -418,7 +418,7 @@ func TestLostNotes(t *testing.T) {
 	}
 }
 
-// TestUnreadableBlock: a block that the disk cannot read costs the chunks in it, once it has failed some times.
+// TestUnreadableBlock: a block that the disk cannot read costs the batches in it, once it has failed some times.
 func TestUnreadableBlock(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 1 << 20; cfg.IndexInterval = 2000 })
 	log := logID(0)

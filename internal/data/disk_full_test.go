@@ -15,7 +15,7 @@ import (
 )
 
 // TestFullDisk goes through the life of a small disk (P5, section 5 of docs/internals/design.md): produce fills it up to the
-// reserve, somebody else fills the rest, positions go on, room comes back, produce goes on without a restart.
+// reserve, somebody else fills the rest, positions go on, space comes back, produce goes on without a restart.
 func TestFullDisk(t *testing.T) {
 	const capacity = 4 << 20
 	retain := false
@@ -65,7 +65,7 @@ func TestFullDisk(t *testing.T) {
 	if err := r.store.FillFrom(logID(1), [][]byte{chunk}, topology.Compaction{}, true); err != nil || r.store.Info(logID(1)).End != end+1 {
 		t.Errorf("a copy for a decision: %v", err)
 	}
-	// A mixed round: only produce is refused.
+	// A mixed round: only produce is rejected.
 	mixed := []*data.Append{
 		{Log: logID(0), Version: 1, Batch: r.batch("x", 1)}, {Log: logID(1), Version: 1, Internal: true, Batch: r.batch("x", 1)},
 	}
@@ -74,7 +74,7 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("mixed round: %v, %v", mixed[0].Err, mixed[1].Err)
 	}
 
-	// Somebody else fills the disk to the last byte. Each write of the database asks for room first.
+	// Somebody else fills the disk to the last byte. Each write of the database asks for space first.
 	r.fs.SetForeign(r.store.Room().Free)
 	if free := r.store.Room().Free; free != 0 {
 		t.Fatalf("%d bytes free", free)
@@ -103,7 +103,7 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("the log ends at %d, %d were acknowledged", info.End, stored)
 	}
 
-	// Retention makes room: produce goes on by itself.
+	// Retention makes space: produce goes on by itself.
 	retain = true
 	r.now = r.now.Add(time.Hour)
 	if moved := r.store.Retain(); len(moved) != 2 {
@@ -120,7 +120,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestReserveExhausted: when not even the reserve has room any more, writes are refused, nothing is lost.
+// TestReserveExhausted: when not even the reserve has space any more, writes are rejected, nothing is lost.
 func TestReserveExhausted(t *testing.T) {
 	r := newRig(t, nil)
 	r.put(logID(0), "a", 3)
@@ -136,7 +136,7 @@ func TestReserveExhausted(t *testing.T) {
 		t.Errorf("ensure room: %v", err)
 	}
 	r.fs.SetForeign(0)
-	r.store.WatchRoom()
+	r.store.RefreshReserve()
 	if base := r.put(logID(0), "c", 1); base != 3 {
 		t.Errorf("appended at %d", base)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestOnDisk runs on the file system of the machine: rounds with many chunks, large rounds, a stop that is not clean, a
-// folder that is removed.
+// TestOnDisk runs on the file system of the machine: group commits with many batches, large group commits, a stop that is not clean, a
+// directory that is removed.
 func TestOnDisk(t *testing.T) {
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		t.Run(flush.String(), func(t *testing.T) {

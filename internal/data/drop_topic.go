@@ -8,11 +8,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/span"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
-// DropTopic removes all logs of a topic and frees their space. No append to it is taken in this run any more, and no
-// crash brings it back. Dropping a topic that has no logs is fine.
+// DropTopic durably removes the logs of a topic, if any, and rejects further appends to it.
 func (s *Store) DropTopic(topic uuid.UUID) error {
 	if err := s.dropTopic(topic); err != nil {
 		return fmt.Errorf("drop topic %s: %w", topic, err)
@@ -20,8 +18,8 @@ func (s *Store) DropTopic(topic uuid.UUID) error {
 	return nil
 }
 
-// dropTopic removes the files without a lock: those of a large topic take their time, and nobody writes to them any more. Meanwhile
-// checkpoints must go on, as rounds wait for them once the journal is full, and cuts, as new leaders do.
+// dropTopic removes the files without a lock, because that is slow and must not block checkpoints or
+// truncations. Nothing writes to them by then.
 func (s *Store) dropTopic(topic uuid.UUID) error {
 	if files, err := s.markDropped(topic); err != nil || !files {
 		return err
@@ -39,8 +37,9 @@ func (s *Store) dropTopic(topic uuid.UUID) error {
 	return nil
 }
 
-// markDropped makes durable that a topic is dropped: from then on recovery removes it and replays nothing into it. The mark is taken off
-// by the checkpoint that lets go of the journal records which name it, once its files are gone. False if there are none.
+// markDropped stores the drop marker, after which recovery removes the topic and replays nothing into
+// it. It reports whether there are files to remove. Once they are gone, the checkpoint that releases
+// the topic's journal records deletes the marker.
 func (s *Store) markDropped(topic uuid.UUID) (files bool, _ error) {
 	s.checkpoints.flushMu.Lock()
 	defer s.checkpoints.flushMu.Unlock()
@@ -54,14 +53,10 @@ func (s *Store) markDropped(topic uuid.UUID) (files bool, _ error) {
 		return false, err
 	}
 	s.detachTopic(topic)
-	ids := make([]topology.LogID, len(logs))
-	for i, l := range logs {
-		ids[i] = l.id
-	}
-	return true, s.db.DeleteLogs(ids)
+	return true, s.db.DeleteLogs(idsOf(logs))
 }
 
-// dropIfEmpty refuses appends to a topic from now on, if it has no log. A round that is under way ends first.
+// dropIfEmpty drops a topic that has no logs, and reports whether it did.
 func (s *Store) dropIfEmpty(topic uuid.UUID) bool {
 	s.writes.commitMu.Lock()
 	defer s.writes.commitMu.Unlock()
@@ -84,7 +79,7 @@ func (s *Store) ForgetDropped(topics []uuid.UUID) {
 	}
 }
 
-// detachTopic takes the logs of a topic out of the store. A round that is under way ends first.
+// detachTopic removes the logs of a topic from memory, between two group commits.
 func (s *Store) detachTopic(topic uuid.UUID) {
 	s.writes.commitMu.Lock()
 	defer s.writes.commitMu.Unlock()

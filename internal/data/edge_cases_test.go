@@ -18,9 +18,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// A reboot that lost unflushed chunks is told again until the disk has its new id (P5), and then no more: a disk that takes a
+// A reboot that lost unflushed batches is told again until the disk has its new id (P5), and then no more: a disk that takes a
 // new id at each start is lost to every generation each time, and where nobody appends that is how a majority goes (F10).
-func TestRebootIsToldUntilTheDiskIsNew(t *testing.T) {
+func TestRebootIsReportedUntilForgotten(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.Flush = data.FlushInterval })
 	r.put(logID(0), "a", 3)
 	r.fs.Crash()
@@ -48,7 +48,7 @@ func TestRebootIsToldUntilTheDiskIsNew(t *testing.T) {
 }
 
 // The header of a journal file stands twice: one that rots costs nothing (P5).
-func TestJournalHeaderRots(t *testing.T) {
+func TestJournalHeaderCorrupt(t *testing.T) {
 	r := newRig(t, nil)
 	for i := range 5 {
 		r.put(logID(0), fmt.Sprint("a", i), 2)
@@ -64,7 +64,7 @@ func TestJournalHeaderRots(t *testing.T) {
 	}
 }
 
-// Several chunks of one log take less of the journal than was looked for, never more: no file grows.
+// Several batches of one log take less of the journal than was looked for, never more: no file grows.
 func TestJournalDoesNotGrow(t *testing.T) {
 	r := newRig(t, nil)
 	size := func() int64 { n, _ := r.fs.Stat("/data/journal/0.journal"); return n }
@@ -83,9 +83,9 @@ func TestJournalDoesNotGrow(t *testing.T) {
 		}
 	}
 	fill(28000, 1)
-	fill(20000, 1) // little room is left in the file
+	fill(20000, 1) // little space is left in the file
 	n := int((half - 100) / 15)
-	fill(n-int(len(r.batch("", 1)))-10, 15) // 15 chunks of one log: with 60 bytes each above half, with 60 in all below
+	fill(n-int(len(r.batch("", 1)))-10, 15) // 15 batches of one log: with 60 bytes each above half, with 60 in all below
 	if now := size(); now > was {
 		t.Errorf("journal file grew from %d to %d", was, now)
 	}
@@ -105,7 +105,7 @@ func TestDropUnwritten(t *testing.T) {
 	}
 }
 
-// One log that cannot be mended does not stop the others (F21).
+// One log that cannot be repaired does not stop the others (F21).
 func TestOneBadLog(t *testing.T) {
 	r := newRig(t, func(c *data.Config) { c.SegmentBytes = 1 << 20 })
 	bad, good := logID(0), logID(8)
@@ -216,7 +216,7 @@ func (f *hookFile) ReadAt(b []byte, off int64) (int, error) {
 }
 
 // A read that overlaps a cut and new appends skips nothing (P4).
-func TestReadOverCut(t *testing.T) {
+func TestReadAcrossTruncation(t *testing.T) {
 	var h *hookFS
 	r := newRig(t, func(c *data.Config) {
 		h = &hookFS{FS: c.FS}
@@ -261,7 +261,7 @@ func TestReadOverCut(t *testing.T) {
 }
 
 // A read that overlaps a cut leaves no stale place behind (P4).
-func TestReadOverCutRemembersNothing(t *testing.T) {
+func TestReadAcrossTruncationRemembersNothing(t *testing.T) {
 	var h *hookFS
 	r := newRig(t, func(c *data.Config) {
 		h = &hookFS{FS: c.FS}
@@ -341,7 +341,7 @@ func (c countFS) Open(name string, flag int) (vfs.File, error) {
 	return c.FS.Open(name, flag)
 }
 
-// Where a journal file has no readable header at all, its rounds are looked for in the segments, and the loss is told. Killed
+// Where a journal file has no readable header at all, its group commits are looked for in the segments, and the loss is told. Killed
 // in the middle of that it does the same again (P5).
 func TestJournalHeaderLost(t *testing.T) {
 	for kill := range 40 {
@@ -375,7 +375,7 @@ func TestJournalHeaderLost(t *testing.T) {
 }
 
 // A log can be cut within a range that is lost: what comes before stays, what lies between is still reported, and the
-// next chunk gets its offset (P4, F21).
+// next batch gets its offset (P4, F21).
 func TestTruncateInLostRange(t *testing.T) {
 	for _, lost := range []string{"middle", "first segment"} {
 		t.Run(lost, func(t *testing.T) {
@@ -389,7 +389,7 @@ func TestTruncateInLostRange(t *testing.T) {
 			dir := "/data/logs/" + id.Topic.String() + "/0/"
 			want := []data.OffsetRange{{From: 4, To: 5}}
 			if lost == "middle" {
-				if err := r.fs.Flip(dir+"00000000000000000003.log", 1700, 1); err != nil { // the chunk of offsets 4 and 5
+				if err := r.fs.Flip(dir+"00000000000000000003.log", 1700, 1); err != nil { // the batch of offsets 4 and 5
 					t.Fatal(err)
 				}
 			} else {
@@ -453,7 +453,7 @@ func TestBytes(t *testing.T) {
 }
 
 // Whoever makes the index of a segment again holds up no round.
-func TestCommitWhileIndexIsMade(t *testing.T) {
+func TestCommitDuringIndexRebuild(t *testing.T) {
 	var h *hookFS
 	r := newRig(t, func(c *data.Config) {
 		h = &hookFS{FS: c.FS}

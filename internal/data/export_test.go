@@ -13,8 +13,8 @@ const JournalFileStart = journal.FileStart
 // OpenFiles is the number of segment files that are open.
 func (s *Store) OpenFiles() int { return s.files.Len() }
 
-// WatchRoom looks at the disk.
-func (s *Store) WatchRoom() { s.reserve.Refresh() }
+// RefreshReserve looks at the disk.
+func (s *Store) RefreshReserve() { s.reserve.Refresh() }
 
 // IndexFile returns the bytes of an index file with entries {offset, position, time}.
 func IndexFile(base int64, entries [][3]int64) []byte {
@@ -26,8 +26,8 @@ func IndexFile(base int64, entries [][3]int64) []byte {
 	return b
 }
 
-// FillJournal writes a new journal file that is not in use.
-func (s *Store) FillJournal() { s.checkpoints.zeroJournal(0) }
+// ZeroJournal writes a new journal file that is not in use.
+func (s *Store) ZeroJournal() { s.checkpoints.zeroJournal(0) }
 
 // SerialFlush lets checkpoints flush one segment after the other, in an order that a seed replays.
 func SerialFlush(cfg *Config) { cfg.workers = 1 }

@@ -3,8 +3,11 @@ package data
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/data/checkpoint"
+	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/span"
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -24,16 +27,13 @@ type filler struct {
 	checkpoints *checkpointer
 }
 
-// Fill stores chunks that another replica holds where this log lacks them (P6): in gaps, in place of what is damaged, or
-// behind the end. They are whole and ascending, with the offsets and versions that their headers say. Durable on return,
-// whatever the flush policy. What is there already, or lies below the start, is passed over, so a fill may be repeated. A run
-// of chunks goes on in the segment that ends where it begins, if that takes it, or becomes a new one: so a gap that is filled
-// upwards does not fall into small files. A call costs two flushes and a synchronous write to the database: a few MiB at a time
-// serve best.
+// Fill durably stores another replica's batches where this log lacks them (P6): in gaps, over damage,
+// or after the end. They must be ascending, and carry their offsets and versions. Batches that are
+// present or below the start are skipped, so a fill may be repeated. A call costs two syncs and a
+// database write, so it should pass a few MiB.
 //
-// Errors: ErrMisplaced for a chunk that overlaps what the log holds, or whose version does not fit between its neighbours;
-// recordbatch.ErrCorrupt; topology.ErrDiskFull, ErrUnavailable and ErrUnknownTopic as Commit says. Chunks before the one that
-// is at fault may be stored then, and after a failure of the disk any of them.
+// A batch that overlaps stored ones, or whose version is out of order, yields ErrMisplaced. The other
+// errors are those of Commit. After an error, some of the batches may be stored.
 func (s *Store) Fill(id topology.LogID, batches [][]byte) error {
 	return s.FillFrom(id, batches, topology.Compaction{}, false)
 }
@@ -48,15 +48,14 @@ func (s *Store) FillFrom(id topology.LogID, batches [][]byte, source topology.Co
 	return nil
 }
 
-// fillBatch is a chunk to be filled in.
 type fillBatch struct {
 	recordbatch.Header
 	bytes []byte
 }
 
-func (s *Store) fill(id topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error {
-	chunks, size, err := checkFill(batches)
-	if err != nil || len(chunks) == 0 {
+func (s *Store) fill(id topology.LogID, raw [][]byte, source topology.Compaction, reserved bool) error {
+	batches, size, err := checkFill(raw)
+	if err != nil || len(batches) == 0 {
 		return err
 	}
 	l := s.logs.getOrCreate(id)
@@ -76,8 +75,8 @@ func (s *Store) fill(id topology.LogID, batches [][]byte, source topology.Compac
 	}
 	var tail []fillBatch
 	s.checkpoints.flushMu.Lock()
-	if chunks, err = s.compactor.admitCopy(l, chunks, source); err == nil {
-		tail, err = s.filler.fillBelowEnd(l, chunks)
+	if batches, err = s.compactor.admitCopy(l, batches, source); err == nil {
+		tail, err = s.filler.fillBelowEnd(l, batches)
 	}
 	s.checkpoints.flushMu.Unlock()
 	if err == nil && len(tail) > 0 {
@@ -86,16 +85,12 @@ func (s *Store) fill(id topology.LogID, batches [][]byte, source topology.Compac
 	return err
 }
 
-// checkFill reads the headers of chunks to be filled in, and counts their bytes.
-func checkFill(batches [][]byte) ([]fillBatch, int64, error) {
-	chunks := make([]fillBatch, 0, len(batches))
-	var size int64
+// checkFill verifies the batches, and returns them with their total size.
+func checkFill(raw [][]byte) (_ []fillBatch, size int64, _ error) {
+	batches := make([]fillBatch, 0, len(raw))
 	next := topology.Offset(0)
-	for _, b := range batches {
-		h, err := recordbatch.Check(b)
-		if err == nil && h.Size() != len(b) {
-			err = fmt.Errorf("%w: batch has %d bytes, but its header declares %d", recordbatch.ErrCorrupt, len(b), h.Size())
-		}
+	for _, b := range raw {
+		h, err := checkBatch(b)
 		if errors.Is(err, recordbatch.ErrShort) {
 			err = fmt.Errorf("%w: %w", recordbatch.ErrCorrupt, err)
 		}
@@ -105,16 +100,16 @@ func checkFill(batches [][]byte) ([]fillBatch, int64, error) {
 		if h.BaseOffset < next || h.BaseOffset > maxOffset {
 			return nil, 0, fmt.Errorf("%w: batch at %d follows a batch that ends at %d", ErrMisplaced, h.BaseOffset, next)
 		}
-		chunks = append(chunks, fillBatch{h, b})
+		batches = append(batches, fillBatch{h, b})
 		next = h.Next()
 		size += int64(len(b))
 	}
-	return chunks, size, nil
+	return batches, size, nil
 }
 
-// fillBelowEnd stores what lies below the end of the log, and returns the chunks that lie behind it. The caller holds flushMu.
-func (f *filler) fillBelowEnd(l *log, chunks []fillBatch) ([]fillBatch, error) {
-	plan, tail, err := f.planFill(l, chunks)
+// fillBelowEnd stores the batches below the log end, and returns the rest. The caller holds flushMu.
+func (f *filler) fillBelowEnd(l *log, batches []fillBatch) ([]fillBatch, error) {
+	plan, tail, err := f.planFill(l, batches)
 	if err != nil || plan == nil {
 		return tail, err
 	}
@@ -123,19 +118,19 @@ func (f *filler) fillBelowEnd(l *log, chunks []fillBatch) ([]fillBatch, error) {
 		l.fillVersion = 0
 		f.writes.commitMu.Unlock()
 	}()
-	if len(plan.state.segs) > 0 { // the note that is written below must not be ahead of the files
-		f.checkpoints.flushAll([]*logFlush{plan.state})
-		if err := f.writes.recordFlushed([]*logFlush{plan.state}); err != nil {
+	if len(plan.flush.segs) > 0 { // the checkpoint below must not be ahead of the files
+		f.checkpoints.flushAll([]*logFlush{plan.flush})
+		if err := f.writes.recordFlushed([]*logFlush{plan.flush}); err != nil {
 			return nil, fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 		}
 	}
 	for _, m := range plan.overwrites {
 		if err := m.write(l); err != nil {
-			return nil, fillFailed(err)
+			return nil, writeFailed(err)
 		}
 	}
 	if err := f.convertLost(l, plan); err != nil {
-		return nil, fillFailed(err)
+		return nil, writeFailed(err)
 	}
 	if len(plan.runs) == 0 {
 		return tail, nil
@@ -146,41 +141,41 @@ func (f *filler) fillBelowEnd(l *log, chunks []fillBatch) ([]fillBatch, error) {
 	}
 	if err != nil {
 		f.writes.commitMu.Lock()
-		l.strayFiles = true   // what was written is removed before anything else is
-		f.writes.markDirty(l) // the note may be durable though its write failed: it is written again
+		l.strayFiles = true   // the next write removes the new files first
+		f.writes.markDirty(l) // the failed checkpoint may be durable, so overwrite it
 		f.writes.commitMu.Unlock()
-		return nil, fillFailed(err)
+		return nil, writeFailed(err)
 	}
 	f.publishRuns(l, plan)
 	return tail, nil
 }
 
-// fillFailed tells a fill that the disk or the database failed.
-func fillFailed(err error) error {
+// writeFailed classifies an error of the disk or the database.
+func writeFailed(err error) error {
 	if vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %w", topology.ErrDiskFull, err)
 	}
 	return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 }
 
-// fillTail appends what lies behind the end of the log, and flushes it.
-func (s *Store) fillTail(l *log, chunks []fillBatch, reserved bool) error {
-	for len(chunks) > 0 {
+// fillTail durably appends the batches that lie after the log end.
+func (s *Store) fillTail(l *log, batches []fillBatch, reserved bool) error {
+	for len(batches) > 0 {
 		n := 1
-		for n < len(chunks) && chunks[n].BaseOffset == chunks[n-1].Next() && chunks[n].Version == chunks[0].Version {
+		for n < len(batches) && batches[n].BaseOffset == batches[n-1].Next() && batches[n].Version == batches[0].Version {
 			n++
 		}
-		round := make([]*Append, n)
-		for i, c := range chunks[:n] {
-			round[i] = &Append{Log: l.id, Version: c.Version, Batch: c.bytes, Internal: reserved, Placed: true, Base: c.BaseOffset}
+		appends := make([]*Append, n)
+		for i, c := range batches[:n] {
+			appends[i] = &Append{Log: l.id, Version: c.Version, Batch: c.bytes, Internal: reserved, Placed: true, Base: c.BaseOffset}
 		}
-		s.Commit(round)
-		for _, a := range round {
+		s.Commit(appends)
+		for _, a := range appends {
 			if a.Err != nil {
 				return a.Err
 			}
 		}
-		chunks = chunks[n:]
+		batches = batches[n:]
 	}
 	if s.cfg.Flush == FlushAlways {
 		return nil
@@ -188,5 +183,198 @@ func (s *Store) fillTail(l *log, chunks []fillBatch, reserved bool) error {
 	if err := s.checkpoints.run(false); err != nil {
 		return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
 	}
+	return nil
+}
+
+// fillPlan assigns the batches of one fill to files.
+type fillPlan struct {
+	log        *log
+	lost       []segment.Damage // ranges that become gaps first
+	overwrites []overwrite      // in place of damaged bytes
+	runs       []fillRun        // into gaps
+	flush      *logFlush        // of the log when the plan was made
+	newDir     bool
+}
+
+// fillRun is a run of consecutive batches that starts a segment or extends one.
+type fillRun struct {
+	batches []fillBatch
+	size    int64
+	into    *segment.Segment // the segment to extend, or nil
+	pos     int64            // position in it; set by writeRuns
+}
+
+// overwrite is a run of batches that replaces damaged bytes.
+type overwrite struct {
+	damage  segment.Damage
+	seg     *segment.Segment
+	batches []fillBatch
+}
+
+// planFill returns the plan, or nil if it is empty, and the batches after the log end.
+func (f *filler) planFill(l *log, batches []fillBatch) (*fillPlan, []fillBatch, error) {
+	f.writes.commitMu.Lock()
+	defer f.writes.commitMu.Unlock()
+	switch {
+	case f.writes.closed:
+		return nil, nil, fmt.Errorf("%w: %w", topology.ErrUnavailable, errClosed)
+	case l.dropped:
+		return nil, nil, topology.ErrUnknownTopic
+	case l.failed != nil:
+		return nil, nil, fmt.Errorf("%w: log is being repaired: %w", topology.ErrUnavailable, l.failed)
+	}
+	plan := &fillPlan{log: l}
+	tail, err := plan.assign(batches)
+	if err != nil || len(plan.runs)+len(plan.overwrites) == 0 {
+		return nil, tail, err
+	}
+	plan.flush = l.capture()
+	for _, run := range plan.runs {
+		l.fillVersion = max(l.fillVersion, run.batches[len(run.batches)-1].Version)
+	}
+	return plan, tail, nil
+}
+
+// assign adds the batches below the log end to p, and returns the rest. The caller holds commitMu.
+func (p *fillPlan) assign(batches []fillBatch) (tail []fillBatch, err error) {
+	p.log.mu.Lock()
+	defer p.log.mu.Unlock()
+	if err := p.log.load(); err != nil {
+		return nil, fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
+	}
+	if p.log.strayFiles {
+		if err := p.log.removeStrayFiles(); err != nil {
+			return nil, writeFailed(err)
+		}
+	}
+	p.newDir = p.log.newDir || len(p.log.segs) == 0
+	p.log.openGapAtStart(batches)
+	largest, _ := p.log.segmentLimits()
+	table, holes := p.log.spans, p.log.gaps
+	for _, d := range p.log.damaged {
+		if d.To > p.log.start && (d.Base < 0 || d.Pos == d.End) && slices.ContainsFunc(batches, func(c fillBatch) bool { return c.BaseOffset < d.To && d.From < c.Next() }) {
+			p.lost = append(p.lost, d)
+			holes.Add(max(d.From, p.log.start), d.To)
+		}
+	}
+	for i, c := range batches {
+		switch gap, ok := holes.At(max(c.BaseOffset, p.log.start)); {
+		case c.Next() <= p.log.start:
+		case c.BaseOffset >= p.log.end:
+			return batches[i:], p.checkOverwrites()
+		case ok && c.Next() <= gap.To && (c.BaseOffset >= gap.From || p.log.segmentFor(c.BaseOffset) < 0):
+			held := gap.To
+			if held == p.log.end {
+				held = maxOffset
+			}
+			if !table.Insert(c.Version, c.BaseOffset, c.Next(), held) {
+				return nil, fmt.Errorf("%w: version %d at %d is out of order with the adjacent batches", ErrMisplaced, c.Version, c.BaseOffset)
+			}
+			p.addToRun(c, largest)
+		default:
+			if err := p.addOverwrite(c, holes); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, p.checkOverwrites()
+}
+
+// openGapAtStart handles an empty log that starts within a batch (P9). That batch cannot be appended,
+// so its offsets become a gap. The caller holds mu.
+func (l *log) openGapAtStart(batches []fillBatch) {
+	i := slices.IndexFunc(batches, func(c fillBatch) bool { return c.Next() > l.start })
+	if len(l.segs) > 0 || l.end > l.start || i < 0 || batches[i].BaseOffset >= l.start {
+		return
+	}
+	l.end, l.roll = batches[i].Next(), true
+	l.gaps.Add(l.start, l.end)
+}
+
+// addToRun adds a batch to the last run or starts a new one. A run extends the segment that ends where
+// it begins, so that a gap does not become many small files, unless that segment is dirty, damaged or
+// the active one. The caller holds log.mu.
+func (p *fillPlan) addToRun(c fillBatch, largest int64) {
+	l, size := p.log, int64(len(c.bytes))
+	if n := len(p.runs); n > 0 {
+		run := &p.runs[n-1]
+		total := run.size + size
+		if run.into != nil {
+			total += run.into.Size
+		}
+		if run.batches[len(run.batches)-1].Next() == c.BaseOffset && total <= largest {
+			run.batches, run.size = append(run.batches, c), run.size+size
+			return
+		}
+	}
+	run := fillRun{batches: []fillBatch{c}, size: size}
+	if i := l.segmentFor(c.BaseOffset); i >= 0 && i < len(l.segs)-1 && l.segmentEnd(i) == c.BaseOffset {
+		if seg := l.segs[i]; !seg.Dirty() && seg.Size+size <= largest && !slices.ContainsFunc(l.damaged, func(d segment.Damage) bool { return d.To == c.BaseOffset }) {
+			run.into = seg
+		}
+	}
+	p.runs = append(p.runs, run)
+}
+
+// checkOverwrites checks that each overwrite fits. One at the end of a segment need not: that range
+// becomes a gap and is filled as one. The caller holds log.mu.
+func (p *fillPlan) checkOverwrites() error {
+	fitting := p.overwrites[:0]
+	for _, m := range p.overwrites {
+		if _, err := m.position(); err == nil {
+			fitting = append(fitting, m)
+		} else if i := p.log.segmentFor(m.damage.Base); m.damage.To == p.log.segmentEnd(i) {
+			p.lost = append(p.lost, m.damage)
+			_, size := runBytes(m.batches)
+			p.runs = append(p.runs, fillRun{batches: m.batches, size: size})
+		} else {
+			return err
+		}
+	}
+	p.overwrites = fitting
+	return nil
+}
+
+// position returns where in the segment the batches go.
+func (m overwrite) position() (int64, error) {
+	d := m.damage
+	_, size := runBytes(m.batches)
+	first, next := m.batches[0].BaseOffset, m.batches[len(m.batches)-1].Next()
+	switch space := d.End - d.Pos; {
+	case first == d.From && next == d.To && size == space, first == d.From && next < d.To && size < space:
+		return d.Pos, nil
+	case first > d.From && next == d.To && size < space && d.End < m.seg.Size: // else the file may end too early
+		return d.End - size, nil
+	default:
+		return 0, fmt.Errorf("%w: [%d,%d) of %d bytes cannot replace damaged range [%d,%d) of %d bytes", ErrMisplaced, first, next, size, d.From, d.To, space)
+	}
+}
+
+// addOverwrite plans for a batch that lies outside any gap. The caller holds log.mu.
+func (p *fillPlan) addOverwrite(c fillBatch, holes span.Gaps) error {
+	_, inGap := holes.At(c.BaseOffset)
+	if g, ok := holes.After(c.BaseOffset); inGap || ok && g.From < c.Next() || p.log.end < c.Next() {
+		return fmt.Errorf("%w: [%d,%d) partly overlaps stored records", ErrMisplaced, c.BaseOffset, c.Next())
+	}
+	if v := p.log.spans.At(c.BaseOffset); v != c.Version {
+		return fmt.Errorf("%w: batch has version %d at offset %d, log has version %d", ErrMisplaced, c.Version, c.BaseOffset, v)
+	}
+	i := slices.IndexFunc(p.log.damaged, func(d segment.Damage) bool { return d.From < c.Next() && c.BaseOffset < d.To })
+	if i < 0 {
+		return nil // already stored
+	}
+	d := p.log.damaged[i]
+	if c.BaseOffset < d.From || c.Next() > d.To {
+		return fmt.Errorf("%w: [%d,%d) partly overlaps stored records", ErrMisplaced, c.BaseOffset, c.Next())
+	}
+	if n := len(p.overwrites); n > 0 && p.overwrites[n-1].damage == d {
+		run := &p.overwrites[n-1].batches
+		if (*run)[len(*run)-1].Next() != c.BaseOffset {
+			return fmt.Errorf("%w: batch at %d is not contiguous with the others for damaged range [%d,%d)", ErrMisplaced, c.BaseOffset, d.From, d.To)
+		}
+		*run = append(*run, c)
+		return nil
+	}
+	p.overwrites = append(p.overwrites, overwrite{damage: d, seg: p.log.segs[p.log.segmentFor(d.Base)], batches: []fillBatch{c}})
 	return nil
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// P5, P6: a log that begins with a gap, none of it noted yet (flush=interval), keeps what was acknowledged behind the gap when
+// P5, P6: a log that begins with a gap, none of it checkpointed yet (flush=interval), keeps what was acknowledged behind the gap when
 // the process is killed in the middle of the first fill below it, and may be filled again.
 func TestKilledInTheFirstFill(t *testing.T) {
-	for _, known := range []bool{false, true} { // whether there is a note, of an empty log
+	for _, known := range []bool{false, true} { // whether there is a checkpoint, of an empty log
 		for step, done := 1, false; !done; step++ {
 			r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.Flush = true, data.FlushInterval })
 			log := logID(1)

@@ -9,7 +9,7 @@ import (
 )
 
 // Rounds, fills, high watermarks, checkpoints and readers at the same time: in the end all is there, and readers never saw
-// anything else than chunks and gaps in order.
+// anything else than batches and gaps in order.
 func TestConcurrentFill(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.SegmentBytes = true, 2000 })
 	log := logID(1)

@@ -64,7 +64,7 @@ func TestFill(t *testing.T) {
 	}
 }
 
-// P5, P6: a process that is killed in the middle of a fill keeps what was appended behind the gap, noted or not.
+// P5, P6: a process that is killed in the middle of a fill keeps what was appended behind the gap, checkpointed or not.
 func TestKilledInAFill(t *testing.T) {
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		for step := 1; ; step++ {
@@ -75,7 +75,7 @@ func TestKilledInAFill(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.fs.Kill()
-			r.open() // its end is noted now
+			r.open() // its end is checkpointed now
 			r.mustPlace(log, 20, 3, "c", 5)
 			r.mustPlace(log, 25, 3, "d", 5)
 			r.fs.CrashAt(step)
@@ -120,7 +120,7 @@ func TestPowerCutInAFill(t *testing.T) {
 		r.fs.Kill()
 		r.open()
 		r.mustPlace(log, 20, 3, "c", 5)
-		if err := r.store.Checkpoint(); err != nil { // flushed, and not noted yet
+		if err := r.store.Checkpoint(); err != nil { // flushed, and not checkpointed yet
 			t.Fatal(err)
 		}
 		r.fs.CrashAt(step)
@@ -137,7 +137,7 @@ func TestPowerCutInAFill(t *testing.T) {
 }
 
 // P6: a fill never replaces what is held, and never breaks the order of the versions.
-func TestFillRefused(t *testing.T) {
+func TestFillRejected(t *testing.T) {
 	r := newRig(t, replicated)
 	log := logID(1)
 	r.mustPlace(log, 10, 2, "b", 5)
@@ -170,7 +170,7 @@ func TestFillRefused(t *testing.T) {
 	})
 }
 
-// P9: a fetched piece may begin with a chunk that lies partly below the start.
+// P9: a fetched piece may begin with a batch that lies partly below the start.
 func TestFillOverStart(t *testing.T) {
 	r := newRig(t, replicated)
 	log := logID(1)
@@ -189,7 +189,7 @@ func TestFillOverStart(t *testing.T) {
 	})
 }
 
-// P9: the same where that chunk is the first one that the log gets, and perhaps the only one there is.
+// P9: the same where that batch is the first one that the log gets, and perhaps the only one there is.
 func TestFillOverStartOfEmpty(t *testing.T) {
 	r := newRig(t, replicated)
 	one, more := logID(1), logID(2)
@@ -217,7 +217,7 @@ func TestFillOverStartOfEmpty(t *testing.T) {
 	r.restarts(check(one, "10@2 15@2"))
 }
 
-// A damaged chunk is replaced by the same bytes, in whatever pieces they come; where a file is too short or gone, what it had
+// A damaged batch is replaced by the same bytes, in whatever pieces they come; where a file is too short or gone, what it had
 // is filled in like a gap.
 func TestFillDamage(t *testing.T) {
 	for _, c := range []struct {

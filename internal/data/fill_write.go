@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// write writes chunks over damaged bytes: the file is as long as it was. A crash midway leaves what is damaged anyway.
+// write overwrites the damaged bytes. A crash midway affects only bytes that were already damaged.
 func (m overwrite) write(l *log) error {
 	d := m.damage
 	bufs, size := runBytes(m.batches)
@@ -57,8 +57,8 @@ func runBytes(run []fillBatch) (bufs [][]byte, size int64) {
 	return bufs, size
 }
 
-// convertLost makes gaps of lost ranges, durably: what a crash leaves of a segment that is to fill a gap is known for what it is.
-// No round goes on meanwhile: the note must not be ahead of the files.
+// convertLost durably turns the lost ranges into gaps, so that recovery recognizes a partly written
+// replacement. It blocks commits, because the checkpoint must not be ahead of the files.
 func (f *filler) convertLost(l *log, plan *fillPlan) error {
 	if len(plan.lost) == 0 {
 		return nil
@@ -71,18 +71,14 @@ func (f *filler) convertLost(l *log, plan *fillPlan) error {
 	}
 	l.mu.Unlock()
 	f.writes.markDirty(l)
-	state := l.capture()
-	f.checkpoints.flushAll([]*logFlush{state})
-	if state.err != nil {
-		f.writes.fail(l, state.err)
-		return state.err
+	if plan.flush = f.checkpoints.flushNow(l); plan.flush.err != nil {
+		return plan.flush.err
 	}
-	plan.state = state
 	delete(f.checkpoints.unsaved, l.id)
-	return f.db.PutLog(l.id, state.state)
+	return f.db.PutLog(l.id, plan.flush.state)
 }
 
-// damageToGap makes a gap of a lost range in memory. A segment that holds nothing else goes. The caller holds mu.
+// damageToGap turns d into a gap, and removes a segment that has nothing else. The caller holds mu.
 func (l *log) damageToGap(d segment.Damage) {
 	l.gaps.Add(max(d.From, l.start), d.To)
 	l.damaged = slices.DeleteFunc(slices.Clone(l.damaged), func(known segment.Damage) bool { return known == d })
@@ -91,23 +87,20 @@ func (l *log) damageToGap(d segment.Damage) {
 		return
 	}
 	if i == len(l.segs)-1 {
-		l.roll = true // its last bytes are no chunk
+		l.roll = true // its file does not end with a batch
 	}
 	if d.Pos > 0 {
 		return
 	}
-	seg := l.segs[i]
-	l.files.Drop(seg)
+	l.files.Drop(l.segs[i])
+	l.grow(-l.segs[i].Size)
 	l.segs = slices.Delete(slices.Clone(l.segs), i, i+1)
-	l.segCount = int32(len(l.segs))
-	l.grow(-seg.Size)
 	l.refreshTail()
 	l.cursors.list = nil
 	l.strayFiles = true
 }
 
-// writeRuns writes the chunks of a fill, durably, to new segments and behind the contents of others. Until they are noted they
-// mean nothing: a segment ends where a gap begins, whatever follows in its file.
+// writeRuns durably writes the runs to new or existing segment files.
 func (p *fillPlan) writeRuns() error {
 	if p.newDir {
 		if err := p.log.fs.MkdirAll(p.log.dir.LogPath(p.log.id)); err != nil {
@@ -129,8 +122,8 @@ func (p *fillPlan) writeRuns() error {
 	return p.log.dir.SyncDirs(p.log.id, p.newDir)
 }
 
-// extend writes a run behind the contents of a segment. False if that cannot be: then it gets a segment of its own. What
-// a fill that failed has left behind the contents is cut off first.
+// extend writes the run after the last batch of its segment, and reports whether that succeeded. It
+// first truncates anything that a failed fill left there.
 func (run *fillRun) extend(l *log, bufs [][]byte) bool {
 	base := run.batches[0].BaseOffset
 	v, err := l.view(base - 1)
@@ -154,18 +147,12 @@ func (run *fillRun) extend(l *log, bufs [][]byte) bool {
 		w.Skip(h)
 	}
 	run.pos = w.Pos
-	if err := v.handle.Truncate(w.Pos); err != nil {
-		return false
-	}
-	if err := v.handle.WriteV(bufs, w.Pos); err != nil {
-		return false
-	}
-	return v.handle.Sync() == nil
+	return v.handle.Truncate(w.Pos) == nil && v.handle.WriteV(bufs, w.Pos) == nil && v.handle.Sync() == nil
 }
 
-// checkpointRuns makes the chunks of a fill part of the log as noted: from here on no crash takes them back.
+// checkpointRuns stores a checkpoint that includes the runs, after which they survive a crash.
 func (f *filler) checkpointRuns(l *log, plan *fillPlan) error {
-	n := plan.state.state
+	n := plan.flush.state
 	for _, run := range plan.runs {
 		for _, c := range run.batches {
 			insertFilled(&n.Spans, &n.Gaps, n.End, c)
@@ -186,13 +173,11 @@ func (f *filler) checkpointRuns(l *log, plan *fillPlan) error {
 	return f.db.PutLog(l.id, n)
 }
 
-// segment is the new segment of a run.
 func (run *fillRun) segment() *segment.Segment {
 	first := run.batches[0]
 	return &segment.Segment{Base: first.BaseOffset, Size: run.size, Synced: run.size, FirstTime: first.AppendTime(), MaxTime: run.newest()}
 }
 
-// newest is the highest append time of a run.
 func (run *fillRun) newest() int64 {
 	t := noTime
 	for _, c := range run.batches {
@@ -201,7 +186,7 @@ func (run *fillRun) newest() int64 {
 	return t
 }
 
-// insertFilled takes a chunk out of the gaps and into the stretches.
+// insertFilled moves a batch from the gaps to the spans.
 func insertFilled(table *span.Table, holes *span.Gaps, end topology.Offset, c fillBatch) {
 	held := c.Next()
 	if g, ok := holes.At(held); ok {
@@ -214,7 +199,7 @@ func insertFilled(table *span.Table, holes *span.Gaps, end topology.Offset, c fi
 	holes.Remove(c.BaseOffset, c.Next())
 }
 
-// publishRuns makes the chunks of a fill part of the log for readers. Rounds may have made it longer meanwhile.
+// publishRuns makes the runs visible to readers. The log may have grown since the plan was made.
 func (f *filler) publishRuns(l *log, plan *fillPlan) {
 	f.writes.commitMu.Lock()
 	defer f.writes.commitMu.Unlock()
@@ -232,7 +217,7 @@ func (f *filler) publishRuns(l *log, plan *fillPlan) {
 		l.insertSegment(seg)
 		l.grow(seg.Size)
 		if seg == l.segs[len(l.segs)-1] {
-			l.roll = true // it ends before the log does, or is not made to go on
+			l.roll = true // it may end before the log does
 			l.newest = run.batches[len(run.batches)-1].AppendTime()
 		}
 	}
@@ -240,7 +225,7 @@ func (f *filler) publishRuns(l *log, plan *fillPlan) {
 	f.writes.markDirty(l)
 }
 
-// publishExtension makes a run part of the segment that it was written to. The caller holds l.mu.
+// publishExtension adds the run to the segment that it extended. The caller holds log.mu.
 func (run *fillRun) publishExtension(l *log) {
 	seg := run.into
 	l.grow(run.pos + run.size - seg.Size)
@@ -250,7 +235,7 @@ func (run *fillRun) publishExtension(l *log) {
 	}
 	h, _ := l.files.Lookup(seg)
 	if h == nil {
-		return // its index is made again when it is opened
+		return // the index is extended when the file is opened
 	}
 	defer l.files.Release(h)
 	h.Index.Lock()

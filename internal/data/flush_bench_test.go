@@ -11,8 +11,8 @@ import (
 	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-// BenchmarkFlushRound compares ways to make a round with chunks for 24 logs durable: the measurement of
-// docs/internals/adr/0001-commit-journal.md. Set SKEIN_BENCH_DIR to measure another disk than that of the temporary folder.
+// BenchmarkFlushRound compares ways to make a group commit with batches for 24 logs durable: the measurement of
+// docs/internals/adr/0001-commit-journal.md. Set SKEIN_BENCH_DIR to measure another disk than that of the temporary directory.
 func BenchmarkFlushRound(b *testing.B) {
 	const logs = 24
 	for _, size := range []int{1 << 10, 16 << 10, 64 << 10} {
@@ -58,7 +58,7 @@ func must(b testing.TB, err error) {
 	}
 }
 
-// flushRig are the files of a round: segments that grow, and a journal of two files that are filled in turn; when one is
+// flushRig are the files of a group commit: segments that grow, and a journal of two files that are filled in turn; when one is
 // full the segments are flushed in the background, as a checkpoint does.
 type flushRig struct {
 	dir     string

@@ -16,7 +16,7 @@ import (
 
 func replicated(cfg *data.Config) { cfg.Replicated = true }
 
-// place appends a placed chunk of n records.
+// place appends a placed batch of n records.
 func (r *rig) place(log topology.LogID, base topology.Offset, v topology.Version, tag string, n int) error {
 	a := &data.Append{Log: log, Version: v, Placed: true, Base: base, Batch: r.batch(tag, n)}
 	r.store.Commit([]*data.Append{a})
@@ -92,7 +92,7 @@ func (r *rig) restarts(check func(when string)) {
 	check("after a power cut of an idle store")
 }
 
-// P2: a new stretch begins at the decided end of the one before, whether or not the replica holds what came before.
+// P2: a new span begins at the decided end of the one before, whether or not the replica holds what came before.
 func TestPlaced(t *testing.T) {
 	r := newRig(t, replicated)
 	log := logID(1)
@@ -144,7 +144,7 @@ func TestPlaced(t *testing.T) {
 }
 
 // One broker alone writes all there is: no gap can be right.
-func TestNoGapsAlone(t *testing.T) {
+func TestNoGapsWithoutReplication(t *testing.T) {
 	r := newRig(t, nil)
 	r.mustPlace(logID(1), 0, 1, "a", 5)
 	if err := r.place(logID(1), 6, 1, "b", 5); !errors.Is(err, data.ErrMisplaced) {
@@ -270,7 +270,7 @@ func TestStartBeyondEnd(t *testing.T) {
 	})
 }
 
-// P4: a cut takes back the stretch, and may end in a gap.
+// P4: a cut takes back the span, and may end in a gap.
 func TestTruncateWithGaps(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -324,9 +324,9 @@ func TestTruncateWithGaps(t *testing.T) {
 	}
 }
 
-// A log that opens shorter than noted is damaged, not torn, also where gaps are before it: its end stays, and what it lacks is
+// A log that opens shorter than checkpointed is damaged, not torn, also where gaps are before it: its end stays, and what it lacks is
 // named before anybody reads it.
-func TestShorterThanNoted(t *testing.T) {
+func TestShorterThanCheckpoint(t *testing.T) {
 	for name, spoil := range map[string]func(r *rig, name string){
 		"shorter": func(r *rig, name string) { r.shorten(name, 200) },
 		"lost":    func(r *rig, name string) { _ = r.fs.Remove(name) },
@@ -368,7 +368,7 @@ func TestShorterThanNoted(t *testing.T) {
 }
 
 // Where the database is lost, a replica must not say that its logs begin with what it holds: others would drop the rest (P9).
-func TestLostNotesWithGaps(t *testing.T) {
+func TestLostCheckpointsWithGaps(t *testing.T) {
 	r := newRig(t, replicated)
 	log := logID(1)
 	r.mustPlace(log, 7, 1, "a", 5)

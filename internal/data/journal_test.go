@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// rounds appends n rounds of one chunk each and returns what the log must hold.
+// group commits appends n group commits of one batch each and returns what the log must hold.
 func (r *rig) rounds(log topology.LogID, n int) map[topology.Offset]string {
 	want := map[topology.Offset]string{}
 	for i := range n {
@@ -54,7 +54,7 @@ func TestDamagedJournal(t *testing.T) {
 }
 
 // TestJournalHoldsLostBytes: what the journal holds and a power cut took from the segments is written again, into new
-// files and folders too, and a damaged record in the middle costs only what it held.
+// files and directories too, and a damaged record in the middle costs only what it held.
 func TestJournalHoldsLostBytes(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		r := newRig(t, nil)
@@ -96,8 +96,8 @@ func TestStaleJournal(t *testing.T) {
 	}
 }
 
-// TestLargeRound appends rounds that do not fit into the journal: they are flushed in their segments.
-func TestLargeRound(t *testing.T) {
+// TestLargeCommit appends group commits that do not fit into the journal: they are flushed in their segments.
+func TestLargeCommit(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 1 << 20 })
 	var want []string
 	for i := range 5 {
@@ -220,7 +220,7 @@ func TestUncleanReboot(t *testing.T) {
 	}
 }
 
-// TestNewerVersion: a journal or notes of a newer version stop the start, and nothing is changed.
+// TestNewerVersion: a journal or checkpoints of a newer version stop the start, and nothing is changed.
 func TestNewerVersion(t *testing.T) {
 	r := newRig(t, nil)
 	r.put(logID(0), "a", 1)

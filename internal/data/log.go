@@ -1,6 +1,7 @@
 package data
 
 import (
+	"errors"
 	"slices"
 	"sort"
 	"sync"
@@ -18,72 +19,69 @@ import (
 
 const noTime, maxOffset = index.NoTime, span.MaxOffset
 
-// log is one log. An idle one is this struct and nothing else: its segments are listed at the first touch.
+// log is one partition's log. An idle log is only this struct: its segments are listed at first use.
 //
-// What is under mu is what readers see: it changes only when a round is committed. Unless the store is replicated, end is
-// the high watermark too.
-// Writers (commit, checkpoint, cut, repair) hold Store.commitMu as well; the fields below the blank line are theirs alone.
+// mu guards what readers see. Writers hold commitMu as well, which alone guards the fields from slot
+// to fillVersion.
 type log struct {
 	*env
-	events  *logEvents
 	id      topology.LogID
-	hw      watermark // highest high watermark known, may be above end; Config.Replicated only
-	hwMoved bool      // in Store.moved, and under the same lock: hw is not noted yet
+	hw      watermark // may be above end; Config.Replicated only
+	hwMoved bool      // in logEvents.moved; guarded by queueMu
 
 	mu         sync.Mutex
 	start      topology.Offset // start <= end
 	end        topology.Offset
-	gaps       span.Gaps // what was never here, within [start, end); a segment begins where a gap ends
+	gaps       span.Gaps // offsets never stored here; a segment begins where a gap ends
 	spans      span.Table
-	oldest     int64           // append time of the first chunk kept, ms; noTime when not known
-	newest     int64           // append time of the last chunk, ms
+	oldest     int64           // append time of the first batch kept, ms; noTime when not known
+	newest     int64           // append time of the last batch, ms
 	bytes      int64           // of all segments; see grow
-	hole       int64           // deallocated part of bytes, which total excludes; see trim.go
-	reclaimed  topology.Offset // start for which Store.reclaim has nothing left to do
+	hole       int64           // deallocated part of bytes; see trimmedStart
+	reclaimed  topology.Offset // start for which retention.reclaim has nothing left to do
 	segCount   int32
-	last       checkpoint.Tail // of the last segment
+	last       checkpoint.Tail
 	loaded     bool
-	segs       []*segment.Segment // by base; complete once loaded
+	segs       []*segment.Segment // by base offset; complete once loaded
 	cursors    cursorCache
-	damaged    []segment.Damage // by from, disjoint
+	damaged    []segment.Damage // ascending and disjoint
 	loadFailed bool             // a Pin could not be loaded, so Locate is disabled
-	ioErrors   uint8            // reads that the disk has failed
+	ioErrors   uint8            // reads that failed with EIO
 	native     nativeRange      // spares Locate the headers of recent batches
-	rewrites   uint32           // how often the log was cut: what a read saw before a cut says nothing of what is there now
-	shortTail  bool             // the last file is shorter than noted, and what is lost was not looked at yet
-	suspect    bool             // unflushed bytes cannot be trusted: they are written again before anything is called damaged
+	rewrites   uint32           // counts changes to stored bytes, each of which invalidates older views
+	shortTail  bool             // the last file is shorter than its checkpoint, and checkTail has not run
+	suspect    bool             // unflushed bytes may be bad, and need repair before they count as damaged
 
-	slot           int    // 1 + index of the part of the round that is being committed; 0 none
+	slot           int    // 1 + index of its part in the current group commit, or 0
 	lsn            uint64 // last journal record that names the log
-	dirty          bool   // in Store.dirty
-	roll           bool   // the next append begins a segment: the last one is shorter than it should be
+	dirty          bool   // in writeState.dirty
+	roll           bool   // the next append starts a new segment
 	newDir         bool   // the directory entry of the log is not durable yet
-	truncating     bool   // the files may be longer than noted: a Truncate was under way when the last run ended
-	failed         error  // why appends are refused until repair has succeeded
-	repairAttempts int    // to repair it
-	strayFiles     bool   // there may be files that are no segment of it
-	dropped        bool   // dropped: nobody may write to it any more
+	truncating     bool   // a truncation is unfinished, so the files may be too long
+	failed         error  // why appends are rejected until repair
+	repairAttempts int
+	strayFiles     bool // the directory may have segment files that are not in segs
+	dropped        bool // the topic was dropped
 
-	fillVersion topology.Version // highest of the chunks that a Fill is about to add: nothing older is appended meanwhile
+	fillVersion topology.Version // highest version of a fill in progress; older appends are rejected
 
-	compaction  atomic.Pointer[checkpoint.Compaction] // nil if never compacted; written under Store.flushMu
+	compaction  atomic.Pointer[checkpoint.Compaction] // nil if never compacted; written under flushMu
 	partialPass int64                                 // target plus fills of the last partial pass; only Compact uses it
-	swap        *pendingSwap                          // under Store.flushMu
+	swap        *pendingSwap                          // guarded by flushMu
 }
 
-// grow counts n more bytes of segments. The caller holds mu.
+// grow adds n to the size of the log and the store. The caller holds mu.
 func (l *log) grow(n int64) {
 	l.bytes += n
 	l.events.totalBytes.Add(n)
 }
 
-// segmentFor is the index of the segment that offset falls into: the last one that begins at or before it, -1 if none.
-// The caller holds mu.
+// segmentFor returns the index of the last segment at or before offset, or -1. The caller holds mu.
 func (l *log) segmentFor(offset topology.Offset) int {
 	return sort.Search(len(l.segs), func(i int) bool { return l.segs[i].Base > offset }) - 1
 }
 
-// segmentEnd is the offset at which segment i must end: where the next one or a gap begins. The caller holds mu.
+// segmentEnd returns the offset at which segment i must end. The caller holds mu.
 func (l *log) segmentEnd(i int) topology.Offset {
 	if i < 0 {
 		return l.nextBoundary(-1)
@@ -91,7 +89,7 @@ func (l *log) segmentEnd(i int) topology.Offset {
 	return l.nextBoundary(l.segs[i].Base)
 }
 
-// nextBoundary is where the next segment or gap behind offset begins, or the end of the log. The caller holds mu.
+// nextBoundary returns the first segment base, gap or log end after offset. The caller holds mu.
 func (l *log) nextBoundary(offset topology.Offset) topology.Offset {
 	edge := l.end
 	if i := l.segmentFor(offset) + 1; i < len(l.segs) {
@@ -103,7 +101,7 @@ func (l *log) nextBoundary(offset topology.Offset) topology.Offset {
 	return edge
 }
 
-// publish makes a chunk part of the log: it is at pos of seg. Index entries are the caller's. The caller holds mu.
+// publish adds the batch at pos of seg to the log, but not to the index. The caller holds mu.
 func (l *log) publish(seg *segment.Segment, h recordbatch.Header, pos int64) {
 	if l.spans.Last() < h.Version {
 		l.spans.Add(h.Version, h.BaseOffset)
@@ -114,7 +112,7 @@ func (l *log) publish(seg *segment.Segment, h recordbatch.Header, pos int64) {
 	if pos == 0 || seg.FirstTime == noTime {
 		seg.FirstTime = h.AppendTime()
 	}
-	if pos == 0 || seg.MaxTime != noTime { // else it has chunks that are not known
+	if pos == 0 || seg.MaxTime != noTime { // otherwise earlier batches have unknown times
 		seg.MaxTime = max(seg.MaxTime, h.AppendTime())
 	}
 	l.newest = h.AppendTime()
@@ -126,18 +124,16 @@ func (l *log) publish(seg *segment.Segment, h recordbatch.Header, pos int64) {
 	l.refreshTail()
 }
 
-// insertSegment adds a segment in its place. The caller holds mu.
+// insertSegment adds a segment in offset order. The caller holds mu.
 func (l *log) insertSegment(seg *segment.Segment) {
-	i := l.segmentFor(seg.Base) + 1
-	l.segs = slices.Insert(slices.Clone(l.segs), i, seg)
-	l.segCount = int32(len(l.segs))
+	l.segs = slices.Insert(slices.Clone(l.segs), l.segmentFor(seg.Base)+1, seg)
 	l.refreshTail()
 }
 
 // refreshTail updates the fields derived from segs. The caller holds mu.
 func (l *log) refreshTail() {
 	l.countHole()
-	l.last = checkpoint.Tail{}
+	l.last, l.segCount = checkpoint.Tail{}, int32(len(l.segs))
 	if n := len(l.segs); n > 0 {
 		seg := l.segs[n-1]
 		l.last = checkpoint.Tail{Base: seg.Base, Size: seg.Size, FirstTime: seg.FirstTime, MaxTime: seg.MaxTime, Exists: true}
@@ -147,16 +143,15 @@ func (l *log) refreshTail() {
 // LogInfo describes a log. Times are append times by the leader's clock, zero when the log is empty.
 type LogInfo struct {
 	Start         topology.Offset // first offset kept (P9)
-	End           topology.Offset // offset of the next record; what lies below is durable by the flush policy, or a gap
-	HighWatermark topology.Offset // readers see what lies below it
+	End           topology.Offset // the next offset; lower ones are durable by the flush policy, or in a gap
+	HighWatermark topology.Offset // readers see only lower offsets
 	Bytes         int64
 	Segments      int
 	Oldest        time.Time
 	Newest        time.Time
-	Version       topology.Version // of the last record; 0 when there never was one
+	Version       topology.Version // of the last record, or 0
 }
 
-// infoLocked describes l. The caller holds mu.
 func (l *log) infoLocked() LogInfo {
 	info := LogInfo{Start: l.start, End: l.end, HighWatermark: l.readLimit(), Bytes: l.bytes - l.hole, Segments: int(l.segCount), Version: l.spans.Last()}
 	if l.end > l.start {
@@ -173,7 +168,6 @@ func withLog(e *zerolog.Event, id topology.LogID) *zerolog.Event {
 	return e.Stringer("topic", id.Topic).Int32("partition", int32(id.Partition))
 }
 
-// everWritten says whether the log ever held a record.
 func (l *log) everWritten() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -203,7 +197,7 @@ func (l *log) copySpans() span.Table {
 	return l.spans
 }
 
-// setStart moves the start up. What the note says of the oldest chunk is no longer true then.
+// setStart raises the start offset in memory.
 func (l *log) setStart(start topology.Offset) {
 	if start > l.start {
 		l.start = start
@@ -227,7 +221,7 @@ func (l *log) countHole() {
 	}
 }
 
-// state is the state of a log to be written down. The caller holds mu.
+// state returns the checkpoint of the log. The caller holds mu.
 func (l *log) state() checkpoint.Log {
 	hw := l.end
 	if l.cfg.Replicated {
@@ -245,12 +239,11 @@ func (l *log) hasSegment(seg *segment.Segment) bool {
 	return slices.Contains(l.segs, seg)
 }
 
-// removeEmptySegment takes back a segment in which no chunk was found.
+// removeEmptySegment removes a segment in which recovery found no batch.
 func (l *log) removeEmptySegment(seg *segment.Segment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.segs = slices.DeleteFunc(slices.Clone(l.segs), func(s *segment.Segment) bool { return s == seg })
-	l.segCount = int32(len(l.segs))
 	l.roll = len(l.segs) > 0
 	l.refreshTail()
 }
@@ -266,8 +259,50 @@ func (l *log) replaceSegments(i, j int, with ...*segment.Segment) {
 		l.grow(seg.Size)
 	}
 	l.segs = slices.Concat(l.segs[:i], with, l.segs[j:])
-	l.segCount, l.oldest = int32(len(l.segs)), noTime
+	l.oldest = noTime
 	l.rewrites++
 	l.refreshTail()
 	l.cursors.list = nil
 }
+
+// logEvents receives what logs report to the store without commitMu.
+type logEvents struct {
+	totalBytes atomic.Int64                            // bytes of all segments
+	listeners  []func(topology.LogID, topology.Offset) // set before the first commit
+	recovering *RecoveryReport                         // nil once Open has returned
+	repairDue  chan struct{}                           // asks Run for a repair
+
+	queueMu  sync.Mutex
+	suspects []*log // logs whose unflushed bytes a read or a sync found bad
+	moved    []*log // logs whose high watermark is not checkpointed yet
+}
+
+func (e *logEvents) notify(id topology.LogID, hw topology.Offset) {
+	for _, fn := range e.listeners {
+		fn(id, hw)
+	}
+}
+
+// watermarkMoved queues l for the next checkpoint.
+func (e *logEvents) watermarkMoved(l *log) {
+	e.queueMu.Lock()
+	defer e.queueMu.Unlock()
+	if !l.hwMoved {
+		l.hwMoved = true
+		e.moved = append(e.moved, l)
+	}
+}
+
+// markSuspect asks for a repair of the log's unflushed bytes. The caller holds mu.
+func (l *log) markSuspect() {
+	if l.suspect {
+		return
+	}
+	l.suspect = true
+	l.events.queueMu.Lock()
+	l.events.suspects = append(l.events.suspects, l)
+	l.events.queueMu.Unlock()
+	signal(l.events.repairDue)
+}
+
+var errSuspect = errors.New("checksum mismatch in unflushed data")

@@ -9,8 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Damaged lists the ranges of a log that cannot be served, as far as this run has come across them, ascending and
-// disjoint.
+// Damaged lists the damaged ranges of a log that this run has found, ascending and disjoint.
 func (s *Store) Damaged(id topology.LogID) []OffsetRange {
 	if l := s.logs.lookup(id); l != nil {
 		return l.damagedRanges()
@@ -35,17 +34,14 @@ func (l *log) damagedRanges() (list []OffsetRange) {
 	return list
 }
 
-// reportDamage registers a damage once: in the log, in the metric, and for Damaged. The caller holds l.mu.
+// reportDamage records, counts and logs d, unless it is known. The caller holds mu.
 func (l *log) reportDamage(d segment.Damage) {
 	from := max(d.From, l.start)
 	if d.To <= from {
 		return
 	}
 	i := sort.Search(len(l.damaged), func(i int) bool { return l.damaged[i].From >= d.From })
-	if i < len(l.damaged) && l.damaged[i].From == d.From && l.damaged[i].To >= d.To {
-		return
-	}
-	if i > 0 && l.damaged[i-1].To >= d.To {
+	if i < len(l.damaged) && l.damaged[i].From == d.From && l.damaged[i].To >= d.To || i > 0 && l.damaged[i-1].To >= d.To {
 		return
 	}
 	fresh := d.To - from
@@ -54,7 +50,7 @@ func (l *log) reportDamage(d segment.Damage) {
 			fresh -= hi - lo
 		}
 	}
-	// Who reads from further down may have come across a part of it before.
+	// A read from a higher offset may already have found part of it.
 	l.damaged = slices.DeleteFunc(slices.Insert(slices.Clone(l.damaged), i, d), func(known segment.Damage) bool {
 		return known != d && d.From <= known.From && known.To <= d.To
 	})
@@ -69,16 +65,13 @@ func (l *log) reportDamage(d segment.Damage) {
 
 // dropDamage forgets damage that lies below start. The caller holds mu.
 func (l *log) dropDamage(start topology.Offset) {
-	n := 0
-	for n < len(l.damaged) && l.damaged[n].To <= start {
-		n++
+	for len(l.damaged) > 0 && l.damaged[0].To <= start {
+		l.damaged = l.damaged[1:]
 	}
-	l.damaged = l.damaged[n:]
 }
 
-// Gaps lists what a log does not hold of [its start, to) or [its start, its end), whichever ends later: gaps, the missing
-// tail, and what is damaged as far as this run has come across it. Ascending and disjoint. Files that are missing or shorter
-// than noted are found at the first call.
+// Gaps lists the ranges that a log lacks from its start up to its end or to, whichever is higher:
+// gaps, known damage and the missing tail. The first call also detects missing and short files.
 func (s *Store) Gaps(id topology.LogID, to topology.Offset) []OffsetRange {
 	if l := s.logs.lookup(id); l != nil {
 		return l.missing(to)

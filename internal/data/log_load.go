@@ -11,9 +11,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// load lists the segments of a log at its first touch and holds them against what is noted: what lies beyond the noted
-// end was never acknowledged and is cut, what is missing below it is damaged. During recovery nothing is cut yet: the
-// journal may have more to say. The caller holds l.mu.
+// load lists the segments at first use, and compares them with the checkpoint. Bytes beyond its end
+// were never acknowledged and are truncated, except during recovery, when the journal may still extend
+// the log. Bytes missing below its end are damage. The caller holds mu.
 func (l *log) load() error {
 	if l.loaded {
 		return nil
@@ -22,21 +22,17 @@ func (l *log) load() error {
 	if err != nil {
 		return fmt.Errorf("list segments of %s: %w", l.id, err)
 	}
-	mayCut, discarded := l.events.recovering == nil || l.truncating, false
+	mayTruncate, discarded := l.events.recovering == nil || l.truncating, false
 	var segs []*segment.Segment
 	for i, base := range bases {
-		if _, stray := l.gaps.At(base); stray && l.last.Exists && base <= l.last.Base {
-			if mayCut {
-				if err := l.discardSegment(base, "left by an interrupted repair"); err != nil {
-					return err
-				}
-				discarded = true
+		beyond := !l.last.Exists || base > l.last.Base
+		if _, inGap := l.gaps.At(base); inGap || beyond {
+			why := "left by an interrupted repair"
+			if beyond {
+				why = "beyond the log end"
 			}
-			continue
-		}
-		if !l.last.Exists || base > l.last.Base {
-			if mayCut {
-				if err := l.discardSegment(base, "beyond the log end"); err != nil {
+			if mayTruncate {
+				if err := l.discardSegment(base, why); err != nil {
 					return err
 				}
 				discarded = true
@@ -56,7 +52,7 @@ func (l *log) load() error {
 		seg := segment.New(base, size)
 		if base == l.last.Base {
 			seg.FirstTime, seg.MaxTime = l.last.FirstTime, l.last.MaxTime
-			if err := l.checkLastSegment(seg, mayCut); err != nil {
+			if err := l.checkLastSegment(seg, mayTruncate); err != nil {
 				return err
 			}
 		}
@@ -67,29 +63,24 @@ func (l *log) load() error {
 			return err
 		}
 	}
-	l.adoptSegments(segs)
-	l.reportMissingSegments()
-	return nil
-}
-
-// adoptSegments makes segs the segments of l. The caller holds mu.
-func (l *log) adoptSegments(segs []*segment.Segment) {
 	if l.last.Exists && (len(segs) == 0 || segs[len(segs)-1].Base != l.last.Base) {
-		l.roll = true // the last segment is missing: what is left ends before the log does
+		l.roll = true // the last segment is missing
 	}
 	l.grow(-l.bytes)
 	for _, seg := range segs {
 		l.grow(seg.Size)
 	}
 	l.segs, l.segCount, l.loaded = segs, int32(len(segs)), true
+	l.reportMissingSegments()
+	return nil
 }
 
-// checkLastSegment makes the last segment as long as noted. A longer file holds what was never acknowledged. A shorter one is
-// damaged, not torn (F21): what is left of it is served, and the next append begins a new segment at the noted end.
-func (l *log) checkLastSegment(seg *segment.Segment, mayCut bool) error {
+// checkLastSegment fits the last segment to the checkpoint. A longer file has unacknowledged bytes. A
+// shorter one is damaged, not torn (F21): its rest is served, and the next append rolls.
+func (l *log) checkLastSegment(seg *segment.Segment, mayTruncate bool) error {
 	switch {
 	case seg.Size > l.last.Size:
-		if mayCut {
+		if mayTruncate {
 			l.countTruncated(seg.Size - l.last.Size)
 			if err := l.truncateFile(seg, l.last.Size); err != nil {
 				return err
@@ -104,9 +95,8 @@ func (l *log) checkLastSegment(seg *segment.Segment, mayCut bool) error {
 	return nil
 }
 
-// countTruncated counts bytes that are cut from a tail.
 func (l *log) countTruncated(n int64) {
-	l.metrics.cut.Add(float64(n))
+	l.metrics.truncated.Add(float64(n))
 	if r := l.events.recovering; r != nil {
 		if r.CutBytes += n; len(r.Cut) < maxReported {
 			r.Cut = append(r.Cut, CutTail{Log: l.id, End: l.end, Bytes: n})
@@ -114,7 +104,7 @@ func (l *log) countTruncated(n int64) {
 	}
 }
 
-// truncateFile cuts a segment file to size, and its index to what lies below. Durable on return.
+// truncateFile durably truncates a segment file and its index to size.
 func (l *log) truncateFile(seg *segment.Segment, size int64) error {
 	l.files.Drop(seg)
 	if err := l.dir.IndexFile(l.id, seg.Base).Truncate(size); err != nil {
@@ -125,39 +115,32 @@ func (l *log) truncateFile(seg *segment.Segment, size int64) error {
 		return err
 	}
 	defer l.files.Release(h)
-	if err := h.Truncate(size); err != nil {
-		return fmt.Errorf("truncate segment %d of %s: %w", seg.Base, l.id, err)
+	if err = h.Truncate(size); err == nil {
+		err = h.Sync()
 	}
-	if err := h.Sync(); err != nil {
+	if err != nil {
 		return fmt.Errorf("truncate segment %d of %s: %w", seg.Base, l.id, err)
 	}
 	return nil
 }
 
-// discardSegment removes the files of a segment that is not part of the log.
 func (l *log) discardSegment(base topology.Offset, why string) error {
-	withLog(l.logger.Info(), l.id).Int64("segment", int64(base)).
-		Str("reason", why).Msg("segment removed")
+	withLog(l.logger.Info(), l.id).Int64("segment", int64(base)).Str("reason", why).Msg("segment removed")
 	return l.dir.Remove(l.id, base)
 }
 
-// reportMissingSegments registers what is missing without being a gap: the segments before the first one, those behind a gap, or all. The
-// caller holds l.mu.
+// reportMissingSegments reports offsets that are in no segment or gap as damage. The caller holds mu.
 func (l *log) reportMissingSegments() {
 	from := l.start
 	for _, g := range append(slices.Clone(l.gaps.List), OffsetRange{From: l.end, To: l.end}) {
-		if from < g.From {
-			i := l.segmentFor(from)
-			if i < 0 || l.segmentEnd(i) <= from {
-				l.reportDamage(segment.Damage{From: from, To: l.nextBoundary(from), Base: -1})
-			}
+		if i := l.segmentFor(from); from < g.From && (i < 0 || l.segmentEnd(i) <= from) {
+			l.reportDamage(segment.Damage{From: from, To: l.nextBoundary(from), Base: -1})
 		}
 		from = g.To
 	}
 }
 
-// checkTail finds out what a log has lost whose last file is shorter than noted, or that misses some. Should the disk not let
-// it, the next call tries again.
+// checkTail reads a short last segment to find the lost offsets. The next call retries a failure.
 func (l *log) checkTail() {
 	l.mu.Lock()
 	err := l.load()
@@ -168,11 +151,8 @@ func (l *log) checkTail() {
 	l.mu.Unlock()
 	for err == nil && short && at < end {
 		var res ReadResult
-		if res, _, err = l.read(at, end, 1<<20, nil); err == nil && res.Next > at {
-			at = res.Next
-			continue
-		}
-		short = false
+		res, _, err = l.read(at, end, 1<<20, nil)
+		short, at = res.Next > at, res.Next
 	}
 	if err != nil {
 		withLog(l.logger.Warn().Err(err), l.id).Msg("failed to inspect log")
@@ -183,7 +163,7 @@ func (l *log) checkTail() {
 	l.mu.Unlock()
 }
 
-// createSegment makes the file of a new segment, and the directory of its log where there is none.
+// createSegment creates a segment's file and, for the first segment, the log's directory.
 func (l *log) createSegment(seg *segment.Segment, mode segment.OpenMode) (*segment.Handle, error) {
 	seg.Fresh = true
 	if len(l.segs) == 0 {
@@ -200,17 +180,17 @@ func (l *log) createSegment(seg *segment.Segment, mode segment.OpenMode) (*segme
 	return h, nil
 }
 
-// removeStrayFiles removes what failed rounds and fills have left, before more is written. The caller holds commitMu.
+// removeStrayFiles removes the files that failed commits and fills left. The caller holds commitMu.
 func (l *log) removeStrayFiles() error {
 	err := l.removeOtherSegments(l.segs)
-	if err == nil || errors.Is(err, fs.ErrNotExist) { // the folder was never made
+	if err == nil || errors.Is(err, fs.ErrNotExist) { // the directory was never created
 		l.strayFiles = false
 		return nil
 	}
 	return err
 }
 
-// removeOtherSegments removes the segments of a log that are not among segs, the last first. Durable on return.
+// removeOtherSegments durably removes the segment files that are not in segs, the last one first.
 func (l *log) removeOtherSegments(segs []*segment.Segment) error {
 	bases, err := l.dir.List(l.id)
 	if err != nil {
@@ -226,7 +206,7 @@ func (l *log) removeOtherSegments(segs []*segment.Segment) error {
 	return l.fs.SyncDir(l.dir.LogPath(l.id))
 }
 
-// replaceFile puts a new file with the bytes b in the place of that of a segment.
+// replaceFile durably replaces a segment's file with a new one that holds b.
 func (l *log) replaceFile(seg *segment.Segment, b []byte) error {
 	name := l.dir.SegmentPath(l.id, seg.Base)
 	f, err := l.fs.Open(name+".new", os.O_RDWR|os.O_CREATE)

@@ -13,7 +13,7 @@ import (
 // A log whose files are opened on a slow disk is locked meanwhile. Who lists topics waits for that, and holds up nobody who finds
 // or makes other logs.
 func TestTopicsDoesNotBlockOtherLogs(t *testing.T) {
-	s := &Store{logs: newLogTable(nil, nil)}
+	s := &Store{logs: &logTable{byID: map[topology.LogID]*log{}, byTopic: map[uuid.UUID][]*log{}}}
 	l := s.logs.getOrCreate(topology.LogID{Topic: uuid.New()})
 	l.end = 1
 	l.mu.Lock()
@@ -39,7 +39,7 @@ func TestTopicsDoesNotBlockOtherLogs(t *testing.T) {
 	<-made
 }
 
-// waitsInTopics tells whether a goroutine waits for a mutex in Topics.
+// waitsInTopics reports whether a goroutine waits for a mutex in Topics.
 func waitsInTopics(stacks string) bool {
 	for g := range strings.SplitSeq(stacks, "\n\n") {
 		if state, _, _ := strings.Cut(g, "\n"); strings.Contains(state, "Mutex.Lock") && strings.Contains(g, "(*Store).Topics(") {

@@ -6,12 +6,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics of the store. They count whether or not they are registered.
+// metrics are updated whether or not they are registered.
 type metrics struct {
-	records, bytes, failures, damaged, cut, journalWaits, retired prometheus.Counter
-	compactedRecords, compactionBytes                             prometheus.Counter
-	commits, checkpoints                                          prometheus.Histogram
-	gauges                                                        []prometheus.Collector
+	records, bytes, failures, damaged, truncated, journalWaits, retired prometheus.Counter
+	compactedRecords, compactionBytes                                   prometheus.Counter
+	commits, checkpoints                                                prometheus.Histogram
+	gauges                                                              []prometheus.Collector
 }
 
 func newMetrics(s *Store) *metrics {
@@ -27,7 +27,7 @@ func newMetrics(s *Store) *metrics {
 		bytes:        counter("skein_log_appended_bytes_total", "Stored bytes of record batches appended to logs."),
 		failures:     counter("skein_log_failures_total", "Failed writes and flushes of logs or the commit journal."),
 		damaged:      counter("skein_log_damaged_records_total", "Damaged records found on the local disk since the broker started."),
-		cut:          counter("skein_log_cut_bytes_total", "Unacknowledged or unflushed bytes truncated from logs during recovery."),
+		truncated:    counter("skein_log_cut_bytes_total", "Unacknowledged or unflushed bytes truncated from logs during recovery."),
 		retired:      counter("skein_log_retired_bytes_total", "Bytes of segments removed by retention, log start changes or topic deletion."),
 		journalWaits: counter("skein_journal_waits_total", "Group commits that waited for a checkpoint because the journal was full."),
 
@@ -63,7 +63,7 @@ func (m *metrics) register(reg prometheus.Registerer) error {
 	if reg == nil {
 		return nil
 	}
-	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.cut, m.retired, m.journalWaits, m.compactedRecords, m.compactionBytes, m.commits, m.checkpoints}, m.gauges...)
+	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.truncated, m.retired, m.journalWaits, m.compactedRecords, m.compactionBytes, m.commits, m.checkpoints}, m.gauges...)
 	for _, c := range all {
 		if err := reg.Register(c); err != nil {
 			return fmt.Errorf("register storage metrics: %w", err)

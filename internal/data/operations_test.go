@@ -23,7 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestRetention keeps logs to an age and to a size, by the append times of chunks.
+// TestRetention keeps logs to an age and to a size, by the append times of batches.
 func TestRetention(t *testing.T) {
 	policies := map[uuid.UUID]data.Policy{
 		logID(0).Topic:  {RetentionAge: time.Hour},
@@ -154,7 +154,7 @@ func TestRetentionAfterAClockThatWasAhead(t *testing.T) {
 	}
 }
 
-// TestOffsetForTime compares with a search through all chunks, also where the clock goes back.
+// TestOffsetForTime compares with a search through all batches, also where the clock goes back.
 func TestOffsetForTime(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 2000; cfg.IndexInterval = 300 })
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -273,7 +273,7 @@ func (f *slowRemoval) RemoveAll(name string) error {
 }
 
 // The files of a large topic take their time. Other logs take appends meanwhile, for which the journal must be checkpointed, and are cut.
-func TestDropTopicHoldsUpNobody(t *testing.T) {
+func TestDropTopicBlocksNothing(t *testing.T) {
 	slow := &slowRemoval{}
 	r := newRig(t, func(cfg *data.Config) { slow.FS, cfg.FS = cfg.FS, slow })
 	r.put(logID(0), "a", 1)
@@ -295,8 +295,8 @@ func TestDropTopicHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// TestRefusedAppends: what is refused leaves no trace, and tells why.
-func TestRefusedAppends(t *testing.T) {
+// TestRejectedAppends: what is rejected leaves no trace, and tells why.
+func TestRejectedAppends(t *testing.T) {
 	r := newRig(t, nil)
 	good := r.batch("a", 2)
 	broken := append([]byte(nil), good...)
@@ -332,7 +332,7 @@ func TestRefusedAppends(t *testing.T) {
 	}
 }
 
-// TestOnAdvance hears of each round once for each log, when the records can be read.
+// TestOnAdvance hears of each group commit once for each log, when the records can be read.
 func TestOnAdvance(t *testing.T) {
 	r := newRig(t, nil)
 	heard := map[topology.LogID][]topology.Offset{}
@@ -394,8 +394,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestConcurrent lets rounds, reads, checkpoints, retention, starts, cuts and drops go on at the same time; for the race
-// detector, and for reads that must always see whole chunks in order.
+// TestConcurrent lets group commits, reads, checkpoints, retention, starts, cuts and drops go on at the same time; for the race
+// detector, and for reads that must always see whole batches in order.
 func TestConcurrent(t *testing.T) {
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		t.Run(flush.String(), func(t *testing.T) {

@@ -23,38 +23,36 @@ type Chunk struct {
 	pos    int64 // in its segment
 }
 
-// ReadResult is what Read found.
+// ReadResult is the result of a read.
 type ReadResult struct {
-	Chunks  []Chunk         // verified, ascending; the first holds the offset asked for, unless that is damaged
+	Chunks  []Chunk         // verified and ascending; the first may begin below the requested offset
 	Bytes   []byte          // all of Chunks, back to back; nil if they are not contiguous in memory
-	Next    topology.Offset // where to go on
-	Damaged []OffsetRange   // skipped here
-	Missing []OffsetRange   // skipped here: gaps, which this log never held (P2)
+	Next    topology.Offset // where the next read starts
+	Damaged []OffsetRange   // damaged ranges that were skipped
+	Missing []OffsetRange   // gaps that were skipped (P2)
 }
 
 // OutOfRange means that an offset is below the start or above the end of its log (P9).
 type OutOfRange = topology.OutOfRange
 
-// Read returns whole chunks from offset from on, below the high watermark: as many as fit into maxBytes, and at least
-// one if there is any. It ends at a gap, and one that begins in a gap ends behind it: others may hold that, so what comes after it
-// is not read for nothing. The first may begin before from. From may be anywhere up to the end of the log, or to a high watermark
-// that is known to be above it. The chunks alias buf, which is grown as needed and handed back:
-// they are valid until it is used again. At the end of the log the result is empty. Errors: *OutOfRange;
-// topology.ErrUnavailable, wrapped, while bytes that a failed flush may have lost are written again; or what the disk said.
+// Read returns batches from offset from up to the high watermark: as many as fit into maxBytes, but at
+// least one if there is any. It stops at a gap, and a read that starts in a gap only skips it, because
+// another replica may have those records. from may be at most the log end or a higher known high
+// watermark. The batches alias the returned buffer, which is buf or a larger one.
+//
+// Errors are *OutOfRange, topology.ErrUnavailable while unflushed bytes are repaired, or I/O errors.
 func (s *Store) Read(id topology.LogID, from topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error) {
 	return s.read(id, from, throughWatermark, maxBytes, buf)
 }
 
-// ReadTo is Read for those who copy the log: it goes up to the end of the log or to, whichever is lower, also above the high
-// watermark. A chunk that reaches beyond to is not returned.
+// ReadTo is Read for replication. It ignores the high watermark, and returns no batch beyond to.
 func (s *Store) ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error) {
 	return s.read(id, from, max(to, 0), maxBytes, buf)
 }
 
-// throughWatermark as the end of a read means: what readers see.
+// throughWatermark, as the limit of a read, stands for the high watermark.
 const throughWatermark topology.Offset = -1
 
-// read reads up to an offset.
 func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error) {
 	if l := s.logs.lookup(id); l != nil {
 		return l.read(from, to, maxBytes, buf)
@@ -65,7 +63,6 @@ func (s *Store) read(id topology.LogID, from, to topology.Offset, maxBytes int, 
 	return ReadResult{}, buf, nil
 }
 
-// read implements Store.Read and Store.ReadTo.
 func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error) {
 	res := ReadResult{Next: from}
 	for first := true; ; first = false {
@@ -73,7 +70,7 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 		if err != nil {
 			var out *OutOfRange
 			if errors.As(err, &out) && !first && res.Next <= out.End {
-				err = nil // the log was cut meanwhile: what was skipped so far stands
+				err = nil // the log was truncated meanwhile; return the skipped ranges
 			}
 			return res, buf, err
 		}
@@ -95,7 +92,7 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 		buf, err = v.readSegment(&res, maxBytes, buf)
 		l.files.Release(v.handle)
 		if errors.Is(err, errRewritten) {
-			continue // look again
+			continue
 		}
 		if err != nil {
 			if l.countReadError(err) {
@@ -106,13 +103,12 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 		if to == throughWatermark {
 			v.allowPins(res.Chunks)
 		}
-		if len(res.Chunks) > 0 || res.Next == at { // the next chunk reaches beyond the limit
+		if len(res.Chunks) > 0 || res.Next == at { // the next batch exceeds the limit
 			return res, buf, nil
 		}
 	}
 }
 
-// skipGap notes that a gap up to offset to was passed over.
 func (r *ReadResult) skipGap(to topology.Offset) {
 	if to > r.Next {
 		r.Missing = append(r.Missing, OffsetRange{From: r.Next, To: to})
@@ -120,7 +116,6 @@ func (r *ReadResult) skipGap(to topology.Offset) {
 	}
 }
 
-// skipDamaged notes that the damaged offsets [from, to) were passed over.
 func (r *ReadResult) skipDamaged(from, to topology.Offset) {
 	from = max(from, r.Next)
 	if to > from {
@@ -129,31 +124,29 @@ func (r *ReadResult) skipDamaged(from, to topology.Offset) {
 	}
 }
 
-// view is what one read needs to know of a log, taken at one moment.
+// view is a snapshot of a log and one of its segments, which a read uses without holding log.mu.
 type view struct {
 	log           *log
 	seg           *segment.Segment
 	base          topology.Offset
-	handle        *segment.Handle // acquired; nil: no segment holds the offset, it is missing or damaged up to until
+	handle        *segment.Handle // acquired; nil if the offsets up to until are in a gap or a missing file
 	inGap         bool            // the offset is in a gap
 	size          int64
 	synced        int64           // durable part of size
 	until         topology.Offset // where the segment must end
 	end           topology.Offset // of the log
-	limit         topology.Offset // of what is read: the high watermark, or what the reader has asked for
+	limit         topology.Offset // the high watermark, or the limit that the caller set
 	spans         span.Table
-	zeroBadBlocks bool   // blocks that the disk cannot read are read as zeros
+	zeroBadBlocks bool   // unreadable blocks read as zeros
 	rewrites      uint32 // of the log
-	near          cursor // the place of the offset, if known, else that of the segment's first chunk
+	near          cursor // the batch at the offset, if known; otherwise the segment's first
 }
 
-// view looks at the segment that from falls into. The caller releases its handle.
-func (l *log) view(from topology.Offset) (view, error) {
-	return l.viewTo(from, maxOffset)
-}
+// view returns a view of the segment that holds from. The caller releases its handle.
+func (l *log) view(from topology.Offset) (view, error) { return l.viewTo(from, maxOffset) }
 
-// viewTo is view for a read up to offset to. A file that is not open is opened without the lock of the log: whoever reads what is
-// old, from a slow disk, holds up nobody who appends.
+// viewTo is view for a read up to offset to. It opens the file without mu, so that a catch-up read
+// from a slow disk does not block appends.
 func (l *log) viewTo(from, to topology.Offset) (view, error) {
 	for {
 		v, drops, err := l.snapshot(from, to)
@@ -162,11 +155,11 @@ func (l *log) viewTo(from, to topology.Offset) (view, error) {
 		}
 		if v.handle, err = l.files.Reopen(l.id, v.seg, drops); v.handle != nil || err != nil {
 			return v, err
-		} // else the segment has gone meanwhile, or has another file
+		} // otherwise the segment was removed or replaced meanwhile
 	}
 }
 
-// snapshot is viewTo with a handle only if the file is open; drops is of the segment.
+// snapshot is viewTo with a handle only if the file is open. drops is for segment.Cache.Reopen.
 func (l *log) snapshot(from, to topology.Offset) (_ view, drops int, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,7 +171,7 @@ func (l *log) snapshot(from, to topology.Offset) (_ view, drops int, _ error) {
 		return view{}, 0, &OutOfRange{Start: l.start, End: max(l.start, limit)}
 	}
 	v := view{log: l, end: l.end, limit: limit, spans: l.spans, rewrites: l.rewrites, zeroBadBlocks: l.ioErrors >= maxReadErrors}
-	if from >= limit { // no file is needed; the high watermark may be known to be beyond the end
+	if from >= limit { // the high watermark may be beyond the end
 		return v, 0, nil
 	}
 	if err := l.load(); err != nil {
@@ -198,16 +191,11 @@ func (l *log) snapshot(from, to topology.Offset) (_ view, drops int, _ error) {
 	}
 	v.seg = l.segs[i]
 	v.base, v.size, v.synced = v.seg.Base, v.seg.Size, v.seg.Synced
-	if c, ok := l.cursors.seek(v.base, from); ok {
-		v.near = c
-	} else {
-		v.near = cursor{offset: v.base, base: v.base}
-	}
+	v.near = l.cursors.seek(v.base, from)
 	v.handle, drops = l.files.Lookup(v.seg)
 	return v, drops, nil
 }
 
-// scanner begins a walk through the segment of v at the place c.
 func (v view) scanner(c cursor, buf []byte, step int) segment.Scanner {
 	w := segment.Scanner{File: v.handle, Size: v.size, Until: v.until, Spans: v.spans, Pos: c.pos, Next: c.offset, Buf: buf[:0], Step: step}
 	if v.zeroBadBlocks {
@@ -216,28 +204,26 @@ func (v view) scanner(c cursor, buf []byte, step int) segment.Scanner {
 	return w
 }
 
-// maxReadErrors is how often a read of a log may fail before what cannot be read counts as damaged: it may be a hiccup.
+// maxReadErrors is how many reads of a log may fail before unreadable blocks count as damaged.
 const maxReadErrors = 3
 
-// countReadError counts a failed read, and says whether to read on as if the blocks that fail were zeros. They do not pass
-// the checksums then, and all others are served.
+// countReadError counts a failed read, and reports whether to retry with bad blocks read as zeros.
 func (l *log) countReadError(err error) bool {
 	if !errors.Is(err, syscall.EIO) {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ioErrors < maxReadErrors {
-		if l.ioErrors++; l.ioErrors == maxReadErrors {
-			withLog(l.logger.Error().Err(err), l.id).Msg("repeated read errors; treating unreadable blocks as damaged")
-			return true
-		}
+	if l.ioErrors >= maxReadErrors {
+		return false
 	}
-	return false
+	if l.ioErrors++; l.ioErrors == maxReadErrors {
+		withLog(l.logger.Error().Err(err), l.id).Msg("repeated read errors; treating unreadable blocks as damaged")
+	}
+	return l.ioErrors == maxReadErrors
 }
 
-// readSegment reads from one segment into res, whose Next is the offset wanted, and moves Next on: behind the last chunk
-// read, behind damage, or to the end of the segment.
+// readSegment reads from res.Next on, and advances it past the batches and damage that it finds.
 func (v view) readSegment(res *ReadResult, maxBytes int, buf []byte) ([]byte, error) {
 	place, hint, err := v.seekUnverified(res.Next)
 	if err != nil {
@@ -250,7 +236,7 @@ func (v view) readSegment(res *ReadResult, maxBytes int, buf []byte) ([]byte, er
 	total := 0
 	for total == 0 || total < maxBytes {
 		h, b, err := w.Peek(total == 0)
-		if errors.Is(err, recordbatch.ErrShort) || errors.Is(err, segment.ErrDamaged) && total > 0 {
+		if errors.Is(err, recordbatch.ErrShort) {
 			break
 		}
 		if errors.Is(err, segment.ErrDamaged) || errors.Is(err, io.EOF) {
@@ -302,23 +288,19 @@ func (v view) readSegment(res *ReadResult, maxBytes int, buf []byte) ([]byte, er
 		w.Skip(h)
 	}
 	v.log.mu.Lock()
-	if v.log.rewrites != v.rewrites {
-		v.log.mu.Unlock()
-		return w.Buf, nil
+	if v.log.rewrites == v.rewrites {
+		v.log.cursors.remember(place, cursor{offset: w.Next, base: v.base, pos: w.Pos})
 	}
-	v.log.cursors.remember(place, cursor{offset: w.Next, base: v.base, pos: w.Pos})
 	v.log.mu.Unlock()
 	return w.Buf, nil
 }
 
-// errRewritten means that a log was cut while it was read: what does not fit may be new and good.
+// errRewritten means that the view is stale, so bytes that fail verification need not be damaged.
 var errRewritten = fmt.Errorf("%w: the log is being truncated", topology.ErrUnavailable)
 
-// skipDamage moves w over the damage it stands at, or over what is missing at the end of its segment (cause is io.EOF), and
-// reports it.
-//
-// Bytes that were not flushed yet are not given up: after a failed flush the page cache may have dropped them, and Repair
-// brings them back (F21). Until then the error wraps topology.ErrUnavailable.
+// skipDamage reports and skips the damage at w, or the missing end of the segment if cause is io.EOF.
+// Unflushed bytes never count as damaged: a failed sync may have dropped them from the page cache, and
+// repair restores them (F21). Until then the error wraps topology.ErrUnavailable.
 func (v view) skipDamage(w *segment.Scanner, cause error) (segment.Damage, error) {
 	v.log.mu.Lock()
 	if v.log.rewrites != v.rewrites {
@@ -332,15 +314,14 @@ func (v view) skipDamage(w *segment.Scanner, cause error) (segment.Damage, error
 		return segment.Damage{}, fmt.Errorf("%w: %w", topology.ErrUnavailable, errSuspect)
 	}
 	v.log.mu.Unlock()
+	v.log.mu.Lock()
 	if errors.Is(cause, io.EOF) {
+		defer v.log.mu.Unlock()
 		d := segment.Damage{From: w.Next, To: w.Until, Base: v.base, Pos: w.Pos, End: w.Pos}
 		w.Next = w.Until
-		v.log.mu.Lock()
-		defer v.log.mu.Unlock()
 		v.log.reportDamage(d)
 		return d, nil
 	}
-	v.log.mu.Lock()
 	for _, d := range v.log.damaged {
 		if d.Base == v.base && d.Pos == w.Pos && d.From == w.Next && d.To <= w.Until {
 			v.log.mu.Unlock()
@@ -377,8 +358,7 @@ func clipEmpty(c Chunk, from, to topology.Offset) Chunk {
 	return c
 }
 
-// scan reads the headers of the good chunks of a segment from place c on, until fn answers false. Damage is passed over
-// and reported.
+// scan calls fn with each valid batch from c on, until fn returns false. It reports and skips damage.
 func (v view) scan(c cursor, fn func(h recordbatch.Header, pos int64) bool) error {
 	w := v.scanner(c, nil, v.log.cfg.IndexInterval)
 	for {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/segment"
@@ -20,24 +21,23 @@ type cursorCache struct {
 	turn uint8    // the next one to replace
 }
 
-// cursor is the place of a chunk.
 type cursor struct {
 	offset topology.Offset
 	base   topology.Offset // of its segment
 	pos    int64
 }
 
-// seek returns the place of the chunk that begins at offset, if an earlier read ended there.
-func (cc *cursorCache) seek(base, offset topology.Offset) (cursor, bool) {
+// seek returns the cursor for offset if an earlier read ended there, or else the segment's first.
+func (cc *cursorCache) seek(base, offset topology.Offset) cursor {
 	for _, c := range cc.list {
 		if c.offset == offset && c.base == base && c.pos > 0 {
-			return c, true
+			return c
 		}
 	}
-	return cursor{}, false
+	return cursor{offset: base, base: base}
 }
 
-// remember keeps the place of a chunk for the read that follows.
+// remember stores next for the following read, in place of used if possible.
 func (cc *cursorCache) remember(used, next cursor) {
 	for i := range cc.list {
 		if cc.list[i] == used || cc.list[i] == next {
@@ -53,8 +53,16 @@ func (cc *cursorCache) remember(used, next cursor) {
 	cc.turn++
 }
 
-// seekUnverified finds a place at or not far before offset: where an earlier read ended, or that of an index entry, which was not
-// held against the segment: then hint is true.
+// cursorAt returns the cursor of index entry i, or of the segment's first batch if i is -1.
+func (v view) cursorAt(entries []index.Entry, i int) cursor {
+	if i < 0 {
+		return cursor{offset: v.base, base: v.base}
+	}
+	return cursor{offset: entries[i].Offset, base: v.base, pos: entries[i].Pos}
+}
+
+// seekUnverified returns a cursor at or shortly before offset. hint is set if it comes from an index
+// entry, which may be wrong.
 func (v view) seekUnverified(offset topology.Offset) (c cursor, hint bool, err error) {
 	if v.near.pos > 0 || v.size <= int64(v.log.cfg.IndexInterval) {
 		return v.near, false, nil
@@ -64,13 +72,10 @@ func (v view) seekUnverified(offset topology.Offset) (c cursor, hint bool, err e
 		return cursor{}, false, err
 	}
 	i := index.SearchOffset(entries, offset)
-	if i < 0 {
-		return v.near, false, nil
-	}
-	return cursor{offset: entries[i].Offset, base: v.base, pos: entries[i].Pos}, true, nil
+	return v.cursorAt(entries, i), i >= 0, nil
 }
 
-// seek is the same with an index that was held against the segment.
+// seek is seekUnverified with the index entry verified.
 func (v view) seek(offset topology.Offset) (cursor, error) {
 	if v.near.pos > 0 || v.size <= int64(v.log.cfg.IndexInterval) {
 		return v.near, nil
@@ -78,8 +83,7 @@ func (v view) seek(offset topology.Offset) (cursor, error) {
 	return v.seekEntry(func(entries []index.Entry) int { return index.SearchOffset(entries, offset) })
 }
 
-// seekEntry is the place of the index entry that find chooses, or the start of the segment when it answers -1. An index that
-// does not fit its segment is made again.
+// seekEntry returns the cursor of the entry that find picks. It rebuilds an index that is wrong.
 func (v view) seekEntry(find func([]index.Entry) int) (cursor, error) {
 	entries, err := v.indexEntries()
 	if err != nil {
@@ -96,33 +100,24 @@ func (v view) seekEntry(find func([]index.Entry) int) (cursor, error) {
 		}
 		i = find(entries)
 	}
-	if i < 0 {
-		return cursor{offset: v.base, base: v.base}, nil
-	}
-	return cursor{offset: entries[i].Offset, base: v.base, pos: entries[i].Pos}, nil
+	return v.cursorAt(entries, i), nil
 }
 
-// verifyEntry checks that entry i of an index names a chunk. Where no good chunk is there, either it is damaged or the index is
-// wrong: the chunks before it tell.
+// verifyEntry reports whether entry i is plausible. If no valid batch is there, the preceding batches
+// show whether the batch is damaged or the index is wrong.
 func (v view) verifyEntry(entries []index.Entry, i int) (bool, error) {
 	if i < 0 {
 		return true, nil
 	}
-	at := func(i int) cursor {
-		if i < 0 {
-			return cursor{offset: v.base, base: v.base}
-		}
-		return cursor{offset: entries[i].Offset, base: v.base, pos: entries[i].Pos}
-	}
-	probe := v.scanner(at(i), nil, recordbatch.HeaderSize)
+	probe := v.scanner(v.cursorAt(entries, i), nil, recordbatch.HeaderSize)
 	if _, _, err := probe.Peek(true); !errors.Is(err, segment.ErrDamaged) {
 		return true, vfs.IgnoreEOF(err)
 	}
 	for from := i - 1; from >= -1; from-- {
-		w := v.scanner(at(from), nil, v.log.cfg.IndexInterval)
+		w := v.scanner(v.cursorAt(entries, from), nil, v.log.cfg.IndexInterval)
 		h, _, err := w.Peek(true)
 		if errors.Is(err, segment.ErrDamaged) {
-			continue // this one is damaged too, or the index is wrong here too
+			continue
 		}
 		for err == nil && w.Pos < entries[i].Pos {
 			w.Skip(h)
@@ -134,7 +129,7 @@ func (v view) verifyEntry(entries []index.Entry, i int) (bool, error) {
 		if w.Pos == entries[i].Pos {
 			return w.Next == entries[i].Offset, nil
 		}
-		// A damage in between hides the way; if the way led past the entry, the index is wrong.
+		// Damage in between proves nothing, but a batch that spans the entry refutes it.
 		return w.Pos < entries[i].Pos, nil
 	}
 	return true, nil
@@ -165,19 +160,14 @@ func (v view) indexEntries() ([]index.Entry, error) {
 	return entries, nil
 }
 
-// extendIndex adds the entries that are missing at the end. It stops at damage: what lies behind is found by walking on from
-// the last entry.
+// extendIndex scans the segment for the entries that are missing at the end.
 func (v view) extendIndex(entries []index.Entry) ([]index.Entry, error) {
 	interval := int64(v.log.cfg.IndexInterval)
 	last := index.Last(entries)
 	if v.size-last.Pos <= 2*interval {
 		return entries, nil
 	}
-	c := cursor{offset: v.base, base: v.base}
-	if len(entries) > 0 {
-		c.offset, c.pos = last.Offset, last.Pos
-	}
-	w := v.scanner(c, nil, max(v.log.cfg.IndexInterval, 256<<10))
+	w := v.scanner(v.cursorAt(entries, len(entries)-1), nil, max(v.log.cfg.IndexInterval, 256<<10))
 	highest := last.Time
 	for {
 		h, _, err := w.Peek(true)
@@ -199,8 +189,173 @@ func (v view) extendIndex(entries []index.Entry) ([]index.Entry, error) {
 	}
 }
 
-// rebuildIndex throws the index of a segment away and makes it again.
 func (v view) rebuildIndex() ([]index.Entry, error) {
 	withLog(v.log.logger.Warn(), v.log.id).Int64("segment", int64(v.base)).Msg("index does not match its segment; rebuilding")
 	return v.handle.Index.Rebuild(v.log.dir.IndexFile(v.log.id, v.base), v.size, func() ([]index.Entry, error) { return v.extendIndex(nil) })
+}
+
+// appendTime returns the append time in ms of the first valid batch at or after offset.
+func (l *log) appendTime(offset topology.Offset) (int64, error) {
+	res, _, err := l.read(offset, maxOffset, 1, nil)
+	if err != nil {
+		return 0, err
+	}
+	if len(res.Chunks) == 0 {
+		return noTime, fmt.Errorf("no batch in %s at offset %d", l.id, offset)
+	}
+	return res.Chunks[0].Header.AppendTime(), nil
+}
+
+// OffsetForTime returns the lowest offset of a batch that was appended at t or later by the leader's
+// clock, or the high watermark if there is none.
+func (s *Store) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
+	l := s.logs.lookup(id)
+	if l == nil {
+		return 0, nil
+	}
+	ms := t.UnixMilli()
+	if t.After(time.UnixMilli(ms)) {
+		ms++ // append times are whole milliseconds
+	}
+	l.mu.Lock()
+	from, end := l.start, l.readLimit()
+	l.mu.Unlock()
+	for from < end {
+		v, err := l.view(from)
+		var out *OutOfRange
+		if errors.As(err, &out) && from < out.Start {
+			from = out.Start
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		if from >= v.end {
+			return min(v.end, end), nil
+		}
+		if v.handle == nil {
+			from = v.until
+			continue
+		}
+		found, err := v.timeInSegment(from, ms)
+		s.files.Release(v.handle)
+		if errors.Is(err, errRewritten) {
+			l.mu.Lock()
+			end = l.readLimit()
+			l.mu.Unlock()
+			continue
+		}
+		if err != nil {
+			return 0, fmt.Errorf("find offset by time in %s: %w", id, err)
+		}
+		if found >= 0 {
+			return min(max(found, from), end), nil
+		}
+		from = v.until
+	}
+	return end, nil
+}
+
+// timeInSegment returns the first batch that ends after from and was appended at ms or later, or -1.
+func (v view) timeInSegment(from topology.Offset, ms int64) (topology.Offset, error) {
+	v.log.mu.Lock()
+	highest := v.seg.MaxTime
+	v.log.mu.Unlock()
+	if highest != noTime && highest < ms {
+		return -1, nil
+	}
+	c, err := v.seekEntry(func(entries []index.Entry) int {
+		return max(index.SearchTime(entries, ms), index.SearchOffset(entries, from))
+	})
+	if err != nil {
+		return -1, err
+	}
+	found := topology.Offset(-1)
+	err = v.scan(c, func(h recordbatch.Header, _ int64) bool {
+		if h.AppendTime() < ms || h.Next() <= from {
+			return true
+		}
+		found = h.BaseOffset
+		return false
+	})
+	return found, err
+}
+
+// segmentTimes returns the first and the highest append time of the segment, and caches them.
+func (v view) segmentTimes() (first, highest int64, err error) {
+	v.log.mu.Lock()
+	first, highest = v.seg.FirstTime, v.seg.MaxTime
+	v.log.mu.Unlock()
+	if first != noTime && highest != noTime {
+		return first, highest, nil
+	}
+	first, highest = noTime, noTime
+	err = v.scan(v.cursorAt(nil, -1), func(h recordbatch.Header, _ int64) bool {
+		first, highest = h.AppendTime(), h.AppendTime()
+		return false
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	last, err := v.seekEntry(func(entries []index.Entry) int {
+		if len(entries) > 0 {
+			highest = max(first, entries[len(entries)-1].Time)
+		}
+		return len(entries) - 1
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	err = v.scan(last, func(h recordbatch.Header, _ int64) bool {
+		highest = max(highest, h.AppendTime())
+		return true
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	v.log.mu.Lock()
+	if v.seg.Size == v.size && v.log.rewrites == v.rewrites { // otherwise the scan missed batches
+		v.seg.FirstTime, v.seg.MaxTime = first, max(v.seg.MaxTime, highest)
+	}
+	v.log.mu.Unlock()
+	return first, highest, nil
+}
+
+// Backlog returns the stored bytes from the batch that holds from to the log end, and that batch's
+// append time. Both are zero if this log has no such batch.
+func (s *Store) Backlog(id topology.LogID, from topology.Offset) (bytes int64, since time.Time, err error) {
+	l := s.logs.lookup(id)
+	if l == nil {
+		return 0, time.Time{}, nil
+	}
+	l.mu.Lock()
+	from = max(from, l.start)
+	l.mu.Unlock()
+	v, err := l.view(from)
+	if err != nil || v.handle == nil {
+		return 0, time.Time{}, err
+	}
+	defer s.files.Release(v.handle)
+	c, err := v.seek(from)
+	if err != nil {
+		return 0, time.Time{}, err
+	}
+	err = v.scan(c, func(h recordbatch.Header, pos int64) bool {
+		if h.Next() <= from {
+			return true
+		}
+		bytes, since = v.size-pos, time.UnixMilli(h.AppendTime())
+		return false
+	})
+	if err != nil || since.IsZero() {
+		return 0, time.Time{}, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, seg := range l.segs {
+		if seg.Base > v.base {
+			bytes += seg.Size
+		}
+	}
+	return bytes, since, nil
 }

@@ -16,11 +16,20 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// recovery holds the state that only Open needs.
+// recovery restores the acknowledged state during Open. A crash at any step is safe to repeat.
+//
+//  1. Load the checkpoints: each log's durable state as of some journal record.
+//  2. Sync everything visible, so that a power loss cannot undo the last run's removals. Complete
+//     interrupted topic drops, swaps and truncations. After a clean stop, that is all.
+//  3. Replay the journal records that the checkpoints do not cover.
+//  4. Truncate what lies beyond each log's end, which was never acknowledged. If there is no usable
+//     journal, first keep the intact batches there (recovery_torn.go).
+//  5. Take a checkpoint and release the journal.
+//
+// Invalid bytes beyond a checkpoint are torn, and removed. Those below it are damage, and reported.
 type recovery struct {
 	*env
 	db          checkpoint.DB
-	events      *logEvents
 	logs        *logTable
 	writes      *writeState
 	checkpoints *checkpointer
@@ -34,22 +43,12 @@ type recovery struct {
 	relocations      map[topology.LogID]relocation      // segments that could not be written
 }
 
-// run brings the logs to the state that was acknowledged. Steps, each of which may be repeated after a crash:
-//
-//  1. read the notes: each log's durable state as of some journal record;
-//  2. make durable what can be seen, so that a cut or a removal of the last run cannot be undone by a power cut in this one;
-//     finish what was under way: dropped topics, cut logs;
-//  3. replay the journal records behind the notes;
-//  4. after an unclean stop, hold each log's files against its state: with a journal what lies beyond it was never
-//     acknowledged and is cut, without one whole chunks are kept;
-//  5. flush all of that, note it, and let go of the journal.
-func (rec *recovery) run() error {
+func (rec *recovery) run() (err error) {
 	began := time.Now()
-	var err error
 	if rec.checkpoints.boot, err = rec.fs.BootID(); err != nil {
 		return err
 	}
-	mark, found, err := rec.db.Run()
+	marker, found, err := rec.db.Run()
 	if err == nil {
 		err = rec.loadCheckpoints()
 	}
@@ -62,23 +61,23 @@ func (rec *recovery) run() error {
 	}
 	rec.salvage = !found && len(topics) > 0
 	rec.report.NotesLost = rec.salvage
-	rec.continuePastTorn = found && (mark.Boot == rec.checkpoints.boot || rec.cfg.Replicated && FlushPolicy(mark.Flush) == FlushInterval)
-	rec.report.Clean = !found && !rec.salvage || mark.Clean
-	if err := rec.recordReboot(found && !mark.Clean && FlushPolicy(mark.Flush) == FlushInterval && mark.Boot != rec.checkpoints.boot); err != nil {
+	rec.continuePastTorn = found && (marker.Boot == rec.checkpoints.boot || rec.cfg.Replicated && FlushPolicy(marker.Flush) == FlushInterval)
+	rec.report.Clean = !found && !rec.salvage || marker.Clean
+	if err := rec.recordReboot(found && !marker.Clean && FlushPolicy(marker.Flush) == FlushInterval && marker.Boot != rec.checkpoints.boot); err != nil {
 		return err
 	}
 	// FlushInterval needs no journal, but must replay one that an earlier run left.
 	if rec.writes.journal, err = journal.Open(rec.fs, journal.Dir(rec.cfg.Dir), rec.cfg.JournalBytes, rec.cfg.Flush != FlushInterval); err != nil {
 		return err
 	}
-	rec.writes.journal.LSN = mark.LSN
+	rec.writes.journal.LSN = marker.LSN
 	if !rec.report.Clean {
 		if err := rec.fs.SyncAll(rec.cfg.Dir); err != nil {
 			return err
 		}
 	}
-	if found && !mark.Clean { // the same for the database: a synchronous update makes those before it durable
-		if err := rec.db.PutRun(mark); err != nil {
+	if found && !marker.Clean { // a synced update makes the earlier ones durable too
+		if err := rec.db.PutRun(marker); err != nil {
 			return err
 		}
 	}
@@ -89,7 +88,7 @@ func (rec *recovery) run() error {
 		return fmt.Errorf("recover compaction: %w", err)
 	}
 	if !rec.report.Clean {
-		if err := rec.recoverLogs(mark); err != nil {
+		if err := rec.recoverLogs(marker); err != nil {
 			return err
 		}
 	}
@@ -103,15 +102,13 @@ func (rec *recovery) run() error {
 	if err := rec.checkpoints.saveRunMarker(false); err != nil {
 		return err
 	}
-	rec.report.Logs = rec.logs.count()
-	rec.report.Took = time.Since(began)
+	rec.report.Logs, rec.report.Took = rec.logs.count(), time.Since(began)
 	rec.events.recovering = nil
 	rec.logReport()
 	return nil
 }
 
-// recordReboot remembers an unclean restart until ForgetReboot: should this run end before its caller has given the disk a new
-// id, the next one must hear of it too.
+// recordReboot keeps an unclean reboot marked until ForgetReboot, even across further restarts.
 func (rec *recovery) recordReboot(now bool) error {
 	marked, err := rec.db.Rebooted()
 	if rec.unclean = now || marked; err != nil || !now {
@@ -147,7 +144,6 @@ func (rec *recovery) logAtStart(id topology.LogID) *log {
 	return l
 }
 
-// finishDrops removes what is left of dropped topics.
 func (rec *recovery) finishDrops() error {
 	topics, err := rec.db.Dropped()
 	if err != nil || len(topics) == 0 {
@@ -179,12 +175,12 @@ func (rec *recovery) finishDrops() error {
 	return nil
 }
 
-// recoverySpace is what recovery may need besides the chunks it replays.
+// recoverySpace is the disk space that recovery may need in addition to the replayed batches.
 const recoverySpace = 1 << 20
 
-// recoverLogs is what an unclean stop asks for.
-func (rec *recovery) recoverLogs(mark checkpoint.Run) error {
-	list, highest, err := rec.writes.journal.Scan(mark.LSN)
+// recoverLogs performs steps 3 to 5.
+func (rec *recovery) recoverLogs(marker checkpoint.Run) error {
+	list, highest, err := rec.writes.journal.Scan(marker.LSN)
 	if err != nil {
 		return err
 	}
@@ -192,10 +188,9 @@ func (rec *recovery) recoverLogs(mark checkpoint.Run) error {
 		rec.report.JournalDamaged++
 		rec.logger.Error().Msg("commit journal header is unreadable; recovering from segments")
 	}
-	// Without a journal, or where it is damaged or the notes are lost, whole chunks beyond the noted ends are kept.
-	keep := rec.salvage || FlushPolicy(mark.Flush) == FlushInterval || rec.writes.journal.Unreadable() || journal.HasHoles(list, mark.LSN)
-	// All that is written from here on must fit, though somebody else may have filled the disk: the reserve is there for
-	// that. Where even that is too little the write that fails tells.
+	// Without a trustworthy journal and checkpoints, intact batches beyond the checkpoints are kept.
+	keep := rec.salvage || FlushPolicy(marker.Flush) == FlushInterval || rec.writes.journal.Unreadable() || journal.HasHoles(list, marker.LSN)
+	// Another process may have filled the disk. If the reserve is too small, a write fails below.
 	need := int64(recoverySpace)
 	for _, r := range list {
 		need += int64(r.Length)
@@ -206,21 +201,19 @@ func (rec *recovery) recoverLogs(mark checkpoint.Run) error {
 	if err := rec.visitLogs(keep, true); err != nil {
 		return err
 	}
-	if err := rec.replay(list, mark.LSN, mark.Skip); err != nil {
+	if err := rec.replay(list, marker.LSN, marker.Skip); err != nil {
 		return err
 	}
 	if err := rec.visitLogs(keep, false); err != nil {
 		return err
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(rec.starts), compareLogs) {
-		rec.logAtStart(id) // it may hold nothing that was flushed, yet it starts there (P9)
+		rec.logAtStart(id) // it keeps its start even if nothing was flushed (P9)
 	}
-	rec.writes.journal.LSN = max(mark.LSN, mark.Skip, highest)
+	rec.writes.journal.LSN = max(marker.LSN, marker.Skip, highest)
 	for _, l := range rec.logs.all() {
-		rec.writes.journal.LSN = max(rec.writes.journal.LSN, l.lsn) // a number is never used again
-	}
-	for _, l := range rec.logs.all() {
-		if l.end < l.start { // what lay below the start was never flushed
+		rec.writes.journal.LSN = max(rec.writes.journal.LSN, l.lsn) // an LSN is never reused
+		if l.end < l.start {                                        // the records below the start were never flushed
 			l.end, l.roll = l.start, true
 		}
 		rec.writes.markDirty(l)
@@ -234,8 +227,7 @@ func (rec *recovery) recoverLogs(mark checkpoint.Run) error {
 	return err
 }
 
-// visitLogs goes through the folders of all logs. Before the replay (first) it loads those that are noted; after it, it
-// removes what belongs to no log.
+// visitLogs visits each log directory, before the replay if first is set and otherwise after it.
 func (rec *recovery) visitLogs(keep, first bool) error {
 	topics, err := rec.fs.ReadDir(rec.dir.LogsPath())
 	if err != nil {
@@ -286,7 +278,7 @@ func (rec *recovery) visitLog(id topology.LogID, keep, first bool) error {
 	}
 }
 
-// removeLog removes the folder of a log of which nothing was ever acknowledged.
+// removeLog removes the directory of a log that has no acknowledged batch.
 func (rec *recovery) removeLog(id topology.LogID) error {
 	if err := rec.fs.RemoveAll(rec.dir.LogPath(id)); err != nil {
 		return err
@@ -294,7 +286,7 @@ func (rec *recovery) removeLog(id topology.LogID) error {
 	return rec.fs.SyncDir(rec.dir.TopicPath(id.Topic))
 }
 
-// trimFiles removes segments that are not part of a log, and cuts what the replay found behind its end.
+// trimFiles removes the segments that are not part of a log, and truncates torn tails.
 func (rec *recovery) trimFiles(l *log) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -306,7 +298,7 @@ func (rec *recovery) trimFiles(l *log) error {
 		return err
 	}
 	removed := false
-	for _, base := range slices.Backward(bases) { // the last first: a crash in between must not leave one that seems to follow
+	for _, base := range slices.Backward(bases) { // last first, so that a crash leaves no file that seems to follow
 		i := l.segmentFor(base)
 		if i < 0 || l.segs[i].Base != base {
 			if err := l.discardSegment(base, "not part of the log"); err != nil {
@@ -334,8 +326,7 @@ func (rec *recovery) trimFiles(l *log) error {
 }
 
 func (rec *recovery) logReport() {
-	r := rec.report
-	event := rec.logger.Info()
+	r, event := rec.report, rec.logger.Info()
 	if r.JournalDamaged > 0 || len(r.Damaged) > 0 || r.NotesLost {
 		event = rec.logger.Error()
 	}
@@ -343,38 +334,37 @@ func (rec *recovery) logReport() {
 		Int64("cut", r.CutBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.NotesLost).Dur("took", r.Took).Msg("data directory opened")
 }
 
-// maxReported bounds the lists of a RecoveryReport; the counts go on.
+// maxReported bounds the lists of a RecoveryReport, but not its counts.
 const maxReported = 1000
 
-// RecoveryReport tells what Open found.
+// RecoveryReport describes what Open found.
 type RecoveryReport struct {
-	Clean          bool          // the last run stopped cleanly, or there was none
-	NotesLost      bool          // the database knew nothing of the logs: all was read again from the files
-	Logs           int           // logs there are
-	JournalRecords int           // rounds replayed
-	JournalBytes   int64         // bytes of chunks replayed
-	JournalDamaged int           // rounds of the journal that could not be read
-	CutBytes       int64         // bytes that were cut from tails: never acknowledged, or (FlushInterval) not flushed
-	Cut            []CutTail     // where, the first 1000
-	Damaged        []LogDamage   // what is damaged, as far as the start came across it; the first 1000
-	Took           time.Duration //
+	Clean          bool // the last run stopped cleanly, or there was none
+	NotesLost      bool // the checkpoints were lost, so the logs were rebuilt from their files
+	Logs           int
+	JournalRecords int         // group commits replayed
+	JournalBytes   int64       // bytes of batches replayed
+	JournalDamaged int         // unreadable journal records
+	CutBytes       int64       // truncated bytes: unacknowledged or, with FlushInterval, unflushed
+	Cut            []CutTail   // the first 1000 truncations
+	Damaged        []LogDamage // the first 1000 damaged ranges that recovery encountered
+	Took           time.Duration
 }
 
-// CutTail is a tail that was cut.
+// CutTail describes a truncation by recovery.
 type CutTail struct {
 	Log   topology.LogID
-	End   topology.Offset // of the log now
-	Bytes int64           // cut
+	End   topology.Offset // the new log end
+	Bytes int64
 }
 
-// LogDamage is a range of offsets that cannot be served.
+// LogDamage is a damaged range of a log.
 type LogDamage struct {
 	Log topology.LogID
 	OffsetRange
 }
 
-// recoverCompaction loads the compaction states and completes interrupted swaps. It runs before any
-// log is loaded.
+// recoverCompaction loads the compaction states and completes swaps, before any log is loaded.
 func (rec *recovery) recoverCompaction() error {
 	states, err := rec.db.Compactions()
 	if err != nil {

@@ -14,11 +14,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// replay applies the journal to the logs: everything in it was acknowledged, or nearly so, and may be missing in the
-// segments. A log's note tells which records it has already (lsn). Replaying twice does the same as once.
-//
-// Rounds are flushed one after the other, so only the last record can be torn: a record that cannot be read with good ones
-// behind it is damage, and what it held may still be found in the segments.
+// replay applies the journal records that each log's checkpoint does not cover. It is idempotent.
+// Records are synced one by one, so only the last can be torn. An earlier corrupt one is damage.
 func (rec *recovery) replay(list []journal.Record, after, skip uint64) error {
 	var buf []byte
 	expected := after + 1
@@ -27,10 +24,10 @@ func (rec *recovery) replay(list []journal.Record, after, skip uint64) error {
 			expected = r.LSN + 1
 			continue
 		}
-		entries, chunks, b, err := r.Read(buf)
+		items, b, err := r.Read(buf)
 		buf = b
 		if errors.Is(err, journal.ErrCorrupt) && r.Carried {
-			if r.LSN <= after { // else the journal itself has it still: the copy was not finished
+			if r.LSN <= after { // otherwise the copy is unfinished, and the journal has the record
 				rec.reportCorrupt(r.LSN)
 			}
 			continue
@@ -54,13 +51,9 @@ func (rec *recovery) replay(list []journal.Record, after, skip uint64) error {
 			expected = r.LSN + 1
 		}
 		rec.report.JournalRecords++
-		rec.report.JournalBytes += int64(len(chunks))
-		for _, e := range entries {
-			var b []byte
-			if r.Kind == journal.KindBatches {
-				b, chunks = chunks[:e.Size], chunks[e.Size:]
-			}
-			if err := rec.replayEntry(r.LSN, e, b); err != nil {
+		for _, e := range items {
+			rec.report.JournalBytes += int64(len(e.Batches))
+			if err := rec.replayEntry(r.LSN, e.Entry, e.Batches); err != nil {
 				return fmt.Errorf("replay journal record %d for %s: %w", r.LSN, e.Log, err)
 			}
 		}
@@ -73,20 +66,19 @@ func (rec *recovery) reportCorrupt(lsn uint64) {
 	rec.logger.Error().Uint64("lsn", lsn).Msg("commit journal record is damaged")
 }
 
-// relocation says that what the journal holds for a segment, from some position on, goes to another segment.
+// relocation redirects the journaled batches of a segment, from position at on, to another segment.
 type relocation struct {
-	from topology.Offset
-	at   int64
-	to   topology.Offset
+	from, to topology.Offset
+	at       int64
 }
 
-// replayEntry puts the chunks b of one log in their place; nil means that they are there already.
+// replayEntry writes and publishes the batches b of an entry. b is nil for a direct commit.
 func (rec *recovery) replayEntry(lsn uint64, e journal.Entry, b []byte) error {
 	l := rec.logAtStart(e.Log)
 	if l == nil || lsn <= l.lsn {
 		return nil
 	}
-	if e.IsGap() { // the chunks behind it move l.lsn
+	if e.IsGap() { // the entry that follows advances l.lsn
 		return rec.replayGap(l, e)
 	}
 	if m, ok := rec.relocations[e.Log]; ok && e.Segment == m.from && e.Pos >= m.at {
@@ -103,7 +95,7 @@ func (rec *recovery) replayEntry(lsn uint64, e journal.Entry, b []byte) error {
 		return err
 	}
 	if b, err = replayBytes(h, e, b); err != nil && !vfs.IsNoSpace(err) {
-		// The blocks of the file are bad: what was meant for it from here on goes to a file of its own.
+		// The file has bad blocks, so this batch and the later ones go to a new file.
 		withLog(rec.logger.Warn().Err(err), e.Log).Int64("segment", int64(e.Segment)).
 			Msg("segment is unwritable; replaying the journal into a new file")
 		rec.files.Release(h)
@@ -145,8 +137,7 @@ func (rec *recovery) readDirect(l *log, e journal.Entry) ([]byte, error) {
 	return replayBytes(h, e, nil)
 }
 
-// replayGap leaves a gap again, but for what files hold there where they had to tell: with the notes it is lost that a gap was
-// filled.
+// replayGap restores a gap, except where segments show that it was filled since.
 func (rec *recovery) replayGap(l *log, e journal.Entry) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -169,7 +160,7 @@ func (rec *recovery) replayGap(l *log, e journal.Entry) error {
 	return nil
 }
 
-// recreateSegment replaces the file of a segment by one with the same bytes, but for b at its front.
+// recreateSegment replaces a segment's file with a copy that starts with b.
 func (rec *recovery) recreateSegment(l *log, seg *segment.Segment, b []byte) error {
 	name := rec.dir.SegmentPath(l.id, seg.Base)
 	size, err := rec.fs.Stat(name)
@@ -189,21 +180,17 @@ func (rec *recovery) recreateSegment(l *log, seg *segment.Segment, b []byte) err
 	return l.replaceFile(seg, all)
 }
 
-// replayBytes writes the chunks of an entry, or reads them where they are there already. It returns the chunks.
+// replayBytes writes b, or reads the batches of the entry if b is nil, and returns them.
 func replayBytes(h *segment.Handle, e journal.Entry, b []byte) ([]byte, error) {
 	if b != nil {
 		return b, h.WriteV([][]byte{b}, e.Pos)
 	}
 	b = make([]byte, e.Size)
 	_, err := vfs.ZeroBadBlocks(h).ReadAt(b, e.Pos)
-	if errors.Is(err, io.EOF) {
-		err = nil // it is damaged, and reads will tell
-	}
-	return b, err
+	return b, vfs.IgnoreEOF(err) // reads will report the damage
 }
 
-// replaySegment finds or makes the segment of an entry. A nil handle says that there is nothing to do: the log begins
-// behind the entry, and its segment is gone with what lay there.
+// replaySegment finds or creates the segment of an entry. The handle is nil if retention removed it.
 func (rec *recovery) replaySegment(l *log, e journal.Entry) (*segment.Segment, *segment.Handle, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -218,7 +205,7 @@ func (rec *recovery) replaySegment(l *log, e journal.Entry) (*segment.Segment, *
 	}
 	if e.Next <= l.start {
 		if e.Next > l.end {
-			l.end, l.roll = e.Next, true // what is left of the log ends before
+			l.end, l.roll = e.Next, true // the remaining segments end earlier
 		}
 		l.spans.Add(e.Version, e.First)
 		return nil, nil, nil
@@ -238,7 +225,7 @@ func (rec *recovery) replaySegment(l *log, e journal.Entry) (*segment.Segment, *
 	return seg, h, nil
 }
 
-// publishEntry makes the chunks of a replayed entry part of the log.
+// publishEntry adds the batches of a replayed entry to the log.
 func (rec *recovery) publishEntry(l *log, seg *segment.Segment, h *segment.Handle, e journal.Entry, b []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -255,7 +242,7 @@ func (rec *recovery) publishEntry(l *log, seg *segment.Segment, h *segment.Handl
 		h.Index.Add(index.Entry{Offset: head.BaseOffset, Pos: pos, Time: max(seg.MaxTime, head.AppendTime())}, int64(rec.cfg.IndexInterval))
 		b, pos, next = b[head.Size():], pos+int64(head.Size()), head.Next()
 	}
-	l.gaps.Remove(e.First, e.Next) // made where files had to tell, and more was in the journal
+	l.gaps.Remove(e.First, e.Next) // scanPastCheckpoint may have assumed a gap here
 	l.spans.Add(e.Version, e.First)
 	if end := e.Pos + int64(e.Size); seg.Size < end {
 		l.grow(end - seg.Size)
@@ -265,14 +252,11 @@ func (rec *recovery) publishEntry(l *log, seg *segment.Segment, h *segment.Handl
 	l.refreshTail()
 }
 
-// parseBatch reads the header at the front of b, which must be the chunk of e that begins at offset next.
+// parseBatch verifies that b starts with the batch of e at offset next.
 func parseBatch(b []byte, next topology.Offset, e journal.Entry) (recordbatch.Header, error) {
 	h, err := recordbatch.Check(b)
-	if err != nil {
-		return h, err
+	if err == nil && (h.BaseOffset != next || h.Version != e.Version || h.Next() > e.Next) {
+		err = journal.ErrCorrupt
 	}
-	if h.BaseOffset != next || h.Version != e.Version || h.Next() > e.Next {
-		return h, journal.ErrCorrupt
-	}
-	return h, nil
+	return h, err
 }

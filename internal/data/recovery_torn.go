@@ -13,10 +13,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// replayTorn looks at the last record, which cannot be read. Most likely it is torn and was never acknowledged; but it may
-// be damaged. Where its entries can still be made out and the chunks they name are whole in the segments, these are kept.
+// replayTorn handles a corrupt last record. It is probably torn and unacknowledged, but may be
+// damaged, so entries that still decode are replayed if their batches are intact in the segments.
 func (rec *recovery) replayTorn(r journal.Record, body []byte) error {
-	var gap journal.Entry // before the next entry
+	var gap journal.Entry // precedes the next entry
 	for i := range r.Count {
 		e, ok := journal.DecodeEntry(body[i*journal.EntrySize:])
 		if ok && e.IsGap() {
@@ -55,7 +55,7 @@ func (rec *recovery) replayTorn(r journal.Record, body []byte) error {
 	return nil
 }
 
-// intactBatches reads the chunks of an entry from their segment; nil if they are not there, or do not begin at end.
+// intactBatches reads an entry's batches from the segment; nil unless they are valid and begin at end.
 func (rec *recovery) intactBatches(e journal.Entry, end topology.Offset) ([]byte, error) {
 	name := rec.dir.SegmentPath(e.Log, e.Segment)
 	size, err := rec.fs.Stat(name)
@@ -91,18 +91,17 @@ func (rec *recovery) intactBatches(e journal.Entry, end topology.Offset) ([]byte
 	return b, nil
 }
 
-// scanPastCheckpoint takes in the chunks that the files hold beyond what is noted of a log: where there is no journal to tell, a
-// chunk that is whole and follows without a gap is kept. The first that does not ends the log there, and tidy cuts the rest.
+// scanPastCheckpoint recovers a log without a journal. It keeps the intact batches that follow the
+// checkpoint. The first torn one ends the log, and trimFiles truncates the rest.
 //
-// Where the notes are lost (salvage) the log is made from its files alone: its start is the first segment, its stretches
-// are those of the chunks, and damage with good chunks behind it does not end it. In a replicated store its start is 0 then: one
-// that is too high would make others drop what they hold (P9), while one that is too low is corrected by the leader.
+// With salvage, damage that valid batches follow does not end the log, which starts at its first
+// segment. A replicated log starts at 0 instead: the leader corrects a start that is too low, but one
+// that is too high would make other replicas delete records (P9).
 //
-// What lies between two files that are whole is a gap in a replicated store: it is fetched from others whether it was ever
-// here or not. In two cases (passTorn) that is so behind a file that is not whole, too. Where the machine has not restarted, all that was written is there: the torn end is what a Fill was writing, into a gap, and what was
-// appended behind the gap was acknowledged. Where it has, under FlushInterval, a replica counts as new (P5), and gets back from
-// others what it lacks.
-func (rec *recovery) scanPastCheckpoint(l *log, noted bool) error {
+// In a replicated store, the offsets between two intact files become a gap. With continuePastTorn, so
+// do those after a torn file. Either the machine did not restart, so the torn write was a fill and the
+// later appends were acknowledged, or the replica counts as new and fetches what it lacks (P5).
+func (rec *recovery) scanPastCheckpoint(l *log, checkpointed bool) error {
 	l.mu.Lock()
 	err := l.load()
 	l.mu.Unlock()
@@ -113,16 +112,15 @@ func (rec *recovery) scanPastCheckpoint(l *log, noted bool) error {
 	if err != nil {
 		return err
 	}
-	if !rec.cfg.Replicated && !noted && len(bases) > 0 && (rec.salvage || bases[0] <= l.start) {
-		l.start = max(l.start, bases[0])
-		l.end = bases[0]
+	if !rec.cfg.Replicated && !checkpointed && len(bases) > 0 && (rec.salvage || bases[0] <= l.start) {
+		l.start, l.end = max(l.start, bases[0]), bases[0]
 	}
-	whole := true
+	intact := true
 	if n := len(l.segs); n > 0 && !l.roll {
-		if whole, err = rec.scanTail(l, l.segs[n-1]); err != nil {
+		if intact, err = rec.scanTail(l, l.segs[n-1]); err != nil {
 			return err
 		}
-		if !whole && !rec.salvage && !rec.continuePastTorn {
+		if !intact && !rec.salvage && !rec.continuePastTorn {
 			return nil
 		}
 	}
@@ -133,15 +131,14 @@ func (rec *recovery) scanPastCheckpoint(l *log, noted bool) error {
 		seg := &segment.Segment{Base: base, FirstTime: noTime, MaxTime: noTime, Fresh: true}
 		l.mu.Lock()
 		was, hadGaps := l.end, l.gaps
-		if rec.cfg.Replicated && (whole || rec.continuePastTorn) {
+		if rec.cfg.Replicated && (intact || rec.continuePastTorn) {
 			l.gaps.Add(max(l.end, l.start), base)
 		}
 		l.end = base
 		l.insertSegment(seg)
-		l.roll = false
-		l.newDir = true
+		l.roll, l.newDir = false, true
 		l.mu.Unlock()
-		if whole, err = rec.scanTail(l, seg); err != nil {
+		if intact, err = rec.scanTail(l, seg); err != nil {
 			return err
 		}
 		if seg.Size == 0 {
@@ -150,14 +147,14 @@ func (rec *recovery) scanPastCheckpoint(l *log, noted bool) error {
 				l.end, l.gaps = was, hadGaps
 			}
 		}
-		if !whole && !rec.salvage && !rec.continuePastTorn {
+		if !intact && !rec.salvage && !rec.continuePastTorn {
 			return nil
 		}
 	}
 	return nil
 }
 
-// scanTail takes in the chunks behind the known end of a segment, and says whether they reach to the end of its file.
+// scanTail adds the batches after a segment's known end, and reports whether they fill the file.
 func (rec *recovery) scanTail(l *log, seg *segment.Segment) (bool, error) {
 	h, err := rec.files.Acquire(l.id, seg, segment.MustExist)
 	if err != nil {

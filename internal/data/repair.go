@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/data/segment"
 	"github.com/skeinmq/skein/internal/data/span"
@@ -12,21 +13,21 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// repairer recovers from failed writes and syncs while the store runs.
+// repairer recovers from failed writes and syncs while the store runs. After a failed sync, any byte
+// since the last successful one may be lost, and later syncs do not report it (F21). So, under flushMu:
+//
+//  1. If the journal failed, durably tell recovery to skip its last record.
+//  2. Rewrite each failed log's unflushed bytes from the page cache, or from the journal if they fail
+//     their checksums, truncate the uncommitted rest, and sync. If that keeps failing, use a new file.
+//  3. If the journal failed, take a checkpoint and recreate it.
 type repairer struct {
 	*env
-	events      *logEvents
 	writes      *writeState
 	checkpoints *checkpointer
 	truncator   *truncator
 }
 
-// Repair writes again what failed and checks it: segments whose write or flush failed, then the journal. It answers false
-// when something is still failing; Run tries again after a moment. Nothing to repair is true.
-//
-// After a failed flush nobody can tell which bytes are on disk, and the next flush does not say (F21). So all bytes of
-// the segment that are not known to be durable are written again, from the page cache if they pass their checksums, else
-// from the journal, and flushed.
+// Repair rewrites failed logs and then a failed journal, and reports whether nothing is left failing.
 func (s *Store) Repair() bool { return s.repairer.repair() }
 
 func (r *repairer) repair() bool {
@@ -44,7 +45,7 @@ func (r *repairer) repair() bool {
 	failing, broken, lsn := r.writes.failing, r.writes.journalErr != nil, r.writes.journal.LSN
 	r.writes.commitMu.Unlock()
 	if broken && r.checkpoints.skip != lsn {
-		// The round that failed is cut off below: first make sure that no replay finds its record.
+		// The failed commit is truncated below, so recovery must first be told to skip its record.
 		r.checkpoints.skip = lsn
 		if err := r.checkpoints.saveRunMarker(false); err != nil {
 			r.checkpoints.skip = 0
@@ -71,26 +72,19 @@ func (r *repairer) repair() bool {
 		r.writes.commitMu.Unlock()
 	}
 	r.writes.commitMu.Lock()
-	still := r.writes.failing[:0]
-	for _, l := range r.writes.failing {
-		if l.failed != nil && !l.dropped {
-			still = append(still, l)
+	r.writes.failing = slices.DeleteFunc(r.writes.failing, func(l *log) bool { return l.failed == nil || l.dropped })
+	repaired := len(r.writes.failing) == 0
+	r.writes.commitMu.Unlock()
+	if broken {
+		if err := r.recreateJournal(); err != nil {
+			r.logger.Error().Err(err).Msg("failed to recreate commit journal")
+			return false
 		}
 	}
-	r.writes.failing = still
-	r.writes.commitMu.Unlock()
-	if !broken {
-		return len(still) == 0
-	}
-	if err := r.recreateJournal(); err != nil {
-		r.logger.Error().Err(err).Msg("failed to recreate commit journal")
-		return false
-	}
-	return len(still) == 0
+	return repaired
 }
 
-// recreateJournal checkpoints everything that the failed journal still holds and replaces its files. The round that failed
-// was cut off from its logs before, and its record is passed over from now on.
+// recreateJournal checkpoints everything that the failed journal holds, and replaces its files.
 func (r *repairer) recreateJournal() error {
 	err := r.checkpoints.runLocked(false)
 	r.writes.commitMu.Lock()
@@ -106,10 +100,9 @@ func (r *repairer) recreateJournal() error {
 	return nil
 }
 
-// repairLog writes the unflushed bytes of a log again and cuts what was never committed. No append goes to it meanwhile.
-// The caller holds flushMu.
+// repairLog rewrites the unflushed bytes of a failed log. The caller holds flushMu.
 func (r *repairer) repairLog(l *log) error {
-	if l.truncating { // before the files are shortened: the note must say so first
+	if l.truncating { // the checkpoint must be stored before the files shrink
 		r.writes.commitMu.Lock()
 		err := r.truncator.finishTruncation(l)
 		r.writes.commitMu.Unlock()
@@ -118,20 +111,19 @@ func (r *repairer) repairLog(l *log) error {
 		}
 	}
 	l.mu.Lock()
-	segs := l.segs
+	segs, spans := l.segs, l.spans
 	untils := make([]topology.Offset, len(segs))
 	for i := range segs {
 		untils[i] = l.segmentEnd(i)
 	}
-	stretches := l.spans
 	l.mu.Unlock()
 	first := max(0, len(segs)-1)
 	for first > 0 && segs[first-1].Dirty() {
 		first--
 	}
-	for i := first; i < len(segs); i++ { // upwards, so that the dirty segments stay the last ones when one fails
+	for i := first; i < len(segs); i++ { // ascending, so that the dirty segments stay the last ones
 		seg := segs[i]
-		if err := r.rewrite(l, seg, untils[i], stretches); err != nil {
+		if err := r.rewrite(l, seg, untils[i], spans); err != nil {
 			return fmt.Errorf("repair segment %d of %s: %w", seg.Base, l.id, err)
 		}
 		seg.DropBuffer()
@@ -155,13 +147,12 @@ func (r *repairer) repairLog(l *log) error {
 	return nil
 }
 
-// maxRepairAttempts is how often a segment is written again in place before its unflushed bytes go to another file.
+// maxRepairAttempts is how often a segment is rewritten in place before its tail is relocated.
 const maxRepairAttempts = 3
 
-// rewrite writes the bytes of a segment from the last durable one on again, cuts the file behind them and flushes it.
-// Where that fails again and again, the blocks of the file are bad: the bytes are written elsewhere.
-func (r *repairer) rewrite(l *log, seg *segment.Segment, until topology.Offset, stretches span.Table) error {
-	b, err := r.readUnflushed(l, seg, until, stretches)
+// rewrite makes the unflushed bytes of a segment durable, in place or in a new file.
+func (r *repairer) rewrite(l *log, seg *segment.Segment, until topology.Offset, spans span.Table) error {
+	b, err := r.readUnflushed(l, seg, until, spans)
 	if err != nil {
 		return err
 	}
@@ -174,9 +165,8 @@ func (r *repairer) rewrite(l *log, seg *segment.Segment, until topology.Offset, 
 	return r.relocate(l, seg, b)
 }
 
-// readUnflushed reads the bytes of a segment that are not known to be durable, from its file or else from the journal. The
-// file is opened anew.
-func (r *repairer) readUnflushed(l *log, seg *segment.Segment, until topology.Offset, stretches span.Table) ([]byte, error) {
+// readUnflushed reopens a segment and reads its unflushed bytes, from the journal if they are bad.
+func (r *repairer) readUnflushed(l *log, seg *segment.Segment, until topology.Offset, spans span.Table) ([]byte, error) {
 	r.files.Drop(seg)
 	b := make([]byte, seg.Size-seg.Synced)
 	if len(b) == 0 {
@@ -190,20 +180,20 @@ func (r *repairer) readUnflushed(l *log, seg *segment.Segment, until topology.Of
 	if _, err := vfs.ZeroBadBlocks(h).ReadAt(b, seg.Synced); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if seg.VerifyTail(b, until, stretches) {
+	if seg.VerifyTail(b, until, spans) {
 		return b, nil
 	}
 	if err := r.writes.journal.CopyBatches(l.id, seg.Base, seg.Synced, b); err != nil {
 		return nil, err
 	}
-	if !seg.VerifyTail(b, until, stretches) {
+	if !seg.VerifyTail(b, until, spans) {
 		withLog(r.logger.Error(), l.id).Int64("segment", int64(seg.Base)).
 			Msg("data lost in a failed flush cannot be recovered locally")
 	}
 	return b, nil
 }
 
-// writeBack writes b behind the durable bytes of a segment.
+// writeBack durably writes b after the synced bytes of a segment, and truncates the rest.
 func (r *repairer) writeBack(l *log, seg *segment.Segment, b []byte) error {
 	h, err := r.files.Acquire(l.id, seg, segment.MayExist)
 	if err != nil {
@@ -227,11 +217,10 @@ func (r *repairer) writeBack(l *log, seg *segment.Segment, b []byte) error {
 	return nil
 }
 
-// relocate writes b, the bytes behind the durable ones of a segment, to a file of its own: one that takes the place of the
-// segment when nothing in it was durable, else a new segment that begins where the durable bytes end. A replay of the
-// journal, which does not know of that, comes to the same contents.
+// relocate writes b, the unflushed bytes of a segment, to a new segment, or replaces the file if none
+// of it was durable. A journal replay that does not know of the move yields the same records.
 func (r *repairer) relocate(l *log, seg *segment.Segment, b []byte) error {
-	if len(b) == 0 { // only the cut failed: what lies behind is passed over once another segment follows
+	if len(b) == 0 { // only the truncation failed; the excess is ignored once another segment follows
 		l.roll = true
 		return nil
 	}
@@ -243,7 +232,7 @@ func (r *repairer) relocate(l *log, seg *segment.Segment, b []byte) error {
 	if err != nil {
 		return err
 	}
-	l.strayFiles = true // should this fail, a file is left that must not lie between good segments
+	l.strayFiles = true // in case of failure
 	to := &segment.Segment{Base: head.BaseOffset, FirstTime: seg.FirstTime, MaxTime: seg.MaxTime}
 	l.mu.Lock()
 	h, err := l.createSegment(to, segment.Overwrite)

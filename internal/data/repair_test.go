@@ -45,7 +45,7 @@ func (s *sim) failOne(bad topology.LogID) {
 	})
 }
 
-// TestFailingLog lets one log fail for good, so that it can be neither flushed nor repaired, while rounds for all go on
+// TestFailingLog lets one log fail for good, so that it can be neither flushed nor repaired, while group commits for all go on
 // until the journal has been filled many times over. The others take every round; what the bad one acknowledged before
 // survives crashes as it does elsewhere, and it heals when its files do (P5, F21).
 func TestFailingLog(t *testing.T) {
@@ -102,7 +102,7 @@ func TestFailingLog(t *testing.T) {
 	})
 }
 
-// mayRefuse says whether a chunk for id may be refused.
+// mayRefuse reports whether a batch for id may be rejected.
 func (s *sim) mayRefuse(id topology.LogID, err error) bool {
 	if s.faults > 0 || s.fs.Crashed() || s.fs.Steps() == 0 {
 		return true

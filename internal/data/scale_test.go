@@ -13,7 +13,7 @@ import (
 )
 
 // TestManyLogs holds 5,000 topics with records in two partitions and positions in one against the bounds of an idle
-// store: time to open, memory, open files. It makes 15,000 folders, so it runs only when SKEIN_SCALE is set.
+// store: time to open, memory, open files. It makes 15,000 directories, so it runs only when SKEIN_SCALE is set.
 func TestManyLogs(t *testing.T) {
 	if os.Getenv("SKEIN_SCALE") == "" {
 		t.Skip("SKEIN_SCALE is not set")

@@ -13,7 +13,7 @@ import (
 
 // What a log has, and how far it may be read, is told and moved also while the disk hangs as the log gets its next file: polls and
 // replication ask with locks held that all logs need.
-func TestALogIsLookedAtWhileTheDiskHangs(t *testing.T) {
+func TestLogAccessWhileTheDiskHangs(t *testing.T) {
 	r := newRig(t, func(c *data.Config) { c.Replicated = true })
 	defer r.close()
 	id := logID(0)

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Types of the subpackages that are part of the API.
+// Types of the subpackages that callers use.
 type (
 	OffsetRange   = span.Range
 	Stretch       = span.Span
@@ -47,7 +47,6 @@ var OpenReserve = diskspace.Open
 type Store struct {
 	*env
 	db          checkpoint.DB
-	events      *logEvents
 	logs        *logTable
 	writes      *writeState
 	checkpoints *checkpointer
@@ -72,6 +71,7 @@ type env struct {
 	reserve *diskspace.Reserve
 	logger  zerolog.Logger
 	metrics *metrics
+	events  *logEvents
 }
 
 // Open opens or creates a data directory and recovers it. Report describes what recovery found.
@@ -82,7 +82,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	e := &env{cfg: cfg, fs: cfg.FS, dir: segment.NewDir(cfg.FS, cfg.Dir), logger: cfg.Logger.With().Str("component", "data").Logger()}
 	s := &Store{env: e, db: checkpoint.NewDB(cfg.KV)}
-	if err := s.makeDirs(); err != nil {
+	if err := s.makeDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", cfg.Dir, err)
 	}
 	space, err := s.fs.Space(cfg.Dir)
@@ -100,17 +100,17 @@ func Open(cfg Config) (*Store, error) {
 		}
 	}
 	s.events = &logEvents{recovering: &s.report, repairDue: make(chan struct{}, 1)}
-	s.logs = newLogTable(e, s.events)
-	s.writes = &writeState{env: e, events: s.events}
+	s.logs = &logTable{env: e, byID: map[topology.LogID]*log{}, byTopic: map[uuid.UUID][]*log{}, dropped: map[uuid.UUID]struct{}{}}
+	s.writes = &writeState{env: e}
 	s.checkpoints = &checkpointer{env: e, db: s.db, logs: s.logs, writes: s.writes, due: make(chan struct{}, 1), unsaved: map[topology.LogID]checkpoint.Log{}}
-	s.committer = &committer{env: e, events: s.events, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints}
+	s.committer = &committer{env: e, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints}
 	s.truncator = &truncator{env: e, db: s.db, writes: s.writes, checkpoints: s.checkpoints}
-	s.repairer = &repairer{env: e, events: s.events, writes: s.writes, checkpoints: s.checkpoints, truncator: s.truncator}
+	s.repairer = &repairer{env: e, writes: s.writes, checkpoints: s.checkpoints, truncator: s.truncator}
 	s.filler = &filler{db: s.db, writes: s.writes, checkpoints: s.checkpoints}
 	s.retention = &retention{env: e, logs: s.logs, checkpoints: s.checkpoints, truncator: s.truncator}
 	s.compactor = &compactor{env: e, db: s.db, writes: s.writes, checkpoints: s.checkpoints}
 	rec := &recovery{
-		env: e, db: s.db, events: s.events, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints, repairer: s.repairer,
+		env: e, db: s.db, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints, repairer: s.repairer,
 		report: &s.report, relocations: map[topology.LogID]relocation{},
 	}
 	if err := rec.run(); err != nil {
@@ -124,32 +124,29 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-func (s *Store) makeDirs() error {
-	root := s.cfg.Dir
-	for _, dir := range []string{root, s.dir.LogsPath(), journal.Dir(s.cfg.Dir)} {
+func (s *Store) makeDirs(root string) error {
+	for _, dir := range []string{root, s.dir.LogsPath(), journal.Dir(root)} {
 		if err := s.fs.MkdirAll(dir); err != nil {
 			return err
 		}
 	}
-	// The folder itself may be a mount point below one that we may not open: then it was there before.
+	// The parent may be inaccessible if the directory is a mount point, which then already existed.
 	_ = s.fs.SyncDir(filepath.Dir(filepath.Clean(root)))
 	return s.fs.SyncDir(root)
 }
 
-// OnAdvance adds a listener that is called for each log whose high watermark moved, in the goroutine of the Commit or
-// SetHighWatermark that moved it: it must be quick. Calls at the same time may come in any order, and one may come again, or
-// before the records are here, while the log is busy. Listeners are added before the first Commit.
+// OnAdvance adds a listener for high watermark changes, before the first Commit. It runs in the
+// goroutine of Commit or SetHighWatermark, so it must be quick. Calls may be reordered or repeated,
+// and may precede the records while the log is busy.
 func (s *Store) OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset)) {
 	s.events.listeners = append(s.events.listeners, fn)
 }
 
-// Info describes a log; zero for one that was never written.
 func (s *Store) Info(id topology.LogID) LogInfo {
-	l := s.logs.lookup(id)
-	if l == nil {
-		return LogInfo{}
+	if l := s.logs.lookup(id); l != nil {
+		return l.info()
 	}
-	return l.info()
+	return LogInfo{}
 }
 
 // TopicInfo describes the logs of a topic that were ever written.
@@ -188,15 +185,15 @@ func (s *Store) InternalTopics() (list []uuid.UUID) {
 	return list
 }
 
-// Report tells what Open found.
+// Report returns what recovery found.
 func (s *Store) Report() RecoveryReport { return s.report }
 
-// UncleanReboot says whether the machine restarted without a clean stop of the last run while that run acknowledged from
-// the page cache (FlushInterval): what was not flushed is lost, and the disk must take a new id (P5) before the first
-// append. It is answered again by the next run, even after a clean stop, until ForgetReboot: the new id may be what has failed.
+// UncleanReboot reports whether the machine restarted without a clean stop under FlushInterval.
+// Acknowledged records may then be lost, so the disk needs a new id before the first append (P5). It
+// stays true, even across clean restarts, until ForgetReboot.
 func (s *Store) UncleanReboot() bool { return s.unclean }
 
-// ForgetReboot says that the disk has its new id, durably. A disk that was told twice would count as lost twice.
+// ForgetReboot durably clears UncleanReboot, once the disk has its new id.
 func (s *Store) ForgetReboot() error {
 	if err := s.db.DeleteRebooted(); err != nil {
 		return fmt.Errorf("clear the unclean reboot marker: %w", err)
@@ -205,18 +202,17 @@ func (s *Store) ForgetReboot() error {
 	return nil
 }
 
-// Bytes is the size of all segments.
+// Bytes returns the size of all segments.
 func (s *Store) Bytes() int64 { return s.events.totalBytes.Load() }
 
-// Room tells how full the disk is.
+// Room returns the disk usage.
 func (s *Store) Room() Room { return s.reserve.Usage() }
 
-// Admit tells whether there is room for n more bytes of produce; nil when there is. The error wraps topology.ErrDiskFull. A leader
-// asks before it gives offsets, as a chunk that has one must be written (P1).
+// Admit returns an error that wraps topology.ErrDiskFull unless n bytes of produce fit. A leader calls
+// it before it assigns offsets, because a batch with offsets must be written (P1).
 func (s *Store) Admit(n int64) error { return s.reserve.Admit(n) }
 
-// EnsureRoom makes sure that n bytes that are no produce can be written to a log, giving up parts of the reserve where somebody
-// else has filled the disk. The error wraps topology.ErrDiskFull.
+// EnsureRoom frees n bytes of the reserve for an internal write, or returns topology.ErrDiskFull.
 func (s *Store) EnsureRoom(log topology.LogID, n int64) error {
 	if s.cfg.freesSpace(log) {
 		return s.reserve.EnsureLast(n)
@@ -225,15 +221,14 @@ func (s *Store) EnsureRoom(log topology.LogID, n int64) error {
 }
 
 const (
-	idleCheckpoint    = 3 * time.Second        // FlushAlways: between checkpoints, but see checkpointDelay
-	saveInterval      = time.Second            // FlushInterval: between writes of notes, likewise
-	diskCheckInterval = 250 * time.Millisecond // the disk is looked at this often
+	idleCheckpoint    = 3 * time.Second // FlushAlways: minimum time between checkpoints
+	saveInterval      = time.Second     // FlushInterval: minimum time between stores of log states
+	diskCheckInterval = 250 * time.Millisecond
 	retainInterval    = 5 * time.Second
 	repairInterval    = 500 * time.Millisecond // between attempts
 )
 
-// Run flushes, checkpoints, keeps the notes, retires old segments, watches the room on disk and repairs what failed,
-// until ctx ends. One call at a time.
+// Run checkpoints, applies retention, checks disk space and repairs failures until ctx ends.
 func (s *Store) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { s.checkpoints.loop(ctx); return nil })
@@ -242,15 +237,15 @@ func (s *Store) Run(ctx context.Context) error {
 }
 
 func (s *Store) maintain(ctx context.Context) {
-	roomTick, retainTick := time.NewTicker(diskCheckInterval), time.NewTicker(retainInterval)
-	defer roomTick.Stop()
+	diskTick, retainTick := time.NewTicker(diskCheckInterval), time.NewTicker(retainInterval)
+	defer diskTick.Stop()
 	defer retainTick.Stop()
 	var retry <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-roomTick.C:
+		case <-diskTick.C:
 			s.reserve.Refresh()
 		case <-retainTick.C:
 			s.Retain()
@@ -265,19 +260,16 @@ func (s *Store) maintain(ctx context.Context) {
 	}
 }
 
-// HighestVersion is the highest version of a generation that any log holds: the next one must be above it (O16).
-func (s *Store) HighestVersion() topology.Version {
-	var v topology.Version
+// HighestVersion returns the highest version in any log. The next generation must exceed it (O16).
+func (s *Store) HighestVersion() (v topology.Version) {
 	for _, l := range s.logs.all() {
-		l.mu.Lock()
-		v = max(v, l.spans.Last())
-		l.mu.Unlock()
+		v = max(v, l.copySpans().Last())
 	}
 	return v
 }
 
-// Close flushes everything, notes that the stop was clean, and closes all files. Appends are refused from now on. Run and
-// all readers must have returned. After an error the next start recovers.
+// Close checkpoints, records a clean stop and closes all files. Run and all readers must have
+// returned. After an error, the next Open recovers.
 func (s *Store) Close() error {
 	s.writes.commitMu.Lock()
 	if s.writes.closed {
@@ -293,14 +285,12 @@ func (s *Store) Close() error {
 		err = s.checkpoints.saveRunMarker(true)
 	}
 	s.checkpoints.flushMu.Unlock()
-	err = errors.Join(err, s.closeFiles())
-	if err != nil {
+	if err = errors.Join(err, s.closeFiles()); err != nil {
 		return fmt.Errorf("close data directory %s: %w", s.cfg.Dir, err)
 	}
 	return nil
 }
 
-// closeFiles closes all files.
 func (s *Store) closeFiles() error {
 	for _, l := range s.logs.all() {
 		l.mu.Lock()
@@ -326,36 +316,27 @@ func signal(ch chan struct{}) {
 	}
 }
 
-// Datalog is the read side of a Store, for those who send its logs to other brokers.
+// Datalog is the read side of a Store, for sending its logs to other brokers.
 type Datalog interface {
-	// Logs lists the logs that were ever written.
 	Logs() []topology.LogID
 	// Info describes a log; zero for one that was never written.
 	Info(id topology.LogID) LogInfo
-	// ReadTo reads whole chunks up to an offset, also above the high watermark.
 	ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error)
-	// Gaps lists what a log does not hold up to its end or to, whichever is higher.
 	Gaps(id topology.LogID, to topology.Offset) []OffsetRange
-	// Compaction returns the compaction progress of a log.
 	Compaction(id topology.LogID) topology.Compaction
-	// Stretches lists the generations that wrote a log.
 	Stretches(id topology.LogID) []Stretch
 }
 
-var _ Datalog = (*Store)(nil)
-
-// Stretches lists the stretches of a log, ascending.
+// Stretches lists the spans of a log, ascending.
 func (s *Store) Stretches(id topology.LogID) []Stretch {
-	l := s.logs.lookup(id)
-	if l == nil {
-		return nil
+	if l := s.logs.lookup(id); l != nil {
+		return append([]Stretch{}, l.copySpans().List...)
 	}
-	return append([]Stretch{}, l.copySpans().List...)
+	return nil
 }
 
 // Logs lists the logs that were ever written and not dropped, by topic and partition.
-func (s *Store) Logs() []topology.LogID {
-	var ids []topology.LogID
+func (s *Store) Logs() (ids []topology.LogID) {
 	for _, l := range s.logs.all() {
 		if l.everWritten() {
 			ids = append(ids, l.id)

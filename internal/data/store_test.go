@@ -86,7 +86,7 @@ func clockOf(tag string) time.Duration {
 	return time.Duration(sum%3-1) * 24 * time.Hour
 }
 
-// put appends one chunk and wants it to succeed.
+// put appends one batch and wants it to succeed.
 func (r *rig) put(log topology.LogID, tag string, n int) topology.Offset {
 	r.t.Helper()
 	a := &data.Append{Log: log, Version: 1, Batch: r.batch(tag, n)}

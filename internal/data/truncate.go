@@ -21,10 +21,9 @@ type truncator struct {
 	startMoves  atomic.Uint64 // see Store.StartMoves
 }
 
-// SetStart moves the start of a log up (P9): reads below it are out of range, and segments that lie wholly below it are
-// removed. A start that is not above the present one changes nothing. Durable on return. In a replicated store it may be
-// beyond the end, as that of a leader is for a follower that is behind: the log is empty then and goes on there. Errors: start is
-// beyond the end (*OutOfRange); topology.ErrUnavailable while a Truncate that failed is being finished; or the database cannot be written.
+// SetStart durably raises the start of a log (P9), and removes the segments below it. In a replicated
+// store, a start beyond the end empties the log; otherwise it yields *OutOfRange. The error wraps
+// topology.ErrUnavailable while a failed Truncate is unfinished.
 func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
 	l := s.logs.lookup(id)
 	if l == nil && start > 0 && s.cfg.Replicated {
@@ -46,14 +45,12 @@ func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
 // StartMoves counts the changes of log start offsets. While it is unchanged, so are they.
 func (s *Store) StartMoves() uint64 { return s.truncator.startMoves.Load() }
 
-// setStarts moves the starts of some logs, with one write to the database. The caller holds flushMu.
-//
-// The new start is durable before a file goes: a file that a crash brings back lies below the start and is removed again.
+// setStarts raises the starts of several logs. They are durable before any file is removed, so a file
+// that a crash brings back is removed again. The caller holds flushMu.
 func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
 	for i, l := range logs {
 		l.mu.Lock()
-		end := l.end
-		first := l.start
+		first, end := l.start, l.end
 		l.mu.Unlock()
 		if l.truncating {
 			return fmt.Errorf("set the start of %s to %d: %w: truncation in progress", l.id, starts[i], topology.ErrUnavailable)
@@ -75,23 +72,17 @@ func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
 	}
 	var errs []error
 	for i, l := range logs {
-		errs = append(errs, t.applyStart(l, starts[i]))
+		below, err := t.moveStart(l, starts[i])
+		errs = append(errs, err)
+		for _, seg := range below {
+			t.files.Drop(seg)
+			errs = append(errs, t.dir.Remove(l.id, seg.Base))
+		}
 	}
 	return errors.Join(errs...)
 }
 
-// applyStart moves the start of a log in memory and removes the segments below. The caller holds flushMu.
-func (t *truncator) applyStart(l *log, start topology.Offset) error {
-	below, err := t.moveStart(l, start)
-	errs := []error{err}
-	for _, seg := range below {
-		t.files.Drop(seg)
-		errs = append(errs, t.dir.Remove(l.id, seg.Base))
-	}
-	return errors.Join(errs...)
-}
-
-// moveStart does what must be done between two rounds, and returns the segments that go.
+// moveStart raises the start in memory, between two commits, and returns the segments to remove.
 func (t *truncator) moveStart(l *log, start topology.Offset) ([]*segment.Segment, error) {
 	t.writes.commitMu.Lock()
 	defer t.writes.commitMu.Unlock()
@@ -105,7 +96,7 @@ func (t *truncator) moveStart(l *log, start topology.Offset) ([]*segment.Segment
 		l.end, l.roll = start, true
 	}
 	if err := l.load(); err != nil {
-		l.setStart(start) // it is durable; the load that succeeds removes what lies below
+		l.setStart(start) // the next successful load removes the segments
 		return nil, err
 	}
 	l.setStart(start)
@@ -115,7 +106,6 @@ func (t *truncator) moveStart(l *log, start topology.Offset) ([]*segment.Segment
 	}
 	below := l.segs[:n]
 	l.segs = l.segs[n:len(l.segs):len(l.segs)]
-	l.segCount = int32(len(l.segs))
 	for _, seg := range below {
 		l.grow(-seg.Size)
 		t.metrics.retired.Add(float64(seg.Size))
@@ -132,11 +122,9 @@ func (t *truncator) moveStart(l *log, start topology.Offset) ([]*segment.Segment
 	return below, nil
 }
 
-// Truncate cuts a log so that it ends at end (P4), which must be where a chunk begins, or in a range that is damaged or a gap.
-// Durable on return: no crash brings back what was cut. An end that is not below the present one changes nothing. Errors:
-// end is below the start (*OutOfRange), in a replicated store below the known high watermark (ErrBelowHighWatermark), or
-// within a chunk, or the disk or the database failed; then the log takes no
-// appends until it is repaired, and the call must be repeated.
+// Truncate durably shortens a log to end (P4), which must be a batch boundary or lie in a gap or
+// damaged range. It fails with *OutOfRange below the start, and with ErrBelowHighWatermark. After an
+// I/O error the log rejects appends until it is repaired, and the call must be repeated.
 func (s *Store) Truncate(id topology.LogID, end topology.Offset) error {
 	l := s.logs.lookup(id)
 	if l == nil {
@@ -163,8 +151,6 @@ func (s *Store) Truncate(id topology.LogID, end topology.Offset) error {
 	return nil
 }
 
-// truncate flushes what stays and cuts the log in memory, then for good. From here on the log is short: where the rest
-// fails it takes no appends until Repair has finished the cut.
 func (t *truncator) truncate(l *log, end topology.Offset) error {
 	if l.failed != nil {
 		return fmt.Errorf("%w: log is being repaired: %w", topology.ErrUnavailable, l.failed)
@@ -176,14 +162,11 @@ func (t *truncator) truncate(l *log, end topology.Offset) error {
 	return t.truncateAt(l, end, pos, ragged)
 }
 
-// truncateAt is truncate with a known result of boundary.
+// truncateAt syncs the log and truncates it at a result of truncationPoint.
 func (t *truncator) truncateAt(l *log, end topology.Offset, pos int64, ragged bool) error {
 	newest := l.newestBelow(end)
-	flush := l.capture()
-	t.checkpoints.flushAll([]*logFlush{flush})
-	if flush.err != nil {
-		t.writes.fail(l, flush.err)
-		return flush.err
+	if err := t.checkpoints.flushNow(l).err; err != nil {
+		return err
 	}
 	l.newDir = false
 	l.mu.Lock()
@@ -192,15 +175,18 @@ func (t *truncator) truncateAt(l *log, end topology.Offset, pos int64, ragged bo
 	}
 	l.newest = newest
 	l.mu.Unlock()
-	l.truncating = true
-	if err := t.finishTruncation(l); err != nil {
-		t.writes.fail(l, err)
-		return err
-	}
-	return nil
+	return t.truncateOnDisk(l)
 }
 
-// newestBelow is the append time of the last chunk below end, or what comes near to it.
+func (t *truncator) truncateOnDisk(l *log) (err error) {
+	l.truncating = true
+	if err = t.finishTruncation(l); err != nil {
+		t.writes.fail(l, err)
+	}
+	return err
+}
+
+// newestBelow returns the append time of the last batch below end, or an approximation.
 func (l *log) newestBelow(end topology.Offset) int64 {
 	if res, _, err := l.read(max(end-1, 0), end, 1, nil); err == nil && len(res.Chunks) > 0 {
 		return res.Chunks[0].Header.AppendTime()
@@ -213,22 +199,27 @@ func (l *log) newestBelow(end topology.Offset) int64 {
 	return l.newest
 }
 
-// finishTruncation makes the files of a log as short as the log is, in three steps: the note of the shorter log, marked as being
-// cut, becomes durable, so that recovery replays nothing from before the cut and goes on with it; the files are cut; the
-// mark is taken off.
+// finishTruncation applies a truncation in memory to the disk. After an error, repair repeats it.
+//
+//  1. Store the shorter checkpoint, marked as truncating. Recovery now replays no earlier record,
+//     and completes the truncation.
+//  2. Truncate and remove the files.
+//  3. Store the checkpoint without the mark.
 func (t *truncator) finishTruncation(l *log) error {
 	l.mu.Lock()
-	n := l.state()
-	segs := l.segs
+	n, segs := l.state(), l.segs
 	l.mu.Unlock()
-	n.LSN = t.writes.journal.LSN
-	l.lsn = n.LSN
-	n.Truncating = true
+	l.lsn = t.writes.journal.LSN
+	n.LSN, n.Truncating = l.lsn, true
 	delete(t.checkpoints.unsaved, l.id)
 	if err := t.db.PutLog(l.id, n); err != nil {
 		return err
 	}
-	if err := l.truncateFiles(segs); err != nil {
+	err := l.removeOtherSegments(segs)
+	if last := len(segs) - 1; err == nil && last >= 0 {
+		err = l.truncateFile(segs[last], segs[last].Size)
+	}
+	if err != nil {
 		return err
 	}
 	n.Truncating = false
@@ -239,9 +230,8 @@ func (t *truncator) finishTruncation(l *log) error {
 	return nil
 }
 
-// truncationPoint is where a log is cut to end at end: the position, within the segment that end falls into, of the chunk that
-// begins there; -1 when no segment has the offset. Where end lies in a range that is lost or a gap there is no such chunk:
-// what comes before stays, the offsets from there to end stay lost, and ragged says so.
+// truncationPoint returns the position of the batch that begins at end, or -1 if no segment holds that
+// offset. ragged is set if end lies in a gap or damaged range, whose lower part stays missing.
 func (l *log) truncationPoint(end topology.Offset) (pos int64, ragged bool, err error) {
 	v, err := l.view(end)
 	if err != nil {
@@ -279,15 +269,14 @@ func (l *log) truncationPoint(end topology.Offset) (pos int64, ragged bool, err 
 	return w.Pos, false, nil
 }
 
-// truncateInMemory cuts the log in memory and returns the segments that go. The caller holds mu.
+// truncateInMemory shortens the log, and returns the segments to remove. The caller holds mu.
 func (l *log) truncateInMemory(end topology.Offset, pos int64, ragged bool) []*segment.Segment {
 	i := l.segmentFor(end)
 	keep := max(i, 0)
-	if pos < 0 {
+	if pos != 0 {
 		keep = i + 1
 	}
 	if pos > 0 {
-		keep = i + 1
 		seg := l.segs[i]
 		l.grow(pos - seg.Size)
 		seg.Size, seg.Synced = pos, min(seg.Synced, pos)
@@ -297,7 +286,6 @@ func (l *log) truncateInMemory(end topology.Offset, pos int64, ragged bool) []*s
 		l.grow(-seg.Size)
 	}
 	l.segs = l.segs[:keep:keep]
-	l.segCount = int32(keep)
 	l.gaps.Remove(end, l.end)
 	l.end = end
 	l.rewrites++
@@ -311,19 +299,8 @@ func (l *log) truncateInMemory(end topology.Offset, pos int64, ragged bool) []*s
 		}
 		l.damaged = l.damaged[:n-1]
 	}
-	l.roll = keep > 0 && (ragged || pos <= 0) // the segment before may be shorter than it should be
+	l.roll = keep > 0 && (ragged || pos <= 0) // the last segment may end before the log does
 	return beyond
-}
-
-// truncateFiles removes the segments that are not among segs and cuts the last one to its size.
-func (l *log) truncateFiles(segs []*segment.Segment) error {
-	if err := l.removeOtherSegments(segs); err != nil {
-		return err
-	}
-	if n := len(segs); n > 0 {
-		return l.truncateFile(segs[n-1], segs[n-1].Size)
-	}
-	return nil
 }
 
 // Discard durably deletes the last segment of a log that other brokers store (P6), and reports
@@ -370,10 +347,5 @@ func (t *truncator) dropLastSegment(l *log) error {
 	l.spans, l.oldest, l.newest = span.Table{}, noTime, noTime
 	l.countHole()
 	l.mu.Unlock()
-	l.truncating = true
-	err := t.finishTruncation(l)
-	if err != nil {
-		t.writes.fail(l, err)
-	}
-	return err
+	return t.truncateOnDisk(l)
 }

@@ -7,17 +7,17 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// ErrBelowHighWatermark means that a cut would take records that are on a majority (P4, P7): an invariant of the caller is
-// broken. Nothing was cut.
+// ErrBelowHighWatermark means that a truncation would remove committed records (P4, P7). It indicates
+// a bug in the caller. Nothing was truncated.
 var ErrBelowHighWatermark = errors.New("below the high watermark")
 
-// watermark only grows. It has no lock: that of a log may be held while its files are opened or listed, and replication, which
-// moves high watermarks, must not wait for a disk.
+// watermark only grows. It needs no lock, because log.mu may be held during I/O, and replication must
+// not wait for the disk.
 type watermark struct{ at atomic.Int64 }
 
 func (w *watermark) get() topology.Offset { return topology.Offset(w.at.Load()) }
 
-// raise moves it up to hw, and returns where it was.
+// raise raises the watermark to hw, and returns its previous value.
 func (w *watermark) raise(hw topology.Offset) (was topology.Offset) {
 	for {
 		at := w.at.Load()
@@ -27,8 +27,7 @@ func (w *watermark) raise(hw topology.Offset) (was topology.Offset) {
 	}
 }
 
-// readLimit is where readers stop: the end of the log, in a replicated store not above what is known to be on a majority.
-// The caller holds l.mu.
+// readLimit returns the offset at which readers stop. The caller holds mu.
 func (l *log) readLimit() topology.Offset {
 	if !l.cfg.Replicated {
 		return l.end
@@ -36,13 +35,11 @@ func (l *log) readLimit() topology.Offset {
 	return l.clamp(l.hw.get())
 }
 
-// clamp is what readers see while the high watermark is hw. The caller holds mu.
+// clamp limits hw to the stored offsets. The caller holds mu.
 func (l *log) clamp(hw topology.Offset) topology.Offset { return max(l.start, min(hw, l.end)) }
 
-// SetHighWatermark says that the records of a log below hw are on a majority. It only grows, and is remembered where it is
-// above the end of the log, also of a log that holds nothing yet; readers see what lies below both. It is written down with
-// the next notes, so a crash may take it back a few seconds. Quick: it waits for no disk. Without Config.Replicated it
-// changes nothing.
+// SetHighWatermark raises the high watermark of a log, even beyond its end, if Config.Replicated is
+// set. It does no I/O: the next checkpoint stores the value, so a crash may lose a few seconds of it.
 func (s *Store) SetHighWatermark(id topology.LogID, hw topology.Offset) {
 	if !s.cfg.Replicated || hw <= 0 {
 		return
@@ -56,7 +53,7 @@ func (s *Store) SetHighWatermark(id topology.LogID, hw topology.Offset) {
 		return
 	}
 	s.events.watermarkMoved(l)
-	if l.mu.TryLock() { // else listeners are told in any case: who holds it may be long, and they look for themselves
+	if l.mu.TryLock() { // if the log is busy, notify anyway: listeners check for themselves
 		before, after := l.clamp(was), l.clamp(hw)
 		l.mu.Unlock()
 		if after <= before {
@@ -67,7 +64,7 @@ func (s *Store) SetHighWatermark(id topology.LogID, hw topology.Offset) {
 	s.events.notify(id, hw)
 }
 
-// HighWatermark is the highest high watermark known of a log. It may be above its end.
+// HighWatermark returns the highest known high watermark of a log. It may be above the log's end.
 func (s *Store) HighWatermark(id topology.LogID) topology.Offset {
 	if l := s.logs.lookup(id); l != nil {
 		return l.highWatermark()

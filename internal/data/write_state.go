@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -13,7 +14,6 @@ import (
 // Holding the lock excludes group commits.
 type writeState struct {
 	*env
-	events *logEvents
 
 	commitMu   sync.Mutex
 	journal    *journal.Journal
@@ -24,7 +24,7 @@ type writeState struct {
 	buffered   int64 // bytes added to write buffers since the last checkpoint began
 }
 
-// fail makes a log refuse appends until Repair has written it again and checked it.
+// fail makes a log reject appends until it is repaired. The caller holds commitMu.
 func (w *writeState) fail(l *log, err error) {
 	if l.failed == nil {
 		w.failing = append(w.failing, l)
@@ -41,12 +41,10 @@ func (w *writeState) dirtyLogs() int {
 	return len(w.dirty)
 }
 
-// capture takes the dirty logs and what is to be flushed of them. A log that has failed stays dirty, and the error says
-// so: the journal cannot let go of its chunks. The caller holds flushMu and commitMu.
-func (w *writeState) capture() ([]*logFlush, error) {
-	var list []*logFlush
+// capture takes the dirty logs for a checkpoint. A failed log stays dirty and yields an error, because
+// its journal records are still needed. The caller holds flushMu and commitMu.
+func (w *writeState) capture() (list []*logFlush, err error) {
 	var stay []*log
-	var err error
 	w.takeMoved()
 	w.buffered = 0
 	for _, l := range w.dirty {
@@ -65,7 +63,7 @@ func (w *writeState) capture() ([]*logFlush, error) {
 	return list, err
 }
 
-// recordFlushed notes in memory what is durable now. Logs whose flush failed are handed to Repair; the first error is returned.
+// recordFlushed marks the flushed bytes as durable, fails the other logs, and returns the first error.
 func (w *writeState) recordFlushed(list []*logFlush) error {
 	w.commitMu.Lock()
 	defer w.commitMu.Unlock()
@@ -74,9 +72,7 @@ func (w *writeState) recordFlushed(list []*logFlush) error {
 		if f.err != nil {
 			w.metrics.failures.Inc()
 			w.fail(f.log, f.err)
-			if first == nil {
-				first = f.err
-			}
+			first = cmp.Or(first, f.err)
 			continue
 		}
 		f.log.mu.Lock()
@@ -92,7 +88,7 @@ func (w *writeState) recordFlushed(list []*logFlush) error {
 	return first
 }
 
-// markDirty puts a log on the list of the next checkpoint.
+// markDirty schedules a log for the next checkpoint. The caller holds commitMu.
 func (w *writeState) markDirty(l *log) {
 	if !l.dirty {
 		l.dirty = true
@@ -117,15 +113,13 @@ func (w *writeState) editSegments(l *log, edit func() error) error {
 	return edit()
 }
 
-// failedLogs is the number of logs that refuse appends.
 func (w *writeState) failedLogs() int {
 	w.commitMu.Lock()
 	defer w.commitMu.Unlock()
 	return len(w.failing)
 }
 
-// takeMoved puts the logs whose high watermark has moved on the list of the checkpoint that begins. The caller holds
-// commitMu.
+// takeMoved marks the logs whose high watermark has moved as dirty. The caller holds commitMu.
 func (w *writeState) takeMoved() {
 	w.events.queueMu.Lock()
 	list := w.events.moved
@@ -134,7 +128,7 @@ func (w *writeState) takeMoved() {
 		l.hwMoved = false
 	}
 	w.events.queueMu.Unlock()
-	slices.SortFunc(list, func(a, b *log) int { return compareLogs(a.id, b.id) }) // a test replays from its seed
+	slices.SortFunc(list, (*log).compare) // for deterministic simulations
 	for _, l := range list {
 		w.markDirty(l)
 	}

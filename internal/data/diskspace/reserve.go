@@ -1,3 +1,8 @@
+// Package diskspace withholds part of a disk from produce (docs/internals/design.md, section 5), so that
+// committed offsets, topics and the database still work when it is full. A preallocated file holds half
+// of the reserve, at most 64 MiB; the rest must stay free. If another process fills the disk, the file
+// shrinks in small steps, and its last quarter is kept for writes that free space. Produce is admitted
+// only while the file has its full size.
 package diskspace
 
 import (
@@ -13,50 +18,46 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Usage tells how full the disk is.
+// Usage describes the space of a disk.
 type Usage struct {
 	Total   int64 // bytes of the file system
-	Free    int64 // bytes that are free, the reserve file not counted
-	Reserve int64 // bytes that the reserve file holds now
-	Kept    int64 // of Free, kept back from produce
-	Full    bool  // produce is refused
+	Free    int64 // free bytes, excluding the reserve file
+	Reserve int64 // current size of the reserve file
+	Kept    int64 // the part of Free that is withheld from produce
+	Full    bool  // produce is rejected
 }
 
-// Reserve guards the reserve (docs/internals/design.md, section 5). A part of the disk, the reserve, is kept from produce: half of it,
-// 64 MiB at most, is held by a preallocated file, the rest must be free for produce to be admitted. Positions, topics and the database
-// live from what is free; when somebody else has filled the disk, the file is given up piece by piece, no more than is
-// needed for the next write, so that a writer who still fills the disk cannot take all of it. The last quarter is for what frees
-// room. It is taken back when there is room.
+// Reserve guards the reserved space of one disk. It is safe for concurrent use.
 type Reserve struct {
 	fs     vfs.FS
 	dir    string
-	hold   int64 // size of the whole reserve file
+	hold   int64 // full size of the reserve file
 	floor  int64 // bytes that must be free for produce
-	piece  int64 // the reserve file is given up by this much at least
+	piece  int64 // minimum step by which the file shrinks
 	slack  int64 // stays free after each write from the reserve
 	logger zerolog.Logger
 
 	mu    sync.Mutex
 	file  vfs.File
-	held  int64 // size of the reserve file now
+	held  int64 // current size of the file
 	full  bool
 	last  vfs.Space
-	ample time.Time // when the disk was last seen to have ample room; zero since it had not
-	since int64     // bytes that were admitted since then
+	ample time.Time // when the disk last had ample space; zero if it had not at the last check
+	since int64     // bytes admitted since then
 	lent  time.Time // when EnsureLast last provided space for a large write, which may still be running
 }
 
-// While a disk has far more room than the reserve asks for it is not looked at for each write: others would have to write
-// ampleRoom within ampleTime, and then a write fails as on any full disk.
+// A disk with ample space is checked only once per ampleTime. If other processes fill it within that
+// time, a write fails as on any full disk.
 const (
-	ampleSpace = 256 << 20 // beside twice the floor
+	ampleSpace = 256 << 20 // in addition to twice the floor
 	ampleTime  = 100 * time.Millisecond
 )
 
-// maxHold bounds the reserve file: more is never needed to keep positions and the database going.
+// maxHold bounds the reserve file. Committed offsets and the database never need more.
 const maxHold = 64 << 20
 
-// lastSlack is what a small write takes on disk beside its bytes: blocks, a new file, its directory.
+// lastSlack is the overhead of a small write: partial blocks, a new file and its directory.
 const lastSlack = 64 << 10
 
 // lentFor is how long the database may take to write a table into the space that it was given.
@@ -64,14 +65,14 @@ const lentFor = 5 * time.Second
 
 // Config tunes a Reserve. Dir is required.
 type Config struct {
-	Dir    string // the data folder; it is made if there is none
-	FS     vfs.FS // default OS{}
-	Bytes  int64  // kept back from produce; default the larger of 16 MiB and 2 % of the disk
+	Dir    string // the data directory; created if missing
+	FS     vfs.FS // default vfs.OS
+	Bytes  int64  // withheld from produce; default 16 MiB or 2% of the disk, whichever is larger
 	Logger zerolog.Logger
 }
 
-// Open opens the reserve of a data folder, before the database: so that a broker can start on a full disk. The
-// Store that it is given to closes it. A disk without room for the reserve is full, not an error.
+// Open opens the reserve. A broker does so before it opens its database, so that it can start on a
+// full disk, which is not an error here. The store that receives the reserve closes it.
 func Open(cfg Config) (*Reserve, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.OS{}
@@ -107,21 +108,21 @@ func Open(cfg Config) (*Reserve, error) {
 	return r, nil
 }
 
-// Refresh looks at the disk, takes back the reserve where there is room, and decides whether produce is admitted.
+// Refresh checks the disk, regrows the reserve file if possible, and decides whether it is full.
 func (r *Reserve) Refresh() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refresh(0)
 }
 
-// refresh does that. n more bytes are about to be written. The caller holds mu.
+// refresh is Refresh before a write of n bytes. The caller holds mu, as for all unexported methods.
 func (r *Reserve) refresh(n int64) {
 	space, err := r.fs.Space(r.dir)
 	if err != nil {
-		return // the next write will tell
+		return // the next write reports the error
 	}
 	missing := r.hold - r.held
-	// Taking back needs more room than giving up leaves, so that the two do not take turns.
+	// The margin keeps growing and shrinking from alternating.
 	if missing > 0 && space.Free-missing >= r.floor+r.floor/4 && r.file.Allocate(r.hold) == nil && r.file.Sync() == nil {
 		r.held = r.hold
 		space.Free -= missing
@@ -148,7 +149,7 @@ func (r *Reserve) refresh(n int64) {
 	}
 }
 
-// Admit says whether produce may write n bytes. The error wraps topology.ErrDiskFull.
+// Admit returns an error that wraps topology.ErrDiskFull unless produce may write n bytes.
 func (r *Reserve) Admit(n int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,8 +163,8 @@ func (r *Reserve) Admit(n int64) error {
 	return fmt.Errorf("%w: %d bytes free, %d reserved", topology.ErrDiskFull, r.last.Free, r.floor)
 }
 
-// Ensure makes sure that n bytes can be written beside produce, giving up as much of the reserve as that takes, but for its last
-// quarter. The error wraps topology.ErrDiskFull. It may be called at any time, by whoever is about to write.
+// Ensure frees n bytes for an internal write, using all but the last quarter of the reserve file. Its
+// error wraps topology.ErrDiskFull.
 func (r *Reserve) Ensure(n int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -178,8 +179,8 @@ func (r *Reserve) EnsureScratch(n int64) error {
 	return r.ensure(n, r.hold/2)
 }
 
-// EnsureLast is Ensure for what comes before room is freed: the deletion of a topic, or the next log of the database. It has the
-// last quarter too, and takes no more of it than it needs, as whoever fills the disk takes the rest.
+// EnsureLast is Ensure for writes that lead to free space, such as a topic deletion or a new database
+// log. It may use the last quarter, but releases only as much of it as it needs.
 func (r *Reserve) EnsureLast(n int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -196,17 +197,12 @@ func (r *Reserve) EnsureLast(n int64) error {
 	return r.checkFree(n)
 }
 
-// ensure frees n bytes, but does not shrink the reserve file below keep. The caller holds mu.
+// ensure frees n bytes, but does not shrink the reserve file below keep.
 func (r *Reserve) ensure(n, keep int64) error {
-	space, err := r.fs.Space(r.dir)
-	if err != nil {
-		return fmt.Errorf("check free space: %w", err)
+	if err := r.measure(); err != nil || r.last.Free >= n+r.slack {
+		return err
 	}
-	r.observe(space)
-	if space.Free >= n+r.slack {
-		return nil
-	}
-	if give := min(r.held-keep, max(r.piece, n+r.slack-space.Free)); give > 0 {
+	if give := min(r.held-keep, max(r.piece, n+r.slack-r.last.Free)); give > 0 {
 		if err := r.shrink(give); err != nil {
 			return err
 		}
@@ -214,7 +210,6 @@ func (r *Reserve) ensure(n, keep int64) error {
 	return r.checkFree(n)
 }
 
-// shrink cuts the reserve file by n bytes. The caller holds mu.
 func (r *Reserve) shrink(n int64) error {
 	if err := r.file.Truncate(r.held - n); err != nil {
 		return errors.Join(fmt.Errorf("%w: cannot shrink the reserve file", topology.ErrDiskFull), err)
@@ -222,6 +217,10 @@ func (r *Reserve) shrink(n int64) error {
 	r.held -= n
 	r.full = true
 	r.logger.Warn().Int64("bytes", n).Int64("reserve", r.held).Msg("disk full; released part of the reserve")
+	return r.measure()
+}
+
+func (r *Reserve) measure() error {
 	space, err := r.fs.Space(r.dir)
 	if err != nil {
 		return fmt.Errorf("check free space: %w", err)
@@ -230,7 +229,7 @@ func (r *Reserve) shrink(n int64) error {
 	return nil
 }
 
-// checkFree refuses n bytes where they were not free when the disk was last seen. The caller holds mu.
+// checkFree returns an error unless n bytes were free at the last check.
 func (r *Reserve) checkFree(n int64) error {
 	if r.last.Free < n {
 		return fmt.Errorf("%w: %d bytes free and the reserve is exhausted", topology.ErrDiskFull, r.last.Free)
@@ -238,7 +237,6 @@ func (r *Reserve) checkFree(n int64) error {
 	return nil
 }
 
-// observe notes how full the disk is. The caller holds mu.
 func (r *Reserve) observe(s vfs.Space) {
 	r.last, r.ample, r.since = s, time.Time{}, 0
 	if s.Free >= 2*r.floor+ampleSpace {
@@ -246,7 +244,7 @@ func (r *Reserve) observe(s vfs.Space) {
 	}
 }
 
-// isAmple tells whether n more bytes may be written without a look at the disk, and counts them if so. The caller holds mu.
+// isAmple reports whether n more bytes may be written without a check, and counts them if so.
 func (r *Reserve) isAmple(n int64) bool {
 	if r.full || r.held < r.hold || r.ample.IsZero() || time.Since(r.ample) > ampleTime || r.since+n > ampleSpace/2 {
 		return false
@@ -262,15 +260,13 @@ func (r *Reserve) IsFull() bool {
 	return r.full
 }
 
-// Usage tells how full the disk is.
+// Usage checks the disk and returns its usage.
 func (r *Reserve) Usage() Usage {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if space, err := r.fs.Space(r.dir); err == nil {
-		r.observe(space)
-	}
+	_ = r.measure() // on error, report the last measurement
 	return Usage{Total: r.last.Total, Free: r.last.Free, Reserve: r.held, Kept: r.floor, Full: r.full}
 }
 
-// Close closes the reserve file, which stays.
+// Close closes the reserve file, and leaves it on the disk.
 func (r *Reserve) Close() error { return r.file.Close() }

@@ -23,7 +23,7 @@ func (f *countingFS) Space(name string) (vfs.Space, error) {
 	return f.FS.Space(name)
 }
 
-// TestAmpleSpaceIsRarelyChecked: a disk with far more room than is kept back is not looked at for each write, but soon again, and for each
+// TestAmpleSpaceIsRarelyChecked: a disk with far more space than is kept back is not looked at for each write, but soon again, and for each
 // once there is less.
 func TestAmpleSpaceIsRarelyChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

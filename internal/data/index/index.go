@@ -1,6 +1,15 @@
+// Package index implements the sparse index of a segment. Entries ascend in offset, position and time.
+// The file is only a cache: it is checksummed, normally not synced, and rebuilt from the segment as
+// needed. It never has an entry for a batch that is not durable.
 package index
 
 import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"math"
+	"os"
 	"sort"
 	"sync"
 
@@ -8,28 +17,25 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// NoTime marks an append time that is not known.
+// NoTime marks an unknown append time.
 const NoTime = int64(-1 << 62)
 
-// Entry is the place of a chunk within its segment.
+// Entry locates a batch within its segment.
 type Entry struct {
-	Offset topology.Offset // of the first record of the chunk
-	Pos    int64           // where the chunk begins in the segment
-	Time   int64           // highest append time of this chunk and those before it in the segment, ms
+	Offset topology.Offset // of its first record
+	Pos    int64           // in the segment file
+	Time   int64           // highest append time of the segment up to this batch, ms
 }
 
-// Index is the sparse index of one open segment. Its first entry stands for a chunk at position 0 or later; entries
-// ascend in offset, position and time.
-//
-// Reading it, making it again and saving it take their time: that is done under build, while mu, which rounds take too, is
-// held for moments only. Entries are only ever added, so a slice taken under mu stays valid.
+// Index is the index of one open segment. Slow work happens under build; commits take only the
+// embedded lock. Entries are never modified, so a returned slice stays valid.
 type Index struct {
-	build sync.Mutex // before mu
+	build sync.Mutex // taken before the embedded lock
 
 	sync.Mutex
 	loaded  bool
-	entries []Entry // not loaded: of the chunks appended meanwhile
-	saved   int     // entries that the file holds; under build
+	entries []Entry // until loaded, only those of newly appended batches
+	saved   int     // entries in the file; guarded by build
 }
 
 // Entries returns the entries, and whether the index is loaded.
@@ -39,8 +45,7 @@ func (x *Index) Entries() ([]Entry, bool) {
 	return x.entries, x.loaded
 }
 
-// install takes over what was read or made again of the first size bytes of the segment. What was appended behind them meanwhile
-// is kept.
+// install sets the entries for the first size bytes, and keeps those that were appended meanwhile.
 func (x *Index) install(entries []Entry, size int64) []Entry {
 	x.Lock()
 	defer x.Unlock()
@@ -54,7 +59,7 @@ func (x *Index) install(entries []Entry, size int64) []Entry {
 	return entries
 }
 
-// Last is the last entry; position 0 when there is none.
+// Last returns the last entry, or one at position 0 if there is none.
 func Last(entries []Entry) Entry {
 	if n := len(entries); n > 0 {
 		return entries[n-1]
@@ -62,7 +67,7 @@ func Last(entries []Entry) Entry {
 	return Entry{Time: NoTime}
 }
 
-// Append adds a chunk if it is far enough from the last entry.
+// Append adds e if it is at least interval bytes after the last entry.
 func Append(entries []Entry, e Entry, interval int64) []Entry {
 	last := Last(entries)
 	e.Time = max(e.Time, last.Time)
@@ -72,12 +77,12 @@ func Append(entries []Entry, e Entry, interval int64) []Entry {
 	return append(entries, e)
 }
 
-// SearchOffset is the index of the last entry at or before offset, -1 if none.
+// SearchOffset returns the index of the last entry at or before offset, or -1.
 func SearchOffset(entries []Entry, offset topology.Offset) int {
 	return sort.Search(len(entries), func(i int) bool { return entries[i].Offset > offset }) - 1
 }
 
-// SearchTime is the index of the last entry whose time is before t, -1 if none.
+// SearchTime returns the index of the last entry whose time is before t, or -1.
 func SearchTime(entries []Entry, t int64) int {
 	return sort.Search(len(entries), func(i int) bool { return entries[i].Time >= t }) - 1
 }
@@ -105,7 +110,7 @@ func (x *Index) Load(file File, size int64, until topology.Offset,
 	if entries, loaded := x.Entries(); loaded {
 		return entries, nil
 	}
-	entries, err := file.read(size, until)
+	entries, err := file.read(size, until, false)
 	x.saved = len(entries)
 	if entries, err = extend(entries, err); err != nil {
 		return nil, err
@@ -130,4 +135,147 @@ func (x *Index) Rebuild(file File, size int64, scan func() ([]Entry, error)) ([]
 		return nil, err
 	}
 	return x.install(entries, size), nil
+}
+
+// The layout of index files. Source: docs/internals/formats.md, "Index".
+const (
+	magic      = 0x534b4958 // "SKIX"
+	version    = 1
+	headerSize = 16
+	entrySize  = 28
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// appendEntry appends offset:8 | position:8 | time:8 | crc32c:4, all big-endian.
+func appendEntry(b []byte, e Entry) []byte {
+	at := len(b)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.Offset))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.Pos))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.Time))
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[at:], castagnoli))
+}
+
+// decodeEntry decodes the first entrySize bytes of b, and reports whether their checksum matches.
+func decodeEntry(b []byte) (Entry, bool) {
+	return Entry{
+		Offset: topology.Offset(binary.BigEndian.Uint64(b)),
+		Pos:    int64(binary.BigEndian.Uint64(b[8:])),
+		Time:   int64(binary.BigEndian.Uint64(b[16:])),
+	}, crc32.Checksum(b[:24], castagnoli) == binary.BigEndian.Uint32(b[24:])
+}
+
+func appendHeader(b []byte, base topology.Offset) []byte {
+	b = binary.BigEndian.AppendUint32(b, magic)
+	b = binary.BigEndian.AppendUint32(b, version)
+	return binary.BigEndian.AppendUint64(b, uint64(base))
+}
+
+// decode returns the valid prefix of an index file, as entries and in bytes, for a segment that begins
+// at base, has size bytes and ends at offset until.
+func decode(b []byte, base topology.Offset, size int64, until topology.Offset) ([]Entry, int) {
+	if len(b) < headerSize || binary.BigEndian.Uint32(b) != magic || binary.BigEndian.Uint32(b[4:]) != version ||
+		topology.Offset(binary.BigEndian.Uint64(b[8:])) != base {
+		return nil, 0
+	}
+	used := headerSize
+	var entries []Entry
+	last := Entry{Offset: base - 1, Pos: -1, Time: NoTime}
+	for len(b)-used >= entrySize {
+		e, ok := decodeEntry(b[used:])
+		if !ok || e.Offset <= last.Offset || e.Pos <= last.Pos || e.Time < last.Time || e.Pos >= size || e.Offset >= until {
+			break
+		}
+		entries = append(entries, e)
+		last = e
+		used += entrySize
+	}
+	return entries, used
+}
+
+// File names the index file of the segment that begins at Base.
+type File struct {
+	FS   vfs.FS
+	Name string
+	Base topology.Offset
+}
+
+// read returns the valid entries and truncates the rest. A stale entry must not become plausible again
+// when its position is reused after a power loss.
+func (file File) read(size int64, until topology.Offset, durably bool) ([]Entry, error) {
+	f, err := file.FS.Open(file.Name, os.O_RDWR)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	length, err := f.Size()
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, length)
+	n, err := f.ReadAt(b, 0)
+	if vfs.IgnoreEOF(err) != nil {
+		return nil, err
+	}
+	entries, used := decode(b[:n], file.Base, size, until)
+	if durably {
+		if err := f.Truncate(int64(used)); err != nil {
+			return nil, err
+		}
+		return entries, f.Sync()
+	}
+	if used < n {
+		_ = f.Truncate(int64(used)) // best effort: reads verify what an entry points to
+	}
+	return entries, nil
+}
+
+// Truncate durably drops the entries at or beyond position size. Those positions will be reused,
+// so a crash must not bring the entries back.
+func (file File) Truncate(size int64) error {
+	_, err := file.read(size, math.MaxInt64, true)
+	return err
+}
+
+// Save writes the unsaved entries for the first size bytes of the segment. Those bytes must be
+// durable: an entry must not outlive its batch, whose position may be reused.
+func (x *Index) Save(file File, size int64) error {
+	x.build.Lock()
+	defer x.build.Unlock()
+	return x.save(file, size)
+}
+
+// save is Save for a caller that holds build.
+func (x *Index) save(file File, size int64) error {
+	entries, loaded := x.Entries()
+	upTo := sort.Search(len(entries), func(i int) bool { return entries[i].Pos >= size })
+	if !loaded || x.saved >= upTo {
+		return nil
+	}
+	f, err := file.FS.Open(file.Name, os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	at := int64(headerSize + x.saved*entrySize)
+	var b []byte
+	if x.saved == 0 {
+		at, b = 0, appendHeader(nil, file.Base)
+	}
+	for _, e := range entries[x.saved:upTo] {
+		b = appendEntry(b, e)
+	}
+	if err := f.WriteV([][]byte{b}, at); err != nil {
+		return err
+	}
+	if have, err := f.Size(); err != nil || have > at+int64(len(b)) {
+		if err := f.Truncate(at + int64(len(b))); err != nil {
+			return err
+		}
+	}
+	x.saved = upTo
+	return nil
 }

@@ -10,13 +10,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// A log that cannot be flushed keeps its chunks in the journal, and so would keep the journal from being used again: one bad
-// log would stop all. Instead what it has there is carried over to a file of its own before the journal lets go of it.
-//
-// Records keep their numbers there. The note of a log tells which of them it has already, so it does not matter that the
-// journal as a whole is done with them, nor that some log has been repaired, cut or written again since.
+// A log that cannot be synced would keep its records from being released, and so stop all logs. Its
+// entries are therefore carried over to a separate file, with their LSNs. The log's checkpoint shows
+// which of them it already has, even if it was repaired or truncated since.
 
-// carriedFiles are the numbers that such files take in turn: while one is written the other is still needed.
+// carriedFiles is the number of carry-over files: the old one is needed while the new one is written.
 const carriedFiles = 2
 
 // findCarried opens the files that an earlier run left.
@@ -36,7 +34,7 @@ func (j *Journal) findCarried() error {
 	return nil
 }
 
-// DropCarried removes all files but one. Durable on return: what they name must not come back when its topic is dropped.
+// DropCarried durably removes all carry-over files but one, so that no dropped topic can return.
 func (j *Journal) DropCarried(but *File) error {
 	if len(j.carried) == 0 || len(j.carried) == 1 && j.carried[0] == but {
 		return nil
@@ -56,7 +54,8 @@ func (j *Journal) DropCarried(but *File) error {
 	return errors.Join(append(errs, j.fs.SyncDir(j.dir))...)
 }
 
-// CarryOver writes a new file with what the failed logs have in journal records up to lsn; nil if that is nothing.
+// CarryOver copies the failed logs' entries in unreleased records up to lsn, except record skip, to a
+// new file. failed maps each log to its last committed LSN. The file is nil if nothing was copied.
 func (j *Journal) CarryOver(lsn, skip uint64, failed map[topology.LogID]uint64, ensureSpace func(int64) error) (*File, error) {
 	list, _, err := j.Scan(j.Released.Load())
 	if err != nil {
@@ -105,7 +104,7 @@ func (j *Journal) CarryOver(lsn, skip uint64, failed map[topology.LogID]uint64, 
 	return f, nil
 }
 
-// newCarried makes a file under a number that is not in use. From here on it must not be forgotten before it is removed.
+// newCarried creates a file under an unused name, and tracks it until it is removed.
 func (j *Journal) newCarried(size int64) (*File, error) {
 	for i := fileCount; i < fileCount+carriedFiles; i++ {
 		name := j.name(i)
@@ -133,25 +132,18 @@ func (j *Journal) dropLast() error {
 	return j.fs.SyncDir(j.dir)
 }
 
-// extract returns the share of the failed logs in a record: the entries, behind room for a header, and the chunks, behind a
-// place that is left free.
+// extract returns the failed logs' share of a record, in the form that File.write takes.
 func (r Record) extract(failed map[topology.LogID]uint64) (meta []byte, bufs [][]byte, err error) {
-	entries, chunks, _, err := r.Read(nil)
+	items, _, err := r.Read(nil)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read journal record %d: %w", r.LSN, err)
 	}
 	meta, bufs = make([]byte, RecordHeaderSize), [][]byte{nil}
-	for _, e := range entries {
-		var b []byte
-		if r.Kind == KindBatches {
-			b, chunks = chunks[:e.Size], chunks[e.Size:]
-		}
-		if last, ok := failed[e.Log]; !ok || r.LSN > last { // beyond that it names a round that was cut off
-			continue
-		}
-		meta = appendEntry(meta, e)
-		if b != nil {
-			bufs = append(bufs, b)
+	for _, e := range items {
+		if last, ok := failed[e.Log]; ok && r.LSN <= last { // later records were not committed
+			if meta = appendEntry(meta, e.Entry); e.Batches != nil {
+				bufs = append(bufs, e.Batches)
+			}
 		}
 	}
 	return meta, bufs, nil

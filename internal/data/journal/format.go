@@ -16,7 +16,7 @@ const (
 	RecordHeaderSize = 32
 	EntrySize        = 60
 	fileCount        = 2
-	headerCopyAt     = 2048 // the header of the file stands here once more
+	headerCopyAt     = 2048 // position of the second copy of the file header
 	fileHeaderSize   = 16
 )
 
@@ -24,28 +24,27 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Kinds of journal records.
 const (
-	KindBatches = 1 // the bytes of the chunks follow the entries
-	KindExtents = 2 // the bytes are in the segments already, and durable there
+	KindBatches = 1 // the batches follow the entries
+	KindExtents = 2 // the batches are already durable in their segments
 )
 
-// Entry is the share of one log in a round: chunks that lie back to back in its segment.
+// Entry is one log's share of a group commit: adjacent batches in one segment.
 type Entry struct {
 	Log     topology.LogID
-	Segment topology.Offset // base of the segment
-	Pos     int64           // where the chunks begin in it
-	First   topology.Offset // of the first chunk
-	Next    topology.Offset // behind the last chunk
+	Segment topology.Offset // base offset of the segment
+	Pos     int64           // position of the batches in it
+	First   topology.Offset // their first offset
+	Next    topology.Offset // the offset after them
 	Version topology.Version
-	Size    int32 // bytes of the chunks; 0: there are none, [first, next) is a gap
+	Size    int32 // their size; 0 means that [First, Next) is a gap
 }
 
-// GapEntry is the entry of a gap in the journal: it has no bytes, and stands before the chunks that left it. Source of the
-// layout: docs/internals/formats.md, "Commit journal".
+// GapEntry returns the entry of a gap. It precedes the entry of the batches that left the gap.
 func GapEntry(id topology.LogID, from, to topology.Offset, v topology.Version) Entry {
 	return Entry{Log: id, Segment: from, First: from, Next: to, Version: v}
 }
 
-// IsGap says whether an entry is that of a gap.
+// IsGap reports whether e is the entry of a gap.
 func (e Entry) IsGap() bool { return e.Size == 0 }
 
 func appendEntry(b []byte, e Entry) []byte {
@@ -59,7 +58,7 @@ func appendEntry(b []byte, e Entry) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(e.Size))
 }
 
-// DecodeEntry reads the 60 bytes at the front of b and says whether they can be an entry.
+// DecodeEntry decodes the first EntrySize bytes of b, and reports whether they are plausible.
 func DecodeEntry(b []byte) (Entry, bool) {
 	_ = b[EntrySize-1]
 	e := Entry{
@@ -75,12 +74,11 @@ func DecodeEntry(b []byte) (Entry, bool) {
 	return e, e.Segment >= 0 && e.Pos >= 0 && e.First >= e.Segment && e.Next > e.First && (e.Size > 0 || e.Size == 0 && e.Segment == e.First && e.Pos == 0)
 }
 
-// recordHeader begins a journal record.
+// recordHeader begins a record. Integers are big-endian, and length excludes the header:
 //
 //	magic:4 | kind:1 | zero:3 | length:4 | entries:4 | lsn:8 | body crc32c:4 | header crc32c:4
 //
-// Integers are big-endian. Length counts the bytes after the header; the last checksum covers the 28 bytes before it and
-// the salt of the file, which nobody outside knows: so no bytes that a client sends can pass for a record.
+// The header checksum includes the file's secret salt, so client data cannot pass for a record.
 type recordHeader struct {
 	Kind   byte
 	Length int
@@ -100,8 +98,7 @@ func (h recordHeader) put(b []byte, salt uint32) {
 	binary.BigEndian.PutUint32(b[28:], crc32.Update(salt, castagnoli, b[:28]))
 }
 
-// decodeRecordHeader reads the 32 bytes at the front of b and says whether they are the header of a record in a file of
-// that salt.
+// decodeRecordHeader decodes a header, and reports whether it is valid for a file with that salt.
 func decodeRecordHeader(b []byte, salt uint32) (recordHeader, bool) {
 	_ = b[RecordHeaderSize-1]
 	if binary.BigEndian.Uint32(b) != recordMagic || crc32.Update(salt, castagnoli, b[:28]) != binary.BigEndian.Uint32(b[28:]) {

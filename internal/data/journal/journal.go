@@ -1,3 +1,7 @@
+// Package journal implements the commit journal: two preallocated files that are filled in turn with
+// one record per group commit. LSNs increase and are never reused, and a file is overwritten only once
+// all its records are released. Each record is synced before the next is written, so only the last one
+// can be torn; Record.Read detects that.
 package journal
 
 import (
@@ -16,24 +20,24 @@ import (
 	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-// Journal is the commit journal: a few preallocated files that are filled in turn. One goroutine writes.
+// Journal is the commit journal. The store's commit lock serializes its writers.
 type Journal struct {
 	fs          vfs.FS
 	dir         string
 	size        int64
 	files       []*File
-	carried     []*File // what failed logs have in records that are released; see carry.go
+	carried     []*File // see carryover.go
 	active      int
-	switchEarly bool          // go on to the next file as soon as that is free
-	LSN         uint64        // of the last record written, or tried to be
-	Released    atomic.Uint64 // records up to here are in flushed segments and in the notes
+	switchEarly bool          // switch to the next file as soon as it is free
+	LSN         uint64        // of the last record written or attempted
+	Released    atomic.Uint64 // records up to here are covered by checkpoints
 
 	kind byte     // of the record being built
 	meta []byte   // its header and entries
 	bufs [][]byte // a slot for meta, then its batches
 }
 
-// File is one file. last is the lsn of its last record, 0 when it holds none that counts.
+// File is one journal file. last is the LSN of its last record, or 0.
 type File struct {
 	vfs.File
 	Name       string
@@ -41,32 +45,25 @@ type File struct {
 	size       int64
 	pos        int64 // where the next record goes
 	last       uint64
-	unreadable bool // its header cannot be read, nor then its records: until recovery is over it stays as it is
+	unreadable bool // its header is corrupt; the file is left alone until recovery ends
 
-	unwritten bool // made in this run: its blocks have room on disk, but were perhaps never written
-	zeroing   bool // they are being written: no record may go there
+	unwritten bool // created in this run: its blocks are allocated, but may be unwritten
+	zeroing   bool // out of rotation; see BeginZeroing
 }
 
-// MaxRecord is the largest record that goes into the journal as a whole; a larger round is flushed in its segments.
+// MaxRecord returns the size limit of a record with batches. Larger commits must be direct.
 func (j *Journal) MaxRecord() int64 { return j.Capacity() / 2 }
 
-// Capacity is the size of the smallest file.
-func (j *Journal) Capacity() int64 {
-	size := j.files[0].size
-	for _, f := range j.files {
-		size = min(size, f.size)
-	}
-	return size - FileStart
-}
+// Capacity returns the space for records in the smallest file.
+func (j *Journal) Capacity() int64 { return min(j.files[0].size, j.files[1].size) - FileStart }
 
-// Available is the largest record that goes into the active file without another look.
+// Available returns the size of the largest record that fits into the active file.
 func (j *Journal) Available() int64 {
-	f := j.files[j.active]
-	return min(j.MaxRecord(), f.size-f.pos)
+	return min(j.MaxRecord(), j.files[j.active].size-j.files[j.active].pos)
 }
 
-// Reserve makes sure that a record of n bytes fits into the active file, going on to the next one where it must. It answers
-// false when that one holds records which are not released: a checkpoint must come first.
+// Reserve makes space for a record of n bytes, switching files if necessary. It fails if the next file
+// has unreleased records: the caller must checkpoint first.
 func (j *Journal) Reserve(n int64) (ok, switched bool) {
 	f := j.files[j.active]
 	fits := f.pos+n <= f.size
@@ -78,12 +75,11 @@ func (j *Journal) Reserve(n int64) (ok, switched bool) {
 		return fits, false
 	}
 	j.active, j.switchEarly = next, false
-	j.files[next].pos = FileStart
-	j.files[next].last = 0
+	j.files[next].pos, j.files[next].last = FileStart, 0
 	return true, true
 }
 
-// Begin starts a record; the entries are appended to meta and the bytes of their chunks to bufs.
+// Begin starts a record of the given kind.
 func (j *Journal) Begin(kind byte) {
 	j.kind = kind
 	j.meta = append(j.meta[:0], make([]byte, RecordHeaderSize)...)
@@ -96,8 +92,8 @@ func (j *Journal) AddEntry(e Entry) { j.meta = appendEntry(j.meta, e) }
 // AddBatch adds a batch of the last entry. The record refers to it until Commit returns.
 func (j *Journal) AddBatch(batch []byte) { j.bufs = append(j.bufs, batch) }
 
-// Commit writes the record and makes it durable. After an error it is not known whether it is: the journal must be made
-// anew before it is used again.
+// Commit durably writes the record, unless it is empty. After an error the outcome is unknown, and the
+// caller must Recreate the journal.
 func (j *Journal) Commit() error {
 	if len(j.meta) == RecordHeaderSize {
 		return nil
@@ -108,8 +104,8 @@ func (j *Journal) Commit() error {
 	return err
 }
 
-// write writes a record and makes it durable. meta is room for the header, then the entries; bufs are the chunks, behind one
-// that is left free for meta.
+// write durably appends a record. meta has space for the header, then the entries. bufs has a free
+// slot for meta, then the batches.
 func (f *File) write(kind byte, lsn uint64, meta []byte, bufs [][]byte) error {
 	h := recordHeader{Kind: kind, Count: (len(meta) - RecordHeaderSize) / EntrySize, LSN: lsn}
 	bufs[0] = meta
@@ -128,8 +124,8 @@ func (f *File) write(kind byte, lsn uint64, meta []byte, bufs [][]byte) error {
 	return nil
 }
 
-// Open opens the files of the journal, or makes them. Existing files keep their size where a new one does not fit
-// on the disk.
+// Open opens the journal. Unless create is set, a missing journal stays missing and has no records.
+// Existing files keep their size if they cannot grow.
 func Open(fsys vfs.FS, dir string, size int64, create bool) (*Journal, error) {
 	j := &Journal{fs: fsys, dir: dir, size: size}
 	if !create {
@@ -156,9 +152,9 @@ func Open(fsys vfs.FS, dir string, size int64, create bool) (*Journal, error) {
 
 func (j *Journal) name(i int) string { return filepath.Join(j.dir, strconv.Itoa(i)+".journal") }
 
-// open opens one file, or makes it of size bytes, or with anew replaces it.
-func (j *Journal) open(name string, size int64, anew bool) (*File, error) {
-	if anew {
+// open opens or creates one file. With replace, it removes an existing one first.
+func (j *Journal) open(name string, size int64, replace bool) (*File, error) {
+	if replace {
 		if err := vfs.RemoveIfExists(j.fs, name); err != nil {
 			return nil, err
 		}
@@ -175,8 +171,7 @@ func (j *Journal) open(name string, size int64, anew bool) (*File, error) {
 	return f, nil
 }
 
-// loadHeader checks the header of a file, or writes it. Only a file that was never finished has none at all; where there is
-// something that cannot be read, the file is lost.
+// loadHeader verifies the file header. A file without one was never finished, and is formatted.
 func (j *Journal) loadHeader(f *File, size int64) error {
 	have, err := f.Size()
 	if err != nil {
@@ -201,7 +196,7 @@ func (j *Journal) loadHeader(f *File, size int64) error {
 		if have < size && f.Allocate(size) == nil {
 			f.size = size
 		}
-		// Where the flush of a new file failed, the header can be seen and yet not be durable (F21): it is written again.
+		// After a failed sync the header may be visible but not durable, so write it again (F21).
 		return f.writeHeader([fileHeaderSize]byte(head))
 	}
 	f.size = have
@@ -211,7 +206,7 @@ func (j *Journal) loadHeader(f *File, size int64) error {
 	return f.format(size)
 }
 
-// format makes a file begin anew: what it holds is not read any more.
+// format gives the file a new salt, which invalidates all its records.
 func (f *File) format(size int64) error {
 	if err := f.Allocate(size); err != nil {
 		return err
@@ -219,16 +214,14 @@ func (f *File) format(size int64) error {
 	var head [fileHeaderSize]byte
 	binary.BigEndian.PutUint32(head[:], fileMagic)
 	binary.BigEndian.PutUint32(head[4:], version)
-	if _, err := rand.Read(head[8:12]); err != nil {
-		return err
-	}
+	_, _ = rand.Read(head[8:12]) // never fails
 	binary.BigEndian.PutUint32(head[12:], crc32.Checksum(head[:12], castagnoli))
 	f.size, f.salt = max(size, f.size), binary.BigEndian.Uint32(head[8:])
 	f.unreadable, f.unwritten = false, true
 	return f.writeHeader(head)
 }
 
-// writeHeader writes the header twice, and makes it durable: without it no record of the file could be read.
+// writeHeader durably writes two copies of the header, because no record is readable without it.
 func (f *File) writeHeader(head [fileHeaderSize]byte) error {
 	var start [headerCopyAt + fileHeaderSize]byte
 	copy(start[:], head[:])
@@ -236,24 +229,24 @@ func (f *File) writeHeader(head [fileHeaderSize]byte) error {
 	return f.WriteSync([][]byte{start[:]}, 0)
 }
 
-// Unreadable says whether the header of a file cannot be read; formatLost makes such files usable, once nothing in them is missed.
+// Unreadable reports whether the header of a file is corrupt.
 func (j *Journal) Unreadable() bool {
 	return slices.ContainsFunc(slices.Concat(j.files, j.carried), func(f *File) bool { return f.unreadable })
 }
 
+// FormatUnreadable makes the files with corrupt headers usable, once recovery no longer needs them.
 func (j *Journal) FormatUnreadable() error {
 	for _, f := range j.files {
-		if !f.unreadable {
-			continue
-		}
-		if err := f.format(j.size); err != nil {
-			return fmt.Errorf("open journal %s: %w", f.Name, err)
+		if f.unreadable {
+			if err := f.format(j.size); err != nil {
+				return fmt.Errorf("open journal %s: %w", f.Name, err)
+			}
 		}
 	}
 	return nil
 }
 
-// Recreate replaces all files by new ones, after one has failed: what the old ones hold is released. The lsn goes on.
+// Recreate replaces the files after a failure. All records must be released. LSNs continue.
 func (j *Journal) Recreate() error {
 	for i, old := range j.files {
 		f, err := j.open(old.Name, j.size, true)
@@ -267,6 +260,7 @@ func (j *Journal) Recreate() error {
 	return j.fs.SyncDir(j.dir)
 }
 
+// Close closes all files.
 func (j *Journal) Close() error {
 	var errs []error
 	for _, f := range append(j.files, j.carried...) {

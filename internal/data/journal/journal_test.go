@@ -77,7 +77,7 @@ func FuzzScan(f *testing.F) {
 				t.Fatalf("record %+v", r)
 			}
 			last = r.pos
-			_, _, _, _ = r.Read(nil)
+			_, _, _ = r.Read(nil)
 		}
 	})
 }

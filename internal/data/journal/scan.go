@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,22 +11,23 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
+// ErrCorrupt means that a record is torn or damaged.
 var ErrCorrupt = errors.New("journal record is damaged")
 
-// Record is a journal record found in a file.
+// Record is a record that Scan found. Only its header is verified.
 type Record struct {
 	recordHeader
 	File    *File
 	pos     int64 // of the header
-	Carried bool  // copied for logs that had failed; its number may be one that is done with
+	Carried bool  // from a carry-over file, so its LSN may be released
 }
 
-// Scan finds the headers of all records in the journal whose lsn is above after, and of those that were carried, by lsn,
-// and the highest lsn of all.
-// A header that cannot be read does not hide the records behind it: they are searched for.
+// Scan returns the records above LSN after and all carried ones, in order, and the highest LSN in any
+// file. It searches past a corrupt header for the records that follow.
 func (j *Journal) Scan(after uint64) (list []Record, highest uint64, err error) {
 	for i, f := range slices.Concat(j.files, j.carried) {
 		if f.unreadable {
@@ -46,53 +48,38 @@ func (j *Journal) Scan(after uint64) (list []Record, highest uint64, err error) 
 	return list, highest, nil
 }
 
-func scanFile(f *File) ([]Record, error) {
-	var list []Record
-	var head [RecordHeaderSize]byte
-	for pos := int64(FileStart); pos+RecordHeaderSize <= f.size; {
-		n, err := f.ReadAt(head[:], pos)
-		if err != nil && !errors.Is(err, io.EOF) {
+func scanFile(f *File) (list []Record, _ error) {
+	for pos := int64(FileStart); pos >= 0 && pos+RecordHeaderSize <= f.size; {
+		h, ok, err := headerAt(f, pos)
+		if err != nil {
 			return nil, err
 		}
-		h, ok := recordHeader{}, false
-		if n == RecordHeaderSize {
-			h, ok = decodeRecordHeader(head[:], f.salt)
-		}
-		if ok && pos+RecordHeaderSize+int64(h.Length) <= f.size {
+		if next := pos + RecordHeaderSize + int64(h.Length); ok && next <= f.size {
 			list = append(list, Record{recordHeader: h, File: f, pos: pos})
-			if next := pos + RecordHeaderSize + int64(h.Length); headerAt(f, next) {
+			if _, ok, _ := headerAt(f, next); ok {
 				pos = next
 				continue
-			}
-			// The last record of its time: what follows is older, or this one is torn and its length covers older ones.
-			pos++
-		} else {
-			pos++
+			} // otherwise older records follow, or this one is torn and its length covers them
 		}
-		if pos, err = findMagic(f, pos); err != nil {
+		if pos, err = findMagic(f, pos+1); err != nil {
 			return nil, err
-		}
-		if pos < 0 {
-			break
 		}
 	}
 	return list, nil
 }
 
-// headerAt says whether a record header is at pos.
-func headerAt(f *File, pos int64) bool {
+// headerAt returns the record header at pos, and whether it is valid.
+func headerAt(f *File, pos int64) (_ recordHeader, ok bool, _ error) {
 	var head [RecordHeaderSize]byte
 	if pos+RecordHeaderSize > f.size {
-		return false
+		return recordHeader{}, false, nil
 	}
-	if n, _ := f.ReadAt(head[:], pos); n < RecordHeaderSize {
-		return false
-	}
-	_, ok := decodeRecordHeader(head[:], f.salt)
-	return ok
+	n, err := f.ReadAt(head[:], pos)
+	h, ok := decodeRecordHeader(head[:], f.salt)
+	return h, ok && n == RecordHeaderSize, vfs.IgnoreEOF(err)
 }
 
-// findMagic finds the next place at or behind pos that may begin a record, -1 if none.
+// findMagic returns the next position from pos on that may begin a record, or -1.
 func findMagic(f *File, pos int64) (int64, error) {
 	magic := binary.BigEndian.AppendUint32(nil, recordMagic)
 	window := make([]byte, min(256<<10, f.size))
@@ -112,39 +99,42 @@ func findMagic(f *File, pos int64) (int64, error) {
 	return -1, nil
 }
 
-// Read returns the entries of a record and the bytes of their chunks. buf is reused. errRotten if its checksum fails.
-func (r Record) Read(buf []byte) ([]Entry, []byte, []byte, error) {
+// Item is an entry with its batches, which are nil for a direct commit.
+type Item struct {
+	Entry
+	Batches []byte
+}
+
+// Read returns a record's items, which alias the returned buffer. It detects a torn or damaged record
+// by its checksum, and then returns ErrCorrupt.
+func (r Record) Read(buf []byte) ([]Item, []byte, error) {
 	if cap(buf) < r.Length {
 		buf = make([]byte, r.Length)
 	}
 	buf = buf[:r.Length]
 	if n, err := r.File.ReadAt(buf, r.pos+RecordHeaderSize); n < len(buf) {
-		if errors.Is(err, io.EOF) {
-			err = ErrCorrupt
-		}
-		return nil, nil, buf, err
+		return nil, buf, cmp.Or(vfs.IgnoreEOF(err), ErrCorrupt)
 	}
 	if crc32.Checksum(buf, castagnoli) != r.crc {
-		return nil, nil, buf, ErrCorrupt
+		return nil, buf, ErrCorrupt
 	}
-	entries := make([]Entry, r.Count)
-	var total int64
-	for i := range entries {
+	items, batches := make([]Item, r.Count), buf[r.Count*EntrySize:]
+	for i := range items {
 		e, ok := DecodeEntry(buf[i*EntrySize:])
-		if !ok {
-			return nil, nil, buf, ErrCorrupt
+		if !ok || r.Kind == KindBatches && int(e.Size) > len(batches) {
+			return nil, buf, ErrCorrupt
 		}
-		entries[i] = e
-		total += int64(e.Size)
+		if items[i].Entry = e; r.Kind == KindBatches {
+			items[i].Batches, batches = batches[:e.Size], batches[e.Size:]
+		}
 	}
-	chunks := buf[r.Count*EntrySize:]
-	if r.Kind == KindBatches && total != int64(len(chunks)) || r.Kind == KindExtents && len(chunks) != 0 {
-		return nil, nil, buf, ErrCorrupt
+	if len(batches) > 0 {
+		return nil, buf, ErrCorrupt
 	}
-	return entries, chunks, buf, nil
+	return items, buf, nil
 }
 
-// HasHoles says whether the journal has holes, so that rounds may be missing in it that are in the segments.
+// HasHoles reports whether a record above LSN after is missing, or corrupt without being the last.
 func HasHoles(list []Record, after uint64) bool {
 	var buf []byte
 	for i, r := range list {
@@ -155,7 +145,7 @@ func HasHoles(list []Record, after uint64) bool {
 			return true
 		}
 		after = r.LSN
-		_, _, b, err := r.Read(buf)
+		_, b, err := r.Read(buf)
 		if buf = b; err != nil && i < len(list)-1 {
 			return true
 		}
@@ -163,7 +153,7 @@ func HasHoles(list []Record, after uint64) bool {
 	return false
 }
 
-// CopyBatches fills b, the bytes of seg behind the durable ones, from the journal as far as it holds them.
+// CopyBatches fills b, a segment's bytes from pos on, with the batches that the journal has for it.
 func (j *Journal) CopyBatches(id topology.LogID, base topology.Offset, pos int64, b []byte) error {
 	list, _, err := j.Scan(j.Released.Load())
 	if err != nil {
@@ -171,23 +161,14 @@ func (j *Journal) CopyBatches(id topology.LogID, base topology.Offset, pos int64
 	}
 	var buf []byte
 	for _, r := range list {
-		entries, chunks, kept, err := r.Read(buf)
-		buf = kept
-		if errors.Is(err, ErrCorrupt) {
-			continue
-		}
-		if err != nil {
+		var items []Item
+		if items, buf, err = r.Read(buf); err != nil && !errors.Is(err, ErrCorrupt) {
 			return err
 		}
-		for _, e := range entries {
-			if r.Kind != KindBatches {
-				continue
+		for _, e := range items {
+			if at := e.Pos - pos; e.Log == id && e.Segment == base && at >= 0 && at+int64(e.Size) <= int64(len(b)) {
+				copy(b[at:], e.Batches)
 			}
-			at := e.Pos - pos
-			if e.Log == id && e.Segment == base && at >= 0 && at+int64(e.Size) <= int64(len(b)) {
-				copy(b[at:], chunks[:e.Size])
-			}
-			chunks = chunks[e.Size:]
 		}
 	}
 	return nil

@@ -75,7 +75,7 @@ func (f *file) write(bufs [][]byte, off int64) error {
 	return nil
 }
 
-// put writes b as far as there is room and says whether all of it fitted.
+// put writes b as far as there is space and reports whether all of it fitted.
 func (f *file) put(b []byte, off int64) bool {
 	size, end := int64(len(f.n.data)), off+int64(len(b))
 	if end > size {

@@ -69,7 +69,7 @@ func New(seed uint64, capacity int64) *FS {
 	return &FS{rng: rand.New(rand.NewPCG(seed, 0)), root: newDir(), capacity: capacity}
 }
 
-// Fail sets the function that is asked before each step; the error it returns, if any, is the step's. A refused write
+// Fail sets the function that is asked before each step; the error it returns, if any, is the step's. A rejected write
 // may have written a part.
 func (f *FS) Fail(fn func(Op) error) {
 	f.mu.Lock()
@@ -98,7 +98,7 @@ func (f *FS) CrashAt(n int) {
 	f.crashAt = f.steps + n
 }
 
-// Crashed says whether the step of CrashAt has come.
+// Crashed reports whether the step of CrashAt has come.
 func (f *FS) Crashed() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -166,7 +166,7 @@ func (f *FS) step(op Op) (partial bool, err error) {
 	return false, nil
 }
 
-// grow takes n more bytes of room, or fewer: what there is.
+// grow takes n more bytes of space, or fewer: what there is.
 func (f *FS) grow(n int64) int64 {
 	n = min(n, max(0, f.capacity-f.foreign-f.used))
 	f.used += n

@@ -12,7 +12,8 @@ import (
 // maxIdleEntries limits the index entries of idle files to 24 MiB, however many files may be open.
 const maxIdleEntries = 1 << 20
 
-// Cache is an LRU cache of open segments. It exceeds max only while more files are in use.
+// Cache is an LRU cache of open segments. It exceeds max only while more files are in use. Its
+// unexported methods, except insert, require mu.
 type Cache struct {
 	dir Dir
 	max int
@@ -21,28 +22,27 @@ type Cache struct {
 	open    int
 	pins    map[*Pin]struct{}
 	entries int    // in the indexes of idle handles
-	idle    Handle // ends of the ring of handles that nobody uses: next is the one used last, prev the one used longest ago
+	idle    Handle // sentinel of the ring of idle handles: next is the newest, prev the oldest
 }
 
-// Handle is an open segment file and its index. It is in use until released as often as acquired.
+// Handle is an open segment file and its index. It is reference-counted.
 type Handle struct {
 	vfs.File
 	Index index.Index
 	seg   *Segment
 	refs  int
-	dead  bool // the segment is gone: close at the last release
+	dead  bool // dropped: the last release closes it
 
-	prev, next *Handle // in the ring of idle ones
+	prev, next *Handle // in the idle ring
 }
 
-// unlink removes h from the idle ring. The caller holds mu.
 func (c *Cache) unlink(h *Handle) {
 	h.prev.next, h.next.prev = h.next, h.prev
 	h.prev, h.next = nil, nil
 	c.entries -= h.Index.Len()
 }
 
-// link makes h the most recently used idle handle. The caller holds mu.
+// link makes h the most recently used idle handle.
 func (c *Cache) link(h *Handle) {
 	h.prev, h.next = &c.idle, c.idle.next
 	h.prev.next, h.next.prev = h, h
@@ -56,7 +56,7 @@ func NewCache(dir Dir, max int) *Cache {
 	return c
 }
 
-// Acquire opens the file of a segment unless it is open. The caller releases the handle.
+// Acquire returns the handle of a segment, and opens the file if necessary. The caller releases it.
 func (c *Cache) Acquire(id topology.LogID, seg *Segment, mode OpenMode) (*Handle, error) {
 	for {
 		h, drops := c.Lookup(seg)
@@ -88,8 +88,8 @@ func (c *Cache) Reopen(id topology.LogID, seg *Segment, drops int) (*Handle, err
 	return nil, err
 }
 
-// insert makes f the open file of a segment, unless another was faster, with one more user. It closes f and returns nil when the file
-// was dropped since there were so many drops: f may be one that another has taken the place of.
+// insert caches f, or closes it if another caller was faster, and returns the acquired handle. It
+// returns nil if the segment was dropped since Lookup, because f may then be a replaced file.
 func (c *Cache) insert(seg *Segment, f vfs.File, drops int) *Handle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +109,7 @@ func (c *Cache) insert(seg *Segment, f vfs.File, drops int) *Handle {
 	return h
 }
 
-// Lookup is the open file of a segment with one more user, nil if it is not open, and how often it was dropped.
+// Lookup acquires the handle of a segment if it is open. It also returns the segment's drop count.
 func (c *Cache) Lookup(seg *Segment) (h *Handle, drops int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +119,6 @@ func (c *Cache) Lookup(seg *Segment) (h *Handle, drops int) {
 	return seg.handle, seg.drops
 }
 
-// use counts one more user. The caller holds mu.
 func (c *Cache) use(h *Handle) {
 	if h.refs == 0 {
 		c.unlink(h)
@@ -134,7 +133,7 @@ func (c *Cache) WouldEvict(seg *Segment) bool {
 	return seg.handle == nil && c.open >= c.max
 }
 
-// evict closes idle files until the cache is within its limits. The caller holds mu.
+// evict closes idle files until the cache is within its limits.
 func (c *Cache) evict() {
 	for (c.open > c.max || c.entries > maxIdleEntries) && c.idle.prev != &c.idle {
 		h := c.idle.prev
@@ -149,12 +148,11 @@ func (c *Cache) close(h *Handle) {
 	_ = h.Close()
 }
 
-// Release ends one use.
+// Release drops a reference.
 func (c *Cache) Release(h *Handle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	h.refs--
-	if h.refs > 0 {
+	if h.refs--; h.refs > 0 {
 		return
 	}
 	if h.dead {
@@ -166,26 +164,21 @@ func (c *Cache) Release(h *Handle) {
 	c.evict()
 }
 
-// Drop closes the file of seg as soon as nobody uses it; the next acquire opens it anew. Who puts another file in its place drops it
-// after that.
+// Drop closes the file of seg once it is idle. Call it after replacing or before removing the file.
 func (c *Cache) Drop(seg *Segment) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seg.drops++
 	h := seg.handle
-	if h == nil {
-		return
-	}
-	if h.refs == 0 {
+	if h != nil && h.refs == 0 {
 		c.unlink(h)
 		c.close(h)
-		return
+	} else if h != nil {
+		h.dead, seg.handle = true, nil
 	}
-	h.dead = true
-	seg.handle = nil
 }
 
-// Len is the number of open files.
+// Len returns the number of open files.
 func (c *Cache) Len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,6 +203,7 @@ func (c *Cache) Pin(p *Pin) bool {
 	return true
 }
 
+// Unpin releases a pin.
 func (c *Cache) Unpin(p *Pin) {
 	c.mu.Lock()
 	delete(c.pins, p)

@@ -16,13 +16,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-const (
-	logsDir    = "logs"
-	segmentExt = ".log"
-	indexExt   = ".index"
-)
+const logsDir, segmentExt, indexExt = "logs", ".log", ".index"
 
-// Dir knows where things are below the data folder.
+// Dir names, lists and removes the files in logs/<topic>/<partition>/.
 type Dir struct {
 	FS   vfs.FS
 	root string
@@ -31,16 +27,16 @@ type Dir struct {
 // NewDir returns the layout below the data directory root.
 func NewDir(fs vfs.FS, root string) Dir { return Dir{fs, root} }
 
-// OpenMode says how a file that is not open is opened.
+// OpenMode selects how a file is opened.
 type OpenMode int
 
 const (
 	MustExist OpenMode = iota
-	MayExist           // make it if there is none
-	Overwrite          // make it, and empty what a failed round left
+	MayExist           // create it if it is missing
+	Overwrite          // create it, or empty it
 )
 
-// SyncDirs makes the entries of a new segment file and of the directories above it durable.
+// SyncDirs syncs the directory of a log and, if parents is set, the two above it.
 func (p Dir) SyncDirs(id topology.LogID, parents bool) error {
 	dirs := []string{p.LogPath(id)}
 	if parents {
@@ -66,8 +62,7 @@ func (p Dir) TempPath(id topology.LogID, name string) string {
 	return filepath.Join(p.LogPath(id), name+".tmp")
 }
 
-func (p Dir) LogsPath() string { return filepath.Join(p.root, logsDir) }
-
+func (p Dir) LogsPath() string             { return filepath.Join(p.root, logsDir) }
 func (p Dir) TopicPath(t uuid.UUID) string { return filepath.Join(p.root, logsDir, t.String()) }
 
 func (p Dir) LogPath(id topology.LogID) string {
@@ -108,7 +103,7 @@ func (p Dir) IndexFile(id topology.LogID, base topology.Offset) index.File {
 	return index.File{FS: p.FS, Name: p.file(id, base, indexExt), Base: base}
 }
 
-// List lists the first offsets of the segment files of a log, ascending.
+// List returns the base offsets of a log's segment files, ascending.
 func (p Dir) List(id topology.LogID) ([]topology.Offset, error) {
 	entries, err := p.FS.ReadDir(p.LogPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -131,8 +126,7 @@ func (p Dir) List(id topology.LogID) ([]topology.Offset, error) {
 	return bases, nil
 }
 
-// Remove removes the files of a segment. Not durable until the directory is synced: what comes back after a crash
-// is found again and removed again.
+// Remove removes a segment's files without a sync. If a crash brings them back, they are removed again.
 func (p Dir) Remove(id topology.LogID, base topology.Offset) error {
 	for _, ext := range []string{indexExt, segmentExt} {
 		if err := vfs.RemoveIfExists(p.FS, p.file(id, base, ext)); err != nil {
@@ -142,7 +136,7 @@ func (p Dir) Remove(id topology.LogID, base topology.Offset) error {
 	return nil
 }
 
-// WriteSegment writes and flushes the file of a segment that is not part of its log.
+// WriteSegment durably writes the file of a segment that is not part of its log yet.
 func (p Dir) WriteSegment(id topology.LogID, base topology.Offset, bufs [][]byte) error {
 	if err := vfs.RemoveIfExists(p.FS, p.file(id, base, indexExt)); err != nil {
 		return err

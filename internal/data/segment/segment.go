@@ -1,3 +1,7 @@
+// Package segment owns segment files: their names (Dir), open handles (Cache) and verification
+// (Scanner). A segment is consecutive record batches, in a file named after its base offset. It ends
+// where the next segment or a gap begins, whatever follows in its file, and Synced <= Size. All reads
+// go through a Handle, and a Scanner returns only verified batches.
 package segment
 
 import (
@@ -8,21 +12,21 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Segment is one file of chunks. size, the times and synced are under log.mu (the last is read by writers without it);
-// fresh belongs to writers.
+// Segment is one file of record batches. The log's lock guards its exported fields, except that the
+// commit lock guards Fresh, and writers read Synced without the log's lock.
 type Segment struct {
 	Base      topology.Offset
-	Size      int64                       // bytes that hold committed chunks
-	FirstTime int64                       // append time of the first chunk, ms; noTime when not known
-	MaxTime   int64                       // no chunk was appended later, ms; noTime when not known
+	Size      int64                       // bytes that hold committed batches
+	FirstTime int64                       // append time of the first batch, ms; index.NoTime if unknown
+	MaxTime   int64                       // highest append time, ms; index.NoTime if unknown
 	Synced    int64                       // bytes that are durable in the file
 	Hole      int64                       // leading bytes that this process has deallocated
-	Sent      bool                        // under log.mu: a socket may refer to its pages; see Pin
-	Direct    bool                        // under log.mu: a direct commit has synced bytes whose index is not saved
+	Sent      bool                        // a socket may refer to its pages; see data.Pin
+	Direct    bool                        // a direct commit has synced bytes whose index is not saved
 	Fresh     bool                        // the directory entry is not durable yet
 	buffer    atomic.Pointer[writeBuffer] // committed bytes that may not be in the file yet
 	handle    *Handle
-	drops     int // how often its file was given up; with handle under files.mu
+	drops     int // counts Cache.Drop calls; guarded by Cache.mu, like handle
 }
 
 // New returns a segment of size durable bytes, whose append times are unknown.
@@ -30,6 +34,7 @@ func New(base topology.Offset, size int64) *Segment {
 	return &Segment{Base: base, Size: size, Synced: size, FirstTime: index.NoTime, MaxTime: index.NoTime}
 }
 
+// Dirty reports whether any bytes or the directory entry are not durable yet.
 func (seg *Segment) Dirty() bool { return seg.Fresh || seg.Synced < seg.Size }
 
 // writeBuffer holds the last committed bytes of a segment. It is immutable.
@@ -38,7 +43,7 @@ type writeBuffer struct {
 	bytes []byte
 }
 
-// Buffer copies batches to the write buffer at pos, the segment's end. The caller holds commitMu.
+// Buffer copies batches to the write buffer at pos, the segment's end. Calls must not overlap.
 func (seg *Segment) Buffer(batches [][]byte, pos int64) {
 	next := &writeBuffer{pos: pos}
 	if old := seg.buffer.Load(); old != nil {

@@ -61,8 +61,8 @@ func TestGapsAreASet(t *testing.T) {
 	})
 }
 
-// Chunks put in their places in any order give the table of one that wrote them all, and one whose version does not fit is
-// refused and changes nothing.
+// Batches put in their places in any order give the table of one that wrote them all, and one whose version does not fit is
+// rejected and changes nothing.
 func TestSpansInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 12).Draw(t, "chunks")

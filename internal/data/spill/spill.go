@@ -1,3 +1,5 @@
+// Package spill provides compaction's temporary files, and a sort whose memory is bounded. The files
+// are not part of a log, may use the disk reserve, and have checksums if they are read back.
 package spill
 
 import (
@@ -111,8 +113,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var errSpill = errors.New("checksum mismatch in a compaction sort file")
 
-// Sorter is an external merge sort that holds about limit entries in memory. Call add for each
-// entry, then sort, then peek and next.
+// Sorter is an external merge sort. Call Add for each entry, then Sort, then Peek and Next.
 type Sorter struct {
 	File    *TempFile
 	limit   int
@@ -134,6 +135,7 @@ func (s Scratch) NewSorter(name string, limit int) *Sorter {
 	return &Sorter{File: s.NewTempFile(name), limit: cmp.Or(limit, defaultSortEntries)}
 }
 
+// Add adds an entry.
 func (s *Sorter) Add(e Entry) error {
 	if s.pending = append(s.pending, e); len(s.pending) < s.limit {
 		return nil
@@ -167,10 +169,10 @@ func (s *Sorter) Sort() error {
 	return nil
 }
 
-// Peek returns the lowest remaining entry, or lastEntry.
+// Peek returns the lowest remaining entry, or End.
 func (s *Sorter) Peek() Entry { return s.runs.head(0) }
 
-// Next drops the lowest entry, which must not be lastEntry.
+// Next drops the lowest entry, which must not be End.
 func (s *Sorter) Next() error {
 	r := s.runs[0]
 	if r.next+1 < len(r.entries) {
@@ -204,15 +206,11 @@ func (s *Sorter) refill(r *sortedRun) error {
 // runHeap implements heap.Interface, ordering runs by their next entry.
 type runHeap []*sortedRun
 
-func (h runHeap) head(i int) Entry { return h[i].entries[h[i].next] }
-
-func (h runHeap) Len() int { return len(h) }
-
+func (h runHeap) head(i int) Entry   { return h[i].entries[h[i].next] }
+func (h runHeap) Len() int           { return len(h) }
 func (h runHeap) Less(i, j int) bool { return h.head(i).compare(h.head(j)) < 0 }
-
-func (h runHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-
-func (h *runHeap) Push(r any) { *h = append(*h, r.(*sortedRun)) }
+func (h runHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *runHeap) Push(r any)        { *h = append(*h, r.(*sortedRun)) }
 
 func (h *runHeap) Pop() any {
 	r := (*h)[len(*h)-1]

@@ -64,10 +64,8 @@ func (OS) SyncDir(name string) error {
 type OSFile struct{ f *os.File }
 
 func (o *OSFile) ReadAt(b []byte, off int64) (int, error) { return o.f.ReadAt(b, off) }
-
-func (o *OSFile) Close() error { return o.f.Close() }
-
-func (o *OSFile) Truncate(size int64) error { return o.f.Truncate(size) }
+func (o *OSFile) Close() error                            { return o.f.Close() }
+func (o *OSFile) Truncate(size int64) error               { return o.f.Truncate(size) }
 
 func (o *OSFile) Size() (int64, error) {
 	st, err := o.f.Stat()
@@ -84,7 +82,7 @@ func (o *OSFile) WriteSync(bufs [][]byte, off int64) error {
 	return o.Sync()
 }
 
-// fill grows the file to size by writing zeros, where the file system cannot reserve room.
+// fill grows the file with zeros, for file systems that cannot preallocate.
 func (o *OSFile) fill(size int64) error {
 	at, err := o.Size()
 	if err != nil {

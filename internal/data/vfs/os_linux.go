@@ -73,14 +73,15 @@ func (OS) Space(name string) (Space, error) {
 	return Space{Total: int64(st.Blocks) * size, Free: int64(st.Bavail) * size}, nil
 }
 
-func (o *OSFile) Sync() error {
+func (o *OSFile) Sync() error { return o.retry("fdatasync", unix.Fdatasync) }
+
+// retry repeats a system call while signals interrupt it, as they do on tmpfs.
+func (o *OSFile) retry(op string, call func(fd int) error) error {
 	for {
-		err := unix.Fdatasync(int(o.f.Fd()))
-		if err == nil {
+		if err := call(int(o.f.Fd())); err == nil {
 			return nil
-		}
-		if err != unix.EINTR {
-			return fmt.Errorf("fdatasync %s: %w", o.f.Name(), err)
+		} else if err != unix.EINTR {
+			return fmt.Errorf("%s %s: %w", op, o.f.Name(), err)
 		}
 	}
 }
@@ -120,35 +121,23 @@ func advance(bufs [][]byte, n int) [][]byte {
 }
 
 func (o *OSFile) Allocate(size int64) error {
-	err := unix.Fallocate(int(o.f.Fd()), 0, 0, size)
-	for errors.Is(err, unix.EINTR) { // tmpfs gives up when a signal comes, and the runtime sends some
-		err = unix.Fallocate(int(o.f.Fd()), 0, 0, size)
-	}
+	err := o.retry("fallocate", func(fd int) error { return unix.Fallocate(fd, 0, 0, size) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
 		return o.fill(size)
 	}
-	if err != nil {
-		return fmt.Errorf("fallocate %s: %w", o.f.Name(), err)
-	}
-	return nil
+	return err
 }
 
 func (o *OSFile) DiscardPrefix(n int64) error {
-	for {
-		err := unix.Fallocate(int(o.f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, n)
-		if err == nil {
-			return nil
-		}
-		if err != unix.EINTR {
-			return fmt.Errorf("punch hole in %s: %w", o.f.Name(), err)
-		}
-	}
+	const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
+	return o.retry("punch hole in", func(fd int) error { return unix.Fallocate(fd, mode, 0, n) })
 }
 
 func (o *OSFile) DontNeed(off, n int64) {
 	_ = unix.Fadvise(int(o.f.Fd()), off, n, unix.FADV_DONTNEED)
 }
 
+// CanSendFile reports whether OSFile.SendFile is implemented.
 const CanSendFile = true
 
 // SendFile makes one attempt to write n bytes at pos to a non-blocking socket.

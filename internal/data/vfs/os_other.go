@@ -13,7 +13,7 @@ import (
 // CanSyncAll implements FS.
 func (OS) CanSyncAll() bool { return false }
 
-// SyncAll implements FS. Without syncfs it goes through all files below name.
+// SyncAll implements FS by syncing each file below name.
 func (OS) SyncAll(name string) error {
 	return filepath.WalkDir(name, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
@@ -46,10 +46,8 @@ func (o *OSFile) WriteV(bufs [][]byte, off int64) error {
 }
 
 func (o *OSFile) Allocate(size int64) error { return o.fill(size) }
-
 func (o *OSFile) DiscardPrefix(int64) error { return errors.ErrUnsupported }
-
-func (o *OSFile) DontNeed(int64, int64) {}
+func (o *OSFile) DontNeed(int64, int64)     {}
 
 var openRegular = os.OpenFile
 

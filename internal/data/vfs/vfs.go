@@ -1,3 +1,5 @@
+// Package vfs is the store's only access to files, so that memfs can replace it in tests. File contents
+// are durable only after Sync, and directory entries only after SyncDir.
 package vfs
 
 import (
@@ -7,57 +9,53 @@ import (
 	"syscall"
 )
 
-// FS is the seam to the file system. Names are paths as package os takes them. Errors satisfy errors.Is for
-// fs.ErrNotExist, fs.ErrExist, syscall.ENOSPC and the like. All methods may be called at the same time.
+// FS is a file system that is safe for concurrent use. Names and errors are those of package os.
 type FS interface {
-	// Open opens a file for reading (os.O_RDONLY) or for reading and writing (os.O_RDWR, with os.O_CREATE to make it).
+	// Open opens a file with os.O_RDONLY or os.O_RDWR, and optionally os.O_CREATE.
 	Open(name string, flag int) (File, error)
-	// MkdirAll makes a directory and those above it. The new entries are durable once SyncDir was called on each parent.
+	// MkdirAll creates a directory and its parents. Each is durable after SyncDir of its parent.
 	MkdirAll(name string) error
 	// ReadDir lists a directory in any order.
 	ReadDir(name string) ([]Entry, error)
 	// Stat returns the size of a file in bytes.
 	Stat(name string) (int64, error)
-	// Remove removes a file; RemoveAll a file or a directory with all in it, and is content when there is none.
 	Remove(name string) error
 	RemoveAll(name string) error
-	// Rename gives a file another name within its directory, replacing the one that has it, in one step.
+	// Rename atomically renames a file within its directory, replacing any file at the new name.
 	Rename(from, to string) error
 	// SyncDir makes the entries of a directory durable.
 	SyncDir(name string) error
-	// SyncAll makes everything durable that was written to the file system that name lies on (syncfs).
+	// SyncAll makes all writes to the file system that holds name durable (syncfs).
 	SyncAll(name string) error
 	// CanSyncAll reports whether SyncAll can replace syncing each file: it is a single operation and
 	// reports write errors.
 	CanSyncAll() bool
-	// Space returns size and free bytes of the file system that name lies on.
+	// Space describes the file system that holds name.
 	Space(name string) (Space, error)
-	// BootID names the run of the machine: it changes when unflushed bytes may have been lost.
+	// BootID identifies the machine's boot. It changes when unsynced bytes may have been lost.
 	BootID() (string, error)
 }
 
-// File is an open file. Methods may be called at the same time; overlapping writes are the caller's affair.
+// File is an open file. It is safe for concurrent use, except for overlapping writes.
 type File interface {
 	io.ReaderAt
 	io.Closer
-	// WriteV writes bufs back to back at off, in one system call where the platform allows. The bytes are in the page
-	// cache when it returns. bufs may be changed by the call, the bytes they hold are not. After an error any part of
-	// the bytes may have been written.
+	// WriteV writes bufs consecutively at off, in one system call if possible. It may modify bufs, but
+	// not their bytes. After an error, any part may have been written.
 	WriteV(bufs [][]byte, off int64) error
 	// WriteSync is WriteV and Sync.
 	WriteSync(bufs [][]byte, off int64) error
-	// Sync makes the bytes and the size durable (fdatasync). After an error nothing is known of what was written since
-	// the last Sync, and a later Sync does not tell: it must be written again (F21).
+	// Sync makes the bytes and the size durable (fdatasync). After an error, all bytes since the last
+	// Sync must be written again, even if a later Sync succeeds (F21).
 	Sync() error
-	// Truncate sets the size.
 	Truncate(size int64) error
-	// Allocate reserves room on disk for the bytes up to size and grows the file to it.
+	// Allocate grows the file to size, and reserves its disk blocks.
 	Allocate(size int64) error
 	// DiscardPrefix frees the disk space of the first n bytes, which then read as zeros. The size is
 	// unchanged. The error wraps errors.ErrUnsupported if the file system cannot punch holes.
 	DiscardPrefix(n int64) error
 	Size() (int64, error)
-	// DontNeed tells the platform that n bytes from off will not be read soon. A hint.
+	// DontNeed hints that n bytes from off will not be read soon.
 	DontNeed(off, n int64)
 }
 
@@ -67,7 +65,7 @@ type Entry struct {
 	Dir  bool
 }
 
-// Space is the room of a file system in bytes. Free is what an ordinary process may take.
+// Space is the size of a file system, and the bytes that an unprivileged process may still use.
 type Space struct{ Total, Free int64 }
 
 // RemoveIfExists removes a file, if there is one.
@@ -78,11 +76,12 @@ func RemoveIfExists(fsys FS, name string) error {
 	return nil
 }
 
-// full says whether err means that the disk has no room.
+// IsNoSpace reports whether err means that the disk or a quota is full.
 func IsNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
+// IgnoreEOF returns err, or nil if it is io.EOF.
 func IgnoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
