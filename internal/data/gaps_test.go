@@ -37,7 +37,7 @@ func TestReadEndsAtGaps(t *testing.T) {
 		from, next topology.Offset
 		chunks     int
 		missing    offsets
-	}{{0, 5, 1, nil}, {5, 30, 0, offsets{{5, 30}}}, {17, 30, 0, offsets{{17, 30}}}, {30, 35, 1, nil}} {
+	}{{0, 5, 1, nil}, {5, 30, 0, offsets{{From: 5, To: 30}}}, {17, 30, 0, offsets{{From: 17, To: 30}}}, {30, 35, 1, nil}} {
 		res, _, err := r.store.Read(log, want.from, 1<<20, nil)
 		if err != nil || res.Next != want.next || len(res.Chunks) != want.chunks || !reflect.DeepEqual(offsets(res.Missing), want.missing) {
 			t.Errorf("at %d: %+v, %v", want.from, res, err)
@@ -119,13 +119,13 @@ func TestPlaced(t *testing.T) {
 	r.restarts(func(when string) {
 		t.Helper()
 		got, missing := r.held(log)
-		if want := "0@1 5@1 30@4 35@4"; got != want || !reflect.DeepEqual(missing, offsets{{10, 30}}) {
+		if want := "0@1 5@1 30@4 35@4"; got != want || !reflect.DeepEqual(missing, offsets{{From: 10, To: 30}}) {
 			t.Errorf("%s: %s, missing %v", when, got, missing)
 		}
-		if got, missing := r.held(logID(2)); got != "100@4" || !reflect.DeepEqual(missing, offsets{{0, 100}}) {
+		if got, missing := r.held(logID(2)); got != "100@4" || !reflect.DeepEqual(missing, offsets{{From: 0, To: 100}}) {
 			t.Errorf("%s: %s, missing %v", when, got, missing)
 		}
-		if got := r.store.Gaps(log, 50); !reflect.DeepEqual(got, offsets{{10, 30}, {37, 50}}) {
+		if got := r.store.Gaps(log, 50); !reflect.DeepEqual(got, offsets{{From: 10, To: 30}, {From: 37, To: 50}}) {
 			t.Errorf("%s: gaps %v", when, got)
 		}
 		if got := r.store.Stretches(log); !reflect.DeepEqual(got, []data.Stretch{{Version: 1, First: 0}, {Version: 4, First: 30}}) {
@@ -260,13 +260,13 @@ func TestStartBeyondEnd(t *testing.T) {
 	}
 	r.restarts(func(when string) {
 		t.Helper()
-		check(when, [3]string{"20 20 20 0", "30 30 30 0", "20 45 20 1"}, [3]offsets{2: {{20, 40}}})
+		check(when, [3]string{"20 20 20 0", "30 30 30 0", "20 45 20 1"}, [3]offsets{2: {{From: 20, To: 40}}})
 	})
 	r.mustPlace(logID(1), 20, 2, "b", 5)
 	r.mustPlace(logID(2), 35, 2, "b", 5)
 	r.restarts(func(when string) {
 		t.Helper()
-		check(when, [3]string{"20 25 20 1", "30 40 30 1", "20 45 20 1"}, [3]offsets{1: {{30, 35}}, 2: {{20, 40}}})
+		check(when, [3]string{"20 25 20 1", "30 40 30 1", "20 45 20 1"}, [3]offsets{1: {{From: 30, To: 35}}, 2: {{From: 20, To: 40}}})
 	})
 }
 
@@ -279,11 +279,11 @@ func TestTruncateWithGaps(t *testing.T) {
 		held    string
 		missing offsets
 	}{
-		{"all of the last stretch", 30, 2, "0@1 5@2", offsets{{10, 30}}},
-		{"in the gap", 20, 2, "0@1 5@2", offsets{{10, 20}}},
+		{"all of the last stretch", 30, 2, "0@1 5@2", offsets{{From: 10, To: 30}}},
+		{"in the gap", 20, 2, "0@1 5@2", offsets{{From: 10, To: 20}}},
 		{"where the gap begins", 10, 2, "0@1 5@2", nil},
 		{"below the gap", 5, 1, "0@1", nil},
-		{"in the last stretch", 35, 4, "0@1 5@2 30@4", offsets{{10, 30}}},
+		{"in the last stretch", 35, 4, "0@1 5@2 30@4", offsets{{From: 10, To: 30}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, replicated)
@@ -382,7 +382,7 @@ func TestLostCheckpointsWithGaps(t *testing.T) {
 	r.restarts(func(when string) {
 		t.Helper()
 		got, missing := r.held(log)
-		if info := r.store.Info(log); info.Start != 0 || info.End != 35 || got != "7@1 20@2 30@4" || !reflect.DeepEqual(missing, offsets{{0, 7}, {12, 20}, {25, 30}}) {
+		if info := r.store.Info(log); info.Start != 0 || info.End != 35 || got != "7@1 20@2 30@4" || !reflect.DeepEqual(missing, offsets{{From: 0, To: 7}, {From: 12, To: 20}, {From: 25, To: 30}}) {
 			t.Errorf("%s: %+v: %s, missing %v", when, info, got, missing)
 		}
 	})
@@ -446,7 +446,7 @@ func TestDamagedJournalWithGaps(t *testing.T) {
 		}
 		r.fs.Kill()
 		r.open()
-		want, wantGaps := "5@1 15@2 25@3 35@4", offsets{{0, 5}, {10, 15}, {20, 25}, {30, 35}}
+		want, wantGaps := "5@1 15@2 25@3 35@4", offsets{{From: 0, To: 5}, {From: 10, To: 15}, {From: 20, To: 25}, {From: 30, To: 35}}
 		got, missing := r.held(log)
 		if last := (rounds - 1) * one; at >= last && at < last+32+2*60 && len(missing) == 3 {
 			want, wantGaps = "5@1 15@2 25@3", wantGaps[:3] // with its head damaged the last record cannot be told from one that was never acknowledged
