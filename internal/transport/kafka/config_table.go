@@ -69,9 +69,9 @@ var topicConfigs = func() []topicConfig {
 		{topology.ConfigMaxMessageBytes, "message.max.bytes", intIn(0, anyInt), "1048588",
 			numberField(1, anyInt, func(c config) *int { return c.MaxRecordBytes }, func(p *patch) *topology.Change[int] { return &p.MaxRecordBytes }),
 			"The largest record batch, after compression."},
-		{"segment.bytes", "log.segment.bytes", intIn(1<<20, anyInt), "1073741824",
+		{"segment.bytes", "log.segment.bytes", intIn(14, anyInt), "1073741824", // Kafka 3's range; 4 starts at 1 MiB
 			numberField(topology.MinSegmentBytes, topology.MaxSegmentBytes, func(c config) *int64 { return c.SegmentBytes }, func(p *patch) *long { return &p.SegmentBytes }),
-			"The size at which a segment file rolls."},
+			"The size at which a segment file rolls. Values below 64 KiB act as 64 KiB."},
 		{"segment.ms", "log.roll.ms", longFrom(1), "604800000",
 			numberField(topology.MinSegmentMS, maxMS, func(c config) *int64 { return c.SegmentMS }, func(p *patch) *long { return &p.SegmentMS }),
 			"The age at which a segment file rolls. Values below one second act as one second."},
@@ -128,7 +128,7 @@ var topicConfigs = func() []topicConfig {
 // 3, but described only if they are set.
 var retiredConfigs = []topicConfig{
 	{name: "message.downconversion.enable", values: boolean, doc: docInert},
-	{name: "message.format.version", values: matching(kmsg.ConfigTypeString, `^[3-9]\.`, "3.0 or later"), doc: docInert},
+	{name: "message.format.version", values: matching(kmsg.ConfigTypeString, `^[0-9]\.`, "a Kafka version"), doc: docInert},
 	{name: topology.ConfigTimestampDiffMS, values: longFrom(0), doc: "The default of both timestamp limits."},
 }
 

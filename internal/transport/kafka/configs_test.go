@@ -72,11 +72,11 @@ func TestConfigsReadBackOrAreRejected(t *testing.T) {
 	for _, config := range strings.Fields(`cleanup.policy=delete,compact cleanup.policy= retention.ms=0 retention.ms=9223372036854775807
 		retention.ms=+5 retention.bytes=-2 segment.ms=100 max.message.bytes=0 max.message.bytes=2147483647 flush.messages=1
 		min.cleanable.dirty.ratio=0.010 max.compaction.lag.ms=5000 remote.copy.lag.ms=7 message.format.version=3.0-IV1
-		leader.replication.throttled.replicas=0:1,1:2 preallocate=TRUE`) {
+		leader.replication.throttled.replicas=0:1,1:2 preallocate=TRUE segment.bytes=1024 message.format.version=2.8-IV1`) {
 		wantAdminError(t, config, c.alter(config), nil)
 		c.want(config)
 	}
-	for _, config := range strings.Fields(`cleanup.policy=none cleanup.policy=Compact cleanup.policy=compact, segment.bytes=1024 segment.ms=0
+	for _, config := range strings.Fields(`cleanup.policy=none cleanup.policy=Compact cleanup.policy=compact, segment.bytes=13 segment.ms=0
 		max.message.bytes=2147483648 min.insync.replicas=0 min.cleanable.dirty.ratio=5 min.cleanable.dirty.ratio=NaN remote.storage.enable=true
 		max.compaction.lag.ms=0 min.compaction.lag.ms=5001 compression.gzip.level=0 leader.replication.throttled.replicas=a
 		message.timestamp.after.max.ms=-1 log.retention.ms=1 added.later.enable=true`) {
