@@ -109,6 +109,6 @@ func (s *suite) testKafkaPython(t *testing.T) {
 		"test/integration/test_producer_integration.py", "test/integration/test_consumer_integration.py")...)
 	cmd.Dir = source
 	// One test requires KAFKA_VERSION to be the release that the client infers from ApiVersions.
-	cmd.Env = append(cmd.Env, "KAFKA_URI=kafka://"+s.addr, "KAFKA_VERSION=3.8", "KAFKA_ROOT=.")
+	cmd.Env = append(cmd.Env, "KAFKA_URI=kafka://"+s.addr, "KAFKA_VERSION=4.2", "KAFKA_ROOT=.")
 	kafkaPython.checkResults(t, output(t, cmd), `::(?P<name>\S+) (?P<result>[A-Z]{4})`)
 }

@@ -106,7 +106,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	if wantsAllTopics(req) {
-		all, err := m.cfg.Core.Metadata.ListTopics(ctx, c.caller)
+		all, err := m.cfg.listTopics(ctx, c)
 		for _, t := range all {
 			topics = append(topics, &resolvedTopic{Topic: t.Topic})
 		}

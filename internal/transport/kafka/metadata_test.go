@@ -34,7 +34,7 @@ func TestMetadata(t *testing.T) {
 	if last := byID.Partitions[11]; *byID.Topic != "orders" || last.Partition != 11 || last.Leader != 0 || last.LeaderEpoch != 1 || len(last.ISR) != 1 {
 		t.Errorf("got %+v", byID)
 	}
-	for want, topics := range map[int][]kmsg.MetadataRequestTopic{0: {}, 1: nil} {
+	for want, topics := range map[int][]kmsg.MetadataRequestTopic{0: {}, 2: nil} { // with __consumer_offsets
 		if got := request[*kmsg.MetadataResponse](t, cl, &kmsg.MetadataRequest{Topics: topics}).Topics; len(got) != want {
 			t.Errorf("%#v selects %d topics, want %d", topics, len(got), want)
 		}

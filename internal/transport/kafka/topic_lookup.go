@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -34,11 +35,19 @@ func (cfg *Config) findExistingTopic(ctx context.Context, c *call, name string) 
 
 // offsetsTopic describes the coordinators' log, which Kafka clients expect to find as an internal
 // topic. Snapshots keep its latest state regardless of retention, so it is reported as compacted.
-//
-// It is never listed. Its records cannot be fetched, and KafkaJS and librdkafka would subscribe to it
-// through a pattern.
 func (cfg *Config) offsetsTopic(c *call) (t topology.Topic, visible bool) {
 	t = topology.GroupsTopic
 	t.Config.CleanupPolicy = new(topology.CleanupCompact)
 	return t, cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, t.Name)
+}
+
+// listTopics returns the topics that the caller may describe. The offsets topic cannot be fetched, so
+// it is listed only for libraries that keep internal topics out of pattern subscriptions. Others, such
+// as KafkaJS and librdkafka, would subscribe to it.
+func (cfg *Config) listTopics(ctx context.Context, c *call) ([]core.TopicInfo, error) {
+	topics, err := cfg.Core.Metadata.ListTopics(ctx, c.caller)
+	if t, visible := cfg.offsetsTopic(c); visible && slices.Contains([]string{"apache-kafka-java", "kgo", "kafka-python"}, c.software) {
+		topics = append(topics, core.TopicInfo{Topic: t})
+	}
+	return topics, err
 }

@@ -14,11 +14,15 @@ import (
 func TestOffsetsTopicCanOnlyBeDescribed(t *testing.T) {
 	t.Parallel()
 	const name = "__consumer_offsets"
-	cl := newClient(t, nodetest.Start(t), kgo.ConsumeTopics(name))
+	b := nodetest.Start(t)
+	cl := newClient(t, b, kgo.ConsumeTopics(name))
 	ctx, admin := t.Context(), kadm.NewClient(cl)
 
-	if topics, err := admin.ListTopicsWithInternal(ctx); err != nil || topics.Has(name) {
-		t.Errorf("a pattern could match the topic: %+v, %v", topics, err)
+	for software, listed := range map[string]bool{"kgo": true, "apache-kafka-java": true, "librdkafka": false} {
+		other := kadm.NewClient(newClient(t, b, kgo.SoftwareNameAndVersion(software, "1")))
+		if topics, err := other.ListTopicsWithInternal(ctx); err != nil || topics.Has(name) != listed {
+			t.Errorf("%s lists %v, %v", software, topics.Names(), err)
+		}
 	}
 	if topics, err := admin.ListTopicsWithInternal(ctx, name); err != nil || !topics[name].IsInternal {
 		t.Errorf("topics: %+v, %v", topics, err)
