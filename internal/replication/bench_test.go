@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// benchCore is a Core whose effects a benchmark answers by hand.
+// benchCore returns a Core whose effects the benchmark handles itself.
 func benchCore(b *testing.B, self int) (*cluster, *Core, topology.Generation) {
 	c := newCluster(b, 3)
 	g := c.generation(1, 0)
@@ -20,15 +20,15 @@ func benchCore(b *testing.B, self int) (*cluster, *Core, topology.Generation) {
 	return c, br.core, g
 }
 
-// BenchmarkLeaderRound is a round of 4 chunks through the Core of a leader: its offsets, the messages to both followers,
-// the own write and the answers.
-func BenchmarkLeaderRound(b *testing.B) {
+// BenchmarkLeaderGroupCommit takes 4 batches through a leader's Core: offsets, messages to both
+// followers, the local write and the acknowledgements.
+func BenchmarkLeaderGroupCommit(b *testing.B) {
 	c, core, g := benchCore(b, 0)
 	now := c.now
 	for i := range uint64(2) {
 		peer := topology.Ordinal(i + 1)
 		core.Step(now, Connected{Peer: peer, Conn: i + 1, Dialed: true})
-		core.Step(now, &Received{Conn: i + 1, Msg: &Ends{Gen: g.ID(), Session: core.order[0].followers[i].session, Disk: c.brokers[peer].disk}})
+		core.Step(now, &Received{Conn: i + 1, Msg: &Ends{Gen: g.ID(), Session: core.gens.sorted[0].lead.followers[i].session, Disk: c.brokers[peer].disk}})
 	}
 	chunks := make([]*data.Append, 4)
 	for i := range chunks {
@@ -66,7 +66,7 @@ func BenchmarkLeaderRound(b *testing.B) {
 	}
 }
 
-// BenchmarkFollowerFrame is a message of 4 chunks through the Core of a follower, with its encoding and decoding.
+// BenchmarkFollowerFrame takes a message of 4 batches through the codec and a follower's Core.
 func BenchmarkFollowerFrame(b *testing.B) {
 	c, core, g := benchCore(b, 1)
 	now := c.now
@@ -89,11 +89,11 @@ func BenchmarkFollowerFrame(b *testing.B) {
 		}
 		buf = Encode(buf[:0], m)
 		b.SetBytes(int64(len(buf)))
-		msg, err := decodeOwned(&pipe{}, kindAppend, buf)
+		msg, ref, err := decodeOwned(&pipe{}, kindAppend, buf)
 		if err != nil {
 			b.Fatal(err)
 		}
-		received.Msg = msg
+		received.Msg, received.Ref = msg, ref
 		var store uint64
 		for _, e := range core.Step(now, received) {
 			if s, ok := e.(*Store); ok {
@@ -112,8 +112,8 @@ func BenchmarkFollowerFrame(b *testing.B) {
 	}
 }
 
-// BenchmarkRunnerAlone is an Append of one chunk at a broker that is alone, on a file system in memory.
-func BenchmarkRunnerAlone(b *testing.B) {
+// BenchmarkRunnerSingleNode appends one batch on a single broker with an in-memory file system.
+func BenchmarkRunnerSingleNode(b *testing.B) {
 	nodes := startNodes(b, 1)
 	g := nodeGeneration(nodes, 1, 0)
 	nodes[0].Open(g, nil, time.Time{})

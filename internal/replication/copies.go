@@ -10,14 +10,11 @@ import (
 
 // A topic may require more copies than a majority before a record is acknowledged (P15). That does
 // not change when a record is committed. The write path only observes the leader's state.
-
-// responsive returns how many replicas of g, which this broker leads, can be expected to store a new
-// batch within a failure timeout.
-func (c *Core) responsive(g *gen, now time.Time) int {
+func (ld *leader) responsive(g *generation, now time.Time) int {
 	n := 1
-	for _, f := range g.followers {
-		stalled := f.flying.n > 0 && now.Sub(f.flying.first().sent) > c.cfg.FailureTimeout
-		if c.keepsUp(f, now) && !f.full && !stalled {
+	for _, f := range g.lead.followers {
+		stalled := f.inflight.n > 0 && now.Sub(f.inflight.first().sent) > ld.cfg.FailureTimeout
+		if ld.keepsUp(f, now) && !f.full && !stalled {
 			n++
 		}
 	}
@@ -25,18 +22,18 @@ func (c *Core) responsive(g *gen, now time.Time) int {
 }
 
 // copies returns how many replicas are known to have the span of g in a log up to end.
-func (g *gen) copies(log topology.LogID, end topology.Offset) (n int) {
+func (g *generation) copies(log topology.LogID, end topology.Offset) (n int) {
 	l := g.logs[log]
 	if l == nil {
 		if e, ok := topology.FindEnd(g.idle, log); ok && e.End >= end {
-			return 1 + len(g.followers) // P10
+			return 1 + len(g.lead.followers) // P10
 		}
 		return 0
 	}
 	if l.durable >= end {
 		n++
 	}
-	for _, p := range l.at {
+	for _, p := range l.progress {
 		if p.acked >= end {
 			n++
 		}
@@ -49,11 +46,11 @@ func (g *gen) copies(log topology.LogID, end topology.Offset) (n int) {
 func (r *Runner) Responsive(gen topology.GenerationID) (int, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	g := r.core.gens[gen]
+	g := r.core.gens.byID[gen]
 	if g == nil || g.role != roleLeader || g.sealed {
 		return 0, false
 	}
-	return r.core.responsive(g, r.cfg.Now()), true
+	return r.core.leader.responsive(g, r.cfg.Now()), true
 }
 
 // AwaitCopies reports whether need replicas store the records below end that this broker appended to
@@ -61,10 +58,10 @@ func (r *Runner) Responsive(gen topology.GenerationID) (int, bool) {
 func (r *Runner) AwaitCopies(ctx context.Context, gen topology.GenerationID, log topology.LogID, end topology.Offset, need int, since time.Time) bool {
 	for pause := 50 * time.Microsecond; ; pause = min(pause+pause/2, 10*time.Millisecond) {
 		r.mu.Lock()
-		g := r.core.gens[gen]
+		g := r.core.gens.byID[gen]
 		leads := g != nil && g.role == roleLeader
 		stored := leads && g.copies(log, end) >= need
-		possible := leads && r.core.responsive(g, r.cfg.Now()) >= need
+		possible := leads && r.core.leader.responsive(g, r.cfg.Now()) >= need
 		deferred := g.defers()
 		r.mu.Unlock()
 		if stored || !possible || time.Since(since) > r.core.cfg.FailureTimeout {

@@ -10,10 +10,10 @@ func TestP15CopiesCountOnlyAcknowledgements(t *testing.T) {
 	c := three(t)
 	c.tick(200 * time.Millisecond)
 	leader, third := c.brokers[0], c.brokers[2]
-	g := leader.core.order[0]
+	g := leader.core.gens.sorted[0]
 	expect := func(when string, responsive, copies int) {
 		t.Helper()
-		if r, n := leader.core.responsive(g, c.now), g.copies(testLog(0), 2); r != responsive || n != copies {
+		if r, n := leader.core.leader.responsive(g, c.now), g.copies(testLog(0), 2); r != responsive || n != copies {
 			t.Errorf("%s: %d responsive replicas and %d copies, want %d and %d", when, r, n, responsive, copies)
 		}
 	}

@@ -2,381 +2,188 @@ package replication
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Core is the replication of one broker: see the package. It is not safe for concurrent use.
+// Core is the replication state of one broker. It routes each event to the part that handles it.
+// A part's fields name the other parts that it uses, and those references have no cycle. Core is
+// not safe for concurrent use.
 type Core struct {
-	cfg     CoreConfig
-	now     time.Time // of the Step under way
-	out     []Effect  // of the Step under way
-	gens    map[topology.GenerationID]*gen
-	order   []*gen                           // the same, sorted by start and version
-	past    map[token.Token]topology.Version // highest version of a start that was closed here
-	early   map[topology.GenerationID]bool   // not open yet, and to be sealed from the first moment: it was before a restart
-	conns   map[uint64]*conn
-	layouts map[uuid.UUID]topology.Layout // of topics, as persisted or about to be
+	cfg         CoreConfig
+	step        step
+	gens        generationTable
+	conns       connections
+	layouts     layoutCache
+	untruncated untruncated
+	writes      writeQueue
 
-	readUntil map[topology.Ordinal]time.Time // until when each peer is assumed to serve reads (P14)
-
-	succession succession // of the decision that was applied last
-	swept      time.Time  // when idle logs were last retired
-	ticked     time.Time  // of the previous Tick
-
-	forgot  time.Time // when logs of deleted topics were looked for
-	version int       // grows when generations come, go or are sealed
-	lastID  uint64
-	todo    []Event                              // what ownership asked for and is not begun
-	busy    uint64                               // ID of the Survey or Cut that the head of todo waits for; 0: none
-	uncut   map[topology.LogID]topology.Decision // logs that could not be cut: the decision to try again
-	cutting []uuid.UUID                          // decisions that ownership has not heard of as cut
-	retry   time.Time                            // when to cut them again
-	cuts    uint64                               // ID of the Cut that tries again; 0: none
-	recut   topology.Decision                    // of that Cut
-
-	full  bool // the own disk has no room for produce
-	store storeQueue
-	reads map[uint64]*reading
-	fetch map[uint64]FetchAsked
-	flush map[uint64]*gen
-
-	marks    []Mark // of the Advance of this Step
-	marking  Advance
-	sends    arena[Send]
-	acks     arena[Ack]
-	appends  arena[AppendChunks]
-	beats    arena[Heartbeat]
-	beatAcks arena[HeartbeatAck]
-	resolves arena[Resolve]
-	released []*round // to be freed when this Step ends
-	rounds   []*round // to be used again
-	frames   []*frame // to be used again
+	commits     committer
+	leader      leader
+	follower    follower
+	sealer      sealer
+	truncator   truncator
+	transitions transitions
+	sweeper     sweeper
 }
 
-// conn is a data connection. One that was dialed is led over.
-type conn struct {
-	id     uint64
-	peer   topology.Ordinal
-	dialed bool
-	flying int64 // bytes sent and not answered
-}
-
-// role is what a broker does in a generation.
-type role int
-
-const (
-	roleNone     role = iota // its disk or run is not named: it takes no part
-	roleLeader               // it is the run that leads
-	roleFollower             // it votes and acknowledges
-)
-
-// gen is an open or sealed generation.
-type gen struct {
-	g    topology.Generation
-	id   topology.GenerationID
-	role role
-	logs map[topology.LogID]*glog // the active logs (P10)
-	list []*glog                  // the same, in the order in which they came
-
-	begins   []topology.LogEnd // where its stretches begin, sorted; never changed
-	idle     []topology.LogEnd // sorted, never changed in place; an active log overrides its entry
-	unplaced bool              // the survey found logs whose range is unknown
-
-	unchecked []topology.LogEnd // committed ends below which records may be missing (P6)
-	checks    int               // counts the changes of unchecked
-
-	sealed    bool
-	seals     []topology.Ballot // asked for and not answered
-	ballot    topology.Ballot   // the highest that sealed
-	flushing  uint64            // ID of the Flush that a seal waits for
-	flushed   bool              // nothing was stored since a flush for the seal
-	storing   int               // rounds and messages with chunks in the store queue
-	opened    time.Time
-	pollsFrom time.Time
-	usesTerms bool // the leader has requested a lease term, so nothing else grants the lease (P8)
-
-	// A leader's.
-	followers []*follower
-	stopped   bool  // an own write failed: no further offset is given (P5)
-	held      int64 // bytes of rounds that are not done
-	rounds    []*round
-	appended  time.Time // of the latest round
-	changed   []*glog   // whose marks were not told to all
-	committed bool      // a high watermark has moved in this Step
-	lost      time.Time // when LostMajority was told
-	lease     *Lease
-	awaited   time.Time     // when a follower last reported that it has not opened the generation yet
-	slowness  time.Duration // time spent slow, less the time since spent healthy
-
-	// A follower's.
-	heard        time.Time // when the leader was last heard
-	silent       bool      // Silent was told
-	grantedUntil time.Time // when all its grants have expired (P8)
-}
-
-// glog is the stretch of a log in a generation.
-type glog struct {
-	g        *gen
-	log      topology.LogID
-	layout   topology.Layout
-	begin    topology.Offset
-	start    topology.Offset // of the log (P9)
-	next     topology.Offset // leader: given next. follower: what the next chunk must begin with
-	queued   topology.Offset // end of what the store was given
-	durable  topology.Offset // own durable end
-	hw       topology.Offset
-	dropped  bool // the topic was deleted
-	internal bool // positions and topics: may use the room that produce must leave
-	stale    bool // an older stretch is held, and no decision says where it ended: nothing is appended
-	changed  bool // is in g.changed
-	used     bool // since the last sweep
-	listed   bool // has an entry in g.idle
-	pinned   bool // stays active, because the store may hold records above durable
-
-	pending []*chunk   // leader: neither resolved nor stored, by offset
-	at      []progress // leader: of each follower
-}
-
-// progress is how far a follower is with a log.
-type progress struct {
-	acked   topology.Offset // durable there, contiguous
-	sent    topology.Offset // sent up to here
-	told    topology.Offset // high watermark it was told
-	toldAt  topology.Offset // start it was told
-	resent  uint64          // refusals of messages before this Seq are old
-	behind  bool            // is in follower.behind
-	blocked time.Time       // nothing is sent before
-	pause   time.Duration   // how long that was the last time, if it could not store what it was sent then
-}
-
-// NewCore is a broker that has heard of no generation.
-func NewCore(cfg CoreConfig) *Core {
-	cfg.setDefaults()
-	return &Core{
-		cfg:     cfg,
-		gens:    map[topology.GenerationID]*gen{},
-		past:    map[token.Token]topology.Version{},
-		early:   map[topology.GenerationID]bool{},
-		conns:   map[uint64]*conn{},
-		layouts: cfg.Layouts,
-		uncut:   map[topology.LogID]topology.Decision{},
-		reads:   map[uint64]*reading{},
-		fetch:   map[uint64]FetchAsked{},
-		flush:   map[uint64]*gen{},
-
-		readUntil: map[topology.Ordinal]time.Time{},
+// NewCore returns a Core without generations.
+func NewCore(config CoreConfig) *Core {
+	config.setDefaults()
+	c := &Core{cfg: config, conns: connections{}, untruncated: untruncated{}}
+	cfg, step, gens, backoff := &c.cfg, &c.step, &c.gens, &diskBackoff{}
+	c.gens = generationTable{cfg: cfg, step: step, byID: map[topology.GenerationID]*generation{}, closed: map[token.Token]topology.Version{}}
+	c.layouts = layoutCache{topics: cfg.Topics, known: cfg.Layouts}
+	c.writes = writeQueue{step: step, layouts: &c.layouts}
+	c.commits = committer{step: step}
+	c.leader = leader{
+		cfg: cfg, step: step, gens: gens, conns: c.conns, layouts: &c.layouts, untruncated: c.untruncated, writes: &c.writes,
+		commits: &c.commits, reads: map[uint64]*catchUpRead{}, readUntil: map[topology.Ordinal]time.Time{},
 	}
+	c.follower = follower{cfg: cfg, step: step, gens: gens, conns: c.conns, layouts: &c.layouts, untruncated: c.untruncated, writes: &c.writes}
+	c.sealer = sealer{
+		cfg: cfg, step: step, gens: gens, backoff: backoff, leader: &c.leader,
+		early: map[topology.GenerationID]bool{}, flushes: map[uint64]*generation{}, fetches: map[uint64]FetchAsked{},
+	}
+	c.truncator = truncator{step: step, gens: gens, backoff: backoff, untruncated: c.untruncated}
+	c.transitions = transitions{
+		cfg: cfg, step: step, gens: gens, layouts: &c.layouts, backoff: backoff,
+		leader: &c.leader, follower: &c.follower, sealer: &c.sealer, truncator: &c.truncator,
+	}
+	c.sweeper = sweeper{cfg: cfg, step: step, gens: gens, untruncated: c.untruncated}
+	return c
 }
 
-// Step applies one event and returns what to do, in order. now is a clock that runs through suspends and never goes back.
-// The result, and what its effects point to, is used again by the next Step, except for what the store is given.
+// Step applies one event and returns its effects, in order. The clock of now must include suspends
+// and never go back. The next Step reuses the result and all that it points to, except a Store.
 func (c *Core) Step(now time.Time, ev Event) []Effect {
-	c.begin(now)
+	c.step.begin(now)
 	switch ev := ev.(type) {
 	case Tick:
 		c.tick()
 	case Opened, SealAsked, FetchAsked, Applied:
-		if s, ok := ev.(SealAsked); ok { // what comes before it in todo may take long
-			if c.sealFrom(s.Gen.ID()) {
-				c.sealAsked(s)
-				break
-			}
-		}
-		if o, ok := ev.(Opened); ok {
-			o.asked = now
-			ev = o
-		}
-		c.todo = append(c.todo, ev)
-		c.work()
+		c.transitions.request(ev)
 	case *Round:
-		c.round(ev)
+		c.leader.append(ev)
 	case Probe:
-		c.probe(ev)
+		c.leader.probe(ev)
 	case ServesReads:
-		c.readUntil[ev.Peer] = now.Add(servesReadsFor)
+		c.leader.readUntil[ev.Peer] = now.Add(servesReadsFor)
 	case Overdue:
-		c.stopDeferring(c.gens[ev.Gen])
+		c.leader.stopDeferring(c.gens.byID[ev.Gen])
 	case Stored:
-		c.stored(ev)
+		if ev.ID == c.writes.inflightID {
+			c.finishWrite()
+		}
 	case Surveyed:
-		c.surveyed(ev)
+		c.transitions.surveyed(ev)
 	case CutDone:
-		c.cutDone(ev)
+		c.transitions.truncated(ev)
 	case Flushed:
-		c.flushedAll(ev)
+		c.sealer.flushed(ev)
 	case *PiecesFetched:
-		c.piecesFetched(ev)
+		if g := c.sealer.fetched(ev); g != nil {
+			c.transitions.writeDone(g)
+		}
 	case *ChunksRead:
-		c.chunksRead(ev)
+		c.leader.batchesRead(ev)
 	case Connected:
-		c.connected(ev)
+		cn := &conn{id: ev.Conn, peer: ev.Peer, dialed: ev.Dialed}
+		if c.conns[cn.id] = cn; cn.dialed {
+			c.leader.connected(cn)
+		} else {
+			c.follower.connected(cn)
+		}
 	case Disconnected:
-		c.disconnected(ev)
+		if cn := c.conns[ev.Conn]; cn != nil {
+			delete(c.conns, ev.Conn)
+			c.leader.disconnected(cn)
+		}
 	case *Received:
 		c.received(ev)
 	case StartMoved:
 		c.startMoved(ev)
 	case RoomChanged:
-		c.full = ev.Full
+		c.follower.diskFull = ev.Full
 	case Filled:
-		c.filled(ev.Held)
+		c.follower.filled(ev.Held)
 	default:
 		panic(fmt.Sprintf("replication: unknown event type %T", ev))
 	}
-	c.commit()
-	c.flushMarks()
-	c.announceCommits()
-	c.freeReleased()
-	return c.out
-}
-
-func (c *Core) begin(now time.Time) {
-	c.now = now
-	clear(c.out)
-	c.out = c.out[:0]
-	c.marks = c.marks[:0]
-	c.sends.reset()
-	c.acks.reset()
-	c.appends.reset()
-	c.beats.reset()
-	c.beatAcks.reset()
-	c.resolves.reset()
-}
-
-func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
-
-func (c *Core) nextID() uint64 {
-	c.lastID++
-	return c.lastID
-}
-
-// send gives a message to a connection.
-func (c *Core) send(to *conn, m Message) *Send {
-	s := c.sends.take()
-	s.To, s.Conn, s.Msg, s.Refs = to.peer, to.id, m, s.Refs[:0]
-	c.emit(s)
-	return s
-}
-
-// mark moves the high watermark of the own store.
-func (c *Core) mark(l *glog) {
-	if l.stale {
-		return
+	for c.writes.ready() && !c.writes.start() {
+		c.finishWrite() // these items had nothing to write
 	}
-	c.marks = append(c.marks, Mark{Log: l.log, HighWatermark: l.hw})
+	c.step.flush(c.untruncated)
+	c.leader.announceCommits()
+	c.commits.freeReleased()
+	return c.step.effects
 }
 
-// flushMarks tells what mark gathered. Readers see records before their producer is answered: Resolve comes after.
-func (c *Core) flushMarks() {
-	if len(c.uncut) > 0 { // what such a log holds above the decided end is not readable: others stand there now
-		c.marks = slices.DeleteFunc(c.marks, func(m Mark) bool { _, uncut := c.uncut[m.Log]; return uncut })
-	}
-	if len(c.marks) > 0 {
-		c.marking.Marks = c.marks
-		c.emit(&c.marking)
-	}
-	for i := range c.resolves.n {
-		c.emit(c.resolves.all[i])
-	}
-}
-
-// arena lends values that are all free again at the next Step.
-type arena[T any] struct {
-	all []*T
-	n   int
-}
-
-func (a *arena[T]) reset() { a.n = 0 }
-
-func (a *arena[T]) take() *T {
-	if a.n == len(a.all) {
-		a.all = append(a.all, new(T))
-	}
-	a.n++
-	return a.all[a.n-1]
-}
-
-// add puts a generation among those that are open.
-func (c *Core) add(g topology.Generation, begins []topology.LogEnd) *gen {
-	begins = topology.EndsIn(begins, g.Range)
-	n := &gen{
-		g: g, id: g.ID(), logs: map[topology.LogID]*glog{}, idle: begins, unchecked: begins,
-		begins: begins, opened: c.now, heard: c.now, grantedUntil: grantExpiry(c.cfg.Started, c.cfg.Lease), lease: &Lease{},
-	}
-	if r, ok := g.Replica(c.cfg.Self); ok && r.Disk == c.cfg.Disk {
-		n.role = roleFollower
-		if g.Leader == c.cfg.Self && g.Run == c.cfg.Run {
-			n.role = roleLeader
+func (c *Core) tick() {
+	c.transitions.process()
+	c.truncator.retry()
+	c.sweeper.forgetDeleted()
+	c.sweeper.retireIdle()
+	c.transitions.announceOpening()
+	for _, g := range c.gens.sorted {
+		switch {
+		case g.sealed:
+			c.sealer.respond(g)
+		case g.role == roleLeader:
+			c.leader.tick(g)
+		case g.role == roleFollower:
+			c.follower.tick(g)
 		}
 	}
-	if n.role == roleLeader {
-		for _, r := range g.Replicas {
-			if r.Ordinal != c.cfg.Self {
-				n.followers = append(n.followers, &follower{g: n, at: len(n.followers), ordinal: r.Ordinal, disk: r.Disk})
-			}
+	c.step.lastTick = c.step.now
+}
+
+// received routes a message by the direction of its connection.
+func (c *Core) received(ev *Received) {
+	switch cn := c.conns[ev.Conn]; {
+	case cn == nil:
+		ev.Ref.Release()
+	case cn.dialed:
+		c.leader.receive(cn, ev.Msg)
+		ev.Ref.Release()
+	default:
+		c.follower.receive(cn, ev)
+	}
+}
+
+// finishWrite passes the results of a Store to the leader or follower that queued each item.
+func (c *Core) finishWrite() {
+	for _, item := range c.writes.inflight {
+		g := item.generation() // a frame is reused once it is stored
+		switch item := item.(type) {
+		case *groupCommit:
+			c.commits.stored(item)
+		case *frame:
+			c.follower.stored(item)
 		}
+		c.transitions.writeDone(g)
 	}
-	c.gens[n.id] = n
-	c.version++
-	i, _ := slices.BinarySearchFunc(c.order, n.id, func(g *gen, id topology.GenerationID) int { return compareIDs(g.id, id) })
-	c.order = slices.Insert(c.order, i, n)
-	return n
+	c.writes.finish()
 }
 
-// drop forgets a generation that is closed.
-func (c *Core) drop(g *gen) {
-	g.lease.revoke()
-	delete(c.gens, g.id)
-	c.version++
-	c.order = slices.DeleteFunc(c.order, func(o *gen) bool { return o == g })
+// Look is the role and state of a Core in one generation.
+type Look struct {
+	Gen      topology.GenerationID
+	Leader   bool // this incarnation leads it
+	Follower bool // this broker votes and acknowledges in it
+	Sealed   bool
+	Lease    bool // the leader may serve groups now (P8)
 }
 
-func compareIDs(a, b topology.GenerationID) int {
-	if a.Start != b.Start {
-		if a.Start < b.Start {
-			return -1
-		}
-		return 1
+// Look describes the open generations, sorted by start and version.
+func (c *Core) Look(now time.Time) []Look {
+	list := make([]Look, 0, len(c.gens.sorted))
+	for _, g := range c.gens.sorted {
+		list = append(list, Look{
+			Gen: g.id, Leader: g.role == roleLeader, Follower: g.role == roleFollower, Sealed: g.sealed, Lease: g.lease.Valid(now),
+		})
 	}
-	return int(int64(a.Version) - int64(b.Version))
-}
-
-// addLog adds the stretch of a log, of which nothing is held yet.
-func (c *Core) addLog(g *gen, log topology.LogID, layout topology.Layout, begin topology.Offset) *glog {
-	l := &glog{g: g, used: true, log: log, layout: layout, begin: begin, next: begin, queued: begin, durable: begin, hw: begin}
-	if g.role == roleLeader {
-		l.at = make([]progress, len(g.followers))
-		for i := range l.at {
-			l.at[i] = progress{acked: begin, sent: begin, told: begin}
-		}
-	}
-	g.logs[log] = l
-	g.list = append(g.list, l)
-	return l
-}
-
-// layoutOf returns the layout of a topic, or 0 if it is unknown.
-func (c *Core) layoutOf(topic uuid.UUID) topology.Layout {
-	if n := c.layouts[topic]; n > 0 {
-		return n
-	}
-	return c.cfg.Topics.Layout(topic)
-}
-
-// learnLayout records the layout of a topic and persists it with the next Store.
-func (c *Core) learnLayout(topic uuid.UUID, n topology.Layout) {
-	if c.layouts[topic] != n {
-		c.layouts[topic] = n
-		c.store.topics = append(c.store.topics, TopicLayout{Topic: topic, Layout: n})
-	}
-}
-
-// inRange reports whether a log belongs to the range of g.
-func (g *gen) inRange(log topology.LogID, layout topology.Layout) bool {
-	return layout.Places(log.Partition) && g.g.Contains(layout.Token(log.Partition))
+	return list
 }

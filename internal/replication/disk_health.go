@@ -15,9 +15,9 @@ import (
 const (
 	// writableAfter is how long a disk must go without a failed write to count as writable (O19). A
 	// replica that lacks records retries more often, so its own catch-up probes the disk.
-	writableAfter = blockedMost + 2*time.Second
-	// handOverWait is for how many failure timeouts writes wait for a full leader's successor.
-	handOverWait = 3
+	writableAfter = maxFailurePause + 2*time.Second
+	// handoverTimeouts is for how many failure timeouts writes wait for a full leader's successor.
+	handoverTimeouts = 3
 	// warnEvery is the interval between warnings about a lasting condition.
 	warnEvery = 30 * time.Second
 )
@@ -61,9 +61,9 @@ func (s *watchedStore) Admit(n int64) error { return s.observe(s.Storage.Admit(n
 
 func (s *watchedStore) Checkpoint() error { return s.observe(s.Storage.Checkpoint()) }
 
-func (s *watchedStore) Commit(round []*data.Append) {
-	s.Storage.Commit(round)
-	for _, a := range round {
+func (s *watchedStore) Commit(batches []*data.Append) {
+	s.Storage.Commit(batches)
+	for _, a := range batches {
 		_ = s.observe(a.Err)
 	}
 }
@@ -76,7 +76,7 @@ func (s *watchedStore) Truncate(log topology.LogID, end topology.Offset) error {
 	return s.observe(s.Storage.Truncate(log, end))
 }
 
-// watchDisk tells the Core whether the disk is full (P5), and ownership whether it is writable (O19).
+// watchDisk reports a full disk to the Core (P5), and an unwritable one to ownership (O19).
 func (r *Runner) watchDisk(ctx context.Context) {
 	full, writable := false, true
 	var warned time.Time
@@ -97,46 +97,4 @@ func (r *Runner) watchDisk(ctx context.Context) {
 			r.owner.do(func(context.Context) { r.cfg.Owner.Writable(now) })
 		}
 	}
-}
-
-// awaitHandOver holds back records that the local disk has no space for while a follower is about
-// to take over (O19). It reports whether gen has ended, so that they can go to the next leader.
-func (r *Runner) awaitHandOver(ctx context.Context, gen topology.GenerationID) bool {
-	for {
-		failure := r.watched.failing()
-		r.mu.Lock()
-		g := r.core.gens[gen]
-		ended := g == nil || g.sealed
-		expected := !ended && failure != nil && r.core.followersHaveSpace(g) &&
-			r.cfg.Now().Sub(later(failure.since, g.opened)) < handOverWait*r.core.cfg.FailureTimeout
-		r.mu.Unlock()
-		if !expected || !wait.Sleep(ctx, 10*roomPause) {
-			return ended
-		}
-	}
-}
-
-// watchRepair warns while records are missing and repair fetches none of them (P6).
-func (r *Runner) watchRepair(ctx context.Context) {
-	var before int64
-	for wait.Sleep(ctx, warnEvery) {
-		r.repairing.mu.Lock()
-		missing := r.repairing.missing
-		r.repairing.mu.Unlock()
-		if before > 0 && missing >= before {
-			r.log.Warn().Int64("missing", missing).Msg("replica cannot catch up: repair is making no progress")
-		}
-		before = missing
-	}
-}
-
-// followersHaveSpace reports whether the live followers of g with free space form a majority.
-func (c *Core) followersHaveSpace(g *gen) bool {
-	able := 0
-	for _, f := range g.followers {
-		if !f.full && c.now.Sub(later(f.answered, g.opened)) <= c.cfg.Lease {
-			able++
-		}
-	}
-	return able >= topology.Majority(len(g.followers)+1)
 }

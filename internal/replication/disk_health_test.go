@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ func TestO19WriteWaitsForTheHandOver(t *testing.T) {
 	leader.fs.SetForeign(leader.store.Room().Free)
 	eventually(t, "the disk is full", func() bool { return leader.store.Admit(1) != nil })
 	leader.Runner.mu.Lock()
-	leader.core.gens[g.ID()].opened = leader.cfg.Now().Add(time.Hour) // the wait does not expire
+	leader.core.gens.byID[g.ID()].opened = leader.cfg.Now().Add(time.Hour) // the wait does not expire
 	leader.Runner.mu.Unlock()
 	result := make(chan error, 1)
 	go func() { result <- leader.write(t, 1, 0)[0].Err }()
@@ -50,10 +51,68 @@ func TestDiskIsWritableAfterAQuietPeriod(t *testing.T) {
 		t.Error("an error that is not the disk's counts as a failure")
 	}
 	_ = s.observe(topology.ErrDiskFull)
-	if now = now.Add(blockedMost); s.failing() == nil {
+	if now = now.Add(maxFailurePause); s.failing() == nil {
 		t.Error("the disk counts as writable before catch-up has tried it again")
 	}
 	if now = now.Add(writableAfter); s.failing() != nil {
 		t.Error("the disk stays unwritable")
 	}
+}
+
+// P1: the followers commit without the leader's disk, even if it hangs while creating a segment.
+func TestP1LeaderDiskHangs(t *testing.T) {
+	nodes, _ := startLed(t)
+	nodes[0].mustWrite(t, 1, 0)
+	for _, n := range nodes { // a lagging follower is served from disk
+		eventually(t, "all have that", func() bool { return n.store.Info(testLog(0)).End == 1 })
+	}
+	hangs, goOn := make(chan struct{}), make(chan struct{})
+	hang, end := sync.OnceFunc(func() { close(hangs) }), sync.OnceFunc(func() { close(goOn) })
+	defer end()
+	nodes[0].hung.Store(true)
+	nodes[0].fs.Fail(func(op memfs.Op) error {
+		if op.Kind == memfs.OpCreate {
+			hang()
+			<-goOn
+		}
+		return nil
+	})
+	for _, n := range nodes[1:] {
+		n.fs.Fail(func(memfs.Op) error {
+			<-hangs // the others are slower than that
+			return nil
+		})
+	}
+	late := time.AfterFunc(15*time.Second, end) // else a Runner that waits for the disk would never give up
+	defer late.Stop()
+	if a := nodes[0].write(t, 1, 1)[0]; a.Err != nil {
+		t.Errorf("two of three have it, and it is not acknowledged: %v", a.Err)
+	}
+	select {
+	case <-goOn:
+		t.Error("the acknowledgement has waited for the disk of the leader")
+	default:
+	}
+}
+
+// P9: a failover does not wait for log starts to move, each of which is a database write.
+func TestP9NoGenerationWaitsForStarts(t *testing.T) {
+	nodes := startNodes(t, 3)
+	n := nodes[2]
+	writes, goOn := make(chan struct{}), make(chan struct{})
+	write := sync.OnceFunc(func() { close(writes) })
+	defer close(goOn)
+	n.fs.Fail(func(op memfs.Op) error {
+		if op.Kind == memfs.OpUpdate {
+			write()
+			<-goOn
+		}
+		return nil
+	})
+	n.mu.Lock()
+	n.dispatch([]Effect{&Advance{Marks: []Mark{{Log: testLog(0), Start: 5, Begin: 10}}}})
+	n.mu.Unlock()
+	<-writes
+	n.Open(nodeGeneration(nodes, 1, 0), nil, time.Time{})
+	eventually(t, "the generation is open", func() bool { return len(n.Status()) == 1 })
 }

@@ -8,19 +8,26 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Event is what happened to a broker, as its Core sees it.
+// Event is an input of a Core.
 type Event interface{ event() }
 
-// Tick tells that time has passed. It should come a few times in a heartbeat interval.
+// Tick reports that time has passed. It should come a few times in a heartbeat interval.
 type Tick struct{}
 
-// Overdue reports that a round of Gen has waited overdueAfter for its quorum (P11).
+// Overdue reports that a group commit of Gen has waited overdueAfter for its quorum (P11).
 type Overdue struct{ Gen topology.GenerationID }
 
-// Opened, SealAsked, FetchAsked and Applied are what ownership asks for (Open, Seal, Fetch, Apply). They are carried out
-// in the order in which they come.
+// Probe asks the leader of Gen to send a heartbeat to the followers that have had none since Since.
+type Probe struct {
+	Gen   topology.GenerationID
+	Since time.Time
+}
 
-// Opened tells to lead or follow Gen. Begins is where its stretches begin; a log that is not named begins at 0.
+// ServesReads reports that consumers read from a peer.
+type ServesReads struct{ Peer topology.Ordinal }
+
+// Opened starts leading or following Gen. A log that Begins omits begins at 0. Opened, SealAsked,
+// FetchAsked and Applied come from ownership, and are carried out in order.
 type Opened struct {
 	Gen       topology.Generation
 	Begins    []topology.LogEnd
@@ -29,25 +36,24 @@ type Opened struct {
 	asked time.Time // set by the Core
 }
 
-// SealAsked stops all appends to Gen; the effect Sealed answers, again for each time that it is asked.
+// SealAsked stops all appends to Gen. Each request gets one Sealed.
 type SealAsked struct {
 	Gen    topology.Generation
 	Ballot topology.Ballot
 }
 
-// FetchAsked copies pieces from other replicas to this one, which has promised Ballot; the effect Fetched answers.
+// FetchAsked copies pieces to this replica, which has promised Ballot. Fetched reports the result.
 type FetchAsked struct {
 	Gen    topology.Generation
 	Ballot topology.Ballot
 	Pieces []topology.Piece
 }
 
-// Applied tells how generations ended.
+// Applied closes the generations of a decision.
 type Applied struct{ Decision topology.Decision }
 
-// Round is a round of chunks that this broker shall append as leader of Gen; the effect Resolve answers when the fate of
-// all is known. The Core sets Base and Version of the chunks, and writes both into the batches, before Step returns; it
-// keeps the batches until Ref has no holder any more, and nothing else of Chunks.
+// Round appends batches as the leader of Gen, and Resolve reports the results. Step sets Base and
+// Version, in the appends and in their bytes. The Core keeps only those bytes, until it releases Ref.
 type Round struct {
 	ID     uint64 // never used twice
 	Gen    topology.GenerationID
@@ -55,10 +61,10 @@ type Round struct {
 	Ref    *Ref // of the batches, held once by the Core; may be nil
 }
 
-// Stored tells how the effect Store ended: Err of its Appends is set.
+// Stored reports that a Store has ended. Err of each of its Appends is set.
 type Stored struct{ ID uint64 }
 
-// Surveyed answers Survey.
+// Surveyed is the result of a Survey.
 type Surveyed struct {
 	ID     uint64
 	Held   []Held
@@ -66,86 +72,87 @@ type Surveyed struct {
 	Err    error
 }
 
-// Held is a log of the range that this broker holds something of.
+// Held describes a log in the local store.
 type Held struct {
 	Log           topology.LogID
 	Layout        topology.Layout
 	Start         topology.Offset
-	End           topology.Offset // durable, and nothing is missing between the begin of the stretch and End
+	End           topology.Offset // the span is durable and has no gap up to here
 	Last          topology.Offset // end of the local log, including records after a gap
 	HighWatermark topology.Offset
 	Version       topology.Version // of its last record
 }
 
-// CutDone answers Cut. Failed are logs that could not be cut: they take no appends until a later Cut succeeds. Ended are those
-// of which nothing is held from after what the decision closes, with where it ended them. Partly says that there are logs of
-// which nobody knows where they lie on the ring: they may have to be cut later.
+// CutDone is the result of a Cut.
 type CutDone struct {
 	ID     uint64
-	Failed []topology.LogID
-	Ended  []topology.LogEnd
-	Partly bool
+	Failed []topology.LogID  // take no appends until a later Cut succeeds
+	Ended  []topology.LogEnd // decided ends of the logs that hold no later span
+	Partly bool              // the range of some logs is unknown, so they may need truncation later
 }
 
-// Flushed answers Flush.
+// Flushed is the result of a Flush.
 type Flushed struct {
 	ID  uint64
 	Err error
 }
 
-// PiecesFetched answers FetchPieces. Held are the logs of the pieces, as in Surveyed.
+// PiecesFetched is the result of a FetchPieces. Held describes the logs of the pieces.
 type PiecesFetched struct {
 	ID   uint64
 	Held []Held
 	Err  error
 }
 
-// ChunksRead answers Read: whole chunks, back to back, the first of which holds or follows From.
+// ChunksRead is the result of a Read. The first batch contains or follows From.
 type ChunksRead struct {
 	ID     uint64
-	Start  topology.Offset // of the log: what lies below is gone (P9)
+	Start  topology.Offset // of the log (P9)
 	Chunks []ReadChunk
-	Ref    *Ref // of the chunks, held once by the Core; may be nil
+	Ref    *Ref // of the batches, held once by the Core; may be nil
 	Err    error
 }
 
-// ReadChunk is a chunk read for a follower that is behind. Batch is the whole batch.
+// ReadChunk is a complete record batch and its offsets.
 type ReadChunk struct {
 	Base, Next topology.Offset
 	Batch      []byte
 }
 
-// Connected tells of a data connection with a peer. This broker leads over those that it dialed, and follows over those
-// that it accepted. Conn names the connection, and is never used twice.
+// Connected reports a new data connection. This broker leads over those that it dialed, and follows
+// over those that it accepted. Conn is never reused.
 type Connected struct {
 	Peer   topology.Ordinal
 	Conn   uint64
 	Dialed bool
 }
 
-// Disconnected tells that a connection is closed.
+// Disconnected reports a closed connection.
 type Disconnected struct{ Conn uint64 }
 
-// Received is a message of a peer. The Core owns Msg from now on.
+// Received is a message from a peer. The Core owns Msg from now on.
 type Received struct {
 	Conn uint64
 	Msg  Message
+	Ref  *Ref // of the batches of an AppendChunks, held once by the Core; may be nil
 }
 
-// StartMoved tells that retention has moved the start of a log in the own store (P9).
+// StartMoved reports that the start of a log has moved in the local store (P9).
 type StartMoved struct {
 	Log   topology.LogID
 	Start topology.Offset
 }
 
-// RoomChanged tells whether the own disk has room for produce (P5).
+// RoomChanged reports whether the local disk has space for produce requests (P5).
 type RoomChanged struct{ Full bool }
 
-// Filled tells that repair has added to a log (P6): End is as in Held.
+// Filled reports that repair has added records to a log (P6).
 type Filled struct{ Held Held }
 
 func (Tick) event()           {}
 func (Overdue) event()        {}
+func (Probe) event()          {}
+func (ServesReads) event()    {}
 func (Opened) event()         {}
 func (SealAsked) event()      {}
 func (FetchAsked) event()     {}
@@ -164,13 +171,13 @@ func (StartMoved) event()     {}
 func (RoomChanged) event()    {}
 func (Filled) event()         {}
 
-// Effect is what a Core wants done. The effects of one Step are carried out, or begun, in order and before the next Step:
-// slices and pointers in them are used again after it. What says "answered by" ends in exactly one event, whose ID is
-// that of the effect.
+// Effect is an output of a Core. The effects of a Step must be started in order and before the next
+// Step, which reuses their memory. Each request to the disk or a peer's log must end in exactly one
+// result event with the same ID.
 type Effect interface{ effect() }
 
-// Store persists the partition counts of Topics, if any, and then commits Appends as one round of package data; answered
-// by Stored. There is one at a time. All Appends are Placed. It may be kept until it is answered.
+// Store persists Topics and then writes Appends, which are all Placed, as one group commit of the
+// store. Only one runs at a time, and it stays valid until Stored.
 type Store struct {
 	ID      uint64
 	Topics  []TopicLayout
@@ -179,15 +186,14 @@ type Store struct {
 	Followed []*data.Append // those of Appends that came from other leaders
 }
 
-// TopicLayout is the layout of a topic: with it the place of a log on the ring is known without the
-// catalogue of topics.
+// TopicLayout places the logs of a topic on the ring.
 type TopicLayout struct {
 	Topic  uuid.UUID
 	Layout topology.Layout
 }
 
-// Send gives a message to a connection. Refs are held once each for whoever carries it out, who releases them when the
-// message was written or dropped. Use Clone to keep Msg beyond the next Step.
+// Send queues a message on a connection. Whoever carries it out releases Refs once the message is
+// written or dropped. Use Clone to keep Msg beyond the next Step.
 type Send struct {
 	To   topology.Ordinal
 	Conn uint64
@@ -195,7 +201,7 @@ type Send struct {
 	Refs []*Ref
 }
 
-// hold adds holders for as long as the message is on its way: the Core may let go of the buffers in the same Step.
+// hold retains buffers for the message, because the Core may release them in the same Step.
 func (s *Send) hold(refs ...*Ref) {
 	for _, r := range refs {
 		r.Retain()
@@ -203,27 +209,25 @@ func (s *Send) hold(refs ...*Ref) {
 	s.Refs = append(s.Refs, refs...)
 }
 
-// Resolve tells the fate of a Round. Errs has one entry for each chunk of the round: nil (on a majority), or wraps
-// topology.ErrGenerationClosed (not written, and never will be), ErrUnavailable, ErrNotLeader, ErrUnknownTopic (not written).
+// Resolve reports the result of each batch of a Round: see [Runner.Append] for the errors.
 type Resolve struct {
 	ID    uint64
 	Bases []topology.Offset
 	Errs  []error
 }
 
-// Advance moves high watermarks of the own store up, and starts of logs where Start is above 0.
+// Advance raises high watermarks in the local store, and log starts where Start is above 0.
 type Advance struct{ Marks []Mark }
 
-// Mark is what a leader tells of a log: its high watermark and its start (P9).
+// Mark is the high watermark and the start of a log (P9).
 type Mark struct {
 	Log           topology.LogID
 	HighWatermark topology.Offset
 	Start         topology.Offset
-	Begin         topology.Offset // of the stretch, with Start; not told to others
+	Begin         topology.Offset // of the span; set with Start
 }
 
-// Survey looks what the own store holds of the logs of Gen's range, also in older generations; answered by Surveyed.
-// Begins is where stretches of Gen begin.
+// Survey describes the local logs in the range of Gen, whose spans begin at Begins.
 type Survey struct {
 	ID     uint64
 	Gen    topology.Generation
@@ -231,19 +235,18 @@ type Survey struct {
 	Only   []topology.LogEnd // as in Cut
 }
 
-// Cut truncates the logs that Decision closes to their decided ends (P4); answered by CutDone. A log that holds a later
-// stretch has been cut before, and stays.
+// Cut truncates the logs that Decision closes to their decided ends (P4). It skips a log with a
+// later span, which was truncated before.
 type Cut struct {
 	ID       uint64
 	Decision topology.Decision
 	Only     []topology.LogEnd // unless nil, no other log needs to be examined (P10)
 }
 
-// Flush makes all durable that was stored, whatever the flush policy; answered by Flushed.
+// Flush makes everything stored durable, whatever the flush policy.
 type Flush struct{ ID uint64 }
 
-// FetchPieces copies pieces from their sources, and makes them durable; answered by PiecesFetched. Begins is where the
-// stretches of Gen begin, for the logs of the pieces.
+// FetchPieces copies pieces from their sources, durably. Begins is where their spans begin.
 type FetchPieces struct {
 	ID     uint64
 	Gen    topology.Generation
@@ -251,8 +254,7 @@ type FetchPieces struct {
 	Begins []topology.LogEnd
 }
 
-// Read reads chunks of the own log for a follower that is behind (P3): up to To, and about Max bytes; answered by
-// ChunksRead.
+// Read reads about Max bytes of a local log for a lagging follower (P3).
 type Read struct {
 	ID       uint64
 	Gen      topology.GenerationID
@@ -261,34 +263,33 @@ type Read struct {
 	Max      int
 }
 
-// Sealed answers SealAsked: nothing is appended to Gen any more, nothing is in flight, and all of States is durable (O1).
+// Sealed reports that Gen takes no more appends, nothing is in flight, and States is durable (O1).
 type Sealed struct {
 	Gen       topology.GenerationID
 	Ballot    topology.Ballot
 	States    []topology.LogState
 	LeaseLeft time.Duration
-	WasLeader bool // then LeaseLeft is of leases of generations before
+	WasLeader bool // LeaseLeft then covers only earlier generations
 	Err       error
 }
 
-// Fetched answers FetchAsked.
+// Fetched is the result of a FetchAsked.
 type Fetched struct {
 	Gen    topology.GenerationID
 	Ballot topology.Ballot
 	Err    error
 }
 
-// Silent tells that nothing of the leader of a generation that is followed here was heard for the failure timeout, or
-// that it is heard again.
+// Silent reports that the leader of Gen was not heard for a failure timeout, or is heard again.
 type Silent struct {
 	Gen    topology.GenerationID
 	Silent bool
 }
 
-// LostMajority tells that a generation led here has had no majority for a lease.
+// LostMajority reports that the leader of Gen has had no majority for a lease.
 type LostMajority struct{ Gen topology.GenerationID }
 
-// CannotWrite tells that a generation led here gives no further offset, as an own write failed (P5).
+// CannotWrite reports that the leader of Gen assigns no more offsets, because a write failed (P5).
 type CannotWrite struct {
 	Gen topology.GenerationID
 	Why string
@@ -297,16 +298,16 @@ type CannotWrite struct {
 // Slow reports that this broker has persistently been a slow leader of Gen (O8).
 type Slow struct{ Gen topology.GenerationID }
 
-// LogsCut tells that all logs are cut, for good, as these decisions say, which are named by Tx.
+// LogsCut reports that all logs are durably truncated for the decisions with these Tx values.
 type LogsCut struct{ Decisions []uuid.UUID }
 
-// Behind tells that a follower does not know a generation that is led here: it needs its decision (P2).
+// Behind reports that a follower lacks the decision that opened Gen (P2).
 type Behind struct {
 	Peer topology.Ordinal
 	Gen  topology.GenerationID
 }
 
-// Learn tells that a leader writes to a topic that is not known here (T3).
+// Learn reports that a leader writes to a topic that is unknown here (T3).
 type Learn struct{ Topic uuid.UUID }
 
 func (*Store) effect()       {}

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
@@ -9,34 +10,108 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// frame is a message of chunks on its way to the disk. It is answered when what it has is durable.
+// follower stores a leader's batches in the generations that this broker follows (P2):
+//
+//  1. A message is accepted only from the named incarnation, in an open and unsealed generation.
+//  2. A batch is queued if it begins at the end of its span. A duplicate is skipped.
+//  3. Once the write ends, one Ack reports the logs that were not stored and where each resumes.
+type follower struct {
+	cfg         *CoreConfig
+	step        *step
+	gens        *generationTable
+	conns       connections
+	layouts     *layoutCache
+	untruncated untruncated
+	writes      *writeQueue
+
+	diskFull bool // no space for produce requests (P5)
+	free     freeList[frame]
+}
+
+// followerState is the part of a generation that only a follower uses.
+type followerState struct {
+	heard        time.Time // when the leader was last heard
+	silent       bool      // as last reported
+	usesTerms    bool      // the leader has requested a term, so other responses grant nothing (P8)
+	grantedUntil time.Time // when all grants have expired (P8)
+}
+
+// frame is an AppendChunks on its way to the disk.
 type frame struct {
 	cn      *conn
-	g       *gen
+	g       *generation
 	m       *AppendChunks
-	items   []frameItem   // one for each chunk
-	appends []data.Append // the same
+	ref     *Ref
+	items   []frameItem   // by batch
+	appends []data.Append // by batch
 }
 
-// frameItem is what becomes of a chunk of a frame.
+// frameItem is the state of one batch of a frame.
 type frameItem struct {
-	l    *glog // nil: the log is not known here
-	next topology.Offset
-	why  Reason // why it is not appended; ReasonNone: it is, or it was before
-	mine bool   // it is appended by this frame
-	jump bool   // it begins above the end of the stretch: what lies between is below the start of the log (P9)
-	took bool   // the store was given it
+	l      *span // nil if the log is unknown
+	next   topology.Offset
+	reason Reason // why it is rejected
+	write  bool   // it is neither rejected nor a duplicate
+	jump   bool   // it skips offsets that are below the start of the log (P9)
+	queued bool   // it was given to the store
 }
 
-// followed is the generation that id names, if run may append to it here; else why not.
-func (c *Core) followed(id topology.GenerationID, run uuid.UUID) (*gen, Reason) {
-	g := c.gens[id]
+// open reports the local ends to the leader of a new generation.
+func (fo *follower) open(g *generation) {
+	if cn := fo.conns.latest(g.desc.Leader, false); cn != nil && g.desc.Leader != fo.cfg.Self {
+		fo.sendEnds(cn, g, 0)
+	}
+}
+
+// connected reports the local ends to the peer of an accepted connection.
+func (fo *follower) connected(cn *conn) {
+	for _, g := range fo.gens.sorted {
+		if g.role == roleFollower && g.desc.Leader == cn.peer && !g.sealed {
+			fo.sendEnds(cn, g, 0)
+		}
+	}
+}
+
+// tick reports a leader that has been silent for a failure timeout.
+func (fo *follower) tick(g *generation) {
+	now, last := fo.step.now, fo.step.lastTick
+	if !last.IsZero() && now.Sub(last) > fo.cfg.FailureTimeout/2 {
+		g.follow.heard = now // this process was paused, which is no evidence against the leader (O8)
+	}
+	if g.desc.Leader != fo.cfg.Self && !g.follow.silent && now.Sub(g.follow.heard) >= fo.cfg.FailureTimeout {
+		g.follow.silent = true
+		fo.step.emit(&Silent{Gen: g.id, Silent: true})
+	}
+}
+
+func (fo *follower) heardLeader(g *generation) {
+	g.follow.heard = fo.step.now
+	if g.follow.silent {
+		g.follow.silent = false
+		fo.step.emit(&Silent{Gen: g.id, Silent: false})
+	}
+}
+
+func (fo *follower) receive(cn *conn, ev *Received) {
+	switch m := ev.Msg.(type) {
+	case *AppendChunks:
+		fo.handleAppend(cn, m, ev.Ref)
+	case *Begin:
+		fo.handleBegin(cn, m)
+	case *Heartbeat:
+		fo.handleHeartbeat(cn, m)
+	}
+}
+
+// accepts returns the generation if the given incarnation may append to it here, or else the reason.
+func (fo *follower) accepts(id topology.GenerationID, run uuid.UUID) (*generation, Reason) {
+	g := fo.gens.byID[id]
 	switch {
-	case g == nil && id.Version <= c.past[id.Start]:
+	case g == nil && id.Version <= fo.gens.closed[id.Start]:
 		return nil, ReasonClosed
 	case g == nil:
 		return nil, ReasonUnknown
-	case g.g.Run != run:
+	case g.desc.Run != run:
 		return nil, ReasonRun
 	case g.role != roleFollower:
 		return nil, ReasonNotReplica
@@ -46,64 +121,99 @@ func (c *Core) followed(id topology.GenerationID, run uuid.UUID) (*gen, Reason) 
 	return g, ReasonNone
 }
 
-// chunks takes chunks of a leader (P2).
-func (c *Core) chunks(cn *conn, m *AppendChunks) {
-	g, why := c.followed(m.Gen, m.Run)
-	if why != ReasonNone {
-		a := c.acks.take()
-		*a = Ack{Gen: m.Gen, Seq: m.Seq, Why: why, Refused: a.Refused[:0]}
-		c.send(cn, a)
-		m.ref.Release()
-		return
+func (fo *follower) handleBegin(cn *conn, m *Begin) {
+	if g, reason := fo.accepts(m.Gen, m.Run); reason != ReasonNone {
+		fo.step.send(cn, &Ends{Gen: m.Gen, Session: m.Session, Why: reason, Disk: fo.cfg.Disk})
+	} else {
+		fo.heardLeader(g)
+		fo.sendEnds(cn, g, m.Session)
 	}
-	c.hear(g)
-	f := c.takeFrame(len(m.Chunks))
-	f.cn, f.g, f.m = cn, g, m
-	for i := range m.Chunks {
-		f.items[i] = c.admit(g, &m.Chunks[i])
-		if f.items[i].mine {
-			w := &m.Chunks[i]
-			f.appends[i] = data.Append{
-				Log: w.Log, Version: g.g.Version, Batch: w.Batch, Internal: w.Internal, Placed: true, Base: w.Base,
+}
+
+func (fo *follower) sendEnds(to *conn, g *generation, session uint64) {
+	m := &Ends{Gen: g.id, Session: session, Disk: fo.cfg.Disk}
+	g.activateChanged(g.begins)
+	for _, l := range g.active {
+		if l.durable > l.begin {
+			m.Logs = append(m.Logs, LogMark{Log: l.log, End: l.durable})
+		}
+	}
+	fo.step.send(to, m)
+}
+
+func (fo *follower) handleHeartbeat(cn *conn, m *Heartbeat) {
+	a := fo.step.heartbeatAcks.take()
+	g, reason := fo.accepts(m.Gen, m.Run)
+	*a = HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Why: reason, Full: fo.diskFull}
+	if reason == ReasonNone {
+		fo.heardLeader(g)
+		a.Term = fo.grantLease(g, m.Term)
+		for _, mark := range m.Marks {
+			if l := g.activate(mark.Log); l != nil {
+				fo.applyMarks(l, mark.HighWatermark, mark.Start)
 			}
 		}
 	}
-	c.enqueue(f)
+	fo.step.send(cn, a)
 }
 
-// admit decides what becomes of a chunk: it is appended if it begins exactly at the end of the stretch.
-func (c *Core) admit(g *gen, w *WireChunk) frameItem {
+func (fo *follower) handleAppend(cn *conn, m *AppendChunks, ref *Ref) {
+	g, reason := fo.accepts(m.Gen, m.Run)
+	if reason != ReasonNone {
+		a := fo.step.acks.take()
+		*a = Ack{Gen: m.Gen, Seq: m.Seq, Why: reason, Refused: a.Refused[:0]}
+		fo.step.send(cn, a)
+		ref.Release()
+		return
+	}
+	fo.heardLeader(g)
+	f := fo.takeFrame(len(m.Chunks))
+	f.cn, f.g, f.m, f.ref = cn, g, m, ref
+	for i := range m.Chunks {
+		f.items[i] = fo.admit(g, &m.Chunks[i])
+		if f.items[i].write {
+			w := &m.Chunks[i]
+			f.appends[i] = data.Append{
+				Log: w.Log, Version: g.desc.Version, Batch: w.Batch, Internal: w.Internal, Placed: true, Base: w.Base,
+			}
+		}
+	}
+	fo.writes.enqueue(f)
+}
+
+// admit decides whether a batch is written, skipped or rejected.
+func (fo *follower) admit(g *generation, w *WireChunk) frameItem {
 	h, err := recordbatch.ParseHeader(w.Batch)
-	if err != nil || h.BaseOffset != w.Base || h.Version != g.g.Version || h.Size() != len(w.Batch) {
-		return frameItem{why: ReasonFailed}
+	if err != nil || h.BaseOffset != w.Base || h.Version != g.desc.Version || h.Size() != len(w.Batch) {
+		return frameItem{reason: ReasonFailed}
 	}
-	l, why := c.logOf(g, w)
-	if why != ReasonNone {
-		return frameItem{l: l, why: why}
+	l, reason := fo.spanOf(g, w)
+	if reason != ReasonNone {
+		return frameItem{l: l, reason: reason}
 	}
-	c.take(l, w.HighWatermark, w.Start)
+	fo.applyMarks(l, w.HighWatermark, w.Start)
 	it := frameItem{l: l, next: h.Next()}
 	switch {
-	case it.next <= l.next: // sent again: it is durable here, or about to be
+	case it.next <= l.next: // a duplicate of a stored or queued batch
 	case w.Base == l.next:
-		it.mine = true
+		it.write = true
 	case w.Base > l.next && w.Base <= l.start:
-		it.mine, it.jump = true, true
+		it.write, it.jump = true, true
 	default:
-		it.why = ReasonExpected
+		it.reason = ReasonExpected
 		return it
 	}
 	l.next = max(l.next, it.next)
 	return it
 }
 
-// logOf is the stretch that a chunk belongs to. A log is never created by a message of a topic that is not known (T3).
-func (c *Core) logOf(g *gen, w *WireChunk) (*glog, Reason) {
-	l := c.activate(g, w.Log)
+// spanOf returns the span of a batch. It never creates a log of an unknown topic (T3).
+func (fo *follower) spanOf(g *generation, w *WireChunk) (*span, Reason) {
+	l := g.activate(w.Log)
 	if l == nil {
-		switch c.cfg.Topics.Known(w.Log.Topic) {
+		switch fo.cfg.Topics.Known(w.Log.Topic) {
 		case TopicUnknown:
-			c.emit(Learn{Topic: w.Log.Topic})
+			fo.step.emit(Learn{Topic: w.Log.Topic})
 			return nil, ReasonUnknownTopic
 		case TopicDeleted:
 			return nil, ReasonUnknownTopic
@@ -111,102 +221,94 @@ func (c *Core) logOf(g *gen, w *WireChunk) (*glog, Reason) {
 		if !g.inRange(w.Log, w.Layout) {
 			return nil, ReasonFailed
 		}
-		l = c.addLog(g, w.Log, w.Layout, 0)
-		c.learnLayout(w.Log.Topic, w.Layout)
+		l = g.addSpan(w.Log, w.Layout, 0)
+		fo.layouts.learn(w.Log.Topic, w.Layout)
 	}
 	if l.dropped {
 		return l, ReasonUnknownTopic
 	}
-	if _, uncut := c.uncut[w.Log]; uncut || l.stale {
+	if fo.untruncated.has(w.Log) || l.stale {
 		return l, ReasonFailed
 	}
 	return l, ReasonNone
 }
 
-// take takes the marks of a log from its leader (P1, P9): they only grow.
-func (c *Core) take(l *glog, hw, start topology.Offset) {
+// applyMarks takes the leader's high watermark and log start, which only grow (P1, P9).
+func (fo *follower) applyMarks(l *span, hw, start topology.Offset) {
 	if hw > l.hw {
 		l.hw = hw
-		c.mark(l)
+		fo.step.markCommitted(l)
 	}
 	if start > l.start {
 		l.start = start
-		c.marks = append(c.marks, Mark{Log: l.log, HighWatermark: l.hw, Start: start, Begin: l.begin})
+		fo.step.marks = append(fo.step.marks, l.mark())
 	}
 }
 
-func (f *frame) generation() *gen { return f.g }
+func (f *frame) generation() *generation { return f.g }
 
-func (f *frame) gather(c *Core, appends []*data.Append) ([]*data.Append, int) {
-	bytes := 0
+func (f *frame) gather(s *Store) (bytes int) {
 	for i := range f.items {
 		it := &f.items[i]
-		if !it.mine || !it.l.gatherOne(&f.appends[i], it.next, it.jump) {
+		if !it.write || !it.l.queue(&f.appends[i], it.next, it.jump) {
 			continue
 		}
-		it.took = true
-		appends = append(appends, &f.appends[i])
-		c.store.effect.Followed = append(c.store.effect.Followed, &f.appends[i])
+		it.queued = true
+		s.Appends = append(s.Appends, &f.appends[i])
+		s.Followed = append(s.Followed, &f.appends[i])
 		bytes += len(f.appends[i].Batch)
 	}
-	return appends, bytes
+	return bytes
 }
 
-// settle answers the leader. A replica that has sealed the generation meanwhile answers nothing: what it told with its
-// promise holds (O1).
-func (f *frame) settle(c *Core) {
+// stored acknowledges a frame, unless the generation was sealed meanwhile: the promise is final (O1).
+func (fo *follower) stored(f *frame) {
 	g := f.g
 	for i := range f.items {
 		it := &f.items[i]
-		if it.took {
-			it.l.ended(&f.appends[i], it.next)
-			if it.jump && f.appends[i].Err == nil { // now the own log reaches its start
-				c.marks = append(c.marks, Mark{Log: it.l.log, HighWatermark: it.l.hw, Start: it.l.start, Begin: it.l.begin})
+		if it.queued {
+			it.l.stored(&f.appends[i], it.next)
+			if it.jump && f.appends[i].Err == nil { // the local log now reaches its start
+				fo.step.marks = append(fo.step.marks, it.l.mark())
 			}
 		}
-		if it.mine && it.l.durable < it.next {
-			it.why = ReasonFailed
+		if it.write && it.l.durable < it.next {
+			it.reason = ReasonFailed
 			if it.l.dropped {
-				it.why = ReasonUnknownTopic
+				it.reason = ReasonUnknownTopic
 			}
 			it.l.next = it.l.queued
 		}
 	}
-	if !g.sealed && c.conns[f.cn.id] == f.cn {
-		a := c.acks.take()
+	if !g.sealed && fo.conns[f.cn.id] == f.cn {
+		a := fo.step.acks.take()
 		*a = Ack{Gen: g.id, Seq: f.m.Seq, Refused: a.Refused[:0]}
 		for i := range f.items {
-			a.refuse(f.m.Chunks[i].Log, &f.items[i])
+			f.items[i].reject(a, f.m.Chunks[i].Log)
 		}
-		c.grantLease(g, 0)
-		c.send(f.cn, a)
+		fo.grantLease(g, 0)
+		fo.step.send(f.cn, a)
 	}
-	c.freeFrame(f)
+	fo.freeFrame(f)
 }
 
-// refuse adds a refusal for a chunk that is not durable, one for each log.
-func (a *Ack) refuse(log topology.LogID, it *frameItem) {
-	if it.why == ReasonNone && it.l.durable < it.next {
-		it.why = ReasonExpected // it was under way when it was sent again, and failed
+// reject adds a rejection to a if the batch is not durable, at most one for each log.
+func (it *frameItem) reject(a *Ack, log topology.LogID) {
+	if it.reason == ReasonNone && it.l.durable < it.next {
+		it.reason = ReasonExpected // a duplicate of a batch whose write then failed
 	}
-	if it.why == ReasonNone || slices.ContainsFunc(a.Refused, func(r Refusal) bool { return r.Log == log }) {
+	if it.reason == ReasonNone || slices.ContainsFunc(a.Refused, func(r Refusal) bool { return r.Log == log }) {
 		return
 	}
-	r := Refusal{Log: log, Why: it.why}
+	r := Refusal{Log: log, Why: it.reason}
 	if it.l != nil {
 		r.Expected = it.l.durable
 	}
 	a.Refused = append(a.Refused, r)
 }
 
-func (c *Core) takeFrame(n int) *frame {
-	var f *frame
-	if k := len(c.frames); k > 0 {
-		f = c.frames[k-1]
-		c.frames = c.frames[:k-1]
-	} else {
-		f = &frame{}
-	}
+func (fo *follower) takeFrame(n int) *frame {
+	f := fo.free.take()
 	if cap(f.items) < n {
 		f.items, f.appends = make([]frameItem, n), make([]data.Append, n)
 	}
@@ -214,21 +316,21 @@ func (c *Core) takeFrame(n int) *frame {
 	return f
 }
 
-func (c *Core) freeFrame(f *frame) {
-	f.m.ref.Release()
+func (fo *follower) freeFrame(f *frame) {
+	f.ref.Release()
 	clear(f.items)
 	clear(f.appends)
-	f.cn, f.g, f.m = nil, nil, nil
-	if len(c.frames) < 256 {
-		c.frames = append(c.frames, f)
+	f.cn, f.g, f.m, f.ref = nil, nil, nil, nil
+	if len(fo.free) < 256 {
+		fo.free = append(fo.free, f)
 	}
 }
 
-// filled takes note that the end of a stretch has moved by repair.
-func (c *Core) filled(h Held) {
-	for _, g := range c.order {
-		l := c.activate(g, h.Log)
-		if l != nil && !g.sealed && g.role == roleFollower && h.Version == g.g.Version && l.queued == l.durable && l.next == l.durable && h.End > l.durable {
+// filled moves the end of a span that repair has extended.
+func (fo *follower) filled(h Held) {
+	for _, g := range fo.gens.sorted {
+		l := g.activate(h.Log)
+		if l != nil && !g.sealed && g.role == roleFollower && h.Version == g.desc.Version && l.queued == l.durable && l.next == l.durable && h.End > l.durable {
 			l.durable, l.queued, l.next = h.End, h.End, h.End
 		}
 	}

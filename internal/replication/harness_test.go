@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// cluster is a few Cores, connections between them and stores in memory. Nothing happens but what a test, or run, does.
+// cluster is a few Cores with in-memory connections and stores. Only the test makes them act.
 type cluster struct {
 	t        testing.TB
 	now      time.Time
@@ -28,7 +28,7 @@ type cluster struct {
 	trace    []string
 }
 
-// envelope is a message on its way.
+// envelope is a message in flight.
 type envelope struct {
 	to   *broker
 	conn uint64 // of the receiver
@@ -43,11 +43,11 @@ type broker struct {
 	core    *Core
 	logs    map[topology.LogID]*memLog
 	topics  map[uuid.UUID]Knowledge
-	peers   map[uint64]peerEnd // by own conn
+	peers   map[uint64]peerEnd // by local connection
 
 	stores  []*Store       // waiting to be carried out
 	stalled bool           // the disk
-	later   []func() Event // what else the disk is asked for
+	later   []func() Event // other queued disk operations
 
 	rounds   map[uint64]*outcome
 	sealed   []Sealed
@@ -55,7 +55,7 @@ type broker struct {
 	silent   []Silent
 	notes    []Effect // LostMajority, CannotWrite, Behind, LogsCut, Learn
 	cuts     int
-	fails    map[topology.LogID]error // what the next appends of a log end with
+	fails    map[topology.LogID]error // the error of the next appends to a log
 	cutFails map[topology.LogID]bool
 	flushErr error
 	reads    int
@@ -95,7 +95,7 @@ func (l *memLog) version() topology.Version {
 	return 0
 }
 
-// contiguous is how far the log reaches from begin on without a gap.
+// contiguous returns how far the log extends from begin without a gap.
 func (l *memLog) contiguous(begin topology.Offset) topology.Offset {
 	end := begin
 	for _, ch := range l.chunks {
@@ -137,7 +137,7 @@ func newCluster(t testing.TB, n int, tune ...func(*CoreConfig)) *cluster {
 	return c
 }
 
-// start begins a run of the broker: it has forgotten all but its disk.
+// start begins a new incarnation, which keeps only the disk.
 func (b *broker) start(run byte, tune ...func(*CoreConfig)) {
 	b.run = uuid.UUID{0xf, byte(b.ordinal), run}
 	cfg := CoreConfig{Self: b.ordinal, Disk: b.disk, Run: b.run, Topics: b, Window: 1 << 20}
@@ -167,7 +167,7 @@ func (b *broker) log(id topology.LogID) *memLog {
 	return b.logs[id]
 }
 
-// generation is version v of the whole ring, led by leader and copied by the other brokers.
+// generation returns version v of the whole ring, with all other brokers as followers.
 func (c *cluster) generation(v topology.Version, leader int) topology.Generation {
 	l := c.brokers[leader]
 	g := topology.Generation{
@@ -203,7 +203,7 @@ func (c *cluster) connect(a, b *broker) {
 	b.step(Connected{Peer: a.ordinal, Conn: bt})
 }
 
-// disconnect cuts all connections of two brokers. What is under way is lost.
+// disconnect closes the connections between two brokers and drops their messages.
 func (c *cluster) disconnect(a, b *broker) {
 	for _, pair := range [][2]*broker{{a, b}, {b, a}} {
 		var gone []uint64
@@ -391,7 +391,7 @@ func (b *broker) store() {
 	b.step(Stored{ID: e.ID})
 }
 
-// busy carries out one thing that the disk of b was asked for, and answers whether there was one.
+// busy carries out one queued disk operation, and reports whether there was one.
 func (b *broker) busy() bool {
 	if b.stalled {
 		return false
@@ -467,7 +467,7 @@ func (c *cluster) tick(d time.Duration) {
 	}
 }
 
-// append gives a round of chunks of one record to the leader: one for each partition in ps.
+// append gives the leader a group commit with a batch of one record for each partition in ps.
 func (c *cluster) append(leader int, v topology.Version, ps ...int) *outcome {
 	return c.appendTagged(leader, v, "", ps...)
 }
@@ -497,7 +497,7 @@ func testBatch(tag string, n int) []byte {
 	return b.Seal(nil)
 }
 
-// tagOf is what testBatch put into a batch.
+// tagOf returns the value that testBatch wrote.
 func tagOf(t testing.TB, batch []byte) string {
 	var d recordbatch.Decoder
 	rs, err := d.Decode(batch)
@@ -507,7 +507,7 @@ func tagOf(t testing.TB, batch []byte) string {
 	return string(rs[0].Value)
 }
 
-// ok fails unless all chunks of the round are on a majority.
+// ok fails unless all batches are committed.
 func (o *outcome) ok(t testing.TB) {
 	t.Helper()
 	if o.done == 0 {
@@ -520,7 +520,7 @@ func (o *outcome) ok(t testing.TB) {
 	}
 }
 
-// open fails if the fate of the round is known.
+// open fails if the group commit is resolved.
 func (o *outcome) open(t testing.TB) {
 	t.Helper()
 	if o.done > 0 {
@@ -540,10 +540,10 @@ func (o *outcome) is(t testing.TB, want error) {
 	}
 }
 
-// decide closes version v and opens v+1 led by leader, by the rules of ownership: the replicas in voters promise, the
-// highest ends count, and what lies above the highest high watermark is copied to a second one.
+// decide closes version v and opens v+1 by the rules of ownership: the voters promise, the highest
+// ends win, and records above the highest high watermark are copied to a second voter.
 func (c *cluster) decide(v topology.Version, round uint64, leader int, voters ...int) topology.Decision {
-	g := c.brokers[voters[0]].core.gens[topology.GenerationID{Start: token.Min, Version: v}].g
+	g := c.brokers[voters[0]].core.gens.byID[topology.GenerationID{Start: token.Min, Version: v}].desc
 	ballot := topology.Ballot{Round: round, Ordinal: topology.Ordinal(leader)}
 	ends := map[topology.LogID]topology.LogEnd{}
 	hws := map[topology.LogID]topology.Offset{}
@@ -579,7 +579,7 @@ func (c *cluster) decide(v topology.Version, round uint64, leader int, voters ..
 	return d
 }
 
-// copyTail makes what lies above the highest high watermark durable at a second voter (O2).
+// copyTail makes the records above the highest high watermark durable on a second voter (O2).
 func (c *cluster) copyTail(g topology.Generation, ballot topology.Ballot, d topology.Decision, hws map[topology.LogID]topology.Offset, holder map[topology.LogID]topology.Ordinal, voters []int) {
 	for _, o := range voters {
 		b := c.brokers[o]
@@ -599,13 +599,13 @@ func (c *cluster) copyTail(g topology.Generation, ballot topology.Ballot, d topo
 	}
 }
 
-// apply tells a broker a decision, and opens what follows.
+// apply applies a decision on a broker and opens its successors.
 func (b *broker) apply(d topology.Decision) {
 	b.step(Applied{Decision: d})
 	b.step(Opened{Gen: d.Next[0], Begins: d.Ends})
 }
 
-// applyAll tells all.
+// applyAll is apply for all brokers.
 func (c *cluster) applyAll(d topology.Decision) {
 	for _, b := range c.brokers {
 		b.apply(d)
@@ -613,7 +613,7 @@ func (c *cluster) applyAll(d topology.Decision) {
 	c.run()
 }
 
-// note finds a note of type T.
+// note finds a recorded effect of type T.
 func note[T Effect](b *broker) (T, bool) {
 	for _, e := range b.notes {
 		if n, ok := e.(T); ok {
@@ -624,7 +624,7 @@ func note[T Effect](b *broker) (T, bool) {
 	return none, false
 }
 
-// same fails unless the logs of two brokers are equal below their high watermarks, in what both hold.
+// same fails if two brokers have different records below their high watermarks.
 func (c *cluster) same(a, b *broker) {
 	c.t.Helper()
 	for p := range testPartitions {
@@ -641,3 +641,13 @@ func (c *cluster) same(a, b *broker) {
 }
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
+
+var errDisk = errors.New("the disk is broken")
+
+// three returns a cluster of three in which broker 0 leads version 1.
+func three(t testing.TB, tune ...func(*CoreConfig)) *cluster {
+	c := newCluster(t, 3, tune...)
+	c.connectAll()
+	c.open(c.generation(1, 0))
+	return c
+}

@@ -7,9 +7,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Idle logs (P10).
-//
-// Only the active logs of a generation have a glog. Every other log is one entry of gen.idle, and
+// sweeper retires idle logs (P10). Only the active logs of a generation have a span. Every other log
+// is one entry of generation.idle, and
 //
 //	end of the local log <= entry.End == durable end of the span == high watermark in the store
 //
@@ -23,12 +22,20 @@ import (
 //
 // The table is local and is rebuilt from the store after a restart. A checkpoint that the replicas
 // agree on would need its own consensus round and recovery rules.
+type sweeper struct {
+	cfg         *CoreConfig
+	step        *step
+	gens        *generationTable
+	untruncated untruncated
+
+	swept, forgot time.Time // of the latest retireIdle and forgetDeleted
+}
 
 // forgetEvery is the interval at which the logs of deleted topics are dropped.
 const forgetEvery = time.Minute
 
 // activate returns the state of a log, or nil if g does not have the log.
-func (c *Core) activate(g *gen, log topology.LogID) *glog {
+func (g *generation) activate(log topology.LogID) *span {
 	if l := g.logs[log]; l != nil {
 		l.used = true
 		return l
@@ -38,14 +45,14 @@ func (c *Core) activate(g *gen, log topology.LogID) *glog {
 		return nil
 	}
 	begin, _ := topology.FindEnd(g.begins, log)
-	l := c.addLog(g, log, e.Layout, e.End)
+	l := g.addSpan(log, e.Layout, e.End)
 	l.begin, l.start, l.listed = begin.End, e.Start, true
 	return l
 }
 
 // activateChanged activates the idle logs whose entries differ from the sorted ends. It returns
 // the ends that have no entry.
-func (c *Core) activateChanged(g *gen, ends []topology.LogEnd) (unlisted []topology.LogEnd) {
+func (g *generation) activateChanged(ends []topology.LogEnd) (unlisted []topology.LogEnd) {
 	for i := range g.idle {
 		if len(ends) > 0 && ends[0] == g.idle[i] {
 			ends = ends[1:]
@@ -56,7 +63,7 @@ func (c *Core) activateChanged(g *gen, ends []topology.LogEnd) (unlisted []topol
 			unlisted, ends = append(unlisted, ends[0]), ends[1:]
 		}
 		if len(ends) == 0 || ends[0] != *e {
-			c.activate(g, e.Log)
+			g.activate(e.Log)
 		}
 		if len(ends) > 0 && ends[0].Log == e.Log {
 			ends = ends[1:]
@@ -65,24 +72,24 @@ func (c *Core) activateChanged(g *gen, ends []topology.LogEnd) (unlisted []topol
 	return append(unlisted, ends...)
 }
 
-// sweep retires the logs that have not been used since the previous sweep.
-func (c *Core) sweep() {
-	if c.now.Sub(c.swept) < c.cfg.IdleAfter {
+// retireIdle retires the logs that have not been used since the previous sweep.
+func (s *sweeper) retireIdle() {
+	if s.step.now.Sub(s.swept) < s.cfg.IdleAfter {
 		return
 	}
-	c.swept = c.now
-	for _, g := range c.order {
+	s.swept = s.step.now
+	for _, g := range s.gens.sorted {
 		if g.sealed {
 			continue
 		}
 		var retired []topology.LogEnd
-		g.removeLogs(func(l *glog) bool {
-			if _, uncut := c.uncut[l.log]; uncut || l.used || !l.settled() {
+		g.removeSpans(func(l *span) bool {
+			if s.untruncated.has(l.log) || l.used || !l.settled() {
 				l.used = false
 				return false
 			}
 			if l.start > 0 { // the store may have been too short to move its start earlier
-				c.marks = append(c.marks, Mark{Log: l.log, HighWatermark: l.hw, Start: l.start, Begin: l.begin})
+				s.step.marks = append(s.step.marks, l.mark())
 			}
 			retired = append(retired, l.end())
 			return true
@@ -91,24 +98,24 @@ func (c *Core) sweep() {
 	}
 }
 
-// settled reports whether an entry of gen.idle can describe l.
-func (l *glog) settled() bool {
+// settled reports whether an entry of generation.idle can describe l.
+func (l *span) settled() bool {
 	return !l.pinned && !l.stale && !l.dropped && !l.busy() && l.next == l.hw && l.durable == l.hw &&
-		!slices.ContainsFunc(l.at, func(p progress) bool { return p.acked != l.hw })
+		!slices.ContainsFunc(l.progress, func(p progress) bool { return p.acked != l.hw })
 }
 
 // busy reports whether the leader still has work for l.
-func (l *glog) busy() bool {
-	return l.changed || len(l.pending) > 0 || slices.ContainsFunc(l.at, func(p progress) bool { return p.behind })
+func (l *span) busy() bool {
+	return l.changed || len(l.pending) > 0 || slices.ContainsFunc(l.progress, func(p progress) bool { return p.behind })
 }
 
-func (l *glog) end() topology.LogEnd {
+func (l *span) end() topology.LogEnd {
 	return topology.LogEnd{Log: l.log, Layout: l.layout, Start: l.start, End: l.durable}
 }
 
-// removeLogs drops the active logs that match.
-func (g *gen) removeLogs(match func(*glog) bool) {
-	g.list = slices.DeleteFunc(g.list, func(l *glog) bool {
+// removeSpans drops the active logs that match.
+func (g *generation) removeSpans(match func(*span) bool) {
+	g.active = slices.DeleteFunc(g.active, func(l *span) bool {
 		if !match(l) {
 			return false
 		}
@@ -118,9 +125,9 @@ func (g *gen) removeLogs(match func(*glog) bool) {
 }
 
 // activeEnds returns the durable ends of the active logs, unsorted and never nil.
-func (g *gen) activeEnds() []topology.LogEnd {
-	ends := make([]topology.LogEnd, len(g.list))
-	for i, l := range g.list {
+func (g *generation) activeEnds() []topology.LogEnd {
+	ends := make([]topology.LogEnd, len(g.active))
+	for i, l := range g.active {
 		ends[i] = l.end()
 	}
 	return ends
@@ -147,75 +154,22 @@ func withEnds(table, updates []topology.LogEnd) []topology.LogEnd {
 // forgetDeleted drops the logs of deleted topics (T3), which would otherwise accumulate for as long
 // as a generation lasts. Logs named by the previous decision stay, because the next decision omits
 // them only if all promises report them as deleted (O2).
-func (c *Core) forgetDeleted() {
-	if c.now.Sub(c.forgot) < forgetEvery {
+func (s *sweeper) forgetDeleted() {
+	if s.step.now.Sub(s.forgot) < forgetEvery {
 		return
 	}
-	c.forgot = c.now
-	for _, g := range c.order {
+	s.forgot = s.step.now
+	for _, g := range s.gens.sorted {
 		obsolete := func(e topology.LogEnd) bool {
-			if !c.cfg.Topics.Deleted(e.Log.Topic) {
+			if !s.cfg.Topics.Deleted(e.Log.Topic) {
 				return false
 			}
 			_, named := topology.FindEnd(g.begins, e.Log)
 			return !named
 		}
-		g.removeLogs(func(l *glog) bool { return !l.busy() && obsolete(l.end()) })
+		g.removeSpans(func(l *span) bool { return !l.busy() && obsolete(l.end()) })
 		if slices.ContainsFunc(g.idle, obsolete) {
 			g.idle = slices.DeleteFunc(slices.Clone(g.idle), obsolete)
 		}
 	}
-}
-
-// succession is what a closed generation passes to its successors on this broker. With the zero
-// value, they examine every log.
-type succession struct {
-	next      []topology.Generation
-	changed   []topology.LogEnd // logs that were active or that the decision changed
-	unchecked []topology.LogEnd // gen.unchecked of the closed generation
-}
-
-// succeed activates the logs that d changes. Nothing of the generations that d closes is in flight.
-func (c *Core) succeed(d *topology.Decision) succession {
-	for _, id := range d.Closes {
-		g := c.gens[id]
-		if g == nil {
-			continue
-		}
-		unlisted := c.activateChanged(g, d.Ends)
-		if len(d.Closes) == 1 && !d.NoEnds && !g.unplaced && len(c.uncut) == 0 {
-			unknown := slices.DeleteFunc(unlisted, func(e topology.LogEnd) bool { return g.logs[e.Log] != nil })
-			return succession{next: d.Next, changed: append(g.activeEnds(), unknown...), unchecked: g.unchecked}
-		}
-	}
-	return succession{}
-}
-
-// only returns the logs to examine when a generation opens, or nil for all logs.
-func (s succession) only(id topology.GenerationID) []topology.LogEnd {
-	if slices.ContainsFunc(s.next, func(g topology.Generation) bool { return g.ID() == id }) {
-		return s.changed
-	}
-	return nil
-}
-
-// unconfirmed returns the entries of g.begins that the store may not reflect yet. Internal logs are
-// always included, so that Whole never relies on a check in an earlier generation.
-func (s succession) unconfirmed(g *gen) []topology.LogEnd {
-	if s.only(g.id) == nil {
-		return g.begins
-	}
-	picked := make([]bool, len(g.begins))
-	for _, e := range slices.Concat(s.changed, s.unchecked) {
-		if i, ok := topology.SearchEnds(g.begins, e.Log); ok {
-			picked[i] = true
-		}
-	}
-	var list []topology.LogEnd
-	for i := range g.begins {
-		if picked[i] || internal(g.begins[i].Log) {
-			list = append(list, g.begins[i])
-		}
-	}
-	return list
 }

@@ -31,7 +31,7 @@ func (c *cluster) idle(d time.Duration) {
 func (b *broker) examined(d topology.Decision) (partitions []topology.Partition) {
 	b.apply(d)
 	b.c.run()
-	only := b.core.succession.only(d.Next[0].ID())
+	only := b.core.transitions.succession.only(d.Next[0].ID())
 	if only == nil {
 		b.c.t.Fatal("all logs were examined")
 	}

@@ -1,17 +1,22 @@
 package replication
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Lease is the period in which a leader may serve groups (P8). It may be read during a Step.
 type Lease struct {
 	// Unix nanoseconds on the clock of Step.
 	from, until atomic.Int64
-	contact     atomic.Int64 // CoreConfig.Lease after the latest message that a majority answered
+	contact     atomic.Int64 // CoreConfig.Lease after the latest message that a majority responded to
 }
 
 // Valid reports whether no other leader can be serving at now.
@@ -45,30 +50,30 @@ const (
 )
 
 // requestTerm returns the term for the next heartbeat to f, or 0 below feature level 3.
-func (c *Core) requestTerm(f *follower) time.Duration {
-	if !f.g.usesTerms && c.cfg.Level() < topology.Level3 {
+func (ld *leader) requestTerm(f *followerSession) time.Duration {
+	if !f.g.lead.usesTerms && ld.cfg.Level() < topology.Level3 {
 		return 0
 	}
-	f.g.usesTerms = true
+	f.g.lead.usesTerms = true
 	t := &f.term
 	if t.renewed.IsZero() {
-		t.renewed = c.now
+		t.renewed = ld.step.now
 	}
-	needed := max(minTermHeartbeats*c.cfg.Heartbeat, 2*c.now.Sub(t.renewed))
-	t.length = min(c.cfg.Lease, max(needed, t.length-t.length/termDecay))
+	needed := max(minTermHeartbeats*ld.cfg.Heartbeat, 2*ld.step.now.Sub(t.renewed))
+	t.length = min(ld.cfg.Lease, max(needed, t.length-t.length/termDecay))
 	return t.length
 }
 
 // grantLease records the grant that a follower's response implies, and returns the term to report.
 // requested is 0 for a message without a term.
-func (c *Core) grantLease(g *gen, requested time.Duration) time.Duration {
-	term := min(requested, c.cfg.Lease) // after a restart, this replica assumes no longer grant
-	g.usesTerms = g.usesTerms || term > 0
-	length := c.cfg.Lease
-	if g.usesTerms {
+func (fo *follower) grantLease(g *generation, requested time.Duration) time.Duration {
+	term := min(requested, fo.cfg.Lease) // after a restart, this replica assumes no longer grant
+	g.follow.usesTerms = g.follow.usesTerms || term > 0
+	length := fo.cfg.Lease
+	if g.follow.usesTerms {
 		length = term
 	}
-	g.grantedUntil = later(g.grantedUntil, grantExpiry(c.now, length))
+	g.follow.grantedUntil = later(g.follow.grantedUntil, grantExpiry(fo.step.now, length))
 	return term
 }
 
@@ -76,45 +81,45 @@ func (c *Core) grantLease(g *gen, requested time.Duration) time.Duration {
 func grantExpiry(at time.Time, length time.Duration) time.Time { return at.Add(length + length/10) }
 
 // grant records f's response to a message that was sent at the given time.
-func (f *follower) grant(sent time.Time) { f.answered = later(f.answered, sent) }
+func (f *followerSession) grant(sent time.Time) { f.contact = later(f.contact, sent) }
 
 // extend records the term that was granted for a heartbeat.
 func (t *leaseTerm) extend(sent time.Time, term time.Duration) {
 	t.renewed, t.expires = later(t.renewed, sent), later(t.expires, sent.Add(term))
 }
 
-// lease publishes the lease of a generation that this broker leads.
-func (c *Core) lease(g *gen) {
-	answered := c.quorum(g)
-	if g.sealed || answered.IsZero() {
+// publishLease publishes the lease of a generation that this broker leads.
+func (ld *leader) publishLease(g *generation) {
+	contact := ld.quorumContact(g)
+	if g.sealed || contact.IsZero() {
 		return
 	}
-	until := answered.Add(c.cfg.Lease)
+	until := contact.Add(ld.cfg.Lease)
 	g.lease.from.Store(g.pollsFrom.UnixNano())
 	g.lease.contact.Store(until.UnixNano())
-	if g.usesTerms {
-		until = c.majorityTime(g, func(f *follower) time.Time { return f.term.expires })
+	if g.lead.usesTerms {
+		until = ld.majorityTime(g, func(f *followerSession) time.Time { return f.term.expires })
 	}
 	if !until.IsZero() && until.UnixNano() > g.lease.until.Load() {
 		g.lease.until.Store(until.UnixNano())
 	}
 }
 
-// quorum returns the send time of the latest message that a majority has answered.
-func (c *Core) quorum(g *gen) time.Time {
-	return c.majorityTime(g, func(f *follower) time.Time { return f.answered })
+// quorumContact returns the send time of the latest message that a majority has responded to.
+func (ld *leader) quorumContact(g *generation) time.Time {
+	return ld.majorityTime(g, func(f *followerSession) time.Time { return f.contact })
 }
 
 // majorityTime returns the latest time that enough followers have reached to form a majority with
 // the leader. Without followers, that is now.
-func (c *Core) majorityTime(g *gen, timeOf func(*follower) time.Time) (latest time.Time) {
-	need := topology.Majority(len(g.followers)+1) - 1
+func (ld *leader) majorityTime(g *generation, timeOf func(*followerSession) time.Time) (latest time.Time) {
+	need := topology.Majority(len(g.lead.followers)+1) - 1
 	if need == 0 {
-		return c.now
+		return ld.step.now
 	}
-	for _, f := range g.followers {
+	for _, f := range g.lead.followers {
 		n := 0
-		for _, other := range g.followers {
+		for _, other := range g.lead.followers {
 			if !timeOf(other).Before(timeOf(f)) {
 				n++
 			}
@@ -131,4 +136,74 @@ func later(a, b time.Time) time.Time {
 		return b
 	}
 	return a
+}
+
+// Lease reports whether this broker may now serve groups on the range that contains start (P8).
+func (r *Runner) Lease(start token.Token) bool { return r.checkLease(start, (*Lease).Valid) }
+
+// LeaseRenewable is like Lease, but tolerates a late renewal: see [Lease.Renewable].
+func (r *Runner) LeaseRenewable(start token.Token) bool {
+	return r.checkLease(start, (*Lease).Renewable)
+}
+
+func (r *Runner) checkLease(start token.Token, check func(*Lease, time.Time) bool) bool {
+	v := r.ledAt(start)
+	return v != nil && check(v.lease, r.cfg.Now())
+}
+
+// A lease does not prove that a leader has every acknowledged write, because its successor accepts
+// writes before the lease expires (P8). A report of absence therefore needs a confirmation (P12):
+//
+//  1. The leader sends a heartbeat, unless it has sent one since the request arrived.
+//  2. It waits until a majority has responded to a message that was sent after that arrival.
+//
+// Sealed replicas do not respond, and a successor needs a sealed majority. No successor can thus
+// have acknowledged a write before the request arrived.
+func (ld *leader) probe(ev Probe) {
+	g := ld.gens.byID[ev.Gen]
+	if g == nil || g.role != roleLeader || g.sealed {
+		return
+	}
+	for _, f := range g.lead.followers {
+		if f.synced && f.lastHeartbeat.Before(ev.Since) {
+			ld.heartbeat(f)
+		}
+	}
+	g.pruneChanged()
+	ld.publishLease(g)
+}
+
+// confirmedSince reports whether a majority has responded to a message sent at or after since.
+func (l *Lease) confirmedSince(since time.Time, length time.Duration) bool {
+	return l.contact.Load() >= since.Add(length).UnixNano()
+}
+
+var errUnconfirmed = fmt.Errorf("%w: no quorum has confirmed that this broker leads the range", topology.ErrUnavailable)
+
+// Confirm returns nil if this broker leads the range that contains start, and no successor had been
+// elected at the given time. It waits until at most one lease after that time. All errors match
+// topology.ErrUnavailable.
+//
+// Only the generation that this broker leads at the time of the call can confirm. If the broker
+// loses the range and regains it, the caller's state may lack the writes of the leader in between.
+func (r *Runner) Confirm(ctx context.Context, start token.Token, since time.Time) error {
+	age := time.Since(since)
+	since = r.cfg.Now().Add(-age)
+	length := r.core.cfg.Lease // constant
+	var first *view
+	for pause := 200 * time.Microsecond; ; pause = min(2*pause, 20*time.Millisecond) {
+		v := r.ledAt(start)
+		if first = cmp.Or(first, v); v == nil || v.id != first.id {
+			return errUnconfirmed
+		}
+		if !v.lease.confirmedSince(since, length) {
+			r.step(Probe{Gen: v.id, Since: since})
+		}
+		if v.lease.confirmedSince(since, length) {
+			return nil
+		}
+		if r.cfg.Now().Sub(since) > length || !wait.Sleep(ctx, pause) {
+			return errUnconfirmed
+		}
+	}
 }

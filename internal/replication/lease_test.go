@@ -1,29 +1,32 @@
 package replication
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// P8, F20: the answer to chunks grants the lease too, from when they were sent.
-func TestP8ChunksGrantFromTheSending(t *testing.T) {
+// P8, F20: an Ack also grants the lease, counted from when the batches were sent.
+func TestP8AckGrantsFromTheSendTime(t *testing.T) {
 	c := three(t)
 	c.tick(200 * time.Millisecond)
 	c.now = c.now.Add(100 * time.Millisecond)
 	sent := c.now
 	c.append(0, 1, 0) // leaves now
 	c.now = c.now.Add(900 * time.Millisecond)
-	c.run() // and is answered late
-	lease := c.brokers[0].core.order[0].lease
+	c.run() // and is acknowledged late
+	lease := c.brokers[0].core.gens.sorted[0].lease
 	if !lease.Valid(sent.Add(999*time.Millisecond)) || lease.Valid(sent.Add(time.Second)) {
 		t.Error("the lease does not end a second after the chunks were sent")
 	}
 }
 
-// P8: what a promise tells of leases, in which nobody else may serve groups.
-func TestP8PromiseTellsOfLeases(t *testing.T) {
+// P8: a promise reports how long leases may run, during which no other broker may serve groups.
+func TestP8PromiseReportsLeases(t *testing.T) {
 	left := func(c *cluster, b *broker) time.Duration {
 		t.Helper()
 		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
@@ -70,7 +73,7 @@ func TestP8PromiseTellsOfLeases(t *testing.T) {
 func useTerms(c *cluster) *Lease {
 	leader := c.brokers[0].core
 	leader.cfg.Level = func() topology.FeatureLevel { return topology.Level3 }
-	return leader.order[0].lease
+	return leader.gens.sorted[0].lease
 }
 
 func TestP8OnlyGrantedTermsCount(t *testing.T) {
@@ -129,4 +132,171 @@ func TestP8TermAdaptsToLatency(t *testing.T) {
 	if !lease.Valid(c.now) || lease.Valid(c.now.Add(300*time.Millisecond)) {
 		t.Error("the term did not return to three heartbeats")
 	}
+}
+
+// P8, F20: the lease counts from when the acknowledged message was sent.
+func TestP8F20LeaseCountsFromTheSending(t *testing.T) {
+	c := three(t)
+	c.tick(200 * time.Millisecond)
+	lease := c.brokers[0].core.gens.sorted[0].lease
+	if !lease.Valid(c.now) {
+		t.Fatal("no lease with a majority")
+	}
+	c.now = c.now.Add(100 * time.Millisecond)
+	c.brokers[0].step(Tick{}) // heartbeats leave
+	sent := c.now
+	c.now = c.now.Add(900 * time.Millisecond)
+	c.run() // they are acknowledged late
+	if !lease.Valid(sent.Add(999*time.Millisecond)) || lease.Valid(sent.Add(time.Second)) {
+		t.Error("the lease does not end a second after the heartbeat was sent")
+	}
+	if lease.Valid(c.now.Add(200 * time.Millisecond)) {
+		t.Error("the lease counts from the answer")
+	}
+	// Without a majority it ends, and ownership is notified once per lease.
+	c.brokers[1].peers, c.brokers[2].peers = nil, nil
+	c.tick(2 * time.Second)
+	if lease.Valid(c.now) {
+		t.Error("the lease runs without a majority")
+	}
+	if _, ok := note[LostMajority](c.brokers[0]); !ok {
+		t.Error("nobody is told")
+	}
+}
+
+func TestP8NotBeforePollsFrom(t *testing.T) {
+	c := newCluster(t, 3)
+	c.connectAll()
+	from := c.now.Add(500 * time.Millisecond)
+	for _, b := range c.brokers {
+		b.step(Opened{Gen: c.generation(1, 0), PollsFrom: from})
+	}
+	c.run()
+	c.tick(400 * time.Millisecond)
+	lease := c.brokers[0].core.gens.sorted[0].lease
+	if lease.Valid(c.now) {
+		t.Error("the lease of the leader before may still run")
+	}
+	c.tick(200 * time.Millisecond)
+	if !lease.Valid(c.now) {
+		t.Error("no lease")
+	}
+}
+
+// P8: a promise reports how long the latest grant may run, and a sealed replica grants no more.
+func TestP8LeaseLeft(t *testing.T) {
+	c := three(t)
+	c.tick(300 * time.Millisecond)
+	b := c.brokers[1]
+	c.now = c.now.Add(50 * time.Millisecond)
+	b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	if left := b.sealed[0].LeaseLeft; left < 950*time.Millisecond || left > 1050*time.Millisecond { // with 10 % for drift
+		t.Errorf("%v left", left)
+	}
+	c.brokers[2].step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	lease := c.brokers[0].core.gens.sorted[0].lease
+	c.tick(1100 * time.Millisecond)
+	if lease.Valid(c.now) {
+		t.Error("sealed replicas grant the lease")
+	}
+}
+
+// P8: a single replica has the lease without any grant, until it is sealed.
+func TestP8SingleReplicaLease(t *testing.T) {
+	c := newCluster(t, 1)
+	c.open(c.generation(1, 0))
+	lease := c.brokers[0].core.gens.sorted[0].lease
+	c.tick(5 * time.Second)
+	if !lease.Valid(c.now) {
+		t.Error("no lease")
+	}
+	c.brokers[0].step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	if lease.Valid(c.now) {
+		t.Error("a sealed leader has the lease")
+	}
+}
+
+// P12: a valid lease is no confirmation once the followers are sealed.
+func TestP12OnlyLaterResponsesConfirm(t *testing.T) {
+	c := three(t)
+	c.tick(200 * time.Millisecond)
+	leader := c.brokers[0]
+	g := leader.core.gens.sorted[0]
+	confirmed := func() bool {
+		c.now = c.now.Add(time.Millisecond)
+		if g.lease.confirmedSince(c.now, leader.core.cfg.Lease) {
+			t.Error("an earlier response confirmed the leader")
+		}
+		leader.step(Probe{Gen: g.id, Since: c.now})
+		c.run()
+		return g.lease.confirmedSince(c.now, leader.core.cfg.Lease)
+	}
+	if !confirmed() {
+		t.Error("a healthy leader is not confirmed without a tick")
+	}
+	for _, b := range c.brokers[1:] {
+		b.step(SealAsked{Gen: g.desc, Ballot: topology.Ballot{Round: 1}})
+	}
+	if confirmed() || !g.lease.Valid(c.now) {
+		t.Error("want a valid lease but no confirmation after the followers were sealed")
+	}
+}
+
+// P12: a leader that loses and regains its range during Confirm may have missed writes.
+func TestP12LaterGenerationDoesNotConfirm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Runner{cfg: Config{Now: time.Now}, core: NewCore(CoreConfig{Lease: time.Second})}
+		lead := func(version topology.Version, contact time.Time) {
+			v := view{id: topology.GenerationID{Start: token.Min, Version: version}, tokens: token.Range{Start: token.Min, End: token.Min}, lease: &Lease{}}
+			v.lease.contact.Store(contact.Add(time.Second).UnixNano())
+			r.led.Store(&[]view{v})
+		}
+		since := time.Now()
+		lead(1, since.Add(-time.Millisecond))
+		result := make(chan error)
+		go func() { result <- r.Confirm(t.Context(), token.Min, since) }()
+		synctest.Wait()
+		lead(3, since)
+		if err := <-result; !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("Confirm across generations = %v, want ErrUnavailable", err)
+		}
+		if err := r.Confirm(t.Context(), token.Min, since); err != nil {
+			t.Errorf("Confirm in the new generation = %v", err)
+		}
+	})
+}
+
+// P8: a leader without a majority rejects writes, whose outcome would stay unknown. Earlier writes
+// stay pending, and commit when the majority returns.
+func TestP8WithoutAMajorityNothingIsTaken(t *testing.T) {
+	c := three(t)
+	c.tick(500 * time.Millisecond)
+	c.disconnect(c.brokers[0], c.brokers[1])
+	c.disconnect(c.brokers[0], c.brokers[2])
+	early := c.append(0, 1, 0)
+	c.tick(500 * time.Millisecond)
+	c.append(0, 1, 1).open(t)
+	c.tick(time.Second)
+	c.append(0, 1, 0).is(t, topology.ErrUnavailable)
+	c.tick(10 * time.Second)
+	c.append(0, 1, 0).is(t, topology.ErrUnavailable)
+	early.open(t)
+	c.connectAll()
+	c.tick(500 * time.Millisecond)
+	early.ok(t)
+	o := c.append(0, 1, 0)
+	c.run()
+	o.ok(t)
+	if o.bases[0] != 1 {
+		t.Errorf("what was refused has taken an offset: %d", o.bases[0])
+	}
+}
+
+// A new leader has one lease period to hear from its followers.
+func TestP8ANewLeaderTakesWritesAtOnce(t *testing.T) {
+	c := newCluster(t, 3)
+	c.open(c.generation(1, 0))
+	c.append(0, 1, 0).open(t)
+	c.tick(2 * time.Second)
+	c.append(0, 1, 0).is(t, topology.ErrUnavailable)
 }

@@ -11,29 +11,28 @@ import (
 // Message goes from a leader to a follower (AppendChunks, Heartbeat, Begin) or back (Ack, HeartbeatAck, Ends).
 type Message interface{ kind() byte }
 
-// AppendChunks carries chunks of a generation from the run that leads it (P1). Seq grows by one with each such message to
-// a follower.
+// AppendChunks carries record batches from the leader's incarnation (P1). Seq grows by one with each
+// such message to a follower.
 type AppendChunks struct {
 	Gen    topology.GenerationID
 	Run    uuid.UUID
 	Seq    uint64
 	Chunks []WireChunk
-
-	ref *Ref // of the batches of a message that was received
 }
 
-// WireChunk is one chunk of a message. Batch is a whole batch, with offset and version.
+// WireChunk is a complete record batch, with its offset and version set, and the marks of its log.
 type WireChunk struct {
 	Log           topology.LogID
 	Layout        topology.Layout // of the topic
 	Base          topology.Offset
 	HighWatermark topology.Offset // of the log
 	Start         topology.Offset // of the log (P9)
-	Internal      bool            // positions and topics: may use the room that produce must leave
+	Internal      bool            // may use the disk's reserve
 	Batch         []byte
 }
 
-// Ack answers AppendChunks. With Why ReasonNone and no Refused all chunks are durable, and all before them in the stretch.
+// Ack responds to AppendChunks. Without a reason or rejections, each batch is durable, and so are the
+// earlier ones of its span.
 type Ack struct {
 	Gen     topology.GenerationID
 	Seq     uint64
@@ -41,26 +40,26 @@ type Ack struct {
 	Refused []Refusal
 }
 
-// Refusal tells of a log of the message whose chunks were not all stored. Expected is the durable end of the stretch: it
-// acknowledges what lies below (P2).
+// Refusal names a log whose batches were not all stored. Expected is the durable end of the span,
+// and acknowledges the offsets below it (P2).
 type Refusal struct {
 	Log      topology.LogID
 	Why      Reason
 	Expected topology.Offset
 }
 
-// Reason tells why something was not done.
+// Reason is why a follower rejects a message or a batch.
 type Reason byte
 
 const (
 	ReasonNone         Reason = iota
 	ReasonExpected            // another offset is expected
-	ReasonUnknown             // the generation is not known, or not open yet: its decision is needed (P2)
+	ReasonUnknown             // the generation is not open yet: the follower needs its decision (P2)
 	ReasonClosed              // the generation is sealed or closed
-	ReasonRun                 // the generation is led by another run (O15)
+	ReasonRun                 // the generation is led by another incarnation (O15)
 	ReasonNotReplica          // the generation does not name this broker with this disk (O12)
 	ReasonUnknownTopic        // the topic is not known here, or was deleted (T3)
-	ReasonFailed              // the disk
+	ReasonFailed              // the write failed
 	reasons
 )
 
@@ -74,15 +73,15 @@ func (r Reason) String() string {
 	return reasonNames[r]
 }
 
-// Begin asks a follower what it holds of a generation; Ends answers. Chunks follow from there.
+// Begin starts a session, by asking a follower for its Ends.
 type Begin struct {
 	Gen     topology.GenerationID
 	Run     uuid.UUID
-	Session uint64 // given back in Ends
+	Session uint64 // echoed in Ends
 }
 
-// Ends tells what a follower holds of a generation: the durable ends of the stretches that hold something. It comes unasked,
-// with Session 0, when the follower has opened the generation.
+// Ends reports the durable ends of a follower's non-empty spans. A follower also sends it unasked,
+// with Session 0, when it opens a generation or accepts a connection.
 type Ends struct {
 	Gen     topology.GenerationID
 	Session uint64
@@ -97,7 +96,7 @@ type LogMark struct {
 	End topology.Offset
 }
 
-// Heartbeat tells that the leader is there, and what has changed (P1). Sent is when, by its clock, in ns.
+// Heartbeat renews the lease and carries changed marks (P1). Sent is the leader's clock, in ns.
 type Heartbeat struct {
 	Gen   topology.GenerationID
 	Run   uuid.UUID
@@ -106,13 +105,13 @@ type Heartbeat struct {
 	Marks []Mark
 }
 
-// HeartbeatAck answers Heartbeat, and grants the lease with Why ReasonNone (P8).
+// HeartbeatAck responds to Heartbeat. With ReasonNone it grants the lease (P8).
 type HeartbeatAck struct {
 	Gen  topology.GenerationID
 	Sent int64         // as in Heartbeat
 	Term time.Duration // granted lease term, or 0
 	Why  Reason
-	Full bool // the disk has no room for produce (P5)
+	Full bool // the write failed has no space for produce requests (P5)
 }
 
 const (
@@ -131,7 +130,7 @@ func (*Ends) kind() byte         { return kindEnds }
 func (*Heartbeat) kind() byte    { return kindHeartbeat }
 func (*HeartbeatAck) kind() byte { return kindHeartbeatAck }
 
-// Clone is a copy of m that shares nothing with it.
+// Clone returns a deep copy of m.
 func Clone(m Message) Message {
 	switch m := m.(type) {
 	case *AppendChunks:
@@ -145,8 +144,7 @@ func Clone(m Message) Message {
 		c.Refused = slices.Clone(m.Refused)
 		return &c
 	case *Begin:
-		c := *m
-		return &c
+		return new(*m)
 	case *Ends:
 		c := *m
 		c.Logs = slices.Clone(m.Logs)
@@ -156,8 +154,7 @@ func Clone(m Message) Message {
 		c.Marks = slices.Clone(m.Marks)
 		return &c
 	case *HeartbeatAck:
-		c := *m
-		return &c
+		return new(*m)
 	}
 	panic("replication: unknown message kind")
 }

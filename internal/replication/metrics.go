@@ -9,73 +9,60 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// metrics are about what this broker leads and follows.
 type metrics struct {
-	rounds        prometheus.Histogram
-	chunks        *prometheus.CounterVec
+	commitSeconds prometheus.Histogram
+	batches       *prometheus.CounterVec
 	catchUp       prometheus.Counter
 	copied        prometheus.Counter
-	cutRecords    prometheus.Counter
+	truncated     prometheus.Counter
 	repairedBytes prometheus.Counter
 	lost          prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, r *Runner) *metrics {
+func newMetrics() *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	m := &metrics{
-		rounds: prometheus.NewHistogram(prometheus.HistogramOpts{
+	return &metrics{
+		commitSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "skein_replication_round_seconds", Help: "Time from assigning offsets to a group commit until the outcome of its last record batch.",
 			Buckets: prometheus.ExponentialBuckets(100e-6, 2.5, 12),
 		}),
-		chunks: prometheus.NewCounterVec(prometheus.CounterOpts{
+		batches: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "skein_replication_chunks_total", Help: "Record batches appended as leader, by outcome.",
 		}, []string{"outcome"}),
 		catchUp:       counter("skein_replication_catch_up_bytes_total", "Bytes read from the local disk for lagging followers."),
 		copied:        counter("skein_replication_copied_bytes_total", "Bytes fetched from another replica before a sealed range could reopen."),
-		cutRecords:    counter("skein_replication_cut_records_total", "Unacknowledged records truncated because they were beyond the decided end of a generation."),
+		truncated:     counter("skein_replication_cut_records_total", "Unacknowledged records truncated because they were beyond the decided end of a generation."),
 		repairedBytes: counter("skein_repair_bytes_total", "Bytes of missing record batches fetched from other replicas."),
 		lost:          counter("skein_repair_lost_records_total", "Committed records that no broker has any more."),
 	}
-	if reg != nil {
-		reg.MustRegister(m.rounds, m.chunks, m.catchUp, m.copied, m.cutRecords, m.repairedBytes, m.lost, &rangeCollector{r: r})
-	}
-	return m
 }
 
-// appended counts a round that is done.
-func (m *metrics) appended(round []*data.Append, began time.Time) {
-	m.rounds.Observe(time.Since(began).Seconds())
+func (m *metrics) register(reg prometheus.Registerer, r *Runner) {
+	reg.MustRegister(m.commitSeconds, m.batches, m.catchUp, m.copied, m.truncated, m.repairedBytes, m.lost, &rangeCollector{r: r})
+}
+
+// appended counts the results of a group commit.
+func (m *metrics) appended(batches []*data.Append, began time.Time) {
+	m.commitSeconds.Observe(time.Since(began).Seconds())
 	written := 0
-	for _, a := range round {
+	for _, a := range batches {
 		switch {
 		case a.Err == nil:
 			written++
 		case errors.Is(a.Err, topology.ErrOutcomeUnknown):
-			m.chunks.WithLabelValues("unknown").Inc()
+			m.batches.WithLabelValues("unknown").Inc()
 		case errors.Is(a.Err, topology.ErrGenerationClosed):
-			m.chunks.WithLabelValues("closed").Inc()
+			m.batches.WithLabelValues("closed").Inc()
 		default:
-			m.chunks.WithLabelValues("not written").Inc()
+			m.batches.WithLabelValues("not written").Inc()
 		}
 	}
 	if written > 0 {
-		m.chunks.WithLabelValues("written").Add(float64(written))
+		m.batches.WithLabelValues("written").Add(float64(written))
 	}
 }
-
-func (m *metrics) caughtUp(chunks []ReadChunk) {
-	bytes := 0
-	for i := range chunks {
-		bytes += len(chunks[i].Batch)
-	}
-	m.catchUp.Add(float64(bytes))
-}
-
-func (m *metrics) cut(records topology.Offset) { m.cutRecords.Add(float64(records)) }
-
-func (m *metrics) repaired(bytes int) { m.repairedBytes.Add(float64(bytes)) }
 
 var (
 	descRanges  = prometheus.NewDesc("skein_replication_ranges", "Open generations in which this broker is a replica.", []string{"role"}, nil)
@@ -86,15 +73,11 @@ var (
 	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Committed records that are missing locally and may exist on other brokers.", nil, nil)
 )
 
-// rangeCollector makes metrics of Status.
+// rangeCollector derives metrics from Status.
 type rangeCollector struct{ r *Runner }
 
 // Describe implements prometheus.Collector.
-func (c *rangeCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descRanges, descSealed, descPending, descOut, descLag, descMissing} {
-		ch <- d
-	}
-}
+func (c *rangeCollector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
 
 // Collect implements prometheus.Collector.
 func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
@@ -114,9 +97,6 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 	}
-	c.r.repairing.mu.Lock()
-	missing := c.r.repairing.missing
-	c.r.repairing.mu.Unlock()
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
@@ -127,5 +107,5 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descPending, float64(pending))
 	gauge(descOut, float64(out))
 	gauge(descLag, float64(lag))
-	gauge(descMissing, float64(missing))
+	gauge(descMissing, float64(c.r.repair.lastScan().missing))
 }

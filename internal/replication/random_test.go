@@ -9,8 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// TestP7RandomRuns lets everything happen in any order: messages are late or lost with their connections, disks are slow
-// and fail, leaders change. What was acknowledged is never lost, never elsewhere, and never twice.
+// TestP7RandomRuns mixes delayed and lost messages, slow and failing disks, and leader changes. An
+// acknowledged record is never lost, moved or duplicated.
 func TestP7RandomRuns(t *testing.T) {
 	seeds, acked := 300, 0
 	if testing.Short() {
@@ -73,7 +73,7 @@ func runRandom(t *testing.T, seed uint64) int {
 			other := (next + 1 + rnd.IntN(n-1)) % n
 			c.brokers[next].stalled, c.brokers[other].stalled = false, false
 			clearFails(c)
-			for c.brokers[next].busy() || c.brokers[other].busy() { // they have opened what they close
+			for c.brokers[next].busy() || c.brokers[other].busy() { // they must have opened the generation to close it
 			}
 			round++
 			d := c.decide(version, round, next, next, other)
@@ -118,14 +118,14 @@ func runRandom(t *testing.T, seed uint64) int {
 		for _, b := range c.brokers {
 			c.same(a, b)
 		}
-		for _, g := range a.core.order {
-			if g.held != 0 || g.storing != 0 || len(g.rounds) != 0 {
-				t.Fatalf("seed %d: broker %d holds %d bytes, %d items, %d rounds", seed, a.ordinal, g.held, g.storing, len(g.rounds))
+		for _, g := range a.core.gens.sorted {
+			if g.lead.pendingBytes != 0 || g.storing != 0 || len(g.lead.pending) != 0 {
+				t.Fatalf("seed %d: broker %d holds %d bytes, %d items, %d rounds", seed, a.ordinal, g.lead.pendingBytes, g.storing, len(g.lead.pending))
 			}
 		}
 		for id, cn := range a.core.conns {
-			if cn.flying != 0 {
-				t.Fatalf("seed %d: broker %d: %d bytes in flight over connection %d", seed, a.ordinal, cn.flying, id)
+			if cn.inflightBytes != 0 {
+				t.Fatalf("seed %d: broker %d: %d bytes in flight over connection %d", seed, a.ordinal, cn.inflightBytes, id)
 			}
 		}
 	}
@@ -153,7 +153,8 @@ func (c *cluster) deliverAny(i int) {
 	c.deliver(i)
 }
 
-// checkAcked fails unless each acknowledged chunk lies at its offset at a majority of the disks, and nothing at two.
+// checkAcked fails unless each acknowledged batch is at its offset on a majority, and no batch is at
+// two offsets.
 func checkAcked(t *testing.T, c *cluster, rounds []*outcome) int {
 	t.Helper()
 	acked := 0

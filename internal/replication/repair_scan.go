@@ -4,89 +4,66 @@ import (
 	"context"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// scanUntil looks for missing records and wakes repair, until ctx ends. After a generation change
+// repairCore is the repairer's access to the Core. Runner implements it, and each call takes its lock.
+type repairCore interface {
+	scanTargets() (targets []scanTarget, seq uint64)
+	scanned(t scanTarget, unchecked []topology.LogEnd, unknownTopics []uuid.UUID)
+	uncheckAll()
+	step(Event)
+}
+
+// scanResult is immutable. Its maps lack the generations that opened after the scan began.
+type scanResult struct {
+	seq       uint64
+	complete  map[topology.GenerationID]bool  // the internal logs have no gap in earlier spans
+	missingBy map[topology.GenerationID]int64 // offsets
+	missing   int64                           // their sum
+}
+
+func (r *repairer) lastScan() scanResult {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.last
+}
+
+func (r *repairer) requestScan() { signal(r.wake) }
+
+// runScans looks for missing records and wakes repair, until ctx ends. After a generation change
 // it examines only the unchecked logs (P10). It also examines all logs periodically, because
 // damage can appear in any of them. It never waits for repair.
-func (r *Runner) scanUntil(ctx context.Context) {
+func (r *repairer) runScans(ctx context.Context) {
 	ticker := time.NewTicker(repairEvery)
 	defer ticker.Stop()
 	for {
 		select {
-		case <-r.repairing.wake:
+		case <-r.wake:
 		case <-ticker.C:
-			r.mu.Lock()
-			for _, g := range r.core.order {
-				g.setUnchecked(g.committedEnds())
-			}
-			r.mu.Unlock()
+			r.core.uncheckAll()
 		case <-ctx.Done():
 			return
 		}
 		r.scan()
-		for _, work := range r.repairing.work {
-			select {
-			case work <- struct{}{}:
-			default:
-			}
+		for _, work := range r.work {
+			signal(work)
 		}
 	}
-}
-
-// committedEnds returns, for every log, the offset below which this replica should have all records
-// and others can supply them.
-func (g *gen) committedEnds() []topology.LogEnd {
-	active := g.activeEnds()
-	for i, l := range g.list {
-		active[i].End = max(l.begin, min(l.hw, l.durable))
-	}
-	return withEnds(g.idle, active)
-}
-
-func (g *gen) setUnchecked(logs []topology.LogEnd) {
-	g.unchecked = logs
-	g.checks++
-}
-
-// scanTarget is a snapshot of one generation, which a scan reads without Runner.mu.
-type scanTarget struct {
-	g       *gen
-	logs    []topology.LogEnd       // g.unchecked
-	checks  int                     // g.checks
-	blocked map[topology.LogID]bool // not truncated yet; records after the tail would prevent that
-}
-
-// scanTargets returns the generations that this broker replicates, and a number that grows with
-// each call.
-func (r *Runner) scanTargets() (targets []scanTarget, look uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.repairing.looks++
-	for _, g := range r.core.order {
-		if g.role == roleNone {
-			continue
-		}
-		t := scanTarget{g: g, logs: g.unchecked, checks: g.checks, blocked: map[topology.LogID]bool{}}
-		for log := range r.core.uncut {
-			t.blocked[log] = true
-		}
-		targets = append(targets, t)
-	}
-	return targets, r.repairing.looks
 }
 
 // scan returns the logs that have gaps. It records how much each generation lacks, and whether its
 // internal logs are complete.
-func (r *Runner) scan() (lacking []repairLog) {
-	targets, look := r.scanTargets()
-	whole, lacks := map[topology.GenerationID]bool{}, map[topology.GenerationID]int64{}
+func (r *repairer) scan() (lacking []repairLog) {
+	targets, seq := r.core.scanTargets()
+	complete, missingBy := map[topology.GenerationID]bool{}, map[topology.GenerationID]int64{}
 	var missing int64
 	for _, t := range targets {
-		id, sources := t.g.id, r.sources(&t.g.g)
-		whole[id], lacks[id] = true, 0
+		id, sources := t.g.id, r.sources(&t.g.desc)
+		complete[id], missingBy[id] = true, 0
 		var unchecked []topology.LogEnd
+		var unknownTopics []uuid.UUID
 		for _, e := range t.logs {
 			if t.blocked[e.Log] {
 				unchecked = append(unchecked, e)
@@ -102,31 +79,87 @@ func (r *Runner) scan() (lacking []repairLog) {
 			}
 			unchecked = append(unchecked, e)
 			if begin, _ := topology.FindEnd(t.g.begins, e.Log); l.internal && gaps[0].From < begin.End {
-				whole[id] = false
+				complete[id] = false
 			}
 			for _, gap := range gaps {
-				lacks[id] += int64(gap.To - gap.From)
+				missingBy[id] += int64(gap.To - gap.From)
 			}
 			if r.cfg.Topics.Known(e.Log.Topic) == TopicKnown {
 				lacking = append(lacking, l)
 			} else { // repair never creates a log of an unknown topic (T3)
-				r.mu.Lock()
-				r.learnTopic(e.Log.Topic)
-				r.mu.Unlock()
+				unknownTopics = append(unknownTopics, e.Log.Topic)
 			}
 		}
-		missing += lacks[id]
-		r.mu.Lock()
-		if t.g.checks == t.checks {
-			t.g.setUnchecked(unchecked)
-		}
-		r.mu.Unlock()
+		missing += missingBy[id]
+		r.core.scanned(t, unchecked, unknownTopics)
 	}
-	s := &r.repairing
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if look > s.looked { // otherwise a later scan has already finished
-		s.looked, s.whole, s.lacks, s.missing = look, whole, lacks, missing
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if seq > r.last.seq { // otherwise a later scan has already finished
+		r.last = scanResult{seq, complete, missingBy, missing}
 	}
 	return lacking
+}
+
+// scanTarget is a snapshot of one generation, which a scan reads without Runner.mu.
+type scanTarget struct {
+	g       *generation
+	logs    []topology.LogEnd       // g.unchecked
+	checks  int                     // g.checks
+	blocked map[topology.LogID]bool // not truncated yet; records after the tail would prevent that
+}
+
+// scanTargets returns the generations that this broker replicates, and a number that grows with
+// each call.
+func (r *Runner) scanTargets() (targets []scanTarget, seq uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.scans++
+	for _, g := range r.core.gens.sorted {
+		if g.role == roleNone {
+			continue
+		}
+		t := scanTarget{g: g, logs: g.unchecked, checks: g.checks, blocked: map[topology.LogID]bool{}}
+		for log := range r.core.untruncated {
+			t.blocked[log] = true
+		}
+		targets = append(targets, t)
+	}
+	return targets, r.scans
+}
+
+// scanned records the logs that still need a check, unless the list has changed since the snapshot.
+func (r *Runner) scanned(t scanTarget, unchecked []topology.LogEnd, unknownTopics []uuid.UUID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, topic := range unknownTopics {
+		r.learnTopic(topic)
+	}
+	if t.g.checks == t.checks {
+		t.g.setUnchecked(unchecked)
+	}
+}
+
+// uncheckAll makes the next scan examine every log.
+func (r *Runner) uncheckAll() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, g := range r.core.gens.sorted {
+		g.setUnchecked(g.committedEnds())
+	}
+}
+
+// committedEnds returns, for every log, the offset below which this replica should have all records
+// and others can supply them.
+func (g *generation) committedEnds() []topology.LogEnd {
+	active := g.activeEnds()
+	for i, l := range g.active {
+		active[i].End = max(l.begin, min(l.hw, l.durable))
+	}
+	return withEnds(g.idle, active)
+}
+
+func (g *generation) setUnchecked(logs []topology.LogEnd) {
+	g.unchecked = logs
+	g.checks++
 }

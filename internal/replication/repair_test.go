@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// P6, P9: a replica with a new disk, of a log whose start has moved, fetches what is kept of it.
+// P6, P9: a replica with a new disk fetches a log from its current start.
 func TestP9RepairFromTheStart(t *testing.T) {
 	t.Run("of several chunks", func(t *testing.T) { repairFromTheStart(t, 3) })
 	t.Run("in the midst of the last chunk", func(t *testing.T) { repairFromTheStart(t, 2) })
@@ -27,7 +27,7 @@ func repairFromTheStart(t *testing.T, chunks int) {
 		n.Open(g1, nil, time.Time{})
 	}
 	eventually(t, "broker 0 leads", nodes[0].leads)
-	for range chunks { // the log will start in the midst of a chunk
+	for range chunks { // the log will start inside a batch
 		round := []*data.Append{{Log: testLog(0), Batch: testBatch("x", 4)}}
 		if nodes[0].Append(t.Context(), g1.ID(), round); round[0].Err != nil {
 			t.Fatal(round[0].Err)
@@ -49,13 +49,13 @@ func repairFromTheStart(t *testing.T, chunks int) {
 		n.Open(g2, d.Ends, time.Time{})
 	}
 	eventually(t, "what is kept is there again", func() bool {
-		nodes[2].repairing.poke()
+		nodes[2].repair.requestScan()
 		info := nodes[2].store.Info(testLog(0))
 		return info.Start == 5 && info.End == end && len(nodes[2].store.Gaps(testLog(0), end)) == 0
 	})
 }
 
-// P6, P2: positions do not wait behind the log of a user that is fetched slowly.
+// P6, P2: internal logs do not wait for the throttled repair of a user log.
 func TestP6InternalLogsDoNotWait(t *testing.T) {
 	nodes := startNodes(t, 3)
 	t.Cleanup(dial(nodes[0], nodes[1]))
@@ -102,7 +102,8 @@ func TestP6InternalLogsDoNotWait(t *testing.T) {
 	}
 }
 
-// P6: with thousands of groups and partitions there are as many internal logs. All logs are looked at once for each generation, and not for each of those.
+// P6: with thousands of internal logs, repair scans once for each generation and not once for each
+// log.
 func TestP6ManyInternalLogs(t *testing.T) {
 	nodes := startNodes(t, 3)
 	var ends []topology.LogEnd
@@ -118,14 +119,14 @@ func TestP6ManyInternalLogs(t *testing.T) {
 	n.Open(nodeGeneration(nodes, 2, 0), ends, time.Time{})
 	eventually(t, "all is here", func() bool { return len(n.Status()) > 0 && n.Status()[0].Whole })
 	n.mu.Lock()
-	looks := n.repairing.looks
+	looks := n.scans
 	n.mu.Unlock()
 	if looks > many/2 {
 		t.Errorf("all logs were looked at %d times for %d that were missing", looks, many)
 	}
 }
 
-// P6: what one broker has given is not asked of the next one again.
+// P6: records that one source has supplied are not requested from the next.
 func TestP6NothingIsFetchedTwice(t *testing.T) {
 	nodes := startNodes(t, 3)
 	log := testLog(0)
@@ -144,25 +145,25 @@ func TestP6NothingIsFetchedTwice(t *testing.T) {
 	}
 }
 
-// lookedAt is a store that tells when somebody looks for gaps.
-type lookedAt struct {
+// scannedStore calls a function whenever its gaps are read.
+type scannedStore struct {
 	*data.Store
 	look func()
 }
 
-func (s *lookedAt) Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange {
+func (s *scannedStore) Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange {
 	s.look()
 	return s.Store.Gaps(log, to)
 }
 
-// P2: several look at the same time what is missing. One that began before a generation came, and ends after the one who has seen that,
-// does not take back that it can be served.
-func TestP2ALateLookCountsForNothing(t *testing.T) {
+// P2: a scan that began before a generation opened, and ends after a later scan, does not overwrite
+// that scan's result.
+func TestP2OutdatedScanIsIgnored(t *testing.T) {
 	n := startNodes(t, 1)[0]
 	began, goOn := make(chan struct{}), make(chan struct{})
 	var looks atomic.Int64
 	cfg := n.cfg
-	cfg.Store = &lookedAt{n.store, func() {
+	cfg.Store = &scannedStore{n.store, func() {
 		if looks.Add(1) == 1 {
 			close(began)
 			<-goOn
@@ -177,18 +178,18 @@ func TestP2ALateLookCountsForNothing(t *testing.T) {
 		g.Start, g.End = start, end
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.core.add(g, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}})
+		r.core.gens.add(g, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}})
 		return g.ID()
 	}
 	open(token.Min, 0)
 	var late sync.WaitGroup
-	late.Go(func() { r.scan() })
+	late.Go(func() { r.repair.scan() })
 	<-began
 	id := open(0, token.Min)
-	r.scan()
+	r.repair.scan()
 	close(goOn)
 	late.Wait()
-	if !r.repairing.whole[id] {
+	if !r.repair.lastScan().complete[id] {
 		t.Error("the generation counts as one that was not looked at")
 	}
 }

@@ -38,14 +38,14 @@ type node struct {
 	learned  atomic.Int64
 	knows    atomic.Int64
 	streamed atomic.Int64 // how often it asked for records
-	readFrom atomic.Int64 // where somebody began last to read from it
+	readFrom atomic.Int64 // where the latest read from it began
 	nodes    []*node
-	away     atomic.Bool  // it answers nobody who reads from it
-	busy     atomic.Int64 // so many who read from it are told that it is busy
+	away     atomic.Bool  // reads from it fail
+	busy     atomic.Int64 // this many reads from it return ErrBusy
 	givenUp  atomic.Bool  // its disk is known to be lost
 	departed atomic.Bool  // it was removed from the cluster
 	gaveUp   atomic.Bool  // it has asked to stop leading
-	hung     atomic.Bool  // its disk hangs, so it may give up to lead
+	hung     atomic.Bool  // its disk hangs, so it may step down
 
 	unwritable atomic.Bool // as last reported to ownership
 
@@ -62,14 +62,14 @@ func (n *node) Writable(writable bool)                                        { 
 func (n *node) LogsCut([]uuid.UUID)                                           {}
 func (n *node) Learn(uuid.UUID)                                               { n.learned.Add(1) }
 
-// CannotWrite is a mistake where the disk is well.
+// CannotWrite fails the test unless the disk is meant to hang.
 func (n *node) CannotWrite(_ topology.GenerationID, why string) {
 	if n.gaveUp.Store(true); !n.hung.Load() {
 		n.t.Errorf("cannot write: %s", why)
 	}
 }
 
-// Known is as knows says: 0 for what is known.
+// Known returns the state in knows, where 0 means TopicKnown.
 func (n *node) Known(uuid.UUID) Knowledge {
 	switch n.knows.Load() {
 	case 0:
@@ -127,7 +127,7 @@ func (p *pipe) KeepPayload() func()    { return nil }
 func (p *pipe) Dialed() bool           { return p.dialed }
 func (p *pipe) Close()                 { p.once.Do(func() { close(p.closed) }) }
 
-// Queue keeps a frame until Flush: what nobody flushes does not arrive.
+// Queue holds a frame until Flush, so an unflushed frame never arrives.
 func (p *pipe) Queue(kind byte, bufs [][]byte, release func()) error {
 	defer release()
 	p.mu.Lock()
@@ -166,7 +166,7 @@ func (p *pipe) serve() {
 	}
 }
 
-// dial connects a to b. The result cuts the connection and waits.
+// dial connects a to b. The result closes the connection and waits.
 func dial(a, b *node) func() {
 	closed, once := make(chan struct{}), &sync.Once{}
 	x := &pipe{peer: b.cfg.Self, dialed: true, owner: a.Runner, frames: make(chan pipeFrame, 10000), closed: closed, once: once}
@@ -201,7 +201,7 @@ func startNodes(t testing.TB, n int) []*node {
 // reserveBytes is small, as the simulated disk holds it in memory.
 const reserveBytes = 1 << 20
 
-// start begins a run on the disk of the node.
+// start begins a new incarnation on the node's disk.
 func (n *node) start(self topology.Ordinal) {
 	store, err := data.Open(data.Config{Dir: "/data", FS: n.fs, KV: n.kv, Replicated: true, JournalBytes: 1 << 20, ReserveBytes: reserveBytes})
 	if err != nil {
@@ -275,7 +275,7 @@ func eventually(t testing.TB, what string, cond func() bool) {
 	}
 }
 
-func (n *node) leads() bool { return len(*n.views.Load()) > 0 }
+func (n *node) leads() bool { return len(*n.led.Load()) > 0 }
 
 // startLed starts three connected nodes, the first of which leads the returned generation.
 func startLed(t *testing.T) ([]*node, topology.Generation) {
@@ -290,7 +290,7 @@ func startLed(t *testing.T) ([]*node, topology.Generation) {
 	return nodes, g
 }
 
-// write appends a chunk of one record to each of ps, until it is on a majority.
+// write appends a batch of one record to each of ps and waits for the results.
 func (n *node) write(t testing.TB, v topology.Version, ps ...int) []*data.Append {
 	t.Helper()
 	var round []*data.Append
@@ -419,7 +419,7 @@ func TestRunnerOutcomes(t *testing.T) {
 	}
 }
 
-// P2, P6: a broker without history serves at once, and fetches what it lacks in the background.
+// P2, P6: a broker without history serves at once, and fetches the missing records in the background.
 func TestP6RunnerRepairs(t *testing.T) {
 	nodes := startNodes(t, 3)
 	g := nodeGeneration(nodes, 1, 0)
@@ -465,7 +465,7 @@ func TestP6RunnerRepairs(t *testing.T) {
 	})
 }
 
-// A restart finds its logs on the ring without the catalogue, and goes on as follower.
+// A restarted broker places its logs without the catalog, and continues as a follower.
 func TestRunnerRestarts(t *testing.T) {
 	nodes := startNodes(t, 2)
 	g := nodeGeneration(nodes, 1, 0)
@@ -479,7 +479,7 @@ func TestRunnerRestarts(t *testing.T) {
 	nodes[1].stop()
 	nodes[1].start(1)
 	t.Cleanup(nodes[1].stop)
-	if n := nodes[1].layouts.of(testTopic); n != testPartitions {
+	if n := nodes[1].local.layouts.of(testTopic); n != testPartitions {
 		t.Errorf("%d partitions are known", n)
 	}
 	nodes[1].Open(g, nil, time.Time{})
@@ -489,7 +489,7 @@ func TestRunnerRestarts(t *testing.T) {
 	}
 }
 
-// O2: a proposer has what is missing above the high watermark copied.
+// O2: a replica fetches the records above the high watermark for a proposer.
 func TestO2RunnerCopies(t *testing.T) {
 	nodes := startNodes(t, 3)
 	g := nodeGeneration(nodes, 1, 0)
@@ -514,11 +514,11 @@ func TestO2RunnerCopies(t *testing.T) {
 	if gaps := nodes[2].store.Gaps(testLog(0), 5); len(gaps) != 1 || gaps[0] != (data.OffsetRange{From: 0, To: 2}) {
 		t.Errorf("%v", gaps)
 	}
-	// The log is new here, and its topic may not be known yet: what was copied is found again after a restart, to be cut (P4).
+	// The log is new here, and its topic may not be known yet: a restart must still find the copy to truncate it (P4).
 	if known, err := new(layoutStore).load(nodes[2].kv); err != nil || known[testTopic] != testPartitions {
 		t.Errorf("partitions %v are known after a restart: %v", known, err)
 	}
-	// What is behind a gap is no end of the stretch: the next proposer is told what is contiguous.
+	// Records after a gap do not count: the next promise reports the contiguous end.
 	nodes[2].Seal(g, topology.Ballot{Round: 2})
 	if s := <-nodes[2].sealed; len(s.States) != 1 || s.States[0].End != 0 {
 		t.Errorf("%+v", s)
@@ -529,7 +529,8 @@ func TestO2RunnerCopies(t *testing.T) {
 	}
 }
 
-// O2, P6: who answers as many as it can has what is missing all the same: neither a decision nor repair begins anew for that.
+// O2, P6: a fetch waits for a source that is at its read limit, instead of failing the decision or the
+// repair.
 func TestO2CopiesFromABusyBroker(t *testing.T) {
 	nodes := startNodes(t, 3)
 	g := nodeGeneration(nodes, 1, 0)
@@ -551,8 +552,8 @@ func TestO2CopiesFromABusyBroker(t *testing.T) {
 	}
 }
 
-// P3: a follower that holds a part of the open stretch behind a gap gets what is missing from the leader, and is in step.
-func TestP3RunnerFillsAGapInTheOpenStretch(t *testing.T) {
+// P3: a follower with a gap in the open span gets the missing records from the leader, and is in sync.
+func TestP3RunnerFillsAGapInTheOpenSpan(t *testing.T) {
 	nodes := startNodes(t, 3)
 	g := nodeGeneration(nodes, 1, 0)
 	t.Cleanup(dial(nodes[0], nodes[1]))
@@ -585,7 +586,7 @@ func TestP3RunnerFillsAGapInTheOpenStretch(t *testing.T) {
 	})
 }
 
-// T3, P6: repair makes no log of a topic that is not known here, and says so of internal ones.
+// T3, P6: repair creates no log of an unknown topic, and asks the catalog to learn it.
 func TestT3RepairMakesNoTopic(t *testing.T) {
 	nodes := startNodes(t, 1)
 	n := nodes[0]
@@ -597,7 +598,7 @@ func TestT3RepairMakesNoTopic(t *testing.T) {
 		t.Error("positions that are missing do not count")
 	}
 	n.knows.Store(int64(TopicDeleted))
-	n.repairing.poke()
+	n.repair.requestScan()
 	eventually(t, "nothing is missing of a deleted topic", func() bool { return n.Whole(token.Min) })
 	if len(n.store.Logs()) > 0 {
 		t.Error("a log was made")

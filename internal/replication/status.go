@@ -6,30 +6,30 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// RangeStatus is how replication of one open generation stands at this broker.
+// RangeStatus is the replication state of one open generation on this broker.
 type RangeStatus struct {
 	Generation topology.Generation `json:"generation"`
 	Role       string              `json:"role"` // leader, follower or none
 	Sealed     bool                `json:"sealed"`
-	Stopped    bool                `json:"stopped,omitempty"` // an own write failed
+	Stopped    bool                `json:"stopped,omitempty"` // a local write failed
 	Lease      bool                `json:"lease"`             // of the leader
 	Logs       int                 `json:"logs"`
-	Pending    int64               `json:"pendingBytes"` // of rounds that wait for a majority
+	Pending    int64               `json:"pendingBytes"` // of pending group commits
 	Behind     int64               `json:"behind"`       // records that are not on a majority yet, as far as this broker knows
-	Whole      bool                `json:"whole"`        // nothing is missing of the internal logs
-	Missing    int64               `json:"missing"`      // records of earlier generations that are missing here (P6); -1: not looked at yet
-	Heard      time.Duration       `json:"heard"`        // since the leader was heard, at a follower
+	Whole      bool                `json:"whole"`        // the internal logs have no gaps
+	Missing    int64               `json:"missing"`      // records of earlier generations that are missing here (P6); -1: not scanned yet
+	Heard      time.Duration       `json:"heard"`        // on a follower: since the leader was heard
 	Followers  []FollowerStatus    `json:"followers,omitempty"`
 }
 
-// FollowerStatus is what a leader knows of a follower.
+// FollowerStatus is a leader's view of a follower.
 type FollowerStatus struct {
 	Ordinal   topology.Ordinal `json:"ordinal"`
 	Connected bool             `json:"connected"`
-	InStep    bool             `json:"inStep"`   // it was sent all there is
+	InStep    bool             `json:"inStep"`   // it needs no catch-up
 	KeepsUp   bool             `json:"keepsUp"`  // it had stored all records recently (P13)
 	Lag       int64            `json:"lag"`      // records that it has not confirmed
-	LagBytes  int64            `json:"lagBytes"` // of those, what is in flight
+	LagBytes  int64            `json:"lagBytes"` // in flight on its connection
 	Heard     time.Duration    `json:"heard"`    // since it was heard; -1: never in this generation
 	Why       string           `json:"why,omitempty"`
 }
@@ -39,75 +39,59 @@ func (r *Runner) Status() []RangeStatus {
 	now := r.cfg.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := make([]RangeStatus, 0, len(r.core.order))
-	for _, g := range r.core.order {
+	list := make([]RangeStatus, 0, len(r.core.gens.sorted))
+	for _, g := range r.core.gens.sorted {
 		s := g.status(now)
-		for i, f := range g.followers {
-			s.Followers[i].KeepsUp = r.core.keepsUp(f, now)
+		for i, f := range g.lead.followers {
+			s.Followers[i].KeepsUp = r.core.leader.keepsUp(f, now)
 		}
 		list = append(list, s)
 	}
-	r.repairing.mu.Lock()
-	defer r.repairing.mu.Unlock()
+	scan := r.repair.lastScan()
 	for i := range list {
 		id := list[i].Generation.ID()
-		list[i].Whole, list[i].Missing = r.repairing.whole[id], -1
-		if n, ok := r.repairing.lacks[id]; ok && (n > 0 || len(r.core.uncut) == 0) { // untruncated logs are not scanned
+		list[i].Whole, list[i].Missing = scan.complete[id], -1
+		if n, ok := scan.missingBy[id]; ok && (n > 0 || len(r.core.untruncated) == 0) { // untruncated logs are not scanned
 			list[i].Missing = n
 		}
 	}
 	return list
 }
 
-func (g *gen) status(now time.Time) RangeStatus {
+func (g *generation) status(now time.Time) RangeStatus {
 	s := RangeStatus{
-		Generation: g.g, Role: [...]string{"none", "leader", "follower"}[g.role], Sealed: g.sealed, Stopped: g.stopped,
-		Lease: g.lease.Renewable(now), Logs: len(g.idle), Pending: g.held,
+		Generation: g.desc, Role: [...]string{"none", "leader", "follower"}[g.role], Sealed: g.sealed, Stopped: g.lead.stopped,
+		Lease: g.lease.Renewable(now), Logs: len(g.idle), Pending: g.lead.pendingBytes,
 	}
-	for _, l := range g.list {
+	for _, l := range g.active {
 		if !l.listed {
 			s.Logs++
 		}
-		if !l.dropped { // of a topic that was deleted: nobody misses it
+		if !l.dropped { // a deleted topic has no lag
 			s.Behind += int64(max(0, max(l.next, l.durable)-l.hw))
 		}
 	}
 	if g.role == roleFollower {
-		s.Heard = now.Sub(g.heard)
+		s.Heard = now.Sub(g.follow.heard)
 	}
-	for _, f := range g.followers {
+	for _, f := range g.lead.followers {
 		fs := FollowerStatus{Ordinal: f.ordinal, Connected: f.conn != nil, InStep: f.inSync(), Heard: -1}
-		for _, l := range g.list {
+		for _, l := range g.active {
 			if !l.dropped {
 				// Records below the start are never sent, so they are never acknowledged (P9).
-				fs.Lag += int64(max(0, l.next-max(l.at[f.at].acked, l.start)))
+				fs.Lag += int64(max(0, l.next-max(l.progress[f.index].acked, l.start)))
 			}
 		}
 		if f.conn != nil {
-			fs.LagBytes = f.conn.flying
+			fs.LagBytes = f.conn.inflightBytes
 		}
 		if !f.heard.IsZero() {
 			fs.Heard = now.Sub(f.heard)
 		}
-		if f.why != ReasonNone {
-			fs.Why = f.why.String()
+		if f.rejection != ReasonNone {
+			fs.Why = f.rejection.String()
 		}
 		s.Followers = append(s.Followers, fs)
 	}
 	return s
-}
-
-// Leads tells whether this broker leads the open generation that a log belongs to: only then retention moves its start (P9).
-func (r *Runner) Leads(log topology.LogID) bool {
-	n := r.layoutOf(log.Topic)
-	if !n.Places(log.Partition) {
-		return false
-	}
-	t := n.Token(log.Partition)
-	for _, v := range *r.views.Load() {
-		if v.of.Contains(t) {
-			return true
-		}
-	}
-	return false
 }

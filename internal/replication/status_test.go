@@ -16,7 +16,7 @@ func TestP9DeletedRecordsAreNotLag(t *testing.T) {
 		c.append(0, 1, 0)
 		c.run()
 	}
-	status := func() FollowerStatus { return leader.core.order[0].status(c.now).Followers[1] }
+	status := func() FollowerStatus { return leader.core.gens.sorted[0].status(c.now).Followers[1] }
 	for _, start := range []topology.Offset{4, 10} {
 		l := leader.log(testLog(0))
 		l.start, l.chunks = start, l.chunks[start-l.start:]

@@ -24,18 +24,23 @@ const (
 	scaler       = "internal/ownership/scaler.go"
 	size         = "internal/ownership/size.go"
 
-	core     = "internal/replication/core.go"
-	disk     = "internal/replication/disk.go"
-	follower = "internal/replication/follower.go"
-	idle     = "internal/replication/idle.go"
-	leader   = "internal/replication/leader.go"
-	repair   = "internal/replication/repair.go"
-	seal     = "internal/replication/seal.go"
-	session  = "internal/replication/session.go"
-	deferred = "internal/replication/deferred.go"
-	stream   = "internal/replication/stream.go"
-	lease    = "internal/replication/lease.go"
-	tick     = "internal/replication/tick.go"
+	copies          = "internal/replication/copies.go"
+	follower        = "internal/replication/follower.go"
+	generation      = "internal/replication/generation.go"
+	groupCommit     = "internal/replication/group_commit.go"
+	idle            = "internal/replication/idle.go"
+	leader          = "internal/replication/leader.go"
+	leaderDefer     = "internal/replication/leader_defer.go"
+	leaderHeartbeat = "internal/replication/leader_heartbeat.go"
+	leaderSend      = "internal/replication/leader_send.go"
+	leaderSession   = "internal/replication/leader_session.go"
+	lease           = "internal/replication/lease.go"
+	localLogs       = "internal/replication/local_logs.go"
+	logBounds       = "internal/replication/log_bounds.go"
+	repair          = "internal/replication/repair.go"
+	runnerAppend    = "internal/replication/runner_append.go"
+	runnerPeers     = "internal/replication/runner_peers.go"
+	seal            = "internal/replication/seal.go"
 
 	balance = "internal/placement/balance.go"
 	ring    = "internal/token/ring.go"
@@ -57,8 +62,8 @@ var faults = []fault{
 
 	{"O1", acceptor, "ready = false", "", "TestF8PromiseWaitsForTheSeal"},
 	{"O1", learner, "open.Promised = r.Promised", "_ = r", "TestO1RestartSealsFirst"},
-	{"O1", seal, "if g.storing > 0 || g.flushing != 0 {\n\t\treturn\n\t}\n\tif c.cfg", "if c.cfg", "TestO1F8SealWaitsForWhatIsInFlight"},
-	{"O1", seal, "c.early[id] = true", "", "TestO1F25SealedBeforeItIsOpen"},
+	{"O1", seal, " || g.storing > 0 || g.flushing != 0", "", "TestO1F8SealWaitsForWhatIsInFlight"},
+	{"O1", seal, "s.early[id] = true", "", "TestO1F25SealedBeforeItIsOpen"},
 	{"O2", attempt, "d.Ballot.Compare(highest.Ballot) > 0", "d.Ballot.Compare(highest.Ballot) < 0", "TestO2TakesOverTheHighestAccepted"},
 	{"O2", attempt, "holders >= quorum {", "holders >= 1 {", "TestF9CopyAboveTheHighWatermark"},
 	{"O2", attempt, "parent != nil {", "parent != nil && false {", "TestF5EndsAreCarried"},
@@ -74,7 +79,7 @@ var faults = []fault{
 	{"O7", backoff, "t.yields++", "", "TestO7ThoseWhoContendWaitLonger"},
 	{"O7", policy, "case r != nil && p.backoff.shouldFinish(r):", "case false:", "TestF22SealedIsFinished"},
 	{"O7", machine, "m.backoff.sawProgress(req.Proposing)", "", "TestO7ProgressIsNotOutbid"},
-	{"O8", session, "f.g.awaited = c.now", "", "TestO8OpeningFollowerCountsAsAlive"},
+	{"O8", leaderSession, "f.g.lead.awaited = ld.step.now", "", "TestO8OpeningFollowerCountsAsAlive"},
 	{"O8", policy, "case p.detector.shouldFailOver(g):", "case false:", "TestFailoverAndReturn"},
 	{"O8", detector, "d.witnessAgrees(g)", "true", "TestF22SilentLeader"},
 	{"O8", policy, "case p.handover.mustCloseItself(g):", "case false:", "TestF22LeaderGivesUp"},
@@ -99,7 +104,7 @@ var faults = []fault{
 	{"O14", policy, "if !p.members.hasQuorum(g) ||", "if p.members.liveVoters(g) < len(g.Replicas) ||", "TestO14TwoOfThreeStart"},
 	{"O14", runner, "context.WithTimeout(ctx, c.Timeout)", "context.WithCancel(ctx)", "TestO14CallsEnd"},
 	{"O15", members, "g.Leader == m.cfg.Self && g.Run == m.cfg.Run && m.votes(g)", "g.Leader == m.cfg.Self && m.votes(g)", "TestF2OneRun"},
-	{"O15", follower, "case g.g.Run != run:", "case false:", "TestP2O15OnlyTheNamedRun"},
+	{"O15", follower, "case g.desc.Run != run:", "case false:", "TestP2O15OnlyTheNamedRun"},
 	{"O16", planner, "max(next.Version, g.Version+1)", "parents[0].Version + 1", "TestO16JoinIsAboveBoth"},
 	{"O16", "internal/ownership/history/validate.go", "|| g.Version != highest+1 && !d.Pruned", "", "TestO16SuccessorsCoverTheClosedRange"},
 	{"O16", learner, "h.ValidateRanges(&d); err != nil", "h.ValidateRanges(&d); false", "TestO16Tree"},
@@ -110,51 +115,51 @@ var faults = []fault{
 	{"O19", policy, "|| p.members.unwritable ||", "||", "TestO19UnwritableLeaderHandsOverAndReturns"},
 	{"O19", handover, "len(writable) >= topology.Majority(len(g.Replicas))", "len(writable) > 0", "TestO19NoHandOverWithoutAWritableMajority"},
 	{"O19", proposer, "if p.awaitsWritable(at) {", "if false {", "TestO19AttemptWaitsForAWritablePromise"},
-	{"O19", "internal/replication/disk_health.go", "return ended", "return ended && failure == nil", "TestO19WriteWaitsForTheHandOver"},
+	{"O19", runnerAppend, "return ended", "return ended && failure == nil", "TestO19WriteWaitsForTheHandOver"},
 	{"O20", deriver, "Layout: e.Layout, End: end}", "Layout: e.Layout, End: max(end, e.End)}", "TestO20ReplicaCatchesUpAfterItsPeersLeft"},
 	{"O20", deriver, "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
-	{"O20", "internal/replication/span_end.go", "; !ok || to < end {", "; ok && to < end {", "TestO20SpanEnd"},
+	{"O20", logBounds, "; !ok || to < end {", "; ok && to < end {", "TestO20SpanEnd"},
 
-	{"P1", leader, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
-	{"P1", leader, "g.stopped = true\n", "l.next = l.durable\n", "TestP1F4AnOffsetIsGivenOnce"},
-	{"P1", leader, "c.released = append(c.released, r)", "c.freeRound(r)", "TestP1RejectedBatchesInAGroupCommit"},
-	{"P2", core, "next: begin, queued: begin, durable: begin, hw: begin}", "hw: begin}", "TestP2NoHistoryBeforeTheFirstWrite"},
+	{"P1", groupCommit, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
+	{"P1", groupCommit, "g.lead.stopped = true\n", "l.next = l.durable\n", "TestP1F4AnOffsetIsGivenOnce"},
+	{"P1", groupCommit, "c.released = append(c.released, r)", "c.recycle(r)", "TestP1RejectedBatchesInAGroupCommit"},
+	{"P2", generation, "next: begin, queued: begin, durable: begin, hw: begin}", "hw: begin}", "TestP2NoHistoryBeforeTheFirstWrite"},
 	{"P2", follower, "return nil, ReasonUnknown\n", "return nil, ReasonClosed\n", "TestP2F13UnknownGeneration"},
-	{"P3", stream, "if len(m.Refused) == 0 {", "if true {", "TestP3OnlyContiguousCounts"},
-	{"P3", deferred, "f.conn.flying > 0 && f.conn.flying+f.deferredBytes > c.cfg.Window", "false", "TestP3WindowOfAFollower"},
-	{"P3", disk, "return hole.From == e.From", "return false", "TestP3DamageDoesNotStallCatchUp"},
+	{"P3", leaderSend, "if len(m.Refused) == 0 {", "if true {", "TestP3OnlyContiguousCounts"},
+	{"P3", leaderDefer, "f.conn.inflightBytes > 0 && f.conn.inflightBytes+f.deferredBytes > ld.cfg.Window", "false", "TestP3WindowOfAFollower"},
+	{"P3", runnerPeers, "return hole.From == e.From", "return false", "TestP3DamageDoesNotStallCatchUp"},
 	{"P4", repair, "case r.cfg.Departed(source):", "case false:", "TestP4DamageWithoutACopyIsLost"},
 	{"P4", repair, "if departed {", "if departed && false {", "TestP4DamageWithoutACopyIsLost"},
-	{"P4", seal, "if ch.next <= end.End {", "if true {", "TestP4DecisionResolvesWhatWasInFlight"},
-	{"P4", leader, "uncut || l.stale {", "uncut && false {", "TestP4LeaderOfALogThatIsNotCut"},
-	{"P5", seal, "if c.cfg.FlushOnSeal && !g.flushed {", "if false {", "TestP5SealFlushes"},
-	{"P5", leader, "case ch.failed && !g.stopped:", "case false:", "TestP1F4AnOffsetIsGivenOnce"},
+	{"P4", leader, "if b.next <= end.End {", "if true {", "TestP4DecisionResolvesWhatWasInFlight"},
+	{"P4", leader, "ld.untruncated.has(a.Log) || l.stale {", "false {", "TestP4LeaderOfAnUntruncatedLog"},
+	{"P5", seal, "if s.cfg.FlushOnSeal && !g.flushed {", "if false {", "TestP5SealFlushes"},
+	{"P5", groupCommit, "case b.failed && !g.lead.stopped:", "case false:", "TestP1F4AnOffsetIsGivenOnce"},
 	{"P6", repair, "for _, gap := range slices.Backward(gaps) {", "for _, gap := range gaps[:0] {", "TestP6RunnerRepairs"},
-	{"P6", disk, "gap.To > max(begin, h.HighWatermark)", "gap.To > begin", "TestP6CommittedDamageKeepsTheLogEnd"},
+	{"P6", localLogs, "gap.To > max(begin, h.HighWatermark)", "gap.To > begin", "TestP6CommittedDamageKeepsTheLogEnd"},
 	{"P7", proposer, "at.intact = false\n", "return true\n", "TestF21LostEndIsNotDecided"},
 	{"P8", proposer, "&adopted, p.leaseExpiry(p.cfg.Lease)", "&adopted, p.now", "TestP8FinishedForAnother"},
-	{"P8", tick, "f.grant(sent)", "f.grant(c.now)", "TestP8F20LeaseCountsFromTheSending"},
-	{"P8", stream, "f.grant(fl.sent)", "f.grant(c.now)", "TestP8ChunksGrantFromTheSending"},
-	{"P8", tick, "f.term.extend(sent,", "f.term.extend(c.now,", "TestP8OnlyGrantedTermsCount"},
-	{"P8", lease, "f.g.usesTerms = true", "f.g.usesTerms = false", "TestP8OnlyGrantedTermsCount"},
-	{"P8", lease, "later(g.grantedUntil, grantExpiry(c.now, length))", "grantExpiry(c.now, length)", "TestP8PromiseCoversEveryGrant"},
-	{"P8", seal, "left := max(0, g.pollsFrom.Sub(c.now))", "left := time.Duration(0)", "TestP8PromiseTellsOfLeases"},
-	{"P8", leader, "case c.alone(g) > c.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
+	{"P8", leaderHeartbeat, "f.grant(sent)", "f.grant(ld.step.now)", "TestP8F20LeaseCountsFromTheSending"},
+	{"P8", leaderSend, "f.grant(fl.sent)", "f.grant(ld.step.now)", "TestP8AckGrantsFromTheSendTime"},
+	{"P8", leaderHeartbeat, "f.term.extend(sent,", "f.term.extend(ld.step.now,", "TestP8OnlyGrantedTermsCount"},
+	{"P8", lease, "f.g.lead.usesTerms = true", "f.g.lead.usesTerms = false", "TestP8OnlyGrantedTermsCount"},
+	{"P8", lease, "later(g.follow.grantedUntil, grantExpiry(fo.step.now, length))", "grantExpiry(fo.step.now, length)", "TestP8PromiseCoversEveryGrant"},
+	{"P8", seal, "left := max(0, g.pollsFrom.Sub(s.step.now))", "left := 0 * s.cfg.Lease", "TestP8PromiseReportsLeases"},
+	{"P8", leader, "case ld.withoutQuorum(g) > ld.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
-	{"P11", deferred, " || len(f.deferred) >= deferRounds", "", "TestP11DeferredBatchesArrive"},
-	{"P11", deferred, "first.flying.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
-	{"P12", "internal/replication/confirm.go", "since.Add(length).UnixNano()", "since.UnixNano()", "TestP12OnlyLaterResponsesConfirm"},
+	{"P11", leaderDefer, " || len(f.deferred) >= deferCommits", "", "TestP11DeferredBatchesArrive"},
+	{"P11", leaderDefer, "first.inflight.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
+	{"P12", lease, "since.Add(length).UnixNano()", "since.UnixNano()", "TestP12OnlyLaterResponsesConfirm"},
 	{"P12", "internal/topics/cluster.go", "if refusesRequest(err) || err == nil", "if err == nil", "TestP12UnconfirmedLeaderReportsNoAbsence"},
-	{"P12", "internal/replication/confirm.go", "v.id != first.id", "false", "TestP12LaterGenerationDoesNotConfirm"},
+	{"P12", lease, "v.id != first.id", "false", "TestP12LaterGenerationDoesNotConfirm"},
 	{"P12", "internal/topics/cluster.go", "current != version", "current < version", "TestP12RegainedLeadershipConfirmsNoStaleTopic"},
-	{"P13", "internal/replication/follower_lag.go", "case f.flying.first().sent.After(t.sentAll):", "default:", "TestP13FollowerLagIsMeasuredInTime"},
-	{"P13", session, "f.synced, f.delay = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
-	{"P15", "internal/replication/copies.go", "if p.acked >= end {", "if max(p.acked, l.hw) >= end {", "TestP15CopiesCountOnlyAcknowledgements"},
+	{"P13", leaderSession, "case f.inflight.first().sent.After(t.sentAll):", "default:", "TestP13FollowerLagIsMeasuredInTime"},
+	{"P13", leaderSession, "f.synced, f.lag = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
+	{"P15", copies, "if p.acked >= end {", "if max(p.acked, l.hw) >= end {", "TestP15CopiesCountOnlyAcknowledgements"},
 	{"P15", "internal/producing/min_insync.go", "return r.await(ctx, end, version, since)", "return nil", "TestP15AcknowledgementNeedsTheRequiredCopies"},
 	{"P12", "internal/consuming/cluster.go", "after != before", "after < before", "TestP12ReelectedLeaderReportsNoStaleEnd"},
-	{"P14", "internal/replication/follower_reads.go", "if !g.committed {", "if true {", "TestP14CommitReachesAFollowerThatServesReads"},
-	{"P14", follower, "c.take(l, w.HighWatermark, w.Start)", "c.take(l, h.Next(), w.Start)", "TestP14FollowerLearnsOnlyCommittedOffsets"},
+	{"P14", leaderHeartbeat, "if !g.lead.committed {", "if true {", "TestP14CommitReachesAFollowerThatServesReads"},
+	{"P14", follower, "fo.applyMarks(l, w.HighWatermark, w.Start)", "fo.applyMarks(l, h.Next(), w.Start)", "TestP14FollowerLearnsOnlyCommittedOffsets"},
 	{"P14", "internal/consuming/follower_fetch.go", "max(start, info.HighWatermark)", "max(start, info.End)", "TestP14FollowerServesOnlyWhatItKnowsToBeCommitted"},
 	{"P14", "internal/consuming/follower_fetch.go", "max(info.Start, followed.Start)", "info.Start", "TestP14FollowerServesOnlyWhatItKnowsToBeCommitted"},
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},

@@ -163,7 +163,7 @@ func TestSimulatorFindsUseAfterRelease(t *testing.T) {
 	const sim = "test/sim"
 	i := slices.IndexFunc(faults, func(f fault) bool { return f.test == "TestP1RejectedBatchesInAGroupCommit" })
 	out, passes := run(t, build(t, filepath.Dir(faults[i].file), sim), sim, fmt.Sprint(i), "TestT3TopicChurnSeeds")
-	if passes || !strings.Contains(out, "(*round).settle") {
+	if passes || !strings.Contains(out, "(*committer).stored") {
 		t.Errorf("the simulator does not report the panic:\n%.2000s", out)
 	}
 }

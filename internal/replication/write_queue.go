@@ -1,0 +1,84 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// gatherBytes is the size at which a Store takes no further item.
+const gatherBytes = 8 << 20
+
+// writeQueue batches local writes. The next Store fills while one runs, so all logs and leaders share
+// a flush (P5). Only one runs at a time, so no batch is written after its predecessor has failed.
+type writeQueue struct {
+	step    *step
+	layouts *layoutCache
+
+	waiting    []writeItem
+	inflight   []writeItem // the items of effect
+	inflightID uint64      // 0 if no Store is running
+	began      time.Time
+	effect     Store
+}
+
+// writeItem is a leader's groupCommit or a follower's frame.
+type writeItem interface {
+	gather(s *Store) (bytes int) // adds the writable batches to s
+	generation() *generation
+}
+
+func (q *writeQueue) enqueue(it writeItem) {
+	it.generation().storing++
+	q.waiting = append(q.waiting, it)
+}
+
+func (q *writeQueue) ready() bool { return q.inflightID == 0 && len(q.waiting) > 0 }
+
+// start moves waiting items to inflight and emits their Store, unless they have nothing to write.
+func (q *writeQueue) start() (emitted bool) {
+	s, taken := &q.effect, 0
+	s.Appends, s.Followed = s.Appends[:0], s.Followed[:0]
+	for bytes := 0; taken < len(q.waiting) && bytes < gatherBytes; taken++ {
+		bytes += q.waiting[taken].gather(s)
+	}
+	q.inflight = append(q.inflight, q.waiting[:taken]...)
+	q.waiting = slices.Delete(q.waiting, 0, taken)
+	if len(s.Appends) == 0 {
+		return false
+	}
+	q.inflightID, q.began = q.step.nextID(), q.step.now
+	s.ID, s.Topics = q.inflightID, append(s.Topics[:0], q.layouts.unsaved...)
+	q.layouts.unsaved = q.layouts.unsaved[:0]
+	q.step.emit(s)
+	return true
+}
+
+func (q *writeQueue) finish() {
+	clear(q.inflight)
+	q.inflight, q.inflightID = q.inflight[:0], 0
+}
+
+// queue reports whether a batch continues the queued ones, and records it if so.
+func (l *span) queue(a *data.Append, next topology.Offset, jump bool) bool {
+	if a.Base != l.queued && !(jump && a.Base > l.queued) {
+		return false
+	}
+	l.queued = next
+	return true
+}
+
+// stored records the result of a queued batch.
+func (l *span) stored(a *data.Append, next topology.Offset) {
+	if a.Err == nil {
+		l.durable = max(l.durable, next)
+		return
+	}
+	l.queued, l.pinned = l.durable, true
+	if errors.Is(a.Err, topology.ErrUnknownTopic) {
+		l.dropped = true
+	}
+}
