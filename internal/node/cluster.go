@@ -90,7 +90,7 @@ func (c cluster) Begin(log topology.LogID, start token.Token) (topology.Offset, 
 			begin = end // the offsets in between are lost for good (P4)
 		}
 	}
-	return begin, ok && c.n.replica.Whole(start)
+	return begin, ok && c.n.replica.HasInternalLogs(start)
 }
 
 // Live returns the peers that are up, including those being decommissioned.

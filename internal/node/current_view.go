@@ -108,7 +108,7 @@ func (c cluster) handleConfirm(ctx context.Context, _ topology.Ordinal, body []b
 	received := time.Now()
 	if slices.ContainsFunc(ids, func(id topology.GenerationID) bool {
 		v, err := c.Serve(id.Start)
-		return err != nil || v != id.Version || !c.n.replica.Whole(id.Start) || c.Confirm(ctx, id.Start, received) != nil ||
+		return err != nil || v != id.Version || !c.n.replica.HasInternalLogs(id.Start) || c.Confirm(ctx, id.Start, received) != nil ||
 			!c.leadsGeneration(id) // or a later generation may have confirmed
 	}) {
 		return nil, fmt.Errorf("%w: broker %d cannot serve all of its ranges", topology.ErrUnavailable, c.n.members.Self())

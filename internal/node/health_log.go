@@ -70,7 +70,7 @@ func (s *healthLog) follower(r *replication.RangeStatus, f *replication.Follower
 		return l.Int64("token", int64(id.Start)).Uint32("version", uint32(id.Version)).Int("peer", int(f.Ordinal))
 	}
 	switch {
-	case f.InStep && f.Connected:
+	case f.InSync && f.Connected:
 		if was.warned {
 			line(s.log.Info()).Msg("follower is in sync again")
 		}

@@ -18,7 +18,7 @@ func TestStepsAreLogged(t *testing.T) {
 	look := func(inStep, lease bool) {
 		g := topology.Generation{Version: version}
 		s.observe([]replication.RangeStatus{
-			{Generation: g, Role: "leader", Lease: lease, Followers: []replication.FollowerStatus{{Ordinal: 2, Connected: true, InStep: inStep, Lag: 7}}},
+			{Generation: g, Role: "leader", Lease: lease, Followers: []replication.FollowerStatus{{Ordinal: 2, Connected: true, InSync: inStep, Lag: 7}}},
 			{Generation: topology.Generation{Version: 9}, Role: "follower"},
 		})
 	}

@@ -147,7 +147,7 @@ func (n *node) serving() []serving {
 		g := &r.Generation
 		s := serving{id: g.ID(), here: r.Here, sealed: r.Sealed, leader: g.Leader}
 		if r.Here {
-			s.lease, s.whole = n.replica.Lease(g.Start), n.replica.Whole(g.Start)
+			s.lease, s.whole = n.replica.Lease(g.Start), n.replica.HasInternalLogs(g.Start)
 		}
 		list = append(list, s)
 	}
@@ -167,7 +167,7 @@ func (n *node) awaitLead(ctx context.Context) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.Whole(token.Min) && n.accounts.Ready() == nil {
+		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.HasInternalLogs(token.Min) && n.accounts.Ready() == nil {
 			return
 		}
 		select {

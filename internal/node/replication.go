@@ -15,19 +15,19 @@ import (
 
 func (n *node) makeReplication() (err error) {
 	n.replica, err = replication.New(replication.Config{
-		Self: n.members.Self(), Disk: n.db.Identity().Disk, Run: n.run,
+		Self: n.members.Self(), Disk: n.db.Identity().Disk, Incarnation: n.run,
 		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
 		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
 		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.size() && !n.gossip.IsHostUp(o) },
 		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
-		DrainRate:  n.drainRate,
-		Level:      func() topology.FeatureLevel { return n.levels.stored().Active },
-		Release:    func(batch []byte) { n.coalescer.Release(batch) },
-		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
-		OnCut:      func(log topology.LogID, end topology.Offset) { n.coalescer.OnCut(log, end) },
-		Logger:     n.log, Registerer: n.registry,
+		DrainRate:   n.drainRate,
+		Level:       func() topology.FeatureLevel { return n.levels.stored().Active },
+		Release:     func(batch []byte) { n.coalescer.Release(batch) },
+		OnAppended:  func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
+		OnTruncated: func(log topology.LogID, end topology.Offset) { n.coalescer.OnCut(log, end) },
+		Logger:      n.log, Registerer: n.registry,
 	})
 	n.gossip.HandleData(interbroker.Replication, 2*n.cfg.ReplicationWindow+replicationSlack, frames{n.replica})
 	return err
@@ -46,7 +46,7 @@ func (n *node) drainRate() int64 {
 // knownTopics adapts the catalogue for replication. It includes internal topics.
 type knownTopics struct{ n *node }
 
-func (k knownTopics) Known(topic uuid.UUID) replication.Knowledge {
+func (k knownTopics) Known(topic uuid.UUID) replication.TopicState {
 	switch k.n.catalogue.Known(topic) {
 	case topics.Known:
 		return replication.TopicKnown
@@ -91,7 +91,7 @@ func (o owner) Behind(peer topology.Ordinal, gen topology.GenerationID) {
 	o.n.owner.Behind(peer, gen)
 }
 
-func (o owner) LogsCut(decisions []uuid.UUID) { o.n.owner.LogsTruncated(decisions) }
+func (o owner) LogsTruncated(decisions []uuid.UUID) { o.n.owner.LogsTruncated(decisions) }
 
 // streams reads logs of other brokers for replication.
 type streams struct{ g interbroker.Gossiper }
@@ -99,7 +99,7 @@ type streams struct{ g interbroker.Gossiper }
 func (s streams) Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (replication.Streamed, []byte, error) {
 	res, buf, err := s.g.StreamFile(ctx, []topology.Ordinal{peer}, &log, from, to, maxBytes, buf)
 	return replication.Streamed{
-		Chunks: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from,
+		Batches: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from,
 		Damaged: res.Damaged, Compaction: res.Compaction,
 	}, buf, err
 }

@@ -90,7 +90,7 @@ func replicaStatus(g *topology.Generation, s *replication.RangeStatus, now time.
 			if f.Ordinal != r.Ordinal {
 				continue
 			}
-			out.Connected, out.InStep, out.LagRecords, out.LagBytes = f.Connected, f.InStep, f.Lag, f.LagBytes
+			out.Connected, out.InStep, out.LagRecords, out.LagBytes = f.Connected, f.InSync, f.Lag, f.LagBytes
 			if f.Heard >= 0 {
 				out.LastHeard = now.Add(-f.Heard).UTC()
 			}

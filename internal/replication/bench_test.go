@@ -6,6 +6,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -28,14 +29,14 @@ func BenchmarkLeaderGroupCommit(b *testing.B) {
 	for i := range uint64(2) {
 		peer := topology.Ordinal(i + 1)
 		core.Step(now, Connected{Peer: peer, Conn: i + 1, Dialed: true})
-		core.Step(now, &Received{Conn: i + 1, Msg: &Ends{Gen: g.ID(), Session: core.gens.sorted[0].lead.followers[i].session, Disk: c.brokers[peer].disk}})
+		core.Step(now, &Received{Conn: i + 1, Msg: &wire.Ends{Gen: g.ID(), Session: core.gens.sorted[0].lead.followers[i].session, Disk: c.brokers[peer].disk}})
 	}
 	chunks := make([]*data.Append, 4)
 	for i := range chunks {
 		chunks[i] = &data.Append{Log: testLog(i % 3), Batch: testBatch("a value of some bytes", 10)}
 	}
-	round := &Round{Gen: g.ID(), Chunks: chunks}
-	acks := [2]*Received{{Conn: 1, Msg: &Ack{Gen: g.ID()}}, {Conn: 2, Msg: &Ack{Gen: g.ID()}}}
+	round := &GroupCommit{Gen: g.ID(), Batches: chunks}
+	acks := [2]*Received{{Conn: 1, Msg: &wire.Ack{Gen: g.ID()}}, {Conn: 2, Msg: &wire.Ack{Gen: g.ID()}}}
 	b.ReportAllocs()
 	for b.Loop() {
 		round.ID++
@@ -44,7 +45,7 @@ func BenchmarkLeaderGroupCommit(b *testing.B) {
 		for _, e := range core.Step(now, round) {
 			switch e := e.(type) {
 			case *Send:
-				if m, ok := e.Msg.(*AppendChunks); ok {
+				if m, ok := e.Msg.(*wire.Append); ok {
 					seqs[e.Conn-1] = m.Seq
 				}
 			case *Store:
@@ -54,7 +55,7 @@ func BenchmarkLeaderGroupCommit(b *testing.B) {
 		core.Step(now, Stored{ID: store})
 		resolved := false
 		for i, a := range acks {
-			a.Msg.(*Ack).Seq = seqs[i]
+			a.Msg.(*wire.Ack).Seq = seqs[i]
 			for _, e := range core.Step(now, a) {
 				_, ok := e.(*Resolve)
 				resolved = resolved || ok
@@ -71,9 +72,9 @@ func BenchmarkFollowerFrame(b *testing.B) {
 	c, core, g := benchCore(b, 1)
 	now := c.now
 	core.Step(now, Connected{Peer: 0, Conn: 1})
-	m := &AppendChunks{Gen: g.ID(), Run: g.Run}
+	m := &wire.Append{Gen: g.ID(), Incarnation: g.Run}
 	for i := range 4 {
-		m.Chunks = append(m.Chunks, WireChunk{Log: testLog(i % 3), Layout: testPartitions, Batch: testBatch("a value of some bytes", 10)})
+		m.Entries = append(m.Entries, wire.Entry{Log: testLog(i % 3), Layout: testPartitions, Batch: testBatch("a value of some bytes", 10)})
 	}
 	received := &Received{Conn: 1}
 	var next [3]topology.Offset
@@ -81,15 +82,15 @@ func BenchmarkFollowerFrame(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		m.Seq++
-		for i := range m.Chunks {
-			w := &m.Chunks[i]
+		for i := range m.Entries {
+			w := &m.Entries[i]
 			w.Base = next[i%3]
 			recordbatch.SetPosition(w.Batch, w.Base, g.Version)
 			next[i%3] += 10
 		}
-		buf = Encode(buf[:0], m)
+		buf = wire.Encode(buf[:0], m)
 		b.SetBytes(int64(len(buf)))
-		msg, ref, err := decodeOwned(&pipe{}, kindAppend, buf)
+		msg, ref, err := decodeOwned(&pipe{}, wire.KindAppend, buf)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -102,7 +103,7 @@ func BenchmarkFollowerFrame(b *testing.B) {
 		}
 		acked := false
 		for _, e := range core.Step(now, Stored{ID: store}) {
-			if s, ok := e.(*Send); ok && len(s.Msg.(*Ack).Refused) == 0 {
+			if s, ok := e.(*Send); ok && len(s.Msg.(*wire.Ack).Rejected) == 0 {
 				acked = true
 			}
 		}

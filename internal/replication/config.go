@@ -14,11 +14,11 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Knowledge is the state of a topic on this broker (T3).
-type Knowledge int
+// TopicState is the state of a topic on this broker (T3).
+type TopicState int
 
 const (
-	TopicUnknown Knowledge = iota
+	TopicUnknown TopicState = iota
 	TopicKnown
 	TopicDeleted
 )
@@ -28,17 +28,17 @@ const (
 type TopicView interface {
 	// Deleted reports whether Known returns TopicDeleted. It is cheap enough to call for every log.
 	Deleted(topic uuid.UUID) bool
-	Known(topic uuid.UUID) Knowledge
+	Known(topic uuid.UUID) TopicState
 	Layout(topic uuid.UUID) topology.Layout // 0: not known
 }
 
-// CoreConfig configures a Core. Self, Disk, Run and Topics are required.
+// CoreConfig configures a Core. Self, Disk, Incarnation and Topics are required.
 type CoreConfig struct {
-	Self   topology.Ordinal
-	Disk   uuid.UUID // O12
-	Run    uuid.UUID // O15
-	Topics TopicView
-	Level  func() topology.FeatureLevel // the active one; must not block; default Level1
+	Self        topology.Ordinal
+	Disk        uuid.UUID // O12
+	Incarnation uuid.UUID // O15
+	Topics      TopicView
+	Level       func() topology.FeatureLevel // the active one; must not block; default Level1
 
 	Layouts map[uuid.UUID]topology.Layout // as persisted earlier; the Core keeps the map
 
@@ -65,11 +65,11 @@ func (cfg *CoreConfig) setDefaults() {
 	cfg.FailureTimeout = cmp.Or(max(cfg.FailureTimeout, 0), time.Second)
 }
 
-// Config configures a Runner. Self, Disk, Run, Store, Ledger, Owner and Topics are required.
+// Config configures a Runner. Self, Disk, Incarnation, Store, Ledger, Owner and Topics are required.
 type Config struct {
-	Self topology.Ordinal
-	Disk uuid.UUID // O12
-	Run  uuid.UUID // O15
+	Self        topology.Ordinal
+	Disk        uuid.UUID // O12
+	Incarnation uuid.UUID // O15
 
 	Store   Storage
 	Ledger  KV
@@ -101,10 +101,10 @@ type Config struct {
 	// Release returns each batch that Append took, once. Optional.
 	Release func(batch []byte)
 	// OnAppended is called for each batch of a log, in order: on the leader when it gets its offset,
-	// on a follower when it is stored. OnCut is called when a log is truncated. Both must be quick, and
+	// on a follower when it is stored. OnTruncated is called when a log is truncated. Both must be quick, and
 	// OnAppended must not call the Runner.
-	OnAppended func(log topology.LogID, h recordbatch.Header, batch []byte)
-	OnCut      func(log topology.LogID, end topology.Offset)
+	OnAppended  func(log topology.LogID, h recordbatch.Header, batch []byte)
+	OnTruncated func(log topology.LogID, end topology.Offset)
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -129,8 +129,8 @@ func (cfg *Config) setDefaults() {
 	if cfg.OnAppended == nil {
 		cfg.OnAppended = func(topology.LogID, recordbatch.Header, []byte) {}
 	}
-	if cfg.OnCut == nil {
-		cfg.OnCut = func(topology.LogID, topology.Offset) {}
+	if cfg.OnTruncated == nil {
+		cfg.OnTruncated = func(topology.LogID, topology.Offset) {}
 	}
 }
 
@@ -176,7 +176,7 @@ type Owner interface {
 	Writable(writable bool)
 	CannotWrite(gen topology.GenerationID, reason string)
 	Behind(peer topology.Ordinal, gen topology.GenerationID)
-	LogsCut(decisions []uuid.UUID)
+	LogsTruncated(decisions []uuid.UUID)
 }
 
 // Conn is a data connection to a peer. Neither Queue nor Flush blocks. bufs stay unchanged until
@@ -200,10 +200,10 @@ type Streams interface {
 
 // Streamed is a part of a log of a peer.
 type Streamed struct {
-	Chunks [][]byte        // ascending; the first may begin before from
-	Next   topology.Offset // where to continue
-	Start  topology.Offset // of the log of the peer (P9)
-	Ended  bool            // the peer's log ends at or before from
+	Batches [][]byte        // ascending; the first may begin before from
+	Next    topology.Offset // where to continue
+	Start   topology.Offset // of the log of the peer (P9)
+	Ended   bool            // the peer's log ends at or before from
 
 	Damaged    []data.OffsetRange  // stored by the peer once, but unreadable now
 	Compaction topology.Compaction // of the peer's copy (C4)

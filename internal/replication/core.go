@@ -45,7 +45,7 @@ func NewCore(config CoreConfig) *Core {
 	c.follower = follower{cfg: cfg, step: step, gens: gens, conns: c.conns, layouts: &c.layouts, untruncated: c.untruncated, writes: &c.writes}
 	c.sealer = sealer{
 		cfg: cfg, step: step, gens: gens, backoff: backoff, leader: &c.leader,
-		early: map[topology.GenerationID]bool{}, flushes: map[uint64]*generation{}, fetches: map[uint64]FetchAsked{},
+		early: map[topology.GenerationID]bool{}, flushes: map[uint64]*generation{}, fetches: map[uint64]FetchRequested{},
 	}
 	c.truncator = truncator{step: step, gens: gens, backoff: backoff, untruncated: c.untruncated}
 	c.transitions = transitions{
@@ -63,9 +63,9 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 	switch ev := ev.(type) {
 	case Tick:
 		c.tick()
-	case Opened, SealAsked, FetchAsked, Applied:
+	case Opened, SealRequested, FetchRequested, Applied:
 		c.transitions.request(ev)
-	case *Round:
+	case *GroupCommit:
 		c.leader.append(ev)
 	case Probe:
 		c.leader.probe(ev)
@@ -79,7 +79,7 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 		}
 	case Surveyed:
 		c.transitions.surveyed(ev)
-	case CutDone:
+	case Truncated:
 		c.transitions.truncated(ev)
 	case Flushed:
 		c.sealer.flushed(ev)
@@ -87,7 +87,7 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 		if g := c.sealer.fetched(ev); g != nil {
 			c.transitions.writeDone(g)
 		}
-	case *ChunksRead:
+	case *BatchesRead:
 		c.leader.batchesRead(ev)
 	case Connected:
 		cn := &conn{id: ev.Conn, peer: ev.Peer, dialed: ev.Dialed}
@@ -105,10 +105,10 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 		c.received(ev)
 	case StartMoved:
 		c.startMoved(ev)
-	case RoomChanged:
+	case SpaceChanged:
 		c.follower.diskFull = ev.Full
 	case Filled:
-		c.follower.filled(ev.Held)
+		c.follower.filled(ev.Local)
 	default:
 		panic(fmt.Sprintf("replication: unknown event type %T", ev))
 	}
@@ -168,8 +168,8 @@ func (c *Core) finishWrite() {
 	c.writes.finish()
 }
 
-// Look is the role and state of a Core in one generation.
-type Look struct {
+// GenerationState is the role and state of a Core in one generation.
+type GenerationState struct {
 	Gen      topology.GenerationID
 	Leader   bool // this incarnation leads it
 	Follower bool // this broker votes and acknowledges in it
@@ -177,11 +177,11 @@ type Look struct {
 	Lease    bool // the leader may serve groups now (P8)
 }
 
-// Look describes the open generations, sorted by start and version.
-func (c *Core) Look(now time.Time) []Look {
-	list := make([]Look, 0, len(c.gens.sorted))
+// Generations describes the open generations, sorted by start and version.
+func (c *Core) Generations(now time.Time) []GenerationState {
+	list := make([]GenerationState, 0, len(c.gens.sorted))
 	for _, g := range c.gens.sorted {
-		list = append(list, Look{
+		list = append(list, GenerationState{
 			Gen: g.id, Leader: g.role == roleLeader, Follower: g.role == roleFollower, Sealed: g.sealed, Lease: g.lease.Valid(now),
 		})
 	}

@@ -82,7 +82,7 @@ func TestT3NothingAcknowledgedIsMissedOfADeletedTopic(t *testing.T) {
 	late.stalled, late.fails[testLog(0)] = false, topology.ErrUnknownTopic
 	late.topics[testTopic] = TopicDeleted
 	c.run()
-	late.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	late.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	c.run()
 	if len(late.sealed) != 1 || len(late.sealed[0].States) != 1 {
 		t.Fatalf("%+v", late.sealed)
@@ -122,7 +122,7 @@ func TestT3FollowerThatMissedTheDeletion(t *testing.T) {
 	c.connect(leader, late)
 	c.run()
 	c.tick(time.Second)
-	if s := leader.core.gens.sorted[0].status(c.now).Followers[1]; !s.InStep || s.Lag > 0 {
+	if s := leader.core.gens.sorted[0].status(c.now).Followers[1]; !s.InSync || s.Lag > 0 {
 		t.Errorf("the follower that was away: %+v", s)
 	}
 	if leader.reads > 2 { // once for each Ends
@@ -164,7 +164,7 @@ func TestT3DeletedTopicsAreForgotten(t *testing.T) {
 	c.tick(2 * time.Minute)
 	c.append(0, 1, 0).is(t, topology.ErrUnknownTopic)
 	for _, b := range c.brokers {
-		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+		b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 		c.run()
 		if st := b.sealed[0].States; len(st) != 1 || st[0].Log != testLog(1) || !st[0].Gone {
 			t.Errorf("broker %d tells of %+v", b.ordinal, st)
@@ -193,7 +193,7 @@ func TestT3MissedBatchesOfADeletedTopic(t *testing.T) {
 		t.Errorf("%d messages in 2 s", n)
 	}
 	s := leader.core.gens.sorted[0].status(c.now)
-	if s.Behind != 0 || s.Followers[0].Lag != 0 || s.Followers[1].Lag != 0 || !s.Followers[1].InStep {
+	if s.Behind != 0 || s.Followers[0].Lag != 0 || s.Followers[1].Lag != 0 || !s.Followers[1].InSync {
 		t.Errorf("%+v", s)
 	}
 }

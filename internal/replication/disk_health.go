@@ -83,7 +83,7 @@ func (r *Runner) watchDisk(ctx context.Context) {
 	for ok := true; ok; ok = wait.Sleep(ctx, r.core.cfg.FailureTimeout/4) {
 		if now := r.cfg.Store.Admit(1) != nil; now != full {
 			full = now
-			r.step(RoomChanged{Full: full})
+			r.step(SpaceChanged{Full: full})
 		}
 		failure := r.watched.failing()
 		if failure != nil && (writable || time.Since(warned) >= warnEvery) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -26,24 +27,24 @@ type Probe struct {
 // ServesReads reports that consumers read from a peer.
 type ServesReads struct{ Peer topology.Ordinal }
 
-// Opened starts leading or following Gen. A log that Begins omits begins at 0. Opened, SealAsked,
-// FetchAsked and Applied come from ownership, and are carried out in order.
+// Opened starts leading or following Gen. A log that Begins omits begins at 0. Opened, SealRequested,
+// FetchRequested and Applied come from ownership, and are carried out in order.
 type Opened struct {
 	Gen       topology.Generation
 	Begins    []topology.LogEnd
 	PollsFrom time.Time // the leader has no lease before (P8)
 
-	asked time.Time // set by the Core
+	requested time.Time // set by the Core
 }
 
-// SealAsked stops all appends to Gen. Each request gets one Sealed.
-type SealAsked struct {
+// SealRequested stops all appends to Gen. Each request gets one Sealed.
+type SealRequested struct {
 	Gen    topology.Generation
 	Ballot topology.Ballot
 }
 
-// FetchAsked copies pieces to this replica, which has promised Ballot. Fetched reports the result.
-type FetchAsked struct {
+// FetchRequested copies pieces to this replica, which has promised Ballot. Fetched reports the result.
+type FetchRequested struct {
 	Gen    topology.Generation
 	Ballot topology.Ballot
 	Pieces []topology.Piece
@@ -52,13 +53,13 @@ type FetchAsked struct {
 // Applied closes the generations of a decision.
 type Applied struct{ Decision topology.Decision }
 
-// Round appends batches as the leader of Gen, and Resolve reports the results. Step sets Base and
+// GroupCommit appends batches as the leader of Gen, and Resolve reports the results. Step sets Base and
 // Version, in the appends and in their bytes. The Core keeps only those bytes, until it releases Ref.
-type Round struct {
-	ID     uint64 // never used twice
-	Gen    topology.GenerationID
-	Chunks []*data.Append
-	Ref    *Ref // of the batches, held once by the Core; may be nil
+type GroupCommit struct {
+	ID      uint64 // never used twice
+	Gen     topology.GenerationID
+	Batches []*data.Append
+	Ref     *Ref // of the batches, held once by the Core; may be nil
 }
 
 // Stored reports that a Store has ended. Err of each of its Appends is set.
@@ -66,14 +67,14 @@ type Stored struct{ ID uint64 }
 
 // Surveyed is the result of a Survey.
 type Surveyed struct {
-	ID     uint64
-	Held   []Held
-	Partly bool // as in CutDone
-	Err    error
+	ID      uint64
+	Logs    []LocalLog
+	Partial bool // as in Truncated
+	Err     error
 }
 
-// Held describes a log in the local store.
-type Held struct {
+// LocalLog describes a log in the local store.
+type LocalLog struct {
 	Log           topology.LogID
 	Layout        topology.Layout
 	Start         topology.Offset
@@ -83,12 +84,12 @@ type Held struct {
 	Version       topology.Version // of its last record
 }
 
-// CutDone is the result of a Cut.
-type CutDone struct {
-	ID     uint64
-	Failed []topology.LogID  // take no appends until a later Cut succeeds
-	Ended  []topology.LogEnd // decided ends of the logs that hold no later span
-	Partly bool              // the range of some logs is unknown, so they may need truncation later
+// Truncated is the result of a Truncate.
+type Truncated struct {
+	ID      uint64
+	Failed  []topology.LogID  // take no appends until a later Truncate succeeds
+	Ended   []topology.LogEnd // decided ends of the logs that hold no later span
+	Partial bool              // the range of some logs is unknown, so they may need truncation later
 }
 
 // Flushed is the result of a Flush.
@@ -97,24 +98,24 @@ type Flushed struct {
 	Err error
 }
 
-// PiecesFetched is the result of a FetchPieces. Held describes the logs of the pieces.
+// PiecesFetched is the result of a FetchPieces. Logs describes the logs of the pieces.
 type PiecesFetched struct {
 	ID   uint64
-	Held []Held
+	Logs []LocalLog
 	Err  error
 }
 
-// ChunksRead is the result of a Read. The first batch contains or follows From.
-type ChunksRead struct {
-	ID     uint64
-	Start  topology.Offset // of the log (P9)
-	Chunks []ReadChunk
-	Ref    *Ref // of the batches, held once by the Core; may be nil
-	Err    error
+// BatchesRead is the result of a Read. The first batch contains or follows From.
+type BatchesRead struct {
+	ID      uint64
+	Start   topology.Offset // of the log (P9)
+	Batches []ReadBatch
+	Ref     *Ref // of the batches, held once by the Core; may be nil
+	Err     error
 }
 
-// ReadChunk is a complete record batch and its offsets.
-type ReadChunk struct {
+// ReadBatch is a complete record batch and its offsets.
+type ReadBatch struct {
 	Base, Next topology.Offset
 	Batch      []byte
 }
@@ -133,8 +134,8 @@ type Disconnected struct{ Conn uint64 }
 // Received is a message from a peer. The Core owns Msg from now on.
 type Received struct {
 	Conn uint64
-	Msg  Message
-	Ref  *Ref // of the batches of an AppendChunks, held once by the Core; may be nil
+	Msg  wire.Message
+	Ref  *Ref // of the batches of a wire.Append, held once by the Core; may be nil
 }
 
 // StartMoved reports that the start of a log has moved in the local store (P9).
@@ -143,32 +144,32 @@ type StartMoved struct {
 	Start topology.Offset
 }
 
-// RoomChanged reports whether the local disk has space for produce requests (P5).
-type RoomChanged struct{ Full bool }
+// SpaceChanged reports whether the local disk has space for produce requests (P5).
+type SpaceChanged struct{ Full bool }
 
 // Filled reports that repair has added records to a log (P6).
-type Filled struct{ Held Held }
+type Filled struct{ Local LocalLog }
 
 func (Tick) event()           {}
 func (Overdue) event()        {}
 func (Probe) event()          {}
 func (ServesReads) event()    {}
 func (Opened) event()         {}
-func (SealAsked) event()      {}
-func (FetchAsked) event()     {}
+func (SealRequested) event()  {}
+func (FetchRequested) event() {}
 func (Applied) event()        {}
-func (*Round) event()         {}
+func (*GroupCommit) event()   {}
 func (Stored) event()         {}
 func (Surveyed) event()       {}
-func (CutDone) event()        {}
+func (Truncated) event()      {}
 func (Flushed) event()        {}
 func (*PiecesFetched) event() {}
-func (*ChunksRead) event()    {}
+func (*BatchesRead) event()   {}
 func (Connected) event()      {}
 func (Disconnected) event()   {}
 func (*Received) event()      {}
 func (StartMoved) event()     {}
-func (RoomChanged) event()    {}
+func (SpaceChanged) event()   {}
 func (Filled) event()         {}
 
 // Effect is an output of a Core. The effects of a Step must be started in order and before the next
@@ -193,11 +194,11 @@ type TopicLayout struct {
 }
 
 // Send queues a message on a connection. Whoever carries it out releases Refs once the message is
-// written or dropped. Use Clone to keep Msg beyond the next Step.
+// written or dropped. Msg must be encoded before the next Step.
 type Send struct {
 	To   topology.Ordinal
 	Conn uint64
-	Msg  Message
+	Msg  wire.Message
 	Refs []*Ref
 }
 
@@ -209,7 +210,7 @@ func (s *Send) hold(refs ...*Ref) {
 	s.Refs = append(s.Refs, refs...)
 }
 
-// Resolve reports the result of each batch of a Round: see [Runner.Append] for the errors.
+// Resolve reports the result of each batch of a GroupCommit: see [Runner.Append] for the errors.
 type Resolve struct {
 	ID    uint64
 	Bases []topology.Offset
@@ -232,12 +233,12 @@ type Survey struct {
 	ID     uint64
 	Gen    topology.Generation
 	Begins []topology.LogEnd
-	Only   []topology.LogEnd // as in Cut
+	Only   []topology.LogEnd // as in Truncate
 }
 
-// Cut truncates the logs that Decision closes to their decided ends (P4). It skips a log with a
+// Truncate truncates the logs that Decision closes to their decided ends (P4). It skips a log with a
 // later span, which was truncated before.
-type Cut struct {
+type Truncate struct {
 	ID       uint64
 	Decision topology.Decision
 	Only     []topology.LogEnd // unless nil, no other log needs to be examined (P10)
@@ -273,7 +274,7 @@ type Sealed struct {
 	Err       error
 }
 
-// Fetched is the result of a FetchAsked.
+// Fetched is the result of a FetchRequested.
 type Fetched struct {
 	Gen    topology.GenerationID
 	Ballot topology.Ballot
@@ -291,15 +292,15 @@ type LostMajority struct{ Gen topology.GenerationID }
 
 // CannotWrite reports that the leader of Gen assigns no more offsets, because a write failed (P5).
 type CannotWrite struct {
-	Gen topology.GenerationID
-	Why string
+	Gen    topology.GenerationID
+	Reason string
 }
 
 // Slow reports that this broker has persistently been a slow leader of Gen (O8).
 type Slow struct{ Gen topology.GenerationID }
 
-// LogsCut reports that all logs are durably truncated for the decisions with these Tx values.
-type LogsCut struct{ Decisions []uuid.UUID }
+// LogsTruncated reports that all logs are durably truncated for the decisions with these Tx values.
+type LogsTruncated struct{ Decisions []uuid.UUID }
 
 // Behind reports that a follower lacks the decision that opened Gen (P2).
 type Behind struct {
@@ -310,21 +311,21 @@ type Behind struct {
 // Learn reports that a leader writes to a topic that is unknown here (T3).
 type Learn struct{ Topic uuid.UUID }
 
-func (*Store) effect()       {}
-func (*Send) effect()        {}
-func (*Resolve) effect()     {}
-func (*Advance) effect()     {}
-func (*Survey) effect()      {}
-func (*Cut) effect()         {}
-func (*Flush) effect()       {}
-func (*FetchPieces) effect() {}
-func (*Read) effect()        {}
-func (*Sealed) effect()      {}
-func (*Fetched) effect()     {}
-func (*Silent) effect()      {}
-func (LostMajority) effect() {}
-func (CannotWrite) effect()  {}
-func (Slow) effect()         {}
-func (Behind) effect()       {}
-func (LogsCut) effect()      {}
-func (Learn) effect()        {}
+func (*Store) effect()        {}
+func (*Send) effect()         {}
+func (*Resolve) effect()      {}
+func (*Advance) effect()      {}
+func (*Survey) effect()       {}
+func (*Truncate) effect()     {}
+func (*Flush) effect()        {}
+func (*FetchPieces) effect()  {}
+func (*Read) effect()         {}
+func (*Sealed) effect()       {}
+func (*Fetched) effect()      {}
+func (*Silent) effect()       {}
+func (LostMajority) effect()  {}
+func (CannotWrite) effect()   {}
+func (Slow) effect()          {}
+func (Behind) effect()        {}
+func (LogsTruncated) effect() {}
+func (Learn) effect()         {}

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -36,11 +37,11 @@ type followerState struct {
 	grantedUntil time.Time // when all grants have expired (P8)
 }
 
-// frame is an AppendChunks on its way to the disk.
+// frame is a wire.Append on its way to the disk.
 type frame struct {
 	cn      *conn
 	g       *generation
-	m       *AppendChunks
+	m       *wire.Append
 	ref     *Ref
 	items   []frameItem   // by batch
 	appends []data.Append // by batch
@@ -50,10 +51,10 @@ type frame struct {
 type frameItem struct {
 	l      *span // nil if the log is unknown
 	next   topology.Offset
-	reason Reason // why it is rejected
-	write  bool   // it is neither rejected nor a duplicate
-	jump   bool   // it skips offsets that are below the start of the log (P9)
-	queued bool   // it was given to the store
+	reason wire.Reason // why it is rejected
+	write  bool        // it is neither rejected nor a duplicate
+	jump   bool        // it skips offsets that are below the start of the log (P9)
+	queued bool        // it was given to the store
 }
 
 // open reports the local ends to the leader of a new generation.
@@ -94,36 +95,36 @@ func (fo *follower) heardLeader(g *generation) {
 
 func (fo *follower) receive(cn *conn, ev *Received) {
 	switch m := ev.Msg.(type) {
-	case *AppendChunks:
+	case *wire.Append:
 		fo.handleAppend(cn, m, ev.Ref)
-	case *Begin:
+	case *wire.Begin:
 		fo.handleBegin(cn, m)
-	case *Heartbeat:
+	case *wire.Heartbeat:
 		fo.handleHeartbeat(cn, m)
 	}
 }
 
 // accepts returns the generation if the given incarnation may append to it here, or else the reason.
-func (fo *follower) accepts(id topology.GenerationID, run uuid.UUID) (*generation, Reason) {
+func (fo *follower) accepts(id topology.GenerationID, incarnation uuid.UUID) (*generation, wire.Reason) {
 	g := fo.gens.byID[id]
 	switch {
 	case g == nil && id.Version <= fo.gens.closed[id.Start]:
-		return nil, ReasonClosed
+		return nil, wire.ReasonClosed
 	case g == nil:
-		return nil, ReasonUnknown
-	case g.desc.Run != run:
-		return nil, ReasonRun
+		return nil, wire.ReasonUnknown
+	case g.desc.Run != incarnation:
+		return nil, wire.ReasonIncarnation
 	case g.role != roleFollower:
-		return nil, ReasonNotReplica
+		return nil, wire.ReasonNotReplica
 	case g.sealed:
-		return nil, ReasonClosed
+		return nil, wire.ReasonClosed
 	}
-	return g, ReasonNone
+	return g, wire.ReasonNone
 }
 
-func (fo *follower) handleBegin(cn *conn, m *Begin) {
-	if g, reason := fo.accepts(m.Gen, m.Run); reason != ReasonNone {
-		fo.step.send(cn, &Ends{Gen: m.Gen, Session: m.Session, Why: reason, Disk: fo.cfg.Disk})
+func (fo *follower) handleBegin(cn *conn, m *wire.Begin) {
+	if g, reason := fo.accepts(m.Gen, m.Incarnation); reason != wire.ReasonNone {
+		fo.step.send(cn, &wire.Ends{Gen: m.Gen, Session: m.Session, Reason: reason, Disk: fo.cfg.Disk})
 	} else {
 		fo.heardLeader(g)
 		fo.sendEnds(cn, g, m.Session)
@@ -131,21 +132,21 @@ func (fo *follower) handleBegin(cn *conn, m *Begin) {
 }
 
 func (fo *follower) sendEnds(to *conn, g *generation, session uint64) {
-	m := &Ends{Gen: g.id, Session: session, Disk: fo.cfg.Disk}
+	m := &wire.Ends{Gen: g.id, Session: session, Disk: fo.cfg.Disk}
 	g.activateChanged(g.begins)
 	for _, l := range g.active {
 		if l.durable > l.begin {
-			m.Logs = append(m.Logs, LogMark{Log: l.log, End: l.durable})
+			m.Logs = append(m.Logs, wire.SpanEnd{Log: l.log, End: l.durable})
 		}
 	}
 	fo.step.send(to, m)
 }
 
-func (fo *follower) handleHeartbeat(cn *conn, m *Heartbeat) {
+func (fo *follower) handleHeartbeat(cn *conn, m *wire.Heartbeat) {
 	a := fo.step.heartbeatAcks.take()
-	g, reason := fo.accepts(m.Gen, m.Run)
-	*a = HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Why: reason, Full: fo.diskFull}
-	if reason == ReasonNone {
+	g, reason := fo.accepts(m.Gen, m.Incarnation)
+	*a = wire.HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Reason: reason, Full: fo.diskFull}
+	if reason == wire.ReasonNone {
 		fo.heardLeader(g)
 		a.Term = fo.grantLease(g, m.Term)
 		for _, mark := range m.Marks {
@@ -157,38 +158,35 @@ func (fo *follower) handleHeartbeat(cn *conn, m *Heartbeat) {
 	fo.step.send(cn, a)
 }
 
-func (fo *follower) handleAppend(cn *conn, m *AppendChunks, ref *Ref) {
-	g, reason := fo.accepts(m.Gen, m.Run)
-	if reason != ReasonNone {
+func (fo *follower) handleAppend(cn *conn, m *wire.Append, ref *Ref) {
+	g, reason := fo.accepts(m.Gen, m.Incarnation)
+	if reason != wire.ReasonNone {
 		a := fo.step.acks.take()
-		*a = Ack{Gen: m.Gen, Seq: m.Seq, Why: reason, Refused: a.Refused[:0]}
+		*a = wire.Ack{Gen: m.Gen, Seq: m.Seq, Reason: reason, Rejected: a.Rejected[:0]}
 		fo.step.send(cn, a)
 		ref.Release()
 		return
 	}
 	fo.heardLeader(g)
-	f := fo.takeFrame(len(m.Chunks))
+	f := fo.takeFrame(len(m.Entries))
 	f.cn, f.g, f.m, f.ref = cn, g, m, ref
-	for i := range m.Chunks {
-		f.items[i] = fo.admit(g, &m.Chunks[i])
-		if f.items[i].write {
-			w := &m.Chunks[i]
-			f.appends[i] = data.Append{
-				Log: w.Log, Version: g.desc.Version, Batch: w.Batch, Internal: w.Internal, Placed: true, Base: w.Base,
-			}
+	for i := range m.Entries {
+		w := &m.Entries[i]
+		if f.items[i] = fo.admit(g, w); f.items[i].write {
+			f.appends[i] = data.Append{Log: w.Log, Version: g.desc.Version, Batch: w.Batch, Internal: w.Internal, Placed: true, Base: w.Base}
 		}
 	}
 	fo.writes.enqueue(f)
 }
 
 // admit decides whether a batch is written, skipped or rejected.
-func (fo *follower) admit(g *generation, w *WireChunk) frameItem {
+func (fo *follower) admit(g *generation, w *wire.Entry) frameItem {
 	h, err := recordbatch.ParseHeader(w.Batch)
 	if err != nil || h.BaseOffset != w.Base || h.Version != g.desc.Version || h.Size() != len(w.Batch) {
-		return frameItem{reason: ReasonFailed}
+		return frameItem{reason: wire.ReasonFailed}
 	}
 	l, reason := fo.spanOf(g, w)
-	if reason != ReasonNone {
+	if reason != wire.ReasonNone {
 		return frameItem{l: l, reason: reason}
 	}
 	fo.applyMarks(l, w.HighWatermark, w.Start)
@@ -200,7 +198,7 @@ func (fo *follower) admit(g *generation, w *WireChunk) frameItem {
 	case w.Base > l.next && w.Base <= l.start:
 		it.write, it.jump = true, true
 	default:
-		it.reason = ReasonExpected
+		it.reason = wire.ReasonExpected
 		return it
 	}
 	l.next = max(l.next, it.next)
@@ -208,29 +206,29 @@ func (fo *follower) admit(g *generation, w *WireChunk) frameItem {
 }
 
 // spanOf returns the span of a batch. It never creates a log of an unknown topic (T3).
-func (fo *follower) spanOf(g *generation, w *WireChunk) (*span, Reason) {
+func (fo *follower) spanOf(g *generation, w *wire.Entry) (*span, wire.Reason) {
 	l := g.activate(w.Log)
 	if l == nil {
 		switch fo.cfg.Topics.Known(w.Log.Topic) {
 		case TopicUnknown:
 			fo.step.emit(Learn{Topic: w.Log.Topic})
-			return nil, ReasonUnknownTopic
+			return nil, wire.ReasonUnknownTopic
 		case TopicDeleted:
-			return nil, ReasonUnknownTopic
+			return nil, wire.ReasonUnknownTopic
 		}
 		if !g.inRange(w.Log, w.Layout) {
-			return nil, ReasonFailed
+			return nil, wire.ReasonFailed
 		}
 		l = g.addSpan(w.Log, w.Layout, 0)
 		fo.layouts.learn(w.Log.Topic, w.Layout)
 	}
 	if l.dropped {
-		return l, ReasonUnknownTopic
+		return l, wire.ReasonUnknownTopic
 	}
 	if fo.untruncated.has(w.Log) || l.stale {
-		return l, ReasonFailed
+		return l, wire.ReasonFailed
 	}
-	return l, ReasonNone
+	return l, wire.ReasonNone
 }
 
 // applyMarks takes the leader's high watermark and log start, which only grow (P1, P9).
@@ -273,18 +271,18 @@ func (fo *follower) stored(f *frame) {
 			}
 		}
 		if it.write && it.l.durable < it.next {
-			it.reason = ReasonFailed
+			it.reason = wire.ReasonFailed
 			if it.l.dropped {
-				it.reason = ReasonUnknownTopic
+				it.reason = wire.ReasonUnknownTopic
 			}
 			it.l.next = it.l.queued
 		}
 	}
 	if !g.sealed && fo.conns[f.cn.id] == f.cn {
 		a := fo.step.acks.take()
-		*a = Ack{Gen: g.id, Seq: f.m.Seq, Refused: a.Refused[:0]}
+		*a = wire.Ack{Gen: g.id, Seq: f.m.Seq, Rejected: a.Rejected[:0]}
 		for i := range f.items {
-			f.items[i].reject(a, f.m.Chunks[i].Log)
+			f.items[i].reject(a, f.m.Entries[i].Log)
 		}
 		fo.grantLease(g, 0)
 		fo.step.send(f.cn, a)
@@ -293,18 +291,18 @@ func (fo *follower) stored(f *frame) {
 }
 
 // reject adds a rejection to a if the batch is not durable, at most one for each log.
-func (it *frameItem) reject(a *Ack, log topology.LogID) {
-	if it.reason == ReasonNone && it.l.durable < it.next {
-		it.reason = ReasonExpected // a duplicate of a batch whose write then failed
+func (it *frameItem) reject(a *wire.Ack, log topology.LogID) {
+	if it.reason == wire.ReasonNone && it.l.durable < it.next {
+		it.reason = wire.ReasonExpected // a duplicate of a batch whose write then failed
 	}
-	if it.reason == ReasonNone || slices.ContainsFunc(a.Refused, func(r Refusal) bool { return r.Log == log }) {
+	if it.reason == wire.ReasonNone || slices.ContainsFunc(a.Rejected, func(r wire.Rejection) bool { return r.Log == log }) {
 		return
 	}
-	r := Refusal{Log: log, Why: it.reason}
+	r := wire.Rejection{Log: log, Reason: it.reason}
 	if it.l != nil {
 		r.Expected = it.l.durable
 	}
-	a.Refused = append(a.Refused, r)
+	a.Rejected = append(a.Rejected, r)
 }
 
 func (fo *follower) takeFrame(n int) *frame {
@@ -327,7 +325,7 @@ func (fo *follower) freeFrame(f *frame) {
 }
 
 // filled moves the end of a span that repair has extended.
-func (fo *follower) filled(h Held) {
+func (fo *follower) filled(h LocalLog) {
 	for _, g := range fo.gens.sorted {
 		l := g.activate(h.Log)
 		if l != nil && !g.sealed && g.role == roleFollower && h.Version == g.desc.Version && l.queued == l.durable && l.next == l.durable && h.End > l.durable {

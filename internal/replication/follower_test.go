@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -37,8 +38,8 @@ func TestP2F13UnknownGeneration(t *testing.T) {
 // O15: frames of another incarnation are rejected.
 func TestP2O15OnlyTheNamedRun(t *testing.T) {
 	c := three(t)
-	m := &AppendChunks{Gen: topology.GenerationID{Start: token.Min, Version: 1}, Run: uuid.UUID{1}, Seq: 1}
-	if _, why := c.brokers[1].core.follower.accepts(m.Gen, m.Run); why != ReasonRun {
+	m := &wire.Append{Gen: topology.GenerationID{Start: token.Min, Version: 1}, Incarnation: uuid.UUID{1}, Seq: 1}
+	if _, why := c.brokers[1].core.follower.accepts(m.Gen, m.Incarnation); why != wire.ReasonIncarnation {
 		t.Errorf("%v", why)
 	}
 	c.brokers[0].start(2)
@@ -148,12 +149,12 @@ func TestO12LeaderChecksTheDisk(t *testing.T) {
 	o := c.append(0, 1, 0)
 	c.brokers[0].busy()
 	f := b.core.gens.sorted[0].lead.followers[0]
-	b.step(&Received{Conn: conn + 100, Msg: &Ends{
-		Gen: b.core.gens.sorted[0].id, Session: f.session, Disk: uuid.UUID{0xee}, Logs: []LogMark{{Log: testLog(0), End: 1}},
+	b.step(&Received{Conn: conn + 100, Msg: &wire.Ends{
+		Gen: b.core.gens.sorted[0].id, Session: f.session, Disk: uuid.UUID{0xee}, Logs: []wire.SpanEnd{{Log: testLog(0), End: 1}},
 	}})
 	o.open(t)
-	b.step(&Received{Conn: conn + 100, Msg: &Ends{
-		Gen: b.core.gens.sorted[0].id, Session: f.session, Disk: c.brokers[1].disk, Logs: []LogMark{{Log: testLog(0), End: 1}},
+	b.step(&Received{Conn: conn + 100, Msg: &wire.Ends{
+		Gen: b.core.gens.sorted[0].id, Session: f.session, Disk: c.brokers[1].disk, Logs: []wire.SpanEnd{{Log: testLog(0), End: 1}},
 	}})
 	o.ok(t)
 }
@@ -168,10 +169,10 @@ func TestO12OtherDiskIsNoReplica(t *testing.T) {
 	b.step(Opened{Gen: g})
 	for b.busy() {
 	}
-	if look := b.core.Look(c.now); len(look) != 1 || look[0].Follower {
+	if look := b.core.Generations(c.now); len(look) != 1 || look[0].Follower {
 		t.Errorf("%+v", look)
 	}
-	if _, why := b.core.follower.accepts(g.ID(), g.Run); why != ReasonNotReplica {
+	if _, why := b.core.follower.accepts(g.ID(), g.Run); why != wire.ReasonNotReplica {
 		t.Errorf("it answers a leader with %q", why)
 	}
 }

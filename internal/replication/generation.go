@@ -114,7 +114,7 @@ func (t *generationTable) add(g topology.Generation, begins []topology.LogEnd) *
 	}
 	if r, ok := g.Replica(t.cfg.Self); ok && r.Disk == t.cfg.Disk {
 		n.role = roleFollower
-		if g.Leader == t.cfg.Self && g.Run == t.cfg.Run {
+		if g.Leader == t.cfg.Self && g.Run == t.cfg.Incarnation {
 			n.role = roleLeader
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// groupCommit is the batches of one Round. Group commits are reused, so their lifetime has two rules:
+// groupCommit is the batches of one GroupCommit. Group commits are reused, so their lifetime has two rules:
 //
 //  1. Between Steps, refs counts every reference. The write queue needs no count of its own: a
 //     queued group commit has an unstored batch, which stays in its pending list.
@@ -88,7 +88,7 @@ func (c *committer) stored(r *groupCommit) {
 		case b.failed && !g.lead.stopped:
 			g.lead.stopped = true
 			if !g.sealed {
-				c.step.emit(CannotWrite{Gen: g.id, Why: fmt.Sprint(a.Err)})
+				c.step.emit(CannotWrite{Gen: g.id, Reason: fmt.Sprint(a.Err)})
 			}
 		}
 		c.advance(l)

@@ -39,7 +39,7 @@ func TestP1RejectedBatchesInAGroupCommit(t *testing.T) {
 				leader, result := c.brokers[0], &outcome{}
 				leader.rounds[1], leader.stalled = result, true
 				gen := topology.GenerationID{Start: token.Min, Version: 1}
-				for _, e := range leader.core.Step(c.now, &Round{ID: 1, Gen: gen, Chunks: batches, Ref: ref}) {
+				for _, e := range leader.core.Step(c.now, &GroupCommit{ID: 1, Gen: gen, Batches: batches, Ref: ref}) {
 					leader.carryOut(e)
 					if s, ok := e.(*Send); ok {
 						for _, held := range s.Refs {

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -32,7 +33,7 @@ type cluster struct {
 type envelope struct {
 	to   *broker
 	conn uint64 // of the receiver
-	msg  Message
+	msg  wire.Message
 }
 
 type broker struct {
@@ -42,7 +43,7 @@ type broker struct {
 	run     uuid.UUID
 	core    *Core
 	logs    map[topology.LogID]*memLog
-	topics  map[uuid.UUID]Knowledge
+	topics  map[uuid.UUID]TopicState
 	peers   map[uint64]peerEnd // by local connection
 
 	stores  []*Store       // waiting to be carried out
@@ -53,7 +54,7 @@ type broker struct {
 	sealed   []Sealed
 	fetched  []Fetched
 	silent   []Silent
-	notes    []Effect // LostMajority, CannotWrite, Behind, LogsCut, Learn
+	notes    []Effect // LostMajority, CannotWrite, Behind, LogsTruncated, Learn
 	cuts     int
 	fails    map[topology.LogID]error // the error of the next appends to a log
 	cutFails map[topology.LogID]bool
@@ -128,7 +129,7 @@ func newCluster(t testing.TB, n int, tune ...func(*CoreConfig)) *cluster {
 	for o := range n {
 		b := &broker{
 			c: c, ordinal: topology.Ordinal(o), disk: uuid.UUID{0xd, byte(o)}, logs: map[topology.LogID]*memLog{},
-			topics: map[uuid.UUID]Knowledge{testTopic: TopicKnown}, rounds: map[uint64]*outcome{},
+			topics: map[uuid.UUID]TopicState{testTopic: TopicKnown}, rounds: map[uint64]*outcome{},
 			fails: map[topology.LogID]error{}, cutFails: map[topology.LogID]bool{},
 		}
 		c.brokers = append(c.brokers, b)
@@ -140,7 +141,7 @@ func newCluster(t testing.TB, n int, tune ...func(*CoreConfig)) *cluster {
 // start begins a new incarnation, which keeps only the disk.
 func (b *broker) start(run byte, tune ...func(*CoreConfig)) {
 	b.run = uuid.UUID{0xf, byte(b.ordinal), run}
-	cfg := CoreConfig{Self: b.ordinal, Disk: b.disk, Run: b.run, Topics: b, Window: 1 << 20}
+	cfg := CoreConfig{Self: b.ordinal, Disk: b.disk, Incarnation: b.run, Topics: b, Window: 1 << 20}
 	for _, f := range tune {
 		f(&cfg)
 	}
@@ -149,7 +150,7 @@ func (b *broker) start(run byte, tune ...func(*CoreConfig)) {
 	b.stores, b.later = nil, nil
 }
 
-func (b *broker) Known(topic uuid.UUID) Knowledge { return b.topics[topic] }
+func (b *broker) Known(topic uuid.UUID) TopicState { return b.topics[topic] }
 
 func (b *broker) Deleted(topic uuid.UUID) bool { return b.Known(topic) == TopicDeleted }
 
@@ -245,7 +246,11 @@ func (b *broker) carryOut(e Effect) {
 	case *Send:
 		b.sent++
 		if p, ok := b.peers[e.Conn]; ok {
-			b.c.queue = append(b.c.queue, envelope{to: p.to, conn: p.conn, msg: Clone(e.Msg)})
+			msg, err := wire.Decode(e.Msg.Kind(), wire.Encode(nil, e.Msg))
+			if err != nil {
+				b.c.t.Fatal(err)
+			}
+			b.c.queue = append(b.c.queue, envelope{to: p.to, conn: p.conn, msg: msg})
 		}
 	case *Resolve:
 		o := b.rounds[e.ID]
@@ -263,9 +268,9 @@ func (b *broker) carryOut(e Effect) {
 			}
 		}
 	case *Survey:
-		b.later = append(b.later, func() Event { return Surveyed{ID: e.ID, Held: b.survey(e.Gen, e.Begins)} })
-	case *Cut:
-		b.later = append(b.later, func() Event { return CutDone{ID: e.ID, Failed: b.cut(&e.Decision)} })
+		b.later = append(b.later, func() Event { return Surveyed{ID: e.ID, Logs: b.survey(e.Gen, e.Begins)} })
+	case *Truncate:
+		b.later = append(b.later, func() Event { return Truncated{ID: e.ID, Failed: b.cut(&e.Decision)} })
 	case *Flush:
 		b.flushes++
 		b.later = append(b.later, func() Event { return Flushed{ID: e.ID, Err: b.flushErr} })
@@ -285,15 +290,15 @@ func (b *broker) carryOut(e Effect) {
 	}
 }
 
-func (b *broker) survey(g topology.Generation, begins []topology.LogEnd) []Held {
-	var held []Held
+func (b *broker) survey(g topology.Generation, begins []topology.LogEnd) []LocalLog {
+	var held []LocalLog
 	for p := range testPartitions {
 		id := testLog(p)
 		l := b.logs[id]
 		if l == nil || l.end() == 0 {
 			continue
 		}
-		h := Held{Log: id, Layout: testPartitions, Start: l.start, End: l.end(), Last: l.end(), HighWatermark: l.hw, Version: l.version()}
+		h := LocalLog{Log: id, Layout: testPartitions, Start: l.start, End: l.end(), Last: l.end(), HighWatermark: l.hw, Version: l.version()}
 		if h.Version == g.Version {
 			begin := topology.Offset(0)
 			for _, e := range begins {
@@ -342,14 +347,14 @@ func (b *broker) fetch(e *FetchPieces) Event {
 	}
 	for _, begin := range e.Begins {
 		l := b.log(begin.Log)
-		r.Held = append(r.Held, Held{Log: begin.Log, Layout: testPartitions, End: l.contiguous(begin.End), Version: e.Gen.Version})
+		r.Logs = append(r.Logs, LocalLog{Log: begin.Log, Layout: testPartitions, End: l.contiguous(begin.End), Version: e.Gen.Version})
 	}
 	return r
 }
 
 func (b *broker) read(e *Read) Event {
 	l := b.log(e.Log)
-	r := &ChunksRead{ID: e.ID, Start: l.start}
+	r := &BatchesRead{ID: e.ID, Start: l.start}
 	if e.From < l.start || e.From > l.end() {
 		r.Err = &data.OutOfRange{Start: l.start, End: l.end()}
 		return r
@@ -357,7 +362,7 @@ func (b *broker) read(e *Read) Event {
 	size := 0
 	for _, ch := range l.chunks {
 		if ch.next > e.From && ch.next <= e.To && (size == 0 || size+len(ch.bytes) <= e.Max) {
-			r.Chunks = append(r.Chunks, ReadChunk{Base: ch.base, Next: ch.next, Batch: ch.bytes})
+			r.Batches = append(r.Batches, ReadBatch{Base: ch.base, Next: ch.next, Batch: ch.bytes})
 			size += len(ch.bytes)
 		}
 	}
@@ -417,10 +422,10 @@ func (c *cluster) deliver(i int) {
 	e.to.step(&Received{Conn: e.conn, Msg: e.msg})
 }
 
-func brief(m Message) any {
-	if a, ok := m.(*AppendChunks); ok {
+func brief(m wire.Message) any {
+	if a, ok := m.(*wire.Append); ok {
 		s := fmt.Sprintf("v%d seq %d", a.Gen.Version, a.Seq)
-		for _, ch := range a.Chunks {
+		for _, ch := range a.Entries {
 			s += fmt.Sprintf(" p%d@%d", ch.Log.Partition, ch.Base)
 		}
 		return s
@@ -484,7 +489,7 @@ func (c *cluster) appendTagged(leader int, v topology.Version, tag string, ps ..
 		o.tags = append(o.tags, t)
 		chunks = append(chunks, &data.Append{Log: testLog(p), Batch: testBatch(t, 1)})
 	}
-	b.step(&Round{ID: c.lastCall, Gen: topology.GenerationID{Start: token.Min, Version: v}, Chunks: chunks})
+	b.step(&GroupCommit{ID: c.lastCall, Gen: topology.GenerationID{Start: token.Min, Version: v}, Batches: chunks})
 	return o
 }
 
@@ -552,7 +557,7 @@ func (c *cluster) decide(v topology.Version, round uint64, leader int, voters ..
 	for _, o := range voters {
 		b := c.brokers[o]
 		n := len(b.sealed)
-		b.step(SealAsked{Gen: g, Ballot: ballot})
+		b.step(SealRequested{Gen: g, Ballot: ballot})
 		c.run()
 		if len(b.sealed) == n {
 			c.t.Fatalf("seed %d: broker %d does not answer the seal\n%s", c.seed, o, c.history())
@@ -590,7 +595,7 @@ func (c *cluster) copyTail(g topology.Generation, ballot topology.Ballot, d topo
 			}
 		}
 		if len(pieces) > 0 {
-			b.step(FetchAsked{Gen: g, Ballot: ballot, Pieces: pieces})
+			b.step(FetchRequested{Gen: g, Ballot: ballot, Pieces: pieces})
 			c.run()
 			if f := b.fetched[len(b.fetched)-1]; f.Err != nil {
 				c.t.Fatal(f.Err)

@@ -57,21 +57,21 @@ func (ld *leader) open(g *generation) {
 	}
 }
 
-func (ld *leader) append(ev *Round) {
+func (ld *leader) append(ev *GroupCommit) {
 	g := ld.gens.byID[ev.Gen]
 	if err := ld.checkAppend(g, ev); err != nil {
 		res := ld.step.resolves.take()
 		res.ID, res.Bases, res.Errs = ev.ID, res.Bases[:0], res.Errs[:0]
-		for range ev.Chunks {
+		for range ev.Batches {
 			res.Bases, res.Errs = append(res.Bases, 0), append(res.Errs, err)
 		}
 		ev.Ref.Release()
 		return
 	}
-	r := ld.commits.take(len(ev.Chunks))
+	r := ld.commits.take(len(ev.Batches))
 	defer ld.commits.release(r)
 	r.id, r.g, r.ref = ev.ID, g, ev.Ref
-	for i, a := range ev.Chunks {
+	for i, a := range ev.Batches {
 		b := &r.batches[i]
 		*b = pendingBatch{commit: r, index: i}
 		if err := ld.assignOffsets(g, b, a); err != nil {
@@ -96,7 +96,7 @@ func (ld *leader) append(ev *Round) {
 }
 
 // checkAppend returns the error that rejects a whole group commit, or nil.
-func (ld *leader) checkAppend(g *generation, ev *Round) error {
+func (ld *leader) checkAppend(g *generation, ev *GroupCommit) error {
 	switch {
 	case g == nil:
 		return fmt.Errorf("append at version %d: %w", ev.Gen.Version, topology.ErrGenerationClosed)
@@ -111,7 +111,7 @@ func (ld *leader) checkAppend(g *generation, ev *Round) error {
 			ld.withoutQuorum(g).Round(time.Millisecond))
 	}
 	var bytes int64
-	for _, a := range ev.Chunks {
+	for _, a := range ev.Batches {
 		bytes += int64(len(a.Batch))
 	}
 	if g.lead.pendingBytes > 0 && g.lead.pendingBytes+bytes > ld.cfg.Window {

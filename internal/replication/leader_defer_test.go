@@ -40,7 +40,7 @@ func TestP11DeferredBatchesArrive(t *testing.T) {
 	}{
 		"tick": {func(c *cluster) { c.brokers[0].step(Tick{}) }, 3},
 		"seal": {func(c *cluster) {
-			c.brokers[0].step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+			c.brokers[0].step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 		}, 3},
 		"limit": {func(c *cluster) { c.commit(deferCommits - 2) }, deferCommits + 1},
 		"write after a pause": {func(c *cluster) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -47,11 +48,11 @@ func (ld *leader) tick(g *generation) {
 // heartbeat renews the lease, and sends the marks that no batch has carried.
 func (ld *leader) heartbeat(f *followerSession) {
 	m := ld.step.heartbeats.take()
-	m.Gen, m.Run, m.Sent, m.Marks = f.g.id, ld.cfg.Run, ld.step.now.UnixNano(), m.Marks[:0]
+	m.Gen, m.Incarnation, m.Sent, m.Marks = f.g.id, ld.cfg.Incarnation, ld.step.now.UnixNano(), m.Marks[:0]
 	for _, l := range f.g.lead.changed {
 		if p := &l.progress[f.index]; p.sentHW != l.hw || p.sentStart != l.start {
 			p.sentHW, p.sentStart = l.hw, l.start
-			m.Marks = append(m.Marks, Mark{Log: l.log, HighWatermark: l.hw, Start: l.start})
+			m.Marks = append(m.Marks, wire.Mark{Log: l.log, HighWatermark: l.hw, Start: l.start})
 		}
 	}
 	f.lastHeartbeat, m.Term = ld.step.now, ld.requestTerm(f)
@@ -79,12 +80,12 @@ func (g *generation) pruneChanged() {
 }
 
 // handleHeartbeatAck takes a lease grant, which counts from when the heartbeat was sent (F20).
-func (ld *leader) handleHeartbeatAck(f *followerSession, m *HeartbeatAck) {
+func (ld *leader) handleHeartbeatAck(f *followerSession, m *wire.HeartbeatAck) {
 	if f.g.sealed {
 		return
 	}
-	if m.Why != ReasonNone {
-		ld.handleRejection(f, m.Why)
+	if m.Reason != wire.ReasonNone {
+		ld.handleRejection(f, m.Reason)
 		return
 	}
 	f.heard, f.full = ld.step.now, m.Full
@@ -102,7 +103,7 @@ func (ld *leader) checkStalledWrite(g *generation) {
 		return
 	}
 	g.lead.stopped = true
-	ld.step.emit(CannotWrite{Gen: g.id, Why: fmt.Sprintf("a write has been stalled for %v", took)})
+	ld.step.emit(CannotWrite{Gen: g.id, Reason: fmt.Sprintf("a write has been stalled for %v", took)})
 }
 
 // checkSpeed reports a persistently slow leader (O8). The time since the previous tick counts as
@@ -131,12 +132,12 @@ func (ld *leader) mayBeOpening(since time.Time) bool {
 // announceOpening sends Begin for a generation that this broker is still opening, so that followers
 // do not report it as silent. Their responses match no session and are ignored.
 func (ld *leader) announceOpening(o Opened) {
-	if o.Gen.Leader != ld.cfg.Self || o.Gen.Run != ld.cfg.Run || !ld.mayBeOpening(o.asked) {
+	if o.Gen.Leader != ld.cfg.Self || o.Gen.Run != ld.cfg.Incarnation || !ld.mayBeOpening(o.requested) {
 		return
 	}
 	for _, r := range o.Gen.Replicas[1:] {
 		if cn := ld.conns.latest(r.Ordinal, true); cn != nil {
-			ld.step.send(cn, &Begin{Gen: o.Gen.ID(), Run: ld.cfg.Run, Session: ld.step.nextID()})
+			ld.step.send(cn, &wire.Begin{Gen: o.Gen.ID(), Incarnation: ld.cfg.Incarnation, Session: ld.step.nextID()})
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -24,15 +25,15 @@ type catchUpRead struct {
 	l *span
 }
 
-func (ld *leader) newAppend(g *generation) *AppendChunks {
+func (ld *leader) newAppend(g *generation) *wire.Append {
 	m := ld.step.appends.take()
-	m.Gen, m.Run, m.Chunks = g.id, ld.cfg.Run, m.Chunks[:0]
+	m.Gen, m.Incarnation, m.Entries = g.id, ld.cfg.Incarnation, m.Entries[:0]
 	return m
 }
 
 // addEntry adds a batch and the marks of its log to a message.
-func (f *followerSession) addEntry(m *AppendChunks, fl *inflight, l *span, base, next topology.Offset, batch []byte) {
-	m.Chunks = append(m.Chunks, WireChunk{
+func (f *followerSession) addEntry(m *wire.Append, fl *inflight, l *span, base, next topology.Offset, batch []byte) {
+	m.Entries = append(m.Entries, wire.Entry{
 		Log: l.log, Layout: l.layout, Base: base, HighWatermark: l.hw, Start: l.start, Internal: l.internal, Batch: batch,
 	})
 	p := &l.progress[f.index]
@@ -41,7 +42,7 @@ func (f *followerSession) addEntry(m *AppendChunks, fl *inflight, l *span, base,
 	fl.bytes += int64(len(batch))
 }
 
-func (ld *leader) sendAppend(f *followerSession, m *AppendChunks, fl *inflight) *Send {
+func (ld *leader) sendAppend(f *followerSession, m *wire.Append, fl *inflight) *Send {
 	f.seq++
 	m.Seq = f.seq
 	fl.seq, fl.sent = f.seq, ld.step.now
@@ -49,9 +50,9 @@ func (ld *leader) sendAppend(f *followerSession, m *AppendChunks, fl *inflight) 
 	return ld.step.send(f.conn, m)
 }
 
-// handleAck takes the response to an AppendChunks. Responses arrive in order, so earlier messages
+// handleAck takes the response to a wire.Append. Responses arrive in order, so earlier messages
 // without one count for nothing.
-func (ld *leader) handleAck(f *followerSession, m *Ack) {
+func (ld *leader) handleAck(f *followerSession, m *wire.Ack) {
 	for f.inflight.n > 0 && f.inflight.first().seq < m.Seq {
 		f.conn.inflightBytes -= f.inflight.first().bytes
 		f.inflight.pop()
@@ -65,15 +66,15 @@ func (ld *leader) handleAck(f *followerSession, m *Ack) {
 	if f.g.sealed {
 		return // only the decision resolves batches now
 	}
-	if m.Why != ReasonNone {
-		ld.handleRejection(f, m.Why)
+	if m.Reason != wire.ReasonNone {
+		ld.handleRejection(f, m.Reason)
 		return
 	}
 	f.heard = ld.step.now
 	f.latency += (ld.step.now.Sub(fl.sent) - f.latency) / 8
 	f.grant(fl.sent)
 	ld.publishLease(f.g)
-	if len(m.Refused) == 0 {
+	if len(m.Rejected) == 0 {
 		for _, e := range fl.ends {
 			if p := &e.l.progress[f.index]; e.next > p.acked {
 				p.acked, p.pause = e.next, 0
@@ -88,16 +89,16 @@ func (ld *leader) handleAck(f *followerSession, m *Ack) {
 
 // handlePartialAck takes an Ack with rejections. Expected acknowledges the offsets below it, and is
 // where sending resumes (P2).
-func (ld *leader) handlePartialAck(f *followerSession, m *Ack, fl *inflight) {
+func (ld *leader) handlePartialAck(f *followerSession, m *wire.Ack, fl *inflight) {
 	for _, e := range fl.ends {
 		p := &e.l.progress[f.index]
-		i := slices.IndexFunc(m.Refused, func(r Refusal) bool { return r.Log == e.l.log })
+		i := slices.IndexFunc(m.Rejected, func(r wire.Rejection) bool { return r.Log == e.l.log })
 		if i < 0 {
 			p.acked, p.pause = max(p.acked, e.next), 0
 			ld.commits.advance(e.l)
 			continue
 		}
-		rej := &m.Refused[i]
+		rej := &m.Rejected[i]
 		if rej.Expected > e.l.next {
 			continue // those offsets were never assigned in this generation
 		}
@@ -105,14 +106,14 @@ func (ld *leader) handlePartialAck(f *followerSession, m *Ack, fl *inflight) {
 			p.acked = rej.Expected
 			ld.commits.advance(e.l)
 		}
-		switch rej.Why {
-		case ReasonUnknownTopic:
+		switch rej.Reason {
+		case wire.ReasonUnknownTopic:
 			p.blocked = ld.step.now.Add(unknownTopicPause)
 			if ld.cfg.Topics.Known(e.l.log.Topic) == TopicDeleted {
 				e.l.dropped = true
 				ld.commits.dropLog(e.l)
 			}
-		case ReasonFailed:
+		case wire.ReasonFailed:
 			p.pause = min(max(failurePause, 2*p.pause), maxFailurePause)
 			p.blocked = ld.step.now.Add(p.pause)
 		}
@@ -189,7 +190,7 @@ func (ld *leader) sendPending(f *followerSession, l *span, batches []*pendingBat
 }
 
 // batchesRead sends the result of a Read, if the session still waits for it.
-func (ld *leader) batchesRead(ev *ChunksRead) {
+func (ld *leader) batchesRead(ev *BatchesRead) {
 	defer ev.Ref.Release()
 	rd := ld.reads[ev.ID]
 	delete(ld.reads, ev.ID)
@@ -212,11 +213,11 @@ func (ld *leader) batchesRead(ev *ChunksRead) {
 		l.dropped = true
 		ld.commits.dropLog(l)
 	case errors.As(ev.Err, &gone) && p.sent < l.start: // the next attempt begins at the new start
-	case ev.Err != nil || len(ev.Chunks) == 0:
+	case ev.Err != nil || len(ev.Batches) == 0:
 		p.blocked = ld.step.now.Add(failurePause)
-	case ev.Chunks[0].Base == p.sent || p.sent == l.start && ev.Chunks[0].Base <= p.sent:
+	case ev.Batches[0].Base == p.sent || p.sent == l.start && ev.Batches[0].Base <= p.sent:
 		m, fl := ld.newAppend(f.g), f.inflight.push()
-		for _, b := range ev.Chunks {
+		for _, b := range ev.Batches {
 			if len(fl.ends) > 0 && b.Base != p.sent {
 				break // a gap
 			}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -22,9 +23,9 @@ type followerSession struct {
 	session       uint64    // of the latest Begin
 	begun         time.Time // when that was sent
 	synced        bool
-	rejection     Reason // why the follower last declined to take part
-	full          bool   // its disk has no space for produce requests
-	seq           uint64 // of the latest AppendChunks
+	rejection     wire.Reason // why the follower last declined to take part
+	full          bool        // its disk has no space for produce requests
+	seq           uint64      // of the latest wire.Append
 	inflight      inflightQueue
 	lastHeartbeat time.Time
 	contact       time.Time // when the latest message that it responded to was sent (P8)
@@ -51,7 +52,7 @@ type progress struct {
 	pause     time.Duration // the latest backoff after a failed write
 }
 
-// inflight is an unacknowledged AppendChunks.
+// inflight is an unacknowledged wire.Append.
 type inflight struct {
 	seq   uint64
 	sent  time.Time
@@ -119,17 +120,17 @@ func (ld *leader) disconnected(cn *conn) {
 }
 
 // receive handles a follower's response. It ignores those for generations that are not led here.
-func (ld *leader) receive(cn *conn, msg Message) {
+func (ld *leader) receive(cn *conn, msg wire.Message) {
 	switch m := msg.(type) {
-	case *Ack:
+	case *wire.Ack:
 		if f := ld.sessionOf(m.Gen, cn); f != nil {
 			ld.handleAck(f, m)
 		}
-	case *Ends:
+	case *wire.Ends:
 		if f := ld.sessionOf(m.Gen, cn); f != nil && !f.g.sealed {
 			ld.handleEnds(f, m)
 		}
-	case *HeartbeatAck:
+	case *wire.HeartbeatAck:
 		if f := ld.sessionOf(m.Gen, cn); f != nil {
 			ld.handleHeartbeatAck(f, m)
 		}
@@ -152,7 +153,7 @@ func (ld *leader) sessionOf(id topology.GenerationID, cn *conn) *followerSession
 func (ld *leader) beginSession(f *followerSession) {
 	f.session = ld.step.nextID()
 	f.begun = ld.step.now
-	ld.step.send(f.conn, &Begin{Gen: f.g.id, Run: ld.cfg.Run, Session: f.session})
+	ld.step.send(f.conn, &wire.Begin{Gen: f.g.id, Incarnation: ld.cfg.Incarnation, Session: f.session})
 }
 
 func (ld *leader) endSession(f *followerSession) {
@@ -172,16 +173,16 @@ func (ld *leader) endSession(f *followerSession) {
 	f.reading = nil
 }
 
-func (ld *leader) handleEnds(f *followerSession, m *Ends) {
+func (ld *leader) handleEnds(f *followerSession, m *wire.Ends) {
 	if m.Session != f.session && (m.Session != 0 || f.synced) {
 		return
 	}
 	f.heard = ld.step.now
-	reason := m.Why
-	if reason == ReasonNone && m.Disk != f.disk {
-		reason = ReasonNotReplica // only the disk that the decision names may acknowledge (O12)
+	reason := m.Reason
+	if reason == wire.ReasonNone && m.Disk != f.disk {
+		reason = wire.ReasonNotReplica // only the disk that the decision names may acknowledge (O12)
 	}
-	if f.rejection = reason; reason != ReasonNone {
+	if f.rejection = reason; reason != wire.ReasonNone {
 		ld.handleRejection(f, reason)
 		return
 	}
@@ -211,10 +212,10 @@ func (ld *leader) handleEnds(f *followerSession, m *Ends) {
 }
 
 // handleRejection ends a session that the follower declined.
-func (ld *leader) handleRejection(f *followerSession, reason Reason) {
+func (ld *leader) handleRejection(f *followerSession, reason wire.Reason) {
 	ld.endSession(f)
 	f.rejection = reason
-	if reason == ReasonUnknown {
+	if reason == wire.ReasonUnknown {
 		if ld.mayBeOpening(f.g.opened) {
 			f.g.lead.awaited = ld.step.now
 		}

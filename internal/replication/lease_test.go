@@ -29,7 +29,7 @@ func TestP8AckGrantsFromTheSendTime(t *testing.T) {
 func TestP8PromiseReportsLeases(t *testing.T) {
 	left := func(c *cluster, b *broker) time.Duration {
 		t.Helper()
-		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+		b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 		if len(b.sealed) != 1 || b.sealed[0].Err != nil {
 			t.Fatalf("%+v", b.sealed)
 		}
@@ -105,7 +105,7 @@ func TestP8PromiseCoversEveryGrant(t *testing.T) {
 		c.append(0, 1, 0)
 		c.run()
 		b := c.brokers[1]
-		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+		b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 		left := b.sealed[0].LeaseLeft
 		if !lease.Valid(c.now) || lease.Valid(c.now.Add(left)) || since > time.Second && left > 330*time.Millisecond {
 			t.Errorf("%v after the upgrade: the promise reports %v, and the lease has %v left",
@@ -189,11 +189,11 @@ func TestP8LeaseLeft(t *testing.T) {
 	c.tick(300 * time.Millisecond)
 	b := c.brokers[1]
 	c.now = c.now.Add(50 * time.Millisecond)
-	b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	if left := b.sealed[0].LeaseLeft; left < 950*time.Millisecond || left > 1050*time.Millisecond { // with 10 % for drift
 		t.Errorf("%v left", left)
 	}
-	c.brokers[2].step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	c.brokers[2].step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	lease := c.brokers[0].core.gens.sorted[0].lease
 	c.tick(1100 * time.Millisecond)
 	if lease.Valid(c.now) {
@@ -210,7 +210,7 @@ func TestP8SingleReplicaLease(t *testing.T) {
 	if !lease.Valid(c.now) {
 		t.Error("no lease")
 	}
-	c.brokers[0].step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	c.brokers[0].step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	if lease.Valid(c.now) {
 		t.Error("a sealed leader has the lease")
 	}
@@ -235,7 +235,7 @@ func TestP12OnlyLaterResponsesConfirm(t *testing.T) {
 		t.Error("a healthy leader is not confirmed without a tick")
 	}
 	for _, b := range c.brokers[1:] {
-		b.step(SealAsked{Gen: g.desc, Ballot: topology.Ballot{Round: 1}})
+		b.step(SealRequested{Gen: g.desc, Ballot: topology.Ballot{Round: 1}})
 	}
 	if confirmed() || !g.lease.Valid(c.now) {
 		t.Error("want a valid lease but no confirmation after the followers were sealed")

@@ -54,7 +54,7 @@ func TestO8OpeningFollowerCountsAsAlive(t *testing.T) {
 	if _, lost := note[LostMajority](leader); lost {
 		t.Fatal("the leader gave up while its followers were opening")
 	}
-	if leader.core.Look(c.now)[0].Lease {
+	if leader.core.Generations(c.now)[0].Lease {
 		t.Fatal("a follower that is still opening granted a lease")
 	}
 	c.append(0, 1, 0).open(t)

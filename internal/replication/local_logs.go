@@ -65,7 +65,7 @@ func (ll *localLogs) logsOf(of token.Range, only []topology.LogEnd) (list []topo
 func (ll *localLogs) survey(e *Survey) Surveyed {
 	ll.replay.done = true
 	logs, all := ll.logsOf(e.Gen.Range, e.Only)
-	held := make([]Held, 0, len(logs))
+	local := make([]LocalLog, 0, len(logs))
 	for _, l := range logs {
 		begin, _ := topology.FindEnd(e.Begins, l.Log)
 		h := ll.describe(l.Log, l.Layout, e.Gen.Version, begin.End)
@@ -79,9 +79,9 @@ func (ll *localLogs) survey(e *Survey) Surveyed {
 			}
 			h.End = begin.End
 		}
-		held = append(held, h)
+		local = append(local, h)
 	}
-	return Surveyed{ID: e.ID, Held: held, Partly: !all}
+	return Surveyed{ID: e.ID, Logs: local, Partial: !all}
 }
 
 // endsInGap reports whether a log that ends at to has no record in [from, to).
@@ -94,9 +94,9 @@ func (ll *localLogs) endsInGap(log topology.LogID, from, to topology.Offset) boo
 // describe returns the local state of a log whose span of the given version starts at begin. Gaps
 // below the high watermark do not limit End. Those records are committed, so repair restores them or
 // declares them lost (P6), and neither catch-up nor a decision has to wait for them.
-func (ll *localLogs) describe(log topology.LogID, layout topology.Layout, version topology.Version, begin topology.Offset) Held {
+func (ll *localLogs) describe(log topology.LogID, layout topology.Layout, version topology.Version, begin topology.Offset) LocalLog {
 	info := ll.cfg.Store.Info(log)
-	h := Held{
+	h := LocalLog{
 		Log: log, Layout: layout, Start: info.Start, End: info.End, Last: info.End, Version: info.Version,
 		HighWatermark: ll.cfg.Store.HighWatermark(log),
 	}
@@ -112,7 +112,7 @@ func (ll *localLogs) describe(log topology.LogID, layout topology.Layout, versio
 }
 
 // truncate truncates the logs that d closes to their decided ends (P4).
-func (ll *localLogs) truncate(d *topology.Decision, only []topology.LogEnd) (done CutDone) {
+func (ll *localLogs) truncate(d *topology.Decision, only []topology.LogEnd) (done Truncated) {
 	if d.NoEnds {
 		return done
 	}
@@ -125,7 +125,7 @@ func (ll *localLogs) truncate(d *topology.Decision, only []topology.LogEnd) (don
 	}
 	for _, g := range d.Next {
 		logs, all := ll.logsOf(g.Range, only)
-		done.Partly = done.Partly || !all
+		done.Partial = done.Partial || !all
 		for _, l := range logs {
 			end, ok := d.Ended(l.Log)
 			if !ok && ll.cfg.Store.HighWatermark(l.Log) > 0 {
@@ -160,7 +160,7 @@ func (ll *localLogs) truncateLog(log topology.LogID, closed topology.Version, en
 	ll.log.Info().Stringer("topic", log.Topic).Int32("partition", int32(log.Partition)).
 		Int64("from", int64(info.End)).Int64("to", int64(end)).Msg("truncated an unacknowledged log tail")
 	ll.metrics.truncated.Add(float64(info.End - end))
-	ll.cfg.OnCut(log, end)
+	ll.cfg.OnTruncated(log, end)
 	return nil
 }
 
@@ -248,11 +248,11 @@ func (ll *localLogs) fetchPieces(ctx context.Context, e *FetchPieces) *PiecesFet
 			break
 		}
 	}
-	var held []Held
+	var local []LocalLog
 	for _, b := range e.Begins {
-		held = append(held, ll.describe(b.Log, b.Layout, e.Gen.Version, b.End))
+		local = append(local, ll.describe(b.Log, b.Layout, e.Gen.Version, b.End))
 	}
-	return &PiecesFetched{ID: e.ID, Held: held, Err: err}
+	return &PiecesFetched{ID: e.ID, Logs: local, Err: err}
 }
 
 // checkStored returns an error if a part of a piece is missing.
@@ -286,7 +286,7 @@ func (ll *localLogs) fetchPiece(ctx context.Context, gen topology.GenerationID, 
 		}
 		var batches [][]byte
 		bytes := 0
-		for _, batch := range res.Chunks {
+		for _, batch := range res.Batches {
 			h, err := recordbatch.Check(batch)
 			if err != nil {
 				return total, err

@@ -92,7 +92,7 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 		pending += s.Pending
 		for _, f := range s.Followers {
 			lag = max(lag, f.Lag)
-			if !f.InStep {
+			if !f.InSync {
 				out++
 			}
 		}

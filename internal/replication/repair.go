@@ -205,7 +205,7 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 			r.log.Info().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
 				Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).Int("peer", int(source)).Msg("fetched missing records")
 			r.losses.forgetMisses(l.log, gap)
-			r.core.step(Filled{Held: r.local.describe(l.log, l.layout, l.gen.Version, l.end)})
+			r.core.step(Filled{Local: r.local.describe(l.log, l.layout, l.gen.Version, l.end)})
 			return true
 		}
 		// An offset above the source's end is a definite miss, not a failure.
@@ -287,9 +287,9 @@ func (r *Runner) Complete(log topology.LogID, end topology.Offset) bool {
 	return len(r.repair.gapsOf(&repairLog{log: log, end: end})) == 0
 }
 
-// Whole reports whether this broker leads the range that contains start, and has all records that
+// HasInternalLogs reports whether this broker leads the range that contains start, and has all records that
 // earlier generations wrote to its internal logs (P2, P6).
-func (r *Runner) Whole(start token.Token) bool {
+func (r *Runner) HasInternalLogs(start token.Token) bool {
 	v := r.ledAt(start)
 	return v != nil && r.repair.lastScan().complete[v.id]
 }

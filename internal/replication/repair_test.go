@@ -96,7 +96,7 @@ func TestP6InternalLogsDoNotWait(t *testing.T) {
 	ends = append(ends, topology.LogEnd{Log: positions, Layout: testPartitions, End: 1})
 	follow(2)
 	eventually(t, "the positions are there", func() bool { return slow.store.Info(positions).End == 1 })
-	eventually(t, "groups can be served", func() bool { return slow.Status()[0].Whole })
+	eventually(t, "groups can be served", func() bool { return slow.Status()[0].HasInternalLogs })
 	if len(slow.store.Gaps(testLog(0), 10))+len(slow.store.Gaps(testLog(1), 10)) == 0 {
 		t.Error("the logs of users are whole too, so nothing was slow")
 	}
@@ -117,7 +117,7 @@ func TestP6ManyInternalLogs(t *testing.T) {
 	}
 	n := nodes[0]
 	n.Open(nodeGeneration(nodes, 2, 0), ends, time.Time{})
-	eventually(t, "all is here", func() bool { return len(n.Status()) > 0 && n.Status()[0].Whole })
+	eventually(t, "all is here", func() bool { return len(n.Status()) > 0 && n.Status()[0].HasInternalLogs })
 	n.mu.Lock()
 	looks := n.scans
 	n.mu.Unlock()

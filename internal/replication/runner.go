@@ -48,9 +48,9 @@ type Runner struct {
 	byID          map[uint64]Conn
 	lastConn      uint64
 	unflushed     []Conn
-	commitEvent   Round    // reused
-	receivedEvent Received // reused
-	inline        bool     // the caller of Step carries out inlineStore
+	commitEvent   GroupCommit // reused
+	receivedEvent Received    // reused
+	inline        bool        // the caller of Step carries out inlineStore
 	inlineStore   *Store
 	published     int // the Core's version in led and followed
 	scans         uint64
@@ -97,7 +97,7 @@ func New(cfg Config) (*Runner, error) {
 		return nil, err
 	}
 	r.core = NewCore(CoreConfig{
-		Self: cfg.Self, Disk: cfg.Disk, Run: cfg.Run, Topics: cfg.Topics, Layouts: known,
+		Self: cfg.Self, Disk: cfg.Disk, Incarnation: cfg.Incarnation, Topics: cfg.Topics, Layouts: known,
 		Window: cfg.Window, Level: cfg.Level, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
 		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(),
 	})
@@ -150,18 +150,16 @@ func untilAligned(d time.Duration) time.Duration {
 
 // Seal seals gen for a ballot. Seal, Fetch, Apply and Open return at once and take effect in order.
 func (r *Runner) Seal(gen topology.Generation, b topology.Ballot) {
-	r.step(SealAsked{Gen: gen, Ballot: b})
+	r.step(SealRequested{Gen: gen, Ballot: b})
 }
 
 // Fetch copies pieces for a proposer.
 func (r *Runner) Fetch(gen topology.Generation, b topology.Ballot, pieces []topology.Piece) {
-	r.step(FetchAsked{Gen: gen, Ballot: b, Pieces: pieces})
+	r.step(FetchRequested{Gen: gen, Ballot: b, Pieces: pieces})
 }
 
 // Apply closes the generations of a decision.
-func (r *Runner) Apply(d topology.Decision) {
-	r.step(Applied{Decision: d})
-}
+func (r *Runner) Apply(d topology.Decision) { r.step(Applied{Decision: d}) }
 
 // Open starts leading or following gen.
 func (r *Runner) Open(gen topology.Generation, begins []topology.LogEnd, pollsFrom time.Time) {
@@ -237,7 +235,7 @@ func (r *Runner) dispatch(effects []Effect) {
 			r.reads.do(func(context.Context) { r.readForCatchUp(e) })
 		case *Survey:
 			r.disk.do(func(context.Context) { r.step(r.local.survey(e)) })
-		case *Cut:
+		case *Truncate:
 			r.disk.do(func(context.Context) {
 				done := r.local.truncate(&e.Decision, e.Only)
 				done.ID = e.ID
@@ -258,13 +256,13 @@ func (r *Runner) dispatch(effects []Effect) {
 		case Slow:
 			r.owner.do(func(context.Context) { r.cfg.Owner.Slow(e.Gen) })
 		case CannotWrite:
-			r.log.Error().Int64("token", int64(e.Gen.Start)).Uint32("version", uint32(e.Gen.Version)).Str("why", e.Why).
+			r.log.Error().Int64("token", int64(e.Gen.Start)).Uint32("version", uint32(e.Gen.Version)).Str("why", e.Reason).
 				Msg("leader write failed; stepping down")
-			r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, e.Why) })
+			r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, e.Reason) })
 		case Behind:
 			r.owner.do(func(context.Context) { r.cfg.Owner.Behind(e.Peer, e.Gen) })
-		case LogsCut:
-			r.owner.do(func(context.Context) { r.cfg.Owner.LogsCut(e.Decisions) })
+		case LogsTruncated:
+			r.owner.do(func(context.Context) { r.cfg.Owner.LogsTruncated(e.Decisions) })
 		case Learn:
 			r.learnTopic(e.Topic)
 		default:

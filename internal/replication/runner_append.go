@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -73,7 +74,7 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches 
 	id := r.lastCall
 	r.calls[id] = c
 	r.inline = inline
-	r.commitEvent = Round{ID: id, Gen: gen, Chunks: batches, Ref: &b.ref}
+	r.commitEvent = GroupCommit{ID: id, Gen: gen, Batches: batches, Ref: &b.ref}
 	effects := r.core.Step(r.cfg.Now(), &r.commitEvent)
 	for _, a := range batches {
 		if a.Version == 0 {
@@ -110,12 +111,7 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches 
 // needsLocalWrite reports whether gen cannot commit without the local disk. The caller of Append
 // must then wait for the write anyway, and so performs it.
 func (r *Runner) needsLocalWrite(gen topology.GenerationID) bool {
-	for _, v := range *r.led.Load() {
-		if v.id == gen {
-			return v.needsLocalWrite
-		}
-	}
-	return false
+	return slices.ContainsFunc(*r.led.Load(), func(v view) bool { return v.id == gen && v.needsLocalWrite })
 }
 
 // awaitWindow waits while the window of gen is full, as when the local disk trails the followers.

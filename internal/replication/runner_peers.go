@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -41,15 +42,15 @@ func (r *Runner) send(e *Send) {
 		return
 	}
 	o := outgoings.take(func(o *outgoing) { o.done = o.release })
-	o.head = AppendHead(o.head[:0], e.Msg)
+	o.head = wire.AppendHead(o.head[:0], e.Msg)
 	o.bufs = append(o.bufs[:0], o.head)
-	if m, ok := e.Msg.(*AppendChunks); ok {
-		for i := range m.Chunks {
-			o.bufs = append(o.bufs, m.Chunks[i].Batch)
+	if m, ok := e.Msg.(*wire.Append); ok {
+		for i := range m.Entries {
+			o.bufs = append(o.bufs, m.Entries[i].Batch)
 		}
 	}
 	o.refs = append(o.refs, e.Refs...)
-	if err := cn.Queue(e.Msg.kind(), o.bufs, o.done); err != nil {
+	if err := cn.Queue(e.Msg.Kind(), o.bufs, o.done); err != nil {
 		r.owner.do(func(context.Context) { cn.Close() })
 		return
 	}
@@ -94,9 +95,9 @@ func (r *Runner) Disconnected(cn Conn) {
 	r.stepLocked(Disconnected{Conn: id})
 }
 
-// incoming is a received AppendChunks with its bytes.
+// incoming is a received wire.Append with its bytes.
 type incoming struct {
-	msg     AppendChunks
+	msg     wire.Append
 	ref     Ref
 	buf     []byte // a copy of the payload, unless release is set
 	release func() // returns the payload to its connection
@@ -105,7 +106,7 @@ type incoming struct {
 var incomings pool[incoming]
 
 func (in *incoming) free() {
-	clear(in.msg.Chunks)
+	clear(in.msg.Entries)
 	if in.release != nil {
 		in.release()
 	}
@@ -133,9 +134,9 @@ func (r *Runner) Frame(cn Conn, kind byte, payload []byte) {
 }
 
 // decodeOwned decodes a message that stays valid until the returned Ref, if any, is released.
-func decodeOwned(cn Conn, kind byte, payload []byte) (Message, *Ref, error) {
-	if kind != kindAppend {
-		m, err := Decode(kind, payload)
+func decodeOwned(cn Conn, kind byte, payload []byte) (wire.Message, *Ref, error) {
+	if kind != wire.KindAppend {
+		m, err := wire.Decode(kind, payload)
 		return m, nil, err
 	}
 	in := incomings.take(func(in *incoming) { in.ref.free = in.free })
@@ -144,7 +145,7 @@ func decodeOwned(cn Conn, kind byte, payload []byte) (Message, *Ref, error) {
 		payload = in.buf
 	}
 	in.ref.holders.Store(1)
-	if err := DecodeAppend(&in.msg, payload); err != nil {
+	if err := wire.DecodeAppend(&in.msg, payload); err != nil {
 		in.ref.Release()
 		return nil, nil, err
 	}
@@ -155,7 +156,7 @@ func decodeOwned(cn Conn, kind byte, payload []byte) (Message, *Ref, error) {
 type readBuf struct {
 	ref     Ref
 	buf     []byte
-	batches []ReadChunk
+	batches []ReadBatch
 }
 
 var readBufs pool[readBuf]
@@ -175,7 +176,7 @@ func (r *Runner) readForCatchUp(e *Read) {
 	bytes := 0
 	for _, c := range res.Chunks {
 		bytes += len(c.Bytes)
-		b.batches = append(b.batches, ReadChunk{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
+		b.batches = append(b.batches, ReadBatch{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
 	if slices.ContainsFunc(slices.Concat(res.Damaged, res.Missing), func(hole data.OffsetRange) bool { return hole.From == e.From }) {
 		// A follower cannot skip offsets within a generation, and these may be lost. In the next
@@ -195,5 +196,5 @@ func (r *Runner) readForCatchUp(e *Read) {
 		start = gone.Start
 	}
 	r.metrics.catchUp.Add(float64(bytes))
-	r.step(&ChunksRead{ID: e.ID, Start: start, Chunks: b.batches, Ref: &b.ref, Err: err})
+	r.step(&BatchesRead{ID: e.ID, Start: start, Batches: b.batches, Ref: &b.ref, Err: err})
 }

@@ -59,7 +59,7 @@ func (n *node) Slow(topology.GenerationID)                                    {}
 func (n *node) LostMajority(topology.GenerationID)                            {}
 func (n *node) Behind(topology.Ordinal, topology.GenerationID)                {}
 func (n *node) Writable(writable bool)                                        { n.unwritable.Store(!writable) }
-func (n *node) LogsCut([]uuid.UUID)                                           {}
+func (n *node) LogsTruncated([]uuid.UUID)                                     {}
 func (n *node) Learn(uuid.UUID)                                               { n.learned.Add(1) }
 
 // CannotWrite fails the test unless the disk is meant to hang.
@@ -70,7 +70,7 @@ func (n *node) CannotWrite(_ topology.GenerationID, why string) {
 }
 
 // Known returns the state in knows, where 0 means TopicKnown.
-func (n *node) Known(uuid.UUID) Knowledge {
+func (n *node) Known(uuid.UUID) TopicState {
 	switch n.knows.Load() {
 	case 0:
 		return TopicKnown
@@ -98,7 +98,7 @@ func (n *node) Stream(_ context.Context, peer topology.Ordinal, id topology.Topi
 	res, buf, err := n.nodes[peer].store.ReadTo(id.Log, from, to, maxBytes, buf)
 	s := Streamed{Next: res.Next, Damaged: res.Damaged, Ended: err == nil && n.nodes[peer].store.Info(id.Log).End <= from}
 	for _, ch := range res.Chunks {
-		s.Chunks = append(s.Chunks, ch.Bytes)
+		s.Batches = append(s.Batches, ch.Bytes)
 	}
 	return s, buf, err
 }
@@ -209,14 +209,14 @@ func (n *node) start(self topology.Ordinal) {
 	}
 	n.store, n.run = store, uuid.New()
 	n.Runner, err = New(Config{
-		Self: self, Disk: n.disk, Run: n.run, Store: store, Ledger: n.kv, Owner: n, Topics: n, Streams: n,
+		Self: self, Disk: n.disk, Incarnation: n.run, Store: store, Ledger: n.kv, Owner: n, Topics: n, Streams: n,
 		Heartbeat: 20 * time.Millisecond, FailureTimeout: 500 * time.Millisecond, Lease: 500 * time.Millisecond,
-		RepairRate: n.repairRate,
-		GivenUp:    func(o topology.Ordinal) bool { return n.nodes[o].givenUp.Load() },
-		Departed:   func(o topology.Ordinal) bool { return n.nodes[o].departed.Load() },
-		Release:    func([]byte) { n.released.Add(1) },
-		OnAppended: func(topology.LogID, recordbatch.Header, []byte) { n.appended.Add(1) },
-		OnCut:      func(_ topology.LogID, end topology.Offset) { n.cutTo.Store(int64(end)) },
+		RepairRate:  n.repairRate,
+		GivenUp:     func(o topology.Ordinal) bool { return n.nodes[o].givenUp.Load() },
+		Departed:    func(o topology.Ordinal) bool { return n.nodes[o].departed.Load() },
+		Release:     func([]byte) { n.released.Add(1) },
+		OnAppended:  func(topology.LogID, recordbatch.Header, []byte) { n.appended.Add(1) },
+		OnTruncated: func(_ topology.LogID, end topology.Offset) { n.cutTo.Store(int64(end)) },
 	})
 	if err != nil {
 		n.t.Fatal(err)
@@ -339,7 +339,7 @@ func TestRunnerReplicatesAndTakesOver(t *testing.T) {
 	}
 	for _, s := range nodes[0].Status() {
 		for _, f := range s.Followers {
-			if !f.Connected || !f.InStep {
+			if !f.Connected || !f.InSync {
 				t.Errorf("%+v", f)
 			}
 		}
@@ -450,7 +450,7 @@ func TestP6RunnerRepairs(t *testing.T) {
 	for p := range 2 {
 		eventually(t, "repaired", func() bool { return len(nodes[2].store.Gaps(testLog(p), 20)) == 0 })
 	}
-	eventually(t, "whole", func() bool { return nodes[2].Whole(token.Min) })
+	eventually(t, "whole", func() bool { return nodes[2].HasInternalLogs(token.Min) })
 	eventually(t, "21 chunks", func() bool { // the last one may be on the others before it is here
 		chunks := 0
 		for next := topology.Offset(0); next < 21; { // one that came while there was a gap before it lies in a segment of its own
@@ -582,7 +582,7 @@ func TestP3RunnerFillsAGapInTheOpenSpan(t *testing.T) {
 	})
 	eventually(t, "it is in step", func() bool {
 		f := nodes[0].Status()[0].Followers[1]
-		return f.Ordinal == 2 && f.InStep && f.Lag == 0
+		return f.Ordinal == 2 && f.InSync && f.Lag == 0
 	})
 }
 
@@ -594,12 +594,12 @@ func TestT3RepairMakesNoTopic(t *testing.T) {
 	log := topology.LogID{Topic: topology.PositionsTopic(testTopic)}
 	n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: log, Layout: testPartitions, End: 5}}, time.Time{})
 	eventually(t, "the topic is asked for", func() bool { return n.learned.Load() > 0 })
-	if n.Whole(token.Min) {
+	if n.HasInternalLogs(token.Min) {
 		t.Error("positions that are missing do not count")
 	}
 	n.knows.Store(int64(TopicDeleted))
 	n.repair.requestScan()
-	eventually(t, "nothing is missing of a deleted topic", func() bool { return n.Whole(token.Min) })
+	eventually(t, "nothing is missing of a deleted topic", func() bool { return n.HasInternalLogs(token.Min) })
 	if len(n.store.Logs()) > 0 {
 		t.Error("a log was made")
 	}

@@ -24,10 +24,10 @@ type sealer struct {
 
 	early   map[topology.GenerationID]bool // to be sealed when they open
 	flushes map[uint64]*generation         // by ID of the Flush
-	fetches map[uint64]FetchAsked          // by ID of the FetchPieces
+	fetches map[uint64]FetchRequested      // by ID of the FetchPieces
 }
 
-func (s *sealer) request(ev SealAsked) {
+func (s *sealer) request(ev SealRequested) {
 	id := ev.Gen.ID()
 	g := s.gens.byID[id]
 	if g == nil {
@@ -44,7 +44,7 @@ func (s *sealer) request(ev SealAsked) {
 
 // sealEarly seals a generation ahead of the queued requests, and reports whether it is open. One
 // that is not will open sealed: a restarted replica must neither append nor report its ends between
-// Opened and the SealAsked that follows (O1, F25).
+// Opened and the SealRequested that follows (O1, F25).
 func (s *sealer) sealEarly(id topology.GenerationID) bool {
 	if g := s.gens.byID[id]; g != nil {
 		s.seal(g)
@@ -137,7 +137,7 @@ func (s *sealer) flushed(ev Flushed) {
 }
 
 // fetch copies the records that the proposer of the promised ballot asks for (O2).
-func (s *sealer) fetch(ev FetchAsked) {
+func (s *sealer) fetch(ev FetchRequested) {
 	id := ev.Gen.ID()
 	g := s.gens.byID[id]
 	var err error
@@ -167,25 +167,25 @@ func (s *sealer) fetch(ev FetchAsked) {
 
 // fetched reports the result of a fetch and returns its generation, or nil for an unknown fetch.
 func (s *sealer) fetched(ev *PiecesFetched) *generation {
-	asked, ok := s.fetches[ev.ID]
+	request, ok := s.fetches[ev.ID]
 	if !ok {
 		return nil
 	}
 	delete(s.fetches, ev.ID)
-	id := asked.Gen.ID()
+	id := request.Gen.ID()
 	g := s.gens.byID[id]
 	if g == nil {
 		panic("replication: generation closed during a copy")
 	}
 	err := ev.Err
-	for _, h := range ev.Held {
+	for _, h := range ev.Logs {
 		if l := g.logs[h.Log]; l != nil && h.End > l.durable && h.Version == g.desc.Version {
 			l.durable, l.queued, l.next = h.End, h.End, max(l.next, h.End)
 		}
 	}
-	if err == nil && g.ballot != asked.Ballot {
+	if err == nil && g.ballot != request.Ballot {
 		err = fmt.Errorf("copy to version %d: a higher ballot was promised: %w", id.Version, topology.ErrGenerationClosed)
 	}
-	s.step.emit(&Fetched{Gen: id, Ballot: asked.Ballot, Err: err})
+	s.step.emit(&Fetched{Gen: id, Ballot: request.Ballot, Err: err})
 	return g
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -17,7 +18,7 @@ func TestP5SealFlushes(t *testing.T) {
 	c.run()
 	b := c.brokers[1]
 	b.stalled = true
-	b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	if len(b.sealed) > 0 {
 		t.Fatal("sealed before it is flushed")
 	}
@@ -28,7 +29,7 @@ func TestP5SealFlushes(t *testing.T) {
 	}
 	b.flushErr = errDisk
 	c.brokers[2].flushErr = errDisk
-	c.brokers[2].step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	c.brokers[2].step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	c.run()
 	if s := c.brokers[2].sealed; len(s) != 1 || !errors.Is(s[0].Err, errDisk) {
 		t.Errorf("%+v", s)
@@ -48,7 +49,7 @@ func TestO1F8SealWaitsForWhatIsInFlight(t *testing.T) {
 			c.deliver(0)
 		}
 		b := c.brokers[o]
-		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+		b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 		if len(b.sealed) > 0 {
 			t.Fatal("sealed with an append in flight")
 		}
@@ -71,7 +72,7 @@ func TestO1F8SealWaitsForWhatIsInFlight(t *testing.T) {
 				t.Error("the leader does not say that it has led")
 			}
 			c.append(0, 1, 0).is(t, topology.ErrGenerationClosed)
-		} else if _, why := b.core.follower.accepts(topology.GenerationID{Start: token.Min, Version: 1}, c.brokers[0].run); why != ReasonClosed {
+		} else if _, why := b.core.follower.accepts(topology.GenerationID{Start: token.Min, Version: 1}, c.brokers[0].run); why != wire.ReasonClosed {
 			t.Errorf("%v", why)
 		}
 	}
@@ -82,13 +83,13 @@ func TestO4RepeatedSeal(t *testing.T) {
 	c := three(t)
 	b := c.brokers[1]
 	for _, round := range []uint64{1, 1, 2} {
-		b.step(SealAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: round}})
+		b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: round}})
 	}
 	if len(b.sealed) != 3 || b.sealed[2].Ballot.Round != 2 {
 		t.Errorf("%+v", b.sealed)
 	}
 	// Only the proposer with the promised ballot copies.
-	b.step(FetchAsked{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	b.step(FetchRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	c.run()
 	if len(b.fetched) != 1 || b.fetched[0].Err == nil {
 		t.Errorf("%+v", b.fetched)
@@ -126,7 +127,7 @@ func TestO1PromiseAfterARestart(t *testing.T) {
 	b := c.brokers[1]
 	b.start(2)
 	b.step(Opened{Gen: c.brokers[0].core.gens.sorted[0].desc})
-	b.step(SealAsked{Gen: c.brokers[0].core.gens.sorted[0].desc, Ballot: topology.Ballot{Round: 1}})
+	b.step(SealRequested{Gen: c.brokers[0].core.gens.sorted[0].desc, Ballot: topology.Ballot{Round: 1}})
 	c.run()
 	if len(b.sealed) != 1 || b.sealed[0].States[0].End != 2 || b.sealed[0].States[0].HighWatermark != 1 {
 		t.Errorf("%+v", b.sealed)
@@ -156,11 +157,11 @@ func TestO1F25SealedBeforeItIsOpen(t *testing.T) {
 			c.connect(b, leader)
 			c.connect(leader, b)
 			if sealed {
-				b.step(SealAsked{Gen: g, Ballot: topology.Ballot{Round: 1}})
+				b.step(SealRequested{Gen: g, Ballot: topology.Ballot{Round: 1}})
 			}
 			b.step(Opened{Gen: g})
 			if sealed {
-				b.step(SealAsked{Gen: g, Ballot: topology.Ballot{Round: 1}})
+				b.step(SealRequested{Gen: g, Ballot: topology.Ballot{Round: 1}})
 			}
 			c.run()
 			c.disconnect(leader, b)
@@ -201,7 +202,7 @@ func TestSealWaitsForNoOtherRange(t *testing.T) {
 	c.connectAll()
 	c.run()
 	b.stalled = true
-	o := &Round{ID: 1, Gen: gen(0).ID(), Chunks: []*data.Append{{Log: testLog(0), Batch: testBatch("x", 1)}}}
+	o := &GroupCommit{ID: 1, Gen: gen(0).ID(), Batches: []*data.Append{{Log: testLog(0), Batch: testBatch("x", 1)}}}
 	c.brokers[0].rounds[1] = &outcome{}
 	c.brokers[0].step(o)
 	c.run()
@@ -211,7 +212,7 @@ func TestSealWaitsForNoOtherRange(t *testing.T) {
 	next := gen(0)
 	next.Version = 2
 	b.step(Applied{Decision: topology.Decision{Closes: []topology.GenerationID{gen(0).ID()}, Next: []topology.Generation{next}}})
-	b.step(SealAsked{Gen: gen(1), Ballot: topology.Ballot{Round: 1}})
+	b.step(SealRequested{Gen: gen(1), Ballot: topology.Ballot{Round: 1}})
 	if len(b.sealed) != 1 || b.sealed[0].Gen != gen(1).ID() || b.sealed[0].Err != nil {
 		t.Fatalf("%+v", b.sealed)
 	}

@@ -3,35 +3,36 @@ package replication
 import (
 	"time"
 
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 // RangeStatus is the replication state of one open generation on this broker.
 type RangeStatus struct {
-	Generation topology.Generation `json:"generation"`
-	Role       string              `json:"role"` // leader, follower or none
-	Sealed     bool                `json:"sealed"`
-	Stopped    bool                `json:"stopped,omitempty"` // a local write failed
-	Lease      bool                `json:"lease"`             // of the leader
-	Logs       int                 `json:"logs"`
-	Pending    int64               `json:"pendingBytes"` // of pending group commits
-	Behind     int64               `json:"behind"`       // records that are not on a majority yet, as far as this broker knows
-	Whole      bool                `json:"whole"`        // the internal logs have no gaps
-	Missing    int64               `json:"missing"`      // records of earlier generations that are missing here (P6); -1: not scanned yet
-	Heard      time.Duration       `json:"heard"`        // on a follower: since the leader was heard
-	Followers  []FollowerStatus    `json:"followers,omitempty"`
+	Generation      topology.Generation `json:"generation"`
+	Role            string              `json:"role"` // leader, follower or none
+	Sealed          bool                `json:"sealed"`
+	Stopped         bool                `json:"stopped,omitempty"` // a local write failed
+	Lease           bool                `json:"lease"`             // of the leader
+	Logs            int                 `json:"logs"`
+	Pending         int64               `json:"pendingBytes"` // of pending group commits
+	Behind          int64               `json:"behind"`       // records that are not on a majority yet, as far as this broker knows
+	HasInternalLogs bool                `json:"whole"`        // the internal logs have no gaps
+	Missing         int64               `json:"missing"`      // records of earlier generations that are missing here (P6); -1: not scanned yet
+	Heard           time.Duration       `json:"heard"`        // on a follower: since the leader was heard
+	Followers       []FollowerStatus    `json:"followers,omitempty"`
 }
 
 // FollowerStatus is a leader's view of a follower.
 type FollowerStatus struct {
 	Ordinal   topology.Ordinal `json:"ordinal"`
 	Connected bool             `json:"connected"`
-	InStep    bool             `json:"inStep"`   // it needs no catch-up
+	InSync    bool             `json:"inStep"`   // it needs no catch-up
 	KeepsUp   bool             `json:"keepsUp"`  // it had stored all records recently (P13)
 	Lag       int64            `json:"lag"`      // records that it has not confirmed
 	LagBytes  int64            `json:"lagBytes"` // in flight on its connection
 	Heard     time.Duration    `json:"heard"`    // since it was heard; -1: never in this generation
-	Why       string           `json:"why,omitempty"`
+	Reason    string           `json:"why,omitempty"`
 }
 
 // Status describes the open generations, by start and version.
@@ -50,7 +51,7 @@ func (r *Runner) Status() []RangeStatus {
 	scan := r.repair.lastScan()
 	for i := range list {
 		id := list[i].Generation.ID()
-		list[i].Whole, list[i].Missing = scan.complete[id], -1
+		list[i].HasInternalLogs, list[i].Missing = scan.complete[id], -1
 		if n, ok := scan.missingBy[id]; ok && (n > 0 || len(r.core.untruncated) == 0) { // untruncated logs are not scanned
 			list[i].Missing = n
 		}
@@ -75,7 +76,7 @@ func (g *generation) status(now time.Time) RangeStatus {
 		s.Heard = now.Sub(g.follow.heard)
 	}
 	for _, f := range g.lead.followers {
-		fs := FollowerStatus{Ordinal: f.ordinal, Connected: f.conn != nil, InStep: f.inSync(), Heard: -1}
+		fs := FollowerStatus{Ordinal: f.ordinal, Connected: f.conn != nil, InSync: f.inSync(), Heard: -1}
 		for _, l := range g.active {
 			if !l.dropped {
 				// Records below the start are never sent, so they are never acknowledged (P9).
@@ -88,8 +89,8 @@ func (g *generation) status(now time.Time) RangeStatus {
 		if !f.heard.IsZero() {
 			fs.Heard = now.Sub(f.heard)
 		}
-		if f.rejection != ReasonNone {
-			fs.Why = f.rejection.String()
+		if f.rejection != wire.ReasonNone {
+			fs.Reason = f.rejection.String()
 		}
 		s.Followers = append(s.Followers, fs)
 	}

@@ -27,7 +27,7 @@ func TestP9DeletedRecordsAreNotLag(t *testing.T) {
 	}
 	c.connect(leader, follower)
 	c.tick(time.Second)
-	if s := status(); !s.InStep || s.Lag != 0 {
+	if s := status(); !s.InSync || s.Lag != 0 {
 		t.Errorf("after reconnecting: %+v, want in sync without lag", s)
 	}
 	c.append(0, 1, 0)

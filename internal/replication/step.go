@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -18,10 +19,10 @@ type step struct {
 	advance Advance
 
 	sends         arena[Send]
-	acks          arena[Ack]
-	appends       arena[AppendChunks]
-	heartbeats    arena[Heartbeat]
-	heartbeatAcks arena[HeartbeatAck]
+	acks          arena[wire.Ack]
+	appends       arena[wire.Append]
+	heartbeats    arena[wire.Heartbeat]
+	heartbeatAcks arena[wire.HeartbeatAck]
 	resolves      arena[Resolve]
 }
 
@@ -38,7 +39,7 @@ func (s *step) nextID() uint64 {
 	return s.lastID
 }
 
-func (s *step) send(to *conn, m Message) *Send {
+func (s *step) send(to *conn, m wire.Message) *Send {
 	e := s.sends.take()
 	e.To, e.Conn, e.Msg, e.Refs = to.peer, to.id, m, e.Refs[:0]
 	s.emit(e)

@@ -10,9 +10,9 @@ import (
 // transitions carries out the requests of ownership in order. One that waits for the disk blocks
 // those behind it. A leader change runs as follows:
 //
-//  1. SealAsked and FetchAsked go to the sealer, until ownership reaches a decision.
-//  2. Applied seals the closing generations, waits for their writes and emits Cut (P4).
-//  3. CutDone resolves their pending batches and removes them.
+//  1. SealRequested and FetchRequested go to the sealer, until ownership reaches a decision.
+//  2. Applied seals the closing generations, waits for their writes and emits Truncate (P4).
+//  3. Truncated resolves their pending batches and removes them.
 //  4. Opened emits Survey, and Surveyed opens the successor from the local logs.
 type transitions struct {
 	cfg       *CoreConfig
@@ -26,7 +26,7 @@ type transitions struct {
 	truncator *truncator
 
 	queue      []Event
-	awaited    uint64     // ID of the Survey or Cut that the head of queue waits for, or 0
+	awaited    uint64     // ID of the Survey or Truncate that the head of queue waits for, or 0
 	succession succession // of the latest decision
 }
 
@@ -37,13 +37,13 @@ const retryEvery = 200 * time.Millisecond
 
 func (t *transitions) request(ev Event) {
 	switch e := ev.(type) {
-	case SealAsked:
+	case SealRequested:
 		if t.sealer.sealEarly(e.Gen.ID()) { // the queue may take long
 			t.sealer.request(e)
 			return
 		}
 	case Opened:
-		e.asked = t.step.now
+		e.requested = t.step.now
 		ev = e
 	}
 	t.queue = append(t.queue, ev)
@@ -54,13 +54,13 @@ func (t *transitions) process() {
 	for len(t.queue) > 0 && t.awaited == 0 {
 		ev := t.queue[0]
 		switch ev := ev.(type) {
-		case SealAsked:
+		case SealRequested:
 			t.sealer.request(ev)
-		case FetchAsked:
+		case FetchRequested:
 			t.sealer.fetch(ev)
 		case Applied:
 			t.startClose(ev.Decision)
-			return // until CutDone
+			return // until Truncated
 		case Opened:
 			if t.startOpen(ev) {
 				return // until Surveyed
@@ -128,9 +128,9 @@ func (t *transitions) surveyed(ev Surveyed) {
 
 func (t *transitions) open(ev Opened, survey Surveyed) {
 	g := t.gens.add(ev.Gen, ev.Begins)
-	g.pollsFrom, g.unplaced, g.unchecked = ev.PollsFrom, survey.Partly, t.succession.unconfirmed(g)
+	g.pollsFrom, g.unplaced, g.unchecked = ev.PollsFrom, survey.Partial, t.succession.unconfirmed(g)
 	t.sealer.opened(g)
-	for _, h := range survey.Held {
+	for _, h := range survey.Logs {
 		t.layouts.known[h.Log.Topic] = h.Layout
 		g.loadSpan(h)
 	}
@@ -159,7 +159,7 @@ func (t *transitions) open(ev Opened, survey Surveyed) {
 }
 
 // loadSpan records the local state of a log when g opens. A log with nothing new stays idle.
-func (g *generation) loadSpan(h Held) {
+func (g *generation) loadSpan(h LocalLog) {
 	if !g.inRange(h.Log, h.Layout) {
 		return
 	}
@@ -204,11 +204,11 @@ func (t *transitions) startClose(d topology.Decision) {
 		return
 	}
 	t.awaited, t.succession = t.step.nextID(), t.succeed(&d)
-	t.step.emit(&Cut{ID: t.awaited, Decision: d, Only: t.succession.changed})
+	t.step.emit(&Truncate{ID: t.awaited, Decision: d, Only: t.succession.changed})
 }
 
 // truncated closes the generations of the decision at the head of the queue.
-func (t *transitions) truncated(ev CutDone) {
+func (t *transitions) truncated(ev Truncated) {
 	if ev.ID == t.truncator.retryID {
 		t.truncator.retryDone(ev)
 		return
@@ -264,7 +264,7 @@ func (s succession) only(id topology.GenerationID) []topology.LogEnd {
 }
 
 // unconfirmed returns the entries of g.begins that the store may not reflect yet. Internal logs are
-// always included, so that Whole never relies on a check in an earlier generation.
+// always included, so that HasInternalLogs never relies on a check in an earlier generation.
 func (s succession) unconfirmed(g *generation) []topology.LogEnd {
 	if s.only(g.id) == nil {
 		return g.begins

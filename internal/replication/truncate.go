@@ -23,33 +23,33 @@ type truncator struct {
 	backoff *diskBackoff
 
 	untruncated untruncated
-	unreported  []uuid.UUID       // decisions for the next LogsCut
-	retryID     uint64            // of the Cut that retries, or 0
-	retried     topology.Decision // of that Cut
+	unreported  []uuid.UUID       // decisions for the next LogsTruncated
+	retryID     uint64            // of the Truncate that retries, or 0
+	retried     topology.Decision // of that Truncate
 }
 
 // done takes the result of the first attempt for d.
-func (t *truncator) done(d topology.Decision, ev CutDone) {
+func (t *truncator) done(d topology.Decision, ev Truncated) {
 	for _, log := range ev.Failed {
 		if !t.untruncated.has(log) { // otherwise an earlier decision has a lower end
 			t.untruncated[log] = d
 		}
 		t.backoff.until = t.step.now.Add(retryEvery)
 	}
-	if !ev.Partly {
+	if !ev.Partial {
 		t.unreported = append(t.unreported, d.Tx)
 	}
 	t.report(ev.Ended)
 }
 
 // report marks the ended logs as committed: this broker may not replicate their next generation,
-// yet others repair from it (P6). It emits LogsCut once no truncation is outstanding.
+// yet others repair from it (P6). It emits LogsTruncated once no truncation is outstanding.
 func (t *truncator) report(ended []topology.LogEnd) {
 	for _, e := range ended {
 		t.step.marks = append(t.step.marks, Mark{Log: e.Log, HighWatermark: e.End})
 	}
 	if len(t.untruncated) == 0 && len(t.unreported) > 0 {
-		t.step.emit(LogsCut{t.unreported})
+		t.step.emit(LogsTruncated{t.unreported})
 		t.unreported = nil
 	}
 }
@@ -65,10 +65,10 @@ func (t *truncator) retry() {
 		}
 	}
 	t.retryID, t.retried = t.step.nextID(), d
-	t.step.emit(&Cut{ID: t.retryID, Decision: d})
+	t.step.emit(&Truncate{ID: t.retryID, Decision: d})
 }
 
-func (t *truncator) retryDone(ev CutDone) {
+func (t *truncator) retryDone(ev Truncated) {
 	d := t.retried
 	t.retryID, t.retried = 0, topology.Decision{}
 	t.backoff.until = t.step.now.Add(retryEvery)

@@ -209,12 +209,12 @@ func TestP4TwoFailedTruncations(t *testing.T) {
 	b.step(Opened{Gen: c.generation(3, 0), Begins: end(2, 4).Ends})
 	for b.busy() {
 	}
-	if told, ok := note[LogsCut](b); ok { // O13: others would forget where the log ended
+	if told, ok := note[LogsTruncated](b); ok { // O13: others would forget where the log ended
 		t.Errorf("%v count as cut", told.Decisions)
 	}
 	delete(b.cutFails, testLog(0))
 	c.tick(2 * time.Second)
-	if told, _ := note[LogsCut](b); !slices.Equal(told.Decisions, []uuid.UUID{newTx(1), newTx(2)}) {
+	if told, _ := note[LogsTruncated](b); !slices.Equal(told.Decisions, []uuid.UUID{newTx(1), newTx(2)}) {
 		t.Errorf("%v are told as cut, want both", told.Decisions)
 	}
 	for _, ch := range l.chunks {

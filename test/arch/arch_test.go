@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"internal/units", "internal/wait", "internal/cursor"},
 	{"internal/token", "internal/certs", "client"},
 	{"internal/topology"},
-	{"internal/recordbatch", "internal/memory", "internal/fair", "internal/placement", "internal/ownership/history", "internal/ownership/pages", "internal/statelog/journal"},
+	{"internal/recordbatch", "internal/memory", "internal/fair", "internal/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/statelog/journal"},
 	{"internal/core"},
 	{"internal/core/access"},
 	{"internal/data/span", "internal/data/vfs"},

@@ -272,7 +272,7 @@ func (c *checker) oneOpen() {
 		if !b.up {
 			continue
 		}
-		for _, l := range b.replica.core.Look(b.now()) {
+		for _, l := range b.replica.core.Generations(b.now()) {
 			if l.Sealed || !l.Leader && !l.Follower {
 				continue
 			}
@@ -305,7 +305,7 @@ func (c *checker) oneLease() {
 		if !b.up {
 			continue
 		}
-		for _, l := range b.replica.core.Look(b.now()) {
+		for _, l := range b.replica.core.Generations(b.now()) {
 			if !l.Lease {
 				continue
 			}

@@ -34,12 +34,12 @@ func (r *replica) repair() {
 	}
 	// As the runner does: only what the core has opened, so that all that was decided before it is cut already. A later stretch
 	// behind a tail that is to be cut would look as if that had been done.
-	open := r.core.Look(b.now())
+	open := r.core.Generations(b.now())
 	for _, g := range r.gens {
 		if me, ok := g.Replica(b.ordinal); !ok || me.Disk != b.disk.id {
 			continue
 		}
-		if !slices.ContainsFunc(open, func(l replication.Look) bool { return l.Gen == g.ID() }) {
+		if !slices.ContainsFunc(open, func(l replication.GenerationState) bool { return l.Gen == g.ID() }) {
 			continue
 		}
 		for _, e := range r.begins[g.ID()] {
@@ -65,7 +65,7 @@ func (r *replica) repair() {
 						s.tracef(b, "repair of %s from b%d: %v", s.logName(e.Log), source.ordinal, err)
 					} else {
 						s.tracef(b, "repaired %s within [%d,%d) from b%d", s.logName(e.Log), from, to, source.ordinal)
-						r.step(replication.Filled{Held: r.held(e.Log, g.Version, e.End)})
+						r.step(replication.Filled{Local: r.held(e.Log, g.Version, e.End)})
 					}
 				})
 				return

@@ -58,7 +58,7 @@ func (l *groupLog) serve(b *broker) *groupCoordinator {
 		co.generation = generation
 		return co
 	}
-	for _, led := range b.replica.core.Look(b.now()) {
+	for _, led := range b.replica.core.Generations(b.now()) {
 		if led.Gen == generation && led.Lease && !l.stopped {
 			if co == nil || co.generation != generation {
 				co = l.load(b, generation)

@@ -28,7 +28,7 @@ func TestP8SuccessorWaitsForOneTerm(t *testing.T) {
 				inject(s, s.brokers[0])
 				s.until("1 leads", 3*time.Second, func() bool { return next.leads(at) })
 				s.until("1 has the lease", 400*time.Millisecond, func() bool {
-					for _, led := range next.replica.core.Look(next.now()) {
+					for _, led := range next.replica.core.Generations(next.now()) {
 						if led.Gen.Start == at && led.Lease {
 							return true
 						}

@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -110,7 +111,7 @@ func (m mutation) effect(b *broker, eff ownership.Effect) ownership.Effect {
 			b.toOwner(ownership.Sealed{Gen: e.Gen.ID(), Ballot: e.Ballot, States: b.replica.states(e.Gen)})
 			if m == sealLate {
 				b.s.after(20*time.Millisecond, b.guard(func() {
-					b.toReplica(replication.SealAsked{Gen: e.Gen, Ballot: e.Ballot})
+					b.toReplica(replication.SealRequested{Gen: e.Gen, Ballot: e.Ballot})
 				}))
 			}
 			return nil
@@ -162,10 +163,10 @@ func (r *replica) states(g topology.Generation) []topology.LogState {
 // replicaEffect changes what a core wants done.
 func (m mutation) replicaEffect(b *broker, eff replication.Effect) replication.Effect {
 	switch e := eff.(type) {
-	case *replication.Cut:
+	case *replication.Truncate:
 		if m == noCut {
 			id := e.ID
-			b.s.after(0, b.guard(func() { b.replica.step(replication.CutDone{ID: id}) }))
+			b.s.after(0, b.guard(func() { b.replica.step(replication.Truncated{ID: id}) }))
 			return nil
 		}
 	case *replication.Resolve:
@@ -179,15 +180,15 @@ func (m mutation) replicaEffect(b *broker, eff replication.Effect) replication.E
 		}
 	case *replication.Send:
 		switch msg := e.Msg.(type) {
-		case *replication.Ack:
+		case *wire.Ack:
 			if m == gapCounted {
-				msg.Refused = nil
+				msg.Rejected = nil
 			}
-		case *replication.HeartbeatAck:
+		case *wire.HeartbeatAck:
 			if m == leaseFromReceipt {
 				msg.Sent = -1
 			}
-		case *replication.Heartbeat:
+		case *wire.Heartbeat:
 			if m == markEarly {
 				for i := range msg.Marks {
 					msg.Marks[i].HighWatermark++
@@ -202,24 +203,24 @@ func (m mutation) replicaEffect(b *broker, eff replication.Effect) replication.E
 func (s *Sim) closing(b *broker) bool { return b.replica.closing }
 
 // received changes a message on its way to a core.
-func (m mutation) received(b *broker, from topology.Ordinal, msg replication.Message) {
+func (m mutation) received(b *broker, from topology.Ordinal, msg wire.Message) {
 	switch e := msg.(type) {
-	case *replication.AppendChunks:
+	case *wire.Append:
 		if m == runIgnored {
-			e.Run = b.replica.runOf(e.Gen, e.Run)
+			e.Incarnation = b.replica.runOf(e.Gen, e.Incarnation)
 		}
 		if m == offsetTwice && from < b.ordinal && b.s.chance(0.05) {
-			b.s.replace(&e.Chunks[b.s.rng.IntN(len(e.Chunks))])
+			b.s.replace(&e.Entries[b.s.rng.IntN(len(e.Entries))])
 		}
-	case *replication.Begin:
+	case *wire.Begin:
 		if m == runIgnored {
-			e.Run = b.replica.runOf(e.Gen, e.Run)
+			e.Incarnation = b.replica.runOf(e.Gen, e.Incarnation)
 		}
-	case *replication.Heartbeat:
+	case *wire.Heartbeat:
 		if m == runIgnored {
-			e.Run = b.replica.runOf(e.Gen, e.Run)
+			e.Incarnation = b.replica.runOf(e.Gen, e.Incarnation)
 		}
-	case *replication.HeartbeatAck:
+	case *wire.HeartbeatAck:
 		if e.Sent == -1 {
 			e.Sent = b.now().UnixNano()
 		}
@@ -237,7 +238,7 @@ func (r *replica) runOf(id topology.GenerationID, run [16]byte) [16]byte {
 }
 
 // replace puts another chunk in the place of one.
-func (s *Sim) replace(w *replication.WireChunk) {
+func (s *Sim) replace(w *wire.Entry) {
 	h, err := recordbatch.ParseHeader(w.Batch)
 	if err != nil {
 		return

@@ -147,9 +147,9 @@ func (o *owner) do(eff ownership.Effect) {
 			reply(e.Resp)
 		}
 	case ownership.Seal:
-		b.toReplica(replication.SealAsked{Gen: e.Gen, Ballot: e.Ballot})
+		b.toReplica(replication.SealRequested{Gen: e.Gen, Ballot: e.Ballot})
 	case ownership.Fetch:
-		b.toReplica(replication.FetchAsked{Gen: e.Gen, Ballot: e.Ballot, Pieces: e.Pieces})
+		b.toReplica(replication.FetchRequested{Gen: e.Gen, Ballot: e.Ballot, Pieces: e.Pieces})
 	case ownership.Apply:
 		s.check.decided(b, e.Decision)
 		b.toReplica(replication.Applied{Decision: e.Decision})

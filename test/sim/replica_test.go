@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -40,7 +40,7 @@ type flight struct {
 }
 
 // Known and Layout make it a replication.TopicView.
-func (r *replica) Known(t uuid.UUID) replication.Knowledge {
+func (r *replica) Known(t uuid.UUID) replication.TopicState {
 	if r.Deleted(t) {
 		return replication.TopicDeleted
 	}
@@ -70,7 +70,7 @@ func (b *broker) startReplica() {
 	}
 	b.replica = r
 	r.core = replication.NewCore(replication.CoreConfig{
-		Self: b.ordinal, Disk: b.disk.id, Run: b.run, Topics: r, Started: b.now(), Window: s.cfg.Window, FlushOnSeal: s.cfg.Interval,
+		Self: b.ordinal, Disk: b.disk.id, Incarnation: b.run, Topics: r, Started: b.now(), Window: s.cfg.Window, FlushOnSeal: s.cfg.Interval,
 		IdleAfter: s.cfg.IdleAfter, Level: func() topology.FeatureLevel { return b.level },
 	})
 	b.every(40*time.Millisecond, func() { r.step(replication.Tick{}) })
@@ -119,10 +119,10 @@ func (b *broker) write(l *roundLane, id topology.GenerationID, list []*chunk) {
 	r := b.replica
 	r.nextID++
 	r.rounds[r.nextID] = &flight{l, list}
-	ev := &replication.Round{ID: r.nextID, Gen: id}
+	ev := &replication.GroupCommit{ID: r.nextID, Gen: id}
 	for _, c := range list {
 		r.knows[c.attempt.log.Topic] = true // the door asks before it writes (T2)
-		ev.Chunks = append(ev.Chunks, &data.Append{Log: c.attempt.log, Batch: c.batch})
+		ev.Batches = append(ev.Batches, &data.Append{Log: c.attempt.log, Batch: c.batch})
 	}
 	r.step(ev)
 	if call := ev.ID; b.s.cfg.Interval {
@@ -146,7 +146,7 @@ func (r *replica) step(ev replication.Event) {
 			b.s.mutation.received(b, c.peer(b), m.Msg)
 		}
 	}
-	if _, cut := ev.(replication.CutDone); cut {
+	if _, cut := ev.(replication.Truncated); cut {
 		r.closing = true
 		defer func() { r.closing = false }()
 	}
@@ -210,10 +210,10 @@ func (r *replica) do(eff replication.Effect) {
 		s.after(b.diskDelay()/4, b.guard(func() {
 			held, err := r.survey(gen, begins, e.Only)
 			if !b.diskCrashed() {
-				r.step(replication.Surveyed{ID: id, Held: held, Err: err})
+				r.step(replication.Surveyed{ID: id, Logs: held, Err: err})
 			}
 		}))
-	case *replication.Cut:
+	case *replication.Truncate:
 		id, d := e.ID, e.Decision
 		s.after(b.diskDelay(), b.guard(func() { r.cut(id, d, e.Only) }))
 	case *replication.Flush:
@@ -240,13 +240,13 @@ func (r *replica) do(eff replication.Effect) {
 		s.tracef(b, "rep: lost the majority of %s", s.genName(e.Gen))
 		b.toOwner(ownership.LostMajority{Gen: e.Gen})
 	case replication.CannotWrite:
-		s.tracef(b, "rep: cannot write to %s: %s", s.genName(e.Gen), e.Why)
-		b.toOwner(ownership.CannotWrite{Gen: e.Gen, Why: e.Why})
+		s.tracef(b, "rep: cannot write to %s: %s", s.genName(e.Gen), e.Reason)
+		b.toOwner(ownership.CannotWrite{Gen: e.Gen, Why: e.Reason})
 	case replication.Slow:
 		b.toOwner(ownership.Slow{Gen: e.Gen})
 	case replication.Behind:
 		b.toOwner(ownership.Behind{Peer: e.Peer, Gen: e.Gen})
-	case replication.LogsCut:
+	case replication.LogsTruncated:
 		b.toOwner(ownership.LogsTruncated{Decisions: e.Decisions})
 	case replication.Learn:
 		topic := e.Topic
@@ -316,7 +316,7 @@ func (r *replica) send(e *replication.Send) {
 	if c == nil {
 		return
 	}
-	msg := s.overTheWire(replication.Clone(e.Msg))
+	msg := s.overTheWire(e.Msg)
 	id := e.Conn
 	c.send(b, frame{msg: msg, deliver: func(to *broker) {
 		if to.replica.conns[id] != nil {
@@ -325,16 +325,9 @@ func (r *replica) send(e *replication.Send) {
 	}})
 }
 
-// overTheWire gives the receiver its own copy of a frame, in the runs that send all as it would be sent.
-func (s *Sim) overTheWire(m replication.Message) replication.Message {
-	if !s.cfg.JSON {
-		return m
-	}
-	kinds := map[reflect.Type]byte{
-		reflect.TypeFor[*replication.AppendChunks](): 1, reflect.TypeFor[*replication.Ack](): 2, reflect.TypeFor[*replication.Begin](): 3,
-		reflect.TypeFor[*replication.Ends](): 4, reflect.TypeFor[*replication.Heartbeat](): 5, reflect.TypeFor[*replication.HeartbeatAck](): 6,
-	}
-	got, err := replication.Decode(kinds[reflect.TypeOf(m)], replication.Encode(nil, m))
+// overTheWire gives the receiver its own copy of a frame.
+func (s *Sim) overTheWire(m wire.Message) wire.Message {
+	got, err := wire.Decode(m.Kind(), wire.Encode(nil, m))
 	if err != nil {
 		s.fail("%T does not survive the wire: %v", m, err)
 	}
@@ -349,9 +342,9 @@ func (r *replica) logs(only []topology.LogEnd) []topology.LogID {
 }
 
 // survey looks what the store holds of a range when a generation opens.
-func (r *replica) survey(g topology.Generation, begins, only []topology.LogEnd) ([]replication.Held, error) {
+func (r *replica) survey(g topology.Generation, begins, only []topology.LogEnd) ([]replication.LocalLog, error) {
 	b := r.b
-	var list []replication.Held
+	var list []replication.LocalLog
 	for _, log := range r.logs(only) {
 		if !g.Contains(b.s.tokenOf(log)) {
 			continue
@@ -390,7 +383,7 @@ func beginOf(begins []topology.LogEnd, log topology.LogID) topology.Offset {
 }
 
 // held is what the store holds of a log: of the stretch of version, from begin on without a gap.
-func (r *replica) held(log topology.LogID, version topology.Version, begin topology.Offset) replication.Held {
+func (r *replica) held(log topology.LogID, version topology.Version, begin topology.Offset) replication.LocalLog {
 	store := r.b.store
 	info := store.Info(log)
 	end := info.End
@@ -402,7 +395,7 @@ func (r *replica) held(log topology.LogID, version topology.Version, begin topol
 			}
 		}
 	}
-	return replication.Held{
+	return replication.LocalLog{
 		Log: log, Layout: topology.Layout(r.b.s.partitions(log.Topic)), Start: info.Start, End: end, Last: info.End,
 		HighWatermark: store.HighWatermark(log), Version: info.Version,
 	}
@@ -414,7 +407,7 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 	var failed []topology.LogID
 	var ended []topology.LogEnd
 	if d.NoEnds {
-		r.step(replication.CutDone{ID: id})
+		r.step(replication.Truncated{ID: id})
 		return
 	}
 	var version topology.Version
@@ -453,5 +446,5 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 		}
 		s.tracef(b, "cut %s from %d to %d", s.logName(log), info.End, e.End)
 	}
-	r.step(replication.CutDone{ID: id, Failed: failed, Ended: ended})
+	r.step(replication.Truncated{ID: id, Failed: failed, Ended: ended})
 }

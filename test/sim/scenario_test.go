@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -187,7 +187,7 @@ func TestF9WhatOnlyTheOldLeaderHoldsIsCopied(t *testing.T) {
 		b0, b2 := s.brokers[0], s.brokers[2]
 		b2.crash(false)
 		s.net.filter = func(from, to topology.Ordinal, msg any) bool {
-			_, chunks := msg.(*replication.AppendChunks)
+			_, chunks := msg.(*wire.Append)
 			return !chunks || from != 0
 		}
 		w := s.begin(at)

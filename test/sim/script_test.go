@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -163,4 +163,4 @@ func (s *Sim) alone(b *broker, cut bool) {
 }
 
 // dataFrame tells frames of replication.
-func dataFrame(m any) bool { _, ok := m.(replication.Message); return ok }
+func dataFrame(m any) bool { _, ok := m.(wire.Message); return ok }

@@ -12,11 +12,11 @@ import (
 // read reads chunks for a follower that is behind.
 func (r *replica) read(e replication.Read) {
 	b := r.b
-	ev := &replication.ChunksRead{ID: e.ID, Start: b.store.Info(e.Log).Start}
+	ev := &replication.BatchesRead{ID: e.ID, Start: b.store.Info(e.Log).Start}
 	res, _, err := b.store.ReadTo(e.Log, e.From, e.To, e.Max, nil)
 	ev.Err = err
 	for _, c := range res.Chunks {
-		ev.Chunks = append(ev.Chunks, replication.ReadChunk{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
+		ev.Batches = append(ev.Batches, replication.ReadBatch{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
 	r.step(ev)
 }
@@ -30,7 +30,7 @@ func (r *replica) fetch(id uint64, g topology.Generation, pieces []topology.Piec
 		if at == len(pieces) {
 			ev := &replication.PiecesFetched{ID: id}
 			for _, p := range pieces {
-				ev.Held = append(ev.Held, r.held(p.Log, g.Version, beginOf(begins, p.Log)))
+				ev.Logs = append(ev.Logs, r.held(p.Log, g.Version, beginOf(begins, p.Log)))
 			}
 			r.step(ev)
 			return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -107,37 +108,37 @@ func (r *replica) trace(ev replication.Event) {
 		return
 	}
 	switch e := ev.(type) {
-	case replication.Tick, *replication.ChunksRead:
+	case replication.Tick, *replication.BatchesRead:
 	case *replication.Received:
 		from := topology.Ordinal(-1)
 		if c := r.conns[e.Conn]; c != nil {
 			from = c.peer(b)
 		}
 		switch m := e.Msg.(type) {
-		case *replication.AppendChunks:
+		case *wire.Append:
 			text := ""
-			for _, c := range m.Chunks {
+			for _, c := range m.Entries {
 				text += fmt.Sprintf(" %s at %d (hw %d)", s.logName(c.Log), c.Base, c.HighWatermark)
 			}
 			s.tracef(b, "<= b%d append %d in %s:%s", from, m.Seq, s.genName(m.Gen), text)
-		case *replication.Ack:
-			s.tracef(b, "<= b%d ack %d in %s %s %v", from, m.Seq, s.genName(m.Gen), m.Why, m.Refused)
-		case *replication.Begin:
+		case *wire.Ack:
+			s.tracef(b, "<= b%d ack %d in %s %s %v", from, m.Seq, s.genName(m.Gen), m.Reason, m.Rejected)
+		case *wire.Begin:
 			s.tracef(b, "<= b%d begins %s", from, s.genName(m.Gen))
-		case *replication.Ends:
-			s.tracef(b, "<= b%d ends of %s: %s %v", from, s.genName(m.Gen), m.Why, m.Logs)
+		case *wire.Ends:
+			s.tracef(b, "<= b%d ends of %s: %s %v", from, s.genName(m.Gen), m.Reason, m.Logs)
 		}
-	case *replication.Round:
-		s.tracef(b, "rep: round %d of %d chunks in %s", e.ID, len(e.Chunks), s.genName(e.Gen))
+	case *replication.GroupCommit:
+		s.tracef(b, "rep: round %d of %d chunks in %s", e.ID, len(e.Batches), s.genName(e.Gen))
 	case replication.Applied:
 		s.tracef(b, "rep: applied %s", s.decisionName(e.Decision))
 	case replication.Opened:
 		s.tracef(b, "rep: opened %s begins%s", s.genName(e.Gen.ID()), s.endsName(e.Begins))
-	case replication.SealAsked:
+	case replication.SealRequested:
 		s.tracef(b, "rep: seal %s for %s", s.genName(e.Gen.ID()), ballotName(e.Ballot))
 	case replication.Surveyed:
 		text := ""
-		for _, h := range e.Held {
+		for _, h := range e.Logs {
 			text += fmt.Sprintf(" %s=%d,hw %d,v %d", s.logName(h.Log), h.End, h.HighWatermark, h.Version)
 		}
 		s.tracef(b, "rep: holds%s", text)

@@ -1,4 +1,19 @@
-package replication
+// Package wire defines the messages between a leader and its followers, and their encoding. Decoding
+// validates every field, and a decoded message encodes to the same bytes.
+//
+// Each message is the payload of a frame of its kind. Integers are big-endian.
+//
+//	generation    start:8 | version:4
+//	append        generation | run:16 | seq:8 | count:4 | count × (topic:16 | partition:4 | layout:4 | flags:1 |
+//	              base:8 | high watermark:8 | log start:8 | size:4) | the batches, back to back
+//	ack           generation | seq:8 | reason:1 | up to the end × (topic:16 | partition:4 | reason:1 | expected:8)
+//	begin         generation | run:16 | session:8
+//	ends          generation | session:8 | reason:1 | disk:16 | up to the end × (topic:16 | partition:4 | end:8)
+//	heartbeat     generation | run:16 | sent:8 | [term:8] | up to the end × (topic:16 | partition:4 | high watermark:8 | log start:8)
+//	heartbeat ack generation | sent:8 | reason:1 | full:1 | [term:8]
+//
+// Flag 1 marks a batch of an internal log. The frame carries the checksum.
+package wire
 
 import (
 	"encoding/binary"
@@ -12,18 +27,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Each message is the payload of a frame of its kind. Integers are big-endian.
-//
-//	generation    start:8 | version:4
-//	append        generation | run:16 | seq:8 | count:4 | count × (topic:16 | partition:4 | layout:4 | flags:1 |
-//	              base:8 | high watermark:8 | log start:8 | size:4) | the batches, back to back
-//	ack           generation | seq:8 | reason:1 | up to the end × (topic:16 | partition:4 | reason:1 | expected:8)
-//	begin         generation | run:16 | session:8
-//	ends          generation | session:8 | reason:1 | disk:16 | up to the end × (topic:16 | partition:4 | end:8)
-//	heartbeat     generation | run:16 | sent:8 | [term:8] | up to the end × (topic:16 | partition:4 | high watermark:8 | log start:8)
-//	heartbeat ack generation | sent:8 | reason:1 | full:1 | [term:8]
-//
-// Flag 1 marks a batch of an internal log. The frame carries the checksum.
 const (
 	logSize       = 20
 	entrySize     = logSize + 4 + 1 + 24 + 4
@@ -52,13 +55,13 @@ func appendLog(b []byte, l topology.LogID) []byte {
 // AppendHead appends the payload of m to b, except for the record batches, which must follow in order.
 func AppendHead(b []byte, m Message) []byte {
 	switch m := m.(type) {
-	case *AppendChunks:
+	case *Append:
 		b = appendGen(b, m.Gen)
-		b = append(b, m.Run[:]...)
+		b = append(b, m.Incarnation[:]...)
 		b = be.AppendUint64(b, m.Seq)
-		b = be.AppendUint32(b, uint32(len(m.Chunks)))
-		for i := range m.Chunks {
-			c := &m.Chunks[i]
+		b = be.AppendUint32(b, uint32(len(m.Entries)))
+		for i := range m.Entries {
+			c := &m.Entries[i]
 			b = appendLog(b, c.Log)
 			b = be.AppendUint32(b, uint32(c.Layout))
 			var flags byte
@@ -74,20 +77,20 @@ func AppendHead(b []byte, m Message) []byte {
 	case *Ack:
 		b = appendGen(b, m.Gen)
 		b = be.AppendUint64(b, m.Seq)
-		b = append(b, byte(m.Why))
-		for _, r := range m.Refused {
+		b = append(b, byte(m.Reason))
+		for _, r := range m.Rejected {
 			b = appendLog(b, r.Log)
-			b = append(b, byte(r.Why))
+			b = append(b, byte(r.Reason))
 			b = be.AppendUint64(b, uint64(r.Expected))
 		}
 	case *Begin:
 		b = appendGen(b, m.Gen)
-		b = append(b, m.Run[:]...)
+		b = append(b, m.Incarnation[:]...)
 		b = be.AppendUint64(b, m.Session)
 	case *Ends:
 		b = appendGen(b, m.Gen)
 		b = be.AppendUint64(b, m.Session)
-		b = append(b, byte(m.Why))
+		b = append(b, byte(m.Reason))
 		b = append(b, m.Disk[:]...)
 		for _, l := range m.Logs {
 			b = appendLog(b, l.Log)
@@ -95,7 +98,7 @@ func AppendHead(b []byte, m Message) []byte {
 		}
 	case *Heartbeat:
 		b = appendGen(b, m.Gen)
-		b = append(b, m.Run[:]...)
+		b = append(b, m.Incarnation[:]...)
 		b = be.AppendUint64(b, uint64(m.Sent))
 		b = appendTerm(b, m.Term)
 		for _, k := range m.Marks {
@@ -106,7 +109,7 @@ func AppendHead(b []byte, m Message) []byte {
 	case *HeartbeatAck:
 		b = appendGen(b, m.Gen)
 		b = be.AppendUint64(b, uint64(m.Sent))
-		b = append(b, byte(m.Why))
+		b = append(b, byte(m.Reason))
 		var full byte
 		if m.Full {
 			full = 1
@@ -127,9 +130,9 @@ func appendTerm(b []byte, term time.Duration) []byte {
 // Encode appends the complete payload of m to b.
 func Encode(b []byte, m Message) []byte {
 	b = AppendHead(b, m)
-	if m, ok := m.(*AppendChunks); ok {
-		for i := range m.Chunks {
-			b = append(b, m.Chunks[i].Batch...)
+	if m, ok := m.(*Append); ok {
+		for i := range m.Entries {
+			b = append(b, m.Entries[i].Batch...)
 		}
 	}
 	return b
@@ -140,18 +143,14 @@ type reader struct{ cursor.BigEndian }
 
 func (r *reader) bool() bool {
 	t := r.Bytes(1)
-	if t != nil && t[0] > 1 {
-		r.Failed = true
-	}
+	r.Failed = r.Failed || t != nil && t[0] > 1
 	return t != nil && t[0] == 1
 }
 
 // offset is never negative.
 func (r *reader) offset() topology.Offset {
 	o := topology.Offset(r.Uint64())
-	if o < 0 {
-		r.Failed = true
-	}
+	r.Failed = r.Failed || o < 0
 	return o
 }
 
@@ -166,9 +165,7 @@ func (r *reader) gen() topology.GenerationID {
 
 func (r *reader) log() topology.LogID {
 	l := topology.LogID{Topic: r.id(), Partition: topology.Partition(r.Uint32())}
-	if l.Partition < 0 {
-		r.Failed = true
-	}
+	r.Failed = r.Failed || l.Partition < 0
 	return l
 }
 
@@ -177,9 +174,7 @@ func (r *reader) reason() Reason {
 	if t == nil {
 		return ReasonNone
 	}
-	if Reason(t[0]) >= reasons {
-		r.Failed = true
-	}
+	r.Failed = r.Failed || Reason(t[0]) >= reasons
 	return Reason(t[0])
 }
 
@@ -210,26 +205,26 @@ func Decode(kind byte, payload []byte) (Message, error) {
 	r := reader{cursor.BigEndian{Rest: payload}}
 	var m Message
 	switch kind {
-	case kindAppend:
-		a := &AppendChunks{}
+	case KindAppend:
+		a := &Append{}
 		a.decode(&r)
 		m = a
-	case kindAck:
-		a := &Ack{Gen: r.gen(), Seq: r.Uint64(), Why: r.reason()}
-		a.Refused = entries(&r, rejectionSize, func() Refusal { return Refusal{Log: r.log(), Why: r.reason(), Expected: r.offset()} })
+	case KindAck:
+		a := &Ack{Gen: r.gen(), Seq: r.Uint64(), Reason: r.reason()}
+		a.Rejected = entries(&r, rejectionSize, func() Rejection { return Rejection{Log: r.log(), Reason: r.reason(), Expected: r.offset()} })
 		m = a
-	case kindBegin:
-		m = &Begin{Gen: r.gen(), Run: r.id(), Session: r.Uint64()}
-	case kindEnds:
-		e := &Ends{Gen: r.gen(), Session: r.Uint64(), Why: r.reason(), Disk: r.id()}
-		e.Logs = entries(&r, endSize, func() LogMark { return LogMark{Log: r.log(), End: r.offset()} })
+	case KindBegin:
+		m = &Begin{Gen: r.gen(), Incarnation: r.id(), Session: r.Uint64()}
+	case KindEnds:
+		e := &Ends{Gen: r.gen(), Session: r.Uint64(), Reason: r.reason(), Disk: r.id()}
+		e.Logs = entries(&r, endSize, func() SpanEnd { return SpanEnd{Log: r.log(), End: r.offset()} })
 		m = e
-	case kindHeartbeat:
-		h := &Heartbeat{Gen: r.gen(), Run: r.id(), Sent: int64(r.Uint64()), Term: r.term()}
+	case KindHeartbeat:
+		h := &Heartbeat{Gen: r.gen(), Incarnation: r.id(), Sent: int64(r.Uint64()), Term: r.term()}
 		h.Marks = entries(&r, markSize, func() Mark { return Mark{Log: r.log(), HighWatermark: r.offset(), Start: r.offset()} })
 		m = h
-	case kindHeartbeatAck:
-		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Why: r.reason(), Full: r.bool(), Term: r.term()}
+	case KindHeartbeatAck:
+		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Reason: r.reason(), Full: r.bool(), Term: r.term()}
 	default:
 		return nil, fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}
@@ -239,8 +234,8 @@ func Decode(kind byte, payload []byte) (Message, error) {
 	return m, nil
 }
 
-// DecodeAppend is Decode for an AppendChunks. It reuses the memory of m.
-func DecodeAppend(m *AppendChunks, payload []byte) error {
+// DecodeAppend is Decode for an Append. It reuses the memory of m.
+func DecodeAppend(m *Append, payload []byte) error {
 	r := reader{cursor.BigEndian{Rest: payload}}
 	if m.decode(&r); r.Failed || len(r.Rest) > 0 {
 		return ErrMalformed
@@ -248,16 +243,16 @@ func DecodeAppend(m *AppendChunks, payload []byte) error {
 	return nil
 }
 
-func (m *AppendChunks) decode(r *reader) {
-	m.Gen, m.Run, m.Seq = r.gen(), r.id(), r.Uint64()
+func (m *Append) decode(r *reader) {
+	m.Gen, m.Incarnation, m.Seq = r.gen(), r.id(), r.Uint64()
 	n := int64(r.Uint32())
-	if m.Chunks = m.Chunks[:0]; r.Failed || n*entrySize > int64(len(r.Rest)) {
+	if m.Entries = m.Entries[:0]; r.Failed || n*entrySize > int64(len(r.Rest)) {
 		r.Failed = true
 		return
 	}
 	heads := reader{cursor.BigEndian{Rest: r.Bytes(int(n) * entrySize)}}
 	for range n {
-		c := WireChunk{Log: heads.log(), Layout: topology.Layout(heads.Uint32())}
+		c := Entry{Log: heads.log(), Layout: topology.Layout(heads.Uint32())}
 		flags := heads.Bytes(1)[0]
 		c.Internal = flags&flagInternal != 0
 		c.Base, c.HighWatermark, c.Start = heads.offset(), heads.offset(), heads.offset()
@@ -267,6 +262,6 @@ func (m *AppendChunks) decode(r *reader) {
 			return
 		}
 		c.Batch = r.Bytes(int(size))
-		m.Chunks = append(m.Chunks, c)
+		m.Entries = append(m.Entries, c)
 	}
 }

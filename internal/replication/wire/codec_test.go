@@ -1,4 +1,4 @@
-package replication
+package wire
 
 import (
 	"bytes"
@@ -16,18 +16,18 @@ func samples() []Message {
 	other := topology.LogID{Topic: uuid.UUID{3}, Partition: 0}
 	run := uuid.UUID{9, 9}
 	return []Message{
-		&AppendChunks{Gen: gen, Run: run, Seq: 12, Chunks: []WireChunk{
+		&Append{Gen: gen, Incarnation: run, Seq: 12, Entries: []Entry{
 			{Log: log, Layout: 12, Base: 100, HighWatermark: 90, Start: 3, Batch: []byte("one")},
 			{Log: other, Layout: 1, Base: 0, Internal: true, Batch: []byte("twotwo")},
 		}},
 		&Ack{Gen: gen, Seq: 12},
-		&Ack{Gen: gen, Seq: 13, Refused: []Refusal{{Log: log, Why: ReasonExpected, Expected: 77}, {Log: other, Why: ReasonUnknownTopic}}},
-		&Ack{Gen: gen, Seq: 14, Why: ReasonUnknown},
-		&Begin{Gen: gen, Run: run, Session: 4},
-		&Ends{Gen: gen, Session: 4, Disk: run, Logs: []LogMark{{Log: log, End: 1 << 40}}},
-		&Ends{Gen: gen, Why: ReasonClosed, Disk: run},
-		&Heartbeat{Gen: gen, Run: run, Sent: -5, Marks: []Mark{{Log: log, HighWatermark: 4, Start: 1}}},
-		&HeartbeatAck{Gen: gen, Sent: 99, Why: ReasonRun},
+		&Ack{Gen: gen, Seq: 13, Rejected: []Rejection{{Log: log, Reason: ReasonExpected, Expected: 77}, {Log: other, Reason: ReasonUnknownTopic}}},
+		&Ack{Gen: gen, Seq: 14, Reason: ReasonUnknown},
+		&Begin{Gen: gen, Incarnation: run, Session: 4},
+		&Ends{Gen: gen, Session: 4, Disk: run, Logs: []SpanEnd{{Log: log, End: 1 << 40}}},
+		&Ends{Gen: gen, Reason: ReasonClosed, Disk: run},
+		&Heartbeat{Gen: gen, Incarnation: run, Sent: -5, Marks: []Mark{{Log: log, HighWatermark: 4, Start: 1}}},
+		&HeartbeatAck{Gen: gen, Sent: 99, Reason: ReasonIncarnation},
 		&HeartbeatAck{Gen: gen, Sent: 99, Full: true},
 		&HeartbeatAck{Gen: gen, Sent: 99, Term: 300},
 		&Heartbeat{Gen: gen, Sent: 99, Term: 300, Marks: []Mark{{HighWatermark: 2}}},
@@ -37,20 +37,17 @@ func samples() []Message {
 func TestMessagesKeepTheirContent(t *testing.T) {
 	for _, m := range samples() {
 		b := Encode(nil, m)
-		got, err := Decode(m.kind(), b)
+		got, err := Decode(m.Kind(), b)
 		if err != nil {
 			t.Fatalf("%T: %v", m, err)
 		}
 		if !reflect.DeepEqual(got, m) {
 			t.Errorf("%T:\ngot  %+v\nwant %+v", m, got, m)
 		}
-		if !reflect.DeepEqual(Clone(m), m) {
-			t.Errorf("%T: its clone differs", m)
-		}
-		if _, err := Decode(m.kind(), b[:len(b)-1]); err == nil {
+		if _, err := Decode(m.Kind(), b[:len(b)-1]); err == nil {
 			t.Errorf("%T: was taken without its last byte", m)
 		}
-		if _, err := Decode(m.kind(), append(b, 0)); err == nil {
+		if _, err := Decode(m.Kind(), append(b, 0)); err == nil {
 			t.Errorf("%T: was taken with a byte too many", m)
 		}
 	}
@@ -64,7 +61,7 @@ func TestAnAckIsSmall(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	for _, m := range samples() {
-		f.Add(m.kind(), Encode(nil, m))
+		f.Add(m.Kind(), Encode(nil, m))
 	}
 	f.Fuzz(func(t *testing.T, kind byte, b []byte) {
 		m, err := Decode(kind, b)
