@@ -124,7 +124,7 @@ func TestEnsureWithoutAutoCreate(t *testing.T) {
 	}
 }
 
-// Requests at the same time for a topic that is not there make one (T2).
+// Concurrent requests for a missing topic create it once (T2).
 func TestEnsureIsSingleFlight(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)
@@ -217,8 +217,8 @@ func TestPolicy(t *testing.T) {
 func TestDelete(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)
-	var told []string
-	c.OnDelete(func(t topology.Topic) { told = append(told, t.Name+" "+string(t.State)) })
+	var delivered []string
+	c.OnDelete(func(t topology.Topic) { delivered = append(delivered, t.Name+" "+string(t.State)) })
 	old, err := c.Ensure(bg(t), "a")
 	if err != nil {
 		t.Fatal(err)
@@ -236,8 +236,8 @@ func TestDelete(t *testing.T) {
 	if len(d.data) != 0 {
 		t.Errorf("data is left: %v", d.data)
 	}
-	if len(told) != 1 || told[0] != "a active" {
-		t.Errorf("hooks were told %q", told)
+	if len(delivered) != 1 || delivered[0] != "a active" {
+		t.Errorf("hooks received %q", delivered)
 	}
 	if err := c.Delete(bg(t), "a"); !errors.Is(err, topology.ErrUnknownTopic) {
 		t.Errorf("a second deletion: %v", err)
@@ -255,7 +255,7 @@ func TestDelete(t *testing.T) {
 	}
 }
 
-// What a late produce request brings back, and what could not be dropped at once, goes a little later.
+// Data that a late write recreates, or that could not be dropped, is dropped by a later sweep.
 func TestDeletedDataIsDroppedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisk()
@@ -349,8 +349,8 @@ func TestOutcomeUnknown(t *testing.T) {
 	}
 }
 
-// Every kind of change stands on top of all that the log holds.
-func TestChangesCatchUpFirst(t *testing.T) {
+// Every change first replays the log.
+func TestChangesReplayFirst(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)
 	d.breakAt(func(step string) error {
@@ -368,8 +368,8 @@ func TestChangesCatchUpFirst(t *testing.T) {
 	}
 }
 
-// The first creation stands when two records of one name are in the log.
-func TestFirstCreationStands(t *testing.T) {
+// The first of two creations of one name wins.
+func TestFirstCreationWins(t *testing.T) {
 	d := newDisk()
 	name := "a"
 	p := topology.TopicsTopic.PartitionOf(tokenOf(name))
@@ -382,8 +382,8 @@ func TestFirstCreationStands(t *testing.T) {
 	}
 }
 
-// Not written means not there.
-func TestRefusedAppend(t *testing.T) {
+// A rejected append creates no topic.
+func TestRejectedAppend(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)
 	d.breakAt(func(step string) error {
@@ -420,12 +420,12 @@ func TestCallersThatGiveUp(t *testing.T) {
 	gone, giveUp := context.WithCancel(context.Background())
 	giveUp()
 	if _, err := c.Ensure(gone, "a"); !errors.Is(err, topology.ErrUnavailable) || !errors.Is(err, context.Canceled) {
-		t.Errorf("who waited: %v", err)
+		t.Errorf("the waiting caller: %v", err)
 	}
 	cancel()
 	close(let)
 	if err := <-done; err != nil {
-		t.Errorf("who wrote: %v", err)
+		t.Errorf("the writing caller: %v", err)
 	}
 }
 
@@ -456,7 +456,7 @@ func TestDamagedLog(t *testing.T) {
 			t.Errorf("%d topics", got)
 		}
 	})
-	t.Run("records that are none are passed over", func(t *testing.T) {
+	t.Run("invalid records are skipped", func(t *testing.T) {
 		delete(d.damaged, log)
 		d.kv = map[string][]byte{}
 		for _, v := range []string{"", "null", "{}", `{"name":"x","id":"1"}`, string(topicJSON("..", uuid.New(), "active")), string(topicJSON("x", uuid.New(), "odd"))} {
@@ -479,7 +479,7 @@ func TestDamagedLog(t *testing.T) {
 		d.logs[log] = d.logs[log][:2]
 		c := open(t, d)
 		before := len(c.List())
-		if err := c.Delete(bg(t), names[4]); err != nil { // the view alone knows it
+		if err := c.Delete(bg(t), names[4]); err != nil { // only the view has it
 			t.Fatal(err)
 		}
 		if got := len(open(t, d).List()); got != before-1 {

@@ -20,7 +20,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// cluster is three catalogues with a disk each over one replicated log of topics.
+// cluster is three catalogues, each with its own disk, that share one replicated topic log.
 type cluster struct {
 	unconfirmed bool   // under mu: the leader reaches no quorum
 	onConfirm   func() // runs at the start of the next Confirm
@@ -37,8 +37,8 @@ type cluster struct {
 	version topology.Version
 	begins  map[topology.LogID]topology.Offset
 	down    map[topology.Ordinal]bool
-	stuck   map[string]bool // calls that are not answered until their context ends
-	// fault is asked for each call; what it returns becomes of it.
+	stuck   map[string]bool // calls that block until their context ends
+	// fault decides the fate of each call.
 	fault func(to topology.Ordinal, name string) fault
 	calls int
 }
@@ -48,24 +48,24 @@ type fault int
 const (
 	fine      fault = iota
 	dropped         // it does not arrive
-	lostReply       // it is carried out, and the answer is lost
-	twice           // it is carried out twice
+	lostReply       // it is executed, but the response is lost
+	twice           // it is executed twice
 )
 
-// broker is what one catalogue sees of the cluster.
+// broker is one catalogue's connection to the cluster.
 type broker struct {
-	c     *cluster
-	self  topology.Ordinal
-	d     *disk
-	cat   *topics.Catalogue
-	whole bool
-	hw    map[topology.LogID]topology.Offset // high watermarks that are known here, where they are held back
+	c        *cluster
+	self     topology.Ordinal
+	d        *disk
+	cat      *topics.Catalogue
+	complete bool
+	hw       map[topology.LogID]topology.Offset // high watermarks that are known here, where they are held back
 }
 
 func newCluster(t testing.TB, change ...func(*topics.Config)) *cluster {
 	c := &cluster{t: t, log: newDisk(), version: 1, begins: map[topology.LogID]topology.Offset{}, down: map[topology.Ordinal]bool{}}
 	for i := range 3 {
-		b := &broker{c: c, self: topology.Ordinal(i), d: newDisk(), whole: true}
+		b := &broker{c: c, self: topology.Ordinal(i), d: newDisk(), complete: true}
 		c.brokers = append(c.brokers, b)
 		b.open(change...)
 	}
@@ -105,7 +105,7 @@ func (c *cluster) set(fn func()) {
 	fn()
 }
 
-// run has all catalogues run until the test calls stop.
+// run runs all catalogues until the test calls stop.
 func (c *cluster) run() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -160,7 +160,7 @@ func (b *broker) Leader(token.Token) (topology.Ordinal, error) {
 func (b *broker) Begin(log topology.LogID, _ token.Token) (topology.Offset, bool) {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
-	return b.c.begins[log], b.whole
+	return b.c.begins[log], b.complete
 }
 
 // Live implements topics.Peers.
@@ -200,11 +200,11 @@ func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, bod
 	if f == twice {
 		_, _ = h(ctx, b.self, body)
 	}
-	answer, err := h(ctx, b.self, slices.Clone(body))
+	response, err := h(ctx, b.self, slices.Clone(body))
 	if f == lostReply {
 		return nil, errors.New("connection reset")
 	}
-	return answer, err
+	return response, err
 }
 
 // Info implements topics.Log.
@@ -229,7 +229,7 @@ func (b *broker) SetStart(log topology.LogID, start topology.Offset) error {
 	return b.c.log.SetStart(log, start)
 }
 
-// Append implements topics.Appender: only the leader's is taken.
+// Append implements topics.Appender. It succeeds only on the leader.
 func (b *broker) Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
 	if _, err := b.Lead(start); err != nil {
 		return 0, err
@@ -246,7 +246,8 @@ func (c *cluster) wantAll(name string, id uuid.UUID) {
 	}
 }
 
-// T1: a change through any broker is made by the leader of the name, and all brokers that are up know it when it is answered.
+// T1: the name's leader executes a change sent to any broker, and all live brokers know it before the
+// response.
 func TestChangesThroughAnyBroker(t *testing.T) {
 	c := newCluster(t)
 	for i, b := range c.brokers {
@@ -288,8 +289,8 @@ func TestChangesThroughAnyBroker(t *testing.T) {
 	}
 }
 
-// T2: a broker that was not told asks the leader of the name before it creates or refuses anything; those who create at the
-// same time get one topic.
+// T2: a broker that missed the broadcast asks the name's leader before it creates or rejects a topic.
+// Concurrent creations yield one topic.
 func TestEnsureAsksTheLeader(t *testing.T) {
 	c := newCluster(t)
 	c.fault = func(_ topology.Ordinal, name string) fault {
@@ -325,7 +326,7 @@ func TestEnsureAsksTheLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := off.brokers[1].cat.Lookup("b"); ok {
-		t.Fatal("broker 1 was told although nothing arrives")
+		t.Fatal("broker 1 knows the topic although the broadcast was dropped")
 	}
 	if got, err := off.brokers[1].cat.Ensure(bg(t), "b"); err != nil || got.ID != made.ID {
 		t.Errorf("broker 1 did not ask: %v %v", got, err)
@@ -335,9 +336,9 @@ func TestEnsureAsksTheLeader(t *testing.T) {
 	}
 }
 
-// T3, F11: a broker that slept through a deletion and a re-creation finds out by digests: it drops the data of the old id
-// and cannot revive it, whatever it tells others.
-func TestBrokerThatSleptThroughADeletion(t *testing.T) {
+// T3, F11: a broker that missed a deletion and a re-creation learns both from digests. It drops the
+// data of the old ID, and its stale entry cannot revive the topic.
+func TestBrokerThatMissedADeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.run()()
@@ -385,8 +386,8 @@ func TestBrokerThatSleptThroughADeletion(t *testing.T) {
 	})
 }
 
-// T3: a broker that slept through a deletion is told by another one that the topic is gone. It finds out at once what lives under the
-// name, and when nothing does, the next request makes it.
+// T3: a broker that missed a deletion learns of it from a peer. Renew returns the name's current
+// topic; if there is none, the next request creates it.
 func TestRenew(t *testing.T) {
 	for _, again := range []bool{true, false} {
 		c := newCluster(t)
@@ -410,15 +411,15 @@ func TestRenew(t *testing.T) {
 		c.set(func() { c.down[2] = false })
 		got, err := c.brokers[2].cat.Renew(bg(t), &old)
 		if got.ID != fresh.ID || errors.Is(err, topology.ErrUnknownTopic) == again {
-			t.Errorf("made anew: %v, and renewed it is %v %v", again, got, err)
+			t.Errorf("re-created: %v, and renewed it is %v %v", again, got, err)
 		}
 		if made, err := c.brokers[2].cat.Ensure(bg(t), "a"); err != nil || made.ID == old.ID {
-			t.Errorf("made anew: %v, and the next request gets %v %v", again, made, err)
+			t.Errorf("re-created: %v, and the next request gets %v %v", again, made, err)
 		}
 	}
 }
 
-// T1: digests bring what nobody was told of, and once all know the same nothing is sent.
+// T1: digests repair missed broadcasts, and equal views exchange no entries.
 func TestDigestsRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -461,16 +462,16 @@ func TestDigestsRepair(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		c.set(func() {
-			if bytes > 6 { // one question from each of two brokers and period
+			if bytes > 6 { // one request from each of two brokers and period
 				t.Errorf("%d calls between brokers that know the same", bytes)
 			}
 		})
 	})
 }
 
-// A change whose answer is lost, or that comes twice, is made once.
-func TestLostAndRepeatedAnswers(t *testing.T) {
-	for name, f := range map[string]fault{"the answer is lost": lostReply, "it comes twice": twice} {
+// A change takes effect once if its response is lost or its request is duplicated.
+func TestLostAndRepeatedResponses(t *testing.T) {
+	for name, f := range map[string]fault{"the response is lost": lostReply, "it comes twice": twice} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
 			n := 0
@@ -488,7 +489,7 @@ func TestLostAndRepeatedAnswers(t *testing.T) {
 			}
 			c.wantAll("a", made.ID)
 			if f == twice {
-				n = 1 // a deletion that comes twice tells so
+				n = 1 // a duplicated deletion would report an unknown topic
 			}
 			if err := c.brokers[1].cat.Delete(bg(t), "a"); err != nil {
 				t.Errorf("deletion: %v", err)
@@ -500,8 +501,8 @@ func TestLostAndRepeatedAnswers(t *testing.T) {
 	}
 }
 
-// T1: a new leader reads the log up to where its generation begins before it changes anything, and waits until that is on
-// its disk. Otherwise it would make a second topic of a name that exists.
+// T1: a new leader waits for the log up to the start of its generation, and replays it before any
+// change. Otherwise it could create an existing name again.
 func TestNewLeaderReadsFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -516,7 +517,7 @@ func TestNewLeaderReadsFirst(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.brokers[1].whole = false
+		c.brokers[1].complete = false
 		c.lead(1)
 		c.brokers[1].cat.LeadershipChanged()
 		synctest.Wait()
@@ -526,7 +527,7 @@ func TestNewLeaderReadsFirst(t *testing.T) {
 		if _, err := c.brokers[2].cat.Ensure(bg(t), "a"); !errors.Is(err, topology.ErrUnavailable) {
 			t.Errorf("through another broker: %v", err)
 		}
-		c.set(func() { c.brokers[1].whole = true })
+		c.set(func() { c.brokers[1].complete = true })
 		c.brokers[1].cat.LeadershipChanged()
 		synctest.Wait()
 		if got, ok := c.brokers[1].cat.Lookup("a"); !ok || got.ID != made.ID {
@@ -545,7 +546,7 @@ func TestNewLeaderReadsFirst(t *testing.T) {
 	})
 }
 
-// While nobody leads, changes wait for a bounded time, and go on when somebody does.
+// Without a leader, changes wait for a bounded time and resume when one is elected.
 func TestChangesWaitForALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -570,7 +571,7 @@ func TestChangesWaitForALeader(t *testing.T) {
 	})
 }
 
-// T3: an id that a frame names is asked for, once a second at most.
+// T3: an unknown ID is requested from the peers at most once a second.
 func TestLearnAnID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -606,8 +607,8 @@ func TestLearnAnID(t *testing.T) {
 	})
 }
 
-// T3: records wait until the topic of their id is known, so nothing else is waited for before it is asked for.
-func TestLearnWaitsForNothing(t *testing.T) {
+// T3: records wait for their topic to be known, so a stalled digest must not delay the request.
+func TestLearnDoesNotWaitForDigests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.run()()
@@ -618,7 +619,7 @@ func TestLearnWaitsForNothing(t *testing.T) {
 		}
 		c.set(func() {
 			c.down[2] = false
-			c.stuck = map[string]bool{"topics/digest": true} // as of a broker that hangs
+			c.stuck = map[string]bool{"topics/digest": true} // the peer hangs
 		})
 		c.brokers[2].cat.PeerUp()
 		synctest.Wait()
@@ -633,7 +634,7 @@ func TestLearnWaitsForNothing(t *testing.T) {
 	})
 }
 
-// T3: entries of one topic's history, told in any order and again and again, leave the same view.
+// T3: the entries of a topic's history yield the same view in any order, and when repeated.
 func TestLearningCommutes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(testing.TB(nil))
@@ -657,8 +658,8 @@ func TestLearningCommutes(t *testing.T) {
 				live = nil
 			}
 		}
-		told := append(slices.Clone(history), history...)
-		for i, e := range rapid.Permutation(told).Draw(t, "order") {
+		delivered := append(slices.Clone(history), history...)
+		for i, e := range rapid.Permutation(delivered).Draw(t, "order") {
 			body, _ := json.Marshal([]entry{e})
 			if _, err := c.brokers[i%2].cat.Calls()["topics/learn"](context.Background(), 2, body); err != nil {
 				t.Fatal(err)
@@ -686,7 +687,7 @@ func TestLearningCommutes(t *testing.T) {
 	})
 }
 
-// What other brokers send is checked before it is believed.
+// Calls from peers are validated.
 func FuzzCalls(f *testing.F) {
 	f.Add("topics/learn", []byte(`[{"name":"a","id":"3c5b8a52-0d1c-5a0e-8f57-0b6c8f2f9a02","partitions":3,"state":"active","next":7}]`))
 	f.Add("topics/learn", []byte(`[{"name":"a","next":-7}]`))
@@ -709,8 +710,8 @@ func FuzzCalls(f *testing.F) {
 	})
 }
 
-// A broker that missed a change, but was told of later ones of the same partition, finds that out too.
-func TestDigestsFindWhatIsInTheMiddle(t *testing.T) {
+// Digests also find a missed change that precedes known ones in the same partition.
+func TestDigestsFindEarlierChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.run()()

@@ -14,45 +14,65 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Log reads and truncates the log of topics. data.Store is one.
+// Log reads and truncates the topic log. data.Store implements it.
 type Log interface {
 	SetStart(log topology.LogID, start topology.Offset) error
 	Info(log topology.LogID) data.LogInfo
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }
 
-// Appender writes to it: it returns once the records are readable, with the offset of the first. Errors say whether they
-// are written (topology.ErrOutcomeUnknown) or not (all others). start is the start token of the partition.
+// Appender writes to the partition of the topic log that begins at the token start. Append returns
+// the first offset once the records are readable. After topology.ErrOutcomeUnknown they may have
+// been written; after any other error they were not.
 type Appender interface {
 	Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
 }
 
-// KV holds the view, under keys that begin with "t/". localdb.DB is one. Update is atomic; changes become durable in
-// order.
+// KV stores the view. localdb.DB implements it. Updates are atomic and become durable in order.
 type KV interface {
 	Get(key []byte) ([]byte, error) // nil, nil when absent
 	Scan(prefix []byte, fn func(key, value []byte) error) error
 	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
 }
 
+// Peers calls other brokers. Call preserves the sentinel errors of package topology. After any other
+// error, the peer may or may not have executed the call.
+type Peers interface {
+	Live() []topology.Ordinal // the other brokers that appear to be up
+	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+}
+
+// Leadership describes the leader of the range that contains the token start.
+type Leadership interface {
+	// Lead returns the version under which this broker leads, or topology.ErrNotLeader or ErrUnavailable.
+	Lead(start token.Token) (topology.Version, error)
+	// Confirm returns nil if this broker still led the range at since, as confirmed by a quorum (P12).
+	Confirm(ctx context.Context, start token.Token, since time.Time) error
+	// Leader returns the leader, or topology.ErrUnavailable while there is none.
+	Leader(start token.Token) (topology.Ordinal, error)
+	// Begin returns the offset of log at which this broker's generation begins. complete reports
+	// whether each earlier record is either on this broker or permanently lost.
+	Begin(log topology.LogID, start token.Token) (begin topology.Offset, complete bool)
+}
+
 // Data is the state that the rest of the broker keeps for topics.
 type Data interface {
 	DropTopic(topic uuid.UUID) error
-	Topics() []uuid.UUID // that have data
+	Topics() []uuid.UUID // the IDs that have data
 	// InUse returns the ids that state other than data refers to. Their tombstones stay (T6).
 	InUse(ctx context.Context) (map[uuid.UUID]bool, error)
 	// Forget drops what remains of deleted topics, before their tombstones expire.
 	Forget(ids []uuid.UUID) error
 }
 
-// Defaults are what a topic has that says nothing else. All fields of Config must be there.
+// Defaults apply to the settings that a topic omits.
 type Defaults struct {
 	Partitions int
 	Config     topology.TopicConfig
 }
 
-// Config tunes a Catalogue. Log, Appender, KV and Data are required; any other zero field means its default. Without Peers
-// and Leadership, which come together, this broker is the only one and leads all.
+// Config configures a Catalogue. Log, Appender, KV and Data are required; any other zero field
+// selects its default. Without both Peers and Leadership, the catalogue runs as a single node.
 type Config struct {
 	Log        Log
 	Appender   Appender
@@ -60,9 +80,8 @@ type Config struct {
 	Data       Data
 	Peers      Peers
 	Leadership Leadership
-	Defaults   Defaults // default 12 partitions, 7 days, no bound of bytes, 1 MiB, 128 MiB, 24 h
-	// Partitions, unless nil, tells how many partitions a topic has that is made now and names none: it counts instead of
-	// Defaults.Partitions, and may change with the cluster.
+	Defaults   Defaults // default 12 partitions, 7 days, no size limit, 1 MiB, 128 MiB, 24 h
+	// Partitions, if set, replaces Defaults.Partitions with a count that may follow the cluster size.
 	Partitions func() int
 	// Brokers returns the size of the cluster; nil means 1.
 	Brokers func() int
@@ -77,15 +96,15 @@ type Config struct {
 	MaxPrincipalPartitions int
 
 	AutoCreate     bool          // Ensure creates topics
-	MaxTopics      int           // live ones; default 20000
+	MaxTopics      int           // live topics; default 20000
 	MaxPartitions  int           // of all live topics; default 400000
-	MaxRecordBytes int           // bound of the setting maxRecordBytes; default 16 MiB
-	SnapshotAfter  int           // least records in a partition of the log before a snapshot; default 128
+	MaxRecordBytes int           // upper limit of the setting maxRecordBytes; default 16 MiB
+	SnapshotAfter  int           // minimum records in a partition of the log before a snapshot; default 128
 	AppendTimeout  time.Duration // for one change; default 15s
-	SweepInterval  time.Duration // between looks for data of topics deleted lately; default 30s
-	HoldTimeout    time.Duration // how long a change waits while nobody leads its name; default 4s
-	TellTimeout    time.Duration // how long a change waits until the others know it; default 300ms
-	DigestInterval time.Duration // between comparisons with the others; default 5s
+	SweepInterval  time.Duration // between snapshots and checks for late writes; default 30s
+	HoldTimeout    time.Duration // how long a change waits for its name to have a leader; default 4s
+	TellTimeout    time.Duration // for a broadcast, or a lookup by ID at one peer; default 300ms
+	DigestInterval time.Duration // between digest comparisons; default 5s
 
 	Now        func() time.Time // default time.Now
 	Logger     zerolog.Logger
@@ -139,6 +158,11 @@ func (c *Config) setDefaults() error {
 	}
 	return topology.CheckTopicConfig(c.Defaults.Config, c.MaxRecordBytes)
 }
+
+func (c *Config) singleNode() bool { return c.Peers == nil }
+
+// now returns the time for a topic's Created and Updated fields.
+func (c *Config) now() time.Time { return c.Now().UTC().Truncate(time.Millisecond) }
 
 func setDefault[T int | time.Duration](field *T, value T) {
 	if *field <= 0 {

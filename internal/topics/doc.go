@@ -1,31 +1,32 @@
-// Package topics is the catalogue: which topics exist, with which id, partitions and settings (docs/internals/design.md, section
-// 5, rules T1 to T6).
+// Package topics is the catalog of topics: their names, IDs, partitions and settings (rules T1 to T6
+// in docs/internals/design.md).
 //
-// The truth is the internal log __topics. It has 12 partitions; each record has the name of a topic as key and the topic
-// as value, JSON as topology.Topic encodes it, with the state "active" or "deleted". The catalogue is a function of that
-// log:
+// The source of truth is the topic log, __topics, which has 12 partitions. A record's key is a topic
+// name, and its value is a topology.Topic in JSON, either active or deleted. Every broker keeps a
+// view of all topics, in localdb and in memory. The invariants are:
 //
-//   - The first record of a name makes the topic. A later one with the same id changes it.
-//   - A record with another id while the topic lives lost a race between two creations, and changes nothing.
-//   - A record with the state deleted removes the topic of that id and leaves a tombstone: no later record brings the id
-//     back (T3). The name is free again.
+//  1. The first record of a name creates the topic, and later records with its ID change it. A
+//     record with another ID lost a race between two creations, and has no effect.
+//  2. A deletion frees the name and leaves a tombstone, so no record or peer can revive the ID (T3).
+//     A tombstone expires only when no broker needs it (T6).
+//  3. Entries from peers can be merged in any order, and repeatedly: for each name the highest offset
+//     wins, and a deleted ID stays deleted.
+//  4. Only the leader of a name changes its topic, after it has replayed the log (T1). Other brokers
+//     ask that leader before they create or reject a topic that they do not know (T2).
+//  5. localdb stores each change together with the applied offset, so replay resumes after a crash.
+//  6. A topic's data is dropped only after its deletion is known, never because it is absent.
 //
-// Snapshots truncate the log and expire the tombstones that no broker needs (T6, snapshot.go).
+// Catalogue is the API. Its parts share only the immutable Config, and use only parts above them:
 //
-// localdb holds the view: the topics, the deleted ones, and for each partition of the log the offset up to which it was
-// applied from the log here, changed together in one transaction. So a crash between the append and the view is made good
-// at the next start, which applies the tail. The view is also in memory: Lookup takes no lock.
+//	index             entries in memory, for lookups without a lock
+//	placer, capacity  layouts of new topics; topic and partition limits
+//	departures        what former members may still know
+//	dropper           removal of the data of deleted topics
+//	view              entries in localdb, log replay and merging
+//	syncer, resolver  broadcasts and digests; fetching an entry by ID
+//	writer            changes on the leader, with group commit
+//	router            forwarding to the leader, and retries
+//	snapshotter       truncation of the log and expiry of tombstones
 //
-// Only the leader of a name changes its topic (T1); the others send their changes to it, and the Appender refuses where
-// this broker does not lead. One that begins to lead reads the log up to where its generation begins before it changes
-// anything. A broker that does not know a topic asks the leader of its name before it creates or refuses it (T2).
-//
-// All brokers know all topics. The leader tells those that are up of each change before it answers, and waits a moment for
-// them. Every few seconds each broker compares a digest of each partition with that of its leader, and fetches what differs.
-// What is told are entries: a topic, dead or alive, and the offset behind its record. They can be merged in any order and
-// more than once: of one name the highest offset stands, a deleted id stays deleted, and an entry with another id tells that
-// the topic before it was deleted. A learned deletion drops the data of the id here, like one that was read in the log (T3).
-//
-// After a deletion the data of the topic and of its positions log goes. That is repeated for a while, since a produce
-// request that looked the topic up before may still write to it, and again at each start.
+// A partition's lock comes before the mutex of any part, and no two of those are held together.
 package topics

@@ -25,8 +25,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// disk is what outlives a catalogue: log, localdb and data of topics. fault, when set, is asked before and after each
-// step ("append", "appended", "update", "updated", "drop"); an error it returns is that of the step.
+// disk is the state that outlives a catalogue: the log, localdb and topic data. fault, if set, is
+// called before and after each step ("append", "appended", "update", "updated", "drop"), which then
+// fails with its error.
 type disk struct {
 	mu        sync.Mutex
 	logs      map[topology.LogID][][]byte // batches
@@ -54,7 +55,7 @@ func newDisk() *disk {
 	}
 }
 
-// breakAt sets fault, which the steps that run already do not see.
+// breakAt sets fault for the steps that start later.
 func (d *disk) breakAt(fault func(step string) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -117,7 +118,7 @@ func (d *disk) Read(log topology.LogID, from topology.Offset, _ int, buf []byte)
 	return res, buf, nil
 }
 
-// errLate makes an append whose outcome is unknown and that becomes readable only when the next one is.
+// errLate gives an append an unknown outcome. Its records become readable with the next append.
 var errLate = errors.New("late")
 
 // Append implements topics.Appender.
@@ -259,7 +260,7 @@ func (d *disk) SetStart(log topology.LogID, start topology.Offset) error {
 	return nil
 }
 
-// produce makes data of a topic, as a door would.
+// produce creates data for a topic, as a produce request would.
 func (d *disk) produce(id uuid.UUID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -3,6 +3,7 @@ package topics
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -13,39 +14,66 @@ import (
 // ValidateCreate returns the topic that Create would create, without an ID, or else the existing
 // topic of that name. It uses only this broker's view.
 func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
-	if err := cmp.Or(c.checkNew(name, partitions, cfg), c.checkLevel(request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg})); err != nil {
+	if err := cmp.Or(c.cfg.checkNew(name, partitions, cfg), c.cfg.checkLevel(request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg})); err != nil {
 		return topology.Topic{}, false, err
 	}
 	if t, ok := c.Lookup(name); ok {
 		return t, false, nil
 	}
-	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.defaultPartitions()), Config: cfg, Creator: c.creator(core.CallerFrom(ctx).Principal)}
+	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.cfg.defaultPartitions()), Config: cfg, Creator: c.cfg.creator(core.CallerFrom(ctx).Principal)}
 	return t, true, c.capacity.check(chargeOf(nil, &t))
 }
 
 // ValidateUpdate returns the topic as Update would leave it.
 func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
 	t, err := c.Find(ctx, name)
-	if err := cmp.Or(err, c.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
+	if err := cmp.Or(err, c.cfg.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
 		return topology.Topic{}, err
 	}
-	next, err := c.patched(t, patch)
+	next, err := c.cfg.patched(t, patch)
 	if err != nil {
 		return next, err
 	}
 	return next, c.capacity.check(chargeOf(&t, &next))
 }
 
+func (c *Config) checkNew(name string, partitions int, cfg topology.TopicConfig) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return err
+	}
+	if partitions != 0 {
+		if err := topology.CheckPartitions(partitions); err != nil {
+			return err
+		}
+	}
+	return topology.CheckTopicConfig(cfg, c.MaxRecordBytes)
+}
+
+// checkExisting rejects a creation whose settings differ from those of the live topic. Omitted
+// settings match any value, and an explicit setting matches an equal default.
+func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology.TopicConfig) error {
+	if partitions != 0 && partitions != live.Partitions {
+		return fmt.Errorf("%w: topic %q exists with %d partitions, not %d", topology.ErrConflict, live.Name, live.Partitions, partitions)
+	}
+	has := live.Config.Over(c.Defaults.Config)
+	if cfg.Over(has).Equal(has) {
+		return nil
+	}
+	a, _ := json.Marshal(has)
+	b, _ := json.Marshal(cfg)
+	return fmt.Errorf("%w: topic %q exists with the settings %s, not %s", topology.ErrConflict, live.Name, a, b)
+}
+
 // checkLevel rejects a request that older brokers would misread. It runs on the broker that
 // received the request, because an older leader would drop the fields that it does not know.
-func (c *Catalogue) checkLevel(r request) error {
+func (c *Config) checkLevel(r request) error {
 	if r.Op == opCreate {
-		if err := topology.RequireTopicNames(c.cfg.FeatureLevel(), r.Name); err != nil {
+		if err := topology.RequireTopicNames(c.FeatureLevel(), r.Name); err != nil {
 			return err
 		}
 	}
 	if feature := c.level4Setting(r.Patch.Apply(r.Config)); feature != "" {
-		return topology.RequireLevel(c.cfg.FeatureLevel(), topology.Level4, feature)
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, feature)
 	}
 	feature := cmp.Or(r.Config.Level3Setting(), r.Patch.Level3Setting())
 	switch {
@@ -58,25 +86,25 @@ func (c *Catalogue) checkLevel(r request) error {
 	default:
 		return nil
 	}
-	return topology.RequireLevel(c.cfg.FeatureLevel(), topology.Level3, feature)
+	return topology.RequireLevel(c.FeatureLevel(), topology.Level3, feature)
 }
 
 // level4Setting names a value that an older broker would misread, or would reject in later changes.
-func (c *Catalogue) level4Setting(cfg topology.TopicConfig) string {
+func (c *Config) level4Setting(cfg topology.TopicConfig) string {
 	_, fromKafka := cfg.KafkaConfigs()[topology.ConfigMaxMessageBytes]
 	switch {
 	case cfg.CleanupPolicy != nil && *cfg.CleanupPolicy == topology.CleanupNone:
 		return "a topic without a cleanup policy"
-	case fromKafka && cfg.MaxRecordBytes != nil && *cfg.MaxRecordBytes > c.cfg.MaxRecordBytes:
+	case fromKafka && cfg.MaxRecordBytes != nil && *cfg.MaxRecordBytes > c.MaxRecordBytes:
 		return "max.message.bytes above max-request-bytes"
 	}
 	return ""
 }
 
 // defaultPartitions returns the default count, rounded up if older brokers would reject it.
-func (c *Catalogue) defaultPartitions() int {
-	n := c.cfg.Partitions()
-	if !token.ValidSize(n) && c.cfg.FeatureLevel() < topology.Level3 {
+func (c *Config) defaultPartitions() int {
+	n := c.Partitions()
+	if !token.ValidSize(n) && c.FeatureLevel() < topology.Level3 {
 		return token.CeilSize(n)
 	}
 	return n
@@ -84,27 +112,27 @@ func (c *Catalogue) defaultPartitions() int {
 
 // creator returns what a new topic records of its principal. An older broker would drop the field,
 // and its digest would then never match.
-func (c *Catalogue) creator(principal string) string {
-	if !c.cfg.Authenticated || c.cfg.FeatureLevel() < topology.Level4 {
+func (c *Config) creator(principal string) string {
+	if !c.Authenticated || c.FeatureLevel() < topology.Level4 {
 		return ""
 	}
 	return principal
 }
 
 // patched applies a patch to t and validates the result.
-func (c *Catalogue) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
+func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
 	partitioner, old := t.Partitioner(), t.Config
 	t.Config = patch.Apply(t.Config)
 	switch {
 	case t.Partitioner() != partitioner:
 		return t, fmt.Errorf("%w config: the partitioner of topic %q is %s and cannot be changed", topology.ErrInvalid, t.Name, partitioner)
 	case patch.Partitions > t.Partitions:
-		if c.cfg.FeatureLevel() >= topology.Level4 {
+		if c.FeatureLevel() >= topology.Level4 {
 			t.RecordGrowth(c.now())
 		}
 		t.InitialPartitions, t.Partitions = cmp.Or(t.InitialPartitions, t.Partitions), patch.Partitions
 	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
 		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)
 	}
-	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.cfg.MaxRecordBytes))
+	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.MaxRecordBytes))
 }

@@ -1,17 +1,12 @@
 package topics
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"slices"
+	"sync/atomic"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -20,231 +15,270 @@ import (
 //
 //	t/v/<name>             the live topic of that name, JSON of an entry
 //	t/d/<id:16>            the record that deleted the topic of that id, JSON of an entry
-//	t/a/<partition:2>      first offset of that partition of the log that is not applied:8
+//	t/a/<partition:2>      the applied offset of that partition of the log:8
 //	t/f/<partition:2>      the floor of that partition:8
 //	t/k                    JSON of a departureRecord
 //
 // Integers are big-endian.
 const (
-	livePrefix    = "t/v/"
-	deadPrefix    = "t/d/"
-	appliedPrefix = "t/a/"
-	floorPrefix   = "t/f/"
-	departuresKey = "t/k"
+	livePrefix      = "t/v/"
+	tombstonePrefix = "t/d/"
+	appliedPrefix   = "t/a/"
+	floorPrefix     = "t/f/"
+	departuresKey   = "t/k"
 )
 
 func liveKey(name string) []byte { return append([]byte(livePrefix), name...) }
 
-func deadKey(id uuid.UUID) []byte { return append([]byte(deadPrefix), id[:]...) }
+func tombstoneKey(id uuid.UUID) []byte { return append([]byte(tombstonePrefix), id[:]...) }
 
-func appliedKey(p topology.Partition) []byte {
-	return binary.BigEndian.AppendUint16([]byte(appliedPrefix), uint16(p))
+func offsetKey(prefix string, p topology.Partition) []byte {
+	return binary.BigEndian.AppendUint16([]byte(prefix), uint16(p))
 }
 
-func floorKey(p topology.Partition) []byte {
-	return binary.BigEndian.AppendUint16([]byte(floorPrefix), uint16(p))
+// view is this broker's materialized view of the topic log. It stores each change in localdb, and
+// then updates the index and everything that is derived from it. Only the view writes to the index.
+// Methods that take a partition require its lock, unless they say that they take it.
+type view struct {
+	cfg      *Config
+	index    *index
+	placer   *placer
+	capacity *capacity
+	dropper  *dropper
+
+	loaded     atomic.Bool
+	partitions []*partition
 }
 
-func nameToken(name string) token.Token { return token.OfString(name) }
+func (v *view) partitionOf(name string) *partition { return v.partitions[partitionID(name)] }
 
-// decodeTopic reads the value of a record of the log or of the view. ErrInvalid if it is no topic.
-func decodeTopic(value []byte) (topology.Topic, error) {
-	var t topology.Topic
-	if err := json.Unmarshal(value, &t); err != nil {
-		return t, fmt.Errorf("%w topic metadata record: %w", topology.ErrInvalid, err)
-	}
-	if err := topology.CheckTopicName(t.Name, true); err != nil {
-		return t, err
-	}
-	if t.ID == uuid.Nil || t.State != topology.TopicActive && t.State != topology.TopicDeleted {
-		return t, fmt.Errorf("%w record of topic %q: id %s, state %q", topology.ErrInvalid, t.Name, t.ID, t.State)
-	}
-	if !t.Layout().Valid() {
-		return t, fmt.Errorf("%w record of topic %q: %d partitions with layout %d", topology.ErrInvalid, t.Name, t.Partitions, t.Layout())
-	}
-	return t, topology.CheckPartitions(t.Partitions)
-}
+var errNotLoaded = fmt.Errorf("%w: the topics are not loaded yet", topology.ErrUnavailable)
 
-// effect is what a record does to the view.
-type effect int
-
-const (
-	keep   effect = iota // nothing
-	store                // the topic is made or changed
-	remove               // the live topic of the name goes; its id is dead
-	bury                 // the id is dead; the live topic of the name, if any, is another one
-)
-
-// judge is the rule of the package comment. live is the topic of that name, nil if there is none; dead says that the id
-// of next was deleted before.
-func judge(live *topology.Topic, dead bool, next topology.Topic) effect {
-	switch {
-	case dead:
-		return keep
-	case next.State == topology.TopicDeleted && live != nil && live.ID == next.ID:
-		return remove
-	case next.State == topology.TopicDeleted:
-		return bury
-	case live != nil && live.ID != next.ID:
-		return keep
-	default:
-		return store
+// loadEntries reads the live topics and the tombstones from localdb.
+func (v *view) loadEntries() error {
+	scan := func(prefix, describeKey string, add func(*entry)) error {
+		return v.cfg.KV.Scan([]byte(prefix), func(key, value []byte) error {
+			e, err := decodeEntry(value)
+			if err != nil {
+				return fmt.Errorf(describeKey+": %w", key[len(prefix):], err)
+			}
+			v.partitionOf(e.Name).replace(nil, e)
+			add(e)
+			return nil
+		})
 	}
-}
-
-// Load reads the view, applies the tail of the log that it does not hold yet, and drops data of deleted topics. Errors
-// are those of localdb; what cannot be read in the log is reported and passed over, since the view may hold it. A broker
-// that is not alone leaves that to the time when it leads.
-func (c *Catalogue) Load(ctx context.Context) error {
-	err := c.cfg.KV.Scan([]byte(livePrefix), func(key, value []byte) error {
-		e, err := decodeEntry(value)
-		if err != nil {
-			return fmt.Errorf("view of topic %q: %w", key[len(livePrefix):], err)
-		}
-		c.of(e.Name).hash ^= e.hash()
-		c.of(e.Name).highest = max(c.of(e.Name).highest, e.Next)
-		c.setLive(e)
-		return nil
-	})
-	if err != nil {
+	if err := scan(livePrefix, "view of topic %q", v.putLive); err != nil {
 		return fmt.Errorf("read the topics: %w", err)
 	}
-	if err := errors.Join(c.loadDead(), c.loadDepartures()); err != nil {
-		return err
+	if err := scan(tombstonePrefix, "record of the deleted topic %x", v.index.putTombstone); err != nil {
+		return fmt.Errorf("read the deleted topics: %w", err)
 	}
-	for _, p := range c.partitions {
-		if err := c.loadPartition(ctx, p); err != nil {
-			return err
-		}
-	}
-	c.dropDead()
-	c.loaded.Store(true)
-	c.log.Info().Int64("topics", c.count.Load()).Msg("topics loaded")
 	return nil
 }
 
-func (c *Catalogue) loadPartition(ctx context.Context, p *partition) error {
+// apply applies the record at the given offset of the log.
+func (v *view) apply(p *partition, at topology.Offset, t topology.Topic) error {
+	d := v.index.recordDelta(&entry{Topic: t, Next: at + 1})
+	if err := v.commit(p, d, at+1); err != nil {
+		return fmt.Errorf("store topic %q at offset %d: %w: %w", t.Name, at, topology.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// learn merges entries from a peer, and has Run drop the data of those that are deleted (T3).
+func (v *view) learn(ctx context.Context, list []*entry) error {
+	for _, e := range list {
+		if err := v.merge(ctx, e); err != nil {
+			return err
+		}
+	}
+	v.dropper.wake.notify()
+	return nil
+}
+
+// merge applies one entry from a peer. It takes the partition's lock.
+func (v *view) merge(ctx context.Context, e *entry) error {
+	p := v.partitionOf(e.Name)
 	if err := p.lock(ctx); err != nil {
 		return err
 	}
 	defer p.unlock()
-	for offset, key := range map[*topology.Offset][]byte{&p.applied: appliedKey(p.id), &p.floor: floorKey(p.id)} {
-		value, err := c.cfg.KV.Get(key)
-		if err != nil {
-			return fmt.Errorf("read the offsets of %s: %w", p.log(), err)
-		}
-		if len(value) == 8 {
-			*offset = topology.Offset(binary.BigEndian.Uint64(value))
-		}
+	d := v.index.peerDelta(e)
+	expired := d == delta{tombstone: e} && 0 < e.Next && e.Next <= p.floor // the peer has yet to forget it (T6)
+	if d == (delta{}) || expired {
+		return nil
 	}
-	p.floor = min(p.floor, p.applied) // shorten does not store the floor
-	if c.alone() {
-		c.shorten(p, c.cfg.Log.Info(p.log()).HighWatermark)
-		return c.catchUp(ctx, p, true)
+	if err := v.commit(p, d, p.applied); err != nil {
+		return fmt.Errorf("store topic %q: %w: %w", e.Name, topology.ErrUnavailable, err)
 	}
-	if err := c.catchUp(ctx, p, false); err != nil && ctx.Err() != nil {
-		return err
-	} // what is missing comes from others, or when this broker leads
 	return nil
 }
 
-// shorten takes note that the log ends at end, below what the view holds: only a lost or damaged disk makes this. What the
-// view holds stays, since data of its topics may be there; what the log will say counts more. The caller holds p.
-func (c *Catalogue) shorten(p *partition, end topology.Offset) {
-	if p.applied <= end && p.highest <= end {
+// commit stores d and the applied offset in one transaction, and then makes d visible.
+func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
+	err := v.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
+		if d.removed != nil {
+			del(liveKey(d.removed.Name))
+		}
+		if d.live != nil {
+			put(liveKey(d.live.Name), mustMarshal(d.live))
+		}
+		if d.tombstone != nil {
+			put(tombstoneKey(d.tombstone.ID), mustMarshal(d.tombstone))
+		}
+		if applied != p.applied {
+			put(offsetKey(appliedPrefix, p.id), binary.BigEndian.AppendUint64(nil, uint64(applied)))
+		}
+	})
+	if err != nil {
+		return err
+	}
+	p.applied = applied
+	if d.removed != nil {
+		p.hash ^= d.removed.hash()
+		v.placer.resize(&d.removed.Topic, 0)
+		v.capacity.replace(&d.removed.Topic, nil)
+		v.index.remove(d.removed)
+	}
+	if d.live != nil {
+		p.replace(v.index.live(d.live.Name), d.live)
+		v.putLive(d.live)
+	}
+	if d.tombstone != nil {
+		before := v.index.tombstone(d.tombstone.ID)
+		p.replace(before, d.tombstone)
+		v.index.putTombstone(d.tombstone)
+		switch {
+		case d.removed != nil && d.removed.ID == d.tombstone.ID:
+			v.dropper.schedule(d.removed.Topic)
+		case before == nil:
+			v.dropper.schedule(d.tombstone.Topic)
+		}
+	}
+	return nil
+}
+
+func (v *view) putLive(e *entry) {
+	v.placer.resize(&e.Topic, e.Partitions)
+	previous := v.index.put(e)
+	if previous == nil {
+		v.capacity.replace(nil, &e.Topic)
 		return
 	}
-	c.log.Error().Int32("partition", int32(p.id)).Int64("applied", int64(max(p.applied, p.highest))).
-		Int64("highWatermark", int64(end)).Msg("topic metadata log ends before the applied offset")
-	p.applied, p.highest, p.floor = min(p.applied, end), min(p.highest, end), min(p.floor, end)
-	for _, e := range c.entriesOf(p) {
-		if e.Next > end && e.State == topology.TopicActive {
-			e.Next = 0
-			c.setLive(e)
-		}
+	v.capacity.replace(&previous.Topic, &e.Topic)
+	if previous.Partitions < e.Partitions && v.cfg.PartitionsAdded != nil {
+		v.cfg.PartitionsAdded()
 	}
 }
 
-// errNotWhole means that this broker lacks a part of the log of topics that it needs now.
-var errNotWhole = fmt.Errorf("this broker is still missing part of the topic metadata log: %w", topology.ErrUnavailable)
-
-// catchUp applies what the log holds and the view does not. Unless the log is whole it stops with errNotWhole where records
-// are that this broker lacks. The caller holds p.
-func (c *Catalogue) catchUp(ctx context.Context, p *partition, whole bool) error {
-	var dec recordbatch.Decoder
-	for {
-		info := c.cfg.Log.Info(p.log())
-		if p.applied >= info.HighWatermark {
-			return nil
-		}
-		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("read %s: %w", p.log(), err)
-		}
-		if p.applied < info.Start { // the log starts with a snapshot (T6)
-			p.applied = info.Start
-			continue
-		}
-		res, buf, err := c.cfg.Log.Read(p.log(), p.applied, 1<<20, p.buf)
-		p.buf = buf
-		if err != nil {
-			return fmt.Errorf("read %s from %d: %w: %w", p.log(), p.applied, topology.ErrUnavailable, err)
-		}
-		next, lacks := res.Next, lacking(res)
-		if !whole && len(lacks) > 0 {
-			next = lacks[0].From
-		}
-		if err := c.applyRead(p, &dec, res, next); err != nil {
-			return err
-		}
-		if next != res.Next {
-			p.applied = max(p.applied, next)
-			return errNotWhole
-		}
-		for _, d := range lacks {
-			c.lost(p, d.From, d.To)
-		}
-		if res.Next <= p.applied && len(res.Chunks) == 0 {
-			return fmt.Errorf("read %s from %d to %d: no records returned: %w", p.log(), p.applied, info.HighWatermark, topology.ErrUnavailable)
-		}
-		p.applied = max(p.applied, res.Next)
+// forget raises the floor of p and drops the tombstones at or below it. The view must hold every
+// entry that was repeated above floor.
+func (v *view) forget(p *partition, floor topology.Offset) error {
+	if floor = max(floor, p.floor); floor == 0 {
+		return nil
 	}
+	var expired []*entry
+	var ids []uuid.UUID
+	for _, e := range v.index.tombstonesOf(p.id) {
+		if 0 < e.Next && e.Next <= floor && !v.dropper.isDropping(e.ID) {
+			expired, ids = append(expired, e), append(ids, topology.WithCompanions(e.ID)...)
+		}
+	}
+	if len(expired) == 0 && floor == p.floor {
+		return nil
+	}
+	if err := v.cfg.Data.Forget(ids); err != nil {
+		return err
+	}
+	// A stale local copy of the log must not create those topics again.
+	applied := max(p.applied, floor)
+	err := v.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
+		for _, e := range expired {
+			del(tombstoneKey(e.ID))
+		}
+		put(offsetKey(floorPrefix, p.id), binary.BigEndian.AppendUint64(nil, uint64(floor)))
+		put(offsetKey(appliedPrefix, p.id), binary.BigEndian.AppendUint64(nil, uint64(applied)))
+	})
+	if err != nil {
+		return fmt.Errorf("forget deleted topics: %w", err)
+	}
+	p.floor, p.applied = floor, applied
+	for _, e := range expired {
+		p.hash ^= e.hash()
+		v.index.removeTombstone(e)
+	}
+	return nil
 }
 
-// lacking are the parts of the log that a read went past, in their order.
-func lacking(res data.ReadResult) []data.OffsetRange {
-	list := slices.Concat(res.Damaged, res.Missing)
-	slices.SortFunc(list, func(a, b data.OffsetRange) int { return cmp.Compare(a.From, b.From) })
+// adoptFloor takes p's lock and calls forget, once all entries of a peer with that floor are merged.
+func (v *view) adoptFloor(ctx context.Context, p *partition, floor topology.Offset) error {
+	if err := p.lock(ctx); err != nil {
+		return err
+	}
+	defer p.unlock()
+	return v.forget(p, floor)
+}
+
+// partition is the view's state for one partition of the topic log.
+type partition struct {
+	id      topology.Partition
+	sem     chan struct{}       // a lock that a waiter can give up; it guards the fields below waiting
+	waiting chan *pendingChange // unbuffered; received by the holder of sem
+
+	applied   topology.Offset  // the first offset that was not replayed from the local log
+	highest   topology.Offset  // the highest Next of an entry
+	floor     topology.Offset  // tombstones with a Next up to here have expired (T6)
+	hash      uint64           // XOR of the hashes of all entries, including tombstones
+	prepared  topology.Version // the last generation that this broker prepared to lead, or 0
+	unsettled bool             // the last write failed, and may still take effect
+	buf       []byte           // for reads of the log
+}
+
+func newPartitions() (list []*partition) {
+	for i := range topology.TopicsTopic.Partitions {
+		list = append(list, &partition{id: topology.Partition(i), sem: make(chan struct{}, 1), waiting: make(chan *pendingChange)})
+	}
 	return list
 }
 
-// applyRead applies the records of a read below end.
-func (c *Catalogue) applyRead(p *partition, dec *recordbatch.Decoder, res data.ReadResult, end topology.Offset) error {
-	for _, chunk := range res.Chunks {
-		records, err := dec.Decode(chunk.Bytes)
-		if err != nil {
-			c.lost(p, chunk.Header.BaseOffset, chunk.Header.Next())
-			continue
-		}
-		for _, r := range records {
-			if r.Offset < p.applied || r.Offset >= end {
-				continue
-			}
-			t, err := decodeTopic(r.Value)
-			if err != nil {
-				c.log.Error().Err(err).Int32("partition", int32(p.id)).Int64("offset", int64(r.Offset)).Msg("skipping an invalid topic metadata record")
-				continue
-			}
-			if err := c.apply(p, r.Offset, t); err != nil {
-				return err
-			}
-		}
+// partitionID returns the partition of the log that holds the records of a name (T1).
+func partitionID(name string) topology.Partition {
+	return topology.TopicsTopic.PartitionOf(token.OfString(name))
+}
+
+func (p *partition) log() topology.LogID { return topology.TopicsTopic.Log(p.id) }
+
+func (p *partition) token() token.Token { return topology.TopicsTopic.PartitionToken(p.id) }
+
+func (p *partition) lock(ctx context.Context) error {
+	select {
+	case p.sem <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return p.errBusy(ctx)
 	}
-	return nil
 }
 
-func (c *Catalogue) lost(p *partition, from, to topology.Offset) {
-	c.log.Error().Int32("partition", int32(p.id)).Int64("from", int64(from)).Int64("to", int64(to)).
-		Msg("topic metadata records are lost; this broker cannot apply their changes")
+func (p *partition) unlock() { <-p.sem }
+
+func (p *partition) errBusy(ctx context.Context) error {
+	return fmt.Errorf("wait for a concurrent change to %s: %w: %w", p.log(), topology.ErrUnavailable, ctx.Err())
 }
 
-var errNotLoaded = errors.New("the topics are not loaded yet")
+// replace updates the digest when after replaces before, which may be nil.
+func (p *partition) replace(before, after *entry) {
+	if before != nil {
+		p.hash ^= before.hash()
+	}
+	p.hash ^= after.hash()
+	p.highest = max(p.highest, after.Next)
+}
+
+// digest takes the lock and summarizes the partition's entries.
+func (p *partition) digest(ctx context.Context) (digest, error) {
+	if err := p.lock(ctx); err != nil {
+		return digest{}, err
+	}
+	defer p.unlock()
+	return digest{Partition: p.id, Hash: p.hash, After: p.highest}, nil
+}

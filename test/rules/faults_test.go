@@ -44,8 +44,6 @@ const (
 
 	balance = "internal/placement/balance.go"
 	ring    = "internal/token/ring.go"
-	change  = "internal/topics/change.go"
-	view    = "internal/topics/view.go"
 )
 
 // faults are small mistakes, one line each where that will do. A rule has one for each of its tests that docs/internals/design.md names.
@@ -150,9 +148,9 @@ var faults = []fault{
 	{"P11", leaderDefer, " || len(f.deferred) >= deferCommits", "", "TestP11DeferredBatchesArrive"},
 	{"P11", leaderDefer, "first.inflight.n == 1 && first.latency <= 2*f.latency && ", "", "TestP11StalledReplicaDelaysOneWrite"},
 	{"P12", lease, "since.Add(length).UnixNano()", "since.UnixNano()", "TestP12OnlyLaterResponsesConfirm"},
-	{"P12", "internal/topics/cluster.go", "if refusesRequest(err) || err == nil", "if err == nil", "TestP12UnconfirmedLeaderReportsNoAbsence"},
+	{"P12", "internal/topics/change.go", "if isRejection(err) || err == nil", "if err == nil", "TestP12UnconfirmedLeaderReportsNoAbsence"},
 	{"P12", lease, "v.id != first.id", "false", "TestP12LaterGenerationDoesNotConfirm"},
-	{"P12", "internal/topics/cluster.go", "current != version", "current < version", "TestP12RegainedLeadershipConfirmsNoStaleTopic"},
+	{"P12", "internal/topics/change.go", "current != version", "current < version", "TestP12RegainedLeadershipConfirmsNoStaleTopic"},
 	{"P13", leaderSession, "case f.inflight.first().sent.After(t.sentAll):", "default:", "TestP13FollowerLagIsMeasuredInTime"},
 	{"P13", leaderSession, "f.synced, f.lag = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
 	{"P15", copies, "if p.acked >= end {", "if max(p.acked, l.hw) >= end {", "TestP15CopiesCountOnlyAcknowledgements"},
@@ -173,15 +171,15 @@ var faults = []fault{
 	{"C4", "internal/data/compact_copies.go", "if c.Target == 0 {", "if true {", "TestStaleCopiesAreDiscarded"},
 	{"C5", "internal/compaction/exchange.go", "v == p.Version {", "v == p.Version || known {", "TestC5FormerReplicaLearnsTheHorizonBeforeItServes"},
 
-	{"T1", change, "if !whole {", "if false {", "TestNewLeaderReadsFirst"},
-	{"T2", change, "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
-	{"T3", view, "case dead:", "case false:", "TestJudgeIsIdempotent"},
+	{"T1", "internal/topics/replay.go", "if !complete {", "if false {", "TestNewLeaderReadsFirst"},
+	{"T2", "internal/topics/validate.go", "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
+	{"T3", "internal/topics/entry.go", "case old != nil:", "case false:", "TestApplyIsIdempotent"},
 	{"T3", follower, "case TopicUnknown:", "case TopicState(99):", "TestT3UnknownTopic"},
 	{"T4", "internal/topics/validate.go", "cmp.Or(t.InitialPartitions, t.Partitions)", "t.Partitions", "TestGrowthKeepsTheLayout"},
 	{"T5", "internal/topics/validate.go", "patch.Partitions > t.Partitions", "patch.Partitions > 0", "TestGrowthKeepsTheLayout"},
 	{"T5", "internal/producing/idempotent_growth.go", "known < knownPartitions(&t)", "known < 0", "TestKeysWhilePartitionsAreAdded"},
-	{"T6", "internal/topics/tombstones.go", "len(members) < c.cfg.Brokers()-1", "len(members) < 0", "TestT6NeededTombstonesStay"},
-	{"T6", "internal/topics/tombstones.go", "e.Created.Before(keepBefore)", "keepBefore.IsZero()", "TestT6NeededTombstonesStay"},
+	{"T6", "internal/topics/snapshot.go", "len(members) < s.cfg.Brokers()-1", "len(members) < 0", "TestT6NeededTombstonesStay"},
+	{"T6", "internal/topics/snapshot.go", "e.Created.Before(keepBefore)", "keepBefore.IsZero()", "TestT6NeededTombstonesStay"},
 	{"T6", "internal/topics/snapshot.go", "if p.unsettled {", "if false {", "TestT6SnapshotKeepsALateChange"},
 	{"K1", "internal/statelog/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
 	{"K1", "internal/statelog/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},

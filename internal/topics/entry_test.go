@@ -29,21 +29,23 @@ func FuzzDecodeTopic(f *testing.F) {
 	})
 }
 
-// The view does not depend on how often a record is applied: a start applies again what the view holds already.
-func TestJudgeIsIdempotent(t *testing.T) {
+// Applying a record twice changes nothing, so a start can replay records that the view already has.
+func TestApplyIsIdempotent(t *testing.T) {
 	ids := []uuid.UUID{uuid.New(), uuid.New(), uuid.New()}
 	rapid.Check(t, func(t *rapid.T) {
-		var live *topology.Topic
-		dead := map[uuid.UUID]bool{}
-		apply := func(next topology.Topic) {
-			switch judge(live, dead[next.ID], next) {
-			case store:
-				live = &next
-			case remove:
-				live, dead[next.ID] = nil, true
-			case bury:
-				dead[next.ID] = true
+		var x index
+		apply := func(next topology.Topic) *entry {
+			d := x.recordDelta(&entry{Topic: next})
+			if d.removed != nil {
+				x.remove(d.removed)
 			}
+			if d.live != nil {
+				x.put(d.live)
+			}
+			if d.tombstone != nil {
+				x.putTombstone(d.tombstone)
+			}
+			return x.live(next.Name)
 		}
 		records := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) topology.Topic {
 			return topology.Topic{
@@ -52,14 +54,12 @@ func TestJudgeIsIdempotent(t *testing.T) {
 			}
 		}), 0, 12).Draw(t, "records")
 		for _, r := range records {
-			apply(r)
-			before := live
-			apply(r)
+			before, live := apply(r), apply(r)
 			if (before == nil) != (live == nil) || before != nil && before.ID != live.ID {
 				t.Fatalf("applied twice: %+v, once: %+v", live, before)
 			}
-			if live != nil && dead[live.ID] {
-				t.Fatalf("the deleted id %s lives (T3)", live.ID)
+			if live != nil && x.tombstone(live.ID) != nil {
+				t.Fatalf("the deleted ID %s is live (T3)", live.ID)
 			}
 		}
 	})

@@ -25,7 +25,7 @@ func topicJSON(name string, id uuid.UUID, state topology.TopicState) []byte {
 	return b
 }
 
-// crashed is thrown by a fault to stop a catalogue in the middle of a step.
+// crashed is the panic value that stops a catalogue in the middle of a step.
 type crashed struct{}
 
 // machine runs a catalogue against a model of what was acknowledged, with faults and crashes at every step of the way.
@@ -42,8 +42,8 @@ func (m *machine) open() {
 	m.c = open(m.t, m.d)
 }
 
-// run does one change with a fault drawn for it. After anything but a plain answer it starts again and takes over what
-// is there, if that is what was before or what was asked for.
+// run makes one change with a random fault. After a failure it restarts the catalogue and adopts its
+// state, which must be the earlier one or the requested one.
 func (m *machine) run(name string, change func() error, asked func(topology.Topic, bool) bool) {
 	step := rapid.SampledFrom([]string{"", "", "append", "appended", "update", "updated", "drop"}).Draw(m.t, "step")
 	how := rapid.SampledFrom([]string{"crash", "fail", "late"}).Draw(m.t, "how")
@@ -172,8 +172,8 @@ func (m *machine) check(t *rapid.T) {
 	}
 }
 
-// What was acknowledged stays, what was refused is not there, and what is unknown is one of the two, whatever fails or
-// crashes at whatever step, and however much of localdb that was not flushed is lost (T1 to T3).
+// Acknowledged changes persist, rejected ones do not, and unknown ones may do either, after a failure
+// or crash at any step and the loss of unsynced localdb updates (T1 to T3).
 func TestCrashesAnywhere(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &machine{t: t, d: newDisk(), want: map[string]topology.Topic{}, dead: map[uuid.UUID]bool{}}
@@ -184,7 +184,7 @@ func TestCrashesAnywhere(t *testing.T) {
 	})
 }
 
-// A start finds thousands of topics.
+// Load handles thousands of topics.
 func TestLoadMany(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)

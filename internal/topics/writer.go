@@ -7,11 +7,24 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
+
+// writer executes requests on the leader of a name (change.go), and commits them in batches.
+type writer struct {
+	cfg      *Config
+	changes  *prometheus.CounterVec
+	index    *index
+	placer   *placer
+	capacity *capacity
+	dropper  *dropper
+	view     *view
+	syncer   *syncer
+}
 
 // maxBatch limits the changes in one write to the log.
 const maxBatch = 128
@@ -25,7 +38,7 @@ type pendingChange struct {
 	name   string
 	decide decider
 	done   chan struct{}
-	charge charge // reserved in Catalogue.capacity, or zero
+	charge charge // reserved in writer.capacity, or zero
 	live   *entry
 	err    error
 }
@@ -33,26 +46,26 @@ type pendingChange struct {
 // change runs decide on top of all earlier changes, writes its record, notifies the peers and
 // returns the topic that then has the name. The caller that gets the partition's lock also commits
 // the changes that are waiting for it, so they share one replicated write.
-func (c *Catalogue) change(ctx context.Context, name string, decide decider) (*entry, error) {
+func (w *writer) change(ctx context.Context, name string, decide decider) (*entry, error) {
 	for {
-		live, err := c.changeOnce(ctx, name, decide)
+		live, err := w.changeOnce(ctx, name, decide)
 		if !errors.Is(err, errCapacityPending) || !wait.Sleep(ctx, firstPause) {
 			return live, err
 		}
 	}
 }
 
-func (c *Catalogue) changeOnce(ctx context.Context, name string, decide decider) (*entry, error) {
-	p := c.of(name)
+func (w *writer) changeOnce(ctx context.Context, name string, decide decider) (*entry, error) {
+	p := w.view.partitionOf(name)
 	ch := &pendingChange{name: name, decide: decide, done: make(chan struct{})}
 	select {
 	case p.sem <- struct{}{}:
-		batch, written := c.commitBatch(ctx, p, ch)
+		batch, written := w.commitBatch(ctx, p, ch)
 		p.unlock()
-		c.dropPending()
-		c.tell(ctx, written)
+		w.dropper.dropPending()
+		w.syncer.broadcast(ctx, written)
 		for _, member := range batch {
-			c.capacity.settle(member.charge)
+			w.capacity.settle(member.charge)
 			close(member.done)
 		}
 	case p.waiting <- ch:
@@ -64,9 +77,9 @@ func (c *Catalogue) changeOnce(ctx context.Context, name string, decide decider)
 }
 
 // commitBatch decides and writes first and the waiting changes. The caller holds p.
-func (c *Catalogue) commitBatch(ctx context.Context, p *partition, first *pendingChange) (batch []*pendingChange, written []topology.Topic) {
+func (w *writer) commitBatch(ctx context.Context, p *partition, first *pendingChange) (batch []*pendingChange, written []topology.Topic) {
 	batch = append(batch, first)
-	if first.err = c.prepare(ctx, p); first.err != nil {
+	if first.err = w.view.prepare(ctx, p); first.err != nil {
 		return batch, nil
 	}
 	for more := true; more && len(batch) < maxBatch; {
@@ -77,14 +90,14 @@ func (c *Catalogue) commitBatch(ctx context.Context, p *partition, first *pendin
 			more = false
 		}
 	}
-	records := c.decideBatch(batch)
-	err := c.write(ctx, p, records)
+	records := w.decideBatch(batch)
+	err := w.write(ctx, p, records)
 	for _, ch := range batch {
-		ch.live, ch.err = c.live(ch.name), cmp.Or(err, ch.err) // a decision may depend on a failed record
+		ch.live, ch.err = w.index.live(ch.name), cmp.Or(err, ch.err) // a decision may depend on a failed record
 	}
 	for _, t := range records {
-		if c.Known(t.ID) != Known {
-			c.placer.resize(&t, 0)
+		if w.index.known(t.ID) != Known {
+			w.placer.resize(&t, 0)
 		}
 	}
 	if err != nil {
@@ -94,11 +107,11 @@ func (c *Catalogue) commitBatch(ctx context.Context, p *partition, first *pendin
 }
 
 // decideBatch returns the records of a batch. Each change sees the result of the earlier ones.
-func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topic) {
+func (w *writer) decideBatch(batch []*pendingChange) (records []topology.Topic) {
 	changed := map[string]*topology.Topic{} // nil if deleted
 	for _, ch := range batch {
 		before, ok := changed[ch.name]
-		if e := c.live(ch.name); !ok && e != nil {
+		if e := w.index.live(ch.name); !ok && e != nil {
 			before = &e.Topic
 		}
 		var next *topology.Topic
@@ -106,7 +119,7 @@ func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topi
 			continue
 		}
 		if added := chargeOf(before, next); added.partitions > 0 {
-			if err := c.capacity.reserve(added); err != nil {
+			if err := w.capacity.reserve(added); err != nil {
 				ch.err = fmt.Errorf("topic %q: %w", ch.name, err)
 				continue
 			}
@@ -114,8 +127,8 @@ func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topi
 		}
 		if before == nil {
 			// Other counts come from a broker that has already activated Level3.
-			if c.cfg.FeatureLevel() >= topology.Level3 || !token.ValidSize(next.Partitions) {
-				c.placer.place(next)
+			if w.cfg.FeatureLevel() >= topology.Level3 || !token.ValidSize(next.Partitions) {
+				w.placer.place(next)
 			}
 		}
 		records = append(records, *next)
@@ -128,7 +141,7 @@ func (c *Catalogue) decideBatch(batch []*pendingChange) (records []topology.Topi
 }
 
 // write appends a record for each topic and applies them to the view. The caller holds p.
-func (c *Catalogue) write(ctx context.Context, p *partition, topics []topology.Topic) error {
+func (w *writer) write(ctx context.Context, p *partition, topics []topology.Topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -141,12 +154,12 @@ func (c *Catalogue) write(ctx context.Context, p *partition, topics []topology.T
 		records[i] = recordbatch.Record{Timestamp: t.Updated.UnixMilli(), Key: []byte(t.Name), Value: value}
 	}
 	// Other callers wait for this write, so it outlives the client that started it.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.AppendTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.cfg.AppendTimeout)
 	defer cancel()
-	at, err := c.cfg.Appender.Append(ctx, p.log(), topology.TopicsTopic.PartitionToken(p.id), records)
+	at, err := w.cfg.Appender.Append(ctx, p.log(), p.token(), records)
 	p.unsettled = err != nil
 	if err == nil {
-		err = c.applyWritten(ctx, p, at, topics)
+		err = w.applyWritten(ctx, p, at, topics)
 	} else if errors.Is(err, topology.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("write topic metadata: %w", err)
 	}
@@ -157,16 +170,16 @@ func (c *Catalogue) write(ctx context.Context, p *partition, topics []topology.T
 }
 
 // applyWritten applies the records that were appended at the given offset.
-func (c *Catalogue) applyWritten(ctx context.Context, p *partition, at topology.Offset, topics []topology.Topic) error {
+func (w *writer) applyWritten(ctx context.Context, p *partition, at topology.Offset, topics []topology.Topic) error {
 	if at != p.applied { // an earlier write with an unknown outcome succeeded
-		err := c.catchUp(ctx, p, c.alone())
+		err := w.view.replay(ctx, p, w.cfg.singleNode())
 		if err == nil && p.applied < at+topology.Offset(len(topics)) {
 			err = fmt.Errorf("offset %d of %s is not readable", p.applied, p.log())
 		}
 		return err
 	}
 	for _, t := range topics {
-		if err := c.apply(p, p.applied, t); err != nil {
+		if err := w.view.apply(p, p.applied, t); err != nil {
 			return err
 		}
 	}
