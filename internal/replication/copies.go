@@ -41,6 +41,15 @@ func (g *generation) copies(log topology.LogID, end topology.Offset) (n int) {
 	return n
 }
 
+// Copies returns how many replicas are known to have the records below end that this broker
+// appended to log in gen. It is 0 unless this broker leads gen.
+func (c *Core) Copies(gen topology.GenerationID, log topology.LogID, end topology.Offset) int {
+	if g := c.gens.byID[gen]; g != nil && g.role == roleLeader {
+		return g.copies(log, end)
+	}
+	return 0
+}
+
 // Responsive returns how many replicas of gen keep up with this broker, its leader, counting itself.
 // It reports false if this broker does not lead gen.
 func (r *Runner) Responsive(gen topology.GenerationID) (int, bool) {
@@ -59,9 +68,8 @@ func (r *Runner) AwaitCopies(ctx context.Context, gen topology.GenerationID, log
 	for pause := 50 * time.Microsecond; ; pause = min(pause+pause/2, 10*time.Millisecond) {
 		r.mu.Lock()
 		g := r.core.gens.byID[gen]
-		leads := g != nil && g.role == roleLeader
-		stored := leads && g.copies(log, end) >= need
-		possible := leads && r.core.leader.responsive(g, r.cfg.Now()) >= need
+		stored := r.core.Copies(gen, log, end) >= need
+		possible := g != nil && g.role == roleLeader && r.core.leader.responsive(g, r.cfg.Now()) >= need
 		deferred := g.defers()
 		r.mu.Unlock()
 		if stored || !possible || time.Since(since) > r.core.cfg.FailureTimeout {
