@@ -1400,7 +1400,10 @@ paths:
       - name: user
         in: path
         required: true
-        description: 1 to 128 characters from `A-Z a-z 0-9 . _ @ + -`, starting with a letter or digit. `admin` and `anonymous` are reserved.
+        description: |
+          1 to 255 bytes of printable UTF-8, without `:`, `=`, a surrounding space or a final `*`, and not only dots and slashes.
+          Below feature level 4, 1 to 128 characters from `A-Z a-z 0-9 . _ @ + -`, starting with a letter or digit.
+          `admin` and `anonymous` are reserved.
         schema: { type: string }
     put:
       operationId: putUser

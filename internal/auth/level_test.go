@@ -19,6 +19,9 @@ func TestKafkaAccountFeaturesNeedLevel4(t *testing.T) {
 			add(core.ACL{Principal: "alice", Resource: "topic", Name: "t", Operation: "read", Host: "10.0.0.1"}),
 			add(core.ACL{Principal: "alice", Resource: "group", Name: "g", Operation: "write"}),
 			add(readACL("User:CN=app", "t")),
+			add(readACL("User:svc/host", "t")),
+			a.PutUser(ctx, root, "üser", "password"),
+			a.PutQuota(ctx, root, core.Quota{Principal: "üser", Connections: 1}),
 			a.PutSCRAM(ctx, root, "bob", core.SCRAMCredential{Hash: crypto.SHA512, Iterations: 4096, Salt: []byte("s"), SaltedPassword: make([]byte, 64)}),
 			a.DeleteSCRAM(ctx, root, "alice", crypto.SHA256),
 			a.PutQuota(ctx, root, core.Quota{Principal: "alice", Connections: 1, Inherit: true}),
@@ -31,4 +34,12 @@ func TestKafkaAccountFeaturesNeedLevel4(t *testing.T) {
 		c.level = topology.Level4
 	}
 	wantPrincipal(t, a, aliceLogin, "User:alice") // by her remaining credential
+}
+
+func TestAmbiguousUserNamesAreRejected(t *testing.T) {
+	for _, name := range []string{"", "Cert:a", "CN=a", " a", "a ", "*", "a*", "..", "/", "a\nb", "a\u200b", "\xff", "Admin"} {
+		if err := checkUserName(name); !errors.Is(err, topology.ErrInvalid) {
+			t.Errorf("%q: got %v", name, err)
+		}
+	}
 }

@@ -96,7 +96,7 @@ func (m manager) ListUsers(_ context.Context, c core.Caller) (list []core.UserIn
 
 // PutUser keeps an existing user's tokens, but ends the user's console sessions.
 func (m manager) PutUser(ctx context.Context, c core.Caller, name, password string) error {
-	if err := cmp.Or(m.admit(c), checkUserName(name)); err != nil {
+	if err := cmp.Or(m.admit(c), checkUserName(name), m.requireLevel4(level4Principal(userPrefix+name))); err != nil {
 		return err
 	}
 	u, err := newUser(password)
@@ -314,11 +314,11 @@ func (m manager) ListQuotas(_ context.Context, c core.Caller) ([]core.Quota, err
 // PutQuota replaces or removes a principal's quota.
 func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err error) {
 	q.Principal, err = normalizePrincipal(q.Principal)
-	if err := cmp.Or(m.admit(c), err, checkLimits(q)); err != nil {
+	if err := cmp.Or(m.admit(c), err, checkLimits(q), m.requireLevel4(level4Principal(q.Principal))); err != nil {
 		return err
 	}
-	if q.Inherit || isSubject(q.Principal) {
-		if err := m.requireLevel4("a quota that inherits or names a certificate's subject"); err != nil {
+	if q.Inherit {
+		if err := m.requireLevel4("a quota that inherits"); err != nil {
 			return err
 		}
 	}

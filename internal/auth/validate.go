@@ -18,6 +18,7 @@ const (
 	maxDocumentBytes = 2 << 20
 	maxPasswordBytes = 1024
 	maxNameBytes     = 512 // certificate names, JWT subjects, group names and token descriptions
+	maxUserNameBytes = 255
 	maxJWTBytes      = 16 << 10
 	maxTokensPerUser = 100
 	defaultTokenTTL  = 30 * 24 * time.Hour
@@ -31,7 +32,8 @@ const (
 	oidcPrefix = "OIDC:"
 )
 
-var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]*$`)
+// simpleUserName matches the names that brokers accept below Level4.
+var simpleUserName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,127}$`)
 
 // operations lists what can be granted on each resource type.
 var operations = map[core.ResourceType][]core.Operation{
@@ -77,11 +79,17 @@ func checkText(field, value string, minBytes, maxBytes int) error {
 	return nil
 }
 
-// checkUserName accepts the names of stored users.
+// checkUserName accepts the names of stored users. A colon would end the name in HTTP Basic and could
+// imitate a principal type. With "=", a user could take the ACLs of a certificate's subject.
 func checkUserName(name string) error {
+	forbidden := func(r rune) bool { return !unicode.IsPrint(r) || r == ':' || r == '=' }
 	switch {
-	case len(name) > 128 || !userName.MatchString(name):
-		return invalid("user name: must be 1 to 128 characters from A-Z a-z 0-9 . _ @ + - and start with a letter or digit")
+	case name == "", len(name) > maxUserNameBytes, !utf8.ValidString(name), strings.ContainsFunc(name, forbidden):
+		return invalid("user name: must be 1 to %d bytes of printable UTF-8, without a colon or an equals sign", maxUserNameBytes)
+	case name != strings.TrimSpace(name), strings.HasSuffix(name, "*"):
+		return invalid("user name: must not start or end with a space, or end with *")
+	case strings.Trim(name, "./") == "": // a URL path could not name it
+		return invalid("user name: must not consist only of dots and slashes")
 	case strings.EqualFold(name, superuserName):
 		return invalid("user name %q: reserved for the superuser, whose password is in admin-password-file", name)
 	case strings.EqualFold(userPrefix+name, core.Anonymous):
@@ -133,12 +141,20 @@ func isConfigOperation(op core.Operation) bool {
 	return op == core.OpAlterConfigs || op == core.OpDescribeConfigs
 }
 
+// level4Principal describes a principal that an older broker could not manage, or returns "".
+func level4Principal(principal string) string {
+	if name, isUser := strings.CutPrefix(principal, userPrefix); isUser && !simpleUserName.MatchString(name) {
+		return fmt.Sprintf("the principal %q", principal)
+	}
+	return ""
+}
+
 // level4Feature names a part of a that an older broker would ignore, or returns "".
 func level4Feature(a core.ACL) string {
 	switch {
 	case a.Host != "":
 		return "an ACL for a host"
-	case isSubject(a.Principal), a.Principal == core.Superuser:
+	case level4Principal(a.Principal) != "", a.Principal == core.Superuser:
 		return "an ACL for " + a.Principal
 	case a.ExcludeConfigs, isConfigOperation(a.Operation):
 		return "a separate ACL for configs"
