@@ -30,6 +30,9 @@ type Appender interface {
 	// After an error nothing was queued, and the transport must drop the client's later requests in
 	// flight. Otherwise r is in use until Wait returns.
 	AppendBatches(ctx context.Context, c Caller, r *BatchesRequest) (PendingBatches, error)
+
+	// ActiveProducers lists the idempotent producers of a partition that this broker leads.
+	ActiveProducers(ctx context.Context, c Caller, topic string, p topology.Partition) ([]ActiveProducer, error)
 }
 
 // AppendRequest requires Topic and either Records or Batches.
@@ -194,5 +197,5 @@ func Invalid(format string, args ...any) error {
 
 // RecordTooLarge returns the topology.ErrTooLarge for a record of size bytes.
 func RecordTooLarge(size, limit int) error {
-	return fmt.Errorf("the record has %d bytes; the limit is %d: %w", size, limit, topology.ErrTooLarge)
+	return fmt.Errorf("the record has %d bytes; the limit is %d (maxRecordBytes): %w", size, limit, topology.ErrTooLarge)
 }

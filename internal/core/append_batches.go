@@ -52,3 +52,11 @@ type PendingBatches interface {
 
 // ErrStaleEpoch means that the producer has since written with a higher epoch.
 var ErrStaleEpoch = fmt.Errorf("%w: the producer epoch is outdated", topology.ErrConflict)
+
+// ActiveProducer describes the last stored batch of an idempotent producer in a partition.
+type ActiveProducer struct {
+	ID           int64 // as consumers see it
+	Epoch        int16
+	LastSequence int32
+	AppendTime   int64 // ms
+}

@@ -95,11 +95,19 @@ func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority
 
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget
 // brokers that are not listed, and could not find the rest of the cluster again.
-func (c kafkaCluster) Brokers() (brokers []kafka.Broker) {
+func (c kafkaCluster) Brokers() []kafka.Broker {
 	cutOff := c.CutOff()
+	return c.brokers(func(_ topology.Ordinal, up bool) bool { return up || cutOff })
+}
+
+func (c kafkaCluster) DownBrokers() []kafka.Broker {
+	return c.brokers(func(o topology.Ordinal, up bool) bool { return !up && int(o) < c.n.members.size() })
+}
+
+func (c kafkaCluster) brokers(keep func(o topology.Ordinal, up bool) bool) (brokers []kafka.Broker) {
 	for o := range topology.Ordinal(max(c.n.members.Cluster().Known(), int(c.n.members.Self())+1)) {
 		info, up := c.n.gossip.Peer(o)
-		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil && (up || cutOff) {
+		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil && keep(o, up) {
 			port, _ := strconv.ParseInt(portText, 10, 32)
 			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: host, Port: int32(port), Zone: info.Zone})
 		}

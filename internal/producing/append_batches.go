@@ -133,18 +133,38 @@ func (c *batchesCall) findTopic(ctx context.Context, name string) (topology.Topi
 	return t, err
 }
 
-// add validates batch i of the request and appends it to c.queued.
-func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, reserve func(int) error) error {
-	b := &c.req.Batches[i]
-	if b.Partition < 0 || int(b.Partition) >= t.Partitions {
-		return fmt.Errorf("%w: %s has no partition %d", topology.ErrUnknownTopic, t.Name, b.Partition)
+// ledHere returns a partition that this broker leads, and the version of its generation.
+func (p *Producer) ledHere(t *topology.Topic, partition topology.Partition) (destination, topology.Version, error) {
+	if partition < 0 || int(partition) >= t.Partitions {
+		return destination{}, 0, fmt.Errorf("%w: %s has no partition %d", topology.ErrUnknownTopic, t.Name, partition)
 	}
-	dest := destinationIn(t, b.Partition)
-	route, ok := c.p.cfg.Coalescer.cfg.Router.Route(dest.start)
+	dest := destinationIn(t, partition)
+	route, ok := p.cfg.Coalescer.cfg.Router.Route(dest.start)
 	if !ok || !route.Here || route.Sealed {
 		// A retriable condition that can come and go within a generation does not belong here:
 		// dedup.Sequences must see such a rejection to give the next batches the same error.
-		return errNotHere
+		return destination{}, 0, errNotHere
+	}
+	return dest, route.Generation.Version, nil
+}
+
+// ActiveProducers implements core.Appender.
+func (p *Producer) ActiveProducers(ctx context.Context, _ core.Caller, topic string, partition topology.Partition) ([]core.ActiveProducer, error) {
+	t, _ := p.cfg.Topics.Lookup(topic)
+	t.Name = topic // an unknown topic has no partitions
+	dest, generation, err := p.ledHere(&t, partition)
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return nil, err
+	}
+	return p.cfg.Coalescer.sequences.Clients(ctx, dest.log, generation)
+}
+
+// add validates batch i of the request and appends it to c.queued.
+func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, reserve func(int) error) error {
+	b := &c.req.Batches[i]
+	dest, generation, err := c.p.ledHere(t, b.Partition)
+	if err != nil {
+		return err
 	}
 	spare := memory.NewBuffer()
 	defer spare.Release()
@@ -165,11 +185,11 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	// Some clients without idempotence send producer ID 0.
 	sequenced := h.ProducerID > 0
 	if h.ProducerID >= 0 && h.BaseSequence < 0 || sequenced && (h.ProducerID > core.MaxProducerID || h.ProducerEpoch < 0) {
-		return fmt.Errorf("%w: producer id %d, epoch %d or sequence %d is out of range", recordbatch.ErrCorrupt, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return fmt.Errorf("%w: producer id %d, epoch %d or sequence %d is out of range", recordbatch.ErrNotAllowed, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
 	rb := &batch{
 		dest: &dest, records: int(h.Records), bytes: in.RecordBytes, sequenced: sequenced, inDoubt: sequenced,
-		pipelined: true, principal: c.caller.Principal, from: &c.results, index: i, sentFor: route.Generation.Version,
+		pipelined: true, principal: c.caller.Principal, from: &c.results, index: i, sentFor: generation,
 		quorumOnly: c.req.QuorumOnly,
 	}
 	if in.Transcoded == nil {

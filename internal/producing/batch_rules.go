@@ -44,27 +44,38 @@ func (p *Producer) kafkaCodec(t *topology.Topic) recordbatch.Codec {
 // kafkaLimits returns the limits on a Kafka client's batch of size bytes.
 //
 // As in Kafka, the topic limits the batch as sent. Kafka has no limit on its expansion, but here
-// brokers and native clients decompress whole batches, and JSON may enlarge a record sixfold.
+// brokers and native clients decompress whole batches. JSON may enlarge a key or header sixfold, and
+// also a value on brokers that predate Level4, so those have a lower limit.
 func (p *Producer) kafkaLimits(t *topology.Topic, size int) recordbatch.Limits {
 	rules, maxBatch, maxRecord := p.rules(t), p.cfg.Topics.MaxBatchBytes(*t), p.cfg.Topics.EffectiveMaxRecordBytes(*t)
 	lowest, highest := rules.TimestampRange(p.cfg.Coalescer.now(), t.KafkaLimits)
 	limits := recordbatch.Limits{
 		Batch:            min(maxBatch, maxWriteBytes),
 		Unpacked:         int(min(maxWriteBytes, max(maxReservation(&p.cfg.Coalescer.workspace), p.cfg.MaxRequestBytes))),
-		Record:           max(maxRecord, int(p.cfg.MaxRequestBytes), minRecordExpansion),
+		KeyAndHeaders:    max(maxRecord, int(p.cfg.MaxRequestBytes), minRecordExpansion),
+		RecordSource:     "the highest of 16 MiB, max-request-bytes and max.message.bytes",
 		CompressedRecord: rules.MaxDecompressedRecordBytes(),
 		MinTimestamp:     max(lowest, -recordjson.MaxTimestamp), Timestamp: min(highest, recordjson.MaxTimestamp),
 		Keyed: t.Config.Compacts(),
 	}
+	if limits.Unpacked < maxWriteBytes {
+		limits.UnpackedSource = "memory-budget"
+	}
+	if p.cfg.FeatureLevel() < topology.Level4 {
+		limits.Record = limits.KeyAndHeaders
+	}
 	if !t.KafkaLimits { // it also accepts what earlier releases did: any batch of small enough records
 		if limits.Batch = maxWriteBytes; size > maxBatch {
-			limits.Record, limits.Unpacked = maxRecord, min(limits.Unpacked, p.maxUnpacked())
+			limits.Record, limits.RecordSource = maxRecord, "max.message.bytes"
+			if p.maxUnpacked() < limits.Unpacked {
+				limits.Unpacked, limits.UnpackedSource = p.maxUnpacked(), "max-request-bytes"
+			}
 		}
 	}
 	return limits
 }
 
-// minRecordExpansion is the size to which a record from a Kafka client may always decompress.
+// minRecordExpansion is the size to which any part of a Kafka client's record may always decompress.
 const minRecordExpansion = 16 << 20
 
 // nativeTimestamps returns the timestamp range for native clients, as in recordbatch.Limits.
@@ -111,7 +122,7 @@ func (p *Producer) recodeBatches(ctx context.Context, req *request, to recordbat
 		var err error
 		body.Bytes, b.head, err = d.Recode(body.Bytes, b.head, req.in.Batches[b.from:b.to], to)
 		if b.from, b.to = from, len(body.Bytes); err == nil && b.to > p.maxUnpacked() {
-			err = fmt.Errorf("the batches exceed %d bytes in the topic's compression.type: %w", p.maxUnpacked(), topology.ErrTooLarge)
+			err = fmt.Errorf("the batches exceed %d bytes (max-request-bytes) in the topic's compression.type: %w", p.maxUnpacked(), topology.ErrTooLarge)
 		}
 		if err != nil {
 			body.Release()

@@ -2,7 +2,9 @@ package producing
 
 import (
 	"errors"
+	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,6 +51,28 @@ func TestOlderTopicsAcceptWhatTheyDid(t *testing.T) {
 			if !errors.Is(err, at.want) || at.level < topology.Level4 && !in.Header.Native() {
 				t.Errorf("%s, %+v: stored with codec %d, %v", c.name, at, in.Header.Codec(), err)
 			}
+		}
+	}
+}
+
+func TestRejectionsNameTheirRule(t *testing.T) {
+	for want, r := range map[string]recordbatch.Record{
+		"the highest of 16 MiB":          {Value: make([]byte, 17<<20)}, // older brokers would escape it in JSON
+		"message.timestamp.after.max.ms": {Timestamp: math.MaxInt64},
+		"reserved for the broker":        {Headers: []recordbatch.RecordHeader{{Key: recordbatch.HiddenPrefix}}},
+	} {
+		p := &Producer{cfg: ProducerConfig{
+			Coalescer: &Coalescer{cfg: CoalescerConfig{Now: time.Now}}, Topics: defaultLimits{},
+			FeatureLevel: func() topology.FeatureLevel { return topology.Level3 },
+		}}
+		p.cfg.Coalescer.workspace.Limit = minWorkspace
+		var b recordbatch.Builder
+		b.Reset(0)
+		b.SetCodec(recordbatch.Zstd)
+		b.Append(&r)
+		_, err := new(recordbatch.Decoder).Import(nil, b.Seal(nil), p.kafkaLimits(&topology.Topic{}, 0), recordbatch.AnyCodec)
+		if err == nil || errors.Is(err, recordbatch.ErrCorrupt) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error that mentions %q", err, want)
 		}
 	}
 }

@@ -74,6 +74,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 	d := inspectors.Get().(*recordbatch.Decoder)
 	defer freeInspector(d)
 	limits := recordbatch.Limits{Unpacked: p.maxUnpacked(), Record: limit, Keyed: req.topic.Config.Compacts(),
+		UnpackedSource: "max-request-bytes, and at most 64 MiB", RecordSource: "maxRecordBytes",
 		Headers: recordjson.MaxHeaders, HeaderName: core.MaxHeaderNameBytes,
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
 	limits.MinTimestamp, limits.Timestamp = p.nativeTimestamps(&req.topic)

@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -334,6 +335,6 @@ func (pl *pipeline) logFailures(gc *groupCommit) {
 		pl.reported = map[error]time.Time{}
 	}
 	pl.reported[kind] = now
-	pl.c.log.Warn().Err(failed.first.err).Stringer("topic", failed.log.Topic).Int32("partition", int32(failed.log.Partition)).
-		Int("logs", logs).Msg("failed to write records")
+	pl.c.log.Warn().Err(failed.first.err).Str("topic", cmp.Or(failed.name, failed.log.Topic.String())).
+		Int32("partition", int32(failed.log.Partition)).Int("logs", logs).Msg("failed to write records")
 }

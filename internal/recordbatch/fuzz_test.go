@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"slices"
 	"strings"
 	"testing"
 
@@ -108,7 +109,7 @@ func FuzzInspect(f *testing.F) {
 		h, size, err := d.Inspect(batch, limits)
 		records, decodes := d2.Decode(batch)
 		if err != nil {
-			if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrShort) && !errors.Is(err, topology.ErrTooLarge) {
+			if !slices.ContainsFunc([]error{ErrCorrupt, ErrShort, ErrTimestamp, ErrNotAllowed, topology.ErrTooLarge}, func(e error) bool { return errors.Is(err, e) }) {
 				t.Fatalf("Inspect: %v", err)
 			}
 			return

@@ -106,11 +106,11 @@ func checkImport(b []byte, limits *Limits) (Header, error) {
 	case h.CRC != crc32.Checksum(b[posAttributes:], castagnoli):
 		err = ErrChecksum
 	case h.BaseOffset != 0:
-		err = fmt.Errorf("%w: the base offset is %d, and must be 0", ErrCorrupt, h.BaseOffset)
+		err = fmt.Errorf("%w: the base offset is %d, and must be 0", ErrNotAllowed, h.BaseOffset)
 	case h.Sparse():
 		err = errSpan
 	case h.Attributes&(transactional|control) != 0:
-		err = fmt.Errorf("%w: transactional and control batches are not supported", ErrCorrupt)
+		err = fmt.Errorf("%w: transactional and control batches are not supported", ErrNotAllowed)
 	case h.Attributes&codecMask > codecZstd:
 		err = ErrUnknownCodec
 	}

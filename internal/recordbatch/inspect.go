@@ -15,10 +15,14 @@ import (
 type Limits struct {
 	Batch            int // the batch as sent and as stored, in bytes; only for Import
 	Unpacked         int // records of a batch once unpacked, in bytes
-	CompressedRecord int // a record of a compressed batch, in bytes; ErrCorrupt beyond it, as in Kafka
+	CompressedRecord int // a record of a compressed batch, in bytes; ErrNotAllowed beyond it
 	Record           int // key, value and headers of a record, in bytes
+	KeyAndHeaders    int // of a record, in bytes
 	Headers          int // of a record
 	HeaderName       int // in bytes
+
+	// These say in errors which setting a limit comes from. RecordSource also covers KeyAndHeaders.
+	UnpackedSource, RecordSource string
 
 	MinTimestamp, Timestamp int64 // lowest and highest timestamp of a record; Import also accepts -1
 	Keyed                   bool  // null keys are rejected
@@ -47,8 +51,9 @@ func (l *Limits) reserve(bytes int) error {
 
 // Errors for well-formed records that may not be stored.
 var (
-	ErrNullKey   = errors.New("a compacted topic requires a key")
-	ErrTimestamp = fmt.Errorf("%w: timestamp", ErrCorrupt)
+	ErrNullKey    = errors.New("a compacted topic requires a key (cleanup.policy)")
+	ErrTimestamp  = errors.New("timestamp")
+	ErrNotAllowed = errors.New("not allowed") // by any other rule
 )
 
 // RecordErrors lists the well-formed records for which Import rejected a batch (KIP-467).
@@ -77,7 +82,7 @@ func over(n int64, limit int) bool { return limit > 0 && n > int64(limit) }
 // only brokers may write. It returns the header and the sum of Record.Bytes. It allocates only a
 // decompression buffer, which d keeps.
 //
-// Errors: ErrShort, ErrCorrupt, ErrNullKey and topology.ErrTooLarge.
+// Errors: ErrShort, ErrCorrupt, ErrNullKey, ErrTimestamp, ErrNotAllowed and topology.ErrTooLarge.
 func (d *Decoder) Inspect(b []byte, limits Limits) (h Header, size int64, err error) {
 	var raw []byte
 	var all inspected
@@ -102,14 +107,14 @@ func (d *Decoder) Inspect(b []byte, limits Limits) (h Header, size int64, err er
 func inspectRecords(h *Header, raw []byte, limits *Limits) (inspected, error) {
 	all := inspected{timestamp: -1}
 	if over(int64(len(raw)), limits.Unpacked) {
-		return all, fmt.Errorf("the records are %d bytes uncompressed, and the limit is %d: %w", len(raw), limits.Unpacked, topology.ErrTooLarge)
+		return all, limits.errUnpacked()
 	}
 	c := cursor{b: raw}
 	var rejected RecordErrors
 	for i := range int(h.Records) {
 		r, err := c.inspect(h, i, limits)
 		if all.headers += r.headers; err == nil && all.headers > maxHeaders {
-			err = fmt.Errorf("%w: the batch has more than %d headers", ErrCorrupt, maxHeaders)
+			err = fmt.Errorf("%w: the batch has more than %d headers (a fixed limit)", ErrNotAllowed, maxHeaders)
 		}
 		if err == nil && !limits.kafka {
 			err = r.rejection
@@ -187,7 +192,7 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 		return r, wrong("headers")
 	}
 	if over(r.headers, limits.Headers) {
-		return r, fmt.Errorf("%w: %d headers exceed the limit of %d", ErrCorrupt, r.headers, limits.Headers)
+		return r, fmt.Errorf("%w: %d headers exceed the fixed limit of %d", ErrNotAllowed, r.headers, limits.Headers)
 	}
 	for range r.headers {
 		if err := c.inspectHeader(&r, end, limits); err != nil {
@@ -198,10 +203,13 @@ func (c *cursor) inspect(h *Header, i int, limits *Limits) (r inspected, err err
 		return r, wrong("length")
 	}
 	if h.Compressed() && over(length, limits.CompressedRecord) {
-		r.rejection = fmt.Errorf("%w: %d bytes exceed max.decompressed.message.bytes, which is %d", ErrCorrupt, length, limits.CompressedRecord)
+		r.rejection = fmt.Errorf("%w: %d bytes exceed max.decompressed.message.bytes, which is %d", ErrNotAllowed, length, limits.CompressedRecord)
 	}
 	if over(r.size, limits.Record) {
-		return r, fmt.Errorf("%d bytes exceed the limit of %d: %w", r.size, limits.Record, topology.ErrTooLarge)
+		return r, fmt.Errorf("%d bytes exceed the limit of %d (%s): %w", r.size, limits.Record, limits.RecordSource, topology.ErrTooLarge)
+	}
+	if n := r.size - int64(len(value)); over(n, limits.KeyAndHeaders) {
+		return r, fmt.Errorf("%d bytes of key and headers exceed the limit of %d (%s): %w", n, limits.KeyAndHeaders, limits.RecordSource, topology.ErrTooLarge)
 	}
 	return r, nil
 }
@@ -216,9 +224,9 @@ func (c *cursor) inspectHeader(r *inspected, end int64, limits *Limits) error {
 	case c.bad || name == nil:
 		return wrong("headers")
 	case !limits.kafka && (len(name) == 0 || over(int64(len(name)), limits.HeaderName) || !utf8.Valid(name) || bytes.ContainsFunc(name, unicode.IsControl)):
-		return fmt.Errorf("%w: header name %.100q must be 1 to %d bytes of UTF-8 without control characters", ErrCorrupt, name, limits.HeaderName)
+		return fmt.Errorf("%w: header name %.100q must be 1 to %d bytes of UTF-8 without control characters", ErrNotAllowed, name, limits.HeaderName)
 	case bytes.HasPrefix(name, hiddenPrefix):
-		r.rejection = fmt.Errorf("%w: header %.100q: the prefix %q is reserved for the broker", ErrCorrupt, name, HiddenPrefix)
+		r.rejection = fmt.Errorf("%w: header %.100q: the prefix %q is reserved for the broker", ErrNotAllowed, name, HiddenPrefix)
 	}
 	r.size += int64(len(name) + len(value))
 	return nil

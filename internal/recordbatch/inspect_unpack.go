@@ -39,7 +39,7 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 	case codecZstd:
 		if frame := (zstd.Header{}); frame.Decode(body) == nil && frame.HasFCS {
 			if size = contentSize(id, body); size >= limit && frame.FrameContentSize > uint64(limit) {
-				return nil, errExpansion(limit)
+				return nil, limits.errUnpacked()
 			}
 		}
 		if err := checkFrameSize(body); err != nil {
@@ -64,7 +64,7 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 		case !errors.Is(err, io.ErrShortBuffer):
 			return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, codec.name, err)
 		case size == limit:
-			return nil, errExpansion(limit)
+			return nil, limits.errUnpacked()
 		}
 		if size = max(4*size, firstGuess); size > limit/2 {
 			size = limit
@@ -72,6 +72,7 @@ func (d *Decoder) unpackWithin(h Header, body []byte, limits Limits) ([]byte, er
 	}
 }
 
-func errExpansion(limit int) error {
-	return fmt.Errorf("the records exceed %d bytes uncompressed, the limit for a batch: %w", limit, topology.ErrTooLarge)
+func (l *Limits) errUnpacked() error {
+	return fmt.Errorf("the records exceed %d bytes uncompressed, the limit for a batch (%s): %w",
+		cmp.Or(l.Unpacked, MaxUncompressed), cmp.Or(l.UnpackedSource, "fixed"), topology.ErrTooLarge)
 }

@@ -32,6 +32,8 @@ var suites = []suite{
 	{"configs", configCases, false},
 	{"config-rules", configRuleCases, false},
 	{"metadata", metadataCases, false},
+	{"describe", describeCases, false},
+	{"names", userNameCases, true},
 	{"topics", topicCases, false},
 	{"assignments", assignmentCases, false},
 	{"produce", produceCases, false},

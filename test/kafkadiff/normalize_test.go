@@ -17,8 +17,8 @@ type fields map[string]string
 // ignored fields describe a particular server, or are free text.
 var ignored = []string{"Version", "UnknownTags", "ThrottleMillis", "ErrorMessage", "Host", "Port", "ClusterID", "Documentation", "CurrentLeader", "DivergingEpoch", "SnapshotID", "SessionID"}
 
-// signOnly fields hold broker ids and epochs, of which only "unset" is comparable.
-var signOnly = []string{"NodeID", "ControllerID", "Leader", "LeaderEpoch", "Replicas", "ISR", "ProducerID", "LogAppendTime"}
+// signOnly fields hold broker ids, epochs and times, of which only "unset" is comparable.
+var signOnly = []string{"NodeID", "ControllerID", "Leader", "LastTimestamp", "LeaderID", "LeaderEpoch", "Replicas", "ISR", "ProducerID", "LogAppendTime"}
 
 func (t *target) flatten(f fields, v any) {
 	if v == nil {
@@ -40,7 +40,7 @@ func (t *target) walk(f fields, path, name string, v reflect.Value) {
 		f[path] = fmt.Sprint("set=", !v.IsZero())
 	case name == "RecordBatches":
 		f[path] = t.describeRecords(decode(v.Bytes()))
-	case (name == "MemberID" || name == "LeaderID") && v.String() != "":
+	case (name == "MemberID" || name == "LeaderID") && v.Kind() == reflect.String && v.String() != "":
 		f[path] = t.alias(v.String())
 	case v.CanInt() && slices.Contains(signOnly, name) && v.Int() >= 0:
 		f[path] = "set"

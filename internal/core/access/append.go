@@ -102,3 +102,11 @@ func (a appender) AppendBatches(ctx context.Context, c core.Caller, r *core.Batc
 	r.Throttle = a.g.produced.admit(c, gr.quota.ProduceBytesPerSecond, 0)
 	return a.next.AppendBatches(ctx, c, r)
 }
+
+// ActiveProducers needs the read permission, as in Kafka.
+func (a appender) ActiveProducers(ctx context.Context, c core.Caller, topic string, p topology.Partition) ([]core.ActiveProducer, error) {
+	if err := a.g.Authorize(c, core.OpRead, core.ResourceTopic, topic); err != nil {
+		return nil, err
+	}
+	return a.next.ActiveProducers(ctx, c, topic, p)
+}

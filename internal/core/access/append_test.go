@@ -15,6 +15,10 @@ func (nopAppender) AppendBatches(context.Context, core.Caller, *core.BatchesRequ
 	return nil, nil
 }
 
+func (nopAppender) ActiveProducers(context.Context, core.Caller, string, topology.Partition) ([]core.ActiveProducer, error) {
+	return nil, nil
+}
+
 func TestAppendBatchesDeniesByTopicAndThrottles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGuard(core.ACL{Principal: "*", Operation: "write", Resource: "topic", Name: "t"})

@@ -28,7 +28,7 @@ func DecodeMessages(to core.RecordSink, b []byte, like recordbatch.Record, limit
 		case uint64(size) > uint64(len(b)):
 			return core.Invalid("%s: message %d declares %d bytes, but only %d remain", what, n, size, len(b))
 		case base+int(size) > limit:
-			return fmt.Errorf("%s: message %d: the record has %d bytes; the limit is %d: %w", what, n, base+int(size), limit, topology.ErrTooLarge)
+			return fmt.Errorf("%s: message %d: the record has %d bytes; the limit is %d (maxRecordBytes): %w", what, n, base+int(size), limit, topology.ErrTooLarge)
 		}
 		like.Value = b[:size:size]
 		if err := to.Add(like); err != nil {

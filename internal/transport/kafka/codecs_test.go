@@ -150,7 +150,8 @@ func TestSizeLimitsApplyToTheCompressedBatch(t *testing.T) {
 	}
 	wantProduced(t, cl, "t", batchIn("gzip", zeros(10, 2_000_000)...), nil)
 	wantProduced(t, cl, "t", batchIn("uncompressed", zeros(2, 600_000)...), kerr.MessageTooLarge)
-	wantProduced(t, cl, "t", batchIn("zstd", zeros(1, 17<<20)...), kerr.MessageTooLarge)
+	wantProduced(t, cl, "t", batchIn("lz4", zeros(1, 20_000_000)...), nil)
+	wantProduced(t, cl, "t", batchIn("zstd", recordbatch.Record{Key: make([]byte, 17<<20)}), kerr.MessageTooLarge)
 	wantProduced(t, cl, "strict", batchIn("lz4", zeros(1, 1001)...), kerr.InvalidRecord)
 	wantProduced(t, cl, "strict", batchIn("uncompressed", zeros(1, 1001)...), nil)
 
@@ -159,10 +160,10 @@ func TestSizeLimitsApplyToTheCompressedBatch(t *testing.T) {
 	size := len(bomb) - 12
 	copy(bomb[9:], []byte{byte(size >> 16), byte(size >> 8), byte(size)})
 	recordbatch.SetProducer(bomb, -1, -1, -1)
-	if got := produceBatch(t, cl, "t", bomb); got.ErrorCode != kerr.MessageTooLarge.Code || !strings.Contains(*got.ErrorMessage, "66060288 bytes uncompressed") {
+	if got := produceBatch(t, cl, "t", bomb); got.ErrorCode != kerr.MessageTooLarge.Code || !strings.Contains(*got.ErrorMessage, "66060288 bytes uncompressed, the limit for a batch (fixed)") {
 		t.Errorf("a batch that expands to 1 GB: %+v", got)
 	}
-	if stored := b.Stored("t", 0); len(stored) != 10 || len(stored[9].Value) != 2_000_000 {
+	if stored := b.Stored("t", 0); len(stored) != 11 || len(stored[10].Value) != 20_000_000 {
 		t.Errorf("the native client reads %d records", len(stored))
 	}
 }

@@ -89,7 +89,7 @@ var topicConfigs = func() []topicConfig {
 		{topology.ConfigMinDirtyRatio, "log.cleaner.min.cleanable.ratio", ratio, "0.5", nil,
 			"The uncompacted share of a partition at which compaction starts."},
 		{topology.ConfigMaxDecompressedBytes, "max.decompressed.message.bytes", intIn(1, anyInt-8), "2147483639", nil,
-			"The largest record in a compressed batch, after decompression."},
+			"The largest record in a compressed batch, after decompression. Whatever the value, the whole batch may expand to at most 63 MiB."},
 		{topology.ConfigTimestampAfterMS, "log.message.timestamp.after.max.ms", longFrom(0), strconv.Itoa(topology.DefaultTimestampAfterMS), nil,
 			"How far a record's timestamp may be ahead of the broker's clock."},
 		{topology.ConfigTimestampBeforeMS, "log.message.timestamp.before.max.ms", longFrom(0), maxLong, nil,

@@ -47,6 +47,10 @@ func (m *measurer) walk(l *layout) (text int) {
 		for m.entries += n; n > 0 && m.r.Ok() && m.entries <= maxEntries; n-- {
 			m.walk(l.parts[0])
 		}
+	case nullableValue:
+		if m.r.Int8() != -1 {
+			m.walk(l.parts[0])
+		}
 	case structValue:
 		before, names := m.entries, 0
 		for _, field := range l.parts {
@@ -85,7 +89,7 @@ func (m *measurer) length(width int) int {
 type layout struct {
 	kind       valueKind
 	width      int       // of a fixedValue, in bytes
-	parts      []*layout // the untagged fields of a structValue, or the entry of a listValue
+	parts      []*layout // the untagged fields of a structValue, or the content of a listValue or nullableValue
 	taggedList bool      // a tagged field of the structValue may contain a list
 }
 
@@ -97,6 +101,7 @@ const (
 	bytesValue
 	listValue
 	structValue
+	nullableValue // a struct after a byte that is -1 for null
 )
 
 var layouts sync.Map // request key and version as an int32 -> *layout
@@ -169,7 +174,10 @@ func probe(sample kmsg.Request, v reflect.Value) (_ *layout, taggedList bool) {
 			}
 			entry, _ := probe(sample, v.Index(0))
 			return &layout{kind: listValue, parts: []*layout{entry}}, false
-		default: // in requests, a struct outside a list is always tagged
+		case v.Kind() == reflect.Pointer:
+			v.Set(reflect.New(v.Type().Elem()))
+			return &layout{kind: nullableValue, parts: []*layout{probeStruct(sample, v.Elem())}}, false
+		default: // in requests, any other struct outside a list is always tagged
 			return nil, true
 		}
 	}

@@ -31,7 +31,7 @@ var metadataErrors = errorMap{
 type metadataAPI struct{ cfg *Config }
 
 func (m metadataAPI) apis() []api {
-	return []api{handle(0, 12, m.metadata), handle(0, 1, m.describeCluster)}
+	return []api{handle(0, 12, m.metadata), handle(0, 2, m.describeCluster), handle(0, 0, m.describeTopicPartitions)}
 }
 
 func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {
@@ -221,8 +221,16 @@ func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.Descr
 		return nil
 	}
 	resp.ClusterID, resp.ControllerID = m.clusterID(), controller(brokers)
-	for _, b := range brokers {
-		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
+	live := len(brokers)
+	if req.IncludeFencedBrokers {
+		for _, b := range m.cfg.Cluster.DownBrokers() {
+			if !slices.Contains(brokers, b) {
+				brokers = append(brokers, b)
+			}
+		}
+	}
+	for i, b := range brokers {
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack(), IsFenced: i >= live})
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")

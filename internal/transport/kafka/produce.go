@@ -24,6 +24,7 @@ func (a produceAPI) apis() []api {
 		// Versions 0 to 2 are rejected, but librdkafka stops compressing unless they are advertised.
 		pipeline(0, 11, a.produce),
 		handle(0, 4, a.initProducerID),
+		timed(0, 0, a.describeProducers),
 	}
 }
 
@@ -45,6 +46,7 @@ var produceErrors = errorMap{
 	{recordbatch.ErrChecksum, kerr.CorruptMessage},
 	{recordbatch.ErrTimestamp, kerr.InvalidTimestamp},
 	{recordbatch.ErrCorrupt, kerr.InvalidRecord},
+	{recordbatch.ErrNotAllowed, kerr.InvalidRecord},
 	{recordbatch.ErrShort, kerr.InvalidRecord},
 	{recordbatch.ErrNullKey, kerr.InvalidRecord},
 	{topology.ErrInvalid, kerr.InvalidTopicException},

@@ -39,7 +39,7 @@ const (
 	memoryWait = 30 * time.Second
 )
 
-var errTooManyEntries = fmt.Errorf("%w: the request has more than %d list entries", topology.ErrTooLarge, maxEntries)
+var errTooManyEntries = fmt.Errorf("%w: the request has more than %d list entries (a fixed limit)", topology.ErrTooLarge, maxEntries)
 
 func requestTooLarge(size, limit int) error {
 	return fmt.Errorf("%w: the request has %d bytes; the limit is %d (see max-request-bytes)", topology.ErrTooLarge, size, limit)

@@ -26,6 +26,8 @@ type Cluster interface {
 	// Brokers returns the live brokers with their addresses for this listener, by ordinal. A broker
 	// that is cut off from the majority cannot tell which are live, and returns all that it knows.
 	Brokers() []Broker
+	// DownBrokers returns the members that are down and whose addresses this broker knows.
+	DownBrokers() []Broker
 	CutOff() bool
 	// InSync returns the replicas that are known to have all data of a generation's range. It may
 	// wait up to a second for peers. The result is read-only.

@@ -48,6 +48,10 @@ func (d *testServer) AppendBatches(ctx context.Context, c core.Caller, r *core.B
 	return d.Producer.AppendBatches(ctx, c, r)
 }
 
+func (d *testServer) ActiveProducers(ctx context.Context, c core.Caller, topic string, p topology.Partition) ([]core.ActiveProducer, error) {
+	return d.Producer.ActiveProducers(ctx, c, topic, p)
+}
+
 func startServer(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *testServer {
 	t.Helper()
 	d := &testServer{Service: producingtest.Start(t, cc)}

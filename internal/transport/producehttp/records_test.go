@@ -27,7 +27,7 @@ func TestLines(t *testing.T) { // docs/wire.md 3.1
 		{"no JSON", "1\n\nnope\n3\n", "", "invalid JSON on line 3: at byte 1: expected a value, found 'n'"},
 		{"cut short", "1\n{\"a\":", "", "invalid JSON on line 2: at byte 6: expected a value, found the end of the input"},
 		{"two values in a line", "1 2\n", "", "invalid JSON on line 1: at byte 3: more than one JSON value"},
-		{"too large", "1\n\"" + strings.Repeat("x", 60) + "\"\n", "", "line 2: the record has 63 bytes; the limit is 50: too large"},
+		{"too large", "1\n\"" + strings.Repeat("x", 60) + "\"\n", "", "line 2: the record has 63 bytes; the limit is 50 (maxRecordBytes): too large"},
 	} {
 		records, err := parseLines([]byte(c.body), like, 50)
 		if fmt.Sprint(err) != c.err && (err != nil || c.err != "") {
@@ -73,7 +73,7 @@ func TestProducerFrames(t *testing.T) { // docs/wire.md 3.1
 		{"cut in the length", "\x00\x00\x00\x01a\x00\x00", "", "invalid body: message 2: truncated length"},
 		{"overruns", "\x00\x00\x00\x09a", "", "invalid body: message 1 declares 9 bytes, but only 1 remain"},
 		{"empty message", "\x00\x00\x00\x00", "", "invalid body: message 1 is empty"},
-		{"too large", "\x00\x00\x00\x0b" + strings.Repeat("x", 11), "", "body: message 1: the record has 11 bytes; the limit is 10: too large"},
+		{"too large", "\x00\x00\x00\x0b" + strings.Repeat("x", 11), "", "body: message 1: the record has 11 bytes; the limit is 10 (maxRecordBytes): too large"},
 	} {
 		records, err := parseMessages([]byte(c.body), recordbatch.Record{Timestamp: 5}, 10, "body")
 		if fmt.Sprint(err) != c.err && (err != nil || c.err != "") {

@@ -1,0 +1,41 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// describeProducers lists each partition once, so that max-producers bounds the response (KIP-664).
+func (a produceAPI) describeProducers(ctx context.Context, c *call, req *kmsg.DescribeProducersRequest) kmsg.Response {
+	resp := kmsg.NewPtrDescribeProducersResponse()
+	seen := map[core.PartitionRef]bool{}
+	for _, t := range req.Topics {
+		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
+		_, topicErr := a.cfg.findTopic(ctx, c, t.Topic)
+		for _, index := range t.Partitions {
+			ref := partitionRef(t.Topic, index, core.NoEpoch)
+			if seen[ref] {
+				continue
+			}
+			seen[ref] = true
+			var producers []core.ActiveProducer
+			err := topicErr
+			if err == nil && !topology.IsInternalTopic(t.Topic) { // no client writes to __consumer_offsets
+				producers, err = a.cfg.Core.Appender.ActiveProducers(ctx, c.caller, t.Topic, ref.Partition)
+			}
+			p := kmsg.DescribeProducersResponseTopicPartition{Partition: index, ErrorCode: logErrorCode(err)}
+			for _, pr := range producers {
+				p.ActiveProducers = append(p.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+					ProducerID: pr.ID, ProducerEpoch: int32(pr.Epoch), LastSequence: pr.LastSequence, LastTimestamp: pr.AppendTime,
+					CoordinatorEpoch: -1, CurrentTxnStartOffset: -1,
+				})
+			}
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return resp
+}
