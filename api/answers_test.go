@@ -140,7 +140,7 @@ const (
 	asJSON    = "application/json"
 	asRecords = "application/vnd.skein.records+json"
 	asLines   = "application/x-ndjson"
-	asChunks  = "application/vnd.skein.recordbatch"
+	asBatches = "application/vnd.skein.recordbatch"
 )
 
 // What the handlers answer, success and refusal, fits the document.
@@ -223,10 +223,10 @@ func (s *session) produce() {
 		{op, to, []string{"Content-Type", "application/vnd.polar.producer.frames"}, "\x00\x00\x00\x01\xff", 200, "OK"},
 		{op, to + "&partition=2", nil, `{"a":5}`, 200, "OK"},
 		{op, to + "&partition=3", nil, `{"a":5}`, 400, "numbered 0 to 2"},
-		{op, of0, []string{"Content-Type", asChunks, "Accept", asJSON}, batch(1, 0), 200, `"records":1,`},
-		{op, of0, []string{"Content-Type", asChunks}, batch(1, 1), 200, "OK"},
-		{op, of0, []string{"Content-Type", asChunks}, batch(0, 1), 409, "epoch"},
-		{op, of0, []string{"Content-Type", asChunks}, "no batch", 400, "truncated"},
+		{op, of0, []string{"Content-Type", asBatches, "Accept", asJSON}, batch(1, 0), 200, `"records":1,`},
+		{op, of0, []string{"Content-Type", asBatches}, batch(1, 1), 200, "OK"},
+		{op, of0, []string{"Content-Type", asBatches}, batch(0, 1), 409, "epoch"},
+		{op, of0, []string{"Content-Type", asBatches}, "no batch", 400, "truncated"},
 		{op, to, []string{"Idempotency-Key", "i1", "Skein-Header", "trace=1"}, `{"once":true}`, 200, "OK"},
 		{op, to, []string{"Idempotency-Key", "i1", "Skein-Header", "trace=1"}, `{"once":true}`, 200, "OK"},
 		{op, to, []string{"Idempotency-Key", "i1"}, `{"once":false}`, 422, "another request"},
@@ -272,7 +272,7 @@ func (s *session) read() {
 		{op, of + "?offset=2&maxRecords=1", nil, "", 200, `"next":3`},
 		{op, of + "?time=2020-01-01T00:00:00Z&maxBytes=1", nil, "", 200, `"next":1,`},
 		{op, of + "?offset=" + end + "&wait=10ms", nil, "", 200, `"records":[]`},
-		{op, of, []string{"Accept", asChunks}, "", 200, ""},
+		{op, of, []string{"Accept", asBatches}, "", 200, ""},
 		{op, of + "?offset=1000", nil, "", 416, `"highWatermark":` + end},
 		{op, of + "?offset=1&last=1", nil, "", 400, "use one of"},
 		{op, "/v1/topic/orders/partitions/3/records", nil, "", 400, "0 to 2"},

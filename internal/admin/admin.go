@@ -33,7 +33,7 @@ type Topics interface {
 type Logs interface {
 	TopicInfo(topic uuid.UUID) map[topology.Partition]data.LogInfo
 	Damaged(log topology.LogID) []data.OffsetRange
-	Room() data.Room
+	DiskUsage() data.DiskUsage
 	CountExpired(log topology.LogID, limits data.Policy) (int64, error)
 
 	// These are used to compare replicas.

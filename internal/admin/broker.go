@@ -80,9 +80,9 @@ func (a *Admin) reasons() []string {
 }
 
 func (a *Admin) storage() core.StorageInfo {
-	room := a.cfg.Logs.Room()
+	usage := a.cfg.Logs.DiskUsage()
 	v := core.StorageInfo{
-		Dir: a.cfg.Broker.Dir, Total: room.Total, Free: room.Free, Reserve: room.Kept, Full: room.Full, Flush: a.cfg.Broker.Flush,
+		Dir: a.cfg.Broker.Dir, Total: usage.Total, Free: usage.Free, Reserve: usage.Kept, Full: usage.Full, Flush: a.cfg.Broker.Flush,
 	}
 	if a.cfg.StoredBytes != nil {
 		v.Bytes = a.cfg.StoredBytes()

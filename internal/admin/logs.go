@@ -97,7 +97,7 @@ func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology
 		case res.Next == s.To:
 			return s, buf, nil
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			if c.Header.BaseOffset < s.Compaction.Target {
 				s.Sum += sumOfRecords(&decoder, c)
 			} else {
@@ -117,7 +117,7 @@ func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology
 
 // sumOfRecords hashes the records of a compacted batch. Replicas agree on those, but not on their
 // compression, their producer fields or the bounds of empty batches.
-func sumOfRecords(decoder *recordbatch.Decoder, c data.Chunk) uint64 {
+func sumOfRecords(decoder *recordbatch.Decoder, c data.Batch) uint64 {
 	records, err := decoder.Decode(c.Bytes)
 	if err != nil {
 		return sumOfBatch(c)
@@ -132,7 +132,7 @@ func sumOfRecords(decoder *recordbatch.Decoder, c data.Chunk) uint64 {
 
 // sumOfBatch hashes a batch's CRC and the header fields that the CRC omits. Replicas store
 // identical batches (P1).
-func sumOfBatch(c data.Chunk) uint64 {
+func sumOfBatch(c data.Batch) uint64 {
 	var b [24]byte
 	binary.BigEndian.PutUint64(b[0:], uint64(c.Header.BaseOffset))
 	binary.BigEndian.PutUint32(b[8:], uint32(c.Header.Length))

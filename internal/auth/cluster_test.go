@@ -98,7 +98,7 @@ func (c *fakeCluster) Read(_ topology.LogID, from topology.Offset, _ int, _ []by
 	if c.batches[from] == nil {
 		return data.ReadResult{Next: from + 1, Missing: []data.OffsetRange{{From: from, To: from + 1}}}, nil, nil
 	}
-	return data.ReadResult{Next: from + 1, Chunks: []data.Chunk{{Bytes: c.batches[from]}}}, nil, nil
+	return data.ReadResult{Next: from + 1, Batches: []data.Batch{{Bytes: c.batches[from]}}}, nil, nil
 }
 
 func (c *fakeCluster) Append(_ context.Context, _ topology.LogID, _ token.Token, records []recordbatch.Record) (at topology.Offset, _ error) {

@@ -103,7 +103,7 @@ func (l *documentLog) advance(h head) (_ head, missing bool, err error) {
 		if res.Next <= h.next {
 			return h, false, errIncomplete
 		}
-		for _, batch := range res.Chunks {
+		for _, batch := range res.Batches {
 			records, err := decoder.Decode(batch.Bytes)
 			if err != nil {
 				return h, false, fmt.Errorf("%w: %w", errIncomplete, err)

@@ -127,7 +127,7 @@ func (p *producer) sendError(b *batch, err error) error {
 		// All or nothing per partition (docs/http-api.md): others may have been stored.
 		state = "not all stored"
 	}
-	return fmt.Errorf("%s: %s: %w", stretch(b.first, b.last), state, err)
+	return fmt.Errorf("%s: %s: %w", lineRange(b.first, b.last), state, err)
 }
 
 func (p *producer) printReceipts(receipts []apiclient.Receipt) error {

@@ -197,7 +197,7 @@ func TestProduceNamesTheLinesThatAreNotStored(t *testing.T) {
 		case refused && from == 0:
 			from = i + 1
 		case !refused && from > 0:
-			want = append(want, stretch(inputLine{file: "stdin", number: from}, inputLine{file: "stdin", number: i})+": not stored: not today (status 403)")
+			want = append(want, lineRange(inputLine{file: "stdin", number: from}, inputLine{file: "stdin", number: i})+": not stored: not today (status 403)")
 			from = 0
 		}
 		if i < 12 && !refused {
@@ -222,7 +222,7 @@ func TestProduceRefusesALargeLine(t *testing.T) {
 	}
 }
 
-func TestStretchesOfLinesThatFailed(t *testing.T) {
+func TestRangesOfLinesThatFailed(t *testing.T) {
 	line := func(file string, n int) inputLine { return inputLine{file: file, number: n} }
 	var f failures
 	if f.err() != nil {

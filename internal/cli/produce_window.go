@@ -94,8 +94,8 @@ func (w *window) take(into []slot) []slot {
 // maxTaken bounds what is taken at a time.
 const maxTaken = 1024
 
-// stretch names the lines from first to last.
-func stretch(first, last inputLine) string {
+// lineRange names the lines from first to last.
+func lineRange(first, last inputLine) string {
 	switch {
 	case first.file == last.file && first.number == last.number:
 		return first.where()
@@ -105,7 +105,7 @@ func stretch(first, last inputLine) string {
 	return fmt.Sprintf("%s to %s", first.where(), last.where())
 }
 
-// maxFailures is how many stretches of lines are told one by one.
+// maxFailures is how many line ranges are told one by one.
 const maxFailures = 10
 
 // failures are the lines that are not known to be stored, those together that follow each other and failed alike.
@@ -121,7 +121,7 @@ type failure struct {
 	err         error
 }
 
-// add takes the next line in: one that is stored ends a stretch.
+// add takes the next line in: one that is stored ends a range.
 func (f *failures) add(line inputLine, state string, err error) {
 	if err == nil {
 		f.after = false
@@ -153,7 +153,7 @@ type failedLines struct{ failures }
 func (e *failedLines) Error() string {
 	var lines []string
 	for _, f := range e.list {
-		lines = append(lines, fmt.Sprintf("%s: %s: %v", stretch(f.first, f.last), f.state, f.err))
+		lines = append(lines, fmt.Sprintf("%s: %s: %v", lineRange(f.first, f.last), f.state, f.err))
 	}
 	if e.more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more lines were not acknowledged", e.more))

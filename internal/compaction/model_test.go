@@ -129,10 +129,10 @@ func (b *broker) catchUp() {
 	m := b.m
 	for at := max(m.begin, b.store.Info(log).End); at < m.end(); {
 		res, _, err := m.replicas[0].store.ReadTo(log, at, m.end(), 1, nil)
-		if err != nil || len(res.Chunks) == 0 || res.Chunks[0].Header.BaseOffset != at {
+		if err != nil || len(res.Batches) == 0 || res.Batches[0].Header.BaseOffset != at {
 			m.t.Fatalf("catch-up read at %d = %+v, %v", at, res, err)
 		}
-		b.append(at, res.Chunks[0].Bytes)
+		b.append(at, res.Batches[0].Bytes)
 		at = res.Next
 	}
 	b.store.SetHighWatermark(log, m.end())
@@ -143,7 +143,7 @@ func (b *broker) repair(source *broker) {
 	for _, gap := range slices.Backward(b.store.Gaps(log, b.m.begin)) {
 		res, _, _ := source.store.ReadTo(log, gap.From, min(gap.To, b.m.begin), 500, nil)
 		var batches [][]byte
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			batches = append(batches, c.Bytes)
 		}
 		if err := b.store.FillFrom(log, batches, source.store.Compaction(log), false); err != nil && !b.fs.Crashed() {
@@ -171,7 +171,7 @@ func (b *broker) records() (all []recordbatch.Record, complete bool) {
 	for at := topology.Offset(0); at < b.store.Info(log).End; {
 		res, _, err := b.store.ReadTo(log, at, b.m.end(), 4096, nil)
 		b.m.must(err)
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			records, err := new(recordbatch.Decoder).Decode(c.Bytes)
 			b.m.must(err)
 			all = append(all, records...)

@@ -57,7 +57,7 @@ type Settings struct {
 	FlushInterval time.Duration // > 0
 	SegmentBytes  int64         // a segment file rolls at this size
 	SegmentAge    time.Duration // and at this age
-	ReserveBytes  int64         // room on disk kept back from produce; 0: the larger of 16 MiB and 2 %
+	ReserveBytes  int64         // space on disk kept back from produce; 0: the larger of 16 MiB and 2 %
 
 	MaxPartitions          int // of all topics
 	MaxPrincipalPartitions int // of the topics that one principal created; 0: its fair share
@@ -75,7 +75,7 @@ type Settings struct {
 	MaxRequestBytes    int           // body of a request, unpacked; >= MaxRecordBytes
 	KafkaFrameBytes    int           // of a Kafka Produce request; derived
 	KafkaBufferedBytes int           // of any other Kafka request; derived, <= KafkaFrameBytes
-	MemoryBudget       int64         // of requests and chunks in flight; > 0, >= MaxRequestBytes
+	MemoryBudget       int64         // of requests and batches in flight; > 0, >= MaxRequestBytes
 	ProduceTimeout     time.Duration // a request whose range has no leader, or no majority, is answered after this long
 	Linger             time.Duration // longest wait for others when several requests are in flight; 0: none
 	IdempotencyWindow  time.Duration // how long a key is remembered

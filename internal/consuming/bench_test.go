@@ -13,11 +13,11 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
-// endlessLogs serve the same chunk at all offsets, from memory, so that what is measured is this package.
+// endlessLogs serve the same batch at all offsets, from memory, so that what is measured is this package.
 type endlessLogs struct {
 	*fakeLogs
 	topic   topology.Topic
-	chunk   data.Chunk
+	batch   data.Batch
 	records topology.Offset
 }
 
@@ -39,7 +39,7 @@ func newEndlessLogs(topic topology.Topic, size int) *endlessLogs {
 	if err != nil {
 		panic(err)
 	}
-	return &endlessLogs{newFakeLogs(), topic, data.Chunk{Header: h, Bytes: batch}, topology.Offset(n)}
+	return &endlessLogs{newFakeLogs(), topic, data.Batch{Header: h, Bytes: batch}, topology.Offset(n)}
 }
 
 func (e *endlessLogs) Info(id topology.LogID) data.LogInfo {
@@ -54,10 +54,10 @@ func (e *endlessLogs) Read(id topology.LogID, from topology.Offset, _ int, buf [
 		return e.fakeLogs.Read(id, from, 1, buf)
 	}
 	base := from - from%e.records
-	buf = append(buf[:0], e.chunk.Bytes...)
+	buf = append(buf[:0], e.batch.Bytes...)
 	recordbatch.SetPosition(buf, base, 1)
 	h, err := recordbatch.Check(buf)
-	return data.ReadResult{Chunks: []data.Chunk{{Header: h, Bytes: buf}}, Next: h.Next()}, buf, err
+	return data.ReadResult{Batches: []data.Batch{{Header: h, Bytes: buf}}, Next: h.Next()}, buf, err
 }
 
 // nullWriter takes an answer and forgets it.
@@ -77,7 +77,7 @@ func (w *nullWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// BenchmarkPoll is a poll of one consumer over 12 partitions with a backlog: one chunk of 64 KiB each. ns/record is what
+// BenchmarkPoll is a poll of one consumer over 12 partitions with a backlog: one batch of 64 KiB each. ns/record is what
 // a record costs the broker, without disk and sockets.
 func BenchmarkPoll(b *testing.B) {
 	for _, size := range []int{100, 1024} {

@@ -113,7 +113,7 @@ func (w *testBroker) run() (stop func()) {
 	return stop
 }
 
-// produce stores values as one chunk.
+// produce stores values as one batch.
 func (w *testBroker) produce(t topology.Topic, p topology.Partition, values ...string) {
 	records := make([]recordbatch.Record, len(values))
 	for i, v := range values {
@@ -194,7 +194,7 @@ type jsonBatch struct {
 	Values      []json.RawMessage `json:"values"`
 }
 
-func (r reply) chunks(t testing.TB) []jsonBatch {
+func (r reply) batches(t testing.TB) []jsonBatch {
 	t.Helper()
 	if r.status == http.StatusNoContent {
 		return nil
@@ -210,7 +210,7 @@ func (r reply) chunks(t testing.TB) []jsonBatch {
 func (r reply) values(t testing.TB) []string {
 	t.Helper()
 	var list []string
-	for _, c := range r.chunks(t) {
+	for _, c := range r.batches(t) {
 		offset, err := strconv.Atoi(c.StartOffset)
 		if err != nil {
 			t.Fatal(err)

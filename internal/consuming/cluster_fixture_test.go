@@ -333,7 +333,7 @@ func (m *clusterBroker) ReadRemote(_ context.Context, log topology.LogID, _ topo
 	}
 	r, buf, err := m.r.logs.Read(log, from, 1, buf)
 	r.Next = min(to, r.Next)
-	r.Chunks = slices.DeleteFunc(r.Chunks, func(c data.Chunk) bool { return c.Header.BaseOffset >= r.Next })
+	r.Batches = slices.DeleteFunc(r.Batches, func(c data.Batch) bool { return c.Header.BaseOffset >= r.Next })
 	return r, buf, err
 }
 
@@ -361,7 +361,7 @@ func (m *clusterBroker) Read(id topology.LogID, from topology.Offset, maxBytes i
 	if err != nil || !ok || r.Next <= gap.From || from >= gap.To {
 		return r, buf, err
 	}
-	r.Chunks = slices.DeleteFunc(r.Chunks, func(c data.Chunk) bool { return c.Header.BaseOffset >= gap.From && c.Header.BaseOffset < gap.To })
+	r.Batches = slices.DeleteFunc(r.Batches, func(c data.Batch) bool { return c.Header.BaseOffset >= gap.From && c.Header.BaseOffset < gap.To })
 	if hole := (data.OffsetRange{From: max(from, gap.From), To: gap.To}); damaged {
 		r.Damaged = []data.OffsetRange{hole}
 	} else {
@@ -386,8 +386,8 @@ func (m *clusterBroker) Info(id topology.LogID) data.LogInfo {
 	return info
 }
 
-func (*clusterBroker) Locate(_ topology.LogID, _, _ topology.Offset, _ int, _ *data.Pins) (data.Chunk, bool) {
-	return data.Chunk{}, false
+func (*clusterBroker) Locate(_ topology.LogID, _, _ topology.Offset, _ int, _ *data.Pins) (data.Batch, bool) {
+	return data.Batch{}, false
 }
 
 func (m *clusterBroker) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {

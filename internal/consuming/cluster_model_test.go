@@ -322,7 +322,7 @@ func (m *ringModel) records(r reply) (list []place3) {
 	if r.status != http.StatusOK {
 		return nil
 	}
-	for _, ch := range r.chunks(m.t) {
+	for _, ch := range r.batches(m.t) {
 		start, _ := strconv.Atoi(ch.StartOffset)
 		for p := range topology.Partition(ringPartitions) {
 			if ch.Token != strconv.FormatInt(int64(m.topic.PartitionToken(p)), 10) {

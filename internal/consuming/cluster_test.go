@@ -485,7 +485,7 @@ func TestConnectionsGetWhatTheirBrokerLeads(t *testing.T) {
 		})
 		for range 3 {
 			rep := m.do(ctx, "POST", "/v1/consumer/poll", "application/json", "")
-			for _, c := range rep.chunks(t) {
+			for _, c := range rep.batches(t) {
 				for _, v := range c.Values {
 					got[string(v)]++
 				}

@@ -88,7 +88,7 @@ type fakeLogs struct {
 	listeners []func(topology.LogID, topology.Offset)
 	now       func() time.Time
 	version   topology.Version
-	off       time.Duration // of the clock of who makes the chunks
+	off       time.Duration // of the clock of who makes the batches
 
 	reads      int
 	appends    int
@@ -101,7 +101,7 @@ type fakeLogs struct {
 
 type fakeLog struct {
 	start, end topology.Offset
-	chunks     []data.Chunk
+	batches    []data.Batch
 	damaged    []data.OffsetRange
 }
 
@@ -123,7 +123,7 @@ func (f *fakeLogs) step(name string) {
 	}
 }
 
-// add appends one chunk and tells the listeners.
+// add appends one batch and tells the listeners.
 func (f *fakeLogs) add(id topology.LogID, records ...recordbatch.Record) topology.Offset {
 	f.mu.Lock()
 	l := f.logs[id]
@@ -144,7 +144,7 @@ func (f *fakeLogs) add(id topology.LogID, records ...recordbatch.Record) topolog
 	if err != nil {
 		panic(err)
 	}
-	l.chunks = append(l.chunks, data.Chunk{Header: h, Bytes: batch})
+	l.batches = append(l.batches, data.Batch{Header: h, Bytes: batch})
 	l.end = h.Next()
 	listeners, end := f.listeners, l.end
 	f.mu.Unlock()
@@ -221,11 +221,11 @@ func (f *fakeLogs) Read(id topology.LogID, from topology.Offset, maxBytes int, b
 		return r, buf, &topology.OutOfRange{Start: l.start, End: l.end}
 	}
 	buf = buf[:0]
-	for _, c := range l.chunks {
+	for _, c := range l.batches {
 		if c.Header.Next() <= r.Next {
 			continue
 		}
-		if len(r.Chunks) > 0 && len(buf)+len(c.Bytes) > maxBytes {
+		if len(r.Batches) > 0 && len(buf)+len(c.Bytes) > maxBytes {
 			break
 		}
 		if slices.ContainsFunc(l.damaged, func(d data.OffsetRange) bool { return d.From == c.Header.BaseOffset }) {
@@ -234,14 +234,14 @@ func (f *fakeLogs) Read(id topology.LogID, from topology.Offset, maxBytes int, b
 			continue
 		}
 		buf = append(buf, c.Bytes...)
-		r.Chunks = append(r.Chunks, data.Chunk{Header: c.Header, Bytes: bytes.Clone(c.Bytes)})
+		r.Batches = append(r.Batches, data.Batch{Header: c.Header, Bytes: bytes.Clone(c.Bytes)})
 		r.Next = c.Header.Next()
 	}
 	return r, buf, nil
 }
 
-func (*fakeLogs) Locate(_ topology.LogID, _, _ topology.Offset, _ int, _ *data.Pins) (data.Chunk, bool) {
-	return data.Chunk{}, false
+func (*fakeLogs) Locate(_ topology.LogID, _, _ topology.Offset, _ int, _ *data.Pins) (data.Batch, bool) {
+	return data.Batch{}, false
 }
 
 func (f *fakeLogs) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
@@ -251,7 +251,7 @@ func (f *fakeLogs) OffsetForTime(id topology.LogID, t time.Time) (topology.Offse
 	if l == nil {
 		return 0, nil
 	}
-	for _, c := range l.chunks {
+	for _, c := range l.batches {
 		if c.Header.AppendTime() >= t.UnixMilli() && c.Header.Next() > l.start {
 			return c.Header.BaseOffset, nil
 		}
@@ -269,7 +269,7 @@ func (f *fakeLogs) SetStart(id topology.LogID, start topology.Offset) error {
 		return &topology.OutOfRange{}
 	}
 	l.start = max(l.start, start)
-	l.chunks = slices.DeleteFunc(l.chunks, func(c data.Chunk) bool { return c.Header.Next() <= l.start })
+	l.batches = slices.DeleteFunc(l.batches, func(c data.Batch) bool { return c.Header.Next() <= l.start })
 	return nil
 }
 
@@ -279,11 +279,11 @@ func (f *fakeLogs) OnAdvance(fn func(topology.LogID, topology.Offset)) {
 	f.listeners = append(f.listeners, fn)
 }
 
-// damage makes the chunk at base unreadable.
+// damage makes the batch at base unreadable.
 func (f *fakeLogs) damage(id topology.LogID, base topology.Offset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, c := range f.logs[id].chunks {
+	for _, c := range f.logs[id].batches {
 		if c.Header.BaseOffset == base {
 			f.logs[id].damaged = append(f.logs[id].damaged, data.OffsetRange{From: base, To: c.Header.Next()})
 		}

@@ -174,7 +174,7 @@ func TestReadsNameDamage(t *testing.T) {
 	}
 }
 
-// Chunks are handed out as they are stored.
+// Batches are handed out as they are stored.
 func TestReadsOfBatches(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.create("t", 3)

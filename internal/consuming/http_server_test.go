@@ -56,7 +56,7 @@ func noise(n int, seed byte) []byte {
 	return b
 }
 
-// fill stores chunks of noise in all partitions.
+// fill stores batches of noise in all partitions.
 func (w *testBroker) fill(t topology.Topic, batches, records, size int) {
 	for p := range topology.Partition(t.Partitions) {
 		for c := range batches {

@@ -13,7 +13,7 @@ import (
 
 // LogHistory describes which generations wrote the local copy of a log, and what the copy lacks.
 type LogHistory interface {
-	Stretches(log topology.LogID) []data.Stretch
+	Spans(log topology.LogID) []data.Span
 	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
 }
 
@@ -161,7 +161,7 @@ func (ll *LeaderLogs) startEpoch(l *ledLog) int32 {
 	if gaps := ll.history.Gaps(l.id, l.highWatermark); len(gaps) > 0 && gaps[0].From <= l.start {
 		return epoch
 	}
-	for _, s := range ll.history.Stretches(l.id) {
+	for _, s := range ll.history.Spans(l.id) {
 		if s.First <= l.start {
 			epoch = int32(s.Version)
 		}
@@ -176,7 +176,7 @@ func (ll *LeaderLogs) EpochEnd(_ context.Context, _ core.Caller, p core.Partitio
 	if err != nil || epoch < 0 || epoch > l.epoch {
 		return -1, err
 	}
-	for _, s := range ll.history.Stretches(l.id) {
+	for _, s := range ll.history.Spans(l.id) {
 		if int32(s.Version) > epoch {
 			return min(max(s.First, l.start), l.highWatermark), nil
 		}

@@ -326,7 +326,7 @@ func TestASlowReader(t *testing.T) {
 		if d := time.Since(started); d != writeGrace {
 			t.Errorf("the next poll took %s", d)
 		}
-		for _, c := range r.chunks(t) {
+		for _, c := range r.batches(t) {
 			if c.StartOffset != "0" {
 				t.Errorf("an answer that was not read was committed: %+v", c.StartOffset)
 			}

@@ -196,7 +196,7 @@ func (m *model) poll(id string) {
 	if !ahead {
 		m.last[id] = nil
 	}
-	for _, c := range r.chunks(m.w.t) {
+	for _, c := range r.batches(m.w.t) {
 		m.last[id] = append(m.last[id], m.take(c)...)
 	}
 }
@@ -250,7 +250,7 @@ func (m *model) drain() {
 	m.w.s.store.RecheckRetries()
 	m.tellDue()
 	for {
-		list := m.w.poll("last").chunks(m.w.t)
+		list := m.w.poll("last").batches(m.w.t)
 		if list == nil {
 			break
 		}
@@ -299,7 +299,7 @@ func TestMembersConcurrently(t *testing.T) {
 					r := w.poll(id, "wait=5ms", "maxRecords=20")
 					if r.status == 200 {
 						mu.Lock()
-						for _, c := range r.chunks(t) {
+						for _, c := range r.batches(t) {
 							at, _ := strconv.Atoi(c.StartOffset)
 							for j := range c.Values {
 								seen[fmt.Sprint(c.Token, "@", at+j)] = true

@@ -196,7 +196,7 @@ func TestSettingsOfGroups(t *testing.T) {
 	})
 }
 
-// The form of stored chunks tells what is left out, and a retry is an item of one record.
+// The form of stored batches tells what is left out, and a retry is an item of one record.
 func TestItemsOfRetries(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)

@@ -707,7 +707,7 @@ func TestRetryOfALostTail(t *testing.T) {
 			_, id := w.pollRecords("c", "none")
 			mustStatus(t, w.nack("c", id, "0", "t/0@2"), 204)
 			l := w.logs.logs[topic.Log(0)]
-			l.chunks, l.end = l.chunks[:1], 1
+			l.batches, l.end = l.batches[:1], 1
 			w.restart()
 			w.register("c", "g", earliest, "t")
 			if !grows {

@@ -250,7 +250,7 @@ func TestOffsetsThatCannotBeRead(t *testing.T) {
 	w.want(w.poll("c"), "t@1=1")
 }
 
-// A damaged chunk of a positions log costs the positions in it, and no others.
+// A damaged batch of a positions log costs the positions in it, and no others.
 func TestDamagedOffsets(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
@@ -285,7 +285,7 @@ func TestAViewAheadOfItsLog(t *testing.T) {
 		w.flush()
 	}
 	l := w.logs.logs[topic.Log(0).Positions()]
-	l.chunks, l.end = l.chunks[:1], 1
+	l.batches, l.end = l.batches[:1], 1
 	w.restart()
 	if at := w.committed("g", topic, 0); at != 1 {
 		t.Errorf("the group is at %d, the log says 1", at)

@@ -32,7 +32,7 @@ func (r reply) itemValues(t testing.TB) []string {
 	return list
 }
 
-// A poll for stored chunks has several of a partition, counts stored bytes, is cut at a record where maxRecords says so,
+// A poll for stored batches has several of a partition, counts stored bytes, is cut at a record where maxRecords says so,
 // and its records are committed like those of any other.
 func TestPollOfStoredBatches(t *testing.T) {
 	w := newTestBroker(t)

@@ -72,11 +72,11 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 		dp: dp, ses: ses, number: number, body: body, work: body.Begin(mem),
 		bytes: mem.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
 	}
-	roomToCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
+	canCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
 	ses.group.mu.Lock()
 	c.scan.start = ses.scanFrom
 	c.scan.next = ses.scanFrom.partition
-	c.work.CatchUp, c.slot.Semaphore = ses.catchingUp && roomToCatchUp, dp.reader.CatchUp
+	c.work.CatchUp, c.slot.Semaphore = ses.catchingUp && canCatchUp, dp.reader.CatchUp
 	c.response = &response{id: ses.pollID(number), number: number, done: make(chan struct{})}
 	ses.group.mu.Unlock()
 	return c
@@ -289,14 +289,14 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	}
 	before := t.next
 	c.recordDamage(cl, r.Damaged)
-	whole := c.appendRecords(cl, r.Chunks, t)
+	whole := c.appendRecords(cl, r.Batches, t)
 	if whole {
 		t.next = max(t.next, r.Next)
 	} else if r.Remote {
-		c.dp.reader.KeepRemote(log, t.next, r.Chunks)
+		c.dp.reader.KeepRemote(log, t.next, r.Batches)
 	}
-	if n := len(r.Chunks); n > 0 {
-		last := &r.Chunks[n-1].Header
+	if n := len(r.Batches); n > 0 {
+		last := &r.Batches[n-1].Header
 		c.average = last.Size() / max(1, int(last.Records))
 		if len(c.body.Files) > 0 && c.bytes < last.Size() {
 			c.full = true // the next batch is probably as large, and would be read in vain
@@ -348,7 +348,7 @@ func (c *collector) reset(cl *claim, t *readProgress, out *topology.OutOfRange) 
 }
 
 // appendRecords appends records until the response is full, and reports whether all of them fit.
-func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgress) bool {
+func (c *collector) appendRecords(cl *claim, batches []data.Batch, t *readProgress) bool {
 	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
 		return c.appendBatches(f, cl, batches, t)
 	}
@@ -408,7 +408,7 @@ func (c *collector) appendRecords(cl *claim, batches []data.Chunk, t *readProgre
 
 // appendBatches is appendRecords for encodings that copy stored batches. It counts records from the
 // batch headers.
-func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data.Chunk, t *readProgress) bool {
+func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data.Batch, t *readProgress) bool {
 	for i := range batches {
 		if c.isExhausted() {
 			c.full = true
@@ -430,7 +430,7 @@ func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data
 }
 
 // appendBatch appends a dense batch and reports whether all of it fit.
-func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Chunk, t *readProgress) bool {
+func (c *collector) appendBatch(f core.BatchEncoder, cl *claim, batch *data.Batch, t *readProgress) bool {
 	h, size := batch.Header, batch.Header.Size()
 	first := max(t.next, h.BaseOffset)
 	n := int(h.Next() - first)

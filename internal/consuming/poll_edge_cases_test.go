@@ -151,7 +151,7 @@ func TestAnOffsetBeyondTheEnd(t *testing.T) {
 	w.pollAll("c")
 	w.flush()
 	l := w.logs.logs[topic.Log(0)]
-	l.chunks, l.end = l.chunks[:5], 5
+	l.batches, l.end = l.batches[:5], 5
 	w.restart()
 	w.register("c", "g", latest, "t")
 	if n := w.pollAll("c"); n != 0 {

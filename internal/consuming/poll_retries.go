@@ -26,13 +26,13 @@ func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress,
 		version topology.Version
 	)
 	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
-		chunk, err := c.dp.reader.BatchAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
+		batch, err := c.dp.reader.BatchAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
 		if err != nil {
 			return err
 		}
-		cost, version = len(chunk.Bytes), chunk.Header.Version
+		cost, version = len(batch.Bytes), batch.Header.Version
 		if cost > c.bytes && !c.isEmpty() || !c.work.Reserve(cost, cost+fetch.MaxRecordEnvelope) || !f.AppendBatch(&core.BatchRun{
-			Topic: &cl.topic, Partition: cl.partition, Version: version, First: r.Offset, Next: r.Offset + 1, Deliveries: r.NextDelivery(), Batch: chunk.Bytes,
+			Topic: &cl.topic, Partition: cl.partition, Version: version, First: r.Offset, Next: r.Offset + 1, Deliveries: r.NextDelivery(), Batch: batch.Bytes,
 		}) {
 			c.full, t.more = true, true
 			return nil

@@ -20,7 +20,7 @@ func (w *testBroker) want(r reply, values ...string) {
 	}
 }
 
-// docs/wire.md, 5.2: polling again commits, one chunk for each partition and poll.
+// docs/wire.md, 5.2: polling again commits, one batch for each partition and poll.
 func TestPollingAgainCommits(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.create("t", 1)
@@ -154,7 +154,7 @@ func TestPollsAndCommitsOfUnknownConsumers(t *testing.T) {
 	}
 }
 
-// docs/wire.md, 5.2: at most one chunk for each partition, visited round robin across polls, up to maxBytes.
+// docs/wire.md, 5.2: at most one batch for each partition, visited round robin across polls, up to maxBytes.
 func TestPollsGoRoundThePartitions(t *testing.T) {
 	w := newTestBroker(t)
 	a, b := w.topics.create("a", 3), w.topics.create("b", 1)
@@ -168,7 +168,7 @@ func TestPollsGoRoundThePartitions(t *testing.T) {
 	}
 	var order []string
 	for range 8 {
-		list := w.poll("c", "maxBytes=1200").chunks(t)
+		list := w.poll("c", "maxBytes=1200").batches(t)
 		if len(list) != 1 {
 			t.Fatalf("%d chunks, want one of 1000 bytes", len(list))
 		}
@@ -181,19 +181,19 @@ func TestPollsGoRoundThePartitions(t *testing.T) {
 		}
 		seen[o] = true
 	}
-	if list := w.poll("c").chunks(t); list != nil {
+	if list := w.poll("c").batches(t); list != nil {
 		t.Errorf("more than there is: %v", list)
 	}
 	for range 3 {
 		w.produce(a, 0, `1`)
 		w.produce(a, 1, `1`)
 	}
-	if list := w.poll("c").chunks(t); len(list) != 2 {
+	if list := w.poll("c").batches(t); len(list) != 2 {
 		t.Errorf("%d chunks in one poll, want one of each partition", len(list))
 	}
 }
 
-// docs/wire.md, 5.2: clients that take what they get count on one chunk at a time where few records wait, and keep up where many do.
+// docs/wire.md, 5.2: clients that take what they get count on one batch at a time where few records wait, and keep up where many do.
 func TestManyWaitingBatchesComeTogether(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.create("t", 2)
@@ -245,12 +245,12 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 		w.produce(topic, p, `2`)
 	}
 	w.register("a", "g", earliest, "t")
-	first := w.poll("a").chunks(t)
+	first := w.poll("a").batches(t)
 	if len(first) != 12 {
 		t.Fatalf("a single member gets %d partitions", len(first))
 	}
 	w.register("b", "g", earliest, "t")
-	moved := w.poll("b").chunks(t)
+	moved := w.poll("b").batches(t)
 	if len(moved) != 6 {
 		t.Fatalf("the second of two members gets %d of 12 partitions", len(moved))
 	}
@@ -259,7 +259,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 			t.Errorf("the new owner begins at %s, nothing was committed", c.StartOffset)
 		}
 	}
-	kept := w.poll("a").chunks(t)
+	kept := w.poll("a").batches(t)
 	if len(kept) != 6 {
 		t.Fatalf("the first of two members keeps %d of 12 partitions", len(kept))
 	}
@@ -282,7 +282,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 	if r := w.poll("b"); r.status != 409 {
 		t.Errorf("poll after goodbye: %d", r.status)
 	}
-	got := w.poll("a").chunks(t)
+	got := w.poll("a").batches(t)
 	if len(got) != 6 {
 		t.Errorf("after the other left, %d chunks, want the 6 it had not committed", len(got))
 	}
@@ -549,7 +549,7 @@ func TestOffsetsBelowTheLog(t *testing.T) {
 	}
 }
 
-// A poll that asks for all chunks has as many of a partition as fit: one at the tail would fall behind if each record, stored
+// A poll that asks for all batches has as many of a partition as fit: one at the tail would fall behind if each record, stored
 // alone, took a poll. Through another broker too.
 func TestPollsOfAllBatches(t *testing.T) {
 	r := newTestCluster(t)

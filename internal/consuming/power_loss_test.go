@@ -159,7 +159,7 @@ func (w *storeWorld) step(r *rand.Rand, delivered *int, acked *topology.Offset) 
 // take checks that an answer goes on where a former one ended, or before, and returns where it ends.
 func (w *storeWorld) take(r reply, delivered *int) (end topology.Offset) {
 	w.t.Helper()
-	for _, c := range r.chunks(w.t) {
+	for _, c := range r.batches(w.t) {
 		start, err := strconv.Atoi(c.StartOffset)
 		if err != nil || start > *delivered {
 			w.t.Fatalf("delivered from %s, before that up to %d: %v", c.StartOffset, *delivered, err)

@@ -100,7 +100,7 @@ func BenchmarkRead(b *testing.B) {
 				res, kept, err := s.Read(log, at, maxBytes, buf)
 				must(b, err)
 				buf, at = kept, res.Next
-				for _, c := range res.Chunks {
+				for _, c := range res.Batches {
 					bytes += int64(len(c.Bytes))
 				}
 				if at == end {

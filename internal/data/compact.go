@@ -159,7 +159,7 @@ func (p *compactionPass) begin() ([]extent, error) {
 }
 
 // each calls fn with the batches of [from, to).
-func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn func(Chunk) error) error {
+func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn func(Batch) error) error {
 	for from < to && ctx.Err() == nil {
 		res, buf, err := p.log.read(from, to, spill.IOBytes, p.readBuf)
 		switch p.readBuf = buf; {
@@ -168,7 +168,7 @@ func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn 
 		case len(res.Damaged)+len(res.Missing) > 0 || res.Next == from:
 			return ErrCompactionDeferred // until repair restores the records or declares them lost
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			if err := fn(c); err != nil {
 				return err
 			}
@@ -185,7 +185,7 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 	seed1, seed2 := maphash.MakeSeed(), maphash.MakeSeed() // secret, so that no client can craft a collision
 	now, expired := p.log.cfg.Now(), !p.partial
 	p.anonymous.From = maxOffset
-	markBatch := func(c Chunk) error {
+	markBatch := func(c Batch) error {
 		h := c.Header
 		if p.opt.Pinned(h) {
 			return ErrCompactionDeferred
@@ -243,7 +243,7 @@ func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ 
 	}
 	w := newSegmentWriter(p.log, first.seg.Base)
 	for ; n == 0 || absorbs(w.file.Size, n); n++ {
-		if err := p.each(ctx, extents[n].from, extents[n].until, func(c Chunk) error { return p.sweepBatch(w, c) }); err != nil {
+		if err := p.each(ctx, extents[n].from, extents[n].until, func(c Batch) error { return p.sweepBatch(w, c) }); err != nil {
 			w.file.Remove()
 			return 0, err
 		}
@@ -252,7 +252,7 @@ func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ 
 }
 
 // sweepBatch writes the surviving records of a batch.
-func (p *compactionPass) sweepBatch(w *segmentWriter, c Chunk) error {
+func (p *compactionPass) sweepBatch(w *segmentWriter, c Batch) error {
 	h := c.Header
 	if h.ProducerID >= 0 && h.Next() <= p.anonymous.To {
 		h = h.Covering(h.BaseOffset, h.Next())

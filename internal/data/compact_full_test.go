@@ -17,7 +17,7 @@ func newFullKeyedLog(t *testing.T, write func(*keyedLog)) *keyedLog {
 	k.open()
 	write(k)
 	k.must(k.store.Checkpoint())
-	k.fs.SetForeign(k.store.Room().Free)
+	k.fs.SetForeign(k.store.DiskUsage().Free)
 	if k.store.Admit(1) == nil {
 		t.Fatal("the disk is not full")
 	}
@@ -51,18 +51,18 @@ func TestPartialCompactionOnAFullDisk(t *testing.T) {
 // P5: the part of the reserve that deletions need is restored from little free space.
 func TestLastQuarterOfTheReserveIsRestored(t *testing.T) {
 	k := newFullKeyedLog(t, func(*keyedLog) {})
-	k.policy.FreesRoom = true
-	foreign := int64(64<<20) - k.store.Room().Free // more than the disk holds
+	k.policy.FreesSpace = true
+	foreign := int64(64<<20) - k.store.DiskUsage().Free // more than the disk holds
 	k.fs.SetForeign(foreign)
-	for k.store.Room().Reserve > 0 {
-		_ = k.store.EnsureRoom(keyedID, 1)
+	for k.store.DiskUsage().Reserve > 0 {
+		_ = k.store.EnsureSpace(keyedID, 1)
 	}
-	for k.store.Room().Free == 0 {
+	for k.store.DiskUsage().Free == 0 {
 		foreign -= 300 << 10
 		k.fs.SetForeign(foreign)
 	}
-	k.fs.SetForeign(foreign + k.store.Room().Free - 300<<10)
-	if k.store.Admit(1) == nil || k.store.Room().Reserve != 128<<10 {
-		t.Errorf("room = %+v, want a full disk with a quarter of the reserve file", k.store.Room())
+	k.fs.SetForeign(foreign + k.store.DiskUsage().Free - 300<<10)
+	if k.store.Admit(1) == nil || k.store.DiskUsage().Reserve != 128<<10 {
+		t.Errorf("room = %+v, want a full disk with a quarter of the reserve file", k.store.DiskUsage())
 	}
 }

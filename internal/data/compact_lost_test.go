@@ -50,7 +50,7 @@ func (k *keyedLog) scan() (stored, lost []topology.Offset) {
 				lost = append(lost, o)
 			}
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			records, err := new(recordbatch.Decoder).Decode(c.Bytes)
 			k.must(err)
 			for _, r := range records {
@@ -182,7 +182,7 @@ func TestFillInTheMiddleOfDamage(t *testing.T) {
 	res, _, err := k.store.Read(keyedID, 0, 1<<20, nil)
 	k.must(err)
 	name, pos := k.segments()[0], int64(0)
-	for i, c := range res.Chunks {
+	for i, c := range res.Batches {
 		if pos += int64(len(c.Bytes)); 1 <= i && i <= 3 {
 			k.must(k.fs.Flip(name, pos-1, 1))
 			k.must(k.fs.Flip(name, pos-int64(len(c.Bytes))+10, 0xff)) // its length
@@ -191,7 +191,7 @@ func TestFillInTheMiddleOfDamage(t *testing.T) {
 	if k.scan(); !slices.Equal(k.store.Damaged(keyedID), []data.OffsetRange{{From: 4, To: 16}}) {
 		t.Fatalf("damaged = %v", k.store.Damaged(keyedID))
 	}
-	k.must(k.store.Fill(keyedID, [][]byte{res.Chunks[2].Bytes}))
+	k.must(k.store.Fill(keyedID, [][]byte{res.Batches[2].Bytes}))
 	for range 2 {
 		if _, lost := k.scan(); !slices.Equal(lost, []topology.Offset{4, 5, 6, 7, 12, 13, 14, 15}) {
 			t.Fatalf("lost = %v", lost)

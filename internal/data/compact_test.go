@@ -103,7 +103,7 @@ func (k *keyedLog) read() (offsets []topology.Offset, headers []recordbatch.Head
 		if err != nil || len(res.Damaged)+len(res.Missing) > 0 || res.Next == at {
 			k.t.Fatalf("Read(%d) = %+v, %v", at, res, err)
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			records, err := new(recordbatch.Decoder).Decode(c.Bytes)
 			k.must(err)
 			for _, r := range records {
@@ -214,7 +214,7 @@ func TestCompactionKeepsProducerSequencesForAnHour(t *testing.T) {
 	}
 	res, _, err := k.store.ReadTo(keyedID, 8, 20, 1000, nil)
 	k.must(err)
-	if h, err := recordbatch.Check(res.Chunks[0].Bytes); err != nil || h.BaseOffset != 8 || h.Next() != 20 || res.Next != 20 {
+	if h, err := recordbatch.Check(res.Batches[0].Bytes); err != nil || h.BaseOffset != 8 || h.Next() != 20 || res.Next != 20 {
 		t.Errorf("ReadTo(8, 20) = %+v, %v", h, err)
 	}
 }
@@ -309,7 +309,7 @@ func TestStaleCopiesAreDiscarded(t *testing.T) {
 		for at := topology.Offset(0); at < 48; {
 			res, _, err := from.store.ReadTo(keyedID, at, 48, 1, nil)
 			to.must(err)
-			to.must(to.store.FillFrom(keyedID, [][]byte{res.Chunks[0].Bytes}, from.store.Compaction(keyedID), false))
+			to.must(to.store.FillFrom(keyedID, [][]byte{res.Batches[0].Bytes}, from.store.Compaction(keyedID), false))
 			at = res.Next
 		}
 	}
@@ -345,7 +345,7 @@ func TestDamageReplacedFromALessCompactedLeader(t *testing.T) {
 	}
 	res, _, err := leader.store.Read(keyedID, 0, 1, nil)
 	k.must(err)
-	k.must(k.store.FillFrom(keyedID, [][]byte{res.Chunks[0].Bytes}, data.FromLeader(), false))
+	k.must(k.store.FillFrom(keyedID, [][]byte{res.Batches[0].Bytes}, data.FromLeader(), false))
 	if k.now = k.now.Add(time.Hour); k.store.ExpiredTombstones(keyedID) != 0 {
 		t.Error("tombstones expire before the pass is repeated")
 	}

@@ -38,7 +38,7 @@ type Policy struct {
 	RetentionBytes int64         // the oldest batches are removed while at least this many bytes remain
 	SegmentBytes   int64         // a segment rolls before it grows past this
 	SegmentAge     time.Duration // and when its first batch is older than this
-	FreesRoom      bool          // its records delete topics, so they may use the last of the reserve
+	FreesSpace     bool          // its records delete topics, so they may use the last of the reserve
 
 	Compact          bool          // keep only the last record of each key
 	DeleteRetention  time.Duration // how long a tombstone outlives the records that it deletes
@@ -130,5 +130,5 @@ func (cfg Config) Sequential() Config {
 
 func (cfg *Config) freesSpace(log topology.LogID) bool {
 	p, ok := cfg.Policy(log.Topic)
-	return ok && p.FreesRoom
+	return ok && p.FreesSpace
 }

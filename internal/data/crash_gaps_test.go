@@ -33,7 +33,7 @@ func (s *sim) place(a *data.Append, next map[topology.LogID]topology.Offset) {
 func (m *modelLog) holes(more topology.Offset) []data.OffsetRange {
 	var list []data.OffsetRange
 	at := m.start
-	for _, c := range m.chunks {
+	for _, c := range m.batches {
 		if c.base > at {
 			list = append(list, data.OffsetRange{From: at, To: c.base})
 		}
@@ -58,7 +58,7 @@ func (s *sim) fill() {
 		hole.To = m.end
 	}
 	lo, hi := topology.Version(1), s.version
-	for _, c := range m.chunks {
+	for _, c := range m.batches {
 		if c.next <= hole.From {
 			lo = max(lo, c.version)
 		} else {
@@ -72,15 +72,15 @@ func (s *sim) fill() {
 	if s.rng.IntN(2) == 0 {
 		at = hole.From
 	}
-	var batches [][]byte
-	var chunks []modelChunk
-	for v := lo; at < hole.To && len(batches) < 5; {
+	var encoded [][]byte
+	var batches []modelBatch
+	for v := lo; at < hole.To && len(encoded) < 5; {
 		if hi > v {
 			v += topology.Version(s.rng.IntN(int(hi-v) + 1))
 		}
 		s.serial++
 		tag := fmt.Sprint("f", s.serial)
-		b := s.chunk(tag)
+		b := s.newBatch(tag)
 		h, err := recordbatch.Check(b)
 		if err != nil {
 			s.fatalf("batch is broken: %v", err)
@@ -89,29 +89,29 @@ func (s *sim) fill() {
 			break
 		}
 		recordbatch.SetPosition(b, at, v)
-		chunks = append(chunks, modelChunk{base: at, next: at + topology.Offset(h.Records), version: v, tag: tag, flushed: true, filled: true})
-		batches = append(batches, b)
-		at = chunks[len(chunks)-1].next
+		batches = append(batches, modelBatch{base: at, next: at + topology.Offset(h.Records), version: v, tag: tag, flushed: true, filled: true})
+		encoded = append(encoded, b)
+		at = batches[len(batches)-1].next
 		if s.rng.IntN(6) == 0 {
 			at += topology.Offset(s.rng.IntN(4))
 		}
 	}
-	err := s.store.Fill(id, batches)
-	s.note("fill %s in [%d,%d) %+v: %v", id, hole.From, hole.To, chunks, err)
+	err := s.store.Fill(id, encoded)
+	s.note("fill %s in [%d,%d) %+v: %v", id, hole.From, hole.To, batches, err)
 	switch {
 	case err == nil:
-		m.add(chunks)
+		m.add(batches)
 	case s.fs.Crashed() || s.faults > 0 || s.bad != nil:
 		// Those below the end may be there now or after a restart, those behind it as with an append.
 		m.unsure = true
-		m.maybe = append(m.maybe, chunks...)
+		m.maybe = append(m.maybe, batches...)
 		if s.fs.Crashed() {
 			return
 		}
-		for _, c := range chunks {
-			if res, _, err := s.store.ReadTo(id, c.base, c.next, 1, nil); err == nil && len(res.Chunks) > 0 {
-				m.add([]modelChunk{c})
-				m.maybe = slices.DeleteFunc(m.maybe, func(k modelChunk) bool { return k.tag == c.tag })
+		for _, c := range batches {
+			if res, _, err := s.store.ReadTo(id, c.base, c.next, 1, nil); err == nil && len(res.Batches) > 0 {
+				m.add([]modelBatch{c})
+				m.maybe = slices.DeleteFunc(m.maybe, func(k modelBatch) bool { return k.tag == c.tag })
 			}
 		}
 	default:
@@ -120,10 +120,10 @@ func (s *sim) fill() {
 }
 
 // add checkpoints batches that are there for sure.
-func (m *modelLog) add(chunks []modelChunk) {
-	m.chunks = append(slices.Clone(m.chunks), chunks...)
-	sort.SliceStable(m.chunks, func(i, j int) bool { return m.chunks[i].base < m.chunks[j].base })
-	for _, c := range chunks {
+func (m *modelLog) add(batches []modelBatch) {
+	m.batches = append(slices.Clone(m.batches), batches...)
+	sort.SliceStable(m.batches, func(i, j int) bool { return m.batches[i].base < m.batches[j].base })
+	for _, c := range batches {
 		m.end = max(m.end, c.next)
 	}
 }
@@ -172,10 +172,10 @@ func skipped(from, to topology.Offset, missing []data.OffsetRange) bool {
 }
 
 // verifyGaps: what is not held is a gap, nothing else is, and the log is at the version of its last batch.
-func (s *sim) verifyGaps(id topology.LogID, info data.LogInfo, kept []modelChunk, missing []data.OffsetRange) {
+func (s *sim) verifyGaps(id topology.LogID, info data.LogInfo, kept []modelBatch, missing []data.OffsetRange) {
 	var want []data.OffsetRange
 	at := info.Start
-	for _, c := range append(kept, modelChunk{base: info.End, next: info.End}) {
+	for _, c := range append(kept, modelBatch{base: info.End, next: info.End}) {
 		if c.base > at && s.cfg.Replicated {
 			want = append(want, data.OffsetRange{From: at, To: c.base})
 		}
@@ -206,7 +206,7 @@ func (s *sim) checkRead(id topology.LogID, from topology.Offset, res data.ReadRe
 		}
 		at = r.To
 	}
-	for i, c := range res.Chunks {
+	for i, c := range res.Batches {
 		if i == 0 && c.Header.BaseOffset > at || c.Header.Next() <= at || i > 0 && c.Header.BaseOffset != at {
 			s.fatalf("read %s at %d: %+v", id, from, res)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// modelChunk is a batch that the model knows of.
-type modelChunk struct {
+// modelBatch is a batch that the model knows of.
+type modelBatch struct {
 	base, next topology.Offset
 	version    topology.Version
 	tag        string
@@ -26,8 +26,8 @@ type modelChunk struct {
 type modelLog struct {
 	start    topology.Offset
 	starts   []topology.Offset // asked for, outcome unknown
-	chunks   []modelChunk
-	maybe    []modelChunk
+	batches  []modelBatch
+	maybe    []modelBatch
 	cut      topology.Offset // asked for, outcome unknown; -1 none
 	first    topology.Offset // of batches
 	anyStart bool            // retention was interrupted
@@ -40,16 +40,16 @@ type modelLog struct {
 }
 
 func (m *modelLog) truncate(to topology.Offset) {
-	n := sort.Search(len(m.chunks), func(i int) bool { return m.chunks[i].base >= to })
-	m.chunks = m.chunks[:n:n]
+	n := sort.Search(len(m.batches), func(i int) bool { return m.batches[i].base >= to })
+	m.batches = m.batches[:n:n]
 	m.end, m.cut, m.maybe = to, -1, nil
 	m.flushEnd = min(m.flushEnd, to)
 }
 
 // uncertain cuts the log as it is in this run; after a crash the rest may be there again.
 func (m *modelLog) uncertain(to topology.Offset) {
-	n := sort.Search(len(m.chunks), func(i int) bool { return m.chunks[i].base >= to })
-	rest := append([]modelChunk(nil), m.chunks[n:]...)
+	n := sort.Search(len(m.batches), func(i int) bool { return m.batches[i].base >= to })
+	rest := append([]modelBatch(nil), m.batches[n:]...)
 	m.truncate(to)
 	m.maybe = rest
 }
@@ -107,14 +107,14 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 	}
 	s.verifyWatermark(id, m, info)
 	s.verifyTimes(id, info)
-	var kept []modelChunk
+	var kept []modelBatch
 	end := m.first
-	all := append(append([]modelChunk(nil), m.chunks...), m.maybe...)
+	all := append(append([]modelBatch(nil), m.batches...), m.maybe...)
 	if s.cfg.Replicated {
 		sort.SliceStable(all, func(i, j int) bool { return all[i].base < all[j].base })
 	}
 	for _, c := range all {
-		below := c.next <= info.Start && !slices.ContainsFunc(m.maybe, func(k modelChunk) bool { return k.tag == c.tag })
+		below := c.next <= info.Start && !slices.ContainsFunc(m.maybe, func(k modelBatch) bool { return k.tag == c.tag })
 		if c.next <= info.End && c.base >= end && skipped(max(end, info.Start), c.base, missing) && (below || c.last(values)) {
 			for o := max(c.base, info.Start); o < c.next; o++ {
 				if want := fmt.Sprintf("%s.%d|", c.tag, o-c.base); !strings.HasPrefix(values[o], want) {
@@ -133,9 +133,9 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 		s.fatalf("%s of %+v: %d offsets nobody wrote: %.2000q", id, info, len(values), fmt.Sprint(values))
 	}
 	// What is not kept must not have been promised.
-	for _, c := range m.chunks {
+	for _, c := range m.batches {
 		cut := m.cut >= 0 && c.base >= m.cut && (m.cut == end || m.cut == info.End)
-		if c.next > info.Start && c.flushed && !cut && !slices.ContainsFunc(kept, func(k modelChunk) bool { return k.tag == c.tag }) {
+		if c.next > info.Start && c.flushed && !cut && !slices.ContainsFunc(kept, func(k modelBatch) bool { return k.tag == c.tag }) {
 			s.fatalf("%s of %+v: acknowledged chunk %s [%d,%d) is lost", id, info, c.tag, c.base, c.next)
 		}
 	}
@@ -146,7 +146,7 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 	if info.End > end && !s.cfg.Replicated {
 		kept, m.first = nil, info.End // what lay below the start was not flushed
 	}
-	m.start, m.starts, m.chunks, m.maybe, m.cut, m.dropping, m.end = info.Start, nil, kept, nil, -1, false, info.End
+	m.start, m.starts, m.batches, m.maybe, m.cut, m.dropping, m.end = info.Start, nil, kept, nil, -1, false, info.End
 	m.anyStart, m.unsure = false, false
 	if s.cfg.Flush == data.FlushInterval {
 		m.flushEnd = info.End // recovery flushes
@@ -183,7 +183,7 @@ func (s *sim) verifyTimes(id topology.LogID, info data.LogInfo) {
 }
 
 // last reports whether the last record of c is there. Of batches that may be there several may have the same place.
-func (c modelChunk) last(values map[topology.Offset]string) bool {
+func (c modelBatch) last(values map[topology.Offset]string) bool {
 	return strings.HasPrefix(values[c.next-1], fmt.Sprintf("%s.%d|", c.tag, c.next-1-c.base))
 }
 

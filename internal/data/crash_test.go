@@ -115,7 +115,7 @@ func (s *sim) someLog() topology.LogID {
 	return topology.LogID{Topic: s.topics[s.rng.IntN(len(s.topics))], Partition: topology.Partition(s.rng.IntN(2))}
 }
 
-func (s *sim) chunk(tag string) []byte {
+func (s *sim) newBatch(tag string) []byte {
 	var b recordbatch.Builder
 	b.Reset(s.now.Add(clockOf(tag)).UnixMilli())
 	b.SetCompression(s.rng.IntN(4) == 0)
@@ -143,7 +143,7 @@ func (s *sim) commit() {
 	for range 1 + s.rng.IntN(6) {
 		s.serial++
 		tags = append(tags, fmt.Sprint("c", s.serial))
-		a := &data.Append{Log: s.someLog(), Version: s.version, Batch: s.chunk(tags[len(tags)-1]), Internal: s.rng.IntN(5) == 0}
+		a := &data.Append{Log: s.someLog(), Version: s.version, Batch: s.newBatch(tags[len(tags)-1]), Internal: s.rng.IntN(5) == 0}
 		if s.cfg.Replicated {
 			s.place(a, next)
 		}
@@ -156,14 +156,14 @@ func (s *sim) commit() {
 		if err != nil {
 			s.fatalf("batch is broken: %v", err)
 		}
-		c := modelChunk{base: h.BaseOffset, next: h.Next(), version: a.Version, tag: tags[i], flushed: s.cfg.Flush == data.FlushAlways}
+		c := modelBatch{base: h.BaseOffset, next: h.Next(), version: a.Version, tag: tags[i], flushed: s.cfg.Flush == data.FlushAlways}
 		s.note("commit %s %s [%d,%d) %d bytes: %v", a.Log, c.tag, c.base, c.next, len(a.Batch), a.Err)
 		switch {
 		case a.Err == nil:
 			if a.Base != m.end && !a.Placed || a.Base != h.BaseOffset || a.Base < m.end {
 				s.fatalf("%s: acknowledged at %d, the log ends at %d", a.Log, a.Base, m.end)
 			}
-			m.chunks = append(m.chunks, c)
+			m.batches = append(m.batches, c)
 			m.end = c.next
 			m.maybe = nil
 		case errors.Is(a.Err, topology.ErrOutcomeUnknown) || s.fs.Crashed():
@@ -224,10 +224,10 @@ func (s *sim) setStart() {
 func (s *sim) truncate() {
 	id := s.someLog()
 	m := s.model(id)
-	if len(m.chunks) == 0 {
+	if len(m.batches) == 0 {
 		return
 	}
-	to := m.chunks[s.rng.IntN(len(m.chunks))].base
+	to := m.batches[s.rng.IntN(len(m.batches))].base
 	if holes := m.holes(0); len(holes) > 0 && s.rng.IntN(3) == 0 {
 		hole := holes[s.rng.IntN(len(holes))]
 		to = hole.From + topology.Offset(s.rng.Int64N(int64(hole.To-hole.From)))
@@ -316,7 +316,7 @@ func (s *sim) read() {
 	if s.fs.Crashed() || (s.faults > 0 || s.bad != nil) && err != nil {
 		return
 	}
-	if err != nil || len(res.Chunks) == 0 || res.Chunks[0].Header.BaseOffset > from || res.Chunks[0].Header.Next() <= from || len(res.Damaged) > 0 {
+	if err != nil || len(res.Batches) == 0 || res.Batches[0].Header.BaseOffset > from || res.Batches[0].Header.Next() <= from || len(res.Damaged) > 0 {
 		s.fatalf("read %s at %d: %+v, %v", id, from, res, err)
 	}
 }
@@ -387,8 +387,8 @@ func (s *sim) restart() {
 	s.fs.Crash()
 	if s.cfg.Flush == data.FlushInterval {
 		for _, m := range s.logs {
-			for i := range m.chunks {
-				m.chunks[i].flushed = m.chunks[i].next <= m.flushEnd || m.chunks[i].filled
+			for i := range m.batches {
+				m.batches[i].flushed = m.batches[i].next <= m.flushEnd || m.batches[i].filled
 			}
 		}
 	}

@@ -321,7 +321,7 @@ func TestDamagedIndex(t *testing.T) {
 		r.open()
 		for o := range want {
 			res, _, err := r.store.Read(log, o, 1, nil)
-			if err != nil || len(res.Chunks) != 1 || res.Chunks[0].Header.BaseOffset != o {
+			if err != nil || len(res.Batches) != 1 || res.Batches[0].Header.BaseOffset != o {
 				t.Fatalf("%s: read at %d: %+v, %v", what, o, res, err)
 			}
 			if got, err := r.store.OffsetForTime(log, msTime(times[o])); err != nil || got != o {
@@ -408,7 +408,7 @@ func TestLostCheckpoints(t *testing.T) {
 		}
 		r.kv.Wipe()
 		r.open()
-		if rep := r.store.Report(); !rep.NotesLost {
+		if rep := r.store.Report(); !rep.CheckpointsLost {
 			t.Errorf("%s: report %+v", how, rep)
 		}
 		checkDamage(t, r.store, logID(1), want)

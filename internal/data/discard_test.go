@@ -40,10 +40,10 @@ func TestDiscard(t *testing.T) {
 			readAll := func() (batches [][]byte) {
 				for at := start; at < end; {
 					r, _, err := s.ReadTo(id, at, end, 1, nil)
-					if err != nil || len(r.Chunks) == 0 {
+					if err != nil || len(r.Batches) == 0 {
 						t.Fatalf("start %d, step %d: read at %d: %+v, %v", start, step, at, r, err)
 					}
-					batches, at = append(batches, r.Chunks[0].Bytes), r.Chunks[0].Header.Next()
+					batches, at = append(batches, r.Batches[0].Bytes), r.Batches[0].Header.Next()
 				}
 				return batches
 			}

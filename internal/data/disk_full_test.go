@@ -44,9 +44,9 @@ func TestFullDisk(t *testing.T) {
 	if !errors.Is(err, topology.ErrDiskFull) {
 		t.Fatalf("produce on a full disk: %v", err)
 	}
-	room := r.store.Room()
-	if !room.Full || room.Reserve != 512<<10 || room.Free < 500<<10 || room.Free > 530<<10 {
-		t.Errorf("room %+v", room)
+	usage := r.store.DiskUsage()
+	if !usage.Full || usage.Reserve != 512<<10 || usage.Free < 500<<10 || usage.Free > 530<<10 {
+		t.Errorf("room %+v", usage)
 	}
 	if info := r.store.Info(logID(0)); info.End != stored {
 		t.Errorf("the log ends at %d, %d were acknowledged", info.End, stored)
@@ -57,12 +57,12 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 	// Of what others hold, only what must go on is taken.
-	chunk, end := r.batch("x", 1), r.store.Info(logID(1)).End
-	recordbatch.SetPosition(chunk, end, 1)
-	if err := r.store.Fill(logID(1), [][]byte{chunk}); !errors.Is(err, topology.ErrDiskFull) {
+	batch, end := r.batch("x", 1), r.store.Info(logID(1)).End
+	recordbatch.SetPosition(batch, end, 1)
+	if err := r.store.Fill(logID(1), [][]byte{batch}); !errors.Is(err, topology.ErrDiskFull) {
 		t.Errorf("repair on a full disk: %v", err)
 	}
-	if err := r.store.FillFrom(logID(1), [][]byte{chunk}, topology.Compaction{}, true); err != nil || r.store.Info(logID(1)).End != end+1 {
+	if err := r.store.FillFrom(logID(1), [][]byte{batch}, topology.Compaction{}, true); err != nil || r.store.Info(logID(1)).End != end+1 {
 		t.Errorf("a copy for a decision: %v", err)
 	}
 	// A mixed round: only produce is rejected.
@@ -75,20 +75,20 @@ func TestFullDisk(t *testing.T) {
 	}
 
 	// Somebody else fills the disk to the last byte. Each write of the database asks for space first.
-	r.fs.SetForeign(r.store.Room().Free)
-	if free := r.store.Room().Free; free != 0 {
+	r.fs.SetForeign(r.store.DiskUsage().Free)
+	if free := r.store.DiskUsage().Free; free != 0 {
 		t.Fatalf("%d bytes free", free)
 	}
 	for i := range 50 {
-		if err := r.store.EnsureRoom(logID(1), 4<<10); err != nil {
+		if err := r.store.EnsureSpace(logID(1), 4<<10); err != nil {
 			t.Fatalf("database, write %d: %v", i, err)
 		}
 		if err := add(logID(1), true); err != nil {
 			t.Fatalf("positions from the reserve, %d: %v", i, err)
 		}
 	}
-	if room := r.store.Room(); room.Reserve >= 512<<10 || room.Reserve == 0 || !room.Full {
-		t.Errorf("room %+v", room)
+	if usage := r.store.DiskUsage(); usage.Reserve >= 512<<10 || usage.Reserve == 0 || !usage.Full {
+		t.Errorf("room %+v", usage)
 	}
 	if err := add(logID(0), false); !errors.Is(err, topology.ErrDiskFull) {
 		t.Errorf("produce: %v", err)
@@ -112,8 +112,8 @@ func TestFullDisk(t *testing.T) {
 	if err := add(logID(0), false); err != nil {
 		t.Errorf("produce after retention: %v", err)
 	}
-	if room := r.store.Room(); room.Full || room.Reserve != 512<<10 {
-		t.Errorf("room %+v", room)
+	if usage := r.store.DiskUsage(); usage.Full || usage.Reserve != 512<<10 {
+		t.Errorf("room %+v", usage)
 	}
 	if info := r.store.Info(logID(0)); info.Start != stored || info.End != stored+40 || info.Segments != 1 {
 		t.Errorf("after retention: %+v, want a start at %d", info, stored)
@@ -132,7 +132,7 @@ func TestReserveExhausted(t *testing.T) {
 			t.Fatalf("append: %v", a.Err)
 		}
 	}
-	if err := r.store.EnsureRoom(logID(0), 1<<20); !errors.Is(err, topology.ErrDiskFull) {
+	if err := r.store.EnsureSpace(logID(0), 1<<20); !errors.Is(err, topology.ErrDiskFull) {
 		t.Errorf("ensure room: %v", err)
 	}
 	r.fs.SetForeign(0)
@@ -149,12 +149,12 @@ func TestLastOfTheReserve(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) {
 		cfg.ReserveBytes = 4 << 20
 		cfg.Policy = func(topic uuid.UUID) (data.Policy, bool) {
-			return data.Policy{RetentionAge: time.Minute, FreesRoom: topic == topics.Topic}, topic != positions.Topic
+			return data.Policy{RetentionAge: time.Minute, FreesSpace: topic == topics.Topic}, topic != positions.Topic
 		}
 	})
 	taken := int64(0)
 	add := func(log topology.LogID) error {
-		for free := r.store.Room().Free; free > 0; free = r.store.Room().Free {
+		for free := r.store.DiskUsage().Free; free > 0; free = r.store.DiskUsage().Free {
 			taken += free
 			r.fs.SetForeign(taken)
 		}

@@ -156,7 +156,7 @@ func TestRecoverOnFullDisk(t *testing.T) {
 		for i := range 50 {
 			r.put(logID(0), fmt.Sprint(strings.Repeat("z", 2000), i), 1)
 		}
-		held := r.store.Room().Reserve
+		held := r.store.DiskUsage().Reserve
 		r.fs.Crash()
 		if n, err := r.fs.Stat("/data/reserve"); err != nil || n < held {
 			continue // the reserve file itself was not durable
@@ -481,7 +481,7 @@ func TestCommitDuringIndexRebuild(t *testing.T) {
 	}
 	for at := topology.Offset(0); at < 150; at++ {
 		res, _, err := r.store.Read(id, at, 1, nil)
-		if err != nil || len(res.Chunks) != 1 || res.Chunks[0].Header.BaseOffset != at {
+		if err != nil || len(res.Batches) != 1 || res.Batches[0].Header.BaseOffset != at {
 			t.Fatalf("read at %d: %+v, %v", at, res, err)
 		}
 	}

@@ -57,7 +57,7 @@ func TestConcurrentFill(t *testing.T) {
 				}
 				next = m.To
 			}
-			for _, c := range res.Chunks {
+			for _, c := range res.Batches {
 				if c.Header.BaseOffset > next {
 					t.Errorf("read at %d: chunk at %d, want %d", at, c.Header.BaseOffset, next)
 				}
@@ -68,7 +68,7 @@ func TestConcurrentFill(t *testing.T) {
 			}
 			r.store.Gaps(log, at)
 			r.store.Info(log)
-			r.store.Stretches(log)
+			r.store.Spans(log)
 		}
 	})
 	watch.Go(func() {

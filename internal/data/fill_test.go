@@ -51,8 +51,8 @@ func TestFill(t *testing.T) {
 				if want := "0@1 5@2 10@2 15@2 20@3 25@4 30@4 35@4 40@4 50@5"; got != want || !reflect.DeepEqual(missing, []data.OffsetRange{{From: 45, To: 50}}) {
 					t.Errorf("%s: %s, missing %v", when, got, missing)
 				}
-				want := []data.Stretch{{Version: 1}, {Version: 2, First: 5}, {Version: 3, First: 20}, {Version: 4, First: 25}, {Version: 5, First: 50}}
-				if got := r.store.Stretches(log); !reflect.DeepEqual(got, want) {
+				want := []data.Span{{Version: 1}, {Version: 2, First: 5}, {Version: 3, First: 20}, {Version: 4, First: 25}, {Version: 5, First: 50}}
+				if got := r.store.Spans(log); !reflect.DeepEqual(got, want) {
 					t.Errorf("%s: stretches %v", when, got)
 				}
 				if info := r.store.Info(log); info.Start != 0 || info.End != 55 || !info.Oldest.Equal(r.now) {
@@ -252,13 +252,13 @@ func TestFillDamage(t *testing.T) {
 						r.mustPlace(log, topology.Offset(10+5*i), 2+topology.Version(i/15), "chunk", 5)
 					}
 					want, gaps := r.held(log)
-					chunks := map[topology.Offset][]byte{}
+					batches := map[topology.Offset][]byte{}
 					for o := topology.Offset(7); o < 210; {
 						res, _, err := r.store.ReadTo(log, o, 210, 1, nil)
 						if err != nil {
 							t.Fatal(err)
 						}
-						chunks[o], o = res.Chunks[0].Bytes, res.Next
+						batches[o], o = res.Batches[0].Bytes, res.Next
 					}
 					r.close()
 					places := r.places(log)
@@ -278,7 +278,7 @@ func TestFillDamage(t *testing.T) {
 					for _, g := range lost {
 						var list [][]byte
 						for o := max(g.From, 7); o < g.To; o += 5 {
-							list = append(list, chunks[o])
+							list = append(list, batches[o])
 							if o == 7 {
 								o = 5
 							}
@@ -312,14 +312,14 @@ func TestFillDamage(t *testing.T) {
 func TestFillDamageThatWasFoundTwice(t *testing.T) {
 	r := newRig(t, replicated)
 	log := logID(1)
-	var chunks [][]byte
+	var batches [][]byte
 	for i := range 4 { // the last one in a segment of its own
 		r.mustPlace(log, topology.Offset(i), 1, strings.Repeat("x", 1200), 1)
 		res, _, err := r.store.ReadTo(log, topology.Offset(i), 4, 1, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		chunks = append(chunks, res.Chunks[0].Bytes)
+		batches = append(batches, res.Batches[0].Bytes)
 	}
 	r.close()
 	places := r.places(log)
@@ -333,7 +333,7 @@ func TestFillDamageThatWasFoundTwice(t *testing.T) {
 			t.Fatalf("read at %d: %+v, %v", at, res, err)
 		}
 	}
-	if err := r.store.Fill(log, chunks[1:3]); err != nil {
+	if err := r.store.Fill(log, batches[1:3]); err != nil {
 		t.Fatal(err)
 	}
 	if lost := r.store.Gaps(log, 4); len(lost) > 0 {

@@ -16,24 +16,24 @@ import (
 func BenchmarkFlushRound(b *testing.B) {
 	const logs = 24
 	for _, size := range []int{1 << 10, 16 << 10, 64 << 10} {
-		chunk := make([]byte, size)
-		for i := range chunk {
-			chunk[i] = byte(i * 7)
+		batch := make([]byte, size)
+		for i := range batch {
+			batch[i] = byte(i * 7)
 		}
 		ways := []struct {
 			name string
 			run  func(b *testing.B, r *flushRig)
 		}{
 			{"each", func(b *testing.B, r *flushRig) {
-				r.write(b, chunk)
+				r.write(b, batch)
 				for _, f := range r.logs {
 					must(b, f.Sync())
 				}
 			}},
-			{"parallel4", func(b *testing.B, r *flushRig) { r.write(b, chunk); r.parallel(b, 4) }},
-			{"parallel24", func(b *testing.B, r *flushRig) { r.write(b, chunk); r.parallel(b, 24) }},
-			{"syncfs", func(b *testing.B, r *flushRig) { r.write(b, chunk); must(b, vfs.OS{}.SyncAll(r.dir)) }},
-			{"journal", func(b *testing.B, r *flushRig) { r.write(b, chunk); r.journaled(b, chunk) }},
+			{"parallel4", func(b *testing.B, r *flushRig) { r.write(b, batch); r.parallel(b, 4) }},
+			{"parallel24", func(b *testing.B, r *flushRig) { r.write(b, batch); r.parallel(b, 24) }},
+			{"syncfs", func(b *testing.B, r *flushRig) { r.write(b, batch); must(b, vfs.OS{}.SyncAll(r.dir)) }},
+			{"journal", func(b *testing.B, r *flushRig) { r.write(b, batch); r.journaled(b, batch) }},
 		}
 		for _, way := range ways {
 			b.Run(fmt.Sprintf("%dKiB/%s", size>>10, way.name), func(b *testing.B) {
@@ -108,11 +108,11 @@ func newFlushRig(b *testing.B, logs int) *flushRig {
 	return r
 }
 
-func (r *flushRig) write(b *testing.B, chunk []byte) {
+func (r *flushRig) write(b *testing.B, batch []byte) {
 	for _, f := range r.logs {
-		must(b, f.WriteV([][]byte{chunk}, r.at))
+		must(b, f.WriteV([][]byte{batch}, r.at))
 	}
-	r.at += int64(len(chunk))
+	r.at += int64(len(batch))
 }
 
 func (r *flushRig) parallel(b *testing.B, workers int) {
@@ -134,12 +134,12 @@ func (r *flushRig) parallel(b *testing.B, workers int) {
 	wg.Wait()
 }
 
-func (r *flushRig) journaled(b *testing.B, chunk []byte) {
+func (r *flushRig) journaled(b *testing.B, batch []byte) {
 	r.bufs = r.bufs[:0]
 	for range r.logs {
-		r.bufs = append(r.bufs, chunk)
+		r.bufs = append(r.bufs, batch)
 	}
-	n := int64(len(chunk) * len(r.logs))
+	n := int64(len(batch) * len(r.logs))
 	if r.pos+n > benchJournal {
 		must(b, <-r.flushed)
 		go func() {

@@ -35,11 +35,11 @@ func TestReadEndsAtGaps(t *testing.T) {
 	r.store.SetHighWatermark(log, 35)
 	for _, want := range []struct {
 		from, next topology.Offset
-		chunks     int
+		batches    int
 		missing    offsets
 	}{{0, 5, 1, nil}, {5, 30, 0, offsets{{From: 5, To: 30}}}, {17, 30, 0, offsets{{From: 17, To: 30}}}, {30, 35, 1, nil}} {
 		res, _, err := r.store.Read(log, want.from, 1<<20, nil)
-		if err != nil || res.Next != want.next || len(res.Chunks) != want.chunks || !reflect.DeepEqual(offsets(res.Missing), want.missing) {
+		if err != nil || res.Next != want.next || len(res.Batches) != want.batches || !reflect.DeepEqual(offsets(res.Missing), want.missing) {
 			t.Errorf("at %d: %+v, %v", want.from, res, err)
 		}
 	}
@@ -63,7 +63,7 @@ func (r *rig) held(log topology.LogID) (string, []data.OffsetRange) {
 		if err != nil || res.Next <= at || len(res.Damaged) > 0 {
 			r.t.Fatalf("read %s at %d of %+v: %+v, %v", log, at, info, res, err)
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			fmt.Fprintf(&b, "%d@%d ", c.Header.BaseOffset, c.Header.Version)
 		}
 		missing = append(missing, res.Missing...)
@@ -128,7 +128,7 @@ func TestPlaced(t *testing.T) {
 		if got := r.store.Gaps(log, 50); !reflect.DeepEqual(got, offsets{{From: 10, To: 30}, {From: 37, To: 50}}) {
 			t.Errorf("%s: gaps %v", when, got)
 		}
-		if got := r.store.Stretches(log); !reflect.DeepEqual(got, []data.Stretch{{Version: 1, First: 0}, {Version: 4, First: 30}}) {
+		if got := r.store.Spans(log); !reflect.DeepEqual(got, []data.Span{{Version: 1, First: 0}, {Version: 4, First: 30}}) {
 			t.Errorf("%s: stretches %v", when, got)
 		}
 		if got := r.store.Damaged(log); got != nil || len(r.store.Report().Damaged) > 0 {
@@ -179,18 +179,18 @@ func TestHighWatermark(t *testing.T) {
 	log := logID(1)
 	r.mustPlace(log, 0, 1, "a", 5)
 	r.mustPlace(log, 5, 1, "b", 5)
-	if res, _, err := r.store.Read(log, 0, 1000, nil); err != nil || len(res.Chunks) > 0 || res.Next != 0 {
+	if res, _, err := r.store.Read(log, 0, 1000, nil); err != nil || len(res.Batches) > 0 || res.Next != 0 {
 		t.Errorf("read above the high watermark: %+v, %v", res, err)
 	}
 	r.store.SetHighWatermark(log, 5)
 	r.store.SetHighWatermark(log, 3)
-	if res, _, err := r.store.Read(log, 0, 1000, nil); err != nil || len(res.Chunks) != 1 || res.Next != 5 {
+	if res, _, err := r.store.Read(log, 0, 1000, nil); err != nil || len(res.Batches) != 1 || res.Next != 5 {
 		t.Errorf("read to the high watermark: %+v, %v", res, err)
 	}
-	if res, _, err := r.store.ReadTo(log, 0, 9, 1000, nil); err != nil || len(res.Chunks) != 1 || res.Next != 5 {
+	if res, _, err := r.store.ReadTo(log, 0, 9, 1000, nil); err != nil || len(res.Batches) != 1 || res.Next != 5 {
 		t.Errorf("read to 9: %+v, %v", res, err)
 	}
-	if res, _, err := r.store.ReadTo(log, 0, 10, 1000, nil); err != nil || len(res.Chunks) != 2 {
+	if res, _, err := r.store.ReadTo(log, 0, 10, 1000, nil); err != nil || len(res.Batches) != 2 {
 		t.Errorf("read to 10: %+v, %v", res, err)
 	}
 	if err := r.store.Truncate(log, 0); !errors.Is(err, data.ErrBelowHighWatermark) {

@@ -91,7 +91,7 @@ func TestStaleJournal(t *testing.T) {
 		}
 	}
 	checkDamage(t, r.store, logID(0), want)
-	if rep := r.store.Report(); rep.CutBytes != 0 || rep.JournalDamaged != 0 {
+	if rep := r.store.Report(); rep.TruncatedBytes != 0 || rep.JournalDamaged != 0 {
 		t.Errorf("report %+v", rep)
 	}
 }

@@ -29,7 +29,7 @@ func (r *pinRig) locate(from, to topology.Offset, maxBytes int) topology.Offset 
 	if !bytes.Equal(got, want.Bytes) || run.Header.BaseOffset != from {
 		r.t.Fatalf("run %+v has %d bytes, its batches have %d", run.Header, len(got), len(want.Bytes))
 	}
-	for _, c := range want.Chunks {
+	for _, c := range want.Batches {
 		if c.Header.Version != run.Header.Version {
 			r.t.Fatalf("a run of version %d has a batch of version %d", run.Header.Version, c.Header.Version)
 		}
@@ -117,14 +117,14 @@ func TestLocateStopsAtTheHighWatermark(t *testing.T) {
 }
 
 func TestLocateLeavesDamageToRead(t *testing.T) {
-	for name, find := range map[string]func(*pinRig, *data.Chunk) bool{
-		"read": func(r *pinRig, _ *data.Chunk) bool {
+	for name, find := range map[string]func(*pinRig, *data.Batch) bool{
+		"read": func(r *pinRig, _ *data.Batch) bool {
 			res, _, err := r.store.Read(logID(0), 5, 1, nil)
 			return err == nil && len(res.Damaged) == 1
 		},
 		// After a read error or a slow transfer the client gets no damaged bytes, so it keeps asking
 		// for unverified ones.
-		"load": func(r *pinRig, run *data.Chunk) bool {
+		"load": func(r *pinRig, run *data.Batch) bool {
 			pin, pos := r.pins.Add(run)
 			_, err := pin.Load(pos, run.Header.Size(), 0)
 			return err != nil

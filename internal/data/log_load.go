@@ -98,8 +98,8 @@ func (l *log) checkLastSegment(seg *segment.Segment, mayTruncate bool) error {
 func (l *log) countTruncated(n int64) {
 	l.metrics.truncated.Add(float64(n))
 	if r := l.events.recovering; r != nil {
-		if r.CutBytes += n; len(r.Cut) < maxReported {
-			r.Cut = append(r.Cut, CutTail{Log: l.id, End: l.end, Bytes: n})
+		if r.TruncatedBytes += n; len(r.Truncations) < maxReported {
+			r.Truncations = append(r.Truncations, Truncation{Log: l.id, End: l.end, Bytes: n})
 		}
 	}
 }

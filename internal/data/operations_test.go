@@ -158,22 +158,22 @@ func TestRetentionAfterAClockThatWasAhead(t *testing.T) {
 func TestOffsetForTime(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 2000; cfg.IndexInterval = 300 })
 	rng := rand.New(rand.NewPCG(1, 2))
-	type chunk struct {
+	type batch struct {
 		base topology.Offset
 		at   time.Time
 	}
-	var chunks []chunk
+	var batches []batch
 	for i := range 120 {
 		r.now = r.now.Add(time.Duration(rng.IntN(2000)-300) * time.Millisecond)
-		chunks = append(chunks, chunk{r.put(logID(0), fmt.Sprint(i), 1+rng.IntN(3)), r.now})
+		batches = append(batches, batch{r.put(logID(0), fmt.Sprint(i), 1+rng.IntN(3)), r.now})
 	}
 	check := func() {
 		t.Helper()
 		info := r.store.Info(logID(0))
 		for range 300 {
-			at := chunks[0].at.Add(time.Duration(rng.Int64N(int64(r.now.Sub(chunks[0].at)+4*time.Second))) - 2*time.Second)
+			at := batches[0].at.Add(time.Duration(rng.Int64N(int64(r.now.Sub(batches[0].at)+4*time.Second))) - 2*time.Second)
 			want := info.End
-			for _, c := range chunks {
+			for _, c := range batches {
 				if !c.at.Before(at) && (c.base >= info.Start) {
 					want = c.base
 					break
@@ -189,7 +189,7 @@ func TestOffsetForTime(t *testing.T) {
 	r.close()
 	r.open()
 	check()
-	must(t, r.store.SetStart(logID(0), chunks[50].base))
+	must(t, r.store.SetStart(logID(0), batches[50].base))
 	check()
 	if got, err := r.store.OffsetForTime(logID(9), r.now); got != 0 || err != nil {
 		t.Errorf("a log never written: %d, %v", got, err)
@@ -338,7 +338,7 @@ func TestOnAdvance(t *testing.T) {
 	heard := map[topology.LogID][]topology.Offset{}
 	r.store.OnAdvance(func(log topology.LogID, hw topology.Offset) {
 		heard[log] = append(heard[log], hw)
-		if res, _, err := r.store.Read(log, hw-1, 1, nil); err != nil || len(res.Chunks) != 1 {
+		if res, _, err := r.store.Read(log, hw-1, 1, nil); err != nil || len(res.Batches) != 1 {
 			t.Errorf("%s at %d: %+v, %v", log, hw-1, res, err)
 		}
 	})
@@ -449,7 +449,7 @@ func TestConcurrent(t *testing.T) {
 						t.Errorf("read %s at %d of %+v: %+v, %v", log, from, info, res, err)
 						stop()
 					default:
-						for _, c := range res.Chunks {
+						for _, c := range res.Batches {
 							if _, err := recordbatch.Check(c.Bytes); err != nil {
 								t.Error(err)
 							}

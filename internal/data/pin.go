@@ -47,7 +47,7 @@ const (
 var maxFolioBytes = int64(os.Getpagesize()) * int64(os.Getpagesize()/8)
 
 // allowPins makes the batches of one read pinnable, if they qualify.
-func (v view) allowPins(batches []Chunk) {
+func (v view) allowPins(batches []Batch) {
 	_, isOS := v.handle.File.(*vfs.OSFile)
 	if !vfs.CanSendFile || !isOS || v.zeroBadBlocks || v.log.compaction.Load() != nil {
 		return
@@ -73,7 +73,7 @@ type Pins []*Pin
 
 // Add pins a batch that Read or Locate has just returned, and returns its position in the file. The pin is
 // nil if the caller must copy the batch instead.
-func (ps *Pins) Add(c *Chunk) (_ *Pin, pos int64) {
+func (ps *Pins) Add(c *Batch) (_ *Pin, pos int64) {
 	o := c.origin
 	if o == nil {
 		return nil, 0
@@ -145,23 +145,23 @@ func (p *Pin) Load(pos int64, n int, base topology.Offset) ([]byte, error) {
 // The run has only batches in a native codec, because the client decodes no others. It ends at an
 // index entry, so its cost does not depend on the number of batches if they were appended since the
 // store opened. If ok is false the caller must use Read, which also finds and reports any damage.
-func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int, pins *Pins) (_ Chunk, ok bool) {
+func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int, pins *Pins) (_ Batch, ok bool) {
 	l := s.logs.lookup(id)
 	if l == nil || !vfs.CanSendFile {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	v, err := l.viewTo(from, throughWatermark)
 	if err != nil || v.handle == nil {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	defer s.files.Release(v.handle)
 	start, version := v.near, v.spans.At(from)
 	if start.offset != from || v.synced-start.pos < minPinnedRead {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	entries, err := v.indexEntries()
 	if err != nil {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	to = min(to, v.limit, from+recordbatch.MaxRecords)
 	last := min(v.synced, start.pos+int64(min(maxBytes, recordbatch.MaxSize)))
@@ -170,24 +170,24 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 		return e.Pos > last || e.Offset > to || e.Offset > from && v.spans.At(e.Offset-1) != version
 	})
 	if i == 0 || entries[i-1].Offset <= from {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	end := cursor{offset: entries[i-1].Offset, base: v.base, pos: entries[i-1].Pos}
 	// The next read starts at the entry, which is only a hint until a header confirms it.
 	w := v.scanner(end, nil, recordbatch.HeaderSize)
 	if h, err := w.Header(end.pos); err != nil || !w.Fits(h, end.pos, end.offset, false) {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	if !v.isNative(start, end) {
-		return Chunk{}, false
+		return Batch{}, false
 	}
-	run := []Chunk{{Header: recordbatch.RunHeader(from, end.offset, version, int(end.pos-start.pos)), pos: start.pos}}
+	run := []Batch{{Header: recordbatch.RunHeader(from, end.offset, version, int(end.pos-start.pos)), pos: start.pos}}
 	v.allowPins(run)
 	if !l.intact() {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	if pin, _ := pins.Add(&run[0]); pin == nil {
-		return Chunk{}, false
+		return Batch{}, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -53,18 +53,18 @@ func (r *pinRig) require(err error) {
 	}
 }
 
-func (r *pinRig) read(at topology.Offset) *data.Chunk {
+func (r *pinRig) read(at topology.Offset) *data.Batch {
 	res, _, err := r.store.Read(logID(0), at, 1, nil)
 	r.require(err)
-	return &res.Chunks[0]
+	return &res.Batches[0]
 }
 
-func (r *pinRig) pinned(c *data.Chunk) bool {
+func (r *pinRig) pinned(c *data.Batch) bool {
 	pin, _ := r.pins.Add(c)
 	return pin != nil
 }
 
-func (r *pinRig) send(c *data.Chunk) (int, error) {
+func (r *pinRig) send(c *data.Batch) (int, error) {
 	socket, err := r.out.SyscallConn()
 	r.require(err)
 	pin, pos := r.pins.Add(c)

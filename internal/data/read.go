@@ -13,9 +13,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Chunk is a verified record batch of a log, or an unverified run from Locate. Bytes is the whole
+// Batch is a verified record batch of a log, or an unverified run from Locate. Bytes is the whole
 // batch, header included.
-type Chunk struct {
+type Batch struct {
 	Header recordbatch.Header
 	Bytes  []byte
 
@@ -25,8 +25,8 @@ type Chunk struct {
 
 // ReadResult is the result of a read.
 type ReadResult struct {
-	Chunks  []Chunk         // verified and ascending; the first may begin below the requested offset
-	Bytes   []byte          // all of Chunks, back to back; nil if they are not contiguous in memory
+	Batches []Batch         // verified and ascending; the first may begin below the requested offset
+	Bytes   []byte          // all of Batches, back to back; nil if they are not contiguous in memory
 	Next    topology.Offset // where the next read starts
 	Damaged []OffsetRange   // damaged ranges that were skipped
 	Missing []OffsetRange   // gaps that were skipped (P2)
@@ -101,9 +101,9 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 			return res, buf, fmt.Errorf("read %s at %d: %w", l.id, res.Next, err)
 		}
 		if to == throughWatermark {
-			v.allowPins(res.Chunks)
+			v.allowPins(res.Batches)
 		}
-		if len(res.Chunks) > 0 || res.Next == at { // the next batch exceeds the limit
+		if len(res.Batches) > 0 || res.Next == at { // the next batch exceeds the limit
 			return res, buf, nil
 		}
 	}
@@ -265,7 +265,7 @@ func (v view) readSegment(res *ReadResult, maxBytes int, buf []byte) ([]byte, er
 		if err != nil {
 			return w.Buf, err
 		}
-		c := Chunk{Header: h, Bytes: b, pos: w.Pos}
+		c := Batch{Header: h, Bytes: b, pos: w.Pos}
 		if h.Records == 0 {
 			c = clipEmpty(c, res.Next, v.limit)
 		}
@@ -278,10 +278,10 @@ func (v view) readSegment(res *ReadResult, maxBytes int, buf []byte) ([]byte, er
 			}
 			if total == 0 {
 				res.Bytes = w.Bytes(w.Pos)
-				res.Chunks = make([]Chunk, 0, min((len(res.Bytes)-1)/len(b)+1, 64)) // if all are this size
+				res.Batches = make([]Batch, 0, min((len(res.Bytes)-1)/len(b)+1, 64)) // if all are this size
 			}
 			res.Bytes = res.Bytes[:total+len(b)]
-			res.Chunks = append(res.Chunks, c)
+			res.Batches = append(res.Batches, c)
 			res.Next = c.Header.Next()
 			total += len(b)
 		}
@@ -350,7 +350,7 @@ func (v view) skipDamage(w *segment.Scanner, cause error) (segment.Damage, error
 
 // clipEmpty narrows an empty batch to [from, to), in place. Replicas merge empty batches
 // differently, so a peer may ask for a range that begins or ends within one.
-func clipEmpty(c Chunk, from, to topology.Offset) Chunk {
+func clipEmpty(c Batch, from, to topology.Offset) Batch {
 	h := c.Header
 	if from, to = max(from, h.BaseOffset), min(to, h.Next()); from < to && to-from < topology.Offset(h.Span()) {
 		c.Bytes, c.Header = new(recordbatch.Builder).Rebuild(c.Bytes[:0], h.Covering(from, to), nil)

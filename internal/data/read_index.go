@@ -200,10 +200,10 @@ func (l *log) appendTime(offset topology.Offset) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if len(res.Chunks) == 0 {
+	if len(res.Batches) == 0 {
 		return noTime, fmt.Errorf("no batch in %s at offset %d", l.id, offset)
 	}
-	return res.Chunks[0].Header.AppendTime(), nil
+	return res.Batches[0].Header.AppendTime(), nil
 }
 
 // OffsetForTime returns the lowest offset of a batch that was appended at t or later by the leader's

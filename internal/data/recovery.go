@@ -60,7 +60,7 @@ func (rec *recovery) run() (err error) {
 		return err
 	}
 	rec.salvage = !found && len(topics) > 0
-	rec.report.NotesLost = rec.salvage
+	rec.report.CheckpointsLost = rec.salvage
 	rec.continuePastTorn = found && (marker.Boot == rec.checkpoints.boot || rec.cfg.Replicated && FlushPolicy(marker.Flush) == FlushInterval)
 	rec.report.Clean = !found && !rec.salvage || marker.Clean
 	if err := rec.recordReboot(found && !marker.Clean && FlushPolicy(marker.Flush) == FlushInterval && marker.Boot != rec.checkpoints.boot); err != nil {
@@ -327,11 +327,11 @@ func (rec *recovery) trimFiles(l *log) error {
 
 func (rec *recovery) logReport() {
 	r, event := rec.report, rec.logger.Info()
-	if r.JournalDamaged > 0 || len(r.Damaged) > 0 || r.NotesLost {
+	if r.JournalDamaged > 0 || len(r.Damaged) > 0 || r.CheckpointsLost {
 		event = rec.logger.Error()
 	}
 	event.Bool("clean", r.Clean).Int("logs", r.Logs).Int("rounds", r.JournalRecords).Int64("bytes", r.JournalBytes).
-		Int64("cut", r.CutBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.NotesLost).Dur("took", r.Took).Msg("data directory opened")
+		Int64("cut", r.TruncatedBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.CheckpointsLost).Dur("took", r.Took).Msg("data directory opened")
 }
 
 // maxReported bounds the lists of a RecoveryReport, but not its counts.
@@ -339,20 +339,20 @@ const maxReported = 1000
 
 // RecoveryReport describes what Open found.
 type RecoveryReport struct {
-	Clean          bool // the last run stopped cleanly, or there was none
-	NotesLost      bool // the checkpoints were lost, so the logs were rebuilt from their files
-	Logs           int
-	JournalRecords int         // group commits replayed
-	JournalBytes   int64       // bytes of batches replayed
-	JournalDamaged int         // unreadable journal records
-	CutBytes       int64       // truncated bytes: unacknowledged or, with FlushInterval, unflushed
-	Cut            []CutTail   // the first 1000 truncations
-	Damaged        []LogDamage // the first 1000 damaged ranges that recovery encountered
-	Took           time.Duration
+	Clean           bool // the last run stopped cleanly, or there was none
+	CheckpointsLost bool // the checkpoints were lost, so the logs were rebuilt from their files
+	Logs            int
+	JournalRecords  int          // group commits replayed
+	JournalBytes    int64        // bytes of batches replayed
+	JournalDamaged  int          // unreadable journal records
+	TruncatedBytes  int64        // truncated bytes: unacknowledged or, with FlushInterval, unflushed
+	Truncations     []Truncation // the first 1000 truncations
+	Damaged         []LogDamage  // the first 1000 damaged ranges that recovery encountered
+	Took            time.Duration
 }
 
-// CutTail describes a truncation by recovery.
-type CutTail struct {
+// Truncation describes a truncation by recovery.
+type Truncation struct {
 	Log   topology.LogID
 	End   topology.Offset // the new log end
 	Bytes int64

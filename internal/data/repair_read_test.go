@@ -46,7 +46,7 @@ func TestReadWhileASegmentGetsANewFile(t *testing.T) {
 	})
 	read := 0
 	fs.rename = func(string) {
-		if res, _, err := r.store.Read(id, 0, 1000, nil); err != nil || len(res.Chunks) != 1 {
+		if res, _, err := r.store.Read(id, 0, 1000, nil); err != nil || len(res.Batches) != 1 {
 			t.Errorf("%+v, %v", res, err)
 		}
 		read++

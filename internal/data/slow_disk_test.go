@@ -81,7 +81,7 @@ func TestAppendWhileAnOldFileIsOpened(t *testing.T) {
 			t.Error("it waits for the reader")
 		}
 	}
-	if res, _, err := r.store.Read(id, 0, 1000, nil); err != nil || len(res.Chunks) != 1 {
+	if res, _, err := r.store.Read(id, 0, 1000, nil); err != nil || len(res.Batches) != 1 {
 		t.Errorf("%+v, %v", res, err)
 	}
 	if !read {

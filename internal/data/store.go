@@ -22,14 +22,10 @@ import (
 
 // Types of the subpackages that callers use.
 type (
-	OffsetRange   = span.Range
-	Stretch       = span.Span
-	Room          = diskspace.Usage
-	ReserveConfig = diskspace.Config
+	OffsetRange = span.Range
+	Span        = span.Span
+	DiskUsage   = diskspace.Usage
 )
-
-// OpenReserve opens the disk reserve for Config.Reserve.
-var OpenReserve = diskspace.Open
 
 // Store holds the logs of one data directory, and coordinates the parts that the package comment
 // lists. Its methods are safe for concurrent use.
@@ -205,15 +201,15 @@ func (s *Store) ForgetReboot() error {
 // Bytes returns the size of all segments.
 func (s *Store) Bytes() int64 { return s.events.totalBytes.Load() }
 
-// Room returns the disk usage.
-func (s *Store) Room() Room { return s.reserve.Usage() }
+// DiskUsage returns the disk usage.
+func (s *Store) DiskUsage() DiskUsage { return s.reserve.Usage() }
 
 // Admit returns an error that wraps topology.ErrDiskFull unless n bytes of produce fit. A leader calls
 // it before it assigns offsets, because a batch with offsets must be written (P1).
 func (s *Store) Admit(n int64) error { return s.reserve.Admit(n) }
 
-// EnsureRoom frees n bytes of the reserve for an internal write, or returns topology.ErrDiskFull.
-func (s *Store) EnsureRoom(log topology.LogID, n int64) error {
+// EnsureSpace frees n bytes of the reserve for an internal write, or returns topology.ErrDiskFull.
+func (s *Store) EnsureSpace(log topology.LogID, n int64) error {
 	if s.cfg.freesSpace(log) {
 		return s.reserve.EnsureLast(n)
 	}
@@ -324,13 +320,13 @@ type Datalog interface {
 	ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error)
 	Gaps(id topology.LogID, to topology.Offset) []OffsetRange
 	Compaction(id topology.LogID) topology.Compaction
-	Stretches(id topology.LogID) []Stretch
+	Spans(id topology.LogID) []Span
 }
 
-// Stretches lists the spans of a log, ascending.
-func (s *Store) Stretches(id topology.LogID) []Stretch {
+// Spans lists the spans of a log, ascending.
+func (s *Store) Spans(id topology.LogID) []Span {
 	if l := s.logs.lookup(id); l != nil {
-		return append([]Stretch{}, l.copySpans().List...)
+		return append([]Span{}, l.copySpans().List...)
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func readHeld(t testing.TB, s *data.Store, log topology.LogID) (values map[topol
 		if res.Next <= at {
 			t.Fatalf("read %s at %d of %+v: does not go on", log, at, info)
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			records, err := dec.Decode(c.Bytes)
 			if err != nil {
 				t.Fatal(err)
@@ -200,11 +200,11 @@ func TestReadErrors(t *testing.T) {
 		}
 	}
 	res, _, err := r.store.Read(logID(0), 10, 100, nil)
-	if err != nil || len(res.Chunks) > 0 || res.Next != 10 {
+	if err != nil || len(res.Batches) > 0 || res.Next != 10 {
 		t.Errorf("read at the end: %+v, %v", res, err)
 	}
 	res, _, err = r.store.Read(logID(0), 7, 1, nil)
-	if err != nil || len(res.Chunks) != 1 || res.Chunks[0].Header.BaseOffset != 0 || res.Next != 10 {
+	if err != nil || len(res.Batches) != 1 || res.Batches[0].Header.BaseOffset != 0 || res.Next != 10 {
 		t.Errorf("read within a chunk: %+v, %v", res, err)
 	}
 	if _, _, err := r.store.Read(logID(7), 1, 100, nil); err == nil {

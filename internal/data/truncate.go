@@ -188,8 +188,8 @@ func (t *truncator) truncateOnDisk(l *log) (err error) {
 
 // newestBelow returns the append time of the last batch below end, or an approximation.
 func (l *log) newestBelow(end topology.Offset) int64 {
-	if res, _, err := l.read(max(end-1, 0), end, 1, nil); err == nil && len(res.Chunks) > 0 {
-		return res.Chunks[0].Header.AppendTime()
+	if res, _, err := l.read(max(end-1, 0), end, 1, nil); err == nil && len(res.Batches) > 0 {
+		return res.Batches[0].Header.AppendTime()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

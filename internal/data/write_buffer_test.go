@@ -121,7 +121,7 @@ func TestWriteBufferWithConcurrentCheckpointsAndReads(t *testing.T) {
 		})
 		wg.Go(func() {
 			res, _, err := r.store.Read(logID(offset%crowdedLogs), topology.Offset(offset-1), 1000, nil)
-			if err != nil || len(res.Chunks) == 0 || len(res.Damaged) > 0 {
+			if err != nil || len(res.Batches) == 0 || len(res.Damaged) > 0 {
 				t.Errorf("read at %d: %+v, %v", offset-1, res, err)
 			}
 		})

@@ -1,4 +1,4 @@
-// Package httpd is what all HTTP doors share: a server for HTTP/1.1 and cleartext HTTP/2 on one port, a router,
+// Package httpd is what all HTTP listeners share: a server for HTTP/1.1 and cleartext HTTP/2 on one port, a router,
 // refusals as application/problem+json (RFC 9457), and request bodies with bounds and content encodings. It knows
 // nothing of groups, records or where topics live.
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 )
 
-// slowDoor has a handler that waits until it is let go and one that waits for the drain or its context.
-func slowDoor() (h http.Handler, entered chan string, let chan struct{}) {
+// slowHandler has a handler that waits until it is let go and one that waits for the drain or its context.
+func slowHandler() (h http.Handler, entered chan string, let chan struct{}) {
 	entered, let = make(chan string, 16), make(chan struct{})
 	r := httpd.NewRouter()
 	r.HandleFunc("GET /slow", func(w http.ResponseWriter, req *http.Request) {
@@ -65,7 +65,7 @@ func ask(c *http.Client, url string) chan answer {
 // A drain answers what runs, tells pollers to go, takes nothing new, and ends by itself.
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	h, entered, let := slowDoor()
+	h, entered, let := slowHandler()
 	s := start(t, httpd.Config{Handler: h, DrainTimeout: 10 * time.Second})
 	one, two := h1(t), h2(t)
 	var slow, polls []chan answer
@@ -111,7 +111,7 @@ func TestDrain(t *testing.T) {
 // Past the drain timeout requests are cancelled and connections closed, and Run returns.
 func TestDrainTimeout(t *testing.T) {
 	t.Parallel()
-	h, entered, _ := slowDoor()
+	h, entered, _ := slowHandler()
 	s := start(t, httpd.Config{Handler: h, DrainTimeout: 50 * time.Millisecond})
 	a, b := ask(h1(t), s.url("/slow")), ask(h2(t), s.url("/slow"))
 	<-entered
@@ -135,7 +135,7 @@ func TestDrainTimeout(t *testing.T) {
 // A handler that ignores its context is reported, not waited for.
 func TestDrainNamesHandlersThatStay(t *testing.T) {
 	t.Parallel()
-	h, entered, let := slowDoor()
+	h, entered, let := slowHandler()
 	defer close(let)
 	s := start(t, httpd.Config{Handler: h, DrainTimeout: 10 * time.Millisecond})
 	p := ask(h1(t), s.url("/deaf"))
@@ -161,7 +161,7 @@ func TestDrainWithoutRequestsIsQuick(t *testing.T) {
 // A poll, which has no body, may take longer than a body may.
 func TestLongPollOutlivesReadTimeout(t *testing.T) {
 	t.Parallel()
-	h, entered, let := slowDoor()
+	h, entered, let := slowHandler()
 	s := start(t, httpd.Config{Handler: h, ReadTimeout: 100 * time.Millisecond})
 	a, b := ask(h1(t), s.url("/slow")), ask(h2(t), s.url("/slow"))
 	<-entered

@@ -154,7 +154,7 @@ func TestHTTP2HugeHeader(t *testing.T) {
 
 func TestGoAwayOnDrain(t *testing.T) {
 	t.Parallel()
-	h, entered, let := slowDoor()
+	h, entered, let := slowHandler()
 	s := start(t, httpd.Config{Handler: h})
 	f := dialFrames(t, s.Addr())
 	f.get(t, 1, "/slow")

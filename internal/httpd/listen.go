@@ -43,7 +43,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 
 // enter counts one more connection, unless there are as many as there may be.
 func (s *Server) enter() bool {
-	if s.open.Add(1) <= int64(s.cfg.MaxConnections) && s.cfg.Room.Take() {
+	if s.open.Add(1) <= int64(s.cfg.MaxConnections) && s.cfg.ConnLimit.Take() {
 		return true
 	}
 	s.open.Add(-1)
@@ -72,7 +72,7 @@ func (c *countedConn) Close() error {
 	c.once.Do(func() {
 		c.pending.Remove()
 		c.s.open.Add(-1)
-		c.s.cfg.Room.Leave()
+		c.s.cfg.ConnLimit.Leave()
 	})
 	return err
 }

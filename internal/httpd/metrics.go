@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics of one door. A nil *metrics counts nothing.
+// metrics of one listener. A nil *metrics counts nothing.
 type metrics struct {
 	requests *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
@@ -27,11 +27,11 @@ type series struct {
 	seconds prometheus.Observer
 }
 
-func newMetrics(reg prometheus.Registerer, door string, open, running func() float64) *metrics {
+func newMetrics(reg prometheus.Registerer, listener string, open, running func() float64) *metrics {
 	if reg == nil {
 		return nil
 	}
-	reg = prometheus.WrapRegistererWith(prometheus.Labels{"door": door}, reg)
+	reg = prometheus.WrapRegistererWith(prometheus.Labels{"door": listener}, reg)
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "skein_http_requests_total",

@@ -12,7 +12,7 @@ import (
 // concurrent use. See the package comment for what it does with unclean paths.
 //
 // An unknown path is answered with 404, a known one with another method with 405 and Allow, OPTIONS with 200, Allow and
-// no body. HEAD goes to the handler of GET. An empty segment is dropped like any doubled slash, so a door that wants to
+// no body. HEAD goes to the handler of GET. An empty segment is dropped like any doubled slash, so a listener that wants to
 // say more than 404 of "/v1/topic//messages" registers "/v1/topic/messages" too.
 type Router struct {
 	mux    *http.ServeMux

@@ -18,7 +18,7 @@ import (
 
 // Config tunes a Server. Addr and Handler are required; any other zero field means its default.
 type Config struct {
-	Name    string // of the door, in logs and metrics: "produce"; default the address
+	Name    string // of the listener, in logs and metrics: "produce"; default the address
 	Addr    string // host:port to bind; port 0 takes a free one
 	Handler http.Handler
 	// Wrap replaces the bound listener before it is served, so that another protocol can take connections out of it.
@@ -33,7 +33,7 @@ type Config struct {
 	IdleTimeout       time.Duration // between two requests of a connection; default 2m
 	DrainTimeout      time.Duration // from the end of the context of Run to closing what still runs; default 25s
 	MaxConnections    int           // further connections are answered with 503 and closed; default 10000
-	Room              *Room         // shared with other servers; further connections are treated likewise. nil: no such bound
+	ConnLimit         *ConnLimit    // shared with other servers; further connections are treated likewise. nil: no such bound
 	MaxStreams        int           // requests at a time on one HTTP/2 connection; default 256
 	Pools             Pools
 

@@ -47,9 +47,9 @@ func TestHugeHeader(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	c := raw(t, s.Addr(), "GET / HTTP/1.1\r\nHost: x\r\nX: ")
-	chunk := bytes.Repeat([]byte("a"), 64<<10)
+	block := bytes.Repeat([]byte("a"), 64<<10)
 	for range 160 {
-		if _, err := c.Write(chunk); err != nil {
+		if _, err := c.Write(block); err != nil {
 			break // it need not read all of it
 		}
 	}
@@ -186,10 +186,10 @@ func TestMaxConnections(t *testing.T) {
 	})
 }
 
-func TestServersShareRoom(t *testing.T) {
+func TestServersShareConnLimit(t *testing.T) {
 	t.Parallel()
-	room := httpd.NewRoom(2)
-	one, two := start(t, httpd.Config{Handler: text("x"), Room: room}), start(t, httpd.Config{Handler: text("x"), Room: room})
+	connLimit := httpd.NewConnLimit(2)
+	one, two := start(t, httpd.Config{Handler: text("x"), ConnLimit: connLimit}), start(t, httpd.Config{Handler: text("x"), ConnLimit: connLimit})
 	ask := "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 	status := func(s *running) (net.Conn, int) {
 		c := raw(t, s.Addr(), ask)
@@ -266,7 +266,7 @@ func TestOnCloseAfterTheClose(t *testing.T) {
 	}
 }
 
-// Wrap can take connections out of the door and hands on the others.
+// Wrap can take connections out of the listener and hands on the others.
 func TestWrap(t *testing.T) {
 	t.Parallel()
 	s := start(t, httpd.Config{Handler: text("x"), Wrap: func(ln net.Listener) net.Listener { return &everySecond{Listener: ln} }})

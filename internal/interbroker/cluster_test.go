@@ -100,7 +100,7 @@ func follow(t *testing.T, source discovery.Source) (members *discovery.Members, 
 }
 
 // A broker that is killed while it leaves is spoken to again when it is back (O10).
-func TestALeaverComesBack(t *testing.T) {
+func TestDecommissioningBrokerReturns(t *testing.T) {
 	w := newWorld(t, 3)
 	source := &shrinking{w.hosts, make(chan struct{})}
 	members, end := follow(t, source)
@@ -175,7 +175,7 @@ func TestBackoffGrowsToItsBound(t *testing.T) {
 
 // One that has left the list and is back says hello while it is dialed in vain, for the last time by the patience for it: it is dialed
 // on, as nobody else will begin to.
-func TestALeaverIsBackAtTheLastMoment(t *testing.T) {
+func TestDecommissioningBrokerReturnsAtTheLastMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := &shrinking{[]string{"a", "b"}, make(chan struct{})}
 		members, end := follow(t, source)

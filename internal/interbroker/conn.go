@@ -36,10 +36,10 @@ type dataConn struct {
 	out outgoing
 }
 
-func newDataConn(nc net.Conn, in *frameReader, info topology.BrokerInfo, p Purpose, dialed bool, door dataEndpoint, maxSize int) *dataConn {
+func newDataConn(nc net.Conn, in *frameReader, info topology.BrokerInfo, p Purpose, dialed bool, endpoint dataEndpoint, maxSize int) *dataConn {
 	c := &dataConn{
-		nc: nc, in: in, info: info, purpose: p, dialed: dialed, handler: door.handler, max: door.max, maxSize: maxSize,
-		metrics: door.metrics, done: make(chan struct{}),
+		nc: nc, in: in, info: info, purpose: p, dialed: dialed, handler: endpoint.handler, max: endpoint.max, maxSize: maxSize,
+		metrics: endpoint.metrics, done: make(chan struct{}),
 	}
 	c.wake.L = &c.mu
 	c.out.init(nc)

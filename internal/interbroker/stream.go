@@ -17,7 +17,7 @@ import (
 // Frames of streaming connections. The one who dialed asks, the other answers.
 //
 //	ask:    id:8 | JSON streamRequest
-//	answer: id:8 | length of the head:4 | JSON streamHead | chunks
+//	answer: id:8 | length of the head:4 | JSON streamHead | batches
 const (
 	kindStreamAsk    = 1
 	kindStreamAnswer = 2
@@ -25,7 +25,7 @@ const (
 
 const (
 	streamQueue   = 32 << 20 // bytes of answers that wait for one peer
-	maxStreamPart = 4 << 20  // bytes of chunks of one answer, unless one chunk is larger
+	maxStreamPart = 4 << 20  // bytes of batches of one answer, unless one batch is larger
 	maxStreamHead = 1 << 20
 	maxAskers     = 4 // answers in the making or waiting to be sent, for one peer
 )
@@ -33,7 +33,7 @@ const (
 // StreamResult is a part of a log of a peer.
 type StreamResult struct {
 	Peer          topology.Ordinal
-	Chunks        [][]byte           // whole, ascending; the first may begin before what was asked for
+	Batches       [][]byte           // whole, ascending; the first may begin before what was asked for
 	Next          topology.Offset    // where to go on
 	Missing       []data.OffsetRange // what the peer does not hold, up to Next
 	Damaged       []data.OffsetRange // what it cannot read, up to Next
@@ -53,7 +53,7 @@ type streamRequest struct {
 
 // streamHead tells what comes with it.
 type streamHead struct {
-	Sizes         []int           `json:"sizes,omitempty"` // of the chunks
+	Sizes         []int           `json:"sizes,omitempty"` // of the batches
 	Next          topology.Offset `json:"next"`
 	Missing       []HeldRange     `json:"missing,omitempty"`
 	Damaged       []HeldRange     `json:"damaged,omitempty"`
@@ -173,7 +173,7 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 		buf.Free()
 		s.done(c)
 	}
-	head, chunks, err := s.read(q, buf.Bytes)
+	head, batches, err := s.read(q, buf.Bytes)
 	if err != nil {
 		code, _ := codeOf(err)
 		head = streamHead{Code: code, Error: clip(err.Error()), Start: head.Start, End: head.End, HighWatermark: head.HighWatermark}
@@ -182,9 +182,9 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 			head.OutOfRange = true
 			head.Start, head.End = out.Start, out.End
 		}
-		chunks = nil
+		batches = nil
 	}
-	s.answer(c, id, head, chunks, release)
+	s.answer(c, id, head, batches, release)
 }
 
 func (s *streams) read(q streamRequest, buf []byte) (streamHead, [][]byte, error) {
@@ -206,17 +206,17 @@ func (s *streams) read(q streamRequest, buf []byte) (streamHead, [][]byte, error
 		return head, nil, err
 	}
 	head.Compaction = before.Through(d.Compaction(q.Topic.Log))
-	chunks := make([][]byte, len(res.Chunks))
-	for i, c := range res.Chunks {
-		chunks[i] = c.Bytes
+	batches := make([][]byte, len(res.Batches))
+	for i, c := range res.Batches {
+		batches[i] = c.Bytes
 		head.Sizes = append(head.Sizes, len(c.Bytes))
 	}
 	head.Next, head.Missing, head.Damaged = res.Next, toHeld(res.Missing), toHeld(res.Damaged)
-	return head, chunks, nil
+	return head, batches, nil
 }
 
-// answer sends an answer; when the queue has no room for it, one that says so.
-func (s *streams) answer(c Conn, id uint64, head streamHead, chunks [][]byte, release func()) {
+// answer sends an answer; when the queue has no space for it, one that says so.
+func (s *streams) answer(c Conn, id uint64, head streamHead, batches [][]byte, release func()) {
 	b, err := json.Marshal(head)
 	if err != nil {
 		panic("interbroker: cannot encode a stream header: " + err.Error())
@@ -224,11 +224,11 @@ func (s *streams) answer(c Conn, id uint64, head streamHead, chunks [][]byte, re
 	pre := make([]byte, 12, 12+len(b))
 	binary.BigEndian.PutUint64(pre, id)
 	binary.BigEndian.PutUint32(pre[8:], uint32(len(b)))
-	bufs := append([][]byte{append(pre, b...)}, chunks...)
+	bufs := append([][]byte{append(pre, b...)}, batches...)
 	err = c.Send(kindStreamAnswer, bufs, release)
 	switch {
 	case err == nil || errors.Is(err, ErrConnClosed): // the one who asks learns of the latter
-	case len(chunks) > 0:
+	case len(batches) > 0:
 		code, _ := codeOf(topology.ErrBusy)
 		if errors.Is(err, topology.ErrTooLarge) {
 			code, _ = codeOf(err)
@@ -254,7 +254,7 @@ func decodeAsk(kind byte, payload []byte) (uint64, streamRequest, error) {
 	return binary.BigEndian.Uint64(payload), q, nil
 }
 
-// decodeAnswer copies the chunks of an answer.
+// decodeAnswer copies the batches of an answer.
 func decodeAnswer(kind byte, payload []byte) (uint64, *streamAnswer, error) {
 	if kind != kindStreamAnswer || len(payload) < 12 {
 		return 0, nil, fmt.Errorf("%w: kind %d with %d bytes", errMessage, kind, len(payload))
@@ -267,19 +267,19 @@ func decodeAnswer(kind byte, payload []byte) (uint64, *streamAnswer, error) {
 	if err := decode(payload[12:12+n], &a.head); err != nil {
 		return 0, nil, err
 	}
-	chunks := payload[12+n:]
+	batches := payload[12+n:]
 	total := 0
 	for _, size := range a.head.Sizes {
-		if size <= 0 || size > len(chunks)-total {
-			return 0, nil, fmt.Errorf("%w: record batches of %v in %d bytes", errMessage, a.head.Sizes[:min(len(a.head.Sizes), 8)], len(chunks))
+		if size <= 0 || size > len(batches)-total {
+			return 0, nil, fmt.Errorf("%w: record batches of %v in %d bytes", errMessage, a.head.Sizes[:min(len(a.head.Sizes), 8)], len(batches))
 		}
 		total += size
 	}
-	if total != len(chunks) {
-		return 0, nil, fmt.Errorf("%w: record batches of %d bytes in %d", errMessage, total, len(chunks))
+	if total != len(batches) {
+		return 0, nil, fmt.Errorf("%w: record batches of %d bytes in %d", errMessage, total, len(batches))
 	}
-	a.body = memory.NewBlock(len(chunks))
-	copy(a.body.Bytes, chunks)
+	a.body = memory.NewBlock(len(batches))
+	copy(a.body.Bytes, batches)
 	return binary.BigEndian.Uint64(payload), &a, nil
 }
 
@@ -365,8 +365,8 @@ func (g *gossiper) StreamFile(ctx context.Context, peers []topology.Ordinal, top
 			continue
 		}
 		res := a.result(p, a.body.Bytes)
-		first := len(res.Chunks) > 0 && !res.lacks(from)
-		if best != nil && !first && (len(best.Chunks) > 0 || len(res.Chunks) == 0 && res.Next <= best.Next) {
+		first := len(res.Batches) > 0 && !res.lacks(from)
+		if best != nil && !first && (len(best.Batches) > 0 || len(res.Batches) == 0 && res.Next <= best.Next) {
 			a.body.Free()
 			continue
 		}
@@ -388,7 +388,7 @@ func (a *streamAnswer) result(peer topology.Ordinal, rest []byte) StreamResult {
 	h := a.head
 	res := StreamResult{Peer: peer, Next: h.Next, Missing: fromHeld(h.Missing), Damaged: fromHeld(h.Damaged), Start: h.Start, End: h.End, HighWatermark: h.HighWatermark, Compaction: h.Compaction}
 	for _, n := range h.Sizes {
-		res.Chunks = append(res.Chunks, rest[:n:n])
+		res.Batches = append(res.Batches, rest[:n:n])
 		rest = rest[n:]
 	}
 	return res

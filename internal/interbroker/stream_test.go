@@ -15,10 +15,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// memLog is a Datalog of one log whose chunk i holds the offsets [10·i, 10·i+10); some chunks are missing.
+// memLog is a Datalog of one log whose batch i holds the offsets [10·i, 10·i+10); some batches are missing.
 type memLog struct {
 	log     topology.LogID
-	chunks  int
+	batches int
 	size    int
 	missing map[int]bool
 
@@ -27,9 +27,9 @@ type memLog struct {
 	err  error         // under mu
 }
 
-func (m *memLog) Logs() []topology.LogID                  { return []topology.LogID{m.log} }
-func (m *memLog) Stretches(topology.LogID) []data.Stretch { return nil }
-func (m *memLog) end() topology.Offset                    { return topology.Offset(10 * m.chunks) }
+func (m *memLog) Logs() []topology.LogID           { return []topology.LogID{m.log} }
+func (m *memLog) Spans(topology.LogID) []data.Span { return nil }
+func (m *memLog) end() topology.Offset             { return topology.Offset(10 * m.batches) }
 func (m *memLog) Info(id topology.LogID) (i data.LogInfo) {
 	if id == m.log {
 		i.End, i.HighWatermark = m.end(), m.end()-10
@@ -41,7 +41,7 @@ func (m *memLog) Gaps(id topology.LogID, to topology.Offset) (gaps []data.Offset
 	if id != m.log {
 		return []data.OffsetRange{{From: 0, To: to}}
 	}
-	for i := range m.chunks {
+	for i := range m.batches {
 		if m.missing[i] {
 			gaps = append(gaps, data.OffsetRange{From: topology.Offset(10 * i), To: topology.Offset(10*i + 10)})
 		}
@@ -54,7 +54,7 @@ func (m *memLog) Gaps(id topology.LogID, to topology.Offset) (gaps []data.Offset
 
 func (m *memLog) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }
 
-func (m *memLog) chunk(i int) []byte { return bytes.Repeat([]byte{byte(i)}, m.size) }
+func (m *memLog) batch(i int) []byte { return bytes.Repeat([]byte{byte(i)}, m.size) }
 
 func (m *memLog) ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
 	m.mu.Lock()
@@ -71,7 +71,7 @@ func (m *memLog) ReadTo(id topology.LogID, from, to topology.Offset, maxBytes in
 		return res, buf, &data.OutOfRange{Start: 0, End: m.end()}
 	}
 	buf = buf[:0]
-	for i := int(from / 10); i < m.chunks && res.Next < to; i++ {
+	for i := int(from / 10); i < m.batches && res.Next < to; i++ {
 		res.Next = topology.Offset(10*i + 10)
 		if m.missing[i] {
 			res.Missing = append(res.Missing, data.OffsetRange{From: res.Next - 10, To: res.Next})
@@ -82,12 +82,12 @@ func (m *memLog) ReadTo(id topology.LogID, from, to topology.Offset, maxBytes in
 			break
 		}
 		at := len(buf)
-		buf = append(buf, m.chunk(i)...)
-		res.Chunks = append(res.Chunks, data.Chunk{Bytes: buf[at:]})
+		buf = append(buf, m.batch(i)...)
+		res.Batches = append(res.Batches, data.Batch{Bytes: buf[at:]})
 	}
 	at := 0
-	for i := range res.Chunks { // buf may have moved
-		res.Chunks[i].Bytes = buf[at : at+m.size]
+	for i := range res.Batches { // buf may have moved
+		res.Batches[i].Bytes = buf[at : at+m.size]
 		at += m.size
 	}
 	return res, buf, nil
@@ -97,9 +97,9 @@ func TestStreamFile(t *testing.T) {
 	w := newWorld(t, 3)
 	w.cfg.FailureTimeout = 5 * time.Second
 	id := topology.LogID{Topic: uuid.New(), Partition: 2}
-	whole := &memLog{log: id, chunks: 100, size: 100 << 10}
-	holed := &memLog{log: id, chunks: 100, size: 100 << 10, missing: map[int]bool{3: true, 4: true}}
-	a := w.start(0, setup{datalog: &memLog{log: id, chunks: 20, missing: map[int]bool{5: true, 12: true}}})
+	whole := &memLog{log: id, batches: 100, size: 100 << 10}
+	holed := &memLog{log: id, batches: 100, size: 100 << 10, missing: map[int]bool{3: true, 4: true}}
+	a := w.start(0, setup{datalog: &memLog{log: id, batches: 20, missing: map[int]bool{5: true, 12: true}}})
 	b, c := w.start(1, setup{datalog: holed}), w.start(2, setup{datalog: whole})
 	w.together(a, b, c)
 	dialed(t, a, 1, Streaming)
@@ -109,21 +109,21 @@ func TestStreamFile(t *testing.T) {
 
 	var buf []byte
 	at, n := topology.Offset(20), 0
-	for at < 900 { // whole chunks, some at a time, from one peer
+	for at < 900 { // whole batches, some at a time, from one peer
 		res, grown, err := a.StreamFile(ctx, []topology.Ordinal{2}, topic, at, 900, 1<<20, buf)
 		if err != nil {
 			t.Fatal(err)
 		}
 		buf = grown
-		if res.Peer != 2 || res.End != 1000 || res.HighWatermark != 990 || len(res.Chunks) == 0 || res.Next <= at {
+		if res.Peer != 2 || res.End != 1000 || res.HighWatermark != 990 || len(res.Batches) == 0 || res.Next <= at {
 			t.Fatalf("at %d: %+v", at, res)
 		}
-		for i, chunk := range res.Chunks {
-			if !bytes.Equal(chunk, whole.chunk(int(at)/10+i)) {
+		for i, batch := range res.Batches {
+			if !bytes.Equal(batch, whole.batch(int(at)/10+i)) {
 				t.Fatalf("chunk %d from %d on is wrong", i, at)
 			}
 		}
-		n += len(res.Chunks)
+		n += len(res.Batches)
 		at = res.Next
 	}
 	if n != 88 {
@@ -131,27 +131,27 @@ func TestStreamFile(t *testing.T) {
 	}
 
 	res, _, err := a.StreamFile(ctx, []topology.Ordinal{1}, topic, 20, 60, 1<<20, nil)
-	if err != nil || len(res.Chunks) != 2 || !reflect.DeepEqual(res.Missing, []data.OffsetRange{{From: 30, To: 40}, {From: 40, To: 50}}) {
-		t.Errorf("around a gap: %d chunks, missing %v, %v", len(res.Chunks), res.Missing, err)
+	if err != nil || len(res.Batches) != 2 || !reflect.DeepEqual(res.Missing, []data.OffsetRange{{From: 30, To: 40}, {From: 40, To: 50}}) {
+		t.Errorf("around a gap: %d chunks, missing %v, %v", len(res.Batches), res.Missing, err)
 	}
 	res, _, err = a.StreamFile(ctx, []topology.Ordinal{1, 2}, topic, 30, 50, 1<<20, nil)
-	if err != nil || res.Peer != 2 || len(res.Chunks) != 2 {
-		t.Errorf("what the first peer lacks comes from broker %d: %d chunks, %v", res.Peer, len(res.Chunks), err)
+	if err != nil || res.Peer != 2 || len(res.Batches) != 2 {
+		t.Errorf("what the first peer lacks comes from broker %d: %d chunks, %v", res.Peer, len(res.Batches), err)
 	}
 	for _, peers := range [][]topology.Ordinal{{1, 2}, {2, 1}} {
 		res, grown, err := a.StreamFile(ctx, peers, topic, 30, 70, 1<<20, nil)
-		if err != nil || res.Peer != 2 || len(res.Chunks) != 4 || !bytes.Equal(grown[:100<<10], whole.chunk(3)) {
-			t.Errorf("what the first peer lacks, and has more behind it, comes from broker %d of %v: %d chunks, %v", res.Peer, peers, len(res.Chunks), err)
+		if err != nil || res.Peer != 2 || len(res.Batches) != 4 || !bytes.Equal(grown[:100<<10], whole.batch(3)) {
+			t.Errorf("what the first peer lacks, and has more behind it, comes from broker %d of %v: %d chunks, %v", res.Peer, peers, len(res.Batches), err)
 		}
 	}
-	if res, _, err = a.StreamFile(ctx, []topology.Ordinal{1}, topic, 30, 50, 1<<20, nil); err != nil || len(res.Chunks) != 0 || res.Next != 50 {
+	if res, _, err = a.StreamFile(ctx, []topology.Ordinal{1}, topic, 30, 50, 1<<20, nil); err != nil || len(res.Batches) != 0 || res.Next != 50 {
 		t.Errorf("what nobody has: %+v, %v", res, err)
 	}
 	// Above the high watermark there may be a tail that was decided away: only who names its generation gets it (P4, P9).
 	named := &topology.TopicDataID{Log: id, Layout: 12, Generation: topology.GenerationID{Version: 1}}
 	for tail, want := range map[*topology.TopicDataID]int{topic: 1, named: 2} {
-		if res, _, err = a.StreamFile(ctx, []topology.Ordinal{2}, tail, 980, 1000, 1<<20, nil); err != nil || len(res.Chunks) != want {
-			t.Errorf("the tail for %+v: %d chunks, %v", tail.Generation, len(res.Chunks), err)
+		if res, _, err = a.StreamFile(ctx, []topology.Ordinal{2}, tail, 980, 1000, 1<<20, nil); err != nil || len(res.Batches) != want {
+			t.Errorf("the tail for %+v: %d chunks, %v", tail.Generation, len(res.Batches), err)
 		}
 	}
 	var out *data.OutOfRange
@@ -171,7 +171,7 @@ func TestStreamFile(t *testing.T) {
 func TestStreamsEnd(t *testing.T) {
 	w := newWorld(t, 2)
 	id := topology.LogID{Topic: uuid.New()}
-	slow := &memLog{log: id, chunks: 3, size: 10, hold: make(chan struct{})}
+	slow := &memLog{log: id, batches: 3, size: 10, hold: make(chan struct{})}
 	free := sync.OnceFunc(func() { close(slow.hold) })
 	t.Cleanup(free)
 	a, b := w.start(0, setup{}), w.start(1, setup{datalog: slow})

@@ -35,7 +35,7 @@ func newTryWriter(nc net.Conn) *tryWriter {
 	return w
 }
 
-// write writes from the front of bufs, and takes off what it has written: the rest waits for room.
+// write writes from the front of bufs, and takes off what it has written: the rest waits for space.
 func (w *tryWriter) write(bufs *net.Buffers) error {
 	for len(*bufs) > 0 {
 		w.iov = w.iov[:0]

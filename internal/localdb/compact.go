@@ -38,7 +38,7 @@ func (db *DB) compact() {
 	if count < compactTables || count < compactAlways && upper < lower/4 {
 		return
 	}
-	need := upper + lower + rotationRoom // the old tables go when the new ones are there
+	need := upper + lower + rotationSpace // the old tables go when the new ones are there
 	if count < compactAlways {
 		need += compactMargin
 	}

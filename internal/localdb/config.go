@@ -25,13 +25,13 @@ type Config struct {
 	// directory must exist. The default is a file in Dir.
 	Witness string
 
-	// EnsureRoom is asked before each write whether n more bytes may be taken from the disk; it may free room first. An
-	// error refuses the write. n is 0 for a write that goes to room taken before. nil asks the file system only.
+	// EnsureSpace is asked before each write whether n more bytes may be taken from the disk; it may free space first. An
+	// error refuses the write. n is 0 for a write that goes to space taken before. nil asks the file system only.
 	//
-	// Open asks too, before badger is opened, for the room to recover: some MiB if the last process was killed. An owner that
+	// Open asks too, before badger is opened, for the space to recover: some MiB if the last process was killed. An owner that
 	// keeps a reserve does well to give it up then, whether or not it has recovered itself; otherwise only the ballast helps.
-	// An error does not stop Open or Close if the disk has the room.
-	EnsureRoom func(n int64) error
+	// An error does not stop Open or Close if the disk has the space.
+	EnsureSpace func(n int64) error
 
 	Logger     zerolog.Logger        // the zero Logger discards
 	Registerer prometheus.Registerer // nil: no metrics
@@ -85,10 +85,10 @@ const (
 // Sizes that follow from memTable, in bytes. Badger limits a transaction to 15 % of it.
 const (
 	memTable      = 1 << 20
-	walRoom       = memTable + 512<<10 // a write-ahead log is full at memTable, and the last transaction may go beyond
-	tableRoom     = 2 << 20            // the table that a full memtable is flushed to
+	walSpace      = memTable + 512<<10 // a write-ahead log is full at memTable, and the last transaction may go beyond
+	tableSpace    = 2 << 20            // the table that a full memtable is flushed to
 	margin        = 4 << 20            // for what others write while a table is written
-	rotationRoom  = walRoom + tableRoom + margin
+	rotationSpace = walSpace + tableSpace + margin
 	txnBytes      = 140 << 10 // of the entries of one transaction, as badger counts them
 	txnKeys       = 1500
 	entryOverhead = 12 // bytes badger counts for an entry besides key and value

@@ -22,14 +22,14 @@
 // # Full disks
 //
 // Badger maps its files into memory, and a page that a full disk cannot back ends the process with SIGBUS. So its write-
-// ahead logs, the one in use and the next, have their room on disk before a byte is written to them, as have the manifest
+// ahead logs, the one in use and the next, have their space on disk before a byte is written to them, as have the manifest
 // and the file of discard statistics; the value log stays empty, as values are kept with their keys. Before badger goes on
 // to the next log, which also writes a table of up to 2 MiB, and before a compaction, which only DB.compact starts, the
-// disk must have that room. On a full disk an update borrows it from a ballast of 4 MiB, and is refused with
+// disk must have that space. On a full disk an update borrows it from a ballast of 4 MiB, and is refused with
 // topology.ErrDiskFull only when the tables have used that up. Of the ballast so
 // much is given up as it takes to open or close on a full disk; that is enough for one full log and some that are not. A
 // process killed while several full logs waited to become tables (that takes milliseconds each) needs more, from the owner
-// of the disk (Config.EnsureRoom); without it Open fails with topology.ErrDiskFull, and nothing is lost.
+// of the disk (Config.EnsureSpace); without it Open fails with topology.ErrDiskFull, and nothing is lost.
 //
 // One gap stays: badger gives no hand in making a table, so another process that takes several MiB in the few
 // milliseconds between that look at the disk and the last page of the table can still end this one. Nothing is lost then:

@@ -103,7 +103,7 @@ func TestDiskFull(t *testing.T) {
 	checkStored(t, db, "second", second)
 	fill(t, dir)
 
-	// What is closed on a full disk opens on it again, and works as soon as there is room.
+	// What is closed on a full disk opens on it again, and works as soon as there is space.
 	mustClose(t, db)
 	fill(t, dir)
 	db, err = Open(Config{Dir: filepath.Join(dir, "db")})
@@ -143,7 +143,7 @@ func TestWritesWhileTheDiskIsRefilled(t *testing.T) {
 	checkStored(t, db, "g", 100)
 }
 
-// TestKilledOnFullDisk: a process that was killed on a full disk starts again on it: the ballast gives the room.
+// TestKilledOnFullDisk: a process that was killed on a full disk starts again on it: the ballast gives the space.
 func TestKilledOnFullDisk(t *testing.T) {
 	if dir := os.Getenv("LOCALDB_FULL"); dir != "" {
 		db, err := Open(Config{Dir: filepath.Join(dir, "db")})

@@ -21,7 +21,7 @@ func intentKey(i int) []byte {
 func (db *DB) commitLarge(b *batch) error {
 	// Twice for real and as intents, once more for the tables it is flushed to.
 	// A failure after the mark is fatal, so the space must also cover a log beyond the next one.
-	if err := db.prepareRotation(3*int64(b.bytes) + walRoom); err != nil {
+	if err := db.prepareRotation(3*int64(b.bytes) + walSpace); err != nil {
 		return err
 	}
 	cut := parts(b.ops)

@@ -21,15 +21,15 @@ import (
 
 // DB is the open database. All methods are safe for concurrent use.
 type DB struct {
-	dir        string // of Config
-	kv         string // folder of badger in it
-	log        zerolog.Logger
-	ensureRoom func(int64) error
-	metrics    *metrics
-	badger     *badger.DB
-	lock       *DirLock
-	identity   atomic.Pointer[Identity]
-	identityMu sync.Mutex // serializes changes of identity
+	dir         string // of Config
+	kv          string // folder of badger in it
+	log         zerolog.Logger
+	ensureSpace func(int64) error
+	metrics     *metrics
+	badger      *badger.DB
+	lock        *DirLock
+	identity    atomic.Pointer[Identity]
+	identityMu  sync.Mutex // serializes changes of identity
 
 	life   sync.Mutex
 	closed bool
@@ -63,13 +63,13 @@ func Open(cfg Config) (*DB, error) {
 
 func open(cfg Config) (_ *DB, err error) {
 	db := &DB{
-		dir:        cfg.Dir,
-		kv:         filepath.Join(cfg.Dir, "kv"),
-		log:        cfg.Logger,
-		ensureRoom: cfg.EnsureRoom,
-		metrics:    newMetrics(cfg.Registerer),
-		witness:    witness{path: cmp.Or(cfg.Witness, filepath.Join(cfg.Dir, "witness"))},
-		failure:    failure{set: make(chan struct{})},
+		dir:         cfg.Dir,
+		kv:          filepath.Join(cfg.Dir, "kv"),
+		log:         cfg.Logger,
+		ensureSpace: cfg.EnsureSpace,
+		metrics:     newMetrics(cfg.Registerer),
+		witness:     witness{path: cmp.Or(cfg.Witness, filepath.Join(cfg.Dir, "witness"))},
+		failure:     failure{set: make(chan struct{})},
 	}
 	if cfg.Lock != nil {
 		db.lock, err = cfg.Lock.share()
@@ -170,14 +170,14 @@ func (db *DB) prepare() ([]string, error) {
 		tables += tableBound(size)
 	}
 	// Each log left by a process that did not close is flushed to a table, and a new log begins.
-	if err := db.makeRoom(tables + walRoom + 64<<10); err != nil {
+	if err := db.reclaimSpace(tables + walSpace + 64<<10); err != nil {
 		return nil, err
 	}
 	return logs, allocateDiscard(db.kv)
 }
 
 // awaitTables waits until badger, which does so in the background, has flushed the logs that it found: it removes each
-// then. The room that these tables need is so not given to anything else.
+// then. The space that these tables need is so not given to anything else.
 func (db *DB) awaitTables(logs []string) error {
 	deadline := time.NewTimer(time.Minute)
 	defer deadline.Stop()
@@ -249,7 +249,7 @@ func (db *DB) shut() (err error) {
 		return nil // what badger logs to keeps db alive, and with it the open lock file
 	}
 	if db.badger != nil {
-		if err = db.makeRoom(tableBound(db.wal.used)); err != nil {
+		if err = db.reclaimSpace(tableBound(db.wal.used)); err != nil {
 			db.log.Warn().Err(err).Msg("not enough free space to flush the local database; keeping its write-ahead log")
 			err = db.badger.Sync()
 		} else {
@@ -300,7 +300,7 @@ func removeUnusedLogs(dir string) error {
 	return nil
 }
 
-// allocateDiscard makes the file of discard statistics ahead, as small as badger takes it, with its room on disk.
+// allocateDiscard makes the file of discard statistics ahead, as small as badger takes it, with its space on disk.
 func allocateDiscard(dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, "DISCARD"), os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {

@@ -14,19 +14,19 @@ import (
 )
 
 // wal follows the write-ahead log of badger from outside. Badger maps its logs into memory at full size, but as sparse
-// files: a write to a page that the full disk cannot back ends the process with SIGBUS. So room on disk is taken ahead:
+// files: a write to a page that the full disk cannot back ends the process with SIGBUS. So space on disk is taken ahead:
 // for the log in use, and for the one that badger goes on with when that is full. Badger opens the latter by its number
-// and is content with a file of size 0, even one that has room beyond its end.
+// and is content with a file of size 0, even one that has space beyond its end.
 type wal struct {
 	file  *os.File // the log in use, to sync it after badger has gone on to the next
 	id    int      // its number
 	used  int64    // upper bound of what badger has put into the log and the memtable since the log began
-	ready bool     // the next log is made, with its room
+	ready bool     // the next log is made, with its space
 }
 
 func (db *DB) walPath(id int) string { return filepath.Join(db.kv, fmt.Sprintf("%05d.mem", id)) }
 
-// openWAL finds the log that badger has begun, takes its room and makes the next one.
+// openWAL finds the log that badger has begun, takes its space and makes the next one.
 func (db *DB) openWAL() error {
 	logs, err := listFiles(db.kv, ".mem")
 	if err != nil {
@@ -46,7 +46,7 @@ func (db *DB) openWAL() error {
 		return err
 	}
 	db.wal.used = entryBound(nil, nil) // heads
-	done, err := allocate(db.wal.file, walRoom, false)
+	done, err := allocate(db.wal.file, walSpace, false)
 	if err != nil {
 		return diskFull(err, "preallocate write-ahead log")
 	}
@@ -82,7 +82,7 @@ func (db *DB) nextWAL() error {
 		return err
 	}
 	defer f.Close()
-	if _, err := allocate(f, walRoom, true); err != nil {
+	if _, err := allocate(f, walSpace, true); err != nil {
 		_ = os.Remove(path)
 		return diskFull(err, "preallocate next write-ahead log")
 	}
@@ -94,7 +94,7 @@ func (db *DB) nextWAL() error {
 	return nil
 }
 
-// allocateManifest takes room for what badger appends to its manifest with each table: a torn line could not be read.
+// allocateManifest takes space for what badger appends to its manifest with each table: a torn line could not be read.
 func (db *DB) allocateManifest() error {
 	f, err := os.OpenFile(filepath.Join(db.kv, "MANIFEST"), os.O_RDWR, 0)
 	if err != nil {
@@ -113,7 +113,7 @@ func (db *DB) allocateManifest() error {
 // the full one to a table. It refuses with topology.ErrDiskFull.
 func (db *DB) makeWay(n int64) error {
 	if db.wal.used < memTable { // badger looks whether the log is full before it writes, so this write goes to it
-		return db.askRoom(0)
+		return db.requestSpace(0)
 	}
 	return db.prepareRotation(n)
 }
@@ -121,20 +121,20 @@ func (db *DB) makeWay(n int64) error {
 // prepareRotation secures the next log, the space for a table, and n more bytes. A full disk must
 // not block votes and deletions, so there it borrows the ballast and accepts a smaller margin.
 func (db *DB) prepareRotation(n int64) error {
-	room := int64(rotationRoom)
-	if db.checkFree(room+n) != nil {
-		db.borrowed = db.giveBallast(room+n) == nil
-		if room = tableRoom + restartRoom + n; !db.wal.ready {
-			room += walRoom
+	space := int64(rotationSpace)
+	if db.checkFree(space+n) != nil {
+		db.borrowed = db.giveBallast(space+n) == nil
+		if space = tableSpace + restartSpace + n; !db.wal.ready {
+			space += walSpace
 		}
 	}
-	if err := db.askRoom(room); err != nil {
+	if err := db.requestSpace(space); err != nil {
 		return err
 	}
 	if err := db.nextWAL(); err != nil {
 		return err
 	}
-	return db.checkFree(tableRoom + restartRoom + n)
+	return db.checkFree(tableSpace + restartSpace + n)
 }
 
 // returnBallast takes back borrowed space before another program does. If badger is still flushing
@@ -203,12 +203,12 @@ func (db *DB) wrote(n int64) error {
 	return nil
 }
 
-// askRoom asks the owner of the disk for n bytes.
-func (db *DB) askRoom(n int64) error {
-	if db.ensureRoom == nil {
+// requestSpace asks the owner of the disk for n bytes.
+func (db *DB) requestSpace(n int64) error {
+	if db.ensureSpace == nil {
 		return nil
 	}
-	if err := db.ensureRoom(n); err != nil {
+	if err := db.ensureSpace(n); err != nil {
 		if errors.Is(err, topology.ErrDiskFull) {
 			return err
 		}
@@ -237,19 +237,19 @@ func diskFull(err error, what string) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// The ballast is a file that only takes room. A database that has to be opened or closed on a full disk gives it up: that
-// is the room for the table that its log is flushed to. It gives up no more than is needed, so that it lasts for some starts.
+// The ballast is a file that only takes space. A database that has to be opened or closed on a full disk gives it up: that
+// is the space for the table that its log is flushed to. It gives up no more than is needed, so that it lasts for some starts.
 const (
 	ballastBytes = 4 << 20
 	ballastSlack = 32 << 10 // what the file system may take for itself
-	restartRoom  = 1 << 20  // stays free beside a table, so that the ballast still suffices for Open
+	restartSpace = 1 << 20  // stays free beside a table, so that the ballast still suffices for Open
 )
 
 func (db *DB) ballastPath() string { return filepath.Join(db.dir, "ballast") }
 
-// makeRoom sees to n free bytes, by the owner of the disk or by giving up the ballast.
-func (db *DB) makeRoom(n int64) error {
-	asked := db.askRoom(n)
+// reclaimSpace sees to n free bytes, by the owner of the disk or by giving up the ballast.
+func (db *DB) reclaimSpace(n int64) error {
+	asked := db.requestSpace(n)
 	free := db.checkFree(n)
 	if free == nil {
 		return nil
@@ -282,7 +282,7 @@ func (db *DB) giveBallast(n int64) error {
 	return f.Sync() // some file systems free the blocks only then
 }
 
-// takeBallast takes the ballast, or what is missing of it, when there is much more room than that.
+// takeBallast takes the ballast, or what is missing of it, when there is much more space than that.
 func (db *DB) takeBallast() {
 	path := db.ballastPath()
 	if info, err := os.Stat(path); err == nil && info.Size() >= ballastBytes || db.checkFree(4*ballastBytes) != nil {
@@ -301,7 +301,7 @@ func (db *DB) takeBallast() {
 
 // tableBound is the most that a table takes on disk which a log of n bytes is flushed to. Besides its entries, smaller there,
 // it holds an index with the first key of each block, and a filter.
-func tableBound(n int64) int64 { return min(tableRoom, 2*n+16<<10) }
+func tableBound(n int64) int64 { return min(tableSpace, 2*n+16<<10) }
 
 // entryBound is the most that an entry takes in a log or memtable: a node of the skip list is the larger part.
 func entryBound(key, value []byte) int64 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -16,7 +17,7 @@ import (
 // the reserve, so a broker can start on a full disk.
 func (n *node) openDisk() error {
 	dir := filepath.Join(n.cfg.DataDir, "data")
-	reserve, err := data.OpenReserve(data.ReserveConfig{Dir: dir, Bytes: n.cfg.ReserveBytes, Logger: n.log})
+	reserve, err := diskspace.Open(diskspace.Config{Dir: dir, Bytes: n.cfg.ReserveBytes, Logger: n.log})
 	if err != nil {
 		return err
 	}
@@ -26,12 +27,12 @@ func (n *node) openDisk() error {
 		}
 	}()
 	n.db, err = localdb.Open(localdb.Config{
-		Dir:        databaseDir(n.cfg.DataDir),
-		Lock:       n.dirLock,
-		Witness:    filepath.Join(dir, "db.witness"),
-		Ordinal:    n.members.Self(),
-		EnsureRoom: reserve.EnsureLast,
-		Logger:     n.component("localdb"), Registerer: n.registry,
+		Dir:         databaseDir(n.cfg.DataDir),
+		Lock:        n.dirLock,
+		Witness:     filepath.Join(dir, "db.witness"),
+		Ordinal:     n.members.Self(),
+		EnsureSpace: reserve.EnsureLast,
+		Logger:      n.component("localdb"), Registerer: n.registry,
 	})
 	if errors.Is(err, localdb.ErrDamaged) {
 		return fmt.Errorf("%w; no records were changed; %s", err, n.damageRemedy())

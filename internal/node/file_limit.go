@@ -9,9 +9,9 @@ import (
 // files divides the process's file descriptor limit. Without it, client connections could take the
 // last descriptor, and the broker would stop because it cannot write its database.
 type files struct {
-	segments int         // open segments; 0 means the store's default
-	clients  *httpd.Room // shared by the client listeners; nil means no shared limit
-	metrics  *httpd.Room // separate, so that clients cannot lock out monitoring
+	segments int              // open segments; 0 means the store's default
+	clients  *httpd.ConnLimit // shared by the client listeners; nil means no shared limit
+	metrics  *httpd.ConnLimit // separate, so that clients cannot lock out monitoring
 }
 
 const (
@@ -37,6 +37,6 @@ func shareFiles(limit int64) (files, error) {
 	segments := min(limit/8, maxSegments)
 	spare := max(spareFiles, limit/8)
 	return files{
-		segments: int(segments), clients: httpd.NewRoom(limit - segments - min(segments, maxIndexes) - spare), metrics: httpd.NewRoom(metricsReaders),
+		segments: int(segments), clients: httpd.NewConnLimit(limit - segments - min(segments, maxIndexes) - spare), metrics: httpd.NewConnLimit(metricsReaders),
 	}, nil
 }

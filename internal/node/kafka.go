@@ -47,7 +47,7 @@ func (n *node) openKafka() (err error) {
 			Guard:     n.guard, SCRAM: n.accounts, TLS: n.tls.client,
 			Budget: n.coalescer.Budget(), Pools: n.listeners.pools.kafka, MaxRequestBytes: n.cfg.MaxRequestBytes,
 			MaxFrameBytes: n.cfg.KafkaFrameBytes, MaxBufferedBytes: n.cfg.KafkaBufferedBytes,
-			MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
+			MaxConnections: n.cfg.MaxConnections, ConnLimit: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 			Logger: n.component("kafka"), Metrics: metrics,
 		})
 	}

@@ -57,12 +57,12 @@ func (n *node) openListeners() (err error) {
 	type lateHandler struct{ http.Handler }
 	handlers := map[*httpd.Router]*lateHandler{client: {}, produce: {}, consume: {}, metrics: {}}
 	for _, l := range []struct {
-		server *(*httpd.Server)
-		name   string
-		port   *int
-		router *httpd.Router
-		wrap   func(net.Listener) net.Listener
-		room   *httpd.Room
+		server    *(*httpd.Server)
+		name      string
+		port      *int
+		router    *httpd.Router
+		wrap      func(net.Listener) net.Listener
+		connLimit *httpd.ConnLimit
 	}{
 		{&n.listeners.client, "client", &n.cfg.ClientPort, client, n.listeners.fast.WrapSpreading, n.files.clients},
 		{&n.listeners.producer, "produce", &n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
@@ -72,7 +72,7 @@ func (n *node) openListeners() (err error) {
 		s, err := httpd.New(httpd.Config{
 			Name: l.name, Addr: n.cfg.Addr(*l.port), Wrap: l.wrap, TLS: n.tls.forListener(l.name),
 			Handler:        httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
-			MaxConnections: n.cfg.MaxConnections, Room: l.room, Pools: n.listeners.pools.http, DrainTimeout: n.cfg.ShutdownTimeout,
+			MaxConnections: n.cfg.MaxConnections, ConnLimit: l.connLimit, Pools: n.listeners.pools.http, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
 			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
 			Logger:      n.log, Registerer: n.registry,
@@ -139,7 +139,7 @@ func (n *node) openBinary() (err error) {
 		Guard:    n.guard,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		Bodies: n.listeners.pools.produceBodies, Buffers: n.listeners.pools.binaryBuffers, Pending: n.listeners.pools.http.Pending,
-		MaxConnections: n.cfg.MaxConnections, Room: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
+		MaxConnections: n.cfg.MaxConnections, ConnLimit: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 		Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {

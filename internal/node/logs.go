@@ -71,7 +71,7 @@ func (l consumedLogs) Read(log topology.LogID, from topology.Offset, maxBytes in
 	}
 	r, buf, err := l.Store.Read(log, from, maxBytes, buf)
 	var out *data.OutOfRange
-	if atEnd := err == nil && r.Next == from && len(r.Chunks) == 0; !atEnd && (!errors.As(err, &out) || from < out.End) {
+	if atEnd := err == nil && r.Next == from && len(r.Batches) == 0; !atEnd && (!errors.As(err, &out) || from < out.End) {
 		return r, buf, err
 	}
 	if begin, ok := l.Begin(log); ok {
@@ -96,9 +96,9 @@ func readInheritedTail(from, begin topology.Offset, localErr error) (data.ReadRe
 }
 
 // Locate implements consuming.Logs.
-func (l consumedLogs) Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Chunk, bool) {
+func (l consumedLogs) Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Batch, bool) {
 	if l.n.checkCopy(log) != nil {
-		return data.Chunk{}, false
+		return data.Batch{}, false
 	}
 	return l.Store.Locate(log, from, to, maxBytes, pins)
 }
@@ -151,7 +151,7 @@ func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, layout topo
 	if err != nil {
 		return res, buf, err
 	}
-	for _, b := range s.Chunks {
+	for _, b := range s.Batches {
 		h, err := recordbatch.Check(b)
 		if err != nil {
 			return data.ReadResult{Next: from}, buf, fmt.Errorf("read %s from broker %d: %w", log, s.Peer, err)
@@ -160,7 +160,7 @@ func (c cluster) ReadRemote(ctx context.Context, log topology.LogID, layout topo
 			break // the peer has a gap before this batch
 		}
 		if h.Next() <= s.HighWatermark {
-			res.Chunks = append(res.Chunks, data.Chunk{Header: h, Bytes: b})
+			res.Batches = append(res.Batches, data.Batch{Header: h, Bytes: b})
 			res.Next = h.Next()
 		}
 	}

@@ -52,7 +52,7 @@ func (l producerLogs) LatestSnapshot(ctx context.Context, of topology.LogID) ([]
 	info := l.Info(log)
 	for end := max(begin, info.HighWatermark); end > info.Start; end-- {
 		res, _, err := l.Read(log, end-1, 1, nil)
-		if len(res.Chunks) == 0 && len(res.Damaged) == 0 {
+		if len(res.Batches) == 0 && len(res.Damaged) == 0 {
 			res, _, err = l.ReadRemote(ctx, log, end-1, end, 1, nil)
 		}
 		switch {
@@ -60,10 +60,10 @@ func (l producerLogs) LatestSnapshot(ctx context.Context, of topology.LogID) ([]
 			return nil, err
 		case len(res.Damaged) > 0:
 			continue // an older snapshot only means a longer scan
-		case len(res.Chunks) == 0:
+		case len(res.Batches) == 0:
 			return nil, fmt.Errorf("%w: no live broker has the producer snapshot", topology.ErrUnavailable)
 		}
-		records, err := new(recordbatch.Decoder).Decode(res.Chunks[0].Bytes)
+		records, err := new(recordbatch.Decoder).Decode(res.Batches[0].Bytes)
 		if err != nil {
 			return nil, err
 		}

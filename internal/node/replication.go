@@ -26,7 +26,7 @@ func (n *node) makeReplication() (err error) {
 		Level:       func() topology.FeatureLevel { return n.levels.stored().Active },
 		Release:     func(batch []byte) { n.coalescer.Release(batch) },
 		OnAppended:  func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
-		OnTruncated: func(log topology.LogID, end topology.Offset) { n.coalescer.OnCut(log, end) },
+		OnTruncated: func(log topology.LogID, end topology.Offset) { n.coalescer.OnTruncated(log, end) },
 		Logger:      n.log, Registerer: n.registry,
 	})
 	n.gossip.HandleData(interbroker.Replication, 2*n.cfg.ReplicationWindow+replicationSlack, frames{n.replica})
@@ -99,7 +99,7 @@ type streams struct{ g interbroker.Gossiper }
 func (s streams) Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (replication.Streamed, []byte, error) {
 	res, buf, err := s.g.StreamFile(ctx, []topology.Ordinal{peer}, &log, from, to, maxBytes, buf)
 	return replication.Streamed{
-		Batches: res.Chunks, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from,
+		Batches: res.Batches, Next: res.Next, Start: res.Start, Ended: err == nil && res.End <= from,
 		Damaged: res.Damaged, Compaction: res.Compaction,
 	}, buf, err
 }

@@ -111,7 +111,7 @@ func scaleChaos(t *testing.T, seed uint64) {
 		}
 		clear(w.cut)
 		w.drop, w.dup, w.maxDelay, w.crashMid = 0, 0, 5*time.Millisecond, 0
-		for _, n := range w.nodes { // leavers too: they hold records, and votes
+		for _, n := range w.nodes { // decommissioning brokers too: they hold records, and votes
 			if n.m != nil && n.m.members.stopping {
 				n.crash()
 			}

@@ -274,15 +274,15 @@ func TestF19StaleSize(t *testing.T) {
 	if b := r.gen(1); b.Leader != 3 || r.m.proposer.attempts[b.ID()] != nil {
 		t.Fatalf("a broker with a stale N takes %+v", b)
 	}
-	leaver := member(t, 2, 3)
+	leaving := member(t, 2, 3)
 	info = infoOf(1, 2)
 	info.Epoch = 2
-	leaver.see(0)
-	leaver.step(PeerSeen{info})
-	leaver.step(PeerLeaving{Ordinal: 0})
-	leaver.step(PeerDown{1})
-	leaver.pass(5 * time.Second)
-	if len(leaver.seals) > 0 {
+	leaving.see(0)
+	leaving.step(PeerSeen{info})
+	leaving.step(PeerLeaving{Ordinal: 0})
+	leaving.step(PeerDown{1})
+	leaving.pass(5 * time.Second)
+	if len(leaving.seals) > 0 {
 		t.Fatal("a leaver proposes itself")
 	}
 }

@@ -139,7 +139,7 @@ func TestO9SplitWithoutTheNewBroker(t *testing.T) {
 }
 
 // O10, R4: a leader replaces its decommissioning replicas.
-func TestO10LeaderNamesNoLeavers(t *testing.T) {
+func TestO10LeaderNamesNoDecommissioningBroker(t *testing.T) {
 	r := member(t, 0, 4)
 	r.see(1, 2, 3)
 	g := r.gen(0) // 0, 3, 1
@@ -157,7 +157,7 @@ func TestO10LeaderNamesNoLeavers(t *testing.T) {
 }
 
 // O10: the natural leader takes over from a decommissioning leader, even if it is not a replica.
-func TestO10OutsiderClosesTheRangeOfALeaver(t *testing.T) {
+func TestO10OutsiderClosesADecommissioningBrokersRange(t *testing.T) {
 	r := member(t, 0, 4)
 	r.see(1, 2, 3)
 	g := r.gen(1) // 3, 1, 2
@@ -168,12 +168,12 @@ func TestO10OutsiderClosesTheRangeOfALeaver(t *testing.T) {
 	if _, p := proposal(r, 2, g); p.Next[0].Leader != 0 || p.Next[0].Reason != "drain" || r.m.size.namesDecommissioning(&p.Next[0]) {
 		t.Fatalf("%+v", p.Next[0])
 	}
-	leaver := member(t, 3, 4)
-	leaver.see(0, 1, 2)
-	leaver.step(Size{3, 2})
-	leaver.step(PeerDown{1})
-	leaver.pass(10 * time.Second)
-	if len(leaver.seals) > 0 {
+	leaving := member(t, 3, 4)
+	leaving.see(0, 1, 2)
+	leaving.step(Size{3, 2})
+	leaving.step(PeerDown{1})
+	leaving.pass(10 * time.Second)
+	if len(leaving.seals) > 0 {
 		t.Fatal("a leaver proposes itself")
 	}
 }
@@ -189,10 +189,10 @@ func TestO10ReleasedUnderTheNInForce(t *testing.T) {
 			t.Fatalf("%s: released %v, want %v", when, got, want)
 		}
 	}
-	tell := func(o topology.Ordinal, n int, epoch int64, leavers ...topology.Ordinal) {
+	tell := func(o topology.Ordinal, n int, epoch int64, leaving ...topology.Ordinal) {
 		info := infoOf(o, n)
 		info.Epoch = epoch
-		r.ask(o, topology.Digest{Broker: info, Open: r.m.history.OpenIDs(), Leavers: leavers})
+		r.ask(o, topology.Digest{Broker: info, Open: r.m.history.OpenIDs(), Pinned: leaving})
 	}
 	r.see(0, 1, 2)
 	for o := range topology.Ordinal(3) {
@@ -229,11 +229,11 @@ func TestO10ReleasedByThoseThatLeaveToo(t *testing.T) {
 	r := newRig(t, 3, 5)
 	r.ask(0, topology.Commit{Decision: genesisOf(3)})
 	r.step(Size{3, 2})
-	tell := func(o topology.Ordinal, leavers ...topology.Ordinal) {
+	tell := func(o topology.Ordinal, leaving ...topology.Ordinal) {
 		info := infoOf(o, 3)
 		info.Epoch = 2
 		r.step(PeerSeen{info})
-		r.ask(o, topology.Digest{Broker: info, Open: r.m.history.OpenIDs(), Leavers: leavers})
+		r.ask(o, topology.Digest{Broker: info, Open: r.m.history.OpenIDs(), Pinned: leaving})
 	}
 	for o := range topology.Ordinal(3) {
 		tell(o)

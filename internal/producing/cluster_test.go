@@ -329,7 +329,7 @@ func (n *testBroker) Read(log topology.LogID, from topology.Offset, _ int, buf [
 	for b := n.w.logs[log]; len(b) > 0; {
 		h, _ := recordbatch.ParseHeader(b)
 		if h.Next() > from {
-			res.Chunks = append(res.Chunks, data.Chunk{Header: h, Bytes: slices.Clone(b[:h.Size()])})
+			res.Batches = append(res.Batches, data.Batch{Header: h, Bytes: slices.Clone(b[:h.Size()])})
 			res.Next = h.Next()
 		}
 		b = b[h.Size():]
@@ -341,10 +341,10 @@ func (n *testBroker) ReadTo(log topology.LogID, from, _ topology.Offset, maxByte
 	return n.Read(log, from, maxBytes, buf)
 }
 
-func (n *testBroker) Stretches(log topology.LogID) []data.Stretch {
+func (n *testBroker) Spans(log topology.LogID) []data.Span {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
-	return fixture.Stretches(n.w.logs[log])
+	return fixture.Spans(n.w.logs[log])
 }
 
 func (n *testBroker) Begin(topology.LogID) (topology.Offset, bool) { return 0, !n.opening.Load() }

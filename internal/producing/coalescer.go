@@ -219,8 +219,8 @@ func (c *Coalescer) OnAppended(log topology.LogID, h recordbatch.Header, _ []byt
 	}
 }
 
-// OnCut reports that a local log was truncated at end.
-func (c *Coalescer) OnCut(log topology.LogID, end topology.Offset) {
+// OnTruncated reports that a local log was truncated at end.
+func (c *Coalescer) OnTruncated(log topology.LogID, end topology.Offset) {
 	c.sequences.Truncate(log, end)
 	if p := c.producer.Load(); p != nil {
 		p.keys.Truncate(log, end)

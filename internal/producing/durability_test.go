@@ -50,10 +50,10 @@ func read(t *testing.T, s *data.Store, log topology.LogID) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if buf = b; len(res.Chunks) == 0 {
+		if buf = b; len(res.Batches) == 0 {
 			return values
 		}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			var d recordbatch.Decoder
 			records, err := d.Decode(c.Bytes)
 			if err != nil {

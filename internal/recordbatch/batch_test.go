@@ -89,7 +89,7 @@ func TestVarintLen(t *testing.T) {
 }
 
 // TestEveryByteCounts: a flipped bit anywhere in a batch is noticed by Check, except in the fields that the log
-// vouches for (docs/internals/formats.md, "Chunk").
+// vouches for (docs/internals/formats.md, "Record batch").
 func TestEveryByteCounts(t *testing.T) {
 	batch := goldenBatch(false)
 	for at := range batch {

@@ -25,12 +25,12 @@ func sample(size int) []Record {
 	return records
 }
 
-const chunk = 64 << 10
+const batchSize = 64 << 10
 
-// fill appends records to b until a chunk is full.
+// fill appends records to b until a batch is full.
 func fill(b *Builder, records []Record) {
 	b.Reset(1_700_000_000_000)
-	for i := 0; b.Size() < chunk; i++ {
+	for i := 0; b.Size() < batchSize; i++ {
 		b.Append(&records[i%len(records)])
 	}
 }
@@ -44,7 +44,7 @@ func sizes(b *testing.B, run func(*testing.B, []Record)) {
 	}
 }
 
-// BenchmarkAppend adds records to a builder; one operation is a chunk of 64 KiB.
+// BenchmarkAppend adds records to a builder; one operation is a batch of 64 KiB.
 func BenchmarkAppend(b *testing.B) {
 	sizes(b, func(b *testing.B, records []Record) {
 		var builder Builder
@@ -57,7 +57,7 @@ func BenchmarkAppend(b *testing.B) {
 	})
 }
 
-// BenchmarkSeal packs a chunk of 64 KiB.
+// BenchmarkSeal packs a batch of 64 KiB.
 func BenchmarkSeal(b *testing.B) {
 	for _, codec := range []string{"zstd", "none"} {
 		b.Run(codec, func(b *testing.B) {
@@ -77,7 +77,7 @@ func BenchmarkSeal(b *testing.B) {
 	}
 }
 
-// BenchmarkSealOne packs a chunk of a single record, as a lone request makes it.
+// BenchmarkSealOne packs a batch of a single record, as a lone request makes it.
 func BenchmarkSealOne(b *testing.B) {
 	sizes(b, func(b *testing.B, records []Record) {
 		var builder Builder
@@ -92,7 +92,7 @@ func BenchmarkSealOne(b *testing.B) {
 	})
 }
 
-// BenchmarkDecode unpacks a chunk of 64 KiB into records.
+// BenchmarkDecode unpacks a batch of 64 KiB into records.
 func BenchmarkDecode(b *testing.B) {
 	for _, codec := range []string{"zstd", "none"} {
 		b.Run(codec, func(b *testing.B) {
@@ -119,7 +119,7 @@ func BenchmarkDecodeHeaders(b *testing.B) {
 	b.ReportAllocs()
 	var builder Builder
 	builder.Reset(0)
-	for builder.Size() < chunk {
+	for builder.Size() < batchSize {
 		builder.Append(&Record{Value: bytes.Repeat([]byte("v"), 80), Headers: []RecordHeader{{Key: "trace", Value: []byte("0123456789")}, {Key: "type", Value: []byte("x")}}})
 	}
 	batch := builder.Seal(nil)
@@ -132,7 +132,7 @@ func BenchmarkDecodeHeaders(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(builder.Count()), "ns/record")
 }
 
-// BenchmarkCheck verifies a chunk of 64 KiB.
+// BenchmarkCheck verifies a batch of 64 KiB.
 func BenchmarkCheck(b *testing.B) {
 	var builder Builder
 	builder.SetCompression(false)

@@ -26,7 +26,7 @@ type Builder struct {
 // keepBytes is how much of a buffer is kept for the next batch: one large record shall not hold memory for good.
 const keepBytes = 1 << 20
 
-// Reset drops what was appended and begins a batch. baseTimestamp is when the leader appends the chunk, in ms since the
+// Reset drops what was appended and begins a batch. baseTimestamp is when the leader appends the batch, in ms since the
 // epoch by its clock: it becomes BaseTimestamp, so that the time index can be rebuilt from the headers alone. Records
 // may be older or younger. What SetProducer and SetIdempotent set is forgotten; the choice of compression stays.
 func (b *Builder) Reset(baseTimestamp int64) {

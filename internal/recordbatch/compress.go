@@ -16,16 +16,16 @@ const minCompress = 512
 // pays says whether packing raw bytes into packed bytes saves a tenth or more.
 func pays(raw, packed int) bool { return packed <= raw-raw/10 }
 
-// Payoff remembers whether compression pays for the records of one topic. After some chunks in a row for which it did
+// Payoff remembers whether compression pays for the records of one topic. After some batches in a row for which it did
 // not, it is tried only now and then, until it pays again. The zero Payoff is ready; it is safe for concurrent use.
 type Payoff struct {
 	misses atomic.Int32 // tries in a row that did not pay
-	left   atomic.Int32 // chunks to let pass before the next try
+	left   atomic.Int32 // batches to let pass before the next try
 }
 
 const (
-	payoffMisses = 4  // misses in a row before chunks are let pass
-	payoffPause  = 64 // chunks let pass between two tries
+	payoffMisses = 4  // misses in a row before batches are let pass
+	payoffPause  = 64 // batches let pass between two tries
 )
 
 func (p *Payoff) try() bool {
@@ -97,11 +97,11 @@ func Warm() {
 	decoders.all(func(*zstd.Decoder) {})
 }
 
-// window is how far back the encoder looks. Chunks close at 64 KiB; only a batch with large records is longer.
+// window is how far back the encoder looks. Batches close at 64 KiB; only a batch with large records is longer.
 const window = 256 << 10
 
 var encoders = newStack(func() *zstd.Encoder {
-	// The window comes before the level: then blocks have 128 KiB, not 64, and a chunk that closed a little above 64 KiB is
+	// The window comes before the level: then blocks have 128 KiB, not 64, and a batch that closed a little above 64 KiB is
 	// one block still, which needs no history and takes a sixth less time.
 	e, err := zstd.NewWriter(nil, zstd.WithWindowSize(window), zstd.WithEncoderLevel(zstd.SpeedFastest),
 		zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))

@@ -1,5 +1,5 @@
-// Package recordbatch is the codec of chunks: Kafka record batches of magic 2, as described in docs/internals/formats.md, "Chunk".
-// A chunk is the unit of compression, checksum, write and, between brokers, replication. The package knows bytes only:
+// Package recordbatch is the codec of batches: Kafka record batches of magic 2, as described in docs/internals/formats.md, "Record batch".
+// A batch is the unit of compression, checksum, write and, between brokers, replication. The package knows bytes only:
 // no disk, no network, no topics.
 //
 // What it guarantees:
@@ -11,6 +11,6 @@
 //   - What a Builder seals, any reader of Kafka batches can read; the tests hold it against franz-go.
 //
 // Compression costs more than all other work on a record together, so encoders are few (one for each processor, used
-// last in first out, so that their tables stay in the cache), work on whole chunks, and are left out where they do not
+// last in first out, so that their tables stay in the cache), work on whole batches, and are left out where they do not
 // pay (Payoff).
 package recordbatch

@@ -14,10 +14,10 @@ func TestTranscodedBatchesStayCompressed(t *testing.T) {
 			if err != nil || in.Header.Attributes != codecZstd {
 				t.Fatalf("%s, %d bytes: stored as %+v, %v", name, size, in.Header, err)
 			}
-			room := ExportSize(in.Header, in.Transcoded)
-			out, err := Export(make([]byte, 0, room), in.Header, in.Transcoded)
-			if err != nil || cap(out) != room || room > 4*size {
-				t.Fatalf("%s, %d bytes: exported into %d bytes, estimated %d: %v", name, size, cap(out), room, err)
+			estimate := ExportSize(in.Header, in.Transcoded)
+			out, err := Export(make([]byte, 0, estimate), in.Header, in.Transcoded)
+			if err != nil || cap(out) != estimate || estimate > 4*size {
+				t.Fatalf("%s, %d bytes: exported into %d bytes, estimated %d: %v", name, size, cap(out), estimate, err)
 			}
 			h, checkErr := Check(out)
 			got, err := d.unpack(h, out[HeaderSize:])

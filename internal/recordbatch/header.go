@@ -59,7 +59,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header is the header of a batch. Layout: docs/internals/formats.md, "Chunk".
+// Header is the header of a batch. Layout: docs/internals/formats.md, "Record batch".
 type Header struct {
 	BaseOffset      topology.Offset  // offset of the first record; not covered by CRC
 	Length          int32            // bytes of the batch after this field; not covered by CRC

@@ -5,12 +5,12 @@ import (
 	"hash/crc32"
 )
 
-// A chunk that the leader built has the append time as its base timestamp. One that came whole, from a client or another
+// A batch that the leader built has the append time as its base timestamp. One that came whole, from a client or another
 // broker, has the clock of who made it there, and all timestamps of its records hang on it. Its leader stamps it: the
-// append time takes the place of the highest timestamp, which the records tell too, and an attribute says so. The chunk
+// append time takes the place of the highest timestamp, which the records tell too, and an attribute says so. The batch
 // carries its append time from there wherever it goes (docs/internals/adr/0002-append-time.md).
 
-// AppendTime is when the leader appended the chunk, ms since the epoch by its clock.
+// AppendTime is when the leader appended the batch, ms since the epoch by its clock.
 func (h Header) AppendTime() int64 {
 	if h.Attributes&FlagStamped != 0 {
 		return h.MaxTimestamp

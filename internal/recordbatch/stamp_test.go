@@ -80,7 +80,7 @@ func TestStampHidesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkSetAppendTime stamps a chunk; it must cost next to nothing, however large the chunk is.
+// BenchmarkSetAppendTime stamps a batch; it must cost next to nothing, however large the batch is.
 func BenchmarkSetAppendTime(b *testing.B) {
 	for _, size := range []int{100, 64 << 10, 8 << 20} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {

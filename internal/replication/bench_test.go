@@ -31,11 +31,11 @@ func BenchmarkLeaderGroupCommit(b *testing.B) {
 		core.Step(now, Connected{Peer: peer, Conn: i + 1, Dialed: true})
 		core.Step(now, &Received{Conn: i + 1, Msg: &wire.Ends{Gen: g.ID(), Session: core.gens.sorted[0].lead.followers[i].session, Disk: c.brokers[peer].disk}})
 	}
-	chunks := make([]*data.Append, 4)
-	for i := range chunks {
-		chunks[i] = &data.Append{Log: testLog(i % 3), Batch: testBatch("a value of some bytes", 10)}
+	batches := make([]*data.Append, 4)
+	for i := range batches {
+		batches[i] = &data.Append{Log: testLog(i % 3), Batch: testBatch("a value of some bytes", 10)}
 	}
-	round := &GroupCommit{Gen: g.ID(), Batches: chunks}
+	round := &GroupCommit{Gen: g.ID(), Batches: batches}
 	acks := [2]*Received{{Conn: 1, Msg: &wire.Ack{Gen: g.ID()}}, {Conn: 2, Msg: &wire.Ack{Gen: g.ID()}}}
 	b.ReportAllocs()
 	for b.Loop() {

@@ -141,7 +141,7 @@ type Storage interface {
 	HighWatermark(log topology.LogID) topology.Offset
 	ReadTo(log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	Info(log topology.LogID) data.LogInfo
-	Stretches(log topology.LogID) []data.Stretch
+	Spans(log topology.LogID) []data.Span
 	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
 	Damaged(log topology.LogID) []data.OffsetRange
 	FillFrom(log topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error
@@ -151,7 +151,7 @@ type Storage interface {
 	Checkpoint() error
 	Logs() []topology.LogID
 	Admit(n int64) error
-	EnsureRoom(log topology.LogID, n int64) error
+	EnsureSpace(log topology.LogID, n int64) error
 }
 
 // KV is stable storage; localdb.DB satisfies it. The keys of this package begin with "g/parts/".

@@ -23,7 +23,7 @@ func TestP5ADecisionIsCopiedToAFullDisk(t *testing.T) {
 	for range 3 {
 		nodes[0].mustWrite(t, 1, 0)
 	}
-	nodes[2].fs.SetForeign(nodes[2].store.Room().Free)
+	nodes[2].fs.SetForeign(nodes[2].store.DiskUsage().Free)
 	b := topology.Ballot{Round: 1, Ordinal: 2}
 	nodes[2].Seal(g, b)
 	if s := <-nodes[2].sealed; s.Err != nil {
@@ -40,8 +40,8 @@ func TestP5ADecisionIsCopiedToAFullDisk(t *testing.T) {
 func TestP1FullDiskIsNoFailedWrite(t *testing.T) {
 	nodes, g := startLed(t)
 	nodes[0].mustWrite(t, 1, 0)
-	room := nodes[0].store.Room()
-	nodes[0].fs.SetForeign(room.Free - (reserveBytes - room.Reserve) - 2000) // bytes until produce requests are rejected
+	usage := nodes[0].store.DiskUsage()
+	nodes[0].fs.SetForeign(usage.Free - (reserveBytes - usage.Reserve) - 2000) // bytes until produce requests are rejected
 	var refused error
 	for refused == nil {
 		refused = nodes[0].write(t, 1, 0)[0].Err
@@ -113,10 +113,10 @@ func TestP5FollowerDisksAreFull(t *testing.T) {
 			return true
 		}
 	}
-	nodes[1].fs.SetForeign(nodes[1].store.Room().Free)
+	nodes[1].fs.SetForeign(nodes[1].store.DiskUsage().Free)
 	eventually(t, "the leader knows of one", followersFull(true, false))
 	nodes[0].mustWrite(t, 1, 0)
-	nodes[2].fs.SetForeign(nodes[2].store.Room().Free)
+	nodes[2].fs.SetForeign(nodes[2].store.DiskUsage().Free)
 	eventually(t, "the leader knows of both", followersFull(true, true))
 	if err := nodes[0].write(t, 1, 0)[0].Err; !errors.Is(err, topology.ErrDiskFull) {
 		t.Errorf("%v", err)
@@ -140,7 +140,7 @@ func TestP6FullDiskAsksForNothing(t *testing.T) {
 	}
 	cut()
 	b := nodes[2]
-	b.fs.SetForeign(b.store.Room().Free)
+	b.fs.SetForeign(b.store.DiskUsage().Free)
 	eventually(t, "the disk is full", func() bool { return b.store.Admit(1) != nil })
 	next := nodeGeneration(nodes, 2, 1)
 	b.Open(next, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 5}}, time.Time{})

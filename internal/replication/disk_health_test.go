@@ -16,7 +16,7 @@ func TestO19WriteWaitsForTheHandOver(t *testing.T) {
 	nodes, g := startLed(t)
 	leader := nodes[0]
 	leader.mustWrite(t, 1, 0)
-	leader.fs.SetForeign(leader.store.Room().Free)
+	leader.fs.SetForeign(leader.store.DiskUsage().Free)
 	eventually(t, "the disk is full", func() bool { return leader.store.Admit(1) != nil })
 	leader.Runner.mu.Lock()
 	leader.core.gens.byID[g.ID()].opened = leader.cfg.Now().Add(time.Hour) // the wait does not expire

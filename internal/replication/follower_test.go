@@ -96,7 +96,7 @@ func TestP2DuplicateWhileInFlight(t *testing.T) {
 	c.brokers[1].stalled = false
 	c.run()
 	o.ok(t)
-	if n := len(c.brokers[1].log(testLog(0)).chunks); n != 1 {
+	if n := len(c.brokers[1].log(testLog(0)).batches); n != 1 {
 		t.Errorf("%d chunks", n)
 	}
 }
@@ -113,7 +113,7 @@ func TestP2NoHistoryBeforeTheFirstWrite(t *testing.T) {
 	o := c.append(0, 5, 0)
 	c.run()
 	o.ok(t)
-	if o.bases[0] != 100 || c.brokers[1].log(testLog(0)).chunks[0].base != 100 {
+	if o.bases[0] != 100 || c.brokers[1].log(testLog(0)).batches[0].base != 100 {
 		t.Errorf("base %d", o.bases[0])
 	}
 }

@@ -71,27 +71,27 @@ type peerEnd struct {
 
 // memLog is a log in memory.
 type memLog struct {
-	start  topology.Offset
-	hw     topology.Offset
-	chunks []memChunk
+	start   topology.Offset
+	hw      topology.Offset
+	batches []memBatch
 }
 
-type memChunk struct {
+type memBatch struct {
 	base, next topology.Offset
 	version    topology.Version
 	bytes      []byte
 }
 
 func (l *memLog) end() topology.Offset {
-	if n := len(l.chunks); n > 0 {
-		return l.chunks[n-1].next
+	if n := len(l.batches); n > 0 {
+		return l.batches[n-1].next
 	}
 	return 0
 }
 
 func (l *memLog) version() topology.Version {
-	if n := len(l.chunks); n > 0 {
-		return l.chunks[n-1].version
+	if n := len(l.batches); n > 0 {
+		return l.batches[n-1].version
 	}
 	return 0
 }
@@ -99,7 +99,7 @@ func (l *memLog) version() topology.Version {
 // contiguous returns how far the log extends from begin without a gap.
 func (l *memLog) contiguous(begin topology.Offset) topology.Offset {
 	end := begin
-	for _, ch := range l.chunks {
+	for _, ch := range l.batches {
 		if ch.base == end {
 			end = ch.next
 		}
@@ -264,7 +264,7 @@ func (b *broker) carryOut(e Effect) {
 			l.hw = max(l.hw, m.HighWatermark)
 			if m.Start > l.start && m.Start <= l.end() {
 				l.start = m.Start
-				l.chunks = slices.DeleteFunc(l.chunks, func(ch memChunk) bool { return ch.next <= m.Start })
+				l.batches = slices.DeleteFunc(l.batches, func(ch memBatch) bool { return ch.next <= m.Start })
 			}
 		}
 	case *Survey:
@@ -329,7 +329,7 @@ func (b *broker) cut(d *topology.Decision) (failed []topology.LogID) {
 		if end.End < l.hw {
 			b.c.t.Fatalf("seed %d: broker %d: %v is cut to %d, below its high watermark %d\n%s", b.c.seed, b.ordinal, id, end.End, l.hw, b.c.history())
 		}
-		l.chunks = slices.DeleteFunc(l.chunks, func(ch memChunk) bool { return ch.base >= end.End })
+		l.batches = slices.DeleteFunc(l.batches, func(ch memBatch) bool { return ch.base >= end.End })
 	}
 	return failed
 }
@@ -338,12 +338,12 @@ func (b *broker) fetch(e *FetchPieces) Event {
 	r := &PiecesFetched{ID: e.ID}
 	for _, p := range e.Pieces {
 		l := b.log(p.Log)
-		for _, ch := range b.c.brokers[p.Source].log(p.Log).chunks {
-			if ch.base >= p.From && ch.next <= p.To && !slices.ContainsFunc(l.chunks, func(o memChunk) bool { return o.base == ch.base }) {
-				l.chunks = append(l.chunks, ch)
+		for _, ch := range b.c.brokers[p.Source].log(p.Log).batches {
+			if ch.base >= p.From && ch.next <= p.To && !slices.ContainsFunc(l.batches, func(o memBatch) bool { return o.base == ch.base }) {
+				l.batches = append(l.batches, ch)
 			}
 		}
-		slices.SortFunc(l.chunks, func(a, b memChunk) int { return int(a.base - b.base) })
+		slices.SortFunc(l.batches, func(a, b memBatch) int { return int(a.base - b.base) })
 	}
 	for _, begin := range e.Begins {
 		l := b.log(begin.Log)
@@ -360,7 +360,7 @@ func (b *broker) read(e *Read) Event {
 		return r
 	}
 	size := 0
-	for _, ch := range l.chunks {
+	for _, ch := range l.batches {
 		if ch.next > e.From && ch.next <= e.To && (size == 0 || size+len(ch.bytes) <= e.Max) {
 			r.Batches = append(r.Batches, ReadBatch{Base: ch.base, Next: ch.next, Batch: ch.bytes})
 			size += len(ch.bytes)
@@ -389,7 +389,7 @@ func (b *broker) store() {
 			b.c.t.Fatalf("seed %d: broker %d appends to %v at %d, its end is %d\n%s", b.c.seed, b.ordinal, a.Log, a.Base, l.end(), b.c.history())
 		default:
 			a.Err = nil
-			l.chunks = append(l.chunks, memChunk{a.Base, h.Next(), a.Version, bytes.Clone(a.Batch)})
+			l.batches = append(l.batches, memBatch{a.Base, h.Next(), a.Version, bytes.Clone(a.Batch)})
 		}
 	}
 	clear(b.fails)
@@ -482,14 +482,14 @@ func (c *cluster) appendTagged(leader int, v topology.Version, tag string, ps ..
 	c.lastCall++
 	o := &outcome{}
 	b.rounds[c.lastCall] = o
-	var chunks []*data.Append
+	var batches []*data.Append
 	for _, p := range ps {
 		t := fmt.Sprintf("%s%d;", tag, c.lastCall)
 		o.log = testLog(p)
 		o.tags = append(o.tags, t)
-		chunks = append(chunks, &data.Append{Log: testLog(p), Batch: testBatch(t, 1)})
+		batches = append(batches, &data.Append{Log: testLog(p), Batch: testBatch(t, 1)})
 	}
-	b.step(&GroupCommit{ID: c.lastCall, Gen: topology.GenerationID{Start: token.Min, Version: v}, Batches: chunks})
+	b.step(&GroupCommit{ID: c.lastCall, Gen: topology.GenerationID{Start: token.Min, Version: v}, Batches: batches})
 	return o
 }
 
@@ -635,8 +635,8 @@ func (c *cluster) same(a, b *broker) {
 	for p := range testPartitions {
 		x, y := a.log(testLog(p)), b.log(testLog(p))
 		below := min(x.hw, y.hw)
-		for _, ch := range x.chunks {
-			for _, o := range y.chunks {
+		for _, ch := range x.batches {
+			for _, o := range y.batches {
 				if ch.base == o.base && ch.next <= below && !bytes.Equal(ch.bytes, o.bytes) {
 					c.t.Fatalf("seed %d: partition %d differs at %d between brokers %d and %d\n%s", c.seed, p, ch.base, a.ordinal, b.ordinal, c.history())
 				}

@@ -69,7 +69,7 @@ func TestP3OnlyContiguousCounts(t *testing.T) {
 	c.run()
 	a.open(t)
 	b.open(t)
-	if n := len(c.brokers[1].log(testLog(0)).chunks); n != 0 {
+	if n := len(c.brokers[1].log(testLog(0)).batches); n != 0 {
 		t.Fatalf("%d chunks behind a gap", n)
 	}
 	c.tick(2 * time.Second)
@@ -93,7 +93,7 @@ func TestP3FollowerThatCannotStore(t *testing.T) {
 	}
 	l.stale = false
 	c.tick(5 * time.Second)
-	if n := len(b.log(testLog(0)).chunks); n != 2 {
+	if n := len(b.log(testLog(0)).batches); n != 2 {
 		t.Errorf("it has %d chunks", n)
 	}
 }

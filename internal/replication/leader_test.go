@@ -80,7 +80,7 @@ func TestP1F4AnOffsetIsGivenOnce(t *testing.T) {
 	c.append(0, 1, 0).is(t, topology.ErrGenerationClosed)
 	c.run()
 	o.ok(t)
-	if n := len(c.brokers[1].log(testLog(0)).chunks); n != 1 {
+	if n := len(c.brokers[1].log(testLog(0)).batches); n != 1 {
 		t.Errorf("follower has %d chunks", n)
 	}
 	// Both followers have it, and the leader's span ends before it.

@@ -94,7 +94,7 @@ func (r *Runner) SpanEnd(begin topology.LogEnd, closed topology.Version) (topolo
 func SpanEnd(store Storage, lost func(topology.LogID, topology.Offset) (topology.Offset, bool), begin topology.LogEnd, closed topology.Version) (topology.Offset, bool) {
 	// Repair and retention run meanwhile. In this order of reads, they can only withhold a result.
 	end, gaps := begin.End, store.Gaps(begin.Log, begin.End)
-	for _, span := range store.Stretches(begin.Log) {
+	for _, span := range store.Spans(begin.Log) {
 		if span.Version > closed {
 			end = min(end, span.First)
 		}

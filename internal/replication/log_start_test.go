@@ -20,7 +20,7 @@ func TestP9StartMoves(t *testing.T) {
 		c.run()
 	}
 	l := c.brokers[0].log(testLog(0))
-	l.start, l.chunks = 15, l.chunks[15:]
+	l.start, l.batches = 15, l.batches[15:]
 	c.brokers[0].step(StartMoved{Log: testLog(0), Start: 15})
 	c.tick(200 * time.Millisecond)
 	if s := c.brokers[1].log(testLog(0)).start; s != 15 {
@@ -29,8 +29,8 @@ func TestP9StartMoves(t *testing.T) {
 	c.connect(c.brokers[0], c.brokers[2])
 	c.tick(time.Second)
 	f := c.brokers[2].log(testLog(0))
-	if f.end() != 20 || f.start != 15 || f.chunks[0].base != 15 {
-		t.Errorf("[%d, %d), first chunk at %d", f.start, f.end(), f.chunks[0].base)
+	if f.end() != 20 || f.start != 15 || f.batches[0].base != 15 {
+		t.Errorf("[%d, %d), first chunk at %d", f.start, f.end(), f.batches[0].base)
 	}
 }
 

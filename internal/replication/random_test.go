@@ -166,7 +166,7 @@ func checkAcked(t *testing.T, c *cluster, rounds []*outcome) int {
 			acked++
 			log, copies := testLog(i), 0
 			for _, b := range c.brokers {
-				for _, ch := range b.log(log).chunks {
+				for _, ch := range b.log(log).batches {
 					same := bytes.Contains(ch.bytes, []byte(r.tags[i])) // too short to be compressed
 					if same != (ch.base == r.bases[i]) && ch.next <= b.log(log).hw {
 						t.Fatalf("seed %d: broker %d has %q at %d of %v; %q was acknowledged at %d\n%s",

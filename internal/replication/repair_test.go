@@ -18,8 +18,8 @@ func TestP9RepairFromTheStart(t *testing.T) {
 	t.Run("in the midst of the last chunk", func(t *testing.T) { repairFromTheStart(t, 2) })
 }
 
-func repairFromTheStart(t *testing.T, chunks int) {
-	end := topology.Offset(4 * chunks)
+func repairFromTheStart(t *testing.T, batches int) {
+	end := topology.Offset(4 * batches)
 	nodes := startNodes(t, 3)
 	connectNodes(t, nodes)
 	g1 := nodeGeneration(nodes, 1, 0)
@@ -27,7 +27,7 @@ func repairFromTheStart(t *testing.T, chunks int) {
 		n.Open(g1, nil, time.Time{})
 	}
 	eventually(t, "broker 0 leads", nodes[0].leads)
-	for range chunks { // the log will start inside a batch
+	for range batches { // the log will start inside a batch
 		round := []*data.Append{{Log: testLog(0), Batch: testBatch("x", 4)}}
 		if nodes[0].Append(t.Context(), g1.ID(), round); round[0].Err != nil {
 			t.Fatal(round[0].Err)

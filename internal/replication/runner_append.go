@@ -176,7 +176,7 @@ func (r *Runner) admit(ctx context.Context, gen topology.GenerationID, batches [
 		if a.Internal {
 			err = nil
 			if reserved {
-				err = r.cfg.Store.EnsureRoom(a.Log, internal)
+				err = r.cfg.Store.EnsureSpace(a.Log, internal)
 			}
 		}
 		if err == nil {

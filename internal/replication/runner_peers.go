@@ -174,7 +174,7 @@ func (r *Runner) readForCatchUp(e *Read) {
 	res, buf, err := r.cfg.Store.ReadTo(e.Log, e.From, e.To, e.Max, b.buf)
 	b.buf, b.batches = buf, b.batches[:0]
 	bytes := 0
-	for _, c := range res.Chunks {
+	for _, c := range res.Batches {
 		bytes += len(c.Bytes)
 		b.batches = append(b.batches, ReadBatch{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
@@ -183,7 +183,7 @@ func (r *Runner) readForCatchUp(e *Read) {
 		// generation it continues at the decided end, and repair takes care of the rest (P3).
 		r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, "a lagging follower needs damaged records") })
 	}
-	if err == nil && len(res.Chunks) == 0 {
+	if err == nil && len(res.Batches) == 0 {
 		err = fmt.Errorf("no readable records in [%d, %d) of %s", e.From, e.To, e.Log)
 	}
 	var gone *data.OutOfRange

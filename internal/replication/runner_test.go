@@ -97,7 +97,7 @@ func (n *node) Stream(_ context.Context, peer topology.Ordinal, id topology.Topi
 	n.nodes[peer].readFrom.Store(int64(from))
 	res, buf, err := n.nodes[peer].store.ReadTo(id.Log, from, to, maxBytes, buf)
 	s := Streamed{Next: res.Next, Damaged: res.Damaged, Ended: err == nil && n.nodes[peer].store.Info(id.Log).End <= from}
-	for _, ch := range res.Chunks {
+	for _, ch := range res.Batches {
 		s.Batches = append(s.Batches, ch.Bytes)
 	}
 	return s, buf, err
@@ -452,16 +452,16 @@ func TestP6RunnerRepairs(t *testing.T) {
 	}
 	eventually(t, "whole", func() bool { return nodes[2].HasInternalLogs(token.Min) })
 	eventually(t, "21 chunks", func() bool { // the last one may be on the others before it is here
-		chunks := 0
+		batches := 0
 		for next := topology.Offset(0); next < 21; { // one that came while there was a gap before it lies in a segment of its own
 			res, _, err := nodes[2].store.Read(testLog(0), next, 1<<20, nil)
-			if err != nil || len(res.Chunks) == 0 {
+			if err != nil || len(res.Batches) == 0 {
 				return false
 			}
-			chunks += len(res.Chunks)
+			batches += len(res.Batches)
 			next = res.Next
 		}
-		return chunks == 21
+		return batches == 21
 	})
 }
 
@@ -569,7 +569,7 @@ func TestP3RunnerFillsAGapInTheOpenSpan(t *testing.T) {
 		t.Fatal(err)
 	}
 	var piece [][]byte
-	for _, ch := range res.Chunks {
+	for _, ch := range res.Batches {
 		piece = append(piece, bytes.Clone(ch.Bytes))
 	}
 	if err := nodes[2].store.Fill(testLog(0), piece); err != nil {

@@ -19,7 +19,7 @@ func TestP9DeletedRecordsAreNotLag(t *testing.T) {
 	status := func() FollowerStatus { return leader.core.gens.sorted[0].status(c.now).Followers[1] }
 	for _, start := range []topology.Offset{4, 10} {
 		l := leader.log(testLog(0))
-		l.start, l.chunks = start, l.chunks[start-l.start:]
+		l.start, l.batches = start, l.batches[start-l.start:]
 		leader.step(StartMoved{Log: testLog(0), Start: start})
 		if got, want := status().Lag, int64(10-start); got != want {
 			t.Errorf("start %d: lag is %d, want %d", start, got, want)

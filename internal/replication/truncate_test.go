@@ -83,12 +83,12 @@ func TestP4FailedTruncation(t *testing.T) {
 	c.run()
 	o.ok(t)
 	c.tick(time.Second)
-	if tail := c.brokers[0].log(testLog(0)).chunks; len(tail) != 1 || tail[0].version != 1 {
+	if tail := c.brokers[0].log(testLog(0)).batches; len(tail) != 1 || tail[0].version != 1 {
 		t.Fatalf("appended above a tail that was not cut: %v", tail)
 	}
 	delete(c.brokers[0].cutFails, testLog(0))
 	c.tick(2 * time.Second)
-	if tail := c.brokers[0].log(testLog(0)).chunks; len(tail) != 1 || tail[0].version != 2 {
+	if tail := c.brokers[0].log(testLog(0)).batches; len(tail) != 1 || tail[0].version != 2 {
 		t.Errorf("%v", tail)
 	}
 }
@@ -109,7 +109,7 @@ func TestP4DecisionWithoutASeal(t *testing.T) {
 	}
 	b.stalled = false
 	c.run()
-	if n := len(b.log(testLog(0)).chunks); n != 0 {
+	if n := len(b.log(testLog(0)).batches); n != 0 {
 		t.Errorf("%d chunks are left", n)
 	}
 }
@@ -194,7 +194,7 @@ func TestP4TwoFailedTruncations(t *testing.T) {
 	b := c.brokers[2]
 	l := b.log(testLog(0))
 	for o := range topology.Offset(6) {
-		l.chunks = append(l.chunks, memChunk{base: o, next: o + 1, version: 1, bytes: testBatch("old", 1)})
+		l.batches = append(l.batches, memBatch{base: o, next: o + 1, version: 1, bytes: testBatch("old", 1)})
 	}
 	b.cutFails[testLog(0)] = true
 	end := func(v topology.Version, to topology.Offset) topology.Decision {
@@ -217,7 +217,7 @@ func TestP4TwoFailedTruncations(t *testing.T) {
 	if told, _ := note[LogsTruncated](b); !slices.Equal(told.Decisions, []uuid.UUID{newTx(1), newTx(2)}) {
 		t.Errorf("%v are told as cut, want both", told.Decisions)
 	}
-	for _, ch := range l.chunks {
+	for _, ch := range l.batches {
 		if ch.base >= 2 {
 			t.Fatalf("a chunk of version %d at %d was decided away and is still there", ch.version, ch.base)
 		}

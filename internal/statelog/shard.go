@@ -181,7 +181,7 @@ func (s *Shard[M]) replay(ctx context.Context, m M, from, to topology.Offset) er
 			s.cfg.Logger.Error().Stringer("log", s.log).Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).
 				Msg("coordinator records were lost; resuming from earlier state")
 		}
-		for _, batch := range res.Chunks {
+		for _, batch := range res.Batches {
 			records, err := decoder.Decode(batch.Bytes)
 			for i := 0; err == nil && i < len(records); i++ {
 				err = m.Apply(records[i].Value)

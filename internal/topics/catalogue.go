@@ -140,9 +140,6 @@ func (c *Catalogue) LeadershipChanged() { c.syncer.leadershipChanged.notify() }
 // PeerUp reports that a broker has come up, which may have newer entries. It does not block.
 func (c *Catalogue) PeerUp() { c.syncer.peerUp.notify() }
 
-// OnDelete has fn called after each later deletion, before the data is dropped. fn must not block.
-func (c *Catalogue) OnDelete(fn func(topology.Topic)) { c.dropper.subscribe(fn) }
-
 // signal wakes Run. Notifications that arrive while one is pending are merged.
 type signal chan struct{}
 

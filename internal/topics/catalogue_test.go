@@ -217,8 +217,6 @@ func TestPolicy(t *testing.T) {
 func TestDelete(t *testing.T) {
 	d := newDisk()
 	c := open(t, d)
-	var delivered []string
-	c.OnDelete(func(t topology.Topic) { delivered = append(delivered, t.Name+" "+string(t.State)) })
 	old, err := c.Ensure(bg(t), "a")
 	if err != nil {
 		t.Fatal(err)
@@ -235,9 +233,6 @@ func TestDelete(t *testing.T) {
 	}
 	if len(d.data) != 0 {
 		t.Errorf("data is left: %v", d.data)
-	}
-	if len(delivered) != 1 || delivered[0] != "a active" {
-		t.Errorf("hooks received %q", delivered)
 	}
 	if err := c.Delete(bg(t), "a"); !errors.Is(err, topology.ErrUnknownTopic) {
 		t.Errorf("a second deletion: %v", err)

@@ -18,7 +18,6 @@ type dropper struct {
 	wake       signal // has Run call dropPending
 
 	mu       sync.Mutex
-	onDelete []func(topology.Topic)
 	dropping map[uuid.UUID]*dropState
 }
 
@@ -26,17 +25,10 @@ type dropper struct {
 const lateWriteWindow = 10 * time.Minute
 
 type dropState struct {
-	topic    topology.Topic
-	since    time.Time
-	notified bool // the onDelete functions have run
-	dropped  bool // the last attempt succeeded, and no data has appeared since
-	busy     bool // an attempt is in progress
-}
-
-func (d *dropper) subscribe(fn func(topology.Topic)) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.onDelete = append(d.onDelete, fn)
+	topic   topology.Topic
+	since   time.Time
+	dropped bool // the last attempt succeeded, and no data has appeared since
+	busy    bool // an attempt is in progress
 }
 
 // schedule marks t for dropPending. It does no I/O, because the caller holds a partition's lock.
@@ -58,17 +50,14 @@ func (d *dropper) isDropping(id uuid.UUID) bool {
 // dropPending drops the data of all scheduled topics.
 func (d *dropper) dropPending() {
 	for {
-		state, hooks := d.nextPending()
+		state := d.nextPending()
 		if state == nil {
 			return
 		}
 		d.departures.watch()
-		for _, fn := range hooks {
-			fn(state.topic)
-		}
 		err := d.drop(state.topic.ID)
 		d.mu.Lock()
-		state.busy, state.notified, state.dropped = false, true, err == nil
+		state.busy, state.dropped = false, err == nil
 		d.mu.Unlock()
 		if err != nil {
 			d.cfg.Logger.Warn().Err(err).Str("topic", state.topic.Name).Stringer("id", state.topic.ID).Msg("failed to remove a deleted topic's data; will retry")
@@ -77,19 +66,16 @@ func (d *dropper) dropPending() {
 	}
 }
 
-func (d *dropper) nextPending() (*dropState, []func(topology.Topic)) {
+func (d *dropper) nextPending() *dropState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, state := range d.dropping {
 		if !state.dropped && !state.busy {
 			state.busy = true
-			if state.notified {
-				return state, nil
-			}
-			return state, d.onDelete
+			return state
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // drop removes the logs of a topic and their companions.

@@ -108,10 +108,10 @@ func (d *disk) Read(log topology.LogID, from topology.Offset, _ int, buf []byte)
 		if bad, ok := d.damaged[log]; ok && bad == i {
 			res.Damaged = append(res.Damaged, data.OffsetRange{From: h.BaseOffset, To: h.Next()})
 		} else {
-			res.Chunks = append(res.Chunks, data.Chunk{Header: h, Bytes: b})
+			res.Batches = append(res.Batches, data.Batch{Header: h, Bytes: b})
 		}
 		res.Next = h.Next()
-		if len(res.Chunks) == 2 {
+		if len(res.Batches) == 2 {
 			break
 		}
 	}

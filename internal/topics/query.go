@@ -120,7 +120,7 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	}
 	live := c.index.liveByID(id)
 	if live == nil {
-		return data.Policy{SegmentBytes: internalSegmentBytes, FreesRoom: id == topology.TopicsTopic.ID}, isInternal(id)
+		return data.Policy{SegmentBytes: internalSegmentBytes, FreesSpace: id == topology.TopicsTopic.ID}, isInternal(id)
 	}
 	t := live.Topic
 	if t.ID != id {

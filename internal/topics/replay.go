@@ -118,7 +118,7 @@ func (v *view) replay(ctx context.Context, p *partition, complete bool) error {
 		for _, gap := range gaps {
 			v.logLost(p, gap.From, gap.To)
 		}
-		if res.Next <= p.applied && len(res.Chunks) == 0 {
+		if res.Next <= p.applied && len(res.Batches) == 0 {
 			return fmt.Errorf("read %s from %d to %d: no records returned: %w", p.log(), p.applied, info.HighWatermark, topology.ErrUnavailable)
 		}
 		p.applied = max(p.applied, res.Next)
@@ -134,7 +134,7 @@ func gapsOf(res data.ReadResult) []data.OffsetRange {
 
 // applyRead applies the records of a read below end.
 func (v *view) applyRead(p *partition, dec *recordbatch.Decoder, res data.ReadResult, end topology.Offset) error {
-	for _, batch := range res.Chunks {
+	for _, batch := range res.Batches {
 		records, err := dec.Decode(batch.Bytes)
 		if err != nil {
 			v.logLost(p, batch.Header.BaseOffset, batch.Header.Next())

@@ -34,7 +34,7 @@ type BrokerZone struct {
 	Started int64   `json:"started"` // ReadyFrom of the incarnation that reported it
 }
 
-// TopicDataID names the stretch of a log: who asks for records or ends says of which generation.
+// TopicDataID names the span of a log: who asks for records or ends says of which generation.
 type TopicDataID struct {
 	Log        LogID        `json:"log"`
 	Layout     Layout       `json:"partitions"`

@@ -29,7 +29,7 @@ func (b Ballot) IsZero() bool { return b == Ballot{} }
 // whole ring.
 var Genesis = GenerationID{Start: token.Min, Version: 0}
 
-// LogEnd is where a decision ends a log: the next stretch begins at End (O2). Start is the first offset that is kept (P9).
+// LogEnd is where a decision ends a log: the next span begins at End (O2). Start is the first offset that is kept (P9).
 type LogEnd struct {
 	Log    LogID  `json:"log"`
 	Layout Layout `json:"partitions"` // of the topic: places the log on the ring
@@ -95,7 +95,7 @@ type LogState struct {
 	Log           LogID  `json:"log"`
 	Layout        Layout `json:"partitions"`
 	Start         Offset `json:"start"`          // P9
-	End           Offset `json:"end"`            // durable end of the stretch, or where that begins when the replica holds nothing of it
+	End           Offset `json:"end"`            // durable end of the span, or where that begins when the replica holds nothing of it
 	HighWatermark Offset `json:"highWatermark"`  // highest that the replica knows
 	Gone          bool   `json:"gone,omitempty"` // its topic was deleted (T3)
 }

@@ -134,9 +134,9 @@ type Digest struct {
 	// Superseded are the disks that may never vote or acknowledge again, by ordinal (O12, O17).
 	Superseded []Replica `json:"superseded,omitempty"`
 
-	// Leavers are those ordinals beyond N that must not go yet: an open generation names them, or a decision that was accepted
+	// Pinned are those ordinals beyond N that must not go yet: an open generation names them, or a decision that was accepted
 	// or is being made and may be decided yet (O10).
-	Leavers []Ordinal `json:"leavers,omitempty"`
+	Pinned []Ordinal `json:"leavers,omitempty"`
 
 	// Cut tells that the logs of the sender are cut as all decisions say that it knows: it will not ask where those ended them.
 	Cut bool `json:"cut,omitempty"`

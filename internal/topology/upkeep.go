@@ -61,9 +61,9 @@ type Holdings struct {
 type Sum struct {
 	From    Offset       `json:"from"`       // as asked, or the start of the log where that is higher (P9)
 	To      Offset       `json:"to"`         // up to here; below what was asked when the bound of bytes or the end of the log came first
-	Records int64        `json:"records"`    // that are there, whole chunks
+	Records int64        `json:"records"`    // that are there, whole batches
 	Bytes   int64        `json:"bytes"`      // of them
-	Sum     uint64       `json:"sum,string"` // of the chunks that are there
+	Sum     uint64       `json:"sum,string"` // of the batches that are there
 	Lacks   []OffsetSpan `json:"lacks"`      // what is not there, or damaged
 
 	// Below Compaction.Target, sums are comparable only between replicas in the same finished state.

@@ -267,24 +267,24 @@ func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, b
 }
 
 // scaleRisks are those of a generation when the cluster has n brokers: it can only be closed by a majority, and its records must be on
-// staying brokers before the leavers go.
+// staying brokers before the decommissioning brokers go.
 func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Risk) {
 	if risk, ok := v.without(g, nil); ok {
 		list = append(list, risk)
 	}
-	var leavers []topology.Ordinal
+	var leaving []topology.Ordinal
 	for _, o := range members(g) {
 		if int(o) >= n {
-			leavers = append(leavers, o)
+			leaving = append(leaving, o)
 		}
 	}
-	if stay := len(g.Replicas) - len(leavers); len(leavers) > 0 && stay < topology.Majority(len(g.Replicas)) {
+	if stay := len(g.Replicas) - len(leaving); len(leaving) > 0 && stay < topology.Majority(len(g.Replicas)) {
 		_, bytes := all.within(g.Range)
 		if bytes == 0 {
 			return list
 		}
 		list = append(list, Risk{Where: rangeName(g.Range), What: fmt.Sprintf(
-			"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leavers))})
+			"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leaving))})
 	}
 	return list
 }

@@ -72,7 +72,7 @@ func (m *member) library() {
 				return
 			}
 			// One by one: answers end where the library does not tell.
-			m.g.d.Take(m.id, unknown, &harness.Stretch{Partition: int(r.Partition), First: r.Offset, Records: []harness.Numbered{n}})
+			m.g.d.Take(m.id, unknown, &harness.Span{Partition: int(r.Partition), First: r.Offset, Records: []harness.Numbered{n}})
 			ends[int(r.Partition)] = r.Offset + 1
 		}
 		if m.here("between processing and commit") != nil {

@@ -100,7 +100,7 @@ func (m *member) byID() {
 	}
 }
 
-func (m *member) parse(form string, body []byte) ([]harness.Stretch, error) {
+func (m *member) parse(form string, body []byte) ([]harness.Span, error) {
 	switch form {
 	case recordsType:
 		return parseRecords(body)
@@ -127,7 +127,7 @@ func (m *member) goodbye(w *wires, b *harness.Broker, ack string) {
 
 // commit commits what all has, sometimes a part of it first. at gave the answer, b is asked. Without ack a commit is about the
 // last answer that brokers know of; where another one than at is asked and at is gone, that is not the one of this member.
-func (m *member) commit(w *wires, at, b *harness.Broker, id string, all []harness.Stretch) {
+func (m *member) commit(w *wires, at, b *harness.Broker, id string, all []harness.Span) {
 	if b == nil {
 		return
 	}
@@ -145,7 +145,7 @@ func (m *member) commit(w *wires, at, b *harness.Broker, id string, all []harnes
 		switch {
 		case err != nil || r.status != http.StatusNoContent:
 			m.trouble("partial commit", r, err)
-		case certain && len(without([]harness.Stretch{s}, r.header.Values("Skein-Refused"))) > 0:
+		case certain && len(without([]harness.Span{s}, r.header.Values("Skein-Refused"))) > 0:
 			m.g.d.Committed(s.Partition, offset)
 		}
 	}

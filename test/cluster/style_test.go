@@ -146,14 +146,14 @@ var (
 )
 
 // parseBinary reads the binary form (docs/wire.md, 5.2.1).
-func parseBinary(body []byte, at places) ([]harness.Stretch, error) {
+func parseBinary(body []byte, at places) ([]harness.Span, error) {
 	short := fmt.Errorf("an answer of %d bytes ends early", len(body))
 	if len(body) < 2 {
 		return nil, short
 	}
 	n := int(binary.BigEndian.Uint16(body))
 	b := body[2:]
-	var out []harness.Stretch
+	var out []harness.Span
 	for range n {
 		if len(b) < 14 || len(b) < 14+int(b[13])+12 {
 			return nil, short
@@ -163,7 +163,7 @@ func parseBinary(body []byte, at places) ([]harness.Stretch, error) {
 			return nil, fmt.Errorf("a token %d that no partition has", int64(binary.BigEndian.Uint64(b)))
 		}
 		b = b[14+int(b[13]):]
-		s := harness.Stretch{Partition: partition, First: int64(binary.BigEndian.Uint64(b))}
+		s := harness.Span{Partition: partition, First: int64(binary.BigEndian.Uint64(b))}
 		length := int(binary.BigEndian.Uint32(b[8:]))
 		if b = b[12:]; len(b) < length {
 			return nil, short
@@ -198,7 +198,7 @@ func parseBinary(body []byte, at places) ([]harness.Stretch, error) {
 const recordsType = "application/vnd.skein.records+json"
 
 // parseRecords reads the records form.
-func parseRecords(body []byte) ([]harness.Stretch, error) {
+func parseRecords(body []byte) ([]harness.Span, error) {
 	var items []struct {
 		Partition   int
 		StartOffset int64
@@ -210,12 +210,12 @@ func parseRecords(body []byte) ([]harness.Stretch, error) {
 	if err := json.Unmarshal(body, &items); err != nil {
 		return nil, fmt.Errorf("%w in %.200s", err, body)
 	}
-	var out []harness.Stretch
+	var out []harness.Span
 	for _, item := range items {
 		if len(item.Records) == 0 {
 			return nil, fmt.Errorf("an item without records")
 		}
-		s := harness.Stretch{Partition: item.Partition, First: item.Records[0].Offset}
+		s := harness.Span{Partition: item.Partition, First: item.Records[0].Offset}
 		for i, r := range item.Records {
 			if r.Offset != s.First+int64(i) {
 				return nil, fmt.Errorf("%d@%d stands where %d was due", item.Partition, r.Offset, s.First+int64(i))
@@ -232,7 +232,7 @@ func parseRecords(body []byte) ([]harness.Stretch, error) {
 }
 
 // parsePlain reads the form of application/json, whose items name a token and the values alone.
-func parsePlain(body []byte, at places) ([]harness.Stretch, error) {
+func parsePlain(body []byte, at places) ([]harness.Span, error) {
 	var items []struct {
 		Token       int64 `json:",string"`
 		StartOffset int64 `json:",string"`
@@ -241,13 +241,13 @@ func parsePlain(body []byte, at places) ([]harness.Stretch, error) {
 	if err := json.NewDecoder(bytes.NewReader(body)).Decode(&items); err != nil {
 		return nil, fmt.Errorf("%w in %.200s", err, body)
 	}
-	var out []harness.Stretch
+	var out []harness.Span
 	for _, item := range items {
 		partition, ok := at[item.Token]
 		if !ok {
 			return nil, fmt.Errorf("a token %d that no partition has", item.Token)
 		}
-		s := harness.Stretch{Partition: partition, First: item.StartOffset}
+		s := harness.Span{Partition: partition, First: item.StartOffset}
 		for _, v := range item.Values {
 			n, err := harness.ParseNumbered(v)
 			if err != nil {
@@ -263,9 +263,9 @@ func parsePlain(body []byte, at places) ([]harness.Stretch, error) {
 // choose is one of several, at random.
 func choose[T any](rng *rand.Rand, list ...T) T { return list[rng.IntN(len(list))] }
 
-// without are the stretches of partitions that a header does not name as refused.
-func without(all []harness.Stretch, refused []string) []harness.Stretch {
-	return slices.DeleteFunc(slices.Clone(all), func(s harness.Stretch) bool {
+// without are the spans of partitions that a header does not name as refused.
+func without(all []harness.Span, refused []string) []harness.Span {
+	return slices.DeleteFunc(slices.Clone(all), func(s harness.Span) bool {
 		return slices.Contains(refused, fmt.Sprintf("%s/%d", topic, s.Partition))
 	})
 }

@@ -168,11 +168,11 @@ func (c *cluster) receiveEach(t *testing.T, consumer polar.Consumer, text string
 func TestLeaving(t *testing.T) {
 	onEach(t, func(t *testing.T, cl *cluster) {
 		p := cl.newProducer(t)
-		leaver, stayer := cl.newConsumer(t, "leaving", "restart"), cl.newConsumer(t, "leaving", "restart")
+		leaving, stayer := cl.newConsumer(t, "leaving", "restart"), cl.newConsumer(t, "leaving", "restart")
 		cl.sendEach(t, p, "both ")
 		got := map[string]int{}
 		for deadline := time.Now().Add(time.Minute); len(got) < len(keys) && time.Now().Before(deadline); {
-			for _, c := range []polar.Consumer{leaver, stayer} {
+			for _, c := range []polar.Consumer{leaving, stayer} {
 				for _, body := range pollFor(c, 1, time.Second) {
 					got[body]++
 				}
@@ -181,10 +181,10 @@ func TestLeaving(t *testing.T) {
 		if len(got) != len(keys) {
 			t.Fatalf("of three records came %v", got)
 		}
-		if r := leaver.ManualCommit(); len(r.Errors) > 0 {
+		if r := leaving.ManualCommit(); len(r.Errors) > 0 {
 			t.Fatalf("commit: %+v", r)
 		}
-		leaver.Close()
+		leaving.Close()
 		cl.sendEach(t, p, "one ")
 		cl.receiveEach(t, stayer, "one ")
 	})

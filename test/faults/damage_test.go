@@ -22,8 +22,8 @@ const headerSize = 61
 // logsOf is the folder of the logs in a data folder: a folder for each topic id, in it one for each partition.
 func logsOf(dir string) string { return filepath.Join(dir, "data", "logs") }
 
-// chunks finds where the chunks of a segment begin, by the lengths in their headers, and where the last one ends.
-func chunks(t *testing.T, segment []byte) (starts []int) {
+// batchStarts finds where the batches of a segment begin, by the lengths in their headers, and where the last one ends.
+func batchStarts(t *testing.T, segment []byte) (starts []int) {
 	t.Helper()
 	for at := 0; at < len(segment); at += 12 + int(binary.BigEndian.Uint32(segment[at+8:])) {
 		if at+headerSize > len(segment) {
@@ -82,34 +82,34 @@ func TestLostDatabase(t *testing.T) {
 // victim is a topic of one partition with one damaged byte.
 type victim struct {
 	name  string
-	chunk int // which chunk is hit
-	byte  int // of the chunk; -1 draws one of the whole chunk
+	batch int // which batch is hit
+	byte  int // of the batch; -1 draws one of the whole batch
 }
 
-// TestFlippedBytes flips one bit in each of the 61 header bytes of a first, a middle and a last chunk, and in random
+// TestFlippedBytes flips one bit in each of the 61 header bytes of a first, a middle and a last batch, and in random
 // places, each in a topic of its own. The broker starts, serves everything else, names exactly the offsets of the
-// damaged chunk, and delivers nothing wrong, to reads, to groups and after further appends (docs/internals/design.md, section 5).
+// damaged batch, and delivers nothing wrong, to reads, to groups and after further appends (docs/internals/design.md, section 5).
 func TestFlippedBytes(t *testing.T) { flippedBytes(t, true) }
 
 // TestFlippedBytesAfterKill is the same after SIGKILL. What is still in the commit journal may be mended from it, so a
-// chunk is either damaged or whole again.
+// batch is either damaged or whole again.
 func TestFlippedBytesAfterKill(t *testing.T) { flippedBytes(t, false) }
 
 func flippedBytes(t *testing.T, clean bool) {
 	rng, _ := random(t)
 	const (
-		perChunk = 3
-		nChunks  = 5
-		total    = perChunk * nChunks
+		perBatch = 3
+		nBatches = 5
+		total    = perBatch * nBatches
 	)
 	var victims []victim
-	for _, chunk := range []int{0, nChunks / 2, nChunks - 1} {
+	for _, batch := range []int{0, nBatches / 2, nBatches - 1} {
 		for i := range headerSize {
-			victims = append(victims, victim{fmt.Sprintf("header-%d-%d", chunk, i), chunk, i})
+			victims = append(victims, victim{fmt.Sprintf("header-%d-%d", batch, i), batch, i})
 		}
 	}
 	for i := range 60 {
-		victims = append(victims, victim{fmt.Sprintf("random-%d", i), rng.IntN(nChunks), -1})
+		victims = append(victims, victim{fmt.Sprintf("random-%d", i), rng.IntN(nBatches), -1})
 	}
 
 	o := harness.Options{Dir: t.TempDir(), Host: harness.FreeHost(t)}
@@ -117,10 +117,10 @@ func flippedBytes(t *testing.T, clean bool) {
 	value := func(topic string, n int) string { return fmt.Sprintf(`{"topic":%q,"n":%d}`, topic, n) }
 	for _, v := range victims {
 		b.CreateTopic(t, v.name, 1, "")
-		for c := range nChunks {
+		for c := range nBatches {
 			var lines strings.Builder
-			for i := range perChunk {
-				lines.WriteString(value(v.name, c*perChunk+i) + "\n")
+			for i := range perBatch {
+				lines.WriteString(value(v.name, c*perBatch+i) + "\n")
 			}
 			b.Must(t, http.StatusOK, "POST", harness.ProducePort, "/v1/topic/"+v.name+"/messages", lines.String(), "Content-Type", "application/x-ndjson")
 		}
@@ -135,13 +135,13 @@ func flippedBytes(t *testing.T, clean bool) {
 		t.Fatal(err)
 	}
 	for _, v := range victims {
-		flip(t, rng, filepath.Join(logsOf(o.Dir), ids[v.name], "0"), v, nChunks)
+		flip(t, rng, filepath.Join(logsOf(o.Dir), ids[v.name], "0"), v, nBatches)
 	}
 
 	b = harness.Start(t, o)
 	mended := 0
 	for _, v := range victims {
-		lost := harness.OffsetRange{From: int64(v.chunk * perChunk), To: int64((v.chunk + 1) * perChunk)}
+		lost := harness.OffsetRange{From: int64(v.batch * perBatch), To: int64((v.batch + 1) * perBatch)}
 		if _, damaged, _ := b.ReadPartition(t, v.name, 0, 0); !clean && len(damaged) == 0 {
 			lost = harness.OffsetRange{}
 			mended++
@@ -185,8 +185,8 @@ func flippedBytes(t *testing.T, clean bool) {
 			t.Errorf("the log does not name topic %s", name)
 		}
 	}
-	if n := b.Metric(t, "skein_log_damaged_records_total"); n < float64(perChunk*(len(victims)-mended)) {
-		t.Errorf("skein_log_damaged_records_total is %v for %d damaged records", n, perChunk*(len(victims)-mended))
+	if n := b.Metric(t, "skein_log_damaged_records_total"); n < float64(perBatch*(len(victims)-mended)) {
+		t.Errorf("skein_log_damaged_records_total is %v for %d damaged records", n, perBatch*(len(victims)-mended))
 	}
 
 	// A group gets everything else, once.
@@ -211,8 +211,8 @@ func flippedBytes(t *testing.T, clean bool) {
 		}
 	}
 	for _, v := range victims {
-		if n := len(got[v.name]); n != total+1-perChunk && (clean || n != total+1) {
-			t.Errorf("%s: the group is given %d records, want %d", v.name, n, total+1-perChunk)
+		if n := len(got[v.name]); n != total+1-perBatch && (clean || n != total+1) {
+			t.Errorf("%s: the group is given %d records, want %d", v.name, n, total+1-perBatch)
 		}
 	}
 	if !b.Alive() {
@@ -227,21 +227,21 @@ func names(victims []victim) (out []string) {
 	return out
 }
 
-// flip changes one bit of a byte of a chunk.
-func flip(t *testing.T, rng *rand.Rand, dir string, v victim, nChunks int) {
+// flip changes one bit of a byte of a batch.
+func flip(t *testing.T, rng *rand.Rand, dir string, v victim, nBatches int) {
 	t.Helper()
 	path := filepath.Join(dir, fmt.Sprintf("%020d.log", 0))
 	segment, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	starts := chunks(t, segment)
-	if len(starts) != nChunks+1 {
-		t.Fatalf("%s holds %d chunks, want %d", path, len(starts)-1, nChunks)
+	starts := batchStarts(t, segment)
+	if len(starts) != nBatches+1 {
+		t.Fatalf("%s holds %d chunks, want %d", path, len(starts)-1, nBatches)
 	}
-	at := starts[v.chunk] + v.byte
+	at := starts[v.batch] + v.byte
 	if v.byte < 0 {
-		at = starts[v.chunk] + rng.IntN(starts[v.chunk+1]-starts[v.chunk])
+		at = starts[v.batch] + rng.IntN(starts[v.batch+1]-starts[v.batch])
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

@@ -233,7 +233,7 @@ func (c *Cluster) CheckAll(t testing.TB, ledger *Ledger, topic string, partition
 	return report
 }
 
-// describe tells of the chunk that holds a record what its header says (docs/internals/formats.md), for the log of a failure.
+// describe tells of the batch that holds a record what its header says (docs/internals/formats.md), for the log of a failure.
 func (b *Broker) describe(topic string, partition int, offset int64) string {
 	r, err := b.Do("GET", AdminPort, fmt.Sprintf("/v1/topic/%s/partitions/%d/records?offset=%d&maxRecords=1", topic, partition, offset), nil, "Accept", "application/vnd.skein.recordbatch")
 	if err != nil || r.Status != http.StatusOK || len(r.Body) < 61 {

@@ -34,15 +34,15 @@ func ParseNumbered(value []byte) (Numbered, error) {
 	return Numbered{string(key), seq}, nil
 }
 
-// Stretch are records of one partition as one answer has them, in a row.
-type Stretch struct {
+// Span holds consecutive records of one partition from one response.
+type Span struct {
 	Partition int
 	First     int64
 	Records   []Numbered
 }
 
 // End is the offset behind the last one.
-func (s *Stretch) End() int64 { return s.First + int64(len(s.Records)) }
+func (s *Span) End() int64 { return s.First + int64(len(s.Records)) }
 
 // Deliveries is what the members of one group were given of a topic, and what they committed. It knows what may never be
 // (docs/internals/design.md, section 7: at least once), whoever dies when:
@@ -136,7 +136,7 @@ type partitionDeliveries struct {
 	times     []firstDelivery    // in the order of offsets
 	confirmed int64              // all below was committed, for certain
 	ends      map[int64]struct{} // where answers ended and what commits named: where a position may be
-	owner     string             // who got the last stretch
+	owner     string             // who got the last span
 }
 
 // firstDelivery says that the records below end, and not below the end before it, came at a time.
@@ -184,8 +184,8 @@ func (d *Deliveries) Committed(partition int, offset int64) {
 	p.confirmed = max(p.confirmed, offset)
 }
 
-// Take notes a stretch that a member has dealt with. confirmed is what Confirmed said before the poll was sent.
-func (d *Deliveries) Take(member string, confirmed []int64, s *Stretch) {
+// Take notes a span that a member has dealt with. confirmed is what Confirmed said before the poll was sent.
+func (d *Deliveries) Take(member string, confirmed []int64, s *Span) {
 	now := time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -229,8 +229,8 @@ func (d *Deliveries) Take(member string, confirmed []int64, s *Stretch) {
 	p.owner = member
 }
 
-// repeated judges a stretch of which records came before. The caller holds mu.
-func (d *Deliveries) repeated(now time.Time, member string, confirmed int64, s *Stretch) {
+// repeated judges a span of which records came before. The caller holds mu.
+func (d *Deliveries) repeated(now time.Time, member string, confirmed int64, s *Span) {
 	p := &d.partitions[s.Partition]
 	if s.First < confirmed {
 		d.fault(now, "%s got %d@%d again, though a commit up to %d was confirmed before it asked", member, s.Partition, s.First, confirmed)

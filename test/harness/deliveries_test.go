@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// stretch makes records of key k whose numbers are their offsets.
-func stretch(first int64, n int) *Stretch {
-	s := &Stretch{First: first}
+// span makes records of key k whose numbers are their offsets.
+func span(first int64, n int) *Span {
+	s := &Span{First: first}
 	for i := range n {
 		s.Records = append(s.Records, Numbered{"k", int(first) + i})
 	}
@@ -25,78 +25,78 @@ func TestDeliveriesFindFaults(t *testing.T) {
 		want string // part of the only fault; empty: none
 	}{
 		{"in a row", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
-			d.Take("b", none, stretch(3, 2))
+			d.Take("a", none, span(0, 3))
+			d.Take("b", none, span(3, 2))
 			d.CheckPosition("broker", 0, 5, true)
 		}, ""},
 		{"a gap", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
-			d.Take("b", none, stretch(4, 2))
+			d.Take("a", none, span(0, 3))
+			d.Take("b", none, span(4, 2))
 		}, "b got 0@4 to 5, and nobody had 3 to 3"},
 		{"committed and not delivered", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			d.CheckPosition("broker", 0, 4, false)
 		}, "committed up to 4, and 3 were delivered"},
 		{"again without a reason", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
-			d.Take("b", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
+			d.Take("b", none, span(0, 3))
 		}, "though nothing happened"},
 		{"again for what happened to another group", func(d *Deliveries, w *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			w.Note("other", "crash", 0, time.Second)
 			time.Sleep(2 * time.Second)
-			d.Take("b", none, stretch(0, 3))
+			d.Take("b", none, span(0, 3))
 		}, "though nothing happened"},
 		{"again for what was over before", func(d *Deliveries, w *Disturbances) {
 			w.Begin("", "kill")(time.Second)
 			time.Sleep(3 * time.Second)
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			time.Sleep(time.Second)
-			d.Take("b", none, stretch(0, 3))
+			d.Take("b", none, span(0, 3))
 		}, "though nothing happened"},
 		{"again after a crash", func(d *Deliveries, w *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			w.Note("g", "crash", 0, time.Second)
 			time.Sleep(2 * time.Second)
-			d.Take("b", none, stretch(0, 3))
-			d.Take("b", none, stretch(3, 1))
+			d.Take("b", none, span(0, 3))
+			d.Take("b", none, span(3, 1))
 		}, ""},
 		{"again from the middle of an answer", func(d *Deliveries, w *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			w.Note("g", "crash", 0, time.Second)
 			time.Sleep(2 * time.Second)
-			d.Take("b", none, stretch(1, 3))
+			d.Take("b", none, span(1, 3))
 		}, "where no answer ended"},
 		{"again from the place of a commit", func(d *Deliveries, w *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			d.Commits(0, 1)
 			w.Note("g", "crash", 0, time.Second)
 			time.Sleep(2 * time.Second)
-			d.Take("b", none, stretch(1, 3))
+			d.Take("b", none, span(1, 3))
 		}, ""},
 		{"below a confirmed commit", func(d *Deliveries, w *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			d.Committed(0, 3)
 			w.Note("g", "crash", 0, time.Second)
 			time.Sleep(2 * time.Second)
-			d.Take("b", d.Confirmed(), stretch(0, 3))
+			d.Take("b", d.Confirmed(), span(0, 3))
 		}, "though a commit up to 3 was confirmed"},
 		{"a confirmed commit is gone", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, stretch(0, 3))
+			d.Take("a", none, span(0, 3))
 			d.Committed(0, 3)
 			d.CheckPosition("broker", 0, 2, true)
 		}, "a commit up to 3 was confirmed"},
 		{"another record at its place", func(d *Deliveries, w *Disturbances) {
-			d.Take("a", none, stretch(0, 1))
+			d.Take("a", none, span(0, 1))
 			w.Note("g", "crash", 0, time.Second)
 			time.Sleep(2 * time.Second)
-			d.Take("b", none, &Stretch{First: 0, Records: []Numbered{{"k", 7}}})
+			d.Take("b", none, &Span{First: 0, Records: []Numbered{{"k", 7}}})
 		}, "where another record came before"},
 		{"a record of the key was lost", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, &Stretch{First: 0, Records: []Numbered{{"k", 0}, {"k", 2}}})
+			d.Take("a", none, &Span{First: 0, Records: []Numbered{{"k", 0}, {"k", 2}}})
 		}, "before that was #0"},
 		{"a record was stored twice", func(d *Deliveries, _ *Disturbances) {
-			d.Take("a", none, &Stretch{First: 0, Records: []Numbered{{"k", 0}, {"k", 0}}})
+			d.Take("a", none, &Span{First: 0, Records: []Numbered{{"k", 0}, {"k", 0}}})
 		}, "before that was #0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

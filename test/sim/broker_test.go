@@ -29,7 +29,7 @@ type broker struct {
 	owner       *owner
 	replica     *replica
 	peers       []*peer
-	lanes       []*roundLane
+	pipelines   []*pipeline
 	routes      []ownership.Route // as the machine last told; nil: ask again
 	fatal       error             // why the process ended by itself
 	refused     bool              // its disk may never come back
@@ -172,7 +172,7 @@ func (b *broker) start() {
 		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom, Logs: spanLogs{b},
 	}, st)
 	b.startReplica()
-	b.startLanes()
+	b.startPipelines()
 	b.startGossip()
 	b.ownerEvent(ownership.Tick{})
 	b.every(50*time.Millisecond, func() { b.ownerEvent(ownership.Tick{}) })

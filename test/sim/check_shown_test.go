@@ -52,8 +52,8 @@ func (c *checker) show(b *broker, log topology.LogID, from, to topology.Offset) 
 		if res.Next <= at {
 			return
 		}
-		for _, chunk := range res.Chunks {
-			records, err := c.dec.Decode(chunk.Bytes)
+		for _, pendingBatch := range res.Batches {
+			records, err := c.dec.Decode(pendingBatch.Bytes)
 			if err != nil {
 				c.s.fail("b%d: %s at %d: %v", b.ordinal, c.s.logName(log), at, err)
 			}

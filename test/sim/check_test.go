@@ -37,7 +37,7 @@ type place struct {
 	offset topology.Offset
 }
 
-// fate is what a writer knows of an attempt to write a chunk.
+// fate is what a writer knows of an attempt to write a batch.
 type fate int
 
 const (
@@ -47,7 +47,7 @@ const (
 	unknown
 )
 
-// attempt is one chunk that was handed to a leader.
+// attempt is one batch that was handed to a leader.
 type attempt struct {
 	writer string
 	values []string
@@ -220,7 +220,7 @@ func (c *checker) checkAck(a *attempt, d topology.Decision) {
 	}
 }
 
-// acknowledged is called when a leader answers a chunk as written.
+// acknowledged is called when a leader answers a batch as written.
 func (c *checker) acknowledged(b *broker, a *attempt, base topology.Offset) {
 	s := c.s
 	if a.fate == acked && a.base != base {
@@ -249,7 +249,7 @@ func (c *checker) acknowledged(b *broker, a *attempt, base topology.Offset) {
 	}
 }
 
-// notWritten is called when a leader answers a chunk as never to be stored.
+// notWritten is called when a leader answers a batch as never to be stored.
 func (c *checker) notWritten(b *broker, a *attempt) {
 	if a.fate == acked {
 		c.s.fail("%v of %s was acknowledged at %d, and is now refused by b%d", a.values, c.s.logName(a.log), a.base, b.ordinal)

@@ -68,7 +68,7 @@ func (w *writer) next() {
 				if s.cfg.Churn && s.chance(0.05) {
 					batch = batch[:len(batch)-1] // the leader rejects it within the group commit
 				}
-				leader.submit(&chunk{attempt: sent, tok: tok, batch: batch, done: func(a *attempt, err error, base topology.Offset) {
+				leader.submit(&pendingBatch{attempt: sent, tok: tok, batch: batch, done: func(a *attempt, err error, base topology.Offset) {
 					s.checkPipeline(pipeline)
 					w.outcome(a, err, base)
 				}})
@@ -169,32 +169,32 @@ func (s *Sim) batch(b *broker, values []string) []byte {
 	return s.builder.Seal(nil)
 }
 
-// chunk is an attempt at its leader.
-type chunk struct {
+// pendingBatch is an attempt at its leader.
+type pendingBatch struct {
 	attempt *attempt
 	tok     token.Token
 	batch   []byte
 	done    func(a *attempt, err error, base topology.Offset)
 }
 
-// roundLane is the unit of order of one natural range: it has one round in flight. When the number of brokers changes, the
+// pipeline is the unit of order of one natural range: it has one round in flight. When the number of brokers changes, the
 // ranges of the largest ring there may be are taken: those of any smaller one consist of whole ones.
-type roundLane struct {
+type pipeline struct {
 	span    token.Range
-	waiting []*chunk
-	round   []*chunk // in flight
+	waiting []*pendingBatch
+	round   []*pendingBatch // in flight
 }
 
-func (b *broker) startLanes() {
-	b.lanes = nil
+func (b *broker) startPipelines() {
+	b.pipelines = nil
 	for _, r := range b.s.pieces() {
-		b.lanes = append(b.lanes, &roundLane{span: r})
+		b.pipelines = append(b.pipelines, &pipeline{span: r})
 	}
 }
 
-// submit adds a chunk to its lane.
-func (b *broker) submit(c *chunk) {
-	for _, l := range b.lanes {
+// submit adds a batch to its pipeline.
+func (b *broker) submit(c *pendingBatch) {
+	for _, l := range b.pipelines {
 		if l.span.Contains(c.tok) {
 			l.waiting = append(l.waiting, c)
 			b.pump(l)
@@ -203,7 +203,7 @@ func (b *broker) submit(c *chunk) {
 }
 
 // pump begins a round if none is in flight.
-func (b *broker) pump(l *roundLane) {
+func (b *broker) pump(l *pipeline) {
 	if l.round != nil || len(l.waiting) == 0 {
 		return
 	}
@@ -225,8 +225,8 @@ func (b *broker) pump(l *roundLane) {
 	b.write(l, r.Generation.ID(), list)
 }
 
-// finish tells the outcome of one chunk of a round.
-func (b *broker) finish(l *roundLane, c *chunk, err error, base topology.Offset) {
+// finish tells the outcome of one batch of a round.
+func (b *broker) finish(l *pipeline, c *pendingBatch, err error, base topology.Offset) {
 	s := b.s
 	switch {
 	case s.deleted(c.attempt.log): // nothing is promised about its records any more (T3)
@@ -257,7 +257,7 @@ func (b *broker) finish(l *roundLane, c *chunk, err error, base topology.Offset)
 
 // losePending is what the end of a process means for what was in flight: nobody knows.
 func (s *Sim) losePending(b *broker) {
-	for _, l := range b.lanes {
+	for _, l := range b.pipelines {
 		for _, c := range l.round {
 			if c.attempt.fate == inFlight {
 				c.attempt.fate = unknown

@@ -17,7 +17,7 @@
 // of a step of the disk, and forget what was not synced; processes stand still while their clocks go on. Clocks differ
 // and drift by a percent. Disks are slow, fail, are lost and replaced by empty ones, and by copies from before. Brokers
 // say goodbye and return. In some runs most commits and digests are lost and acceptances come late; in some all messages
-// take the form they have on the wire; in some chunks are acknowledged from the page cache. At most a minority of
+// take the form they have on the wire; in some batches are acknowledged from the page cache. At most a minority of
 // the disks of a generation is lost between two repairs, as P7 promises nothing beyond that.
 //
 // In TestScaleSeeds N changes all the time, up and down, by one and by many, back again half-way, and from and to one broker: each
@@ -46,7 +46,7 @@
 // Where N changes also:
 //
 //   - What a decision makes covers exactly what it closes, parents are connected, and open generations cover the ring at any time.
-//   - In the end the ring is that of N: natural ranges and leaders, replicas out of 0..N-1, and the leavers are gone.
+//   - In the end the ring is that of N: natural ranges and leaders, replicas out of 0..N-1, and the decommissioning brokers are gone.
 //
 // # Scenarios of docs/internals/protocol-scenarios.md
 //
@@ -73,7 +73,7 @@
 //	F14  positions                       package consuming
 //	F15  idempotence                     package producing
 //	F16  N = 2, disks replaced for good  TestF16TwoBrokers, seeds with two brokers; ownership TestF16SurvivorOfTwo
-//	F18  copies that leave               TestO10LeaversDrain, TestScaleSeeds [leavesWithRecords, leavesNamed]
+//	F18  copies that leave               TestO10DecommissioningBrokersDrain, TestScaleSeeds [leavesWithRecords, leavesNamed]
 //	F19  N is not agreed                 TestO9ChangesItsMind, TestScaleSeeds; ownership TestF19StaleSize, TestR4SizeGoesByEpoch
 //	F20  lease                           TestF20ReturnWhileTheLeaderIsCutOff, TestF20TwoGoodbyes [leaseFromReceipt, pollsAtOnce]
 //	F21  facts of storage                seeds with failing disks, TestP4CutFails [persistUnsynced, ackUnstored]; package data
@@ -97,6 +97,6 @@
 //
 // # What the twins do not show
 //
-// The runners, the wire protocol, the door of producers and consumers are tested where they live. A disk that fills up,
+// The runners, the wire protocol, the listener of producers and consumers are tested where they live. A disk that fills up,
 // the topic log, producer sequences, and starts of logs that move (P9) do not happen here.
 package sim

@@ -32,7 +32,7 @@ func (r *replica) repair() {
 	if r.repairing {
 		return
 	}
-	// As the runner does: only what the core has opened, so that all that was decided before it is cut already. A later stretch
+	// As the runner does: only what the core has opened, so that all that was decided before it is cut already. A later span
 	// behind a tail that is to be cut would look as if that had been done.
 	open := r.core.Generations(b.now())
 	for _, g := range r.gens {

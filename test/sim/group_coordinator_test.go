@@ -85,7 +85,7 @@ func (l *groupLog) load(b *broker, generation topology.GenerationID) *groupCoord
 		if err != nil || res.Next <= at || len(res.Missing) > 0 {
 			return nil // repair has not finished
 		}
-		for _, batch := range res.Chunks {
+		for _, batch := range res.Batches {
 			records, err := l.s.check.dec.Decode(batch.Bytes)
 			for _, r := range records {
 				if err == nil && r.Offset >= at {
@@ -115,7 +115,7 @@ func (l *groupLog) run(b *broker, co *groupCoordinator) {
 		co.batch = co.Journal().Unwritten()
 	}
 	// Only an idle pipeline writes at once, and therefore in this generation.
-	busy := slices.ContainsFunc(b.lanes, func(lane *roundLane) bool { return lane.round != nil })
+	busy := slices.ContainsFunc(b.pipelines, func(p *pipeline) bool { return p.round != nil })
 	if co.batch.Records == nil || busy {
 		return
 	}
@@ -127,7 +127,7 @@ func (l *groupLog) run(b *broker, co *groupCoordinator) {
 	if l.bug == respondEarly {
 		co.Journal().Written(co.batch)
 	}
-	b.submit(&chunk{attempt: a, tok: groupToken, batch: l.s.batch(b, a.values), done: func(_ *attempt, err error, base topology.Offset) {
+	b.submit(&pendingBatch{attempt: a, tok: groupToken, batch: l.s.batch(b, a.values), done: func(_ *attempt, err error, base topology.Offset) {
 		if err != nil {
 			return // the next round repeats the batch
 		}

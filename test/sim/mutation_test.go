@@ -237,7 +237,7 @@ func (r *replica) runOf(id topology.GenerationID, run [16]byte) [16]byte {
 	return run
 }
 
-// replace puts another chunk in the place of one.
+// replace puts another batch in the place of one.
 func (s *Sim) replace(w *wire.Entry) {
 	h, err := recordbatch.ParseHeader(w.Batch)
 	if err != nil {

@@ -129,18 +129,18 @@ type frame struct {
 
 // conn is a connection for data between two brokers.
 type conn struct {
-	n       *network
-	id      uint64
-	ends    [2]topology.Ordinal // dialer, acceptor
-	runs    [2]int              // incarnations
-	lanes   [2]lane             // of frames, by who sends
-	gone    [2]bool             // the end has noticed that it is closed
-	broken  bool
-	stalled time.Duration
+	n          *network
+	id         uint64
+	ends       [2]topology.Ordinal // dialer, acceptor
+	runs       [2]int              // incarnations
+	directions [2]direction        // of frames, by who sends
+	gone       [2]bool             // the end has noticed that it is closed
+	broken     bool
+	stalled    time.Duration
 }
 
-// lane is one direction of a connection.
-type lane struct {
+// direction is one half of a connection.
+type direction struct {
 	frames  []frame
 	pumping bool
 	cut     int // frames that still arrive once it is broken
@@ -175,13 +175,13 @@ func (c *conn) send(b *broker, f frame) {
 	if c.broken || c.gone[side] {
 		return
 	}
-	l := &c.lanes[side]
+	l := &c.directions[side]
 	l.frames = append(l.frames, f)
 	c.pump(side)
 }
 
 func (c *conn) pump(side int) {
-	l := &c.lanes[side]
+	l := &c.directions[side]
 	if l.pumping || len(l.frames) == 0 {
 		return
 	}
@@ -193,7 +193,7 @@ func (c *conn) pump(side int) {
 }
 
 func (c *conn) forward(side int) {
-	l, s := &c.lanes[side], c.n.s
+	l, s := &c.directions[side], c.n.s
 	if len(l.frames) == 0 || c.gone[1-side] || c.broken && l.cut == 0 {
 		l.frames = nil
 		return
@@ -238,8 +238,8 @@ func (c *conn) breakUp() {
 	}
 	c.broken = true
 	s := c.n.s
-	for side := range c.lanes {
-		c.lanes[side].cut = s.rng.IntN(len(c.lanes[side].frames) + 1)
+	for side := range c.directions {
+		c.directions[side].cut = s.rng.IntN(len(c.directions[side].frames) + 1)
 		d := s.between(0, 20*time.Millisecond)
 		if s.chance(0.2) {
 			d = s.between(0, 1500*time.Millisecond)

@@ -35,8 +35,8 @@ type replica struct {
 
 // flight is a round in flight.
 type flight struct {
-	lane   *roundLane
-	chunks []*chunk
+	pipeline *pipeline
+	batches  []*pendingBatch
 }
 
 // Known and Layout make it a replication.TopicView.
@@ -115,13 +115,13 @@ func (b *broker) disconnected(c *conn) {
 }
 
 // write begins a round.
-func (b *broker) write(l *roundLane, id topology.GenerationID, list []*chunk) {
+func (b *broker) write(l *pipeline, id topology.GenerationID, list []*pendingBatch) {
 	r := b.replica
 	r.nextID++
 	r.rounds[r.nextID] = &flight{l, list}
 	ev := &replication.GroupCommit{ID: r.nextID, Gen: id}
 	for _, c := range list {
-		r.knows[c.attempt.log.Topic] = true // the door asks before it writes (T2)
+		r.knows[c.attempt.log.Topic] = true // the listener asks before it writes (T2)
 		ev.Batches = append(ev.Batches, &data.Append{Log: c.attempt.log, Batch: c.batch})
 	}
 	r.step(ev)
@@ -188,10 +188,10 @@ func (r *replica) do(eff replication.Effect) {
 			s.fail("b%d resolves round %d twice", b.ordinal, id)
 		}
 		delete(r.rounds, id)
-		// The core may be stepped again by the next round of the lane: not within this Step.
+		// The core may be stepped again by the next round of the pipeline: not within this Step.
 		s.after(0, b.guard(func() {
-			for i, c := range f.chunks {
-				b.finish(f.lane, c, errs[i], bases[i])
+			for i, c := range f.batches {
+				b.finish(f.pipeline, c, errs[i], bases[i])
 			}
 		}))
 	case *replication.Advance:
@@ -382,7 +382,7 @@ func beginOf(begins []topology.LogEnd, log topology.LogID) topology.Offset {
 	return 0
 }
 
-// held is what the store holds of a log: of the stretch of version, from begin on without a gap.
+// held is what the store holds of a log: of the span of version, from begin on without a gap.
 func (r *replica) held(log topology.LogID, version topology.Version, begin topology.Offset) replication.LocalLog {
 	store := r.b.store
 	info := store.Info(log)

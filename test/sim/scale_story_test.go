@@ -55,7 +55,7 @@ func TestO9OneBrokerGrows(t *testing.T) {
 }
 
 // O10: brokers that are to leave go once all that they hold is elsewhere, and what was written with them is there.
-func TestO10LeaversDrain(t *testing.T) {
+func TestO10DecommissioningBrokersDrain(t *testing.T) {
 	scale(t, 6, 7, func(s *Sim) {
 		for i := range 6 {
 			s.write(s.natural(topology.Ordinal(i)), 2*time.Second)

@@ -46,8 +46,8 @@ func (s *Sim) here() []*broker {
 	return slices.DeleteFunc(slices.Clone(s.brokers), func(b *broker) bool { return b.gone })
 }
 
-// watchLeavers ends the brokers that are to leave once they may (O10).
-func (s *Sim) watchLeavers() {
+// watchDecommissioning ends the brokers that are to leave once they may (O10).
+func (s *Sim) watchDecommissioning() {
 	var look func()
 	look = func() {
 		for _, b := range s.brokers[s.size:] {

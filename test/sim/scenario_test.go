@@ -187,8 +187,8 @@ func TestF9WhatOnlyTheOldLeaderHoldsIsCopied(t *testing.T) {
 		b0, b2 := s.brokers[0], s.brokers[2]
 		b2.crash(false)
 		s.net.filter = func(from, to topology.Ordinal, msg any) bool {
-			_, chunks := msg.(*wire.Append)
-			return !chunks || from != 0
+			_, batches := msg.(*wire.Append)
+			return !batches || from != 0
 		}
 		w := s.begin(at)
 		s.until("0 holds it", 2*time.Second, func() bool { return b0.store.Info(w.log).End == 2 })

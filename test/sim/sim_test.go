@@ -204,7 +204,7 @@ func (s *Sim) Run() (err error) {
 		s.after(s.between(0, 300*time.Millisecond), b.start)
 	}
 	if cfg := s.cfg; cfg.Most > cfg.Brokers {
-		s.watchLeavers()
+		s.watchDecommissioning()
 	}
 	if s.cfg.Script != nil {
 		s.cfg.Script(s)

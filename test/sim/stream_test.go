@@ -9,13 +9,13 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// read reads chunks for a follower that is behind.
+// read reads batches for a follower that is behind.
 func (r *replica) read(e replication.Read) {
 	b := r.b
 	ev := &replication.BatchesRead{ID: e.ID, Start: b.store.Info(e.Log).Start}
 	res, _, err := b.store.ReadTo(e.Log, e.From, e.To, e.Max, nil)
 	ev.Err = err
-	for _, c := range res.Chunks {
+	for _, c := range res.Batches {
 		ev.Batches = append(ev.Batches, replication.ReadBatch{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
 	r.step(ev)
@@ -63,7 +63,7 @@ type piece struct {
 	next    topology.Offset
 }
 
-// stream copies a part of a log of a peer into the own store: whole chunks only, within the part.
+// stream copies a part of a log of a peer into the own store: whole batches only, within the part.
 func (r *replica) stream(q streaming, done func(error)) {
 	b, s := r.b, r.b.s
 	if q.from >= q.to {
@@ -85,7 +85,7 @@ func (r *replica) stream(q streaming, done func(error)) {
 			return
 		}
 		p := piece{next: res.Next}
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			if c.Header.BaseOffset >= q.from && c.Header.Next() <= q.to {
 				p.batches = append(p.batches, slices.Clone(c.Bytes))
 			}

@@ -243,11 +243,11 @@ func testJSONPoll(t *testing.T, b *harness.Broker) {
 	// Whatever was produced, the answer is JSON.
 	for _, want := range []string{`["plain text"]`, `[{"$base64":"//4="}]`} {
 		a := c.call("poll", "&wait=5s", "Accept: application/json")
-		var chunks []struct {
+		var batches []struct {
 			StartOffset string
 			Values      json.RawMessage
 		}
-		if err := json.Unmarshal([]byte(a.body), &chunks); err != nil || len(chunks) != 1 || string(chunks[0].Values) != want {
+		if err := json.Unmarshal([]byte(a.body), &batches); err != nil || len(batches) != 1 || string(batches[0].Values) != want {
 			t.Errorf("the answer is %s (%v), want the values %s", a.body, err, want)
 		}
 	}
@@ -275,11 +275,11 @@ func testPollOfAnyRecords(t *testing.T, b *harness.Broker) {
 	want := []string{"null", `""`, `{"$base64":"AP/+gA=="}`, "null", `"` + large + `"`, `{"$base64":"AP8="}`, `{"a":"\u2028"}`, `"]"`, `""`}
 
 	values := func(body string) (list []string) {
-		var chunks []struct{ Values []json.RawMessage }
-		if err := json.Unmarshal([]byte(body), &chunks); err != nil {
+		var batches []struct{ Values []json.RawMessage }
+		if err := json.Unmarshal([]byte(body), &batches); err != nil {
 			t.Fatalf("no JSON: %v: %.200s", err, body)
 		}
-		for _, c := range chunks {
+		for _, c := range batches {
 			for _, v := range c.Values {
 				list = append(list, string(v))
 			}

@@ -40,22 +40,22 @@ byte prom[6];    /* highest ballot promised, by generation and replica; not 0 me
 byte accb[6];    /* ballot of the decision accepted last */
 byte accv[6];    /* that decision: named by the ballot that made it */
 byte com[6];     /* the decision that this replica knows to be decided (O3) */
-byte slot[12];   /* the log, by generation, replica and place in the stretch: 0 nothing, r record r written, r+2 durable */
+byte slot[12];   /* the log, by generation, replica and place in the span: 0 nothing, r record r written, r+2 durable */
 bit disk[3];     /* 0 is the disk that generation 0 names, 1 a new one (O12) */
 bit copied[6];   /* what it holds came in part by a copy (O2), after it was sealed */
 
 /* ---- replicas: what a crash takes */
 
 byte runs[3];    /* process starts (O15) */
-byte hwk[6];     /* high watermark heard, as a place in the stretch */
+byte hwk[6];     /* high watermark heard, as a place in the span */
 byte given[2];   /* the leader of a generation: offsets given */
 byte hw[2];      /* and acknowledged: the high watermark. Both are the leader's alone, and dead when its run is */
 
 /* ---- messages */
 
 byte sent[4];    /* frames: the records (a set) sent for a place of a generation */
-byte ack[6];     /* durable end that a replica has answered, as a place in the stretch */
-byte pe[18];     /* promises, by generation, ballot, replica: 1 + end of the stretch; 0 none */
+byte ack[6];     /* durable end that a replica has answered, as a place in the span */
+byte pe[18];     /* promises, by generation, ballot, replica: 1 + end of the span; 0 none */
 byte ph[18];     /* high watermark known to the promiser */
 byte pb[18];     /* ballot and decision that it had accepted */
 byte pv[18];
@@ -161,7 +161,7 @@ inline reuse(g) {
 	}
 }
 
-/* A replica writes the record that comes next in its stretch (P2). */
+/* A replica writes the record that comes next in its span (P2). */
 #ifdef APPENDS_ANYWHERE /* against P2, P3: and answers its end, whatever is missing below */
 #define NEXT(g,r,i)  (END(g,r)<=i)
 #define WHOLE(g,r)   DEND(g,r)
@@ -399,7 +399,7 @@ inline commit(g) {
 		decided[g]!=0 && com[R(g,r)]==0 && MADE(g,r) ->
 		com[R(g,r)] = decided[g];
 		copied[R(g,r)] = 0; /* what is left lies below the end */
-#ifdef CUTS_NOTHING /* against P4: what lies above the end stays, at offsets of the next stretch */
+#ifdef CUTS_NOTHING /* against P4: what lies above the end stays, at offsets of the next span */
 		if
 		:: g==0 && TAIL(g,r,0) -> S(1,r,0) = (S(g,r,0) -> 4 : 0); S(1,r,1) = (S(g,r,1) -> 4 : 0)
 		:: g==0 && !TAIL(g,r,0) && TAIL(g,r,1) -> S(1,r,0) = (S(g,r,1) -> 4 : 0)
@@ -467,7 +467,7 @@ inline crash(loss) {
 	:: accepting(g,b) \
 	:: accept(g,b)
 
-#define STRETCH(g,limit) \
+#define SPAN(g,limit) \
 	:: give(g,limit) \
 	:: append(g,0,1) \
 	:: append(g,1,1) \
@@ -482,7 +482,7 @@ inline crash(loss) {
 active [3] proctype replica() {
 	byte r = _pid;
 end:	do
-	STRETCH(0,A0)
+	SPAN(0,A0)
 	BALLOT(0,1)
 #if B0 > 1
 	BALLOT(0,2)
@@ -491,7 +491,7 @@ end:	do
 	BALLOT(0,3)
 #endif
 #if GENS > 1
-	STRETCH(1,A1)
+	SPAN(1,A1)
 #if B1 > 0
 	BALLOT(1,1)
 #endif

@@ -9,8 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 )
 
-// maxChunk bounds the uncompressed size of one item of a poll, in bytes.
-const maxChunk = 64 << 20
+// maxBatch bounds the uncompressed size of one item of a poll, in bytes.
+const maxBatch = 64 << 20
 
 // errPoll means a poll answer that does not follow docs/wire.md 5.2.1.
 var errPoll = errors.New("a poll answer that this client does not understand")
@@ -30,7 +30,7 @@ type pollDecoder struct {
 }
 
 func newPollDecoder() (*pollDecoder, error) {
-	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxChunk))
+	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxBatch))
 	if err != nil {
 		return nil, fmt.Errorf("zstd: %w", err)
 	}

@@ -118,7 +118,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 		return false, err
 	}
 	defer slot.Release()
-	limit := min(max(b.room(r), 1), batchReadBytes)
+	limit := min(max(b.capacity(r), 1), batchReadBytes)
 	sendFile := r.SendFile && len(r.Runs) == 0
 	if sendFile || b.lacks != 0 {
 		// A small read stays in the CPU cache, and decompressed batches fill the response sooner.
@@ -136,7 +136,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 		return false, err
 	}
 	r.Damaged = append(r.Damaged, res.Damaged...)
-	batches := fit(res.Chunks, r.To, recordbatch.MaxSize)
+	batches := fit(res.Batches, r.To, recordbatch.MaxSize)
 	asStored := len(batches) > 0 && !slices.ContainsFunc(batches, b.needsChange)
 	switch {
 	case asStored && sendFile && pin(&b.pins, &batches[0]).File != nil:
@@ -159,12 +159,12 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	return r.Next > from, nil
 }
 
-func (b *Batches) needsChange(c data.Chunk) bool {
+func (b *Batches) needsChange(c data.Batch) bool {
 	return c.Header.Records == 0 || c.Header.Idempotent() || b.lacks.Has(c.Header.Codec())
 }
 
 // addPinned adds batches, whose first is pinned, and reports whether all of them fit.
-func (b *Batches) addPinned(r *BatchRead, batches []data.Chunk) bool {
+func (b *Batches) addPinned(r *BatchRead, batches []data.Batch) bool {
 	for i := range batches {
 		c := &batches[i]
 		size := len(c.Bytes)
@@ -179,7 +179,7 @@ func (b *Batches) addPinned(r *BatchRead, batches []data.Chunk) bool {
 }
 
 // addInPlace adds batches, which lie back to back in run, and reports whether all of them fit.
-func (b *Batches) addInPlace(r *BatchRead, batches []data.Chunk, run []byte) bool {
+func (b *Batches) addInPlace(r *BatchRead, batches []data.Batch, run []byte) bool {
 	if !b.buffers.reserve(0, len(run) > SmallResponse) {
 		return false
 	}
@@ -194,7 +194,7 @@ func (b *Batches) addInPlace(r *BatchRead, batches []data.Chunk, run []byte) boo
 }
 
 // addCopies adds batches, converting them as necessary, and reports whether all of them fit.
-func (b *Batches) addCopies(r *BatchRead, batches []data.Chunk) bool {
+func (b *Batches) addCopies(r *BatchRead, batches []data.Batch) bool {
 	for _, c := range batches {
 		if c.Header.Records > 0 && !b.addCopy(r, c) {
 			return false
@@ -203,7 +203,7 @@ func (b *Batches) addCopies(r *BatchRead, batches []data.Chunk) bool {
 	return true
 }
 
-func (b *Batches) addCopy(r *BatchRead, c data.Chunk) (ok bool) {
+func (b *Batches) addCopy(r *BatchRead, c data.Batch) (ok bool) {
 	if b.needsChange(c) {
 		size := recordbatch.ExportSize(c.Header, c.Bytes)
 		if !b.buffers.reserve(blockSize(size), false) {
@@ -228,7 +228,7 @@ func (b *Batches) addCopy(r *BatchRead, c data.Chunk) (ok bool) {
 	return ok
 }
 
-func (b *Batches) room(r *BatchRead) int { return min(r.MaxBytes-r.size, b.maxBytes-b.Size) }
+func (b *Batches) capacity(r *BatchRead) int { return min(r.MaxBytes-r.size, b.maxBytes-b.Size) }
 
 // fits reports whether r may take a batch of the given size, and notes when the response is full.
 // It also counts as full once maxBytes were read in vain, which bounds the work of a request.
@@ -240,7 +240,7 @@ func (b *Batches) fits(r *BatchRead, size int) bool {
 		b.unsent += size
 	}
 	b.full = b.full || size > b.maxBytes-b.Size || b.unsent > b.maxBytes
-	return size <= b.room(r)
+	return size <= b.capacity(r)
 }
 
 func (b *Batches) count(r *BatchRead, h *recordbatch.Header, size int) {

@@ -16,7 +16,7 @@ import (
 // decadeLog is a log whose batches cover ten offsets each. A read returns one of them.
 type decadeLog struct {
 	Logs
-	batches []data.Chunk
+	batches []data.Batch
 }
 
 // newDecadeLog returns a log with counts[i] records at the front of batch i.
@@ -27,7 +27,7 @@ func newDecadeLog(valueBytes int, counts ...int) (l decadeLog) {
 			records[j] = recordbatch.Record{Offset: base + topology.Offset(j), Value: make([]byte, valueBytes)}
 		}
 		batch, h := new(recordbatch.Builder).Rebuild(nil, recordbatch.Header{}.Covering(base, base+10), records)
-		l.batches = append(l.batches, data.Chunk{Header: h, Bytes: batch})
+		l.batches = append(l.batches, data.Batch{Header: h, Bytes: batch})
 	}
 	return l
 }
@@ -35,7 +35,7 @@ func newDecadeLog(valueBytes int, counts ...int) (l decadeLog) {
 func (l decadeLog) Read(_ topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
 	c := l.batches[from/10]
 	c.Bytes = append(buf[:0], c.Bytes...)
-	return data.ReadResult{Chunks: []data.Chunk{c}, Bytes: c.Bytes, Next: c.Header.Next()}, c.Bytes, nil
+	return data.ReadResult{Batches: []data.Batch{c}, Bytes: c.Bytes, Next: c.Header.Next()}, c.Bytes, nil
 }
 
 func TestReadBatchesReadsOnToARecord(t *testing.T) {

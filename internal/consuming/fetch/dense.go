@@ -12,8 +12,8 @@ import (
 // Dense yields a stored batch in the form that native clients accept: in a native codec, and with one
 // record per offset. A sparse batch becomes one batch for each run of consecutive records at or after
 // from; each is valid until the next. The errors are those of Decode.
-func (w *Scratch) Dense(c *data.Chunk, from topology.Offset) iter.Seq2[data.Chunk, error] {
-	return func(yield func(data.Chunk, error) bool) {
+func (w *Scratch) Dense(c *data.Batch, from topology.Offset) iter.Seq2[data.Batch, error] {
+	return func(yield func(data.Batch, error) bool) {
 		if !c.Header.Sparse() {
 			yield(w.inNativeCodec(c))
 			return
@@ -25,14 +25,14 @@ func (w *Scratch) Dense(c *data.Chunk, from topology.Offset) iter.Seq2[data.Chun
 		w.copiedBytes = max(w.copiedBytes, size+2*len(c.Bytes))
 		records, err := w.Decode(c)
 		if err != nil {
-			yield(data.Chunk{}, err)
+			yield(data.Batch{}, err)
 			return
 		}
 		for len(records) > 0 && records[0].Offset < from {
 			records = records[1:]
 		}
 		var builder recordbatch.Builder
-		var run data.Chunk
+		var run data.Batch
 		for len(records) > 0 {
 			n := recordbatch.Consecutive(records)
 			run.Bytes, run.Header = builder.Rebuild(run.Bytes[:0], h.Covering(records[0].Offset, records[n-1].Offset+1), records[:n])
@@ -56,7 +56,7 @@ func nativeCodec(decodedSize int) recordbatch.Codec {
 }
 
 // inNativeCodec returns c, or a converted copy that is valid until the next call.
-func (w *Scratch) inNativeCodec(c *data.Chunk) (out data.Chunk, err error) {
+func (w *Scratch) inNativeCodec(c *data.Batch) (out data.Batch, err error) {
 	if c.Header.Native() {
 		return *c, nil
 	}
@@ -75,11 +75,11 @@ func (w *Scratch) inNativeCodec(c *data.Chunk) (out data.Chunk, err error) {
 }
 
 // denseAt returns a dense batch with the record of c at an offset.
-func (w *Scratch) denseAt(c *data.Chunk, at topology.Offset) (data.Chunk, error) {
+func (w *Scratch) denseAt(c *data.Batch, at topology.Offset) (data.Batch, error) {
 	for run, err := range w.Dense(c, at) {
 		if errors.Is(err, ErrNoMemory) || err == nil && run.Header.BaseOffset <= at {
 			return run, err
 		}
 	}
-	return data.Chunk{}, ErrNoRecord
+	return data.Batch{}, ErrNoRecord
 }

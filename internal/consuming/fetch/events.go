@@ -34,16 +34,16 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 		mem.Release()
 		return nil, ctx.Err()
 	}
-	room := mem.ResponseBytes(maxBytes)
-	share := max(min(room, minPartitionShare), room/len(ready))
+	capacity := mem.ResponseBytes(maxBytes)
+	share := max(min(capacity, minPartitionShare), capacity/len(ready))
 	b := NewResponse(e)
 	work := b.Begin(mem)
 	var failed error
 	for _, p := range ready {
-		if len(b.Bytes) >= room || ctx.Err() != nil {
+		if len(b.Bytes) >= capacity || ctx.Err() != nil {
 			break
 		}
-		if err := rd.readPartitionEvents(ctx, t, p, min(share, room-len(b.Bytes)), work, b); err != nil {
+		if err := rd.readPartitionEvents(ctx, t, p, min(share, capacity-len(b.Bytes)), work, b); err != nil {
 			failed = err
 		}
 	}
@@ -55,11 +55,11 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 	return b, cmp.Or(ctx.Err(), failed)
 }
 
-// readPartitionEvents appends up to about room bytes of events from one partition.
-func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, room int, work *Scratch, b *Response) error {
+// readPartitionEvents appends up to about capacity bytes of events from one partition.
+func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, capacity int, work *Scratch, b *Response) error {
 	log := t.Log(p.Partition)
-	for end := len(b.Bytes) + room; len(b.Bytes) < end; {
-		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(room, 128<<10), &Slot{})
+	for end := len(b.Bytes) + capacity; len(b.Bytes) < end; {
+		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(capacity, 128<<10), &Slot{})
 		var out *topology.OutOfRange
 		if errors.As(err, &out) {
 			to, why := out.Start, core.SkipRemoved
@@ -100,10 +100,10 @@ func appendEvents(t *topology.Topic, p *core.PartitionPosition, r *data.ReadResu
 			damaged = damaged[1:]
 		}
 	}
-	for i := range r.Chunks {
-		h := &r.Chunks[i].Header
+	for i := range r.Batches {
+		h := &r.Batches[i].Header
 		skipTo(h.BaseOffset)
-		list, err := work.Decode(&r.Chunks[i])
+		list, err := work.Decode(&r.Batches[i])
 		if errors.Is(err, ErrNoMemory) {
 			return false
 		}

@@ -31,7 +31,7 @@ func (l expandingLog) Read(_ topology.LogID, from topology.Offset, _ int, buf []
 	buf = append(buf[:0], l.batch...)
 	recordbatch.SetPosition(buf, from, 1)
 	h, err := recordbatch.ParseHeader(buf)
-	return data.ReadResult{Chunks: []data.Chunk{{Header: h, Bytes: buf}}, Bytes: buf, Next: from + 1}, buf, err
+	return data.ReadResult{Batches: []data.Batch{{Header: h, Bytes: buf}}, Bytes: buf, Next: from + 1}, buf, err
 }
 
 type discardingEncoder struct{ core.Encoder }

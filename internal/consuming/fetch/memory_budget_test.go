@@ -76,7 +76,7 @@ func TestReservationCoversDecodingAndEncoding(t *testing.T) {
 		}
 		mem := &Reservation{budget: &Budget{Limit: 64 << 20}}
 		work := &Scratch{out: &Response{mem: mem}}
-		decoded, err := work.Decode(&data.Chunk{Header: header, Bytes: batch})
+		decoded, err := work.Decode(&data.Batch{Header: header, Bytes: batch})
 		forDecoding := mem.held
 		if err != nil || forDecoding < int64(records[0].Bytes()+len(records)) || !work.ReserveRecords(decoded) {
 			t.Fatalf("%s: %d bytes reserved for decoding: %v", name, forDecoding, err)
@@ -91,7 +91,7 @@ func TestReservationCoversDecodingAndEncoding(t *testing.T) {
 	}
 }
 
-// Buffers that grew for a large chunk are not kept for the next poll.
+// Buffers that grew for a large batch are not kept for the next poll.
 func TestScratchesThatGrew(t *testing.T) {
 	for name, records := range map[string][]recordbatch.Record{
 		"bytes":   {{Value: make([]byte, 4<<20)}},

@@ -108,10 +108,10 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, w
 		return err
 	}
 	p.damaged = append(p.damaged, r.Damaged...)
-	for i := range r.Chunks {
-		if p.full = !p.take(&r.Chunks[i], work, bytes, records); p.full {
+	for i := range r.Batches {
+		if p.full = !p.take(&r.Batches[i], work, bytes, records); p.full {
 			if r.Remote {
-				rd.KeepRemote(log, p.next, r.Chunks[i:])
+				rd.KeepRemote(log, p.next, r.Batches[i:])
 			}
 			return nil
 		}
@@ -133,7 +133,7 @@ type page struct {
 }
 
 // skipCorrupt handles an error from decoding c, and reports whether the page may continue.
-func (p *page) skipCorrupt(c *data.Chunk, err error) bool {
+func (p *page) skipCorrupt(c *data.Batch, err error) bool {
 	if errors.Is(err, ErrNoMemory) {
 		return false
 	}
@@ -143,7 +143,7 @@ func (p *page) skipCorrupt(c *data.Chunk, err error) bool {
 }
 
 // takeBatch adds a dense batch and reports whether it fit.
-func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Chunk, work *Scratch, bytes, records *int) bool {
+func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Batch, work *Scratch, bytes, records *int) bool {
 	if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.Reserve(len(c.Bytes), len(c.Bytes)) {
 		return false
 	}
@@ -163,7 +163,7 @@ func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Chunk, work *Scratch
 
 // take adds the records of a batch from p.next on and reports whether all of them fit. The first
 // record of a page is limited only by memory.
-func (p *page) take(c *data.Chunk, work *Scratch, bytes, records *int) bool {
+func (p *page) take(c *data.Batch, work *Scratch, bytes, records *int) bool {
 	if p.count > 0 && work.Exhausted() {
 		return false
 	}

@@ -26,7 +26,7 @@ type Logs interface {
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	// Locate is like Read, but pins a run of batches instead of reading and verifying them. It may
 	// fail where Read would not.
-	Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Chunk, bool)
+	Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Batch, bool)
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 }
 
@@ -74,7 +74,7 @@ func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, layout topolo
 }
 
 // KeepRemote caches batches from another replica that did not fit into a response.
-func (rd *Reader) KeepRemote(log topology.LogID, from topology.Offset, batches []data.Chunk) {
+func (rd *Reader) KeepRemote(log topology.LogID, from topology.Offset, batches []data.Batch) {
 	rd.logs.cache.keep(log, from, batches)
 }
 
@@ -95,8 +95,8 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 	}
 	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
-	if err == nil && len(r.Chunks) > 0 && r.Chunks[0].Header.BaseOffset < from && from == rd.cfg.Logs.Info(t.Log(p)).Start {
-		r.Chunks, err = w.trimFirst(r.Chunks, from)
+	if err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < from && from == rd.cfg.Logs.Info(t.Log(p)).Start {
+		r.Batches, err = w.trimFirst(r.Batches, from)
 		r.Bytes = nil
 	}
 	return r, err
@@ -110,15 +110,15 @@ func (rd *Reader) Locate(b *Response, log topology.LogID, from topology.Offset, 
 	}
 	run, ok := rd.cfg.Logs.Locate(log, from, from+topology.Offset(maxRecords), maxBytes, &b.pins)
 	if ok {
-		r.Chunks, r.Next = []data.Chunk{run}, run.Header.Next()
+		r.Batches, r.Next = []data.Batch{run}, run.Header.Next()
 	}
 	return r, ok
 }
 
 // trimFirst removes the records below the log start from the first batch. A client that asks for
 // the earliest record does not know its offset, so it would deliver them.
-func (w *Scratch) trimFirst(batches []data.Chunk, start topology.Offset) ([]data.Chunk, error) {
-	first := data.Chunk{Header: batches[0].Header, Bytes: batches[0].Bytes}              // not pinnable
+func (w *Scratch) trimFirst(batches []data.Batch, start topology.Offset) ([]data.Batch, error) {
+	first := data.Batch{Header: batches[0].Header, Bytes: batches[0].Bytes}              // not pinnable
 	w.readBytes += len(first.Bytes) + recordbatch.DecodedSize(first.Header, first.Bytes) // for Rebuild
 	records, err := w.Decode(&first)
 	if errors.Is(err, ErrNoMemory) {
@@ -128,7 +128,7 @@ func (w *Scratch) trimFirst(batches []data.Chunk, start topology.Offset) ([]data
 	}
 	records = slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
 	first.Bytes, first.Header = new(recordbatch.Builder).Rebuild(nil, first.Header.Covering(start, first.Header.Next()), records)
-	return append([]data.Chunk{first}, batches[1:]...), nil // the remote cache may share batches
+	return append([]data.Batch{first}, batches[1:]...), nil // the remote cache may share batches
 }
 
 // largestBatch returns the least memory to reserve for a read. A read returns at least one batch,
@@ -175,7 +175,7 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 	case hole.From > from:
 		return Result{upTo(r, hole.From), false}, buf, nil
 	}
-	if r = l.cache.read(log, from, hole.To, maxBytes); len(r.Chunks) > 0 {
+	if r = l.cache.read(log, from, hole.To, maxBytes); len(r.Batches) > 0 {
 		return Result{r, true}, buf, nil
 	}
 	held := turn.held
@@ -193,9 +193,9 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 		return Result{r, true}, buf, ErrGap
 	}
 	r.Missing = nil
-	if some := fit(r.Chunks, hole.To, maxBytes); len(some) > 0 && len(some) < len(r.Chunks) {
-		l.cache.keep(log, from, r.Chunks) // all of them: a poll may take only part of a batch
-		r.Chunks, r.Next = some, some[len(some)-1].Header.Next()
+	if some := fit(r.Batches, hole.To, maxBytes); len(some) > 0 && len(some) < len(r.Batches) {
+		l.cache.keep(log, from, r.Batches) // all of them: a poll may take only part of a batch
+		r.Batches, r.Next = some, some[len(some)-1].Header.Next()
 	}
 	return Result{r, true}, buf, nil
 }
@@ -215,9 +215,9 @@ func firstHole(r *data.ReadResult) (hole data.OffsetRange, ok bool) {
 // upTo is the part of r below end.
 func upTo(r data.ReadResult, end topology.Offset) data.ReadResult {
 	cut := data.ReadResult{Next: end}
-	for _, c := range r.Chunks {
+	for _, c := range r.Batches {
 		if c.Header.BaseOffset < end {
-			cut.Chunks = append(cut.Chunks, c)
+			cut.Batches = append(cut.Batches, c)
 		}
 	}
 	for _, d := range r.Damaged {

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// holedLogs have nothing of a log; another replica has chunks of it, of chunkRecords each.
+// holedLogs have nothing of a log; another replica has batches of it, of batchRecords each.
 type holedLogs struct {
 	Logs
 	end  topology.Offset
@@ -20,8 +20,8 @@ type holedLogs struct {
 }
 
 const (
-	chunkRecords = 10
-	chunkSize    = 10 << 10
+	batchRecords = 10
+	batchSize    = 10 << 10
 )
 
 func (h *holedLogs) Read(_ topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
@@ -29,7 +29,7 @@ func (h *holedLogs) Read(_ topology.LogID, from topology.Offset, _ int, buf []by
 	return data.ReadResult{Next: h.end, Missing: []data.OffsetRange{{From: from, To: h.end}}}, buf, nil
 }
 
-// fakeRemote is the other replica. Its chunks are given as they are, in buf.
+// fakeRemote is the other replica. Its batches are given as they are, in buf.
 type fakeRemote struct {
 	asked int
 	bytes int
@@ -45,26 +45,26 @@ func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ topology.
 	if d.err != nil {
 		return data.ReadResult{Next: from}, buf, d.err
 	}
-	base := from - from%chunkRecords
-	n := max(1, min(maxBytes/chunkSize, int(to-base+chunkRecords-1)/chunkRecords))
-	if cap(buf) < n*chunkSize {
-		buf = make([]byte, n*chunkSize)
+	base := from - from%batchRecords
+	n := max(1, min(maxBytes/batchSize, int(to-base+batchRecords-1)/batchRecords))
+	if cap(buf) < n*batchSize {
+		buf = make([]byte, n*batchSize)
 	}
-	buf = buf[:n*chunkSize]
+	buf = buf[:n*batchSize]
 	r := data.ReadResult{}
 	for i := range n {
-		c := data.Chunk{Bytes: buf[i*chunkSize : (i+1)*chunkSize]}
-		c.Header.BaseOffset, c.Header.Records = base+topology.Offset(i*chunkRecords), chunkRecords
-		c.Header.LastOffsetDelta = chunkRecords - 1
+		c := data.Batch{Bytes: buf[i*batchSize : (i+1)*batchSize]}
+		c.Header.BaseOffset, c.Header.Records = base+topology.Offset(i*batchRecords), batchRecords
+		c.Header.LastOffsetDelta = batchRecords - 1
 		copy(c.Bytes, fmt.Sprint(c.Header.BaseOffset))
-		r.Chunks = append(r.Chunks, c)
+		r.Batches = append(r.Batches, c)
 		r.Next = c.Header.Next()
-		d.bytes += chunkSize
+		d.bytes += batchSize
 	}
 	return r, buf, nil
 }
 
-// Section 7: older stretches come from a replica that has them. A reader that takes one chunk, or less, at a time has each of them
+// Section 7: older spans come from a replica that has them. A reader that takes one batch, or less, at a time has each of them
 // sent about once.
 func TestRemoteRangesAreFetchedOnce(t *testing.T) {
 	const end = 4000
@@ -74,17 +74,17 @@ func TestRemoteRangesAreFetchedOnce(t *testing.T) {
 	reads := 0
 	for at := topology.Offset(0); at < end; reads++ {
 		r, b, err := l.read(t.Context(), topology.LogID{}, 1, at, 1, buf, &Slot{})
-		if buf = b; err != nil || len(r.Chunks) != 1 || !r.Remote {
+		if buf = b; err != nil || len(r.Batches) != 1 || !r.Remote {
 			t.Fatalf("at %d: %v %v", at, r, err)
 		}
-		c := r.Chunks[0]
-		want := fmt.Sprint(at - at%chunkRecords)
-		if c.Header.BaseOffset != at-at%chunkRecords || string(c.Bytes[:len(want)]) != want || r.Next != c.Header.Next() {
+		c := r.Batches[0]
+		want := fmt.Sprint(at - at%batchRecords)
+		if c.Header.BaseOffset != at-at%batchRecords || string(c.Bytes[:len(want)]) != want || r.Next != c.Header.Next() {
 			t.Fatalf("at %d: chunk %v, next %d", at, c.Header, r.Next)
 		}
 		at += 3 // a poll of 3 records
 	}
-	ratio := float64(far.bytes) / (end / chunkRecords * chunkSize)
+	ratio := float64(far.bytes) / (end / batchRecords * batchSize)
 	t.Logf("%d reads, %d questions, %.2f bytes fetched for a byte of the log", reads, far.asked, ratio)
 	if ratio > 1.1 {
 		t.Errorf("%.2f bytes are fetched for a byte of the log, want about 1", ratio)
@@ -94,36 +94,36 @@ func TestRemoteRangesAreFetchedOnce(t *testing.T) {
 // What is kept is bounded, gives way to what is newer, and is never more than asked for nor beyond what is missing.
 func TestRemoteCacheIsBounded(t *testing.T) {
 	var p remoteCache
-	chunks := func(from topology.Offset, n int) []data.Chunk {
-		r, _, _ := (&fakeRemote{}).ReadRemote(t.Context(), topology.LogID{}, 1, from, from+topology.Offset(n*chunkRecords), n*chunkSize, nil)
-		return r.Chunks
+	batches := func(from topology.Offset, n int) []data.Batch {
+		r, _, _ := (&fakeRemote{}).ReadRemote(t.Context(), topology.LogID{}, 1, from, from+topology.Offset(n*batchRecords), n*batchSize, nil)
+		return r.Batches
 	}
 	logs := make([]topology.LogID, 2*maxCachedRanges)
 	for i := range logs {
 		logs[i].Partition = topology.Partition(i)
-		p.keep(logs[i], 0, chunks(0, 3))
+		p.keep(logs[i], 0, batches(0, 3))
 	}
 	for i, log := range logs {
-		if r := p.read(log, 5, 1000, 1); (len(r.Chunks) > 0) != (i >= maxCachedRanges) {
-			t.Errorf("log %d: %d chunks", i, len(r.Chunks))
+		if r := p.read(log, 5, 1000, 1); (len(r.Batches) > 0) != (i >= maxCachedRanges) {
+			t.Errorf("log %d: %d chunks", i, len(r.Batches))
 		}
 	}
 	log := logs[len(logs)-1]
-	if r := p.read(log, 12, 1000, 2*chunkSize); len(r.Chunks) != 2 || r.Chunks[0].Header.BaseOffset != 10 || r.Next != 30 {
+	if r := p.read(log, 12, 1000, 2*batchSize); len(r.Batches) != 2 || r.Batches[0].Header.BaseOffset != 10 || r.Next != 30 {
 		t.Errorf("%v", r)
 	}
-	if r := p.read(log, 12, 20, 1<<20); len(r.Chunks) != 1 || r.Next != 20 {
+	if r := p.read(log, 12, 20, 1<<20); len(r.Batches) != 1 || r.Next != 20 {
 		t.Errorf("beyond what is missing: %v", r)
 	}
-	if r := p.read(log, 30, 1000, 1<<20); len(r.Chunks) != 0 {
+	if r := p.read(log, 30, 1000, 1<<20); len(r.Batches) != 0 {
 		t.Errorf("behind what is kept: %v", r)
 	}
-	p.keep(log, 25, chunks(0, 3)) // in place of the other
-	if r := p.read(log, 5, 1000, 1<<20); len(r.Chunks) != 0 || len(p.list) != maxCachedRanges {
+	p.keep(log, 25, batches(0, 3)) // in place of the other
+	if r := p.read(log, 5, 1000, 1<<20); len(r.Batches) != 0 || len(p.list) != maxCachedRanges {
 		t.Errorf("%v, %d pieces", r, len(p.list))
 	}
-	p.keep(log, 100, chunks(100, 2*ReadBytes/chunkSize+1))
-	if r := p.read(log, 100, 1000, 1); len(r.Chunks) != 0 {
+	p.keep(log, 100, batches(100, 2*ReadBytes/batchSize+1))
+	if r := p.read(log, 100, 1000, 1); len(r.Batches) != 0 {
 		t.Errorf("a piece that is too large is kept")
 	}
 	p.keep(log, 100, nil)
@@ -144,7 +144,7 @@ func TestRemoteReadReleasesItsSlot(t *testing.T) {
 		if err := turn.Acquire(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
-		_, _, got := l.read(t.Context(), topology.LogID{}, 1, 0, 50*chunkSize, nil, &turn)
+		_, _, got := l.read(t.Context(), topology.LogID{}, 1, 0, 50*batchSize, nil, &turn)
 		if (got != nil) != (err != nil) || err != nil && !errors.Is(got, ErrGap) {
 			t.Errorf("%v, want %v", got, err)
 		}

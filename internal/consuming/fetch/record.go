@@ -16,7 +16,7 @@ import (
 var ErrNoRecord = topology.ErrGone
 
 // BatchAt reads a dense batch that contains an offset. Errors other than ErrNoRecord are transient.
-func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
+func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Batch, error) {
 	c, err := rd.storedAt(ctx, t, p, at, work)
 	if err != nil {
 		return c, err
@@ -25,35 +25,35 @@ func (rd *Reader) BatchAt(ctx context.Context, t *topology.Topic, p topology.Par
 }
 
 // storedAt reads the batch that covers an offset.
-func (rd *Reader) storedAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Chunk, error) {
+func (rd *Reader) storedAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (data.Batch, error) {
 	r, err := rd.Read(ctx, work, t, p, at, 1, &Slot{})
 	var out *topology.OutOfRange
 	beyond := errors.As(err, &out) && at >= out.End
 	switch {
 	case beyond:
 	case out != nil:
-		return data.Chunk{}, ErrNoRecord
+		return data.Batch{}, ErrNoRecord
 	case err != nil:
-		return data.Chunk{}, err
+		return data.Batch{}, err
 	}
-	for _, c := range r.Chunks {
+	for _, c := range r.Batches {
 		if c.Header.BaseOffset <= at && at < c.Header.Next() {
 			return c, nil
 		}
 	}
 	if rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
-		return data.Chunk{}, ErrGap
+		return data.Batch{}, ErrGap
 	}
-	return data.Chunk{}, ErrNoRecord
+	return data.Batch{}, ErrNoRecord
 }
 
 // RecordAt returns one record and its generation version. The record is valid until work is reused.
 func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (*recordbatch.Record, topology.Version, error) {
-	chunk, err := rd.storedAt(ctx, t, p, at, work)
+	batch, err := rd.storedAt(ctx, t, p, at, work)
 	if err != nil {
 		return nil, 0, err
 	}
-	records, err := work.Decode(&chunk)
+	records, err := work.Decode(&batch)
 	if errors.Is(err, ErrNoMemory) {
 		return nil, 0, err
 	}
@@ -62,7 +62,7 @@ func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Pa
 	}
 	for i := range records {
 		if records[i].Offset == at {
-			return &records[i], chunk.Header.Version, nil
+			return &records[i], batch.Header.Version, nil
 		}
 	}
 	return nil, 0, ErrNoRecord

@@ -23,32 +23,32 @@ type remoteCache struct {
 // cachedRange is an immutable copy of a run of batches.
 type cachedRange struct {
 	log     topology.LogID
-	batches []data.Chunk // contiguous
+	batches []data.Batch // contiguous
 	added   time.Time
 }
 
 // keep caches a copy of the contiguous batches starting at from, replacing any entry that contains
 // that offset. It ignores oversized runs.
-func (p *remoteCache) keep(log topology.LogID, from topology.Offset, chunks []data.Chunk) {
-	for len(chunks) > 0 && chunks[0].Header.Next() <= from {
-		chunks = chunks[1:]
+func (p *remoteCache) keep(log topology.LogID, from topology.Offset, batches []data.Batch) {
+	for len(batches) > 0 && batches[0].Header.Next() <= from {
+		batches = batches[1:]
 	}
 	size := 0
-	for i := range chunks {
-		if i > 0 && chunks[i].Header.BaseOffset != chunks[i-1].Header.Next() {
-			chunks = chunks[:i]
+	for i := range batches {
+		if i > 0 && batches[i].Header.BaseOffset != batches[i-1].Header.Next() {
+			batches = batches[:i]
 			break
 		}
-		size += len(chunks[i].Bytes)
+		size += len(batches[i].Bytes)
 	}
 	if size == 0 || size > 2*ReadBytes {
 		return
 	}
-	b, list := make([]byte, 0, size), make([]data.Chunk, len(chunks))
-	for i := range chunks {
+	b, list := make([]byte, 0, size), make([]data.Batch, len(batches))
+	for i := range batches {
 		at := len(b)
-		b = append(b, chunks[i].Bytes...)
-		list[i] = data.Chunk{Header: chunks[i].Header, Bytes: b[at:len(b):len(b)]}
+		b = append(b, batches[i].Bytes...)
+		list[i] = data.Batch{Header: batches[i].Header, Bytes: b[at:len(b):len(b)]}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,20 +85,20 @@ func (p *remoteCache) read(log topology.LogID, from, to topology.Offset, maxByte
 	for k.batches[first].Header.Next() <= from {
 		first++
 	}
-	r.Chunks = fit(k.batches[first:], to, maxBytes)
-	if n := len(r.Chunks); n > 0 {
-		r.Next = r.Chunks[n-1].Header.Next()
+	r.Batches = fit(k.batches[first:], to, maxBytes)
+	if n := len(r.Batches); n > 0 {
+		r.Next = r.Batches[n-1].Header.Next()
 	}
 	return r
 }
 
 // fit returns the batches that start below to and fit in maxBytes. The first may exceed maxBytes.
-func fit(chunks []data.Chunk, to topology.Offset, maxBytes int) []data.Chunk {
+func fit(batches []data.Batch, to topology.Offset, maxBytes int) []data.Batch {
 	size := 0
-	for i := range chunks {
-		if size += len(chunks[i].Bytes); chunks[i].Header.BaseOffset >= to || i > 0 && size > maxBytes {
-			return chunks[:i:i]
+	for i := range batches {
+		if size += len(batches[i].Bytes); batches[i].Header.BaseOffset >= to || i > 0 && size > maxBytes {
+			return batches[:i:i]
 		}
 	}
-	return chunks
+	return batches
 }

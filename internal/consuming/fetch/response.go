@@ -42,14 +42,14 @@ func NewResponse(e core.Encoding) *Response {
 }
 
 // Pin returns the location of c, valid until Release, or zero if the response must copy c.
-func (b *Response) Pin(c *data.Chunk) core.FileRange {
+func (b *Response) Pin(c *data.Batch) core.FileRange {
 	if !b.sendFile {
 		return core.FileRange{}
 	}
 	return pin(&b.pins, c)
 }
 
-func pin(pins *data.Pins, c *data.Chunk) core.FileRange {
+func pin(pins *data.Pins, c *data.Batch) core.FileRange {
 	file, pos := pins.Add(c)
 	if file == nil {
 		return core.FileRange{}
@@ -162,7 +162,7 @@ func (w *Scratch) ReserveRecords(records []recordbatch.Record) bool {
 
 // Decode returns the records of c, which are valid until w is used again. Any error other than
 // ErrNoMemory means that the batch was stored corrupt.
-func (w *Scratch) Decode(c *data.Chunk) ([]recordbatch.Record, error) {
+func (w *Scratch) Decode(c *data.Batch) ([]recordbatch.Record, error) {
 	size := recordbatch.DecodedSize(c.Header, c.Bytes)
 	w.decodedBytes, w.expanded = max(w.decodedBytes, size), w.expanded+size
 	if !w.Reserve(0, 0) {

@@ -131,7 +131,7 @@ func (s *timeSearch) extend(ctx context.Context, i int) (bool, error) {
 			s.spans = append(s.spans, timeSpan{from: last.to, to: last.to, bound: noTimestamp})
 			continue
 		}
-		next, err := s.read(ctx, last.to, func(c *data.Chunk, work *Scratch) {
+		next, err := s.read(ctx, last.to, func(c *data.Batch, work *Scratch) {
 			last.bytes += len(c.Bytes)
 			if c.Header.BoundsTimestamps() {
 				last.bound = max(last.bound, c.Header.MaxTimestamp)
@@ -155,7 +155,7 @@ func (s *timeSearch) extend(ctx context.Context, i int) (bool, error) {
 func (s *timeSearch) search(ctx context.Context, span *timeSpan, timestamp int64) (_ core.FoundOffset, err error) {
 	found, bound := core.NoOffset, int64(noTimestamp)
 	for at := max(span.from, s.bounds.From); at < span.to; {
-		at, err = s.read(ctx, at, func(c *data.Chunk, work *Scratch) {
+		at, err = s.read(ctx, at, func(c *data.Batch, work *Scratch) {
 			if found != core.NoOffset {
 				return
 			}
@@ -181,7 +181,7 @@ func (s *timeSearch) search(ctx context.Context, span *timeSpan, timestamp int64
 
 // read visits the batches of one catch-up read and returns the offset after them. visit may ignore
 // the errors of Decode: no consumer sees a corrupt batch, and a read that lacked memory is repeated.
-func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(*data.Chunk, *Scratch)) (_ topology.Offset, err error) {
+func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(*data.Batch, *Scratch)) (_ topology.Offset, err error) {
 	var r Result
 	queueErr := s.rd.Memory.Run(ctx, func(mem *Reservation) bool {
 		work := new(Response).Begin(mem)
@@ -192,8 +192,8 @@ func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(
 		}
 		defer slot.Release()
 		r, err = s.rd.Read(ctx, work, s.topic, s.partition, from, ReadBytes, &slot)
-		for i := 0; err == nil && i < len(r.Chunks); i++ {
-			visit(&r.Chunks[i], work)
+		for i := 0; err == nil && i < len(r.Batches); i++ {
+			visit(&r.Batches[i], work)
 		}
 		return !mem.Starved()
 	})

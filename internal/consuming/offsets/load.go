@@ -112,7 +112,7 @@ func (s *Store) replay(l *Log, upto topology.Offset) error {
 				Int64("from", int64(d.From)).Int64("to", int64(d.To)).
 				Msg("committed offsets were lost; affected groups resume from an earlier offset")
 		}
-		for _, c := range r.Chunks {
+		for _, c := range r.Batches {
 			records, err := decoder.Decode(c.Bytes)
 			if err != nil {
 				return fmt.Errorf("offsets log %s/%d at %d: %w", l.id.Topic, l.id.Partition, c.Header.BaseOffset, err)
@@ -121,7 +121,7 @@ func (s *Store) replay(l *Log, upto topology.Offset) error {
 			s.applyRecords(l, records, upto)
 			l.mu.Unlock()
 		}
-		if r.Next <= l.applied && len(r.Chunks) == 0 {
+		if r.Next <= l.applied && len(r.Batches) == 0 {
 			return fmt.Errorf("offsets log %s/%d ends at %d, before %d", l.id.Topic, l.id.Partition, l.applied, upto)
 		}
 		l.mu.Lock()

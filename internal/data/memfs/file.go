@@ -79,10 +79,10 @@ func (f *file) write(bufs [][]byte, off int64) error {
 func (f *file) put(b []byte, off int64) bool {
 	size, end := int64(len(f.n.data)), off+int64(len(b))
 	if end > size {
-		room := f.fs.grow(end - size)
-		if fit := size + room; fit < end {
+		space := f.fs.grow(end - size)
+		if fit := size + space; fit < end {
 			if fit <= off {
-				f.fs.used -= room
+				f.fs.used -= space
 				return false
 			}
 			b, end = b[:fit-off], fit
@@ -141,8 +141,8 @@ func (f *file) Truncate(size int64) error {
 		return err
 	}
 	if was := int64(len(f.n.data)); size > was {
-		if room := f.fs.grow(size - was); room < size-was {
-			f.fs.used -= room
+		if space := f.fs.grow(size - was); space < size-was {
+			f.fs.used -= space
 			return syscall.ENOSPC
 		}
 	} else {
@@ -163,8 +163,8 @@ func (f *file) Allocate(size int64) error {
 	if size <= was {
 		return nil
 	}
-	if room := f.fs.grow(size - was); room < size-was {
-		f.fs.used -= room
+	if space := f.fs.grow(size - was); space < size-was {
+		f.fs.used -= space
 		return syscall.ENOSPC
 	}
 	f.resize(size)

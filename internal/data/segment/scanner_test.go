@@ -12,17 +12,17 @@ import (
 // FuzzScanner reads anything as a segment: no panic, no endless loop, and what is served is in its place.
 func FuzzScanner(f *testing.F) {
 	f.Add([]byte{})
-	var chunks []byte
+	var batches []byte
 	for i := range 3 {
 		var builder recordbatch.Builder
 		builder.Reset(int64(i))
 		builder.Append(&recordbatch.Record{Value: []byte("value")})
-		at := len(chunks)
-		chunks = builder.Seal(chunks)
-		recordbatch.SetPosition(chunks[at:], topology.Offset(i), 1)
+		at := len(batches)
+		batches = builder.Seal(batches)
+		recordbatch.SetPosition(batches[at:], topology.Offset(i), 1)
 	}
-	f.Add(chunks)
-	f.Add(append(slices.Clone(chunks[:30]), chunks...))
+	f.Add(batches)
+	f.Add(append(slices.Clone(batches[:30]), batches...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		w := Scanner{File: bytes.NewReader(b), Size: int64(len(b)), Until: 1 << 40, AnyVersion: true, Step: 64}
 		for range len(b) + 2 {

@@ -131,8 +131,8 @@ func (d *Keys) read(ctx context.Context, log topology.LogID, s *keyScan, full bo
 		if len(res.Missing) > 0 {
 			return found, d.restartScan(log, s, res.Missing[0].From)
 		}
-		for i := range res.Chunks {
-			c := &res.Chunks[i]
+		for i := range res.Batches {
+			c := &res.Batches[i]
 			if c.Header.Idempotent() {
 				found = s.collect(found, c, &decoder)
 			}
@@ -188,7 +188,7 @@ func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.O
 
 // collect gathers the marks of one batch. A request counts once all its records have been seen
 // consecutively.
-func (s *keyScan) collect(found []foundKey, c *data.Chunk, decoder *recordbatch.Decoder) []foundKey {
+func (s *keyScan) collect(found []foundKey, c *data.Batch, decoder *recordbatch.Decoder) []foundKey {
 	records, err := decoder.Decode(c.Bytes)
 	if err != nil {
 		return found // the store reports corrupt batches

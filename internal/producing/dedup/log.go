@@ -21,8 +21,8 @@ type LogReader interface {
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	// ReadTo is Read up to a given offset, which may lie above the high watermark.
 	ReadTo(log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
-	// Stretches returns the first offset of each generation that wrote the log, in ascending order.
-	Stretches(log topology.LogID) []data.Stretch
+	// Spans returns the first offset of each generation that wrote the log, in ascending order.
+	Spans(log topology.LogID) []data.Span
 	// Begin returns the first offset of the generation that this broker leads, or false until it is
 	// open for replication. A new leader may still lack records below that offset (P2).
 	Begin(log topology.LogID) (topology.Offset, bool)

@@ -167,13 +167,13 @@ var errNeedSnapshot = errors.New("the log has not been scanned")
 
 // logSnapshot holds the bounds and generations of a log.
 type logSnapshot struct {
-	info      data.LogInfo
-	stretches []data.Stretch
+	info  data.LogInfo
+	spans []data.Span
 }
 
 // snapshot may wait for the disk, so it must run without p.mu, which appends to every log take.
 func (p *Sequences) snapshot(log topology.LogID) *logSnapshot {
-	return &logSnapshot{info: p.logs.Info(log), stretches: p.logs.Stretches(log)}
+	return &logSnapshot{info: p.logs.Info(log), spans: p.logs.Spans(log)}
 }
 
 // decide implements Admit. If it needs seen and that is nil, it returns errNeedSnapshot.
@@ -261,11 +261,11 @@ func (s *StoredBatch) fate(gen topology.GenerationID, seen *logSnapshot) fate {
 
 // within reports whether s, which ends at end, lies in its generation's offset range.
 func (l *logSnapshot) within(s *StoredBatch, end topology.Offset) bool {
-	for i, st := range l.stretches {
+	for i, st := range l.spans {
 		if st.Version != s.Version || s.Base < st.First {
 			continue
 		}
-		if i+1 == len(l.stretches) || end <= l.stretches[i+1].First {
+		if i+1 == len(l.spans) || end <= l.spans[i+1].First {
 			return true
 		}
 	}

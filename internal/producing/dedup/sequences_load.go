@@ -126,7 +126,7 @@ func (l *loader) scan(ctx context.Context, next topology.Offset, remote bool) er
 			continue
 		}
 		res, grown, err := l.logs.ReadTo(l.log, next, l.end, scanBytes, buf)
-		missing := func() bool { return len(res.Chunks) == 0 || res.Chunks[0].Header.BaseOffset > next }
+		missing := func() bool { return len(res.Batches) == 0 || res.Batches[0].Header.BaseOffset > next }
 		fetched := remote && missing()
 		if fetched {
 			res, grown, err = l.logs.ReadRemote(ctx, l.log, next, l.end, scanBytes, grown)
@@ -138,7 +138,7 @@ func (l *loader) scan(ctx context.Context, next topology.Offset, remote bool) er
 			return topology.ErrUnavailable // a gap is being repaired (P6)
 		}
 		buf = grown
-		for _, c := range res.Chunks {
+		for _, c := range res.Batches {
 			if c.Header.BaseOffset > next {
 				break
 			}

@@ -110,16 +110,16 @@ func (m *model) OffsetForTime(_ topology.LogID, t time.Time) (at topology.Offset
 	return at, nil
 }
 
-func (m *model) Stretches(topology.LogID) (all []data.Stretch) {
+func (m *model) Spans(topology.LogID) (all []data.Span) {
 	for _, h := range m.log[m.localFrom:] {
-		all = append(all, data.Stretch{Version: h.Version, First: h.BaseOffset})
+		all = append(all, data.Span{Version: h.Version, First: h.BaseOffset})
 	}
-	return slices.CompactFunc(all, func(a, b data.Stretch) bool { return a.Version == b.Version })
+	return slices.CompactFunc(all, func(a, b data.Span) bool { return a.Version == b.Version })
 }
 
 func (m *model) read(from, to topology.Offset) (res data.ReadResult, _ []byte, _ error) {
 	for res.Next = from; res.Next < min(to, from+7); res.Next++ {
-		res.Chunks = append(res.Chunks, data.Chunk{Header: m.log[res.Next]})
+		res.Batches = append(res.Batches, data.Batch{Header: m.log[res.Next]})
 	}
 	return res, nil, nil
 }

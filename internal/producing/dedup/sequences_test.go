@@ -130,7 +130,7 @@ func (l *tailLog) Read(_ topology.LogID, from topology.Offset, _ int, buf []byte
 	}
 	res := data.ReadResult{Next: l.end}
 	for at := from; at < l.end; at++ {
-		res.Chunks = append(res.Chunks, data.Chunk{Header: l.head(at)})
+		res.Batches = append(res.Batches, data.Batch{Header: l.head(at)})
 	}
 	return res, buf, nil
 }
@@ -139,8 +139,8 @@ func (l *tailLog) ReadTo(log topology.LogID, from, _ topology.Offset, maxBytes i
 	return l.Read(log, from, maxBytes, buf)
 }
 
-func (l *tailLog) Stretches(log topology.LogID) []data.Stretch {
-	return []data.Stretch{{Version: 1}}
+func (l *tailLog) Spans(log topology.LogID) []data.Span {
+	return []data.Span{{Version: 1}}
 }
 
 // Before a client is told that its batch is new the tail of the log is known: a process that was there when it was written
@@ -238,7 +238,7 @@ func (l *hwLog) Info(topology.LogID) data.LogInfo {
 	return data.LogInfo{HighWatermark: l.hw, End: l.end}
 }
 
-func (l *hwLog) Stretches(topology.LogID) []data.Stretch { return []data.Stretch{{Version: 3}} }
+func (l *hwLog) Spans(topology.LogID) []data.Span { return []data.Span{{Version: 3}} }
 
 // F15.1: a duplicate is answered when its original is on a majority, not before.
 func TestDuplicateWaitsForTheMajority(t *testing.T) {

@@ -345,7 +345,7 @@ func (l listed) Ask(context.Context) (discovery.Cluster, error) {
 }
 
 // Brokers that are not listed any more are shown as long as they answer (O10).
-func TestLeaversAreShown(t *testing.T) {
+func TestDecommissioningBrokersAreShown(t *testing.T) {
 	members, err := discovery.NewMembers(discovery.MembersConfig{Self: 0, Source: listed{{"a", "b", "c", "d"}, {"a", "b"}}})
 	if err != nil {
 		t.Fatal(err)

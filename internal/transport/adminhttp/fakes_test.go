@@ -179,11 +179,11 @@ func (w *world) ReadTo(log topology.LogID, from, to topology.Offset, _ int, buf 
 		return data.ReadResult{Next: damaged[0].To, Damaged: damaged}, buf, nil
 	}
 	h := recordbatch.Header{BaseOffset: from, Records: 1, Version: 1, CRC: uint32(from)}
-	return data.ReadResult{Next: from + 1, Chunks: []data.Chunk{{Header: h, Bytes: make([]byte, 10)}}}, buf, nil
+	return data.ReadResult{Next: from + 1, Batches: []data.Batch{{Header: h, Bytes: make([]byte, 10)}}}, buf, nil
 }
 
-func (w *world) Room() data.Room {
-	return data.Room{Total: 1000, Free: 500, Reserve: 60, Kept: 100, Full: w.full}
+func (w *world) DiskUsage() data.DiskUsage {
+	return data.DiskUsage{Total: 1000, Free: 500, Reserve: 60, Kept: 100, Full: w.full}
 }
 
 func (w *world) Groups(context.Context) []topology.GroupSummary {

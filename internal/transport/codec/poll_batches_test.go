@@ -25,12 +25,12 @@ func storedBatch(base topology.Offset, version topology.Version, values ...strin
 	for _, v := range values {
 		b.Append(&recordbatch.Record{Timestamp: 1_700_000_000_000, Key: []byte("k"), Value: []byte(v)})
 	}
-	chunk := b.Seal(nil)
-	recordbatch.SetPosition(chunk, base, version)
-	return chunk
+	batch := b.Seal(nil)
+	recordbatch.SetPosition(batch, base, version)
+	return batch
 }
 
-// docs/internals/formats.md, "Items of a poll", byte for byte: chunks that follow one another are one item; another generation, a
+// docs/internals/formats.md, "Items of a poll", byte for byte: batches that follow one another are one item; another generation, a
 // gap, a record delivered again and excluded offsets begin one of their own.
 func TestItemsArePinned(t *testing.T) {
 	orders, billing := &topology.Topic{Name: "orders", Partitions: 12}, &topology.Topic{Name: "b", Partitions: 1}

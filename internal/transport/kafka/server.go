@@ -47,7 +47,7 @@ type Broker struct {
 	Zone    string
 }
 
-// Config configures a Server. Only Guard, SCRAM, TLS, Room and Logger are optional.
+// Config configures a Server. Only Guard, SCRAM, TLS, ConnLimit and Logger are optional.
 type Config struct {
 	Core    core.Broker
 	Cluster Cluster
@@ -66,7 +66,7 @@ type Config struct {
 	MaxFrameBytes    int // of a Produce request
 	MaxBufferedBytes int // of any other request, which is held in memory at once
 	MaxConnections   int
-	Room             *httpd.Room // connection limit shared with other servers
+	ConnLimit        *httpd.ConnLimit // connection limit shared with other servers
 	DrainTimeout     time.Duration
 
 	FetchZstd string // auto, always or never
@@ -101,7 +101,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 
 	var conns sync.WaitGroup
 	ingest.Accept(ln, ctx.Done(), log, func(nc net.Conn) {
-		if s.open.Load() >= int64(s.cfg.MaxConnections) || !s.cfg.Room.Take() {
+		if s.open.Load() >= int64(s.cfg.MaxConnections) || !s.cfg.ConnLimit.Take() {
 			s.reject(nc, errTooManyConnections)
 			_ = nc.Close()
 			return
@@ -112,7 +112,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 			s.serveConn(requests, ctx, nc)
 			s.cfg.Metrics.connections.Dec()
 			s.open.Add(-1)
-			s.cfg.Room.Leave()
+			s.cfg.ConnLimit.Leave()
 		})
 	})
 	ingest.Drain(&conns, s.cfg.DrainTimeout, log, abort)

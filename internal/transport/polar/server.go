@@ -30,7 +30,7 @@ type Config struct {
 	Pending         *httpd.PendingConns // may be nil
 	MaxRequestBytes int                 // largest body of a frame; default 16 MiB
 	MaxConnections  int                 // further connections are closed at once; default 10000
-	Room            *httpd.Room         // connection limit shared with other servers; may be nil
+	ConnLimit       *httpd.ConnLimit    // connection limit shared with other servers; may be nil
 	MaxPending      int                 // frames awaiting a response before reading pauses; default 65536
 	StartupTimeout  time.Duration       // from connecting to the first frame; default 10s
 	FrameTimeout    time.Duration       // for receiving a started frame and for sending responses; default 30s
@@ -159,7 +159,7 @@ func (s *Server) Run(ctx context.Context) error {
 func (s *Server) admit(ctx context.Context, nc net.Conn) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.conns) >= s.cfg.MaxConnections || !s.cfg.Room.Take() {
+	if len(s.conns) >= s.cfg.MaxConnections || !s.cfg.ConnLimit.Take() {
 		s.refused.Inc()
 		_ = nc.Close()
 		return nil
@@ -180,7 +180,7 @@ func (s *Server) leave(c *conn) {
 	defer s.mu.Unlock()
 	delete(s.conns, c)
 	c.login.Remove()
-	s.cfg.Room.Leave()
+	s.cfg.ConnLimit.Leave()
 }
 
 func (s *Server) each(do func(*conn)) {

@@ -14,7 +14,7 @@ import (
 
 // BenchmarkHTTP posts over 64 connections, HTTP/1.1, no pipelining.
 func BenchmarkHTTP(b *testing.B) {
-	for _, door := range []string{"nethttp", "fast"} {
+	for _, listener := range []string{"nethttp", "fast"} {
 		for _, c := range []struct {
 			name  string
 			size  int
@@ -25,7 +25,7 @@ func BenchmarkHTTP(b *testing.B) {
 			{"single/1KiB/keyless", 1 << 10, 1, false},
 			{"ndjson100/1KiB/keyless", 1 << 10, 100, false},
 		} {
-			b.Run(door+"/"+c.name, func(b *testing.B) { benchmarkHTTP(b, door == "fast", c.size, c.lines, c.keyed) })
+			b.Run(listener+"/"+c.name, func(b *testing.B) { benchmarkHTTP(b, listener == "fast", c.size, c.lines, c.keyed) })
 		}
 	}
 }

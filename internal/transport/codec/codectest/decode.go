@@ -78,7 +78,7 @@ type BatchItem struct {
 	Next       int64
 	Deliveries int
 	Excluded   []int64
-	chunks     []byte
+	batches    []byte
 }
 
 // Values returns the delivered records as "topic/partition@offset=value".
@@ -86,7 +86,7 @@ func (it *BatchItem) Values(t testing.TB) []string {
 	t.Helper()
 	var list []string
 	var d recordbatch.Decoder
-	for b := it.chunks; len(b) > 0; {
+	for b := it.batches; len(b) > 0; {
 		h, err := recordbatch.Check(b)
 		if err != nil {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func ParseBatches(t testing.TB, b []byte) []BatchItem {
 		for range binary.BigEndian.Uint16(take(2)) {
 			it.Excluded = append(it.Excluded, int64(binary.BigEndian.Uint64(take(8))))
 		}
-		it.chunks = take(int(binary.BigEndian.Uint32(take(4))))
+		it.batches = take(int(binary.BigEndian.Uint32(take(4))))
 		items = append(items, it)
 	}
 	return items

@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// taken is the room on disk that a file has.
+// taken is the space on disk that a file has.
 func taken(t *testing.T, path string) int64 {
 	t.Helper()
 	var s syscall.Stat_t
@@ -23,12 +23,12 @@ func taken(t *testing.T, path string) int64 {
 	return s.Blocks * 512
 }
 
-// checkRoom holds the files that badger maps against the room they need: not one page of them may be without.
-func checkRoom(t *testing.T, db *DB) {
+// checkSpace holds the files that badger maps against the space they need: not one page of them may be without.
+func checkSpace(t *testing.T, db *DB) {
 	t.Helper()
 	for _, id := range []int{db.wal.id, db.wal.id + 1} {
-		if got := taken(t, db.walPath(id)); got < walRoom {
-			t.Errorf("log %d has room for %d bytes, want %d", id, got, walRoom)
+		if got := taken(t, db.walPath(id)); got < walSpace {
+			t.Errorf("log %d has room for %d bytes, want %d", id, got, walSpace)
 		}
 	}
 	if got := taken(t, filepath.Join(db.kv, "DISCARD")); got < 4096 {
@@ -54,17 +54,17 @@ func fillLog(t *testing.T, db *DB) {
 	}
 }
 
-// TestRoomTaken: the room of all mapped files is taken before they are written to, also after badger went on to the next
+// TestSpaceIsAllocated: the space of all mapped files is taken before they are written to, also after badger went on to the next
 // log some times, and the bound of what is in the log holds.
-func TestRoomTaken(t *testing.T) {
+func TestSpaceIsAllocated(t *testing.T) {
 	db := openDB(t, t.TempDir())
-	if done, err := allocate(db.wal.file, walRoom, false); err != nil || !done {
+	if done, err := allocate(db.wal.file, walSpace, false); err != nil || !done {
 		t.Skipf("this file system cannot preallocate: %v", err)
 	}
-	checkRoom(t, db)
+	checkSpace(t, db)
 	for range 3 {
 		fillLog(t, db)
-		checkRoom(t, db)
+		checkSpace(t, db)
 	}
 }
 
@@ -93,11 +93,11 @@ func TestCompaction(t *testing.T) {
 	}
 }
 
-// TestEnsureRoom: the owner of the disk is asked before each write, and nothing is written when it refuses.
-func TestEnsureRoom(t *testing.T) {
+// TestEnsureSpace: the owner of the disk is asked before each write, and nothing is written when it refuses.
+func TestEnsureSpace(t *testing.T) {
 	var calls, most atomic.Int64
 	var refuse atomic.Bool
-	db, err := Open(Config{Dir: t.TempDir(), EnsureRoom: func(n int64) error {
+	db, err := Open(Config{Dir: t.TempDir(), EnsureSpace: func(n int64) error {
 		calls.Add(1)
 		most.Store(max(most.Load(), n))
 		if refuse.Load() {
@@ -116,8 +116,8 @@ func TestEnsureRoom(t *testing.T) {
 		t.Errorf("asked %d times, for %d bytes at most; a small write needs none", calls.Load()-before, most.Load())
 	}
 	fillLog(t, db)
-	if most.Load() != rotationRoom {
-		t.Errorf("asked for %d bytes, going on to the next log needs %d", most.Load(), rotationRoom)
+	if most.Load() != rotationSpace {
+		t.Errorf("asked for %d bytes, going on to the next log needs %d", most.Load(), rotationSpace)
 	}
 	refuse.Store(true)
 	for _, n := range []int{1, 5000} {

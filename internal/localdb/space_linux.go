@@ -18,7 +18,7 @@ func freeBytes(dir string) (int64, error) {
 	}
 }
 
-// allocate takes room on disk for the first size bytes of f. With keepSize the file does not grow: the room is there for
+// allocate takes space on disk for the first size bytes of f. With keepSize the file does not grow: the space is there for
 // when it does. It reports false when the file system cannot do that.
 func allocate(f *os.File, size int64, keepSize bool) (bool, error) {
 	mode := uint32(0)
