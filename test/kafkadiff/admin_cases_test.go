@@ -31,7 +31,8 @@ func metadataCases(t *target) {
 	t.check("ACLs without authorizer", 3, &kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1})
 	t.check("SASL on an open port", 1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
 	group := t.group("meta")
-	for v := range int16(5) {
+	t.check("version 13", 13, metadata(topic))
+	for v := range int16(7) {
 		t.check(fmt.Sprint("coordinator v", v), v, &kmsg.FindCoordinatorRequest{CoordinatorKey: group, CoordinatorKeys: []string{group, ""}})
 	}
 }

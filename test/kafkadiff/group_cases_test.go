@@ -21,6 +21,7 @@ func groupCases(t *target) {
 	other := t.topic("unsubscribed", 1)
 	bad := func(name string, edit func(joinRequest)) { t.check("join, "+name, 9, with(join(g, "", topic), edit)) }
 	t.check("describe unknown", 5, describeGroups(g))
+	t.check("describe unknown, v6", 6, describeGroups(g))
 	t.check("heartbeat unknown", 4, heartbeat(g, 1, "x"))
 	t.check("sync unknown", 5, syncGroup(g, 1, "x"))
 	t.check("leave unknown v2", 2, leave(g, "x", nil))
@@ -59,6 +60,7 @@ func groupCases(t *target) {
 	t.check("sync again", 5, syncGroup(g, 1, a))
 	probe("Stable", 1)
 	t.check("delete with members", 2, &kmsg.DeleteGroupsRequest{Groups: []string{g}})
+	t.check("describe, v6", 6, describeGroups(g))
 	t.check("describe twice", 5, describeGroups(g, g))
 	bad("other protocol type", func(r joinRequest) { r.ProtocolType = "connect" })
 	bad("other protocol", func(r joinRequest) { r.Protocols[0].Name = "sticky" })

@@ -29,6 +29,7 @@ func produceCases(t *target) {
 	for v := int16(3); v <= 11; v++ {
 		t.check(fmt.Sprint("v", v), v, produce(topic, 0, good))
 	}
+	t.check("v12", 12, produce(t.topic("v12", 1), 0, good))
 	t.check("unknown topic", 9, produce("missing", 0, good))
 	t.check("bad topic name", 9, produce("a b", 0, good))
 	t.check("unknown partition", 9, produce(topic, 2, good))
@@ -115,6 +116,7 @@ func idempotenceCases(t *target) {
 	}
 	newID()
 	t.check("init", 4, &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1})
+	t.check("init v5", 5, &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1})
 	t.check("init again", 4, &kmsg.InitProducerIDRequest{ProducerID: id})
 	t.check("init with an empty transactional id", 4, &kmsg.InitProducerIDRequest{TransactionalID: new(""), ProducerID: -1, ProducerEpoch: -1})
 	t.check("first", 9, request(0, 0, 2))

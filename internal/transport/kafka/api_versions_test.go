@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 func TestAPITableIsDocumented(t *testing.T) {
@@ -36,5 +37,20 @@ func TestAPITableIsDocumented(t *testing.T) {
 	}
 	if len(documented) > 0 {
 		t.Errorf("docs/kafka.md lists %q, which the broker does not advertise", documented)
+	}
+}
+
+// kafka-python infers a broker's release from a few requests. If the user pins an earlier release, it
+// sends that release's versions of all others, whatever ApiVersions says.
+func TestServesTheVersionsOfKafka40(t *testing.T) {
+	t.Parallel()
+	served := map[int16]int16{}
+	for _, req := range advertisedRequests(t, nodetest.Start(t)) {
+		served[req.Key()] = max(served[req.Key()], req.GetVersion())
+	}
+	for key, got := range served {
+		if want, _ := kversion.V4_0_0().LookupMaxKeyVersion(key); got < want {
+			t.Errorf("%s ends at version %d; Kafka 4.0 has %d", kmsg.NameForKey(key), got, want)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -16,7 +17,7 @@ const classicGroupType = "classic"
 type groupAdminAPI struct{ cfg *Config }
 
 func (g groupAdminAPI) apis() []api {
-	return []api{timed(0, 5, g.list), timed(0, 5, g.describe), timed(0, 2, g.delete)}
+	return []api{timed(0, 5, g.list), timed(0, 6, g.describe), timed(0, 2, g.delete)}
 }
 
 func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
@@ -56,6 +57,9 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 			continue
 		}
 		group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
+		if err == nil && group.State == core.GroupDead && req.Version >= 6 {
+			err, out.ErrorMessage = topology.ErrUnknownGroup, new("the group does not exist")
+		}
 		out.Group, out.ErrorCode, out.State, out.ProtocolType = name, groupErrors.code(err), string(group.State), group.ProtocolType
 		for _, m := range group.Members {
 			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost}

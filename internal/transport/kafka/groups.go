@@ -49,7 +49,7 @@ type groupAPI struct{ cfg *Config }
 
 func (g groupAPI) apis() []api {
 	return []api{
-		timed(0, 4, g.findCoordinator), handle(0, 9, g.join), handle(0, 5, g.sync),
+		timed(0, 6, g.findCoordinator), handle(0, 9, g.join), handle(0, 5, g.sync),
 		handle(0, 4, g.heartbeat), handle(0, 5, g.leave), handle(0, 1, rejectKIP848),
 	}
 }

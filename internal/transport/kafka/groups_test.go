@@ -166,7 +166,11 @@ func testGroupLifecycle(t *testing.T, b *nodetest.Broker, version int16) {
 	g.expectOffset(-1, "", nil)
 	g.expect("delete", g.delete(), nil)
 	g.expect("delete again", g.delete(), kerr.GroupIDNotFound)
-	if d := g.describe(); d.State != "Dead" || d.ErrorCode != 0 {
+	var deadCode int16
+	if version >= 6 {
+		deadCode = kerr.GroupIDNotFound.Code
+	}
+	if d := g.describe(); d.State != "Dead" || d.ErrorCode != deadCode {
 		t.Errorf("description after deletion = %+v", d)
 	}
 	want := kerr.IllegalGeneration

@@ -31,7 +31,7 @@ var metadataErrors = errorMap{
 type metadataAPI struct{ cfg *Config }
 
 func (m metadataAPI) apis() []api {
-	return []api{handle(0, 12, m.metadata), handle(0, 2, m.describeCluster), handle(0, 0, m.describeTopicPartitions)}
+	return []api{handle(0, 13, m.metadata), handle(0, 2, m.describeCluster), handle(0, 0, m.describeTopicPartitions)}
 }
 
 func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {

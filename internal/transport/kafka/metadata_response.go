@@ -13,7 +13,7 @@ const (
 	metadataPartitionBytes = 48
 )
 
-// metadataResponse is a Metadata response in versions 0 to 12. It describes each partition while
+// metadataResponse is a Metadata response in versions 0 to 13. It describes each partition while
 // encoding it, where kmsg would need 100 more bytes for each.
 type metadataResponse struct {
 	kmsg.MetadataResponse // without Topics
@@ -44,6 +44,9 @@ func (r *metadataResponse) AppendTo(b []byte) []byte {
 func (r *metadataResponse) appendEnd(b []byte) []byte {
 	if 8 <= r.Version && r.Version <= 10 {
 		b = kbin.AppendInt32(b, r.AuthorizedOperations)
+	}
+	if r.Version >= 13 {
+		b = kbin.AppendInt16(b, r.ErrorCode)
 	}
 	return r.appendTags(b)
 }

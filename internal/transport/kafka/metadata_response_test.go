@@ -14,7 +14,7 @@ func TestMetadataEncodingMatchesKmsg(t *testing.T) {
 	id, p := uuid.New(), kmsg.MetadataResponseTopicPartition{Leader: 2, LeaderEpoch: 7, Replicas: []int32{2, 0, 1}, ISR: []int32{2, 0}, OfflineReplicas: []int32{1}}
 	second := p
 	second.Partition = 1
-	for version := range int16(13) {
+	for version := range int16(14) {
 		want := kmsg.MetadataResponse{
 			Version: version, ClusterID: new("c"), ControllerID: 1, AuthorizedOperations: 5,
 			Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "h", Port: 9092, Rack: new("z")}},

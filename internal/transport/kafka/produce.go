@@ -22,8 +22,8 @@ type produceAPI struct{ cfg *Config }
 func (a produceAPI) apis() []api {
 	return []api{
 		// Versions 0 to 2 are rejected, but librdkafka stops compressing unless they are advertised.
-		pipeline(0, 11, a.produce),
-		handle(0, 4, a.initProducerID),
+		pipeline(0, 12, a.produce),
+		handle(0, 5, a.initProducerID),
 		timed(0, 0, a.describeProducers),
 	}
 }
