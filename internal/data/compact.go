@@ -314,7 +314,7 @@ func (p *compactionPass) isolateLost() ([]OffsetRange, error) {
 			continue
 		}
 		seg := l.segs[i]
-		size, err := p.log.fs.Stat(p.log.dir.SegmentPath(l.id, seg.Base))
+		size, err := p.log.dir.Size(l.id, seg.Base)
 		if err == nil && size > seg.Size {
 			l.rewrites++
 			err = l.truncateFile(seg, seg.Size)

@@ -17,5 +17,6 @@
 // The subpackages own the formats. A torn write is detected in journal/scan.go (journal records) and
 // segment/scanner.go (batches); recovery_torn.go decides what to keep. A new kind of segment needs a
 // name and a way to open it as a vfs.File in segment/dir.go, any state of its own in
-// segment/segment.go, and discovery in log_load.go.
+// segment/segment.go, and discovery in log_load.go. All other code lists, measures and reads
+// segments only through segment.Dir.
 package data

@@ -45,7 +45,7 @@ func (l *log) load() error {
 			}
 			continue
 		}
-		size, err := l.fs.Stat(l.dir.SegmentPath(l.id, base))
+		size, err := l.dir.Size(l.id, base)
 		if err != nil {
 			return fmt.Errorf("segment %d of %s: %w", base, l.id, err)
 		}

@@ -308,7 +308,7 @@ func (rec *recovery) trimFiles(l *log) error {
 			continue
 		}
 		seg := l.segs[i]
-		size, err := rec.fs.Stat(rec.dir.SegmentPath(l.id, base))
+		size, err := rec.dir.Size(l.id, base)
 		if err != nil {
 			return err
 		}

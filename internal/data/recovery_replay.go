@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/journal"
@@ -162,12 +161,11 @@ func (rec *recovery) replayGap(l *log, e journal.Entry) error {
 
 // recreateSegment replaces a segment's file with a copy that starts with b.
 func (rec *recovery) recreateSegment(l *log, seg *segment.Segment, b []byte) error {
-	name := rec.dir.SegmentPath(l.id, seg.Base)
-	size, err := rec.fs.Stat(name)
+	size, err := rec.dir.Size(l.id, seg.Base)
 	if err != nil {
 		return err
 	}
-	f, err := rec.fs.Open(name, os.O_RDONLY)
+	f, err := rec.dir.OpenSegment(l.id, seg.Base, segment.MustExist)
 	if err != nil {
 		return err
 	}

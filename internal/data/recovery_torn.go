@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/journal"
@@ -57,22 +56,19 @@ func (rec *recovery) replayTorn(r journal.Record, body []byte) error {
 
 // intactBatches reads an entry's batches from the segment; nil unless they are valid and begin at end.
 func (rec *recovery) intactBatches(e journal.Entry, end topology.Offset) ([]byte, error) {
-	name := rec.dir.SegmentPath(e.Log, e.Segment)
-	size, err := rec.fs.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && size < e.Pos+int64(e.Size) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
 	if l := rec.logs.lookup(e.Log); l != nil && (l.last.Exists && (e.Segment < l.last.Base || e.Segment == l.last.Base && e.Pos != l.last.Size) || e.First != end) {
 		return nil, nil
 	}
-	f, err := rec.fs.Open(name, os.O_RDONLY)
-	if err != nil {
+	f, err := rec.dir.OpenSegment(e.Log, e.Segment, segment.MustExist)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+	if size, err := f.Size(); err != nil || size < e.Pos+int64(e.Size) {
+		return nil, err
+	}
 	b := make([]byte, e.Size)
 	if _, err := f.ReadAt(b, e.Pos); err != nil {
 		return nil, err

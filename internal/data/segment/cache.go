@@ -63,7 +63,7 @@ func (c *Cache) Acquire(id topology.LogID, seg *Segment, mode OpenMode) (*Handle
 		if h != nil {
 			return h, nil
 		}
-		f, err := c.dir.OpenFile(c.dir.SegmentPath(id, seg.Base), mode)
+		f, err := c.dir.OpenSegment(id, seg.Base, mode)
 		if err != nil {
 			return nil, err
 		}
@@ -76,7 +76,7 @@ func (c *Cache) Acquire(id topology.LogID, seg *Segment, mode OpenMode) (*Handle
 // Reopen is Acquire for a caller that got no handle from Lookup and has since released its log's
 // lock. It returns nil, nil if the segment was dropped meanwhile.
 func (c *Cache) Reopen(id topology.LogID, seg *Segment, drops int) (*Handle, error) {
-	f, err := c.dir.OpenFile(c.dir.SegmentPath(id, seg.Base), MustExist)
+	f, err := c.dir.OpenSegment(id, seg.Base, MustExist)
 	if err == nil {
 		return c.insert(seg, f, drops), nil
 	}

@@ -98,6 +98,16 @@ func (p Dir) SegmentPath(id topology.LogID, base topology.Offset) string {
 	return p.file(id, base, segmentExt)
 }
 
+// OpenSegment opens a segment, bypassing the cache.
+func (p Dir) OpenSegment(id topology.LogID, base topology.Offset, mode OpenMode) (vfs.File, error) {
+	return p.OpenFile(p.SegmentPath(id, base), mode)
+}
+
+// Size returns the size of a segment.
+func (p Dir) Size(id topology.LogID, base topology.Offset) (int64, error) {
+	return p.FS.Stat(p.SegmentPath(id, base))
+}
+
 // IndexFile returns the index file of a segment.
 func (p Dir) IndexFile(id topology.LogID, base topology.Offset) index.File {
 	return index.File{FS: p.FS, Name: p.file(id, base, indexExt), Base: base}
