@@ -1,4 +1,4 @@
-// Package wait provides interruptible sleeps.
+// Package wait provides interruptible sleeps and retry backoff.
 package wait
 
 import (
