@@ -36,7 +36,7 @@ func (g *gossiper) ReadBrokerIsUp(ctx context.Context, to, about topology.Ordina
 	if to == g.me {
 		return g.IsHostUp(about), nil
 	}
-	a, err := send[upMessage](ctx, g, to, "up", pathUp, upMessage{Ordinal: about})
+	a, err := send[upMessage](ctx, g, to, "up", pathUp, upMessage{Ordinal: about}, maxCall)
 	return a.Up, err
 }
 
@@ -61,7 +61,7 @@ func (g *gossiper) SendGoodbye(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, o := range g.peers.peersUp() {
 		all.Go(func() {
-			if _, err := send[struct{}](ctx, g, o, "goodbye", pathGoodbye, originMessage{g.me}); err != nil {
+			if _, err := send[struct{}](ctx, g, o, "goodbye", pathGoodbye, originMessage{g.me}, maxCall); err != nil {
 				g.log.Debug().Err(err).Int("peer", int(o)).Msg("goodbye")
 			}
 		})

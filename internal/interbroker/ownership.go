@@ -24,18 +24,7 @@ func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name s
 		}
 		return resp, nil
 	}
-	body, err := json.Marshal(message)
-	if err != nil {
-		return resp, fmt.Errorf("%s: %w", name, err)
-	}
-	answer, err := g.peers.post(ctx, to, name, pathOwnership+name, body, maxDecision)
-	if err != nil {
-		return resp, err
-	}
-	if err := json.Unmarshal(answer, &resp); err != nil {
-		return resp, fmt.Errorf("%s: response from broker %d: %w: %w", name, to, errMessage, err)
-	}
-	return resp, nil
+	return send[Resp](ctx, g, to, name, pathOwnership+name, message, maxDecision)
 }
 
 func (e *env) owner(ctx context.Context, from topology.Ordinal, req any) (any, error) {
@@ -144,13 +133,13 @@ type originMessage struct {
 }
 
 // send is a call with JSON in both directions.
-func send[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name, path string, req any) (Resp, error) {
+func send[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name, path string, req any, limit int) (Resp, error) {
 	var resp Resp
 	body, err := json.Marshal(req)
 	if err != nil {
 		return resp, fmt.Errorf("%s: %w", name, err)
 	}
-	answer, err := g.peers.post(ctx, to, name, path, body, maxCall)
+	answer, err := g.peers.post(ctx, to, name, path, body, limit)
 	if err != nil {
 		return resp, err
 	}

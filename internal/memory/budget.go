@@ -85,8 +85,5 @@ func (b *Budget) Wait(ctx context.Context, n int64, limit time.Duration) error {
 	}
 }
 
-// Contended reports whether a call of Wait is blocked.
-func (b *Budget) Contended() bool { return b.waiting.Load() > 0 }
-
 // Used returns the bytes currently reserved.
 func (b *Budget) Used() int64 { return b.used.Load() }

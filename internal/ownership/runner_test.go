@@ -292,20 +292,6 @@ func TestRunnerHandleRefusesWhatItDoesNotKnow(t *testing.T) {
 	})
 }
 
-func TestWaitChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newClub(t, 3)
-		defer c.stopAll()
-		n, err := c.runners[0].WaitChange(t.Context(), 0)
-		for ; err == nil; n, err = c.runners[0].WaitChange(t.Context(), n) {
-			if _, ok := c.runners[0].Route(0); ok {
-				return
-			}
-		}
-		t.Fatal(err)
-	})
-}
-
 // Requests that peers abandon while the disk hangs do not accumulate.
 func TestGivenUpRequestsAreForgotten(t *testing.T) {
 	kept := &memory{rig: rig{kept: map[string][]byte{}}}

@@ -2,7 +2,6 @@ package ownership
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +15,6 @@ import (
 
 // view is an immutable snapshot of a Machine, which other goroutines read without locking.
 type view struct {
-	number      uint64
 	changed     chan struct{} // closed when there is a newer view
 	routes      []Route       // by start
 	ranges      []RangeInfo
@@ -44,9 +42,6 @@ func (r *Runner) publish() {
 		v.generations = old.generations
 	} else {
 		v.generations = m.Generations()
-	}
-	if old != nil {
-		v.number = old.number + 1
 	}
 	r.view.Store(v)
 	if old != nil {
@@ -114,23 +109,6 @@ func (ledByError) Unwrap() error { return topology.ErrNotLeader }
 
 // Changed is closed at the next change of Route, Generations or Ranges. Call it before them.
 func (r *Runner) Changed() <-chan struct{} { return r.view.Load().changed }
-
-// WaitChange waits for a view newer than the one whose number it returned before. 0 does not wait.
-func (r *Runner) WaitChange(ctx context.Context, since uint64) (uint64, error) {
-	for {
-		v := r.view.Load()
-		if v.number+1 > since {
-			return v.number + 1, nil
-		}
-		select {
-		case <-v.changed:
-		case <-ctx.Done():
-			return since, ctx.Err()
-		case <-r.done:
-			return since, errStopped
-		}
-	}
-}
 
 // Routes returns the open generations by start. The caller must not modify them.
 func (r *Runner) Routes() []Route { return r.view.Load().routes }
