@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/token"
@@ -36,10 +37,17 @@ type Shard[M Machine] struct {
 	wake  chan struct{} // signals run that there are records or an earlier timer
 	bytes atomic.Int64  // of the machine
 
+	effects  sync.WaitGroup
+	attempts chan struct{} // semaphore
+	sampled  zerolog.Logger
+
 	mu         sync.Mutex
-	generation topology.Version // the last one that this broker was seen to lead
-	since      time.Time        // when that was first seen
-	machine    *M               // of generation; nil until it is loaded
+	stopped    bool               // run has ended, so nothing may load
+	generation topology.Version   // the last one that this broker was seen to lead
+	since      time.Time          // when that was first seen
+	machine    *M                 // of generation; nil until it is loaded
+	lifetime   context.Context    // of machine and its effects
+	end        context.CancelFunc // of lifetime
 }
 
 // Leader returns the broker that runs the machine.
@@ -102,16 +110,21 @@ func (s *Shard[M]) try(ctx context.Context, received time.Time, fn func(M)) erro
 	if !received.IsZero() && received.Before(s.since) {
 		return errStale
 	}
-	m := *s.machine
-	if err := m.Journal().Admit(); err != nil {
+	if err := (*s.machine).Journal().Admit(); err != nil {
 		return err
 	}
+	s.change(fn)
+	return nil
+}
+
+// change calls fn with the loaded machine. The caller holds mu.
+func (s *Shard[M]) change(fn func(M)) {
+	m := *s.machine
 	next := m.NextTick()
 	if fn(m); m.Journal().HasUnwritten() || !m.NextTick().Equal(next) {
 		s.signal()
 	}
-	s.bytes.Store(int64(m.Bytes()))
-	return nil
+	s.settle()
 }
 
 func (s *Shard[M]) signal() {
@@ -134,6 +147,9 @@ func (s *Shard[M]) enter(generation topology.Version) {
 func (s *Shard[M]) load(ctx context.Context) error {
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), s.spec.Level, s.spec.Name); err != nil {
 		return fmt.Errorf("%w: %v", topology.ErrNotLeader, err)
+	}
+	if s.stopped {
+		return topology.ErrNotLeader
 	}
 	generation, err := s.cfg.Cluster.Serve(s.token)
 	if err != nil {
@@ -160,8 +176,9 @@ func (s *Shard[M]) load(ctx context.Context) error {
 		return errLoading
 	}
 	s.machine = &m
+	s.lifetime, s.end = context.WithCancel(context.Background())
 	m.Start(time.Now())
-	s.bytes.Store(int64(m.Bytes()))
+	s.settle()
 	s.signal()
 	return nil
 }
@@ -198,6 +215,7 @@ func (s *Shard[M]) replay(ctx context.Context, m M, from, to topology.Offset) er
 // unload discards the machine and redirects its waiting clients. The caller holds mu.
 func (s *Shard[M]) unload() {
 	if s.machine != nil {
+		s.end()
 		(*s.machine).Close(topology.ErrNotLeader)
 		s.machine = nil
 		s.bytes.Store(0)
@@ -223,8 +241,10 @@ func (s *Shard[M]) run(ctx context.Context) {
 		}
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.unload()
+	s.stopped = true
+	s.mu.Unlock()
+	s.effects.Wait()
 }
 
 // step writes one batch and returns when the next timer is due. Requests that arrive during the
@@ -245,7 +265,8 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 	}
 	machine := s.machine
 	m := *machine
-	if m.Tick(time.Now()); m.Journal().HasUnwritten() {
+	m.Tick(time.Now())
+	if s.settle(); m.Journal().HasUnwritten() {
 		batch := m.Journal().Unwritten()
 		s.mu.Unlock()
 		written := s.write(ctx, generation, batch)
@@ -254,6 +275,9 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 		} else if s.machine == machine {
 			s.unload()
 		}
+	}
+	if s.machine == machine {
+		s.settle()
 	}
 	return m.NextTick(), nil
 }

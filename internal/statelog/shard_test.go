@@ -85,7 +85,8 @@ func (f *fakeLeader) start(t *testing.T) *Shard[stateless] {
 		},
 	}, Spec[stateless]{
 		Level: topology.Level3, Topic: topology.Topic{Partitions: 1},
-		New: func(topology.Partition) stateless { return stateless{journal.New(1<<20, nil), &f.starts} },
+		New:     func(topology.Partition) stateless { return stateless{journal.New(1<<20, nil), &f.starts} },
+		Perform: func(ctx context.Context, call any) error { return call.(func(context.Context) error)(ctx) },
 	})
 	go d.Run(t.Context())
 	synctest.Wait()

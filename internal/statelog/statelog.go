@@ -7,7 +7,8 @@
 //  2. A request changes the state at once and adds records for the change to the journal.
 //  3. The Shard appends those records in that generation only, and repeats a failed append.
 //  4. The journal holds a response until all earlier records are written. No client therefore
-//     learns of a change that a failover could undo.
+//     learns of a change that a failover could undo. It holds outgoing calls (journal.Effect)
+//     likewise, and the Shard repeats each until it succeeds.
 //  5. When the generation ends, the Shard calls Close and discards the Machine.
 //
 // Applying changes only after the write would need a second, tentative state to validate later
@@ -88,6 +89,9 @@ type Spec[M Machine] struct {
 	Level topology.FeatureLevel // the first that has Topic
 	Topic topology.Topic
 	New   func(topology.Partition) M // returns a Machine without state
+	// Perform makes one attempt at the Call of a journal.Effect, within the deadline of ctx. After an
+	// error it is called again. It is optional for machines without effects.
+	Perform func(ctx context.Context, call any) error
 }
 
 // Driver runs one Shard for each partition of a topic. It is safe for concurrent use.
@@ -99,9 +103,11 @@ type Driver[M Machine] struct {
 // New returns a Driver, which serves while Run is running.
 func New[M Machine](cfg Config, spec Spec[M]) *Driver[M] {
 	d := &Driver[M]{topic: spec.Topic}
+	sampled := cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
 	for p := range topology.Partition(spec.Topic.Partitions) {
 		d.shards = append(d.shards, &Shard[M]{
 			cfg: &cfg, spec: &spec, log: spec.Topic.Log(p), token: spec.Topic.PartitionToken(p), wake: make(chan struct{}, 1),
+			attempts: make(chan struct{}, maxAttempts), sampled: sampled,
 		})
 	}
 	return d

@@ -1,6 +1,6 @@
 // Package journal connects a pure state machine to its log. It queues the machine's records, holds
-// each response until the records before it are written (K2), and decides when to take a snapshot.
-// It has no clock, I/O or locks.
+// each response and outgoing call until the records before it are written (K2), and decides when to
+// take a snapshot. It has no clock, I/O or locks.
 //
 // A driver repeats a failed Batch, and a failover can keep any prefix of one. Every record must
 // therefore be a self-contained overwrite or removal.
@@ -17,6 +17,7 @@ import (
 const (
 	maxUnwrittenBytes = 16 << 20
 	maxHeldResponses  = 1 << 16
+	maxEffects        = 1 << 16
 )
 
 var errBacklog = fmt.Errorf("%w: too many changes are waiting to be written", topology.ErrUnavailable)
@@ -44,6 +45,8 @@ type Journal struct {
 	queuedBytes         int
 	queuedTo, writtenTo int
 	held                []heldResponse // ordered by after
+	effects             []Effect       // that may start
+	unfinished          int            // effects that were sent and are not done
 	logBytes            int            // since the start of the last snapshot
 	snapshotBytes       int            // of the last snapshot
 }
@@ -95,7 +98,7 @@ func Hold[T any](j *Journal, reply Reply[T]) Reply[T] {
 
 // Admit returns an error while the backlog is full. The driver then rejects requests.
 func (j *Journal) Admit() error {
-	if j.queuedBytes > maxUnwrittenBytes || len(j.held) > maxHeldResponses {
+	if j.queuedBytes > maxUnwrittenBytes || len(j.held) > maxHeldResponses || j.unfinished > maxEffects {
 		return errBacklog
 	}
 	return nil
