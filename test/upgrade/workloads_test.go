@@ -109,6 +109,8 @@ func startKafkaLoad(t *testing.T, c *harness.Cluster, security *harness.Security
 		for _, b := range c.Live() {
 			seeds = append(seeds, b.Addr(harness.KafkaPort))
 		}
+		// Release 0.2.0 closes a connection in its handshake in a way that franz-go does not retry.
+		opts = append(opts, kgo.AlwaysRetryEOF())
 		cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(100*time.Millisecond),
 			kgo.DialTLSConfig(security.ClientTLS(t, "")), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha256Mechanism()))...)
 		mustAll(t, err)

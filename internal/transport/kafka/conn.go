@@ -43,6 +43,7 @@ type conn struct {
 	in      *bufio.Reader // reads socket
 	session session
 	pending *httpd.PendingConn
+	reset   *earlyReset
 
 	reading     context.Context // ends when no further request will be read
 	stopReading context.CancelCauseFunc
@@ -81,6 +82,8 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	pending := s.cfg.Pools.Logins.Add(nc)
 	defer pending.Remove()
 	pending.Begin()
+	var reset earlyReset
+	reset.arm(nc)
 	if s.cfg.TLS.Enabled() {
 		nc = s.cfg.TLS.Server(pending.Metered(nc))
 	}
@@ -90,7 +93,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	defer closed()
 
 	c := &conn{
-		s: s, nc: nc, pending: pending, socket: &timedReader{Reader: nc},
+		s: s, nc: nc, pending: pending, reset: &reset, socket: &timedReader{Reader: nc},
 		queue: make(chan *exchange, maxPipelined), finished: make(chan struct{}, 1),
 	}
 	c.in = bufio.NewReaderSize(c.socket, readBufferBytes)
@@ -107,6 +110,10 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	close(c.queue)
 	writer.Wait()
 
+	if draining.Err() != nil {
+		reset.closeIfArmed()
+	}
+	reset.disarm()
 	var lost *net.OpError
 	if cause := context.Cause(c.reading); draining.Err() == nil && !errors.Is(cause, io.EOF) && !errors.As(cause, &lost) {
 		s.reject(nc, cause)
@@ -169,6 +176,7 @@ func (c *conn) writeResponses() {
 			c.stopReading(err)
 			_ = c.nc.Close() // no later response may follow a missing one
 		}
+		c.reset.served(x.header)
 		c.release(x)
 		if !x.pipelined {
 			c.loggedIn()
