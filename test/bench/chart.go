@@ -26,7 +26,7 @@ const (
 	labelWidth  = 120
 	barWidth    = 190
 	panelWidth  = 400
-	panelHeight = 7 * lineHeight
+	panelHeight = 8 * lineHeight
 )
 
 // chart draws two columns of panels, one for each charted row that has a peer to compare with.

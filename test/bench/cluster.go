@@ -11,15 +11,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// A topic has three replicas.
+type topic struct {
+	name       string
+	partitions int
+	fsync      bool // sets Kafka's flush.messages to 1
+}
+
 // An admin configures and manages the brokers of one product. Its operations on topics are
 // idempotent, for cluster.retry.
 type admin interface {
 	// configure prepares broker i in dir and returns its command line.
 	configure(ctx context.Context, i int, dir string) ([]string, error)
-	createTopic(ctx context.Context, topic string) error
-	deleteTopic(ctx context.Context, topic string) error
+	createTopic(ctx context.Context, t topic) error
+	deleteTopic(ctx context.Context, t topic) error
 	// balance returns nil once the topic is fully replicated and the brokers lead equal shares.
-	balance(ctx context.Context, topic string) error
+	balance(ctx context.Context, t topic) error
 	// controller returns the broker that leads the cluster's metadata, or -1 if there is no such role.
 	controller(ctx context.Context) (int, error)
 }
@@ -55,9 +62,9 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 		c.addrs = append(c.addrs, h.addr)
 	}
 	c.admin = map[string]admin{
-		skeinInterval: skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=interval", "--kafka-port=9092"}},
-		skeinAlways:   skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=always"}},
-		baseline:      skeinAdmin{c.addrs, cfg.Baseline, []string{"--flush=interval"}},
+		skeinDefault:  skeinAdmin{c.addrs, cfg.Skein, []string{"--kafka-port=9092"}},
+		skeinInterval: skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=interval"}},
+		baseline:      skeinAdmin{c.addrs, cfg.Baseline, []string{"--kafka-port=9092"}},
 		apacheKafka:   kafkaAdmin{c.addrs, cfg.Java, cfg.KafkaClasspath},
 		jetStream:     natsAdmin{c.addrs, cfg.NATS},
 	}[name]
@@ -77,24 +84,25 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 	if err := starting.Wait(); err != nil {
 		return nil, err
 	}
-	if err := c.prepareTopic(ctx, "ready"); err != nil {
+	ready := topic{name: "ready", partitions: partitions}
+	if err := c.prepareTopic(ctx, ready); err != nil {
 		return nil, err
 	}
-	return c, c.retry(ctx, c.deleteTopic, "ready")
+	return c, c.retry(ctx, c.deleteTopic, ready)
 }
 
-func (c *cluster) prepareTopic(ctx context.Context, topic string) error {
-	if err := c.retry(ctx, c.createTopic, topic); err != nil {
+func (c *cluster) prepareTopic(ctx context.Context, t topic) error {
+	if err := c.retry(ctx, c.createTopic, t); err != nil {
 		return err
 	}
-	return c.retry(ctx, c.balance, topic)
+	return c.retry(ctx, c.balance, t)
 }
 
 // retry repeats an operation on a topic until it succeeds, a broker exits or ctx is done.
-func (c *cluster) retry(ctx context.Context, operation func(context.Context, string) error, topic string) error {
+func (c *cluster) retry(ctx context.Context, operation func(context.Context, topic) error, t topic) error {
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 300*time.Millisecond) {
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
-		err := operation(attempt, topic)
+		err := operation(attempt, t)
 		cancel()
 		if err == nil || sleep(ctx, pause) != nil {
 			return err

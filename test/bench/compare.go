@@ -102,7 +102,8 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		run.pools[w.size] = newPool(w.size)
 	}
 	r := round{workload: w, cluster: run.clusters[s.cluster], driver: s.driver, pool: run.pools[w.size],
-		topic: rand.Text()[:8], window: run.cfg.Window, backlog: w.backlogs * run.cfg.Backlog}
+		topic:  topic{rand.Text()[:8], partitions + w.idle, s.name == kafkaFsync},
+		window: run.cfg.Window, backlog: w.backlogs * run.cfg.Backlog}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, r.cluster.repair(ctx))
@@ -126,7 +127,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		run.backlogs[p.String()] = r
 		run.settle(r.cluster)
 	}
-	if bulk := w.linger > 0 && r.backlog == 0; bulk && !run.cfg.Smoke {
+	if bulk := w.inFlight >= inFlight && r.backlog == 0; bulk && !run.cfg.Smoke {
 		if err := prefaultMemory(); err != nil {
 			return nil, err
 		}
@@ -146,7 +147,7 @@ func (run *runner) dropTopic(ctx context.Context, r round) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	if err := r.cluster.retry(ctx, r.cluster.deleteTopic, r.topic); err != nil {
-		log.Printf("cannot delete topic %s: %v", r.topic, err)
+		log.Printf("cannot delete topic %s: %v", r.topic.name, err)
 	}
 	run.settle(r.cluster)
 }
@@ -158,7 +159,7 @@ func (run *runner) settle(c *cluster) {
 	}
 	const interval = 200 * time.Millisecond
 	m := newMeter(c)
-	for range 10 {
+	for range 50 {
 		before := m.sample(0).brokers
 		time.Sleep(interval)
 		if m.sample(0).brokers-before < interval.Seconds()/3 {

@@ -37,7 +37,7 @@ func postProducer(ctx context.Context, r round, ack func([]byte, error)) (produc
 		workers.Go(func() {
 			responses := bufio.NewReader(conn)
 			for rec := range queue {
-				_, err := fmt.Fprintf(conn, format, r.topic, rec.key, addr, len(rec.value), rec.value)
+				_, err := fmt.Fprintf(conn, format, r.topic.name, rec.key, addr, len(rec.value), rec.value)
 				if err == nil {
 					_, err = readBody(http.ReadResponse(responses, nil))
 				}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log"
 	"os"
 	"slices"
@@ -72,29 +73,33 @@ func (a kafkaAdmin) call(f func(*kgo.Client) error) error {
 	return f(c)
 }
 
-func (a kafkaAdmin) createTopic(ctx context.Context, topic string) error {
+func (a kafkaAdmin) createTopic(ctx context.Context, t topic) error {
 	return a.call(func(c *kgo.Client) error {
 		// A broker that is still starting would be assigned replicas, but no leadership.
 		if live, err := kadm.NewClient(c).ListBrokers(ctx); len(live) < brokers {
 			return errors.Join(err, fmt.Errorf("only %d brokers are up", len(live)))
 		}
-		_, err := kadm.NewClient(c).CreateTopic(ctx, partitions, brokers, nil, topic)
+		configs := map[string]*string{}
+		if t.fsync {
+			configs["flush.messages"] = new("1")
+		}
+		_, err := kadm.NewClient(c).CreateTopic(ctx, int32(t.partitions), brokers, configs, t.name)
 		return ignore(err, kerr.TopicAlreadyExists)
 	})
 }
 
-func (a kafkaAdmin) deleteTopic(ctx context.Context, topic string) error {
+func (a kafkaAdmin) deleteTopic(ctx context.Context, t topic) error {
 	return a.call(func(c *kgo.Client) error {
-		_, err := kadm.NewClient(c).DeleteTopic(ctx, topic)
+		_, err := kadm.NewClient(c).DeleteTopic(ctx, t.name)
 		return ignore(err, kerr.UnknownTopicOrPartition)
 	})
 }
 
-func (a kafkaAdmin) balance(ctx context.Context, topic string) error {
+func (a kafkaAdmin) balance(ctx context.Context, t topic) error {
 	return a.call(func(c *kgo.Client) error {
 		topics, err := kadm.NewClient(c).ListTopicsWithInternal(ctx)
-		if len(topics[topic].Partitions) != partitions {
-			return errors.Join(err, fmt.Errorf("topic %s is not listed", topic))
+		if len(topics[t.name].Partitions) != t.partitions {
+			return errors.Join(err, fmt.Errorf("topic %s is not listed", t.name))
 		}
 		topics.EachPartition(func(p kadm.PartitionDetail) {
 			if len(p.ISR) != brokers || p.Leader != p.Replicas[0] {
@@ -106,7 +111,7 @@ func (a kafkaAdmin) balance(ctx context.Context, topic string) error {
 			return errors.Join(err, electErr)
 		}
 		// A reconnected broker can serve outdated metadata, so the leaders must confirm it.
-		ends, err := kadm.NewClient(c).ListEndOffsets(ctx, topic)
+		ends, err := kadm.NewClient(c).ListEndOffsets(ctx, t.name)
 		return errors.Join(err, ends.Error())
 	})
 }
@@ -140,6 +145,9 @@ func (kafkaDriver) connect(r round, opts ...kgo.Opt) (*kgo.Client, error) {
 	const backoff = 100 * time.Millisecond // the default of up to 5 s would dominate a failover
 	opts = append(opts, kgo.SeedBrokers(r.cluster.addrs...), kgo.DisableClientMetrics(),
 		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
+	if r.software != "" {
+		opts = append(opts, kgo.SoftwareNameAndVersion(r.software, "3.0"), kgo.ClientID(r.software))
+	}
 	if r.fault != nil {
 		const half = failoverTimeout / 2
 		opts = append(opts, kgo.DialTimeout(failoverDialTimeout),
@@ -148,25 +156,36 @@ func (kafkaDriver) connect(r round, opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(opts...)
 }
 
-func (d kafkaDriver) producer(ctx context.Context, r round, ack func([]byte, error)) (producer, error) {
-	codec := kgo.NoCompression()
-	if r.zstd {
-		codec = kgo.ZstdCompression().WithLevel(1) // the encoder and level of Skein's client
+func producerOptions(r round) []kgo.Opt {
+	codec := map[string]kgo.CompressionCodec{
+		"":       kgo.NoCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"snappy": kgo.SnappyCompression(),
+		"zstd":   kgo.ZstdCompression().WithLevel(1), // the encoder and level of Skein's client
+	}[r.codec]
+	opts := []kgo.Opt{kgo.ProducerLinger(r.linger), kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(-1)}
+	if r.idle > 0 {
+		first := func(key []byte, _ int) int { return int(crc32.ChecksumIEEE(key) % partitions) }
+		opts = append(opts, kgo.RecordPartitioner(kgo.StickyKeyPartitioner(first)))
 	}
-	c, err := d.connect(r, kgo.ProducerLinger(r.linger), kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(-1))
+	return opts
+}
+
+func (d kafkaDriver) producer(ctx context.Context, r round, ack func([]byte, error)) (producer, error) {
+	c, err := d.connect(r, producerOptions(r)...)
 	if err != nil {
 		return producer{}, err
 	}
 	done := func(record *kgo.Record, err error) { ack(record.Value, err) }
 	send := func(key, value []byte) error {
-		c.Produce(ctx, &kgo.Record{Topic: r.topic, Key: key, Value: value}, done)
+		c.Produce(ctx, &kgo.Record{Topic: r.topic.name, Key: key, Value: value}, done)
 		return nil
 	}
 	return producer{send, c.Close}, nil
 }
 
 func (d kafkaDriver) consume(ctx context.Context, r round, deliver func([]byte)) error {
-	c, err := d.connect(r, kgo.ConsumerGroup(rand.Text()), kgo.ConsumeTopics(r.topic),
+	c, err := d.connect(r, kgo.ConsumerGroup(rand.Text()), kgo.ConsumeTopics(r.topic.name),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(fetchWait))
 	if err != nil {
 		return err

@@ -61,7 +61,7 @@ func runCommand() error {
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
-	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` for the post workload; the report gives its file name")
+	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
 	update := flag.Bool("update", false, "also write the table and the chart to docs/, if -out has all results")
@@ -135,7 +135,7 @@ func (cfg config) pairings() (selected []pairing) {
 	for _, w := range workloads {
 		for _, s := range systems {
 			if slices.Contains(cfg.Workloads, w.name) && slices.Contains(cfg.Systems, s.name) &&
-				slices.Contains(w.systems, s.name) && (s.name != baseline || cfg.Baseline != "") {
+				slices.Contains(w.systems, cmp.Or(s.mirrors, s.name)) && (s.mirrors == "" || cfg.Baseline != "") {
 				selected = append(selected, pairing{s, w})
 			}
 		}

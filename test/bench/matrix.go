@@ -21,11 +21,13 @@ const (
 
 // Names of systems and clusters.
 const (
-	skeinInterval = "skein"
+	skeinDefault  = "skein"
 	skeinKafka    = "skein-kafka"
-	skeinAlways   = "skein-always"
+	skeinInterval = "skein-interval"
 	baseline      = "baseline"
+	baselineKafka = "baseline-kafka"
 	apacheKafka   = "kafka"
+	kafkaFsync    = "kafka-fsync"
 	jetStream     = "nats"
 )
 
@@ -33,15 +35,18 @@ const (
 type system struct {
 	name, title, cluster string
 	driver               driver
+	mirrors              string // the system whose workloads a baseline runs
 }
 
 var systems = []system{
-	{skeinInterval, "Skein", skeinInterval, skeinDriver{}},
-	{skeinKafka, "Skein, Kafka port", skeinInterval, kafkaDriver{}},
-	{skeinAlways, "Skein, fsync", skeinAlways, skeinDriver{}},
-	{baseline, "Baseline", baseline, skeinDriver{}},
-	{apacheKafka, "Kafka", apacheKafka, kafkaDriver{}},
-	{jetStream, "NATS", jetStream, natsDriver{}},
+	{skeinDefault, "Skein", skeinDefault, skeinDriver{}, ""},
+	{skeinKafka, "Skein, Kafka port", skeinDefault, kafkaDriver{}, ""},
+	{skeinInterval, "Skein, no fsync", skeinInterval, skeinDriver{}, ""},
+	{baseline, "Baseline", baseline, skeinDriver{}, skeinDefault},
+	{baselineKafka, "Baseline, Kafka port", baseline, kafkaDriver{}, skeinKafka},
+	{apacheKafka, "Kafka", apacheKafka, kafkaDriver{}, ""},
+	{kafkaFsync, "Kafka, fsync", apacheKafka, kafkaDriver{}, ""},
+	{jetStream, "NATS", jetStream, natsDriver{}, ""},
 }
 
 // A driver adapts a client library. Callbacks may run concurrently and must not block.
@@ -63,14 +68,18 @@ type workload struct {
 	systems     []string
 	measure     func(context.Context, round) (figures, error)
 
-	size         int // bytes per value
-	zstd         bool
+	size         int    // bytes per value
+	codec        string // "zstd", "lz4", "snappy", or empty for no compression
 	linger       time.Duration
 	inFlight     int    // unacknowledged records at full load
+	rate         int    // records per second of a paced load
+	extraGroups  int    // read a paced load beside the measured group
+	idle         int    // partitions that are subscribed to, but get no records
+	software     string // the name that a Kafka client reports instead of its own
 	largeBatches bool   // raise Skein's batch size to franz-go's default of 1 MB
 	post         bool   // send one HTTP request per record, over inFlight connections
 	backlogs     int    // fill the topic beforehand with this multiple of -backlog
-	scales       string // the workload of which this is the tenfold version
+	scales       string // the workload of which this is a larger version
 	fault        func(c *cluster, ctx context.Context, victim int) error
 }
 
@@ -88,33 +97,48 @@ const (
 )
 
 var (
-	allSystems      = []string{skeinInterval, skeinKafka, skeinAlways, apacheKafka, jetStream}
-	batchingSystems = []string{skeinInterval, skeinKafka, skeinAlways, apacheKafka}
+	kafkaPorts      = []string{skeinKafka, apacheKafka}
+	kafkaProducers  = []string{skeinKafka, apacheKafka, kafkaFsync}
+	batchingSystems = []string{skeinDefault, skeinKafka, skeinInterval, apacheKafka, kafkaFsync}
+	allSystems      = append(batchingSystems, jetStream)
+	products        = []string{skeinDefault, skeinKafka, apacheKafka, jetStream} // as they are installed
 )
 
 // workloads run in this order. Light ones come first, because processes release memory slowly, and
 // SIGKILL comes last, because a restarted JVM is cold.
 var workloads = []workload{
 	{name: "e2e", title: "Produce and consume 500 records/s", systems: allSystems,
-		measure: measureEndToEnd, size: 1024, zstd: true},
-	{name: "post", title: "Single POST, 100 B", systems: []string{skeinInterval, skeinAlways, baseline},
+		measure: measureEndToEnd, size: 1024, codec: "zstd", rate: 500},
+	{name: "idle", title: "500 records/s, 12 of 1,000 partitions", systems: kafkaPorts, scales: "e2e",
+		measure: measureEndToEnd, size: 1024, codec: "zstd", rate: 500, idle: 1000 - partitions},
+	{name: "tail", title: "2,000 records/s, one group", systems: kafkaPorts,
+		measure: measureEndToEnd, size: 1024, codec: "zstd", linger: linger, rate: 2000},
+	{name: "tail-10x", title: "2,000 records/s, ten groups", systems: kafkaPorts, scales: "tail",
+		measure: measureEndToEnd, size: 1024, codec: "zstd", linger: linger, rate: 2000, extraGroups: 9},
+	{name: "post", title: "Single POST, 100 B", systems: []string{skeinDefault, skeinInterval},
 		measure: measureProduce, size: 100, inFlight: 64, post: true},
-	{name: "post-10x", title: "Single POST, 10× connections", systems: []string{skeinInterval},
+	{name: "post-10x", title: "Single POST, 10× connections", systems: []string{skeinDefault},
 		measure: measureProduce, size: 100, inFlight: 640, post: true, scales: "post"},
 	{name: "100b", title: "Produce 100 B, zstd", systems: allSystems,
-		measure: measureProduce, size: 100, zstd: true, linger: linger, inFlight: inFlight},
+		measure: measureProduce, size: 100, codec: "zstd", linger: linger, inFlight: inFlight},
 	{name: "1k-zstd", title: "Produce 1 KiB, zstd", systems: batchingSystems,
-		measure: measureProduce, size: 1024, zstd: true, linger: linger, inFlight: inFlight},
+		measure: measureProduce, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight},
+	{name: "1k-lz4", title: "Produce 1 KiB, lz4", systems: kafkaProducers,
+		measure: measureProduce, size: 1024, codec: "lz4", linger: linger, inFlight: inFlight},
+	{name: "1k-snappy", title: "Produce 1 KiB, snappy", systems: kafkaProducers,
+		measure: measureProduce, size: 1024, codec: "snappy", linger: linger, inFlight: inFlight},
 	{name: "1k-none", title: "Produce 1 KiB, uncompressed", systems: allSystems,
 		measure: measureProduce, size: 1024, linger: linger, inFlight: inFlight},
-	{name: "drain", title: "Drain a backlog", systems: allSystems,
-		measure: measureDrain, size: 1024, zstd: true, linger: linger, inFlight: inFlight, backlogs: 1},
-	{name: "drain-10x", title: "Drain a 10× backlog", systems: []string{skeinInterval}, scales: "drain",
-		measure: measureDrain, size: 1024, zstd: true, linger: linger, inFlight: inFlight, backlogs: 10},
+	{name: "drain", title: "Drain a backlog", systems: products,
+		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 1},
+	{name: "drain-10x", title: "Drain a 10× backlog", systems: []string{skeinDefault}, scales: "drain",
+		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 10},
+	{name: "drain-lz4", title: "Drain lz4 as kafka-python", systems: kafkaPorts, software: "kafka-python",
+		measure: measureDrain, size: 1024, codec: "lz4", linger: linger, inFlight: inFlight, backlogs: 1},
 	{name: "large", title: "Produce 1 KiB, large batches", systems: batchingSystems,
 		measure: measureProduce, size: 1024, linger: 20 * linger, inFlight: 8 * inFlight, largeBatches: true},
-	{name: "cut", title: "Silent network cut", systems: allSystems,
-		measure: measureFailover, size: 1024, zstd: true, fault: (*cluster).disconnect},
-	{name: "kill", title: "SIGKILL", systems: allSystems,
-		measure: measureFailover, size: 1024, zstd: true, fault: (*cluster).kill},
+	{name: "cut", title: "Silent network cut", systems: products,
+		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, fault: (*cluster).disconnect},
+	{name: "kill", title: "SIGKILL", systems: products,
+		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, fault: (*cluster).kill},
 }

@@ -48,21 +48,21 @@ func (a natsAdmin) eachStream(topic string, f func(js jetstream.JetStream, strea
 	return err
 }
 
-func (a natsAdmin) createTopic(ctx context.Context, topic string) error {
-	return a.eachStream(topic, func(js jetstream.JetStream, stream string, _ int) error {
+func (a natsAdmin) createTopic(ctx context.Context, t topic) error {
+	return a.eachStream(t.name, func(js jetstream.JetStream, stream string, _ int) error {
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: stream, Subjects: []string{stream + ".*"}, Replicas: brokers})
 		return err
 	})
 }
 
-func (a natsAdmin) deleteTopic(ctx context.Context, topic string) error {
-	return a.eachStream(topic, func(js jetstream.JetStream, stream string, _ int) error {
+func (a natsAdmin) deleteTopic(ctx context.Context, t topic) error {
+	return a.eachStream(t.name, func(js jetstream.JetStream, stream string, _ int) error {
 		return ignore(js.DeleteStream(ctx, stream), jetstream.ErrStreamNotFound)
 	})
 }
 
-func (a natsAdmin) balance(ctx context.Context, topic string) error {
-	return a.eachStream(topic, func(js jetstream.JetStream, stream string, i int) error {
+func (a natsAdmin) balance(ctx context.Context, t topic) error {
+	return a.eachStream(t.name, func(js jetstream.JetStream, stream string, i int) error {
 		s, err := js.Stream(ctx, stream)
 		if err != nil {
 			return err
@@ -148,7 +148,7 @@ func (natsDriver) producer(_ context.Context, r round, ack func([]byte, error)) 
 		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { ack(m.Data, nil) }))
 	var subjects [partitions]string
 	for p := range subjects {
-		subjects[p] = fmt.Sprint(streamName(r.topic, p%brokers), ".", p)
+		subjects[p] = fmt.Sprint(streamName(r.topic.name, p%brokers), ".", p)
 	}
 	send := func(key, value []byte) error {
 		p := crc32.ChecksumIEEE(key) % partitions
@@ -178,7 +178,8 @@ func (natsDriver) consume(ctx context.Context, r round, deliver func([]byte)) er
 	}
 	var consumers [brokers]jetstream.Consumer
 	for i, js := range conns {
-		create := func(ctx context.Context, stream string) (err error) {
+		create := func(ctx context.Context, t topic) (err error) {
+			stream := streamName(t.name, i)
 			if consumers[i], err = js.CreateOrUpdateConsumer(ctx, stream, cfg); err != nil {
 				return err
 			}
@@ -188,7 +189,7 @@ func (natsDriver) consume(ctx context.Context, r round, deliver func([]byte)) er
 			}
 			return requireLeader(ctx, js, info.Cluster, i, "$JS.API.CONSUMER.LEADER.STEPDOWN."+stream+"."+cfg.Durable)
 		}
-		if err := r.cluster.retry(ctx, create, streamName(r.topic, i)); err != nil {
+		if err := r.cluster.retry(ctx, create, r.topic); err != nil {
 			return err
 		}
 	}

@@ -4,19 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
-const (
-	pacedRate     = 500 // records per second
-	recoveryLimit = 40 * time.Second
-)
+const recoveryLimit = 40 * time.Second
 
-// startPaced starts a consumer and a producer that sends at pacedRate, however slowly the brokers
-// respond, until the ledger is closed. It returns once records flow through every partition.
+// startPaced starts the consumers and a producer that sends at r.rate, however slowly the brokers
+// respond, until the ledger is closed. It returns once records flow through every partition and group.
 func startPaced(ctx context.Context, t *tasks, r round) (*ledger, error) {
 	l := &ledger{}
 	t.start(func() error { return r.driver.consume(ctx, r, l.deliver) })
+	var joined atomic.Int64
+	for range r.extraGroups {
+		first := sync.OnceFunc(func() { joined.Add(1) })
+		t.start(func() error { return r.driver.consume(ctx, r, func([]byte) { first() }) })
+	}
 	t.start(func() error {
 		p, err := r.driver.producer(ctx, r, func(value []byte, err error) {
 			if t.check(err); err == nil {
@@ -27,7 +31,7 @@ func startPaced(ctx context.Context, t *tasks, r round) (*ledger, error) {
 			return err
 		}
 		defer p.close()
-		for due := time.Now(); ctx.Err() == nil; due = due.Add(time.Second / pacedRate) {
+		for due := time.Now(); ctx.Err() == nil; due = due.Add(time.Second / time.Duration(r.rate)) {
 			time.Sleep(time.Until(due))
 			if n, ok := l.add(due); ok {
 				t.check(p.send(r.pool.record(n)))
@@ -35,14 +39,15 @@ func startPaced(ctx context.Context, t *tasks, r round) (*ledger, error) {
 		}
 		return nil
 	})
-	return l, awaitCaughtUp(ctx, l, probeRecords)
+	t.check(await(ctx, func() bool { return int(joined.Load()) == r.extraGroups }))
+	return l, awaitCaughtUp(ctx, r, l, l.sent()+probeRecords)
 }
 
 // awaitCaughtUp waits until n records are complete and none has been pending for half a second.
-func awaitCaughtUp(ctx context.Context, l *ledger, n int) error {
+func awaitCaughtUp(ctx context.Context, r round, l *ledger, n int) error {
 	return await(ctx, func() bool {
 		completed, pending := l.progress()
-		return completed >= n && pending < pacedRate/2
+		return completed >= n && pending < r.rate/2
 	})
 }
 
@@ -97,7 +102,7 @@ func measureFailover(ctx context.Context, r round) (figures, error) {
 	t.check(r.fault(r.cluster, load, victim))
 	recovery, cancel := context.WithTimeout(load, recoveryLimit)
 	defer cancel()
-	t.check(awaitCaughtUp(recovery, l, l.sent()+pacedRate*3/2))
+	t.check(awaitCaughtUp(recovery, r, l, l.sent()+r.rate*3/2))
 	stalled := finishPaced(recovery, l)
 	t.cancel(nil)
 

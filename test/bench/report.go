@@ -35,8 +35,8 @@ var sections = []section{
 }
 
 var (
-	skeinSystems = []string{skeinInterval, skeinKafka, skeinAlways}
-	peerSystems  = []string{apacheKafka, jetStream}
+	skeinSystems = []string{skeinDefault, skeinKafka, skeinInterval}
+	peerSystems  = []string{apacheKafka, kafkaFsync, jetStream}
 )
 
 // A row is one metric of a workload for all systems.
@@ -54,7 +54,7 @@ func (all results) rows(m metric) (rows []row) {
 			r.cells[s.name] = all.summarize(s.name, w.name, m)
 			measured = measured || r.cells[s.name].measured
 		}
-		if paced := w.inFlight == 0; measured && !(paced && m == throughput) {
+		if paced := w.rate > 0; measured && !(paced && m == throughput) {
 			rows = append(rows, r)
 		}
 	}
@@ -157,7 +157,7 @@ func table(all results) string {
 	return b.String()
 }
 
-// ratios divides Skein's figures by those of the other systems, and of a tenth of the load.
+// ratios divides Skein's figures by those of the other systems, and by its own with a smaller load.
 func ratios(all results) string {
 	var b strings.Builder
 	for _, m := range []metric{cpuPerMillion, throughput, slowestAck, slowestDelivery} {
@@ -169,12 +169,12 @@ func ratios(all results) string {
 						parts = append(parts, fmt.Sprintf("%.3f of %s", own.value/other.value, name))
 					}
 				}
-				for _, name := range []string{apacheKafka, jetStream, baseline} {
+				for _, name := range []string{apacheKafka, kafkaFsync, jetStream, baseline, baselineKafka} {
 					divide(name, r.cells[name])
 				}
 				divide(r.workload.scales, all.summarize(system, r.workload.scales, m))
 				if parts != nil {
-					fmt.Fprintf(&b, "%-9s %-10s %-13s %s\n", m, r.workload.name, system, strings.Join(parts, ", "))
+					fmt.Fprintf(&b, "%-9s %-10s %-14s %s\n", m, r.workload.name, system, strings.Join(parts, ", "))
 				}
 			}
 		}
@@ -204,7 +204,7 @@ func (all results) checkComplete() error {
 	for _, w := range workloads {
 		for _, system := range w.systems {
 			measured := func(r result) bool { return r.Workload == w.name && r.System == system }
-			if system != baseline && !slices.ContainsFunc(all, measured) {
+			if !slices.ContainsFunc(all, measured) {
 				return fmt.Errorf("cannot update the docs: %s on %s has no results", w.name, system)
 			}
 		}
@@ -216,6 +216,7 @@ func publish(all results, docs string) error {
 	if slices.ContainsFunc(all, func(r result) bool { return r.Setup.Smoke }) {
 		return errors.New("the results of -smoke are not measurements and cannot be published")
 	}
+	all = slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.System == baseline || r.System == baselineKafka })
 	file := filepath.Join(docs, "performance.md")
 	page, err := os.ReadFile(file)
 	if err != nil {

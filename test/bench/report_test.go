@@ -13,16 +13,16 @@ func attempt(system, workload string, round int, f figures) result {
 }
 
 var example = results{
-	attempt(skeinInterval, "drain", 0, figures{cpuPerMillion: 1, throughput: 300}),
-	attempt(skeinInterval, "drain", 1, figures{cpuPerMillion: 50, throughput: 1, otherLoad: 0.5}),
-	attempt(skeinInterval, "drain", 1, figures{cpuPerMillion: 3, throughput: 300}), // the repeat
-	attempt(skeinInterval, "drain", 2, figures{cpuPerMillion: 9, throughput: 300}),
+	attempt(skeinDefault, "drain", 0, figures{cpuPerMillion: 1, throughput: 300}),
+	attempt(skeinDefault, "drain", 1, figures{cpuPerMillion: 50, throughput: 1, otherLoad: 0.5}),
+	attempt(skeinDefault, "drain", 1, figures{cpuPerMillion: 3, throughput: 300}), // the repeat
+	attempt(skeinDefault, "drain", 2, figures{cpuPerMillion: 9, throughput: 300}),
 	attempt(apacheKafka, "drain", 0, figures{cpuPerMillion: 1, throughput: 200, compilerShare: 0.1}),
 	attempt(apacheKafka, "drain", 1, figures{cpuPerMillion: 2, throughput: 200, compilerShare: 0.1}),
-	attempt(skeinInterval, "drain-10x", 0, figures{cpuPerMillion: 3.6, otherLoad: 0.5}),
-	{System: skeinInterval, Workload: "kill", Figures: figures{lost: 7}, Error: "stalled"},
-	attempt(skeinInterval, "kill", 0, figures{lost: 0}),
-	attempt(skeinInterval, "kill", 1, figures{lost: 0}),
+	attempt(skeinDefault, "drain-10x", 0, figures{cpuPerMillion: 3.6, otherLoad: 0.5}),
+	{System: skeinDefault, Workload: "kill", Figures: figures{lost: 7}, Error: "stalled"},
+	attempt(skeinDefault, "kill", 0, figures{lost: 0}),
+	attempt(skeinDefault, "kill", 1, figures{lost: 0}),
 	attempt(apacheKafka, "kill", 0, figures{lost: 0}),
 }
 
@@ -72,7 +72,7 @@ func TestPublish(t *testing.T) {
 	if err := os.WriteFile(file, []byte("intro\n"+beginMarker+"outdated"+endMarker+"\nmethod"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := publish(example, docs); err != nil {
+	if err := publish(append(example, attempt(baseline, "drain", 0, figures{cpuPerMillion: 1})), docs); err != nil {
 		t.Fatal(err)
 	}
 	if err := publish(results{{Setup: setup{Smoke: true}}}, docs); err == nil {

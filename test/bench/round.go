@@ -12,7 +12,7 @@ type round struct {
 	cluster *cluster
 	driver  driver
 	pool    *pool
-	topic   string
+	topic   topic
 	window  time.Duration
 	backlog int // records in the topic beforehand
 }

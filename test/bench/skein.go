@@ -20,17 +20,17 @@ func (a skeinAdmin) configure(_ context.Context, i int, dir string) ([]string, e
 		"--brokers=" + strings.Join(a.addrs, ","), "--data-dir=" + dir}, a.flags...), nil
 }
 
-func (a skeinAdmin) createTopic(ctx context.Context, topic string) error {
-	body := fmt.Sprintf(`{"name":%q,"partitions":%d}`, topic, partitions)
+func (a skeinAdmin) createTopic(ctx context.Context, t topic) error {
+	body := fmt.Sprintf(`{"name":%q,"partitions":%d}`, t.name, t.partitions)
 	return callHTTP(ctx, "POST", a.addrs[0]+":9250/v1/topics", body, nil)
 }
 
-func (a skeinAdmin) deleteTopic(ctx context.Context, topic string) error {
-	return callHTTP(ctx, "DELETE", a.addrs[0]+":9250/v1/topics/"+topic, "", nil)
+func (a skeinAdmin) deleteTopic(ctx context.Context, t topic) error {
+	return callHTTP(ctx, "DELETE", a.addrs[0]+":9250/v1/topics/"+t.name, "", nil)
 }
 
 // balance only checks, because Skein restores leadership by itself.
-func (a skeinAdmin) balance(ctx context.Context, _ string) error {
+func (a skeinAdmin) balance(ctx context.Context, _ topic) error {
 	for i, addr := range a.addrs {
 		var view struct {
 			Ranges []struct {
@@ -87,7 +87,7 @@ func (d skeinDriver) producer(ctx context.Context, r round, ack func([]byte, err
 		return producer{}, err
 	}
 	cfg := client.ProducerConfig{Linger: r.linger, MaxBuffered: 1 << 30} // the workload sets the bound
-	if !r.zstd {
+	if r.codec == "" {
 		cfg.Compression = client.None
 	}
 	if r.largeBatches {
@@ -99,7 +99,7 @@ func (d skeinDriver) producer(ctx context.Context, r round, ack func([]byte, err
 		return producer{}, err
 	}
 	send := func(key, value []byte) error {
-		record := client.Record{Topic: r.topic, Key: key, Value: value}
+		record := client.Record{Topic: r.topic.name, Key: key, Value: value}
 		return p.SendAsync(ctx, record, func(_ client.Receipt, err error) { ack(value, err) })
 	}
 	return producer{send, func() { c.Close() }}, nil
@@ -112,7 +112,7 @@ func (d skeinDriver) consume(ctx context.Context, r round, deliver func([]byte))
 	}
 	defer c.Close()
 	consumer, err := c.Consumer(client.ConsumerConfig{
-		Group: rand.Text(), Topics: []string{r.topic}, StartAt: client.Earliest, MaxWait: fetchWait,
+		Group: rand.Text(), Topics: []string{r.topic.name}, StartAt: client.Earliest, MaxWait: fetchWait,
 	})
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 // The compiler's thresholds keep their defaults, so the final code is that of a long-running broker.
 func warmUpKafka(ctx context.Context, run *runner) {
 	loads := slices.DeleteFunc(run.cfg.pairings(), func(p pairing) bool {
-		return p.system.name != apacheKafka || p.workload.fault != nil
+		return p.system.name != apacheKafka || p.workload.idle > 0 || p.workload.fault != nil
 	})
 	deadline := time.Now().Add(run.cfg.Warmup)
 	isWarm := func(w workload) bool {
@@ -50,8 +50,8 @@ func warmUpKafka(ctx context.Context, run *runner) {
 		if warm {
 			return
 		}
-		for _, zstd := range []bool{true, false} {
-			isWarm(workload{name: "small requests", measure: smallRequests, size: 1024, zstd: zstd, inFlight: 6})
+		for _, codec := range []string{"zstd", ""} {
+			isWarm(workload{name: "small requests", measure: smallRequests, size: 1024, codec: codec, inFlight: 6})
 		}
 	}
 }
