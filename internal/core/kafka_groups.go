@@ -23,8 +23,11 @@ type KafkaGroups interface {
 	// CommitOffsets, FetchOffsets and DeleteOffsets report the failure of a single entry in its
 	// Err field, and skip entries in which it is already set.
 	CommitOffsets(ctx context.Context, c Caller, s KafkaSession, offsets []KafkaOffset) error
+	// CommitTxnOffsets is like CommitOffsets, but the offsets wait for the transaction's marker (X9).
+	// The transaction must have registered the group after c.Received.
+	CommitTxnOffsets(ctx context.Context, c Caller, s KafkaSession, txn KafkaTxn, offsets []KafkaOffset) error
 	// FetchOffsets fills in the committed offsets, or -1. A nil list selects all, sorted.
-	FetchOffsets(ctx context.Context, c Caller, group string, offsets []KafkaOffset) ([]KafkaOffset, error)
+	FetchOffsets(ctx context.Context, c Caller, q KafkaOffsetQuery, offsets []KafkaOffset) ([]KafkaOffset, error)
 	DeleteOffsets(ctx context.Context, c Caller, group string, offsets []KafkaOffset) error
 
 	// ListGroups returns the groups that this broker coordinates, without their members.
@@ -55,6 +58,8 @@ const (
 	ErrMetadataTooLarge     KafkaGroupError = "offset metadata is too large"
 	ErrGroupFull            KafkaGroupError = "the group or its coordinator has reached its size limit"
 	ErrOffsetsFull          KafkaGroupError = "the coordinator has no capacity for more offsets"
+	ErrUnstableOffset       KafkaGroupError = "an open transaction has an offset for the partition"
+	ErrTxnEnded             KafkaGroupError = "the transaction has ended"
 )
 
 // KafkaGroupState is a group's state, as Kafka spells it.
@@ -133,6 +138,19 @@ type KafkaOffset struct {
 	LeaderEpoch int32
 	Metadata    string
 	Err         error
+}
+
+// KafkaOffsetQuery selects the group of FetchOffsets.
+type KafkaOffsetQuery struct {
+	Group         string
+	RequireStable bool // fail partitions that have a pending offset with ErrUnstableOffset
+}
+
+// KafkaTxn identifies a transaction.
+type KafkaTxn struct {
+	TransactionalID string
+	ProducerID      int64
+	Number          int32 // grows with each transaction of the producer
 }
 
 // KafkaGroup describes a group.

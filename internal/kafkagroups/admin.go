@@ -24,7 +24,7 @@ type Admin struct {
 	co *Coordinator
 }
 
-// peerCalls holds the operations that Admin runs on a group's coordinator.
+// peerCalls holds the operations that other brokers run on a group's coordinator.
 type peerCalls struct {
 	handlers statelog.Handlers
 
@@ -33,6 +33,7 @@ type peerCalls struct {
 	describe statelog.Call[string, topology.GroupDetail]
 	move     statelog.Call[moveRequest, struct{}]
 	delete   statelog.Call[string, struct{}]
+	endTxn   statelog.Call[txnMarker, struct{}]
 }
 
 func newPeerCalls(co *Coordinator) peerCalls {
@@ -44,6 +45,7 @@ func newPeerCalls(co *Coordinator) peerCalls {
 		describe: statelog.NewCall(cfg, handlers, "kafka-groups/describe", co.detail),
 		move:     statelog.NewCall(cfg, handlers, "kafka-groups/move", co.move),
 		delete:   statelog.NewCall(cfg, handlers, "kafka-groups/delete", co.remove),
+		endTxn:   statelog.NewCall(cfg, handlers, "kafka-groups/end-txn", co.endTxn),
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topology"
@@ -29,6 +30,8 @@ type Config struct {
 	Retention    time.Duration // of unused groups; 0 keeps them
 	MemoryBytes  int64         // limit on the groups and offsets of all shards together; default 120 MiB
 	Registerer   prometheus.Registerer
+	// TxnKnown reports whether the transaction coordinator has yet to deliver a transaction's markers.
+	TxnKnown func(context.Context, core.KafkaTxn) (bool, error)
 }
 
 // Topics is the topic catalog.

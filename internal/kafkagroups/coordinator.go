@@ -69,6 +69,9 @@ func (co *Coordinator) Run(ctx context.Context) error {
 	for wait.Sleep(ctx, min(sweepInterval, cmp.Or(co.cfg.Retention/4, sweepInterval))) {
 		for _, s := range co.logs.Shards() {
 			_ = s.With(ctx, co.sweep) // fails for a shard that this broker cannot serve
+			if co.cfg.TxnKnown != nil {
+				co.abortLostTxns(ctx, s)
+			}
 		}
 	}
 	return nil
@@ -252,7 +255,15 @@ func partitionOf(o *core.KafkaOffset) classic.Partition {
 
 // CommitOffsets implements core.KafkaGroups.
 func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
-	if err := co.checkName(ctx, s.Group); err != nil {
+	return co.commit(ctx, c, s.Group, offsets, func(m *classic.Machine, valid []classic.Offset, reply classic.Reply[map[classic.Partition]bool]) {
+		m.Commit(time.Now(), c.Principal, s, valid, reply)
+	})
+}
+
+// commit submits the valid offsets, and sets Err in the others and in those that the machine rejects.
+func (co *Coordinator) commit(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset,
+	submit func(*classic.Machine, []classic.Offset, classic.Reply[map[classic.Partition]bool])) error {
+	if err := co.checkName(ctx, group); err != nil {
 		return err
 	}
 	var valid []classic.Offset
@@ -270,8 +281,8 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 	if err != nil {
 		return err
 	}
-	rejected, err := change(ctx, co.logs.ShardOf(s.Group), c, func(m *classic.Machine, reply classic.Reply[map[classic.Partition]bool]) {
-		m.Commit(time.Now(), c.Principal, s, valid, reply)
+	rejected, err := change(ctx, co.logs.ShardOf(group), c, func(m *classic.Machine, reply classic.Reply[map[classic.Partition]bool]) {
+		submit(m, valid, reply)
 	})
 	for i := range offsets {
 		if o := &offsets[i]; o.Err == nil && rejected[partitionOf(o)] {
@@ -282,7 +293,7 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 }
 
 // FetchOffsets implements core.KafkaGroups.
-func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, group string, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
+func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, q core.KafkaOffsetQuery, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
 	var partitions []classic.Partition
 	if offsets != nil {
 		partitions = make([]classic.Partition, len(offsets))
@@ -290,14 +301,16 @@ func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, group st
 	for i := range offsets {
 		partitions[i] = partitionOf(&offsets[i])
 	}
-	stored, err := query(ctx, co.logs.ShardOf(group), func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
-		m.Fetch(group, partitions, reply)
+	stored, err := query(ctx, co.logs.ShardOf(q.Group), func(m *classic.Machine, reply classic.Reply[[]classic.Fetched]) {
+		m.Fetch(q, partitions, reply)
 	})
 	list := make([]core.KafkaOffset, len(stored))
 	for i, o := range stored {
 		list[i] = core.KafkaOffset{Topic: o.Topic, Partition: o.Index, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: string(o.Metadata)}
 		if offsets != nil && offsets[i].Err != nil {
 			list[i] = offsets[i]
+		} else if o.Unstable {
+			list[i].Err = core.ErrUnstableOffset
 		}
 	}
 	return list, err

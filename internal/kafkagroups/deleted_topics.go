@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -13,9 +14,9 @@ import (
 // coordinates. Without its tombstone (T6), such an offset would apply to a re-created topic.
 func (co *Coordinator) DropDeletedTopics(ctx context.Context) error {
 	for _, s := range co.logs.Shards() {
-		_, err := query(ctx, s, func(m *classic.Machine, reply classic.Reply[[]classic.Offset]) {
+		_, err := query(ctx, s, func(m *classic.Machine, reply classic.Reply[[]classic.Fetched]) {
 			m.Sweep(time.Now(), time.Time{})
-			m.Fetch("", nil, reply) // like every reply, it waits until earlier changes are written
+			m.Fetch(core.KafkaOffsetQuery{}, nil, reply) // like every reply, it waits until earlier changes are written
 		})
 		if err != nil && !errors.Is(err, topology.ErrNotLeader) {
 			return err

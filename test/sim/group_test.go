@@ -173,9 +173,9 @@ func (m *groupMember) sync(members []core.KafkaMember) {
 
 func (m *groupMember) fetch() {
 	acknowledged := m.h.committed[m.offset.Index]
-	groupRequest(m, func(co *groupCoordinator, _ time.Time, reply classic.Reply[[]classic.Offset]) {
-		co.Fetch("g", []classic.Partition{m.offset.Partition}, reply)
-	}, func(list []classic.Offset, _ error) {
+	groupRequest(m, func(co *groupCoordinator, _ time.Time, reply classic.Reply[[]classic.Fetched]) {
+		co.Fetch(core.KafkaOffsetQuery{Group: "g"}, []classic.Partition{m.offset.Partition}, reply)
+	}, func(list []classic.Fetched, _ error) {
 		if m.offset.Offset = max(0, list[0].Offset); m.offset.Offset < acknowledged {
 			m.h.s.fail("group safety: partition %d went back from %d to %d", m.offset.Index, acknowledged, m.offset.Offset)
 		}

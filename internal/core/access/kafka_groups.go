@@ -56,13 +56,22 @@ func (w kafkaGroups) CommitOffsets(ctx context.Context, c core.Caller, s core.Ka
 	return w.next.CommitOffsets(ctx, c, s, offsets)
 }
 
-func (w kafkaGroups) FetchOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
-	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, group)
+func (w kafkaGroups) CommitTxnOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, txn core.KafkaTxn, offsets []core.KafkaOffset) error {
+	gr, err := w.g.require(c, core.OpRead, core.ResourceGroup, s.Group)
+	if err != nil {
+		return err
+	}
+	w.markDenied(c, gr, core.OpRead, offsets)
+	return w.next.CommitTxnOffsets(ctx, c, s, txn, offsets)
+}
+
+func (w kafkaGroups) FetchOffsets(ctx context.Context, c core.Caller, q core.KafkaOffsetQuery, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, q.Group)
 	if err != nil {
 		return nil, err
 	}
 	w.markDenied(c, gr, core.OpDescribe, offsets)
-	list, err := w.next.FetchOffsets(ctx, c, group, offsets)
+	list, err := w.next.FetchOffsets(ctx, c, q, offsets)
 	if offsets == nil {
 		list = without(list, func(o core.KafkaOffset) bool { return gr.hidesTopic(o.Topic) })
 	}

@@ -33,9 +33,13 @@ type group struct {
 	deadline    time.Time            // for joining while Preparing, otherwise for syncing
 	gatherUntil time.Time            // end of Config.InitialDelay
 
+	txns     map[int64]*txn                 // by producer id
+	pending  map[Partition][]*pendingOffset // the offsets of txns
+	txnOrder int64                          // >= every pendingOffset.Order
+
 	owners
 	memberBytes     int    // estimated memory of Members and invited
-	offsetBytes     int    // estimated memory of offsets
+	offsetBytes     int    // estimated memory of offsets and txns
 	stored, members charge // as the pools count them; see recharge
 }
 

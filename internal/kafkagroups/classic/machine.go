@@ -53,6 +53,8 @@ type Machine struct {
 	log    *journal.Journal
 	start  time.Time // of serving
 
+	markers markers
+
 	bytes     int            // the sum of held
 	held      map[string]int // estimated memory of groups and offsets, by principal
 	inherited int            // the part of bytes that does not count toward the limit; never grows
@@ -68,7 +70,7 @@ func New(cfg Config) *Machine {
 // Start ends the replay. Every member gets a full session timeout to find this coordinator. Stable
 // groups stay stable, and an interrupted rebalance starts again.
 func (m *Machine) Start(now time.Time) {
-	m.start = now
+	m.start, m.markers.since = now, now
 	m.inherit()
 	for _, g := range m.groups {
 		for _, mb := range g.Members {
@@ -165,7 +167,7 @@ func (m *Machine) ViewsAfter(name string, reply Reply[[]View]) {
 	hold(m, reply)(views, nil)
 }
 
-// Delete removes a group without members, and its offsets.
+// Delete removes a group without members, and its committed and pending offsets.
 func (m *Machine) Delete(name string, reply Reply[struct{}]) {
 	var err error
 	switch g := m.groups[name]; {
@@ -195,9 +197,10 @@ func (m *Machine) Sweep(now, expireBefore time.Time) {
 		}
 		slices.SortFunc(dead, Partition.Compare)
 		g.removeOffsets(dead)
+		g.removePending(func(o Offset) bool { return m.cfg.TopicDeleted(o.TopicID) })
 		last := time.UnixMilli(used)
 		expired := last.Before(expireBefore) || len(g.offsets) == 0 && now.Sub(last) > emptyGroupLifetime
-		if expired && g.State == core.GroupEmpty && len(g.invited) == 0 {
+		if expired && g.State == core.GroupEmpty && len(g.invited)+len(g.txns) == 0 {
 			m.write(record{Group: g.name, Deleted: true})
 		}
 	}

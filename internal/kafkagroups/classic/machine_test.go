@@ -145,8 +145,8 @@ func (d *driver) commitAll(s core.KafkaSession, offsets ...Offset) *result[map[P
 	return call(d, func(r Reply[map[Partition]bool]) { d.m.Commit(d.now, d.principal, s, offsets, r) })
 }
 
-func (d *driver) fetch() *result[[]Offset] {
-	return call(d, func(r Reply[[]Offset]) { d.m.Fetch("g", []Partition{orders}, r) })
+func (d *driver) fetch() *result[[]Fetched] {
+	return call(d, func(r Reply[[]Fetched]) { d.m.Fetch(core.KafkaOffsetQuery{Group: "g"}, []Partition{orders}, r) })
 }
 
 // stablePair forms generation 1 with the assignment "first".

@@ -83,7 +83,7 @@ func (m *Machine) commit(now time.Time, principal, name string, offsets []Offset
 		case last[o.Partition] != i: // a later entry overrides it
 		case old == nil:
 			added = append(added, o)
-		case o.repeats(*old):
+		case o.repeats(*old) && g.pending[o.Partition] == nil:
 			*old = o
 		case o.size() > old.size():
 			longer = append(longer, o)
@@ -114,10 +114,21 @@ func (m *Machine) commit(now time.Time, principal, name string, offsets []Offset
 		return rejected
 	}
 	m.ensure(name).usedBy(principal, accepted > 0)
-	for part := range slices.Chunk(changed, offsetsPerRecord) {
-		m.write(record{Group: name, Offsets: part})
+	r := record{Group: name}
+	if len(g.txns) > 0 {
+		r.Supersedes = g.txnOrder
+	}
+	for r.Offsets = range slices.Chunk(changed, offsetsPerRecord) {
+		m.write(r)
 	}
 	return rejected
+}
+
+// setOffset commits o, which overrides the pending offsets up to the given order.
+func (g *group) setOffset(o Offset, order int64) {
+	g.offsetBytes += o.size() - g.offsets[o.Partition].size()
+	g.offsets[o.Partition] = &o
+	g.supersede(o.Partition, order)
 }
 
 // rewriteInterval is how often the time of an unchanged offset is stored.
@@ -129,20 +140,32 @@ func (o Offset) repeats(old Offset) bool {
 		slices.Equal(o.Metadata, old.Metadata) && o.Time/rewriteInterval.Milliseconds() == old.Time/rewriteInterval.Milliseconds()
 }
 
+// Fetched is the result of Fetch for one partition.
+type Fetched struct {
+	Partition
+	Offset      topology.Offset
+	LeaderEpoch int32
+	Metadata    []byte
+	Unstable    bool // the query requires a stable offset, but one is pending; Offset is -1
+}
+
 // Fetch replies with one offset for each partition, which is -1 if none is committed. A nil list
 // selects all committed offsets.
-func (m *Machine) Fetch(name string, partitions []Partition, reply Reply[[]Offset]) {
-	g := cmp.Or(m.groups[name], &group{})
-	var list []Offset
+func (m *Machine) Fetch(q core.KafkaOffsetQuery, partitions []Partition, reply Reply[[]Fetched]) {
+	g := cmp.Or(m.groups[q.Group], &group{})
 	if partitions == nil {
-		list = g.liveOffsets()
+		for _, o := range g.liveOffsets() {
+			partitions = append(partitions, o.Partition)
+		}
 	}
+	list := make([]Fetched, 0, len(partitions))
 	for _, p := range partitions {
 		o, ok := g.offsets[p]
-		if !ok || m.cfg.TopicDeleted(o.TopicID) {
+		unstable := q.RequireStable && g.isPending(p)
+		if !ok || m.cfg.TopicDeleted(o.TopicID) || unstable {
 			o = &Offset{Partition: p, Offset: -1, LeaderEpoch: -1}
 		}
-		list = append(list, *o)
+		list = append(list, Fetched{p, o.Offset, o.LeaderEpoch, o.Metadata, unstable})
 	}
 	hold(m, reply)(list, nil)
 }
@@ -166,12 +189,13 @@ func (m *Machine) DeleteOffsets(name string, partitions []Partition, reply Reply
 			subscribed[topic] = true
 		}
 	}
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p Partition) bool {
-		_, stored := g.offsets[p]
-		return !stored || subscribed[p.Topic]
-	})
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p Partition) bool { return subscribed[p.Topic] })
 	slices.SortFunc(partitions, Partition.Compare)
-	g.removeOffsets(slices.Compact(partitions))
+	g.removePending(func(o Offset) bool {
+		_, found := slices.BinarySearchFunc(partitions, o.Partition, Partition.Compare)
+		return found
+	})
+	g.removeOffsets(slices.DeleteFunc(slices.Compact(partitions), func(p Partition) bool { return g.offsets[p] == nil }))
 	reply(subscribed, nil)
 }
 

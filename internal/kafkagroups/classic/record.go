@@ -15,6 +15,8 @@ type record struct {
 	Membership *membership `json:"membership,omitempty"`
 	Offsets    []Offset    `json:"offsets,omitempty"`
 	Removed    []Partition `json:"removed,omitempty"`
+	Txn        *txnChange  `json:"txn,omitempty"`
+	Supersedes int64       `json:"supersedes,omitempty"` // the last pendingOffset.Order that Offsets override
 	Deleted    bool        `json:"deleted,omitempty"`
 	owners                 // of the group, in every record from feature level 4 on
 }
@@ -34,6 +36,11 @@ func (m *Machine) snapshot() {
 		m.queue(record{Group: g.name, Membership: &g.membership})
 		for part := range slices.Chunk(g.liveOffsets(), offsetsPerRecord) {
 			m.queue(record{Group: g.name, Offsets: part})
+		}
+		for _, t := range g.sortedTxns() {
+			for part := range slices.Chunk(t.sortedOffsets(), offsetsPerRecord) {
+				m.queue(record{Group: g.name, Txn: &txnChange{txnID: t.txnID, Offsets: part}})
+			}
 		}
 	}
 }
@@ -70,8 +77,10 @@ func (m *Machine) apply(r record) {
 		g.recount()
 	}
 	for _, o := range r.Offsets {
-		g.offsetBytes += o.size() - g.offsets[o.Partition].size()
-		g.offsets[o.Partition] = &o
+		g.setOffset(o, r.Supersedes)
+	}
+	if r.Txn != nil {
+		g.applyTxn(r.Txn)
 	}
 	for _, p := range r.Removed {
 		g.offsetBytes -= g.offsets[p].size()

@@ -19,6 +19,7 @@ var groupOffsetErrors = errorMap{
 	{core.ErrMetadataTooLarge, kerr.OffsetMetadataTooLarge},
 	{core.ErrSubscribed, kerr.GroupSubscribedToTopic},
 	{core.ErrOffsetsFull, kerr.InvalidCommitOffsetSize},
+	{core.ErrUnstableOffset, kerr.UnstableOffsetCommit},
 }
 
 // maxRepeatedOffsets limits how many repeated partitions of a group OffsetFetch returns again, as
@@ -71,7 +72,7 @@ func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetc
 			}
 			out := kmsg.OffsetFetchResponseGroup{Group: group.Group, ErrorCode: groupErrors.code(errResponseFull)}
 			if size < maxGroupsBytes {
-				out = g.fetchGroup(ctx, c, req.Version, group)
+				out = g.fetchGroup(ctx, c, req, group)
 				size += 4 * encodedSize(reflect.ValueOf(out)) // offsets are larger in memory
 			}
 			resp.Groups = append(resp.Groups, out)
@@ -86,7 +87,7 @@ func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetc
 	for _, t := range req.Topics {
 		group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	fetched := g.fetchGroup(ctx, c, req.Version, group)
+	fetched := g.fetchGroup(ctx, c, req, group)
 	resp.ErrorCode = fetched.ErrorCode
 	for _, t := range fetched.Topics {
 		out := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
@@ -98,7 +99,7 @@ func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetc
 	return resp
 }
 
-func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, version int16, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	var wanted []core.KafkaOffset
 	if req.Topics != nil {
 		wanted = []core.KafkaOffset{}
@@ -115,8 +116,9 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, version int16, 
 			wanted = append(wanted, o)
 		}
 	}
-	offsets, err := g.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, req.Group, wanted)
-	if err != nil && version < 2 { // the response has error codes only for partitions
+	query := core.KafkaOffsetQuery{Group: req.Group, RequireStable: all.RequireStable}
+	offsets, err := g.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, query, wanted)
+	if err != nil && all.Version < 2 { // the response has error codes only for partitions
 		offsets = wanted
 	}
 	resp := kmsg.OffsetFetchResponseGroup{Group: req.Group, ErrorCode: groupErrors.code(err)}
