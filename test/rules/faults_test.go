@@ -186,6 +186,7 @@ var faults = []fault{
 	{"K2", "internal/statelog/journal/journal.go", "j.queuedTo++", "j.queuedTo += 0", "TestK2HoldsResponsesForEarlierRecords"},
 	{"K2", "internal/kafkagroups/classic/record.go", "return journal.Hold(m.log, reply)", "return reply", "TestK2ResponsesWaitForTheLog"},
 	{"K3", "internal/kafkagroups/classic/group.go", "g.save(now) // before any response", "// before any response", "TestK3GenerationIsNeverReused"},
-	{"K4", "internal/kafkagroups/classic/offsets.go", "if !ok || m.cfg.TopicDeleted(o.TopicID) {", "if !ok {", "TestK4OffsetsEndWithTheirTopic"},
+	{"K4", "internal/kafkagroups/classic/offsets.go", "if !ok || m.cfg.TopicDeleted(o.TopicID)", "if !ok", "TestK4OffsetsEndWithTheirTopic"},
 	{"K5", "internal/statelog/shard.go", "received.Before(s.since)", "false", "TestK5RejectsRequestsFromBeforeItsGeneration"},
+	{"X9", "internal/kafkagroups/classic/transactions.go", "m.markers.add(now, t)", "", "TestX9CommitAfterItsMarkerIsRejected"},
 }
