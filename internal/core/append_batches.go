@@ -22,6 +22,11 @@ type BatchesRequest struct {
 	Reserved int64
 	// QuorumOnly acknowledges on a majority, whatever the topics' min.insync.replicas.
 	QuorumOnly bool
+	// TransactionalID is required for transactional batches.
+	TransactionalID string
+	// AddToTransaction adds the partitions to the producer's transaction (KIP-890). Otherwise the
+	// client must have done so.
+	AddToTransaction bool
 	// Continued marks the rest of a client request that an earlier call began. Its quota does not delay it.
 	Continued bool
 	// Throttle is set by AppendBatches to how long the caller's quota will delay its next request.
@@ -59,4 +64,6 @@ type ActiveProducer struct {
 	Epoch        int16
 	LastSequence int32
 	AppendTime   int64 // ms
+	// TxnStart is the first offset of the producer's open transaction, or -1.
+	TxnStart topology.Offset
 }

@@ -173,8 +173,7 @@ func TestDecodeRefuses(t *testing.T) {
 	for name, batch := range map[string][]byte{
 		"gzip":                               rawBatch(1, 1, []byte{12, 0, 0, 0, 1, 1, 0}),
 		"unknown codec":                      rawBatch(7, 1, []byte{12, 0, 0, 0, 1, 1, 0}),
-		"transactional":                      rawBatch(1<<4, 1, []byte{12, 0, 0, 0, 1, 1, 0}),
-		"control":                            rawBatch(1<<5, 1, []byte{12, 0, 0, 0, 1, 1, 0}),
+		"delete horizon":                     rawBatch(1<<6, 1, []byte{12, 0, 0, 0, 1, 1, 0}),
 		"unknown attribute":                  rawBatch(1<<11, 1, []byte{12, 0, 0, 0, 1, 1, 0}),
 		"no bytes for the records":           rawBatch(0, 1, nil),
 		"a million records in 7 bytes":       rawBatch(0, MaxRecords, []byte{12, 0, 0, 0, 1, 1, 0}),

@@ -28,11 +28,13 @@ const (
 	codecLZ4           = 3
 	codecZstd          = 4
 	flagLogAppendTime  = 0x0008 // all records carry MaxTimestamp
+	flagTransactional  = 0x0010
+	flagControl        = 0x0020 // a transaction marker
 	flagChosenZstd     = 0x1000 // the codec is Zstd, not NativeZstd
 	FlagStamped        = 0x2000 // MaxTimestamp is when the leader appended the batch: see SetAppendTime
 	FlagIdempotent     = 0x4000 // some record has a hidden header of idempotency (docs/internals/design.md, section 6)
 	codecBits          = codecMask | flagChosenZstd
-	knownAttributes    = codecBits | flagLogAppendTime | FlagStamped | FlagIdempotent
+	knownAttributes    = codecBits | flagLogAppendTime | flagTransactional | flagControl | FlagStamped | FlagIdempotent
 	magic              = 2
 	lengthOverhead     = 12 // bytes of a batch that its length field leaves out
 	minLength          = HeaderSize - lengthOverhead

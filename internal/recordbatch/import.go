@@ -40,8 +40,8 @@ func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, erro
 		return Imported{}, err
 	}
 	h, body := sent, b[HeaderSize:]
-	h.Attributes &= codecMask
-	id, from := h.Attributes, min(h.Codec(), Zstd)
+	h.Attributes &= codecMask | flagTransactional
+	id, from := h.Attributes&codecMask, min(h.Codec(), Zstd)
 	clamped := id == codecZstd && clampWindows(body)
 	if to == NativeZstd && id == codecNone {
 		to = Uncompressed // which is Native already, and needs no memory for a copy
@@ -92,7 +92,6 @@ func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, erro
 
 // checkImport validates the size, header and checksum of b.
 func checkImport(b []byte, limits *Limits) (Header, error) {
-	const transactional, control = 0x10, 0x20
 	if over(int64(len(b)), limits.Batch) {
 		return Header{}, fmt.Errorf("the batch has %d bytes, and the limit is %d (max.message.bytes, and at most 63 MiB): %w", len(b), limits.Batch, topology.ErrTooLarge)
 	}
@@ -109,8 +108,10 @@ func checkImport(b []byte, limits *Limits) (Header, error) {
 		err = fmt.Errorf("%w: the base offset is %d, and must be 0", ErrNotAllowed, h.BaseOffset)
 	case h.Sparse():
 		err = errSpan
-	case h.Attributes&(transactional|control) != 0:
-		err = fmt.Errorf("%w: transactional and control batches are not supported", ErrNotAllowed)
+	case h.Control():
+		err = fmt.Errorf("%w: only brokers write control batches", ErrNotAllowed)
+	case h.Transactional() && !limits.Transactional:
+		err = fmt.Errorf("%w: a transactional batch requires a transactional id", ErrNotAllowed)
 	case h.Attributes&codecMask > codecZstd:
 		err = ErrUnknownCodec
 	}

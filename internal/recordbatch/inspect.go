@@ -26,6 +26,7 @@ type Limits struct {
 
 	MinTimestamp, Timestamp int64 // lowest and highest timestamp of a record; Import also accepts -1
 	Keyed                   bool  // null keys are rejected
+	Transactional           bool  // Import accepts transactional batches
 	RecordErrors            int   // most entries of a RecordErrors, beyond the first
 
 	// CheckKey, if set, is called with each non-empty key. Inspect returns its error.

@@ -20,11 +20,11 @@ func (h Header) Span() int32 { return h.LastOffsetDelta + 1 }
 func (h Header) Sparse() bool { return h.Records != h.Span() }
 
 // Covering returns a header for the offsets [from, to) with the version, attributes and times of h.
-// It has no producer, because the sequence numbers would be wrong.
+// It has no producer, because the sequence numbers would be wrong, and therefore no transaction.
 func (h Header) Covering(from, to topology.Offset) Header {
 	h.BaseOffset, h.LastOffsetDelta = from, int32(to-from-1)
 	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, -1
-	return h
+	return h.WithoutTransaction()
 }
 
 // Rebuild appends a batch with the offsets, version, times and producer of h to dst, and returns

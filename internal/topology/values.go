@@ -45,10 +45,18 @@ func (l LogID) Producers() LogID {
 	return LogID{Topic: ProducersTopic(l.Topic), Partition: l.Partition}
 }
 
+// TxnIndexTopic returns the ID of the logs that hold checkpoints of a topic's transaction state.
+func TxnIndexTopic(topic uuid.UUID) uuid.UUID { return uuid.NewSHA1(topic, []byte("txn-index")) }
+
+// TxnIndex returns the log that holds checkpoints of l's transaction state. It needs Level4.
+func (l LogID) TxnIndex() LogID {
+	return LogID{Topic: TxnIndexTopic(l.Topic), Partition: l.Partition}
+}
+
 // WithCompanions returns a topic's ID, followed by those of the internal logs that share its layout
 // and lifetime.
 func WithCompanions(topic uuid.UUID) []uuid.UUID {
-	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic)}
+	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic), TxnIndexTopic(topic)}
 }
 
 // Replica is one member of a generation: the broker and the disk it votes and acknowledges with (O12).
