@@ -207,6 +207,7 @@ func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.P
 		ll.deletions.begin(l.id, before, ll.cfg.Topics)
 		if err = ll.starts.AdvanceStart(ctx, l.topic, p.Partition, before); err == nil {
 			ll.deletions.finish(l.id, before)
+			ll.reader.Advanced(l.id)
 		}
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/google/uuid"
@@ -60,12 +61,49 @@ type BatchFetch struct {
 	Lacks      recordbatch.CodecSet // batches in these codecs are decompressed
 	SendFile   bool                 // the results may have Files
 
-	// AnyOrder lets the partitions share MaxBytes in random order instead of the given one.
+	// AnyOrder lets the partitions share MaxBytes in random order instead of by Turn.
 	AnyOrder bool
 	// Followers allows reads from a follower, which may not have the latest committed records yet.
 	Followers bool
 	// Zone is where the client runs, or empty. It enables PartitionFetch.ReadFrom.
 	Zone string
+	// Session, if set, limits the fetch to the partitions that may have changed.
+	Session *FetchSession
+}
+
+// FetchSession links successive fetches of one list of partitions, so that the cost of each does not
+// depend on the number of idle partitions. One fetch uses it at a time.
+type FetchSession struct {
+	// Active holds the distinct indexes of the partitions to fetch. The caller lists those that it has
+	// added, moved or changed, and those whose last result was not an empty read at the high watermark.
+	// FetchBatches adds those that may have changed, and sets no result in the others.
+	Active []int
+	// State belongs to FetchBatches.
+	State interface{ Close() }
+}
+
+// Close frees the resources of s, which no fetch may be using.
+func (s *FetchSession) Close() {
+	if s.State != nil {
+		s.State.Close()
+		s.State = nil
+	}
+}
+
+// Active yields the partitions that take part in the fetch.
+func (r *BatchFetch) Active() iter.Seq[*PartitionFetch] {
+	return func(yield func(*PartitionFetch) bool) {
+		if r.Session == nil {
+			for i := 0; i < len(r.Partitions) && yield(&r.Partitions[i]); i++ {
+			}
+			return
+		}
+		for _, i := range r.Session.Active {
+			if !yield(&r.Partitions[i]) {
+				return
+			}
+		}
+	}
 }
 
 // PartitionFetch is the request and the result for one partition of a BatchFetch.
@@ -74,6 +112,7 @@ type PartitionFetch struct {
 	TopicID  uuid.UUID // if set, a topic with another ID counts as unknown
 	Offset   topology.Offset
 	MaxBytes int
+	Turn     int64 // partitions share the MaxBytes of the fetch in ascending order of Turn
 
 	// ReadFrom, if set, is the broker that the client should use instead: a follower in its zone, or
 	// with Err the leader. The result has no records.

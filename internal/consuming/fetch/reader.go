@@ -46,6 +46,7 @@ type Reader struct {
 	cfg          Config
 	logs         logReader
 	reading      chan struct{} // semaphore for ReadEvents
+	watches      watchSet
 	logWaiters   waiters[topology.LogID]
 	topicWaiters waiters[uuid.UUID]
 	times        timeIndexes

@@ -43,12 +43,8 @@ type waiters[K comparable] struct {
 	byKey   map[K]map[chan struct{}]struct{} // under mu
 }
 
-// waiterSets recycles the empty sets of waiters.byKey. A tailing consumer needs one for each of its
-// partitions in every request.
-var waiterSets = sync.Pool{New: func() any { return map[chan struct{}]struct{}{} }}
-
-// watch returns a channel that is signaled when any key advances, until stop is called.
-func (w *waiters[K]) watch(keys ...K) (wake <-chan struct{}, stop func()) {
+// watch returns a channel that is signaled when key advances, until stop is called.
+func (w *waiters[K]) watch(key K) (wake <-chan struct{}, stop func()) {
 	c := make(chan struct{}, 1)
 	w.waiting.Add(1)
 	w.mu.Lock()
@@ -56,23 +52,17 @@ func (w *waiters[K]) watch(keys ...K) (wake <-chan struct{}, stop func()) {
 	if w.byKey == nil {
 		w.byKey = map[K]map[chan struct{}]struct{}{}
 	}
-	for _, key := range keys {
-		set := w.byKey[key]
-		if set == nil {
-			set = waiterSets.Get().(map[chan struct{}]struct{})
-			w.byKey[key] = set
-		}
-		set[c] = struct{}{}
+	set := w.byKey[key]
+	if set == nil {
+		set = map[chan struct{}]struct{}{}
+		w.byKey[key] = set
 	}
+	set[c] = struct{}{}
 	return c, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		for _, key := range keys {
-			set := w.byKey[key] // nil at the second occurrence of a key
-			if delete(set, c); set != nil && len(set) == 0 {
-				waiterSets.Put(set)
-				delete(w.byKey, key)
-			}
+		if delete(set, c); len(set) == 0 {
+			delete(w.byKey, key)
 		}
 		w.waiting.Add(-1)
 	}
@@ -84,37 +74,27 @@ func (w *waiters[K]) advanced(key K) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	signal(w.byKey[key])
-}
-
-func signal(channels map[chan struct{}]struct{}) {
-	for c := range channels {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+	for c := range w.byKey[key] {
+		signal(c)
 	}
 }
 
-// Advanced wakes the readers of a log whose high watermark has moved.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Advanced wakes the readers of a log whose high watermark or start has moved.
 func (rd *Reader) Advanced(log topology.LogID) {
+	rd.watches.changed(log)
 	rd.logWaiters.advanced(log)
 	rd.topicWaiters.advanced(log.Topic)
 }
 
-// WakeAll wakes the readers of every log, so that they notice a new leader or a deleted topic.
-func (rd *Reader) WakeAll() {
-	rd.logWaiters.mu.Lock()
-	defer rd.logWaiters.mu.Unlock()
-	for _, channels := range rd.logWaiters.byKey {
-		signal(channels)
-	}
-}
-
-// WatchLogs returns a channel that is signaled when any of logs advances, until stop is called.
-func (rd *Reader) WatchLogs(logs []topology.LogID) (wake <-chan struct{}, stop func()) {
-	return rd.logWaiters.watch(logs...)
-}
+// WakeAll wakes every Watch, so that its reader notices a new leader or a deleted topic.
+func (rd *Reader) WakeAll() { rd.watches.changedAll() }
 
 // WatchTopic returns a channel that is signaled when any partition advances, until stop is called.
 func (rd *Reader) WatchTopic(topic uuid.UUID) (wake <-chan struct{}, stop func()) {

@@ -20,28 +20,27 @@ func (w logs) FetchBatches(ctx context.Context, c core.Caller, r core.BatchFetch
 	}
 	r.AnyOrder = r.AnyOrder || limits.MaxBytes < r.MaxBytes // the client does not expect this limit
 	r.MaxBytes = limits.MaxBytes
-	w.rejectUnreadable(c, r.Partitions)
+	w.rejectUnreadable(c, &r)
 	release, err := w.next.FetchBatches(ctx, c, r)
 	if err != nil {
 		return nil, err
 	}
-	w.rejectUnreadable(c, r.Partitions) // a permission may have been revoked during the wait
-	_, _ = charge(&r)                   // fetchedBytes never fails
+	w.rejectUnreadable(c, &r) // a permission may have been revoked, and a session adds partitions
+	_, _ = charge(&r)         // fetchedBytes never fails
 	return release, nil
 }
 
 func fetchedBytes(r *core.BatchFetch) (n int, _ error) {
-	for i := range r.Partitions {
-		n += r.Partitions[i].Size()
+	for p := range r.Active() {
+		n += p.Size()
 	}
 	return n, nil
 }
 
 // rejectUnreadable fails the partitions of the topics that c may not read.
-func (w logs) rejectUnreadable(c core.Caller, partitions []core.PartitionFetch) {
+func (w logs) rejectUnreadable(c core.Caller, r *core.BatchFetch) {
 	var checked *core.PartitionFetch
-	for i := range partitions {
-		p := &partitions[i]
+	for p := range r.Active() {
 		if p.Err != nil {
 			continue
 		}

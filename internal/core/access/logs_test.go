@@ -63,3 +63,16 @@ func TestFetchBatchesChargesTheQuota(t *testing.T) {
 		}
 	})
 }
+
+func TestFetchBatchesAuthorizesPartitionsThatASessionAdds(t *testing.T) {
+	g := newTestGuard(allow("read", "topic", "readable"))
+	r := batchFetchOf("readable", "revoked")
+	r.Session = &core.FetchSession{Active: []int{0}}
+	w := logs{g.Guard, fullLogs{duringWait: func() { r.Session.Active = []int{0, 1} }}}
+	if _, err := w.FetchBatches(t.Context(), alice, r); err != nil {
+		t.Fatal(err)
+	}
+	if p := r.Partitions[1]; !errors.Is(p.Err, topology.ErrForbidden) || p.Size() != 0 {
+		t.Errorf("got %d bytes and error %v", p.Size(), p.Err)
+	}
+}

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -55,13 +54,19 @@ func (a fetchAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) km
 	if req.SessionID != 0 {
 		a.sessions.close(c.caller.Principal, req.SessionID)
 	}
-	entries := applyFetch(nil, req)
-	resp, throttled := a.read(ctx, c, req, entries)
+	list := newFetchList(req)
+	release, throttled := a.read(ctx, c, req, list)
 	if throttled != nil {
+		list.session.Close()
 		return throttled
 	}
+	resp := &fetchResponse{partitions: list.partitions, release: release}
 	if req.SessionEpoch == epochNewSession {
-		resp.SessionID = a.sessions.open(c.caller.Principal, req.Version, entries, resp.partitions)
+		resp.partitions = list.record(true)
+		resp.SessionID = a.sessions.open(c.caller.Principal, req.Version, list)
+	}
+	if resp.SessionID == 0 {
+		list.session.Close()
 	}
 	return resp
 }
@@ -78,31 +83,32 @@ func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequ
 	if err != nil {
 		return &kmsg.FetchResponse{ErrorCode: err.Code}
 	}
-	resp, throttled := a.read(ctx, c, req, s.entries)
+	release, throttled := a.read(ctx, c, req, s.list)
 	a.sessions.markAnswered(s)
 	if throttled != nil {
 		a.sessions.finish(s)
 		throttled.SessionID = s.id
 		return throttled
 	}
-	releaseRecords := resp.release
-	resp.SessionID, resp.partitions = s.id, s.record(resp.partitions)
+	resp := &fetchResponse{partitions: s.list.record(false)}
+	resp.SessionID = s.id
 	resp.release = func() {
-		releaseRecords()
+		release()
 		a.sessions.finish(s)
 	}
 	return resp
 }
 
-// read returns either a result for each of entries, or the response for a throttled client. Without
-// transactions, both isolation levels read up to the high watermark.
-func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, entries []fetchEntry) (_ *fetchResponse, throttled *kmsg.FetchResponse) {
+// read sets the results of the active partitions of list, or returns the response for a throttled
+// client. Without transactions, both isolation levels read up to the high watermark.
+func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, list *fetchList) (release func(), throttled *kmsg.FetchResponse) {
 	r := core.BatchFetch{
 		Wait:     time.Duration(req.MaxWaitMillis) * time.Millisecond,
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Lacks: a.lackedCodecs(c, req.Version),
 		SendFile: !a.cfg.TLS.Enabled(),
 	}
-	r.Partitions = a.partitionFetches(entries, req.Version)
+	r.Partitions, r.Session = list.partitions, &list.session
+	a.resolveIDs(&r, req.Version, nil)
 	r.Followers, r.Zone = req.Version >= 11, strings.ToLower(req.Rack) // KIP-392; zones are in lower case
 	if c.overShare {
 		r.Wait, c.pause = 0, min(r.Wait, overSharePause)
@@ -114,35 +120,38 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, ent
 	if err != nil {
 		// Consumers treat most codes, REQUEST_TIMED_OUT included, as fatal in a Fetch response.
 		release = func() {}
-		for i := range r.Partitions {
-			r.Partitions[i].Err = topology.ErrUnavailable
+		for p := range r.Active() {
+			p.Err = topology.ErrUnavailable
 		}
 	}
-	if c.overShare && slices.ContainsFunc(r.Partitions, func(p core.PartitionFetch) bool { return p.Size() > 0 }) {
-		c.pause = 0
+	a.resolveIDs(&r, req.Version, topology.ErrUnknownTopic) // for idle partitions of a deleted topic
+	for p := range r.Active() {
+		if c.overShare && p.Size() > 0 {
+			c.pause = 0
+		}
 	}
-	return &fetchResponse{partitions: r.Partitions, release: release}, nil
+	return release, nil
 }
 
-func (a fetchAPI) partitionFetches(entries []fetchEntry, version int16) []core.PartitionFetch {
-	list := make([]core.PartitionFetch, len(entries))
-	for i, e := range entries {
-		p := &list[i]
-		p.PartitionRef, p.TopicID = partitionRef(e.topic, e.partition, e.leaderEpoch), e.topicID
-		p.Offset, p.MaxBytes = e.offset, int(e.maxBytes)
-		if !fetchesByID(version) {
+// resolveIDs looks up the topic IDs of the active partitions whose error is err.
+func (a fetchAPI) resolveIDs(r *core.BatchFetch, version int16, err error) {
+	if !fetchesByID(version) {
+		return
+	}
+	var previous *core.PartitionFetch
+	for p := range r.Active() {
+		if !errors.Is(p.Err, err) {
 			continue
 		}
-		if i > 0 && list[i-1].TopicID == p.TopicID {
-			p.Topic = list[i-1].Topic
+		if previous != nil && previous.TopicID == p.TopicID {
+			p.Topic = previous.Topic
 		} else {
 			p.Topic = a.cfg.Cluster.TopicName(p.TopicID)
 		}
-		if p.Topic == "" {
+		if previous = p; p.Topic == "" {
 			p.Err = kerr.UnknownTopicID
 		}
 	}
-	return list
 }
 
 // throttleFetch waits for as much of delay as the request allows, because some clients ignore the

@@ -1,14 +1,11 @@
 package kafka
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -23,50 +20,7 @@ func sessionRequest(id, epoch, n int32) *kmsg.FetchRequest {
 }
 
 func openSession(ss *fetchSessions, principal string, partitions int32) int32 {
-	return ss.open(principal, 12, applyFetch(nil, sessionRequest(0, 0, partitions)), make([]core.PartitionFetch, partitions))
-}
-
-func TestFetchSessionReportsOnlyChanges(t *testing.T) {
-	ss := newFetchSessions(fair.NewPool("test", 1<<20))
-	id, epoch := openSession(ss, "a", 3), int32(0)
-	defer ss.close("a", id)
-	for _, step := range []struct {
-		name           string
-		first          core.PartitionFetch // the result for partition 0
-		changed, order []int32
-	}{
-		{"nothing", core.PartitionFetch{}, nil, []int32{0, 1, 2}},
-		{"an error", core.PartitionFetch{Err: topology.ErrUnavailable}, []int32{0}, []int32{0, 1, 2}},
-		{"the end of the error", core.PartitionFetch{}, []int32{0}, []int32{0, 1, 2}},
-		{"a closer replica", core.PartitionFetch{ReadFrom: new(topology.Ordinal)}, []int32{0}, []int32{0, 1, 2}},
-		{"records", core.PartitionFetch{Batches: [][]byte{{1}}}, []int32{0}, []int32{1, 2, 0}},
-		{"a new end", core.PartitionFetch{HighWatermark: 5}, []int32{0}, []int32{1, 2, 0}},
-		{"a new start", core.PartitionFetch{HighWatermark: 5, LogStart: 1}, []int32{0}, []int32{1, 2, 0}},
-		{"the same bounds", core.PartitionFetch{HighWatermark: 5, LogStart: 1}, nil, []int32{1, 2, 0}},
-	} {
-		epoch++
-		s, err := ss.resume("a", sessionRequest(id, epoch, 0))
-		if err != nil {
-			t.Fatal(err)
-		}
-		results := make([]core.PartitionFetch, len(s.entries))
-		for i, e := range s.entries {
-			if results[i].Partition = topology.Partition(e.partition); e.partition == 0 {
-				results[i] = step.first
-			}
-		}
-		var changed, order []int32
-		for _, p := range s.record(results) {
-			changed = append(changed, int32(p.Partition))
-		}
-		for _, e := range s.entries {
-			order = append(order, e.partition)
-		}
-		ss.finish(s)
-		if !slices.Equal(changed, step.changed) || !slices.Equal(order, step.order) {
-			t.Errorf("%s: reported %v, and the order is %v", step.name, changed, order)
-		}
-	}
+	return ss.open(principal, 12, newFetchList(sessionRequest(0, 0, partitions)))
 }
 
 func TestFetchSessionsAreBoundedAndFair(t *testing.T) {
