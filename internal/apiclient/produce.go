@@ -27,6 +27,7 @@ type ProduceRequest struct {
 	Topic          string
 	TopicID        string // if set, the request fails unless the topic has this id; see IsTopicGone
 	Partition      *int   // nil partitions by key
+	ExpectedOffset *int64 // of the first record; optional
 	ContentType    string
 	Body           []byte
 	Key            string   // partition key of all records; optional
@@ -64,6 +65,9 @@ func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, 
 	}
 	if r.Partition != nil {
 		q.Set("partition", strconv.Itoa(*r.Partition))
+	}
+	if r.ExpectedOffset != nil {
+		q.Set("expectedOffset", strconv.FormatInt(*r.ExpectedOffset, 10))
 	}
 	if r.Timestamp != nil {
 		q.Set("timestamp", strconv.FormatInt(*r.Timestamp*1000, 10))

@@ -46,6 +46,8 @@ type produceFlags struct {
 	raw            bool
 	partition      int32
 	partitionSet   bool
+	expectedOffset int64
+	conditional    bool
 	nullEmpty      bool
 	timestamp      string
 	receipts       bool
@@ -95,6 +97,7 @@ A missing topic is created, unless auto-creation is disabled.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			f.batchSet, f.partitionSet = c.Flags().Changed("batch"), c.Flags().Changed("partition")
+			f.conditional = c.Flags().Changed("expected-offset")
 			return a.produce(c, f, args[0], args[1:])
 		},
 		ValidArgsFunction: func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
@@ -113,6 +116,7 @@ A missing topic is created, unless auto-creation is disabled.`,
 	fs.BoolVar(&f.whole, "whole", false, "send each file unchanged as one record")
 	fs.BoolVar(&f.raw, "raw", false, "treat lines as binary: keep a byte order mark and do not convert UTF-16")
 	fs.Int32VarP(&f.partition, "partition", "p", 0, "send all records to partition `N` (default: chosen by key)")
+	fs.Int64Var(&f.expectedOffset, "expected-offset", 0, "store all records only if the first one gets `OFFSET`, and otherwise none")
 	fs.BoolVarP(&f.nullEmpty, "null-empty", "Z", false, "send empty values as null")
 	fs.StringVar(&f.timestamp, "timestamp", "", "timestamp for all records: RFC 3339, a date or epoch milliseconds (default: now)")
 	fs.BoolVar(&f.receipts, "receipts", false, "print the partition and offset of each record")
@@ -214,6 +218,10 @@ func (a *app) newProducer(f produceFlags, topic string) (*producer, error) {
 		return nil, fmt.Errorf("invalid --batch %d: must be between 1 and 1000000", f.batch)
 	case f.partition < 0:
 		return nil, fmt.Errorf("invalid --partition %d: must not be negative", f.partition)
+	case f.expectedOffset < 0:
+		return nil, fmt.Errorf("invalid --expected-offset %d: must not be negative", f.expectedOffset)
+	case f.conditional && f.batchSet:
+		return nil, errors.New("--expected-offset sends all records in one request, and cannot be used with --batch")
 	case f.number < 0:
 		return nil, fmt.Errorf("invalid --num %d: must not be negative", f.number)
 	case f.retryFor < 0 || f.retryFor > maxRetry:
@@ -281,12 +289,17 @@ func (p *producer) run(ctx context.Context, files []string) error {
 	// A read of stdin cannot be interrupted: when the signal comes the reader may stay behind in it, and ends with the
 	// process.
 	end := p.progress()
-	err := p.sendAll(ctx, lines)
+	var err error
+	if p.flags.conditional {
+		err = p.sendConditional(ctx, lines, done)
+	} else {
+		err = p.sendAll(ctx, lines)
+	}
 	end()
 	if err != nil {
 		return err
 	}
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || p.flags.conditional {
 		return nil
 	}
 	return <-done

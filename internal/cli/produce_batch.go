@@ -53,7 +53,7 @@ func (b *batch) full() bool {
 }
 
 func (b *batch) add(in *inputRecord) {
-	if b.p.flags.whole {
+	if b.p.flags.whole && !b.p.flags.conditional {
 		b.body = append(b.body, in.record.Value...)
 	} else {
 		b.encode(&in.record)
@@ -109,7 +109,10 @@ func (b *batch) request(idempotencyKey string) apiclient.ProduceRequest {
 	if f.partitionSet {
 		r.Partition = new(int(f.partition))
 	}
-	if f.whole {
+	if f.conditional {
+		r.ExpectedOffset = &f.expectedOffset
+	}
+	if f.whole && !f.conditional {
 		r.ContentType, r.Key = apiclient.TypeOpaque, f.key
 		for _, h := range b.p.headers {
 			r.Headers = append(r.Headers, apiclient.Header{Key: h.Name, Value: string(h.Value)})

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -57,6 +58,30 @@ func (p *producer) send(ctx context.Context, b *batch) error {
 		p.duplicates += int64(b.count)
 	}
 	return p.printReceipts(result.Receipts)
+}
+
+// sendConditional stores the whole input in one request. It stores nothing unless the reader, whose
+// result arrives on done, reached the end.
+func (p *producer) sendConditional(ctx context.Context, lines <-chan []inputRecord, done <-chan error) error {
+	b := &batch{p: p}
+	for len(b.body) <= maxInput {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%w: nothing was stored", errInterrupted)
+		case records, open := <-lines:
+			for i := range records {
+				b.add(&records[i])
+			}
+			if open {
+				continue
+			}
+			if err := cmp.Or(<-done, ctx.Err()); err != nil {
+				return err
+			}
+			return p.send(ctx, b)
+		}
+	}
+	return fmt.Errorf("with --expected-offset the input is one request, and must not exceed %d bytes as JSON", maxInput)
 }
 
 func (p *producer) retry(ctx context.Context, request apiclient.ProduceRequest) (apiclient.ProduceResult, error) {
@@ -123,7 +148,7 @@ func (p *producer) sendError(b *batch, err error) error {
 		if p.flags.idempotencyKey != "" {
 			state += " (rerun with the same --idempotency-key to retry safely)"
 		}
-	} else if b.count > 1 && apiclient.OutcomeOf(err) == apiclient.Rejected {
+	} else if b.count > 1 && !p.flags.conditional && apiclient.OutcomeOf(err) == apiclient.Rejected {
 		// All or nothing per partition (docs/http-api.md): others may have been stored.
 		state = "not all stored"
 	}

@@ -253,11 +253,11 @@ func (c *collector) read(ctx context.Context, cl *claim) {
 // maxSkips bounds the reads of one claim that find nothing to deliver, so that a poll ends.
 const maxSkips = 64
 
-// maxCompactedSkips is that bound for compacted topics, where long runs of empty batches are normal.
+// maxCompactedSkips is that bound for compacted and imported topics, where long runs of empty batches are normal.
 const maxCompactedSkips = 4096
 
 func (c *collector) fill(ctx context.Context, cl *claim, log topology.LogID, t *readProgress) error {
-	for n := 0; n < maxSkips || n < maxCompactedSkips && t.records == 0 && cl.topic.Config.Compacts(); n++ {
+	for n := 0; n < maxSkips || n < maxCompactedSkips && t.records == 0 && cl.topic.MaySkipOffsets(); n++ {
 		if t.next == c.dp.cfg.Logs.Info(log).HighWatermark {
 			return nil
 		}

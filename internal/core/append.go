@@ -54,6 +54,9 @@ type AppendRequest struct {
 	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
+	// ExpectedOffset, if set, is the offset that the first record must get. Otherwise Append fails
+	// with *topology.OffsetMismatch. It requires Records for one partition, and excludes Stream.
+	ExpectedOffset *topology.Offset
 
 	Records RecordSource
 	// SameKey promises that all Records have the same key, which saves sorting them by partition.

@@ -25,9 +25,17 @@ const (
 // logStarts implements consuming.LogStarts.
 type logStarts struct{ n *node }
 
-// AdvanceStart stores the start on the followers first, so that this broker never reports a start
-// that its successor could lack.
+// AdvanceStart is advance for clients (M3).
 func (s logStarts) AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
+	if err := t.CheckOpen(); err != nil {
+		return err
+	}
+	return s.advance(ctx, t, p, start)
+}
+
+// advance stores the start on the followers first, so that this broker never reports a start
+// that its successor could lack.
+func (s logStarts) advance(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
 	if err := topology.RequireLevel(s.n.featureLevel(), topology.Level3, "deleting records"); err != nil {
 		return err
 	}

@@ -97,7 +97,7 @@ func readInheritedTail(from, begin topology.Offset, localErr error) (data.ReadRe
 
 // Locate implements consuming.Logs.
 func (l consumedLogs) Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Batch, bool) {
-	if l.n.checkCopy(log) != nil {
+	if t, _ := l.n.catalogue.ByID(log.Topic); t.Import.State != "" || l.n.checkCopy(log) != nil { // imports may be sparse
 		return data.Batch{}, false
 	}
 	return l.Store.Locate(log, from, to, maxBytes, pins)

@@ -118,6 +118,11 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if req.topic, err = lookupTopic(p.cfg.Topics, req.in.Topic); err != nil {
 		return err
 	}
+	if req.in.ExpectedOffset != nil {
+		if err := topology.RequireLevel(p.cfg.FeatureLevel(), topology.Level4, "expectedOffset"); err != nil {
+			return err
+		}
+	}
 	if err := p.checkTopicID(ctx, req); err != nil {
 		return err
 	}
@@ -152,6 +157,9 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err := p.checkTimestamps(req); err != nil {
 		return err
 	}
+	if err := req.topic.CheckOpen(); err != nil {
+		return err
+	}
 	req.now = p.cfg.Coalescer.now()
 	if req.checkPartition() != nil { // this broker may not know yet that the topic has grown
 		if t, err := p.cfg.Topics.Renew(ctx, &req.topic); err == nil && t.ID == req.topic.ID {
@@ -167,6 +175,9 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 		return err
 	}
 	req.deadline = time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout)
+	if req.in.ExpectedOffset != nil {
+		return p.writeConditional(ctx, req)
+	}
 	if len(req.in.Batches) > 0 {
 		return p.storeBatches(ctx, req)
 	}
@@ -234,7 +245,7 @@ func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (
 			return nil, nil, errNoLeader(err, int64(g.token))
 		case err != nil:
 			return nil, nil, err
-		case !route.Here:
+		case !route.Here || g.w.expected != nil: // writeAtLeader also confirms a mismatch
 			g.remote = true
 			return nil, nil, nil
 		}

@@ -55,6 +55,10 @@ type destination struct {
 	// pinned, if nonzero, is the only generation that may write the records, because their
 	// idempotency claim is valid only there.
 	pinned topology.Version
+	// expected, if set, is the offset that the records must get. The pointer identifies the write,
+	// which shares its batch with no other.
+	expected *topology.Offset
+	imported bool // each batch has its offset and append time already
 }
 
 // logBatches lists the batches of one log in one group commit. Only the last may be open.

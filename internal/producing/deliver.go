@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -157,7 +158,7 @@ func (pl *pipeline) addToGroup(g leaderBatches, rb *batch) {
 // settle sets the final result of rb.
 func (pl *pipeline) settle(rb *batch, base topology.Offset, version topology.Version, err error) {
 	rb.settled, rb.base, rb.version, rb.err = true, base, version, err
-	if err != nil {
+	if err != nil && !errors.Is(err, topology.ErrConflict) {
 		pl.stats.failed++
 	}
 	rb.sealed.Release()
@@ -172,7 +173,7 @@ func (pl *pipeline) settleWritten(rb *batch, base topology.Offset, version topol
 	t := &pl.stats
 	t.batches++
 	t.stored += int64(len(rb.sealed.Bytes))
-	if !rb.dest.internal {
+	if !rb.dest.internal && !rb.dest.imported {
 		t.records += int64(rb.records)
 		t.bytes += rb.bytes
 	}

@@ -100,7 +100,12 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 			pl.postpone(rb, dedup.ErrBehind)
 			continue
 		}
-		usesAppendTime := pl.c.usesAppendTime(rb.dest)
+		topic := pl.c.topicAt(rb.dest)
+		if err := rb.checkWriter(&topic); err != nil {
+			pl.reject(rb, err)
+			continue
+		}
+		usesAppendTime := topic.Config.UsesAppendTime()
 		if rb.sequenced {
 			stored, err := pl.c.sequences.Admit(log, rb.producer(), g.gen, rb.inDoubt)
 			if errors.Is(err, dedup.ErrGap) && rb.from == nil {
@@ -140,6 +145,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 		}
 		rb.sealed = pl.exclusive(rb.sealed)
 		switch {
+		case rb.dest.imported:
 		case usesAppendTime:
 			rb.appendTime = now
 			recordbatch.SetLogAppendTime(rb.sealed.Bytes, now)
@@ -150,6 +156,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 		}
 		n := len(pl.pending)
 		pl.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal}
+		pl.appends[n].Base, pl.appends[n].Placed = rb.placement()
 		pl.pointers = append(pl.pointers, &pl.appends[n])
 		pl.pending = append(pl.pending, rb)
 		pl.c.lent.lend(rb.sealed)
@@ -163,14 +170,12 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 	return len(pl.pending)
 }
 
-// usesAppendTime reports whether the append time replaces the record timestamps of a destination.
-func (c *Coalescer) usesAppendTime(at *destination) bool {
-	p := c.producer.Load()
-	if p == nil || at.internal {
-		return false
+// topicAt returns the topic of a destination, or the zero Topic for an internal log.
+func (c *Coalescer) topicAt(at *destination) (t topology.Topic) {
+	if p := c.producer.Load(); p != nil && !at.internal {
+		t, _ = p.cfg.Topics.Lookup(at.name)
 	}
-	t, _ := p.cfg.Topics.Lookup(at.name)
-	return t.Config.UsesAppendTime()
+	return t
 }
 
 // blockLog postpones rb and the later batches of its log.

@@ -30,8 +30,9 @@ type groupCommit struct {
 
 // batchKey identifies records that may share a batch.
 type batchKey struct {
-	log    topology.LogID
-	pinned topology.Version
+	log      topology.LogID
+	pinned   topology.Version
+	expected *topology.Offset
 }
 
 func newGroupCommit() *groupCommit {

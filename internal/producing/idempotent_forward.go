@@ -100,6 +100,9 @@ func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadl
 			if res, code, err = co.forwardIdempotent(route.Generation.Leader, frame, attemptDeadline(deadline)); err == nil {
 				return res, nil
 			}
+			if code == codeMismatch && iw.expected != nil {
+				err = &topology.OffsetMismatch{Expected: *iw.expected, End: res.base}
+			}
 			again = code.retry() || code == codeUnknown
 			inDoubt = inDoubt || code == codeUnknown && iw.probe == 0
 		}
@@ -178,7 +181,7 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 		return idempotentResult{}, err
 	}
 	if err := w.span.err(); err != nil {
-		return idempotentResult{}, err
+		return idempotentResult{}, p.confirmMismatch(ctx, &at, err)
 	}
 	return idempotentResult{base: w.span.offset(), version: w.span.version(), time: mark.Time}, nil
 }
@@ -194,6 +197,9 @@ func (p *Producer) serveIdempotent(ctx context.Context, frame []byte) []byte {
 	}
 	if err == nil {
 		res, err = p.writeLocal(ctx, iw)
+	}
+	if mismatch, ok := errors.AsType[*topology.OffsetMismatch](err); ok {
+		return encodeIdempotentResult(idempotentResult{base: mismatch.End}, codeMismatch)
 	}
 	if err != nil && codeOf(err) == codeFailed {
 		p.cfg.Logger.Error().Err(err).Str("component", "producing").Msg("forwarded request failed")

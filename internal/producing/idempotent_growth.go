@@ -48,6 +48,9 @@ func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
 	for partial, duplicate := false, false; ; {
 		err := p.routeIdempotent(ctx, req)
 		if err == nil {
+			err = req.place()
+		}
+		if err == nil {
 			err = p.write(ctx, req)
 		}
 		if partial {

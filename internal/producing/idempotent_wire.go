@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -18,14 +19,15 @@ import (
 //
 // If a field that needs Level4 is set, the first byte is replaced by:
 //
-//	5:1 | known partitions:2 | owner:4 | records of a probe:4
+//	5:1 | known partitions:2 | owner:4 | records of a probe:4 | expected offset, or -1:8
 func encodeIdempotent(iw *idempotentWrite) []byte {
 	b := append(make([]byte, 0, 1<<10+bytesOf(iw.records)), frameIdempotent)
-	if iw.known != 0 || iw.mark.Owner != 0 || iw.probe != 0 {
+	if iw.known != 0 || iw.mark.Owner != 0 || iw.probe != 0 || iw.expected != nil {
 		b[0] = frameIdempotentV2
 		b = binary.BigEndian.AppendUint16(b, uint16(iw.known))
 		b = binary.BigEndian.AppendUint32(b, iw.mark.Owner)
 		b = binary.BigEndian.AppendUint32(b, uint32(iw.probe))
+		b = binary.BigEndian.AppendUint64(b, uint64(*cmp.Or(iw.expected, new(topology.Offset(-1)))))
 	}
 	b = append(b, iw.log.Topic[:]...)
 	b = binary.BigEndian.AppendUint16(b, uint16(iw.layout))
@@ -60,10 +62,12 @@ func encodeIdempotent(iw *idempotentWrite) []byte {
 func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*idempotentWrite, error) {
 	r := &cursor.BigEndian{Rest: frame}
 	iw := new(idempotentWrite)
+	expected := topology.Offset(-1)
 	switch kind := r.Uint8(); kind {
 	case frameIdempotent:
 	case frameIdempotentV2:
 		iw.known, iw.mark.Owner, iw.probe = int(r.Uint16()), r.Uint32(), int(r.Uint32())
+		expected = topology.Offset(r.Uint64())
 	default:
 		return nil, fmt.Errorf("%w: kind %d", errFrame, kind)
 	}
@@ -75,7 +79,9 @@ func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*ide
 	if err != nil {
 		return nil, err
 	}
-	iw.destination = *at
+	if iw.destination = *at; expected >= 0 {
+		iw.expected = &expected
+	}
 	copy(iw.mark.Key[:], r.Bytes(len(iw.mark.Key)))
 	copy(iw.mark.Request[:], r.Bytes(len(iw.mark.Request)))
 	iw.mark.Time = int64(r.Uint64())

@@ -91,7 +91,7 @@ func (pl *pipeline) open() (*groupCommit, error) {
 
 // batchesOf returns the batch list of a destination in gc. pl.mu must be held.
 func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
-	id := batchKey{at.log, at.pinned}
+	id := batchKey{at.log, at.pinned, at.expected}
 	b := gc.logs[id]
 	if b == nil {
 		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic), codec: pl.c.codecAt(at)}
@@ -319,7 +319,7 @@ func (pl *pipeline) logFailures(gc *groupCommit) {
 	var failed *logBatches
 	logs := 0
 	for _, b := range gc.order {
-		if err := b.first.err; err != nil && !errors.Is(err, topology.ErrNotLeader) && !errors.Is(err, topology.ErrUnknownTopic) {
+		if err := b.first.err; err != nil && !errors.Is(err, topology.ErrNotLeader) && !errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrConflict) {
 			failed = b
 			logs++
 		}

@@ -32,7 +32,8 @@ const (
 	codeInvalid     resultCode = 16
 	codeGrown       resultCode = 17 // Level4: the sender must refresh the topic
 	codeFewReplicas resultCode = 18 // Level4: below min.insync.replicas
-	resultCodes     resultCode = 19
+	codeMismatch    resultCode = 19 // Level4: not at the expected offset; the base offset is the log's end
+	resultCodes     resultCode = 20
 )
 
 // retry reports whether the sender should retry.

@@ -153,7 +153,10 @@ func (ld *leader) assignOffsets(g *generation, b *pendingBatch, a *data.Append) 
 	if l.dropped {
 		return fmt.Errorf("append to %s: %w", a.Log, topology.ErrUnknownTopic)
 	}
-	b.l, b.base, b.next, b.size = l, l.next, l.next+topology.Offset(h.Records), len(a.Batch)
+	if a.Placed && a.Base != l.next { // M1
+		return &topology.OffsetMismatch{Expected: a.Base, End: l.next}
+	}
+	b.l, b.base, b.next, b.size = l, l.next, l.next+topology.Offset(h.Span()), len(a.Batch)
 	l.next, l.internal = b.next, a.Internal
 	a.Base, a.Version = b.base, g.desc.Version
 	recordbatch.SetPosition(a.Batch, b.base, g.desc.Version)

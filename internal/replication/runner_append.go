@@ -47,6 +47,7 @@ func (b *batchBuffers) free() {
 //
 //   - topology.ErrGenerationClosed: not written; retry in the next generation;
 //   - topology.ErrNotLeader, ErrUnavailable, ErrDiskFull or ErrUnknownTopic: not written;
+//   - *topology.OffsetMismatch: not written, because it is Placed and Base is not the next offset;
 //   - topology.ErrOutcomeUnknown: it may or may not be committed.
 //
 // Append writes Base and Version into the batches, and owns them until it calls Config.Release.
@@ -57,7 +58,9 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches 
 	b.ref.holders.Store(1)
 	for _, a := range batches {
 		b.bufs = append(b.bufs, a.Batch)
-		a.Err, a.Base, a.Version = nil, 0, 0
+		if a.Err, a.Version = nil, 0; !a.Placed {
+			a.Base = 0
+		}
 	}
 	all := batches
 	batches = r.admit(ctx, gen, r.awaitWindow(ctx, gen, batches))

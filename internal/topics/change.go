@@ -52,7 +52,7 @@ func (w *writer) lead(ctx context.Context, r request) (result, error) {
 		return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
 	}
 	res, err := w.execute(ctx, r)
-	if isRejection(err) || err == nil && r.Op == opCreate && !res.IsNew {
+	if isRejection(err) || err == nil && (r.Op == opCreate || r.Op == opImport) && !res.IsNew {
 		if err := w.cfg.Leadership.Confirm(ctx, start, received); err != nil {
 			return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
 		}
@@ -76,6 +76,8 @@ func (w *writer) execute(ctx context.Context, r request) (result, error) {
 		return w.create(ctx, r)
 	case opUpdate:
 		return w.update(ctx, r)
+	case opImport:
+		return w.moveImport(ctx, r)
 	case opDelete:
 		return w.remove(ctx, r.Name)
 	}
@@ -98,7 +100,7 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 		now := w.cfg.now()
 		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
 		t.Creator, t.KafkaLimits = w.cfg.creator(r.Principal), w.cfg.FeatureLevel() >= topology.Level4
-		if r.Partitions == 0 {
+		if t.Import = r.Import; r.Partitions == 0 {
 			t.Partitions = w.cfg.defaultPartitions()
 		}
 		return &t, nil
@@ -114,6 +116,9 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 		w.cfg.Logger.Info().Str("topic", r.Name).Stringer("id", live.ID).Int("partitions", live.Partitions).Msg("topic created")
 		return result{entry: *live, IsNew: true}, nil
 	}
+	if r.Import.State != "" {
+		return result{entry: *live}, nil // the importer decides whether the topic is its own
+	}
 	return result{entry: *live}, w.cfg.checkExisting(live.Topic, r.Partitions, r.Config)
 }
 
@@ -124,6 +129,9 @@ func (w *writer) update(ctx context.Context, r request) (result, error) {
 	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		if live == nil {
 			return nil, fmt.Errorf("change %q: %w", r.Name, topology.ErrUnknownTopic)
+		}
+		if err := r.checkWriter(live); err != nil {
+			return nil, err
 		}
 		var err error
 		if t, err = w.cfg.patched(*live, r.Patch); err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 )
@@ -26,6 +27,7 @@ const (
 	opCreate op = "create"
 	opUpdate op = "update"
 	opDelete op = "delete"
+	opImport op = "import" // Level4: moves an import to its next state
 )
 
 // request is an operation on one topic name.
@@ -36,6 +38,11 @@ type request struct {
 	Config     topology.TopicConfig `json:"config"`
 	Patch      topology.TopicPatch  `json:"patch"`
 	Principal  string               `json:"principal,omitempty"` // of a creation; ignored below Level4
+
+	// Import is the state of a new topic, or the one that opImport expects.
+	Import topology.TopicImport `json:"import,omitzero"`
+	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport expects
+	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
 }
 
 // result is the topic after a request, or its tombstone after a deletion.

@@ -30,6 +30,9 @@ func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topol
 	if err := cmp.Or(err, c.cfg.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
 		return topology.Topic{}, err
 	}
+	if err := (request{Partitions: patch.Partitions}).checkWriter(&t); err != nil {
+		return t, err
+	}
 	next, err := c.cfg.patched(t, patch)
 	if err != nil {
 		return next, err
@@ -71,6 +74,9 @@ func (c *Config) checkLevel(r request) error {
 		if err := topology.RequireTopicNames(c.FeatureLevel(), r.Name); err != nil {
 			return err
 		}
+	}
+	if r.Import.State != "" {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, "importing a topic")
 	}
 	if feature := c.level4Setting(r.Patch.Apply(r.Config)); feature != "" {
 		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, feature)

@@ -106,6 +106,8 @@ type Topic struct {
 	// KafkaLimits is set on topics created from Level4 on. Without it, Kafka clients may also send what
 	// earlier releases accepted: any batch of small enough records, and timestamps far in the future.
 	KafkaLimits bool `json:"kafkaLimits,omitempty"`
+	// Import is set on a topic that a link or a restore created.
+	Import TopicImport `json:"import,omitzero"`
 }
 
 // Layout returns the placement of the topic's partitions and of their offset logs.

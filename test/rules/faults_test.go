@@ -181,6 +181,7 @@ var faults = []fault{
 	{"T6", "internal/topics/snapshot.go", "len(members) < s.cfg.Brokers()-1", "len(members) < 0", "TestT6NeededTombstonesStay"},
 	{"T6", "internal/topics/snapshot.go", "e.Created.Before(keepBefore)", "keepBefore.IsZero()", "TestT6NeededTombstonesStay"},
 	{"T6", "internal/topics/snapshot.go", "if p.unsettled {", "if false {", "TestT6SnapshotKeepsALateChange"},
+	{"M1", leader, "a.Placed && a.Base != l.next", "a.Placed && a.Base > l.next", "TestM1PlacedAppendNeedsTheNextOffset"},
 	{"K1", "internal/statelog/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
 	{"K1", "internal/statelog/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},
 	{"K2", "internal/statelog/journal/journal.go", "j.queuedTo++", "j.queuedTo += 0", "TestK2HoldsResponsesForEarlierRecords"},

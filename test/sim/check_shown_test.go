@@ -62,6 +62,7 @@ func (c *checker) show(b *broker, log topology.LogID, from, to topology.Offset) 
 					c.pin(b, log, r.Offset, string(r.Value))
 				}
 			}
+			c.pinHoles(b, log, pendingBatch.Header)
 		}
 		at = res.Next
 	}

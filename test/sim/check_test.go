@@ -55,6 +55,8 @@ type attempt struct {
 	gen    topology.GenerationID
 	fate   fate
 	base   topology.Offset
+	placed bool
+	at     topology.Offset // if placed, the only offset that it may get
 }
 
 func newChecker(s *Sim) *checker {
@@ -228,6 +230,9 @@ func (c *checker) acknowledged(b *broker, a *attempt, base topology.Offset) {
 	}
 	if a.fate == refused {
 		s.fail("%v of %s is acknowledged by b%d at %d, and was refused before", a.values, s.logName(a.log), b.ordinal, base)
+	}
+	if a.placed && base != a.at {
+		s.fail("%v of %s was placed at %d and acknowledged at %d (M1)", a.values, s.logName(a.log), a.at, base)
 	}
 	a.fate, a.base = acked, base
 	c.acks++

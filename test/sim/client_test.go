@@ -27,6 +27,7 @@ type writer struct {
 	once    bool    // it writes one record
 	at      *broker // it writes there, whoever leads
 	roams   bool    // it writes to any partition of the short-lived topic
+	placed  bool    // it names the offset of each batch, and leaves holes (M1)
 	ahead   int     // batches that it sends before each awaited one, without waiting for them
 }
 
@@ -63,8 +64,12 @@ func (w *writer) next() {
 			return
 		}
 		leader.whenAwake(func() {
+			var next topology.Offset
 			for _, sent := range pipeline {
 				batch := s.batch(leader, sent.values)
+				if w.placed {
+					batch, next = w.place(leader, sent, batch, next)
+				}
 				if s.cfg.Churn && s.chance(0.05) {
 					batch = batch[:len(batch)-1] // the leader rejects it within the group commit
 				}

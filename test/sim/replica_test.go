@@ -122,7 +122,7 @@ func (b *broker) write(l *pipeline, id topology.GenerationID, list []*pendingBat
 	ev := &replication.GroupCommit{ID: r.nextID, Gen: id}
 	for _, c := range list {
 		r.knows[c.attempt.log.Topic] = true // the listener asks before it writes (T2)
-		ev.Batches = append(ev.Batches, &data.Append{Log: c.attempt.log, Batch: c.batch})
+		ev.Batches = append(ev.Batches, &data.Append{Log: c.attempt.log, Batch: c.batch, Placed: c.attempt.placed, Base: c.attempt.at})
 	}
 	r.step(ev)
 	if call := ev.ID; b.s.cfg.Interval {

@@ -32,6 +32,7 @@ type Config struct {
 	Window       int64 // P3
 	Interval     bool  // flush=interval: what is acknowledged may be in page caches only (P5)
 	JSON         bool  // messages are sent as they would be over the wire
+	Placed       bool  // most writers use placed, sparse appends
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
@@ -174,6 +175,7 @@ func New(seed uint64, cfg Config) *Sim {
 		p := topology.Partition(s.rng.IntN(t.partitions))
 		s.writers = append(s.writers, &writer{
 			s: s, name: fmt.Sprintf("w%d", i), log: topology.LogID{Topic: t.id, Partition: p}, tok: token.At(t.partitions, int(p)),
+			placed: cfg.Placed && i%4 != 3,
 		})
 	}
 	return s

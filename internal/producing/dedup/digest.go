@@ -50,6 +50,9 @@ func DigestRequest(r *core.AppendRequest) Digest {
 		}
 		d.bytes(rec.Value)
 	}
+	if r.ExpectedOffset != nil {
+		d.number(int64(*r.ExpectedOffset))
+	}
 	return Digest(d.h.Sum(d.buf[:0]))
 }
 

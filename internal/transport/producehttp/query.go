@@ -15,7 +15,7 @@ import (
 )
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
-var queryParameters = []string{"partitionKey", "partition", "batchPartitions", "timestamp", "split", "topicId"}
+var queryParameters = []string{"partitionKey", "partition", "batchPartitions", "timestamp", "split", "topicId", "expectedOffset"}
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
 func (r *request) readQuery(query string) error {
@@ -27,7 +27,8 @@ func (r *request) readQuery(query string) error {
 		if err != nil {
 			return core.Invalid("query: %w", err)
 		}
-		if value == "" || !slices.Contains(queryParameters, name) {
+		// An unset variable in a script must not make a conditional append unconditional.
+		if value == "" && name != "expectedOffset" || !slices.Contains(queryParameters, name) {
 			continue
 		}
 		if name == "timestamp" {
@@ -70,6 +71,12 @@ func (r *request) setParameter(name, value string) (err error) {
 		if r.split, err = units.ParseEnum(value, splitLines, splitArray, splitNone); err != nil {
 			return core.Invalid("split: %w", err)
 		}
+	case name == "expectedOffset":
+		n, err := strconv.ParseUint(value, 10, 63)
+		if err != nil || r.ExpectedOffset != nil && *r.ExpectedOffset != topology.Offset(n) {
+			return core.Invalid("expectedOffset %.40q: must be one offset, 0 or higher", value)
+		}
+		r.ExpectedOffset = new(topology.Offset(n))
 	case name == "topicId" && r.TopicID == uuid.Nil:
 		if r.TopicID, err = uuid.Parse(value); err != nil {
 			return core.Invalid("topicId %.40q: must be a UUID", value)

@@ -2,6 +2,7 @@ package producehttp
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -67,9 +68,14 @@ func (r *request) addWarnings(w http.ResponseWriter) {
 
 // writeError writes the error response for err.
 func writeError(w http.ResponseWriter, err error) {
+	mismatch, _ := errors.AsType[*topology.OffsetMismatch](err)
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		httpd.RefuseError(w, err)
+	case mismatch != nil:
+		w.Header().Set(httpd.ReasonHeader, "offset-mismatch")
+		detail := fmt.Sprintf("%v; read up to that end and append there (offsets such as those of transaction markers hold no record)", mismatch)
+		httpd.RefuseWith(w, http.StatusConflict, detail, map[string]any{"highWatermark": mismatch.End})
 	case errors.Is(err, core.ErrKeyReused):
 		httpd.Refuse(w, http.StatusUnprocessableEntity, err.Error())
 	case errors.Is(err, core.ErrStaleSequence):

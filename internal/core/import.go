@@ -1,0 +1,16 @@
+package core
+
+import "github.com/skeinmq/skein/internal/topology"
+
+// Import is a run of batches that keep their offsets (M1), and its outcome. No client protocol can
+// request one.
+type Import struct {
+	Topic      *topology.Topic
+	Partition  topology.Partition
+	Generation topology.Version // that this broker leads
+	// Batches are valid, stamped batches without holes between them. They are copied.
+	Batches []byte
+
+	// Err is the error of the first batch that failed. Earlier batches are committed.
+	Err error
+}

@@ -1,0 +1,55 @@
+package topology
+
+import "fmt"
+
+// TopicImport describes a topic whose records come from elsewhere and keep their offsets (M1-M3).
+// It needs Level4. An ordinary topic has the zero value.
+type TopicImport struct {
+	State ImportState `json:"state"`
+	// Source names the link or the backup, and SourceID the topic there.
+	Source   string `json:"source"`
+	SourceID string `json:"sourceId,omitempty"`
+	// Epoch counts the changes of State, so that a state that recurs differs from its earlier self.
+	Epoch int `json:"epoch,omitempty"`
+}
+
+// ImportState is the stage of an import. Only ImportDone lets clients append.
+type ImportState string
+
+const (
+	ImportRestoring   ImportState = "restoring"    // from a backup
+	ImportFollowing   ImportState = "following"    // a link mirrors the source
+	ImportDraining    ImportState = "draining"     // a link fetches the last records before promotion
+	ImportFailingOver ImportState = "failing-over" // a link has stopped fetching, and skips offsets
+	ImportDone        ImportState = "done"         // final
+)
+
+// Closed reports whether only the importer may change the topic's logs (M3).
+func (i TopicImport) Closed() bool { return i.State != "" && i.State != ImportDone }
+
+// CheckOpen returns the error for a client that appends to t, adds partitions or deletes records.
+// A state that ends by itself yields ErrUnavailable, which clients retry, and any other ErrConflict.
+func (t *Topic) CheckOpen() error {
+	switch i := t.Import; {
+	case !i.Closed():
+		return nil
+	case i.State == ImportFollowing:
+		return fmt.Errorf("%w: topic %s is a mirror of link %s; run \"broker link promote\" first", ErrConflict, t.Name, i.Source)
+	case i.State == ImportRestoring:
+		return fmt.Errorf("%w: topic %s is being restored", ErrUnavailable, t.Name)
+	}
+	return fmt.Errorf("%w: topic %s is being promoted", ErrUnavailable, t.Name)
+}
+
+// MaySkipOffsets reports whether compaction or an import may have left offsets without records.
+func (t *Topic) MaySkipOffsets() bool { return t.Config.Compacts() || t.Import.State != "" }
+
+// OffsetMismatch is the error of a placed append whose offset is not the next one of its log (M1).
+// Nothing was written. It matches ErrConflict.
+type OffsetMismatch struct{ Expected, End Offset }
+
+func (e *OffsetMismatch) Error() string {
+	return fmt.Sprintf("the partition ends at offset %d, not at the expected offset %d", e.End, e.Expected)
+}
+
+func (e *OffsetMismatch) Unwrap() error { return ErrConflict }
