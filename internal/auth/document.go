@@ -107,6 +107,7 @@ type snapshot struct {
 var openPolicy = core.Policy{ACLs: []core.ACL{
 	{Principal: core.Anonymous, Resource: core.ResourceTopic, Name: "*", Operation: core.OpAll},
 	{Principal: core.Anonymous, Resource: core.ResourceGroup, Name: "*", Operation: core.OpAll},
+	{Principal: core.Anonymous, Resource: core.ResourceTransactionalID, Name: "*", Operation: core.OpAll},
 	{Principal: core.Anonymous, Resource: core.ResourceCluster, Operation: core.OpAll},
 }}
 

@@ -37,9 +37,10 @@ var simpleUserName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,127}$`)
 
 // operations lists what can be granted on each resource type.
 var operations = map[core.ResourceType][]core.Operation{
-	core.ResourceTopic:   {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
-	core.ResourceGroup:   {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe},
-	core.ResourceCluster: {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
+	core.ResourceTopic:           {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
+	core.ResourceGroup:           {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe},
+	core.ResourceTransactionalID: {core.OpAll, core.OpWrite, core.OpDescribe},
+	core.ResourceCluster:         {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 }
 
 // validation says which ACLs are accepted.
@@ -51,8 +52,8 @@ const (
 )
 
 var (
-	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceCluster}
-	kafkaResources = slices.Concat(resources, []core.ResourceType{"transactional-id", "delegation-token", "user"})
+	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceTransactionalID, core.ResourceCluster}
+	kafkaResources = slices.Concat(resources, []core.ResourceType{"delegation-token", "user"})
 	// Kafka accepts each of its operations on each resource type.
 	kafkaOperations = slices.Concat(operations[core.ResourceTopic], []core.Operation{core.OpIdempotentWrite, "cluster-action", "create-tokens", "describe-tokens"})
 )
@@ -158,7 +159,7 @@ func level4Feature(a core.ACL) string {
 		return "an ACL for " + a.Principal
 	case a.ExcludeConfigs, isConfigOperation(a.Operation):
 		return "a separate ACL for configs"
-	case !slices.Contains(operations[a.Resource], a.Operation):
+	case !slices.Contains(operations[a.Resource], a.Operation), a.Resource == core.ResourceTransactionalID:
 		return fmt.Sprintf("an ACL for %s on a %s", a.Operation, a.Resource)
 	}
 	return ""
@@ -201,7 +202,7 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 	}
 	resource, err := units.ParseEnum(string(a.Resource), kafkaResources...)
 	if err != nil || mode == strict && !slices.Contains(resources, resource) {
-		return a, invalid("resource %q: must be topic, group or cluster", a.Resource)
+		return a, invalid("resource %q: must be topic, group, transactional-id or cluster", a.Resource)
 	}
 	allowed := operations[resource]
 	if mode == lenient {
@@ -212,7 +213,7 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 		return a, invalid("operation %q for a %s: must be one of %v", a.Operation, resource, allowed)
 	}
 	a.Resource, a.Operation = resource, op
-	if resource == core.ResourceGroup || op == core.OpAll || op == core.OpCreate || isConfigOperation(op) {
+	if resource == core.ResourceGroup || resource == core.ResourceTransactionalID || op == core.OpAll || op == core.OpCreate || isConfigOperation(op) {
 		a.ExcludeConfigs = false // it would make no difference
 	}
 	if a.Host == "*" {

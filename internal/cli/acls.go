@@ -84,10 +84,11 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 	fs := c.Flags()
 	fs.StringSliceVarP(&f.topics, "topic", "t", nil, "topic `NAME`, or '*' for all (repeatable)")
 	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.transactionalIDs, "transactional-id", nil, "Kafka transactional `ID`, or '*' for all (repeatable)")
 	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
-	fs.BoolVar(&f.prefix, "prefix", false, "treat topic and group names as prefixes")
+	fs.BoolVar(&f.prefix, "prefix", false, "treat names and ids as prefixes")
 	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
-	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics")
+	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, and write on the transactional ids")
 	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics and groups")
 	fs.StringVar(&f.host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
 	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
@@ -96,6 +97,7 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 
 type aclFlags struct {
 	topics, groups, operations []string
+	transactionalIDs           []string
 	producer, consumer         bool
 	cluster, prefix, deny      bool
 	host                       string
@@ -103,8 +105,8 @@ type aclFlags struct {
 
 func (f aclFlags) check() error {
 	switch {
-	case len(f.topics)+len(f.groups) == 0 && !f.cluster:
-		return errors.New("--topic, --group or --cluster is required")
+	case len(f.topics)+len(f.groups)+len(f.transactionalIDs) == 0 && !f.cluster:
+		return errors.New("--topic, --group, --transactional-id or --cluster is required")
 	case (f.producer || f.consumer) == (len(f.operations) > 0):
 		return errors.New("use either --operation or the shortcuts --producer and --consumer")
 	case f.cluster && len(f.operations) == 0:
@@ -113,8 +115,10 @@ func (f aclFlags) check() error {
 		return errors.New("--consumer needs --topic and --group; to read without a group, use --operation read")
 	case f.producer && !f.consumer && len(f.groups) > 0:
 		return errors.New("--producer does not apply to --group")
+	case f.consumer && !f.producer && len(f.transactionalIDs) > 0:
+		return errors.New("--consumer does not apply to --transactional-id")
 	}
-	for _, name := range slices.Concat(f.topics, f.groups) {
+	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs) {
 		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.prefix) {
 			return fmt.Errorf("invalid name %q: use a full name, a prefix with --prefix, or '*' alone", name)
 		}
@@ -135,9 +139,11 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 	if f.producer {
 		add(core.OpWrite, core.ResourceTopic, f.topics...)
 		add(core.OpCreate, core.ResourceTopic, f.topics...)
+		add(core.OpWrite, core.ResourceTransactionalID, f.transactionalIDs...)
 	}
 	if f.consumer {
-		f.operations = []string{string(core.OpRead)}
+		add(core.OpRead, core.ResourceTopic, f.topics...)
+		add(core.OpRead, core.ResourceGroup, f.groups...)
 	}
 	for _, text := range f.operations {
 		op, err := units.ParseEnum(text, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe,
@@ -147,6 +153,7 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 		}
 		add(op, core.ResourceTopic, f.topics...)
 		add(op, core.ResourceGroup, f.groups...)
+		add(op, core.ResourceTransactionalID, f.transactionalIDs...)
 		if f.cluster {
 			add(op, core.ResourceCluster, "")
 		}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -38,6 +39,14 @@ var kafkaSettings = []Setting{
 	size("kafka-group-memory", "120MiB", 1<<20, 1<<40, "Memory for Kafka groups and their offsets, about 220 bytes each, in 12 equal shards. "+
 		"Members get another quarter. At the limit, existing groups keep working, but cannot add partitions.",
 		func(s *Settings) *int64 { return &s.KafkaGroupMemory }),
+	duration("transaction-max-timeout", "15m", time.Second, 24*day, "The longest transaction.timeout.ms that a Kafka producer may ask for. "+
+		"Flink asks for 1h by default. An open transaction holds back the committed reads of its partitions.",
+		func(s *Settings) *time.Duration { return &s.TransactionMaxTimeout }),
+	duration("transactional-id-retention", "7d", time.Second, 3650*day, "How long a transactional id without an open transaction is kept.",
+		func(s *Settings) *time.Duration { return &s.TransactionalIDRetention }),
+	size("transaction-memory", "60MiB", 1<<20, 1<<40, "Memory for transactional ids, about 800 bytes each, in 12 equal shards. "+
+		"At the limit, a new id replaces those of its principal that have been idle for an hour, or is rejected.",
+		func(s *Settings) *int64 { return &s.TransactionMemory }),
 }
 
 func kafkaPort(name, help string, at func(*Settings) *KafkaListener) Setting {

@@ -44,9 +44,12 @@ type Settings struct {
 	GossipDataPort     int    // between brokers: records
 	MaxConnections     int    // at one time, on each HTTP port
 
-	Kafka, KafkaExternal KafkaListener
-	KafkaGroupMemory     int64  // bytes
-	KafkaFetchZstd       string // auto, always or never
+	Kafka, KafkaExternal     KafkaListener
+	KafkaGroupMemory         int64 // bytes
+	TransactionMemory        int64 // bytes
+	TransactionMaxTimeout    time.Duration
+	TransactionalIDRetention time.Duration
+	KafkaFetchZstd           string // auto, always or never
 
 	TLS, PeerTLS TLS
 

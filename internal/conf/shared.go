@@ -24,7 +24,8 @@ func (s Settings) Shared() map[string]string {
 		"retention-age": s.RetentionAge, "retention-bytes": s.RetentionBytes, "group-retention": s.GroupRetention,
 		"max-record-bytes": s.MaxRecordBytes, "max-request-bytes": s.MaxRequestBytes,
 		"idempotency-window": s.IdempotencyWindow, "consumer-idle-timeout": s.ConsumerIdleTimeout,
-		"lease": s.Lease,
+		"transaction-max-timeout": s.TransactionMaxTimeout,
+		"lease":                   s.Lease,
 	} {
 		shared[name] = fmt.Sprint(value)
 	}

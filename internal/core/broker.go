@@ -10,7 +10,8 @@ type Broker struct {
 	Offsets  Offsets
 	Metadata Metadata
 
-	KafkaGroups KafkaGroups
+	KafkaGroups  KafkaGroups
+	Transactions Transactions
 
 	TopicAdmin   TopicAdmin
 	GroupAdmin   GroupAdmin

@@ -150,7 +150,7 @@ type KafkaOffsetQuery struct {
 type KafkaTxn struct {
 	TransactionalID string
 	ProducerID      int64
-	Number          int32 // grows with each transaction of the producer
+	Number          TxnNumber
 }
 
 // KafkaGroup describes a group.

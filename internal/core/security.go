@@ -77,6 +77,8 @@ const (
 	ResourceTopic   ResourceType = "topic"
 	ResourceGroup   ResourceType = "group"
 	ResourceCluster ResourceType = "cluster"
+	// ResourceTransactionalID needs feature level 4.
+	ResourceTransactionalID ResourceType = "transactional-id"
 )
 
 // Operation is an action on a resource, as in Kafka.

@@ -33,7 +33,7 @@ func (co *Coordinator) EndTxn(ctx context.Context, group string, txn core.KafkaT
 type txnMarker struct {
 	Group      string `json:"group"`
 	ProducerID int64  `json:"producerId"`
-	Number     int32  `json:"number"`
+	Number     int64  `json:"number"`
 	Commit     bool   `json:"commit"`
 }
 

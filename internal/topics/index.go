@@ -45,9 +45,10 @@ func (x *index) known(id uuid.UUID) Knowledge {
 	return Unknown
 }
 
-// isInternal reports whether id names the log of topics, group settings, accounts or Kafka groups.
+// isInternal reports whether id names the log of topics, group settings, accounts or a coordinator.
 func isInternal(id uuid.UUID) bool {
-	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID || id == topology.GroupsTopic.ID
+	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID || id == topology.GroupsTopic.ID ||
+		id == topology.TransactionStateTopic.ID
 }
 
 var groupsTopic = topology.PositionsTopic(topology.TopicsTopic.ID)

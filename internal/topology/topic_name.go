@@ -13,7 +13,7 @@ const internalPrefix = "__skein."
 // Debezium.
 func IsInternalTopic(name string) bool {
 	switch name {
-	case TopicsTopic.Name, AccountsTopic.Name, GroupsTopic.Name, "__transaction_state", "__share_group_state", "__cluster_metadata":
+	case TopicsTopic.Name, AccountsTopic.Name, GroupsTopic.Name, TransactionStateTopic.Name, "__share_group_state", "__cluster_metadata":
 		return true
 	}
 	return strings.HasPrefix(name, internalPrefix)

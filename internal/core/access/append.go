@@ -79,13 +79,16 @@ func (a appender) AppendBatches(ctx context.Context, c core.Caller, r *core.Batc
 	if err != nil {
 		return nil, err
 	}
-	var denied error
+	var denied, deniedID error
+	if r.TransactionalID != "" {
+		_, deniedID = a.g.requireID(c, core.OpWrite, r.TransactionalID)
+	}
 	size := 0
 	for i := range r.Batches {
 		b := &r.Batches[i]
 		if i == 0 || b.Topic != r.Batches[i-1].Topic {
-			denied = nil
-			if !gr.on(core.ResourceTopic, b.Topic).has(core.OpWrite) {
+			denied = deniedID
+			if denied == nil && !gr.on(core.ResourceTopic, b.Topic).has(core.OpWrite) {
 				denied = a.g.deny(c, core.OpWrite, core.ResourceTopic, b.Topic)
 			}
 		}

@@ -61,6 +61,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Groups:        members,
 		Offsets:       members,
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
+		Transactions:  transactions{g, b.Transactions},
 		Metadata:      metadata{g, b.Metadata},
 		TopicAdmin:    topicAdmin{g, b.TopicAdmin},
 		GroupAdmin:    groupAdmin{g, b.GroupAdmin, b.Fetcher},

@@ -42,7 +42,7 @@ type pendingOffset struct {
 type txnID struct {
 	TransactionalID string `json:"id"`
 	ProducerID      int64  `json:"producerId"`
-	Number          int32  `json:"number"`
+	Number          int64  `json:"number"`
 }
 
 // txn is a producer's open transaction in one group.
@@ -66,7 +66,7 @@ const (
 
 // markers holds the highest transaction number that has ended for each recent producer.
 type markers struct {
-	newer, older map[int64]int32
+	newer, older map[int64]int64
 	rotated      time.Time // when newer was begun
 	since        time.Time // every marker that arrived later is remembered
 }
@@ -76,7 +76,7 @@ func (k *markers) add(now time.Time, t core.KafkaTxn) {
 		if k.older != nil {
 			k.since = k.rotated
 		}
-		k.older, k.newer, k.rotated = k.newer, map[int64]int32{}, now
+		k.older, k.newer, k.rotated = k.newer, map[int64]int64{}, now
 	}
 	if !k.hasEnded(t) {
 		k.newer[t.ProducerID] = t.Number

@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func txnOf(producer int64, number int32) core.KafkaTxn {
+func txnOf(producer int64, number int64) core.KafkaTxn {
 	return core.KafkaTxn{TransactionalID: "t", ProducerID: producer, Number: number}
 }
 
