@@ -182,6 +182,7 @@ func (f *batchFetch) resolve(r *partitionRead, t *topology.Topic) *topology.Topi
 		return t
 	}
 	r.BatchRead = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes, SendFile: f.SendFile}
+	r.ClientVerifies = f.ClientVerifies != nil && f.ClientVerifies(p)
 	return t
 }
 
@@ -327,7 +328,7 @@ func (f *batchFetch) rewind() {
 func (f *batchFetch) finish(batches *fetch.Batches) {
 	for _, i := range f.Session.Active {
 		p, r := &f.Partitions[i], f.state.reads[i]
-		p.Files, p.Batches = r.Files, r.Runs
+		p.Files, p.Batches, p.Next = r.Files, r.Runs, r.Next
 		for _, lost := range r.Damaged {
 			f.dispatcher.logDamage("", p.Topic, p.Partition, lost)
 		}

@@ -13,6 +13,10 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
+// The fake logs have no files.
+func (*fakeLogs) ReadHeaders(topology.LogID, data.HeaderRead) []data.Batch      { return nil }
+func (*clusterBroker) ReadHeaders(topology.LogID, data.HeaderRead) []data.Batch { return nil }
+
 // countedLogs counts the lookups of log bounds.
 type countedLogs struct {
 	Logs

@@ -6,8 +6,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// SegmentFile is a file whose batches the service has verified, unless Encoding.ClientVerifies is
-// set. It is valid as long as its response.
+// SegmentFile is a file whose batches the service has verified, unless the client does (see
+// Encoding and BatchFetch). It is valid as long as its response.
 type SegmentFile interface {
 	// SendFile writes up to n bytes at pos to a socket, within its write deadline. After a short
 	// count without an error, the caller must Load the range and write the rest itself.

@@ -67,6 +67,8 @@ type BatchFetch struct {
 	Followers bool
 	// Zone is where the client runs, or empty. It enables PartitionFetch.ReadFrom.
 	Zone string
+	// ClientVerifies, if set, reports whether the Files of a partition may be unverified.
+	ClientVerifies func(*PartitionFetch) bool
 	// Session, if set, limits the fetch to the partitions that may have changed.
 	Session *FetchSession
 }
@@ -120,8 +122,9 @@ type PartitionFetch struct {
 	// Err invalidates the results below. A partition that already has an error is not read.
 	Err                     error
 	LogStart, HighWatermark topology.Offset
-	Files                   FileRanges // these precede Batches
-	Batches                 [][]byte   // runs of whole batches; the first may begin below Offset
+	Files                   FileRanges      // these precede Batches
+	Batches                 [][]byte        // runs of whole batches; the first may begin below Offset
+	Next                    topology.Offset // after the last batch, if there is one
 }
 
 // Size returns the total length of p.Files and p.Batches.

@@ -48,6 +48,7 @@ type log struct {
 	loadFailed bool             // a Pin could not be loaded, so Locate is disabled
 	ioErrors   uint8            // reads that failed with EIO
 	native     nativeRange      // spares Locate the headers of recent batches
+	verified   []verifiedRange  // by large reads; oldest first
 	rewrites   uint32           // counts changes to stored bytes, each of which invalidates older views
 	shortTail  bool             // the last file is shorter than its checkpoint, and checkTail has not run
 	suspect    bool             // unflushed bytes may be bad, and need repair before they count as damaged

@@ -27,8 +27,9 @@ import (
 //  4. An evicted page is read from the disk again, unverified. SendFile therefore stops after
 //     verifiedFor, and a slow client gets the rest through Load, which verifies again.
 //
-// Locate pins batches without verifying them, for clients that do. Verifying through mmap was
-// rejected: mapping the pages costs more than copying them.
+// Locate and ReadHeaders skip the verification, for clients that verify or for batches that another
+// read has verified recently. Verifying through mmap was rejected: mapping the pages costs more than
+// copying them.
 //
 // One goroutine uses a Pin at a time.
 type Pin struct {
@@ -46,32 +47,35 @@ const (
 // maxFolioBytes is the largest unit of the page cache, the size of a huge page.
 var maxFolioBytes = int64(os.Getpagesize()) * int64(os.Getpagesize()/8)
 
-// allowPins makes the batches of one read pinnable, if they qualify.
-func (v view) allowPins(batches []Batch) {
+// canPin reports whether the segment's flushed batches qualify for pins.
+func (v view) canPin() bool {
 	_, isOS := v.handle.File.(*vfs.OSFile)
-	if !vfs.CanSendFile || !isOS || v.zeroBadBlocks || v.log.compaction.Load() != nil {
-		return
-	}
+	return vfs.CanSendFile && isOS && !v.zeroBadBlocks && v.log.compaction.Load() == nil
+}
+
+// allowPins makes the batches of one read pinnable, and reports whether they qualify.
+func (v view) allowPins(batches []Batch) bool {
 	size := 0
 	for i := range batches {
 		c := &batches[i]
 		if size += c.Header.Size(); c.Header.Sparse() || c.pos+int64(c.Header.Size()) > v.synced {
-			return
+			return false
 		}
 	}
-	if size < minPinnedRead {
-		return
+	if size < minPinnedRead || !v.canPin() {
+		return false
 	}
 	o := new(v)
 	for i := range batches {
 		batches[i].origin = o
 	}
+	return true
 }
 
 // Pins holds the pins of one response. The zero value is empty.
 type Pins []*Pin
 
-// Add pins a batch that Read or Locate has just returned, and returns its position in the file. The pin is
+// Add pins a batch that the store has just returned, and returns its position in the file. The pin is
 // nil if the caller must copy the batch instead.
 func (ps *Pins) Add(c *Batch) (_ *Pin, pos int64) {
 	o := c.origin

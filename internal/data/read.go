@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Batch is a verified record batch of a log, or an unverified run from Locate. Bytes is the whole
-// batch, header included.
+// Batch is a verified record batch of a log, or a result of Locate or ReadHeaders, which has no
+// Bytes. Bytes is the whole batch, header included.
 type Batch struct {
 	Header recordbatch.Header
 	Bytes  []byte
@@ -100,8 +100,8 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 			}
 			return res, buf, fmt.Errorf("read %s at %d: %w", l.id, res.Next, err)
 		}
-		if to == throughWatermark {
-			v.allowPins(res.Batches)
+		if to == throughWatermark && v.allowPins(res.Batches) {
+			v.markVerified(res.Batches)
 		}
 		if len(res.Batches) > 0 || res.Next == at { // the next batch exceeds the limit
 			return res, buf, nil

@@ -103,6 +103,14 @@ func (l consumedLogs) Locate(log topology.LogID, from, to topology.Offset, maxBy
 	return l.Store.Locate(log, from, to, maxBytes, pins)
 }
 
+// ReadHeaders implements consuming.Logs.
+func (l consumedLogs) ReadHeaders(log topology.LogID, r data.HeaderRead) []data.Batch {
+	if l.n.checkCopy(log) != nil {
+		return nil
+	}
+	return l.Store.ReadHeaders(log, r)
+}
+
 // OffsetForTime implements consuming.Logs. If a gap precedes the match, it returns the start of the
 // gap, whose records may match too.
 func (l consumedLogs) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {

@@ -21,6 +21,8 @@ type BatchRead struct {
 	From, To  topology.Offset // To is a high watermark above From
 	MaxBytes  int
 	SendFile  bool // the result may have Files
+	// ClientVerifies allows Files that the broker has not verified recently.
+	ClientVerifies bool
 	BatchResult
 }
 
@@ -41,7 +43,8 @@ type BatchResult struct {
 // The store reads into a pooled block and verifies each checksum there. Batches that can go out as
 // stored are pinned in their file (see data.Pin), and the next read reuses the block. Failing that,
 // the response keeps the block if they fill a quarter of it. Anything else is copied into smaller
-// blocks, so that a slow client holds little memory.
+// blocks, so that a slow client holds little memory. Batches that need no verification are pinned
+// without a read (see data.Store.ReadHeaders).
 type Batches struct {
 	Size, Records int
 
@@ -118,8 +121,13 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 		return false, err
 	}
 	defer slot.Release()
-	limit := min(max(b.capacity(r), 1), batchReadBytes)
 	sendFile := r.SendFile && len(r.Runs) == 0
+	if sendFile {
+		if batches := b.readHeaders(r); len(batches) > 0 && pin(&b.pins, &batches[0]).File != nil {
+			return b.addPinned(r, batches), nil
+		}
+	}
+	limit := min(max(b.capacity(r), 1), batchReadBytes)
 	if sendFile || b.lacks != 0 {
 		// A small read stays in the CPU cache, and decompressed batches fill the response sooner.
 		limit = min(limit, ReadBytes)
@@ -159,6 +167,17 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	return r.Next > from, nil
 }
 
+// readHeaders returns the next batches of r that can go out as stored without being read. The last one
+// may exceed the capacity, which ends the partition's result without a further read.
+func (b *Batches) readHeaders(r *BatchRead) []data.Batch {
+	return b.rd.cfg.Logs.ReadHeaders(r.Topic.Log(r.Partition), data.HeaderRead{
+		From: r.Next, MaxBytes: max(0, min(b.capacity(r), batchReadBytes)), ClientVerifies: r.ClientVerifies,
+		Accept: func(h recordbatch.Header) bool {
+			return h.BaseOffset < r.To && !h.Transactional() && !b.needsChange(data.Batch{Header: h})
+		},
+	})
+}
+
 func (b *Batches) needsChange(c data.Batch) bool {
 	return c.Header.Records == 0 || c.Header.Idempotent() || b.lacks.Has(c.Header.Codec())
 }
@@ -167,7 +186,7 @@ func (b *Batches) needsChange(c data.Batch) bool {
 func (b *Batches) addPinned(r *BatchRead, batches []data.Batch) bool {
 	for i := range batches {
 		c := &batches[i]
-		size := len(c.Bytes)
+		size := c.Header.Size()
 		if !b.fits(r, size) || !b.buffers.reserve(size, b.Size+size > SmallResponse) {
 			return false
 		}

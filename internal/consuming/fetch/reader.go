@@ -27,6 +27,9 @@ type Logs interface {
 	// Locate is like Read, but pins a run of batches instead of reading and verifying them. It may
 	// fail where Read would not.
 	Locate(log topology.LogID, from, to topology.Offset, maxBytes int, pins *data.Pins) (data.Batch, bool)
+	// ReadHeaders is like Read, but returns pinnable batches without reading their records. It may
+	// return none where Read would.
+	ReadHeaders(log topology.LogID, r data.HeaderRead) []data.Batch
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 }
 

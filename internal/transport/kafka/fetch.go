@@ -17,7 +17,7 @@ type logAPI struct{ cfg *Config }
 
 func (a logAPI) apis() []api {
 	return []api{
-		handle(4, 18, fetchAPI{a, newFetchSessions(a.cfg.Pools.FetchSessions)}.fetch),
+		handle(4, 18, fetchAPI{a, newFetchSessions(a.cfg.Pools.FetchSessions), new(fetchPositions)}.fetch),
 		handle(1, 11, a.listOffsets),
 		handle(2, 4, a.offsetForLeaderEpoch),
 		handle(0, 2, a.deleteRecords),
@@ -44,7 +44,8 @@ func partitionRef(topic string, partition, leaderEpoch int32) core.PartitionRef 
 // fetchAPI serves Fetch.
 type fetchAPI struct {
 	logAPI
-	sessions *fetchSessions
+	sessions  *fetchSessions
+	positions *fetchPositions
 }
 
 func (a fetchAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
@@ -110,6 +111,9 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 	r.Partitions, r.Session = list.partitions, &list.session
 	a.resolveIDs(&r, req.Version, nil)
 	r.Followers, r.Zone = req.Version >= 11, strings.ToLower(req.Rack) // KIP-392; zones are in lower case
+	if r.SendFile && !a.cfg.FetchVerifyAlways && verifiesChecksums(c) {
+		r.ClientVerifies = func(p *core.PartitionFetch) bool { return a.positions.continues(c.session, p) }
+	}
 	if c.overShare {
 		r.Wait, c.pause = 0, min(r.Wait, overSharePause)
 	}
@@ -128,6 +132,9 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 	for p := range r.Active() {
 		if c.overShare && p.Size() > 0 {
 			c.pause = 0
+		}
+		if r.ClientVerifies != nil && len(p.Files) > 0 {
+			a.positions.remember(c.session, p)
 		}
 	}
 	return release, nil

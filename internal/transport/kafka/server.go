@@ -70,6 +70,8 @@ type Config struct {
 	DrainTimeout     time.Duration
 
 	FetchZstd string // auto, always or never
+	// FetchVerifyAlways stops the broker from relying on consumers to verify checksums.
+	FetchVerifyAlways bool
 
 	Logger  zerolog.Logger
 	Metrics *Metrics

@@ -1,0 +1,5 @@
+package vfs
+
+import "syscall"
+
+const uncachedFlag = syscall.O_DIRECT
