@@ -27,6 +27,7 @@ type ProducerConfig struct {
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
 	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
+	Transactions    Transactions                 // nil: transactional batches are rejected
 
 	// Confirm returns nil if this broker still led the range at since (P12). It is nil on a broker
 	// without peers.

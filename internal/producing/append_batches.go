@@ -45,6 +45,9 @@ type batchesCall struct {
 	bytes   int64    // encoded size of queued
 	results inbound
 
+	transactional []*batch         // of queued
+	producer      core.TxnProducer // of those
+
 	expanded     int64 // bytes decompressed so far
 	recordErrors int   // listed so far, less those that the size of the batches allows
 }
@@ -62,6 +65,7 @@ func (p *Producer) AppendBatches(ctx context.Context, caller core.Caller, req *c
 		return nil, err
 	}
 	c.awaitProducerState(ctx)
+	c.joinTransaction(ctx)
 	c.results = inbound{here: make(chan struct{}), results: make([]batchResult, len(req.Batches)), left: len(c.queued)}
 	req.Reserved -= c.bytes
 	// Adjacent batches of a range join one group commit.
@@ -156,7 +160,11 @@ func (p *Producer) ActiveProducers(ctx context.Context, _ core.Caller, topic str
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return nil, err
 	}
-	return p.cfg.Coalescer.sequences.Clients(ctx, dest.log, generation)
+	producers, err := p.cfg.Coalescer.sequences.Clients(ctx, dest.log, generation)
+	if err != nil {
+		return nil, err
+	}
+	return p.withTransactions(ctx, dest.log, producers)
 }
 
 // add validates batch i of the request and appends it to c.queued.
@@ -171,6 +179,7 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	limits := c.p.kafkaLimits(t, len(b.Bytes))
 	c.recordErrors -= min(len(b.Bytes)/recordErrorBytes, maxRecordErrors)
 	limits.Reserve, limits.RecordErrors = reserve, freeRecordErrors-c.recordErrors
+	limits.Transactional = c.p.cfg.Transactions != nil
 	in, err := d.Import(spare.Bytes, b.Bytes, limits, c.p.kafkaCodec(t))
 	if err != nil {
 		c.expanded += int64(d.Held())
@@ -192,13 +201,18 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 		pipelined: true, principal: c.caller.Principal, from: &c.results, index: i, sentFor: generation,
 		quorumOnly: c.req.QuorumOnly,
 	}
+	if h.Transactional() {
+		if err := c.addTransactional(rb, h); err != nil {
+			return err
+		}
+	}
 	if in.Transcoded == nil {
 		rb.sealed = c.req.Buffer.View(b.Bytes)
 	} else {
 		spare.Retain()
 		rb.sealed, spare.Bytes = spare, in.Transcoded
 	}
-	if sequenced && c.caller.Principal != "" {
+	if sequenced && c.caller.Principal != "" && !h.Transactional() {
 		recordbatch.SetProducer(rb.sealed.Bytes, dedup.ScopeProducerID(c.caller.Principal, h.ProducerID), h.ProducerEpoch, h.BaseSequence)
 	}
 	c.queued = append(c.queued, rb)

@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/txnlog"
 )
 
 // batch is a record batch on its way to a log. It fills while builder is set, is sealed once, and
@@ -32,6 +33,9 @@ type batch struct {
 
 	// quorumOnly exempts the batch from min.insync.replicas.
 	quorumOnly bool
+
+	// txn is set for a transactional batch or a marker.
+	txn *txnlog.Write
 
 	// Delivery state, owned by the commit loop.
 	settled   bool             // base, version and err are final

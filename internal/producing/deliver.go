@@ -173,7 +173,7 @@ func (pl *pipeline) settleWritten(rb *batch, base topology.Offset, version topol
 	t := &pl.stats
 	t.batches++
 	t.stored += int64(len(rb.sealed.Bytes))
-	if !rb.dest.internal && !rb.dest.imported {
+	if !rb.dest.internal && !rb.dest.imported && !rb.isMarker() {
 		t.records += int64(rb.records)
 		t.bytes += rb.bytes
 	}

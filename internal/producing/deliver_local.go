@@ -105,6 +105,9 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 			pl.reject(rb, err)
 			continue
 		}
+		if rb.txn != nil && !pl.admitTransactional(rb, g.gen) {
+			continue
+		}
 		usesAppendTime := topic.Config.UsesAppendTime()
 		if rb.sequenced {
 			stored, err := pl.c.sequences.Admit(log, rb.producer(), g.gen, rb.inDoubt)
@@ -155,7 +158,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 			recordbatch.SetAppendTime(rb.sealed.Bytes, now, 0)
 		}
 		n := len(pl.pending)
-		pl.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal}
+		pl.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal || rb.isMarker()}
 		pl.appends[n].Base, pl.appends[n].Placed = rb.placement()
 		pl.pointers = append(pl.pointers, &pl.appends[n])
 		pl.pending = append(pl.pending, rb)

@@ -157,7 +157,7 @@ func (ld *leader) assignOffsets(g *generation, b *pendingBatch, a *data.Append) 
 		return &topology.OffsetMismatch{Expected: a.Base, End: l.next}
 	}
 	b.l, b.base, b.next, b.size = l, l.next, l.next+topology.Offset(h.Span()), len(a.Batch)
-	l.next, l.internal = b.next, a.Internal
+	l.next, l.internal = b.next, a.Internal && !h.Control()
 	a.Base, a.Version = b.base, g.desc.Version
 	recordbatch.SetPosition(a.Batch, b.base, g.desc.Version)
 	l.pending = append(l.pending, b)

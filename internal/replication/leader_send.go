@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -33,8 +34,9 @@ func (ld *leader) newAppend(g *generation) *wire.Append {
 
 // addEntry adds a batch and the marks of its log to a message.
 func (f *followerSession) addEntry(m *wire.Append, fl *inflight, l *span, base, next topology.Offset, batch []byte) {
+	h, _ := recordbatch.ParseHeader(batch) // a marker may use the disk reserve, unlike the rest of its log
 	m.Entries = append(m.Entries, wire.Entry{
-		Log: l.log, Layout: l.layout, Base: base, HighWatermark: l.hw, Start: l.start, Internal: l.internal, Batch: batch,
+		Log: l.log, Layout: l.layout, Base: base, HighWatermark: l.hw, Start: l.start, Internal: l.internal || h.Control(), Batch: batch,
 	})
 	p := &l.progress[f.index]
 	p.sent, p.sentHW, p.sentStart = next, l.hw, l.start

@@ -29,6 +29,15 @@ func (r *Runner) Begin(log topology.LogID, layout topology.Layout) (topology.Off
 	return e.End, ok
 }
 
+// BeginIn is Begin for the given generation only. at is the token of the log.
+func (r *Runner) BeginIn(log topology.LogID, at token.Token, gen topology.Version) (topology.Offset, bool) {
+	if v := r.ledAt(at); v != nil && v.id.Version == gen {
+		e, _ := topology.FindEnd(v.begins, log)
+		return e.End, true
+	}
+	return 0, false
+}
+
 // Inherited returns the decided start and end of log at the beginning of the generation that this
 // broker leads, or false if it leads none. The local store may not have reached either.
 func (r *Runner) Inherited(log topology.LogID, layout topology.Layout) (topology.LogEnd, bool) {

@@ -332,7 +332,7 @@ func (p *Sequences) Appended(log topology.LogID, h recordbatch.Header) {
 	}
 	t.to = h.Next()
 	t.unsaved += int64(h.Size())
-	if h.ProducerID > 0 {
+	if h.ProducerID > 0 && !h.Control() { // a marker has no sequence
 		p.touch(t, h.ProducerID, "").observe(loggedBatchOf(h))
 	}
 }

@@ -144,6 +144,9 @@ func (l *loader) scan(ctx context.Context, next topology.Offset, remote bool) er
 			}
 			next = c.Header.Next()
 			l.scanned += int64(c.Header.Size())
+			if c.Header.Control() {
+				continue
+			}
 			if b := loggedBatchOf(c.Header); b.ProducerID > 0 {
 				b.Committed = fetched
 				l.state.batches = append(l.state.batches, b)

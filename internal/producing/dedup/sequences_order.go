@@ -44,6 +44,13 @@ func (p *pass) add(c Batch, gen topology.Version, cause error) (oldest bool) {
 	return oldest
 }
 
+// Refuse records that gen rejected a pipelined batch instead of passing it to Admit.
+func (p *Sequences) Refuse(log topology.LogID, c Batch, gen topology.Version, cause error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.touch(p.table(log), c.ProducerID, c.Principal).rejected.add(c, gen, cause)
+}
+
 // checkNew returns nil if c, which is no known duplicate, may be the producer's next batch.
 func (pr *producer) checkNew(c Batch, gen topology.Version) error {
 	if len(pr.batches) > 0 {
