@@ -17,6 +17,7 @@ import (
 // TestCompactionKeepsKeysDeleted deletes keys while brokers that hold their values are away: one
 // killed and one decommissioned. Both return, and a third loses its disk.
 func TestCompactionKeepsKeysDeleted(t *testing.T) {
+	t.Parallel()
 	const partitions = 4
 	c := harness.StartCluster(t, harness.ClusterOptions{Size: 4, Most: 4, Env: patient})
 	c.WaitWhole(t, time.Minute)

@@ -19,6 +19,7 @@ import (
 // TestPermanentDamage corrupts the first batch of a compacted topic on every replica. Readers skip
 // it, compaction continues, and the records count as lost.
 func TestPermanentDamage(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name       string
 		size, most int

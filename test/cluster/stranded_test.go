@@ -12,6 +12,7 @@ import (
 
 // O20: broker 1 is down while its fellow replicas change leaders and then leave the cluster.
 func TestReplicaReturnsAfterItsPeersLeft(t *testing.T) {
+	t.Parallel()
 	c := start(t, harness.ClusterOptions{Size: 6, Most: 6, Env: map[string]string{"SKEIN_DRAIN_TIMEOUT": "15s"}})
 	load := startSteady(t, c, harness.SteadyOptions{Every: 200 * time.Millisecond})
 	load.writesGoOn(t, 30*time.Second)

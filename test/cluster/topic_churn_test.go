@@ -20,6 +20,7 @@ import (
 // Deleted topics and groups leave no directories, metric series or database keys behind (T6), and
 // brokers recover the remaining topics from the truncated topic log.
 func TestDeletedTopicsLeaveNothing(t *testing.T) {
+	t.Parallel()
 	const timeout, admin = 2 * time.Minute, harness.AdminPort
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{
 		"SKEIN_KAFKA_PORT": fmt.Sprint(harness.KafkaPort), "SKEIN_RETURN_DELAY": "200ms",

@@ -96,6 +96,7 @@ func TestFlippedBytes(t *testing.T) { flippedBytes(t, true) }
 func TestFlippedBytesAfterKill(t *testing.T) { flippedBytes(t, false) }
 
 func flippedBytes(t *testing.T, clean bool) {
+	t.Parallel()
 	rng, _ := random(t)
 	const (
 		perBatch = 3

@@ -67,6 +67,7 @@ func free(t *testing.T, dir string) int64 {
 // 507 and nothing crashes; polls and commits go on; once retention has freed space produce works again, in the same
 // process (docs/internals/design.md, section 5).
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	_, seed := random(t)
 	disk := smallDisk(t, 64)
 	data := filepath.Join(disk, "data")

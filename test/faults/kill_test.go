@@ -18,6 +18,7 @@ var killsFlag = flag.Int("kills", 8, "how often TestKillUnderLoad kills")
 // flush=always. After each restart every acknowledged record is there once, those without an answer at most once, and
 // the records of a key are in order (P5, P7). Some restarts are killed too, before the broker is ready.
 func TestKillUnderLoad(t *testing.T) {
+	t.Parallel()
 	rng, seed := random(t)
 	rounds := *killsFlag
 	const (
@@ -74,6 +75,7 @@ func TestKillUnderLoad(t *testing.T) {
 // TestKillKeepsPositions kills the broker while a group consumes: what was committed stays committed, and nothing that
 // was not committed is skipped (docs/internals/design.md, section 7).
 func TestKillKeepsPositions(t *testing.T) {
+	t.Parallel()
 	rng, seed := random(t)
 	const partitions = 3
 	ledger := harness.NewLedger()

@@ -15,6 +15,7 @@ import (
 // Lowering the size limit frees space on every replica, although all records are in one active
 // segment and no disk has a free byte.
 func TestLowerLimitOnFullDisks(t *testing.T) {
+	t.Parallel()
 	const records, kept = 80, 4 // of 256 KiB each
 	disks := []string{smallDisk(t, 64), smallDisk(t, 64), smallDisk(t, 64)}
 	c := harness.StartCluster(t, harness.ClusterOptions{Prepare: func(i int, o *harness.Options) {

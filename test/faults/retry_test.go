@@ -17,6 +17,7 @@ import (
 // acknowledged, over ten kills of the broker. Every record is stored exactly once and in order per key: what was stored
 // before a crash is recognised after it (docs/internals/design.md, section 6).
 func TestRetriesAcrossKills(t *testing.T) {
+	t.Parallel()
 	rng, _ := random(t)
 	const (
 		producers  = 12
