@@ -80,6 +80,7 @@ type Settings struct {
 	KafkaBufferedBytes int           // of any other Kafka request; derived, <= KafkaFrameBytes
 	MemoryBudget       int64         // of requests and batches in flight; > 0, >= MaxRequestBytes
 	ProduceTimeout     time.Duration // a request whose range has no leader, or no majority, is answered after this long
+	KeylessInZone      bool          // keyless records prefer leaders in this broker's zone
 	Linger             time.Duration // longest wait for others when several requests are in flight; 0: none
 	IdempotencyWindow  time.Duration // how long a key is remembered
 	IdempotencyKeys    int           // and how many per partition

@@ -170,6 +170,8 @@ var table = slices.Concat(
 		duration("produce-timeout", "4s", 10*time.Millisecond, 10*time.Minute, "How long a request waits for a leader or a quorum before it fails with 503 (not written) or 504 (outcome unknown).",
 			func(s *Settings) *time.Duration { return &s.ProduceTimeout }),
 		duration("linger", "500us", 0, time.Second, "Maximum time that a record waits to be batched with others when several requests are in flight. A lone request never waits.", func(s *Settings) *time.Duration { return &s.Linger }),
+		choice("keyless-routing", "spread", []string{"spread", "zone"}, "Where HTTP records without a key go. `spread` rotates through all partitions. `zone` uses those whose leader is in the "+
+			"receiving broker's zone, if there are any.", func(s *Settings, word string) { s.KeylessInZone = word == "zone" }),
 		duration("idempotency-window", "10m", time.Second, 7*day, "How long an `Idempotency-Key` is remembered.",
 			func(s *Settings) *time.Duration { return &s.IdempotencyWindow }),
 		number("idempotency-keys", "10000", 1, 10_000_000, "Maximum idempotency keys remembered per partition. The oldest keys of the principals "+

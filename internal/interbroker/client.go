@@ -15,33 +15,39 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/net/http2"
 )
 
-// watchedConn signals when a connection has failed.
+// watchedConn signals when a connection has failed, and counts the bytes that cross zones.
 type watchedConn struct {
 	net.Conn
 	once sync.Once
 	gone chan struct{}
+
+	crossZone atomic.Pointer[prometheus.Counter] // set after the hello
 }
 
 func (c *watchedConn) lost() { c.once.Do(func() { close(c.gone) }) }
 
 func (c *watchedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if err != nil {
-		c.lost()
-	}
-	return n, err
+	return c.observe(c.Conn.Read(b))
 }
 
 func (c *watchedConn) Write(b []byte) (int, error) {
-	n, err := c.Conn.Write(b)
+	return c.observe(c.Conn.Write(b))
+}
+
+func (c *watchedConn) observe(n int, err error) (int, error) {
+	if counter := c.crossZone.Load(); counter != nil {
+		(*counter).Add(float64(n))
+	}
 	if err != nil {
 		c.lost()
 	}
@@ -111,6 +117,9 @@ func (hs *handshaker) dialHello(ctx context.Context, to topology.Ordinal, host s
 			hs.refused(to, addr, no)
 		}
 		return nil, hello{}, 0, err
+	}
+	if counter := hs.crossZone(h.Broker, gossipPurpose); counter != nil {
+		w.crossZone.Store(&counter)
 	}
 	hs.greeted(to, true)
 	if version >= 2 && h.Digest != nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -22,6 +23,8 @@ type dataConn struct {
 	max     int64 // bytes queued
 	maxSize int   // of a payload
 	metrics *purposeMetrics
+
+	crossZone prometheus.Counter // of the bytes sent; nil within a zone
 
 	closed atomic.Bool
 	done   chan struct{} // closed after Disconnected

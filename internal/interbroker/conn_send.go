@@ -118,6 +118,9 @@ func (c *dataConn) sent() {
 		c.Close() // the reader ends too; further Sends fail
 	} else {
 		c.metrics.sent(frames, bytes)
+		if c.crossZone != nil {
+			c.crossZone.Add(float64(bytes))
+		}
 	}
 }
 

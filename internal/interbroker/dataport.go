@@ -131,7 +131,9 @@ func (ps *peerSet) dialData(ctx context.Context, info topology.BrokerInfo, p Pur
 		return nil, err
 	}
 	in.grow(ps.opt.MaxFrameBytes)
-	return newDataConn(nc, in, h.Broker, p, true, ps.endpoints[p], ps.opt.MaxFrameBytes), nil
+	c := newDataConn(nc, in, h.Broker, p, true, ps.endpoints[p], ps.opt.MaxFrameBytes)
+	c.crossZone = ps.crossZone(h.Broker, p.String())
+	return c, nil
 }
 
 // serveData serves an accepted connection of the data port.
@@ -172,6 +174,7 @@ func (srv *server) serveData(nc *accepted) {
 	srv.accepted.introduced(nc)
 	in.grow(srv.opt.MaxFrameBytes)
 	c := newDataConn(nc.Conn, in, h.Broker, p, false, srv.endpoints[p], srv.opt.MaxFrameBytes)
+	c.crossZone = srv.crossZone(h.Broker, p.String())
 	srv.hello.greeted(peer, false)
 	srv.peers.heard(h.Broker, nc.RemoteAddr())
 	srv.accepted.runAccepted(c)

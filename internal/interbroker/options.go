@@ -21,7 +21,8 @@ const (
 // Options tune a Gossiper. A zero field means its default.
 type Options struct {
 	Logger     zerolog.Logger
-	Registerer prometheus.Registerer // nil: no metrics
+	Registerer prometheus.Registerer         // nil: no metrics
+	CrossZone  map[string]prometheus.Counter // bytes that cross zones, by Purpose or "gossip"; may be nil
 
 	CallTimeout     time.Duration // of a call whose context has no earlier deadline; default 5s
 	ForwardTimeout  time.Duration // of a forwarded request; default 2m

@@ -25,7 +25,7 @@ type kafkaListeners struct {
 func (n *node) openKafka() (err error) {
 	k, self := &n.listeners.kafka, n.members.Self()
 	host, _ := n.members.Cluster().Host(self)
-	metrics := kafka.NewMetrics(n.registry)
+	metrics := kafka.NewMetrics(n.registry, cluster{n}.zone(), crossZoneBytes(n.registry, "fetch"))
 	for i, l := range []*conf.KafkaListener{&n.cfg.Kafka, &n.cfg.KafkaExternal} {
 		if !l.Enabled {
 			continue

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/topology"
@@ -17,8 +18,12 @@ const (
 )
 
 func (n *node) makeGossip() error {
+	crossZone := map[string]prometheus.Counter{}
+	for _, purpose := range []string{"replication", "forwarding", "streaming", "gossip"} {
+		crossZone[purpose] = crossZoneBytes(n.registry, purpose)
+	}
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
-		Logger: n.log, Registerer: n.registry, TLS: n.tls.peer,
+		Logger: n.log, Registerer: n.registry, CrossZone: crossZone, TLS: n.tls.peer,
 	})
 	n.levels = &featureLevels{db: n.db, gossip: n.gossip, members: n.members, live: cluster{n}.Live, replicas: cluster{n}.Replicas, log: n.log}
 	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.receive)

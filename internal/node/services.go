@@ -27,6 +27,7 @@ func (n *node) makeWriter() (err error) {
 		Router:     cluster{n},
 		Forwarder:  forwarder{n.gossip},
 		PeerUp:     n.gossip.IsHostUp,
+		Near:       cluster{n}.nearForKeyless(),
 		Self:       n.members.Self(),
 		Size:       n.members.Cluster().Size(),
 		Grows:      n.members.dynamic != nil,

@@ -3,10 +3,13 @@ package node
 import (
 	"context"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // nodeZoneKey holds the last zone that was read from the Kubernetes node.
@@ -27,4 +30,29 @@ func zoneOf(cfg *conf.Settings, db *localdb.DB, log zerolog.Logger) (string, err
 	return zone, db.Update(true, func(put func(key, value []byte), _ func(key []byte)) {
 		put([]byte(nodeZoneKey), []byte(zone))
 	})
+}
+
+func crossZoneBytes(r prometheus.Registerer, purpose string) prometheus.Counter {
+	return promauto.With(r).NewCounter(prometheus.CounterOpts{
+		Name: "skein_cross_zone_bytes_total", ConstLabels: prometheus.Labels{"purpose": purpose},
+		Help: "Bytes that cross zones, by purpose: replication, forwarding, streaming, gossip (including proxied requests) and fetch (to Kafka consumers with `client.rack`). One broker counts each byte.",
+	})
+}
+
+// zone returns this broker's zone in lower case, or "".
+func (c cluster) zone() string {
+	self, _ := c.n.gossip.Peer(c.n.members.Self())
+	return self.Zone
+}
+
+// nearForKeyless returns the test for leaders in this broker's zone, or nil if keyless records may go
+// to any zone.
+func (c cluster) nearForKeyless() func(topology.Ordinal) bool {
+	if !c.n.cfg.KeylessInZone {
+		return nil
+	}
+	return func(o topology.Ordinal) bool {
+		peer, _ := c.n.gossip.Peer(o)
+		return peer.Zone == c.zone()
+	}
 }

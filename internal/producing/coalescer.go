@@ -26,6 +26,7 @@ type CoalescerConfig struct {
 	Router     Router
 	Forwarder  Forwarder
 	PeerUp     func(topology.Ordinal) bool // must not block; nil means that all peers are up
+	Near       func(topology.Ordinal) bool // the leaders that keyless records prefer; must not block; nil means all
 	Self       topology.Ordinal            // this broker
 	Size       int                         // initial number of brokers, each range getting a pipeline (R2); default 1
 	Grows      bool                        // brokers may join later even if Size is 1

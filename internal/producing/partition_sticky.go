@@ -108,15 +108,16 @@ func (c *Coalescer) unstick(gc *groupCommit) {
 	}
 }
 
-// nextPartition advances round-robin. It prefers partitions led by this broker, then those led by
-// another, then those between generations. With spread, a live peer ranks like this broker.
+// nextPartition advances round-robin. It prefers partitions led by this broker, then those led by a
+// live peer, then by any peer, then those between generations. With spread, a live peer that is near
+// ranks like this broker.
 func (c *Coalescer) nextPartition(s *stickyPartition, t *topology.Topic, spread bool) (topology.Partition, error) {
 	from := int(s.last) + 1
 	if s.last < 0 {
 		from = rand.IntN(t.Partitions) // spread the first choice across brokers and restarts
 	}
 	const none = -1
-	other, sealed := topology.Partition(none), topology.Partition(none)
+	far, other, sealed := topology.Partition(none), topology.Partition(none), topology.Partition(none)
 	for i := range t.Partitions {
 		p := topology.Partition((from + i) % t.Partitions)
 		route, ok := c.cfg.Router.Route(t.PartitionToken(p))
@@ -129,16 +130,20 @@ func (c *Coalescer) nextPartition(s *stickyPartition, t *topology.Topic, spread 
 				sealed = p
 			}
 		case spread && (c.cfg.PeerUp == nil || c.cfg.PeerUp(route.Generation.Leader)):
-			return p, nil
+			if c.cfg.Near == nil || c.cfg.Near(route.Generation.Leader) {
+				return p, nil
+			}
+			if far == none {
+				far = p
+			}
 		case other == none:
 			other = p
 		}
 	}
-	if other == none {
-		other = sealed
+	for _, p := range [...]topology.Partition{far, other, sealed} {
+		if p != none {
+			return p, nil
+		}
 	}
-	if other == none {
-		return 0, fmt.Errorf("no partition of topic %s has a known leader: %w", t.Name, topology.ErrNotLeader)
-	}
-	return other, nil
+	return 0, fmt.Errorf("no partition of topic %s has a known leader: %w", t.Name, topology.ErrNotLeader)
 }

@@ -69,6 +69,7 @@ type exchange struct {
 	header
 	finish    finisher
 	pipelined bool
+	crossZone bool               // a fetch from a consumer that names another zone
 	cancel    context.CancelFunc // of the request's timeout, or nil
 
 	encoded, decoded, parked fair.Lease // see Pools

@@ -12,12 +12,16 @@ type Metrics struct {
 	rejected    prometheus.Counter
 	requests    *prometheus.CounterVec
 	produced    *ingest.Counters
+	zone        string
+	crossZone   prometheus.Counter
 }
 
-// NewMetrics registers the metrics with r, which may be nil.
-func NewMetrics(r prometheus.Registerer) *Metrics {
+// NewMetrics registers the metrics with r, which may be nil. If the broker has a zone, crossZone
+// counts the bytes of fetch responses to consumers in other zones.
+func NewMetrics(r prometheus.Registerer, zone string, crossZone prometheus.Counter) *Metrics {
 	with := promauto.With(r)
 	m := &Metrics{
+		zone: zone, crossZone: crossZone,
 		produced:    ingest.NewCounters(r, "kafka"),
 		connections: with.NewGauge(prometheus.GaugeOpts{Name: "skein_kafka_connections", Help: "Open Kafka connections."}),
 		rejected: with.NewCounter(prometheus.CounterOpts{

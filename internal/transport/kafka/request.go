@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/fair"
@@ -108,6 +109,10 @@ func (c *conn) readRequest(ctx context.Context, x *exchange) error {
 		if err := x.response.Admit(c.reading, size, memoryWait); err != nil {
 			return fmt.Errorf("respond to a %s request: %w", name, err)
 		}
+	}
+	if fetch, ok := req.(*kmsg.FetchRequest); ok {
+		zone := c.s.cfg.Metrics.zone
+		x.crossZone = zone != "" && fetch.Rack != "" && !strings.EqualFold(fetch.Rack, zone)
 	}
 	x.finish, x.pipelined = api.start(ctx, &x.call, req), api.pipelined
 	return nil

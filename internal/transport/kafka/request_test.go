@@ -32,7 +32,7 @@ func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn
 			Pools:   pools,
 			Cluster: upgradedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,
 			MaxFrameBytes: 8 << 20, MaxBufferedBytes: 8 << 20,
-			Metrics: NewMetrics(prometheus.NewRegistry()),
+			Metrics: NewMetrics(prometheus.NewRegistry(), "", nil),
 		})
 		ctx, stop := context.WithCancel(t.Context())
 		test(t, func(frame []byte) net.Conn {

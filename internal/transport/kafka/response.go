@@ -66,6 +66,9 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 		}
 	}
 	binary.BigEndian.PutUint32(b, uint32(size))
+	if x.crossZone {
+		c.s.cfg.Metrics.crossZone.Add(float64(size))
+	}
 
 	_ = nc.SetWriteDeadline(time.Now().Add(timeout))
 	if records || x.unparked || x.decoded.Held() > 0 || x.response.Held() > 0 {
