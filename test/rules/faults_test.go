@@ -189,7 +189,7 @@ var faults = []fault{
 	{"K3", "internal/kafkagroups/classic/group.go", "g.save(now) // before any response", "// before any response", "TestK3GenerationIsNeverReused"},
 	{"K4", "internal/kafkagroups/classic/offsets.go", "if !ok || m.cfg.TopicDeleted(o.TopicID)", "if !ok", "TestK4OffsetsEndWithTheirTopic"},
 	{"K5", "internal/statelog/shard.go", "received.Before(s.since)", "false", "TestK5RejectsRequestsFromBeforeItsGeneration"},
-	{"X2", "internal/txnlog/txnstate/gate.go", "c.fence = max(c.fence, m.Number)", "", "TestX2MarkerThatOvertakesTheRegistrationFencesTheBatch"},
+	{"X2", "internal/txnlog/writes.go", "return w.log.gate.AdmitBatch(p.ProducerID, number)", "return nil", "TestX2MarkerThatOvertakesTheRegistrationFencesTheBatch"},
 	{"X3", "internal/txnlog/writes.go", "err == nil && unfinished != m.Number", "unfinished < 0", "TestX3RepeatedMarkerDoesNotEndTheNextTransaction"},
 	{"X5", "internal/txnlog/outcomes.go", "o.TxnBounds = l.index.Bounds(info.Start, info.HighWatermark)", "o.TxnBounds = l.index.Bounds(info.Start, info.End)", "TestX5StableOffsetWaitsForTheMarkersQuorum"},
 	{"X6", "internal/txnlog/load.go", "= txnstate.Checkpoint{End: start}, start", "= txnstate.Checkpoint{End: start, Open: last.Open}, start", "TestX6MarkerBelowTheLogStartLeavesNothingOpen"},

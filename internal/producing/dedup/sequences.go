@@ -95,6 +95,10 @@ type producer struct {
 	seen    time.Time
 
 	rejected pass
+
+	// As far as this incarnation has seen; neither is part of a snapshot.
+	inTransaction bool
+	markerEpoch   int16 // the highest of its markers
 }
 
 // Batch identifies a record batch by its producer.
@@ -332,8 +336,15 @@ func (p *Sequences) Appended(log topology.LogID, h recordbatch.Header) {
 	}
 	t.to = h.Next()
 	t.unsaved += int64(h.Size())
-	if h.ProducerID > 0 && !h.Control() { // a marker has no sequence
-		p.touch(t, h.ProducerID, "").observe(loggedBatchOf(h))
+	switch {
+	case h.Control(): // a marker has no sequence
+		if pr := t.producers[h.ProducerID]; pr != nil {
+			pr.inTransaction, pr.markerEpoch = false, max(pr.markerEpoch, h.ProducerEpoch)
+		}
+	case h.ProducerID > 0:
+		pr := p.touch(t, h.ProducerID, "")
+		pr.observe(loggedBatchOf(h))
+		pr.inTransaction = h.Transactional()
 	}
 }
 

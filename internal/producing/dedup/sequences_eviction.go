@@ -92,7 +92,7 @@ func (p *Sequences) touch(t *producerTable, id int64, principal string) *produce
 	if pr == nil {
 		kind.forgetOld()
 		if kind.Len() >= kind.limit {
-			victim := kind.shares.victim()
+			victim := kind.victim()
 			if kind.evictions != nil && victim.isActive(time.Now()) {
 				kind.evictions.Inc()
 			}
@@ -115,6 +115,19 @@ func (p *Sequences) touch(t *producerTable, id int64, principal string) *produce
 	kind.MoveToBack(pr.element)
 	pr.share.producers.MoveToBack(pr.inShare)
 	pr.seen = time.Now()
+	return pr
+}
+
+// victim returns the producer to evict from a full pool. It passes over those with an open
+// transaction, in which a repeated batch would break the promise of exactly once. The search is
+// bounded, because the largest share may hold nothing else.
+func (a *lru) victim() *producer {
+	const maxSpared = 64
+	pr := a.shares.victim()
+	for i := 0; pr.inTransaction && i < maxSpared; i++ {
+		pr.share.producers.MoveToBack(pr.inShare)
+		pr = a.shares.victim()
+	}
 	return pr
 }
 

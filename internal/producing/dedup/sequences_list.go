@@ -29,7 +29,11 @@ func (p *Sequences) Clients(ctx context.Context, log topology.LogID, gen topolog
 	for id, pr := range t.producers {
 		for _, b := range slices.Backward(pr.batches) {
 			if id <= MaxClientID && b.stored && b.AppendTime >= oldest {
-				list = append(list, core.ActiveProducer{ID: id, Epoch: pr.epoch, LastSequence: nextSequence(b.seq, b.records-1), AppendTime: b.AppendTime, TxnStart: -1})
+				active := core.ActiveProducer{ID: id, Epoch: pr.epoch, LastSequence: nextSequence(b.seq, b.records-1), AppendTime: b.AppendTime, TxnStart: -1}
+				if pr.markerEpoch > pr.epoch { // a marker has begun the next epoch
+					active.Epoch, active.LastSequence = pr.markerEpoch, -1
+				}
+				list = append(list, active)
 				break
 			}
 		}
