@@ -9,7 +9,7 @@ import (
 // metrics are updated whether or not they are registered.
 type metrics struct {
 	records, bytes, failures, damaged, truncated, journalWaits, retired prometheus.Counter
-	compactedRecords, compactionBytes                                   prometheus.Counter
+	compactedRecords, compactionBytes, tailHits                         prometheus.Counter
 	commits, checkpoints                                                prometheus.Histogram
 	gauges                                                              []prometheus.Collector
 }
@@ -30,6 +30,7 @@ func newMetrics(s *Store) *metrics {
 		truncated:    counter("skein_log_cut_bytes_total", "Unacknowledged or unflushed bytes truncated from logs during recovery."),
 		retired:      counter("skein_log_retired_bytes_total", "Bytes of segments removed by retention, log start changes or topic deletion."),
 		journalWaits: counter("skein_journal_waits_total", "Group commits that waited for a checkpoint because the journal was full."),
+		tailHits:     counter("skein_log_tail_cache_hits_total", "Reads at the end of a log that shared another consumer's copy of the batches."),
 
 		compactedRecords: counter("skein_compaction_removed_records_total", "Superseded records and expired tombstones removed by compaction."),
 		compactionBytes:  counter("skein_compaction_written_bytes_total", "Bytes of segments and temporary files written by compaction."),
@@ -47,6 +48,7 @@ func newMetrics(s *Store) *metrics {
 			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return boolGauge(s.reserve.Usage().Full) }),
 			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.writes.failedLogs()) }),
 			gauge("skein_logs", "Partition logs stored on this broker.", func() float64 { return float64(s.logs.count()) }),
+			gauge("skein_log_tail_cache_bytes", "Memory for batches that consumers at the end of a log share; at most 4 MiB.", func() float64 { return float64(s.tails.bytes()) }),
 			gauge("skein_log_open_files", "Open segment files.", func() float64 { return float64(s.files.Len()) }),
 		},
 	}
@@ -63,7 +65,7 @@ func (m *metrics) register(reg prometheus.Registerer) error {
 	if reg == nil {
 		return nil
 	}
-	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.truncated, m.retired, m.journalWaits, m.compactedRecords, m.compactionBytes, m.commits, m.checkpoints}, m.gauges...)
+	all := append([]prometheus.Collector{m.records, m.bytes, m.failures, m.damaged, m.truncated, m.retired, m.journalWaits, m.compactedRecords, m.compactionBytes, m.tailHits, m.commits, m.checkpoints}, m.gauges...)
 	for _, c := range all {
 		if err := reg.Register(c); err != nil {
 			return fmt.Errorf("register storage metrics: %w", err)

@@ -89,6 +89,13 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 			continue
 		}
 		at := res.Next
+		if to == throughWatermark {
+			if cached, ok := l.tails.read(&v, &res, maxBytes, buf); ok {
+				l.files.Release(v.handle)
+				l.metrics.tailHits.Inc()
+				return res, cached, nil
+			}
+		}
 		buf, err = v.readSegment(&res, maxBytes, buf)
 		l.files.Release(v.handle)
 		if errors.Is(err, errRewritten) {
@@ -102,6 +109,8 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 		}
 		if to == throughWatermark && v.allowPins(res.Batches) {
 			v.markVerified(res.Batches)
+		} else if to == throughWatermark && len(res.Batches) > 0 {
+			l.tails.add(&v, &res)
 		}
 		if len(res.Batches) > 0 || res.Next == at { // the next batch exceeds the limit
 			return res, buf, nil

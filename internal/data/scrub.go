@@ -51,7 +51,7 @@ func (l *log) scrub(from topology.Offset, maxBytes int) (ScrubResult, error) {
 			return res, err
 		}
 	}
-	read, _, err := l.read(from, throughWatermark, maxBytes, nil)
+	read, _, err := l.read(from, v.limit, maxBytes, nil) // an explicit limit bypasses the tail cache
 	return ScrubResult{Next: read.Next, Bytes: len(read.Bytes), Damaged: read.Damaged}, err
 }
 

@@ -64,6 +64,7 @@ type env struct {
 	fs      vfs.FS
 	dir     segment.Dir
 	files   *segment.Cache
+	tails   *tailCache
 	reserve *diskspace.Reserve
 	logger  zerolog.Logger
 	metrics *metrics
@@ -88,7 +89,7 @@ func Open(cfg Config) (*Store, error) {
 	if s.cfg, err = cfg.withDefaults(space); err != nil {
 		return nil, err
 	}
-	s.files, s.metrics = segment.NewCache(s.dir, s.cfg.MaxOpenFiles), newMetrics(s)
+	s.files, s.tails, s.metrics = segment.NewCache(s.dir, s.cfg.MaxOpenFiles), new(tailCache), newMetrics(s)
 	if s.reserve = cfg.Reserve; s.reserve == nil {
 		s.reserve, err = diskspace.Open(diskspace.Config{Dir: cfg.Dir, FS: s.fs, Bytes: cfg.ReserveBytes, Logger: cfg.Logger})
 		if err != nil {
