@@ -36,6 +36,9 @@ var kafkaSettings = []Setting{
 	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive zstd batches as stored, or decompressed. "+
 		"`auto` sends zstd that a Kafka producer or the topic chose, and other zstd only to franz-go, Sarama and Confluent's clients.",
 		func(s *Settings, word string) { s.KafkaFetchZstd = word }),
+	choice("kafka-fetch-verify", "auto", []string{"auto", "always"}, "`auto` leaves the checksums of a backlog to franz-go, Sarama and kafka-python. "+
+		"Use `always` if such consumers turn their check off, or must not see a checksum error.",
+		func(s *Settings, word string) { s.KafkaFetchVerify = word }),
 	size("kafka-group-memory", "120MiB", 1<<20, 1<<40, "Memory for Kafka groups and their offsets, about 220 bytes each, in 12 equal shards. "+
 		"Members get another quarter. At the limit, existing groups keep working, but cannot add partitions.",
 		func(s *Settings) *int64 { return &s.KafkaGroupMemory }),

@@ -50,6 +50,7 @@ type Settings struct {
 	TransactionMaxTimeout    time.Duration
 	TransactionalIDRetention time.Duration
 	KafkaFetchZstd           string // auto, always or never
+	KafkaFetchVerify         string // auto or always
 
 	TLS, PeerTLS TLS
 
@@ -60,7 +61,9 @@ type Settings struct {
 	FlushInterval time.Duration // > 0
 	SegmentBytes  int64         // a segment file rolls at this size
 	SegmentAge    time.Duration // and at this age
-	ReserveBytes  int64         // space on disk kept back from produce; 0: the larger of 16 MiB and 2 %
+	ScrubRate     int64         // bytes per second; 0 is off
+	ScrubInterval time.Duration
+	ReserveBytes  int64 // space on disk kept back from produce; 0: the larger of 16 MiB and 2 %
 
 	MaxPartitions          int // of all topics
 	MaxPrincipalPartitions int // of the topics that one principal created; 0: its fair share

@@ -16,6 +16,13 @@ import (
 // Each client reads a partition of its own, in which a batch of the second response is damaged.
 func TestOnlyVerifyingClientsMeetDamageAndOnlyOnce(t *testing.T) {
 	t.Parallel()
+	for _, setting := range []string{"auto", "always"} {
+		t.Run(setting, func(t *testing.T) { testDamagedBacklog(t, setting) })
+	}
+}
+
+func testDamagedBacklog(t *testing.T, setting string) {
+	t.Parallel()
 	const damaged = 14
 	clients := []struct {
 		software string
@@ -29,7 +36,7 @@ func TestOnlyVerifyingClientsMeetDamageAndOnlyOnce(t *testing.T) {
 		b.Add("t", p, records...)
 	}
 	b.Stop()
-	b = nodetest.Start(t, "--data-dir="+dir) // a clean stop has flushed the segments
+	b = nodetest.Start(t, "--data-dir="+dir, "--kafka-fetch-verify="+setting) // a clean stop has flushed the segments
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 		if filepath.Ext(path) != ".log" {
 			return nil
@@ -58,7 +65,7 @@ func TestOnlyVerifyingClientsMeetDamageAndOnlyOnce(t *testing.T) {
 				next = after
 			}
 		}
-		if want := tc.verifies && runtime.GOOS == "linux"; mismatches > 1 || (mismatches == 1) != want {
+		if want := tc.verifies && setting == "auto" && runtime.GOOS == "linux"; mismatches > 1 || (mismatches == 1) != want {
 			t.Errorf("%s met %d mismatches", tc.software, mismatches)
 		}
 	}
