@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/placement"
@@ -113,9 +114,9 @@ type Config struct {
 	Zones func() placement.Zones
 	// Ranges are the ranges of the ring as this broker knows them; nil shows none.
 	Ranges func() []topology.RangeStatus
-	// Ends asks partition leaders for Start and HighWatermark. It omits partitions whose leader does
-	// not respond. Optional.
-	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo
+	// Ends asks partition leaders for their bounds. It omits partitions whose leader does not
+	// respond, and those without transactions that this broker leads. Optional.
+	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
 	// Call makes a peer call. It is not needed on a single broker.
 	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 	// Decided returns the decided bounds of the logs that this broker replicates. Optional.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
@@ -98,11 +99,11 @@ func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
 }
 
 // describe reports the local offsets of each partition. It asks the leaders about partitions that
-// this broker does not replicate or is still repairing.
+// this broker does not replicate or is still repairing, and about those with transactions.
 func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 	v := a.topicInfo(t)
-	infos := a.cfg.Logs.TopicInfo(t.ID)
-	leaderEnds := sync.OnceValue(func() map[topology.Partition]data.LogInfo { return a.leaderEnds(ctx, t) })
+	infos, txnIndexes := a.cfg.Logs.TopicInfo(t.ID), a.cfg.Logs.TopicInfo(topology.TxnIndexTopic(t.ID))
+	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Bounds { return a.leaderEnds(ctx, t) })
 	self := a.cfg.Members.Self()
 	v.Logs = make([]core.PartitionInfo, t.Partitions)
 	for i := range v.Logs {
@@ -112,12 +113,16 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 		l.Repairing = max(l.HighWatermark, decided.Start) < decided.End
 		raiseOffsets(l, decided.Start, decided.End)
 		// A leader's log has nothing beyond the decided end until its own high watermark moves.
-		if replicates && (!l.Repairing || l.Leader != nil && *l.Leader == self) {
+		current := replicates && (!l.Repairing || l.Leader != nil && *l.Leader == self)
+		if current && txnIndexes[p].End == 0 {
 			continue
 		}
 		there, ok := leaderEnds()[p]
 		raiseOffsets(l, there.Start, there.HighWatermark)
-		l.EndUnknown = !ok
+		l.EndUnknown = !ok && !current
+		if there.Stable < there.HighWatermark {
+			l.StableOffset = &there.Stable
+		}
 	}
 	return v
 }
@@ -143,7 +148,7 @@ func (a *Admin) decidedEnd(t topology.Topic, p topology.Partition) (_ topology.L
 // must not delay.
 const leaderEndsTimeout = 300 * time.Millisecond
 
-func (a *Admin) leaderEnds(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo {
+func (a *Admin) leaderEnds(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds {
 	if a.cfg.Ends == nil {
 		return nil
 	}

@@ -125,6 +125,9 @@ func (a *app) describeTopic(topic core.TopicInfo) error {
 		if l.EndUnknown {
 			fmt.Fprintf(out, "Partition %d: its leader did not respond, so it may have more records.\n", l.Partition)
 		}
+		if l.StableOffset != nil {
+			fmt.Fprintf(out, "Partition %d: an open transaction holds readers at offset %d; see 'broker transactions list'.\n", l.Partition, *l.StableOffset)
+		}
 		for _, d := range l.Damaged {
 			fmt.Fprintf(out, "Partition %d: records %d to %d are damaged on disk and are skipped.\n", l.Partition, d.From, d.To-1)
 		}

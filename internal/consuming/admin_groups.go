@@ -12,7 +12,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -89,7 +88,7 @@ func (v *groupView) partitions() []topology.GroupPartition {
 			pos, stored := v.at[log]
 			if stored || v.hasOffsets[name] {
 				view.Committed = &pos.Offset
-				view.Lag = lag(info, pos.Offset)
+				view.End, view.Lag = info.EndFor(pos.Offset), info.Lag(pos.Offset)
 			}
 			if stored {
 				updated := time.UnixMilli(pos.Timestamp).UTC()
@@ -99,11 +98,6 @@ func (v *groupView) partitions() []topology.GroupPartition {
 		}
 	}
 	return list
-}
-
-// lag returns the number of records between at and the high watermark.
-func lag(log data.LogInfo, at topology.Offset) int64 {
-	return max(0, int64(log.HighWatermark-max(at, log.Start)))
 }
 
 // Group describes a group's members and its progress on every topic that it subscribes to or has

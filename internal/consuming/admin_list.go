@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -21,7 +21,7 @@ type topicTotal struct {
 	Consumed int64     `json:"consumed"` // stored records below the offsets
 }
 
-func consumed(log data.LogInfo, at topology.Offset) int64 { return lag(log, 0) - lag(log, at) }
+func consumed(log committed.Bounds, at topology.Offset) int64 { return log.Lag(0) - log.Lag(at) }
 
 // Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
 // be read, it logs the error and lists the groups with members.
@@ -86,7 +86,8 @@ func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 func (ad *Admin) localTotals(ctx context.Context) (totals []topicTotal, _ error) {
 	sums := map[topicTotal]int64{}
 	err := ad.store.Scan(ctx, "", false, func(part []offsets.GroupOffset) {
-		info := ad.cfg.Logs.Info(part[0].Topic.Log(part[0].Partition))
+		log := part[0].Topic.Log(part[0].Partition)
+		info := ad.reader.EstimateBounds(ctx, log, ad.cfg.Logs.Info(log))
 		for _, p := range part {
 			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p.Offset)
 		}

@@ -3,9 +3,12 @@ package consuming
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -25,6 +28,15 @@ type partitionBounds struct {
 	Partition topology.Partition `json:"partition"`
 	Start     topology.Offset    `json:"start"`
 	End       topology.Offset    `json:"end"` // high watermark
+	// Transactions is set for a log that has any. Its HighWatermark equals End.
+	Transactions *core.TxnBounds `json:"transactions,omitempty"`
+}
+
+func (l partitionBounds) bounds() committed.Bounds {
+	if l.Transactions != nil {
+		return committed.Bounds{Start: l.Start, TxnBounds: *l.Transactions}
+	}
+	return committed.Plain(data.LogInfo{Start: l.Start, HighWatermark: l.End})
 }
 
 // logBounds holds log bounds as reported by the leaders. For other logs it falls back to the local
@@ -34,13 +46,13 @@ type logBounds struct {
 	reported map[topology.LogID]partitionBounds
 }
 
-// info returns the bounds of log. Only Start and HighWatermark are meaningful.
-func (e logBounds) info(log topology.LogID) data.LogInfo {
+// info returns the bounds of log.
+func (e logBounds) info(log topology.LogID) committed.Bounds {
 	info := e.logs.Info(log)
-	if l, ok := e.reported[log]; ok && l.End >= info.HighWatermark {
-		info.Start, info.HighWatermark = l.Start, l.End
+	if l, ok := e.reported[log]; ok && (l.End >= info.HighWatermark || l.Transactions != nil) {
+		return l.bounds()
 	}
-	return info
+	return committed.Plain(info)
 }
 
 // records returns the number of records in t, memoized in known.
@@ -48,19 +60,19 @@ func (e logBounds) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
 	n, ok := known[t.ID]
 	if !ok {
 		for p := range topology.Partition(t.Partitions) {
-			n += lag(e.info(t.Log(p)), 0)
+			n += e.info(t.Log(p)).Lag(0)
 		}
 		known[t.ID] = n
 	}
 	return n
 }
 
-// Ends returns the Start and HighWatermark of the partitions of t that peers lead. It omits peers
-// that do not respond in time.
-func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo {
-	known := map[topology.Partition]data.LogInfo{}
+// Ends returns the bounds of the partitions of t that peers lead or that have transactions. It omits
+// peers that do not respond in time.
+func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds {
+	known := map[topology.Partition]committed.Bounds{}
 	for log, l := range ad.logBounds(ctx, []topology.Topic{t}).reported {
-		known[log.Partition] = data.LogInfo{Start: l.Start, End: l.End, HighWatermark: l.End}
+		known[log.Partition] = l.bounds()
 	}
 	return known
 }
@@ -71,9 +83,16 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 	known := make(map[uuid.UUID]topology.Topic, len(topics))
 	ids := make([]uuid.UUID, 0, len(topics))
 	for _, t := range topics {
-		if _, twice := known[t.ID]; !twice && !ad.cluster.leadsAll(t) {
-			known[t.ID] = t
+		if _, twice := known[t.ID]; twice {
+			continue
+		}
+		if known[t.ID] = t; !ad.cluster.leadsAll(t) {
 			ids = append(ids, t.ID)
+		}
+		for _, l := range ad.ledBounds(ctx, t) {
+			if l.Transactions != nil {
+				e.reported[t.Log(l.Partition)] = l
+			}
 		}
 	}
 	if len(ids) == 0 {
@@ -102,21 +121,32 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 	return e
 }
 
-func (ad *Admin) handleEnds(_ context.Context, _ topology.Ordinal, ids []uuid.UUID) ([]byte, error) {
+// ledBounds returns the bounds of the partitions of t that this broker leads.
+func (ad *Admin) ledBounds(ctx context.Context, t topology.Topic) (list []partitionBounds) {
+	for p := range topology.Partition(t.Partitions) {
+		if !ad.cluster.leads(t, p) {
+			continue
+		}
+		b := ad.reader.EstimateBounds(ctx, t.Log(p), ad.cfg.Logs.Info(t.Log(p)))
+		l := partitionBounds{Partition: p, Start: b.Start, End: b.HighWatermark}
+		if b.Transactional {
+			l.Transactions = new(b.TxnBounds)
+		}
+		list = append(list, l)
+	}
+	return list
+}
+
+func (ad *Admin) handleEnds(ctx context.Context, _ topology.Ordinal, ids []uuid.UUID) ([]byte, error) {
 	list := []topicBounds{}
 	for _, id := range ids {
 		t, ok := ad.cfg.Topics.ByID(id)
 		if !ok {
 			continue
 		}
-		of := topicBounds{Topic: id}
-		for p := range topology.Partition(t.Partitions) {
-			if !ad.cluster.leads(t, p) {
-				continue
-			}
-			if info := ad.cfg.Logs.Info(t.Log(p)); info.HighWatermark > 0 || len(ids) == 1 {
-				of.Logs = append(of.Logs, partitionBounds{Partition: p, Start: info.Start, End: info.HighWatermark})
-			}
+		of := topicBounds{Topic: id, Logs: ad.ledBounds(ctx, t)}
+		if len(ids) > 1 {
+			of.Logs = slices.DeleteFunc(of.Logs, func(l partitionBounds) bool { return l.End == 0 })
 		}
 		if len(of.Logs) > 0 {
 			list = append(list, of)

@@ -20,7 +20,7 @@ type Progress struct {
 	Reached   topology.Offset // End at the time of the commit; 0 if unknown
 	CaughtUp  int64           // time of the last commit with zero lag, Unix ms; 0 if unknown
 	Start     topology.Offset // log start, sampled together with End
-	End       topology.Offset // high watermark
+	End       topology.Offset // the visible end: see core.TxnBounds
 	Member    string          // owner of the partition, or ""
 	Owner     string          // the principal that the group is charged to, or ""
 }
@@ -45,13 +45,13 @@ func (ad *Admin) Progress(ctx context.Context, only string, yield func(Progress)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		ad.progressOn(tp, only, yield)
+		ad.progressOn(ctx, tp, only, yield)
 	}
 	return nil
 }
 
 // progressOn is Progress for one topic.
-func (ad *Admin) progressOn(tp *offsets.Topic, only string, yield func(Progress)) {
+func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string, yield func(Progress)) {
 	t := tp.Topic
 	if !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) }) {
 		return
@@ -77,10 +77,15 @@ func (ad *Admin) progressOn(tp *offsets.Topic, only string, yield func(Progress)
 	if now, ok := ad.cfg.Topics.ByID(t.ID); !ok || now.State == topology.TopicDeleted {
 		return
 	}
-	infos := make([]data.LogInfo, t.Partitions)
+	infos := make([]data.LogInfo, t.Partitions) // HighWatermark is the visible end
 	for p := range topology.Partition(t.Partitions) {
 		if known[p] || committed[p] != nil {
 			infos[p] = ad.cfg.Logs.Info(t.Log(p))
+			if b := ad.reader.EstimateBounds(ctx, t.Log(p), infos[p]); b.Transactional {
+				infos[p].HighWatermark = b.Visible
+			} else { // records on a quorum count even if this broker has not written them yet
+				infos[p].HighWatermark = max(b.HighWatermark, ad.cfg.Logs.HighWatermark(t.Log(p)))
+			}
 		}
 	}
 	for group, oldest := range began {

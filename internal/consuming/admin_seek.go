@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
@@ -224,6 +225,11 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	bounds := make(map[topology.Partition]data.LogInfo, len(partitions))
 	for _, p := range partitions {
 		info, err := ad.cluster.confirmedInfo(ctx, &t, p, received)
+		if err == nil && (r.To == topology.SeekLatest || r.To == topology.SeekTime) {
+			var b committed.Bounds
+			b, err = ad.reader.Bounds(ctx, t.Log(p), info)
+			info.HighWatermark = b.Stable // the group must not miss part of an open transaction
+		}
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}

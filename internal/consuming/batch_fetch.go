@@ -181,7 +181,7 @@ func (f *batchFetch) resolve(r *partitionRead, t *topology.Topic) *topology.Topi
 		p.Err = topology.ErrUnknownTopic
 		return t
 	}
-	r.BatchRead = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes, SendFile: f.SendFile}
+	r.BatchRead = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes, SendFile: f.SendFile, Committed: f.ReadCommitted}
 	r.ClientVerifies = f.ClientVerifies != nil && f.ClientVerifies(p)
 	return t
 }
@@ -209,8 +209,16 @@ func (f *batchFetch) refresh(ctx context.Context, now time.Time) []*fetch.BatchR
 			live = r.Topic
 		}
 		l, err := f.locate(ctx, view, r, now)
-		p.LogStart, p.HighWatermark, p.Err = l.start, l.highWatermark, err
-		if err == nil && p.ReadFrom == nil && r.From < l.readable {
+		p.LogStart, p.HighWatermark, p.Unstable, p.Err = l.start, l.highWatermark, 0, err
+		if err != nil {
+			continue
+		}
+		if b := f.reader.EstimateBounds(ctx, r.Topic.Log(p.Partition), l.info()); b.Transactional {
+			if p.Unstable = l.highWatermark - b.Stable; r.Committed {
+				l.readable = b.Stable
+			}
+		}
+		if p.ReadFrom == nil && r.From < l.readable {
 			r.To = l.readable
 			unread = append(unread, r)
 		}
@@ -285,6 +293,9 @@ func (f *batchFetch) read(ctx context.Context, now time.Time) (*fetch.Batches, e
 		p := r.p
 		if r.Err != nil {
 			p.Err = readFailure(r.Err)
+		}
+		if r.Blocked {
+			p.Unstable = p.HighWatermark - r.To
 		}
 		if errors.Is(p.Err, topology.ErrUnavailable) {
 			f.redirects = f.redirects || p.ReadFrom != nil

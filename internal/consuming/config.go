@@ -24,6 +24,8 @@ type Config struct {
 	KV         offsets.KV // keys begin with p/, r/, a/ or o/
 	Leadership offsets.Leadership
 	Cluster    Cluster
+	// Transactions supplies the outcomes of Kafka transactions. If nil, their batches are unreadable.
+	Transactions fetch.Transactions
 	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
 	DeadLetters DeadLetters
 	// GroupRetention is how long a group without members is kept; 0 means forever.

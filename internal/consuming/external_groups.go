@@ -3,6 +3,7 @@ package consuming
 import (
 	"context"
 
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -19,8 +20,8 @@ func (ad *Admin) PlanSeek(ctx context.Context, group string, r topology.SeekRequ
 	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, From: from})
 }
 
-// Bounds fetches the Start and HighWatermark of the topics' logs from their leaders.
-func (ad *Admin) Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) data.LogInfo {
+// Bounds fetches the bounds of the topics' logs from their leaders.
+func (ad *Admin) Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) committed.Bounds {
 	return ad.logBounds(ctx, topics).info
 }
 

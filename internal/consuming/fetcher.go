@@ -57,7 +57,7 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 	if err != nil {
 		return fmt.Errorf("read %s/%d: %w", t.Name, p, err)
 	}
-	if err := fe.reader.WaitFor(ctx, log, from, q.Wait); err != nil {
+	if err := fe.reader.WaitForStable(ctx, log, from, q.Wait); err != nil {
 		return err
 	}
 	if q.Wait > 0 { // the topic may have been re-created during the wait

@@ -13,7 +13,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -39,21 +38,27 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 	if fresh {
 		pol = core.ResetEarliest
 	}
-	decide := func(p topology.Partition) offsets.Change {
-		info := bd.cfg.Logs.Info(tp.Topic.Log(p))
+	decide := func(p topology.Partition) (offsets.Change, error) {
+		log := tp.Topic.Log(p)
+		at, err := bd.initialOffset(ctx, log, pol)
 		return offsets.Change{Entry: offsets.Entry{
-			Offset: initialOffset(pol, info), Version: info.Version, Timestamp: bd.cfg.Now().UnixMilli(), Reason: offsets.ByRegister,
-		}}
+			Offset: at, Version: bd.cfg.Logs.Info(log).Version, Timestamp: bd.cfg.Now().UnixMilli(), Reason: offsets.ByRegister,
+		}}, err
 	}
 	for _, p := range led[1:] {
 		if known[p] || pol == core.ResetEarliest {
 			continue
 		}
-		if c := decide(p); c.Offset > 0 {
+		if c, err := decide(p); err != nil {
+			return err
+		} else if c.Offset > 0 {
 			logs = append(logs, bd.store.Set(tp, p, name, c))
 		}
 	}
-	first := decide(led[0])
+	first, err := decide(led[0])
+	if err != nil {
+		return err
+	}
 	if err := bd.store.Flush(ctx, logs); err != nil {
 		return err
 	}
@@ -66,7 +71,7 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 // A group that consumed the topic earlier starts at the log start, regardless of decide. While that
 // history is unknown, partitions on which decide would skip records get no offset, and the error is
 // errNoInitialOffset.
-func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp *offsets.Topic, partitions []topology.Partition, decide func(topology.LogID) topology.Offset) error {
+func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp *offsets.Topic, partitions []topology.Partition, decide func(topology.LogID) (topology.Offset, error)) error {
 	was := sync.OnceValues(func() (bool, error) { return bd.consumedEarlier(ctx, name, tp.Topic, since) })
 	if slices.Contains(partitions, 0) {
 		_, _ = was() // evaluate before partition 0 gets an offset
@@ -81,7 +86,11 @@ func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp
 			continue
 		}
 		log := tp.Topic.Log(p)
-		at := decide(log)
+		at, err := decide(log)
+		if err != nil {
+			undecided = err
+			continue
+		}
 		if start := bd.cfg.Logs.Info(log).Start; at > start {
 			there, err := was()
 			if err != nil {
@@ -112,8 +121,8 @@ func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
 	g.mu.Lock()
 	pol, since := cl.sub.initialPolicy, cl.sub.since
 	g.mu.Unlock()
-	err := bd.initEach(ctx, g.name, since, cl.offsets, []topology.Partition{cl.partition}, func(log topology.LogID) topology.Offset {
-		return bd.offsetAtRegistration(log, pol, since)
+	err := bd.initEach(ctx, g.name, since, cl.offsets, []topology.Partition{cl.partition}, func(log topology.LogID) (topology.Offset, error) {
+		return bd.offsetAtRegistration(ctx, log, pol, since)
 	})
 	if err != nil {
 		return fmt.Errorf("initialize the offset of group %q on %s/%d: %w", g.name, cl.topic.Name, cl.partition, err)
@@ -126,35 +135,42 @@ const clockSkew = time.Second
 
 // offsetAtRegistration returns the initial offset for a partition that was not initialized when the
 // group registered. Records produced since then are not skipped.
-func (bd *binder) offsetAtRegistration(log topology.LogID, pol core.ResetPolicy, since time.Time) topology.Offset {
-	info := bd.cfg.Logs.Info(log)
-	at := initialOffset(pol, info)
-	if at == info.Start {
-		return at
+func (bd *binder) offsetAtRegistration(ctx context.Context, log topology.LogID, pol core.ResetPolicy, since time.Time) (topology.Offset, error) {
+	at, err := bd.initialOffset(ctx, log, pol)
+	start := bd.cfg.Logs.Info(log).Start
+	if err != nil || at <= start {
+		return at, err
 	}
 	registered, err := bd.cfg.Logs.OffsetForTime(log, since.Add(-clockSkew))
 	if err != nil {
-		return info.Start // too early is harmless
+		return start, nil // too early is harmless
 	}
-	return max(info.Start, min(at, registered))
+	return max(start, min(at, registered)), nil
 }
 
 // initialOffset applies a reset policy to a log. The default policy includes a log's only record,
-// because programs often produce one record and then subscribe (docs/wire.md, 0.14).
-func initialOffset(p core.ResetPolicy, log data.LogInfo) topology.Offset {
-	switch {
-	case p == core.ResetEarliest, p == core.ResetDefault && log.HighWatermark <= 1:
-		return log.Start
-	default:
-		return log.HighWatermark
+// because programs often produce one record and then subscribe (docs/wire.md, 0.14). The latest
+// offset is the stable one, so that the group gets all of an open transaction.
+func (bd *binder) initialOffset(ctx context.Context, log topology.LogID, p core.ResetPolicy) (topology.Offset, error) {
+	info := bd.cfg.Logs.Info(log)
+	if p == core.ResetEarliest {
+		return info.Start, nil
 	}
+	b, err := bd.reader.Bounds(ctx, log, info)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("%w: %w", errNoInitialOffset, err)
+	case p == core.ResetDefault && b.Visible <= 1:
+		return b.Start, nil
+	}
+	return b.Stable, nil
 }
 
 // resetOffset returns where to resume from an offset past the end of the log (P9): at the end if
 // the policy is explicitly latest, otherwise at the start.
-func resetOffset(p core.ResetPolicy, start, highWatermark topology.Offset) topology.Offset {
+func resetOffset(p core.ResetPolicy, start, end topology.Offset) topology.Offset {
 	if p == core.ResetLatest {
-		return highWatermark
+		return end
 	}
 	return start
 }

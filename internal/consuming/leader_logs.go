@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
@@ -46,6 +47,9 @@ type ledLog struct {
 	start, highWatermark topology.Offset
 	readable             topology.Offset // below highWatermark while the local write lags the quorum
 }
+
+// info returns the part of l that this broker can read.
+func (l *ledLog) info() data.LogInfo { return data.LogInfo{Start: l.start, HighWatermark: l.readable} }
 
 // confirm updates l so that it includes every write that was acknowledged before since (P12).
 func (ll *LeaderLogs) confirm(ctx context.Context, l *ledLog, since time.Time) error {
@@ -133,11 +137,17 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.Part
 	if err == nil && timestamp != core.TimeEarliest { // every other result depends on the end
 		err = ll.confirm(ctx, &l, since)
 	}
+	end := l.highWatermark
+	if err == nil && p.ReadCommitted && timestamp != core.TimeEarliest {
+		var b committed.Bounds
+		b, err = ll.reader.Bounds(ctx, l.id, data.LogInfo{Start: l.start, HighWatermark: end})
+		end = b.Stable
+	}
 	switch {
 	case err != nil:
 		return core.NoOffset, err
 	case timestamp == core.TimeLatest:
-		return core.FoundOffset{Offset: l.highWatermark, Timestamp: -1, LeaderEpoch: l.epoch}, nil
+		return core.FoundOffset{Offset: end, Timestamp: -1, LeaderEpoch: l.epoch}, nil
 	case timestamp == core.TimeEarliest:
 		return core.FoundOffset{Offset: l.start, Timestamp: -1, LeaderEpoch: ll.startEpoch(&l)}, nil
 	case timestamp < core.TimeMax:
@@ -148,6 +158,9 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.Part
 	found, err := ll.reader.FindTime(core.WithCaller(ctx, c), l.topic, p.Partition, data.OffsetRange{From: l.start, To: l.highWatermark}, timestamp)
 	if err != nil {
 		return core.NoOffset, readFailure(err)
+	}
+	if p.ReadCommitted && found.Offset >= end {
+		return core.NoOffset, nil
 	}
 	return found, nil
 }

@@ -382,7 +382,9 @@ func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Enco
 		p := places[(i+turn)%len(places)]
 		info := s.cfg.Logs.Info(t.Log(p.Partition))
 		if p.Next < info.HighWatermark {
-			ready = append(ready, p)
+			if p.Next < s.reader.EstimateBounds(ctx, t.Log(p.Partition), info).Stable {
+				ready = append(ready, p)
+			}
 		} else if p.Next > info.End && s.cluster.holdsLease(t, p.Partition) {
 			if info, err := s.cluster.confirmedInfo(ctx, t, p.Partition, now); err == nil && p.Next > info.End {
 				ready = append(ready, p)

@@ -66,9 +66,11 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 		if fresh {
 			pol = core.ResetEarliest
 		}
-		decide := func(log topology.LogID) topology.Offset { return initialOffset(pol, bd.cfg.Logs.Info(log)) }
+		decide := func(log topology.LogID) (topology.Offset, error) { return bd.initialOffset(ctx, log, pol) }
 		if bd.cfg.Now().Sub(since) > clockSkew {
-			decide = func(log topology.LogID) topology.Offset { return bd.offsetAtRegistration(log, pol, since) }
+			decide = func(log topology.LogID) (topology.Offset, error) {
+				return bd.offsetAtRegistration(ctx, log, pol, since)
+			}
 		}
 		if err := bd.initEach(ctx, g.name, since, tp, led, decide); err != nil {
 			// The offsets stay pending in memory, or the partition's leader initializes them later.

@@ -25,7 +25,7 @@ func (bd *binder) extend(ctx context.Context, sub *subscription, t topology.Topi
 				led = append(led, p)
 			}
 		}
-		start := func(log topology.LogID) topology.Offset { return bd.cfg.Logs.Info(log).Start }
+		start := func(log topology.LogID) (topology.Offset, error) { return bd.cfg.Logs.Info(log).Start, nil }
 		if err := bd.initEach(ctx, sub.group.name, since, tp, led, start); err != nil {
 			bd.log.Warn().Err(err).Str("group", sub.group.name).Str("topic", t.Name).Msg("failed to store initial offsets; will retry")
 		}

@@ -54,7 +54,8 @@ type FetchResult struct {
 	Next    topology.Offset // where the next fetch continues
 	Damaged []LostRange
 	// Proxied means that Payload is a peer's complete response. The log bounds are then unset.
-	Proxied                 bool
+	Proxied bool
+	// HighWatermark is the end of the readable offsets, which an open transaction holds back.
 	LogStart, HighWatermark topology.Offset
 }
 

@@ -41,6 +41,8 @@ type PartitionRef struct {
 	// Received is when the request arrived, or zero for now. FindOffset reflects all writes that were
 	// acknowledged before it, so the partitions of a request can share one round trip to a quorum.
 	Received time.Time
+	// ReadCommitted limits FindOffset to the stable offset.
+	ReadCommitted bool
 }
 
 // NoEpoch is an unknown leader epoch.
@@ -61,6 +63,8 @@ type BatchFetch struct {
 	Lacks      recordbatch.CodecSet // batches in these codecs are decompressed
 	SendFile   bool                 // the results may have Files
 
+	// ReadCommitted ends reads at the stable offset, and omits aborted batches but not their markers.
+	ReadCommitted bool
 	// AnyOrder lets the partitions share MaxBytes in random order instead of by Turn.
 	AnyOrder bool
 	// Followers allows reads from a follower, which may not have the latest committed records yet.
@@ -122,6 +126,7 @@ type PartitionFetch struct {
 	// Err invalidates the results below. A partition that already has an error is not read.
 	Err                     error
 	LogStart, HighWatermark topology.Offset
+	Unstable                topology.Offset // HighWatermark minus the stable offset
 	Files                   FileRanges      // these precede Batches
 	Batches                 [][]byte        // runs of whole batches; the first may begin below Offset
 	Next                    topology.Offset // after the last batch, if there is one
@@ -137,7 +142,7 @@ func (p *PartitionFetch) Size() (n int) {
 
 // Special timestamps of Logs.FindOffset. The values are Kafka's.
 const (
-	TimeLatest   = -1 // the high watermark
+	TimeLatest   = -1 // the high watermark, or the stable offset
 	TimeEarliest = -2 // the log start
 	TimeMax      = -3 // the first record with the highest timestamp
 )

@@ -37,7 +37,7 @@ type TopicInfo struct {
 }
 
 // PartitionInfo describes a log that stores the offsets [Start, End). Readers see those below
-// HighWatermark.
+// HighWatermark and StableOffset.
 type PartitionInfo struct {
 	Partition     topology.Partition    `json:"partition"`
 	Token         int64                 `json:"token,string"`
@@ -52,6 +52,8 @@ type PartitionInfo struct {
 	Newest        time.Time             `json:"newest,omitzero"`
 	Damaged       []topology.OffsetSpan `json:"damaged,omitempty"`
 
+	// StableOffset is the first offset of the oldest open transaction, if there is one.
+	StableOffset *topology.Offset `json:"stableOffset,omitempty"`
 	// Repairing means that this broker is a replica that has yet to copy the partition's last
 	// records. The offsets are then the leader's, or at least those of the last decision.
 	Repairing bool `json:"repairing,omitempty"`

@@ -19,8 +19,10 @@ import (
 //  1. Close the last segment if the target lies in it, and checkpoint, so that the journal no longer
 //     refers to any byte below the target. Set lost records aside (isolateLost).
 //  2. Mark: sort the (key hash, offset) pairs of all records below the target. All but the last of
-//     each key are dead, as are tombstones below the horizon. Sort the dead offsets.
+//     each key are dead, as are tombstones below the horizon, aborted records and markers.
+//     Sort the dead offsets.
 //  3. Sweep: copy each segment without its dead records, merging small ones, and swap the copy in.
+//     Committed batches lose their transactional attribute, so no outcome is needed there again.
 //  4. Record the pass as complete.
 //
 // Segments are swapped in offset order, so a tombstone never goes before the records that it deletes.
@@ -30,13 +32,15 @@ import (
 // ErrCompactionDeferred means that a pass cannot run yet, or was overtaken by a change to the log.
 var ErrCompactionDeferred = errors.New("compaction deferred")
 
-// CompactOptions holds what the store cannot know about a log. Both functions are required.
+// CompactOptions holds what the store cannot know about a log. All functions are required.
 type CompactOptions struct {
 	// Lost reports whether missing or damaged records are permanently lost. Any others below the
 	// target defer the pass.
 	Lost func(OffsetRange) bool
 	// Pinned reports whether a batch must stay unchanged for now, which defers the pass.
 	Pinned func(recordbatch.Header) bool
+	// Aborted reports the outcome of a transactional batch below the target. An error ends the pass.
+	Aborted func(recordbatch.Header) (bool, error)
 }
 
 // producerRetention is how long a batch keeps its own header and producer fields, from which a
@@ -73,6 +77,7 @@ type compactionPass struct {
 
 	dead      *spill.Sorter // offsets of the records to remove
 	anonymous OffsetRange   // batches that lose their producer fields
+	settled   OffsetRange   // batches that lose their transactional attribute, and markers
 
 	readBuf, batchBuf []byte
 	decoder           recordbatch.Decoder
@@ -178,13 +183,16 @@ func (p *compactionPass) each(ctx context.Context, from, to topology.Offset, fn 
 	return ctx.Err()
 }
 
-// mark computes p.dead and p.anonymous.
+// mark computes p.dead, p.anonymous and p.settled.
 func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 	keys := p.log.scratch().NewSorter("keys", p.log.cfg.sortEntries)
 	defer keys.File.Remove()
 	seed1, seed2 := maphash.MakeSeed(), maphash.MakeSeed() // secret, so that no client can craft a collision
 	now, expired := p.log.cfg.Now(), !p.partial
-	p.anonymous.From = maxOffset
+	p.anonymous.From, p.settled.From = maxOffset, maxOffset
+	// The last committed record stays, so that a consumer that commits it reaches the end of the log.
+	// An expired tombstone therefore dies only when another record follows.
+	tombstone := topology.Offset(-1)
 	markBatch := func(c Batch) error {
 		h := c.Header
 		if p.opt.Pinned(h) {
@@ -195,16 +203,23 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 		if expired && h.ProducerID >= 0 {
 			p.anonymous = OffsetRange{From: min(p.anonymous.From, h.BaseOffset), To: h.Next()}
 		}
+		if h.Transactional() {
+			if live, err := p.markTransactional(c); !live || err != nil {
+				return err
+			}
+		}
 		records, err := p.decoder.Decode(c.Bytes)
 		for i := 0; i < len(records) && err == nil; i++ {
 			r := &records[i]
-			if r.Key == nil { // written before the topic was compacted; nothing supersedes it
+			if tombstone >= 0 {
+				err, tombstone = p.dead.Add(spill.Entry{Offset: tombstone}), -1
+			}
+			if err != nil || r.Key == nil { // written before the topic was compacted; nothing supersedes it
 				continue
 			}
 			err = keys.Add(spill.Entry{Key: [2]uint64{maphash.Bytes(seed1, r.Key), maphash.Bytes(seed2, r.Key)}, Offset: r.Offset})
-			// The last record stays, so that a consumer that commits it reaches the end of the log.
-			if err == nil && r.Value == nil && r.Offset < min(p.state.Horizon, p.state.Target-1) {
-				err = p.dead.Add(spill.Entry{Offset: r.Offset})
+			if r.Value == nil && r.Offset < p.state.Horizon {
+				tombstone = r.Offset
 			}
 		}
 		return err
@@ -227,6 +242,26 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 	return p.dead.Sort()
 }
 
+// markTransactional reports whether a transactional batch is committed, and otherwise marks it as
+// dead. The marker just below the target stays, so that a log never ends in removed offsets (C3).
+func (p *compactionPass) markTransactional(c Batch) (live bool, err error) {
+	h := c.Header
+	if h.Control() && h.Next() == p.state.Target {
+		return false, nil
+	}
+	p.settled = OffsetRange{From: min(p.settled.From, h.BaseOffset), To: h.Next()}
+	if !h.Control() {
+		if aborted, err := p.opt.Aborted(h); !aborted || err != nil {
+			return true, err
+		}
+	}
+	// No pass has rewritten a transactional batch, so it has a record at each offset.
+	for at := h.BaseOffset; at < h.Next() && err == nil; at++ {
+		err = p.dead.Add(spill.Entry{Offset: at})
+	}
+	return false, err
+}
+
 // sweep replaces the first n extents with one segment, or skips one that needs no change.
 func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ error) {
 	limit, _ := p.log.segmentLimits()
@@ -237,7 +272,8 @@ func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ 
 		return size < limit/2 && i < len(extents) && extents[i].seg.Base == extents[i-1].until
 	}
 	first := extents[0]
-	changes := p.dead.Peek().Offset < first.until || p.anonymous.From < first.until && first.from < p.anonymous.To
+	overlaps := func(r OffsetRange) bool { return r.From < first.until && first.from < r.To }
+	changes := p.dead.Peek().Offset < first.until || overlaps(p.anonymous) || overlaps(p.settled)
 	if !changes && !absorbs(first.size, 1) {
 		return 1, nil
 	}
@@ -254,9 +290,17 @@ func (p *compactionPass) sweep(ctx context.Context, extents []extent) (n int, _ 
 // sweepBatch writes the surviving records of a batch.
 func (p *compactionPass) sweepBatch(w *segmentWriter, c Batch) error {
 	h := c.Header
-	if h.ProducerID >= 0 && h.Next() <= p.anonymous.To {
+	settles := h.Transactional() && h.Next() <= p.settled.To
+	switch {
+	case h.Control() && !settles:
+		return w.append(h, c.Bytes)
+	case h.Control(), h.ProducerID >= 0 && h.Next() <= p.anonymous.To:
 		h = h.Covering(h.BaseOffset, h.Next())
-	} else if p.dead.Peek().Offset >= h.Next() {
+	case p.dead.Peek().Offset < h.Next():
+		h = h.WithoutTransaction()
+	case settles:
+		return w.append(recordbatch.ClearTransactional(h, c.Bytes), c.Bytes)
+	default:
 		return w.append(h, c.Bytes)
 	}
 	records, err := p.decoder.Decode(c.Bytes)

@@ -146,9 +146,10 @@ func (p *Pin) Load(pos int64, n int, base topology.Offset) ([]byte, error) {
 // one version that holds offsets from from on and below to, and adds it to pins. The result stands
 // for the whole run: it has no Bytes, and its header has only the offsets, version and size.
 //
-// The run has only batches in a native codec, because the client decodes no others. It ends at an
-// index entry, so its cost does not depend on the number of batches if they were appended since the
-// store opened. If ok is false the caller must use Read, which also finds and reports any damage.
+// The run has only batches in a native codec, because the client decodes no others, and none of a
+// transaction, which need filtering. It ends at an index entry, so its cost does not depend on the
+// number of batches if they were appended since the store opened. If ok is false the caller must use
+// Read, which also finds and reports any damage.
 func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int, pins *Pins) (_ Batch, ok bool) {
 	l := s.logs.lookup(id)
 	if l == nil || !vfs.CanSendFile {
@@ -201,7 +202,10 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 	return run[0], true
 }
 
-// nativeRange is the latest run of appended batches in native codecs. A rewrite invalidates it.
+// sendable reports whether Locate may include a batch.
+func sendable(h recordbatch.Header) bool { return h.Native() && !h.Transactional() }
+
+// nativeRange is the latest run of appended batches that are sendable. A rewrite invalidates it.
 type nativeRange struct {
 	OffsetRange
 	rewrites uint32
@@ -209,7 +213,7 @@ type nativeRange struct {
 
 func (r *nativeRange) add(h recordbatch.Header, rewrites uint32) {
 	switch {
-	case !h.Native():
+	case !sendable(h):
 		r.From = h.Next()
 	case r.To != h.BaseOffset || r.rewrites != rewrites:
 		r.From = h.BaseOffset
@@ -217,7 +221,7 @@ func (r *nativeRange) add(h recordbatch.Header, rewrites uint32) {
 	r.To, r.rewrites = h.Next(), rewrites
 }
 
-// isNative reports whether all batches from start to end are known to have a native codec.
+// isNative reports whether all batches from start to end are known to be sendable.
 func (v view) isNative(start, end cursor) bool {
 	v.log.mu.Lock()
 	known := v.log.native
@@ -228,7 +232,7 @@ func (v view) isNative(start, end cursor) bool {
 	const step = 4 << 10 // one read serves the headers of several small batches
 	for w := v.scanner(start, nil, step); w.Pos < end.pos; {
 		h, err := w.Header(w.Pos)
-		if err != nil || !w.Fits(h, w.Pos, w.Next, false) || !h.Native() {
+		if err != nil || !w.Fits(h, w.Pos, w.Next, false) || !sendable(h) {
 			return false
 		}
 		w.Skip(h)

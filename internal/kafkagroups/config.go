@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -53,6 +53,6 @@ type NativeGroups interface {
 
 	// PlanSeek resolves the targets of a seek for a group with the given committed offsets.
 	PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error)
-	// Bounds fetches the Start and HighWatermark of the topics' logs from their leaders.
-	Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) data.LogInfo
+	// Bounds fetches the bounds of the topics' logs from their leaders.
+	Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) committed.Bounds
 }

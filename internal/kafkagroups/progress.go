@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -21,11 +21,11 @@ type Progress struct {
 
 // PartitionProgress is a group's state on one partition.
 type PartitionProgress struct {
-	Topic      *topology.Topic
-	Partition  topology.Partition
-	Committed  *classic.Offset // nil if there is none
-	Owner      string          // member id, or ""
-	Start, End topology.Offset // of the log
+	Topic     *topology.Topic
+	Partition topology.Partition
+	Committed *classic.Offset // nil if there is none
+	Owner     string          // member id, or ""
+	Log       committed.Bounds
 }
 
 // Progress calls yield for the named group, or for all groups if name is empty, if this broker
@@ -59,7 +59,7 @@ type progressReader struct {
 
 type topicBounds struct {
 	topology.Topic
-	bounds func(topology.LogID) data.LogInfo
+	bounds func(topology.LogID) committed.Bounds
 }
 
 func (r *progressReader) report(ctx context.Context, views []classic.View, wholeTopics bool, yield func(Progress)) {
@@ -88,8 +88,7 @@ func (r *progressReader) report(ctx context.Context, views []classic.View, whole
 	for _, g := range list {
 		for i := range g.Partitions {
 			p := &g.Partitions[i]
-			info := r.topics[p.Topic.Name].bounds(p.Topic.Log(p.Partition))
-			p.Start, p.End = info.Start, info.HighWatermark
+			p.Log = r.topics[p.Topic.Name].bounds(p.Topic.Log(p.Partition))
 		}
 		yield(g)
 	}
@@ -143,11 +142,11 @@ func (g Progress) detail() topology.GroupDetail {
 	for _, p := range g.Partitions {
 		owned[p.Owner]++
 		out := topology.GroupPartition{
-			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Start, End: p.End, Owner: p.Owner,
+			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Log.Start, End: p.Log.HighWatermark, Owner: p.Owner,
 		}
 		if c := p.Committed; c != nil {
 			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
-			out.Lag = int64(max(0, p.End-max(c.Offset, p.Start)))
+			out.End, out.Lag = p.Log.EndFor(c.Offset), p.Log.Lag(c.Offset)
 		}
 		d.Partitions = append(d.Partitions, out)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -23,7 +24,7 @@ type formerReplicas struct {
 	}
 	topics func() []topology.Topic
 	old    func(start token.Token) bool // reports whether this broker is no longer a replica
-	ends   func(ctx context.Context, t topology.Topic) map[topology.Partition]data.LogInfo
+	ends   func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
 	log    zerolog.Logger
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/recordbatch"
@@ -38,8 +39,8 @@ func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 		store:  store,
 		topics: func() []topology.Topic { return []topology.Topic{topic} },
 		old:    func(start token.Token) bool { return topic.PartitionOf(start) != copied },
-		ends: func(context.Context, topology.Topic) map[topology.Partition]data.LogInfo {
-			return map[topology.Partition]data.LogInfo{copied: {Start: 9}, trimmed: {Start: 7}, emptied: {Start: 500}, unwritten: {Start: 3}}
+		ends: func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds {
+			return map[topology.Partition]committed.Bounds{copied: {Start: 9}, trimmed: {Start: 7}, emptied: {Start: 500}, unwritten: {Start: 3}}
 		},
 	}
 	for range 2 {

@@ -96,14 +96,14 @@ func (l lagSource) standings(ctx context.Context, group string, yield func(nativ
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
 	report := func(p consuming.Progress) {
-		// Records on a quorum count even if this broker has not written them yet.
-		end := max(p.End, l.store.HighWatermark(p.Topic.Log(p.Partition)))
+		// A commit stores the high watermark, which includes markers and open transactions.
+		reached := min(p.Reached, p.End)
 		s := native.Standing{
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
-			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(p.Reached), CaughtUp: p.CaughtUp,
-			Start: int64(p.Start), End: int64(end), Member: p.Member, Owner: p.Owner, At: now,
+			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(reached), CaughtUp: p.CaughtUp,
+			Start: int64(p.Start), End: int64(p.End), Member: p.Member, Owner: p.Owner, At: now,
 		}
-		if p.Offset < end {
+		if p.Offset < p.End {
 			s.Bytes, s.Since = backlogs.of(l.store, p.Topic.Log(p.Partition), p.Offset)
 		}
 		yield(s)
@@ -132,7 +132,7 @@ func (l lagSource) kafkaProgress(ctx context.Context, group string, yield func(c
 			if c := p.Committed; c != nil {
 				yield(consuming.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
-					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Start, End: p.End,
+					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible,
 				})
 			}
 		}

@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"context"
+	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -14,13 +15,17 @@ import (
 // batchReadBytes is the largest log read of ReadBatches, and Kafka's default limit per partition.
 const batchReadBytes = 1 << 20
 
+// maxFilteredBytes is how many bytes of aborted batches one response skips.
+const maxFilteredBytes = 16 << 20
+
 // BatchRead is one partition of a ReadBatches call.
 type BatchRead struct {
 	Topic     *topology.Topic
 	Partition topology.Partition
-	From, To  topology.Offset // To is a high watermark above From
+	From, To  topology.Offset // To is above From, and at most the high watermark
 	MaxBytes  int
 	SendFile  bool // the result may have Files
+	Committed bool // skip aborted batches, and lower To to an open transaction
 	// ClientVerifies allows Files that the broker has not verified recently.
 	ClientVerifies bool
 	BatchResult
@@ -33,8 +38,10 @@ type BatchResult struct {
 	Next    topology.Offset    // below To if a limit or an error ended the read
 	Damaged []data.OffsetRange // skipped because no replica can read them
 	Err     error              // set only without batches
+	Blocked bool               // To was lowered
 
 	size     int
+	filtered bool // aborted batches were skipped
 	advances bool // the result certainly has a record at or above From
 }
 
@@ -55,6 +62,7 @@ type Batches struct {
 	maxBytes int
 	full     bool
 	unsent   int // bytes of first batches that were read, but exceeded their partition's limit
+	filtered int // bytes of aborted batches
 }
 
 // ReadBatches fills in the results of reads, up to maxBytes but at least one batch. It serves them
@@ -107,7 +115,12 @@ func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
 	switch {
 	case r.size > 0:
 		r.Err = nil // the next fetch reports it
-	case r.Next >= r.To:
+	case r.filtered && r.Next > r.From:
+		// A marker moves every client past the aborted batches, also before the real one is in reach.
+		marker := recordbatch.AppendMarker(nil, -1, -1, false, 0)
+		recordbatch.SetPosition(marker, r.Next-1, math.MaxUint32) // leader epoch -1
+		r.Runs, r.Err = [][]byte{marker}, nil
+	case r.Next >= r.To && r.Next > r.From:
 		// Only removed or lost records remain, and a consumer must still be able to reach the end.
 		// No other empty batch is sent, because kafkajs does not advance over one.
 		r.Runs = [][]byte{recordbatch.SkipTo(r.Next)}
@@ -139,12 +152,22 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	k, from := b.buffers.take(min(capacity, 1<<maxBlockBits)), r.Next
 	res, buf, err := b.rd.logs.read(ctx, r.Topic.Log(r.Partition), r.Topic.Layout(), from, limit, k.bytes, &slot)
 	b.buffers.update(k, buf)
+	if res.Batches = fit(res.Batches, r.To, recordbatch.MaxSize); err == nil && r.Committed {
+		err = b.rd.filter(ctx, r.Topic.Log(r.Partition), &res, true, &slot)
+	}
 	if err != nil {
 		b.buffers.free(k)
 		return false, err
 	}
 	r.Damaged = append(r.Damaged, res.Damaged...)
-	batches := fit(res.Batches, r.To, recordbatch.MaxSize)
+	if res.Blocked {
+		r.To, r.Blocked = max(from, res.Next), true
+	}
+	if res.Removed > 0 {
+		r.filtered, b.filtered = true, b.filtered+res.Removed
+		b.full = b.filtered >= maxFilteredBytes
+	}
+	batches := res.Batches
 	asStored := len(batches) > 0 && !slices.ContainsFunc(batches, b.needsChange)
 	switch {
 	case asStored && sendFile && pin(&b.pins, &batches[0]).File != nil:
@@ -263,7 +286,9 @@ func (b *Batches) fits(r *BatchRead, size int) bool {
 }
 
 func (b *Batches) count(r *BatchRead, h *recordbatch.Header, size int) {
-	b.Size, b.Records = b.Size+size, b.Records+int(h.Records)
+	if b.Size += size; !h.Control() {
+		b.Records += int(h.Records)
+	}
 	r.size, r.Next = r.size+size, h.Next()
 	// In a compacted batch, all remaining records may lie below From.
 	r.advances = h.BaseOffset+topology.Offset(h.Records) > r.From

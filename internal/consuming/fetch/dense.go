@@ -9,9 +9,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// Dense yields a stored batch in the form that native clients accept: in a native codec, and with one
-// record per offset. A sparse batch becomes one batch for each run of consecutive records at or after
-// from; each is valid until the next. The errors are those of Decode.
+// Dense yields a stored batch in the form that native clients accept: in a native codec, outside any
+// transaction, and with one record per offset. A sparse batch becomes one batch for each run of
+// consecutive records at or after from; each is valid until the next. The errors are those of Decode.
 func (w *Scratch) Dense(c *data.Batch, from topology.Offset) iter.Seq2[data.Batch, error] {
 	return func(yield func(data.Batch, error) bool) {
 		if !c.Header.Sparse() {
@@ -57,11 +57,13 @@ func nativeCodec(decodedSize int) recordbatch.Codec {
 
 // inNativeCodec returns c, or a converted copy that is valid until the next call.
 func (w *Scratch) inNativeCodec(c *data.Batch) (out data.Batch, err error) {
-	if c.Header.Native() {
+	if c.Header.Native() && !c.Header.Transactional() {
 		return *c, nil
 	}
 	to, copied := recordbatch.NativeZstd, len(c.Bytes) // zstd needs only another header
-	if c.Header.Codec() != recordbatch.Zstd {
+	if c.Header.Native() {
+		to = c.Header.Codec()
+	} else if c.Header.Codec() != recordbatch.Zstd {
 		size := recordbatch.DecodedSize(c.Header, c.Bytes)
 		to, copied = nativeCodec(size), max(2*copied, min(size, maxPlainConversion))
 		w.decodedBytes, w.expanded = max(w.decodedBytes, size), w.expanded+size
@@ -69,7 +71,7 @@ func (w *Scratch) inNativeCodec(c *data.Batch) (out data.Batch, err error) {
 	if w.copiedBytes = max(w.copiedBytes, copied); !w.Reserve(0, 0) {
 		return out, ErrNoMemory
 	}
-	w.native, out.Header, err = w.decoder.Recode(w.native[:0], c.Header, c.Bytes, to)
+	w.native, out.Header, err = w.decoder.Recode(w.native[:0], c.Header.WithoutTransaction(), c.Bytes, to)
 	out.Bytes = w.native
 	return out, err
 }

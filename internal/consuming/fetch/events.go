@@ -64,7 +64,7 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 		if errors.As(err, &out) {
 			to, why := out.Start, core.SkipRemoved
 			if p.Next > out.Start {
-				to, why = rd.cfg.Logs.Info(log).HighWatermark, core.SkipOutside
+				to, why = rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log)).Stable, core.SkipOutside
 			}
 			b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, p.Next, to, why)
 			return nil
@@ -80,7 +80,7 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 			p.Next = r.Next
 			b.Bytes = core.AppendAdvance(b.Bytes, p.Partition, p.Next)
 		}
-		if p.Next == before {
+		if p.Next == before || r.Blocked || work.Exhausted() {
 			return nil
 		}
 	}

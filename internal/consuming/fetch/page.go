@@ -15,7 +15,8 @@ import (
 // LocalWriteWait is how long a read waits for this broker to store an acknowledged record.
 const LocalWriteWait = time.Second // less than the timeout of a proxied request
 
-// Resolve returns the offset at which a read begins, or *topology.OutOfRange. The end of the log is in range.
+// Resolve returns the offset at which a read begins, or *topology.OutOfRange. The high watermark
+// is in range, but a start that is relative to the end stays at or below the stable offset.
 //
 // Two followers form a quorum, so a producer can have its receipt before the leader's own write
 // finishes. Resolve waits for that write if the read may begin in it.
@@ -35,22 +36,31 @@ func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, q *core.Start
 	if q.Kind == core.FromOffset && info.HighWatermark < needed && q.Offset <= acked {
 		return 0, fmt.Errorf("%w: this broker has not stored offset %d yet", topology.ErrUnavailable, needed-1)
 	}
-	switch q.Kind {
-	case core.FromOffset:
-		if q.Offset < info.Start || q.Offset > info.HighWatermark {
-			return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: info.Start, End: info.HighWatermark})
-		}
+	switch {
+	case q.Kind == core.FromStart:
+		return info.Start, nil
+	case q.Kind == core.FromOffset && q.Offset < info.Start:
+		return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: info.Start, End: info.HighWatermark})
+	case q.Kind == core.FromOffset && q.Offset <= info.HighWatermark:
 		return q.Offset, nil
-	case core.FromTime:
-		at, err := rd.cfg.Logs.OffsetForTime(log, q.Time)
-		return min(at, info.HighWatermark), err
-	case core.FromEnd:
-		return max(info.Start, info.HighWatermark-topology.Offset(min(q.Last, int64(info.HighWatermark)))), nil
 	}
-	return info.Start, nil
+	b, err := rd.Bounds(ctx, log, info)
+	switch {
+	case err != nil:
+		return 0, err
+	case q.Kind == core.FromOffset:
+		// Clients provoke this error to learn the end. They read up to it, or count back from it.
+		return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: b.Start, End: b.Visible})
+	case q.Kind == core.FromTime:
+		at, err := rd.cfg.Logs.OffsetForTime(log, q.Time)
+		return min(at, b.Stable), err
+	case q.Last == 0:
+		return b.Stable, nil
+	}
+	return max(b.Start, b.Visible-topology.Offset(min(q.Last, int64(b.Visible)))), nil
 }
 
-// ReadPage reads from an offset up to the limits of q or the high watermark. The caller must release
+// ReadPage reads from an offset up to the limits of q or the stable offset. The caller must release
 // the buffer of the page.
 func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (_ *core.FetchResult, _ *Response, err error) {
 	var p *page
@@ -67,7 +77,7 @@ func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topol
 	if err = cmp.Or(queueErr, err); err != nil {
 		return nil, nil, err
 	}
-	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.info.Start, HighWatermark: p.info.HighWatermark}
+	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.start, HighWatermark: p.end}
 	for _, d := range p.damaged {
 		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
 	}
@@ -79,13 +89,14 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 	defer work.Release()
 	log := p.topic.Log(p.partition)
 	bytes, records := mem.ResponseBytes(q.MaxBytes), q.MaxRecords
-	p.info = rd.cfg.Logs.Info(log)
-	for records > 0 && bytes > 0 && p.next < p.info.HighWatermark {
+	bounds := rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log))
+	p.start, p.end = bounds.Start, bounds.Stable
+	for records > 0 && bytes > 0 && p.next < p.end {
 		before := p.next
 		if err := rd.extendPage(ctx, p, log, work, &bytes, &records); err != nil {
 			return err
 		}
-		if p.full || p.next == before {
+		if p.full || p.next == before || work.Exhausted() {
 			return nil
 		}
 	}
@@ -116,7 +127,9 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, w
 			return nil
 		}
 	}
-	p.next = max(p.next, r.Next)
+	if p.next = max(p.next, r.Next); r.Blocked {
+		p.end = p.next
+	}
 	return nil
 }
 
@@ -125,7 +138,8 @@ type page struct {
 	*Response
 	topic     *topology.Topic
 	partition topology.Partition
-	info      data.LogInfo
+	start     topology.Offset // of the log
+	end       topology.Offset // the stable offset
 	next      topology.Offset // next offset to read
 	damaged   []data.OffsetRange
 	count     int // records

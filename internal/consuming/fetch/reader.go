@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -36,9 +37,10 @@ type Logs interface {
 // Config configures a Reader.
 type Config struct {
 	Logs           Logs
-	Remote         Remote // nil if there are no other replicas
-	Memory         int64  // budget for responses, in bytes
-	MaxRecordBytes int    // of topics without their own limit
+	Remote         Remote       // nil if there are no other replicas
+	Transactions   Transactions // nil if no log has any
+	Memory         int64        // budget for responses, in bytes
+	MaxRecordBytes int          // of topics without their own limit
 }
 
 // Reader reads committed records into responses. It is safe for concurrent use.
@@ -53,6 +55,7 @@ type Reader struct {
 	logWaiters   waiters[topology.LogID]
 	topicWaiters waiters[uuid.UUID]
 	times        timeIndexes
+	settled      settledLogs
 }
 
 // streamReads is the number of streams per processor that may read at once. A record wakes all
@@ -61,6 +64,9 @@ const streamReads = 4
 
 // NewReader returns a Reader. The caller must report new records to Advanced.
 func NewReader(cfg Config) *Reader {
+	if cfg.Transactions == nil {
+		cfg.Transactions = noTransactions{}
+	}
 	return &Reader{
 		Memory:  NewBudget(cfg.Memory),
 		CatchUp: newSemaphore(),
@@ -89,9 +95,24 @@ type Remote interface {
 	ReadRemote(ctx context.Context, log topology.LogID, layout topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }
 
-// Read reads batches into the buffer of w, filling gaps from other replicas. Its errors include
-// ErrGap and ErrNoMemory.
+// Read reads committed batches into the buffer of w, filling gaps from other replicas. It skips
+// markers and aborted batches, and stops at an open transaction. Its errors include ErrGap and
+// ErrNoMemory.
 func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p topology.Partition, from topology.Offset, maxBytes int, turn *Slot) (Result, error) {
+	r, err := rd.readStored(ctx, w, t, p, from, maxBytes, turn)
+	if err == nil {
+		err = rd.filter(ctx, t.Log(p), &r, false, turn)
+		w.expanded += r.Removed
+	}
+	if err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < from && from == rd.cfg.Logs.Info(t.Log(p)).Start {
+		r.Batches, err = w.trimFirst(r.Batches, from)
+		r.Bytes = nil
+	}
+	return r, err
+}
+
+// readStored is like Read, but returns every batch as it is stored.
+func (rd *Reader) readStored(ctx context.Context, w *Scratch, t *topology.Topic, p topology.Partition, from topology.Offset, maxBytes int, turn *Slot) (Result, error) {
 	before := w.readBytes
 	w.readBytes = max(before, maxBytes, rd.largestBatch(t))
 	if !w.Reserve(0, 0) {
@@ -99,10 +120,6 @@ func (rd *Reader) Read(ctx context.Context, w *Scratch, t *topology.Topic, p top
 	}
 	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
-	if err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < from && from == rd.cfg.Logs.Info(t.Log(p)).Start {
-		r.Batches, err = w.trimFirst(r.Batches, from)
-		r.Bytes = nil
-	}
 	return r, err
 }
 
@@ -152,6 +169,7 @@ var ErrGap = fmt.Errorf("records are missing on this broker and no other replica
 // Result is a read of a log, and whether it came from another replica.
 type Result struct {
 	data.ReadResult
+	committed.Filtered
 	Remote bool
 }
 
@@ -170,17 +188,17 @@ type logReader struct {
 func (l logReader) read(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
 	r, buf, err := l.logs.Read(log, from, maxBytes, buf)
 	if err != nil || l.remote == nil {
-		return Result{r, false}, buf, err
+		return Result{ReadResult: r}, buf, err
 	}
 	hole, ok := firstHole(&r)
 	switch {
 	case !ok:
-		return Result{r, false}, buf, nil
+		return Result{ReadResult: r}, buf, nil
 	case hole.From > from:
-		return Result{upTo(r, hole.From), false}, buf, nil
+		return Result{ReadResult: upTo(r, hole.From)}, buf, nil
 	}
 	if r = l.cache.read(log, from, hole.To, maxBytes); len(r.Batches) > 0 {
-		return Result{r, true}, buf, nil
+		return Result{ReadResult: r, Remote: true}, buf, nil
 	}
 	held := turn.held
 	turn.Release()
@@ -190,18 +208,18 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 	}
 	switch {
 	case ctx.Err() != nil:
-		return Result{r, true}, buf, ctx.Err()
+		return Result{ReadResult: r, Remote: true}, buf, ctx.Err()
 	case err != nil:
-		return Result{r, true}, buf, fmt.Errorf("%w: %w", ErrGap, err)
+		return Result{ReadResult: r, Remote: true}, buf, fmt.Errorf("%w: %w", ErrGap, err)
 	case r.Next <= from:
-		return Result{r, true}, buf, ErrGap
+		return Result{ReadResult: r, Remote: true}, buf, ErrGap
 	}
 	r.Missing = nil
 	if some := fit(r.Batches, hole.To, maxBytes); len(some) > 0 && len(some) < len(r.Batches) {
 		l.cache.keep(log, from, r.Batches) // all of them: a poll may take only part of a batch
 		r.Batches, r.Next = some, some[len(some)-1].Header.Next()
 	}
-	return Result{r, true}, buf, nil
+	return Result{ReadResult: r, Remote: true}, buf, nil
 }
 
 // firstHole returns the first missing or damaged range in r.

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNoRecord means that a record is permanently unavailable: it is below the log start, is damaged
-// on all replicas, was removed by compaction, or never existed.
+// on all replicas, was removed by compaction or aborted, or never existed.
 var ErrNoRecord = topology.ErrGone
 
 // BatchAt reads a dense batch that contains an offset. Errors other than ErrNoRecord are transient.
@@ -41,7 +41,7 @@ func (rd *Reader) storedAt(ctx context.Context, t *topology.Topic, p topology.Pa
 			return c, nil
 		}
 	}
-	if rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
+	if r.Blocked || rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
 		return data.Batch{}, ErrGap
 	}
 	return data.Batch{}, ErrNoRecord

@@ -110,12 +110,13 @@ type Scratch struct {
 	readBytes    int       // charged for read
 	decodedBytes int       // charged for decoder
 	copiedBytes  int       // charged for batches that Dense builds
-	expanded     int       // bytes decoded so far
+	expanded     int       // bytes decoded, or read and filtered out, so far
 	CatchUp      bool      // the response is expected to be large
 }
 
-// maxExpanded is how many bytes a response decompresses before it ends. Its size does not bound that
-// work: a converted batch is compressed again, and a redelivery decodes a batch for one record.
+// maxExpanded is how many bytes a response decompresses or skips before it ends. Its size does not
+// bound that work: a converted batch is compressed again, a redelivery decodes a batch for one
+// record, and an aborted batch adds nothing.
 const maxExpanded = 64 << 20
 
 // Exhausted reports whether a response that has records should take no further batch.

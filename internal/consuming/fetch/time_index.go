@@ -53,16 +53,22 @@ func (x *timeIndexes) of(log topology.LogID) *timeIndex {
 	return x.byLog[log]
 }
 
-// ForgetTopic drops the time indexes of a deleted topic and wakes its readers.
+// ForgetTopic drops what rd knows of a deleted topic and wakes its readers.
 func (rd *Reader) ForgetTopic(topic uuid.UUID) {
 	rd.WakeAll()
+	for log := range rd.settled.Range {
+		if log.(topology.LogID).Topic == topic {
+			rd.settled.Delete(log)
+		}
+	}
 	rd.times.mu.Lock()
 	defer rd.times.mu.Unlock()
 	maps.DeleteFunc(rd.times.byLog, func(log topology.LogID, _ *timeIndex) bool { return log.Topic == topic })
 }
 
 // FindTime returns the first record within bounds that has at least the given timestamp, or the
-// highest one for core.TimeMax. Without a match it returns core.NoOffset.
+// highest one for core.TimeMax. Without a match it returns core.NoOffset. As in Kafka, markers and
+// aborted records can match.
 func (rd *Reader) FindTime(ctx context.Context, t *topology.Topic, p topology.Partition, bounds data.OffsetRange, timestamp int64) (core.FoundOffset, error) {
 	s := timeSearch{timeIndex: rd.times.of(t.Log(p)), rd: rd, topic: t, partition: p, bounds: bounds}
 	lock := Slot{Semaphore: s.lock}
@@ -191,7 +197,7 @@ func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(
 			return true
 		}
 		defer slot.Release()
-		r, err = s.rd.Read(ctx, work, s.topic, s.partition, from, ReadBytes, &slot)
+		r, err = s.rd.readStored(ctx, work, s.topic, s.partition, from, ReadBytes, &slot)
 		for i := 0; err == nil && i < len(r.Batches); i++ {
 			visit(&r.Batches[i], work)
 		}

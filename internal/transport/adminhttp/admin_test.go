@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
@@ -485,9 +486,11 @@ func TestTopicsAreShownWhereNothingIsHeld(t *testing.T) {
 	w := newWorld()
 	asked := 0
 	r := w.router(t, func(c *config) {
-		c.Ends = func(context.Context, topology.Topic) map[topology.Partition]data.LogInfo {
+		c.Ends = func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds {
 			asked++
-			return map[topology.Partition]data.LogInfo{0: {Start: 3, HighWatermark: 8}, 1: {HighWatermark: 4}}
+			return map[topology.Partition]committed.Bounds{
+				0: committed.Plain(data.LogInfo{Start: 3, HighWatermark: 8}), 1: committed.Plain(data.LogInfo{HighWatermark: 4}),
+			}
 		}
 	})
 	ends := func() string {

@@ -41,6 +41,9 @@ func partitionRef(topic string, partition, leaderEpoch int32) core.PartitionRef 
 	return core.PartitionRef{Topic: topic, Partition: topology.Partition(partition), LeaderEpoch: leaderEpoch}
 }
 
+// readCommitted is the isolation level that honors transactions. The other one is 0.
+const readCommitted = 1
+
 // fetchAPI serves Fetch.
 type fetchAPI struct {
 	logAPI
@@ -101,12 +104,12 @@ func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequ
 }
 
 // read sets the results of the active partitions of list, or returns the response for a throttled
-// client. Without transactions, both isolation levels read up to the high watermark.
+// client.
 func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, list *fetchList) (release func(), throttled *kmsg.FetchResponse) {
 	r := core.BatchFetch{
 		Wait:     time.Duration(req.MaxWaitMillis) * time.Millisecond,
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Lacks: a.lackedCodecs(c, req.Version),
-		SendFile: !a.cfg.TLS.Enabled(),
+		SendFile: !a.cfg.TLS.Enabled(), ReadCommitted: req.IsolationLevel == readCommitted,
 	}
 	r.Partitions, r.Session = list.partitions, &list.session
 	a.resolveIDs(&r, req.Version, nil)

@@ -32,13 +32,13 @@ type fetchKey struct {
 // fetchEntry is a requested partition, with the bounds that the client last received.
 type fetchEntry struct {
 	fetchKey
-	logStart, highWatermark topology.Offset
+	logStart, highWatermark, unstable topology.Offset
 }
 
 // update stores the bounds of a result, and reports whether they or the outcome are news to the client.
 func (e *fetchEntry) update(p *core.PartitionFetch) bool {
-	changed := p.Err != nil || p.ReadFrom != nil || p.HighWatermark != e.highWatermark || p.LogStart != e.logStart
-	if e.logStart, e.highWatermark = p.LogStart, p.HighWatermark; p.Err != nil {
+	changed := p.Err != nil || p.ReadFrom != nil || p.HighWatermark != e.highWatermark || p.LogStart != e.logStart || p.Unstable != e.unstable
+	if e.logStart, e.highWatermark, e.unstable = p.LogStart, p.HighWatermark, p.Unstable; p.Err != nil {
 		e.highWatermark = -1 // the end of the error is news too
 	}
 	return changed

@@ -119,16 +119,16 @@ func sendFile(nc net.Conn, r *core.FileRange) error {
 
 func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 	if p.Err != nil {
-		p.LogStart, p.HighWatermark = -1, -1
+		p.LogStart, p.HighWatermark, p.Unstable = -1, -1, 0
 	}
 	r.fields = kbin.AppendInt32(r.fields, int32(p.Partition))
 	r.fields = kbin.AppendInt16(r.fields, logErrorCode(p.Err))
 	r.fields = kbin.AppendInt64(r.fields, int64(p.HighWatermark))
-	r.fields = kbin.AppendInt64(r.fields, int64(p.HighWatermark)) // last stable offset
+	r.fields = kbin.AppendInt64(r.fields, int64(p.HighWatermark-p.Unstable)) // last stable offset
 	if r.Version >= 5 {
 		r.fields = kbin.AppendInt64(r.fields, int64(p.LogStart))
 	}
-	r.appendLength(0) // aborted transactions
+	r.appendLength(0) // aborted transactions: their batches were removed
 	if r.Version >= 11 {
 		preferred := int32(-1)
 		if p.ReadFrom != nil {

@@ -52,7 +52,7 @@ func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsR
 			found, err := core.NoOffset, error(kerr.InvalidRequest)
 			if n == 1 {
 				ref := partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch)
-				ref.Received = received
+				ref.Received, ref.ReadCommitted = received, req.IsolationLevel == readCommitted
 				found, err = a.findOffset(ctx, c, ref, p.Timestamp, req.Version)
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{
