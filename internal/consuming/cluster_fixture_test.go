@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -337,11 +338,11 @@ func (m *clusterBroker) ReadRemote(_ context.Context, log topology.LogID, _ topo
 	return r, buf, err
 }
 
-func (m *clusterBroker) Append(ctx context.Context, id topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
-	if _, err := m.Lead(start); err != nil {
-		return 0, err
+func (m *clusterBroker) AppendIn(ctx context.Context, generation topology.Version, id topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
+	if current, err := m.Lead(start); err != nil || current != generation {
+		return 0, cmp.Or(err, topology.ErrNotLeader)
 	}
-	return m.r.logs.Append(ctx, id, start, records)
+	return m.r.logs.AppendIn(ctx, generation, id, start, records)
 }
 
 // Read hides what this broker lacks.

@@ -128,11 +128,7 @@ func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reas
 	if n == 0 {
 		return nil, nil
 	}
-	if n == len(list) {
-		ses.prefetched, ses.latest = nil, nil
-	} else {
-		ses.prefetched = slices.Clone(ses.prefetched[n:])
-	}
+	ses.closeOldest(n)
 	var last error
 	done := 0
 	for _, a := range list[:n] {
@@ -228,7 +224,8 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 
 // checkHeld returns nil if ses may still commit d. core.ErrRevoked is final: the records were
 // released, or the partition has a new owner, leader or generation, and they will be redelivered.
-// topology.ErrUnavailable means that this broker has no lease now. The caller holds group.mu.
+// topology.ErrUnavailable means that this broker has no lease now, or that a transaction holds earlier
+// records (H1). The caller holds group.mu.
 func (cm *committer) checkHeld(d *delivery, ses *session) error {
 	sub := d.sub
 	if ses.closed || !d.isCurrent() {
@@ -245,6 +242,8 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 		return fmt.Errorf("commit %s/%d: %w", sub.name, d.partition, err)
 	case sub.owners.of(d.partition) != ses.member.id:
 		return core.ErrRevoked
+	case sub.hold(d.partition) != nil:
+		return errPartitionHeld
 	}
 	return nil
 }

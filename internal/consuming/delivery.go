@@ -3,6 +3,7 @@ package consuming
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -155,6 +156,15 @@ func (u *unacked) responses() []*response {
 		return u.prefetched
 	}
 	return append(u.prefetched[:len(u.prefetched):len(u.prefetched)], u.latest)
+}
+
+// closeOldest removes the n oldest open responses. The caller holds group.mu.
+func (u *unacked) closeOldest(n int) {
+	if n == len(u.responses()) {
+		u.prefetched, u.latest = nil, nil
+	} else {
+		u.prefetched = slices.Clone(u.prefetched[n:])
+	}
 }
 
 // response returns the open response with the given id, or nil. The caller holds group.mu.

@@ -14,6 +14,7 @@
 //	pollProxy    proxy_*.go          polls that span brokers
 //	ackRouter    *_routing.go        commits and nacks that span brokers
 //	redelivery   redelivery.go       due retries and dead letters
+//	Holder       holds.go            commits that wait for an HTTP transaction
 //	Fetcher      fetcher.go          reads without a group
 //	Streamer     stream*.go          streams, with or without a group
 //	Admin        admin_*.go          describe, seek, delete and lag

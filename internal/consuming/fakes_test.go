@@ -154,7 +154,7 @@ func (f *fakeLogs) add(id topology.LogID, records ...recordbatch.Record) topolog
 	return base
 }
 
-func (f *fakeLogs) Append(ctx context.Context, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
+func (f *fakeLogs) AppendIn(ctx context.Context, _ topology.Version, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
 	f.mu.Lock()
 	f.appends++
 	hold, fail, lost := f.hold, f.failAppend, f.lost
@@ -397,7 +397,7 @@ type funcAppender struct {
 	lost func() bool
 }
 
-func (f funcAppender) Append(ctx context.Context, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
+func (f funcAppender) AppendIn(ctx context.Context, _ topology.Version, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
 	return f.fn(ctx, appendArgs{id, records, f.lost()})
 }
 

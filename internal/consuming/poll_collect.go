@@ -201,6 +201,9 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 		cl.load = true
 		return cl, true
 	}
+	if sub.hold(p) != nil { // H1; Holder.Resolve wakes the owner
+		return claim{}, false
+	}
 	if c.isolating && c.missedProbe(sub.offsets.Partition(p)) {
 		return claim{}, false
 	}

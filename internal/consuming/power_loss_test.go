@@ -24,7 +24,7 @@ type storeAppender struct {
 	lead  *fakeLead
 }
 
-func (a *storeAppender) Append(_ context.Context, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
+func (a *storeAppender) AppendIn(_ context.Context, _ topology.Version, id topology.LogID, _ token.Token, records []recordbatch.Record) (topology.Offset, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var b recordbatch.Builder

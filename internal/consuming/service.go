@@ -35,6 +35,7 @@ type Service struct {
 	Streamer    *Streamer
 	Fetcher     *Fetcher
 	Admin       *Admin
+	Holder      *Holder
 
 	*env
 	idle       *idleClock
@@ -116,6 +117,7 @@ func New(cfg Config) (*Service, error) {
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin,
 	}
+	s.Holder = &Holder{env: e, assigner: s.assigner, commits: s.commits, members: s.members}
 	s.commits.events = s.Streamer
 	s.Admin.reloads.Store(1)
 	cfg.Logs.OnAdvance(s.feeds.advanced)

@@ -154,7 +154,7 @@ type prober struct {
 func (pb *prober) heldPartitions(ses *session) (held []heldPartition) {
 	for _, sub := range ses.subs {
 		for p, c := range sub.cursors {
-			if c.holder != ses || c.next == c.committed && len(c.retries) == 0 {
+			if c.holder != ses || c.next == c.committed && len(c.retries) == 0 || sub.hold(p) != nil {
 				continue
 			}
 			if v, err := pb.cluster.lease(sub.topic.PartitionToken(p)); (err == nil || errors.Is(err, ErrLeaseRenewing)) && v == c.version {

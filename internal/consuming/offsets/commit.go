@@ -259,26 +259,27 @@ func (s *Store) append(ctx context.Context, l *Log, a *attempt) (topology.Offset
 	// Other callers wait for this write, so it must survive cancellation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.AppendTimeout)
 	defer cancel()
-	base, err := s.cfg.Appender.Append(ctx, l.id, l.start, records)
+	base, err := s.cfg.Appender.AppendIn(ctx, l.version, l.id, l.start, records)
 	if err != nil {
 		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.Source.Topic, l.Source.Partition, err)
 	}
 	if !s.IsLed(l) {
-		// The write may follow another leader's records, which l has not applied.
-		return 0, ErrStale
+		return 0, ErrStale // a later leader may have written since
 	}
 	return base, nil
 }
 
-// keys returns the write order: new retries, then offsets, then deleted retries. A leadership
-// change may commit only a prefix of a large attempt. In this order no offset passes a record whose
-// retry is missing, and no retry is deleted before its offset has moved.
+// keys returns the write order: new retries, then offsets, then deleted retries, then holds. A
+// leadership change may commit only a prefix of a large attempt. In this order no offset passes a
+// record whose retry is missing, and no retry or hold is deleted before its offset has moved.
 func (a *attempt) keys() []string {
 	rank := func(key string) int {
 		c := a.changes[key]
 		switch {
 		case isGroupKey(key):
 			return 1
+		case isHoldKey(key):
+			return 3
 		case c.Deleted:
 			return 2
 		}

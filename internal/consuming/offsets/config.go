@@ -51,9 +51,9 @@ type Topics interface {
 
 // Appender writes records to an internal log and returns the first offset once they are committed.
 // The records of a call are contiguous, calls for one log are ordered, and concurrent calls share a
-// group commit.
+// group commit. It writes only in the given generation.
 type Appender interface {
-	Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
+	AppendIn(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
 }
 
 // KV is the local database. Update stores all changes or none.

@@ -90,6 +90,7 @@ func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
 	if len(l.retries) > 0 {
 		s.watch(l)
 	}
+	s.watchHolds(l)
 	return l, nil
 }
 

@@ -24,7 +24,7 @@ type Log struct {
 	mu      sync.Mutex
 	retired error               // set once the topic is deleted or leadership is lost
 	entries map[string]Entry    // by group: a function of the log below applied
-	aux     map[string]Change   // retries and settings by key; also as of applied
+	aux     map[string]Change   // retries, holds and settings by key; also as of applied
 	applied topology.Offset     // <= high watermark of the log
 	pending map[string]Change   // newer than entries, aux and current
 	seq     uint64              // numbers the changes
@@ -38,10 +38,11 @@ type Log struct {
 	expiringAt    atomic.Int64            // when it last asked, ms since the epoch
 }
 
-// Change sets or deletes an offset, a retry or settings, depending on its key (retry.go).
+// Change sets or deletes an offset, a retry, a hold or settings, depending on its key (retry.go).
 type Change struct {
 	Entry
 	retry    *Retry
+	hold     *Hold
 	Settings []byte // as stored
 	Deleted  bool
 }
@@ -51,6 +52,8 @@ func (c *Change) value() []byte {
 	switch {
 	case c.retry != nil:
 		return appendRetry(nil, c.retry)
+	case c.hold != nil:
+		return appendHold(nil, c.hold)
 	case c.Settings != nil:
 		return c.Settings
 	}
@@ -67,6 +70,9 @@ func parseChange(key string, value []byte) (Change, error) {
 		r, err := decodeRetry(value)
 		r.Offset = offset
 		return Change{retry: &r}, err
+	case isHoldKey(key):
+		h, err := decodeHold(value)
+		return Change{hold: h}, err
 	case strings.HasSuffix(key, SettingsSuffix) && isGroupKey(key[:len(key)-1]):
 		_, err := decodeSettings(value)
 		return Change{Settings: slices.Clone(value)}, err
@@ -148,6 +154,10 @@ func (l *Log) groups() map[string]Entry {
 func (l *Log) set(key string, c Change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.setLocked(key, c)
+}
+
+func (l *Log) setLocked(key string, c Change) {
 	if l.retired != nil {
 		return
 	}
@@ -232,6 +242,10 @@ func (l *Log) isNewer(key string) bool {
 func (l *Log) LookupAux(key string) (Change, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return l.lookupAux(key)
+}
+
+func (l *Log) lookupAux(key string) (Change, bool) {
 	if c, ok := l.pending[key]; ok {
 		return c, !c.Deleted
 	}
@@ -252,10 +266,13 @@ func (l *Log) Durable() map[string]Entry {
 }
 
 // dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
-// or the group's deletion drops all of them. The caller holds mu.
+// or the group's deletion drops all of them, and the hold. The caller holds mu.
 func (l *Log) dropPassed(group string, c *Change) {
 	rs := l.retries[group]
 	all := c.Deleted || c.Reason == BySeek
+	if all {
+		l.dropHold(group)
+	}
 	if all || c.Offset >= l.suspects[group].end {
 		delete(l.suspects, group)
 	}

@@ -84,6 +84,7 @@ func decodeRetry(b []byte) (Retry, error) {
 //	group                      its committed offset
 //	group | 0x00 | offset:8    a retry of the record at that offset
 //	group | 0x01               the settings of a group; only in the metadata topic's offsets logs
+//	group | 0x02               its hold
 const (
 	retrySeparator = "\x00"
 	SettingsSuffix = "\x01"
@@ -103,7 +104,9 @@ func parseRetryKey(key string) (group string, offset topology.Offset, ok bool) {
 }
 
 // isGroupKey reports whether key is that of a committed offset.
-func isGroupKey(key string) bool { return !strings.ContainsAny(key, retrySeparator+SettingsSuffix) }
+func isGroupKey(key string) bool {
+	return !strings.ContainsAny(key, retrySeparator+SettingsSuffix+holdSuffix)
+}
 
 // retries indexes a group's retries on one partition, including unwritten ones. Log.mu guards it.
 type retries struct {
@@ -282,13 +285,18 @@ func (s *Store) SetRetry(l *Log, group string, offset topology.Offset, r *Retry)
 
 // SettleRetry deletes r, or marks it done if the committed offset has not passed it yet.
 func (s *Store) SettleRetry(l *Log, group string, r *Retry) {
-	if p, ok := l.Get(group); ok && r.Offset < p.Offset {
-		s.SetRetry(l, group, r.Offset, nil)
-		return
+	p, _ := l.Get(group)
+	s.SetRetry(l, group, r.Offset, r.settled(p.Offset))
+}
+
+// settled returns what replaces r when it is settled: nil if the committed offset has passed it.
+func (r *Retry) settled(committed topology.Offset) *Retry {
+	if r.Offset < committed {
+		return nil
 	}
 	done := *r
 	done.Done, done.Reason = true, ""
-	s.SetRetry(l, group, r.Offset, &done)
+	return &done
 }
 
 // suspectRange covers a partition's records from the committed offset up to end.

@@ -31,6 +31,8 @@ type Store struct {
 	retrying  map[*Log]struct{} // under mu: may have retries
 	retryKick chan struct{}     // see RetriesChanged
 
+	holding map[GroupLog]struct{} // under mu: may have a hold
+
 	saveMu sync.Mutex // held while the cache is saved or deleted
 }
 
@@ -63,6 +65,7 @@ func New(cfg Config) *Store {
 		grown:     map[*Log]struct{}{},
 		kick:      make(chan struct{}, 1),
 		retrying:  map[*Log]struct{}{},
+		holding:   map[GroupLog]struct{}{},
 		retryKick: make(chan struct{}, 1),
 	}
 }

@@ -1,0 +1,182 @@
+package consuming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Holder is a consumer group's part in an HTTP transaction. Place turns the open deliveries of a poll
+// into durable holds. While a group has a hold on a partition, no leader delivers, commits or nacks
+// its records there (H1). Resolve then commits or releases them (H3).
+type Holder struct {
+	*env
+	assigner *assigner
+	commits  *committer
+	members  *membership
+}
+
+var (
+	errPartitionHeld = fmt.Errorf("%w: an earlier transaction of the group on this partition is not complete", topology.ErrUnavailable)
+
+	// In implicit mode, the poll after a failed transaction would acknowledge its input.
+	errImplicitHold = core.Invalid("transaction: the consumer must register with ackMode=explicit")
+)
+
+// hold returns the group's hold on p, or nil. The caller holds group.mu, and sub is bound.
+func (sub *subscription) hold(p topology.Partition) *offsets.Hold {
+	return sub.offsets.Lookup(p).Hold(sub.group.name)
+}
+
+// Deliverer returns the broker that delivered a poll.
+func (h *Holder) Deliverer(pollID string) (topology.Ordinal, error) {
+	broker, ok := brokerOf(pollID)
+	if !ok || isEventID(pollID) {
+		return 0, core.Invalid("ack %.60q: must be the Skein-Poll-Id of a poll", pollID)
+	}
+	return broker, nil
+}
+
+// Place holds the records that an ack of pollID would commit, and returns once the holds are on a
+// quorum. It succeeds at most once for a response.
+//
+// topology.ErrConflict means that the consumer does not have all of the records any more.
+func (h *Holder) Place(ctx context.Context, principal, consumerID, pollID, transaction string) ([]core.Hold, error) {
+	ses, err := h.members.find(consumerKey{consumerID, principal}, nil)
+	if err != nil || ses.owner != principal {
+		return nil, lostPoll(core.ErrNotRegistered)
+	}
+	if !ses.explicit.Load() {
+		return nil, errImplicitHold
+	}
+	leave, ok := h.members.enter(ctx, ses)
+	if !ok {
+		return nil, lostPoll(core.ErrNotRegistered)
+	}
+	defer leave()
+	holds, logs, err := h.placeInMemory(ses, pollID, transaction)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.store.Flush(ctx, logs); err != nil {
+		for i, l := range logs {
+			h.resolveInMemory(l, holds[i], false)
+		}
+		return nil, fmt.Errorf("%w: cannot hold the polled records; they will be redelivered: %v", topology.ErrUnavailable, err)
+	}
+	return holds, nil
+}
+
+func lostPoll(cause error) error {
+	if errors.Is(cause, core.ErrRevoked) {
+		cause = errors.New("its records were released or reassigned")
+	}
+	return fmt.Errorf("%w: the consumer no longer holds this poll: %v", topology.ErrConflict, cause)
+}
+
+// placeInMemory closes the responses up to pollID, and returns their holds with the log of each.
+func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds []core.Hold, logs []*offsets.Log, _ error) {
+	g := ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	h.assigner.reassignUnacked(ses)
+	open := ses.responses()
+	n := slices.Index(open, ses.response(pollID)) + 1
+	if n == 0 {
+		return nil, nil, lostPoll(core.ErrUnknownPoll)
+	}
+	for _, a := range open[:n] {
+		for i := range a.deliveries {
+			if err := h.commits.checkHeld(&a.deliveries[i], ses); errors.Is(err, core.ErrRevoked) {
+				return nil, nil, lostPoll(err)
+			} else if err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	for _, at := range byPartition(open[:n]) {
+		hold := &offsets.Hold{Transaction: transaction, PollID: pollID}
+		if at.run != nil {
+			hold.Offset, hold.Version = at.run.to, at.run.version
+		}
+		for _, d := range at.retried {
+			if d.isRetryInFlight() {
+				hold.Retries = append(hold.Retries, d.to-1)
+			}
+		}
+		d := at.all()[0]
+		l := d.sub.offsets.Partition(d.partition)
+		h.store.SetHold(l, g.name, hold)
+		holds = append(holds, core.Hold{RoutedPartition: core.Routed(&d.sub.topic, d.partition), Group: g.name, Transaction: transaction, PollID: pollID})
+		logs = append(logs, l)
+	}
+	ses.closeOldest(n)
+	return holds, logs, nil
+}
+
+// Resolve commits or releases the records of a hold on a partition of t that this broker leads. It
+// returns once the hold is durably gone, which it may have been before.
+func (h *Holder) Resolve(ctx context.Context, t *topology.Topic, hold core.Hold, commit bool) error {
+	tp := h.store.Topic(*t)
+	loaded, err := h.store.Load(tp, hold.Partition)
+	if err != nil {
+		return err
+	}
+	l := tp.Partition(hold.Partition)
+	if current, err := h.cluster.lease(hold.Token); err != nil { // a former leader may never have seen the hold
+		return err
+	} else if current != loaded {
+		return offsets.ErrStale
+	}
+	h.resolveInMemory(l, hold, commit)
+	return h.store.Write(ctx, l, false)
+}
+
+func (h *Holder) resolveInMemory(l *offsets.Log, id core.Hold, commit bool) {
+	g, unlock := h.members.lockGroup(id.Group)
+	defer unlock()
+	var sub *subscription
+	if g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		sub = g.subs[id.Topic]
+	}
+	hold := h.store.ResolveHold(l, id.Group, id.Transaction, id.PollID, commit, h.cfg.Now().UnixMilli())
+	p := id.Partition
+	if hold == nil || sub == nil || !sub.bound || sub.topic.ID != id.TopicID || int(p) >= sub.topic.Partitions {
+		return
+	}
+	switch c := sub.cursors[p]; {
+	case c == nil:
+	case commit:
+		for _, offset := range hold.Retries {
+			delete(c.retries, offset)
+		}
+		c.next = max(c.next, hold.Offset)
+		sub.commitTo(p, c, max(c.committed, hold.Offset))
+	default:
+		sub.rewind(p, c)
+	}
+	if commit {
+		h.metrics.committed(offsets.ByCommit, 1, 0)
+	}
+	sub.feed.set(p)
+	sub.wakeOwner(p, nil)
+}
+
+// List returns the holds on the loaded partitions that this broker leads. A poll loads its partitions.
+func (h *Holder) List() (list []core.Hold) {
+	for at, hold := range h.store.Holds() {
+		if t, ok := h.cfg.Topics.ByID(at.Log.Source.Topic); ok && h.store.IsLed(at.Log) {
+			list = append(list, core.Hold{
+				RoutedPartition: core.Routed(&t, at.Log.Source.Partition), Group: at.Group, Transaction: hold.Transaction, PollID: hold.PollID,
+			})
+		}
+	}
+	return list
+}
