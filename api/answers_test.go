@@ -156,6 +156,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("consume", func(t *testing.T) { s.t = t; s.consume() })
 	t.Run("groups", func(t *testing.T) { s.t = t; s.groups() })
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
+	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
 	t.Run("accounts", func(t *testing.T) { s.t = t; s.accounts() })
 	s.t = t
@@ -449,6 +450,7 @@ func (s *session) cluster() {
 	s.url = serveDegraded(s.t)
 	s.do(exchange{"POST /v1/cluster/recover", "", []string{"Content-Type", asJSON},
 		`{"lost":[{"ordinal":1,"disk":"11111111-1111-4111-8111-111111111111"}]}`, 200, `"gone":[{"start":"0","version":1}]`})
+	s.do(exchange{"POST /v1/transactions", "", nil, `{"topic":"a","value":1}`, 202, `"status":"pending"`})
 	s.do(exchange{"GET /healthz/ready", "", nil, "", 503, "test: not yet"})
 	s.do(exchange{"GET /status", "", nil, "", 503, "unavailable"})
 }

@@ -7,8 +7,10 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
+	"github.com/skeinmq/skein/internal/transport/producehttp"
 	"go.uber.org/goleak"
 )
 
@@ -25,10 +27,15 @@ func (degraded) Recover(context.Context, core.Caller, []topology.Replica, topolo
 	return topology.Recovered{Gone: []topology.GenerationID{{Version: 1}}}, nil
 }
 
-// serveDegraded serves the admin handlers of a degraded cluster and returns their URL.
+func (degraded) Commit(context.Context, core.Caller, *core.OutboxRequest) (core.OutboxResult, error) {
+	return core.OutboxResult{Pending: true, Receipts: []core.OutboxReceipt{{Topic: "a", Records: 1}}}, nil
+}
+
+// serveDegraded serves the handlers of a degraded cluster and returns their URL.
 func serveDegraded(t *testing.T) string {
 	router := httpd.NewRouter()
 	(&adminhttp.API{Cluster: degraded{}}).Register(router)
+	producehttp.NewHandler(producehttp.Config{Budget: &memory.Budget{Limit: 1 << 20}}).RegisterTransactions(router, degraded{})
 	router.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, 9250, func() bool { return false }))
 	server := httptest.NewServer(router)
 	t.Cleanup(server.Close)

@@ -228,6 +228,95 @@ paths:
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
 
+  /v1/transactions:
+    post:
+      operationId: transact
+      tags: [produce]
+      summary: Write records to several topics and acknowledge a poll, exactly once.
+      description: |
+        Either all records are written and the poll is acknowledged, or nothing happens. Needs feature level 4.
+        Records follow the rules of a produce request, and those without a key go to one partition of their topic.
+
+        After 200 or 202 the transaction is committed. After any 4xx status, 503 or 507, this request had no
+        effect. After 500 or 504 the outcome is unknown: repeat the request at any broker, which is safe if it
+        has `ack` or an Idempotency-Key.
+      parameters:
+        - name: consumerId
+          in: query
+          description: The consumer whose poll is acknowledged. It must have registered with `ackMode=explicit`. Requires `ack`.
+          schema: { type: string, minLength: 1, maxLength: 255 }
+        - name: ack
+          in: query
+          description: The Skein-Poll-Id of the response to acknowledge. Requires `consumerId`.
+          schema: { type: string, minLength: 1, maxLength: 255 }
+        - name: Idempotency-Key
+          in: header
+          description: >-
+            1 to 255 bytes. For idempotency-window after the transaction completes, a request with the same key
+            and content gets the first result with Skein-Duplicate. Without it, the poll id serves as the key.
+          schema: { type: string, minLength: 1, maxLength: 255 }
+        - name: Skein-Header
+          in: header
+          description: A header for every record, `name=value`. Repeatable, up to 100.
+          schema: { type: string }
+        - name: Content-Encoding
+          in: header
+          description: Size limits apply both before and after decompression.
+          schema: { type: string, enum: [identity, gzip, x-gzip, zstd, deflate, snappy, x-snappy-framed] }
+      requestBody:
+        description: Up to 4 MiB, for up to 1,000 partitions. It may be empty with `ack`.
+        content:
+          application/vnd.skein.records+json:
+            schema:
+              description: >-
+                RecordInput objects or arrays of them, separated by any white space. Each has a `topic`, and may
+                have a `partition`.
+              type: string
+          "*/*":
+            schema: { type: string, description: The same. Multipart bodies and the other record encodings get 400. }
+      responses:
+        "200":
+          description: The records are written and the poll is acknowledged.
+          headers:
+            Skein-Duplicate:
+              description: Present if an earlier request committed the transaction.
+              schema: { type: string, const: "true" }
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/TransactionResult" } }
+        "202":
+          description: >-
+            The transaction is committed, but a partition has been unavailable for 5 seconds. The cluster completes
+            it. Until then the group gets no records from the polled partitions.
+          headers:
+            Skein-Duplicate:
+              description: Present if an earlier request committed the transaction.
+              schema: { type: string, const: "true" }
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/TransactionResult" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "408": { $ref: "#/components/responses/Timeout" }
+        "409":
+          description: >-
+            The consumer no longer holds all records of the poll, or is not registered: poll again. Also returned
+            below feature level 4.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422":
+          description: The Idempotency-Key or the poll belongs to a transaction with other content.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
   /v1/consumer/register:
     put:
       operationId: register
@@ -2217,6 +2306,25 @@ components:
         timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
       additionalProperties: false
 
+    TransactionResult:
+      type: object
+      required: [status, writes]
+      additionalProperties: false
+      properties:
+        status: { type: string, enum: [committed, pending] }
+        writes:
+          description: One item per partition. Its records have consecutive offsets, in request order.
+          type: array
+          items:
+            type: object
+            required: [topic, partition, records]
+            additionalProperties: false
+            properties:
+              topic: { type: string }
+              partition: { type: integer, minimum: 0 }
+              records: { type: integer, minimum: 1 }
+              offset: { type: integer, format: int64, minimum: 0, description: Of the first record. Absent until they are written. }
+              dropped: { type: boolean, const: true, description: The topic was deleted before they were written. }
     BatchReceipt:
       description: The location of a written record batch.
       type: object

@@ -3,6 +3,7 @@ package core
 // Broker bundles all operations of one broker.
 type Broker struct {
 	Appender Appender
+	Outbox   Outbox
 	Fetcher  Fetcher
 	Logs     Logs
 	Streams  Streams

@@ -16,8 +16,8 @@ func (n *node) makeCore() (err error) {
 	n.gossip.HandleCall(logStartCall, logStarts{n}.handle)
 	n.gossip.HandleCall(readLeaseCall, cluster{n}.handleReadLease)
 	n.core = core.Broker{
-		Appender: n.producer,
-		Fetcher:  n.consumers.Fetcher, Streams: n.consumers.Streamer,
+		Appender: n.producer, Outbox: n.outbox,
+		Fetcher: n.consumers.Fetcher, Streams: n.consumers.Streamer,
 		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}, &followerReads{cluster: cluster{n}}),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,

@@ -13,20 +13,26 @@ import (
 // makeKafkaGroups also runs without a Kafka listener, because peers that have one call this broker.
 func (n *node) makeKafkaGroups() error {
 	cfg := kafkagroups.Config{
-		Config: statelog.Config{
-			Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.consumers.ReadLog,
-			FeatureLevel: n.featureLevel, Logger: n.component("kafka-groups"),
-		},
+		Config: n.statelogConfig("kafka-groups"),
 		Topics: n.catalogue, Native: n.consumers.Admin, HighWatermark: n.store.HighWatermark,
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		Retention:    n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
-	if n.members.isSingleNode() {
-		cfg.Cluster = soleLeader{cluster{n}}
-	}
 	n.kafkaGroups = kafkagroups.New(cfg)
 	n.handleCalls(n.kafkaGroups.Calls())
 	return nil
+}
+
+// statelogConfig returns the dependencies of a replicated state machine.
+func (n *node) statelogConfig(component string) statelog.Config {
+	cfg := statelog.Config{
+		Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.consumers.ReadLog,
+		FeatureLevel: n.featureLevel, Logger: n.component(component),
+	}
+	if n.members.isSingleNode() {
+		cfg.Cluster = soleLeader{cluster{n}}
+	}
+	return cfg
 }
 
 func (n *node) servesKafka() bool { return n.cfg.Kafka.Enabled || n.cfg.KafkaExternal.Enabled }

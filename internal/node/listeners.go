@@ -103,6 +103,9 @@ func portOf(boundAddr string) int { return int(netip.MustParseAddrPort(boundAddr
 func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	n.listeners.produceAPI.Spreading().Register(client)
 	n.listeners.produceAPI.Register(produce)
+	for _, r := range []*httpd.Router{client, produce} {
+		n.listeners.produceAPI.RegisterTransactions(r, n.core.Outbox)
+	}
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumerAPI().Register(r)
 	}

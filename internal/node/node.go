@@ -24,6 +24,7 @@ import (
 	"github.com/skeinmq/skein/internal/kafkagroups"
 	"github.com/skeinmq/skein/internal/lag/native"
 	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/outbox"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
@@ -74,6 +75,7 @@ type node struct {
 	brokenOnce sync.Once     // closes broken
 
 	kafkaGroups    *kafkagroups.Coordinator
+	outbox         *outbox.Service
 	decommissioner *decommissioner
 
 	startedEmpty bool   // the data directory was new at this start
@@ -110,7 +112,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -139,7 +141,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.watch)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.runLag, n.cleaner.Run, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

@@ -34,6 +34,8 @@ type Decoder struct {
 	// a record is not consumer output, and its author probably expects it to be routed there.
 	IgnoredDestination bool
 
+	routed   bool        // inside DecodeRouted
+	to       destination // of the current record or envelope, if routed
 	json     scanner
 	defaults recordbatch.Record
 	headers  []recordbatch.RecordHeader // current block; full blocks are kept alive by their records
@@ -95,6 +97,8 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 	indented := s.i+1 < len(s.b) && (s.b[s.i+1] == '\n' || s.b[s.i+1] == '\r')
 	r, seen := d.defaults, 0
 	var quoted, text bool
+	outer := d.to
+	defer func() { d.to = outer }()
 	err := s.fields(func(name []byte) (err error) {
 		field := 0
 		switch string(name) {
@@ -116,9 +120,9 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 			field = hasTimestamp
 			r.Timestamp, err = d.timestamp()
 		case "topic":
-			field, err = hasTopic, s.skip()
+			field, err = hasTopic, d.topic(seen)
 		case "partition":
-			field, err = hasPartition, s.skip()
+			field, err = hasPartition, d.partition(seen)
 		case "offset":
 			field, err = hasOffset, s.skip()
 		case "generation", "deliveries", "token", "rangeIndex", "version", "startOffset", "start", "highWatermark", "next", "damaged":

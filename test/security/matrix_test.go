@@ -38,6 +38,7 @@ var routeSamples = map[string]struct {
 	"POST /v1/topic/{topic}/messages":   {body: "1"},
 	"GET /v1/topic/{topic}/messages":    {status: 405},
 	"POST /v1/topic/messages":           {status: 400},
+	"POST /v1/transactions":             {body: `{"topic":"app","value":1}`},
 	"PUT /v1/consumer/register":         {query: joinQuery},
 	"POST /v1/consumer/register":        {query: joinQuery},
 	"POST /v1/consumer/poll":            {query: memberQuery, status: 204},

@@ -55,6 +55,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 	members := consumers{g, b.Groups, b.Offsets, subs}
 	return core.Broker{
 		Appender:      appender{g, b.Appender},
+		Outbox:        outbox{g, b.Outbox, members},
 		Fetcher:       fetcher{g, b.Fetcher},
 		Logs:          logs{g, b.Logs},
 		Streams:       streams{g, b.Streams},

@@ -57,6 +57,8 @@ var Routes = map[string]Permission{
 	"GET /v1/topic/{topic}/messages":  Authenticated, // always 405
 	"POST /v1/topic/messages":         Authenticated, // always 400
 
+	"POST /v1/transactions": {Operation: core.OpWrite, Resource: core.ResourceTopic},
+
 	"GET /v1/topic/{topic}/partitions/{partition}/records": topic(core.OpRead),
 	streamRoute: topic(core.OpRead),
 

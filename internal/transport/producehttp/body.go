@@ -25,13 +25,9 @@ func (p *Handler) readInto(buf *memory.Buffer, req *request, src io.Reader, leng
 	for reserved := int64(0); int64(len(buf.Bytes)) < bound; {
 		if int64(len(buf.Bytes)) == reserved {
 			more := min(max(reserved, step), bound-reserved)
-			if err := req.share.Grow(req.Reserved + more); err != nil {
+			if err := p.reserve(req, more); err != nil {
 				return err
 			}
-			if err := p.cfg.Budget.Grow(req.Reserved, more); err != nil {
-				return err
-			}
-			req.Reserved += more
 			reserved += more
 			buf.Grow(int(reserved))
 		}
@@ -49,6 +45,18 @@ func (p *Handler) readInto(buf *memory.Buffer, req *request, src io.Reader, leng
 	if int64(len(buf.Bytes)) > limit {
 		return httpd.ErrBodyLimit
 	}
+	return nil
+}
+
+// reserve charges more bytes to the budget and to the principal's share of it.
+func (p *Handler) reserve(req *request, more int64) error {
+	if err := req.share.Grow(req.Reserved + more); err != nil {
+		return err
+	}
+	if err := p.cfg.Budget.Grow(req.Reserved, more); err != nil {
+		return err
+	}
+	req.Reserved += more
 	return nil
 }
 

@@ -53,9 +53,7 @@ func (r *request) decodeJSONRecords(to core.RecordSink, like recordbatch.Record,
 		if !warned && rec.Timestamp != like.Timestamp {
 			warned = r.checkTimestamp(rec.Timestamp, time.Millisecond)
 		}
-		if r.traceHeaders > 0 && hasHeader(rec.Headers[r.traceHeaders:], "traceparent") {
-			rec.Headers = rec.Headers[r.traceHeaders:] // the record's own trace context wins
-		}
+		r.preferOwnTrace(&rec)
 		err := r.addChecked(to, &rec, limit)
 		if r.decoded++; to.Discarding() {
 			r.decoder.Reset()
@@ -66,6 +64,13 @@ func (r *request) decodeJSONRecords(to core.RecordSink, like recordbatch.Record,
 		r.warn(`the "topic" and "partition" fields of records are ignored; use the path and ?partition=`)
 	}
 	return err
+}
+
+// preferOwnTrace removes the request's trace context from a record that has its own.
+func (r *request) preferOwnTrace(rec *recordbatch.Record) {
+	if r.traceHeaders > 0 && hasHeader(rec.Headers[r.traceHeaders:], "traceparent") {
+		rec.Headers = rec.Headers[r.traceHeaders:]
+	}
 }
 
 func (r *request) addChecked(to core.RecordSink, rec *recordbatch.Record, limit int) error {

@@ -1,0 +1,170 @@
+package producing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Sealer splits producing into two steps, for a caller that stores the batches in between.
+type Sealer struct{ p *Producer }
+
+// Sealer returns the two-step interface of p.
+func (p *Producer) Sealer() Sealer { return Sealer{p} }
+
+// Seal applies the rules of a produce request to the records of r, and encodes one batch for each
+// partition. Records without a key go to the partition of keyless. It creates missing topics only
+// after all records prove valid.
+func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, keyless token.Token) ([]core.SealedBatch, error) {
+	if s.p.closing.Load() {
+		return nil, topology.ErrShuttingDown
+	}
+	ctx = core.WithCaller(ctx, core.Caller{Principal: c.Principal}) // a new topic counts against its limits
+	catalog := s.p.cfg.Topics
+	topics := make([]topology.Topic, len(r.Topics))
+	for i, in := range r.Topics {
+		t, err := lookupTopic(catalog, in.Topic)
+		if err == nil {
+			err = ensureTopic(ctx, catalog, &t, true)
+		}
+		if errors.Is(err, topology.ErrUnknownTopic) {
+			if err = nil; r.MayCreate != nil {
+				err = r.MayCreate(in.Topic)
+			}
+		}
+		if err == nil {
+			err = s.check(ctx, &t, in.Records)
+		}
+		if err != nil {
+			return nil, err
+		}
+		topics[i] = t
+	}
+	var batches []core.SealedBatch
+	for i, in := range r.Topics {
+		t := &topics[i]
+		if t.ID == uuid.Nil {
+			if err := ensureTopic(ctx, catalog, t, false); err != nil {
+				return nil, err
+			}
+			if err := s.check(ctx, t, in.Records); err != nil {
+				return nil, err
+			}
+		}
+		if batches = s.encode(batches, t, in.Records, keyless); len(batches) > core.MaxOutboxPartitions {
+			return nil, fmt.Errorf("a transaction can write to at most %d partitions: %w", core.MaxOutboxPartitions, topology.ErrTooLarge)
+		}
+	}
+	return batches, nil
+}
+
+// check validates records for t, which may be a placeholder. It refreshes t if it lacks a partition.
+func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.OutboxRecord) error {
+	limit := s.p.cfg.Topics.EffectiveMaxRecordBytes(*t)
+	lowest, highest := s.p.nativeTimestamps(t)
+	for i := range records {
+		r := &records[i]
+		if t.ID != uuid.Nil && int(r.Partition) >= t.Partitions {
+			if current, err := s.p.cfg.Topics.Renew(ctx, t); err == nil && current.ID == t.ID {
+				*t = current
+			}
+		}
+		var err error
+		switch ms := r.Timestamp; {
+		case r.Bytes() > limit:
+			return fmt.Errorf("record %d of topic %s: %w", i, t.Name, core.RecordTooLarge(r.Bytes(), limit))
+		case r.Key == nil && t.Config.Compacts():
+			err = recordbatch.ErrNullKey
+		case t.ID != uuid.Nil && int(r.Partition) >= t.Partitions:
+			err = fmt.Errorf("partition %d: must be 0 to %d", r.Partition, t.Partitions-1)
+		case ms != core.NoTimestamp && (ms < lowest || ms > highest):
+			err = fmt.Errorf("timestamp %d: outside the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms", ms)
+		}
+		if err != nil {
+			return core.Invalid("record %d of topic %s: %w", i, t.Name, err)
+		}
+	}
+	return nil
+}
+
+// encode appends the batches of t in partition order.
+func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []core.OutboxRecord, keyless token.Token) []core.SealedBatch {
+	byPartition := map[topology.Partition][]int{}
+	for i := range records {
+		p := records[i].Partition
+		if key := records[i].Key; p < 0 && key != nil {
+			p = t.PartitionOfKey(key)
+		} else if p < 0 {
+			p = t.PartitionOf(keyless)
+		}
+		byPartition[p] = append(byPartition[p], i)
+	}
+	now := s.p.cfg.Coalescer.now()
+	b := newBuilder()
+	defer freeBuilder(b)
+	b.SetPayoff(nil)
+	b.SetCodec(s.p.codecOf(t))
+	for _, p := range slices.Sorted(maps.Keys(byPartition)) {
+		b.Reset(now)
+		for _, i := range byPartition[p] {
+			r := records[i].Record
+			if r.Timestamp == core.NoTimestamp || t.Config.UsesAppendTime() {
+				r.Timestamp = now
+			}
+			b.Append(&r)
+		}
+		batches = append(batches, core.SealedBatch{RoutedPartition: core.Routed(t, p), Records: b.Count(), Bytes: b.Seal(nil)})
+	}
+	return batches
+}
+
+// CheckReplicas returns an error unless a partition that this broker leads has the replicas that its
+// topic requires (P15). With end > 0, they must also store the records below end, the last of which
+// was appended in version.
+func (s Sealer) CheckReplicas(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset, version topology.Version) error {
+	co, dest := s.p.cfg.Coalescer, destinationIn(t, p)
+	route, ok := co.cfg.Router.Route(dest.start)
+	if !ok || !route.Here {
+		return errNotHere
+	}
+	rule := co.copyRule(&dest, route.Generation.ID())
+	if end == 0 {
+		return rule.admit()
+	}
+	return rule.confirm(ctx, end, version, time.Now())
+}
+
+// Append writes a batch from Seal, in the given generation only and without deduplication.
+// ctx limits only the wait for memory: the pipeline bounds the write.
+//
+// After topology.ErrOutcomeUnknown the batch has an offset, so it is committed unless the generation
+// ends first. After any other error it was not written.
+func (s Sealer) Append(ctx context.Context, generation topology.Version, t *topology.Topic, p topology.Partition, encoded []byte) (topology.Offset, error) {
+	h, err := recordbatch.ParseHeader(encoded)
+	if err != nil {
+		return 0, err
+	}
+	co, dest := s.p.cfg.Coalescer, destinationIn(t, p)
+	if err := co.budget.Wait(ctx, int64(len(encoded)), workspaceWait); err != nil {
+		return 0, err
+	}
+	results := &inbound{here: make(chan struct{}), results: make([]batchResult, 1), left: 1}
+	rb := &batch{
+		dest: &dest, sealed: memory.NewBuffer(), records: int(h.Records), bytes: int64(recordbatch.DecodedSize(h, encoded)),
+		pipelined: true, from: results, sentFor: generation,
+	}
+	rb.sealed.Bytes = append(rb.sealed.Bytes[:0], encoded...)
+	co.putSealed([]*batch{rb})
+	<-results.here
+	return rb.base, rb.err
+}

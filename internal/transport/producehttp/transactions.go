@@ -1,0 +1,165 @@
+package producehttp
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// RegisterTransactions adds POST /v1/transactions to a router.
+func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
+	limited := &Handler{cfg: p.cfg}
+	limited.cfg.MaxRequestBytes = min(p.cfg.MaxRequestBytes, core.MaxOutboxBytes)
+	r.HandleFunc("POST /v1/transactions", func(w http.ResponseWriter, hr *http.Request) {
+		result, err := limited.transact(hr, outbox)
+		if errors.Is(err, core.ErrKeyReused) {
+			httpd.Refuse(w, http.StatusUnprocessableEntity, "the Idempotency-Key or the poll belongs to a transaction with other content")
+			return
+		} else if err != nil {
+			httpd.RefuseError(w, err)
+			return
+		}
+		code, status := http.StatusOK, "committed"
+		if result.Pending {
+			code, status = http.StatusAccepted, "pending"
+		}
+		if result.Duplicate {
+			w.Header()[headerDuplicate] = valueTrue
+		}
+		w.Header()["Content-Type"] = valueTypeJSON
+		w.WriteHeader(code)
+		_ = json.NewEncoder(w).Encode(struct {
+			Status string               `json:"status"`
+			Writes []core.OutboxReceipt `json:"writes"`
+		}{status, append([]core.OutboxReceipt{}, result.Receipts...)})
+	})
+}
+
+func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.OutboxResult, _ error) {
+	caller, req := httpd.CallerOf(hr), newRequest()
+	req.share = p.cfg.Bodies.Lease(caller.Principal)
+	defer func() {
+		p.cfg.Budget.Release(req.Reserved)
+		req.share.Release()
+		req.free()
+	}()
+	in, err := req.readTransaction(hr)
+	if err != nil {
+		return none, err
+	}
+	if err := p.readBody(hr, req); err != nil {
+		return none, err
+	}
+	if compression := units.Compression(req.body); compression != "" {
+		return none, core.Invalid("body: it is compressed; add Content-Encoding: %s", compression)
+	}
+	if err := p.decodeText(req); err != nil {
+		return none, err
+	}
+	if err := p.decodeTransaction(req, in); err != nil {
+		return none, err
+	}
+	if len(in.Topics) == 0 && in.PollID == "" {
+		return none, core.Invalid("body: no records; only a transaction with ack may be empty")
+	}
+	sum := sha256.New()
+	for _, h := range req.headers[req.derivedHeaders:] { // a retry has a new traceparent
+		fmt.Fprintf(sum, "%q%q", h.Key, h.Value)
+	}
+	sum.Write(req.body)
+	in.Digest, in.BodyBytes = [32]byte(sum.Sum(nil)), len(req.body)
+	return outbox.Commit(hr.Context(), caller, in)
+}
+
+// readTransaction parses the query and header fields of hr.
+func (r *request) readTransaction(hr *http.Request) (*core.OutboxRequest, error) {
+	query, err := url.ParseQuery(hr.URL.RawQuery)
+	if err != nil {
+		return nil, core.Invalid("query: %w", err)
+	}
+	// A value that is missing or empty, as from an unset shell variable, must not drop the acknowledgement.
+	consumers, polls := query["consumerId"], query["ack"]
+	if len(consumers) != len(polls) || len(polls) > 1 {
+		return nil, core.Invalid("query: pass consumerId and ack once each, or neither")
+	}
+	in := &core.OutboxRequest{ConsumerID: first(consumers), PollID: strings.TrimSpace(first(polls))}
+	if len(polls) > 0 {
+		if err := topology.CheckName("consumerId", in.ConsumerID); err != nil {
+			return nil, err
+		}
+		if err := topology.CheckName("ack", in.PollID); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.setContentType(first(hr.Header["Content-Type"])); err != nil {
+		return nil, err
+	}
+	if r.kind != bodyOpaque && r.kind != bodyLines && r.kind != bodyRecords || strings.HasPrefix(r.media, "multipart/") {
+		return nil, core.Invalid("Content-Type %.60q: a transaction takes %s", r.media, typeRecords)
+	}
+	r.kind = bodyRecords
+	if err := r.readRecordHeaders(hr.Header); err != nil {
+		return nil, err
+	}
+	err = r.setIdempotencyKey(hr.Header["Idempotency-Key"])
+	in.IdempotencyKey = r.IdempotencyKey
+	return in, err
+}
+
+const (
+	recordOverhead = 32 // bytes, as counted toward core.MaxOutboxBytes
+	headerOverhead = 10
+	// transactionCopies is how many times its size a record takes in memory: decoded, in its batch, and
+	// twice in the JSON call to the coordinator. The overheads make up for its structs.
+	transactionCopies = 4
+)
+
+// decodeTransaction adds the records in the body of req to in, and charges them to the memory budget.
+func (p *Handler) decodeTransaction(req *request, in *core.OutboxRequest) error {
+	index, size, charged := map[string]int{}, 0, 0
+	like := recordbatch.Record{Timestamp: core.NoTimestamp, Headers: req.headers}
+	err := req.decoder.DecodeRouted(req.body, like, func(topic string, partition int32, rec recordbatch.Record) error {
+		req.decoded++
+		req.preferOwnTrace(&rec)
+		if len(rec.Key) > maxKeyBytes {
+			return fmt.Errorf("key: %d bytes; the limit is %d", len(rec.Key), maxKeyBytes)
+		}
+		if size += rec.Bytes() + recordOverhead + headerOverhead*len(rec.Headers); size > core.MaxOutboxBytes {
+			return fmt.Errorf("the records of a transaction may have %d bytes, counting %d extra for each: %w", core.MaxOutboxBytes, recordOverhead, topology.ErrTooLarge)
+		}
+		if size > charged {
+			more := max(size-charged, min(size, firstRead))
+			if err := p.reserve(req, transactionCopies*int64(more)); err != nil {
+				return err
+			}
+			charged += more
+		}
+		i, known := index[topic]
+		if !known {
+			if err := topology.CheckTopicName(topic, false); err != nil {
+				return err
+			}
+			if len(index) == core.MaxOutboxPartitions {
+				return fmt.Errorf("a transaction can write to at most %d partitions: %w", core.MaxOutboxPartitions, topology.ErrTooLarge)
+			}
+			i, index[topic] = len(in.Topics), len(in.Topics)
+			in.Topics = append(in.Topics, core.OutboxRecords{Topic: topic})
+		}
+		in.Topics[i].Records = append(in.Topics[i].Records, core.OutboxRecord{Record: rec, Partition: topology.Partition(partition)})
+		return nil
+	})
+	if err == nil || errors.Is(err, topology.ErrTooLarge) || errors.Is(err, topology.ErrBusy) || errors.Is(err, topology.ErrInvalid) {
+		return err
+	}
+	return core.Invalid("%w", err)
+}
