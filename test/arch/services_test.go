@@ -7,7 +7,7 @@ import (
 )
 
 // services make the broker's decisions. The rules below include their subpackages.
-var services = []string{"admin", "auth", "consuming", "data", "kafkagroups", "localdb", "ownership", "producing", "replication", "topics"}
+var services = []string{"admin", "auth", "consuming", "data", "kafkagroups", "localdb", "ownership", "producing", "replication", "topics", "transactions"}
 
 // under reports whether path is one of the named internal packages or a subpackage of one.
 func under(path string, names ...string) bool {

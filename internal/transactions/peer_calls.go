@@ -1,0 +1,84 @@
+package transactions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/statelog"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// peerCalls are the operations that a broker runs at a coordinator.
+type peerCalls struct {
+	handlers        statelog.Handlers
+	join            call[joinRequest, core.TxnNumber]
+	unfinished      call[producerRequest, core.TxnNumber]
+	list            call[pageRequest, []core.Transaction]
+	describe, abort call[string, core.Transaction]
+	abortProducer   call[producerRequest, core.Transaction]
+}
+
+func newPeerCalls(co *Coordinator) peerCalls {
+	cfg, handlers := &co.cfg.Config, statelog.Handlers{}
+	join := func(ctx context.Context, r joinRequest) (core.TxnNumber, error) { return co.join(ctx, time.Time{}, r) }
+	return peerCalls{
+		handlers:      handlers,
+		join:          newCall(cfg, handlers, "transactions/join", join),
+		unfinished:    newCall(cfg, handlers, "transactions/unfinished", co.unfinished),
+		list:          newCall(cfg, handlers, "transactions/list", co.page),
+		describe:      newCall(cfg, handlers, "transactions/describe", co.describe),
+		abort:         newCall(cfg, handlers, "transactions/abort", co.abort),
+		abortProducer: newCall(cfg, handlers, "transactions/abort-producer", co.abortProducer),
+	}
+}
+
+// Calls returns the handlers of the calls between brokers.
+func (co *Coordinator) Calls() statelog.Handlers { return co.calls.handlers }
+
+// rejections names the errors that a response carries. A failed call would lose their identity, and
+// be repeated if they are transient.
+var rejections = map[string]error{
+	"fenced": core.ErrStaleEpoch, "producer-id": core.ErrTxnProducerID, "state": core.ErrTxnState,
+	"concurrent": core.ErrTxnConcurrent, "unknown": core.ErrUnknownTransaction, "not-open": core.ErrNoOpenTransaction,
+}
+
+type response[T any] struct {
+	Result   T      `json:"result,omitzero"`
+	Rejected string `json:"rejected,omitempty"`
+}
+
+// call is a statelog.Call that keeps the errors in rejections.
+type call[Req, Resp any] struct {
+	statelog.Call[Req, response[Resp]]
+}
+
+func newCall[Req, Resp any](cfg *statelog.Config, handlers statelog.Handlers, name string, run func(context.Context, Req) (Resp, error)) call[Req, Resp] {
+	return call[Req, Resp]{statelog.NewCall(cfg, handlers, name, func(ctx context.Context, req Req) (response[Resp], error) {
+		result, err := run(ctx, req)
+		for code, rejection := range rejections {
+			if errors.Is(err, rejection) {
+				return response[Resp]{Rejected: code}, nil
+			}
+		}
+		return response[Resp]{Result: result}, err
+	})}
+}
+
+// at runs the call at the leader of s.
+func (c call[Req, Resp]) at(ctx context.Context, s *shard, req Req) (zero Resp, _ error) {
+	resp, err := c.AtLeader(ctx, s, req)
+	switch rejection := rejections[resp.Rejected]; {
+	case errors.Is(err, topology.ErrTooLarge):
+		return zero, err
+	case err != nil:
+		return zero, fmt.Errorf("%w: %v", core.ErrTxnCoordinator, err)
+	case rejection != nil:
+		return zero, rejection
+	case resp.Rejected != "":
+		return zero, fmt.Errorf("%w: unknown response %q", core.ErrTxnCoordinator, resp.Rejected)
+	}
+	return resp.Result, nil
+}

@@ -1,0 +1,137 @@
+package transactions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/txnmachine"
+)
+
+// checkID accepts the ids that Kafka can store, and that JSON keeps unchanged.
+func checkID(id string) error {
+	if id == "" || len(id) > math.MaxInt16 || !utf8.ValidString(id) {
+		return core.Invalid("transactional id: must be 1 to %d bytes of UTF-8", math.MaxInt16)
+	}
+	return nil
+}
+
+func (co *Coordinator) checkLevel() error {
+	return topology.RequireLevel(co.cfg.FeatureLevel(), topology.Level4, "a Kafka transaction")
+}
+
+// FindCoordinator implements core.Transactions.
+func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, id string) (topology.Ordinal, error) {
+	return co.logs.ShardOf(id).Leader()
+}
+
+// InitProducer implements core.Transactions.
+func (co *Coordinator) InitProducer(ctx context.Context, c core.Caller, r core.TxnInit) (core.ProducerEpoch, error) {
+	id := r.TransactionalID
+	if err := checkID(id); err != nil {
+		return core.NoProducer, err
+	}
+	owner := cmp.Or(c.Principal, "anonymous at "+r.ClientHost)
+	return requestAfterMarkers(ctx, co.logs.ShardOf(id), id, c.Received, func(m *machine, reply txnmachine.Reply[core.ProducerEpoch]) {
+		m.Init(time.Now(), owner, r, reply)
+	})
+}
+
+// findTopic returns topology.ErrUnknownTopic or topology.ErrUnavailable if it fails.
+func (co *Coordinator) findTopic(ctx context.Context, name string) (topology.Topic, error) {
+	if topology.CheckTopicName(name, false) != nil {
+		return topology.Topic{}, topology.ErrUnknownTopic
+	}
+	t, err := co.cfg.Topics.Find(ctx, name)
+	if err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
+		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+	}
+	return t, err
+}
+
+// AddPartitions implements core.Transactions.
+func (co *Coordinator) AddPartitions(ctx context.Context, c core.Caller, p core.TxnProducer, partitions []core.TxnPartition, verifyOnly bool) error {
+	var logs []topology.LogID
+	var t topology.Topic
+	for i := range partitions {
+		part := &partitions[i]
+		if part.Err != nil {
+			continue
+		}
+		if t.Name != part.Topic {
+			var err error
+			if t, err = co.findTopic(ctx, part.Topic); errors.Is(err, topology.ErrUnavailable) {
+				return err
+			}
+			t.Name = part.Topic // an unknown topic has no partitions
+		}
+		if part.Partition < 0 || int(part.Partition) >= t.Partitions {
+			part.Err = topology.ErrUnknownTopic
+		} else {
+			logs = append(logs, t.Log(part.Partition))
+		}
+	}
+	if len(logs) < len(partitions) {
+		return core.ErrNotAttempted
+	}
+	return co.add(ctx, c, joinRequest{p, txnmachine.Participants{Logs: logs}, !verifyOnly})
+}
+
+func checkGroupID(group string) error {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
+		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
+	}
+	return nil
+}
+
+// AddGroup implements core.Transactions.
+func (co *Coordinator) AddGroup(ctx context.Context, c core.Caller, p core.TxnProducer, group string) error {
+	if err := checkGroupID(group); err != nil {
+		return err
+	}
+	return co.add(ctx, c, joinRequest{p, txnmachine.Participants{Groups: []string{group}}, true})
+}
+
+func (co *Coordinator) add(ctx context.Context, c core.Caller, r joinRequest) error {
+	if err := checkID(r.Producer.TransactionalID); err != nil {
+		return err
+	}
+	_, err := co.join(ctx, c.Received, r)
+	return err
+}
+
+// CommitOffsets implements core.Transactions.
+func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, p core.TxnProducer, addGroup bool, s core.KafkaSession, offsets []core.KafkaOffset) error {
+	if err := checkGroupID(s.Group); err != nil {
+		return err
+	}
+	number, err := co.register(ctx, joinRequest{p, txnmachine.Participants{Groups: []string{s.Group}}, addGroup})
+	if err != nil {
+		return err
+	}
+	txn := core.KafkaTxn{TransactionalID: p.TransactionalID, ProducerID: p.ProducerID, Number: number}
+	return co.cfg.Groups.CommitTxnOffsets(ctx, c, s, txn, offsets)
+}
+
+// End implements core.Transactions. It waits briefly for the markers, so that the producer normally
+// finds its records readable and its offsets committed.
+func (co *Coordinator) End(ctx context.Context, c core.Caller, r core.TxnEnd) (core.ProducerEpoch, error) {
+	id := r.TransactionalID
+	if err := checkID(id); err != nil {
+		return core.NoProducer, err
+	}
+	s := co.logs.ShardOf(id)
+	next, err := requestAfterMarkers(ctx, s, id, c.Received, func(m *machine, reply txnmachine.Reply[core.ProducerEpoch]) {
+		m.End(time.Now(), r, reply)
+	})
+	if err == nil {
+		awaitMarkers(ctx, s, id)
+	}
+	return next, err
+}
