@@ -21,7 +21,7 @@ func (n *node) makeCore() (err error) {
 		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}, &followerReads{cluster: cluster{n}}),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,
-		SecurityAdmin: n.accounts,
+		SecurityAdmin: n.accounts, Transactions: n.transactions,
 	}
 	if n.cfg.Auth.Enabled() {
 		n.restrictAccess()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/kafkagroups"
 	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topics"
@@ -16,7 +17,10 @@ func (n *node) makeKafkaGroups() error {
 		Config: n.statelogConfig("kafka-groups"),
 		Topics: n.catalogue, Native: n.consumers.Admin, HighWatermark: n.store.HighWatermark,
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		Retention:    n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
+		TxnKnown: func(ctx context.Context, txn core.KafkaTxn) (bool, error) {
+			return n.transactions.IsUnfinished(ctx, txn)
+		},
+		Retention: n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
 	n.kafkaGroups = kafkagroups.New(cfg)
 	n.handleCalls(n.kafkaGroups.Calls())

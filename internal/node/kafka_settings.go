@@ -12,6 +12,7 @@ func (n *node) kafkaSettings(addr net.Addr) kafka.Settings {
 	s := kafka.Settings{
 		ListenAddr: addr.String(), DataDir: n.cfg.DataDir, GroupRetention: n.cfg.GroupRetention,
 		MinSessionTimeout: classic.MinSessionTimeout, MaxSessionTimeout: classic.MaxSessionTimeout, MaxOffsetMetadataBytes: classic.MaxMetadataBytes,
+		MaxTransactionTimeout: n.cfg.TransactionMaxTimeout, TransactionalIDRetention: n.cfg.TransactionalIDRetention,
 	}
 	if !n.cfg.FlushAlways {
 		s.FlushInterval = n.cfg.FlushInterval

@@ -29,7 +29,9 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/topics"
+	"github.com/skeinmq/skein/internal/transactions"
 	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/txnlog"
 )
 
 // node holds the components of one broker. Call openNode, serve once, then close.
@@ -75,6 +77,8 @@ type node struct {
 	brokenOnce sync.Once     // closes broken
 
 	kafkaGroups    *kafkagroups.Coordinator
+	transactions   *transactions.Coordinator
+	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
 	decommissioner *decommissioner
 
@@ -111,8 +115,8 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		n.log.Warn().Msg(warning)
 	}
 	for _, step := range []func() error{
-		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue,
-		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
+		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -141,7 +145,8 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.watch)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.trimFormerReplicas)),
+		n.essential(n.txnLogs.Run),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

@@ -104,7 +104,18 @@ func (d deletedTopics) InUse(ctx context.Context) (map[uuid.UUID]bool, error) {
 	if err := d.n.kafkaGroups.DropDeletedTopics(ctx); err != nil {
 		return nil, err
 	}
-	return d.n.replica.TopicsInUse()
+	pending, err := d.n.transactions.TopicsInUse(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inUse, err := d.n.replica.TopicsInUse()
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range pending {
+		inUse[id] = true
+	}
+	return inUse, nil
 }
 
 func (d deletedTopics) Forget(topics []uuid.UUID) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -19,6 +20,8 @@ func supportedAPIs(cfg *Config) []api {
 		groupAdminAPI{cfg}.apis(),
 		groupOffsetAPI{cfg}.apis(),
 		produceAPI{cfg}.apis(),
+		transactionAPI{cfg}.apis(),
+		transactionAdminAPI{cfg}.apis(),
 		metadataAPI{cfg}.apis(),
 		logAPI{cfg}.apis(),
 		saslAPI{cfg}.apis(),
@@ -40,6 +43,16 @@ type api struct {
 	start func(context.Context, *call, kmsg.Request) finisher
 	// pipelined lets the next request start before this one finishes.
 	pipelined bool
+	// level is the feature level from which the request is advertised. It is served at any level,
+	// because the client may have learned of it from a broker that is ahead of this one.
+	level topology.FeatureLevel
+}
+
+func fromLevel(level topology.FeatureLevel, apis ...api) []api {
+	for i := range apis {
+		apis[i].level = level
+	}
+	return apis
 }
 
 // A finisher waits for the outcome of a request. Each is called exactly once, in request order,
@@ -84,6 +97,8 @@ type session struct {
 	remoteAddr net.Addr
 	// software and softwareVersion name the client library. Both are empty before ApiVersions v3.
 	software, softwareVersion string
+	// advertisedBelow4 means that the latest ApiVersions response lacked the requests of feature level 4.
+	advertisedBelow4 bool
 
 	login login
 	// cutOffSince is when the connection first got Metadata from a broker without a majority, or zero.

@@ -17,7 +17,9 @@ func newAPITable(cfg *Config) apiTable {
 	t := apiTable{}
 	apiVersions := func(_ context.Context, c *call, req *kmsg.ApiVersionsRequest) kmsg.Response {
 		c.software, c.softwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
-		return withFeatures(t.advertise(c.session), cfg.Cluster.Level())
+		level := cfg.Cluster.Level()
+		c.advertisedBelow4 = level < topology.Level4
+		return withFeatures(t.advertise(c.session, level), level)
 	}
 	for _, a := range append(supportedAPIs(cfg), handle(0, 4, apiVersions)) {
 		t[a.key] = a
@@ -25,12 +27,19 @@ func newAPITable(cfg *Config) apiTable {
 	return t
 }
 
-// withFeatures adds Skein's feature level (KIP-584). Kafka's own features are left out, because
-// clients would take them as a promise of requests that Skein lacks.
+// withFeatures adds Skein's feature level (KIP-584), and those of Kafka's features by which clients
+// choose a protocol. The others would promise requests that Skein lacks.
 func withFeatures(resp *kmsg.ApiVersionsResponse, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
 	const name = "skein.feature.level"
 	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MinVersion: int16(topology.Level1), MaxVersion: int16(topology.LatestLevel)}}
 	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: name, MinVersionLevel: int16(level), MaxVersionLevel: int16(level)}}
+	add := func(name string, version int16) {
+		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: name, MinVersion: version, MaxVersion: version})
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: version, MaxVersionLevel: version})
+	}
+	if level >= topology.Level4 {
+		add("transaction.version", 2) // KIP-890
+	}
 	resp.FinalizedFeaturesEpoch = int64(level) // which only grows
 	return resp
 }
@@ -46,10 +55,10 @@ func (t apiTable) rejectVersion() (kmsg.Response, error) {
 	}, nil
 }
 
-func (t apiTable) advertise(s *session) *kmsg.ApiVersionsResponse {
+func (t apiTable) advertise(s *session, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(t)) {
-		if kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && !s.needsKIP848Rejection() {
+		if level < t[key].level || kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && !s.needsKIP848Rejection() {
 			continue
 		}
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: t[key].max})

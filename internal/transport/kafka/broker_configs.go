@@ -17,6 +17,8 @@ type Settings struct {
 	FlushInterval  time.Duration // 0 if every write is flushed before it is acknowledged
 	GroupRetention time.Duration // 0 is unlimited
 
+	MaxTransactionTimeout, TransactionalIDRetention time.Duration
+
 	MinSessionTimeout, MaxSessionTimeout time.Duration
 	MaxOffsetMetadataBytes               int
 }
@@ -85,6 +87,13 @@ func (cfg *Config) brokerEntries() []configEntry {
 	add("offset.metadata.max.bytes", integer, s.MaxOffsetMetadataBytes, "The largest metadata of a committed offset.")
 	add("group.min.session.timeout.ms", integer, s.MinSessionTimeout.Milliseconds(), "The shortest session timeout of a group member.")
 	add("group.max.session.timeout.ms", integer, s.MaxSessionTimeout.Milliseconds(), "The longest session timeout of a group member.")
+
+	add("transaction.max.timeout.ms", integer, s.MaxTransactionTimeout.Milliseconds(), "The longest timeout of a transaction.")
+	add("transactional.id.expiration.ms", integer, min(s.TransactionalIDRetention.Milliseconds(), math.MaxInt32), "How long an unused transactional id is kept.")
+	add("transaction.state.log.num.partitions", integer, topology.TransactionStateTopic.Partitions, "The partition count of the log of transactions.")
+	add("transaction.state.log.replication.factor", kmsg.ConfigTypeShort, cfg.replicationFactor(), "The replication factor of the log of transactions.")
+	add("transaction.state.log.min.isr", integer, topology.Majority(int(cfg.replicationFactor())), "The replicas that must store a decision.")
+	add("transaction.partition.verification.enable", flag, true, "Whether a partition accepts only the batches of open transactions.")
 	return entries
 }
 

@@ -96,7 +96,7 @@ func TestInvalidFramesCloseTheConnection(t *testing.T) {
 		"negative size":   {0xff, 0xff, 0xff, 0xff},
 		"no header":       withSize([]byte{0, 3}),
 		"truncated":       withSize(metadata[4 : len(metadata)-2]),
-		"transaction":     encodeRequest(&kmsg.EndTxnRequest{}, 1),
+		"controller":      encodeRequest(&kmsg.BrokerHeartbeatRequest{}, 1),
 		"KIP-848":         encodeRequest(&kmsg.ConsumerGroupDescribeRequest{}, 1),
 		"unknown version": encodeRequest(&kmsg.MetadataRequest{Version: 99}, 1),
 		"long list":       encodeRequest(&kmsg.MetadataRequest{Version: 12, Topics: make([]kmsg.MetadataRequestTopic, 200_000)}, 1),

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -36,7 +37,10 @@ var groupErrors = errorMap{
 }
 
 // anyCoordinatorErrors suits group requests that any broker may receive.
-var anyCoordinatorErrors = append(errorMap{{topology.ErrUnavailable, kerr.CoordinatorNotAvailable}}, groupErrors...)
+var anyCoordinatorErrors = append(errorMap{
+	{core.ErrTxnForbidden, kerr.TransactionalIDAuthorizationFailed},
+	{topology.ErrUnavailable, kerr.CoordinatorNotAvailable},
+}, groupErrors...)
 
 // Key types of FindCoordinator.
 const (
@@ -58,11 +62,7 @@ func (g groupAPI) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCo
 	brokers := g.cfg.Cluster.Brokers()
 	find := func(key string) kmsg.FindCoordinatorResponseCoordinator {
 		out := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
-		if req.CoordinatorType != groupKey {
-			out.ErrorCode, out.ErrorMessage = unsupportedCoordinator(req)
-			return out
-		}
-		leader, err := g.cfg.Core.KafkaGroups.FindCoordinator(ctx, c.caller, key)
+		leader, err := g.coordinatorOf(ctx, c, req, key)
 		if i := slices.IndexFunc(brokers, func(b Broker) bool { return b.Ordinal == leader }); err == nil && i >= 0 {
 			out.NodeID, out.Host, out.Port = int32(leader), brokers[i].Host, brokers[i].Port
 		} else if err == nil {
@@ -82,18 +82,24 @@ func (g groupAPI) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCo
 	return resp
 }
 
-// unsupportedCoordinator returns an error that makes the client fail at once. librdkafka retries
-// everything but an authorization failure. The Java client, which sends version 4, hides the message
-// of that error.
-func unsupportedCoordinator(req *kmsg.FindCoordinatorRequest) (int16, *string) {
-	if req.CoordinatorType != transactionKey {
-		return kerr.InvalidRequest.Code, new("Skein coordinates only consumer groups")
+// coordinatorOf returns the broker that coordinates a group or a transactional id.
+func (g groupAPI) coordinatorOf(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest, key string) (topology.Ordinal, error) {
+	switch req.CoordinatorType {
+	case groupKey:
+		return g.cfg.Core.KafkaGroups.FindCoordinator(ctx, c.caller, key)
+	case transactionKey:
+		switch err := g.cfg.admitTransactions(c); {
+		case err == nil:
+			return g.cfg.Core.Transactions.FindCoordinator(ctx, c.caller, key)
+		case !errors.Is(err, errNoTransactions):
+			return 0, err
+		case req.Version >= 4: // the Java client hides the message of an authorization failure
+			return 0, withCode(kerr.UnsupportedVersion, err)
+		default: // librdkafka retries every other error
+			return 0, withCode(kerr.TransactionalIDAuthorizationFailed, err)
+		}
 	}
-	code := kerr.TransactionalIDAuthorizationFailed
-	if req.Version >= 4 {
-		code = kerr.UnsupportedVersion
-	}
-	return code.Code, new("Skein does not support transactions; unset transactional.id")
+	return 0, withCode(kerr.InvalidRequest, errors.New("only groups and transactions have a coordinator"))
 }
 
 func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {

@@ -282,20 +282,3 @@ func TestGroupPermissions(t *testing.T) {
 	g.expect("delete", g.delete(), kerr.GroupAuthorizationFailed)
 	owner.expectOffset(3, "secret", nil)
 }
-
-func TestTransactionCoordinatorIsRejected(t *testing.T) {
-	t.Parallel()
-	b := nodetest.Start(t)
-	for version, want := range map[int16]error{2: kerr.TransactionalIDAuthorizationFailed, 4: kerr.UnsupportedVersion} {
-		versions := kversion.Stable()
-		versions.SetMaxKeyVersion(kmsg.FindCoordinator.Int16(), version)
-		req := &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: "txn", CoordinatorKeys: []string{"txn"}}
-		got := request[*kmsg.FindCoordinatorResponse](t, newClient(t, b, kgo.MaxVersions(versions)), req)
-		for _, c := range got.Coordinators {
-			got.ErrorCode, got.ErrorMessage = c.ErrorCode, c.ErrorMessage
-		}
-		if !errors.Is(kerr.ErrorForCode(got.ErrorCode), want) || !strings.Contains(*got.ErrorMessage, "transactions") {
-			t.Errorf("version %d: got %+v, want %v", version, got, want)
-		}
-	}
-}

@@ -37,6 +37,7 @@ var (
 var produceErrors = errorMap{
 	{errMessageSets, kerr.UnsupportedVersion},
 	{errAcks, kerr.InvalidRequiredAcks},
+	{core.ErrTxnForbidden, kerr.TransactionalIDAuthorizationFailed},
 	{errTransactional, kerr.TransactionalIDAuthorizationFailed}, // which no client retries
 	{topology.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{topology.ErrNotEnoughCopies, kerr.NotEnoughReplicasAfterAppend},
@@ -193,13 +194,9 @@ func mergeRepeats[T any, K comparable](list []T, key func(*T) K, merge func(firs
 
 // initProducerID draws a random ID, which needs no coordination: among a million IDs, the chance of
 // any collision is 2e-7.
-func (a produceAPI) initProducerID(_ context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
+func (a produceAPI) initProducerID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	if req.TransactionalID != nil {
-		code := produceErrors.code(errTransactional)
-		if *req.TransactionalID == "" {
-			code = kerr.InvalidRequest.Code
-		}
-		return &kmsg.InitProducerIDResponse{ErrorCode: code, ProducerID: -1, ProducerEpoch: -1}
+		return transactionAPI(a).initProducer(ctx, c, req)
 	}
 	if g := a.cfg.Guard; g != nil && !g.Authorizer.Permits(c.caller, core.OpIdempotentWrite, core.ResourceCluster, "") {
 		// Without current ACLs it issues an ID, which grants nothing, because a denial is fatal.

@@ -2,7 +2,6 @@ package kafka_test
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"math"
 	"net/http"
@@ -106,10 +105,6 @@ func TestProduceValidation(t *testing.T) {
 	}
 	if n := len(b.Stored("t", 0)); n != 3 {
 		t.Errorf("%d records are stored, want 3", n)
-	}
-	refused := request[*kmsg.InitProducerIDResponse](t, cl, &kmsg.InitProducerIDRequest{TransactionalID: new("tx")})
-	if err := kerr.ErrorForCode(refused.ErrorCode); !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-		t.Errorf("transactional producer: %v", err)
 	}
 }
 

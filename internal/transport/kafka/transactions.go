@@ -1,0 +1,192 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var transactionErrors = append(errorMap{
+	{core.ErrTxnForbidden, kerr.TransactionalIDAuthorizationFailed},
+	{core.ErrTxnTimeout, kerr.InvalidTransactionTimeout},
+	{core.ErrStaleEpoch, kerr.ProducerFenced},
+	{core.ErrTxnProducerID, kerr.InvalidProducerIDMapping},
+	{core.ErrTxnState, kerr.InvalidTxnState},
+	{core.ErrTxnConcurrent, kerr.ConcurrentTransactions},
+	{core.ErrTxnCoordinator, kerr.CoordinatorNotAvailable},
+	{core.ErrNotAttempted, kerr.OperationNotAttempted},
+	{core.ErrUnknownTransaction, kerr.TransactionalIDNotFound},
+	{topology.ErrTooLarge, kerr.PolicyViolation}, // Kafka has no limits, and so no code for them
+}, groupErrors...)
+
+// transactionCode translates the error of a producer's request. Versions from before PRODUCER_FENCED
+// use INVALID_PRODUCER_EPOCH.
+func transactionCode(err error, knowsFenced bool) int16 {
+	if !knowsFenced && errors.Is(err, core.ErrStaleEpoch) {
+		return kerr.InvalidProducerEpoch.Code
+	}
+	return transactionErrors.code(err)
+}
+
+var (
+	errNoTransactions = errors.New("transactions need feature level 4; run `broker cluster upgrade`, or unset transactional.id")
+	errStaleVersions  = errors.New("the connection negotiated its versions before transactions were enabled")
+)
+
+// admitTransactions precedes the first requests of a transactional producer. A client keeps the
+// versions of a connection, so one from before the upgrade is closed to make it negotiate again.
+func (cfg *Config) admitTransactions(c *call) error {
+	if cfg.Cluster.Level() < topology.Level4 {
+		return errNoTransactions
+	}
+	if c.advertisedBelow4 {
+		c.login.disconnect(errStaleVersions)
+		return topology.ErrUnavailable
+	}
+	return nil
+}
+
+// transactionAPI serves transactional producers. Version 5 of EndTxn and TxnOffsetCommit belongs to
+// the protocol of KIP-890.
+type transactionAPI struct{ cfg *Config }
+
+func (a transactionAPI) apis() []api {
+	return fromLevel(topology.Level4,
+		timed(0, 5, a.addPartitions), timed(0, 4, a.addOffsets), timed(0, 5, a.commitOffsets), timed(0, 5, a.end))
+}
+
+func txnProducer(id string, producerID int64, epoch int16) core.TxnProducer {
+	return core.TxnProducer{TransactionalID: id, ProducerID: producerID, Epoch: epoch}
+}
+
+func (c *call) clientHost() string {
+	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
+	return "/" + host
+}
+
+// initProducer serves InitProducerId with a transactional id.
+func (a transactionAPI) initProducer(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
+	next, err := core.NoProducer, a.cfg.admitTransactions(c)
+	switch {
+	case *req.TransactionalID == "", (req.ProducerID == -1) != (req.ProducerEpoch == -1):
+		err = kerr.InvalidRequest
+	case errors.Is(err, errNoTransactions):
+		err = kerr.TransactionalIDAuthorizationFailed // which no client retries
+	case err == nil:
+		next, err = a.cfg.Core.Transactions.InitProducer(ctx, c.caller, core.TxnInit{
+			TxnProducer: txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+			Timeout:     time.Duration(req.TransactionTimeoutMillis) * time.Millisecond, ClientHost: c.clientHost(),
+		})
+	}
+	if err != nil {
+		next = core.NoProducer
+	}
+	return &kmsg.InitProducerIDResponse{ErrorCode: transactionCode(err, req.Version >= 4), ProducerID: next.ID, ProducerEpoch: next.Epoch}
+}
+
+func (a transactionAPI) addPartitions(ctx context.Context, c *call, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
+	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
+	if req.Version >= 4 {
+		for _, txn := range req.Transactions {
+			resp.Transactions = append(resp.Transactions, a.addPartitionsTo(ctx, c, req.Version, txn))
+		}
+		return resp
+	}
+	// Earlier versions hold one transaction, in different types.
+	txn := kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch}
+	for _, t := range req.Topics {
+		txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic(t))
+	}
+	for _, t := range a.addPartitionsTo(ctx, c, req.Version, txn).Topics {
+		out := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+func (a transactionAPI) addPartitionsTo(ctx context.Context, c *call, version int16, req kmsg.AddPartitionsToTxnRequestTransaction) kmsg.AddPartitionsToTxnResponseTransaction {
+	var partitions []core.TxnPartition
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			partitions = append(partitions, core.TxnPartition{Topic: t.Topic, Partition: topology.Partition(p)})
+		}
+	}
+	partitions = slices.DeleteFunc(partitions, seenBefore[core.TxnPartition]())
+	from := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	err := a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions, req.VerifyOnly)
+	resp := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: req.TransactionalID}
+	for i, p := range partitions {
+		code := cmp.Or(commonErrors.code(p.Err), transactionCode(err, version >= 2))
+		if req.VerifyOnly && errors.Is(err, core.ErrTxnState) { // each partition has its own result
+			if code = 0; a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions[i:i+1], true) != nil {
+				code = kerr.TransactionAbortable.Code
+			}
+		}
+		if i == 0 || p.Topic != partitions[i-1].Topic {
+			resp.Topics = append(resp.Topics, kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: p.Topic})
+		}
+		t := &resp.Topics[len(resp.Topics)-1]
+		t.Partitions = append(t.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: int32(p.Partition), ErrorCode: code})
+	}
+	return resp
+}
+
+func (a transactionAPI) addOffsets(ctx context.Context, c *call, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
+	err := a.cfg.Core.Transactions.AddGroup(ctx, c.caller, txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Group)
+	return &kmsg.AddOffsetsToTxnResponse{ErrorCode: transactionCode(err, req.Version >= 2)}
+}
+
+func (a transactionAPI) commitOffsets(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
+	var offsets []core.KafkaOffset
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			offsets = append(offsets, core.KafkaOffset{
+				Topic: t.Topic, Partition: topology.Partition(p.Partition),
+				Offset: topology.Offset(p.Offset), LeaderEpoch: p.LeaderEpoch, Metadata: emptyIfNull(p.Metadata),
+			})
+		}
+	}
+	s := groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID)
+	s.ClientID, s.ClientHost = c.clientID, c.clientHost()
+	from := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	err := a.cfg.Core.Transactions.CommitOffsets(ctx, c.caller, from, req.Version >= 5, s, offsets)
+	switch notOpen := errors.Is(err, core.ErrTxnState) || errors.Is(err, core.ErrTxnEnded); {
+	case notOpen && req.Version >= 4:
+		err = kerr.TransactionAbortable
+	case notOpen:
+		err = kerr.InvalidTxnState
+	case errors.Is(err, core.ErrTxnConcurrent): // which older clients do not expect here
+		err = kerr.CoordinatorLoadInProgress
+	}
+	resp := kmsg.NewPtrTxnOffsetCommitResponse()
+	for _, t := range req.Topics {
+		out := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic}
+		for _, o := range offsets[:len(t.Partitions)] {
+			code := cmp.Or(groupOffsetErrors.code(o.Err), transactionCode(err, false))
+			out.Partitions = append(out.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: int32(o.Partition), ErrorCode: code})
+		}
+		resp.Topics, offsets = append(resp.Topics, out), offsets[len(t.Partitions):]
+	}
+	return resp
+}
+
+func (a transactionAPI) end(ctx context.Context, c *call, req *kmsg.EndTxnRequest) kmsg.Response {
+	next, err := a.cfg.Core.Transactions.End(ctx, c.caller, core.TxnEnd{
+		TxnProducer: txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), Commit: req.Commit, NewEpoch: req.Version >= 5,
+	})
+	if err != nil {
+		next = core.NoProducer
+	}
+	return &kmsg.EndTxnResponse{ErrorCode: transactionCode(err, req.Version >= 2), ProducerID: next.ID, ProducerEpoch: next.Epoch}
+}
