@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"math"
 	"math/rand/v2"
 	"reflect"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 	"pgregory.net/rapid"
 )
@@ -154,7 +154,7 @@ func rawBatch(attributes int16, records int32, body []byte) []byte {
 		Length: int32(len(batch) - lengthOverhead), Attributes: attributes, LastOffsetDelta: records - 1, Records: records,
 		BaseTimestamp: 1000, MaxTimestamp: 2000,
 	}.put(batch)
-	binary.BigEndian.PutUint32(batch[posCRC:], crc32.Checksum(batch[posAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(batch[posCRC:], crc32c.Checksum(batch[posAttributes:]))
 	return batch
 }
 

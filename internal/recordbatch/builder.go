@@ -3,9 +3,10 @@ package recordbatch
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math/bits"
 	"slices"
+
+	"github.com/skeinmq/skein/internal/crc32c"
 )
 
 // Builder builds one batch after the other. Reset begins a batch, Append adds records, Seal encodes it. Its buffers are
@@ -128,7 +129,7 @@ func (b *Builder) Seal(dst []byte) []byte {
 		BaseSequence:    b.baseSequence,
 		Records:         int32(b.count),
 	}.put(batch)
-	binary.BigEndian.PutUint32(batch[posCRC:], crc32.Checksum(batch[posAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(batch[posCRC:], crc32c.Checksum(batch[posAttributes:]))
 	return dst
 }
 

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -92,7 +92,7 @@ func SkipTo(next topology.Offset) []byte {
 func (h Header) complete(batch []byte) Header {
 	h.Length = int32(len(batch) - lengthOverhead)
 	h.put(batch)
-	h.CRC = crc32.Checksum(batch[posAttributes:], castagnoli)
+	h.CRC = crc32c.Checksum(batch[posAttributes:])
 	binary.BigEndian.PutUint32(batch[posCRC:], h.CRC)
 	return h
 }

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -155,7 +155,7 @@ func rebuild(h Header, records []Record) []byte {
 
 // fix gives batch the right checksum.
 func fix(batch []byte) {
-	binary.BigEndian.PutUint32(batch[posCRC:], crc32.Checksum(batch[posAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(batch[posCRC:], crc32c.Checksum(batch[posAttributes:]))
 }
 
 func mustParse(b []byte) Header {

@@ -3,8 +3,8 @@ package recordbatch
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -58,8 +58,6 @@ const (
 	posBaseSequence    = 53
 	posRecords         = 57
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Header is the header of a batch. Layout: docs/internals/formats.md, "Record batch".
 type Header struct {
@@ -154,7 +152,7 @@ func Check(b []byte) (Header, error) {
 	if len(b) < h.Size() {
 		return Header{}, ErrShort
 	}
-	if crc := crc32.Checksum(b[posAttributes:h.Size()], castagnoli); crc != h.CRC {
+	if crc := crc32c.Checksum(b[posAttributes:h.Size()]); crc != h.CRC {
 		return Header{}, fmt.Errorf("%w: CRC-32C is %08x, the header declares %08x", ErrCorrupt, crc, h.CRC)
 	}
 	return h, nil
@@ -173,7 +171,7 @@ func SetProducer(batch []byte, id int64, epoch int16, seq int32) {
 	binary.BigEndian.PutUint64(batch[posProducerID:], uint64(id))
 	binary.BigEndian.PutUint16(batch[posProducerEpoch:], uint16(epoch))
 	binary.BigEndian.PutUint32(batch[posBaseSequence:], uint32(seq))
-	binary.BigEndian.PutUint32(batch[posCRC:], crc32.Checksum(batch[posAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(batch[posCRC:], crc32c.Checksum(batch[posAttributes:]))
 }
 
 // put writes h to the first HeaderSize bytes of b.

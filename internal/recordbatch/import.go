@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -102,7 +102,7 @@ func checkImport(b []byte, limits *Limits) (Header, error) {
 		err = ErrShort
 	case len(b) > h.Size():
 		err = fmt.Errorf("%w: %d bytes follow the batch", ErrCorrupt, len(b)-h.Size())
-	case h.CRC != crc32.Checksum(b[posAttributes:], castagnoli):
+	case h.CRC != crc32c.Checksum(b[posAttributes:]):
 		err = ErrChecksum
 	case h.BaseOffset != 0:
 		err = fmt.Errorf("%w: the base offset is %d, and must be 0", ErrNotAllowed, h.BaseOffset)

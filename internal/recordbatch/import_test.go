@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io"
 	"slices"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/snappy/xerial"
 	"github.com/pierrec/lz4/v4"
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -49,7 +49,7 @@ func encodedValue(value []byte) []byte {
 func framed(codec int16, body []byte) []byte {
 	b := slices.Concat(make([]byte, HeaderSize), body)
 	Header{Length: int32(len(b) - lengthOverhead), Attributes: codec, MaxTimestamp: -1, ProducerID: 9, Records: 1}.put(b)
-	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(b[posCRC:], crc32c.Checksum(b[posAttributes:]))
 	return b
 }
 

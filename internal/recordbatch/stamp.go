@@ -3,6 +3,8 @@ package recordbatch
 import (
 	"encoding/binary"
 	"hash/crc32"
+
+	"github.com/skeinmq/skein/internal/crc32c"
 )
 
 // A batch that the leader built has the append time as its base timestamp. One that came whole, from a client or another
@@ -61,7 +63,7 @@ func crcChange(attributes uint16, highest uint64, size int) uint32 {
 	binary.BigEndian.PutUint64(d[posMaxTimestamp-posAttributes:], highest)
 	// A checksum without its first and last step is linear: that of the difference of two batches is the difference of
 	// theirs. What lies behind the stamp is no different, and n bytes of zeros multiply by x^8n.
-	p := ^crc32.Update(^uint32(0), castagnoli, d[:])
+	p := ^crc32c.Update(^uint32(0), d[:])
 	n := uint32(size - endStamp)
 	for k := 0; n != 0; k, n = k+1, n>>1 {
 		if n&1 != 0 {

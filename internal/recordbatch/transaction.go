@@ -4,7 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
+
+	"github.com/skeinmq/skein/internal/crc32c"
 )
 
 // Transactional reports whether the batch belongs to a Kafka transaction. Markers do.
@@ -50,7 +51,7 @@ func AppendMarker(dst []byte, producerID int64, epoch int16, commit bool, ms int
 	dst = b.Seal(dst)
 	batch := dst[start:]
 	binary.BigEndian.PutUint16(batch[posAttributes:], flagTransactional|flagControl)
-	binary.BigEndian.PutUint32(batch[posCRC:], crc32.Checksum(batch[posAttributes:], castagnoli))
+	binary.BigEndian.PutUint32(batch[posCRC:], crc32c.Checksum(batch[posAttributes:]))
 	return dst
 }
 
