@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/memory"
 )
 
@@ -21,8 +21,6 @@ const frameHeader = 9
 // kindHello is the kind of the first frame in each direction; handlers never see it.
 const kindHello = 0
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // errFrame means that the bytes on a connection are not a frame: the connection is of no further use.
 var errFrame = errors.New("malformed frame")
 
@@ -31,9 +29,9 @@ func putFrameHeader(h []byte, kind byte, size int, parts [][]byte) {
 	_ = h[frameHeader-1]
 	binary.BigEndian.PutUint32(h, uint32(size))
 	h[4] = kind // for the checksum, which takes both in one go
-	crc := crc32.Update(0, castagnoli, h[:5])
+	crc := crc32c.Update(0, h[:5])
 	for _, p := range parts {
-		crc = crc32.Update(crc, castagnoli, p)
+		crc = crc32c.Update(crc, p)
 	}
 	binary.BigEndian.PutUint32(h[4:], crc)
 	h[8] = kind
@@ -44,7 +42,7 @@ func (f *frameReader) parseHeader(h []byte) (kind byte, size int, crc, sum uint3
 	_ = h[frameHeader-1]
 	copy(f.head[:4], h)
 	f.head[4] = h[8]
-	return h[8], int(binary.BigEndian.Uint32(h)), binary.BigEndian.Uint32(h[4:]), crc32.Update(0, castagnoli, f.head[:])
+	return h[8], int(binary.BigEndian.Uint32(h)), binary.BigEndian.Uint32(h[4:]), crc32c.Update(0, f.head[:])
 }
 
 // appendFrame adds a whole frame to dst.
@@ -117,7 +115,7 @@ func (f *frameReader) next() (kind byte, payload []byte, err error) {
 		f.skip = 0
 		return 0, nil, err
 	}
-	if crc32.Update(sum, castagnoli, payload) != want {
+	if crc32c.Update(sum, payload) != want {
 		return 0, nil, fmt.Errorf("%w: checksum mismatch in a frame of kind %d and %d bytes", errFrame, kind, size)
 	}
 	return kind, payload, nil
@@ -136,9 +134,9 @@ func (f *frameReader) free() {
 }
 
 // large reads a payload that does not fit into the buffer. Its own grows as bytes come in, so that a length alone takes no
-// memory.
+// memory. The first size holds a full group commit, which would otherwise be copied.
 func (f *frameReader) large(size int) ([]byte, error) {
-	f.held = memory.NewBlock(min(size, 4<<20))
+	f.held = memory.NewBlock(min(size, 6<<20))
 	for n := 0; ; {
 		b := f.held.Bytes
 		m, err := io.ReadFull(f.r, b[n:])
