@@ -66,7 +66,9 @@ func (c *checkpointer) runLocked(final bool) error {
 	c.writes.commitMu.Lock()
 	lsn := c.writes.journal.LSN
 	list, blocked := c.writes.capture()
+	c.writes.checkpointing = true
 	c.writes.commitMu.Unlock()
+	defer c.writes.endCheckpoint()
 	if len(list) > 0 {
 		c.flushAll(list)
 		defer func() { c.metrics.checkpoints.Observe(time.Since(began).Seconds()) }()
@@ -226,6 +228,7 @@ type logFlush struct {
 type segmentFlush struct {
 	seg       *segment.Segment
 	size      int64
+	synced    int64
 	fresh     bool
 	saveIndex bool // its index is due to be saved
 }
@@ -240,7 +243,7 @@ func (l *log) capture() *logFlush {
 		// An index gains one entry per interval, so it is saved no more often than that.
 		save := seg.Size/interval > seg.Synced/interval || i < len(l.segs)-1 || seg.Direct
 		seg.Direct = false
-		f.segs = append(f.segs, segmentFlush{seg: seg, size: seg.Size, fresh: seg.Fresh, saveIndex: save})
+		f.segs = append(f.segs, segmentFlush{seg: seg, size: seg.Size, synced: seg.Synced, fresh: seg.Fresh, saveIndex: save})
 	}
 	return f
 }
@@ -351,7 +354,7 @@ func (c *checkpointer) flushSegment(l *log, fs segmentFlush, flush bool) error {
 		return fmt.Errorf("write segment %d of %s: %w", fs.seg.Base, l.id, err)
 	}
 	if flush {
-		if err := h.Sync(); err != nil {
+		if err := h.Flush(); err != nil {
 			l.mu.Lock()
 			l.markSuspect()
 			l.mu.Unlock()
@@ -365,7 +368,7 @@ func (c *checkpointer) flushSegment(l *log, fs segmentFlush, flush bool) error {
 		withLog(c.logger.Warn().Err(err), l.id).Msg("failed to save index")
 	}
 	keep := max(1<<20, keepCached/int64(max(1, c.logs.count())))
-	if cold := min(fs.size-keep, c.files.FirstPinned(fs.seg)); cold > 0 && fs.seg.Synced < cold {
+	if cold := min(fs.size-keep, c.files.FirstPinned(fs.seg)); cold > 0 && fs.synced < cold {
 		h.DontNeed(0, cold)
 	}
 	return nil

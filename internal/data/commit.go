@@ -96,9 +96,13 @@ func (c *committer) commit(appends []*Append) {
 	}
 	c.gather(appends)
 	c.admit()
-	// The kernel reports a writeback error to only one fsync, so a checkpoint must not run meanwhile.
-	direct := c.journaled && c.preferDirect() && c.checkpoints.flushMu.TryLock()
-	c.journaled = c.journaled && !direct
+	locked := false
+	if c.journaled && c.preferDirect() {
+		// A direct commit excludes the holders of flushMu, except a checkpoint. Journaling large commits
+		// while one runs would fill the journal, and so keep checkpoints running.
+		locked = c.checkpoints.flushMu.TryLock()
+		c.journaled = !locked && !c.writes.checkpointing
+	}
 	for i := range c.parts {
 		if p := &c.parts[i]; p.err == nil {
 			p.err = c.prepare(p)
@@ -118,7 +122,7 @@ func (c *committer) commit(appends []*Append) {
 		}
 	}
 	moved := c.finish()
-	if direct {
+	if locked {
 		c.checkpoints.flushMu.Unlock()
 	}
 	c.writes.commitMu.Unlock()
@@ -363,6 +367,10 @@ var ErrMisplaced = errors.New("record batch is misplaced")
 // At that size, one fsync per log is cheaper than writing every byte twice.
 const defaultDirectBytes = 512 << 10
 
+// commitWorkers is how many segments a direct commit syncs at once. Producers wait for all of them,
+// so on a slow disk each further round adds a sync to their latency.
+const commitWorkers = 16
+
 // preferDirect reports whether the gathered commit is cheaper without the journal.
 func (c *committer) preferDirect() bool {
 	var total int64
@@ -377,11 +385,11 @@ func (c *committer) preferDirect() bool {
 func (c *committer) syncParts() {
 	errs := make([]error, len(c.parts))
 	var workers errgroup.Group
-	workers.SetLimit(c.cfg.workers)
+	workers.SetLimit(c.cfg.commitWorkers)
 	for i := range c.parts {
 		if p := &c.parts[i]; p.err == nil {
 			workers.Go(func() error {
-				if errs[i] = p.handle.Sync(); errs[i] == nil && p.seg.Fresh {
+				if errs[i] = p.handle.Flush(); errs[i] == nil && p.seg.Fresh {
 					errs[i] = c.dir.SyncDirs(p.log.id, p.log.newDir)
 				}
 				p.flushed = errs[i] == nil

@@ -135,6 +135,9 @@ func (c *committer) write(p *part) error {
 		err = p.handle.WriteV(p.bufs, p.pos)
 	}
 	if err == nil {
+		if c.cfg.Flush == FlushAlways && !c.journaled { // the disk works while the next part is copied
+			p.handle.StartWriteback(p.pos, p.size)
+		}
 		return nil
 	}
 	c.metrics.failures.Inc()

@@ -72,9 +72,10 @@ type Config struct {
 	// may read the store, and may return a lower start to keep records for now.
 	BeforeRetain func(log topology.LogID, start topology.Offset) topology.Offset
 
-	directBytes int64 // see defaultDirectBytes
-	workers     int   // concurrent segment syncs; default 4
-	sortEntries int   // entries that a compaction sort holds in memory; tests lower it
+	directBytes   int64 // see defaultDirectBytes
+	workers       int   // concurrent segment syncs of a checkpoint; default 4
+	commitWorkers int   // and of a direct commit; default 16
+	sortEntries   int   // entries that a compaction sort holds in memory; tests lower it
 }
 
 const (
@@ -103,6 +104,7 @@ func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 	setDefault(&cfg.MaxOpenFiles, defaultMaxOpenFiles)
 	setDefault(&cfg.directBytes, defaultDirectBytes)
 	setDefault(&cfg.workers, flushWorkers)
+	setDefault(&cfg.commitWorkers, commitWorkers)
 	setDefault(&cfg.JournalBytes, max(minJournalBytes, min(defaultJournalBytes, space.Total/32)))
 	if cfg.JournalBytes < minJournalBytes {
 		return cfg, fmt.Errorf("data: invalid journal size %d: must be at least %d bytes", cfg.JournalBytes, minJournalBytes)
@@ -124,7 +126,7 @@ func setDefault[T int | int64 | time.Duration](field *T, value T) {
 
 // Sequential makes the store sync one segment at a time, so that a simulation is deterministic.
 func (cfg Config) Sequential() Config {
-	cfg.workers = 1
+	cfg.workers, cfg.commitWorkers = 1, 1
 	return cfg
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -44,6 +45,9 @@ type sim struct {
 	faults  float64         // chance that a step fails
 	bad     *topology.LogID // fails at every step; nil none
 	log     strings.Builder
+
+	checkpointing bool  // in s.checkpoint, before its interleaved commit
+	commitLimit   int64 // of the bytes of a commit; 0 none
 }
 
 // simBegan is when the clock of a sim begins.
@@ -54,7 +58,7 @@ func newSim(t *testing.T, seed uint64, flush data.FlushPolicy) *sim {
 	s.fs = memfs.New(seed, 64<<20)
 	s.kv = memfs.NewKV(s.fs)
 	s.cfg = data.Config{
-		Dir: "/data", FS: s.fs, KV: s.kv, Now: func() time.Time { return s.now }, Flush: flush,
+		Dir: "/data", FS: interleavingFS{s.fs, s}, KV: s.kv, Now: func() time.Time { return s.now }, Flush: flush,
 		SegmentBytes: 2000 + s.rng.Int64N(4000), IndexInterval: 200 + s.rng.IntN(800), JournalBytes: 64<<10 + s.rng.Int64N(32<<10), ReserveBytes: 64 << 10,
 		MaxOpenFiles: 1 + s.rng.IntN(6),
 		Policy: func(id uuid.UUID) (data.Policy, bool) {
@@ -69,6 +73,7 @@ func newSim(t *testing.T, seed uint64, flush data.FlushPolicy) *sim {
 		s.cfg.IndexInterval, s.cfg.MaxOpenFiles = 4<<10, 1
 	}
 	s.cfg.Replicated = s.rng.IntN(2) == 0
+	s.fs.SetDirectBlock([]int64{vfs.BlockSize, vfs.BlockSize, vfs.BlockSize, 0, 4 * vfs.BlockSize}[seed%5])
 	data.SerialFlush(&s.cfg)
 	if seed%2 == 1 {
 		data.DirectFrom(&s.cfg, 800)
@@ -140,10 +145,14 @@ func (s *sim) commit() {
 	var round []*data.Append
 	var tags []string
 	next := map[topology.LogID]topology.Offset{}
+	var size int64
 	for range 1 + s.rng.IntN(6) {
 		s.serial++
 		tags = append(tags, fmt.Sprint("c", s.serial))
 		a := &data.Append{Log: s.someLog(), Version: s.version, Batch: s.newBatch(tags[len(tags)-1]), Internal: s.rng.IntN(5) == 0}
+		if size += int64(len(a.Batch)) + 200; s.commitLimit > 0 && size > s.commitLimit {
+			break
+		}
 		if s.cfg.Replicated {
 			s.place(a, next)
 		}
@@ -178,8 +187,26 @@ func (s *sim) commit() {
 	}
 }
 
+// interleavingFS runs group commits in the middle of the simulation's checkpoints.
+type interleavingFS struct {
+	vfs.FS
+	s *sim
+}
+
+func (f interleavingFS) SyncDir(name string) error {
+	// A commit that found the journal full would wait for this checkpoint.
+	if s := f.s; s.checkpointing && s.cfg.Flush == data.FlushAlways && !s.fs.Crashed() && s.store.JournalSpace() > 2<<10 {
+		s.checkpointing, s.commitLimit = false, s.store.JournalSpace()
+		s.commit()
+		s.commitLimit = 0
+	}
+	return f.FS.SyncDir(name)
+}
+
 func (s *sim) checkpoint() {
+	s.checkpointing = true
 	err := s.store.Checkpoint()
+	s.checkpointing = false
 	s.note("checkpoint: %v", err)
 	if err == nil {
 		s.flushed()

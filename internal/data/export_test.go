@@ -30,7 +30,10 @@ func IndexFile(base int64, entries [][3]int64) []byte {
 func (s *Store) ZeroJournal() { s.checkpoints.zeroJournal(0) }
 
 // SerialFlush lets checkpoints flush one segment after the other, in an order that a seed replays.
-func SerialFlush(cfg *Config) { cfg.workers = 1 }
+func SerialFlush(cfg *Config) { *cfg = cfg.Sequential() }
+
+// JournalSpace returns the size of the largest journal record that needs no checkpoint.
+func (s *Store) JournalSpace() int64 { return s.writes.journal.Available() }
 
 // SpillEarly makes compaction sort on disk even for small logs.
 func SpillEarly(cfg *Config) { cfg.sortEntries = 40 }

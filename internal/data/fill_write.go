@@ -28,11 +28,13 @@ func (m overwrite) write(l *log) error {
 	if err := h.WriteV(bufs, pos); err != nil {
 		return err
 	}
-	if err := h.Sync(); err != nil {
-		return err
-	}
+	err = h.Flush()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if err != nil { // appends to the same file may be lost too
+		l.markSuspect()
+		return err
+	}
 	i := slices.Index(l.damaged, d)
 	if i < 0 {
 		return nil

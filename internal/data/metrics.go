@@ -46,6 +46,7 @@ func newMetrics(s *Store) *metrics {
 			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Total) }),
 			gauge("skein_disk_reserve_bytes", "Size of the reserve file.", func() float64 { return float64(s.reserve.Usage().Reserve) }),
 			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return boolGauge(s.reserve.Usage().Full) }),
+			gauge("skein_journal_direct_io", "1 if the commit journal is written with direct I/O, 0 if it is buffered or unused.", func() float64 { return boolGauge(s.writes.directJournal()) }),
 			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.writes.failedLogs()) }),
 			gauge("skein_logs", "Partition logs stored on this broker.", func() float64 { return float64(s.logs.count()) }),
 			gauge("skein_log_tail_cache_bytes", "Memory for batches that consumers at the end of a log share; at most 4 MiB.", func() float64 { return float64(s.tails.bytes()) }),

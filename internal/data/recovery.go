@@ -331,7 +331,8 @@ func (rec *recovery) logReport() {
 		event = rec.logger.Error()
 	}
 	event.Bool("clean", r.Clean).Int("logs", r.Logs).Int("rounds", r.JournalRecords).Int64("bytes", r.JournalBytes).
-		Int64("cut", r.TruncatedBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.CheckpointsLost).Dur("took", r.Took).Msg("data directory opened")
+		Int64("cut", r.TruncatedBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.CheckpointsLost).
+		Bool("directIO", rec.writes.directJournal()).Dur("took", r.Took).Msg("data directory opened")
 }
 
 // maxReported bounds the lists of a RecoveryReport, but not its counts.

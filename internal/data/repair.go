@@ -126,7 +126,9 @@ func (r *repairer) repairLog(l *log) error {
 		if err := r.rewrite(l, seg, untils[i], spans); err != nil {
 			return fmt.Errorf("repair segment %d of %s: %w", seg.Base, l.id, err)
 		}
-		seg.DropBuffer()
+	}
+	for _, seg := range segs {
+		seg.Repaired()
 	}
 	if len(segs) == 0 {
 		return nil

@@ -22,6 +22,8 @@ type writeState struct {
 	journalErr error  // the journal failure for which all logs reject appends
 	closed     bool
 	buffered   int64 // bytes added to write buffers since the last checkpoint began
+
+	checkpointing bool // flushMu is held by a checkpoint
 }
 
 // fail makes a log reject appends until it is repaired. The caller holds commitMu.
@@ -33,6 +35,19 @@ func (w *writeState) fail(l *log, err error) {
 	l.failed = err
 	w.markDirty(l)
 	signal(w.events.repairDue)
+}
+
+func (w *writeState) endCheckpoint() {
+	w.commitMu.Lock()
+	defer w.commitMu.Unlock()
+	w.checkpointing = false
+}
+
+// directJournal reports whether the journal bypasses the page cache.
+func (w *writeState) directJournal() bool {
+	w.commitMu.Lock()
+	defer w.commitMu.Unlock()
+	return w.cfg.Flush == FlushAlways && w.journal.Direct()
 }
 
 func (w *writeState) dirtyLogs() int {
@@ -69,6 +84,11 @@ func (w *writeState) recordFlushed(list []*logFlush) error {
 	defer w.commitMu.Unlock()
 	var first error
 	for _, f := range list {
+		if f.err == nil && f.log.failed != nil { // a direct commit may have received this sync's error
+			f.err = f.log.failed
+			first = cmp.Or(first, f.err)
+			continue
+		}
 		if f.err != nil {
 			w.metrics.failures.Inc()
 			w.fail(f.log, f.err)

@@ -25,7 +25,7 @@ func (j *Journal) findCarried() error {
 		} else if err != nil {
 			return err
 		}
-		f, err := j.open(j.name(i), FileStart, false)
+		f, err := j.open(j.name(i), FileStart, false, new(staging))
 		if err != nil {
 			return err
 		}
@@ -82,6 +82,7 @@ func (j *Journal) CarryOver(lsn, skip uint64, failed map[topology.LogID]uint64, 
 	if len(needed) == 0 {
 		return nil, nil
 	}
+	size = alignUp(size)
 	if err := ensureSpace(size); err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func (j *Journal) newCarried(size int64) (*File, error) {
 		if slices.ContainsFunc(j.carried, func(f *File) bool { return f.Name == name }) {
 			continue
 		}
-		f, err := j.open(name, size, true)
+		f, err := j.open(name, size, true, new(staging)) // commits continue meanwhile
 		if err != nil {
 			return nil, err
 		}

@@ -2,8 +2,8 @@ package journal
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -19,8 +19,6 @@ const (
 	headerCopyAt     = 2048 // position of the second copy of the file header
 	fileHeaderSize   = 16
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Kinds of journal records.
 const (
@@ -95,13 +93,13 @@ func (h recordHeader) put(b []byte, salt uint32) {
 	binary.BigEndian.PutUint32(b[12:], uint32(h.Count))
 	binary.BigEndian.PutUint64(b[16:], h.LSN)
 	binary.BigEndian.PutUint32(b[24:], h.crc)
-	binary.BigEndian.PutUint32(b[28:], crc32.Update(salt, castagnoli, b[:28]))
+	binary.BigEndian.PutUint32(b[28:], crc32c.Update(salt, b[:28]))
 }
 
 // decodeRecordHeader decodes a header, and reports whether it is valid for a file with that salt.
 func decodeRecordHeader(b []byte, salt uint32) (recordHeader, bool) {
 	_ = b[RecordHeaderSize-1]
-	if binary.BigEndian.Uint32(b) != recordMagic || crc32.Update(salt, castagnoli, b[:28]) != binary.BigEndian.Uint32(b[28:]) {
+	if binary.BigEndian.Uint32(b) != recordMagic || crc32c.Update(salt, b[:28]) != binary.BigEndian.Uint32(b[28:]) {
 		return recordHeader{}, false
 	}
 	h := recordHeader{

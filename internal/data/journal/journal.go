@@ -9,7 +9,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
@@ -32,15 +32,17 @@ type Journal struct {
 	LSN         uint64        // of the last record written or attempted
 	Released    atomic.Uint64 // records up to here are covered by checkpoints
 
-	kind byte     // of the record being built
-	meta []byte   // its header and entries
-	bufs [][]byte // a slot for meta, then its batches
+	kind  byte     // of the record being built
+	meta  []byte   // its header and entries
+	bufs  [][]byte // a slot for meta, then its batches
+	stage staging
 }
 
 // File is one journal file. last is the LSN of its last record, or 0.
 type File struct {
 	vfs.File
 	Name       string
+	w          blockWriter
 	salt       uint32
 	size       int64
 	pos        int64 // where the next record goes
@@ -51,22 +53,25 @@ type File struct {
 	zeroing   bool // out of rotation; see BeginZeroing
 }
 
+// limit returns the position up to which records may be written: the end of the last full block.
+func (f *File) limit() int64 { return alignDown(f.size) }
+
 // MaxRecord returns the size limit of a record with batches. Larger commits must be direct.
 func (j *Journal) MaxRecord() int64 { return j.Capacity() / 2 }
 
 // Capacity returns the space for records in the smallest file.
-func (j *Journal) Capacity() int64 { return min(j.files[0].size, j.files[1].size) - FileStart }
+func (j *Journal) Capacity() int64 { return min(j.files[0].limit(), j.files[1].limit()) - FileStart }
 
 // Available returns the size of the largest record that fits into the active file.
 func (j *Journal) Available() int64 {
-	return min(j.MaxRecord(), j.files[j.active].size-j.files[j.active].pos)
+	return min(j.MaxRecord(), j.files[j.active].limit()-j.files[j.active].pos)
 }
 
 // Reserve makes space for a record of n bytes, switching files if necessary. It fails if the next file
 // has unreleased records: the caller must checkpoint first.
 func (j *Journal) Reserve(n int64) (ok, switched bool) {
 	f := j.files[j.active]
-	fits := f.pos+n <= f.size
+	fits := f.pos+n <= f.limit()
 	if fits && !j.switchEarly {
 		return true, false
 	}
@@ -109,14 +114,14 @@ func (j *Journal) Commit() error {
 func (f *File) write(kind byte, lsn uint64, meta []byte, bufs [][]byte) error {
 	h := recordHeader{Kind: kind, Count: (len(meta) - RecordHeaderSize) / EntrySize, LSN: lsn}
 	bufs[0] = meta
-	h.crc = crc32.Checksum(meta[RecordHeaderSize:], castagnoli)
+	h.crc = crc32c.Checksum(meta[RecordHeaderSize:])
 	h.Length = len(meta) - RecordHeaderSize
 	for _, b := range bufs[1:] {
-		h.crc = crc32.Update(h.crc, castagnoli, b)
+		h.crc = crc32c.Update(h.crc, b)
 		h.Length += len(b)
 	}
 	h.put(meta, f.salt)
-	if err := f.WriteSync(bufs, f.pos); err != nil {
+	if err := f.w.append(bufs, RecordHeaderSize+int64(h.Length), f.pos); err != nil {
 		return fmt.Errorf("journal record %d: %w", lsn, err)
 	}
 	f.pos += RecordHeaderSize + int64(h.Length)
@@ -134,7 +139,7 @@ func Open(fsys vfs.FS, dir string, size int64, create bool) (*Journal, error) {
 		}
 	}
 	for i := range fileCount {
-		f, err := j.open(j.name(i), size, false)
+		f, err := j.open(j.name(i), size, false, &j.stage)
 		if err != nil {
 			return nil, errors.Join(err, j.Close())
 		}
@@ -153,7 +158,7 @@ func Open(fsys vfs.FS, dir string, size int64, create bool) (*Journal, error) {
 func (j *Journal) name(i int) string { return filepath.Join(j.dir, strconv.Itoa(i)+".journal") }
 
 // open opens or creates one file. With replace, it removes an existing one first.
-func (j *Journal) open(name string, size int64, replace bool) (*File, error) {
+func (j *Journal) open(name string, size int64, replace bool, stage *staging) (*File, error) {
 	if replace {
 		if err := vfs.RemoveIfExists(j.fs, name); err != nil {
 			return nil, err
@@ -163,9 +168,12 @@ func (j *Journal) open(name string, size int64, replace bool) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
-	f := &File{File: file, Name: name, pos: FileStart}
-	if err := j.loadHeader(f, size); err != nil {
-		_ = file.Close()
+	f := &File{File: file, Name: name, pos: FileStart, w: blockWriter{out: file, stage: stage}}
+	if err = f.openDirect(j.fs); err == nil {
+		err = j.loadHeader(f, size)
+	}
+	if err != nil {
+		_ = f.Close()
 		return nil, fmt.Errorf("open journal %s: %w", name, err)
 	}
 	return f, nil
@@ -186,7 +194,7 @@ func (j *Journal) loadHeader(f *File, size int64) error {
 	blank := true
 	for _, head := range [][]byte{start[:fileHeaderSize], start[headerCopyAt:]} {
 		blank = blank && [fileHeaderSize]byte(head) == [fileHeaderSize]byte{}
-		if binary.BigEndian.Uint32(head) != fileMagic || binary.BigEndian.Uint32(head[12:]) != crc32.Checksum(head[:12], castagnoli) {
+		if binary.BigEndian.Uint32(head) != fileMagic || binary.BigEndian.Uint32(head[12:]) != crc32c.Checksum(head[:12]) {
 			continue
 		}
 		if v := binary.BigEndian.Uint32(head[4:]); v != version {
@@ -215,18 +223,24 @@ func (f *File) format(size int64) error {
 	binary.BigEndian.PutUint32(head[:], fileMagic)
 	binary.BigEndian.PutUint32(head[4:], version)
 	_, _ = rand.Read(head[8:12]) // never fails
-	binary.BigEndian.PutUint32(head[12:], crc32.Checksum(head[:12], castagnoli))
+	binary.BigEndian.PutUint32(head[12:], crc32c.Checksum(head[:12]))
 	f.size, f.salt = max(size, f.size), binary.BigEndian.Uint32(head[8:])
 	f.unreadable, f.unwritten = false, true
 	return f.writeHeader(head)
 }
 
 // writeHeader durably writes two copies of the header, because no record is readable without it.
+// It is the first write to a file, and so finds out whether direct I/O works.
 func (f *File) writeHeader(head [fileHeaderSize]byte) error {
 	var start [headerCopyAt + fileHeaderSize]byte
 	copy(start[:], head[:])
 	copy(start[headerCopyAt:], head[:])
-	return f.WriteSync([][]byte{start[:]}, 0)
+	write := func() error { return f.w.append([][]byte{start[:]}, int64(len(start)), 0) }
+	if err := write(); !f.w.direct || !rejectsDirect(err) {
+		return err
+	}
+	f.closeDirect()
+	return write()
 }
 
 // Unreadable reports whether the header of a file is corrupt.
@@ -249,7 +263,7 @@ func (j *Journal) FormatUnreadable() error {
 // Recreate replaces the files after a failure. All records must be released. LSNs continue.
 func (j *Journal) Recreate() error {
 	for i, old := range j.files {
-		f, err := j.open(old.Name, j.size, true)
+		f, err := j.open(old.Name, j.size, true, &j.stage)
 		if err != nil {
 			return err
 		}
@@ -291,13 +305,13 @@ func (j *Journal) BeginZeroing(after int64) *File {
 
 // Zero durably overwrites the record area with zeros.
 func (f *File) Zero() error {
-	zeros := make([]byte, 1<<20)
-	for at := int64(FileStart); at < f.size; at += int64(len(zeros)) {
-		if err := f.WriteV([][]byte{zeros[:min(int64(len(zeros)), f.size-at)]}, at); err != nil {
+	zeros := vfs.AlignedBuffer(1 << 20)
+	for at := int64(FileStart); at < f.limit(); at += int64(len(zeros)) {
+		if err := f.w.out.WriteV([][]byte{zeros[:min(int64(len(zeros)), f.limit()-at)]}, at); err != nil {
 			return err
 		}
 	}
-	return f.Sync()
+	return f.w.out.Sync()
 }
 
 // EndZeroing returns f to rotation. If it was zeroed, it takes over early from a new active file,

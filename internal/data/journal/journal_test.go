@@ -99,6 +99,8 @@ func (memFile) Allocate(int64) error { return fs.ErrPermission }
 
 func (f memFile) Size() (int64, error) { return f.Reader.Size(), nil }
 
+func (memFile) StartWriteback(int64, int64) {}
+
 func (memFile) DontNeed(int64, int64) {}
 
 func (memFile) DiscardPrefix(int64) error { return nil }

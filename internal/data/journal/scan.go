@@ -6,11 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"sort"
 
+	"github.com/skeinmq/skein/internal/crc32c"
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -115,7 +115,7 @@ func (r Record) Read(buf []byte) ([]Item, []byte, error) {
 	if n, err := r.File.ReadAt(buf, r.pos+RecordHeaderSize); n < len(buf) {
 		return nil, buf, cmp.Or(vfs.IgnoreEOF(err), ErrCorrupt)
 	}
-	if crc32.Checksum(buf, castagnoli) != r.crc {
+	if crc32c.Checksum(buf) != r.crc {
 		return nil, buf, ErrCorrupt
 	}
 	items, batches := make([]Item, r.Count), buf[r.Count*EntrySize:]

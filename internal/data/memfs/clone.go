@@ -11,7 +11,7 @@ import (
 func (f *FS) Clone(seed uint64) (*FS, []*KV) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	c := &FS{rng: rand.New(rand.NewPCG(seed, 0)), root: f.root.clone(), capacity: f.capacity, used: f.used, boot: f.boot}
+	c := &FS{rng: rand.New(rand.NewPCG(seed, 0)), root: f.root.clone(), capacity: f.capacity, used: f.used, boot: f.boot, directBlock: f.directBlock}
 	for _, kv := range f.kvs {
 		c.kvs = append(c.kvs, &KV{fs: c, seen: maps.Clone(kv.seen), durable: maps.Clone(kv.seen)})
 	}

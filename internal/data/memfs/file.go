@@ -4,6 +4,9 @@ import (
 	"io"
 	"slices"
 	"syscall"
+	"unsafe"
+
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 // file implements vfs.File.
@@ -13,6 +16,7 @@ type file struct {
 	name   string
 	epoch  int
 	closed bool
+	direct bool
 }
 
 // enter begins an operation. The caller holds the lock of the FS.
@@ -60,7 +64,18 @@ func (f *file) WriteSync(bufs [][]byte, off int64) error {
 	return f.sync()
 }
 
+// aligned reports whether direct I/O accepts a write.
+func (f *file) aligned(bufs [][]byte, off int64) bool {
+	block := f.fs.directBlock
+	return block > 0 && off%block == 0 && !slices.ContainsFunc(bufs, func(b []byte) bool {
+		return int64(len(b))%block != 0 || uintptr(unsafe.Pointer(unsafe.SliceData(b)))%vfs.BlockSize != 0
+	})
+}
+
 func (f *file) write(bufs [][]byte, off int64) error {
+	if f.direct && !f.aligned(bufs, off) {
+		return syscall.EINVAL
+	}
 	b := slices.Concat(bufs...)
 	partial, err := f.enter(OpWrite, len(b), off)
 	if err != nil {
@@ -192,6 +207,9 @@ func (f *file) Size() (int64, error) {
 	}
 	return int64(len(f.n.data)), nil
 }
+
+// StartWriteback implements vfs.File.
+func (f *file) StartWriteback(int64, int64) {}
 
 // DontNeed implements vfs.File.
 func (f *file) DontNeed(int64, int64) {}

@@ -49,24 +49,34 @@ type Op struct {
 
 // FS implements vfs.FS. Its zero value is not usable: see New.
 type FS struct {
-	mu       sync.Mutex
-	rng      *rand.Rand
-	root     *node
-	capacity int64
-	foreign  int64 // bytes that somebody else uses
-	used     int64
-	boot     int
-	epoch    int // grows with each restart: files opened before are dead
-	steps    int
-	crashAt  int // the step that crashes; 0 none
-	crashed  bool
-	fail     func(Op) error
-	kvs      []*KV
+	mu          sync.Mutex
+	rng         *rand.Rand
+	root        *node
+	capacity    int64
+	foreign     int64 // bytes that somebody else uses
+	used        int64
+	boot        int
+	epoch       int // grows with each restart: files opened before are dead
+	steps       int
+	crashAt     int // the step that crashes; 0 none
+	crashed     bool
+	fail        func(Op) error
+	kvs         []*KV
+	directBlock int64 // see SetDirectBlock
 }
 
 // New makes an empty file system of capacity bytes.
 func New(seed uint64, capacity int64) *FS {
-	return &FS{rng: rand.New(rand.NewPCG(seed, 0)), root: newDir(), capacity: capacity}
+	return &FS{rng: rand.New(rand.NewPCG(seed, 0)), root: newDir(), capacity: capacity, directBlock: vfs.BlockSize}
+}
+
+// SetDirectBlock sets the alignment that direct I/O requires, by default vfs.BlockSize. With 0 the
+// file system has no direct I/O. A direct write is otherwise like any other: until the Sync, a power
+// cut keeps any subset of its sectors.
+func (f *FS) SetDirectBlock(n int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.directBlock = n
 }
 
 // Fail sets the function that is asked before each step; the error it returns, if any, is the step's. A rejected write
@@ -327,6 +337,10 @@ func (f *FS) Open(name string, flag int) (vfs.File, error) {
 	if f.crashed {
 		return nil, ErrCrashed
 	}
+	direct := flag&vfs.Direct != 0
+	if direct && f.directBlock == 0 {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.EINVAL}
+	}
 	n, err := f.find(name)
 	if errors.Is(err, fs.ErrNotExist) && flag&os.O_CREATE != 0 {
 		dir, derr := f.find(path.Dir(name))
@@ -345,7 +359,7 @@ func (f *FS) Open(name string, flag int) (vfs.File, error) {
 	if n.isDir {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: syscall.EISDIR}
 	}
-	return &file{fs: f, n: n, name: name, epoch: f.epoch}, nil
+	return &file{fs: f, n: n, name: name, epoch: f.epoch, direct: direct}, nil
 }
 
 // MkdirAll implements vfs.FS.

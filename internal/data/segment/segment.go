@@ -6,6 +6,7 @@ package segment
 
 import (
 	"bytes"
+	"sync"
 	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/data/index"
@@ -27,6 +28,9 @@ type Segment struct {
 	buffer    atomic.Pointer[writeBuffer] // committed bytes that may not be in the file yet
 	handle    *Handle
 	drops     int // counts Cache.Drop calls; guarded by Cache.mu, like handle
+
+	flushMu  sync.Mutex
+	flushErr error // see Handle.Flush
 }
 
 // New returns a segment of size durable bytes, whose append times are unknown.
@@ -58,8 +62,24 @@ func (seg *Segment) Buffer(batches [][]byte, pos int64) {
 // Buffered reports whether the segment has a write buffer.
 func (seg *Segment) Buffered() bool { return seg.buffer.Load() != nil }
 
-// DropBuffer forgets the write buffer, once repair has written its bytes.
-func (seg *Segment) DropBuffer() { seg.buffer.Store(nil) }
+// Repaired forgets the write buffer and any failed Flush, once all bytes are durable again.
+func (seg *Segment) Repaired() {
+	seg.buffer.Store(nil)
+	seg.flushMu.Lock()
+	defer seg.flushMu.Unlock()
+	seg.flushErr = nil
+}
+
+// Flush syncs a segment that may have unflushed batches. The kernel reports a lost page to only one
+// sync (F21), so after a failure every Flush fails until the segment is Repaired.
+func (h *Handle) Flush() error {
+	h.seg.flushMu.Lock()
+	defer h.seg.flushMu.Unlock()
+	if h.seg.flushErr == nil {
+		h.seg.flushErr = h.Sync()
+	}
+	return h.seg.flushErr
+}
 
 // FlushBuffer writes the segment's write buffer to its file.
 func (h *Handle) FlushBuffer() error {

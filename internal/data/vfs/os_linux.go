@@ -16,6 +16,9 @@ const maxVector = 1024
 
 // openRegular is os.OpenFile without the five system calls that try to add the file to the poller.
 func openRegular(name string, flag int, perm os.FileMode) (*os.File, error) {
+	if flag&Direct != 0 {
+		flag = flag&^Direct | unix.O_DIRECT
+	}
 	for {
 		fd, err := unix.Open(name, flag|unix.O_CLOEXEC, uint32(perm))
 		if err == nil {
@@ -131,6 +134,10 @@ func (o *OSFile) Allocate(size int64) error {
 func (o *OSFile) DiscardPrefix(n int64) error {
 	const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 	return o.retry("punch hole in", func(fd int) error { return unix.Fallocate(fd, mode, 0, n) })
+}
+
+func (o *OSFile) StartWriteback(off, n int64) {
+	_ = unix.SyncFileRange(int(o.f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE)
 }
 
 func (o *OSFile) DontNeed(off, n int64) {

@@ -45,11 +45,17 @@ func (o *OSFile) WriteV(bufs [][]byte, off int64) error {
 	return nil
 }
 
-func (o *OSFile) Allocate(size int64) error { return o.fill(size) }
-func (o *OSFile) DiscardPrefix(int64) error { return errors.ErrUnsupported }
-func (o *OSFile) DontNeed(int64, int64)     {}
+func (o *OSFile) Allocate(size int64) error   { return o.fill(size) }
+func (o *OSFile) DiscardPrefix(int64) error   { return errors.ErrUnsupported }
+func (o *OSFile) DontNeed(int64, int64)       {}
+func (o *OSFile) StartWriteback(int64, int64) {}
 
-var openRegular = os.OpenFile
+func openRegular(name string, flag int, perm os.FileMode) (*os.File, error) {
+	if flag&Direct != 0 {
+		return nil, errors.ErrUnsupported
+	}
+	return os.OpenFile(name, flag, perm)
+}
 
 // CanSendFile reports whether OSFile.SendFile is implemented.
 const CanSendFile = false

@@ -11,7 +11,7 @@ import (
 
 // FS is a file system that is safe for concurrent use. Names and errors are those of package os.
 type FS interface {
-	// Open opens a file with os.O_RDONLY or os.O_RDWR, and optionally os.O_CREATE.
+	// Open opens a file with os.O_RDONLY or os.O_RDWR, and optionally os.O_CREATE or Direct.
 	Open(name string, flag int) (File, error)
 	// MkdirAll creates a directory and its parents. Each is durable after SyncDir of its parent.
 	MkdirAll(name string) error
@@ -55,6 +55,9 @@ type File interface {
 	// unchanged. The error wraps errors.ErrUnsupported if the file system cannot punch holes.
 	DiscardPrefix(n int64) error
 	Size() (int64, error)
+	// StartWriteback hints that n bytes from off are about to be synced. It neither waits for the disk
+	// nor hides an error from Sync.
+	StartWriteback(off, n int64)
 	// DontNeed hints that n bytes from off will not be read soon.
 	DontNeed(off, n int64)
 }
