@@ -2985,8 +2985,8 @@ components:
         resource:
           type: string
           enum: [topic, group, cluster, transactional-id, delegation-token, user]
-          description: Only Kafka clients can add ACLs for the last three, which have no effect.
-        name: { type: string, description: "A topic or group name, or `*` for all. Omit it for the cluster." }
+          description: Only Kafka clients can add ACLs for the last two, which have no effect.
+        name: { type: string, description: "A topic, group or transactional id, or `*` for all. Omit it for the cluster." }
         prefix: { type: boolean, description: Match all names that start with `name`. }
         operation:
           type: string

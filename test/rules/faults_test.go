@@ -195,5 +195,12 @@ var faults = []fault{
 	{"X6", "internal/txnlog/load.go", "= txnstate.Checkpoint{End: start}, start", "= txnstate.Checkpoint{End: start, Open: last.Open}, start", "TestX6MarkerBelowTheLogStartLeavesNothingOpen"},
 	{"X7", "internal/txnlog/outcomes.go", "at == r.end || c.From > covered", "at == r.end", "TestX7LostCheckpointFailsTheRead"},
 	{"X8", "internal/txnlog/sweep.go", "|| !txnstate.IsAbandoned(m, unfinished)", "|| txnstate.IsAbandoned(m, unfinished)", "TestX8LeaderAbortsWhatTheCoordinatorHasLost"},
+	{"X1", "internal/transactions/txnmachine/requests.go", "m.save(now, e) // before the markers", "defer m.save(now, e)", "TestX1MarkersFollowTheStoredDecision"},
+	{"X1", "internal/transactions/txnmachine/machine.go", "m.sendMarkers(e) // again", "", "TestX1MarkersFollowTheStoredDecision"},
+	{"X2", "internal/transactions/txnmachine/requests.go", "m.save(now, e) // before any write to p", "", "TestX2ParticipantsAreStored"},
+	{"X4", "internal/transactions/txnmachine/requests.go", "case claim != e.Producer:", "case claim.Epoch > e.Producer.Epoch:", "TestX4DelayedEndCannotEndTheNextTransaction"},
+	{"X4", "internal/transactions/txnmachine/requests.go", "if outcome == Fenced {", "if false {", "TestX4SuccessorFencesForGood"},
+	{"X4", "internal/transactions/txnmachine/requests.go", "e.Producer.Epoch == math.MaxInt16", "e.Producer.Epoch == math.MinInt16", "TestX4EpochOverflow"},
+	{"X8", "internal/transactions/txnmachine/machine.go", "e.Started = min(e.Started, now.UnixMilli())", "e.Started = now.UnixMilli()", "TestX8TimeoutSurvivesFailover"},
 	{"X9", "internal/kafkagroups/classic/transactions.go", "m.markers.add(now, t)", "", "TestX9CommitAfterItsMarkerIsRejected"},
 }
