@@ -28,6 +28,7 @@ import (
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/scrub"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/transactions"
 	"github.com/skeinmq/skein/internal/transport/guard"
@@ -48,6 +49,7 @@ type node struct {
 	db         *localdb.DB
 	store      *data.Store
 	cleaner    *compaction.Cleaner
+	scrubber   *scrub.Scrubber // nil if disabled
 	gossip     interbroker.Gossiper
 	replica    *replication.Runner
 	owner      *ownership.Runner
@@ -116,7 +118,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeCleaner, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -146,7 +148,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.runScrubber, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.runListeners,
 	)

@@ -32,7 +32,7 @@ var layers = [][]string{
 	{"internal/cli/bench", "internal/demo"},
 	{"internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/kafkagroups/classic", "internal/transactions/txnmachine", "internal/outbox/redo", "internal/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/transport/ingest", "internal/transport/guard"},
-	{"internal/admin", "internal/auth", "internal/kafkagroups", "internal/transactions", "internal/oidc", "internal/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/console", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/admin", "internal/auth", "internal/kafkagroups", "internal/transactions", "internal/oidc", "internal/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/console", "internal/lag/kafka", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }

@@ -1,0 +1,25 @@
+package node
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/scrub"
+)
+
+func (n *node) makeScrubber() (err error) {
+	if n.cfg.ScrubRate > 0 {
+		n.scrubber, err = scrub.New(scrub.Config{
+			Store: n.store, KV: n.db, Rate: n.cfg.ScrubRate, Interval: n.cfg.ScrubInterval,
+			Logger: n.component("scrub"), Registerer: n.registry,
+		})
+	}
+	return err
+}
+
+func (n *node) runScrubber(ctx context.Context) error {
+	if n.scrubber == nil {
+		<-ctx.Done()
+		return nil
+	}
+	return n.scrubber.Run(ctx)
+}
