@@ -18,6 +18,8 @@ tests:
       - {series: 'skein_log_failures_total{job="skein"}', values: 0x35 1x4}
       - {series: 'skein_log_damaged_records_total{job="skein"}', values: 0x35 1x4}
       - {series: 'skein_repair_lost_records_total{job="skein"}', values: 0x35 1x4}
+      - {series: 'skein_scrub_age_seconds{job="skein"}', values: 2000000x40}
+      - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 3000000x40}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 1x40}
       - {series: 'skein_pool_used{job="skein",pool="topics"}', values: 95x40}
@@ -48,6 +50,7 @@ tests:
           - {labels: '{alertname="SkeinDiskErrors"}', value: 1}
           - {labels: '{alertname="SkeinRecordsDamaged"}', value: 1}
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
+          - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
           - {labels: '{alertname="SkeinPoolExhausted"}', value: 3} # not the brief burst of read_bytes
@@ -71,6 +74,8 @@ tests:
       - {series: 'skein_log_failures_total{job="skein"}', values: 5x20 0x19}
       - {series: 'skein_log_damaged_records_total{job="skein"}', values: 5x20 0x19}
       - {series: 'skein_repair_lost_records_total{job="skein"}', values: 5x20 0x19}
+      - {series: 'skein_scrub_age_seconds{job="skein"}', values: 2000000x40}
+      - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 90000x40}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 2x40}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 0x37 1x2}
       - {series: 'skein_tls_expiry_timestamp_seconds{job="skein"}', values: 700000x40}

@@ -103,6 +103,14 @@ groups:
           summary: The broker found damaged records on its disk.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
 
+      - alert: SkeinScrubOverdue
+        expr: skein_scrub_age_seconds{job="skein"} > 14 * 86400 and skein_scrub_enabled_seconds{job="skein"} > 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker has not verified all its data in 14 days.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
+
       - alert: SkeinRecordsLost
         expr: >-
           increase(skein_repair_lost_records_total{job="skein"}[1h]) > 0
