@@ -22,10 +22,13 @@ func (n *node) makeReplication() (err error) {
 		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.size() && !n.gossip.IsHostUp(o) },
 		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
-		DrainRate:   n.drainRate,
-		Level:       func() topology.FeatureLevel { return n.levels.stored().Active },
-		Release:     func(batch []byte) { n.coalescer.Release(batch) },
-		OnAppended:  func(log topology.LogID, h recordbatch.Header, batch []byte) { n.coalescer.OnAppended(log, h, batch) },
+		DrainRate: n.drainRate,
+		Level:     func() topology.FeatureLevel { return n.levels.stored().Active },
+		Release:   func(batch []byte) { n.coalescer.Release(batch) },
+		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) {
+			n.coalescer.OnAppended(log, h, batch)
+			n.txnLogs.Appended(log, h, batch)
+		},
 		OnTruncated: func(log topology.LogID, end topology.Offset) { n.coalescer.OnTruncated(log, end) },
 		Logger:      n.log, Registerer: n.registry,
 	})

@@ -26,7 +26,7 @@ func (c *batchesCall) addTransactional(rb *batch, h *recordbatch.Header) error {
 	p := core.TxnProducer{TransactionalID: c.req.TransactionalID, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch}
 	switch {
 	case p.TransactionalID == "":
-		return txnlog.ErrNoTransactionalID
+		return fmt.Errorf("%w: a transactional batch requires one", core.ErrTxnForbidden)
 	case !rb.sequenced || len(c.transactional) > 0 && p != c.producer:
 		return core.ErrTxnProducerID
 	}

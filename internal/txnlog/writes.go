@@ -14,9 +14,6 @@ import (
 	"github.com/skeinmq/skein/internal/txnlog/txnstate"
 )
 
-// ErrNoTransactionalID rejects a transactional batch whose request does not name its producer.
-var ErrNoTransactionalID = fmt.Errorf("%w: a transactional batch requires a transactional id", topology.ErrForbidden)
-
 // Write is a transactional batch or a marker on its way to a log that this broker leads.
 type Write struct {
 	Log        topology.LogID

@@ -30,7 +30,7 @@ func (a produceAPI) describeProducers(ctx context.Context, c *call, req *kmsg.De
 			for _, pr := range producers {
 				p.ActiveProducers = append(p.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 					ProducerID: pr.ID, ProducerEpoch: int32(pr.Epoch), LastSequence: pr.LastSequence, LastTimestamp: pr.AppendTime,
-					CoordinatorEpoch: -1, CurrentTxnStartOffset: -1,
+					CoordinatorEpoch: -1, CurrentTxnStartOffset: int64(pr.TxnStart),
 				})
 			}
 			topic.Partitions = append(topic.Partitions, p)

@@ -29,16 +29,18 @@ func (a produceAPI) apis() []api {
 }
 
 var (
-	errMessageSets   = errors.New("message formats before Kafka 0.11 are not supported; use Produce version 3 or later")
-	errAcks          = errors.New("acks must be 0, 1 or all")
-	errTransactional = errors.New("transactions are not supported; unset transactional.id")
+	errMessageSets = errors.New("message formats before Kafka 0.11 are not supported; use Produce version 3 or later")
+	errAcks        = errors.New("acks must be 0, 1 or all")
 )
 
 var produceErrors = errorMap{
 	{errMessageSets, kerr.UnsupportedVersion},
 	{errAcks, kerr.InvalidRequiredAcks},
 	{core.ErrTxnForbidden, kerr.TransactionalIDAuthorizationFailed},
-	{errTransactional, kerr.TransactionalIDAuthorizationFailed}, // which no client retries
+	{core.ErrTxnState, kerr.InvalidTxnState},
+	{core.ErrTxnProducerID, kerr.InvalidProducerIDMapping},
+	{core.ErrTxnConcurrent, kerr.NotEnoughReplicas}, // as in Kafka: every client retries it
+	{core.ErrTxnCoordinator, kerr.NotEnoughReplicas},
 	{topology.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{topology.ErrNotEnoughCopies, kerr.NotEnoughReplicasAfterAppend},
 	{core.ErrStaleEpoch, kerr.InvalidProducerEpoch},
@@ -57,6 +59,9 @@ var produceErrors = errorMap{
 // Only acks=all is subject to min.insync.replicas.
 func (a produceAPI) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) finisher {
 	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved, Continued: c.continued, QuorumOnly: req.Acks != -1}
+	if req.TransactionID != nil {
+		r.TransactionalID, r.AddToTransaction = *req.TransactionID, req.Version >= 12
+	}
 	pending, err := a.cfg.Core.Appender.AppendBatches(ctx, c.caller, r)
 	c.reserved = r.Reserved
 	if err != nil {
@@ -86,8 +91,6 @@ func producedBatches(req *kmsg.ProduceRequest) []core.PartitionBatch {
 		err = errMessageSets
 	case req.Acks < -1 || req.Acks > 1:
 		err = errAcks
-	case req.TransactionID != nil && *req.TransactionID != "":
-		err = errTransactional
 	}
 	n := 0
 	for _, t := range req.Topics {
@@ -138,10 +141,10 @@ func produceResponse(req *kmsg.ProduceRequest, r *core.BatchesRequest) *kmsg.Pro
 		case b.Err == nil:
 			p.BaseOffset, p.LogAppendTime, p.LogStartOffset = int64(b.Offset), b.AppendTime, int64(b.LogStart)
 		case messages < maxProduceMessages:
-			p.ErrorCode, p.ErrorMessage = produceErrors.describe(b.Err)
+			p.ErrorCode, p.ErrorMessage = produceErrors.describe(inVersion(req.Version, b.Err))
 			messages++
 		default:
-			p.ErrorCode = produceErrors.code(b.Err)
+			p.ErrorCode = produceErrors.code(inVersion(req.Version, b.Err))
 		}
 		if invalid, ok := errors.AsType[recordbatch.RecordErrors](b.Err); ok {
 			p.LogStartOffset = int64(b.LogStart)
@@ -158,6 +161,17 @@ func produceResponse(req *kmsg.ProduceRequest, r *core.BatchesRequest) *kmsg.Pro
 	}
 	mergeResults(resp)
 	return resp
+}
+
+// inVersion gives a transactional error the code that later versions of Produce have for it (KIP-890).
+func inVersion(version int16, err error) error {
+	switch {
+	case version >= 11 && errors.Is(err, core.ErrTxnState):
+		return withCode(kerr.TransactionAbortable, err)
+	case version >= 12 && errors.Is(err, core.ErrTxnConcurrent):
+		return withCode(kerr.ConcurrentTransactions, err)
+	}
+	return err
 }
 
 // mergeResults leaves one entry for each topic and partition. A partition's first error prevails.

@@ -91,7 +91,7 @@ func TestProduceValidation(t *testing.T) {
 		"old magic":             {"t", patched(16, 1), kerr.InvalidRecord},
 		"broker attribute":      {"t", patched(21, 0x20), nil},
 		"unknown codec":         {"t", patched(22, 5), kerr.UnknownServerError},
-		"transactional":         {"t", patched(22, 0x10), kerr.InvalidRecord},
+		"transactional":         {"t", patched(22, 0x10), kerr.TransactionalIDAuthorizationFailed},
 		"control":               {"t", patched(22, 0x20), kerr.InvalidRecord},
 		"sparse":                {"t", patched(26, 1), kerr.InvalidRecord},
 		"broker's producer ID":  {"t", batchFrom(1<<62, 0, 0, record{}), kerr.InvalidRecord},
