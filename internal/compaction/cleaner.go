@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
@@ -38,10 +39,17 @@ type Cluster interface {
 	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 }
 
+// Transactions is the part of core.TxnLogs that compaction uses.
+type Transactions interface {
+	committed.Source
+	CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)
+}
+
 // Config configures a Cleaner. Only Logger and Registerer are optional.
 type Config struct {
-	Store   *data.Store
-	Cluster Cluster
+	Store        *data.Store
+	Cluster      Cluster
+	Transactions Transactions
 	// Pinned returns how long after its append a batch must stay unchanged for deduplication.
 	Pinned func(recordbatch.Header) time.Duration
 	Now    func() time.Time
@@ -152,6 +160,13 @@ func (c *Cleaner) lead(ctx context.Context, log topology.LogID, p Placement, pee
 	if err != nil {
 		return err
 	}
+	if current := store.Compaction(log).Target; target > current {
+		limit, err := c.cfg.Transactions.CompactionLimit(ctx, log, target)
+		if err != nil {
+			return deferIfTransient(err)
+		}
+		target = max(current, limit)
+	}
 	horizon := store.ExpiredTombstones(log)
 	for _, o := range p.Replicas {
 		horizon = min(horizon, peers[o].Expired)
@@ -178,7 +193,15 @@ func (c *Cleaner) lead(ctx context.Context, log topology.LogID, p Placement, pee
 
 func (c *Cleaner) compact(ctx context.Context, log topology.LogID, state *logState) error {
 	now := c.cfg.Now()
+	outcomes := committed.NewCursor(c.cfg.Transactions, log, c.cfg.Store.Compaction(log).Target)
 	return c.cfg.Store.Compact(ctx, log, data.CompactOptions{
+		Aborted: func(h recordbatch.Header) (bool, error) {
+			outcome, err := outcomes.Outcome(ctx, h)
+			if err == nil && outcome == committed.Undecided { // a new leader has yet to see the marker
+				err = data.ErrCompactionDeferred
+			}
+			return outcome == committed.Aborted, deferIfTransient(err)
+		},
 		Lost: func(gap data.OffsetRange) bool {
 			to, lost := c.cfg.Cluster.Lost(log, gap.From)
 			return lost && to >= gap.To
@@ -192,4 +215,12 @@ func (c *Cleaner) compact(ctx context.Context, log topology.LogID, state *logSta
 			return pinned
 		},
 	})
+}
+
+// deferIfTransient keeps a change of leader from counting as a failure.
+func deferIfTransient(err error) error {
+	if errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrNotLeader) {
+		return data.ErrCompactionDeferred
+	}
+	return err
 }

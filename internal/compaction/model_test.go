@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/compaction"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
@@ -34,6 +35,7 @@ type model struct {
 	history  []recordbatch.Record
 	calls    int
 	deleted  bool // the topic
+	transactions
 }
 
 type broker struct {
@@ -77,7 +79,7 @@ func (b *broker) start() {
 		Policy: func(uuid.UUID) (data.Policy, bool) { return policy, true },
 	})
 	b.m.must(err)
-	b.cleaner = compaction.New(compaction.Config{Store: b.store, Cluster: b, Now: now, Pinned: func(recordbatch.Header) time.Duration { return 0 }})
+	b.cleaner = compaction.New(compaction.Config{Store: b.store, Cluster: b, Transactions: b, Now: now, Pinned: func(recordbatch.Header) time.Duration { return 0 }})
 }
 
 func (b *broker) Placement(topology.LogID) (compaction.Placement, bool) {
@@ -120,7 +122,12 @@ func (m *model) produce() {
 		builder.Append(&r)
 		m.history = append(m.history, r)
 	}
-	m.replicas[0].append(base, builder.Seal(nil))
+	batch := builder.Seal(nil)
+	if m.open != nil {
+		m.joinTransaction(base, batch)
+		defer m.endTransaction(m.rng.Int64N(4))
+	}
+	m.replicas[0].append(base, batch)
 	m.replicas[0].store.SetHighWatermark(log, m.end())
 }
 
@@ -166,10 +173,12 @@ func (m *model) elect(b *broker) {
 	}
 }
 
-// records returns the stored records and whether they cover the whole log.
+// records returns the stored records that are committed, and whether they cover the whole log.
 func (b *broker) records() (all []recordbatch.Record, complete bool) {
-	for at := topology.Offset(0); at < b.store.Info(log).End; {
-		res, _, err := b.store.ReadTo(log, at, b.m.end(), 4096, nil)
+	for at := topology.Offset(0); at < min(b.store.Info(log).End, b.m.stable()); {
+		res, _, err := b.store.ReadTo(log, at, b.m.stable(), 4096, nil)
+		b.m.must(err)
+		_, err = committed.Filter(b.m.t.Context(), b.m, log, &res, false)
 		b.m.must(err)
 		for _, c := range res.Batches {
 			records, err := new(recordbatch.Decoder).Decode(c.Bytes)
@@ -195,8 +204,8 @@ func table(records []recordbatch.Record) map[string]string {
 // check verifies that a complete copy has every live key and no deleted one.
 func (b *broker) check() bool {
 	records, complete := b.records()
-	if complete && !maps.Equal(table(records), table(b.m.history)) {
-		b.m.t.Fatalf("broker %d has %v, want %v", b.ordinal, table(records), table(b.m.history))
+	if complete && !maps.Equal(table(records), table(b.m.committed())) {
+		b.m.t.Fatalf("broker %d has %v, want %v", b.ordinal, table(records), table(b.m.committed()))
 	}
 	return complete
 }
@@ -208,7 +217,7 @@ func (b *broker) checkServed() {
 	}
 	records, _ := b.records()
 	last := map[string]topology.Offset{}
-	for _, r := range b.m.history {
+	for _, r := range b.m.committed() {
 		last[string(r.Key)] = r.Offset
 	}
 	for _, peer := range b.m.replicas {
@@ -285,24 +294,31 @@ func (m *model) settle() {
 	m.t.FailNow()
 }
 
-// C3, C4 and C5 under lag, failover, replica changes, power cuts and bit rot.
+// C3, C4, C5 and X11 under lag, failover, replica changes, power cuts and bit rot. Seeds from 1000 on
+// have transactions.
 func TestDeletedKeysNeverReturn(t *testing.T) {
-	seeds := []uint64{1, 2, 3, 4, 29, 86} // in the last two, a merged batch spans a replica's end
+	seeds := []uint64{1, 2, 3, 4, 29, 86, 1000, 1001} // in 29 and 86, a merged batch spans a replica's end
 	for seed := uint64(100); seed < 600 && os.Getenv("SKEIN_SOAK") == "1"; seed++ {
-		seeds = append(seeds, seed)
+		seeds = append(seeds, seed, 1000+seed)
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			m := newModel(t, seed)
+			if seed >= 1000 {
+				m.open, m.void = map[int64][]topology.Offset{}, map[topology.Offset]bool{}
+			}
 			for range 500 {
 				m.step()
 			}
+			m.endTransaction(1)
+			m.endTransaction(2)
 			for range 10 {
 				m.now = m.now.Add(2 * time.Hour)
 				m.settle()
 			}
-			want := len(table(m.history))
-			if m.history[m.end()-1].Value == nil {
+			history := m.committed()
+			want := len(table(history))
+			if history[len(history)-1].Value == nil {
 				want++ // the last record always stays
 			}
 			for _, b := range m.replicas {

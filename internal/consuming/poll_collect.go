@@ -230,6 +230,7 @@ type readProgress struct {
 	reset   bool      // the offset was out of range and was reset to base
 	base    topology.Offset
 	failed  bool // there may be more, but it cannot be read
+	skipped bool // markers or aborted batches were read
 
 	retries []readRetry
 	more    bool // more retries are due
@@ -240,7 +241,7 @@ type readProgress struct {
 // read fills the body from one partition.
 func (c *collector) read(ctx context.Context, cl *claim) {
 	log := cl.topic.Log(cl.partition)
-	t := readProgress{next: cl.from, size: c.body.Mark(), many: allowsManyBatches(c.batching, c.dp.cfg.Logs.Info(log).HighWatermark-cl.from)}
+	t := readProgress{next: cl.from, size: c.body.Mark(), many: allowsManyBatches(c.batching, c.dp.reader.End(ctx, log, cl.from)-cl.from)}
 	c.fillRetries(ctx, cl, &t)
 	var err error
 	if !c.full {
@@ -250,7 +251,7 @@ func (c *collector) read(ctx context.Context, cl *claim) {
 		c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, t.next, err))
 		t.failed = true
 	}
-	c.recordDelivery(cl, &t, c.dp.cfg.Logs.Info(log).HighWatermark)
+	c.recordDelivery(cl, &t, c.dp.reader.End(ctx, log, t.next))
 }
 
 // maxSkips bounds the reads of one claim that find nothing to deliver, so that a poll ends.
@@ -284,13 +285,14 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	r, err := c.readLog(ctx, cl, log, t)
 	var out *topology.OutOfRange
 	if errors.As(err, &out) {
-		c.reset(cl, t, out)
+		c.reset(ctx, cl, t, out)
 		return true, nil
 	}
 	if err != nil {
 		return false, err
 	}
 	before := t.next
+	t.skipped = t.skipped || r.Removed > 0
 	c.recordDamage(cl, r.Damaged)
 	whole := c.appendRecords(cl, r.Batches, t)
 	if whole {
@@ -335,10 +337,10 @@ const defaultRecordSize = 1 << 10
 
 // reset handles an out-of-range offset (P9). After retention, reading resumes at the log start
 // regardless of the policy, so that no retained record is skipped.
-func (c *collector) reset(cl *claim, t *readProgress, out *topology.OutOfRange) {
+func (c *collector) reset(ctx context.Context, cl *claim, t *readProgress, out *topology.OutOfRange) {
 	to := out.Start
 	if cl.stored && t.next > out.Start {
-		to = resetOffset(c.ses.policy, out.Start, c.dp.cfg.Logs.Info(cl.topic.Log(cl.partition)).HighWatermark)
+		to = resetOffset(c.ses.policy, out.Start, c.dp.reader.End(ctx, cl.topic.Log(cl.partition), out.Start))
 	}
 	c.dp.log.Warn().Str("group", c.ses.group.name).Str("topic", cl.topic.Name).Int32("partition", int32(cl.partition)).
 		Int64("position", int64(t.next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
@@ -492,7 +494,7 @@ func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost in
 }
 
 // recordDelivery turns a read into a delivery, or discards it if the claim was revoked.
-func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark topology.Offset) {
+func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offset) {
 	g := c.ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -502,7 +504,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark top
 		c.discard(cl, t)
 		return
 	}
-	if t.next != highWatermark || t.failed || t.more {
+	if t.next != end || t.failed || t.more {
 		cl.feed.set(cl.partition)
 	}
 	if len(t.retries) > 0 {
@@ -539,7 +541,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, highWatermark top
 		// Only skipped records, so no ack is needed.
 		cur.next = t.next
 		c.dp.commits.commitOffset(c.ses, &d, t.next, offsets.BySkip)
-		if t.next != highWatermark && !t.failed && len(t.retries) == 0 {
+		if t.next != end && !t.failed && len(t.retries) == 0 {
 			c.ses.signal() // a long poll continues after the skipped range
 		}
 		return

@@ -133,7 +133,7 @@ const (
 )
 
 func newStorage(cfg *Config, m *metrics) (*fetch.Reader, *offsets.Store) {
-	read := fetch.Config{Logs: cfg.Logs, Memory: cfg.ResponseMemory, MaxRecordBytes: cfg.MaxRecordBytes}
+	read := fetch.Config{Logs: cfg.Logs, Transactions: cfg.Transactions, Memory: cfg.ResponseMemory, MaxRecordBytes: cfg.MaxRecordBytes}
 	if !cfg.Cluster.Standalone {
 		read.Remote = cfg.Cluster.Remote
 	}

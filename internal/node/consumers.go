@@ -21,7 +21,7 @@ func (n *node) makeConsumers() (err error) {
 		view.Standalone, view.Lease, view.Quorum, view.Generations, logs = true, soleLeader{c}, soleLeader{c}, soleLeader{c}, n.store
 	}
 	n.consumers, err = consuming.New(consuming.Config{
-		Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
+		Topics: n.catalogue, Logs: logs, Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
 		Cluster:     view,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
 		ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/upkeep"},
-	{"internal/apiclient"},
+	{"internal/apiclient", "internal/committed"},
 	{"internal/cli/bench", "internal/demo"},
 	{"internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/kafkagroups/classic", "internal/transactions/txnmachine", "internal/outbox/redo", "internal/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/transport/ingest", "internal/transport/guard"},
