@@ -182,7 +182,7 @@ func (f *batchFetch) resolve(r *partitionRead, t *topology.Topic) *topology.Topi
 		return t
 	}
 	r.BatchRead = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes, SendFile: f.SendFile, Committed: f.ReadCommitted}
-	r.ClientVerifies = f.ClientVerifies != nil && f.ClientVerifies(p)
+	r.MaySkipCheck, r.ClientVerifies = f.MaySkipCheck != nil && f.MaySkipCheck(p), f.ClientVerifies
 	return t
 }
 

@@ -71,8 +71,10 @@ type BatchFetch struct {
 	Followers bool
 	// Zone is where the client runs, or empty. It enables PartitionFetch.ReadFrom.
 	Zone string
-	// ClientVerifies, if set, reports whether the Files of a partition may be unverified.
-	ClientVerifies func(*PartitionFetch) bool
+	// MaySkipCheck, if set, reports whether a partition's Files need no verification by this fetch,
+	// provided that another read has verified them recently or ClientVerifies is set.
+	MaySkipCheck   func(*PartitionFetch) bool
+	ClientVerifies bool
 	// Session, if set, limits the fetch to the partitions that may have changed.
 	Session *FetchSession
 }

@@ -28,7 +28,7 @@ import (
 const (
 	stepBytes = 1 << 20 // verified between two pauses
 	// minStepBytes is the least that a step is charged, so that the rate also limits I/O on tiny logs.
-	minStepBytes = 32 << 10
+	minStepBytes = 128 << 10
 
 	startDelay = time.Minute // leaves the disk to recovery and catch-up
 	savePeriod = 30 * time.Second

@@ -26,8 +26,8 @@ type BatchRead struct {
 	MaxBytes  int
 	SendFile  bool // the result may have Files
 	Committed bool // skip aborted batches, and lower To to an open transaction
-	// ClientVerifies allows Files that the broker has not verified recently.
-	ClientVerifies bool
+	// MaySkipCheck allows Files that another read has verified recently, or any with ClientVerifies.
+	MaySkipCheck, ClientVerifies bool
 	BatchResult
 }
 
@@ -135,7 +135,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	}
 	defer slot.Release()
 	sendFile := r.SendFile && len(r.Runs) == 0
-	if sendFile {
+	if sendFile && r.MaySkipCheck {
 		if batches := b.readHeaders(r); len(batches) > 0 && pin(&b.pins, &batches[0]).File != nil {
 			return b.addPinned(r, batches), nil
 		}

@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"io"
 	"os"
-	"unsafe"
 )
 
-const (
-	uncachedAlign  = 4 << 10
-	uncachedWindow = 128 << 10
-)
+const uncachedWindow = 128 << 10
 
 // UncachedReader reads a file from the disk rather than the page cache, and adds nothing to the cache.
-// That holds only on Linux. Reads should be nearly sequential, and must not be concurrent.
+// Reads should be nearly sequential, and must not be concurrent.
 type UncachedReader struct {
 	file   File
 	window []byte // the file's bytes from at
@@ -22,13 +18,11 @@ type UncachedReader struct {
 
 // OpenUncached opens a file. It fails if the file system lacks direct I/O.
 func OpenUncached(fsys FS, name string) (*UncachedReader, error) {
-	f, err := fsys.Open(name, os.O_RDONLY|uncachedFlag)
+	f, err := fsys.Open(name, os.O_RDONLY|Direct)
 	if err != nil {
 		return nil, err
 	}
-	buf := make([]byte, uncachedWindow+uncachedAlign)
-	skip := -uintptr(unsafe.Pointer(&buf[0])) % uncachedAlign
-	return &UncachedReader{file: f, window: buf[skip:skip]}, nil
+	return &UncachedReader{file: f, window: AlignedBuffer(uncachedWindow)[:0]}, nil
 }
 
 // ReadAt implements io.ReaderAt.
@@ -36,7 +30,7 @@ func (r *UncachedReader) ReadAt(b []byte, off int64) (n int, _ error) {
 	for n < len(b) {
 		pos := off + int64(n)
 		if pos < r.at || pos >= r.at+int64(len(r.window)) {
-			r.at = pos - pos%uncachedAlign
+			r.at = pos - pos%BlockSize
 			got, err := r.file.ReadAt(r.window[:uncachedWindow], r.at)
 			// After a short read, the unaligned attempt to read the rest may fail instead of reporting the end.
 			if r.window = r.window[:got]; pos >= r.at+int64(got) {

@@ -114,8 +114,9 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 	r.Partitions, r.Session = list.partitions, &list.session
 	a.resolveIDs(&r, req.Version, nil)
 	r.Followers, r.Zone = req.Version >= 11, strings.ToLower(req.Rack) // KIP-392; zones are in lower case
-	if r.SendFile && !a.cfg.FetchVerifyAlways && verifiesChecksums(c) {
-		r.ClientVerifies = func(p *core.PartitionFetch) bool { return a.positions.continues(c.session, p) }
+	if r.SendFile && !a.cfg.FetchVerifyAlways {
+		r.ClientVerifies = verifiesChecksums(c)
+		r.MaySkipCheck = func(p *core.PartitionFetch) bool { return a.positions.continues(c.session, p) }
 	}
 	if c.overShare {
 		r.Wait, c.pause = 0, min(r.Wait, overSharePause)
@@ -136,7 +137,7 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 		if c.overShare && p.Size() > 0 {
 			c.pause = 0
 		}
-		if r.ClientVerifies != nil && len(p.Files) > 0 {
+		if r.MaySkipCheck != nil && len(p.Files) > 0 {
 			a.positions.remember(c.session, p)
 		}
 	}

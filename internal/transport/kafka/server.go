@@ -70,7 +70,7 @@ type Config struct {
 	DrainTimeout     time.Duration
 
 	FetchZstd string // auto, always or never
-	// FetchVerifyAlways stops the broker from relying on consumers to verify checksums.
+	// FetchVerifyAlways makes every fetch verify its batches.
 	FetchVerifyAlways bool
 
 	Logger  zerolog.Logger

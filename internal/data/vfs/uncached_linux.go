@@ -1,5 +1,0 @@
-package vfs
-
-import "syscall"
-
-const uncachedFlag = syscall.O_DIRECT

@@ -1,5 +1,0 @@
-//go:build !linux
-
-package vfs
-
-const uncachedFlag = 0
