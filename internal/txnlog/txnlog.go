@@ -159,15 +159,15 @@ func (s *Service) led(log topology.LogID) (*ledLog, error) {
 	if l := s.lookup(log); l != nil && s.isCurrent(l) {
 		return l, nil
 	}
-	l := &ledLog{id: log}
-	var err error
-	if l.token, err = s.tokenOf(log); err != nil {
+	at, err := s.tokenOf(log)
+	if err != nil {
 		return nil, err
 	}
-	if l.gen, err = s.cfg.Cluster.Lead(l.token); err != nil {
+	gen, err := s.cfg.Cluster.Lead(at)
+	if err != nil {
 		return nil, err
 	}
-	l.indexID = log.TxnIndex()
+	l := &ledLog{id: log, indexID: log.TxnIndex(), token: at, gen: gen}
 	var open, indexOpen bool
 	l.begin, open = s.cfg.Store.Begin(log, l.token, l.gen)
 	l.indexBegin, indexOpen = s.cfg.Store.Begin(l.indexID, l.token, l.gen)
