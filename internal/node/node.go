@@ -82,6 +82,7 @@ type node struct {
 	transactions   *transactions.Coordinator
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
+	imports        imports
 	decommissioner *decommissioner
 
 	startedEmpty bool   // the data directory was new at this start
@@ -118,7 +119,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err

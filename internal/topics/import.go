@@ -37,6 +37,8 @@ func (r request) checkWriter(live *topology.Topic) error {
 	switch {
 	case r.Import.State == "" && r.Partitions > live.Partitions:
 		return live.CheckOpen()
+	case r.Partitions > live.Partitions && r.Import.State != topology.ImportFollowing && r.Import.State != topology.ImportRestoring:
+		return live.CheckOpen() // a promotion would miss the new partitions
 	case r.Import.State != "" && (r.ID != live.ID || r.Import != live.Import || !live.Import.Closed()):
 		return fmt.Errorf("%w: the import of topic %q is no longer %s", topology.ErrConflict, r.Name, r.Import.State)
 	}

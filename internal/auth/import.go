@@ -1,0 +1,88 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Export returns the accounts, without console sessions. They are empty if authentication is off.
+func (a *Accounts) Export() (exported manifest.Accounts, _ error) {
+	if !a.cfg.Enabled {
+		return exported, nil
+	}
+	s, err := a.store.latest()
+	if err != nil {
+		return exported, err
+	}
+	d := s.editable()
+	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(t.User) })
+	err = convertJSON(d, &exported)
+	return exported, err
+}
+
+// Import adds the users, tokens, ACLs and quotas that are missing. A user that exists here keeps its
+// password and gets no tokens, because it may be another person. Neither does the superuser.
+func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error {
+	if !a.cfg.Enabled {
+		return a.cfg.errDisabled()
+	}
+	var from document
+	if err := cmp.Or(topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level4, "importing accounts"), convertJSON(accounts, &from)); err != nil {
+		return err
+	}
+	return a.store.change(ctx, func(d *document) error {
+		added := map[string]bool{}
+		for name, u := range from.Users {
+			if err := checkUserName(name); err != nil {
+				return err
+			}
+			if _, exists := d.Users[name]; !exists {
+				d.Users[name], added[name] = u, true
+			}
+		}
+		for id, t := range from.Tokens {
+			if _, exists := d.Tokens[id]; !exists && added[t.User] && !t.expired() {
+				d.Tokens[id] = t
+			}
+		}
+		for _, acl := range from.ACLs {
+			acl, err := CheckACL(acl)
+			if err != nil {
+				return err
+			}
+			if indexACL(d.ACLs, acl) < 0 {
+				d.ACLs = append(d.ACLs, acl)
+			}
+		}
+		for _, q := range from.Quotas {
+			if err := checkLimits(q); err != nil {
+				return err
+			}
+			if d.indexQuota(q.Principal) < 0 {
+				d.putQuota(q)
+			}
+		}
+		return nil
+	})
+}
+
+// CheckACL returns the canonical form of an ACL that Import accepts.
+func CheckACL(acl core.ACL) (core.ACL, error) { return normalizeACL(acl, lenient) }
+
+func convertJSON(from, to any) error {
+	encoded, err := json.Marshal(from)
+	if err == nil {
+		err = json.Unmarshal(encoded, to)
+	}
+	if err != nil {
+		return fmt.Errorf("%w accounts: %w", topology.ErrInvalid, err)
+	}
+	return nil
+}

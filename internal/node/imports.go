@@ -1,0 +1,169 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/statelog"
+	"github.com/skeinmq/skein/internal/topics"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// imports is what links and restores write through.
+type imports struct {
+	records  *importing.Importer
+	metadata *importTarget
+}
+
+func (n *node) makeImports() error {
+	target, handlers := &importTarget{Catalogue: n.catalogue, n: n}, statelog.Handlers{}
+	target.group = statelog.NewCall(&statelog.Config{Self: n.members.Self(), Cluster: cluster{n}}, handlers, "import/group", target.importLocal)
+	n.handleCalls(handlers)
+	n.imports = imports{records: importing.New(importLogs{cluster{n}}), metadata: target}
+	return nil
+}
+
+// importLogs implements importing.Logs.
+type importLogs struct{ cluster }
+
+func (l importLogs) Info(log topology.LogID) data.LogInfo {
+	return consumedLogs{ledLogs{l.n.store, l.n}}.Info(log)
+}
+
+func (l importLogs) Import(ctx context.Context, list []core.Import) { l.n.producer.Import(ctx, list) }
+
+func (l importLogs) AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
+	return logStarts(l.cluster).advance(ctx, t, p, start)
+}
+
+// importTarget implements manifest.Target.
+type importTarget struct {
+	*topics.Catalogue
+	n *node
+	// group imports a Kafka group at its coordinator, or a native group's offsets on one topic at their
+	// leader. It returns whether the group has members.
+	group statelog.Call[manifest.Group, bool]
+}
+
+func (t *importTarget) ImportAccounts(ctx context.Context, a manifest.Accounts) error {
+	return t.n.accounts.Import(ctx, a)
+}
+
+func (t *importTarget) Ends(ctx context.Context, topic *topology.Topic) (ends []topology.Offset, _ error) {
+	info, err := t.n.admin.DescribeTopic(ctx, core.Caller{}, topic.Name)
+	if err == nil && info.ID != topic.ID {
+		err = core.ErrTopicChanged
+	}
+	for _, l := range info.Logs {
+		ends = append(ends, l.HighWatermark)
+	}
+	return ends, err
+}
+
+func (t *importTarget) ImportGroup(ctx context.Context, g manifest.Group) error {
+	if g.Kafka {
+		coordinator, err := t.n.kafkaGroups.FindCoordinator(ctx, core.Caller{}, g.Name)
+		if err != nil {
+			return err
+		}
+		return t.importAt(ctx, coordinator, g)
+	}
+	if err := t.n.checkNativeGroupName(ctx, g.Name); err != nil {
+		return err
+	}
+	type place struct {
+		topic  string
+		leader topology.Ordinal
+	}
+	parts := map[place][]manifest.Offset{}
+	for _, o := range g.Offsets {
+		topic, ok := t.Lookup(o.Topic)
+		if !ok {
+			return fmt.Errorf("topic %s: %w", o.Topic, topology.ErrUnknownTopic)
+		}
+		leader, err := cluster{t.n}.Leader(topic.PartitionToken(o.Partition))
+		if err != nil {
+			return err
+		}
+		parts[place{o.Topic, leader}] = append(parts[place{o.Topic, leader}], o)
+	}
+	for at, offsets := range parts {
+		if err := t.importAt(ctx, at.leader, manifest.Group{Name: g.Name, Offsets: offsets}); err != nil {
+			return err
+		}
+	}
+	if g.Settings == nil {
+		return nil
+	}
+	// A group that has its own settings here keeps them.
+	current, err := t.n.consumers.Admin.GroupSettings(ctx, g.Name)
+	if err == nil && current == topology.DefaultGroupSettings(g.Name) && g.Settings.Over(current) != current {
+		patch, _ := json.Marshal(g.Settings) // numbers and strings always encode
+		_, err = t.n.consumers.Admin.PatchGroup(ctx, g.Name, patch)
+	}
+	return err
+}
+
+func (t *importTarget) importAt(ctx context.Context, broker topology.Ordinal, g manifest.Group) error {
+	active, err := t.group.At(ctx, broker, g)
+	if active {
+		return manifest.ErrActiveGroup
+	}
+	return err
+}
+
+func (t *importTarget) importLocal(ctx context.Context, g manifest.Group) (active bool, err error) {
+	if len(g.Offsets) == 0 {
+		return false, nil
+	}
+	if g.Kafka {
+		return t.importKafkaGroup(ctx, g)
+	}
+	topic, err := t.Find(ctx, g.Offsets[0].Topic)
+	if err == nil {
+		err = t.n.consumers.Admin.ImportOffsets(ctx, g.Name, topic, g.Offsets)
+	}
+	if errors.Is(err, manifest.ErrActiveGroup) {
+		return true, nil
+	}
+	return false, err
+}
+
+func (t *importTarget) importKafkaGroup(ctx context.Context, g manifest.Group) (active bool, _ error) {
+	groups := t.n.kafkaGroups
+	if described, err := groups.Describe(ctx, core.Caller{}, g.Name); err != nil || len(described.Members) > 0 {
+		return err == nil, err
+	}
+	var offsets []core.KafkaOffset
+	for _, o := range g.Offsets {
+		offsets = append(offsets, core.KafkaOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, LeaderEpoch: core.NoEpoch, Metadata: o.Metadata})
+	}
+	stored, err := groups.FetchOffsets(ctx, core.Caller{}, core.KafkaOffsetQuery{Group: g.Name}, offsets)
+	if err != nil {
+		return false, err
+	}
+	for i := range slices.Backward(stored) {
+		if stored[i].Offset >= offsets[i].Offset {
+			offsets = slices.Delete(offsets, i, i+1)
+		}
+	}
+	if len(offsets) == 0 {
+		return false, nil
+	}
+	err = groups.CommitOffsets(ctx, core.Caller{}, core.KafkaSession{Group: g.Name, Generation: -1}, offsets)
+	if errors.Is(err, core.ErrUnknownMember) {
+		return true, nil
+	}
+	for _, o := range offsets {
+		err = cmp.Or(err, o.Err)
+	}
+	return false, err
+}
