@@ -2693,9 +2693,10 @@ components:
       description: Present only for a group that uses the Kafka protocol.
       required: [state, protocolType, protocol]
       properties:
-        state: { type: string, enum: [Empty, PreparingRebalance, CompletingRebalance, Stable] }
+        type: { type: string, enum: [consumer], description: Present if the group uses the consumer protocol (KIP-848) instead of the classic one. }
+        state: { type: string, enum: [Empty, PreparingRebalance, CompletingRebalance, Reconciling, Stable] }
         protocolType: { type: string, description: For example `consumer` or `connect`. }
-        protocol: { type: string, description: The assignment strategy. Empty without members. }
+        protocol: { type: string, description: The assignment strategy. Empty in a classic group without members. }
       additionalProperties: false
     GroupLag:
       type: object

@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// KafkaGroups coordinates groups that use Kafka's classic group protocol. Operations on a group
+// KafkaGroups coordinates groups of Kafka's classic and consumer protocols. Operations on a group
 // must reach its coordinator; other brokers return topology.ErrNotLeader. topology.ErrUnavailable
 // means that the coordinator cannot serve now, and leaves the outcome of a change unknown.
 type KafkaGroups interface {
@@ -19,6 +19,7 @@ type KafkaGroups interface {
 	Heartbeat(ctx context.Context, c Caller, s KafkaSession) error
 	// Leave removes members, and returns one result for each.
 	Leave(ctx context.Context, c Caller, group string, members []KafkaIdentity) ([]error, error)
+	ConsumerHeartbeat(ctx context.Context, c Caller, r ConsumerHeartbeat) (ConsumerAssignment, error)
 
 	// CommitOffsets, FetchOffsets and DeleteOffsets report the failure of a single entry in its
 	// Err field, and skip entries in which it is already set.
@@ -35,9 +36,13 @@ type KafkaGroups interface {
 	// Describe reports an unknown group as GroupDead.
 	Describe(ctx context.Context, c Caller, group string) (KafkaGroup, error)
 	Delete(ctx context.Context, c Caller, group string) error
+
+	// GroupConfig and AlterGroupConfig work on any broker, and for a group that does not exist yet.
+	GroupConfig(ctx context.Context, c Caller, group string) (KafkaGroupConfig, error)
+	AlterGroupConfig(ctx context.Context, c Caller, group string, patch KafkaGroupConfigPatch) error
 }
 
-// KafkaGroupError is an error that the classic group protocol defines.
+// KafkaGroupError is an error that a group protocol defines.
 type KafkaGroupError string
 
 // Error implements error.
@@ -67,11 +72,21 @@ type KafkaGroupState string
 
 // States of a Kafka group.
 const (
-	GroupEmpty      KafkaGroupState = "Empty"
-	GroupPreparing  KafkaGroupState = "PreparingRebalance"  // waiting for members to join
-	GroupCompleting KafkaGroupState = "CompletingRebalance" // waiting for the leader's assignment
-	GroupStable     KafkaGroupState = "Stable"
-	GroupDead       KafkaGroupState = "Dead"
+	GroupEmpty       KafkaGroupState = "Empty"
+	GroupPreparing   KafkaGroupState = "PreparingRebalance"  // waiting for members to join
+	GroupCompleting  KafkaGroupState = "CompletingRebalance" // waiting for the leader's assignment
+	GroupReconciling KafkaGroupState = "Reconciling"         // a member of a ConsumerGroup is not at its target
+	GroupStable      KafkaGroupState = "Stable"
+	GroupDead        KafkaGroupState = "Dead"
+)
+
+// KafkaGroupType names a group's protocol, as Kafka spells it.
+type KafkaGroupType string
+
+// Types of a Kafka group. A ConsumerGroup can also have classic members.
+const (
+	ClassicGroup  KafkaGroupType = "classic"
+	ConsumerGroup KafkaGroupType = "consumer"
 )
 
 // KafkaIdentity identifies a member. Only static members have an InstanceID.
@@ -85,7 +100,8 @@ type KafkaIdentity struct {
 type KafkaSession struct {
 	KafkaIdentity
 	Group      string
-	Generation int32
+	Generation int32 // in a ConsumerGroup, the member's epoch
+	Legacy     bool  // the request predates member epochs
 	// ClientID and ClientHost are set for a commit, to tell anonymous clients apart.
 	ClientID, ClientHost string
 }
@@ -144,6 +160,9 @@ type KafkaOffset struct {
 type KafkaOffsetQuery struct {
 	Group         string
 	RequireStable bool // fail partitions that have a pending offset with ErrUnstableOffset
+	// A ConsumerGroup checks MemberID and Epoch if MemberID is set.
+	MemberID string
+	Epoch    int32
 }
 
 // KafkaTxn identifies a transaction.
@@ -156,6 +175,7 @@ type KafkaTxn struct {
 // KafkaGroup describes a group.
 type KafkaGroup struct {
 	Name                   string
+	Type                   KafkaGroupType
 	State                  KafkaGroupState
 	Generation             int32
 	ProtocolType, Protocol string
@@ -168,4 +188,5 @@ type KafkaMember struct {
 	ClientID, ClientHost string
 	Metadata, Assignment []byte
 	Joined, LastSeen     time.Time
+	Consumer             *ConsumerMember // nil in a ClassicGroup
 }

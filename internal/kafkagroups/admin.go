@@ -34,6 +34,9 @@ type peerCalls struct {
 	move     statelog.Call[moveRequest, struct{}]
 	delete   statelog.Call[string, struct{}]
 	endTxn   statelog.Call[txnMarker, struct{}]
+
+	config    statelog.Call[string, core.KafkaGroupConfig]
+	configure statelog.Call[configRequest, struct{}]
 }
 
 func newPeerCalls(co *Coordinator) peerCalls {
@@ -46,6 +49,9 @@ func newPeerCalls(co *Coordinator) peerCalls {
 		move:     statelog.NewCall(cfg, handlers, "kafka-groups/move", co.move),
 		delete:   statelog.NewCall(cfg, handlers, "kafka-groups/delete", co.remove),
 		endTxn:   statelog.NewCall(cfg, handlers, "kafka-groups/end-txn", co.endTxn),
+
+		config:    statelog.NewCall(cfg, handlers, "kafka-groups/config", co.config),
+		configure: statelog.NewCall(cfg, handlers, "kafka-groups/configure", co.configure),
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package kafkagroups serves Kafka consumer groups. A group's name selects a partition of
 // topology.GroupsTopic, and the leader of that partition is the group's coordinator.
 //
-// Package classic makes the protocol's decisions. Package statelog connects each classic.Machine to
+// Packages classic and consumergroup make the decisions. Package statelog connects each classic.Machine to
 // its log and to the clock. Coordinator routes client requests to the machines, and Admin presents
 // Kafka groups together with native ones.
 package kafkagroups
@@ -37,6 +37,8 @@ type Config struct {
 // Topics is the topic catalog.
 type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
+	// List returns the user topics, sorted by name.
+	List() []topology.Topic
 	// Find is like Lookup, but asks other brokers for an unknown topic.
 	Find(ctx context.Context, name string) (topology.Topic, error)
 }

@@ -32,6 +32,8 @@ type Coordinator struct {
 	pools *pools
 	logs  *statelog.Driver[*classic.Machine]
 	calls peerCalls
+
+	regexes regexCache
 }
 
 // New returns a Coordinator, which serves while Run is running.
@@ -40,13 +42,14 @@ func New(cfg Config) *Coordinator {
 	co.logs = statelog.New(cfg.Config, statelog.Spec[*classic.Machine]{
 		Name: "a Kafka group", Level: topology.Level3, Topic: topology.GroupsTopic, New: co.newMachine,
 	})
+	co.regexes.list = func() []topology.Topic { return cfg.Topics.List() }
 	co.pools, co.calls = newPools(&cfg, co.fullestShard), newPeerCalls(co)
 	return co
 }
 
 func (co *Coordinator) newMachine(partition topology.Partition) *classic.Machine {
 	return classic.New(classic.Config{
-		NewID: uuid.NewString, TopicDeleted: co.cfg.TopicDeleted,
+		NewID: uuid.NewString, TopicDeleted: co.cfg.TopicDeleted, LookUpTopic: co.lookUpTopic,
 		InitialDelay: initialDelay, SnapshotBytes: snapshotBytes,
 		MaxBytes: co.pools.shardBytes, Members: co.pools.members,
 		StoresOwners: func() bool { return co.cfg.FeatureLevel() >= topology.Level4 },

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -137,6 +138,9 @@ func (g Progress) detail() topology.GroupDetail {
 	d := topology.GroupDetail{
 		Name: g.Name, Epoch: uint64(g.Generation), Members: []topology.GroupMember{}, Partitions: []topology.GroupPartition{},
 		Kafka: &topology.KafkaGroupInfo{State: string(g.State), ProtocolType: g.ProtocolType, Protocol: g.Protocol},
+	}
+	if g.Type == core.ConsumerGroup {
+		d.Kafka.Type = string(g.Type)
 	}
 	owned := map[string]int{}
 	for _, p := range g.Partitions {

@@ -32,7 +32,8 @@ func CheckKafkaGroupID(id string) error {
 
 // KafkaGroupInfo describes a group that uses the Kafka protocol.
 type KafkaGroupInfo struct {
+	Type         string `json:"type,omitempty"` // "consumer" for KIP-848; empty for the classic protocol
 	State        string `json:"state"`
 	ProtocolType string `json:"protocolType"` // "consumer", "connect"; empty if it never had members
-	Protocol     string `json:"protocol"`     // the assignment strategy; empty without members
+	Protocol     string `json:"protocol"`     // the assignment strategy; empty in a classic group without members
 }

@@ -202,5 +202,9 @@ var faults = []fault{
 	{"X4", "internal/transactions/txnmachine/requests.go", "if outcome == Fenced {", "if false {", "TestX4SuccessorFencesForGood"},
 	{"X4", "internal/transactions/txnmachine/requests.go", "e.Producer.Epoch == math.MaxInt16", "e.Producer.Epoch == math.MinInt16", "TestX4EpochOverflow"},
 	{"X8", "internal/transactions/txnmachine/machine.go", "e.Started = min(e.Started, now.UnixMilli())", "e.Started = now.UnixMilli()", "TestX8TimeoutSurvivesFailover"},
+	{"K6", "internal/kafkagroups/consumergroup/group.go", "if mb.target = mb.Assigned; len", "if len", "TestK6TargetsAreBalancedAndSticky"},
+	{"K7", "internal/kafkagroups/consumergroup/heartbeat.go", "case r.Epoch < mb.ReportEpoch:", "case false:", "TestK7DelayedReportReleasesNothing"},
+	{"K8", "internal/kafkagroups/consumergroup/heartbeat.go", "ok && gr.epoch <= s.Generation", "ok && gr.epoch > 0", "TestK8CommitNeedsAnEpochOfOwnership"},
+	{"K9", "internal/kafkagroups/classic/migration.go", ", Owned: sub.owned}", "}", "TestK9ConversionKeepsOwners"},
 	{"X9", "internal/kafkagroups/classic/transactions.go", "m.markers.add(now, t)", "", "TestX9CommitAfterItsMarkerIsRejected"},
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
 	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -29,7 +30,7 @@ type groupLog struct {
 	id       topology.LogID
 	payloads map[string][]byte // the log holds unique tags, as the checker requires
 	start    topology.Offset   // of the last committed snapshot
-	ids      int
+	config   classic.Config    // see groupConfig
 	loaded   map[*broker]*groupCoordinator
 	stopped  bool
 }
@@ -69,13 +70,19 @@ func (l *groupLog) serve(b *broker) *groupCoordinator {
 	return nil
 }
 
-func (l *groupLog) load(b *broker, generation topology.GenerationID) *groupCoordinator {
-	co := &groupCoordinator{generation: generation, Machine: classic.New(classic.Config{
-		NewID:        func() string { l.ids++; return fmt.Sprint(l.ids) },
-		TopicDeleted: func(uuid.UUID) bool { return false },
+// groupConfig configures all machines of one log.
+func groupConfig(lookUpTopic func(string) (consumergroup.Topic, bool)) classic.Config {
+	ids := 0
+	return classic.Config{
+		NewID:        func() string { ids++; return fmt.Sprint(ids) },
+		TopicDeleted: func(uuid.UUID) bool { return false }, LookUpTopic: lookUpTopic,
 		InitialDelay: 100 * time.Millisecond, MaxBytes: 1 << 20, SnapshotBytes: 8 << 10,
 		Members: fair.NewPool("members", 1<<20), StoresOwners: func() bool { return true }, Rejected: func(classic.Pool, string) {},
-	})}
+	}
+}
+
+func (l *groupLog) load(b *broker, generation topology.GenerationID) *groupCoordinator {
+	co := &groupCoordinator{generation: generation, Machine: classic.New(l.config)}
 	begin, _ := l.s.check.made[generation].Ended(l.id)
 	if l.bug == loadTooLittle {
 		begin.End -= 2

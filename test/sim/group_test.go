@@ -54,7 +54,7 @@ type groupHistory struct {
 func groupScenario(bug groupBug) Config {
 	return Config{Brokers: 3, Faulty: 20 * time.Second, Every: 1500 * time.Millisecond, Script: func(s *Sim) {
 		h := &groupHistory{
-			groupLog:  &groupLog{s: s, bug: bug, id: topology.LogID{Topic: s.topics[0].id}, payloads: map[string][]byte{}, loaded: map[*broker]*groupCoordinator{}},
+			groupLog:  &groupLog{s: s, bug: bug, config: groupConfig(nil), id: topology.LogID{Topic: s.topics[0].id}, payloads: map[string][]byte{}, loaded: map[*broker]*groupCoordinator{}},
 			committed: map[topology.Partition]topology.Offset{}, assignments: map[int32]string{},
 		}
 		for _, instance := range []string{"", "", "", "static-1", "static-2"} {

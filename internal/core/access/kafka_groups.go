@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -45,6 +46,20 @@ func (w kafkaGroups) Leave(ctx context.Context, c core.Caller, group string, mem
 		return nil, err
 	}
 	return w.next.Leave(ctx, c, group, members)
+}
+
+func (w kafkaGroups) ConsumerHeartbeat(ctx context.Context, c core.Caller, r core.ConsumerHeartbeat) (core.ConsumerAssignment, error) {
+	gr, err := w.g.require(c, core.OpRead, core.ResourceGroup, r.Group)
+	if err != nil {
+		return core.ConsumerAssignment{}, err
+	}
+	r.MayDescribe = func(topic string) bool { return !gr.hidesTopic(topic) }
+	for _, topic := range r.Topics {
+		if gr.hidesTopic(topic) {
+			return core.ConsumerAssignment{}, fmt.Errorf("%w: %w", core.ErrHiddenTopic, w.g.deny(c, core.OpDescribe, core.ResourceTopic, topic))
+		}
+	}
+	return w.next.ConsumerHeartbeat(ctx, c, r)
 }
 
 func (w kafkaGroups) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
@@ -120,5 +135,23 @@ func (w kafkaGroups) Delete(ctx context.Context, c core.Caller, group string) er
 	}
 	err := w.next.Delete(ctx, c, group)
 	w.g.audit.changed(c, "delete-group", group, nil, err)
+	return err
+}
+
+func (w kafkaGroups) GroupConfig(ctx context.Context, c core.Caller, group string) (core.KafkaGroupConfig, error) {
+	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, group); err != nil {
+		return core.KafkaGroupConfig{}, err
+	}
+	return w.next.GroupConfig(ctx, c, group)
+}
+
+func (w kafkaGroups) AlterGroupConfig(ctx context.Context, c core.Caller, group string, patch core.KafkaGroupConfigPatch) error {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceGroup, group); err != nil {
+		return err
+	}
+	err := w.next.AlterGroupConfig(ctx, c, group, patch)
+	if !patch.ValidateOnly {
+		w.g.audit.changed(c, "alter-group-config", group, patch, err)
+	}
 	return err
 }

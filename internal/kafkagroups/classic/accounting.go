@@ -174,7 +174,7 @@ func (g *group) usedBy(principal string, enlarged bool) {
 
 // recount updates the memory estimates after a change to the members.
 func (g *group) recount() {
-	g.memberBytes = len(g.invited) * memberOverhead
+	g.memberBytes = len(g.invited)*memberOverhead + g.consumers.Bytes()
 	for _, mb := range g.Members {
 		g.memberBytes += mb.size()
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
 )
 
 // membership is the stored part of a group, apart from its offsets.
@@ -33,15 +34,21 @@ type group struct {
 	deadline    time.Time            // for joining while Preparing, otherwise for syncing
 	gatherUntil time.Time            // end of Config.InitialDelay
 
+	consumers  *consumergroup.Group // replaces membership, except for Updated; nil for the classic protocol
+	config     core.KafkaGroupConfig
+	configured int64 // Unix ms
+
 	txns     map[int64]*txn                 // by producer id
 	pending  map[Partition][]*pendingOffset // the offsets of txns
 	txnOrder int64                          // >= every pendingOffset.Order
 
 	owners
-	memberBytes     int    // estimated memory of Members and invited
+	memberBytes     int    // estimated memory of Members, invited and consumers
 	offsetBytes     int    // estimated memory of offsets and txns
 	stored, members charge // as the pools count them; see recharge
 }
+
+func (g *group) isEmpty() bool { return g.State == core.GroupEmpty && !g.consumers.HasMembers() }
 
 // find returns the member with the identity's instance id or, if it has none, its member id.
 func (g *group) find(id core.KafkaIdentity) *member {
@@ -84,11 +91,8 @@ func (g *group) save(now time.Time) {
 
 // schedule requests a tick at the given time, unless it has passed.
 func (g *group) schedule(now, at time.Time) {
-	if m := g.machine; at.After(now) {
-		m.active[g.name] = g
-		if m.next.IsZero() || at.Before(m.next) {
-			m.next = at
-		}
+	if at.After(now) {
+		g.machine.schedule(g, at)
 	}
 }
 
@@ -110,6 +114,11 @@ func (g *group) resetDeadline(now time.Time) {
 
 // tick expires invitations and members, and schedules the remaining timers.
 func (g *group) tick(now time.Time) {
+	if g.consumers != nil {
+		g.consumers.Tick(now)
+		g.saveConsumers(now)
+		return
+	}
 	maps.DeleteFunc(g.invited, func(_ string, expiry time.Time) bool { return !now.Before(expiry) })
 	g.evict(now, func(mb *member) bool {
 		return !mb.isWaiting() && !now.Before(mb.expiry()) || mb.owesSync && !now.Before(g.deadline)
@@ -230,12 +239,20 @@ func (g *group) joined(mb *member) core.KafkaJoined {
 }
 
 func (g *group) summary() core.KafkaGroup {
-	return core.KafkaGroup{Name: g.name, State: g.State, Generation: g.Generation, ProtocolType: g.ProtocolType, Protocol: g.Protocol}
+	if g.consumers != nil {
+		d := g.consumers.Summary()
+		d.Name = g.name
+		return d
+	}
+	return core.KafkaGroup{Name: g.name, Type: core.ClassicGroup, State: g.State, Generation: g.Generation, ProtocolType: g.ProtocolType, Protocol: g.Protocol}
 }
 
 // describe reports the latest assignments, which are outdated during a rebalance.
 func (g *group) describe() core.KafkaGroup {
 	d := g.summary()
+	if g.consumers != nil {
+		d.Members = g.describeConsumers()
+	}
 	for _, mb := range g.Members {
 		metadata, _ := mb.metadata(g.Protocol)
 		d.Members = append(d.Members, core.KafkaMember{

@@ -1,7 +1,8 @@
-// Package classic is the coordinator of Kafka's classic group protocol as a pure state machine. It
-// has no clock, I/O or locks, so test/sim can drive it.
+// Package classic is the Kafka group coordinator as a pure state machine. It runs the classic
+// protocol and stores offsets, and embeds package consumergroup for the consumer protocol. It has no
+// clock, I/O or locks, so test/sim can drive it.
 //
-// A Machine serves the groups of one log for one generation of that log's range (K1 to K4). Package
+// A Machine serves the groups of one log for one generation of that log's range (K1 to K9). Package
 // statelog describes its life cycle.
 package classic
 
@@ -13,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
 	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -31,6 +33,7 @@ const (
 type Config struct {
 	NewID        func() string // never repeats, even across machines
 	TopicDeleted func(uuid.UUID) bool
+	LookUpTopic  func(name string) (consumergroup.Topic, bool)
 	// InitialDelay is how long an empty group waits for another member before its first rebalance.
 	InitialDelay  time.Duration
 	SnapshotBytes int // a smaller log is never replaced by a snapshot
@@ -72,7 +75,11 @@ func New(cfg Config) *Machine {
 func (m *Machine) Start(now time.Time) {
 	m.start, m.markers.since = now, now
 	m.inherit()
-	for _, g := range m.groups {
+	for _, g := range sorted(m.groups) {
+		if g.consumers != nil {
+			g.consumers.Start(now)
+			g.saveConsumers(now)
+		}
 		for _, mb := range g.Members {
 			g.touch(now, mb)
 		}
@@ -173,7 +180,7 @@ func (m *Machine) Delete(name string, reply Reply[struct{}]) {
 	switch g := m.groups[name]; {
 	case g == nil:
 		err = topology.ErrUnknownGroup
-	case g.State != core.GroupEmpty:
+	case !g.isEmpty():
 		err = core.ErrGroupNotEmpty
 	default:
 		m.write(record{Group: name, Deleted: true})
@@ -189,7 +196,11 @@ const emptyGroupLifetime = 10 * time.Minute
 func (m *Machine) Sweep(now, expireBefore time.Time) {
 	for _, g := range sorted(m.groups) {
 		var dead []Partition
-		used := g.Updated
+		if g.consumers != nil {
+			g.consumers.Sweep()
+			g.saveConsumers(now)
+		}
+		used := max(g.Updated, g.configured)
 		for p, o := range g.offsets {
 			if used = max(used, o.Time); m.cfg.TopicDeleted(o.TopicID) {
 				dead = append(dead, p)
@@ -199,8 +210,8 @@ func (m *Machine) Sweep(now, expireBefore time.Time) {
 		g.removeOffsets(dead)
 		g.removePending(func(o Offset) bool { return m.cfg.TopicDeleted(o.TopicID) })
 		last := time.UnixMilli(used)
-		expired := last.Before(expireBefore) || len(g.offsets) == 0 && now.Sub(last) > emptyGroupLifetime
-		if expired && g.State == core.GroupEmpty && len(g.invited)+len(g.txns) == 0 {
+		expired := last.Before(expireBefore) || len(g.offsets) == 0 && g.config == core.KafkaGroupConfig{} && now.Sub(last) > emptyGroupLifetime
+		if expired && g.isEmpty() && len(g.invited)+len(g.txns) == 0 {
 			m.write(record{Group: g.name, Deleted: true})
 		}
 	}
@@ -209,9 +220,21 @@ func (m *Machine) Sweep(now, expireBefore time.Time) {
 // ensure returns the named group, which it creates if necessary.
 func (m *Machine) ensure(name string) *group {
 	if m.groups[name] == nil {
-		m.groups[name] = &group{machine: m, name: name, membership: membership{State: core.GroupEmpty}, offsets: map[Partition]*Offset{}}
+		m.groups[name] = m.newGroup(name)
 	}
 	return m.groups[name]
+}
+
+func (m *Machine) newGroup(name string) *group {
+	return &group{machine: m, name: name, membership: membership{State: core.GroupEmpty}, offsets: map[Partition]*Offset{}}
+}
+
+// schedule requests a tick of g.
+func (m *Machine) schedule(g *group, at time.Time) {
+	m.active[g.name] = g
+	if m.next.IsZero() || at.Before(m.next) {
+		m.next = at
+	}
 }
 
 func sorted(groups map[string]*group) []*group {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
 	"github.com/skeinmq/skein/internal/statelog/journal"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -55,6 +56,9 @@ func (d *driver) failOver() {
 	d.m = New(Config{
 		NewID:        func() string { d.ids++; return fmt.Sprint(d.ids) },
 		TopicDeleted: func(uuid.UUID) bool { return d.deleted },
+		LookUpTopic: func(name string) (consumergroup.Topic, bool) {
+			return consumergroup.Topic{Name: name, Partitions: 2}, true
+		},
 		InitialDelay: time.Second, SnapshotBytes: 4096, MaxBytes: d.maxBytes, Members: d.members,
 		StoresOwners: func() bool { return !d.level3 },
 		Rejected:     func(Pool, string) { d.rejections++ },

@@ -15,23 +15,37 @@ import (
 // maxClientID is the length in bytes to which a member's client id is truncated.
 const maxClientID = 255
 
+func truncateClientID(id string) string {
+	return strings.ToValidUTF8(id[:min(len(id), maxClientID)], "?")
+}
+
+func (m *Machine) newMemberID(r *core.KafkaJoin) string {
+	return cmp.Or(r.InstanceID, r.ClientID) + "-" + m.cfg.NewID()
+}
+
 // Join adds or updates a member, and replies when the member has a generation.
 func (m *Machine) Join(now time.Time, principal string, r core.KafkaJoin, reply Reply[core.KafkaJoined]) {
 	reply = hold(m, reply)
-	r.ClientID = strings.ToValidUTF8(r.ClientID[:min(len(r.ClientID), maxClientID)], "?")
+	if r.ClientID = truncateClientID(r.ClientID); m.consumers(r.Group).HasMembers() {
+		reply(m.groups[r.Group].joinConsumers(now, principal, &r))
+		return
+	}
 	mb, growth, err := m.checkJoin(principal, &r)
 	if err != nil {
 		reply(core.KafkaJoined{}, err)
 		return
 	}
 	g := m.ensure(r.Group)
+	if g.consumers != nil {
+		g.toClassic(now)
+	}
 	if g.usedBy(ownerName(principal, r.ClientHost, r.ClientID), false); growth > 0 {
 		g.MemberOwner = principal
 	}
 	defer g.recount()
 	id := r.MemberID
 	if id == "" {
-		id = cmp.Or(r.InstanceID, r.ClientID) + "-" + m.cfg.NewID()
+		id = m.newMemberID(&r)
 	}
 	switch {
 	case r.KafkaIdentity == core.KafkaIdentity{} && r.RequireMemberID:
@@ -74,19 +88,13 @@ func (m *Machine) Join(now time.Time, principal string, r core.KafkaJoin, reply 
 	g.tryCompleteJoin(now)
 }
 
-// checkJoin validates r and returns the member that it updates or replaces, or nil for a new one.
-// growth is the change in the group's memberBytes.
-func (m *Machine) checkJoin(principal string, r *core.KafkaJoin) (_ *member, growth int, _ error) {
-	g := cmp.Or(m.groups[r.Group], &group{name: r.Group})
-	switch {
-	case r.SessionTimeout < MinSessionTimeout || r.SessionTimeout > MaxSessionTimeout:
-		return nil, 0, core.ErrSessionTimeout
-	case r.MemberID != "" && !m.Has(r.Group):
-		return nil, 0, core.ErrUnknownMember
-	case len(r.Protocols) > maxProtocols:
-		return nil, 0, fmt.Errorf("%w join: more than %d protocols", topology.ErrInvalid, maxProtocols)
-	case r.ProtocolType == "", len(g.Members) > 0 && r.ProtocolType != g.ProtocolType, !slices.ContainsFunc(r.Protocols, g.allSupport):
-		return nil, 0, core.ErrInconsistentProtocol
+// checkJoinRequest makes the checks that do not depend on the group.
+func checkJoinRequest(r *core.KafkaJoin) error {
+	if r.SessionTimeout < MinSessionTimeout || r.SessionTimeout > MaxSessionTimeout {
+		return core.ErrSessionTimeout
+	}
+	if len(r.Protocols) > maxProtocols {
+		return fmt.Errorf("%w join: more than %d protocols", topology.ErrInvalid, maxProtocols)
 	}
 	names := []string{r.InstanceID, r.ProtocolType}
 	for _, p := range r.Protocols {
@@ -94,8 +102,23 @@ func (m *Machine) checkJoin(principal string, r *core.KafkaJoin) (_ *member, gro
 	}
 	for _, name := range names {
 		if err := topology.CheckName("instance id or protocol name", name); name != "" && err != nil {
-			return nil, 0, err
+			return err
 		}
+	}
+	return nil
+}
+
+// checkJoin validates r and returns the member that it updates or replaces, or nil for a new one.
+// growth is the change in the group's memberBytes.
+func (m *Machine) checkJoin(principal string, r *core.KafkaJoin) (_ *member, growth int, _ error) {
+	g := cmp.Or(m.groups[r.Group], &group{name: r.Group})
+	switch err := checkJoinRequest(r); {
+	case err != nil:
+		return nil, 0, err
+	case r.MemberID != "" && !m.Has(r.Group):
+		return nil, 0, core.ErrUnknownMember
+	case r.ProtocolType == "", len(g.Members) > 0 && r.ProtocolType != g.ProtocolType, !slices.ContainsFunc(r.Protocols, g.allSupport):
+		return nil, 0, core.ErrInconsistentProtocol
 	}
 	mb := g.find(r.KafkaIdentity)
 	_, invited := g.invited[r.MemberID]
@@ -145,6 +168,10 @@ func (g *group) replace(now time.Time, mb *member, id string, r *core.KafkaJoin)
 func (m *Machine) Sync(now time.Time, principal string, r core.KafkaSync, reply Reply[core.KafkaSynced]) {
 	reply = hold(m, reply)
 	g := m.groups[r.Group]
+	if m.consumers(r.Group) != nil {
+		reply(g.syncConsumers(now, &r))
+		return
+	}
 	mb, err := g.checkSession(r.KafkaSession)
 	switch {
 	case err != nil:
@@ -195,6 +222,12 @@ func (g *group) assign(now time.Time, principal string, assignments map[string][
 // Heartbeat extends a session. It grants nothing, so only a failure waits for earlier writes.
 func (m *Machine) Heartbeat(now time.Time, s core.KafkaSession, reply Reply[struct{}]) {
 	g := m.groups[s.Group]
+	if m.consumers(s.Group) != nil {
+		err := g.consumers.ClassicHeartbeat(now, s, g.admit(g.MemberOwner))
+		g.saveConsumers(now)
+		hold(m, reply)(struct{}{}, err)
+		return
+	}
 	mb, err := g.checkSession(s)
 	if err != nil {
 		hold(m, reply)(struct{}{}, err)
@@ -215,6 +248,11 @@ func (m *Machine) Leave(now time.Time, name string, ids []core.KafkaIdentity, re
 		return
 	} else if g == nil {
 		reply(slices.Repeat([]error{core.ErrUnknownMember}, len(ids)), nil)
+		return
+	} else if g.consumers != nil {
+		results := g.consumers.Leave(ids)
+		g.saveConsumers(now)
+		reply(results, nil)
 		return
 	}
 	results, leaving := make([]error, len(ids)), map[*member]bool{}

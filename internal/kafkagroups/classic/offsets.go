@@ -44,15 +44,18 @@ func (o *Offset) size() int {
 // partitions that it rejected for lack of capacity.
 func (m *Machine) Commit(now time.Time, principal string, s core.KafkaSession, offsets []Offset, reply Reply[map[Partition]bool]) {
 	var rejected map[Partition]bool
-	err := m.checkCommit(now, s)
+	err := m.checkCommit(now, s, offsets)
 	if err == nil {
 		rejected = m.commit(now, ownerName(principal, s.ClientHost, s.ClientID), s.Group, offsets)
 	}
 	hold(m, reply)(rejected, err)
 }
 
-func (m *Machine) checkCommit(now time.Time, s core.KafkaSession) error {
+func (m *Machine) checkCommit(now time.Time, s core.KafkaSession, offsets []Offset) error {
 	g := cmp.Or(m.groups[s.Group], &group{})
+	if g.consumers != nil {
+		return g.checkConsumerCommit(s, offsets)
+	}
 	if s.Generation >= 0 && !m.Has(s.Group) {
 		return topology.ErrUnknownGroup
 	}
@@ -153,6 +156,12 @@ type Fetched struct {
 // selects all committed offsets.
 func (m *Machine) Fetch(q core.KafkaOffsetQuery, partitions []Partition, reply Reply[[]Fetched]) {
 	g := cmp.Or(m.groups[q.Group], &group{})
+	if g.consumers != nil && q.MemberID != "" {
+		if err := g.consumers.CheckEpoch(q.MemberID, q.Epoch); err != nil {
+			hold(m, reply)(nil, err)
+			return
+		}
+	}
 	if partitions == nil {
 		for _, o := range g.liveOffsets() {
 			partitions = append(partitions, o.Partition)
@@ -179,6 +188,9 @@ func (m *Machine) DeleteOffsets(name string, partitions []Partition, reply Reply
 		return
 	}
 	subscribed := map[string]bool{}
+	if g.consumers != nil {
+		subscribed = g.consumers.Subscribed()
+	}
 	for _, mb := range g.Members {
 		topics, ok := Subscription(g.ProtocolType, mb.Protocols[0].Metadata)
 		if !ok {

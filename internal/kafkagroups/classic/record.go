@@ -11,14 +11,16 @@ import (
 // record is the stored encoding of one change to a group. Records only overwrite or remove, so
 // repeating a batch, or a prefix of a snapshot, is harmless.
 type record struct {
-	Group      string      `json:"group"`
-	Membership *membership `json:"membership,omitempty"`
-	Offsets    []Offset    `json:"offsets,omitempty"`
-	Removed    []Partition `json:"removed,omitempty"`
-	Txn        *txnChange  `json:"txn,omitempty"`
-	Supersedes int64       `json:"supersedes,omitempty"` // the last pendingOffset.Order that Offsets override
-	Deleted    bool        `json:"deleted,omitempty"`
-	owners                 // of the group, in every record from feature level 4 on
+	Group      string           `json:"group"`
+	Membership *membership      `json:"membership,omitempty"`
+	Consumers  *consumersChange `json:"consumers,omitempty"`
+	Config     *storedConfig    `json:"config,omitempty"`
+	Offsets    []Offset         `json:"offsets,omitempty"`
+	Removed    []Partition      `json:"removed,omitempty"`
+	Txn        *txnChange       `json:"txn,omitempty"`
+	Supersedes int64            `json:"supersedes,omitempty"` // the last pendingOffset.Order that Offsets override
+	Deleted    bool             `json:"deleted,omitempty"`
+	owners                      // of the group, in every record from feature level 4 on
 }
 
 // offsetsPerRecord keeps a record below 6 MiB.
@@ -33,7 +35,9 @@ func hold[T any](m *Machine, reply Reply[T]) Reply[T] { return journal.Hold(m.lo
 // snapshot queues the entire state.
 func (m *Machine) snapshot() {
 	for _, g := range sorted(m.groups) {
-		m.queue(record{Group: g.name, Membership: &g.membership})
+		if m.queue(g.membershipRecord()); g.configured != 0 {
+			m.queue(record{Group: g.name, Config: &storedConfig{g.config, g.configured}})
+		}
 		for part := range slices.Chunk(g.liveOffsets(), offsetsPerRecord) {
 			m.queue(record{Group: g.name, Offsets: part})
 		}
@@ -43,6 +47,14 @@ func (m *Machine) snapshot() {
 			}
 		}
 	}
+}
+
+// membershipRecord returns a record that replaces the protocol and all members of g.
+func (g *group) membershipRecord() record {
+	if g.consumers != nil {
+		return record{Group: g.name, Consumers: &consumersChange{g.consumers.Snapshot(), g.Updated}}
+	}
+	return record{Group: g.name, Membership: &g.membership}
 }
 
 // Apply replays a stored record.
@@ -73,8 +85,14 @@ func (m *Machine) queue(r record) {
 func (m *Machine) apply(r record) {
 	g := m.ensure(r.Group)
 	if r.Membership != nil {
-		g.membership = *r.Membership
+		g.membership, g.consumers = *r.Membership, nil
 		g.recount()
+	}
+	if r.Consumers != nil {
+		g.applyConsumers(r.Consumers)
+	}
+	if r.Config != nil {
+		g.config, g.configured = r.Config.KafkaGroupConfig, r.Config.Updated
 	}
 	for _, o := range r.Offsets {
 		g.setOffset(o, r.Supersedes)

@@ -2,6 +2,7 @@ package classic
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -95,24 +96,30 @@ func (k *markers) hasEnded(t core.KafkaTxn) bool {
 // which must be before the transaction registered the group.
 func (m *Machine) CommitTxn(now, received time.Time, principal string, s core.KafkaSession, t core.KafkaTxn, offsets []Offset, reply Reply[map[Partition]bool]) {
 	var rejected map[Partition]bool
-	err := m.checkTxn(received, s, t)
+	err := m.checkTxn(received, s, t, offsets)
 	if err == nil {
 		rejected = m.stage(now, ownerName(principal, s.ClientHost, s.ClientID), s.Group, txnID(t), offsets)
 	}
 	hold(m, reply)(rejected, err)
 }
 
-func (m *Machine) checkTxn(received time.Time, s core.KafkaSession, t core.KafkaTxn) error {
+func (m *Machine) checkTxn(received time.Time, s core.KafkaSession, t core.KafkaTxn, offsets []Offset) error {
 	g := cmp.Or(m.groups[s.Group], &group{})
 	switch open := g.txns[t.ProducerID]; {
 	case !received.After(m.markers.since):
 		return errMarkersForgotten
 	case m.markers.hasEnded(t), open != nil && open.Number > t.Number:
 		return core.ErrTxnEnded
-	case s.Generation < 0 && (len(g.Members) == 0 || s.KafkaIdentity == core.KafkaIdentity{}):
+	case s.Generation < 0 && (len(g.Members) == 0 && !g.consumers.HasMembers() || s.KafkaIdentity == core.KafkaIdentity{}):
 		return nil // producers from before KIP-447 name no member
 	case !m.Has(s.Group):
 		return core.ErrIllegalGeneration
+	case g.consumers != nil:
+		err := g.checkConsumerCommit(s, offsets)
+		if errors.Is(err, core.ErrStaleMember) { // producers know only the classic error
+			return core.ErrIllegalGeneration
+		}
+		return err
 	}
 	_, err := g.checkSession(s)
 	return err

@@ -1,0 +1,99 @@
+package kafkagroups
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"regexp/syntax"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// maxRegexSize limits a regular expression in bytes, and also with its repetitions written out.
+	// The time of a match grows with it.
+	maxRegexSize = 16 << 10
+
+	matchTimeout   = time.Second // for all topics
+	matchLifetime  = time.Second
+	maxCachedBytes = 4 << 20
+)
+
+// regexCache matches regular expressions against the names of all topics. The members of a group
+// tend to have the same one, so they share a result for matchLifetime.
+type regexCache struct {
+	list func() []topology.Topic
+
+	mu      sync.Mutex
+	listed  time.Time
+	names   []string            // sorted
+	matches map[string][]string // of names
+	bytes   int                 // of matches
+}
+
+// match returns the sorted names that match in full. The caller must not modify them.
+func (c *regexCache) match(ctx context.Context, regex string) ([]string, error) {
+	c.mu.Lock()
+	if time.Since(c.listed) >= matchLifetime {
+		c.listed, c.names, c.matches, c.bytes = time.Now(), nil, map[string][]string{}, 0
+		for _, t := range c.list() {
+			c.names = append(c.names, t.Name)
+		}
+	}
+	names, matches := c.names, c.matches
+	matched, cached := matches[regex]
+	c.mu.Unlock()
+	if cached {
+		return matched, nil
+	}
+
+	re, err := compileRegex(regex)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %v", core.ErrInvalidRegex, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, matchTimeout)
+	defer cancel()
+	for _, name := range names {
+		if ctx.Err() != nil {
+			return nil, fmt.Errorf("%w: matching the regular expression took more than %v", topology.ErrUnavailable, matchTimeout)
+		}
+		if re.MatchString(name) {
+			matched = append(matched, name)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.bytes += 64 + len(regex) + 16*cap(matched); c.bytes <= maxCachedBytes {
+		matches[regex] = matched
+	}
+	return matched, nil
+}
+
+// compileRegex compiles RE2 syntax, anchored at both ends.
+func compileRegex(regex string) (*regexp.Regexp, error) {
+	if len(regex) > maxRegexSize {
+		return nil, fmt.Errorf("longer than %d bytes", maxRegexSize)
+	}
+	parsed, err := syntax.Parse(regex, syntax.Perl)
+	if err != nil {
+		return nil, err
+	}
+	if expandedSize(parsed) > maxRegexSize {
+		return nil, fmt.Errorf("longer than %d bytes with its repetitions written out", maxRegexSize)
+	}
+	return regexp.Compile(`\A(?:` + parsed.String() + `)\z`) // the original could end inside \Q
+}
+
+func expandedSize(re *syntax.Regexp) int {
+	size := 1
+	if re.Op == syntax.OpLiteral {
+		size = len(re.Rune)
+	}
+	for _, sub := range re.Sub {
+		size += expandedSize(sub)
+	}
+	return size * max(1, re.Min, re.Max)
+}
