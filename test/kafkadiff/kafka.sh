@@ -27,6 +27,8 @@ log.cleaner.backoff.ms=500
 log.retention.check.interval.ms=1000
 log.initial.task.delay.ms=1000
 group.initial.rebalance.delay.ms=0
+group.consumer.assignment.interval.ms=0
+group.consumer.assignor.offload.enable=false
 group.min.session.timeout.ms=1000
 PROPERTIES
 

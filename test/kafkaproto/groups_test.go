@@ -34,6 +34,14 @@ type runningGroup struct {
 }
 
 func startRunningGroup(t *testing.T, most int) *runningGroup {
+	g := newRunningGroup(t, most)
+	g.addMember()
+	g.addMember(kgo.InstanceID("static"))
+	return g
+}
+
+// newRunningGroup starts the cluster and a producer, but no members.
+func newRunningGroup(t *testing.T, most int) *runningGroup {
 	g := &runningGroup{t: t, acked: map[int32]int64{}, Cluster: harness.StartCluster(t, harness.ClusterOptions{
 		Most: most, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092", "SKEIN_RETURN_DELAY": "500ms"},
 	})}
@@ -48,8 +56,6 @@ func startRunningGroup(t *testing.T, most int) *runningGroup {
 			}
 		}
 	})
-	g.addMember()
-	g.addMember(kgo.InstanceID("static"))
 	return g
 }
 
@@ -71,7 +77,12 @@ func (g *runningGroup) addMember(opts ...kgo.Opt) {
 	g.members = append(g.members, cl)
 	g.workers.Go(func() {
 		for ctx := g.t.Context(); ctx.Err() == nil; cl.AllowRebalance() {
-			g.commit(ctx, cl, cl.PollFetches(ctx).Records())
+			fetches := cl.PollFetches(ctx)
+			if fetches.IsClientClosed() {
+				cl.AllowRebalance()
+				return
+			}
+			g.commit(ctx, cl, fetches.Records())
 		}
 	})
 }

@@ -19,6 +19,7 @@ func supportedAPIs(cfg *Config) []api {
 		groupAPI{cfg}.apis(),
 		groupAdminAPI{cfg}.apis(),
 		groupOffsetAPI{cfg}.apis(),
+		consumerGroupAPI{cfg}.apis(),
 		produceAPI{cfg}.apis(),
 		transactionAPI{cfg}.apis(),
 		transactionAdminAPI{cfg}.apis(),

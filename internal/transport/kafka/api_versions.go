@@ -39,6 +39,7 @@ func withFeatures(resp *kmsg.ApiVersionsResponse, level topology.FeatureLevel) *
 	}
 	if level >= topology.Level4 {
 		add("transaction.version", 2) // KIP-890
+		add("group.version", 1)       // KIP-848
 	}
 	resp.FinalizedFeaturesEpoch = int64(level) // which only grows
 	return resp
@@ -58,7 +59,7 @@ func (t apiTable) rejectVersion() (kmsg.Response, error) {
 func (t apiTable) advertise(s *session, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(t)) {
-		if level < t[key].level || kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && !s.needsKIP848Rejection() {
+		if level < t[key].level || kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && s.hidesHeartbeat(level) {
 			continue
 		}
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: t[key].max})

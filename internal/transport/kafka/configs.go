@@ -21,13 +21,13 @@ type (
 	configSynonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 )
 
-// configResource identifies a topic or a broker.
+// configResource identifies a topic, a group or a broker.
 type configResource struct {
 	kind kmsg.ConfigResourceType
 	name string
 }
 
-// configsAPI describes topic and broker configs, and changes those of topics.
+// configsAPI describes topic, group and broker configs, and changes those of topics and groups.
 type configsAPI struct{ cfg *Config }
 
 func (a configsAPI) apis() []api {
@@ -77,7 +77,7 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 	case !slices.Contains(configResourceTypes, r.kind):
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("unknown resource type %d", r.kind))
 	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
-		return nil, nil // classic groups have no configs
+		return a.groupEntries(ctx, c, r.name)
 	case !a.mayDescribeBrokers(c):
 		return nil, kerr.ClusterAuthorizationFailed
 	case r.kind == kmsg.ConfigResourceTypeClientMetrics:
@@ -229,14 +229,16 @@ func checkAlterable(kind kmsg.ConfigResourceType) error {
 	if kind == kmsg.ConfigResourceTypeTopic {
 		return nil
 	}
-	return withCode(kerr.InvalidRequest, errors.New("only topic configs can be changed; brokers are configured with flags or environment variables"))
+	return withCode(kerr.InvalidRequest, errors.New("only topic configs, and group configs incrementally, can be changed; brokers are configured with flags or environment variables"))
 }
 
 func (a configsAPI) incrementalAlterConfigs(ctx context.Context, c *call, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	type resource = kmsg.IncrementalAlterConfigsRequestResource
 	key := func(r resource) configResource { return configResource{r.ResourceType, r.ResourceName} }
 	results := eachResource(ctx, req.Resources, key, func(ctx context.Context, in resource, err error) kmsg.IncrementalAlterConfigsResponseResource {
-		if err = cmp.Or(err, checkAlterable(in.ResourceType)); err == nil {
+		if err == nil && in.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+			err = a.alterGroup(ctx, c, in, req.ValidateOnly)
+		} else if err = cmp.Or(err, checkAlterable(in.ResourceType)); err == nil {
 			err = a.alterIncrementally(ctx, c, in, req.ValidateOnly)
 		}
 		code, message := topicAdminErrors.describe(err)

@@ -11,8 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const classicGroupType = "classic"
-
 // groupAdminAPI lists, describes and deletes groups.
 type groupAdminAPI struct{ cfg *Config }
 
@@ -23,14 +21,14 @@ func (g groupAdminAPI) apis() []api {
 func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
 	groups, err := g.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
 	resp := &kmsg.ListGroupsResponse{ErrorCode: anyCoordinatorErrors.code(err)}
-	if err != nil || !nameFilter(req.TypesFilter)(classicGroupType) {
+	if err != nil {
 		return resp
 	}
-	wanted := nameFilter(req.StatesFilter)
+	wantsState, wantsType := nameFilter(req.StatesFilter), nameFilter(req.TypesFilter)
 	for _, group := range groups {
-		if state := string(group.State); wanted(state) {
+		if state := string(group.State); wantsState(state) && wantsType(string(group.Type)) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
-				Group: group.Name, ProtocolType: group.ProtocolType, GroupState: state, GroupType: classicGroupType,
+				Group: group.Name, ProtocolType: group.ProtocolType, GroupState: state, GroupType: string(group.Type),
 			})
 		}
 	}
@@ -57,8 +55,11 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 			continue
 		}
 		group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
+		if group.Type == core.ConsumerGroup { // as in Kafka, only ConsumerGroupDescribe finds it
+			group = core.KafkaGroup{State: core.GroupDead}
+		}
 		if err == nil && group.State == core.GroupDead && req.Version >= 6 {
-			err, out.ErrorMessage = topology.ErrUnknownGroup, new("the group does not exist")
+			err, out.ErrorMessage = topology.ErrUnknownGroup, new("no classic group has this id")
 		}
 		out.Group, out.ErrorCode, out.State, out.ProtocolType = name, groupErrors.code(err), string(group.State), group.ProtocolType
 		for _, m := range group.Members {

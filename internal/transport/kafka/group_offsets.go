@@ -46,6 +46,7 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 	from := groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID)
 	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
 	from.ClientID, from.ClientHost = c.clientID, "/"+host
+	from.Legacy = req.Version < 9
 	err := g.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, from, offsets)
 	if req.Version < 9 && errors.Is(err, topology.ErrUnknownGroup) {
 		err = core.ErrIllegalGeneration
@@ -116,7 +117,7 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.Offse
 			wanted = append(wanted, o)
 		}
 	}
-	query := core.KafkaOffsetQuery{Group: req.Group, RequireStable: all.RequireStable}
+	query := core.KafkaOffsetQuery{Group: req.Group, RequireStable: all.RequireStable, MemberID: emptyIfNull(req.MemberID), Epoch: req.MemberEpoch}
 	offsets, err := g.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, query, wanted)
 	if err != nil && all.Version < 2 { // the response has error codes only for partitions
 		offsets = wanted

@@ -23,6 +23,8 @@ var groupErrors = errorMap{
 	{core.ErrUnknownMember, kerr.UnknownMemberID},
 	{core.ErrFencedInstance, kerr.FencedInstanceID},
 	{core.ErrIllegalGeneration, kerr.IllegalGeneration},
+	{core.ErrStaleMember, kerr.StaleMemberEpoch},
+	{core.ErrLegacyCommit, kerr.UnsupportedVersion},
 	{core.ErrRebalancing, kerr.RebalanceInProgress},
 	{core.ErrGroupNotEmpty, kerr.NonEmptyGroup},
 	{core.ErrGroupFull, kerr.GroupMaxSizeReached},
@@ -54,7 +56,7 @@ type groupAPI struct{ cfg *Config }
 func (g groupAPI) apis() []api {
 	return []api{
 		timed(0, 6, g.findCoordinator), handle(0, 9, g.join), handle(0, 5, g.sync),
-		handle(0, 4, g.heartbeat), handle(0, 5, g.leave), handle(0, 1, rejectKIP848),
+		handle(0, 4, g.heartbeat), handle(0, 5, g.leave),
 	}
 }
 

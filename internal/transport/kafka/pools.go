@@ -70,7 +70,7 @@ func responseEstimate(req kmsg.Request) int64 {
 	switch r := req.(type) {
 	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.DescribeLogDirsRequest, *kmsg.ListConfigResourcesRequest,
 		*kmsg.DescribeACLsRequest, *kmsg.DeleteACLsRequest, *kmsg.DescribeClientQuotasRequest, *kmsg.DescribeUserSCRAMCredentialsRequest,
-		*kmsg.DescribeProducersRequest, *kmsg.DescribeTopicPartitionsRequest, *kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest:
+		*kmsg.ConsumerGroupDescribeRequest, *kmsg.DescribeProducersRequest, *kmsg.DescribeTopicPartitionsRequest, *kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest:
 		lists = true
 	case *kmsg.MetadataRequest:
 		lists = wantsAllTopics(r) || slices.ContainsFunc(r.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != uuid.Nil })

@@ -1,0 +1,165 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var consumerHeartbeatErrors = append(errorMap{
+	{core.ErrFencedMember, kerr.FencedMemberEpoch},
+	{core.ErrUnreleasedInstance, kerr.UnreleasedInstanceID},
+	{core.ErrUnsupportedAssignor, kerr.UnsupportedAssignor},
+	{core.ErrInvalidRegex, kerr.InvalidRegularExpression},
+	{core.ErrHiddenTopic, kerr.TopicAuthorizationFailed},
+	{core.ErrReportRequired, kerr.CoordinatorLoadInProgress}, // after any error, a client sends all fields
+	{core.ErrInconsistentProtocol, kerr.GroupIDNotFound},     // as for any group of another type
+}, groupErrors...)
+
+// consumerGroupAPI serves the consumer group protocol (KIP-848).
+type consumerGroupAPI struct{ cfg *Config }
+
+func (g consumerGroupAPI) apis() []api {
+	return append(fromLevel(topology.Level4, timed(0, 1, g.describe)), handle(0, 1, g.heartbeat))
+}
+
+// hidesHeartbeat reports whether ConsumerGroupHeartbeat is left out of ApiVersions. Below level 4,
+// clients then report its absence or fall back to the classic protocol. librdkafka would instead wait
+// forever and log nothing, so it is offered a heartbeat that fails.
+func (s *session) hidesHeartbeat(level topology.FeatureLevel) bool {
+	if level >= topology.Level4 {
+		return false
+	}
+	version := s.softwareVersion
+	if _, library, ok := strings.Cut(version, "rdkafka-"); ok { // a binding, as in 2.8.0-rdkafka-2.8.0
+		version = library
+	} else if s.software != "librdkafka" && !strings.HasPrefix(s.software, "confluent-kafka-") {
+		return true
+	}
+	var major, minor int
+	_, _ = fmt.Sscanf(strings.TrimPrefix(version, "v"), "%d.%d", &major, &minor)
+	return major < 2 || major == 2 && minor < 4 // versions without KIP-848
+}
+
+func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
+	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
+	r := core.ConsumerHeartbeat{
+		Group: req.Group, KafkaIdentity: groupIdentity(req.MemberID, req.InstanceID), Epoch: req.MemberEpoch,
+		ClientID: c.clientID, ClientHost: "/" + host, Rack: emptyIfNull(req.RackID), Assignor: emptyIfNull(req.ServerAssignor),
+		RebalanceTimeout: time.Duration(req.RebalanceTimeoutMillis) * time.Millisecond,
+		Topics:           req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex,
+	}
+	if req.Topics != nil {
+		r.Owned = make([]core.KafkaPartitions, len(req.Topics))
+	}
+	for i, t := range req.Topics {
+		r.Owned[i] = core.KafkaPartitions{TopicID: t.TopicID, Partitions: t.Partitions}
+	}
+	var result core.ConsumerAssignment
+	err := g.checkHeartbeat(req)
+	if err == nil {
+		result, err = g.cfg.Core.KafkaGroups.ConsumerHeartbeat(ctx, c.caller, r)
+	}
+	resp := &kmsg.ConsumerGroupHeartbeatResponse{}
+	if resp.ErrorCode, resp.ErrorMessage = consumerHeartbeatErrors.describe(err); err != nil {
+		return resp
+	}
+	if resp.MemberID, resp.MemberEpoch = &result.MemberID, result.Epoch; result.Epoch > 0 {
+		resp.HeartbeatIntervalMillis = int32(result.HeartbeatInterval.Milliseconds())
+	}
+	if result.Partitions != nil {
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
+	}
+	for _, t := range result.Partitions {
+		resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: t.TopicID, Partitions: t.Partitions})
+	}
+	return resp
+}
+
+// checkHeartbeat makes the checks whose outcome the core types cannot express.
+func (g consumerGroupAPI) checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
+	if err := topology.RequireLevel(g.cfg.Cluster.Level(), topology.Level4, "group.protocol=consumer"); errors.Is(err, topology.ErrConflict) {
+		return withCode(kerr.UnsupportedVersion, err)
+	}
+	isEmpty := func(s *string) bool { return s != nil && *s == "" }
+	if req.Version >= 1 && req.MemberID == "" || isEmpty(req.InstanceID) || isEmpty(req.RackID) {
+		return core.Invalid("heartbeat: the member id, instance id and rack must not be empty")
+	}
+	return nil
+}
+
+func (g consumerGroupAPI) describe(ctx context.Context, c *call, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
+	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
+	size := 0
+	for _, name := range req.Groups {
+		out, err := kmsg.NewConsumerGroupDescribeResponseGroup(), error(errResponseFull)
+		if size < maxGroupsBytes {
+			err = g.describeGroup(ctx, c, name, &out)
+		}
+		out.Group = name
+		if out.ErrorCode, out.ErrorMessage = groupErrors.describe(err); req.IncludeAuthorizedOperations && err == nil {
+			out.AuthorizedOperations = g.cfg.authorizedOperations(c, core.ResourceGroup, name)
+		}
+		size += encodedSize(reflect.ValueOf(out))
+		resp.Groups = append(resp.Groups, out)
+	}
+	return resp
+}
+
+// Values of MemberType.
+const (
+	classicMember  = 0
+	consumerMember = 1
+)
+
+// describeGroup leaves out unchanged if it fails.
+func (g consumerGroupAPI) describeGroup(ctx context.Context, c *call, name string, out *kmsg.ConsumerGroupDescribeResponseGroup) error {
+	group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
+	if err != nil {
+		return err
+	} else if name == "" {
+		return core.ErrInvalidGroupID
+	} else if group.Type != core.ConsumerGroup { // admin clients then send DescribeGroups
+		return fmt.Errorf("%w: no group of the consumer protocol has this id", topology.ErrUnknownGroup)
+	}
+	hidden := func(topic string) bool {
+		return g.cfg.Guard != nil && !g.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, topic)
+	}
+	var members []kmsg.ConsumerGroupDescribeResponseGroupMember
+	for _, m := range group.Members {
+		d := m.Consumer
+		if slices.ContainsFunc(slices.Concat(d.Assigned, d.Target), func(t core.KafkaPartitions) bool { return hidden(t.Topic) }) {
+			return withCode(kerr.TopicAuthorizationFailed, fmt.Errorf("group %.255q consumes a topic that the client may not describe", name))
+		}
+		member := kmsg.ConsumerGroupDescribeResponseGroupMember{
+			MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), RackID: nullIfEmpty(d.Rack), MemberEpoch: d.Epoch,
+			ClientID: m.ClientID, ClientHost: m.ClientHost, MemberType: consumerMember,
+			SubscribedTopics: slices.DeleteFunc(slices.Clone(d.Topics), hidden), SubscribedTopicRegex: &d.Regex,
+			Assignment: describeAssignment(d.Assigned), TargetAssignment: describeAssignment(d.Target),
+		}
+		if d.Classic {
+			member.MemberType = classicMember
+		}
+		members = append(members, member)
+	}
+	out.State, out.Epoch, out.AssignmentEpoch = string(group.State), group.Generation, group.Generation
+	out.AssignorName, out.Members = group.Protocol, members
+	return nil
+}
+
+func describeAssignment(topics []core.KafkaPartitions) (a kmsg.Assignment) {
+	for _, t := range topics {
+		a.TopicPartitions = append(a.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: t.TopicID, Topic: t.Topic, Partitions: t.Partitions})
+	}
+	return a
+}
