@@ -76,6 +76,9 @@ func (a *app) describeGroup(group topology.GroupDetail) error {
 	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", bench.Thousands(lag)}}
 	if k := group.Kafka; k != nil {
 		rows = append(rows, [2]string{"Protocol", strings.TrimSpace("kafka " + k.ProtocolType + " " + k.Protocol)}, [2]string{"State", k.State})
+		if k.Type != "" {
+			rows = append(rows, [2]string{"Type", k.Type + " (KIP-848)"})
+		}
 	}
 	if err := fields(out, rows...); err != nil {
 		return err
