@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -93,6 +94,12 @@ func encodeAppend(topic string, partition int32, offset int64, records []Record)
 	if partition < 0 || offset < 0 || len(records) == 0 {
 		return nil, invalid("AppendAt: partition %d, offset %d, %d records; needs a record, and no negative number", partition, offset, len(records))
 	}
+	body, err := encodeJSON(records, false)
+	return body, cmp.Or(err, checkTopic(topic))
+}
+
+// encodeJSON returns records as JSON lines.
+func encodeJSON(records []Record, withTopic bool) ([]byte, error) {
 	binary := func(b []byte) any {
 		if b == nil {
 			return nil
@@ -102,6 +109,9 @@ func encodeAppend(topic string, partition int32, offset int64, records []Record)
 	var body []byte
 	for _, r := range records {
 		fields := map[string]any{"key": binary(r.Key), "value": binary(r.Value)}
+		if withTopic {
+			fields["topic"] = r.Topic
+		}
 		if !r.Timestamp.IsZero() {
 			fields["timestamp"] = r.Timestamp.UnixMilli()
 		}
@@ -119,5 +129,5 @@ func encodeAppend(topic string, partition int32, offset int64, records []Record)
 		}
 		body = append(append(body, line...), '\n')
 	}
-	return body, checkTopic(topic)
+	return body, nil
 }

@@ -33,7 +33,7 @@ type Options struct {
 func Commands(o Options) []*cobra.Command {
 	a := &app{Options: o.withDefaults()}
 	commands := []*cobra.Command{
-		a.produceCommand(), a.consumeCommand(), a.topicsCommand(), a.groupsCommand(), a.clusterCommand(), a.benchCommand(),
+		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.clusterCommand(), a.benchCommand(),
 		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.accountsCommand(), a.whoamiCommand(), a.contextsCommand(),
 	}
 	for _, c := range commands {

@@ -109,16 +109,20 @@ func (o outcome) err() error {
 	if o.Rejection == "" {
 		return nil
 	}
-	return rejected{o.Detail, rejections[o.Rejection]}
+	kinds := []error{rejections[o.Rejection]}
+	if errors.Is(kinds[0], topology.ErrConflict) {
+		kinds = append(kinds, core.ErrRevoked)
+	}
+	return rejected{o.Detail, kinds}
 }
 
 type rejected struct {
 	detail string
-	kind   error
+	kinds  []error
 }
 
-func (r rejected) Error() string { return r.detail }
-func (r rejected) Unwrap() error { return r.kind }
+func (r rejected) Error() string   { return r.detail }
+func (r rejected) Unwrap() []error { return r.kinds }
 
 func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, error) {
 	submitted := false

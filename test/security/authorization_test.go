@@ -171,6 +171,25 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 		}
 	})
 
+	t.Run("transactions", func(t *testing.T) {
+		const path, record = "POST /v1/transactions", `{"topic":"tx-out","partition":0,"value":1}`
+		admin(t).expect(200, path, record+`{"topic":"tx-in","value":1}`)
+		u := user(t, "processor", "read topic tx-in", "read group tx", "write topic tx-out", "write topic tx-absent")
+		thief := user(t, "thief", "read topic tx-in", "read group tx", "write topic tx-out")
+		u.expect(200, register+"consumerId=tx&group=tx&topic=tx-in&from=earliest&ackMode=explicit", "")
+		poll := u.open("POST /v1/consumer/poll?consumerId=tx&wait=20s", "")
+		u.read(poll)
+		ack := path + "?consumerId=tx&ack=" + poll.Header.Get("Skein-Poll-Id")
+		u.expect(403, ack, record+`{"topic":"payroll","value":1}`)
+		u.expect(403, ack, record+`{"topic":"tx-absent","value":1}`)
+		user(t, "groupless", "write topic tx-out").expect(403, ack, record)
+		thief.expect(409, ack, record)
+		if body := u.read(u.open(ack, record)); !strings.Contains(body, `"offset":1}`) {
+			t.Errorf("the second record of the topic: %s", body)
+		}
+		thief.expect(409, ack, record)
+	})
+
 	t.Run("consumer ids are private", func(t *testing.T) {
 		owner, other := user(t, "owner", "read topic orders", "read group g"), user(t, "other", "read topic orders", "read group g")
 		owner.expect(200, register+"consumerId=c&group=g&topic=orders", "")

@@ -26,6 +26,9 @@ func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
 			httpd.Refuse(w, http.StatusUnprocessableEntity, "the Idempotency-Key or the poll belongs to a transaction with other content")
 			return
 		} else if err != nil {
+			if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrNotRegistered) {
+				w.Header().Set(httpd.ReasonHeader, "poll-lost")
+			}
 			httpd.RefuseError(w, err)
 			return
 		}

@@ -1,0 +1,179 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// ProcessConfig configures [Client.Process]. Group and Topics are required. Fields other than
+// MaxRecords are as in [ConsumerConfig].
+type ProcessConfig struct {
+	Group          string
+	Topics         []string
+	ID             string
+	StartAt        Start
+	SessionTimeout time.Duration
+
+	// MaxRecords limits the input of one transaction, whose output must fit into 4 MiB. The default is 500.
+	MaxRecords int
+}
+
+const (
+	defaultProcessRecords = 500
+	processBytes          = 1 << 20 // of input per transaction
+)
+
+// Process joins a group and passes each batch of its records to transform. It writes the returned
+// records and commits the batch in one transaction, so each input has its outputs exactly once,
+// whichever client or broker fails. transform itself may see a record again, so its other effects
+// must be repeatable. Outputs follow the rules of [Client.Transact].
+//
+// Process retries transient failures. It leaves the group and returns when ctx ends, transform fails
+// or a broker rejects a request for good. It needs feature level 4.
+func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(context.Context, []*Record) ([]Record, error)) error {
+	member := ConsumerConfig{Group: cfg.Group, Topics: cfg.Topics, ID: cfg.ID, StartAt: cfg.StartAt, SessionTimeout: cfg.SessionTimeout}
+	if err := member.check(c); err != nil {
+		return err
+	}
+	if cfg.MaxRecords < 0 || transform == nil {
+		return invalid("Process: MaxRecords must not be negative, and transform must not be nil")
+	}
+	p := &processor{c, member, cmp.Or(cfg.MaxRecords, defaultProcessRecords), transform}
+	defer p.leave(ctx)
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	heartbeats.Go(func() { p.keepAlive(ctx) })
+
+	for registered, pauses := false, (backoff{}); ; {
+		var err error
+		if registered {
+			registered, err = p.step(ctx)
+		} else {
+			err = p.register(ctx)
+			registered = err == nil
+		}
+		failed, inTransform := errors.AsType[transformError](err)
+		switch {
+		case inTransform:
+			return failed.error
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			pauses.reset()
+		case !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed):
+			return fmt.Errorf("client: process: %w", err)
+		default:
+			c.log.Info("failed to process records; will retry", "group", cfg.Group, "error", err)
+			_ = pauses.wait(ctx, err)
+		}
+	}
+}
+
+// transformError keeps an error of the application from being retried.
+type transformError struct{ error }
+
+// processor is a group member in explicit mode with one poll at a time. A [Consumer] hands out records
+// across responses and brokers, while a transaction acknowledges exactly one response.
+type processor struct {
+	c          *Client
+	cfg        ConsumerConfig
+	maxRecords int
+	transform  func(context.Context, []*Record) ([]Record, error)
+}
+
+// request returns a call to a consumer route.
+func (p *processor) request(route string, query url.Values) *call {
+	query.Set("consumerId", p.cfg.ID)
+	return &call{method: http.MethodPost, path: "/v1/consumer/" + route, query: query}
+}
+
+func (p *processor) register(ctx context.Context) error {
+	from := "latest"
+	if p.cfg.StartAt == Earliest {
+		from = "earliest"
+	}
+	_, err := p.c.send(ctx, anySeed, p.request("register", url.Values{
+		"group": {p.cfg.Group}, "topic": p.cfg.Topics, "from": {from}, "ackMode": {"explicit"},
+		"idleTimeout": {strconv.FormatInt(p.cfg.SessionTimeout.Milliseconds(), 10)},
+	}))
+	return err
+}
+
+// keepAlive keeps the session from expiring during a slow transform. The next poll notices failures.
+func (p *processor) keepAlive(ctx context.Context) {
+	for pause(ctx, leastSessionTimeout/6) == nil {
+		_, _ = p.c.send(ctx, anySeed, p.request("heartbeat", url.Values{}))
+	}
+}
+
+// leave lets other members take over at once. If it fails, the session expires.
+func (p *processor) leave(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeGrace)
+	defer cancel()
+	_, _ = p.c.send(ctx, anySeed, p.request("goodbye", url.Values{}))
+}
+
+// step processes one poll. After any outcome it is safe to poll again, because the records are
+// redelivered only if their transaction did not commit.
+func (p *processor) step(ctx context.Context) (registered bool, _ error) {
+	poll := p.request("poll", url.Values{
+		"wait": {p.cfg.MaxWait.String()}, "maxRecords": {strconv.Itoa(p.maxRecords)}, "maxBytes": {strconv.Itoa(processBytes)},
+	})
+	poll.header, poll.wait = http.Header{"Accept": {itemsMedia}}, p.cfg.MaxWait
+	a, err := p.c.send(ctx, anySeed, poll)
+	switch {
+	case isStatus(err, http.StatusConflict):
+		return false, nil
+	case err != nil:
+		return true, err
+	case a.status == http.StatusNoContent && a.header.Get("Retry-After") != "":
+		return true, pause(ctx, time.Second/4)
+	case a.status == http.StatusNoContent:
+		return true, nil
+	}
+	inputs, err := decodeItems(a.body)
+	if err != nil {
+		return true, err
+	}
+	outputs, err := p.transform(ctx, inputs)
+	if err != nil {
+		return true, transformError{err}
+	}
+	_, err = p.c.transact(ctx, url.Values{"consumerId": {p.cfg.ID}, "ack": {a.header.Get("Skein-Poll-Id")}}, outputs)
+	if e, ok := errors.AsType[*Error](err); ok && e.Reason == "poll-lost" {
+		return true, nil
+	}
+	return true, err
+}
+
+// decodeItems returns the records of a poll response.
+func decodeItems(body []byte) (records []*Record, _ error) {
+	for len(body) > 0 {
+		it, rest, err := parseItem(body)
+		if err != nil {
+			return nil, err
+		}
+		topic := string(it.topic)
+		err = decodeBatches(it.chunks, func(r *Record) error {
+			if it.first <= r.Offset && r.Offset < it.next && !it.leavesOut(r.Offset) {
+				r.Topic, r.Partition, r.Deliveries = topic, it.partition, it.deliveries
+				records = append(records, new(*r))
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, fmt.Errorf("%s/%d: %w", topic, it.partition, err)
+		}
+		body = rest
+	}
+	return records, nil
+}

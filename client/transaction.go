@@ -1,0 +1,92 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+)
+
+// TransactionResult describes a committed transaction.
+type TransactionResult struct {
+	// Pending means that a partition is unavailable. The cluster writes its records when it returns.
+	Pending bool
+	Writes  []TransactionWrite // one for each partition
+}
+
+// TransactionWrite locates a transaction's records in one partition. Their offsets are consecutive.
+type TransactionWrite struct {
+	TopicPartition
+	Records int
+	Offset  int64 // of the first record; -1 if they are pending, or if the topic was deleted first
+}
+
+// Transact writes all records exactly once, or none. They may belong to several topics, and are routed
+// by key: Record.Partition is ignored. Their JSON encoding, in which keys and values are base64, is
+// limited to 4 MiB.
+//
+// It retries transient failures without duplicates until ctx ends, for at most Config.RequestTimeout.
+// The error then matches [ErrNotWritten] or [ErrOutcomeUnknown]. It needs feature level 4.
+func (c *Client) Transact(ctx context.Context, records ...Record) (TransactionResult, error) {
+	if len(records) == 0 {
+		return TransactionResult{}, &notSentError{invalid("Transact: no records")}
+	}
+	return c.transact(ctx, nil, records)
+}
+
+func (c *Client) transact(ctx context.Context, ack url.Values, records []Record) (result TransactionResult, _ error) {
+	for i := range records {
+		if err := checkTopic(records[i].Topic); err != nil {
+			return result, &notSentError{err}
+		}
+	}
+	body, err := encodeJSON(records, true)
+	if err != nil {
+		return result, &notSentError{err}
+	}
+	request := &call{
+		method: http.MethodPost, path: "/v1/transactions", query: ack, body: body, produce: true,
+		header: http.Header{"Content-Type": {"application/vnd.skein.records+json"}},
+	}
+	if ack == nil {
+		request.header.Set("Idempotency-Key", rand.Text())
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+	defer cancel()
+	failure := &sendError{partition: -1, outcome: ErrNotWritten}
+	for pauses := (backoff{}); ; {
+		a, err := c.send(ctx, anySeed, request)
+		if err == nil {
+			return parseTransaction(a)
+		}
+		if failure.err = err; errors.Is(err, ErrOutcomeUnknown) {
+			failure.outcome = ErrOutcomeUnknown
+		}
+		if !errors.Is(err, ErrUnavailable) || pauses.wait(ctx, err) != nil {
+			return result, failure
+		}
+	}
+}
+
+func parseTransaction(a *answer) (result TransactionResult, _ error) {
+	var response struct {
+		Writes []struct {
+			TransactionWrite
+			Offset *int64
+		}
+	}
+	if err := json.Unmarshal(a.body, &response); err != nil {
+		return result, fmt.Errorf("client: %w: malformed response to a transaction: %v", ErrOutcomeUnknown, err)
+	}
+	result.Pending = a.status == http.StatusAccepted
+	for _, w := range response.Writes {
+		if w.TransactionWrite.Offset = -1; w.Offset != nil {
+			w.TransactionWrite.Offset = *w.Offset
+		}
+		result.Writes = append(result.Writes, w.TransactionWrite)
+	}
+	return result, nil
+}

@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"github.com/spf13/cobra"
+)
+
+func (a *app) transactCommand() *cobra.Command {
+	var (
+		r        apiclient.TransactRequest
+		asJSON   bool
+		retryFor time.Duration
+	)
+	c := &cobra.Command{
+		Use:   "transact [FILE]",
+		Short: "Write records to several topics, all or none",
+		Long: `Write the JSON records of FILE, or of stdin if there is none or FILE is "-", in
+one transaction. Each record names its topic. The input is limited to 4 MiB.
+
+With --consumer-id and --ack, the transaction also acknowledges a poll.
+
+Transient failures are retried without creating duplicates.`,
+		Example: `  broker transact --idempotency-key order-7 <<'END'
+  {"topic": "invoices", "key": "7", "value": {"total": 12}}
+  {"topic": "emails", "value": {"to": "ann"}}
+  END`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			switch {
+			case (r.ConsumerID == "") != (r.PollID == ""):
+				return usagef(c, "--consumer-id and --ack must be used together")
+			case retryFor < 0 || retryFor > maxRetry:
+				return usagef(c, "invalid --retry-for %s: must be between 0s and %s", formatDuration(retryFor), formatDuration(maxRetry))
+			case r.IdempotencyKey != "":
+				if err := topology.CheckName("idempotency key", r.IdempotencyKey); err != nil {
+					return Usage(c, err)
+				}
+			case r.PollID == "":
+				r.IdempotencyKey = "cli-" + rand.Text()
+			}
+			client, err := a.client(c)
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			if r.Body, err = a.readTransaction(c.Context(), append(args, "-")[0]); err != nil {
+				return err
+			}
+			result, err := a.transact(c.Context(), client, r, retryFor)
+			if err != nil {
+				return err
+			}
+			if asJSON {
+				return a.printJSON(result)
+			}
+			return a.printTransaction(result)
+		},
+	}
+	fs := c.Flags()
+	fs.StringVar(&r.IdempotencyKey, "idempotency-key", "", "deduplicate reruns of the same input within the broker's idempotency window")
+	fs.StringVar(&r.ConsumerID, "consumer-id", "", "`ID` of the consumer whose poll to acknowledge")
+	fs.StringVar(&r.PollID, "ack", "", "the `POLL_ID` to acknowledge")
+	fs.Var(newDurationFlag(&retryFor, time.Minute), "retry-for", "how long to retry; 0s disables retries")
+	fs.BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+// readTransaction reads a whole input. A read of stdin cannot be canceled, so it ends with the process.
+func (a *app) readTransaction(ctx context.Context, name string) ([]byte, error) {
+	f, err := a.open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var body []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		body, err = io.ReadAll(io.LimitReader(f, core.MaxOutboxBytes+1))
+		done <- err
+	}()
+	select {
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: nothing was stored", errInterrupted)
+	case err := <-done:
+		if err == nil && len(body) > core.MaxOutboxBytes {
+			err = fmt.Errorf("%s: a transaction is limited to %d bytes", inputName(name), core.MaxOutboxBytes)
+		}
+		return body, err
+	}
+}
+
+func (a *app) transact(ctx context.Context, client *apiclient.Client, r apiclient.TransactRequest, retryFor time.Duration) (apiclient.TransactResult, error) {
+	deadline, inDoubt := a.Now().Add(retryFor), false
+	for pause := (wait.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}); ; {
+		result, err := client.Transact(ctx, r)
+		if err == nil {
+			return result, nil
+		}
+		outcome, delay := apiclient.OutcomeOf(err), pause.Next(retryAfter(err))
+		inDoubt = inDoubt || outcome == apiclient.Unknown
+		if outcome != apiclient.Rejected && ctx.Err() == nil && !a.Now().Add(delay).After(deadline) {
+			a.note("%s; retrying in %s", firstLine(err), delay.Round(time.Millisecond))
+			if client.Rotate(); wait.Sleep(ctx, delay) {
+				continue
+			}
+		}
+		switch err = explain(err, "transaction"); {
+		case inDoubt && r.IdempotencyKey != "":
+			err = fmt.Errorf("%w\nThe transaction may be committed. To retry safely, pass --idempotency-key %q", err, r.IdempotencyKey)
+		case inDoubt:
+			err = fmt.Errorf("%w\nThe transaction may be committed. It is safe to retry", err)
+		}
+		return result, err
+	}
+}
+
+func (a *app) printTransaction(result apiclient.TransactResult) error {
+	for _, w := range result.Writes {
+		where := "pending"
+		if w.Offset != nil {
+			where = fmt.Sprintf("offset %d", *w.Offset)
+		} else if w.Dropped {
+			where = "dropped"
+		}
+		if _, err := fmt.Fprintf(a.Out, "%s partition %d %s records %d\n", w.Topic, w.Partition, where, w.Records); err != nil {
+			return err
+		}
+	}
+	if result.Duplicate {
+		a.note("An earlier request committed this transaction.")
+	}
+	if result.Status == "pending" {
+		a.note("The transaction is committed. The cluster completes it when all of its partitions are available.")
+	}
+	return nil
+}
