@@ -70,6 +70,9 @@ func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, 
 
 // check validates records for t, which may be a placeholder. It refreshes t if it lacks a partition.
 func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.OutboxRecord) error {
+	if err := t.CheckOpen(); err != nil {
+		return err
+	}
 	limit := s.p.cfg.Topics.EffectiveMaxRecordBytes(*t)
 	lowest, highest := s.p.nativeTimestamps(t)
 	for i := range records {
