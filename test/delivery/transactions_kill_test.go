@@ -3,13 +3,19 @@
 package delivery
 
 import (
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skeinmq/skein/test/harness"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 func TestExactlyOnceAcrossBrokerKills(t *testing.T) {
@@ -33,7 +39,7 @@ func TestExactlyOnceAcrossOutagesAndScaling(t *testing.T) {
 	if os.Getenv("SKEIN_SOAK") == "" {
 		t.Skip("set SKEIN_SOAK=1")
 	}
-	c := harness.StartCluster(t, harness.ClusterOptions{Most: 5})
+	c := harness.StartCluster(t, harness.ClusterOptions{Most: 5, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
 	p := startPipeline(t, c)
 	pending := func() bool {
 		p.mu.Lock()
@@ -42,8 +48,16 @@ func TestExactlyOnceAcrossOutagesAndScaling(t *testing.T) {
 	}
 
 	// An output that needs all replicas is unavailable while one of them is paused.
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(c.Broker(0).Addr(harness.KafkaPort)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
 	minInSync := func(n string) {
-		c.Broker(0).Must(t, http.StatusOK, "PATCH", harness.AdminPort, "/v1/topics/emails", `{"config":{"kafka":{"min.insync.replicas":"`+n+`"}}}`)
+		results, err := kadm.NewClient(kafka).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: &n}}, "emails")
+		if err != nil || results[0].Err != nil {
+			t.Fatal(results, err)
+		}
 	}
 	minInSync("3")
 	for i := 0; i < 6 && !pending(); i++ {
@@ -62,9 +76,22 @@ func TestExactlyOnceAcrossOutagesAndScaling(t *testing.T) {
 	}
 	minInSync("1")
 
+	c.Broker(0).CreateTopic(t, "wide", 1000, "")
+	var largest strings.Builder
+	for partition := range 1000 {
+		random := make([]byte, 3000)
+		_, _ = rand.Read(random)
+		fmt.Fprintf(&largest, `{"topic":"wide","partition":%d,"value":{"$base64":%q}}`, partition, base64.StdEncoding.EncodeToString(random))
+	}
 	for _, size := range []int{5, 3} {
+		p.transact("", largest.String(), "Idempotency-Key", fmt.Sprint("largest", size))
 		c.Resize(t, size, 2*patience)
 		p.awaitProgress()
+	}
+	for partition, records := range c.Broker(0).ReadAll(t, "wide", 1000) {
+		if len(records) != 2 {
+			t.Fatalf("wide/%d has %d records, want 2", partition, len(records))
+		}
 	}
 	p.finish()
 }
