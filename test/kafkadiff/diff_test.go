@@ -46,6 +46,11 @@ var suites = []suite{
 	{"static-consumers", staticConsumerCases, false},
 	{"protocol-change", protocolChangeCases, false},
 	{"commits", commitCases, false},
+	{"txn-init", initProducerCases, false},
+	{"txn-add", addToTxnCases, false},
+	{"txn-end", endTxnCases, false},
+	{"txn-admin", transactionAdminCases, false},
+	{"txn-acls", transactionACLCases, true},
 	{"sasl", saslCases, true},
 	{"accounts", accountCases, true},
 }

@@ -18,7 +18,7 @@ type fields map[string]string
 var ignored = []string{"Version", "UnknownTags", "ThrottleMillis", "ErrorMessage", "Host", "Port", "ClusterID", "Documentation", "CurrentLeader", "DivergingEpoch", "SnapshotID", "SessionID"}
 
 // signOnly fields hold broker ids, epochs and times, of which only "unset" is comparable.
-var signOnly = []string{"NodeID", "ControllerID", "Leader", "LastTimestamp", "LeaderID", "LeaderEpoch", "Replicas", "ISR", "ProducerID", "LogAppendTime"}
+var signOnly = []string{"NodeID", "ControllerID", "Leader", "LastTimestamp", "StartTimestamp", "LeaderID", "LeaderEpoch", "Replicas", "ISR", "ProducerID", "LogAppendTime"}
 
 func (t *target) flatten(f fields, v any) {
 	if v == nil {

@@ -244,7 +244,8 @@ func TestX8TimeoutSurvivesFailover(t *testing.T) {
 	f.failOver()
 	f.advance(time.Second)
 	f.expectMarker(core.TxnMarker{ProducerID: p.ID, Epoch: 1, Number: 1})
-	f.end(p, true, true, core.ErrStaleEpoch)
+	f.end(p, true, false, core.ErrStaleEpoch)
+	f.end(p, true, true, core.ErrTxnState)
 	f.join(p, logA, true, core.ErrStaleEpoch)
 	f.join(f.init(p, nil), logA, true, nil) // unlike a fenced producer, it may recover
 	if fmt.Sprint(f.outcomes) != "[timed_out]" {

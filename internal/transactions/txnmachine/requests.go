@@ -125,7 +125,7 @@ func (m *Machine) end(now time.Time, r core.TxnEnd) (core.ProducerEpoch, error) 
 	repeated := e != nil && e.isPrevious(claim) && (r.NewEpoch || r.Commit)
 	switch {
 	case repeated && e.endedWith(r.Commit):
-	case repeated && e.endedWith(true):
+	case repeated && r.NewEpoch && e.endedWith(!r.Commit):
 		return core.NoProducer, core.ErrTxnState
 	case err != nil:
 		return core.NoProducer, err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -122,22 +121,22 @@ func (a transactionAPI) addPartitionsTo(ctx context.Context, c *call, version in
 			partitions = append(partitions, core.TxnPartition{Topic: t.Topic, Partition: topology.Partition(p)})
 		}
 	}
-	partitions = slices.DeleteFunc(partitions, seenBefore[core.TxnPartition]())
 	from := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	err := a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions, req.VerifyOnly)
 	resp := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: req.TransactionalID}
-	for i, p := range partitions {
-		code := cmp.Or(commonErrors.code(p.Err), transactionCode(err, version >= 2))
-		if req.VerifyOnly && errors.Is(err, core.ErrTxnState) { // each partition has its own result
-			if code = 0; a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions[i:i+1], true) != nil {
-				code = kerr.TransactionAbortable.Code
+	for _, t := range req.Topics {
+		out := kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: t.Topic}
+		for i, p := range partitions[:len(t.Partitions)] {
+			code := cmp.Or(commonErrors.code(p.Err), transactionCode(err, version >= 2))
+			if req.VerifyOnly && errors.Is(err, core.ErrTxnState) { // each partition has its own result
+				own := a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions[i:i+1], true)
+				if code = transactionCode(own, true); errors.Is(own, core.ErrTxnState) {
+					code = kerr.TransactionAbortable.Code
+				}
 			}
+			out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: int32(p.Partition), ErrorCode: code})
 		}
-		if i == 0 || p.Topic != partitions[i-1].Topic {
-			resp.Topics = append(resp.Topics, kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: p.Topic})
-		}
-		t := &resp.Topics[len(resp.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: int32(p.Partition), ErrorCode: code})
+		resp.Topics, partitions = append(resp.Topics, out), partitions[len(t.Partitions):]
 	}
 	return resp
 }
