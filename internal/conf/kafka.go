@@ -37,7 +37,7 @@ var kafkaSettings = []Setting{
 		"`auto` sends zstd that a Kafka producer or the topic chose, and other zstd only to franz-go, Sarama and Confluent's clients.",
 		func(s *Settings, word string) { s.KafkaFetchZstd = word }),
 	choice("kafka-fetch-verify", "auto", []string{"auto", "always"}, "When the broker verifies a Kafka consumer's backlog. "+
-		"`auto` skips batches that it verified in the last minute, and leaves the check to franz-go, Sarama and kafka-python.",
+		"`auto` skips batches that it verified in the last minute, and leaves the check to franz-go and Sarama.",
 		func(s *Settings, word string) { s.KafkaFetchVerify = word }),
 	size("kafka-group-memory", "120MiB", 1<<20, 1<<40, "Memory for Kafka groups and their offsets, about 220 bytes each, in 12 equal shards. "+
 		"Members get another quarter. At the limit, existing groups keep working, but cannot add partitions.",

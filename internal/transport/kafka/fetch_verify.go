@@ -9,11 +9,11 @@ import (
 )
 
 // verifiesChecksums reports whether the client verifies batches by default, and fetches again after a
-// mismatch. librdkafka, KafkaJS and kafka-python before it sent its name do not verify. Java does, but
-// keeps the damaged response and throws until the application seeks.
+// mismatch. librdkafka and KafkaJS do not verify. Java and kafka-python do, but keep the damaged
+// response: Java throws until the application seeks, and kafka-python spins in poll.
 func verifiesChecksums(c *call) bool {
 	name := cmp.Or(c.software, c.clientID) // see lackedCodecs
-	return name == "kgo" || name == "sarama" || c.software == "kafka-python"
+	return name == "kgo" || name == "sarama"
 }
 
 // fetchPositions remembers where the latest backlog response ended, for each connection and partition.

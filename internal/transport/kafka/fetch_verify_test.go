@@ -28,7 +28,7 @@ func testDamagedBacklog(t *testing.T, setting string) {
 		software string
 		verifies bool
 		restarts bool // it drops the whole response after a mismatch
-	}{{"kgo", true, false}, {"kafka-python", true, false}, {"sarama", true, true}, {"librdkafka", false, false}, {"apache-kafka-java", false, false}}
+	}{{"kgo", true, false}, {"kafka-python", false, false}, {"sarama", true, true}, {"librdkafka", false, false}, {"apache-kafka-java", false, false}}
 	dir, records := t.TempDir(), noiseRecords(slices.Repeat([]int{100_000}, 18)...)
 	b := nodetest.Start(t, "--data-dir="+dir)
 	b.Create("t", len(clients))
