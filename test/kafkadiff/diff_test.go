@@ -48,6 +48,7 @@ var suites = []suite{
 	{"commits", commitCases, false},
 	{"txn-init", initProducerCases, false},
 	{"txn-add", addToTxnCases, false},
+	{"txn-produce", txnProduceCases, false},
 	{"txn-end", endTxnCases, false},
 	{"txn-admin", transactionAdminCases, false},
 	{"txn-acls", transactionACLCases, true},
