@@ -77,10 +77,12 @@ func (co *Coordinator) match(ctx context.Context, r *core.ConsumerHeartbeat) (ma
 	return match, err
 }
 
-// lookUpTopic finds a topic that a group can consume.
+// lookUpTopic finds a topic that Kafka clients can see.
 func (co *Coordinator) lookUpTopic(name string) (consumergroup.Topic, bool) {
 	t, ok := co.cfg.Topics.Lookup(name)
-	if !ok || t.ID == topology.TopicsTopic.ID {
+	if name == topology.GroupsTopic.Name {
+		t = topology.GroupsTopic
+	} else if !ok || t.ID == topology.TopicsTopic.ID {
 		return consumergroup.Topic{}, false
 	}
 	return consumergroup.Topic{Name: t.Name, ID: t.ID, Partitions: t.Partitions}, true

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,6 +65,11 @@ func (c *regexCache) match(ctx context.Context, regex string) ([]string, error) 
 		if re.MatchString(name) {
 			matched = append(matched, name)
 		}
+	}
+	// The offsets topic cannot be fetched, so ".*" must not match it.
+	if name := topology.GroupsTopic.Name; strings.Contains(regex, name) && re.MatchString(name) {
+		matched = append(matched, name)
+		slices.Sort(matched)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
