@@ -37,6 +37,7 @@ auto.create.topics.enable=false
 group.initial.rebalance.delay.ms=0
 # Idle partitions add to the cost of every replica fetch.
 offsets.topic.num.partitions=3
+transaction.state.log.num.partitions=3
 # Remove a deleted topic before the next round.
 log.segment.delete.delay.ms=100
 log.initial.task.delay.ms=1000

@@ -129,6 +129,8 @@ var workloads = []workload{
 		measure: measureProduce, size: 1024, codec: "snappy", linger: linger, inFlight: inFlight},
 	{name: "1k-none", title: "Produce 1 KiB, uncompressed", systems: allSystems,
 		measure: measureProduce, size: 1024, linger: linger, inFlight: inFlight},
+	{name: "txn", title: "Transactions of 100 records", systems: kafkaPorts,
+		measure: measureTransactions, size: 1024, codec: "zstd", linger: linger},
 	{name: "drain", title: "Drain a backlog", systems: products,
 		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 1},
 	{name: "drain-10x", title: "Drain a 10× backlog", systems: []string{skeinDefault}, scales: "drain",

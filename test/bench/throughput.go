@@ -2,8 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"math"
 	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // probeRecords is enough records to reach every partition.
@@ -38,14 +41,47 @@ func saturate(ctx context.Context, r round, total int, acked *atomic.Int64) erro
 	return flush(total)
 }
 
-// measureProduce measures a window of full load, after a lead-in.
 func measureProduce(ctx context.Context, r round) (figures, error) {
+	return measureLoad(ctx, r, func(ctx context.Context, acked *atomic.Int64) error {
+		return saturate(ctx, r, math.MaxInt, acked)
+	})
+}
+
+// measureTransactions has one producer commit one transaction after the other.
+func measureTransactions(ctx context.Context, r round) (figures, error) {
+	const size = 100
+	c, err := kafkaDriver{}.connect(r, append(producerOptions(r), kgo.TransactionalID(r.topic.name))...)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return measureLoad(ctx, r, func(ctx context.Context, committed *atomic.Int64) error {
+		uninterrupted := context.WithoutCancel(ctx) // an open transaction would outlive the round
+		for n := 0; ctx.Err() == nil; committed.Add(size) {
+			if err := c.BeginTransaction(); err != nil {
+				return err
+			}
+			var produced kgo.FirstErrPromise
+			for end := n + size; n < end; n++ {
+				key, value := r.pool.record(n)
+				c.Produce(uninterrupted, &kgo.Record{Topic: r.topic.name, Key: key, Value: value}, produced.Promise())
+			}
+			if err := errors.Join(c.Flush(uninterrupted), produced.Err(), c.EndTransaction(uninterrupted, kgo.TryCommit)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// measureLoad measures a window of a load that counts its completed records, after a lead-in.
+func measureLoad(ctx context.Context, r round, load func(context.Context, *atomic.Int64) error) (figures, error) {
 	ctx, t := newTasks(ctx)
 	defer t.stop()
 	var acked atomic.Int64
 	count := func() int { return int(acked.Load()) }
 	m := newMeter(r.cluster)
-	t.start(func() error { return saturate(ctx, r, math.MaxInt, &acked) })
+	t.start(func() error { return load(ctx, &acked) })
 	t.check(await(ctx, func() bool { return count() > probeRecords }))
 	t.check(sleep(ctx, r.window/5))
 	from := m.sample(count())
