@@ -7,7 +7,8 @@ the settings and the sequence of faults, but not the timing.
     faults    the faults and how a round combines them
     cluster   broker processes, their disks and the links between them
     workload  the topics, and the state that all clients share
-    writers, readers, groups, admin
+    writers, readers, groups, admin, transfers
               the clients
     history   what the clients were told, and the checks on it
+    ledger    the same for transfers between accounts, which must happen exactly once
 """

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from . import groups, readers, writers
+from . import groups, readers, transfers, writers
 from .admin import Admin
 from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
@@ -79,6 +79,7 @@ def _start_clients(w: Workload) -> list[threading.Thread]:
         partial(writers.kafka_writer, w, "k2", "lz4", [EVENTS, TABLE, TABLE, TRIMMED]),
         partial(writers.http_writer, w, "h1"),
         partial(readers.scanner, w),
+        partial(transfers.clerk, w),
         admin.trim_and_grow,
         admin.recreate_topic,
     ]
@@ -88,6 +89,9 @@ def _start_clients(w: Workload) -> list[threading.Thread]:
         partial(groups.kafka_member, w),
         partial(groups.http_poll, w, "c1"),
         partial(groups.http_poll, w, "c2"),
+        *(partial(transfers.kafka_teller, w, name) for name in ("t1", "t2")),
+        *(partial(transfers.http_teller, w, name) for name in ("t3", "t4")),
+        partial(transfers.auditor, w),
         *(partial(check_offsets, host) for host in HOSTS),
     ]
     for step in until_the_end:
@@ -129,6 +133,7 @@ def _final_checks(w: Workload) -> None:
     for log in w.logs():
         w.history.check_log(log, *_final_read(w, log))
     w.history.check_groups()
+    transfers.check(w)
     if not eventually(lambda: not w.cluster.problems(), 30):
         w.history.violate("verify is not clean", w.cluster.problems())
 
