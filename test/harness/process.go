@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ type Process struct {
 	t       testing.TB
 	name    string
 	timeout time.Duration
+	process *os.Process
 	exited  chan struct{}
 
 	mu     sync.Mutex
@@ -31,6 +33,7 @@ func StartProcess(t testing.TB, name string, timeout time.Duration, cmd *exec.Cm
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("start %s: %v", name, err)
 	}
+	p.process = cmd.Process
 	go func() {
 		defer close(p.exited)
 		_ = cmd.Wait() // tests check the output, since most processes end by a signal
@@ -60,6 +63,12 @@ func (p *Process) Output() string {
 
 // Done is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.exited }
+
+// Kill ends the process with SIGKILL and waits for it.
+func (p *Process) Kill() {
+	_ = p.process.Kill() // it may have exited
+	<-p.exited
+}
 
 // Await waits for a condition, and fails the test at once if the process exits.
 func (p *Process) Await(what string, ok func() bool) {
