@@ -41,9 +41,9 @@ func (c *cluster) properties(settings ...string) string {
 }
 
 // client returns a Go client, which observes the cluster independently of the JVM.
-func (c *cluster) client() *kgo.Client {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Hosts...), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))
+func (c *cluster) client(options ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Hosts[:3]...), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
