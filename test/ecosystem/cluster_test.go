@@ -25,8 +25,8 @@ type cluster struct {
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	port := strconv.Itoa(harness.KafkaPort)
-	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": port}})
-	return &cluster{c, t, strings.Join(c.Hosts, ":"+port+",") + ":" + port}
+	c := harness.StartCluster(t, harness.ClusterOptions{Most: 5, Env: map[string]string{"SKEIN_KAFKA_PORT": port}})
+	return &cluster{c, t, strings.Join(c.Hosts[:3], ":"+port+",") + ":" + port}
 }
 
 func (c *cluster) live() *harness.Broker { return c.Live()[0] }

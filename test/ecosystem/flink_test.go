@@ -50,18 +50,13 @@ type flinkCopy struct {
 // startFlink runs the copies as one job. Without checkpoints Flink does not restart a failed job, so
 // no record may repeat.
 func (c *cluster) startFlink(name, classPath string, copies ...flinkCopy) (pipes []*pipe) {
-	table := func(topic, options string) string {
-		return fmt.Sprintf("CREATE TABLE `%s` (k STRING, v STRING) WITH ('connector'='kafka', 'topic'='%[1]s',"+
-			" 'properties.bootstrap.servers'='%s', 'key.format'='raw', 'key.fields'='k',"+
-			" 'value.format'='raw', 'value.fields-include'='EXCEPT_KEY', %s)", topic, c.bootstrap, options)
-	}
 	args, inserts := []string{"FlinkSql"}, ""
 	for _, cp := range copies {
 		output := cp.topic + "-copy"
 		c.createTopics(cp.topic, output)
 		args = append(args,
-			table(cp.topic, "'properties.group.id'='flink', 'scan.startup.mode'='earliest-offset'"),
-			table(output, "'properties.compression.type'='"+cp.codec+"'"))
+			c.flinkTable(cp.topic, "'properties.group.id'='flink', 'scan.startup.mode'='earliest-offset'"),
+			c.flinkTable(output, "'properties.compression.type'='"+cp.codec+"'"))
 		inserts += fmt.Sprintf("INSERT INTO `%s` SELECT * FROM `%s`; ", output, cp.topic)
 		pipes = append(pipes, c.newPipe(cp.send, output))
 	}
@@ -70,6 +65,12 @@ func (c *cluster) startFlink(name, classPath string, copies ...flinkCopy) (pipes
 		p.tool, p.exactlyOnce = job, true
 	}
 	return pipes
+}
+
+func (c *cluster) flinkTable(topic, options string) string {
+	return fmt.Sprintf("CREATE TABLE `%s` (k STRING, v STRING) WITH ('connector'='kafka', 'topic'='%[1]s',"+
+		" 'properties.bootstrap.servers'='%s', 'key.format'='raw', 'key.fields'='k',"+
+		" 'value.format'='raw', 'value.fields-include'='EXCEPT_KEY', %s)", topic, c.bootstrap, options)
 }
 
 // postTo returns a sender that writes to a topic over HTTP, with one request for each key.

@@ -40,7 +40,7 @@ type pipe struct {
 // newPipe returns a pipe whose tool is yet to be set. The output topic need not exist.
 func (c *cluster) newPipe(send func([]record), output string) *pipe {
 	return &pipe{
-		t: c.t, send: send, output: output, consumer: client(c.t, c.bootstrap, kgo.ConsumeTopics(output)),
+		t: c.t, send: send, output: output, consumer: client(c.t, c.bootstrap, kgo.ConsumeTopics(output), kgo.FetchIsolationLevel(kgo.ReadCommitted())),
 		decode: func(r *kgo.Record) record { return record{string(r.Key), string(r.Value)} },
 		sent:   map[string][]string{}, next: map[string]int{},
 	}
