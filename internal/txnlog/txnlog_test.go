@@ -74,6 +74,22 @@ func TestX3RepeatedMarkerDoesNotEndTheNextTransaction(t *testing.T) {
 	}
 }
 
+// Otherwise a group that waits for an open transaction would have a lag that it cannot reduce.
+func TestVisibleEndIgnoresRecordsBehindAnOpenTransaction(t *testing.T) {
+	w := newWorld(t, 10)
+	w.write(1)
+	want := w.log.end
+	w.write(2)
+	w.end(2, false)
+	stable := w.log.end
+	w.write(2)
+	w.writePlain()
+	w.end(1, true)
+	if b := w.bounds(); b.Stable != stable || b.Visible != want {
+		t.Errorf("got %+v, want the visible end %d below the stable offset %d", b, want, stable)
+	}
+}
+
 func TestX5StableOffsetWaitsForTheMarkersQuorum(t *testing.T) {
 	w := newWorld(t, 10)
 	w.writePlain()

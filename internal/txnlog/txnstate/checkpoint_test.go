@@ -10,11 +10,11 @@ import (
 )
 
 const goldenCheckpoint = "01" + "0000000000000001" + "0000000000000009" + "0000000000000002" + "00000001" + "00000001" +
-	"0000000000000007" + "0003" + "0000000000000004" + "0000000000000006" + "00000000000003e8" +
+	"0000000000000007" + "0003" + "0000000000000004" + "0000000000000006" + "00000000000003e8" + "0000000000000002" +
 	"0000000000000008" + "0000000000000002" + "0000000000000003"
 
 func TestCheckpointFormat(t *testing.T) {
-	c := Checkpoint{From: 1, End: 9, Visible: 2, Open: []Open{{7, 3, 4, 6, 1000}}, Aborted: []core.AbortedTxn{{ProducerID: 8, First: 2, Last: 3}}}
+	c := Checkpoint{From: 1, End: 9, Visible: 2, Open: []Open{{7, 3, 4, 6, 1000, 2}}, Aborted: []core.AbortedTxn{{ProducerID: 8, First: 2, Last: 3}}}
 	b, err := c.Encode()
 	if got := hex.EncodeToString(b); err != nil || got != goldenCheckpoint {
 		t.Fatalf("encoded as %s, %v", got, err)

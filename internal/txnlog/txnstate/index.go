@@ -40,23 +40,32 @@ type Open struct {
 	Epoch       int16
 	First, Next topology.Offset // of its first batch, and after its last
 	Time        int64           // append time of its first batch, ms
+	// Visible is the offset after the last plain or committed record below First. It is First if a
+	// committed transaction has records on both sides of it.
+	Visible topology.Offset
 }
 
 // Index folds a log into its open and aborted transactions. Batches take effect only once they are
 // committed (X5), so no truncation can invalidate the result.
 type Index struct {
 	from, end topology.Offset // of the next checkpoint
-	visible   topology.Offset // after the last plain or committed record; may exceed end
+	plain     topology.Offset // after the last plain record; may exceed end
+	committed topology.Offset // after the last record of a committed transaction
 
 	open    []Open                    // by First
 	first   map[int64]topology.Offset // Open.First by producer ID
 	aborted []core.AbortedTxn         // with markers in [from, end), by Last
-	pending []Batch                   // appended at or above end
+	pending []pendingBatch            // appended at or above end
+}
+
+type pendingBatch struct {
+	Batch
+	plain topology.Offset // Index.plain when it was appended
 }
 
 // NewIndex continues from a stored checkpoint.
 func NewIndex(c Checkpoint) *Index {
-	x := &Index{from: c.End, end: c.End, visible: c.Visible, open: slices.Clone(c.Open), first: map[int64]topology.Offset{}}
+	x := &Index{from: c.End, end: c.End, committed: c.Visible, open: slices.Clone(c.Open), first: map[int64]topology.Offset{}}
 	for _, t := range x.open {
 		x.first[t.ProducerID] = t.First
 	}
@@ -66,9 +75,9 @@ func NewIndex(c Checkpoint) *Index {
 // Append adds the next batch of the log.
 func (x *Index) Append(b Batch) {
 	if b.Kind == Plain {
-		x.visible = max(x.visible, b.Next)
+		x.plain = max(x.plain, b.Next)
 	} else {
-		x.pending = append(x.pending, b)
+		x.pending = append(x.pending, pendingBatch{b, x.plain})
 	}
 }
 
@@ -81,17 +90,20 @@ func (x *Index) Advance(end topology.Offset) {
 	x.pending, x.end = slices.Delete(x.pending, 0, n), max(x.end, end)
 }
 
-func (x *Index) apply(b Batch) {
+func (x *Index) apply(b pendingBatch) {
 	i, isOpen := x.find(b.ProducerID)
 	switch {
 	case b.Kind == Data && isOpen:
 		x.open[i].Next = b.Next
 	case b.Kind == Data:
 		x.first[b.ProducerID] = b.Base
-		x.open = append(x.open, Open{b.ProducerID, b.Epoch, b.Base, b.Next, b.Time})
+		x.open = append(x.open, Open{b.ProducerID, b.Epoch, b.Base, b.Next, b.Time, max(b.plain, x.committed)})
 	case isOpen:
 		if t := x.open[i]; b.Kind == Commit {
-			x.visible = max(x.visible, t.Next)
+			x.committed = max(x.committed, t.Next)
+			for j := i + 1; j < len(x.open); j++ {
+				x.open[j].Visible = max(x.open[j].Visible, min(t.Next, x.open[j].First))
+			}
 		} else {
 			x.aborted = append(x.aborted, core.AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: b.Base})
 		}
@@ -112,7 +124,7 @@ func (x *Index) find(producerID int64) (int, bool) {
 // marker, so the open transactions count as aborted.
 func (x *Index) Lose(end topology.Offset) {
 	for len(x.open) > 0 {
-		x.apply(Batch{Kind: Abort, ProducerID: x.open[0].ProducerID, Base: end - 1})
+		x.apply(pendingBatch{Batch: Batch{Kind: Abort, ProducerID: x.open[0].ProducerID, Base: end - 1}})
 	}
 	x.Advance(end)
 }
@@ -124,7 +136,11 @@ func (x *Index) Open() []Open { return x.open }
 func (x *Index) Bounds(start, highWatermark topology.Offset) core.TxnBounds {
 	x.Advance(highWatermark)
 	stable := min(max(stableOffset(x.open, x.end), start), highWatermark)
-	return core.TxnBounds{HighWatermark: highWatermark, Stable: stable, Visible: min(max(x.visible, start), stable), Transactional: true}
+	visible := max(x.plain, x.committed)
+	if len(x.open) > 0 {
+		visible = x.open[0].Visible
+	}
+	return core.TxnBounds{HighWatermark: highWatermark, Stable: stable, Visible: min(max(visible, start), stable), Transactional: true}
 }
 
 func stableOffset(open []Open, end topology.Offset) topology.Offset {
@@ -158,7 +174,7 @@ func endingBelow(list []core.AbortedTxn, end topology.Offset) int {
 
 // Checkpoint returns a copy of the committed state. Call Saved once it is on a quorum.
 func (x *Index) Checkpoint() Checkpoint {
-	return Checkpoint{From: x.from, End: x.end, Visible: min(x.visible, x.end), Open: slices.Clone(x.open), Aborted: slices.Clone(x.aborted)}
+	return Checkpoint{From: x.from, End: x.end, Visible: min(max(x.plain, x.committed), x.end), Open: slices.Clone(x.open), Aborted: slices.Clone(x.aborted)}
 }
 
 // Saved forgets the aborted transactions of a stored checkpoint.
