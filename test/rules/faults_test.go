@@ -207,4 +207,6 @@ var faults = []fault{
 	{"K8", "internal/kafkagroups/consumergroup/heartbeat.go", "ok && gr.epoch <= s.Generation", "ok && gr.epoch > 0", "TestK8CommitNeedsAnEpochOfOwnership"},
 	{"K9", "internal/kafkagroups/classic/migration.go", ", Owned: sub.owned}", "}", "TestK9ConversionKeepsOwners"},
 	{"X9", "internal/kafkagroups/classic/transactions.go", "m.markers.add(now, t)", "", "TestX9CommitAfterItsMarkerIsRejected"},
+	{"X10", "internal/committed/committed.go", "err != nil || at >= o.End", "err != nil", "TestX10FilterLeavesOnlyCommittedBatches"},
+	{"X11", "internal/compaction/cleaner.go", "return outcome == committed.Aborted,", "return false,", "TestDeletedKeysNeverReturn"},
 }
