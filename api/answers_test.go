@@ -155,6 +155,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("stream", func(t *testing.T) { s.t = t; s.stream() })
 	t.Run("consume", func(t *testing.T) { s.t = t; s.consume() })
 	t.Run("groups", func(t *testing.T) { s.t = t; s.groups() })
+	t.Run("kafka transactions", func(t *testing.T) { s.t = t; s.kafkaTransactions() })
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
@@ -363,6 +364,24 @@ func (s *session) consume() {
 		}
 	}
 	s.do(exchange{poll, "/v1/consumer/poll" + me, nil, "", 204, ""})
+}
+
+func (s *session) kafkaTransactions() {
+	const list, one, abort = "GET /v1/transactions", "GET /v1/transactions/{id}", "POST /v1/transactions/{id}/abort"
+	s.do(exchange{list, "", nil, "", 200, `{"transactions":[]}`})
+	s.b.Begin("billing/0", "orders")
+	for _, e := range []exchange{
+		{list, "", nil, "", 200, `"state":"Ongoing"`},
+		{list, "/v1/transactions?state=Ongoing", nil, "", 400, "must be"},
+		{one, "/v1/transactions/billing%2F0", nil, "", 200, `"partitions":[{"topic":"orders","partition":0}]`},
+		{one, "/v1/transactions/nothing", nil, "", 404, "unknown transactional id"},
+		{abort, "/v1/transactions/nothing/abort", nil, "", 404, "unknown transactional id"},
+		{abort, "/v1/transactions/billing%2F0/abort", nil, "", 200, `"id":"billing/0"`},
+		{abort, "/v1/transactions/billing%2F0/abort", nil, "", 409, "no open transaction"},
+		{list, "/v1/transactions?state=all", nil, "", 200, `Abort"`},
+	} {
+		s.do(e)
+	}
 }
 
 func (s *session) groups() {

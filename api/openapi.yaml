@@ -54,6 +54,8 @@ tags:
     description: Create, describe, configure and delete topics.
   - name: groups
     description: Inspect and configure consumer groups, and reset or delete their offsets.
+  - name: transactions
+    description: Inspect and abort the transactions of Kafka producers.
   - name: lag
     description: Burrow-compatible consumer group status.
   - name: security
@@ -229,6 +231,32 @@ paths:
         "507": { $ref: "#/components/responses/DiskFull" }
 
   /v1/transactions:
+    get:
+      operationId: listTransactions
+      tags: [transactions]
+      summary: List Kafka transactions, without their partitions and groups.
+      parameters:
+        - name: state
+          in: query
+          description: With `all`, also the transactional ids that have no unfinished transaction.
+          schema: { type: string, enum: [open, all], default: open }
+      responses:
+        "200":
+          description: The transactions, sorted by id.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [transactions]
+                properties:
+                  transactions:
+                    type: array
+                    items: { $ref: "#/components/schemas/KafkaTransaction" }
+                additionalProperties: false
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
     post:
       operationId: transact
       tags: [produce]
@@ -1423,6 +1451,47 @@ paths:
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
 
+  /v1/transactions/{id}:
+    parameters:
+      - $ref: "#/components/parameters/TransactionalId"
+    get:
+      operationId: describeTransaction
+      tags: [transactions]
+      summary: Describe a transactional id and its latest Kafka transaction.
+      responses:
+        "200":
+          description: The transaction.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/KafkaTransaction" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/transactions/{id}/abort:
+    parameters:
+      - $ref: "#/components/parameters/TransactionalId"
+    post:
+      operationId: abortTransaction
+      tags: [transactions]
+      summary: Abort an open Kafka transaction and fence its producer.
+      responses:
+        "200":
+          description: The abort is decided.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/KafkaTransaction" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409":
+          description: The id has no open transaction, or its outcome is already decided.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/brokers:
     get:
       operationId: discover
@@ -2014,6 +2083,12 @@ components:
       in: path
       required: true
       description: 1 to 255 bytes of UTF-8 without control characters.
+      schema: { type: string }
+    TransactionalId:
+      name: id
+      in: path
+      required: true
+      description: A Kafka producer's `transactional.id`.
       schema: { type: string }
     LagCluster:
       name: cluster
@@ -2647,7 +2722,8 @@ components:
         generation: { type: [integer, "null"], minimum: 1 }
         start: { $ref: "#/components/schemas/Offset" }
         end: { $ref: "#/components/schemas/Offset" }
-        highWatermark: { $ref: "#/components/schemas/Offset", description: Records below this offset are visible to readers. }
+        highWatermark: { $ref: "#/components/schemas/Offset", description: Records below this offset are on a quorum. }
+        stableOffset: { $ref: "#/components/schemas/Offset", description: Where an open transaction holds back readers. Absent if none does. }
         bytes: { type: integer, format: int64, minimum: 0 }
         segments: { type: integer, minimum: 0 }
         oldest: { $ref: "#/components/schemas/Time" }
@@ -2664,6 +2740,30 @@ components:
           description: The offsets are lower bounds, because this broker lacks records and the leader did not respond.
       additionalProperties: false
 
+    KafkaTransaction:
+      type: object
+      required: [id, state, producerId, producerEpoch, timeoutMs, updated, coordinator]
+      properties:
+        id: { type: string }
+        state: { type: string, enum: [Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort] }
+        producerId: { type: integer, format: int64 }
+        producerEpoch: { type: integer }
+        timeoutMs: { type: integer, format: int64 }
+        started: { type: string, format: date-time, description: Absent before the producer's first transaction. }
+        updated: { type: string, format: date-time }
+        coordinator: { type: integer, description: The broker's ordinal. }
+        partitions:
+          type: array
+          description: Those of an unfinished transaction.
+          items:
+            type: object
+            required: [topic, partition]
+            properties:
+              topic: { type: string }
+              partition: { type: integer }
+            additionalProperties: false
+        groups: { type: array, items: { type: string }, description: The groups whose offsets it commits. }
+      additionalProperties: false
     GroupSummary:
       type: object
       required: [name, members, topics, lag]

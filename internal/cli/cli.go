@@ -33,7 +33,7 @@ type Options struct {
 func Commands(o Options) []*cobra.Command {
 	a := &app{Options: o.withDefaults()}
 	commands := []*cobra.Command{
-		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.clusterCommand(), a.benchCommand(),
+		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.transactionsCommand(), a.clusterCommand(), a.benchCommand(),
 		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.accountsCommand(), a.whoamiCommand(), a.contextsCommand(),
 	}
 	for _, c := range commands {
@@ -196,7 +196,7 @@ func (a *app) clear() {
 	}
 }
 
-// describeEach shows what get tells of each name: as JSON, or by text with an empty line between two. kind is "topic" or "group".
+// describeEach shows what get tells of each name: as JSON, or by text with an empty line between two. kind is a noun such as "topic".
 func describeEach[T any](a *app, kind string, names []string, asJSON bool, get func(name string) (T, json.RawMessage, error), text func(T) error) error {
 	for i, name := range names {
 		v, raw, err := get(name)

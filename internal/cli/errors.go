@@ -68,6 +68,8 @@ func hintFor(e *apiclient.Error, what string) string {
 			return fmt.Sprintf("See 'broker topics list', or create it with 'broker topics create %s'", name)
 		case "group":
 			return "See 'broker groups list'"
+		case "transaction":
+			return "See 'broker transactions list --all'"
 		}
 	case http.StatusUnprocessableEntity:
 		return "The idempotency key was used with different input or flags; use a new key"

@@ -53,6 +53,8 @@ var routeSamples = map[string]struct {
 	"PATCH /v1/groups/{group}/config":   {body: "{}"},
 	"POST /v1/groups/{group}/seek":      {body: `{"topic":"app","to":"latest"}`},
 	"POST /v1/groups/{group}/redeliver": {body: `{"topic":"app-missing","partition":0,"offset":0}`, status: 404},
+	"GET /v1/transactions/{id}":         {status: 404},
+	"POST /v1/transactions/{id}/abort":  {status: 404},
 	"POST /v1/cluster/recover":          {body: unknownDisk, status: 400}, // after listing the logs of peers
 	"PUT /v1/users/{user}":              {body: `{"password":"a spare password"}`, status: 204},
 	"DELETE /v1/users/{user}":           {status: 404},
@@ -144,7 +146,8 @@ func (p *probe) matrixUsers(t *testing.T) (permitted, allOthers map[core.ACL]log
 		_, permitted[allow] = p.user(t, acls...)
 		deny.Deny = true
 		_, allOthers[allow] = p.user(t, deny,
-			onApp(core.ResourceTopic, core.OpAll), onApp(core.ResourceGroup, core.OpAll), onApp(core.ResourceCluster, core.OpAll))
+			onApp(core.ResourceTopic, core.OpAll), onApp(core.ResourceGroup, core.OpAll), onApp(core.ResourceCluster, core.OpAll),
+			onApp(core.ResourceTransactionalID, core.OpAll))
 	}
 	return permitted, allOthers
 }

@@ -19,6 +19,8 @@ type API struct {
 	Cluster  core.ClusterAdmin
 	Security core.SecurityAdmin
 
+	Transactions core.Transactions
+
 	Members  discovery.Discoverer
 	Forward  Forwarder
 	OpenAPI  []byte              // the YAML document; not served if nil
@@ -43,6 +45,10 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/groups/{group}/config", handle(a.groupSettings))
 	r.HandleFunc("PATCH /v1/groups/{group}/config", handle(a.patchGroup))
 	r.HandleFunc("POST /v1/groups/{group}/redeliver", handle(a.redeliver))
+
+	r.HandleFunc("GET /v1/transactions", handle(a.listTransactions))
+	r.HandleFunc("GET /v1/transactions/{id}", handle(a.describeTransaction))
+	r.HandleFunc("POST /v1/transactions/{id}/abort", handle(a.abortTransaction))
 
 	r.HandleFunc("GET /v1/cluster", handle(a.cluster))
 	r.HandleFunc("GET /v1/generations", handle(a.generations))

@@ -79,6 +79,7 @@ func (c *Config) pages() []page {
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
+		{"/ui/transactions", "transactions", "Open transactions", showTransactions, nil},
 	}...)
 	if c.Guard != nil {
 		pages = append(pages,

@@ -177,6 +177,15 @@ func TestTombstoneHasNoDownload(t *testing.T) {
 	}
 }
 
+func TestOpenTransactionsAreListed(t *testing.T) {
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	v := visit(t, b)
+	v.want("GET /ui/transactions", 200, "No open transactions")
+	b.Begin("billing-0", "t")
+	v.want("GET /ui/transactions", 200, "billing-0")
+}
+
 func TestFormsAndErrors(t *testing.T) {
 	b := nodetest.Start(t, "--allowed-origins=https://shop.example")
 	v := visit(t, b)

@@ -9,7 +9,7 @@ type Permission struct {
 	Resource  core.ResourceType
 	// Alternative also admits the request. Core then checks which of the two the body needs.
 	Alternative core.Operation
-	// PathValue is the path wildcard that names the topic or group. If it is empty, only core checks
+	// PathValue is the path wildcard that names the resource. If it is empty, only core checks
 	// the operation, because that takes the body, the consumer's registration or the topic catalog.
 	PathValue string
 }
@@ -31,6 +31,10 @@ func topic(op core.Operation) Permission {
 
 func group(op core.Operation) Permission {
 	return Permission{Operation: op, Resource: core.ResourceGroup, PathValue: "group"}
+}
+
+func transaction(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceTransactionalID, PathValue: "id"}
 }
 
 func burrowGroup(op core.Operation) Permission {
@@ -85,6 +89,10 @@ var Routes = map[string]Permission{
 	"POST /v1/groups/{group}/seek":      group(core.OpRead),
 	"POST /v1/groups/{group}/redeliver": group(core.OpRead),
 	"DELETE /v1/groups/{group}":         group(core.OpDelete),
+
+	"GET /v1/transactions":             Authenticated,
+	"GET /v1/transactions/{id}":        transaction(core.OpDescribe),
+	"POST /v1/transactions/{id}/abort": transaction(core.OpWrite),
 
 	"GET /v3/kafka":                    Authenticated,
 	"GET /v3/kafka/{cluster}":          Authenticated,

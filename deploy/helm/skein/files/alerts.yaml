@@ -136,6 +136,14 @@ groups:
           summary: Dead letters cannot be written.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#dead-letters-are-missing
 
+      - alert: SkeinTransactionOpenTooLong
+        expr: skein_partition_transaction_oldest_seconds{job="skein"} > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: An open transaction has held back readers for more than five minutes.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-transaction-stays-open
+
       - alert: SkeinPoolExhausted
         expr: >-
           skein_pool_used{job="skein"} / skein_pool_limit{job="skein"} > 0.9
