@@ -115,7 +115,8 @@ func TestM2M3RestoreKeepsOffsetsAndMetadata(t *testing.T) {
 		return err
 	}
 	_, grown := n.catalogue.Update(ctx, "t", topology.TopicPatch{Partitions: 3})
-	for _, err := range []error{produce(), grown, logStarts{n}.AdvanceStart(ctx, &topic, 0, 0)} {
+	_, transacted := n.outbox.Commit(ctx, core.Caller{}, &core.OutboxRequest{Topics: []core.OutboxRecords{{Topic: "t", Records: make([]core.OutboxRecord, 1)}}})
+	for _, err := range []error{produce(), transacted, grown, logStarts{n}.AdvanceStart(ctx, &topic, 0, 0)} {
 		if !errors.Is(err, topology.ErrUnavailable) {
 			t.Errorf("a client changes a closed topic: %v", err)
 		}
