@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The released Go clients know only zstd, and no attribute that was added since.
-func TestOldClientsReadEveryCodec(t *testing.T) {
+// buildReleasedReaders builds testdata/reader with the Go client of each release, by commit.
+func buildReleasedReaders(t *testing.T) map[string]string {
 	readers := map[string]string{}
 	for _, r := range releases {
 		if r.formatOnly {
@@ -30,6 +30,12 @@ func TestOldClientsReadEveryCodec(t *testing.T) {
 		run(t, src, "go", "build", "-o", "reader", ".")
 		readers[r.commit] = filepath.Join(src, "reader")
 	}
+	return readers
+}
+
+// The released Go clients know only zstd, and no attribute that was added since.
+func TestOldClientsReadEveryCodec(t *testing.T) {
+	readers := buildReleasedReaders(t)
 
 	dir, want := t.TempDir(), map[string][]string{}
 	expect := func(topic string, partition, offset int, value string) {
