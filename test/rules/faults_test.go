@@ -207,6 +207,7 @@ var faults = []fault{
 	{"X1", "internal/transactions/txnmachine/requests.go", "m.save(now, e) // before the markers", "defer m.save(now, e)", "TestX1MarkersFollowTheStoredDecision"},
 	{"X1", "internal/transactions/txnmachine/machine.go", "m.sendMarkers(e) // again", "", "TestX1MarkersFollowTheStoredDecision"},
 	{"X2", "internal/transactions/txnmachine/requests.go", "m.save(now, e) // before any write to p", "", "TestX2ParticipantsAreStored"},
+	{"X2", "internal/transactions/registry.go", "err == nil && !joined.Stored", "false", "TestX2DeposedCoordinatorVouchesForNothing"},
 	{"X4", "internal/transactions/txnmachine/requests.go", "case claim != e.Producer:", "case claim.Epoch > e.Producer.Epoch:", "TestX4DelayedEndCannotEndTheNextTransaction"},
 	{"X4", "internal/transactions/txnmachine/requests.go", "if outcome == Fenced {", "if false {", "TestX4SuccessorFencesForGood"},
 	{"X4", "internal/transactions/txnmachine/requests.go", "e.Producer.Epoch == math.MaxInt16", "e.Producer.Epoch == math.MinInt16", "TestX4EpochOverflow"},
