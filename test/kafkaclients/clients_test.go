@@ -25,7 +25,7 @@ const (
 //
 //	produce BROKER TOPIC CODEC        produce the records on standard input
 //	consume BROKER TOPIC GROUP COUNT  print COUNT records, commit and leave
-//	transact BROKER TOPIC             start a transactional producer
+//	transact BROKER TOPIC             produce the records in a transaction
 type client []string
 
 var kcat = client{"bash", "testdata/kcat.sh"}
@@ -37,27 +37,29 @@ func (c client) command(t *testing.T, records []string, args ...string) *exec.Cm
 }
 
 func (s *suite) testDefaults(t *testing.T) {
-	const noTransactions = "Skein does not support transactions"
 	codecs := []string{"none", "gzip", "snappy", "lz4", "zstd"}
-	test := func(t *testing.T, c client, partitioner string, codecs []string, transactionError string) {
+	test := func(t *testing.T, c client, partitioner string, codecs []string) {
 		topic := strings.ReplaceAll(t.Name(), "/", ".")
 		_, err := s.admin.CreateTopic(t.Context(), partitions, -1, map[string]*string{"partitioner": &partitioner}, topic)
 		check(t, err)
 		parallel(t, "curl", func(t *testing.T) { s.exchangeWithCurl(t, c, topic, codecs) })
 		parallel(t, "compaction", func(t *testing.T) { s.consumeCompacted(t, c, topic+".compacted") })
 		parallel(t, "transaction", func(t *testing.T) {
-			wantFailure(t, c.command(t, nil, "transact", s.addr, topic), transactionError)
+			topic, records := topic+".transaction", []string{"a\t1\n", "b\t2\n", "c\t3\n"}
+			s.broker.CreateTopic(t, topic, partitions, "")
+			output(t, c.command(t, records, "transact", s.addr, topic))
+			wantRecords(t, output(t, c.command(t, nil, "consume", s.addr, topic, topic, "3")), records)
 		})
 	}
-	parallel(t, "kcat", func(t *testing.T) { test(t, kcat, "crc32", codecs, noTransactions) })
+	parallel(t, "kcat", func(t *testing.T) { test(t, kcat, "crc32", codecs) })
 	parallel(t, "confluent-kafka", func(t *testing.T) {
-		test(t, python(t, "testdata/confluent.py"), "crc32", codecs, noTransactions)
+		test(t, python(t, "testdata/confluent.py"), "crc32", codecs)
 	})
 	parallel(t, "kafkajs", func(t *testing.T) {
-		test(t, node(t, "testdata/kafkajs.mjs"), "murmur2", codecs[:2], "Transactional Id authorization failed")
+		test(t, node(t, "testdata/kafkajs.mjs"), "murmur2", codecs[:2])
 	})
 	parallel(t, "sarama", func(t *testing.T) {
-		test(t, goProgram(t, "testdata/sarama"), "fnv1a", codecs, "Transactional ID authorization failed")
+		test(t, goProgram(t, "testdata/sarama"), "fnv1a", codecs)
 	})
 	parallel(t, "KIP-848", func(t *testing.T) {
 		c := client(python(t, "testdata/confluent.py"))

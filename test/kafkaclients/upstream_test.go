@@ -17,18 +17,11 @@ const upstreamTimeout = 5 * time.Minute
 
 // upstream lists, with reasons, the tests of a client's own suite that need not pass.
 type upstream struct {
-	excluded map[string]string // not run
-	skipped  map[string]string // run, but skip themselves
+	skipped map[string]string // run, but skip themselves
 }
 
 var franzGo = upstream{
-	excluded: map[string]string{"TestTxnEtl": "transactions"},
 	skipped: map[string]string{
-		"Test848RegexBrokerResolves":               "KIP-848",
-		"TestGroupETL/range/848":                   "KIP-848",
-		"TestGroupETL/sticky/848":                  "KIP-848",
-		"TestGroupETL/sticky/848/static":           "KIP-848",
-		"TestGroupSimple/848":                      "KIP-848",
 		"TestConsumeRegexShareSkipsInternal":       "share groups",
 		"TestShareGroup":                           "share groups",
 		"TestShareGroupAckOnClose":                 "share groups",
@@ -40,10 +33,6 @@ var franzGo = upstream{
 }
 
 var kafkaPython = upstream{
-	excluded: map[string]string{
-		"test_transactional_producer_messages": "transactions",
-		"test_transactional_producer_offsets":  "transactions",
-	},
 	skipped: map[string]string{"test_kafka_consumer_offsets_for_time_old": "needs Kafka older than 0.10.1"},
 }
 
@@ -62,7 +51,7 @@ func (u upstream) checkResults(t *testing.T, output, pattern string) {
 	if passed == 0 {
 		t.Errorf("no test passed:\n%s", output)
 	}
-	t.Logf("%d passed, %d skipped, %d excluded", passed, len(results)-passed, len(u.excluded))
+	t.Logf("%d passed, %d skipped", passed, len(results)-passed)
 }
 
 // testFranzGo runs those tests of the franz-go version in go.mod that need a broker.
@@ -80,7 +69,7 @@ func (s *suite) testFranzGo(t *testing.T) {
 		source, err := os.ReadFile(file)
 		check(t, err)
 		for _, m := range testFunc.FindAllStringSubmatch(string(source), -1) {
-			if usesBroker.MatchString(m[0]) && franzGo.excluded[m[1]] == "" {
+			if usesBroker.MatchString(m[0]) {
 				tests = append(tests, m[1])
 			}
 		}
@@ -101,11 +90,7 @@ func (s *suite) testKafkaPython(t *testing.T) {
 		tar xf *.tar.gz --strip-components=1
 		mv service.py test
 		touch test/__init__.py`, "testdata/service.py")
-	var filter []string
-	for name := range kafkaPython.excluded {
-		filter = append(filter, "not "+name)
-	}
-	cmd := command(t, upstreamTimeout, python(t, "-m", "pytest", "-v", "--log-level=WARNING", "-k", strings.Join(filter, " and "),
+	cmd := command(t, upstreamTimeout, python(t, "-m", "pytest", "-v", "--log-level=WARNING",
 		"test/integration/test_producer_integration.py", "test/integration/test_consumer_integration.py")...)
 	cmd.Dir = source
 	// One test requires KAFKA_VERSION to be the release that the client infers from ApiVersions.

@@ -70,11 +70,10 @@ func TestClient(t *testing.T) {
 		l.produce(c.properties("compression.type="+codec), "orders", records...)
 		sent = append(sent, records...)
 	}
-	l.consume(defaults, "orders", sent...)
+	l.produce(c.properties("transactional.id=tx"), "orders", "in=transaction")
+	l.consume(defaults, "orders", append(sent, "in=transaction")...)
 
-	// A client that retried these errors would hang or report a timeout.
-	l.run("Client "+c.properties("transactional.id=tx")+" produce orders k=v", 1,
-		"Skein does not support transactions; unset transactional.id")
+	// A client that retried this error would hang or report a timeout.
 	l.run("Client "+c.properties("group.id=new", "group.protocol=consumer")+" consume orders 1", 1,
 		"UnsupportedVersionException.*group.protocol=classic")
 }

@@ -13,8 +13,7 @@ def check(error: KafkaError | None, _: Message | None = None) -> None:
         raise KafkaException(error)
 
 
-def produce(codec: str) -> None:
-    producer = Producer({"bootstrap.servers": broker, "compression.type": codec})
+def produce(producer: Producer) -> None:
     for line in sys.stdin:
         key, value = line.rstrip("\n").split("\t")
         producer.produce(topic, key=key, value=value, on_delivery=check)
@@ -34,8 +33,12 @@ def consume(group: str, count: str, *overrides: str) -> None:
 
 match command:
     case "produce":
-        produce(*args)
+        produce(Producer({"bootstrap.servers": broker, "compression.type": args[0]}))
     case "consume":
         consume(*args)
     case "transact":
-        Producer({"bootstrap.servers": broker, "transactional.id": topic}).init_transactions()
+        transactional = Producer({"bootstrap.servers": broker, "transactional.id": topic})
+        transactional.init_transactions()
+        transactional.begin_transaction()
+        produce(transactional)
+        transactional.commit_transaction()

@@ -6,9 +6,13 @@ const [command, broker, topic, ...args] = process.argv.slice(2);
 console.info = console.error; // keeps the client's log out of the records
 const kafka = new kafkajs.Kafka({ brokers: [broker] });
 
-if (command === "produce") {
+async function readMessages() {
   const lines = (await text(process.stdin)).trimEnd().split("\n");
-  const messages = lines.map((line) => line.split("\t")).map(([key, value]) => ({ key, value }));
+  return lines.map((line) => line.split("\t")).map(([key, value]) => ({ key, value }));
+}
+
+if (command === "produce") {
+  const messages = await readMessages();
   const compression = kafkajs.CompressionTypes[args[0] === "gzip" ? "GZIP" : "None"];
   const producer = kafka.producer();
   await producer.connect();
@@ -29,5 +33,8 @@ if (command === "produce") {
 } else if (command === "transact") {
   const producer = kafka.producer({ transactionalId: topic });
   await producer.connect();
-  await producer.transaction();
+  const transaction = await producer.transaction();
+  await transaction.send({ topic, messages: await readMessages() });
+  await transaction.commit();
+  await producer.disconnect();
 }

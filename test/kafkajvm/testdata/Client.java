@@ -27,6 +27,7 @@ public final class Client {
     try (var producer = new KafkaProducer<>(config, text, text)) {
       if (config.containsKey("transactional.id")) {
         producer.initTransactions();
+        producer.beginTransaction();
       }
       var results = new ArrayList<Future<?>>();
       for (var record : records) {
@@ -35,6 +36,9 @@ public final class Client {
       }
       for (var result : results) {
         result.get();
+      }
+      if (config.containsKey("transactional.id")) {
+        producer.commitTransaction();
       }
     }
   }

@@ -42,7 +42,13 @@ func produce(brokers []string, topic string, cfg *sarama.Config) {
 		key, value, _ := strings.Cut(lines.Text(), "\t")
 		messages = append(messages, &sarama.ProducerMessage{Topic: topic, Key: sarama.StringEncoder(key), Value: sarama.StringEncoder(value)})
 	}
+	if producer.IsTransactional() {
+		check(producer.BeginTxn())
+	}
 	check(producer.SendMessages(messages))
+	if producer.IsTransactional() {
+		check(producer.CommitTxn())
+	}
 	check(producer.Close())
 }
 
