@@ -52,7 +52,7 @@ func TestFlinkExactlyOnce(t *testing.T) {
 		job.Await("a transaction is open", func() bool {
 			pipes[0].write(1)
 			pipes[1].write(1)
-			return c.live().Metric(t, "skein_transactions_open_partitions") > 0
+			return c.live().Metric(t, "skein_partition_transactions_open") > 0
 		})
 		job.Kill()
 		start()
