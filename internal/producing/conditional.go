@@ -20,6 +20,7 @@ import (
 //  2. The leader checks the key first and the offset second, when it assigns offsets.
 //  3. The end that the offset was compared with may include batches that a failover would remove.
 //     The leader reports it only once it is committed and the leader is confirmed (P12).
+//     It also waits for open transactions, so that the client can read everything below that end.
 
 // writeConditional writes a request that has an expected offset.
 func (p *Producer) writeConditional(ctx context.Context, req *request) error {
@@ -79,13 +80,17 @@ func (p *Producer) confirmMismatch(ctx context.Context, at *destination, err err
 	for {
 		inherited, _ := co.cfg.Logs.Begin(at.log)
 		committed := max(inherited, co.cfg.Logs.Info(at.log).HighWatermark) >= mismatch.End
+		if committed && p.cfg.Transactions != nil {
+			open, err := p.cfg.Transactions.OpenTransactions(ctx, at.log)
+			committed = err == nil && (len(open) == 0 || open[0].First >= mismatch.End)
+		}
 		switch {
 		case !leads(): // checked last, so that both offsets are those of this generation
 			return errMoved
 		case committed:
 			return mismatch
 		case !wait.Sleep(ctx, endPollEvery):
-			return fmt.Errorf("%w: the last records of the partition are not committed yet", topology.ErrUnavailable)
+			return fmt.Errorf("%w: the last records of the partition are not committed yet, or belong to an open transaction", topology.ErrUnavailable)
 		}
 	}
 }

@@ -102,6 +102,9 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 		}
 		topic := pl.c.topicAt(rb.dest)
 		if err := rb.checkWriter(&topic); err != nil {
+			if rb.sequenced && rb.pipelined {
+				pl.c.sequences.Refuse(log, rb.producer(), g.gen.Version, err)
+			}
 			pl.reject(rb, err)
 			continue
 		}

@@ -73,7 +73,7 @@ func (co *Coordinator) AddPartitions(ctx context.Context, c core.Caller, p core.
 		}
 		if part.Partition < 0 || int(part.Partition) >= t.Partitions {
 			part.Err = topology.ErrUnknownTopic
-		} else {
+		} else if part.Err = t.CheckOpen(); part.Err == nil { // a marker would take an offset of the import (M3)
 			logs = append(logs, t.Log(part.Partition))
 		}
 	}
