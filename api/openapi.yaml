@@ -97,6 +97,12 @@ paths:
           in: query
           description: Target partition, regardless of record keys. Record batches require it or `batchPartitions`.
           schema: { type: integer, minimum: 0 }
+        - name: expectedOffset
+          in: query
+          description: >-
+            Store all records if the first gets this offset, and otherwise none (409). They must go to one
+            partition. Not allowed with record batches. Needs feature level 4.
+          schema: { type: integer, format: int64, minimum: 0 }
         - name: batchPartitions
           in: query
           description: >-
@@ -214,7 +220,9 @@ paths:
         "409":
           description: >-
             A batch's sequence precedes the producer's stored sequence and is not a known duplicate
-            (Skein-Reason `stale-sequence`), or `topicId` does not match (Skein-Reason `topic-changed`).
+            (Skein-Reason `stale-sequence`), `topicId` does not match (Skein-Reason `topic-changed`), the
+            partition does not end at `expectedOffset` (Skein-Reason `offset-mismatch`; the problem's
+            `highWatermark` is its end), or the topic is a mirror.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1489,6 +1497,8 @@ paths:
           description: The id has no open transaction, or its outcome is already decided.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
 
@@ -1814,6 +1824,134 @@ paths:
           content:
             application/problem+json:
               schema: { $ref: "#/components/schemas/Problem" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/links:
+    get:
+      operationId: listLinks
+      tags: [cluster]
+      summary: Describe the links and their mirror topics.
+      responses:
+        "200":
+          description: The links by name, with what the reachable brokers report.
+          content:
+            application/json:
+              schema: { type: array, items: { $ref: "#/components/schemas/Link" } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/links/{link}/sync:
+    post:
+      operationId: syncLink
+      tags: [cluster]
+      summary: Copy a link's metadata and committed offsets now.
+      description: >-
+        Returns 503 if the source cannot be read.
+      parameters:
+        - { name: link, in: path, required: true, description: The link's name., schema: { type: string } }
+      responses:
+        "200":
+          description: What was copied.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LinkSync" }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404":
+          description: The broker's links file has no such link.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/links/{link}/promote:
+    post:
+      operationId: promoteLink
+      tags: [cluster]
+      summary: Turn mirrors into ordinary topics without losing a record.
+      description: >-
+        Makes one attempt for each topic, which pauses its writes for at most 4 seconds. Repeat the request
+        while a topic has a problem.
+      parameters:
+        - { name: link, in: path, required: true, description: The link's name., schema: { type: string } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                topics: { type: array, items: { type: string }, description: Defaults to all topics of the link. }
+                quiet: { type: string, default: 30s, description: How long the source must have had no writes of its own. }
+      responses:
+        "200":
+          description: The outcome for each topic.
+          content:
+            application/json:
+              schema: { type: array, items: { $ref: "#/components/schemas/LinkOutcome" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404":
+          description: The broker's links file has no such link.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "409":
+          description: The link has no topics.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/links/{link}/failover:
+    post:
+      operationId: failoverLink
+      tags: [cluster]
+      summary: Turn mirrors into ordinary topics without the source.
+      description: >-
+        Records that were not mirrored are lost. Repeat the request while a topic has a problem.
+      parameters:
+        - { name: link, in: path, required: true, description: The link's name., schema: { type: string } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                topics: { type: array, items: { type: string }, description: Defaults to all topics of the link. }
+                margin: { type: integer, format: int64, default: 1000000, description: Offsets to skip after the source's known end. }
+      responses:
+        "200":
+          description: The outcome for each topic.
+          content:
+            application/json:
+              schema: { type: array, items: { $ref: "#/components/schemas/LinkOutcome" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404":
+          description: The broker's links file has no such link.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "409":
+          description: The link has no topics.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
@@ -2351,6 +2489,52 @@ components:
         status: { type: integer, minimum: 400, maximum: 599 }
         detail: { type: string, description: Human-readable cause and allowed values. }
         hint: { type: string, description: The cause and the remedy of an error whose detail is a fixed string. }
+    Link:
+      type: object
+      required: [name, sync, topics]
+      properties:
+        name: { type: string }
+        servers: { type: array, items: { type: string } }
+        sync: { $ref: "#/components/schemas/LinkSync" }
+        topics:
+          type: array
+          items:
+            type: object
+            required: [name, state]
+            properties:
+              name: { type: string }
+              state: { type: string, enum: [following, draining, failing-over, done] }
+              partitions: { type: array, items: { $ref: "#/components/schemas/LinkPartition" } }
+    LinkSync:
+      description: The latest copy of a link's metadata.
+      type: object
+      properties:
+        time: { type: string, format: date-time, description: When the source was last read. }
+        problems: { type: array, items: { type: string } }
+        notes: { type: array, items: { type: string }, description: What does not carry over. }
+        groups: { type: array, items: { type: string }, description: Groups that are at the source's offsets. }
+        behind: { type: array, items: { type: string }, description: Groups that wait for a mirror to catch up. }
+        active: { type: array, items: { type: string }, description: Groups that have members in this cluster. }
+    LinkPartition:
+      type: object
+      required: [partition, end]
+      properties:
+        partition: { type: integer, minimum: 0 }
+        end: { $ref: "#/components/schemas/Offset" }
+        sourceEnd: { type: integer, format: int64, description: "The source's end at `contact`. Absent if unknown." }
+        contact: { type: string, format: date-time }
+        skipped: { type: integer, format: int64, description: Offsets that the source deleted before this leader copied them. }
+        problem: { type: string }
+        failed: { type: boolean, description: The problem is permanent. }
+    LinkOutcome:
+      type: object
+      required: [topic]
+      properties:
+        topic: { type: string }
+        problem: { type: string, description: Absent if the topic is open to clients. }
+        failed: { type: boolean, description: A retry cannot succeed. }
+        pausedMs: { type: integer, description: How long a promotion paused writes. }
+        partitions: { type: array, items: { $ref: "#/components/schemas/LinkPartition" }, description: The mirrors as a failover stopped them. }
     Offset: { type: integer, format: int64, minimum: 0 }
     Token:
       description: >-
@@ -2692,6 +2876,15 @@ components:
               time: { $ref: "#/components/schemas/Time" }
         layout: { type: integer, description: Opaque placement of the partitions on the ring. }
         creator: { type: string, description: The principal whose topic and partition limits it counts against. }
+        import:
+          type: object
+          description: Set on a topic that a link or a restore created. Clients can write to it once the state is `done`.
+          required: [state, source]
+          properties:
+            state: { type: string, enum: [restoring, following, draining, failing-over, done] }
+            source: { type: string, description: The link or backup. }
+            sourceId: { type: string, description: The topic's ID there. }
+            epoch: { type: integer, description: Counts the changes of state. }
         kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }

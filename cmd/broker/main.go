@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/skeinmq/skein/internal/cli"
+	"github.com/skeinmq/skein/internal/node"
 	"github.com/spf13/cobra"
 )
 
@@ -54,7 +55,7 @@ In containers, "broker serve" takes all settings from the environment.`)
 		c.GroupID = "server"
 		cmd.AddCommand(c)
 	}
-	for _, c := range cli.Commands(cli.Options{}) {
+	for _, c := range cli.Commands(cli.Options{LinkConverter: node.LinkConverter}) {
 		c.GroupID = "client"
 		cmd.AddCommand(c)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/spf13/cobra"
 )
 
@@ -26,6 +27,9 @@ type Options struct {
 	Getenv   func(string) string // default os.Getenv
 	Now      func() time.Time    // default time.Now
 	Terminal func(any) bool      // tells whether In, Out or Err is a terminal
+
+	// LinkConverter is required by "broker link check". It is the broker's own.
+	LinkConverter source.Converter
 }
 
 // Commands are the client commands, for a root that Finish makes ready. Each prints its results to o.Out and returns its error
@@ -33,7 +37,7 @@ type Options struct {
 func Commands(o Options) []*cobra.Command {
 	a := &app{Options: o.withDefaults()}
 	commands := []*cobra.Command{
-		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.transactionsCommand(), a.clusterCommand(), a.benchCommand(),
+		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.transactionsCommand(), a.clusterCommand(), a.linkCommand(), a.benchCommand(),
 		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.accountsCommand(), a.whoamiCommand(), a.contextsCommand(),
 	}
 	for _, c := range commands {

@@ -117,8 +117,9 @@ type Settings struct {
 
 	// The process.
 
-	LogLevel        string        // debug, info, warn or error
-	LogFormat       string        // json or console
+	LogLevel        string // debug, info, warn or error
+	LogFormat       string // json or console
+	LinksFile       string
 	Pprof           bool          // profiles on MetricsPort
 	ShutdownDelay   time.Duration // serving goes on for this long after the signal to stop
 	ShutdownTimeout time.Duration // the end of a drain

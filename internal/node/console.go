@@ -10,7 +10,7 @@ import (
 // withConsole serves the web console in front of the client API.
 func (n *node) withConsole(api http.Handler) http.Handler {
 	cfg := console.Config{
-		Broker: &n.core, Peers: adminhttp.Forwarder(n.proxy),
+		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.proxy),
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 	}
 	if n.lag != nil {

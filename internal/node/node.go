@@ -23,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/kafkagroups"
 	"github.com/skeinmq/skein/internal/lag/native"
+	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/outbox"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -83,6 +84,7 @@ type node struct {
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
 	imports        imports
+	links          *links.Service
 	decommissioner *decommissioner
 
 	startedEmpty bool   // the data directory was new at this start
@@ -119,7 +121,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.openListeners, n.openKafka, n.openGossip,
+		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -151,6 +153,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.txnLogs.Run),
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.runScrubber, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
+		n.essential(n.links.Run),
 		n.runListeners,
 	)
 }

@@ -132,7 +132,8 @@ func (n *node) makeServices() (err error) {
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
 		FeatureLevel: n.featureLevel, Confirm: confirm, Transactions: n.txnLogs,
-		Logger: n.log, Registerer: n.registry,
+		Mirrors: func() producing.Mirrors { return n.links },
+		Logger:  n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

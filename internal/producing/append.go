@@ -33,6 +33,9 @@ type ProducerConfig struct {
 	// without peers.
 	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
+	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
+	Mirrors func() Mirrors
+
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }

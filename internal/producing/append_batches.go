@@ -48,6 +48,9 @@ type batchesCall struct {
 	transactional []*batch         // of queued
 	producer      core.TxnProducer // of those
 
+	mirrored  bool // some batch is for a topic that a link mirrors
+	forwarded []forwardedBatch
+
 	expanded     int64 // bytes decompressed so far
 	recordErrors int   // listed so far, less those that the size of the batches allows
 }
@@ -63,6 +66,9 @@ func (p *Producer) AppendBatches(ctx context.Context, caller core.Caller, req *c
 			rb.sealed.Release()
 		}
 		return nil, err
+	}
+	if c.mirrored {
+		c.forwardMirrored()
 	}
 	c.awaitProducerState(ctx)
 	c.joinTransaction(ctx)
@@ -93,6 +99,7 @@ func (c *batchesCall) validate(ctx context.Context) error {
 		if b.Topic != name || name == "" {
 			name = b.Topic
 			topic, topicErr = c.findTopic(ctx, name)
+			c.mirrored = c.mirrored || topic.Import.Closed()
 		}
 		if b.Err = topicErr; b.Err == nil {
 			b.Err = c.add(i, &topic, d, reserve)
@@ -191,6 +198,9 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	}
 	c.expanded += in.RecordBytes
 	h := &in.Header
+	if h.Transactional() && t.Import.Closed() { // before the log joins the transaction (M3)
+		return t.CheckOpen()
+	}
 	// Some clients without idempotence send producer ID 0.
 	sequenced := h.ProducerID > 0
 	if h.ProducerID >= 0 && h.BaseSequence < 0 || sequenced && (h.ProducerID > core.MaxProducerID || h.ProducerEpoch < 0) {
@@ -247,6 +257,7 @@ func (c *batchesCall) awaitProducerState(ctx context.Context) {
 
 // Wait implements core.PendingBatches.
 func (c *batchesCall) Wait(ctx context.Context) {
+	c.awaitForwarded(ctx)
 	if len(c.queued) == 0 {
 		return
 	}

@@ -56,6 +56,9 @@ var routeSamples = map[string]struct {
 	"GET /v1/transactions/{id}":         {status: 404},
 	"POST /v1/transactions/{id}/abort":  {status: 404},
 	"POST /v1/cluster/recover":          {body: unknownDisk, status: 400}, // after listing the logs of peers
+	"POST /v1/links/{link}/sync":        {status: 404},
+	"POST /v1/links/{link}/promote":     {body: "{}", status: 404},
+	"POST /v1/links/{link}/failover":    {body: "{}", status: 404},
 	"PUT /v1/users/{user}":              {body: `{"password":"a spare password"}`, status: 204},
 	"DELETE /v1/users/{user}":           {status: 404},
 	"POST /v1/tokens":                   {body: `{"user":"user1"}`, status: 201},
@@ -159,7 +162,7 @@ func fillRoute(route, topicID string) string {
 	}
 	return strings.NewReplacer(
 		"logs/{topic}", "logs/"+topicID, "{topic}", name, "{group}", name, "{consumer}", name, "{user}", name, "{id}", name,
-		"{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
+		"{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
 	).Replace(route)
 }
 

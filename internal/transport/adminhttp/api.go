@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/links/report"
 )
 
 // API serves the administration routes. Its fields must not change after Register.
@@ -18,6 +19,7 @@ type API struct {
 	Groups   core.GroupAdmin
 	Cluster  core.ClusterAdmin
 	Security core.SecurityAdmin
+	Links    report.Admin
 
 	Transactions core.Transactions
 
@@ -61,6 +63,7 @@ func (a *API) Register(r *httpd.Router) {
 		r.HandleFunc("GET /v1/openapi.yaml", a.openAPI)
 	}
 	a.registerSecurity(r)
+	a.registerLinks(r)
 	a.registerHealth(r)
 }
 

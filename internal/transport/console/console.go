@@ -17,6 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
@@ -31,9 +32,10 @@ const (
 
 // Config configures the console.
 type Config struct {
-	// Broker and Peers are nil in the lag monitor, which serves only the lag pages.
+	// Broker, Peers and Links are nil in the lag monitor, which serves only the lag pages.
 	Broker *core.Broker
 	Peers  Peers
+	Links  report.Admin
 	// Lag holds the monitored clusters by name. A broker has at most its own.
 	Lag map[string]LagSource
 	// Health reports the lag monitor's connection to a cluster in Lag. It is nil in a broker.
@@ -67,6 +69,7 @@ func (c *Config) pages() []page {
 		{"/ui/cluster", "cluster", "Cluster", clusterPage{charts, &rateMeter{}}.show, nil},
 		{"/ui/cluster/generations", "generations", "Generations", showGenerations, nil},
 		{"/ui/cluster/plan", "plan", "Plan a change", showPlan, nil},
+		{"/ui/cluster/links", "links", "Links", showLinks, nil},
 		{"/ui/topics", "topics", "Topics", showTopics, nil},
 		{"/ui/topics/new", "new-topic", "New topic", showNewTopic, createTopic},
 		{"/ui/topic", "records", "Records", showRecords, nil},

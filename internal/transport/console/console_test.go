@@ -192,6 +192,7 @@ func TestFormsAndErrors(t *testing.T) {
 	v.want("GET /", 200, "Healthy", "Accept", "text/html")
 	v.want("GET /", 404, "")
 	v.want("GET /ui/sign-in", 404, "not found")
+	v.want("GET /ui/cluster/links", 200, "No links")
 	v.want("GET /ui/cluster/plan?change=scale&brokers=3", 200, "from 1 to 3 brokers")
 	v.want("POST /ui/topics/new topic=t&retentionMs=soon", 400, `value="soon"`)
 	v.want("POST /ui/topics/new topic=t&partitions=1", 200, "Topic created")

@@ -116,6 +116,11 @@ var Routes = map[string]Permission{
 	"GET /v1/brokers/{ordinal}/logs":                         cluster(core.OpDescribe),
 	"GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum": cluster(core.OpDescribe),
 
+	"GET /v1/links":                  cluster(core.OpDescribe),
+	"POST /v1/links/{link}/sync":     cluster(core.OpAlter),
+	"POST /v1/links/{link}/promote":  cluster(core.OpAlter),
+	"POST /v1/links/{link}/failover": cluster(core.OpAlter),
+
 	"GET /v1/whoami":          Authenticated,
 	"GET /v1/users":           cluster(core.OpAlter),
 	"PUT /v1/users/{user}":    cluster(core.OpAlter),

@@ -1,0 +1,290 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/links/cutover"
+	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	requestTimeout = 15 * time.Second // of a request to the source
+	retryDelay     = 200 * time.Millisecond
+	openInterval   = 500 * time.Millisecond // between scans of the catalog for partitions to mirror
+	locateInterval = 5 * time.Second
+	startInterval  = 2 * time.Second // between moves of log starts
+	noBroker       = -1
+)
+
+// link is one link on one broker.
+type link struct {
+	source.Link
+	s      *Service
+	log    zerolog.Logger
+	src    *source.Source // set before ready closes
+	ready  chan struct{}
+	syncer syncer
+
+	rescan, relocate signal
+
+	mu       sync.Mutex // guards the rest, and the mirrors
+	mirrors  map[topology.LogID]*mirror
+	workers  map[int32]*worker // by the ID of a source broker
+	resumeAt time.Time         // of fetches, under the rate limit
+	forwardState
+}
+
+// worker holds the signals of the two goroutines that talk to one source broker.
+type worker struct{ fetch, send signal }
+
+// mirror is a partition in one generation of this broker, with a confirmed state (M9).
+type mirror struct {
+	topic      topology.Topic // as it was opened
+	index      topology.Partition
+	generation topology.Version
+
+	fetching bool                 // a fetch owns part
+	part     *importing.Partition // nil after a failed write, until it is opened again
+
+	broker   int32 // the source's leader, or noBroker
+	sourceID [16]byte
+	verified bool // the source still has the last imported batch (M6)
+	retryAt  time.Time
+	problem  error
+	failed   bool // problem is permanent
+
+	end                                  topology.Offset // committed here
+	sourceStart, sourceStable, sourceEnd topology.Offset // as of contact
+	contact                              time.Time
+	caughtUp                             time.Time // when end last reached sourceStable, or a lower bound
+	foreign                              time.Time // of the last write to the source that this leader did not forward
+	skipped                              int64
+
+	forwards []*forward // unfinished, in order
+	expected []*forward // sent, and not yet seen in a fetch
+}
+
+func (m *mirror) log() topology.LogID { return m.topic.Log(m.index) }
+
+func newLink(s *Service, cfg source.Link) *link {
+	l := &link{
+		Link: cfg, s: s, log: s.logger(cfg.Name), ready: make(chan struct{}), rescan: newSignal(), relocate: newSignal(),
+		mirrors: map[topology.LogID]*mirror{}, workers: map[int32]*worker{},
+	}
+	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
+	s.metrics.init(cfg.Name)
+	return l
+}
+
+func (l *link) run(ctx context.Context, src *source.Source) {
+	l.src = src
+	close(l.ready)
+	var running sync.WaitGroup
+	running.Go(func() { l.syncer.run(ctx) })
+	running.Go(func() {
+		for l.relocate.await(ctx, locateInterval) {
+			l.locate(ctx, &running)
+			wait.Sleep(ctx, retryDelay)
+		}
+	})
+	running.Go(func() {
+		for wait.Sleep(ctx, startInterval) {
+			l.followStarts(ctx)
+		}
+	})
+	running.Go(func() {
+		for wait.Sleep(ctx, openInterval/2) {
+			l.closeMirrors(false)
+		}
+	})
+	for seen := map[draining]time.Time(nil); l.rescan.await(ctx, openInterval); {
+		topics := l.s.topicsOf(l.Name)
+		l.openMirrors(ctx, topics)
+		seen = l.syncer.resumeAbandoned(ctx, topics, seen)
+	}
+	l.closeMirrors(true)
+	src.Client.Close() // also ends requests that are still connecting
+	running.Wait()
+}
+
+// leader returns the input of the rules in package cutover. l.mu must be held.
+func (l *link) leader(m *mirror) cutover.Leader {
+	t, _ := l.s.cfg.Catalog.Lookup(m.topic.Name)
+	return cutover.Leader{View: t.Import, Confirmed: l.mirrors[m.log()] == m && t.ID == m.topic.ID, Forwards: len(m.forwards), End: m.end}
+}
+
+// closeMirrors drops the mirrors whose generation or import has ended, or all.
+func (l *link) closeMirrors(all bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	maps.DeleteFunc(l.held, func(_ producerKey, h heldSequence) bool { return now.After(h.until) })
+	for _, m := range l.mirrors {
+		generation, err := l.s.cfg.Led.Lead(m.topic.PartitionToken(m.index))
+		// A failover reports what the mirror knew, and so needs it after it has stopped.
+		state := l.leader(m)
+		if all || err != nil || generation != m.generation || !state.Confirmed || !state.View.Closed() {
+			l.failForwards(m, topology.ErrNotLeader)
+			delete(l.mirrors, m.log())
+		}
+		l.expireForwards(m, now)
+	}
+}
+
+// openMirrors opens the partitions that this broker has come to lead.
+func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
+	for _, t := range topics {
+		if !(cutover.Leader{View: t.Import, Confirmed: true}).MayImport() {
+			continue
+		}
+		var opened []*mirror
+		for p := range topology.Partition(t.Partitions) {
+			l.mu.Lock()
+			known := l.mirrors[t.Log(p)] != nil
+			l.mu.Unlock()
+			if known {
+				continue
+			}
+			if part, err := l.s.cfg.Importer.Open(t, p); err == nil {
+				opened = append(opened, l.newMirror(part))
+			}
+		}
+		if len(opened) == 0 {
+			continue
+		}
+		// M9. After a conflict the view catches up, and the next scan tries again.
+		confirmCtx, cancel := context.WithTimeout(ctx, time.Second)
+		_, err := l.s.cfg.Catalog.MoveImport(confirmCtx, &t, t.Import.State)
+		if cancel(); err != nil {
+			continue
+		}
+		l.mu.Lock()
+		for _, m := range opened {
+			l.mirrors[m.log()] = m
+		}
+		l.mu.Unlock()
+		l.relocate.notify()
+	}
+}
+
+func (l *link) newMirror(part *importing.Partition) *mirror {
+	m := &mirror{topic: part.Topic, index: part.Index, generation: part.Generation, part: part, broker: noBroker, end: part.Committed()}
+	// Earlier leaders knew more. The newest record is all that is left of it.
+	m.foreign = l.s.cfg.Led.Info(m.log()).Newest
+	if m.caughtUp = m.topic.Created; m.foreign.After(m.caughtUp) {
+		m.caughtUp = m.foreign
+	}
+	return m
+}
+
+// permanent marks a problem that no retry resolves (M6, M7).
+type permanent struct{ error }
+
+// report records a problem of m, which is retried unless it is permanent. l.mu must be held.
+func (l *link) report(m *mirror, err error) {
+	if m.failed {
+		return
+	}
+	m.problem, m.verified, m.retryAt = err, false, time.Now().Add(retryDelay)
+	if _, m.failed = errors.AsType[permanent](err); m.failed {
+		l.log.Error().Err(err).Str("topic", m.topic.Name).Int32("partition", int32(m.index)).Msg("mirror has stopped")
+		l.failForwards(m, fmt.Errorf("%w: the mirror has stopped: %v", topology.ErrConflict, err))
+	}
+}
+
+// locate finds the source's leader of each mirror, and starts the workers of new brokers.
+func (l *link) locate(ctx context.Context, running *sync.WaitGroup) {
+	l.mu.Lock()
+	mirrors := slices.Collect(maps.Values(l.mirrors))
+	l.mu.Unlock()
+	req, asked := kmsg.NewPtrMetadataRequest(), map[string]bool{}
+	for _, m := range mirrors {
+		if !asked[m.topic.Name] {
+			asked[m.topic.Name], req.Topics = true, append(req.Topics, kmsg.MetadataRequestTopic{Topic: &m.topic.Name})
+		}
+	}
+	if len(mirrors) == 0 {
+		return
+	}
+	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := req.RequestWith(callCtx, l.src.Client)
+	topics := map[string]kmsg.MetadataResponseTopic{}
+	for i := 0; err == nil && i < len(resp.Topics); i++ {
+		if t := resp.Topics[i]; t.Topic != nil {
+			slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+			topics[*t.Topic] = t
+		}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range mirrors {
+		t, old := topics[m.topic.Name], m.broker
+		switch {
+		case err != nil && old != noBroker: // its fetches report whether that broker is gone too
+			continue
+		case err != nil:
+			l.report(m, fmt.Errorf("cannot reach the source: %w", err))
+		case t.ErrorCode != 0:
+			m.broker = noBroker
+			l.report(m, fmt.Errorf("the source's topic: %w", kerr.ErrorForCode(t.ErrorCode)))
+		case t.Topic != nil && source.TopicID(t.TopicID) != m.topic.Import.SourceID:
+			l.report(m, permanent{errors.New("the source's topic was deleted and recreated")})
+		case int(m.index) >= len(t.Partitions) || t.Partitions[m.index].Leader < 0:
+			m.broker = noBroker
+			l.report(m, errors.New("the source's partition has no leader"))
+		default:
+			m.broker, m.sourceID = t.Partitions[m.index].Leader, t.TopicID
+		}
+		if m.broker == noBroker && !m.failed {
+			l.relocate.notify()
+		}
+		if m.broker == old || m.broker == noBroker {
+			continue
+		}
+		w, broker := l.workers[m.broker], m.broker
+		if m.verified = false; w == nil {
+			w = &worker{newSignal(), newSignal()}
+			l.workers[broker] = w
+			running.Go(func() { l.fetchFrom(ctx, broker, w.fetch) })
+			running.Go(func() { l.sendTo(ctx, broker, w.send) })
+		}
+		w.fetch.notify()
+		w.send.notify()
+	}
+}
+
+// followStarts deletes the records that the source has deleted.
+func (l *link) followStarts(ctx context.Context) {
+	starts := map[*mirror]topology.Offset{}
+	l.mu.Lock()
+	for _, m := range l.mirrors {
+		if m.verified && l.leader(m).MayImport() { // a source that has diverged must not delete anything
+			starts[m] = min(m.sourceStart, m.end)
+		}
+	}
+	l.mu.Unlock()
+	for m, start := range starts {
+		if start <= l.s.cfg.Led.Info(m.log()).Start {
+			continue
+		}
+		callCtx, cancel := context.WithTimeout(ctx, startInterval)
+		err := l.s.cfg.Led.AdvanceStart(callCtx, &m.topic, m.index, start)
+		if cancel(); err != nil {
+			l.log.Debug().Err(err).Str("topic", m.topic.Name).Msg("failed to move the start of a mirror")
+		}
+	}
+}

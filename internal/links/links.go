@@ -1,0 +1,166 @@
+// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M10).
+//
+// Every broker has the same links, and each runs them for the partitions that it leads:
+//
+//   - The leader of a link's name copies topics, configs, committed offsets and ACLs (sync.go).
+//   - A partition's leader opens a mirror for its generation (link.go), fetches committed batches
+//     from the source and imports them (fetch.go).
+//   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
+//     acknowledges them when they have come back (forward.go).
+//   - Any broker can coordinate a promotion or a failover (promote.go, and package cutover).
+//
+// The topic catalog and the logs hold all state, so failover and scaling need no code here.
+package links
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/statelog"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Catalog is the topic catalog.
+type Catalog interface {
+	manifest.Target
+	List() []topology.Topic
+	MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error)
+}
+
+// Config configures a Service. Of statelog.Config it uses Self, Cluster, ReadLog, FeatureLevel and Logger.
+type Config struct {
+	statelog.Config
+	Links     []source.Link
+	Converter source.Converter
+	Catalog   Catalog
+	Importer  *importing.Importer
+	Led       importing.Logs
+	// Confirm returns nil if this broker still led the range at since (P12).
+	Confirm   func(ctx context.Context, start token.Token, since time.Time) error
+	ClusterID func() uuid.UUID
+	// Authorize checks a permission on the cluster. It is nil if authentication is off.
+	Authorize  func(core.Caller, core.Operation) error
+	Registerer prometheus.Registerer
+}
+
+// Service runs the links of one broker, and implements report.Admin.
+type Service struct {
+	cfg      Config
+	links    map[string]*link
+	metrics  *metrics
+	handlers statelog.Handlers
+
+	statusCall statelog.Call[struct{}, map[string]localStatus]
+	syncCall   statelog.Call[string, report.Sync]
+	askCall    statelog.Call[question, []answer]
+}
+
+// New returns a Service. It contacts no source.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, links: map[string]*link{}, handlers: statelog.Handlers{}}
+	s.metrics = newMetrics(s, cfg.Registerer)
+	s.statusCall = statelog.NewCall(&s.cfg.Config, s.handlers, "links/status", s.localStatus)
+	s.syncCall = statelog.NewCall(&s.cfg.Config, s.handlers, "links/sync", s.syncHere)
+	s.askCall = statelog.NewCall(&s.cfg.Config, s.handlers, "links/ask", s.answer)
+	for _, l := range cfg.Links {
+		s.links[l.Name] = newLink(s, l)
+	}
+	return s
+}
+
+// Calls returns the handlers of the calls between brokers.
+func (s *Service) Calls() statelog.Handlers { return s.handlers }
+
+// Run runs the links until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, l := range s.links {
+		src, err := source.Open(l.Link, s.cfg.Converter)
+		if err != nil {
+			return err
+		}
+		running.Go(func() { l.run(ctx, src) })
+	}
+	<-ctx.Done()
+	return nil
+}
+
+// isMirror reports whether a link created t, which may since have been promoted.
+func isMirror(t *topology.Topic) bool {
+	return t.Import.State != "" && t.Import.State != topology.ImportRestoring && source.IsLinkName(t.Import.Source)
+}
+
+// topicsOf returns the topics that a link created.
+func (s *Service) topicsOf(name string) []topology.Topic {
+	return slices.DeleteFunc(s.cfg.Catalog.List(), func(t topology.Topic) bool { return t.Import.Source != name || !isMirror(&t) })
+}
+
+func (s *Service) authorize(c core.Caller, op core.Operation) error {
+	if s.cfg.Authorize == nil {
+		return nil
+	}
+	return s.cfg.Authorize(c, op)
+}
+
+func (s *Service) link(name string) (*link, error) {
+	if l := s.links[name]; l != nil {
+		return l, nil
+	}
+	return nil, fmt.Errorf("link %.70q %w in the links file of broker %d (SKEIN_LINKS_FILE)", name, topology.ErrNotFound, s.cfg.Self)
+}
+
+// lastBatch returns the stored batch that ends at end, or false if it has been deleted.
+func (s *Service) lastBatch(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset) (data.Batch, bool, error) {
+	if end <= s.cfg.Led.Info(t.Log(p)).Start {
+		return data.Batch{}, false, nil
+	}
+	r, _, err := s.cfg.ReadLog(ctx, t.Log(p), t.Layout(), end-1, 1, nil)
+	if err != nil || len(r.Batches) == 0 {
+		return data.Batch{}, false, err
+	}
+	return r.Batches[0], true, nil
+}
+
+// signal wakes the one goroutine that waits for it.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// await waits for a notification or the limit, and reports whether ctx is still live.
+func (s signal) await(ctx context.Context, limit time.Duration) bool {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-s:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func (s *Service) logger(link string) zerolog.Logger {
+	return s.cfg.Logger.With().Str("link", link).Logger()
+}

@@ -1,0 +1,313 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/links/cutover"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// A request starts on no further topic after startWithin, and so ends within a client's timeout.
+	startWithin      = 4 * time.Second
+	concurrentTopics = 32
+	askInterval      = 10 * time.Millisecond
+	maxMargin        = 1 << 40
+)
+
+// question asks a leader about some partitions. The state of the topic selects what: whether they are
+// ready (following), have drained (draining), or have skipped Margin offsets (failing-over).
+type question struct {
+	Topic      topology.Topic       `json:"topic"`
+	Partitions []topology.Partition `json:"partitions"`
+	Quiet      time.Duration        `json:"quiet,omitempty"`
+	Margin     topology.Offset      `json:"margin,omitempty"`
+}
+
+// answer is yes if it has no Problem.
+type answer = report.Partition
+
+// Promote implements report.Admin.
+func (s *Service) Promote(ctx context.Context, c core.Caller, name string, r report.Promote) ([]report.Outcome, error) {
+	quiet := time.Duration(*cmp.Or(r.Quiet, new(topology.Duration(report.DefaultQuiet))))
+	if err := s.authorize(c, core.OpAlter); err != nil {
+		return nil, err
+	}
+	if quiet < 0 {
+		return nil, core.Invalid("quiet: must not be negative")
+	}
+	synced, err := s.sync(ctx, name) // the source may have added topics or partitions
+	if err != nil {
+		return nil, err
+	}
+	return s.eachTopic(ctx, c, name, r.Topics, func(ctx context.Context, t topology.Topic) report.Outcome {
+		if i := slices.IndexFunc(synced.Problems, func(p string) bool { return strings.HasPrefix(p, "topic "+t.Name+":") }); i >= 0 {
+			return report.Outcome{Problem: synced.Problems[i]}
+		}
+		return s.promote(ctx, t, quiet)
+	})
+}
+
+func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Duration) (o report.Outcome) {
+	if t.Import.State == topology.ImportFailingOver {
+		return report.Outcome{Problem: `a failover has begun; run "broker link failover" again`, Failed: true}
+	}
+	p, paused := cutover.New(t.Import, t.Partitions, time.Now()), time.Now()
+	for {
+		switch action := p.Next(time.Now()); {
+		case action.Move != "":
+			began := time.Now()
+			moved, err := s.cfg.Catalog.MoveImport(ctx, &t, action.Move)
+			if err != nil {
+				p.Failed(err.Error())
+				continue
+			}
+			t = moved
+			if p.Moved(t.Import, t.Partitions, began); action.Move == topology.ImportDraining {
+				paused = began
+			} else {
+				o.PausedMS = time.Since(paused).Milliseconds()
+			}
+		case action.Ask != nil:
+			askCtx, cancel := context.WithDeadline(ctx, p.Deadline())
+			answers := s.ask(askCtx, question{Topic: t, Partitions: action.Ask, Quiet: quiet})
+			cancel()
+			for _, a := range answers {
+				if a.Problem != "" {
+					a.Problem = fmt.Sprintf("partition %d: %s", a.Partition, a.Problem)
+				}
+				p.Answered(a.Partition, a.Problem)
+				if a.Failed {
+					o.Problem, o.Failed = a.Problem, true
+				}
+			}
+			if p.Next(time.Now()).Ask != nil {
+				wait.Sleep(ctx, askInterval)
+			}
+		case p.State.State == topology.ImportDone:
+			return report.Outcome{PausedMS: o.PausedMS}
+		default:
+			o.Problem = cmp.Or(o.Problem, p.Reason, "the promotion timed out")
+			return o
+		}
+	}
+}
+
+// Failover implements report.Admin. It also works for a link that has left the links file.
+func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r report.Failover) ([]report.Outcome, error) {
+	if err := s.authorize(c, core.OpAlter); err != nil {
+		return nil, err
+	}
+	if r.Margin < 0 || r.Margin > maxMargin {
+		return nil, core.Invalid("margin %d: must be 1 to %d", r.Margin, int64(maxMargin))
+	}
+	return s.eachTopic(ctx, c, name, r.Topics, func(ctx context.Context, t topology.Topic) (o report.Outcome) {
+		t, err := s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportFailingOver)
+		if err != nil {
+			return report.Outcome{Problem: err.Error()}
+		}
+		q := question{Topic: t, Margin: cmp.Or(r.Margin, importing.Margin)}
+		for p := range topology.Partition(t.Partitions) {
+			q.Partitions = append(q.Partitions, p)
+		}
+		for deadline := time.Now().Add(cutover.Timeout); len(q.Partitions) > 0; wait.Sleep(ctx, askInterval) {
+			if time.Now().After(deadline) {
+				return o
+			}
+			answers := s.ask(ctx, q)
+			q.Partitions, o.Problem = nil, ""
+			for _, a := range answers {
+				if a.Problem == "" {
+					o.Partitions = append(o.Partitions, a)
+				} else {
+					q.Partitions, o.Problem = append(q.Partitions, a.Partition), fmt.Sprintf("partition %d: %s", a.Partition, a.Problem)
+				}
+			}
+		}
+		slices.SortFunc(o.Partitions, func(a, b answer) int { return cmp.Compare(a.Partition, b.Partition) })
+		if _, err := s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportDone); err != nil {
+			o.Problem = err.Error()
+		}
+		return o
+	})
+}
+
+// eachTopic runs open on the named topics of a link, or on all, unless they are open already.
+func (s *Service) eachTopic(ctx context.Context, c core.Caller, name string, names []string, open func(context.Context, topology.Topic) report.Outcome) ([]report.Outcome, error) {
+	topics := s.topicsOf(name)
+	if _, err := s.link(name); len(topics) == 0 {
+		return nil, cmp.Or(err, fmt.Errorf("%w: link %s has no topics", topology.ErrConflict, name))
+	}
+	for _, topic := range names {
+		if !slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Name == topic }) {
+			return nil, core.Invalid("topic %.250q: not a mirror of link %s", topic, name)
+		}
+	}
+	topics = slices.DeleteFunc(topics, func(t topology.Topic) bool { return len(names) > 0 && !slices.Contains(names, t.Name) })
+	outcomes, began := make([]report.Outcome, len(topics)), time.Now()
+	var all errgroup.Group
+	all.SetLimit(concurrentTopics)
+	for i, t := range topics {
+		all.Go(func() error {
+			switch {
+			case !t.Import.Closed():
+			case ctx.Err() != nil || time.Since(began) > startWithin:
+				outcomes[i].Problem = "not attempted yet"
+			default:
+				// A client that disconnects must not leave the topic draining.
+				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*cutover.Timeout)
+				defer cancel()
+				if outcomes[i] = open(ctx, t); outcomes[i].Problem == "" {
+					s.cfg.Logger.Info().Str("link", name).Str("topic", t.Name).Str("principal", c.Principal).Msg("mirror topic is open to clients")
+				}
+			}
+			outcomes[i].Topic = t.Name
+			return nil
+		})
+	}
+	return outcomes, all.Wait()
+}
+
+// ask returns an answer for each partition of q, from its leader.
+func (s *Service) ask(ctx context.Context, q question) (answers []answer) {
+	byLeader := map[topology.Ordinal][]topology.Partition{}
+	for _, p := range q.Partitions {
+		if leader, err := s.cfg.Cluster.Leader(q.Topic.PartitionToken(p)); err != nil {
+			answers = append(answers, answer{Partition: p, Problem: err.Error()})
+		} else {
+			byLeader[leader] = append(byLeader[leader], p)
+		}
+	}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for leader, partitions := range byLeader {
+		calls.Go(func() {
+			q := q
+			q.Partitions = partitions
+			got, err := s.askCall.At(ctx, leader, q)
+			mu.Lock()
+			defer mu.Unlock()
+			for i, p := range partitions {
+				if err == nil && len(got) == len(partitions) {
+					answers = append(answers, got[i])
+				} else {
+					answers = append(answers, answer{Partition: p, Problem: fmt.Sprintf("broker %d: %v", leader, err)})
+				}
+			}
+		})
+	}
+	calls.Wait()
+	return answers
+}
+
+// answer is the leader's side of ask.
+func (s *Service) answer(ctx context.Context, q question) ([]answer, error) {
+	t := &q.Topic
+	if known, _ := s.cfg.Catalog.Lookup(t.Name); known.ID != t.ID || known.Import != t.Import {
+		if _, err := s.cfg.Catalog.MoveImport(ctx, t, t.Import.State); err != nil { // updates the view
+			return nil, err
+		}
+	}
+	answers := make([]answer, len(q.Partitions))
+	var all errgroup.Group
+	all.SetLimit(concurrentTopics)
+	for i, p := range q.Partitions {
+		all.Go(func() error {
+			var err error
+			if t.Import.State == topology.ImportFailingOver {
+				answers[i], err = s.skipMargin(ctx, t, p, q.Margin)
+			} else if l, missing := s.link(t.Import.Source); missing != nil {
+				err = missing
+			} else {
+				err = l.check(ctx, &q, p)
+			}
+			if answers[i].Partition = p; err != nil {
+				_, answers[i].Failed = errors.AsType[permanent](err)
+				answers[i].Problem = err.Error()
+			}
+			return nil
+		})
+	}
+	return answers, all.Wait()
+}
+
+// check returns why a partition is not ready or has not drained (M10).
+func (l *link) check(ctx context.Context, q *question, p topology.Partition) error {
+	l.mu.Lock()
+	m := l.mirrors[q.Topic.Log(p)]
+	err := m.ready(q.Quiet)
+	quiesced := err == nil && l.leader(m).Quiesced(q.Topic.Import)
+	l.mu.Unlock()
+	switch {
+	case err != nil || q.Topic.Import.State == topology.ImportFollowing:
+		return err
+	case !quiesced:
+		return errors.New("forwarded writes have not finished")
+	}
+	start := q.Topic.PartitionToken(p)
+	if err := l.s.cfg.Confirm(ctx, start, time.Now()); err != nil {
+		return err
+	}
+	end, err := l.sourceOffset(ctx, m, timeLatest)
+	if generation, notLeader := l.s.cfg.Led.Lead(start); notLeader != nil || generation != m.generation {
+		return topology.ErrNotLeader
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil && m.end != end {
+		err = fmt.Errorf("the mirror ends at offset %d, and the source at %d", m.end, end)
+	}
+	return cmp.Or(err, m.ready(q.Quiet))
+}
+
+// ready returns why m, which may be nil, cannot expect to drain.
+func (m *mirror) ready(quiet time.Duration) error {
+	switch {
+	case m != nil && m.problem != nil:
+		return m.problem
+	case m == nil || m.contact.IsZero() || !m.verified:
+		return errors.New("its leader is starting to mirror it")
+	case m.sourceStable < m.sourceEnd:
+		return errors.New("the source has an open transaction")
+	case time.Since(m.caughtUp) > 4*fetchWait:
+		return fmt.Errorf("the mirror is %d offsets behind", max(0, m.sourceEnd-m.end))
+	case time.Since(m.foreign) < quiet:
+		return fmt.Errorf("a producer wrote directly to the source within the last %s", topology.Duration(quiet))
+	}
+	return nil
+}
+
+// skipMargin moves the end of a partition above all offsets that the source may have assigned, and
+// returns the mirror's last state. An import in flight either precedes the skip or fails (M1).
+func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.Partition, margin topology.Offset) (a answer, _ error) {
+	part, err := s.cfg.Importer.Open(*t, p)
+	if err != nil {
+		return a, err
+	}
+	a.End = part.Next() // the mirror's end is more exact: it excludes the margin of an earlier attempt
+	if l := s.links[t.Import.Source]; l != nil {
+		l.mu.Lock()
+		if m := l.mirrors[t.Log(p)]; m != nil {
+			l.failForwards(m, errRetry)
+			a = m.status()
+		}
+		l.mu.Unlock()
+	}
+	a.Problem, a.Failed = "", false
+	if err := part.SkipTo(max(part.Next(), a.End+topology.Offset(a.Lag())) + margin); err != nil {
+		return a, err
+	}
+	return a, s.cfg.Importer.Flush(ctx, part)
+}

@@ -1,0 +1,119 @@
+// Package report holds the operations on links and their results, as the HTTP API encodes them.
+package report
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Admin inspects and ends links. Every method works on any broker, for the whole cluster. An unknown
+// link is topology.ErrNotFound.
+type Admin interface {
+	Links(ctx context.Context, c core.Caller) ([]Link, error)
+	// Sync copies the link's metadata and committed offsets now.
+	Sync(ctx context.Context, c core.Caller, link string) (Sync, error)
+	// Promote makes one attempt to open each mirror topic to clients without losing a record.
+	Promote(ctx context.Context, c core.Caller, link string, r Promote) ([]Outcome, error)
+	// Failover opens mirror topics without contacting the source.
+	Failover(ctx context.Context, c core.Caller, link string, r Failover) ([]Outcome, error)
+}
+
+// Link is the state of a link.
+type Link struct {
+	Name    string   `json:"name"`
+	Servers []string `json:"servers,omitempty"`
+	Sync    Sync     `json:"sync"`
+	Topics  []Topic  `json:"topics"`
+}
+
+// Sync is the result of the latest copy of metadata.
+type Sync struct {
+	Time     time.Time `json:"time,omitzero"` // when the source was last read
+	Problems []string  `json:"problems,omitempty"`
+	Notes    []string  `json:"notes,omitempty"` // what does not carry over
+	// Groups are at the source's offsets. Those in Behind are at the end of a mirror that lags, and
+	// those in Active have members in this cluster and are left alone.
+	Groups []string `json:"groups,omitempty"`
+	Behind []string `json:"behind,omitempty"`
+	Active []string `json:"active,omitempty"`
+}
+
+// Topic is a topic that a link created.
+type Topic struct {
+	Name       string               `json:"name"`
+	State      topology.ImportState `json:"state"`
+	Partitions []Partition          `json:"partitions,omitempty"` // until the state is done
+}
+
+// Lag returns the sum over the partitions. It is a lower bound unless known is set.
+func (t Topic) Lag() (offsets int64, known bool) {
+	known = true
+	for _, p := range t.Partitions {
+		offsets, known = offsets+p.Lag(), known && p.SourceEnd != nil && p.Problem == ""
+	}
+	return offsets, known
+}
+
+// Problem returns the first partition that has failed, or else the first with a problem, or nil.
+func (t Topic) Problem() (first *Partition) {
+	for i := range t.Partitions {
+		if p := &t.Partitions[i]; p.Failed {
+			return p
+		} else if p.Problem != "" && first == nil {
+			first = p
+		}
+	}
+	return first
+}
+
+// Partition is a mirror partition as its leader sees it.
+type Partition struct {
+	Partition topology.Partition `json:"partition"`
+	End       topology.Offset    `json:"end"`
+	// SourceEnd was the source's high watermark at Contact. Both are absent if this leader has not
+	// reached the source.
+	SourceEnd *topology.Offset `json:"sourceEnd,omitempty"`
+	Contact   time.Time        `json:"contact,omitzero"`
+	// Skipped counts the offsets that the source deleted before this leader could copy them.
+	Skipped int64  `json:"skipped,omitempty"`
+	Problem string `json:"problem,omitempty"`
+	Failed  bool   `json:"failed,omitempty"` // the problem is permanent
+}
+
+// Lag returns the offsets that are known to be missing.
+func (p Partition) Lag() int64 {
+	if p.SourceEnd == nil {
+		return 0
+	}
+	return int64(max(0, *p.SourceEnd-p.End))
+}
+
+// DefaultQuiet is the default of Promote.Quiet.
+const DefaultQuiet = 30 * time.Second
+
+// Promote is a request to promote topics.
+type Promote struct {
+	Topics []string `json:"topics,omitempty"` // empty means all
+	// Quiet is how long the source must have had no writes except forwarded ones.
+	Quiet *topology.Duration `json:"quiet,omitempty"`
+}
+
+// Failover is a request to fail over.
+type Failover struct {
+	Topics []string        `json:"topics,omitempty"` // empty means all
+	Margin topology.Offset `json:"margin,omitempty"` // offsets to skip; 0 means 1,000,000
+}
+
+// Outcome is the result of a promotion or failover for one topic.
+type Outcome struct {
+	Topic string `json:"topic"`
+	// Problem is empty if the topic is open to clients. Unless Failed is set, a retry may succeed.
+	Problem  string `json:"problem,omitempty"`
+	Failed   bool   `json:"failed,omitempty"`
+	PausedMS int64  `json:"pausedMs,omitempty"` // how long a promotion held writes back
+	// Partitions are the mirrors as a failover stopped them.
+	Partitions []Partition `json:"partitions,omitempty"`
+}

@@ -1,0 +1,97 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+type binding = kmsg.CreateACLsRequestCreation
+
+func (s *Source) describeACLs(ctx context.Context, d *Description) {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	switch {
+	case errors.Is(err, kerr.SecurityDisabled):
+		return
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		d.note("ACLs are not copied: the link's principal needs Describe on the source cluster")
+		return
+	case err != nil:
+		d.problem("read ACLs: %v", err)
+		return
+	}
+	var all []binding
+	for _, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			all = append(all, binding{
+				ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
+				Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.PermissionType,
+			})
+		}
+	}
+	slices.SortFunc(all, func(a, b binding) int { return cmp.Compare(describe(a), describe(b)) })
+	d.selectACLs(all, s.convert.ACL)
+}
+
+func describe(b binding) string {
+	return fmt.Sprintf("%s %s to %s %s %s %q from host %s", b.PermissionType, b.Principal, b.Operation, b.ResourcePatternType, b.ResourceType, b.ResourceName, b.Host)
+}
+
+// selectACLs adds the ACLs of the principals that may use a mirrored topic. It never grants more than
+// the source does: a deny that cannot be expressed removes the allows that it may limit. Nor does it
+// let the source's administrators manage this cluster.
+func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL, error)) {
+	mirrored := func(b binding) bool {
+		return b.ResourceType == kmsg.ACLResourceTypeTopic && slices.ContainsFunc(d.Topics, func(t manifest.Topic) bool {
+			return b.ResourceName == "*" || b.ResourceName == t.Name || b.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(t.Name, b.ResourceName)
+		})
+	}
+	const anyone = "User:*"
+	users, distrusted := map[string]bool{}, map[string]bool{}
+	for _, b := range all {
+		if b.PermissionType == kmsg.ACLPermissionTypeAllow {
+			users[b.Principal] = users[b.Principal] || mirrored(b)
+		} else if _, err := convert(b); err != nil {
+			distrusted[b.Principal] = true
+			distrusted[anyone] = true // its allows include this principal
+			// A role or a group may contain any user.
+			distrusted[""] = distrusted[""] || b.Principal == anyone || !strings.HasPrefix(b.Principal, "User:")
+		}
+	}
+	for _, b := range all {
+		allow := b.PermissionType == kmsg.ACLPermissionTypeAllow
+		relevant := users[b.Principal] || users[anyone] || b.Principal == anyone
+		if allow && (!relevant || b.ResourceType == kmsg.ACLResourceTypeTopic && !mirrored(b)) {
+			continue
+		}
+		acl, err := convert(b)
+		switch {
+		case err == nil && !allow && !relevant:
+			continue
+		case err != nil || !allow:
+		case distrusted[b.Principal] || distrusted[""]:
+			err = errors.New("a deny that may apply to the principal cannot be copied")
+		case b.ResourceType == kmsg.ACLResourceTypeCluster && b.Operation != kmsg.ACLOperationIdempotentWrite:
+			err = errors.New("a link grants no rights on the cluster")
+		}
+		if err != nil {
+			d.note("ACL %s is not copied: %v", describe(b), err)
+		} else {
+			d.Accounts.ACLs = append(d.Accounts.ACLs, acl)
+		}
+	}
+}

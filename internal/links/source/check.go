@@ -1,0 +1,118 @@
+package source
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/units"
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// Check is what a link would copy, and what it would not.
+type Check struct {
+	Link   string         `json:"link"`
+	Topics []CheckedTopic `json:"topics"`
+	Groups int            `json:"groups"`
+	ACLs   int            `json:"acls"`
+	// Users need a password in the target, because no source reveals one.
+	Users    []string `json:"users"`
+	Problems []string `json:"problems"`
+	Notes    []string `json:"notes"`
+}
+
+// CheckedTopic is the size of a topic at the source. A nil field could not be read.
+type CheckedTopic struct {
+	Name       string `json:"name"`
+	Partitions int    `json:"partitions"`
+	Offsets    *int64 `json:"offsets"`
+	Bytes      *int64 `json:"bytes"` // of one replica
+}
+
+// Check reads the source and changes nothing.
+func (s *Source) Check(ctx context.Context) (*Check, error) {
+	d, err := s.Describe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &Check{Link: s.Name, Topics: []CheckedTopic{}, Groups: len(d.Groups), ACLs: len(d.Accounts.ACLs), Users: s.users(ctx, d)}
+	var names []string
+	partitions := kadm.TopicsSet{}
+	for _, t := range d.Topics {
+		names = append(names, t.Name)
+		for p := range int32(t.Partitions) {
+			partitions.Add(t.Name, p)
+		}
+		if n := t.Config.MaxRecordBytes; n != nil && *n > recordbatch.MaxSize-1<<20 {
+			d.note("topic %s: max.message.bytes is %s, but a batch above 63 MiB, before or after compression, stops its partition", t.Name, units.FormatSize(int64(*n)))
+		}
+	}
+	var starts, ends kadm.ListedOffsets
+	var sizes map[string]map[int32]int64
+	if len(names) > 0 {
+		starts, _ = s.Offsets(ctx, false, names...) // a failure leaves partitions out
+		ends, _ = s.Offsets(ctx, true, names...)
+		sizes = s.sizes(ctx, d, partitions)
+	}
+	for _, t := range d.Topics {
+		topic := CheckedTopic{Name: t.Name, Partitions: t.Partitions, Offsets: new(int64), Bytes: new(int64)}
+		for p := range int32(t.Partitions) {
+			start, ok := starts.Lookup(t.Name, p)
+			end, ok2 := ends.Lookup(t.Name, p)
+			if !ok || !ok2 || start.Err != nil || end.Err != nil {
+				d.problem("topic %s: the offsets of partition %d cannot be read", t.Name, p)
+				topic.Offsets = nil
+				break
+			}
+			*topic.Offsets += end.Offset - start.Offset
+		}
+		for _, size := range sizes[t.Name] {
+			*topic.Bytes += size
+		}
+		if len(sizes[t.Name]) < t.Partitions {
+			topic.Bytes = nil
+		}
+		c.Topics = append(c.Topics, topic)
+	}
+	if len(s.Groups) == 0 {
+		d.note("the link selects no groups, so no committed offsets are copied")
+	}
+	c.Problems, c.Notes = append([]string{}, d.Problems...), append([]string{}, d.Notes...)
+	return c, nil
+}
+
+// sizes returns the bytes of each partition's largest replica.
+func (s *Source) sizes(ctx context.Context, d *Description, partitions kadm.TopicsSet) map[string]map[int32]int64 {
+	dirs, err := s.admin.DescribeAllLogDirs(ctx, partitions)
+	if err != nil {
+		d.note("the sizes of the topics cannot be read: %v", err)
+	}
+	sizes := map[string]map[int32]int64{}
+	dirs.Each(func(dir kadm.DescribedLogDir) {
+		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			if sizes[p.Topic] == nil {
+				sizes[p.Topic] = map[int32]int64{}
+			}
+			sizes[p.Topic][p.Partition] = max(sizes[p.Topic][p.Partition], p.Size)
+		})
+	})
+	return sizes
+}
+
+// users lists the source's SCRAM users, if the link may, and the users in the copied ACLs.
+func (s *Source) users(ctx context.Context, d *Description) []string {
+	names := map[string]bool{}
+	described, _ := s.admin.DescribeUserSCRAMs(ctx)
+	for name := range described {
+		names[name] = true
+	}
+	for _, acl := range d.Accounts.ACLs {
+		if name, ok := strings.CutPrefix(acl.Principal, "User:"); ok && !strings.Contains(name, "=") && acl.Principal != core.Anonymous {
+			names[name] = true
+		}
+	}
+	return append([]string{}, slices.Sorted(maps.Keys(names))...)
+}

@@ -1,0 +1,237 @@
+// Package source reads the links file, and the metadata of the Kafka-compatible clusters in it. The
+// broker and "broker link check" share it.
+package source
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/lag/kafka"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"go.yaml.in/yaml/v3"
+)
+
+// Link is a validated entry of the links file.
+type Link struct {
+	Name        string
+	Servers     []string
+	Topics      Patterns
+	Groups      Patterns
+	Partitioner topology.Partitioner // empty for the source's, or else murmur2
+	RateLimit   int64                // bytes per second on each broker; 0 is unlimited
+	ACLs        bool
+	ReadOnly    bool // writes are not forwarded
+
+	options []kgo.Opt
+	http    *httpAPI // nil unless the source is Skein and its native groups are copied
+}
+
+// entry is a link as the file spells it.
+type entry struct {
+	Name           string            `yaml:"name"`
+	Servers        list              `yaml:"servers"`
+	HTTPServers    list              `yaml:"http-servers"`
+	Topics         list              `yaml:"topics"`
+	Groups         list              `yaml:"groups"`
+	PropertiesFile string            `yaml:"properties-file"`
+	TLS            yaml.Node         `yaml:"tls"`
+	SASL           *lag.SASLSettings `yaml:"sasl"`
+	Partitioner    string            `yaml:"partitioner"`
+	RateLimit      string            `yaml:"rate-limit"`
+	ACLs           *bool             `yaml:"acls"`
+	ReadOnly       bool              `yaml:"read-only"`
+}
+
+// list is a YAML sequence, or one string with commas.
+type list []string
+
+func (l *list) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind != yaml.ScalarNode {
+		return n.Decode((*[]string)(l))
+	}
+	*l = splitList(n.Value)
+	return nil
+}
+
+func splitList(text string) (items []string) {
+	for item := range strings.SplitSeq(text, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// Load reads a links file. Paths in it are relative to its directory. It contacts no source.
+func Load(path string) ([]Link, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("links file: %w", err)
+	}
+	links, err := parse(text, filepath.Dir(path))
+	if err != nil {
+		return nil, fmt.Errorf("links file %s: %w", path, err)
+	}
+	return links, nil
+}
+
+func parse(text []byte, dir string) (links []Link, err error) {
+	if text, err = units.DecodeText(text); err != nil {
+		return nil, err
+	}
+	var file struct {
+		Links []entry `yaml:"links"`
+	}
+	if err := decodeStrict(text, &file); err != nil {
+		return nil, err
+	}
+	for i, e := range file.Links {
+		link, err := e.validate(dir)
+		if err == nil && slices.ContainsFunc(links, func(l Link) bool { return l.Name == e.Name }) {
+			err = fmt.Errorf("name: %q is used twice", e.Name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("links[%d]: %w", i, err)
+		}
+		links = append(links, link)
+	}
+	return links, nil
+}
+
+var unknownField = regexp.MustCompile(`field (\S+) not found in type .*`)
+
+func decodeStrict(text []byte, v any) error {
+	d := yaml.NewDecoder(bytes.NewReader(text))
+	d.KnownFields(true)
+	switch err := d.Decode(v); {
+	case err == io.EOF:
+		return nil
+	case err != nil && strings.Contains(err.Error(), "alphabetic or numeric"):
+		return fmt.Errorf(`%w; put a pattern that starts with * in quotes, as in "*"`, err)
+	case err != nil:
+		return errors.New(unknownField.ReplaceAllString(err.Error(), "unknown setting $1"))
+	}
+	var more any
+	if err := d.Decode(&more); err != io.EOF && (err != nil || more != nil) {
+		return errors.New("the file has several YAML documents; put all links in one list")
+	}
+	return nil
+}
+
+var linkName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// IsLinkName reports whether a link may have the name. The source of a restore, a URL, never does.
+func IsLinkName(name string) bool { return linkName.MatchString(name) }
+
+func (e *entry) validate(dir string) (l Link, err error) {
+	l = Link{Name: e.Name, ACLs: e.ACLs == nil || *e.ACLs, ReadOnly: e.ReadOnly}
+	if !linkName.MatchString(e.Name) {
+		return l, fmt.Errorf("name: %.70q must be 1 to 63 letters, digits, dots, dashes or underscores", e.Name)
+	}
+	if l.Topics, err = parsePatterns(e.Topics); err != nil || len(l.Topics) == 0 {
+		return l, fmt.Errorf("topics: %w", cmp.Or(err, errors.New(`required; ["*"] selects all`)))
+	}
+	if l.Groups, err = parsePatterns(e.Groups); err != nil {
+		return l, fmt.Errorf("groups: %w", err)
+	}
+	if e.Partitioner != "" {
+		name, err := topology.ParseSettingKeyword("partitioner", e.Partitioner)
+		if l.Partitioner = topology.Partitioner(name); err != nil {
+			return l, fmt.Errorf("partitioner: %w", err)
+		}
+	}
+	if e.RateLimit != "" && !units.IsUnlimited(e.RateLimit) {
+		if l.RateLimit, err = units.ParseSize(strings.TrimSuffix(e.RateLimit, "/s")); err != nil || l.RateLimit > 0 && l.RateLimit < 1<<10 {
+			return l, fmt.Errorf("rate-limit: %.40q must be a size per second of at least 1KiB, such as 50MiB", e.RateLimit)
+		}
+	}
+	err = e.connect(&l, dir)
+	return l, err
+}
+
+// connect sets the servers and credentials of l. The entry overrides its properties file.
+func (e *entry) connect(l *Link, dir string) (err error) {
+	s := lag.KafkaSettings{ClientID: "skein-link-" + e.Name}
+	var props properties
+	if e.PropertiesFile != "" {
+		path := resolve(dir, e.PropertiesFile)
+		if props, err = readProperties(path); err == nil {
+			err = props.apply(&s, filepath.Dir(path))
+		}
+		if err != nil {
+			return fmt.Errorf("properties-file: %w", err)
+		}
+	}
+	if len(e.Servers) > 0 {
+		s.Servers = e.Servers
+	}
+	if e.SASL != nil {
+		s.SASL = e.SASL
+		s.SASL.PasswordFile, s.SASL.TokenFile = resolve(dir, s.SASL.PasswordFile), resolve(dir, s.SASL.TokenFile)
+	}
+	if !e.TLS.IsZero() {
+		if s.TLS, err = parseTLS(&e.TLS, dir); err != nil {
+			return fmt.Errorf("tls: %w", err)
+		}
+	}
+	if l.options, err = kafka.ClientOptions(&s); err != nil {
+		return err
+	}
+	l.Servers, l.options = s.Servers, append(l.options, kgo.SoftwareNameAndVersion("skein-link", "1"), kgo.RetryTimeout(5*time.Second))
+	var config *tls.Config
+	if s.TLS != nil {
+		config = s.TLS.Config(func(string, error) {}) // ClientOptions has reported them
+	}
+	if config != nil && e.TLS.IsZero() {
+		if err := props.adjustTLS(config); err != nil {
+			return fmt.Errorf("properties-file: %w", err)
+		}
+		l.options = append(l.options, kgo.DialTLSConfig(config))
+	}
+	if len(e.HTTPServers) > 0 {
+		l.http = &httpAPI{e.HTTPServers, config.Clone(), s.SASL}
+		if _, err := l.http.client(); err != nil {
+			return fmt.Errorf("http-servers: %w", err)
+		}
+	}
+	return nil
+}
+
+// parseTLS accepts settings, true or false. "tls:" without a value means true.
+func parseTLS(n *yaml.Node, dir string) (*lag.TLSSettings, error) {
+	s := new(lag.TLSSettings)
+	if n.Kind == yaml.ScalarNode {
+		if on, err := units.ParseBool(cmp.Or(n.Value, "true")); err != nil || !on {
+			return nil, err
+		}
+		return s, nil
+	}
+	text, err := yaml.Marshal(n)
+	if err == nil {
+		err = decodeStrict(text, s)
+	}
+	for _, path := range []*string{&s.CAFile, &s.ExtraCAFile, &s.CertFile, &s.KeyFile} {
+		*path = resolve(dir, *path)
+	}
+	return s, err
+}
+
+func resolve(dir, path string) string {
+	if path == "" || filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(dir, path)
+}

@@ -1,0 +1,144 @@
+package source
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// properties is a Kafka client's configuration, in the spelling of the Java client or librdkafka.
+// Errors never quote its values, which may be secret.
+type properties map[string]string
+
+func readProperties(path string) (properties, error) {
+	text, err := lag.ReadText(path)
+	return parseProperties(text), err
+}
+
+var (
+	propertyLine = regexp.MustCompile(`^((?:[^\\=:\s]|\\.)*)\s*[=:]?\s*(.*)$`)
+	escape       = regexp.MustCompile(`\\u[0-9a-fA-F]{4}|\\.`)
+	jaasOption   = regexp.MustCompile(`(\w+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s;]+))`)
+)
+
+// parseProperties follows java.util.Properties. As in Kafka, values are trimmed.
+func parseProperties(text string) properties {
+	p, logical := properties{}, ""
+	for line := range strings.Lines(text + "\n\n") {
+		line = strings.TrimLeft(strings.TrimRight(line, "\r\n"), " \t\f")
+		if logical == "" && (line == "" || line[0] == '#' || line[0] == '!') {
+			continue
+		}
+		if backslashes := len(line) - len(strings.TrimRight(line, `\`)); backslashes%2 == 1 {
+			logical += line[:len(line)-1]
+			continue
+		}
+		if m := propertyLine.FindStringSubmatch(logical + line); m != nil {
+			p[unescape(m[1])] = strings.TrimSpace(unescape(m[2]))
+		}
+		logical = ""
+	}
+	return p
+}
+
+func unescape(text string) string {
+	return escape.ReplaceAllStringFunc(text, func(e string) string {
+		if plain, err := strconv.Unquote(`"` + e + `"`); err == nil && strings.Contains("tnrfu", e[1:2]) {
+			return plain
+		}
+		return e[1:]
+	})
+}
+
+// apply sets the servers and credentials. Paths are relative to dir.
+func (p properties) apply(s *lag.KafkaSettings, dir string) error {
+	s.Servers = splitList(p["bootstrap.servers"])
+	for i, server := range s.Servers {
+		if _, address, ok := strings.Cut(server, "://"); ok {
+			s.Servers[i] = address
+		}
+	}
+	protocol, err := units.ParseEnum(cmp.Or(p["security.protocol"], "PLAINTEXT"), "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+	if err != nil {
+		return fmt.Errorf("security.protocol: %w", err)
+	}
+	if strings.HasPrefix(protocol, "SASL") {
+		s.SASL = &lag.SASLSettings{Mechanism: cmp.Or(p["sasl.mechanism"], p["sasl.mechanisms"]), Username: p["sasl.username"], Password: p["sasl.password"]}
+		for _, m := range jaasOption.FindAllStringSubmatch(p["sasl.jaas.config"], -1) {
+			if value := unescape(m[2] + m[3] + m[4]); m[1] == "username" {
+				s.SASL.Username = value
+			} else if m[1] == "password" {
+				s.SASL.Password = value
+			}
+		}
+		if _, err := units.ParseEnum(s.SASL.Mechanism, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"); err != nil {
+			return fmt.Errorf("sasl.mechanism: %w; for OAUTHBEARER, set sasl.token-file in the link", err)
+		}
+		if strings.HasPrefix(s.SASL.Password, "${") {
+			return errors.New("config providers (${...}) are not supported; set sasl.password-file in the link")
+		}
+	}
+	if !strings.HasSuffix(protocol, "SSL") {
+		return nil
+	}
+	s.TLS = &lag.TLSSettings{}
+	for key, paths := range map[string][]*string{
+		"ssl.truststore.location": {&s.TLS.CAFile}, "ssl.keystore.location": {&s.TLS.CertFile, &s.TLS.KeyFile},
+		"ssl.ca.location": {&s.TLS.CAFile}, "ssl.certificate.location": {&s.TLS.CertFile}, "ssl.key.location": {&s.TLS.KeyFile},
+	} {
+		if p[key] == "" {
+			continue
+		}
+		path := resolve(dir, p[key])
+		if content, err := os.ReadFile(path); err == nil && len(content) > 0 && (content[0] == 0xfe && len(content) > 1 && content[1] == 0xed || content[0] == 0x30) {
+			return fmt.Errorf("%s: %s is a JKS, PKCS #12 or DER file, and must be PEM; convert it with \"keytool -list -rfc\" or \"openssl pkcs12 -nodes\"", key, path)
+		}
+		for _, to := range paths {
+			*to = path
+		}
+	}
+	return nil
+}
+
+// pemArmor restores the line breaks that continuation lines remove.
+var pemArmor = regexp.MustCompile(`\s*(-----(?:BEGIN|END) [A-Z0-9 ]+-----)\s*`)
+
+// adjustTLS applies the properties that lag.TLSSettings cannot express.
+func (p properties) adjustTLS(config *tls.Config) error {
+	pem := func(key string) []byte {
+		return []byte(strings.ReplaceAll(pemArmor.ReplaceAllString(p[key], "\n$1\n"), "\n\n", "\n"))
+	}
+	if p["ssl.truststore.certificates"] != "" {
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem("ssl.truststore.certificates")) {
+			return errors.New("ssl.truststore.certificates: no certificate in PEM format")
+		}
+	}
+	if p["ssl.keystore.key"] != "" {
+		pair, err := tls.X509KeyPair(pem("ssl.keystore.certificate.chain"), pem("ssl.keystore.key"))
+		if err != nil {
+			return fmt.Errorf("ssl.keystore.key, which must not be encrypted: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	if algorithm, set := p["ssl.endpoint.identification.algorithm"]; set && (algorithm == "" || algorithm == "none") {
+		config.InsecureSkipVerify = true // the chain is still verified, but not the host name
+		config.VerifyConnection = func(state tls.ConnectionState) error {
+			options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
+			for _, c := range state.PeerCertificates[1:] {
+				options.Intermediates.AddCert(c)
+			}
+			_, err := state.PeerCertificates[0].Verify(options)
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package source
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const minimal = "links:\n  - name: old\n    servers: [k:9092]\n    topics: [a]\n"
+
+func TestLinksFile(t *testing.T) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{
+		"jks.properties":  "security.protocol=SSL\nssl.truststore.location=store.jks",
+		"store.jks":       "\xfe\xed\xfe\xed",
+		"krb.properties":  "security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI\nsasl.password=hush",
+		"good.properties": "bootstrap.servers=SASL_SSL://a:1, b:2\nsecurity.protocol=sasl_ssl\nsasl.mechanisms=PLAIN\nsasl.username=u\nsasl.password=hush",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for text, want := range map[string]string{
+		"": "",
+		"\ufeff" + strings.ReplaceAll(minimal, "\n", "\r\n"):                    "",
+		minimal + "    rate-limit: 10MiB/s\n    tls:\n    groups: a, b\n":       "",
+		"links:\n- {name: x, topics: '*', properties-file: good.properties}":    "",
+		minimal + "    topic: b\n":                                              "unknown setting topic",
+		minimal + "    topics: b\n":                                             "already defined",
+		minimal + minimal[len("links:\n"):]:                                     "used twice",
+		minimal + "---\n" + minimal:                                             "several YAML documents",
+		minimal + "    rate-limit: -5\n":                                        "rate-limit",
+		minimal + "    groups: [*]\n":                                           "in quotes",
+		minimal + "    groups: ['.*']\n":                                        "regular expression",
+		minimal + "    tls: {ca: x}\n":                                          "unknown setting ca",
+		minimal + "    sasl: {mechanism: PLAIN, password: hush}\n":              "sasl.username",
+		minimal + "    properties-file: jks.properties\n":                       "must be PEM",
+		minimal + "    properties-file: krb.properties\n":                       "sasl.mechanism",
+		"links:\n- {name: x, servers: k, topics: a}":                            "HOST:PORT",
+		"links:\n- {name: x, servers: 'k:1'}":                                   "topics: required",
+		"links:\n- {name: 'a b', servers: 'k:1', topics: a}":                    "name:",
+		"links:\n- {name: x, servers: 'k:1', topics: a, partitioner: whatever}": "partitioner",
+	} {
+		_, err := parse([]byte(text), dir)
+		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush")) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestPatterns(t *testing.T) {
+	ps, err := parsePatterns([]string{"!*-test", "orders", "pay.*", "/log-[0-9]+/"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{"orders": true, "orders2": false, "pay.eu": true, "payments": false, "pay.eu-test": false, "log-12": true, "log-x": false} {
+		if ps.Match(name) != want {
+			t.Errorf("%s: want %t", name, want)
+		}
+	}
+}
+
+const javaProperties = "# a comment \\\r\nsecurity.protocol : SASL_PLAINTEXT \r\nsasl.mechanism SCRAM-SHA-512\r\n" +
+	"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \\\r\n" +
+	"   username='\\u00fcser' \\\r\n   password=\"a=b; \\\\\"c\";"
+
+func TestJavaProperties(t *testing.T) {
+	var s lag.KafkaSettings
+	if err := parseProperties(javaProperties).apply(&s, "."); err != nil {
+		t.Fatal(err)
+	}
+	if want := (lag.SASLSettings{Mechanism: "SCRAM-SHA-512", Username: "üser", Password: `a=b; "c`}); *s.SASL != want || s.TLS != nil {
+		t.Errorf("got %+v, TLS %v", *s.SASL, s.TLS)
+	}
+}
+
+func FuzzProperties(f *testing.F) {
+	f.Add(javaProperties)
+	f.Add("a\\")
+	f.Add("\\u12=\\\xff")
+	f.Fuzz(func(t *testing.T, text string) {
+		for key, value := range parseProperties(text) {
+			if value != strings.TrimSpace(value) {
+				t.Errorf("%q has the untrimmed value %q", key, value)
+			}
+		}
+	})
+}
+
+func TestACLsNeverGrantMoreThanTheSource(t *testing.T) {
+	acl := func(principal string, resource kmsg.ACLResourceType, name string, permission kmsg.ACLPermissionType) binding {
+		return binding{Principal: principal, ResourceType: resource, ResourceName: name, PermissionType: permission}
+	}
+	const topic, group, allow, deny = kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny
+	all := []binding{
+		acl("User:ann", topic, "t", allow), acl("User:ann", group, "g", allow), acl("User:ann", group, "secret", deny),
+		acl("User:ann", topic, "other", allow), acl("User:ann", kmsg.ACLResourceTypeCluster, "kafka-cluster", allow),
+		acl("User:bob", topic, "*", allow), acl("User:bob", topic, "inexpressible", deny),
+		acl("User:eve", group, "g", allow),
+	}
+	copied := func() (list []string) {
+		d := &Description{Document: manifest.Document{Topics: []manifest.Topic{{Name: "t"}}}}
+		d.selectACLs(all, func(b binding) (core.ACL, error) {
+			if b.ResourceName == "inexpressible" {
+				return core.ACL{}, errors.New("no")
+			}
+			return core.ACL{Name: b.Principal + " " + b.ResourceName}, nil
+		})
+		for _, a := range d.Accounts.ACLs {
+			list = append(list, a.Name)
+		}
+		return list
+	}
+	if got := copied(); !slices.Equal(got, []string{"User:ann t", "User:ann g", "User:ann secret"}) {
+		t.Errorf("copied %q", got)
+	}
+	all = append(all, acl("Group:interns", topic, "inexpressible", deny))
+	if got := copied(); !slices.Equal(got, []string{"User:ann secret"}) {
+		t.Errorf("with a deny for a group of users, copied %q", got)
+	}
+}

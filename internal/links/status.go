@@ -1,0 +1,126 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const statusTimeout = 2 * time.Second
+
+// localStatus is one broker's share of a link.
+type localStatus struct {
+	Sync       *report.Sync                     `json:"sync,omitempty"`
+	Partitions map[uuid.UUID][]report.Partition `json:"partitions,omitempty"` // by topic
+}
+
+// status describes m. The link's lock must be held.
+func (m *mirror) status() report.Partition {
+	p := report.Partition{Partition: m.index, End: m.end, Skipped: m.skipped, Failed: m.failed}
+	if !m.contact.IsZero() {
+		p.SourceEnd, p.Contact = new(max(m.sourceEnd, m.end)), m.contact.UTC()
+	}
+	if m.problem != nil {
+		p.Problem = m.problem.Error()
+	} else if silence := time.Since(m.contact); m.fetching && p.SourceEnd != nil && silence > 10*fetchWait {
+		p.Problem = fmt.Sprintf("no response from the source for %s", silence.Truncate(time.Second))
+	}
+	return p
+}
+
+func (s *Service) localStatus(context.Context, struct{}) (map[string]localStatus, error) {
+	all := map[string]localStatus{}
+	for name, l := range s.links {
+		status := localStatus{Sync: l.syncer.latest.Load(), Partitions: map[uuid.UUID][]report.Partition{}}
+		l.mu.Lock()
+		for log, m := range l.mirrors {
+			status.Partitions[log.Topic] = append(status.Partitions[log.Topic], m.status())
+		}
+		l.mu.Unlock()
+		all[name] = status
+	}
+	return all, nil
+}
+
+// Links implements report.Admin. It includes links that have left the file but still have closed topics.
+func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, error) {
+	if err := s.authorize(c, core.OpDescribe); err != nil {
+		return nil, err
+	}
+	links, brokers := map[string]*report.Link{}, s.collect(ctx)
+	for name, l := range s.links {
+		link := &report.Link{Name: name, Servers: l.Servers, Topics: []report.Topic{}}
+		link.Sync.Problems = []string{"the metadata has not been copied yet"}
+		for _, b := range brokers {
+			if sync := b[name].Sync; sync != nil && !sync.Time.Before(link.Sync.Time) {
+				link.Sync = *sync
+			}
+		}
+		links[name] = link
+	}
+	for _, t := range s.cfg.Catalog.List() {
+		name := t.Import.Source
+		if !isMirror(&t) || s.links[name] == nil && !t.Import.Closed() {
+			continue
+		}
+		if links[name] == nil {
+			_, err := s.link(name)
+			links[name] = &report.Link{Name: name, Sync: report.Sync{Problems: []string{err.Error()}}}
+		}
+		links[name].Topics = append(links[name].Topics, describeTopic(&t, brokers))
+	}
+	list := []report.Link{}
+	for _, name := range slices.Sorted(maps.Keys(links)) {
+		list = append(list, *links[name])
+	}
+	return list, nil
+}
+
+// collect returns the status of each broker that responds, by link.
+func (s *Service) collect(ctx context.Context) []map[string]localStatus {
+	if len(s.links) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	brokers := append(s.cfg.Cluster.Live(), s.cfg.Self)
+	all := make([]map[string]localStatus, len(brokers))
+	var calls sync.WaitGroup
+	for i, broker := range brokers {
+		calls.Go(func() { all[i], _ = s.statusCall.At(ctx, broker, struct{}{}) }) // describeTopic reports what is missing
+	}
+	calls.Wait()
+	return all
+}
+
+func describeTopic(t *topology.Topic, brokers []map[string]localStatus) report.Topic {
+	topic := report.Topic{Name: t.Name, State: t.Import.State}
+	if !t.Import.Closed() {
+		return topic
+	}
+	known := map[topology.Partition]report.Partition{}
+	for _, b := range brokers {
+		for _, p := range b[t.Import.Source].Partitions[t.ID] {
+			if old, ok := known[p.Partition]; !ok || cmp.Or(cmp.Compare(p.End, old.End), p.Contact.Compare(old.Contact)) > 0 { // of two leaders, the later
+				known[p.Partition] = p
+			}
+		}
+	}
+	for i := range topology.Partition(t.Partitions) {
+		p, ok := known[i]
+		if !ok {
+			p = report.Partition{Partition: i, Problem: "no leader reports on the partition"}
+		}
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	return topic
+}

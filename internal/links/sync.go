@@ -1,0 +1,222 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/links/cutover"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+const (
+	syncInterval = 5 * time.Second
+	syncTimeout  = time.Minute
+	maxListed    = 200 // problems or notes of one sync
+)
+
+// syncer copies a link's metadata, on the broker that leads the link's name.
+type syncer struct {
+	*link
+	latest atomic.Pointer[report.Sync] // nil on other brokers
+
+	turn     chan struct{}              // held during a sync; guards promoted
+	promoted map[string]map[int32]int64 // the source's ends when each topic was first seen open
+}
+
+func (y *syncer) leads() bool {
+	_, err := y.s.cfg.Cluster.Lead(token.OfString(y.Name))
+	return err == nil
+}
+
+func (y *syncer) run(ctx context.Context) {
+	for next := (time.Time{}); wait.Sleep(ctx, openInterval/5); {
+		if !y.leads() {
+			y.latest.Store(nil)
+			next = time.Time{}
+		} else if time.Now().After(next) {
+			result, _ := y.sync(ctx) // a failure is among its problems
+			if next = time.Now().Add(syncInterval); len(result.Problems) > 0 && len(y.s.topicsOf(y.Name)) == 0 {
+				next = time.Now().Add(time.Second) // the cluster or the source may be starting
+			}
+		}
+	}
+}
+
+// Sync implements report.Admin.
+func (s *Service) Sync(ctx context.Context, c core.Caller, name string) (report.Sync, error) {
+	if err := s.authorize(c, core.OpAlter); err != nil {
+		return report.Sync{}, err
+	}
+	return s.sync(ctx, name)
+}
+
+func (s *Service) sync(ctx context.Context, name string) (report.Sync, error) {
+	if _, err := s.link(name); err != nil {
+		return report.Sync{}, err
+	}
+	leader, err := s.cfg.Cluster.Leader(token.OfString(name))
+	if err != nil {
+		return report.Sync{}, err
+	}
+	return s.syncCall.At(ctx, leader, name)
+}
+
+func (s *Service) syncHere(ctx context.Context, name string) (report.Sync, error) {
+	l, err := s.link(name)
+	if err != nil {
+		return report.Sync{}, err
+	}
+	select {
+	case <-l.ready:
+		return l.syncer.sync(ctx)
+	default:
+		return report.Sync{}, fmt.Errorf("%w: the broker is starting", topology.ErrUnavailable)
+	}
+}
+
+// sync fails if it could not read the source at all.
+func (y *syncer) sync(ctx context.Context) (result report.Sync, err error) {
+	select {
+	case y.turn <- struct{}{}:
+		defer func() { <-y.turn }()
+	case <-ctx.Done():
+		return result, fmt.Errorf("%w: the previous sync is still waiting for the source", topology.ErrUnavailable)
+	}
+	syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	old := y.latest.Load()
+	if result, err = y.copyMetadata(syncCtx); err != nil {
+		if result.Problems = []string{err.Error()}; old != nil {
+			result.Time = old.Time
+		}
+		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+	}
+	result.Problems, result.Notes = shorten(result.Problems), shorten(result.Notes)
+	if ctx.Err() != nil { // the result says nothing about the source
+		return result, err
+	}
+	if y.latest.Store(&result); len(result.Problems) > 0 && (old == nil || len(old.Problems) == 0) {
+		y.log.Warn().Strs("problems", result.Problems).Msg("link has problems")
+	}
+	return result, err
+}
+
+func shorten(list []string) []string {
+	if len(list) > maxListed {
+		return append(list[:maxListed], fmt.Sprintf("and %d more", len(list)-maxListed))
+	}
+	return list
+}
+
+func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error) {
+	cfg := &y.s.cfg
+	if err := topology.RequireLevel(cfg.FeatureLevel(), topology.Level4, "a link"); err != nil {
+		return result, err
+	}
+	began := time.Now().UTC()
+	d, err := y.src.Describe(ctx)
+	if err != nil {
+		return result, err
+	}
+	if d.ClusterID == source.KafkaClusterID(cfg.ClusterID()) {
+		return result, errors.New("the source is this cluster itself")
+	}
+	result = report.Sync{Time: began, Problems: d.Problems, Notes: d.Notes}
+	topics := y.s.topicsOf(y.Name)
+	if n := len(d.Accounts.ACLs); n > 0 && cfg.Authorize == nil {
+		result.Notes = append(result.Notes, fmt.Sprintf("%d ACLs are not copied, because authentication is off in this cluster", n))
+	}
+	// Once all topics are open, the source no longer decides who may use them.
+	if cfg.Authorize == nil || len(topics) > 0 && !slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Import.Closed() }) {
+		d.Accounts = manifest.Accounts{}
+	}
+	applied := manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &d.Document)
+	y.rescan.notify()
+	failed := map[string]bool{}
+	for _, p := range applied.Problems {
+		result.Problems, failed[p.Kind+" "+p.Name] = append(result.Problems, p.Error()), true
+	}
+	result.Behind, result.Active = applied.Behind, applied.Active
+	for _, g := range d.Groups {
+		mirrored := slices.ContainsFunc(g.Offsets, func(o manifest.Offset) bool {
+			t, _ := cfg.Catalog.Lookup(o.Topic)
+			return t.Import.Source == y.Name && t.Import.Closed()
+		})
+		if mirrored && !failed["group "+g.Name] && !slices.Contains(applied.Behind, g.Name) && !slices.Contains(applied.Active, g.Name) {
+			result.Groups = append(result.Groups, g.Name)
+		}
+	}
+	result.Problems = append(result.Problems, y.stragglers(ctx, d.Topics)...)
+	return result, nil
+}
+
+// stragglers reports the topics that are open here, and still receive records at the source (M10).
+func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (problems []string) {
+	var names []string
+	for _, want := range atSource {
+		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && t.Import.State == topology.ImportDone {
+			names = append(names, t.Name)
+		}
+	}
+	old := y.promoted
+	if y.promoted = map[string]map[int32]int64{}; len(names) == 0 {
+		return nil
+	}
+	ends, _ := y.src.Offsets(ctx, true, names...) // a failure leaves partitions out
+	for _, name := range names {
+		if y.promoted[name] = old[name]; old[name] == nil {
+			y.promoted[name] = map[int32]int64{}
+		}
+	}
+	added := map[string]int64{}
+	ends.Each(func(o kadm.ListedOffset) {
+		if first, ok := y.promoted[o.Topic][o.Partition]; ok && o.Err == nil {
+			added[o.Topic] += o.Offset - first
+		} else if o.Err == nil && y.promoted[o.Topic] != nil {
+			y.promoted[o.Topic][o.Partition] = o.Offset
+		}
+	})
+	for _, name := range names {
+		if added[name] > 0 {
+			problems = append(problems, fmt.Sprintf("topic %s: the source has grown by at least %d offsets since the topic was opened here; a producer still writes there", name, added[name]))
+		}
+	}
+	return problems
+}
+
+// abandonAfter is how long a topic may be draining before its promotion counts as abandoned.
+const abandonAfter = 2 * cutover.Timeout
+
+// resumeAbandoned lets topics follow again whose promotion has lost its coordinator. seen holds when
+// each draining topic was first noticed.
+func (y *syncer) resumeAbandoned(ctx context.Context, topics []topology.Topic, seen map[draining]time.Time) map[draining]time.Time {
+	now := map[draining]time.Time{}
+	for _, t := range topics {
+		if t.Import.State != topology.ImportDraining {
+			continue
+		}
+		key := draining{t.Name, t.Import.Epoch}
+		if now[key] = seen[key]; now[key].IsZero() {
+			now[key] = time.Now()
+		} else if time.Since(now[key]) > abandonAfter && y.leads() {
+			_, _ = y.s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportFollowing) // the next scan tries again
+		}
+	}
+	return now
+}
+
+type draining struct {
+	topic string
+	epoch int
+}

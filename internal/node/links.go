@@ -1,0 +1,50 @@
+package node
+
+import (
+	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/links"
+	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/statelog"
+	"github.com/skeinmq/skein/internal/transport/kafka"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// LinkConverter translates the metadata of a link's source as the Kafka listener would.
+var LinkConverter = source.Converter{
+	Configs: kafka.ImportConfigs,
+	ACL: func(b kmsg.CreateACLsRequestCreation) (core.ACL, error) {
+		acl, err := kafka.ImportACL(b)
+		if err != nil {
+			return acl, err
+		}
+		return auth.CheckACL(acl)
+	},
+}
+
+// makeLinks also runs without a links file, because a failover must work after a link was removed.
+func (n *node) makeLinks() (err error) {
+	cfg := links.Config{
+		Config: statelog.Config{
+			Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.consumers.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
+		},
+		Converter: LinkConverter, Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
+		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry,
+	}
+	if n.members.isSingleNode() {
+		cfg.Confirm = soleLeader{}.Confirm
+	}
+	if n.guard != nil {
+		cfg.Authorize = func(c core.Caller, op core.Operation) error {
+			return n.guard.Authorizer.Authorize(c, op, core.ResourceCluster, "")
+		}
+	}
+	if n.cfg.LinksFile != "" {
+		if cfg.Links, err = source.Load(n.cfg.LinksFile); err != nil {
+			return err
+		}
+	}
+	n.links = links.New(cfg)
+	n.handleCalls(n.links.Calls())
+	return nil
+}

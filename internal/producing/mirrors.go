@@ -1,0 +1,50 @@
+package producing
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Mirrors takes the batches that Kafka clients send to a topic that follows a link's source (M8).
+type Mirrors interface {
+	// Forward copies a valid, non-transactional batch for a partition that this broker leads, and does not block. Calls for
+	// a partition keep their order. wait returns the outcome, without the fields that name the batch.
+	Forward(principal string, t *topology.Topic, p topology.Partition, generation topology.Version, batch []byte) (wait func(context.Context) core.PartitionBatch)
+}
+
+// forwardedBatch is a batch of a batchesCall that went to Mirrors.
+type forwardedBatch struct {
+	index int // in the request
+	wait  func(context.Context) core.PartitionBatch
+}
+
+// forwardMirrored moves the batches for mirror topics from c.queued to c.forwarded.
+func (c *batchesCall) forwardMirrored() {
+	c.queued = slices.DeleteFunc(c.queued, func(rb *batch) bool {
+		t, _ := c.p.cfg.Topics.Lookup(rb.dest.name)
+		// Draining batches go there too: Mirrors must see a rejection to keep a producer's order.
+		if t.ID != rb.dest.log.Topic || t.Import.State != topology.ImportFollowing && t.Import.State != topology.ImportDraining {
+			return false
+		}
+		if t.Import.State == topology.ImportDraining && rb.sequenced { // the next batch may find the topic open
+			c.p.cfg.Coalescer.sequences.Refuse(rb.dest.log, rb.producer(), rb.sentFor, t.CheckOpen())
+		}
+		wait := c.p.cfg.Mirrors().Forward(c.caller.Principal, &t, rb.dest.log.Partition, rb.sentFor, rb.sealed.Bytes)
+		c.forwarded = append(c.forwarded, forwardedBatch{rb.index, wait})
+		c.bytes -= int64(len(rb.sealed.Bytes))
+		rb.sealed.Release()
+		return true
+	})
+}
+
+// awaitForwarded sets the outcomes of the forwarded batches.
+func (c *batchesCall) awaitForwarded(ctx context.Context) {
+	for _, f := range c.forwarded {
+		b, outcome := &c.req.Batches[f.index], f.wait(ctx)
+		outcome.Topic, outcome.Partition, outcome.Bytes = b.Topic, b.Partition, b.Bytes
+		*b = outcome
+	}
+}

@@ -1,0 +1,35 @@
+package adminhttp
+
+import (
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/links/report"
+)
+
+func (a *API) registerLinks(r *httpd.Router) {
+	r.HandleFunc("GET /v1/links", handle(func(w http.ResponseWriter, r *http.Request) error {
+		links, err := a.Links.Links(r.Context(), httpd.CallerOf(r))
+		return respond(w, links, err)
+	}))
+	r.HandleFunc("POST /v1/links/{link}/sync", handle(func(w http.ResponseWriter, r *http.Request) error {
+		result, err := a.Links.Sync(r.Context(), httpd.CallerOf(r), r.PathValue("link"))
+		return respond(w, result, err)
+	}))
+	r.HandleFunc("POST /v1/links/{link}/promote", handle(func(w http.ResponseWriter, r *http.Request) error {
+		var req report.Promote
+		if err := readJSON(w, r, &req); err != nil {
+			return err
+		}
+		outcomes, err := a.Links.Promote(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
+		return respond(w, outcomes, err)
+	}))
+	r.HandleFunc("POST /v1/links/{link}/failover", handle(func(w http.ResponseWriter, r *http.Request) error {
+		var req report.Failover
+		if err := readJSON(w, r, &req); err != nil {
+			return err
+		}
+		outcomes, err := a.Links.Failover(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
+		return respond(w, outcomes, err)
+	}))
+}

@@ -1,0 +1,89 @@
+package links
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func TestSourceLosesRecords(t *testing.T) {
+	t.Parallel()
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	must(t, err)
+	t.Cleanup(fake.Close)
+	var down, truncated atomic.Bool
+	fake.Control(func(req kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		switch req := req.(type) {
+		case *kmsg.FetchRequest:
+			if down.Load() {
+				return nil, errors.New("down"), true
+			}
+			resp := req.ResponseKind().(*kmsg.FetchResponse)
+			resp.Topics = []kmsg.FetchResponseTopic{{Topic: "t", TopicID: req.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{{ErrorCode: kerr.OffsetOutOfRange.Code}}}}
+			return resp, nil, truncated.Load()
+		case *kmsg.ListOffsetsRequest:
+			resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+			resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: 4}}}}
+			return resp, nil, truncated.Load()
+		}
+		return nil, nil, false
+	})
+	ctx, source := t.Context(), connect(t, fake.ListenAddrs()[0])
+	write := func(n int) {
+		for range n {
+			must(t, source.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr())
+		}
+	}
+	b := startTarget(t, fake.ListenAddrs()[0], "")
+	write(1)
+	b.awaitPartition("the first record", func(p report.Partition) bool { return p.End == 1 })
+
+	down.Store(true)
+	b.awaitPartition("the outage", func(p report.Partition) bool { return p.Problem != "" })
+	write(5)
+	var start kadm.Offsets
+	start.AddOffset("t", 0, 4, -1)
+	_, err = kadm.NewClient(source).DeleteRecords(ctx, start)
+	must(t, err)
+	down.Store(false)
+	b.awaitPartition("the rest", func(p report.Partition) bool { return p.End == 6 })
+	b.expect("the source deleted 3 offsets before they were mirrored", "status")
+
+	truncated.Store(true)
+	if p := b.awaitPartition("the failure", func(p report.Partition) bool { return p.Failed }); p.End != 6 || !strings.Contains(p.Problem, "ends at offset 4") {
+		t.Errorf("%+v", p)
+	}
+	b.expect("error: topic t: partition 0: the source ends at offset 4", "promote", "old")
+}
+
+func TestACLsAreCopied(t *testing.T) {
+	t.Parallel()
+	password := filepath.Join(t.TempDir(), "password")
+	must(t, os.WriteFile(password, []byte("a long admin password\r\n"), 0o600))
+	auth := []string{"--auth=optional", "--admin-password-file=" + password}
+	source, admin := nodetest.Start(t, auth...), core.Caller{Principal: core.Superuser}
+	source.Create("t", 1)
+	read := core.ACL{Principal: "User:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead, ExcludeConfigs: true}
+	must(t, source.Core.SecurityAdmin.AddKafkaACLs(t.Context(), admin, []core.ACL{read, {Principal: "User:ann", Resource: core.ResourceCluster, Operation: core.OpAlter}}))
+
+	b := startTarget(t, source.KafkaAddr, "sasl: {mechanism: SCRAM-SHA-256, username: admin, password-file: '"+password+"'}", auth...)
+	b.expect("a source reveals none:\n  ann\n", "check", "-f", b.file)
+	b.expect("", "sync", "old")
+	b.expect("a link grants no rights on the cluster", "status")
+	if acls, err := b.Core.SecurityAdmin.ListACLs(t.Context(), admin); err != nil || len(acls) != 1 || acls[0] != read {
+		t.Errorf("%+v, %v", acls, err)
+	}
+}
