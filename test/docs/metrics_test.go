@@ -28,7 +28,11 @@ type metric struct {
 // TestMetricsPage compares the table of docs/metrics.md with what a broker exposes after it has done a bit of
 // everything: metrics with labels show only then.
 func TestMetricsPage(t *testing.T) {
-	b := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_LAG_REFRESH": "50ms"}})
+	host, links := harness.FreeHost(t), filepath.Join(t.TempDir(), "links.yaml")
+	if err := os.WriteFile(links, fmt.Appendf(nil, "links: [{name: a, servers: '%s:9092', topics: a}]", host), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_LAG_REFRESH": "50ms"}})
 	b.CreateTopic(t, "t", 3, "")
 	b.MustProduce(t, "t", "k", "v")
 	b.Must(t, 200, "POST", harness.AdminPort, "/v1/topic/t/messages", "v", "Idempotency-Key", "1")

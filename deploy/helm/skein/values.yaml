@@ -25,6 +25,11 @@ settings: {}
 # Additional container environment variables.
 env: []
 
+# Mirror other clusters. See docs/migration.md.
+links:
+  # An existing Secret with links.yaml and the files that it names. Restart the brokers after a change.
+  secret: ""
+
 # TLS, mutual TLS between brokers, authentication and ACLs. See docs/security.md.
 security:
   enabled: false

@@ -115,6 +115,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
 
+  - name: a link in trouble fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x20}
+      - {series: 'skein_link_failed_partitions{job="skein",link="a"}', values: 1x20}
+      - {series: 'skein_link_lag_seconds{job="skein",link="a"}', values: 0+60x20}
+      - {series: 'skein_link_lag_seconds{job="skein",link="b"}', values: 1x20}
+      - {series: 'skein_link_skipped_offsets_total{job="skein",link="a"}', values: 0x5 9x15}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="SkeinLinkFailed"}', value: 1}
+          - {labels: '{alertname="SkeinLinkBehind"}', value: 1}
+          - {labels: '{alertname="SkeinLinkSkippedRecords"}', value: 1}
+
   - name: an outage without any target fires
     interval: 1m
     input_series:

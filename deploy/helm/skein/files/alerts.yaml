@@ -154,6 +154,31 @@ groups:
           summary: The shared pool {{ $labels.pool }} is nearly full or rejects requests.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-shared-pool-is-full
 
+      - alert: SkeinLinkFailed
+        expr: skein_link_failed_partitions{job="skein"} > 0 or skein_link_sync_problems{job="skein"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The link {{ $labels.link }} has stopped a partition or cannot copy metadata.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-link-stops-or-falls-behind
+
+      - alert: SkeinLinkBehind
+        expr: skein_link_lag_seconds{job="skein"} > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The link {{ $labels.link }} has not caught up with its source for ten minutes.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-link-stops-or-falls-behind
+
+      - alert: SkeinLinkSkippedRecords
+        expr: >-
+          increase(skein_link_skipped_offsets_total{job="skein"}[1h]) > 0
+          or (skein_link_skipped_offsets_total{job="skein"} > 0 unless skein_link_skipped_offsets_total{job="skein"} offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: The source of the link {{ $labels.link }} deleted records before they were mirrored.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-link-stops-or-falls-behind
+
       - alert: SkeinCertificateExpiring
         expr: skein_tls_expiry_timestamp_seconds{job="skein"} - time() < 7 * 86400
         for: 10m

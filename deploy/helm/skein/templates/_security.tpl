@@ -33,6 +33,9 @@ during such a rollout, old and new pods could not connect to each other.
 
 {{/* The Secret for each directory in /etc/skein, as YAML. */}}
 {{- define "skein.secrets" -}}
+{{- with (.Values.links).secret -}}
+links: {{ quote . }}
+{{ end -}}
 {{- if include "skein.security" . -}}
 {{- $name := include "skein.name" . -}}
 admin: {{ .Values.security.adminSecret | default (print $name "-admin") | quote }}
