@@ -64,7 +64,10 @@ func (s *suite) testDefaults(t *testing.T) {
 	parallel(t, "KIP-848", func(t *testing.T) {
 		c := client(python(t, "testdata/confluent.py"))
 		s.broker.CreateTopic(t, "kip848", 1, "")
-		wantFailure(t, c.command(t, nil, "consume", s.addr, "kip848", "kip848", "1", "group.protocol=consumer"), "ConsumerGroupHeartbeat fatal error")
+		for _, source := range []string{"first", "resumed"} {
+			s.curl(t, "kip848", records(source))
+			wantRecords(t, output(t, c.command(t, nil, "consume", s.addr, "kip848", "kip848", strconv.Itoa(keys), "group.protocol=consumer")), records(source))
+		}
 	})
 }
 

@@ -73,9 +73,9 @@ func TestClient(t *testing.T) {
 	l.produce(c.properties("transactional.id=tx"), "orders", "in=transaction")
 	l.consume(defaults, "orders", append(sent, "in=transaction")...)
 
-	// A client that retried this error would hang or report a timeout.
-	l.run("Client "+c.properties("group.id=new", "group.protocol=consumer")+" consume orders 1", 1,
-		"UnsupportedVersionException.*group.protocol=classic")
+	// It also resumes there with the consumer protocol.
+	l.produce(defaults, "orders", "protocol=consumer")
+	l.consume(c.properties("group.id=java", "group.protocol=consumer"), "orders", "protocol=consumer")
 }
 
 func TestTLSWithSCRAMAndACLs(t *testing.T) {
