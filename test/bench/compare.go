@@ -124,7 +124,9 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		if err := saturate(limited, r, r.backlog, new(atomic.Int64)); err != nil {
 			return nil, fmt.Errorf("fill the backlog: %w", err)
 		}
-		run.backlogs[p.String()] = r
+		if !w.firstRead {
+			run.backlogs[p.String()] = r
+		}
 		run.settle(r.cluster)
 	}
 	if bulk := w.inFlight >= inFlight && r.backlog == 0; bulk && !run.cfg.Smoke {

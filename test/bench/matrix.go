@@ -79,6 +79,7 @@ type workload struct {
 	largeBatches bool   // raise Skein's batch size to franz-go's default of 1 MB
 	post         bool   // send one HTTP request per record, over inFlight connections
 	backlogs     int    // fill the topic beforehand with this multiple of -backlog
+	firstRead    bool   // fill a new backlog for each round, because Skein verifies a repeated read less
 	scales       string // the workload of which this is a larger version
 	fault        func(c *cluster, ctx context.Context, victim int) error
 }
@@ -135,7 +136,7 @@ var workloads = []workload{
 		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 1},
 	{name: "drain-10x", title: "Drain a 10× backlog", systems: []string{skeinDefault}, scales: "drain",
 		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 10},
-	{name: "drain-lz4", title: "Drain lz4 as kafka-python", systems: kafkaPorts, software: "kafka-python",
+	{name: "drain-lz4", title: "Drain lz4 as kafka-python", systems: kafkaPorts, software: "kafka-python", firstRead: true,
 		measure: measureDrain, size: 1024, codec: "lz4", linger: linger, inFlight: inFlight, backlogs: 1},
 	{name: "large", title: "Produce 1 KiB, large batches", systems: batchingSystems,
 		measure: measureProduce, size: 1024, linger: 20 * linger, inFlight: 8 * inFlight, largeBatches: true},
