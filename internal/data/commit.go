@@ -372,10 +372,14 @@ const defaultDirectBytes = 512 << 10
 const commitWorkers = 16
 
 // preferDirect reports whether the gathered commit is cheaper without the journal.
+// During a checkpoint its syncs would queue behind the checkpoint's, so it must be four times larger.
 func (c *committer) preferDirect() bool {
 	var total int64
 	for i := range c.parts {
 		total += c.parts[i].size
+	}
+	if c.writes.checkpointing {
+		total /= 4
 	}
 	return total >= c.cfg.directBytes/4*int64(max(4, len(c.parts)))
 }

@@ -65,7 +65,7 @@ func commitInCheckpoint(t *testing.T, lose bool) (r *rig, commitErr, checkpointE
 	fs := &syncHookFS{}
 	r = newRig(t, func(cfg *data.Config) {
 		fs.FS, cfg.FS, cfg.SegmentBytes = cfg.FS, fs, 1<<20
-		data.DirectFrom(cfg, 1000)
+		data.DirectFrom(cfg, 500)
 	})
 	r.put(logID(0), "journaled", 1)
 	r.put(logID(1), "journaled", 1)

@@ -10,7 +10,7 @@ import (
 )
 
 // maxStaged bounds the staging buffer. A larger record takes several writes, and still one sync.
-const maxStaged = 1 << 20
+const maxStaged = 512 << 10
 
 // blockWriter appends to a journal file in aligned blocks, as direct I/O requires. The journal is
 // read only after a failure, so caching its pages would only cost time and memory.
