@@ -82,7 +82,7 @@ func (v *groupView) partitions() []topology.GroupPartition {
 			log := t.Log(p)
 			info := v.ends.info(log)
 			view := topology.GroupPartition{
-				Topic: name, Partition: p, Token: t.PartitionToken(p), Start: info.Start, End: info.HighWatermark, Owner: v.owners[log],
+				Topic: name, Partition: p, Token: t.PartitionToken(p), Start: info.Start, End: info.Visible, Owner: v.owners[log],
 				Retries: v.at[log].Retries, DeadLetterStatus: v.at[log].Letters,
 			}
 			pos, stored := v.at[log]

@@ -146,7 +146,7 @@ func (g Progress) detail() topology.GroupDetail {
 	for _, p := range g.Partitions {
 		owned[p.Owner]++
 		out := topology.GroupPartition{
-			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Log.Start, End: p.Log.HighWatermark, Owner: p.Owner,
+			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Log.Start, End: p.Log.Visible, Owner: p.Owner,
 		}
 		if c := p.Committed; c != nil {
 			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
