@@ -218,5 +218,6 @@ var faults = []fault{
 	{"K9", "internal/kafkagroups/classic/migration.go", ", Owned: sub.owned}", "}", "TestK9ConversionKeepsOwners"},
 	{"X9", "internal/kafkagroups/classic/transactions.go", "m.markers.add(now, t)", "", "TestX9CommitAfterItsMarkerIsRejected"},
 	{"X10", "internal/committed/committed.go", "err != nil || at >= o.End", "err != nil", "TestX10FilterLeavesOnlyCommittedBatches"},
+	{"X10", "internal/committed/committed.go", "return Undecided, err", "return Undecided, nil", "TestX10UnknownOutcomeIsNoCommit"},
 	{"X11", "internal/compaction/cleaner.go", "return outcome == committed.Aborted,", "return false,", "TestDeletedKeysNeverReturn"},
 }
