@@ -49,6 +49,7 @@ var suites = []suite{
 	{"txn-init", initProducerCases, false},
 	{"txn-add", addToTxnCases, false},
 	{"txn-produce", txnProduceCases, false},
+	{"txn-read", txnReadCases, false},
 	{"txn-end", endTxnCases, false},
 	{"txn-admin", transactionAdminCases, false},
 	{"txn-acls", transactionACLCases, true},
