@@ -115,8 +115,11 @@ func (p *probe) testMatrix(t *testing.T) {
 			for _, b := range p.brokers {
 				for port := harness.AdminPort; port <= harness.MetricsPort; port++ {
 					addr := b.Addr(port)
-					if p.send(t, p.anonymous, addr, "OPTIONS "+path, "").Status == 404 {
+					if options := p.send(t, p.anonymous, addr, "OPTIONS "+path, ""); options.Status == 404 {
 						p.expect(t, 404, p.admin, addr, method+" "+path, sample.body)
+						continue
+					} else if !strings.Contains(options.Header.Get("Allow"), method) { // the port serves other methods of the path
+						p.expect(t, 405, p.admin, addr, method+" "+path, sample.body)
 						continue
 					}
 					served++
