@@ -18,6 +18,9 @@ const (
 	// maxRegexSize limits a regular expression in bytes, and also with its repetitions written out.
 	// The time of a match grows with it.
 	maxRegexSize = 16 << 10
+	// maxUnicodeTerms limits the terms that can denote thousands of characters, each of which takes
+	// milliseconds to parse. Topic names are ASCII, so no subscription needs many.
+	maxUnicodeTerms = 16
 
 	matchTimeout   = time.Second // for all topics
 	matchLifetime  = time.Second
@@ -79,10 +82,16 @@ func (c *regexCache) match(ctx context.Context, regex string) ([]string, error) 
 	return matched, nil
 }
 
+// unicodeTerm matches a Unicode class, a code point escape or a character outside ASCII.
+var unicodeTerm = regexp.MustCompile(`\\[pP]|\\x\{|[^[:ascii:]]`)
+
 // compileRegex compiles RE2 syntax, anchored at both ends.
 func compileRegex(regex string) (*regexp.Regexp, error) {
 	if len(regex) > maxRegexSize {
 		return nil, fmt.Errorf("longer than %d bytes", maxRegexSize)
+	}
+	if len(unicodeTerm.FindAllStringIndex(regex, maxUnicodeTerms+1)) > maxUnicodeTerms {
+		return nil, fmt.Errorf("more than %d Unicode classes or characters; topic names are ASCII", maxUnicodeTerms)
 	}
 	parsed, err := syntax.Parse(regex, syntax.Perl)
 	if err != nil {
@@ -91,7 +100,11 @@ func compileRegex(regex string) (*regexp.Regexp, error) {
 	if expandedSize(parsed) > maxRegexSize {
 		return nil, fmt.Errorf("longer than %d bytes with its repetitions written out", maxRegexSize)
 	}
-	return regexp.Compile(`\A(?:` + parsed.String() + `)\z`) // the original could end inside \Q
+	// parsed.String would close an open \Q, but it takes milliseconds for each negated class.
+	if re, err := regexp.Compile(`\A(?:` + regex + `)\z`); err == nil {
+		return re, nil
+	}
+	return regexp.Compile(`\A(?:` + regex + `\E)\z`)
 }
 
 func expandedSize(re *syntax.Regexp) int {

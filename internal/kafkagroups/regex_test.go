@@ -17,14 +17,25 @@ func TestRegexMatchesWholeNames(t *testing.T) {
 	for regex, want := range map[string]string{
 		".*": "[a a.b ab b]", "b|__consumer_offsets": "[__consumer_offsets b]",
 		"a": "[a]", "a|ab": "[a ab]", "^a.*$": "[a a.b ab]", `\Qa.b`: "[a.b]", "(?i)B": "[b]", "c": "[]",
+		`a|\Qb)`: "[a]", `\pL+`: "[a ab b]",
 	} {
 		if got, err := c.match(t.Context(), regex); fmt.Sprint(got) != want || err != nil {
 			t.Errorf("%s: got %v, %v; want %s", regex, got, err, want)
 		}
 	}
-	for _, regex := range []string{"[", "a)|(b", "(?=a)", "\xff", strings.Repeat("a{1000}", 17), strings.Repeat("a", maxRegexSize+1)} {
+	for _, regex := range []string{"[", "a)|(b", "(?=a)", "\xff", strings.Repeat("a{1000}", 17), strings.Repeat("a", maxRegexSize+1),
+		strings.Repeat(`\pL`, 17), "(?i)" + strings.Repeat(`[B-\x{1e942}]`, 17), "(?i)" + strings.Repeat("[B-\U0001e942]", 17)} {
 		if _, err := c.match(t.Context(), regex); !errors.Is(err, core.ErrInvalidRegex) {
 			t.Errorf("%.20s: got %v", regex, err)
 		}
+	}
+}
+
+// Printing a parsed expression takes milliseconds for each negated class, and so seconds for this one.
+func TestRegexIsCompiledAsWritten(t *testing.T) {
+	regex := strings.Repeat(`\S`, 2000)
+	re, err := compileRegex(regex)
+	if err != nil || !strings.Contains(re.String(), regex) {
+		t.Errorf("the expression was rewritten or rejected: %v", err)
 	}
 }
