@@ -128,7 +128,11 @@ func (s *Scrubber) secondsSince(t *time.Time) float64 {
 // Run makes passes until ctx ends. The first one resumes the stored pass, if there is one.
 func (s *Scrubber) Run(ctx context.Context) error {
 	defer s.save()
-	for pause := min(startDelay, s.cfg.Interval); wait.Sleep(ctx, pause); {
+	pause := min(startDelay, s.cfg.Interval)
+	if s.progress.Pass == nil {
+		pause = max(pause, time.Until(s.progress.Complete.Add(s.cfg.Interval)))
+	}
+	for wait.Sleep(ctx, pause) {
 		if s.progress.Pass == nil {
 			s.progress.Pass = &pass{Began: time.Now(), Part: math.MinInt32}
 		}

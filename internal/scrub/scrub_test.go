@@ -59,8 +59,9 @@ func TestPassKeepsItsRateAndResumes(t *testing.T) {
 		if age := runFor(t, store, kv, 1000*time.Second); store.steps != 300 || age != 149.5+60+1000 {
 			t.Errorf("the pass took %d steps, and the age is %v", store.steps, age)
 		}
-		if age := runFor(t, store, kv, time.Hour+400*time.Second); store.steps != 900 || age != 400 {
-			t.Errorf("three passes took %d steps, and the age is %v", store.steps, age)
+		// A restart does not bring the next pass forward.
+		if age := runFor(t, store, kv, time.Hour); store.steps != 600 || age != 149.5+60+1000+60 {
+			t.Errorf("two passes took %d steps, and the age is %v", store.steps, age)
 		}
 	})
 }
