@@ -253,9 +253,6 @@ func (s *sim) failOutbox() {
 
 func (s *sim) tick() {
 	s.now = s.now.Add(time.Duration(s.rand.IntN(3000)) * time.Millisecond)
-	if s.chance(8) {
-		s.machine.Pause(s.now.Add(time.Second))
-	}
 	s.machine.Tick(s.now)
 }
 

@@ -100,9 +100,6 @@ type Machine struct {
 	results   list.List             // of completed transactions, oldest first
 	evictable map[string]*list.List // those with a poll, by principal
 	waiters   []*waiter             // by deadline
-
-	pausedUntil time.Time
-	paused      []*transaction // ready for step 2
 }
 
 // New returns a Machine without state.
@@ -229,10 +226,6 @@ func (m *Machine) Needs(h core.Hold, reply journal.Reply[bool]) {
 	reply(t != nil && t.PollID == h.PollID && t.Completed == 0, nil)
 }
 
-// Pause delays decisions until the given time. Once Pending is 0, no transaction is partly applied,
-// so the cluster's logs and offsets can be captured consistently.
-func (m *Machine) Pause(until time.Time) { m.pausedUntil = until }
-
 // Pending returns the number of transactions that are decided but not complete, and when the oldest
 // was decided.
 func (m *Machine) Pending() (n int, oldest time.Time) {
@@ -246,10 +239,6 @@ func (m *Machine) Pending() (n int, oldest time.Time) {
 
 // decide is step 2.
 func (m *Machine) decide(t *transaction, now time.Time) {
-	if now.Before(m.pausedUntil) {
-		m.paused = append(m.paused, t)
-		return
-	}
 	m.number = (m.number + 1) & math.MaxInt32
 	t.Number, t.Decided = m.number, now.UnixMilli()
 	m.pending[t.Key] = t
@@ -357,9 +346,6 @@ func (m *Machine) NextTick() (next time.Time) {
 	if len(m.waiters) > 0 {
 		consider(m.waiters[0].deadline)
 	}
-	if len(m.paused) > 0 {
-		consider(m.pausedUntil)
-	}
 	if oldest := m.results.Front(); oldest != nil {
 		consider(m.expiry(oldest))
 	}
@@ -370,14 +356,6 @@ var errUndecided = fmt.Errorf("%w: the transaction could not be decided within %
 
 // Tick implements statelog.Machine.
 func (m *Machine) Tick(now time.Time) {
-	if !now.Before(m.pausedUntil) {
-		for _, t := range m.paused {
-			if m.byKey[t.Key] == t {
-				m.decide(t, now)
-			}
-		}
-		m.paused = nil
-	}
 	for ; len(m.waiters) > 0 && (m.waiters[0].reply == nil || !now.Before(m.waiters[0].deadline)); m.waiters = m.waiters[1:] {
 		if w := m.waiters[0]; w.reply != nil && w.t.Decided == 0 {
 			m.abandon(w.t, errUndecided)

@@ -90,21 +90,6 @@ func TestH3LateHoldsDecideNothing(t *testing.T) {
 	}
 }
 
-func TestPauseDelaysOnlyNewDecisions(t *testing.T) {
-	d := newDriver(1<<20, 1<<20)
-	before := d.submit("", "before", "")
-	d.Pause(d.now.Add(time.Second))
-	after := d.submit("", "after", "")
-	d.finish()
-	if n, _ := d.Pending(); n != 0 || !before.received || after.received {
-		t.Fatalf("%d pending; responses %+v and %+v", n, before, after)
-	}
-	d.advance(time.Second)
-	if d.finish(); !after.received || after.err != nil {
-		t.Errorf("after the pause: %+v", after)
-	}
-}
-
 func TestBacklogIsShared(t *testing.T) {
 	d := newDriver(64<<10, 1<<20)
 	for key := "k"; !errors.Is(d.submit("greedy", key, "").err, topology.ErrBusy); key += "k" {
