@@ -3,8 +3,10 @@ package kafka_test
 import (
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -61,4 +63,25 @@ func TestTransactionalProduceIsVerified(t *testing.T) {
 	if got := txnStart(); got != 2 {
 		t.Errorf("the open transaction starts at %d", got)
 	}
+}
+
+func TestX3MarkersUseTheDiskReserve(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t, "--reserve-bytes=1000000000000000") // more than any disk has
+	b.Create("t", 1)
+	cl := newClient(t, b, kgo.MaxVersions(kversion.V3_4_0()))
+	got := request[*kmsg.ProduceResponse](t, cl, &kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{
+		{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batchFrom(-1, -1, -1, recordbatch.Record{})}}},
+	}}).Topics[0].Partitions[0]
+	if err := kerr.ErrorForCode(got.ErrorCode); err != kerr.KafkaStorageError {
+		t.Fatalf("produce to a full disk: %v", err)
+	}
+	b.Begin("x", "t")
+	if _, err := b.Core.Transactions.Abort(t.Context(), core.Caller{}, "x"); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Await(t, "the marker is written", func() bool {
+		ends, err := kadm.NewClient(cl).ListCommittedOffsets(t.Context(), "t")
+		return err == nil && ends["t"][0].Offset == 1
+	})
 }
