@@ -128,6 +128,12 @@ func (co *Coordinator) End(ctx context.Context, c core.Caller, r core.TxnEnd) (c
 	}
 	s := co.logs.ShardOf(id)
 	next, err := requestAfterMarkers(ctx, s, id, c.Received, func(m *machine, reply txnmachine.Reply[core.ProducerEpoch]) {
+		// Without a new epoch, only its age shows that a request is meant for an earlier transaction (X4).
+		// If its client is still waiting, it repeats the request.
+		if !r.NewEpoch && !c.Received.IsZero() && m.BeganAfter(id, c.Received) {
+			reply(core.NoProducer, core.ErrTxnConcurrent)
+			return
+		}
 		m.End(time.Now(), r, reply)
 	})
 	if err == nil {

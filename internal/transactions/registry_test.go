@@ -106,3 +106,27 @@ func TestRequestsWaitBrieflyForMarkers(t *testing.T) {
 		time.Sleep(markerWait) // for the last markers
 	})
 }
+
+func TestX4EndThatIsOlderThanTheTransactionIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		co, p := beginTransaction(t, &leader{})
+		end := func(received time.Time) error {
+			_, err := co.End(t.Context(), core.Caller{Received: received}, core.TxnEnd{TxnProducer: p, Commit: true})
+			return err
+		}
+		abandoned := time.Now()
+		time.Sleep(time.Second)
+		if err := end(time.Now()); err != nil { // the client's retry
+			t.Fatal(err)
+		}
+		if _, err := co.Join(t.Context(), p, someLogs, true); err != nil {
+			t.Fatal(err)
+		}
+		if err := end(abandoned); !errors.Is(err, core.ErrTxnConcurrent) {
+			t.Errorf("the abandoned request: %v", err)
+		}
+		if number, err := co.Join(t.Context(), p, someLogs, false); number != 2 || err != nil {
+			t.Errorf("the next transaction: got %d, %v; want it open", number, err)
+		}
+	})
+}

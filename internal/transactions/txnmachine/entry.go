@@ -37,6 +37,7 @@ type entry struct {
 
 	finished chan struct{}
 	charged  charge
+	began    time.Time // Started on this broker's monotonic clock; zero after a replay
 }
 
 // Participants are the partitions and groups that a transaction writes to.

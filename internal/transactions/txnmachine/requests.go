@@ -104,12 +104,18 @@ func (m *Machine) join(now time.Time, from core.TxnProducer, p Participants, add
 	}
 	if *e = enlarged; e.State != core.TxnOngoing {
 		e.State, e.Started, e.Previous = core.TxnOngoing, now.UnixMilli(), core.ProducerEpoch{}
-		e.Number++
+		e.Number, e.began = e.Number+1, now
 		m.addUnfinished(e.Producer.ID, e)
 		m.wakeAt(e.deadline())
 	}
 	m.save(now, e) // before any write to p
 	return Joined{e.Number, true}, nil
+}
+
+// BeganAfter reports whether id has an open transaction that this Machine began after t.
+func (m *Machine) BeganAfter(id string, t time.Time) bool {
+	e := m.entries[id]
+	return e != nil && e.State == core.TxnOngoing && e.began.After(t)
 }
 
 // End decides the open transaction, and returns the identity for the next one. A repeated request
