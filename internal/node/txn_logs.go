@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
@@ -11,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/txnlog"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
 func (n *node) makeTxnLogs() error {
@@ -18,7 +21,7 @@ func (n *node) makeTxnLogs() error {
 		Config: statelog.Config{
 			Self: n.members.Self(), Cluster: cluster{n}, Appender: n.coalescer, FeatureLevel: n.featureLevel, Logger: n.component("txnlog"),
 		},
-		Store: txnStore{consumedLogs{ledLogs{n.store, n}}}, Topics: n.catalogue, Markers: n.coalescer, Registry: n.txnRegistry,
+		Store: &txnStore{consumedLogs: consumedLogs{ledLogs{n.store, n}}}, Topics: n.catalogue, Markers: n.coalescer, Registry: n.txnRegistry,
 		MaxOpen: n.cfg.MaxProducers, Registerer: n.registry,
 	})
 	n.handleCalls(n.txnLogs.Calls())
@@ -28,15 +31,45 @@ func (n *node) makeTxnLogs() error {
 func (n *node) txnRegistry() core.TxnRegistry { return n.transactions }
 
 // txnStore implements txnlog.Store.
-type txnStore struct{ consumedLogs }
+type txnStore struct {
+	consumedLogs
 
-func (s txnStore) Begin(log topology.LogID, at token.Token, gen topology.Version) (topology.Offset, bool) {
+	syncMu   sync.Mutex
+	syncedAt time.Time // when the last successful Sync began to flush
+}
+
+func (s *txnStore) Begin(log topology.LogID, at token.Token, gen topology.Version) (topology.Offset, bool) {
 	return s.n.replica.BeginIn(log, at, gen)
 }
 
-func (s txnStore) Horizon(log topology.LogID) topology.Offset { return s.Compaction(log).Horizon }
+func (s *txnStore) Horizon(log topology.LogID) topology.Offset { return s.Compaction(log).Horizon }
 
-func (s txnStore) ReadCommitted(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) ([]data.Batch, topology.Offset, []byte, error) {
+// Sync flushes the whole store, so the calls that wait for one flush share the next.
+func (s *txnStore) Sync(ctx context.Context, log topology.LogID, end topology.Offset) error {
+	if s.n.cfg.FlushAlways {
+		return nil
+	}
+	// Two followers form a quorum, so the leader's own write may be unfinished.
+	for deadline := time.Now().Add(time.Second); s.n.store.Info(log).End < end; {
+		if time.Now().After(deadline) || !wait.Sleep(ctx, 5*time.Millisecond) {
+			return fmt.Errorf("%w: offset %d of %s is not stored here yet", topology.ErrUnavailable, end-1, log)
+		}
+	}
+	storedAt := time.Now()
+	s.syncMu.Lock()
+	defer s.syncMu.Unlock()
+	if s.syncedAt.After(storedAt) {
+		return nil
+	}
+	began := time.Now()
+	if err := s.n.store.Checkpoint(); err != nil {
+		return err
+	}
+	s.syncedAt = began
+	return nil
+}
+
+func (s *txnStore) ReadCommitted(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) ([]data.Batch, topology.Offset, []byte, error) {
 	res, buf, localErr := s.ReadTo(log, from, to, maxBytes, buf)
 	if batches := contiguous(res.Batches, from); localErr == nil && len(batches) > 0 {
 		return batches, 0, buf, nil

@@ -26,13 +26,18 @@ func (s *Service) prepare(l *ledLog, write bool) *job {
 }
 
 // initialize stores the first checkpoint, which tells all later leaders to look for transactions (X6).
+// It covers no offsets, so it cannot vouch for the batches of an earlier index that was lost (X7).
 func (s *Service) initialize(ctx context.Context, l *ledLog) error {
 	info, err := s.info(l)
 	if err != nil {
 		return err
 	}
-	c := txnstate.Checkpoint{End: info.HighWatermark, Visible: info.HighWatermark}
+	at := info.HighWatermark
+	c := txnstate.Checkpoint{From: at, End: at, Visible: at}
 	end, err := s.store(ctx, l, c)
+	if err == nil { // with flush=interval, the log could otherwise reach the disk before its index
+		err = s.cfg.Store.Sync(ctx, l.indexID, end)
+	}
 	if err == nil {
 		s.install(l, txnstate.NewIndex(c), end, 0)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -136,8 +137,14 @@ func (m *model) compact() {
 	}
 }
 
-// check compares the outcomes of a range with the decisions.
+// check compares the outcomes of a range with the decisions. Like a reader, it begins at the first
+// transactional batch.
 func (m *model) check(from, to topology.Offset) {
+	if i := slices.IndexFunc(m.log.batches, func(b data.Batch) bool { return b.Header.Transactional() && b.Header.Next() > from }); i < 0 {
+		from = to
+	} else {
+		from = min(to, max(from, m.log.batches[i].Header.BaseOffset))
+	}
 	for {
 		o, err := m.s.Outcomes(m.t.Context(), testLog, from, to)
 		if err != nil {

@@ -39,7 +39,8 @@ func plainBounds(highWatermark topology.Offset) core.TxnBounds {
 	return core.TxnBounds{HighWatermark: highWatermark, Stable: highWatermark, Visible: highWatermark}
 }
 
-// Outcomes implements core.TxnLogs.
+// Outcomes implements core.TxnLogs. It also fails for a range that begins below the first checkpoint,
+// because callers ask only from a transactional batch on.
 func (s *Service) Outcomes(ctx context.Context, log topology.LogID, from, to topology.Offset) (core.TxnOutcomes, error) {
 	leader, err := s.leaderOf(log)
 	switch {
@@ -63,6 +64,9 @@ func (s *Service) localOutcomes(ctx context.Context, req outcomesRequest) (o cor
 	l.mu.Lock()
 	if l.index == nil {
 		l.mu.Unlock()
+		if req.From < min(req.To, info.HighWatermark) { // a transactional batch without an index (X7)
+			return o, errForgotten
+		}
 		return core.TxnOutcomes{TxnBounds: plainBounds(info.HighWatermark), End: min(req.To, info.HighWatermark)}, nil
 	}
 	o.TxnBounds = l.index.Bounds(info.Start, info.HighWatermark)

@@ -65,6 +65,8 @@ type Store interface {
 	// Horizon returns the offset below which compaction has left no transactional batch (C3).
 	Horizon(log topology.LogID) topology.Offset
 	SetStart(log topology.LogID, start topology.Offset) error
+	// Sync returns once the committed offsets below end would survive a power failure of this broker.
+	Sync(ctx context.Context, log topology.LogID, end topology.Offset) error
 }
 
 // Topics is the topic catalog.

@@ -194,6 +194,31 @@ func TestX6CheckpointBeyondTheEndIsDiscarded(t *testing.T) {
 	w.wantAborted(1)
 }
 
+func TestX6PowerFailureKeepsTheFirstCheckpoint(t *testing.T) {
+	w := newWorld(t, 10)
+	w.write(1)
+	w.end(1, false)
+	w.index.hw = w.index.synced // the log has reached the disk by chance
+	w.failOver(0)
+	w.wantAborted(0, core.AbortedTxn{ProducerID: 1, First: 0, Last: 2})
+}
+
+func TestX7LostIndexFailsTheRead(t *testing.T) {
+	w := newWorld(t, 10)
+	w.write(1)
+	w.end(1, false)
+	w.index = memoryLog{}
+	w.failOver(0)
+	for _, when := range []string{"without an index", "with a new index"} {
+		if o, err := w.s.Outcomes(t.Context(), testLog, 0, 3); !errors.Is(err, errForgotten) {
+			t.Errorf("%s: outcomes %+v, %v", when, o, err)
+		}
+		w.write(2)
+	}
+	w.end(2, false)
+	w.wantAborted(3, core.AbortedTxn{ProducerID: 2, First: 3, Last: 7})
+}
+
 func TestX7LostCheckpointFailsTheRead(t *testing.T) {
 	w := newWorld(t, 10)
 	for range 3 {

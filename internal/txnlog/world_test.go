@@ -37,6 +37,7 @@ type world struct {
 type memoryLog struct {
 	batches               []data.Batch
 	start, begin, hw, end topology.Offset
+	synced                topology.Offset
 	lost                  data.OffsetRange
 }
 
@@ -86,6 +87,11 @@ func (w worldStore) Begin(id topology.LogID, _ token.Token, gen topology.Version
 
 func (w worldStore) SetStart(id topology.LogID, start topology.Offset) error {
 	w.logOf(id).start = max(w.logOf(id).start, start)
+	return nil
+}
+
+func (w worldStore) Sync(_ context.Context, id topology.LogID, end topology.Offset) error {
+	w.logOf(id).synced = end
 	return nil
 }
 
