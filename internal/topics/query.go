@@ -128,7 +128,7 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	}
 	e := c.EffectiveConfig(t)
 	p := data.Policy{SegmentBytes: *e.SegmentBytes, SegmentAge: milliseconds(*e.SegmentMS)}
-	if e.Deletes() {
+	if e.Deletes() && !t.Import.Closed() { // until then, the import moves the start
 		p.RetentionAge, p.RetentionBytes = milliseconds(*e.RetentionMS), *e.RetentionBytes
 	}
 	if p.Compact = e.Compacts(); p.Compact {

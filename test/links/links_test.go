@@ -20,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node"
 	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -212,6 +213,10 @@ func TestFailoverBetweenSkeinClusters(t *testing.T) {
 	b := startTarget(t, source.KafkaAddr, "read-only: true, rate-limit: 1MiB, http-servers: '"+source.URL+"'")
 	b.awaitPartition("the records", func(p report.Partition) bool { return p.End == 2 && p.SourceEnd != nil })
 	b.expect("native", "sync", "old", "native")
+	var topic topology.Topic
+	if b.Do("GET /v1/topics/t", "", &topic); topic.Partitioner() != topology.PartitionerRing {
+		t.Errorf("keys would change partitions: the partitioner is %s", topic.Partitioner())
+	}
 	var settings struct{ MaxDeliveries int }
 	if b.Do("GET /v1/groups/native/config", "", &settings); settings.MaxDeliveries != 9 || b.Committed("native", "t", 0) != 1 {
 		t.Errorf("the group is at %d, with %+v", b.Committed("native", "t", 0), settings)

@@ -1,0 +1,43 @@
+package links
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/statelog"
+	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+type leadsAll struct{ statelog.Cluster }
+
+func (leadsAll) Lead(token.Token) (topology.Version, error) { return 1, nil }
+
+// moves records the states that topics are moved to.
+type moves struct {
+	Catalog
+	states []topology.ImportState
+}
+
+func (m *moves) MoveImport(_ context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error) {
+	m.states = append(m.states, state)
+	return *t, nil
+}
+
+func TestAbandonedPromotionEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		catalog := &moves{}
+		y := &New(Config{Config: statelog.Config{Cluster: leadsAll{}}, Links: []source.Link{{Name: "old"}}, Catalog: catalog}).links["old"].syncer
+		var seen map[draining]time.Time
+		for i, epoch := range []int{1, 3, 3} { // a new attempt gets its own time
+			seen = y.resumeAbandoned(t.Context(), []topology.Topic{{Import: topology.TopicImport{State: topology.ImportDraining, Epoch: epoch}}}, seen)
+			if resumed := len(catalog.states) == 1 && catalog.states[0] == topology.ImportFollowing; resumed != (i == 2) {
+				t.Fatalf("scan %d: moved to %v", i, catalog.states)
+			}
+			time.Sleep(abandonAfter + time.Second)
+		}
+	})
+}
