@@ -34,6 +34,7 @@ func TestFixtures(t *testing.T) {
 			}
 			if version >= 4 {
 				withKafka(t, dir, checkCodecs)
+				withKafka(t, dir, checkTransactions)
 			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
@@ -82,6 +83,7 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)
+		withKafka(t, b.Dir, writeTransactions)
 		writeFormat4(t, b.Dir)
 	}
 	f, err := os.Create(path)
