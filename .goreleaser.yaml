@@ -6,6 +6,7 @@ before:
   hooks:
     - go build -o bin/broker ./cmd/broker
     - mkdir -p bin/completions
+    - sh -c 'bash deploy/notices.sh linux darwin windows > bin/THIRD-PARTY-NOTICES'
     - sh -c 'bin/broker completion bash > bin/completions/broker.bash'
     - sh -c 'bin/broker completion zsh > bin/completions/_broker'
     - sh -c 'bin/broker completion fish > bin/completions/broker.fish'
@@ -30,6 +31,10 @@ archives:
       - LICENSE
       - README.md
       - CHANGELOG.md
+      - src: bin/THIRD-PARTY-NOTICES
+        strip_parent: true
+      - src: deploy/systemd/skein.service
+        strip_parent: true
       - src: bin/completions/*
         dst: completions
         strip_parent: true

@@ -15,6 +15,7 @@ ARG VERSION=dev
 RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.release=${VERSION}" -o /out/broker ./cmd/broker
 # `broker dev` needs /tmp. `broker monitor` needs CA roots for HTTPS, SMTP and Kafka over TLS.
 RUN install -d -m 1777 /out/tmp && install -D -m 644 -t /out/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt
+RUN bash deploy/notices.sh > /out/THIRD-PARTY-NOTICES
 RUN mkdir /data
 
 FROM scratch

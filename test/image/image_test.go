@@ -58,7 +58,7 @@ func parse(t *testing.T) dockerfile {
 		t.Fatalf("USER %d: %v", uid, err)
 	}
 	return dockerfile{
-		build:       one(`^RUN (CGO_ENABLED=0 go build .*)$`) + " && " + one(`^RUN (install .*)$`),
+		build:       one(`^RUN (CGO_ENABLED=0 go build .*)$`) + " && " + one(`^RUN (install .*)$`) + " && " + one(`^RUN (bash deploy/notices.sh .*)$`),
 		uid:         uid,
 		entrypoint:  append(words(one(`^ENTRYPOINT \[(.*)\]$`)), words(one(`^CMD \[(.*)\]$`))...),
 		healthcheck: words(one(`^HEALTHCHECK .*CMD \[(.*)\]$`)),
@@ -92,6 +92,9 @@ func TestImage(t *testing.T) {
 	}
 	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); !x509.NewCertPool().AppendCertsFromPEM(roots) {
 		t.Errorf("the image has no CA roots: %v", err)
+	}
+	if notices, err := os.ReadFile(filepath.Join(root, "THIRD-PARTY-NOTICES")); !bytes.Contains(notices, []byte("Apache License")) {
+		t.Errorf("the image has no license notices: %v", err)
 	}
 	volume := t.TempDir()
 	if err := os.Chown(volume, d.uid, d.uid); err != nil {

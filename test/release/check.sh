@@ -32,7 +32,7 @@ build_archives() (
   sha256sum --check checksums.txt
   mkdir "$work/archive"
   tar -xzf skein_*_"$platform".tar.gz -C "$work/archive"
-  for file in LICENSE completions/{broker.bash,_broker,broker.fish,broker.ps1}; do
+  for file in LICENSE THIRD-PARTY-NOTICES skein.service completions/{broker.bash,_broker,broker.fish,broker.ps1}; do
     [[ -s $work/archive/$file ]] || fail "the archive lacks $file"
   done
 )

@@ -10,7 +10,7 @@ name: ""
 
 image:
   repository: skein
-  # Defaults to the chart's appVersion.
+  # Defaults to the chart's appVersion. Quote a tag that looks like a number.
   tag: ""
   # Pins the image, as in sha256:4f5c...
   digest: ""
@@ -54,6 +54,8 @@ security:
     enabled: false
     # Issuer of the certificate that clients see. Defaults to a private CA, as brokers always use.
     issuerRef: {}
+    # Common name of that certificate, for issuers that require one, such as Vault.
+    commonName: ""
 
   # Let pods log in with projected service-account tokens.
   serviceAccountTokens:
@@ -87,6 +89,17 @@ minReadySeconds: 15
 
 service:
   type: ClusterIP
+  annotations: {}
+
+# An Ingress for the web console and the HTTP API. Enable security first. See docs/deploying.md.
+ingress:
+  enabled: false
+  # Required, as in skein.example.com.
+  host: ""
+  # Empty selects the default IngressClass.
+  className: ""
+  # A Secret with the certificate for host.
+  tlsSecret: ""
   annotations: {}
 
 # Listeners for Kafka clients. See docs/deploying.md.

@@ -18,8 +18,10 @@ during such a rollout, old and new pods could not connect to each other.
 {{- if and (not $mode) (or $s.adminSecret $s.tlsSecret $s.peerTLSSecret $s.clientCASecret ($s.certManager).enabled ($s.serviceAccountTokens).enabled) -}}
   {{- fail "the security values have no effect without security.enabled=true" -}}
 {{- end -}}
-{{- if and ($s.certManager).issuerRef (not ($s.certManager).enabled) -}}
-  {{- fail "security.certManager.issuerRef needs security.certManager.enabled=true" -}}
+{{- range list "issuerRef" "commonName" -}}
+  {{- if and (get ($s.certManager | default dict) .) (not ($s.certManager).enabled) -}}
+    {{- fail (printf "security.certManager.%s needs security.certManager.enabled=true" .) -}}
+  {{- end -}}
 {{- end -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "skein.name" .) -}}
 {{- $was := dig "metadata" "annotations" "skein/security" "" $live -}}
@@ -104,6 +106,9 @@ port-forward.
   ipAddresses: {{ concat $ips ($s.extraIPAddresses | default list) | toJson }}
   usages: [digital signature, server auth]
   issuerRef: {{ toJson ($s.certManager).issuerRef }}
+  {{- with ($s.certManager).commonName }}
+  commonName: {{ quote . }}
+  {{- end }}
 {{- end }}
 {{- if not $s.peerTLSSecret }}
 {{ $name }}-peer-tls:
