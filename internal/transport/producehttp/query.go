@@ -15,7 +15,7 @@ import (
 )
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
-var queryParameters = []string{"partitionKey", "partition", "batchPartitions", "timestamp", "split", "topicId", "expectedOffset"}
+var queryParameters = []string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", "split", "topicId"}
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
 func (r *request) readQuery(query string) error {
