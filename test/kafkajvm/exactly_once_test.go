@@ -3,6 +3,7 @@
 package kafkajvm
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -51,7 +52,9 @@ func TestStreamsExactlyOnce(t *testing.T) {
 	awaitCounts := func(n int) {
 		t.Helper()
 		app.Await(fmt.Sprint("every count reaches ", n), func() bool {
-			for _, r := range reader.PollFetches(nil).Records() { //lint:ignore SA1012 a nil context does not wait
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			for _, r := range reader.PollFetches(ctx).Records() {
 				word := number(t, r.Key[len("word"):])
 				if counts[word]++; number(t, r.Value) != counts[word] {
 					t.Fatalf("counts/%d@%d has %s for %s, want %d", r.Partition, r.Offset, r.Value, r.Key, counts[word])
