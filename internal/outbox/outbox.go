@@ -134,11 +134,11 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 	}
 	if r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
 		result, err = s.submitToLeader(ctx, submission{Request: r, RepeatOnly: true})
-		if !errors.Is(err, topology.ErrNotFound) && !isTransient(err) {
-			return result, err
-		}
-		if in.Rejection != nil && isTransient(err) {
+		if isTransient(err) {
 			return result, unavailable(err)
+		}
+		if !errors.Is(err, topology.ErrNotFound) {
+			return result, err
 		}
 	}
 	return core.OutboxResult{}, rejection
