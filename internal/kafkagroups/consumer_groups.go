@@ -24,7 +24,7 @@ func (co *Coordinator) ConsumerHeartbeat(ctx context.Context, c core.Caller, r c
 			return none, err
 		}
 	}
-	match, err := co.match(ctx, &r)
+	match, err := co.match(ctx, c.Principal, &r)
 	if err != nil {
 		return none, err
 	}
@@ -59,7 +59,7 @@ func checkHeartbeat(r *core.ConsumerHeartbeat) error {
 
 // match evaluates the sender's regular expression, outside the shard's lock. Every heartbeat does so,
 // and thereby follows changes of topics and ACLs.
-func (co *Coordinator) match(ctx context.Context, r *core.ConsumerHeartbeat) (match consumergroup.Match, err error) {
+func (co *Coordinator) match(ctx context.Context, principal string, r *core.ConsumerHeartbeat) (match consumergroup.Match, err error) {
 	if r.Epoch >= 0 && r.Regex != nil {
 		match.Regex = *r.Regex
 	} else if r.Epoch > 0 {
@@ -68,7 +68,7 @@ func (co *Coordinator) match(ctx context.Context, r *core.ConsumerHeartbeat) (ma
 	if match.Regex == "" {
 		return match, err
 	}
-	names, err := co.regexes.match(ctx, match.Regex)
+	names, err := co.regexes.match(ctx, principal, match.Regex)
 	for _, name := range names {
 		if r.MayDescribe == nil || r.MayDescribe(name) {
 			match.Topics = append(match.Topics, name)

@@ -43,6 +43,8 @@ func New(cfg Config) *Coordinator {
 		Name: "a Kafka group", Level: topology.Level3, Topic: topology.GroupsTopic, New: co.newMachine,
 	})
 	co.regexes.list = func() []topology.Topic { return cfg.Topics.List() }
+	co.regexes.running = newMatchPool()
+	co.regexes.running.Register(cfg.Registerer)
 	co.pools, co.calls = newPools(&cfg, co.fullestShard), newPeerCalls(co)
 	return co
 }

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -30,7 +32,8 @@ const (
 // regexCache matches regular expressions against the names of all topics. The members of a group
 // tend to have the same one, so they share a result for matchLifetime.
 type regexCache struct {
-	list func() []topology.Topic
+	list    func() []topology.Topic
+	running *fair.Pool // compilations and matches; see newMatchPool
 
 	mu      sync.Mutex
 	listed  time.Time
@@ -39,18 +42,37 @@ type regexCache struct {
 	bytes   int                 // of matches
 }
 
-// match returns the sorted names that match in full. The caller must not modify them.
-func (c *regexCache) match(ctx context.Context, regex string) ([]string, error) {
+// newMatchPool admits a match for every other processor. 5 is the smallest limit whose reserve has
+// space for a second principal.
+func newMatchPool() *fair.Pool {
+	return fair.NewPool("kafka_pattern_matches", int64(max(5, runtime.GOMAXPROCS(0)/2)))
+}
+
+// current returns the names of all topics, and the results for them. c.mu guards the map.
+func (c *regexCache) current(regex string) (names []string, matches map[string][]string, matched []string, cached bool) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if time.Since(c.listed) >= matchLifetime {
 		c.listed, c.names, c.matches, c.bytes = time.Now(), nil, map[string][]string{}, 0
 		for _, t := range c.list() {
 			c.names = append(c.names, t.Name)
 		}
 	}
-	names, matches := c.names, c.matches
-	matched, cached := matches[regex]
-	c.mu.Unlock()
+	matched, cached = c.matches[regex]
+	return c.names, c.matches, matched, cached
+}
+
+// match returns the sorted names that match in full. The caller must not modify them.
+func (c *regexCache) match(ctx context.Context, principal, regex string) ([]string, error) {
+	if _, _, matched, cached := c.current(regex); cached {
+		return matched, nil
+	}
+	if err := c.running.Wait(ctx, principal, 1, 2*matchTimeout); err != nil {
+		// Consumers retry a heartbeat after a coordinator error, but not after that of ErrBusy.
+		return nil, fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+	}
+	defer c.running.Release(principal, 1)
+	names, matches, matched, cached := c.current(regex) // another member may have matched meanwhile
 	if cached {
 		return matched, nil
 	}

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestRegexMatchesWholeNames(t *testing.T) {
-	c := regexCache{list: func() []topology.Topic {
+	c := regexCache{running: newMatchPool(), list: func() []topology.Topic {
 		return []topology.Topic{{Name: "a"}, {Name: "a.b"}, {Name: "ab"}, {Name: "b"}}
 	}}
 	for regex, want := range map[string]string{
@@ -19,13 +20,13 @@ func TestRegexMatchesWholeNames(t *testing.T) {
 		"a": "[a]", "a|ab": "[a ab]", "^a.*$": "[a a.b ab]", `\Qa.b`: "[a.b]", "(?i)B": "[b]", "c": "[]",
 		`a|\Qb)`: "[a]", `\pL+`: "[a ab b]",
 	} {
-		if got, err := c.match(t.Context(), regex); fmt.Sprint(got) != want || err != nil {
+		if got, err := c.match(t.Context(), "", regex); fmt.Sprint(got) != want || err != nil {
 			t.Errorf("%s: got %v, %v; want %s", regex, got, err, want)
 		}
 	}
 	for _, regex := range []string{"[", "a)|(b", "(?=a)", "\xff", strings.Repeat("a{1000}", 17), strings.Repeat("a", maxRegexSize+1),
 		strings.Repeat(`\pL`, 17), "(?i)" + strings.Repeat(`[B-\x{1e942}]`, 17), "(?i)" + strings.Repeat("[B-\U0001e942]", 17)} {
-		if _, err := c.match(t.Context(), regex); !errors.Is(err, core.ErrInvalidRegex) {
+		if _, err := c.match(t.Context(), "", regex); !errors.Is(err, core.ErrInvalidRegex) {
 			t.Errorf("%.20s: got %v", regex, err)
 		}
 	}
@@ -38,4 +39,19 @@ func TestRegexIsCompiledAsWritten(t *testing.T) {
 	if err != nil || !strings.Contains(re.String(), regex) {
 		t.Errorf("the expression was rewritten or rejected: %v", err)
 	}
+}
+
+func TestRegexMatchesAreSharedFairly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := regexCache{running: newMatchPool(), list: func() []topology.Topic { return nil }}
+		c.running.Charge("greedy", c.running.Limit())
+		if _, err := c.match(t.Context(), "greedy", "a"); !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("beyond the principal's share: %v", err)
+		}
+		for _, principal := range []string{"modest", "greedy"} { // a cached result needs no share
+			if _, err := c.match(t.Context(), principal, "a"); err != nil || c.running.Used() != c.running.Limit() {
+				t.Errorf("%s: %v, with %d matches running", principal, err, c.running.Used())
+			}
+		}
+	})
 }
