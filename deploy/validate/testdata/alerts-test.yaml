@@ -23,6 +23,7 @@ tests:
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 1x40}
       - {series: 'skein_partition_transaction_oldest_seconds{job="skein"}', values: 0+60x40}
+      - {series: 'skein_http_transactions_oldest_pending_seconds{job="skein"}', values: 0+60x40}
       - {series: 'skein_pool_used{job="skein",pool="topics"}', values: 95x40}
       - {series: 'skein_pool_limit{job="skein",pool="topics"}', values: 100x40}
       - {series: 'skein_pool_rejections_total{job="skein",pool="topics"}', values: 0+1x40}
@@ -55,6 +56,7 @@ tests:
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
           - {labels: '{alertname="SkeinTransactionOpenTooLong"}', value: 1}
+          - {labels: '{alertname="SkeinHTTPTransactionPendingTooLong"}', value: 1}
           - {labels: '{alertname="SkeinPoolExhausted"}', value: 3} # not the brief burst of read_bytes
           - {labels: '{alertname="SkeinCertificateExpiring"}', value: 1}
           - {labels: '{alertname="SkeinCertificateReloadFailing"}', value: 1}
@@ -64,6 +66,7 @@ tests:
     input_series:
       - {series: 'up{job="skein"}', values: 1x37 0x2}
       - {series: 'skein_partition_transaction_oldest_seconds{job="skein"}', values: 240x40}
+      - {series: 'skein_http_transactions_oldest_pending_seconds{job="skein"}', values: 240x40}
       - {series: 'up{job="skein",instance="b"}', values: 1x40}
       - {series: 'skein_accounts_stale{job="skein"}', values: 0x38 1x1}
       - {series: 'skein_produce_requests_total{job="skein",outcome="throttled"}', values: 0+9x40}

@@ -144,6 +144,14 @@ groups:
           summary: An open transaction has held back readers for more than five minutes.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-transaction-stays-open
 
+      - alert: SkeinHTTPTransactionPendingTooLong
+        expr: skein_http_transactions_oldest_pending_seconds{job="skein"} > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A committed HTTP transaction has been incomplete for more than five minutes.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-transaction-stays-open
+
       - alert: SkeinPoolExhausted
         expr: >-
           skein_pool_used{job="skein"} / skein_pool_limit{job="skein"} > 0.9
