@@ -72,6 +72,7 @@ func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL,
 			distrusted[""] = distrusted[""] || b.Principal == anyone || !strings.HasPrefix(b.Principal, "User:")
 		}
 	}
+	_, public := users[anyone] // an allow for everyone needs every deny that limits it
 	for _, b := range all {
 		allow := b.PermissionType == kmsg.ACLPermissionTypeAllow
 		relevant := users[b.Principal] || users[anyone] || b.Principal == anyone
@@ -80,7 +81,7 @@ func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL,
 		}
 		acl, err := convert(b)
 		switch {
-		case err == nil && !allow && !relevant:
+		case err == nil && !allow && !relevant && !public:
 			continue
 		case err != nil || !allow:
 		case distrusted[b.Principal] || distrusted[""]:

@@ -111,8 +111,10 @@ var essentialConfigs = []string{
 
 func (s *Source) describeTopics(ctx context.Context, d *Description, found map[string]manifest.Topic) {
 	described, err := s.admin.DescribeTopicConfigs(ctx, slices.Sorted(maps.Keys(found))...)
-	if err != nil {
-		d.problem("read topic configs: %v", err)
+	for _, name := range slices.Sorted(maps.Keys(found)) { // by topic, which keeps it from being promoted
+		if err != nil && !slices.ContainsFunc(described, func(r kadm.ResourceConfig) bool { return r.Name == name }) {
+			d.problem("topic %s: read its configs: %v", name, err)
+		}
 	}
 	slices.SortFunc(described, func(a, b kadm.ResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 	for _, r := range described {

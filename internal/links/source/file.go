@@ -141,8 +141,8 @@ func (e *entry) validate(dir string) (l Link, err error) {
 	if !linkName.MatchString(e.Name) {
 		return l, fmt.Errorf("name: %.70q must be 1 to 63 letters, digits, dots, dashes or underscores", e.Name)
 	}
-	if l.Topics, err = parsePatterns(e.Topics); err != nil || len(l.Topics) == 0 {
-		return l, fmt.Errorf("topics: %w", cmp.Or(err, errors.New(`required; ["*"] selects all`)))
+	if l.Topics, err = parsePatterns(e.Topics); err != nil || !slices.ContainsFunc(l.Topics, func(p pattern) bool { return !p.exclude }) {
+		return l, fmt.Errorf("topics: %w", cmp.Or(err, errors.New(`required, and not only exclusions; ["*"] selects all`)))
 	}
 	if l.Groups, err = parsePatterns(e.Groups); err != nil {
 		return l, fmt.Errorf("groups: %w", err)
@@ -169,7 +169,7 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 	if e.PropertiesFile != "" {
 		path := resolve(dir, e.PropertiesFile)
 		if props, err = readProperties(path); err == nil {
-			err = props.apply(&s, filepath.Dir(path))
+			err = props.apply(&s, filepath.Dir(path), e.SASL == nil, e.TLS.IsZero())
 		}
 		if err != nil {
 			return fmt.Errorf("properties-file: %w", err)

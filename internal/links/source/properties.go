@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode/utf16"
 
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/units"
@@ -26,16 +27,22 @@ func readProperties(path string) (properties, error) {
 
 var (
 	propertyLine = regexp.MustCompile(`^((?:[^\\=:\s]|\\.)*)\s*[=:]?\s*(.*)$`)
-	escape       = regexp.MustCompile(`\\u[0-9a-fA-F]{4}|\\.`)
+	escape       = regexp.MustCompile(`(?:\\u[0-9a-fA-F]{4})+|\\.`)
+	lineEnds     = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 	jaasOption   = regexp.MustCompile(`(\w+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s;]+))`)
 )
 
-// parseProperties follows java.util.Properties. As in Kafka, values are trimmed.
+// parseProperties follows java.util.Properties. As in Kafka, values are trimmed. The credentials that
+// only librdkafka knows are literal, as its tools read them.
 func parseProperties(text string) properties {
 	p, logical := properties{}, ""
-	for line := range strings.Lines(text + "\n\n") {
+	for line := range strings.Lines(lineEnds.Replace(text) + "\n\n") {
 		line = strings.TrimLeft(strings.TrimRight(line, "\r\n"), " \t\f")
 		if logical == "" && (line == "" || line[0] == '#' || line[0] == '!') {
+			continue
+		}
+		if m := propertyLine.FindStringSubmatch(line); logical == "" && m != nil && (m[1] == "sasl.username" || m[1] == "sasl.password") {
+			p[m[1]] = strings.TrimSpace(m[2])
 			continue
 		}
 		if backslashes := len(line) - len(strings.TrimRight(line, `\`)); backslashes%2 == 1 {
@@ -52,15 +59,24 @@ func parseProperties(text string) properties {
 
 func unescape(text string) string {
 	return escape.ReplaceAllStringFunc(text, func(e string) string {
-		if plain, err := strconv.Unquote(`"` + e + `"`); err == nil && strings.Contains("tnrfu", e[1:2]) {
+		if e[1] == 'u' && len(e) > 2 { // a run, because a character may take a surrogate pair
+			var codes []uint16
+			for digits := range strings.SplitSeq(e[2:], `\u`) {
+				code, _ := strconv.ParseUint(digits, 16, 16) // escape has checked them
+				codes = append(codes, uint16(code))
+			}
+			return string(utf16.Decode(codes))
+		}
+		if plain, err := strconv.Unquote(`"` + e + `"`); err == nil && strings.Contains("tnrf", e[1:2]) {
 			return plain
 		}
 		return e[1:]
 	})
 }
 
-// apply sets the servers and credentials. Paths are relative to dir.
-func (p properties) apply(s *lag.KafkaSettings, dir string) error {
+// apply sets the servers, and the SASL and TLS settings unless the link has its own. Paths are
+// relative to dir.
+func (p properties) apply(s *lag.KafkaSettings, dir string, useSASL, useTLS bool) error {
 	s.Servers = splitList(p["bootstrap.servers"])
 	for i, server := range s.Servers {
 		if _, address, ok := strings.Cut(server, "://"); ok {
@@ -71,7 +87,7 @@ func (p properties) apply(s *lag.KafkaSettings, dir string) error {
 	if err != nil {
 		return fmt.Errorf("security.protocol: %w", err)
 	}
-	if strings.HasPrefix(protocol, "SASL") {
+	if useSASL && strings.HasPrefix(protocol, "SASL") {
 		s.SASL = &lag.SASLSettings{Mechanism: cmp.Or(p["sasl.mechanism"], p["sasl.mechanisms"]), Username: p["sasl.username"], Password: p["sasl.password"]}
 		for _, m := range jaasOption.FindAllStringSubmatch(p["sasl.jaas.config"], -1) {
 			if value := unescape(m[2] + m[3] + m[4]); m[1] == "username" {
@@ -87,7 +103,7 @@ func (p properties) apply(s *lag.KafkaSettings, dir string) error {
 			return errors.New("config providers (${...}) are not supported; set sasl.password-file in the link")
 		}
 	}
-	if !strings.HasSuffix(protocol, "SSL") {
+	if !useTLS || !strings.HasSuffix(protocol, "SSL") {
 		return nil
 	}
 	s.TLS = &lag.TLSSettings{}
@@ -114,18 +130,18 @@ var pemArmor = regexp.MustCompile(`\s*(-----(?:BEGIN|END) [A-Z0-9 ]+-----)\s*`)
 
 // adjustTLS applies the properties that lag.TLSSettings cannot express.
 func (p properties) adjustTLS(config *tls.Config) error {
-	pem := func(key string) []byte {
-		return []byte(strings.ReplaceAll(pemArmor.ReplaceAllString(p[key], "\n$1\n"), "\n\n", "\n"))
+	pem := func(java, librdkafka string) []byte {
+		return []byte(strings.ReplaceAll(pemArmor.ReplaceAllString(cmp.Or(p[java], p[librdkafka]), "\n$1\n"), "\n\n", "\n"))
 	}
-	if p["ssl.truststore.certificates"] != "" {
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem("ssl.truststore.certificates")) {
-			return errors.New("ssl.truststore.certificates: no certificate in PEM format")
+	if roots := pem("ssl.truststore.certificates", "ssl.ca.pem"); len(roots) > 0 {
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(roots) {
+			return errors.New("ssl.truststore.certificates or ssl.ca.pem: no certificate in PEM format")
 		}
 	}
-	if p["ssl.keystore.key"] != "" {
-		pair, err := tls.X509KeyPair(pem("ssl.keystore.certificate.chain"), pem("ssl.keystore.key"))
+	if key := pem("ssl.keystore.key", "ssl.key.pem"); len(key) > 0 {
+		pair, err := tls.X509KeyPair(pem("ssl.keystore.certificate.chain", "ssl.certificate.pem"), key)
 		if err != nil {
-			return fmt.Errorf("ssl.keystore.key, which must not be encrypted: %w", err)
+			return fmt.Errorf("ssl.keystore.key or ssl.key.pem, which must not be encrypted: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}

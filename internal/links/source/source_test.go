@@ -1,7 +1,10 @@
 package source
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -20,6 +24,7 @@ func TestLinksFile(t *testing.T) {
 	dir := t.TempDir()
 	for name, content := range map[string]string{
 		"jks.properties":  "security.protocol=SSL\nssl.truststore.location=store.jks",
+		"pem.properties":  "security.protocol=SSL\nssl.ca.pem=junk",
 		"store.jks":       "\xfe\xed\xfe\xed",
 		"krb.properties":  "security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI\nsasl.password=hush",
 		"good.properties": "bootstrap.servers=SASL_SSL://a:1, b:2\nsecurity.protocol=sasl_ssl\nsasl.mechanisms=PLAIN\nsasl.username=u\nsasl.password=hush",
@@ -30,24 +35,28 @@ func TestLinksFile(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"": "",
-		"\ufeff" + strings.ReplaceAll(minimal, "\n", "\r\n"):                    "",
-		minimal + "    rate-limit: 10MiB/s\n    tls:\n    groups: a, b\n":       "",
-		"links:\n- {name: x, topics: '*', properties-file: good.properties}":    "",
-		minimal + "    topic: b\n":                                              "unknown setting topic",
-		minimal + "    topics: b\n":                                             "already defined",
-		minimal + minimal[len("links:\n"):]:                                     "used twice",
-		minimal + "---\n" + minimal:                                             "several YAML documents",
-		minimal + "    rate-limit: -5\n":                                        "rate-limit",
-		minimal + "    groups: [*]\n":                                           "in quotes",
-		minimal + "    groups: ['.*']\n":                                        "regular expression",
-		minimal + "    tls: {ca: x}\n":                                          "unknown setting ca",
-		minimal + "    sasl: {mechanism: PLAIN, password: hush}\n":              "sasl.username",
-		minimal + "    properties-file: jks.properties\n":                       "must be PEM",
-		minimal + "    properties-file: krb.properties\n":                       "sasl.mechanism",
-		"links:\n- {name: x, servers: k, topics: a}":                            "HOST:PORT",
-		"links:\n- {name: x, servers: 'k:1'}":                                   "topics: required",
-		"links:\n- {name: 'a b', servers: 'k:1', topics: a}":                    "name:",
-		"links:\n- {name: x, servers: 'k:1', topics: a, partitioner: whatever}": "partitioner",
+		"\ufeff" + strings.ReplaceAll(minimal, "\n", "\r\n"):                                            "",
+		minimal + "    rate-limit: 10MiB/s\n    tls:\n    groups: a, b\n":                               "",
+		"links:\n- {name: x, topics: '*', properties-file: good.properties}":                            "",
+		minimal + "    topic: b\n":                                                                      "unknown setting topic",
+		minimal + "    topics: b\n":                                                                     "already defined",
+		minimal + minimal[len("links:\n"):]:                                                             "used twice",
+		minimal + "---\n" + minimal:                                                                     "several YAML documents",
+		minimal + "    rate-limit: -5\n":                                                                "rate-limit",
+		minimal + "    groups: [*]\n":                                                                   "in quotes",
+		minimal + "    groups: ['.*']\n":                                                                "regular expression",
+		minimal + "    tls: {ca: x}\n":                                                                  "unknown setting ca",
+		minimal + "    sasl: {mechanism: PLAIN, password: hush}\n":                                      "sasl.username",
+		minimal + "    properties-file: jks.properties\n":                                               "must be PEM",
+		minimal + "    properties-file: krb.properties\n":                                               "sasl.mechanism",
+		minimal + "    properties-file: pem.properties\n":                                               "ssl.ca.pem",
+		minimal + "    properties-file: jks.properties\n    tls: true\n":                                "",
+		minimal + "    properties-file: krb.properties\n    sasl: {mechanism: OAUTHBEARER, token: t}\n": "",
+		"links:\n- {name: x, servers: 'k:1', topics: ['!a']}":                                           "only exclusions",
+		"links:\n- {name: x, servers: k, topics: a}":                                                    "HOST:PORT",
+		"links:\n- {name: x, servers: 'k:1'}":                                                           "topics: required",
+		"links:\n- {name: 'a b', servers: 'k:1', topics: a}":                                            "name:",
+		"links:\n- {name: x, servers: 'k:1', topics: a, partitioner: whatever}":                         "partitioner",
 	} {
 		_, err := parse([]byte(text), dir)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush")) {
@@ -74,11 +83,23 @@ const javaProperties = "# a comment \\\r\nsecurity.protocol : SASL_PLAINTEXT \r\
 
 func TestJavaProperties(t *testing.T) {
 	var s lag.KafkaSettings
-	if err := parseProperties(javaProperties).apply(&s, "."); err != nil {
+	if err := parseProperties(javaProperties).apply(&s, ".", true, true); err != nil {
 		t.Fatal(err)
 	}
 	if want := (lag.SASLSettings{Mechanism: "SCRAM-SHA-512", Username: "üser", Password: `a=b; "c`}); *s.SASL != want || s.TLS != nil {
 		t.Errorf("got %+v, TLS %v", *s.SASL, s.TLS)
+	}
+}
+
+func TestPropertyValues(t *testing.T) {
+	for text, want := range map[string]string{
+		`a=\ud83d\ude00\u00fc\t.`:    "map[a:\U0001f600ü\t.]",
+		"# comment\ra=1\rb=2\\\r  3": "map[a:1 b:23]",
+		"sasl.password=a\\tb\\\nc=d": `map[c:d sasl.password:a\tb\]`,
+	} {
+		if got := fmt.Sprint(parseProperties(text)); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
 	}
 }
 
@@ -122,8 +143,29 @@ func TestACLsNeverGrantMoreThanTheSource(t *testing.T) {
 	if got := copied(); !slices.Equal(got, []string{"User:ann t", "User:ann g", "User:ann secret"}) {
 		t.Errorf("copied %q", got)
 	}
+	all = append(all, acl("User:eve", group, "public", deny), acl("User:*", group, "public", allow))
+	all = slices.DeleteFunc(all, func(b binding) bool { return b.Principal == "User:bob" })
+	if got := copied(); !slices.Contains(got, "User:* public") || !slices.Contains(got, "User:eve public") {
+		t.Errorf("with an allow for everyone but one, copied %q", got)
+	}
+	all = all[:len(all)-2]
 	all = append(all, acl("Group:interns", topic, "inexpressible", deny))
 	if got := copied(); !slices.Equal(got, []string{"User:ann secret"}) {
 		t.Errorf("with a deny for a group of users, copied %q", got)
+	}
+}
+
+// A promotion looks for the problems of its topic, whose added partitions it would otherwise miss.
+func TestUndescribedTopicHasAProblem(t *testing.T) {
+	s, err := Open(Link{options: []kgo.Opt{kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed })}}, Converter{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Client.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	d := &Description{}
+	if s.describeTopics(ctx, d, map[string]manifest.Topic{"t": {}}); len(d.Problems) != 1 || !strings.HasPrefix(d.Problems[0], "topic t:") {
+		t.Errorf("problems: %q", d.Problems)
 	}
 }
