@@ -29,6 +29,7 @@ type fetch struct {
 	part     *importing.Partition
 	sourceID [16]byte
 	verify   bool
+	reached  bool // this leader has had a response for the partition
 	// last is the last imported batch, if the fetch starts within it to compare it (M6).
 	last *recordbatch.Header
 	// tombstonesLost means that the source may have compacted away deletions of keys that the mirror has.
@@ -61,6 +62,7 @@ func (l *link) fetchFrom(ctx context.Context, broker int32, wake signal) {
 			return f.err != nil
 		})
 		received, err := l.request(ctx, broker, live)
+		l.importing.Add(int64(received))
 		for _, f := range live {
 			if f.err = err; err == nil {
 				f.err = l.receive(ctx, f)
@@ -68,6 +70,7 @@ func (l *link) fetchFrom(ctx context.Context, broker int32, wake signal) {
 			parts = append(parts, f.part)
 		}
 		_ = l.s.cfg.Importer.Flush(ctx, parts...) // finish reads each error
+		l.importing.Add(-int64(received))
 		l.finish(fetches, received)
 	}
 }
@@ -92,7 +95,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		life := time.Duration(*cmp.Or(t.Config.DeleteRetentionMS, new(int64(86_400_000)))) * time.Millisecond
 		m.fetching = true
 		fetches = append(fetches, &fetch{
-			m: m, part: m.part, sourceID: m.sourceID, verify: !m.verified, compacts: t.Config.Compacts(),
+			m: m, part: m.part, sourceID: m.sourceID, verify: !m.verified, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
 			tombstonesLost: t.Config.Compacts() && m.end > 0 && now.Sub(m.caughtUp) > max(life, minTombstoneLife),
 		})
 	}
@@ -248,13 +251,20 @@ func (l *link) resolveRange(ctx context.Context, f *fetch) error {
 		return err
 	}
 	end, err := l.sourceOffset(ctx, f.m, timeLatest)
+	if err != nil {
+		return err
+	}
+	return f.skipTo(start, end)
+}
+
+// skipTo moves the partition into the source's range. What the source deleted before the mirror first
+// reached it does not count as skipped.
+func (f *fetch) skipTo(start, end topology.Offset) error {
 	next := f.part.Next()
 	switch {
-	case err != nil:
-		return err
 	case end < next:
 		return permanent{errBehind(end, next)}
-	case start > next && next > 0:
+	case start > next && (next > 0 || f.reached):
 		f.skipped = int64(start - next)
 	case start <= f.offset():
 		return fmt.Errorf("the source rejects offset %d, between its start %d and its end %d", f.offset(), start, end)

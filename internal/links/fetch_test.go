@@ -7,10 +7,13 @@ import (
 	"hash/crc32"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -123,4 +126,25 @@ func FuzzResponse(f *testing.F) {
 	f.Add(slices.Concat(kafkaBatch(1, 7, 1, 1), kafkaBatch(1<<60, 7, 1, 0)))
 	f.Add(oldMessage(3))
 	f.Fuzz(func(t *testing.T, batches []byte) { _, _, _ = receiveAll(t, &fetch{response: respond(batches)}) })
+}
+
+func TestDeletionsFromAnEmptyMirrorAreCounted(t *testing.T) {
+	for contact, want := range map[time.Time]int64{{}: 0, time.Now(): 40} {
+		l, m := idleLink(source.Link{})
+		m.contact = contact
+		m.part, _ = importing.New(&memoryLog{}).Open(following, 0)
+		fetches, _ := l.claimFetches(0)
+		if f := fetches[0]; f.skipTo(40, 50) != nil || f.skipped != want || f.part.Next() != 40 {
+			t.Errorf("after contact at %v: skipped %d to offset %d, want %d", contact, f.skipped, f.part.Next(), want)
+		}
+	}
+}
+
+func TestOldContactIsNoProofOfZeroLag(t *testing.T) {
+	for age, want := range map[time.Duration]bool{-time.Hour: true, time.Minute: false} {
+		m := mirror{contact: time.Now().Add(-age)}
+		if _, known := (report.Topic{Partitions: []report.Partition{m.status()}}).Lag(); known != want {
+			t.Errorf("%s after the last contact: known is %t", age, known)
+		}
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -38,6 +39,7 @@ type link struct {
 	syncer syncer
 
 	rescan, relocate signal
+	importing        atomic.Int64 // bytes of the responses that are being imported
 
 	mu       sync.Mutex // guards the rest, and the mirrors
 	mirrors  map[topology.LogID]*mirror

@@ -43,18 +43,19 @@ var (
 	descBehind   = gauge("skein_link_lag_seconds", "Time since the slowest mirror on this broker was last known to have caught up.")
 	descFailed   = gauge("skein_link_failed_partitions", "Mirrors on this broker that have stopped, for example because the source diverged.")
 	descProblems = gauge("skein_link_sync_problems", "Problems of the latest copy of a link's metadata, on the broker that makes it.")
+	descFetched  = gauge("skein_link_fetch_bytes", "Bytes of fetched batches that are being imported; about 8 MiB at most per source broker.")
 	descQueued   = gauge("skein_link_forward_bytes", "Bytes of forwarded batches that are not yet acknowledged; the limit is 32 MiB.")
 )
 
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLag, descBehind, descFailed, descProblems, descQueued} {
+	for _, d := range []*prometheus.Desc{descLag, descBehind, descFailed, descProblems, descFetched, descQueued} {
 		ch <- d
 	}
 }
 
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for name, l := range m.s.links {
-		values := map[*prometheus.Desc]float64{descLag: 0, descBehind: 0, descFailed: 0, descProblems: 0}
+		values := map[*prometheus.Desc]float64{descLag: 0, descBehind: 0, descFailed: 0, descProblems: 0, descFetched: float64(l.importing.Load())}
 		if sync := l.syncer.latest.Load(); sync != nil {
 			values[descProblems] = float64(len(sync.Problems))
 		}

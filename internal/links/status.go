@@ -31,7 +31,8 @@ func (m *mirror) status() report.Partition {
 	}
 	if m.problem != nil {
 		p.Problem = m.problem.Error()
-	} else if silence := time.Since(m.contact); m.fetching && p.SourceEnd != nil && silence > 10*fetchWait {
+	} else if silence := time.Since(m.contact); p.SourceEnd != nil && silence > 10*fetchWait {
+		// Also between fetches, as under a rate limit: the source may have grown meanwhile.
 		p.Problem = fmt.Sprintf("no response from the source for %s", silence.Truncate(time.Second))
 	}
 	return p

@@ -58,7 +58,8 @@ func (s *Service) Sync(ctx context.Context, c core.Caller, name string) (report.
 	if err := s.authorize(c, core.OpAlter); err != nil {
 		return report.Sync{}, err
 	}
-	return s.sync(ctx, name)
+	result, err := s.sync(ctx, name)
+	return *shortened(result), err
 }
 
 func (s *Service) sync(ctx context.Context, name string) (report.Sync, error) {
@@ -85,7 +86,8 @@ func (s *Service) syncHere(ctx context.Context, name string) (report.Sync, error
 	}
 }
 
-// sync fails if it could not read the source at all.
+// sync fails if it could not read the source at all. It returns every problem, because a promotion
+// must find those of its topics.
 func (y *syncer) sync(ctx context.Context) (result report.Sync, err error) {
 	select {
 	case y.turn <- struct{}{}:
@@ -102,19 +104,24 @@ func (y *syncer) sync(ctx context.Context) (result report.Sync, err error) {
 		}
 		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
 	}
-	result.Problems, result.Notes = shorten(result.Problems), shorten(result.Notes)
 	if ctx.Err() != nil { // the result says nothing about the source
 		return result, err
 	}
-	if y.latest.Store(&result); len(result.Problems) > 0 && (old == nil || len(old.Problems) == 0) {
-		y.log.Warn().Strs("problems", result.Problems).Msg("link has problems")
+	if y.latest.Store(shortened(result)); len(result.Problems) > 0 && (old == nil || len(old.Problems) == 0) {
+		y.log.Warn().Strs("problems", shorten(result.Problems)).Msg("link has problems")
 	}
 	return result, err
 }
 
+// shortened returns a copy of r for display.
+func shortened(r report.Sync) *report.Sync {
+	r.Problems, r.Notes = shorten(r.Problems), shorten(r.Notes)
+	return &r
+}
+
 func shorten(list []string) []string {
 	if len(list) > maxListed {
-		return append(list[:maxListed], fmt.Sprintf("and %d more", len(list)-maxListed))
+		return append(list[:maxListed:maxListed], fmt.Sprintf("and %d more", len(list)-maxListed))
 	}
 	return list
 }
@@ -141,6 +148,7 @@ func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error)
 	if cfg.Authorize == nil || len(topics) > 0 && !slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Import.Closed() }) {
 		d.Accounts = manifest.Accounts{}
 	}
+	d.Accounts.ACLs = slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)
 	applied := manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &d.Document)
 	y.rescan.notify()
 	failed := map[string]bool{}
@@ -159,6 +167,13 @@ func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error)
 	}
 	result.Problems = append(result.Problems, y.stragglers(ctx, d.Topics)...)
 	return result, nil
+}
+
+// opensOtherTopic reports whether an ACL of the source grants access to a topic here that merely has
+// the name of one there.
+func (l *link) opensOtherTopic(acl core.ACL) bool {
+	t, exists := l.s.cfg.Catalog.Lookup(acl.Name)
+	return acl.Resource == core.ResourceTopic && !acl.Deny && !acl.Prefix && exists && t.Import.Source != l.Name
 }
 
 // stragglers reports the topics that are open here, and still receive records at the source (M10).

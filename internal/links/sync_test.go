@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/token"
@@ -40,4 +42,19 @@ func TestAbandonedPromotionEnds(t *testing.T) {
 			time.Sleep(abandonAfter + time.Second)
 		}
 	})
+}
+
+func TestACLsDoNotOpenTopicsOfOthers(t *testing.T) {
+	s := New(Config{Links: []source.Link{{Name: "old"}, {Name: "other"}}, Catalog: oneTopic{}})
+	allow, deny := core.ACL{Resource: core.ResourceTopic, Name: "t"}, core.ACL{Resource: core.ResourceTopic, Name: "t", Deny: true}
+	if owner, other := s.links["old"], s.links["other"]; owner.opensOtherTopic(allow) || !other.opensOtherTopic(allow) || other.opensOtherTopic(deny) {
+		t.Error("only the link that created a topic may grant access to it")
+	}
+}
+
+func TestShorteningKeepsTheProblemsForAPromotion(t *testing.T) {
+	all := report.Sync{Problems: make([]string, maxListed+5)}
+	if shown := shortened(all).Problems; shown[len(shown)-1] != "and 5 more" || all.Problems[maxListed] != "" {
+		t.Errorf("shown %q; kept %q", shown[maxListed:], all.Problems[maxListed:])
+	}
 }
