@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -134,14 +135,27 @@ func (c *conn) readRequests(ctx context.Context) error {
 	if err := c.awaitLevel(); err != nil {
 		return err
 	}
+	mayHang := false // see losesCoordinator
 	for c.reading.Err() == nil {
 		x := &exchange{call: call{session: &c.session}}
 		if err := c.readRequest(ctx, x); err != nil {
 			c.release(x)
 			return err
 		}
+		if key := kmsg.Key(x.key); key != kmsg.AddPartitionsToTxn { // which the client sends in the background
+			mayHang = key == kmsg.AddOffsetsToTxn && c.session.losesCoordinator()
+		}
 		c.queue <- x
 		if x.pipelined {
+			continue
+		}
+		if mayHang {
+			<-c.finished
+			if _, err := c.peek(1, addOffsetsPatience); isTimeout(err) {
+				return errSilentAfterAddOffsets
+			} else if err != nil {
+				return err
+			}
 			continue
 		}
 		// A JoinGroup may take longer than idleTimeout, so a timeout is no error yet.

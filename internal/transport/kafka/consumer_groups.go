@@ -7,7 +7,6 @@ import (
 	"net"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -37,18 +36,7 @@ func (g consumerGroupAPI) apis() []api {
 // clients then report its absence or fall back to the classic protocol. librdkafka would instead wait
 // forever and log nothing, so it is offered a heartbeat that fails.
 func (s *session) hidesHeartbeat(level topology.FeatureLevel) bool {
-	if level >= topology.Level4 {
-		return false
-	}
-	version := s.softwareVersion
-	if _, library, ok := strings.Cut(version, "rdkafka-"); ok { // a binding, as in 2.8.0-rdkafka-2.8.0
-		version = library
-	} else if s.software != "librdkafka" && !strings.HasPrefix(s.software, "confluent-kafka-") {
-		return true
-	}
-	var major, minor int
-	_, _ = fmt.Sscanf(strings.TrimPrefix(version, "v"), "%d.%d", &major, &minor)
-	return major < 2 || major == 2 && minor < 4 // versions without KIP-848
+	return level < topology.Level4 && !s.librdkafkaSince(2, 4) // the first version with KIP-848
 }
 
 func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {

@@ -56,6 +56,11 @@ func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRe
 	live := make(map[topology.Ordinal]bool, len(brokers))
 	for _, b := range brokers {
 		live[b.Ordinal] = true
+	}
+	if len(req.Topics) > 0 && c.losesCoordinator() {
+		brokers = m.appendDown(brokers)
+	}
+	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
 	}
 	if cutOff { // the last known leaders show clients the way to the other brokers
@@ -210,6 +215,16 @@ func (m metadataAPI) listBrokers(c *call) (brokers []Broker, cutOff bool) {
 	return brokers, cutOff
 }
 
+// appendDown appends the members that are down and not yet listed.
+func (m metadataAPI) appendDown(brokers []Broker) []Broker {
+	for _, b := range m.cfg.Cluster.DownBrokers() {
+		if !slices.Contains(brokers, b) {
+			brokers = append(brokers, b)
+		}
+	}
+	return brokers
+}
+
 func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	if req.EndpointType != resp.EndpointType {
@@ -223,11 +238,7 @@ func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.Descr
 	resp.ClusterID, resp.ControllerID = m.clusterID(), controller(brokers)
 	live := len(brokers)
 	if req.IncludeFencedBrokers {
-		for _, b := range m.cfg.Cluster.DownBrokers() {
-			if !slices.Contains(brokers, b) {
-				brokers = append(brokers, b)
-			}
-		}
+		brokers = m.appendDown(brokers)
 	}
 	for i, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack(), IsFenced: i >= live})
