@@ -73,5 +73,6 @@ class Ledger:
         }
         for topic in (DEBITS, CREDITS):
             faults[f"{topic} are missing"] = list(expected - by_topic[topic])
-            faults[f"{topic} are repeated"] = list(by_topic[topic] - expected)
+            faults[f"{topic} have no order"] = list(set(by_topic[topic]) - set(expected))
+            faults[f"{topic} are repeated"] = [e for e, n in by_topic[topic].items() if n > 1]
         return {kind: f"{len(all_)}, such as {all_[0]}" for kind, all_ in faults.items() if all_}

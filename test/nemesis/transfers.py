@@ -209,6 +209,7 @@ def check(w: Workload) -> None:
             stable, ends = _ends("read_committed"), _ends("read_uncommitted")
             if stable != ends or len(ends) < len(LOGS):
                 faults["a transaction hangs"] = f"stable offsets {stable}, ends {ends}"
+        # A read is no snapshot, so every fault but a repeat may be gone in the next one.
         return not faults or any(kind.endswith("repeated") for kind in faults)
 
     eventually(settled, w.recovery_seconds)
