@@ -122,10 +122,10 @@ func (w *world) append(id topology.LogID, gen topology.Version, h recordbatch.He
 		recordbatch.SetPosition(batch, l.end, gen)
 	}
 	l.batches, l.end = append(l.batches, data.Batch{Header: h, Bytes: batch}), h.Next()
-	w.s.Appended(id, h, batch)
 	if err == nil {
 		l.hw = l.end
 	}
+	w.s.Appended(id, h, batch) // last, because it may start a job that reads the log
 	return h.BaseOffset, err
 }
 
