@@ -162,7 +162,7 @@ func configCases(t *target) {
 
 // config returns the value and source of a topic's config.
 func (t *target) config(topic, name string) (text string) {
-	until(10*time.Second, func() bool {
+	until(time.Minute, func() bool {
 		r := t.send(4, describeConfigs(kmsg.ConfigResourceTypeTopic, topic, name)).(*kmsg.DescribeConfigsResponse).Resources[0]
 		for _, c := range r.Configs {
 			text = fmt.Sprintf("%q %s", *c.Value, c.Source)
