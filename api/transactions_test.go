@@ -3,6 +3,7 @@ package api_test
 import (
 	"bytes"
 	"compress/gzip"
+	"fmt"
 	"strings"
 )
 
@@ -15,6 +16,10 @@ func (s *session) transactions() {
 	w := gzip.NewWriter(&zipped)
 	_, _ = w.Write([]byte(two))
 	_ = w.Close()
+	var wide strings.Builder
+	for i := range 1001 {
+		fmt.Fprintf(&wide, `{"topic":"tx-never-%d","partition":%d,"value":1}`, i/12, i%12)
+	}
 	for _, e := range []exchange{
 		{op, "", key, two, 200, `{"topic":"tx-a","partition":1,"records":2,"offset":0}`},
 		{op, "", key, two, 200, `"records":2,"offset":0`},
@@ -42,6 +47,14 @@ func (s *session) transactions() {
 		{op, path + "?consumerId=t&ack=", nil, fresh, 400, "ack"},
 		{op, path + "?consumerId=&ack=", nil, fresh, 400, "consumerId"},
 		{op, path + "?consumerId=t&ack=none", nil, fresh, 400, "Skein-Poll-Id"},
+		{op, path + "?expectedOffset=500", nil, fresh, 400, "only consumerId and ack"},
+		{op, path + "?partition=3", nil, fresh, 400, "only consumerId and ack"},
+		{op, path + "?partition_key=k", nil, fresh, 400, "only consumerId and ack"},
+		{op, "", []string{"Ce-Partitionkey", "k"}, fresh, 400, "its own key"},
+		{op, "", nil, fresh + `{"topic":"tx-never-2","partition":12,"value":1}`, 400, "record 2 of the request, for topic tx-never-2"},
+		{op, "", nil, fresh + `{"topik":"tx-a","value":1}`, 400, "expected topic, partition, key"},
+		{op, "", nil, wide.String(), 413, "at most 1000 partitions"},
+		{"GET /v1/topics/{topic}", "/v1/topics/tx-never-2", nil, "", 404, ""},
 		{"GET /v1/topics/{topic}", "/v1/topics/tx-never", nil, "", 404, ""},
 		{op, path + "?consumerId=t&ack=0.abc-1", nil, two, 409, "not registered"},
 		{op, "", nil, `{"topic":"tx-a","partition":1,"value":1}`, 200, `"offset":10`},

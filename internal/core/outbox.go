@@ -52,6 +52,7 @@ type OutboxRecords struct {
 type OutboxRecord struct {
 	recordbatch.Record
 	Partition topology.Partition
+	Number    int32 // its position in the request, from 1
 }
 
 // OutboxResult describes a committed transaction.

@@ -5,7 +5,7 @@ import "github.com/skeinmq/skein/internal/outbox"
 func (n *node) makeOutbox() error {
 	n.outbox = outbox.New(outbox.Config{
 		Config: n.statelogConfig("outbox"),
-		Topics: n.catalogue, Producer: n.producer.Sealer(), Holder: n.consumers.Holder, AdmitWrite: n.store.Admit,
+		Topics: n.catalogue, Producer: n.producer.Sealer(n.catalogue.DefaultPartitions), Holder: n.consumers.Holder, AdmitWrite: n.store.Admit,
 		Window: n.cfg.IdempotencyWindow, LeaderTimeout: n.cfg.ProduceTimeout, MemoryBytes: n.cfg.MemoryBudget / 2,
 		Registerer: n.registry,
 	})

@@ -17,14 +17,18 @@ import (
 )
 
 // Sealer splits producing into two steps, for a caller that stores the batches in between.
-type Sealer struct{ p *Producer }
+type Sealer struct {
+	p                 *Producer
+	defaultPartitions func() int
+}
 
-// Sealer returns the two-step interface of p.
-func (p *Producer) Sealer() Sealer { return Sealer{p} }
+// Sealer returns the two-step interface of p. defaultPartitions returns the partition count of an
+// auto-created topic.
+func (p *Producer) Sealer(defaultPartitions func() int) Sealer { return Sealer{p, defaultPartitions} }
 
 // Seal applies the rules of a produce request to the records of r, and encodes one batch for each
-// partition. Records without a key go to the partition of keyless. It creates missing topics only
-// after all records prove valid.
+// partition. Records without a key go to one partition of their topic, which keyless selects unless
+// they prefer this zone. It creates missing topics only after all records prove valid.
 func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, keyless token.Token) ([]core.SealedBatch, error) {
 	if s.p.closing.Load() {
 		return nil, topology.ErrShuttingDown
@@ -32,12 +36,14 @@ func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, 
 	ctx = core.WithCaller(ctx, core.Caller{Principal: c.Principal}) // a new topic counts against its limits
 	catalog := s.p.cfg.Topics
 	topics := make([]topology.Topic, len(r.Topics))
+	partitions := 0
 	for i, in := range r.Topics {
 		t, err := lookupTopic(catalog, in.Topic)
 		if err == nil {
 			err = ensureTopic(ctx, catalog, &t, true)
 		}
 		if errors.Is(err, topology.ErrUnknownTopic) {
+			t.Partitions = s.defaultPartitions()
 			if err = nil; r.MayCreate != nil {
 				err = r.MayCreate(in.Topic)
 			}
@@ -47,6 +53,9 @@ func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, 
 		}
 		if err != nil {
 			return nil, err
+		}
+		if partitions += len(groupByPartition(&t, in.Records, t.PartitionOf(keyless))); partitions > core.MaxOutboxPartitions {
+			return nil, errTooManyPartitions
 		}
 		topics[i] = t
 	}
@@ -62,11 +71,13 @@ func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, 
 			}
 		}
 		if batches = s.encode(batches, t, in.Records, keyless); len(batches) > core.MaxOutboxPartitions {
-			return nil, fmt.Errorf("a transaction can write to at most %d partitions: %w", core.MaxOutboxPartitions, topology.ErrTooLarge)
+			return nil, errTooManyPartitions
 		}
 	}
 	return batches, nil
 }
+
+var errTooManyPartitions = fmt.Errorf("a transaction can write to at most %d partitions: %w", core.MaxOutboxPartitions, topology.ErrTooLarge)
 
 // check validates records for t, which may be a placeholder. It refreshes t if it lacks a partition.
 func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.OutboxRecord) error {
@@ -85,33 +96,50 @@ func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.Out
 		var err error
 		switch ms := r.Timestamp; {
 		case r.Bytes() > limit:
-			return fmt.Errorf("record %d of topic %s: %w", i, t.Name, core.RecordTooLarge(r.Bytes(), limit))
+			return fmt.Errorf("record %d of the request, for topic %s: %w", r.Number, t.Name, core.RecordTooLarge(r.Bytes(), limit))
 		case r.Key == nil && t.Config.Compacts():
 			err = recordbatch.ErrNullKey
-		case t.ID != uuid.Nil && int(r.Partition) >= t.Partitions:
+		case int(r.Partition) >= t.Partitions:
 			err = fmt.Errorf("partition %d: must be 0 to %d", r.Partition, t.Partitions-1)
 		case ms != core.NoTimestamp && (ms < lowest || ms > highest):
 			err = fmt.Errorf("timestamp %d: outside the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms", ms)
 		}
 		if err != nil {
-			return core.Invalid("record %d of topic %s: %w", i, t.Name, err)
+			return core.Invalid("record %d of the request, for topic %s: %w", r.Number, t.Name, err)
 		}
 	}
 	return nil
 }
 
-// encode appends the batches of t in partition order.
-func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []core.OutboxRecord, keyless token.Token) []core.SealedBatch {
+// keylessPartition returns a partition with a near leader under keyless-routing=zone, and otherwise
+// that of fallback. A repetition may get another one, because the coordinator deduplicates it.
+func (c *Coalescer) keylessPartition(t *topology.Topic, fallback token.Token) topology.Partition {
+	if c.cfg.Near != nil {
+		if p, err := c.nextPartition(&stickyPartition{last: -1}, t, true); err == nil {
+			return p
+		}
+	}
+	return t.PartitionOf(fallback)
+}
+
+// groupByPartition returns the indexes of each partition's records.
+func groupByPartition(t *topology.Topic, records []core.OutboxRecord, keyless topology.Partition) map[topology.Partition][]int {
 	byPartition := map[topology.Partition][]int{}
 	for i := range records {
 		p := records[i].Partition
 		if key := records[i].Key; p < 0 && key != nil {
 			p = t.PartitionOfKey(key)
 		} else if p < 0 {
-			p = t.PartitionOf(keyless)
+			p = keyless
 		}
 		byPartition[p] = append(byPartition[p], i)
 	}
+	return byPartition
+}
+
+// encode appends the batches of t in partition order.
+func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []core.OutboxRecord, keyless token.Token) []core.SealedBatch {
+	byPartition := groupByPartition(t, records, s.p.cfg.Coalescer.keylessPartition(t, keyless))
 	now := s.p.cfg.Coalescer.now()
 	b := newBuilder()
 	defer freeBuilder(b)

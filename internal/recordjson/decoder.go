@@ -137,6 +137,9 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 			}
 			return s.elements(func() error { return d.object(emit, true) })
 		default:
+			if d.routed {
+				return fmt.Errorf("unknown field %.50q; expected topic, partition, key, value, text, headers or timestamp", name)
+			}
 			return fmt.Errorf("unknown field %.50q; expected key, value, text, headers or timestamp", name)
 		}
 		if err != nil {

@@ -44,6 +44,9 @@ func (c *Catalogue) Renew(ctx context.Context, t *topology.Topic) (topology.Topi
 	return topology.Topic{}, err
 }
 
+// DefaultPartitions returns the partition count of a topic that Ensure would create now.
+func (c *Catalogue) DefaultPartitions() int { return c.cfg.defaultPartitions() }
+
 // Ensure finds a topic or, with AutoCreate, creates it with the defaults (T2). It asks the name's
 // leader first, so concurrent calls create one topic. It returns topology.ErrInvalid for an invalid
 // name, ErrUnknownTopic without AutoCreate, or the errors of Create.

@@ -90,6 +90,13 @@ func (r *request) readTransaction(hr *http.Request) (*core.OutboxRequest, error)
 	if err != nil {
 		return nil, core.Invalid("query: %w", err)
 	}
+	// Ignoring a parameter, such as expectedOffset or a misspelled ack, would commit something else.
+	for name := range query {
+		if name != "consumerId" && name != "ack" {
+			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId and ack; "+
+				"each record has its own topic, partition, key and timestamp", name)
+		}
+	}
 	// A value that is missing or empty, as from an unset shell variable, must not drop the acknowledgement.
 	consumers, polls := query["consumerId"], query["ack"]
 	if len(consumers) != len(polls) || len(polls) > 1 {
@@ -113,6 +120,9 @@ func (r *request) readTransaction(hr *http.Request) (*core.OutboxRequest, error)
 	r.kind = bodyRecords
 	if err := r.readRecordHeaders(hr.Header); err != nil {
 		return nil, err
+	}
+	if r.key != nil {
+		return nil, core.Invalid("ce-partitionkey: each record of a transaction has its own key")
 	}
 	err = r.setIdempotencyKey(hr.Header["Idempotency-Key"])
 	in.IdempotencyKey = r.IdempotencyKey
@@ -158,7 +168,7 @@ func (p *Handler) decodeTransaction(req *request, in *core.OutboxRequest) error 
 			i, index[topic] = len(in.Topics), len(in.Topics)
 			in.Topics = append(in.Topics, core.OutboxRecords{Topic: topic})
 		}
-		in.Topics[i].Records = append(in.Topics[i].Records, core.OutboxRecord{Record: rec, Partition: topology.Partition(partition)})
+		in.Topics[i].Records = append(in.Topics[i].Records, core.OutboxRecord{Record: rec, Partition: topology.Partition(partition), Number: int32(req.decoded)})
 		return nil
 	})
 	if err == nil || errors.Is(err, topology.ErrTooLarge) || errors.Is(err, topology.ErrBusy) || errors.Is(err, topology.ErrInvalid) {
