@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -144,6 +145,10 @@ type response struct {
 // do sends r to the current broker and fails over to the others. It returns *Error for a status
 // other than 2xx and *ConnError if no broker responded.
 func (c *Client) do(ctx context.Context, r request) (*response, error) {
+	// The broker drops an empty path segment, which would select another route.
+	if path, _, _ := strings.Cut(r.path, "?"); path != "/" && strings.Contains(path+"/", "//") {
+		return nil, errors.New("the name must not be empty")
+	}
 	var last error
 	first, n := c.current.Load(), int64(len(c.cfg.URLs))
 	for i := range n {

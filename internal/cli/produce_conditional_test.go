@@ -80,6 +80,9 @@ func TestConditionalAppend(t *testing.T) {
 	if r := run(t, b, "1\n{\n", "produce", "one", "--expected-offset", "2", "--ndjson"); r.code == 0 {
 		t.Errorf("with an invalid line: %+v", r)
 	}
+	if r := run(t, b, "", "produce", "one", "--expected-offset", "77"); r.code == 0 || !strings.Contains(r.err, "no records") {
+		t.Errorf("without input: %+v", r)
+	}
 	mustRun(t, b, "b\nc\n", "produce", "one", "--expected-offset", "2")
 	equal(t, "stored", values(b, "one"), []string{"a\xff", "<null>", "b", "c"})
 }

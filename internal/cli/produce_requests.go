@@ -78,6 +78,9 @@ func (p *producer) sendConditional(ctx context.Context, lines <-chan []inputReco
 			if err := cmp.Or(<-done, ctx.Err()); err != nil {
 				return err
 			}
+			if b.count == 0 {
+				return errors.New("the input has no records, so --expected-offset cannot be checked")
+			}
 			return p.send(ctx, b)
 		}
 	}

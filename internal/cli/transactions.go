@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
@@ -43,8 +44,8 @@ func (a *app) transactionsListCommand() *cobra.Command {
 
 // printableID quotes an id that a terminal would not show as it is. Kafka accepts any string.
 func printableID(id string) string {
-	if quoted := strconv.Quote(id); quoted[1:len(quoted)-1] != id {
-		return quoted
+	if !utf8.ValidString(id) || strings.HasPrefix(id, `"`) || strings.ContainsFunc(id, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(id)
 	}
 	return id
 }

@@ -31,4 +31,12 @@ func TestTransactions(t *testing.T) {
 	want(0, "aborted", "abort", odd)
 	nodetest.Await(t, "the markers", func() bool { return strings.Count(mustRun(t, b, "", "txn", "ls"), "\n") == 1 })
 	want(0, `billing-0 +CompleteAbort +- `, "list", "--all")
+
+	for _, id := range []string{"/", ".", "..", "a/b", "%2F", "//"} {
+		b.Begin(id, "orders")
+		want(0, `^Id +`+regexp.QuoteMeta(id)+`\n`, "describe", id)
+		want(0, "aborted", "abort", id)
+	}
+	want(1, "must not be empty", "describe", "")
+	want(1, "must not be empty", "abort", "")
 }

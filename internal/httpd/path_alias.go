@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -20,9 +21,26 @@ func (r *Router) serveAlias(w http.ResponseWriter, req *http.Request) {
 		if canonical, ok := respell(escaped, path); ok && canonical != escaped {
 			r.serveAs(w, req, canonical)
 			return
+		} else if ok {
+			r.routes[path].serveUnmatched(w, req)
+			return
 		}
 	}
 	Refuse(w, http.StatusNotFound, fmt.Sprintf("404 page not found: this port does not serve %.200q; GET /v1/openapi.yaml on the client port (9250) lists the endpoints", req.URL.Path))
+}
+
+// serveUnmatched serves a request that fits t although http.ServeMux did not match it. That happens
+// to the name "/": ServeMux takes the segment %2F for a trailing slash.
+func (t *route) serveUnmatched(w http.ResponseWriter, req *http.Request) {
+	segments := strings.Split(req.URL.EscapedPath(), "/")
+	for i, want := range strings.Split(t.path, "/") {
+		if strings.HasPrefix(want, "{") {
+			value, _ := url.PathUnescape(segments[i]) // EscapedPath is always valid
+			req.SetPathValue(strings.Trim(want, "{.}"), value)
+		}
+	}
+	req.Pattern = t.path
+	t.ServeHTTP(w, req)
 }
 
 // respell returns path with the fixed segments of pattern, if they differ only in spelling.
