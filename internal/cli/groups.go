@@ -85,11 +85,7 @@ func (a *app) describeGroup(group topology.GroupDetail) error {
 	}
 	if len(group.Members) > 0 {
 		fmt.Fprintln(out)
-		t := newTable("MEMBER", ">PARTITIONS", "TOPICS", ">IDLE")
-		for _, m := range group.Members {
-			t.row(m.ID, strconv.Itoa(m.Partitions), strings.Join(m.Topics, ","), a.ago(m.LastSeen))
-		}
-		if err := t.write(out); err != nil {
+		if err := a.memberTable(group).write(out); err != nil {
 			return err
 		}
 	}
@@ -106,6 +102,26 @@ func (a *app) describeGroup(group topology.GroupDetail) error {
 	}
 	defer a.warnStuckLetters(group)
 	return out.Flush()
+}
+
+func (a *app) memberTable(group topology.GroupDetail) *table {
+	columns := []string{"MEMBER", ">PARTITIONS", "TOPICS", ">IDLE"}
+	if group.Kafka != nil {
+		columns = append(columns, "PROTOCOL", "INSTANCE", "PATTERN", "NOTE")
+	}
+	t := newTable(columns...)
+	for _, m := range group.Members {
+		note := ""
+		if m.Away {
+			note = "stopped"
+		}
+		cells := []string{
+			m.ID, strconv.Itoa(m.Partitions), strings.Join(m.Topics, ","), a.ago(m.LastSeen),
+			m.Protocol, printableID(m.InstanceID), printableID(m.Pattern), note,
+		}
+		t.row(cells[:len(columns)]...)
+	}
+	return t
 }
 
 // warnStuckLetters reports the dead letters that the brokers have failed to write.

@@ -156,9 +156,17 @@ func (g Progress) detail() topology.GroupDetail {
 	}
 	for _, m := range g.Members {
 		topics, _ := classic.Subscription(g.ProtocolType, m.Metadata)
-		d.Members = append(d.Members, topology.GroupMember{
+		member := topology.GroupMember{
 			ID: m.MemberID, Topics: sortedSet(topics), Registered: m.Joined.UTC(), LastSeen: m.LastSeen.UTC(), Partitions: owned[m.MemberID],
-		})
+			Protocol: string(core.ClassicGroup), InstanceID: m.InstanceID,
+		}
+		if c := m.Consumer; c != nil {
+			member.Pattern, member.Away = c.Regex, c.Epoch == core.LeaveTemporarily
+			if !c.Classic {
+				member.Protocol = string(core.ConsumerGroup)
+			}
+		}
+		d.Members = append(d.Members, member)
 	}
 	slices.SortFunc(d.Members, func(a, b topology.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
 	return d

@@ -72,7 +72,7 @@ func (n *node) registerLag(r *httpd.Router) {
 			"class-name": "skein", "servers": n.members.Cluster().Hosts, "offset-refresh": int(n.cfg.LagRefresh.Seconds()),
 		}}},
 	}).Register(r)
-	web.RegisterGroup(r, view)
+	web.RegisterGroup(r, listedLagView{view})
 }
 
 // allLed reports whether every range has a live leader, so that every committed offset is reported.
@@ -216,28 +216,56 @@ func (v lagView) GroupsOf(ctx context.Context, topic string) []string {
 func (v lagView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
 	g, ok := v.n.lag.Group(ctx, group)
 	g = v.withoutHiddenTopics(ctx, g)
-	v.setUncommittedEnds(ctx, g.Partitions)
+	v.completeEnds(ctx, group, g.Partitions)
 	return g, ok
 }
 
-// setUncommittedEnds looks up the end of partitions without a commit, which are not sampled.
-func (v lagView) setUncommittedEnds(ctx context.Context, partitions []lag.PartitionStatus) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	var topic string
-	var ends []int64
-	for i, p := range partitions { // sorted by topic
-		if _, ok := p.Committed(); ok {
-			continue
-		}
-		if p.Topic != topic {
-			topic = p.Topic
-			ends, _ = v.TopicEnds(ctx, topic)
-		}
-		if int(p.Partition) < len(ends) {
-			partitions[i].LogEnd = max(p.LogEnd, ends[p.Partition])
+// completeEnds takes from the group's description the ends that samples lack: those of partitions
+// without a commit, and those after the markers and aborted records that the group has committed.
+func (v lagView) completeEnds(ctx context.Context, group string, partitions []lag.PartitionStatus) {
+	type key struct {
+		topic     string
+		partition int32
+	}
+	incomplete := map[key]*lag.PartitionStatus{}
+	for i, p := range partitions {
+		if last, ok := p.Committed(); !ok || last.Offset > p.LogEnd {
+			incomplete[key{p.Topic, p.Partition}] = &partitions[i]
 		}
 	}
+	if len(incomplete) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	detail, _ := v.n.groupAdmin().Group(ctx, group)
+	for _, described := range detail.Partitions {
+		if p := incomplete[key{described.Topic, int32(described.Partition)}]; p != nil {
+			p.LogEnd = max(p.LogEnd, int64(described.End))
+		}
+	}
+}
+
+// listedLagView also reports the groups without commits, which Burrow's API treats as unknown.
+type listedLagView struct{ lagView }
+
+func (v listedLagView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
+	if g, ok := v.lagView.Group(ctx, group); ok {
+		return g, true
+	}
+	detail, ok := v.n.groupAdmin().Group(ctx, group)
+	g := lag.GroupStatus{Cluster: v.n.cfg.LagCluster, Group: group, Members: len(detail.Members), Partitions: []lag.PartitionStatus{}}
+	for _, p := range detail.Partitions {
+		ok = ok && p.Committed == nil // otherwise the monitor has missed the group, and its status is unknown
+		g.Partitions = append(g.Partitions, lag.PartitionStatus{
+			Topic: p.Topic, Partition: int32(p.Partition), Status: lag.OK, Member: p.Owner,
+			LogStart: int64(p.Start), LogEnd: int64(p.End), Lag: p.Lag, Window: []lag.Slot{},
+		})
+	}
+	lag.Summarize(&g, false)
+	g = v.withoutHiddenTopics(ctx, g)
+	g.Cause = "no committed offsets yet"
+	return g, ok
 }
 
 func (v lagView) Sampled(ctx context.Context, groups []string) (list []lag.GroupStatus) {

@@ -36,6 +36,12 @@ type GroupMember struct {
 	Registered time.Time `json:"registered"` // its first registration that still holds
 	LastSeen   time.Time `json:"lastSeen"`   // its last request
 	Partitions int       `json:"partitions"` // that it owns, over all topics
+
+	// The remaining fields describe members of Kafka groups.
+	Protocol   string `json:"protocol,omitempty"`   // "classic" or "consumer" (KIP-848)
+	InstanceID string `json:"instanceId,omitempty"` // of a static member
+	Pattern    string `json:"pattern,omitempty"`    // of a subscription that the broker resolves
+	Away       bool   `json:"away,omitempty"`       // it has stopped, but keeps its partitions until its session expires
 }
 
 // GroupPartition is where a group stands on a partition.

@@ -276,13 +276,19 @@ func (l *txnLog) checkLag(b *harness.Broker, group string) {
 	l.t.Helper()
 	var detail topology.GroupDetail
 	var list struct{ Groups []topology.GroupSummary }
-	var monitor struct{ Lag int64 }
+	var monitor struct {
+		Lag        int64
+		Partitions []struct{ LogEnd topology.Offset }
+	}
 	b.MustJSON(l.t, &detail, "GET", harness.AdminPort, "/v1/groups/"+group, "")
 	b.MustJSON(l.t, &list, "GET", harness.AdminPort, "/v1/groups", "")
 	b.MustJSON(l.t, &monitor, "GET", harness.AdminPort, "/v1/groups/"+group+"/lag", "")
 	summary := list.Groups[slices.IndexFunc(list.Groups, func(g topology.GroupSummary) bool { return g.Name == group })]
 	if p := detail.Partitions[0]; p.Lag != 0 || p.End != *p.Committed || summary.Lag != 0 || monitor.Lag != 0 {
 		l.t.Errorf("group %s is at %d of %d, with lag %d, listed lag %d and monitored lag %d", group, *p.Committed, p.End, p.Lag, summary.Lag, monitor.Lag)
+	}
+	if described, monitored := detail.Partitions[0].End, monitor.Partitions[0].LogEnd; described != monitored {
+		l.t.Errorf("group %s has the described end %d, but the monitored end %d", group, described, monitored)
 	}
 }
 
@@ -315,6 +321,10 @@ func TestReadPathsHonorTransactions(t *testing.T) {
 	var offsets kadm.Offsets
 	offsets.AddOffset("t", 0, last.Offset+1, -1)
 	must(0, kadm.NewClient(l.direct).CommitAllOffsets(t.Context(), "idle-kafka", offsets))(t)
+	var past kadm.Offsets // this one has also read the trailing markers
+	past.AddOffset("t", 0, l.end, -1)
+	must(0, kadm.NewClient(l.direct).CommitAllOffsets(t.Context(), "past", past))(t)
+	l.checkLag(b, "past")
 	checkLag := func() {
 		for _, group := range []string{"idle", "idle-kafka"} {
 			l.checkLag(b, group)

@@ -183,7 +183,9 @@ func TestOpenTransactionsAreListed(t *testing.T) {
 	v := visit(t, b)
 	v.want("GET /ui/transactions", 200, "No open transactions")
 	b.Begin("billing-0", "t")
-	v.want("GET /ui/transactions", 200, "billing-0")
+	if page := v.want("GET /ui/transactions", 200, "billing-0"); strings.Count(page, "<h1>") != 1 {
+		t.Errorf("want one heading in\n%s", page)
+	}
 }
 
 func TestFormsAndErrors(t *testing.T) {
