@@ -272,6 +272,7 @@ paths:
       description: |
         Either all records are written and the poll is acknowledged, or nothing happens. Needs feature level 4.
         Records follow the rules of a produce request, and those without a key go to one partition of their topic.
+        Any query parameter other than consumerId and ack gets 400.
 
         After 200 or 202 the transaction is committed. After any 4xx status, 503 or 507, this request had no
         effect. After 500 or 504 the outcome is unknown: repeat the request at any broker, which is safe if it
@@ -3075,6 +3076,10 @@ components:
         registered: { $ref: "#/components/schemas/Time" }
         lastSeen: { $ref: "#/components/schemas/Time" }
         partitions: { type: integer, minimum: 0, description: Number of assigned partitions. }
+        protocol: { type: string, enum: [classic, consumer], description: The group protocol of a Kafka member. }
+        instanceId: { type: string, description: The `group.instance.id` of a static Kafka member. }
+        pattern: { type: string, description: The subscription pattern of a member of the consumer protocol. }
+        away: { type: boolean, description: "A static member of the consumer protocol has stopped, and keeps its partitions until its session expires." }
       additionalProperties: false
     GroupPartition:
       type: object
