@@ -9,6 +9,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from . import kafka_wire
 from .clock import now
 from .history import EVENTS, TRIMMED, Log, Record
+from .ledger import KAFKA_TELLERS, LOGS, PARTITIONS
 from .readers import receive
 from .workload import KAFKA_CONFIG, Workload
 
@@ -57,6 +58,10 @@ def check_committed_offsets(w: Workload, host: str) -> None:
     before = w.history.snapshot()
     for log, offset in kafka_wire.committed_offsets(host, KAFKA_GROUP, w.logs(EVENTS)).items():
         w.history.check_floor(before, KAFKA_GROUP, log, max(offset, 0), f"OffsetFetch at {host}")
+    # A transaction's offsets may apply after its commit returns, so only responses set this floor.
+    for log, offset in kafka_wire.committed_offsets(host, KAFKA_TELLERS, LOGS[:PARTITIONS]).items():
+        w.history.check_floor(before, KAFKA_TELLERS, log, max(offset, 0), f"OffsetFetch at {host}")
+        w.history.raise_floor(KAFKA_TELLERS, log, offset)
 
 
 def http_poll(w: Workload, consumer: str) -> None:

@@ -105,10 +105,12 @@ def kafka_teller(w: Workload, name: str) -> None:
         consumer.subscribe([ORDERS], on_revoke=revoked)
         leave = now() + random.uniform(20, 60)
         while w.running and now() < leave:
-            book_at = now() + 0.3
+            book_at, before = now() + 0.3, w.history.snapshot()
             while now() < book_at:
                 if received := _receive(w, consumer, "orders (Kafka)"):
                     log, offset, order = received
+                    source = f"delivered to {name} with {protocol}"
+                    w.history.check_floor(before, KAFKA_TELLERS, log, offset, source)
                     held.setdefault(log.partition, []).append((offset, order))
             if not held:
                 continue
