@@ -55,6 +55,13 @@ func (s *suite) testDefaults(t *testing.T) {
 	parallel(t, "confluent-kafka", func(t *testing.T) {
 		test(t, python(t, "testdata/confluent.py"), "crc32", codecs)
 	})
+	parallel(t, "confluent-kafka with an unstable offset", func(t *testing.T) {
+		s.broker.CreateTopic(t, "unstable", 2, "")
+		script := client(python(t, "testdata/unstable_offset.py"))
+		if got := output(t, script.command(t, nil, s.addr, "unstable")); got != "9\n" {
+			t.Errorf("the consumer started at %q, want offset 9", got)
+		}
+	})
 	parallel(t, "kafkajs", func(t *testing.T) {
 		test(t, node(t, "testdata/kafkajs.mjs"), "murmur2", codecs[:2])
 	})

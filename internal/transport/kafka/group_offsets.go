@@ -126,6 +126,9 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.Offse
 	for topic, run := range offsetsByTopic(offsets) {
 		out := kmsg.OffsetFetchResponseGroupTopic{Topic: topic}
 		for _, o := range run {
+			if errors.Is(o.Err, core.ErrUnstableOffset) && c.librdkafkaSince(1, 6) {
+				o.Offset = librdkafkaStoredOffset
+			}
 			out.Partitions = append(out.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{
 				Partition: int32(o.Partition), Offset: int64(o.Offset), LeaderEpoch: o.LeaderEpoch, Metadata: &o.Metadata,
 				ErrorCode: cmp.Or(resp.ErrorCode, groupOffsetErrors.code(o.Err)),

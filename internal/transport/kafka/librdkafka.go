@@ -20,6 +20,12 @@ func (s *session) librdkafkaSince(major, minor int) bool {
 	return hasMajor > major || hasMajor == major && hasMinor >= minor
 }
 
+// librdkafkaStoredOffset is RD_KAFKA_OFFSET_STORED, which replaces -1 beside UNSTABLE_OFFSET_COMMIT. If
+// the assignment changes while librdkafka retries that error, it starts from the offset in the
+// response. With -1 it applies auto.offset.reset, and so repeats or skips records. With this value
+// it asks again.
+const librdkafkaStoredOffset = -1000
+
 // losesCoordinator reports whether the client can hang in send_offsets_to_transaction, whatever its
 // timeout (https://github.com/confluentinc/librdkafka/issues/5511).
 //
