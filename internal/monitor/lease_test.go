@@ -160,7 +160,7 @@ func TestLeaseIsHandedOver(t *testing.T) {
 		stop1 := start(1, plainLink(topic))
 		first := <-began
 		stop2 := start(2, second)
-		time.Sleep(time.Hour)
+		time.Sleep(time.Hour + time.Second) // between two renewals: an interrupted one delays the handover
 		if first.held.Err() != nil {
 			t.Error("a lease is lost without a reason")
 		}
