@@ -25,6 +25,7 @@ type parkedPolls struct {
 // parkedPoll is one long poll at a peer.
 type parkedPoll struct {
 	key    string // see parkKey
+	began  time.Time
 	cancel context.CancelFunc
 	done   chan struct{} // closed when result and err are set
 	sent   atomic.Bool   // the request has been written
@@ -39,6 +40,10 @@ type parkedPoll struct {
 
 // parkTimeout is how long a parked poll waits to be resumed.
 const parkTimeout = 250 * time.Millisecond
+
+// maxResumeAge is the age up to which a poll can be resumed. After a pause of this broker, its
+// response may have waited unread while another member took the partitions and committed them.
+const maxResumeAge = time.Second
 
 // parkKey returns the parameters that must match for q to resume a parked poll.
 func parkKey(peer topology.Ordinal, q *pollQuery) string {
@@ -125,14 +130,14 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if p := st.byPeer[peer]; p != nil {
-		if p.key == key && !p.waited && p.expiry.Stop() {
+		if p.key == key && !p.waited && time.Since(p.began) < maxResumeAge && p.expiry.Stop() {
 			p.waited, p.expiry = true, nil
 			return p, true
 		}
 		p.cancel() // the new poll also supersedes it at the peer
 	}
 	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.owner, Origin: from}))
-	p = &parkedPoll{key: key, cancel: cancel, done: make(chan struct{}), waited: true}
+	p = &parkedPoll{key: key, began: time.Now(), cancel: cancel, done: make(chan struct{}), waited: true}
 	if st.byPeer == nil {
 		st.byPeer = map[topology.Ordinal]*parkedPoll{}
 	}

@@ -64,6 +64,35 @@ func TestPollsAtTheTailStay(t *testing.T) {
 	})
 }
 
+// The response to an old poll may be as old, so a new request must not receive it.
+func TestOldPollIsNotResumed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.create("t", 3)
+		r.brokers[0].register("c", "g", earliest, "t")
+		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var previous *parkedPoll
+		ack := "ack=none"
+		for i := range 2 {
+			done := make(chan reply)
+			go func() { done <- r.brokers[0].poll("c", "wait=5s", ack) }()
+			time.Sleep(maxResumeAge)
+			ses.parked.mu.Lock()
+			current := ses.parked.byPeer[2]
+			ses.parked.mu.Unlock()
+			if current == nil || current == previous {
+				t.Errorf("poll %d did not send a new request to the idle broker", i)
+			}
+			previous = current
+			r.brokers[1].produce(topic, 1, strconv.Itoa(i))
+			ack = "ack=" + (<-done).header.Get(pollIDHeader)
+		}
+	})
+}
+
 // A poll of another broker that comes late, behind a newer one, does not give back what that has delivered.
 func TestDelayedPollOfAnotherBroker(t *testing.T) {
 	r := newTestCluster(t)
