@@ -200,7 +200,8 @@ func (a *app) clear() {
 	}
 }
 
-// describeEach shows what get tells of each name: as JSON, or by text with an empty line between two. kind is a noun such as "topic".
+// describeEach prints the result of get for each name, as JSON or as text separated by empty lines.
+// kind is a noun such as "topic".
 func describeEach[T any](a *app, kind string, names []string, asJSON bool, get func(name string) (T, json.RawMessage, error), text func(T) error) error {
 	for i, name := range names {
 		v, raw, err := get(name)
