@@ -78,7 +78,10 @@ func run(m *testing.M) int {
 		return 1
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- server.Wait() }()
+	go func() {
+		ended <- server.Wait()
+		close(ended) // both the wait for startup and the cleanup receive
+	}()
 	defer func() {
 		_ = syscall.Kill(-server.Process.Pid, syscall.SIGKILL)
 		<-ended
@@ -91,28 +94,19 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// freePorts finds a port that is free together with the next two.
+// freePorts returns the first of three consecutive free ports. They lie below the ephemeral range,
+// so that no outgoing connection takes one while Kafka starts.
 func freePorts() (int, error) {
-	for range 100 {
-		one, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return 0, err
-		}
-		port := one.Addr().(*net.TCPAddr).Port
-		two, err2 := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+1)))
-		three, err3 := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+2)))
-		one.Close()
-		if err2 == nil {
-			two.Close()
-		}
-		if err3 == nil {
-			three.Close()
-		}
-		if err2 == nil && err3 == nil {
+	free := func(port int) bool {
+		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+		return err == nil && l.Close() == nil
+	}
+	for port := 21000; port < 21300; port += 3 {
+		if free(port) && free(port+1) && free(port+2) {
 			return port, nil
 		}
 	}
-	return 0, errors.New("no three free ports side by side")
+	return 0, errors.New("no three consecutive free ports")
 }
 
 // answers waits until Kafka does, or has ended.

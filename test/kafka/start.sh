@@ -16,8 +16,8 @@ classpath="${SKEIN_KAFKA_CLASSPATH:-$dir/classpath}"
 
 key=(-keystore "$dir/key.p12" -storepass secret -alias kafka)
 if [ ! -s "$dir/cert.pem" ]; then
-  keytool -genkeypair "${key[@]}" -keyalg EC -dname CN=kafka -ext san=ip:127.0.0.1 -validity 30 2>"$dir/keytool.log"
-  keytool -exportcert "${key[@]}" -rfc -file "$dir/cert.pem" 2>>"$dir/keytool.log"
+  keytool -genkeypair "${key[@]}" -keyalg EC -dname CN=kafka -ext san=ip:127.0.0.1 -validity 30
+  keytool -exportcert "${key[@]}" -rfc -file "$dir/cert.pem"
 fi
 
 login=org.apache.kafka.common.security
@@ -53,8 +53,8 @@ PROPERTIES
 
 options=(-Xmx768m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$(cat "$classpath")")
 if [ ! -e "$dir/data/meta.properties" ]; then
-  id="$(head -c 16 /dev/urandom | base64 | tr '+/' '-_' | cut -c1-22)"
-  java "${options[@]}" kafka.tools.StorageTool format --cluster-id "$id" --config "$dir/server.properties" \
-    --add-scram 'SCRAM-SHA-256=[name=monitor,password=hush]' --add-scram 'SCRAM-SHA-512=[name=monitor,password=hush]' >"$dir/format.log" 2>&1
+  java "${options[@]}" kafka.tools.StorageTool format --cluster-id lagMonitorTestAAAAAAAA --config "$dir/server.properties" \
+    --add-scram 'SCRAM-SHA-256=[name=monitor,password=hush]' --add-scram 'SCRAM-SHA-512=[name=monitor,password=hush]' >"$dir/format.log" 2>&1 ||
+    { cat "$dir/format.log" >&2; exit 1; }
 fi
 exec java "${options[@]}" kafka.Kafka "$dir/server.properties" >"$dir/kafka.log" 2>&1
