@@ -10,6 +10,7 @@ type Broker struct {
 	Groups   Groups
 	Offsets  Offsets
 	Metadata Metadata
+	Schemas  Schemas
 
 	KafkaGroups  KafkaGroups
 	Transactions Transactions

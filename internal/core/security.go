@@ -77,8 +77,9 @@ const (
 	ResourceTopic   ResourceType = "topic"
 	ResourceGroup   ResourceType = "group"
 	ResourceCluster ResourceType = "cluster"
-	// ResourceTransactionalID needs feature level 4.
+	// These need feature level 4. A subject is a sequence of versions in the schema registry.
 	ResourceTransactionalID ResourceType = "transactional-id"
+	ResourceSubject         ResourceType = "subject"
 )
 
 // Operation is an action on a resource, as in Kafka.

@@ -1,0 +1,131 @@
+package core
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Schemas lists the contents of the schema registry, whether it is built in or external.
+type Schemas interface {
+	// ListSchemas returns the latest version of each subject, sorted by subject.
+	ListSchemas(ctx context.Context, c Caller) ([]SchemaVersion, error)
+	DescribeSubject(ctx context.Context, c Caller, subject string) (SubjectInfo, error)
+}
+
+// LatestVersion stands for the highest version of a subject.
+const LatestVersion = -1
+
+// Schema is the source of a schema.
+type Schema struct {
+	Type       string            `json:"schemaType"` // AVRO, PROTOBUF or JSON
+	Text       string            `json:"schema"`
+	References []SchemaReference `json:"references,omitempty"`
+}
+
+// Equal reports whether s and other are spelled the same.
+func (s Schema) Equal(other Schema) bool {
+	return s.Type == other.Type && s.Text == other.Text && slices.Equal(s.References, other.References)
+}
+
+// SchemaReference binds a name that a schema imports to a version of a subject.
+type SchemaReference struct {
+	Name    string `json:"name"`
+	Subject string `json:"subject"`
+	Version int32  `json:"version"`
+}
+
+// SchemaVersion is one version of a subject. Versions with the same ID have the same schema.
+type SchemaVersion struct {
+	Subject string `json:"subject"`
+	Version int32  `json:"version"`
+	ID      int32  `json:"id"`
+	Schema
+	// Deleted marks a soft deletion, after which the ID still resolves.
+	Deleted bool `json:"deleted,omitempty"`
+	// Identity is equal for equivalent schemas. It is empty in an external registry.
+	Identity string `json:"identity,omitempty"`
+	Owner    string `json:"owner,omitempty"` // the principal whose share of the registry it uses
+}
+
+// SubjectInfo describes a subject.
+type SubjectInfo struct {
+	Compatibility string          // the level in effect
+	Versions      []SchemaVersion // ascending, without deleted ones
+}
+
+// SubjectSettings are the settings of a subject, or the registry's defaults. Empty ones are inherited.
+type SubjectSettings struct {
+	Compatibility string `json:"compatibility,omitempty"`
+	Normalize     *bool  `json:"normalize,omitempty"`
+	Mode          string `json:"mode,omitempty"`
+	Owner         string `json:"owner,omitempty"`
+}
+
+// SchemaSet is the contents of a registry, or a part of them.
+type SchemaSet struct {
+	Versions []SchemaVersion            `json:"versions,omitempty"`
+	Settings map[string]SubjectSettings `json:"settings,omitempty"` // by subject; "" has the defaults
+	LastID   int32                      `json:"lastId,omitempty"`   // the highest ID ever assigned
+}
+
+// IsZero reports whether s is empty.
+func (s SchemaSet) IsZero() bool { return len(s.Versions)+len(s.Settings) == 0 && s.LastID == 0 }
+
+// SchemaCode is an error code of Confluent's Schema Registry API.
+type SchemaCode int
+
+// Schema error codes.
+const (
+	SubjectNotFound       SchemaCode = 40401
+	VersionNotFound       SchemaCode = 40402
+	SchemaNotFound        SchemaCode = 40403
+	SubjectSoftDeleted    SchemaCode = 40404
+	SubjectNotSoftDeleted SchemaCode = 40405
+	VersionSoftDeleted    SchemaCode = 40406
+	VersionNotSoftDeleted SchemaCode = 40407
+	SubjectHasNoConfig    SchemaCode = 40408
+	SubjectHasNoMode      SchemaCode = 40409
+	IncompatibleSchema    SchemaCode = 409
+	InvalidSchema         SchemaCode = 42201
+	InvalidVersion        SchemaCode = 42202
+	InvalidCompatibility  SchemaCode = 42203
+	InvalidMode           SchemaCode = 42204
+	OperationNotPermitted SchemaCode = 42205
+	ReferenceExists       SchemaCode = 42206
+	InvalidSubject        SchemaCode = 42208
+	SchemaTooLarge        SchemaCode = 42209
+)
+
+// Errorf returns a *SchemaError.
+func (c SchemaCode) Errorf(format string, args ...any) error {
+	return &SchemaError{c, fmt.Sprintf(format, args...)}
+}
+
+// Status returns the HTTP status, which is the code's first three digits.
+func (c SchemaCode) Status() int {
+	if c < 1000 {
+		return int(c)
+	}
+	return int(c / 100)
+}
+
+// SchemaError is a registry's rejection. It matches topology.ErrNotFound, ErrConflict or ErrInvalid.
+type SchemaError struct {
+	Code    SchemaCode `json:"error_code"`
+	Message string     `json:"message"`
+}
+
+func (e *SchemaError) Error() string { return e.Message }
+
+func (e *SchemaError) Unwrap() error {
+	switch e.Code.Status() {
+	case 404:
+		return topology.ErrNotFound
+	case 409:
+		return topology.ErrConflict
+	}
+	return topology.ErrInvalid
+}
