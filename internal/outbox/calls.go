@@ -126,7 +126,7 @@ func (r rejected) Unwrap() []error { return r.kinds }
 
 func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, error) {
 	submitted := false
-	result, err := statelog.Request(ctx, s.driver.ShardOf(sub.Key), time.Time{}, func(m *redo.Machine, reply journal.Reply[core.OutboxResult]) {
+	result, err := statelog.Decide(ctx, s.driver.ShardOf(sub.Key), time.Time{}, func(m *redo.Machine, reply journal.Reply[core.OutboxResult]) {
 		if submitted = true; sub.RepeatOnly {
 			m.Repeat(time.Now(), sub.Key, sub.Digest, reply)
 		} else {

@@ -44,7 +44,7 @@ type Machine interface {
 	Close(err error)
 }
 
-// Config holds the dependencies of a Driver. All but Logger are required.
+// Config holds the dependencies of a Driver. All but Gate and Logger are required.
 type Config struct {
 	Self     topology.Ordinal
 	Cluster  Cluster
@@ -53,6 +53,7 @@ type Config struct {
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
 	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	FeatureLevel func() topology.FeatureLevel
+	Gate         *Gate // see Decide
 	Logger       zerolog.Logger
 }
 

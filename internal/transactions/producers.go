@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
@@ -121,13 +122,13 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, p core.
 
 // End implements core.Transactions. It waits briefly for the markers, so that the producer normally
 // finds its records readable and its offsets committed.
-func (co *Coordinator) End(ctx context.Context, c core.Caller, r core.TxnEnd) (core.ProducerEpoch, error) {
+func (co *Coordinator) End(ctx context.Context, c core.Caller, r core.TxnEnd) (next core.ProducerEpoch, err error) {
 	id := r.TransactionalID
 	if err := checkID(id); err != nil {
 		return core.NoProducer, err
 	}
 	s := co.logs.ShardOf(id)
-	next, err := requestAfterMarkers(ctx, s, id, c.Received, func(m *machine, reply txnmachine.Reply[core.ProducerEpoch]) {
+	end := func(m *machine, reply txnmachine.Reply[core.ProducerEpoch]) {
 		// Without a new epoch, only its age shows that a request is meant for an earlier transaction (X4).
 		// If its client is still waiting, it repeats the request.
 		if !r.NewEpoch && !c.Received.IsZero() && m.BeganAfter(id, c.Received) {
@@ -135,7 +136,14 @@ func (co *Coordinator) End(ctx context.Context, c core.Caller, r core.TxnEnd) (c
 			return
 		}
 		m.End(time.Now(), r, reply)
-	})
+	}
+	if r.Commit { // which no earlier transaction's markers can delay
+		deciding, cancel := context.WithTimeout(ctx, writeTimeout)
+		defer cancel()
+		next, err = statelog.Decide(deciding, s, c.Received, end)
+	} else {
+		next, err = requestAfterMarkers(ctx, s, id, c.Received, end)
+	}
 	if err == nil {
 		awaitMarkers(ctx, s, id)
 	}

@@ -237,6 +237,9 @@ func (m *Machine) Pending() (n int, oldest time.Time) {
 	return len(m.pending), oldest
 }
 
+// IsIdle reports whether every transaction is complete.
+func (m *Machine) IsIdle() bool { return len(m.byKey) == m.results.Len() }
+
 // decide is step 2.
 func (m *Machine) decide(t *transaction, now time.Time) {
 	m.number = (m.number + 1) & math.MaxInt32

@@ -183,6 +183,16 @@ func (m *Machine) Finished(id string) <-chan struct{} {
 	return done
 }
 
+// IsCommitting reports whether a committed transaction may still lack markers.
+func (m *Machine) IsCommitting() bool {
+	for _, e := range m.unfinished {
+		if e.State == core.TxnPrepareCommit {
+			return true
+		}
+	}
+	return false
+}
+
 // Unfinished returns the number of the producer's unfinished transaction if that includes all of p,
 // and otherwise 0.
 func (m *Machine) Unfinished(producerID int64, p Participants, reply Reply[core.TxnNumber]) {

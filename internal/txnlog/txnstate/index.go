@@ -129,6 +129,9 @@ func (x *Index) Lose(end topology.Offset) {
 	x.Advance(end)
 }
 
+// End returns the offset up to which the batches have taken effect.
+func (x *Index) End() topology.Offset { return x.end }
+
 // Open returns the open transactions, oldest first. The result is valid until the next change.
 func (x *Index) Open() []Open { return x.open }
 
