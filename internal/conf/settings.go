@@ -119,6 +119,7 @@ type Settings struct {
 
 	LogLevel        string // debug, info, warn or error
 	LogFormat       string // json or console
+	Archive         Archive
 	LinksFile       string
 	Pprof           bool          // profiles on MetricsPort
 	ShutdownDelay   time.Duration // serving goes on for this long after the signal to stop

@@ -25,6 +25,7 @@ func (s Settings) Shared() map[string]string {
 		"max-record-bytes": s.MaxRecordBytes, "max-request-bytes": s.MaxRequestBytes,
 		"idempotency-window": s.IdempotencyWindow, "consumer-idle-timeout": s.ConsumerIdleTimeout,
 		"transaction-max-timeout": s.TransactionMaxTimeout,
+		"archive-url":             strconv.Quote(s.Archive.URL),
 		"lease":                   s.Lease,
 	} {
 		shared[name] = fmt.Sprint(value)

@@ -20,8 +20,9 @@ type Setting struct {
 	Section string // what it belongs to; settings of a section stand together
 	Scope   string // the commands that take it, with commas
 
-	rule rule
-	set  func(s *Settings, text string) error // refuses with errNotAllowed or a better reason
+	secret bool // never logged
+	rule   rule
+	set    func(s *Settings, text string) error // refuses with errNotAllowed or a better reason
 }
 
 // Kind says how the text of a setting reads.
@@ -233,6 +234,7 @@ var table = slices.Concat(
 	),
 	tlsSettings,
 	authSettings,
+	archiveSettings,
 	section("Links", everyone,
 		text("links-file", "", "a path", "YAML file with the links that mirror other clusters. All brokers need the same one, and read it at startup.",
 			func(s *Settings) *string { return &s.LinksFile }),

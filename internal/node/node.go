@@ -25,6 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/lag/native"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/outbox"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
@@ -49,6 +50,7 @@ type node struct {
 	dirLock    *localdb.DirLock // owned by Run
 	db         *localdb.DB
 	store      *data.Store
+	objects    objectstore.Store // nil without an object store
 	cleaner    *compaction.Cleaner
 	scrubber   *scrub.Scrubber // nil if disabled
 	gossip     interbroker.Gossiper
@@ -95,7 +97,7 @@ type node struct {
 // everything that it opened.
 func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (_ *node, err error) {
 	n := &node{
-		cfg: cfg.Settings, dirLock: lock, version: cfg.Version, stopBarrier: cfg.StopBarrier,
+		cfg: cfg.Settings, dirLock: lock, version: cfg.Version, stopBarrier: cfg.StopBarrier, objects: cfg.ObjectStore,
 		log:      cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
 		registry: prometheus.NewRegistry(), started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
@@ -120,7 +122,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		n.log.Warn().Msg(warning)
 	}
 	for _, step := range []func() error{
-		n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
+		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
 		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
@@ -145,7 +147,7 @@ func (n *node) serve(ctx context.Context) error {
 	}
 	close(n.loaded)
 	return layered(ctx,
-		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload)),
+		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore)),
 		n.essential(n.replica.Run),
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.watch)),
 		n.awaitStopBarrier,

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/objectstore"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -22,6 +23,9 @@ type Config struct {
 	Settings conf.Settings
 	Version  string // release, reported to peers and by the admin API
 	Logger   zerolog.Logger
+
+	// ObjectStore, if set, replaces the store that Settings.Archive names.
+	ObjectStore objectstore.Store
 
 	// Opened, if set, is called once all ports are bound.
 	Opened func(Endpoints)

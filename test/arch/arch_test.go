@@ -18,7 +18,7 @@ const module = "github.com/skeinmq/skein"
 // other: siblings meet only in internal/node.
 var layers = [][]string{
 	{"internal/units", "internal/wait", "internal/crc32c", "internal/cursor"},
-	{"internal/token", "internal/certs", "client"},
+	{"internal/token", "internal/objectstore", "internal/certs", "client"},
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/memory", "internal/fair", "internal/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/statelog/journal"},
 	{"internal/core"},
@@ -38,7 +38,7 @@ var layers = [][]string{
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/data/memfs", "internal/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest"}
+var twins = []string{"internal/data/memfs", "internal/objectstore/storetest", "internal/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/node"
+	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/spf13/pflag"
 )
 
@@ -36,6 +37,12 @@ type Broker struct {
 // "broker serve". The environment is ignored, and writes are acknowledged before fsync.
 func Start(t testing.TB, flags ...string) *Broker {
 	t.Helper()
+	return StartWithStore(t, nil, flags...)
+}
+
+// StartWithStore is like Start, but a non-nil store replaces the one that --archive-url names.
+func StartWithStore(t testing.TB, store objectstore.Store, flags ...string) *Broker {
+	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &Broker{t: t, cancel: cancel, stopped: make(chan struct{})}
 
@@ -54,7 +61,7 @@ func Start(t testing.TB, flags ...string) *Broker {
 	go func() {
 		defer close(b.stopped)
 		err := node.Run(ctx, node.Config{
-			Settings: settings, Version: "test",
+			Settings: settings, Version: "test", ObjectStore: store,
 			Logger: zerolog.New(&b.log).Level(zerolog.WarnLevel),
 			Opened: func(e node.Endpoints) { opened <- e },
 		})

@@ -1,0 +1,46 @@
+package conf
+
+import (
+	"errors"
+	"strings"
+)
+
+// Archive locates the object store. It converts to objectstore.Config, and contains secrets.
+type Archive struct {
+	URL                  string // empty without an object store
+	Endpoint, Region     string
+	AccessKey, SecretKey string
+	WorkloadIdentity     bool
+}
+
+var archiveSettings = section("Object storage", everyone,
+	text("archive-url", "", "`s3://bucket/prefix` or `file:///directory`",
+		"Object store for backups and tiered topics. All brokers need the same one. The bucket or directory must exist.",
+		func(s *Settings) *string { return &s.Archive.URL }),
+	text("archive-endpoint", "", "an http or https URL", "Server of an S3-compatible store. The default is Amazon S3.",
+		func(s *Settings) *string { return &s.Archive.Endpoint }),
+	text("archive-region", "", "a region", "Region of the bucket. By default the broker asks the store.",
+		func(s *Settings) *string { return &s.Archive.Region }),
+	secret(text("archive-access-key", "", "any text", "Access key id for an `s3://` store.",
+		func(s *Settings) *string { return &s.Archive.AccessKey })),
+	secret(text("archive-secret-key", "", "any text", "Secret of `archive-access-key`. Prefer the variable: other users of the machine can see flags.",
+		func(s *Settings) *string { return &s.Archive.SecretKey })),
+	onOff("archive-workload-identity", "false", "Use AWS workload identity instead of keys: IRSA, EKS Pod Identity, an ECS task role "+
+		"or the instance metadata service.", func(s *Settings) *bool { return &s.Archive.WorkloadIdentity }),
+)
+
+// secret keeps the value of row out of the log. The row must accept any text, because the error for
+// an invalid value quotes it.
+func secret(row Setting) Setting {
+	row.secret = true
+	return row
+}
+
+// checkArchive rejects credentials in the URLs, which are logged. objectstore.Open checks the rest.
+func (s *Settings) checkArchive(map[string]value, system) error {
+	a := s.Archive
+	if strings.ContainsAny(a.Endpoint, "@?") || !strings.HasPrefix(a.URL, "file:///") && strings.ContainsAny(a.URL, "@?") {
+		return errors.New("archive-url and archive-endpoint must not contain credentials or a query; set archive-access-key and archive-secret-key")
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/objectstore"
+)
+
+const (
+	storeCheckTimeout  = 20 * time.Second
+	storeCheckInterval = 30 * time.Second // after a failure
+)
+
+// openObjectStore sets n.objects if the broker has an object store. It sends no request.
+func (n *node) openObjectStore() (err error) {
+	if n.objects == nil && n.cfg.Archive.URL != "" {
+		if n.objects, err = objectstore.Open(objectstore.Config(n.cfg.Archive)); err != nil {
+			return err
+		}
+	}
+	if n.objects != nil {
+		n.objects = objectstore.Instrument(n.objects, n.registry)
+	}
+	return nil
+}
+
+// checkObjectStore reports what is wrong with the store until a check succeeds. The broker serves
+// meanwhile: a restart during an outage of the bucket, or after its keys were revoked, must not take
+// replicas away.
+func (n *node) checkObjectStore(ctx context.Context) error {
+	defer func() { <-ctx.Done() }()
+	if n.objects == nil {
+		return nil
+	}
+	passed := prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "skein_object_store_check_passed",
+		Help: "1 once this broker has written, listed, read and deleted an object in the store since it started.",
+	})
+	n.registry.MustRegister(passed)
+	log := n.component("objectstore").With().Str("url", n.cfg.Archive.URL).Logger()
+	for {
+		check, cancel := context.WithTimeout(ctx, storeCheckTimeout)
+		err := objectstore.Check(check, n.objects, fmt.Sprintf("%d-%s", n.members.Self(), n.run))
+		cancel()
+		if ctx.Err() != nil {
+			return nil
+		} else if err == nil {
+			passed.Set(1)
+			log.Info().Msg("object store is usable")
+			return nil
+		}
+		log.Error().Err(err).Msg("object store is unusable; backups and tiering are stalled")
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(storeCheckInterval):
+		}
+	}
+}

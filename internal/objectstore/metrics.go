@@ -1,0 +1,92 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+type instrumented struct {
+	store    Store
+	requests *prometheus.CounterVec
+	bytes    *prometheus.CounterVec
+	seconds  *prometheus.HistogramVec
+}
+
+// Instrument returns a store that exports metrics of its requests.
+func Instrument(store Store, registry prometheus.Registerer) Store {
+	s := &instrumented{
+		store: store,
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "skein_object_store_requests_total",
+			Help: "Requests to the object store, by operation and result: ok, not_found, canceled or error. A listing counts once.",
+		}, []string{"operation", "result"}),
+		bytes: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "skein_object_store_bytes_total", Help: "Bytes of successful put and get requests to the object store.",
+		}, []string{"operation"}),
+		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "skein_object_store_request_seconds", Help: "Duration of requests to the object store.",
+			Buckets: prometheus.ExponentialBuckets(0.004, 4, 8),
+		}, []string{"operation"}),
+	}
+	for _, op := range []string{"put", "get", "list", "copy", "delete"} {
+		s.requests.WithLabelValues(op, "ok")
+		s.requests.WithLabelValues(op, "error")
+		s.seconds.WithLabelValues(op)
+	}
+	s.bytes.WithLabelValues("put")
+	s.bytes.WithLabelValues("get")
+	registry.MustRegister(s.requests, s.bytes, s.seconds)
+	return s
+}
+
+// observe records a request and returns its error.
+func (s *instrumented) observe(op string, started time.Time, bytes int, err error) error {
+	result := "error"
+	switch {
+	case err == nil:
+		result = "ok"
+		if bytes > 0 {
+			s.bytes.WithLabelValues(op).Add(float64(bytes))
+		}
+	case errors.Is(err, ErrNotFound):
+		result = "not_found"
+	case errors.Is(err, context.Canceled):
+		result = "canceled"
+	}
+	s.requests.WithLabelValues(op, result).Inc()
+	s.seconds.WithLabelValues(op).Observe(time.Since(started).Seconds())
+	return err
+}
+
+func (s *instrumented) Put(ctx context.Context, key string, parts ...[]byte) error {
+	started, size := time.Now(), 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	return s.observe("put", started, size, s.store.Put(ctx, key, parts...))
+}
+
+func (s *instrumented) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	started := time.Now()
+	data, err := s.store.Get(ctx, key, offset, length)
+	return data, s.observe("get", started, len(data), err)
+}
+
+func (s *instrumented) List(ctx context.Context, prefix string) ([]Object, error) {
+	started := time.Now()
+	objects, err := s.store.List(ctx, prefix)
+	return objects, s.observe("list", started, 0, err)
+}
+
+func (s *instrumented) Copy(ctx context.Context, from, to string) error {
+	started := time.Now()
+	return s.observe("copy", started, 0, s.store.Copy(ctx, from, to))
+}
+
+func (s *instrumented) Delete(ctx context.Context, key string) error {
+	started := time.Now()
+	return s.observe("delete", started, 0, s.store.Delete(ctx, key))
+}
