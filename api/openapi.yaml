@@ -675,9 +675,10 @@ paths:
         - name: time
           in: query
           description: >-
-            Start at the first record appended at or after this time: RFC 3339, a date (UTC), an age such as
+            Start at the first record at or after this time: RFC 3339, a date (UTC), an age such as
             `15m`, or milliseconds since the epoch.
           schema: { type: string }
+        - { name: clock, in: query, schema: { $ref: "#/components/schemas/Clock" } }
         - name: last
           in: query
           description: Start this many records before the end.
@@ -757,9 +758,10 @@ paths:
         - name: time
           in: query
           description: >-
-            Start at the first records appended at or after this time: RFC 3339, a date (UTC), an age such as
+            Start at the first records at or after this time: RFC 3339, a date (UTC), an age such as
             `15m`, or milliseconds since the epoch. Not allowed with `group`.
           schema: { type: string }
+        - { name: clock, in: query, schema: { $ref: "#/components/schemas/Clock" } }
         - name: partition
           in: query
           description: Partitions to read. Defaults to all. Not allowed with `group`.
@@ -3158,10 +3160,18 @@ components:
         to: { type: string, enum: [earliest, latest, offset, shift, time] }
         offset: { $ref: "#/components/schemas/Offset", description: The target when `to` is `offset`. }
         time: { type: string, description: "The target when `to` is `time`: RFC 3339, a date (UTC) or milliseconds since the epoch." }
+        clock: { $ref: "#/components/schemas/Clock" }
         force: { type: boolean, description: Seek even if the group has live members. }
         shift: { type: integer, description: 'With "to":"shift", the number of records to move each committed offset by. Negative values rewind. Not idempotent.' }
         dryRun: { type: boolean, description: Report the changes without making them. Allowed while members are live. }
       additionalProperties: false
+    Clock:
+      type: string
+      enum: [append, record]
+      default: append
+      description: >-
+        What `time` is compared with: the time at which the leader appended a record, or the record's
+        timestamp, as on the Kafka port. `record` needs feature level 4.
     PositionChange:
       type: object
       required: [topic, partition, from, to]

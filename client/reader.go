@@ -13,7 +13,7 @@ import (
 )
 
 // ReadFrom selects where [Client.Read] starts. Create one with [FromEarliest], [FromLatest],
-// [FromOffset], [FromTime] or [FromLast]. The zero value is FromEarliest.
+// [FromOffset], [FromTime], [FromRecordTime] or [FromLast]. The zero value is FromEarliest.
 type ReadFrom struct {
 	kind  readKind
 	n     int64 // offset, or how many records before the end
@@ -28,6 +28,7 @@ const (
 	readStart readKind = iota
 	readOffset
 	readTime
+	readRecordTime
 	readLast
 )
 
@@ -43,6 +44,10 @@ func FromOffset(offset int64) ReadFrom { return ReadFrom{kind: readOffset, n: of
 
 // FromTime starts at the first records stored at or after t, by the broker's clock.
 func FromTime(t time.Time) ReadFrom { return ReadFrom{kind: readTime, time: t} }
+
+// FromRecordTime starts at the first record whose timestamp is at or after t, as Kafka clients do.
+// It needs brokers at feature level 4.
+func FromRecordTime(t time.Time) ReadFrom { return ReadFrom{kind: readRecordTime, time: t} }
 
 // FromLast starts n records before the end.
 func FromLast(n int64) ReadFrom { return ReadFrom{kind: readLast, n: n} }
@@ -222,8 +227,11 @@ func (r *reader) try(ctx context.Context) ([][]Record, error) {
 	if r.next >= 0 {
 		q.Set("offset", strconv.FormatInt(r.next, 10))
 		wait = defaultMaxWait
-	} else if r.from.kind == readTime {
+	} else if r.from.kind == readTime || r.from.kind == readRecordTime {
 		q.Set("time", r.from.time.UTC().Format(time.RFC3339Nano))
+		if r.from.kind == readRecordTime {
+			q.Set("clock", "record")
+		}
 	}
 	a, err := r.ask(ctx, q, wait)
 	if r.next >= 0 && isStatus(err, http.StatusRequestedRangeNotSatisfiable) {

@@ -61,6 +61,9 @@ func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRe
 	if err := normalizeSeek(r); err != nil {
 		return topology.Topic{}, nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
 	}
+	if err := ad.checkClock(r.Clock == topology.ClockRecord); err != nil {
+		return topology.Topic{}, nil, err
+	}
 	t, err := ad.resolveTopic(ctx, r.Topic)
 	if err != nil {
 		return t, nil, fmt.Errorf("seek: %w", err)
@@ -85,7 +88,12 @@ func normalizeSeek(r *topology.SeekRequest) (err error) {
 		return errors.New(`"offset" must be 0 or greater; use {"to":"shift","shift":-5} for a relative seek`)
 	case (r.To == topology.SeekShift) != (r.Shift != nil):
 		return errors.New(`"to":"shift" and "shift" must be used together`)
+	case r.To != topology.SeekTime && r.Clock != "":
+		return errors.New(`"clock" requires "to":"time"`)
 	case r.To == topology.SeekTime:
+		if r.Clock, err = units.ParseEnum(cmp.Or(r.Clock, topology.ClockAppend), topology.ClockAppend, topology.ClockRecord); err != nil {
+			return fmt.Errorf(`"clock": %w`, err)
+		}
 		when, err := units.ParseTime(r.Time, time.UTC)
 		if err != nil {
 			return err
@@ -260,7 +268,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 		if call.From != nil {
 			from.Offset, stored = call.From[p]
 		}
-		to, err := ad.seekTarget(t.Log(p), info, from.Offset, &call)
+		to, err := ad.seekTarget(ctx, &t, p, info, from.Offset, &call)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}
@@ -285,9 +293,9 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	return changes, nil
 }
 
-// seekTarget returns the offset that c asks for on log, which may lie outside it. from is the
+// seekTarget returns the offset that c asks for on a partition, which may lie outside it. from is the
 // group's committed offset.
-func (ad *Admin) seekTarget(log topology.LogID, info data.LogInfo, from topology.Offset, c *seekCall) (topology.Offset, error) {
+func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.Partition, info data.LogInfo, from topology.Offset, c *seekCall) (topology.Offset, error) {
 	switch r := &c.Request; r.To {
 	case topology.SeekLatest:
 		return info.HighWatermark, nil
@@ -297,7 +305,7 @@ func (ad *Admin) seekTarget(log topology.LogID, info data.LogInfo, from topology
 		}
 		return *r.Offset, nil
 	case topology.SeekShift:
-		if target, ok := c.Shifted[log.Partition]; ok {
+		if target, ok := c.Shifted[p]; ok {
 			return target, nil
 		}
 		from = max(from, info.Start)
@@ -307,7 +315,10 @@ func (ad *Admin) seekTarget(log topology.LogID, info data.LogInfo, from topology
 		if err != nil || info.HighWatermark == 0 {
 			return 0, err
 		}
-		at, err := ad.cfg.Logs.OffsetForTime(log, when)
+		if r.Clock == topology.ClockRecord {
+			return ad.offsetForRecordTime(ctx, t, p, data.OffsetRange{From: info.Start, To: info.HighWatermark}, when)
+		}
+		at, err := ad.cfg.Logs.OffsetForTime(t.Log(p), when)
 		return min(max(at, info.Start), info.HighWatermark), err
 	}
 	return info.Start, nil

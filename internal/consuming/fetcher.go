@@ -49,6 +49,9 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 	if err := checkPartitions(&t, p); err != nil {
 		return err
 	}
+	if err := fe.checkClock(q.Start.RecordTime); err != nil {
+		return err
+	}
 	if sent, err := fe.fetchFromLeader(ctx, q, respond); sent || err != nil {
 		return err
 	}
@@ -100,6 +103,13 @@ func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Pa
 	start, err := fe.cluster.logStart(ctx, t, p)
 	if err != nil {
 		return 0, err
+	}
+	if q.Kind == core.FromTime && q.RecordTime {
+		end, err := fe.resolve(ctx, t, p, &core.Start{Kind: core.FromEnd}, received)
+		if err != nil {
+			return 0, err
+		}
+		return fe.offsetForRecordTime(ctx, t, p, data.OffsetRange{From: max(start, fe.cfg.Logs.Info(log).Start), To: end}, q.Time)
 	}
 	end := fe.cfg.Logs.Info(log).HighWatermark
 	if q.Kind == core.FromOffset && q.Offset < start {

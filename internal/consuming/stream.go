@@ -38,6 +38,9 @@ func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamReque
 	if err := checkPartitions(&q.Topic, q.Partitions...); err != nil {
 		return err
 	}
+	if err := s.fetcher.checkClock(q.Start.RecordTime); err != nil {
+		return err
+	}
 	if len(q.Partitions) > s.cfg.Streams.Partitions {
 		return fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)

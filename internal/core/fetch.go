@@ -65,6 +65,8 @@ type Start struct {
 	Offset topology.Offset // for FromOffset
 	Time   time.Time       // for FromTime
 	Last   int64           // for FromEnd
+	// RecordTime compares Time with the records' timestamps instead of their append times.
+	RecordTime bool
 }
 
 // StartKind selects the field of Start that applies.

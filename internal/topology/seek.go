@@ -15,7 +15,13 @@ const (
 	SeekLatest   = "latest"   // its high watermark
 	SeekOffset   = "offset"   // an absolute offset
 	SeekShift    = "shift"    // relative to the committed offset
-	SeekTime     = "time"     // the first record appended at that time or later
+	SeekTime     = "time"     // the first record at that time or later
+)
+
+// The clocks that a time can refer to.
+const (
+	ClockAppend = "append" // when the leader appended a record; the default
+	ClockRecord = "record" // the record's timestamp, which Kafka clients search by
 )
 
 // SeekRequest moves the committed offsets of a group on one topic.
@@ -26,6 +32,7 @@ type SeekRequest struct {
 	Offset    *Offset    `json:"offset,omitempty"`    // for SeekOffset
 	Shift     *int64     `json:"shift,omitempty"`     // for SeekShift; negative rewinds
 	Time      string     `json:"time,omitempty"`      // for SeekTime; see units.ParseTime
+	Clock     string     `json:"clock,omitempty"`     // for SeekTime; empty means ClockAppend
 	Force     bool       `json:"force,omitempty"`     // seek even if the group has live members
 	// DryRun only reports the changes. It belongs in the body because older brokers reject unknown
 	// fields, but ignore unknown query parameters.

@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // nextHeader carries the offset for the next read.
@@ -68,6 +69,9 @@ func parseFetch(q url.Values) (r core.FetchRequest, err error) {
 			return r, err
 		}
 	}
+	if err := parseClock(&r.Start, q); err != nil {
+		return r, err
+	}
 	r.FetchLimits, err = parseLimits(q)
 	if err == nil && !q.Has("maxRecords") {
 		r.MaxRecords = defaultFetchRecords
@@ -93,6 +97,22 @@ func parseStart(r *core.Start, name, v string) error {
 	} else {
 		r.Kind, r.Last = core.FromEnd, int64(n)
 	}
+	return nil
+}
+
+// parseClock parses which clock the parameter time refers to.
+func parseClock(r *core.Start, q url.Values) error {
+	if !q.Has("clock") {
+		return nil
+	}
+	clock, err := units.ParseEnum(q.Get("clock"), topology.ClockAppend, topology.ClockRecord)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w clock: %w", topology.ErrInvalid, err)
+	case !q.Has("time"):
+		return fmt.Errorf("%w query: clock requires time", topology.ErrInvalid)
+	}
+	r.RecordTime = clock == topology.ClockRecord
 	return nil
 }
 

@@ -185,6 +185,9 @@ func encodeStart(q url.Values, s core.Start) {
 		q.Set("offset", strconv.FormatInt(int64(s.Offset), 10))
 	case core.FromTime:
 		q.Set("time", strconv.FormatInt(s.Time.UnixMilli(), 10))
+		if s.RecordTime {
+			q.Set("clock", topology.ClockRecord)
+		}
 	case core.FromEnd:
 		q.Set("last", strconv.FormatInt(s.Last, 10))
 	}

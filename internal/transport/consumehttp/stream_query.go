@@ -87,7 +87,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 }
 
 func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
-	for _, name := range []string{"offset", "time", "partition"} {
+	for _, name := range []string{"offset", "time", "clock", "partition"} {
 		if q.Has(name) {
 			return fmt.Errorf("%w stream: %s cannot be combined with group; a group resumes at its committed offsets, and from=earliest or from=latest sets the start of a new group", topology.ErrInvalid, name)
 		}
@@ -117,6 +117,9 @@ func parseStreamStart(sq *core.StreamRequest, q url.Values) error {
 	sq.Start = core.Start{Kind: core.FromEnd}
 	if sq.Policy == core.ResetEarliest {
 		sq.Start.Kind = core.FromStart
+	}
+	if err := parseClock(&sq.Start, q); err != nil {
+		return err
 	}
 	if len(given) == 0 || given[0] == "from" {
 		return nil
