@@ -1,0 +1,205 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	stepInterval   = time.Second
+	idleInterval   = 30 * time.Second // replaces stepInterval without a store
+	maxRetryDelay  = 30 * time.Second
+	requestTimeout = 2 * time.Minute
+	concurrentLogs = 16 // per loop
+	uploadBuffers  = 2  // of up to 17 MiB each, or more for a larger batch
+)
+
+// An Archiver uploads, evicts, expires and deletes the records of the logs that this broker leads,
+// and reads them back. A log has two starts and two ends:
+//
+//	logical start      local start       archived end      high watermark
+//	      |<-- store only -->|<---- both ---->|<-- disks only -->|
+//
+// Two loops visit every log about once a second. The first moves the starts, and never waits for
+// the store (A6). The second begins a transfer, which makes the requests that the log needs:
+//
+//  1. List the log's objects, once per generation and again after any surprise (A2).
+//  2. Upload from the archived end, if enough is pending or something waits for it (A1).
+//  3. List the objects that an eviction relies on (A4).
+//  4. Upload a base of a compacted log (A10), and delete what nothing needs (A7).
+//
+// The local start is the log start of P9, so replication, repair and scaling copy only the local
+// window without knowing of the archive. A manifest of objects in a replicated log was rejected: it
+// would be a second account of the store's contents, which could disagree with the store.
+type Archiver struct {
+	cfg      Config
+	metrics  *metrics
+	cache    *cache
+	sweeper  *sweeper
+	buffers  chan struct{} // semaphore for uploads
+	small    smallUploads
+	starts   [64]startLock
+	wake     chan struct{} // has the second loop run early
+	failures wait.Streak
+
+	mu   sync.RWMutex
+	logs map[topology.LogID]*ledLog
+}
+
+// New returns an Archiver.
+func New(cfg Config) *Archiver {
+	cfg.CacheBytes, cfg.UploadBytes = cmp.Or(cfg.CacheBytes, 32<<20), cmp.Or(cfg.UploadBytes, 8<<20)
+	cfg.CleanInterval = cmp.Or(cfg.CleanInterval, 5*time.Minute)
+	a := &Archiver{cfg: cfg, buffers: make(chan struct{}, uploadBuffers), wake: make(chan struct{}, 1)}
+	a.metrics = newMetrics(cfg.Registerer, a.Totals)
+	a.cache, a.sweeper = newCache(&a.cfg), &sweeper{cfg: &a.cfg}
+	return a
+}
+
+// Run works until ctx ends.
+func (a *Archiver) Run(ctx context.Context) error {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	interval := idleInterval
+	if a.cfg.Store != nil {
+		interval = stepInterval
+		loops.Go(func() { a.runTransfers(ctx) })
+		loops.Go(func() { a.cache.run(ctx) })
+		loops.Go(func() {
+			for wait.Sleep(ctx, min(a.cfg.CleanInterval, idleInterval)) {
+				a.report(ctx, "delete", topology.LogID{}, a.sweeper.step(ctx))
+			}
+		})
+	}
+	for {
+		began := time.Now()
+		a.refresh()
+		listing := time.Since(began)
+		var steps errgroup.Group
+		steps.SetLimit(concurrentLogs)
+		for _, l := range a.ledLogs() {
+			if a.plan(l) {
+				steps.Go(func() error {
+					a.report(ctx, "retain", l.id, a.moveStarts(ctx, l))
+					return nil
+				})
+			}
+		}
+		_ = steps.Wait() // the steps report their errors
+		a.wakeTransfers()
+		if !wait.Sleep(ctx, max(interval, 100*listing)) { // very many partitions get fewer steps
+			return nil
+		}
+	}
+}
+
+// refresh adopts the current leaderships and settings.
+func (a *Archiver) refresh() {
+	led := a.cfg.Logs.Led()
+	logs := make(map[topology.LogID]*ledLog, len(led))
+	for _, settings := range led {
+		l := a.lookup(settings.ID)
+		if l == nil || l.generation != settings.Generation {
+			l = &ledLog{id: settings.ID, generation: settings.Generation}
+		}
+		l.mu.Lock()
+		l.settings, logs[l.id] = settings, l
+		l.mu.Unlock()
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.logs = logs
+}
+
+// ledLogs returns an immutable map.
+func (a *Archiver) ledLogs() map[topology.LogID]*ledLog {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.logs
+}
+
+func (a *Archiver) lookup(log topology.LogID) *ledLog { return a.ledLogs()[log] }
+
+func (a *Archiver) wakeTransfers() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+// report counts and logs the failure of background work, which is always retried.
+func (a *Archiver) report(ctx context.Context, operation string, log topology.LogID, err error) {
+	if err != nil && ctx.Err() == nil {
+		a.metrics.errors.WithLabelValues(operation).Inc()
+		a.cfg.Logger.WithLevel(a.failures.Fail()).Err(err).Str("operation", operation).Stringer("log", log).Msg("archiving failed; will retry")
+	}
+}
+
+// bounds returns the logical and the local start of a log.
+func (a *Archiver) bounds(log topology.LogID) (start, local topology.Offset) {
+	local = a.cfg.Logs.Info(log).Start // first, because a log has a logical start before it is evicted
+	if start, ok := a.cfg.Logs.LogicalStart(log); ok {
+		return start, max(start, local)
+	}
+	return local, local
+}
+
+// State returns the extent of a log's archive. It reports false unless this broker leads the log and
+// knows its objects.
+func (a *Archiver) State(log topology.LogID) (State, bool) {
+	start, local := a.bounds(log)
+	l := a.lookup(log)
+	if l == nil {
+		return State{}, false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return State{Start: start, End: max(l.end, local), Base: l.base}, l.listed && !l.diverged
+}
+
+// Horizon returns the highest offset up to want below which compaction may remove tombstones (A9).
+func (a *Archiver) Horizon(log topology.LogID, want topology.Offset) topology.Offset {
+	if start, local := a.bounds(log); start < local {
+		return 0 // compaction has not seen the evicted records, which the tombstones may delete
+	}
+	if a.cfg.Store == nil {
+		return want
+	}
+	l := a.lookup(log)
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.horizon = want; !l.listed || l.diverged {
+		return 0
+	}
+	return min(want, l.end)
+}
+
+// ArchivedEnds returns the highest archived offset of each partition of a topic, for a recovery that
+// must not assign it again (O17). It lists the store.
+func (a *Archiver) ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topology.Partition]topology.Offset, error) {
+	if a.cfg.Store == nil {
+		return nil, nil
+	}
+	stored, err := a.cfg.Store.List(ctx, topicPrefix(topic))
+	ends := map[topology.Partition]topology.Offset{}
+	for _, s := range stored {
+		dir, name, _ := strings.Cut(strings.TrimPrefix(s.Key, topicPrefix(topic)), "/")
+		p, err := strconv.ParseUint(dir, 10, 31)
+		if o, ok := parseName(name); ok && err == nil {
+			ends[topology.Partition(p)] = max(ends[topology.Partition(p)], o.Next)
+		}
+	}
+	return ends, err
+}

@@ -1,0 +1,90 @@
+package archive
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Limits are retention limits. Zero or less means unlimited.
+type Limits struct {
+	Age   time.Duration
+	Bytes int64
+}
+
+// Log is a partition that this broker leads, with its topic's settings.
+type Log struct {
+	ID         topology.LogID
+	Generation topology.Version
+	Retention  Limits // of the whole log
+	Tiered     bool   // archived records may leave the disks
+	Local      Limits // of the local copy, if Tiered
+	Pressed    bool   // a replica is running out of disk space
+	Compacted  bool
+}
+
+// Logs gives access to the partitions that this broker leads.
+type Logs interface {
+	committed.Source
+	// Led returns the logs that this broker leads.
+	Led() []Log
+	// Info describes the local copy, with the high watermark of the quorum.
+	Info(log topology.LogID) data.LogInfo
+	// Backlog, CountExpired and SetStart are those of data.Store.
+	Backlog(log topology.LogID, from topology.Offset) (bytes int64, since time.Time, _ error)
+	CountExpired(log topology.LogID, p data.Policy) (int64, error)
+	SetStart(log topology.LogID, start topology.Offset) error
+	// ReadRange returns verified batches from one that contains from up to at most to, from any
+	// replica. Without batches, the offsets below Next are lost for good (P4).
+	ReadRange(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	// Compaction returns the progress of the local copy. Cleaned is 0 while the copy has gaps.
+	Compaction(log topology.LogID) topology.Compaction
+
+	// LogicalStart returns the committed logical start, or false if the log has none (A3).
+	LogicalStart(log topology.LogID) (topology.Offset, bool)
+	// SetLogicalStart raises the logical start on a quorum, unless the generation has ended.
+	SetLogicalStart(ctx context.Context, log topology.LogID, generation topology.Version, start topology.Offset) error
+	// ConfirmStart makes a local start durable on a quorum (P9).
+	ConfirmStart(ctx context.Context, log topology.LogID, start topology.Offset) error
+	// MayExpire and MayEvict return the highest offset up to want that the logical or the local start
+	// may reach now. They prepare for want in the background.
+	MayExpire(log topology.LogID, want topology.Offset) topology.Offset
+	MayEvict(ctx context.Context, log Log, want topology.Offset) (topology.Offset, error)
+}
+
+// Cluster is what deletion needs to know (A7).
+type Cluster interface {
+	ID() uuid.UUID
+	// Deleted returns the tombstones of the topic catalog.
+	Deleted() []topology.Topic
+	// Sweeps reports whether this broker removes the objects of deleted topics. Usually one does.
+	Sweeps() bool
+	OldestCut(ctx context.Context) (Cut, error)
+}
+
+// Config configures an Archiver. Logs and Cluster are required.
+type Config struct {
+	// Store is nil if the broker has no archive. The Archiver then only applies retention to the logs
+	// that were tiered earlier.
+	Store   objectstore.Store
+	Logs    Logs
+	Cluster Cluster
+	// Arrived is called when a Read that returned ErrPending may succeed. It must not block.
+	Arrived func(log topology.LogID)
+
+	CacheBytes int64 // for blocks that consumers read; default 32 MiB
+	// UploadBytes is the unarchived size at which a log is uploaded; default 8 MiB.
+	UploadBytes int64
+	// CleanInterval is the time between searches for deletable objects; default 5 minutes.
+	CleanInterval time.Duration
+
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // nil: no metrics
+}

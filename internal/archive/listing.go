@@ -1,0 +1,106 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ErrMissing means that a successful listing has no object for an offset.
+var ErrMissing = errors.New("no archived object holds the offset")
+
+// A Listing is the objects of one log, ordered by Base and then by First. They may overlap, because
+// a deposed leader can finish an upload and a response can be lost (A2). It is immutable.
+type Listing []Object
+
+// State is the extent of a log's archive.
+type State struct {
+	Start topology.Offset // the logical start (A3)
+	End   topology.Offset // the archived end (A2), at least Start
+	Base  topology.Offset // the end of the newest complete base (A10), or 0
+}
+
+// Cut is what the oldest retained backup needs of the archive (A7). Later ones need no lower offsets.
+type Cut struct {
+	Time time.Time
+	Logs map[topology.LogID]State // End is ignored
+	None bool                     // backups are off
+}
+
+// List returns the objects of a log. It ignores keys that no broker wrote.
+func List(ctx context.Context, store objectstore.Store, log topology.LogID) (Listing, error) {
+	prefix := logPrefix(log)
+	stored, err := store.List(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	l := make(Listing, 0, len(stored))
+	for _, s := range stored {
+		if o, ok := parseName(strings.TrimPrefix(s.Key, prefix)); ok {
+			o.Size = s.Size
+			l = append(l, o)
+		}
+	}
+	slices.SortFunc(l, compareObjects)
+	return l, nil
+}
+
+func compareObjects(a, b Object) int {
+	return cmp.Or(cmp.Compare(a.Base, b.Base), cmp.Compare(a.First, b.First), cmp.Compare(a.Next, b.Next))
+}
+
+// of returns the objects of a base, or the ordinary ones for 0.
+func (l Listing) of(base topology.Offset) Listing {
+	byBase := func(o Object, base topology.Offset) int { return cmp.Compare(o.Base, base) }
+	from, _ := slices.BinarySearchFunc(l, base, byBase)
+	to, _ := slices.BinarySearchFunc(l, base+1, byBase)
+	return l[from:to]
+}
+
+// chain returns the fewest objects that cover the offsets from one on without a hole, and their end.
+// The objects of l have the same Base.
+func (l Listing) chain(from topology.Offset) (chain Listing, end topology.Offset) {
+	end = from
+	for i := 0; i < len(l) && l[i].First <= end; {
+		best := l[i]
+		for ; i < len(l) && l[i].First <= end; i++ {
+			if l[i].Next > best.Next {
+				best = l[i]
+			}
+		}
+		if best.Next > end {
+			chain, end = append(chain, best), best.Next
+		}
+	}
+	return chain, end
+}
+
+// End returns the archived end of a log with the given start: the first offset from there on that
+// no ordinary object holds.
+func (l Listing) End(start topology.Offset) topology.Offset {
+	_, end := l.of(0).chain(start)
+	return end
+}
+
+// Cover returns ascending objects that hold the offsets [from, to): those of a base below its end,
+// unless base is 0, and then ordinary ones. Each may also hold offsets that precede or follow its
+// share. The error matches ErrMissing.
+func (l Listing) Cover(base, from, to topology.Offset) (cover []Object, _ error) {
+	for _, part := range []struct{ base, to topology.Offset }{{base, min(base, to)}, {0, to}} {
+		chain, end := l.of(part.base).chain(from)
+		if end < part.to {
+			return nil, fmt.Errorf("offset %d: %w", end, ErrMissing)
+		}
+		for i := 0; from < part.to; i++ {
+			cover, from = append(cover, chain[i]), chain[i].Next
+		}
+	}
+	return cover, nil
+}

@@ -1,0 +1,125 @@
+package archive
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// ledLog is what a leader knows of one log's archive. It lasts for one generation, because another
+// leader may have changed the archive in between.
+type ledLog struct {
+	id         topology.LogID
+	generation topology.Version
+
+	mu       sync.Mutex // guards the rest; never held during I/O
+	settings Log
+	busy     bool      // a transfer is running
+	retryAt  time.Time // no transfer before, after a failure
+	failures int       // consecutive
+
+	listed   bool // listing is set
+	stale    bool // the store may differ from listing
+	diverged bool // A8
+	listing  Listing
+	cover    Listing // the objects that reads use; First and Next ascend
+	bytes    int64   // of cover
+	base     topology.Offset
+	end      topology.Offset // the archived end
+
+	backlog backlog
+	due     time.Time // since when an upload is due, or zero
+	cleanAt time.Time // of the next search for deletable objects
+
+	evictTo    topology.Offset // the local start that evictFor asks for
+	evictFor   Limits
+	confirmed  topology.Offset // a listing since the last eviction showed the objects below it
+	horizon    topology.Offset // the tombstone horizon that compaction waits for
+	buildsBase topology.Offset // the end of the base that is being uploaded, or 0
+
+	indexes      map[Object][]block // of recently read objects
+	unreadableAt time.Time          // when damage was last reported
+}
+
+// backlog estimates the unarchived part of a log without reading it at each step.
+type backlog struct {
+	from     topology.Offset // the archived end when it was measured
+	bytes    int64
+	since    time.Time // the append time of its first batch; zero if it is empty or unknown
+	logBytes int64     // the size of the local copy at the last estimate
+}
+
+// setListing replaces the listing. start is the logical start, and local the local one.
+func (l *ledLog) setListing(listing Listing, start, local topology.Offset) {
+	l.listed, l.listing, l.base = true, listing, 0
+	for rest := listing[len(listing.of(0)):]; len(rest) > 0; {
+		base := rest.of(rest[0].Base)
+		if _, end := base.chain(start); end >= base[0].Base {
+			l.base = base[0].Base
+		}
+		rest = rest[len(base):]
+	}
+	l.cover, l.bytes = nil, 0
+	next := start
+	for _, o := range slices.Concat(listing.of(cmp.Or(l.base, -1)), listing.of(0)) {
+		if o.Next > next {
+			l.cover, l.bytes, next = append(l.cover, o), l.bytes+o.Size, o.Next
+		}
+	}
+	l.end = 0
+	l.follow(local)
+}
+
+// follow updates the archived end for a local start. Retention may pass records that were never
+// archived, and the chain of objects then begins anew.
+func (l *ledLog) follow(local topology.Offset) {
+	l.end = max(l.end, local)
+	for i := l.search(l.end); i < len(l.cover) && l.cover[i].First <= l.end; i++ {
+		l.end = l.cover[i].Next
+	}
+}
+
+// search returns the index in l.cover of the first object that ends above an offset.
+func (l *ledLog) search(at topology.Offset) int {
+	i, _ := slices.BinarySearchFunc(l.cover, at+1, func(o Object, next topology.Offset) int { return cmp.Compare(o.Next, next) })
+	return i
+}
+
+// expired returns the logical start after removing the objects that limits do not keep, or 0.
+// unarchived is the size of the log above the archived end.
+func (l *ledLog) expired(limits Limits, unarchived int64, now time.Time) (start topology.Offset) {
+	if l.diverged {
+		return 0
+	}
+	rest := l.bytes + unarchived
+	for _, o := range l.cover {
+		rest -= o.Size
+		old := limits.Age > 0 && now.Sub(time.UnixMilli(o.MaxAppendTime)) > limits.Age
+		if !old && (limits.Bytes <= 0 || rest < limits.Bytes) {
+			break
+		}
+		start = o.Next
+	}
+	return start
+}
+
+// deletable returns the objects that are unnecessary for a log in the given state (A7, A10).
+func (l Listing) deletable(s State) (garbage []Object) {
+	for _, o := range l {
+		if o.Next <= s.Start || o.Base == 0 && o.Next <= s.Base || o.Base > 0 && o.Base < s.Base {
+			garbage = append(garbage, o)
+		}
+	}
+	return garbage
+}
+
+// exceededBy reports whether a local copy is clearly beyond the limits. The slack of an eighth keeps
+// a start from moving at every step.
+func (m Limits) exceededBy(info data.LogInfo, now time.Time) bool {
+	return m.Bytes > 0 && info.Bytes-m.Bytes > m.Bytes/8 ||
+		m.Age > 0 && !info.Oldest.IsZero() && now.Sub(info.Oldest)-m.Age > m.Age/8
+}

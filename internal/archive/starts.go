@@ -1,0 +1,242 @@
+package archive
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// quorumTimeout bounds a step that moves a start.
+	quorumTimeout = 10 * time.Second
+	// pressedBytes is the size down to which disk pressure evicts a log.
+	pressedBytes = 1 << 20
+)
+
+// A startLock orders the changes of the starts of some logs. Until a log has a logical start, the
+// store's retention and DeleteRecords move its local start after they have asked the Archiver. The
+// first logical start must not be below such a move, even if that is still in progress.
+type startLock struct {
+	sync.Mutex
+	removed map[topology.LogID]topology.Offset // the highest such move that may be in progress
+	pruneAt int                                // the size of removed at which it is pruned
+	// separating holds the logs whose first logical start was sent but is not known to be committed.
+	separating map[topology.LogID]*ledLog
+}
+
+func (a *Archiver) startLock(log topology.LogID) *startLock {
+	return &a.starts[(binary.BigEndian.Uint32(log.Topic[12:])+uint32(log.Partition))%uint32(len(a.starts))]
+}
+
+// isSeparate reports whether a log has a logical start, or may be about to get one.
+func (s *startLock) isSeparate(a *Archiver, log topology.LogID) bool {
+	_, ok := a.cfg.Logs.LogicalStart(log)
+	if l := s.separating[log]; l != nil && !ok && l == a.lookup(log) {
+		return true
+	}
+	delete(s.separating, log)
+	return ok
+}
+
+// allow records a move of the local start, and forgets those that have finished.
+func (s *startLock) allow(a *Archiver, log topology.LogID, start topology.Offset) {
+	if s.removed == nil {
+		s.removed = map[topology.LogID]topology.Offset{}
+	}
+	if len(s.removed) >= max(s.pruneAt, 16) {
+		maps.DeleteFunc(s.removed, func(log topology.LogID, to topology.Offset) bool {
+			info := a.cfg.Logs.Info(log)
+			return info.Start >= to || info.End == 0
+		})
+		s.pruneAt = 2 * len(s.removed)
+	}
+	s.removed[log] = max(s.removed[log], start)
+}
+
+// MayRetain reports whether the store's retention may move the local start of a log to an offset.
+// Once a log has a logical start, the Archiver applies retention instead.
+func (a *Archiver) MayRetain(log topology.LogID, start topology.Offset) bool {
+	lock := a.startLock(log)
+	if !lock.TryLock() { // its holder may be waiting for a quorum
+		return false
+	}
+	defer lock.Unlock()
+	if lock.isSeparate(a, log) {
+		return false
+	}
+	lock.allow(a, log, start)
+	return true
+}
+
+// DeleteRecords raises the logical start of a log, if it has one. The caller then raises the local
+// start to the same offset.
+func (a *Archiver) DeleteRecords(ctx context.Context, log topology.LogID, generation topology.Version, start topology.Offset) error {
+	lock := a.startLock(log)
+	lock.Lock()
+	defer lock.Unlock()
+	if lock.isSeparate(a, log) {
+		return a.setLogicalStart(ctx, lock, log, generation, start)
+	}
+	lock.allow(a, log, start)
+	return nil
+}
+
+// separateStarts gives a log a logical start, equal to its local one, unless it has one (A3).
+func (a *Archiver) separateStarts(ctx context.Context, l *ledLog) error {
+	lock := a.startLock(l.id)
+	lock.Lock()
+	defer lock.Unlock()
+	if lock.separating == nil {
+		lock.separating = map[topology.LogID]*ledLog{}
+	}
+	lock.separating[l.id] = l
+	err := a.setLogicalStart(ctx, lock, l.id, l.generation, 0)
+	if err == nil {
+		delete(lock.separating, l.id)
+	}
+	return err
+}
+
+func (a *Archiver) setLogicalStart(ctx context.Context, lock *startLock, log topology.LogID, generation topology.Version, start topology.Offset) error {
+	current, ok := a.cfg.Logs.LogicalStart(log)
+	if !ok {
+		start = max(start, a.cfg.Logs.Info(log).Start, lock.removed[log])
+	} else if start <= current {
+		return nil
+	}
+	return a.cfg.Logs.SetLogicalStart(ctx, log, generation, start)
+}
+
+// plan updates what a log is waiting for, and reports whether moveStarts may have work.
+func (a *Archiver) plan(l *ledLog) bool {
+	info, now := a.cfg.Logs.Info(l.id), time.Now()
+	start, separate := a.cfg.Logs.LogicalStart(l.id)
+	a.measure(l, info)
+	lock, unsure := a.startLock(l.id), false
+	if !separate && lock.TryLock() {
+		unsure = lock.isSeparate(a, l.id)
+		lock.Unlock()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.settings
+	if !s.Tiered || s.Local != l.evictFor {
+		l.evictTo = 0
+	}
+	if unsure || s.Tiered && (s.localLimits(info).exceededBy(info, now) || l.evictTo > info.Start || !separate && info.Start > 0) {
+		return true
+	}
+	return separate && (start > info.Start || s.Retention.exceededBy(info, now) || l.expired(s.Retention, l.backlog.bytes, now) > start)
+}
+
+// localLimits returns the limits of the local copy. Under disk pressure, each step halves it.
+func (s Log) localLimits(info data.LogInfo) Limits {
+	if half := max(info.Bytes/2, pressedBytes); s.Pressed && (s.Local.Bytes <= 0 || half < s.Local.Bytes) {
+		s.Local.Bytes = half
+	}
+	return s.Local
+}
+
+// moveStarts applies the retention limits of a log. It sends no request to the store (A6).
+func (a *Archiver) moveStarts(ctx context.Context, l *ledLog) error {
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	l.mu.Lock()
+	s := l.settings
+	l.mu.Unlock()
+	if err := a.separateStarts(ctx, l); err != nil {
+		return err
+	}
+	err := a.expire(ctx, l, s)
+	if s.Tiered {
+		err = errors.Join(err, a.evict(ctx, l, s))
+	}
+	return err
+}
+
+// localExcess returns the first offset of the local copy that is within the limits, or 0 if the copy
+// is not clearly beyond them.
+func (a *Archiver) localExcess(log topology.LogID, limits Limits) (topology.Offset, error) {
+	info := a.cfg.Logs.Info(log)
+	if !limits.exceededBy(info, time.Now()) {
+		return 0, nil
+	}
+	n, err := a.cfg.Logs.CountExpired(log, data.Policy{RetentionAge: limits.Age, RetentionBytes: limits.Bytes})
+	if n == 0 {
+		return 0, err
+	}
+	return info.Start + topology.Offset(n), err // too low if the start has moved meanwhile
+}
+
+// expire raises the logical start for the limits of the whole log. If a local record is beyond them,
+// so is everything before it, which needs no listing.
+func (a *Archiver) expire(ctx context.Context, l *ledLog, s Log) error {
+	want, err := a.localExcess(l.id, s.Retention)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	want = max(want, l.expired(s.Retention, l.backlog.bytes, time.Now()))
+	l.mu.Unlock()
+	start, _ := a.cfg.Logs.LogicalStart(l.id)
+	if want > start {
+		if want = a.cfg.Logs.MayExpire(l.id, want); want > start {
+			if err := a.DeleteRecords(ctx, l.id, l.generation, want); err != nil {
+				return err
+			}
+			start = want
+			l.mu.Lock()
+			if l.listed {
+				l.setListing(l.listing, start, max(start, a.cfg.Logs.Info(l.id).Start))
+			}
+			l.mu.Unlock()
+		}
+	}
+	if start > a.cfg.Logs.Info(l.id).Start {
+		return a.cfg.Logs.SetStart(l.id, start)
+	}
+	return nil
+}
+
+// evict raises the local start for the local limits, as far as the archive allows (A4).
+func (a *Archiver) evict(ctx context.Context, l *ledLog, s Log) (err error) {
+	info := a.cfg.Logs.Info(l.id)
+	l.mu.Lock()
+	want := l.evictTo
+	l.mu.Unlock()
+	if want <= info.Start {
+		if want, err = a.localExcess(l.id, s.localLimits(info)); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	l.evictTo, l.evictFor = want, s.Local
+	archived := l.confirmed
+	if s.Pressed { // the store has acknowledged these, and waiting for it again would stop producers
+		archived = l.end
+	}
+	if l.diverged || l.stale && !s.Pressed {
+		archived = 0
+	}
+	l.mu.Unlock()
+	if want = min(want, archived); want <= info.Start {
+		return nil
+	}
+	if want, err = a.cfg.Logs.MayEvict(ctx, s, want); err != nil || want <= info.Start {
+		return err
+	}
+	if err := a.cfg.Logs.SetStart(l.id, want); err != nil {
+		return err
+	}
+	a.metrics.evicted.Add(float64(want - info.Start))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.confirmed = 0
+	return nil
+}

@@ -1,0 +1,262 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+const (
+	// maxUnarchivedAge is when a slowly written log is uploaded. Until then, backups pack its records.
+	maxUnarchivedAge = 24 * time.Hour
+
+	// An upload below smallBytes that eviction or compaction asks for is rationed per broker, because
+	// requests cost more than the disk space that it would free.
+	smallBytes    = 1 << 20
+	smallInterval = 30 * time.Second
+	smallBurst    = 2048
+)
+
+// errDiverged means that the archive holds other records than the log does at the same offsets (A8).
+var errDiverged = errors.New("the archive has a different history than the log; archiving and eviction of this partition have stopped")
+
+// smallUploads is a token bucket that starts full. Only runTransfers uses it.
+type smallUploads struct{ fullAt time.Time }
+
+func (s *smallUploads) take(now time.Time) bool {
+	if s.fullAt.Before(now) {
+		s.fullAt = now
+	}
+	if s.fullAt.Sub(now) >= smallBurst*smallInterval {
+		return false
+	}
+	s.fullAt = s.fullAt.Add(smallInterval)
+	return true
+}
+
+// measure updates the estimate of a log's unarchived part. It reads the log only if that part has a
+// new beginning, or if the local copy has shrunk.
+func (a *Archiver) measure(l *ledLog, info data.LogInfo) {
+	l.mu.Lock()
+	l.follow(info.Start)
+	b, end, listed := l.backlog, l.end, l.listed
+	l.mu.Unlock()
+	switch {
+	case !listed || end >= info.HighWatermark:
+		b = backlog{}
+	case b.from != end || b.since.IsZero() || info.Bytes < b.logBytes:
+		b.bytes, b.since, _ = a.cfg.Logs.Backlog(l.id, end) // zero until the local copy is readable there
+	default:
+		b.bytes += info.Bytes - b.logBytes
+	}
+	b.from, b.logBytes = end, info.Bytes
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.end == end {
+		l.backlog = b
+	}
+}
+
+// A transfer is the next request, or series of requests, that a log needs.
+type transfer struct {
+	log       *ledLog
+	operation string // the label of its errors
+	run       func(context.Context, *ledLog) error
+	rationed  bool      // by smallUploads
+	since     time.Time // the oldest goes first
+}
+
+// nextTransfer returns what a log needs from the store now, if anything.
+func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) {
+	info := a.cfg.Logs.Info(l.id)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t, pending := transfer{log: l}, l.backlog
+	awaited := max(l.evictTo, l.horizon) > l.end
+	upload := pending.bytes >= a.cfg.UploadBytes || awaited && pending.bytes >= smallBytes ||
+		!pending.since.IsZero() && now.Sub(pending.since) > maxUnarchivedAge
+	if unknown := !l.listed && info.HighWatermark > 0; !upload && !unknown {
+		l.due = time.Time{}
+	} else if l.due.IsZero() {
+		l.due = now
+	}
+	switch {
+	case l.busy || now.Before(l.retryAt):
+		return t, false
+	case !l.listed || l.stale || l.diverged:
+		if t.operation, t.run = "list", a.list; !l.settings.Tiered {
+			t.since = now // consumers may be waiting for the others
+		}
+		return t, info.HighWatermark > 0
+	case min(l.evictTo, l.end) > max(l.confirmed, info.Start) && (l.evictTo <= l.end || l.confirmed <= info.Start):
+		t.operation, t.run = "list", a.confirm
+	case upload || awaited:
+		t.operation, t.run, t.rationed, t.since = "upload", a.uploadTail, !upload, cmp.Or(pending.since, now)
+	case l.settings.Compacted && l.bytes > 2*(info.Bytes+a.cfg.UploadBytes) && (l.buildsBase > 0 || now.After(l.cleanAt)):
+		t.operation, t.run, t.since = "upload", a.uploadBase, now
+	case now.After(l.cleanAt):
+		t.operation, t.run, t.since = "delete", a.clean, now
+	}
+	return t, t.run != nil
+}
+
+// runTransfers starts the transfers of all logs, one at a time for each, until ctx ends.
+func (a *Archiver) runTransfers(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, concurrentLogs)
+	for {
+		select {
+		case <-a.wake:
+		case <-ctx.Done():
+			return
+		}
+		var due []transfer
+		now := time.Now()
+		for _, l := range a.ledLogs() {
+			if t, ok := a.nextTransfer(l, now); ok {
+				due = append(due, t)
+			}
+		}
+		slices.SortFunc(due, func(a, b transfer) int { return a.since.Compare(b.since) })
+		for _, t := range due {
+			if t.rationed && !a.small.take(now) {
+				continue
+			}
+			select {
+			case slots <- struct{}{}:
+			case <-ctx.Done():
+				return
+			}
+			t.log.mu.Lock()
+			t.log.busy = true
+			t.log.mu.Unlock()
+			running.Go(func() {
+				defer func() { <-slots }()
+				a.execute(ctx, t)
+			})
+		}
+	}
+}
+
+// errNoProgress means that a transfer has nothing to do yet, as behind an open transaction.
+var errNoProgress = errors.New("nothing to transfer yet")
+
+func (a *Archiver) execute(ctx context.Context, t transfer) {
+	l, err := t.log, errNoProgress
+	if a.lookup(l.id) == l {
+		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
+		err = t.run(bounded, l)
+		cancel()
+	}
+	a.measure(l, a.cfg.Logs.Info(l.id))
+	l.mu.Lock()
+	l.busy = false
+	more := l.backlog.bytes >= a.cfg.UploadBytes || l.evictTo > l.confirmed && t.operation == "upload" || l.buildsBase > 0
+	switch {
+	case err == nil:
+		l.failures = 0
+	case err == errNoProgress && !t.rationed:
+		l.retryAt, err, more = time.Now().Add(stepInterval), nil, false
+	default:
+		l.retryAt, l.failures = time.Now().Add(min(stepInterval<<min(l.failures, 5), maxRetryDelay)), l.failures+1
+	}
+	l.mu.Unlock()
+	if err == nil && more {
+		a.wakeTransfers()
+	} else if err != errNoProgress {
+		a.report(ctx, t.operation, l.id, err)
+	}
+}
+
+// list loads the objects of a log (A2).
+func (a *Archiver) list(ctx context.Context, l *ledLog) error {
+	listing, err := List(ctx, a.cfg.Store, l.id)
+	if err != nil {
+		return err
+	}
+	err = a.compare(ctx, l.id, listing.of(0))
+	if err != nil && !errors.Is(err, errDiverged) {
+		return err
+	}
+	start, local := a.bounds(l.id)
+	l.mu.Lock()
+	first := err != nil && !l.diverged
+	l.stale, l.diverged, l.confirmed = false, err != nil, 0
+	l.setListing(listing, start, local)
+	l.mu.Unlock()
+	if first {
+		a.cfg.Logger.Error().Err(err).Stringer("log", l.id).Msg("archive does not match the log")
+	}
+	a.cfg.Arrived(l.id)
+	return err
+}
+
+// compare checks that the archive's last batch is the log's, as far as the log can tell (A8).
+func (a *Archiver) compare(ctx context.Context, log topology.LogID, objects Listing) error {
+	if len(objects) == 0 {
+		return nil
+	}
+	last, info := slices.MaxFunc(objects, func(a, b Object) int { return cmp.Compare(a.Next, b.Next) }), a.cfg.Logs.Info(log)
+	if last.Next > info.HighWatermark {
+		// A deposed leader sees the uploads of its successor.
+		if err := a.cfg.Logs.ConfirmStart(ctx, log, info.Start); err != nil {
+			return err
+		}
+		return fmt.Errorf("%w: the log ends at offset %d, but %s exists", errDiverged, info.HighWatermark, last.Key(log))
+	}
+	if last.Next <= info.Start || last.CRC == 0 {
+		return nil
+	}
+	r, _, err := a.cfg.Logs.ReadRange(ctx, log, last.Next-1, info.HighWatermark, 1, nil)
+	if err != nil || len(r.Batches) == 0 {
+		return err
+	}
+	h := r.Batches[0].Header
+	if h.Records > 0 && (h.Next() != last.Next || h.CRC != last.CRC) && last.Next > a.cfg.Logs.Compaction(log).Target {
+		return fmt.Errorf("%w: offset %d differs from %s", errDiverged, last.Next-1, last.Key(log))
+	}
+	return nil
+}
+
+// confirm checks that the store still has the objects that an eviction relies on (A4). It lists only
+// the keys that share their first characters, because a long log has many pages of them.
+func (a *Archiver) confirm(ctx context.Context, l *ledLog) error {
+	_, local := a.bounds(l.id)
+	l.mu.Lock()
+	to := min(l.evictTo, l.end)
+	needed := l.cover[l.search(local):min(l.search(max(local, to-1))+1, len(l.cover))]
+	l.mu.Unlock()
+	if len(needed) == 0 {
+		return errNoProgress
+	}
+	prefix, last := needed[0].Key(l.id), needed[len(needed)-1].Key(l.id)
+	for len(prefix) > len(last) || prefix != last[:len(prefix)] {
+		prefix = prefix[:len(prefix)-1]
+	}
+	stored, err := a.cfg.Store.List(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	sizes := map[string]int64{}
+	for _, s := range stored {
+		sizes[s.Key] = s.Size
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, o := range needed {
+		if sizes[o.Key(l.id)] != o.Size {
+			l.stale = true
+			return fmt.Errorf("the store has lost or changed %s", o.Key(l.id))
+		}
+	}
+	l.confirmed = to
+	return nil
+}
