@@ -29,7 +29,7 @@ var layers = [][]string{
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/upkeep"},
 	{"internal/lag/kafka", "internal/apiclient", "internal/committed"},
-	{"internal/cli/bench", "internal/demo", "internal/importing", "internal/links/source", "internal/kafkagroups/consumergroup"},
+	{"internal/archive", "internal/cli/bench", "internal/demo", "internal/importing", "internal/links/source", "internal/kafkagroups/consumergroup"},
 	{"internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/kafkagroups/classic", "internal/transactions/txnmachine", "internal/outbox/redo", "internal/txnlog/txnstate", "internal/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/txnlog", "internal/transport/ingest", "internal/transport/guard"},
 	{"internal/admin", "internal/links", "internal/auth", "internal/kafkagroups", "internal/transactions", "internal/oidc", "internal/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
