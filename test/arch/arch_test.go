@@ -17,7 +17,7 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/units", "internal/wait", "internal/crc32c", "internal/cursor"},
+	{"internal/units", "internal/wait", "internal/crc32c", "internal/cursor", "internal/schema"},
 	{"internal/token", "internal/objectstore", "internal/certs", "client"},
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/memory", "internal/fair", "internal/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/statelog/journal"},

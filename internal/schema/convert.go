@@ -1,0 +1,183 @@
+package schema
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"unicode/utf8"
+)
+
+const (
+	// headerBytes is the size of Confluent's framing: a zero byte and a big-endian schema id.
+	headerBytes = 5
+
+	// MaxValues limits the fields and elements of a Protobuf or JSON Schema record that is converted.
+	// Those libraries build the record in memory.
+	MaxValues = 100_000
+)
+
+// ErrTooLarge reports that the result of a conversion exceeds the caller's limit.
+var ErrTooLarge = errors.New("the converted record is too large")
+
+var errTooManyValues = fmt.Errorf("more than %d fields and elements", MaxValues)
+
+// FrameID returns the schema id of data in Confluent's framing. Ids are positive, so most binary
+// data that merely starts with zeros is not mistaken for a frame.
+func FrameID(data []byte) (id int32, ok bool) {
+	if len(data) < headerBytes || data[0] != 0 {
+		return 0, false
+	}
+	id = int32(binary.BigEndian.Uint32(data[1:]))
+	return max(id, 0), id > 0
+}
+
+// Encoder converts JSON documents to records of one schema. It is safe for concurrent use.
+type Encoder struct {
+	header []byte
+	encode func(dst []byte, document jsonValue, limit int) ([]byte, error)
+	inTree bool // the document is built in memory
+}
+
+// Encoder returns an encoder that frames records with the given id. message names a Protobuf
+// message; the empty name selects the file's first.
+func (s *Schema) Encoder(id int32, message string) (*Encoder, error) {
+	e := &Encoder{header: binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), inTree: s.format != Avro}
+	switch {
+	case s.format == Protobuf:
+		descriptor, err := s.proto.findMessage(message)
+		if err != nil {
+			return nil, err
+		}
+		e.header = appendMessageIndexes(e.header, descriptor)
+		e.encode = func(dst []byte, document jsonValue, _ int) ([]byte, error) {
+			return s.proto.encode(dst, descriptor, document)
+		}
+	case message != "":
+		return nil, fmt.Errorf("a message name applies only to Protobuf, but the schema is %s", s.format)
+	case s.format == Avro:
+		e.encode = s.encodeAvro
+	default:
+		e.encode = s.encodeJSON
+	}
+	return e, nil
+}
+
+// Encode validates a JSON document and appends it to dst as a record of at most limit bytes. A
+// document that does not match the schema yields a *FieldError. On error, dst is returned unchanged.
+func (e *Encoder) Encode(dst, document []byte, limit int) ([]byte, error) {
+	return appendBounded(dst, limit, func(end int) ([]byte, error) {
+		v, values, err := compactJSON(document)
+		if err != nil {
+			return nil, err
+		}
+		if e.inTree && values > MaxValues {
+			return nil, errTooManyValues
+		}
+		return e.encode(append(dst, e.header...), v, end)
+	})
+}
+
+// Decode appends a record in Confluent's framing to dst as compact JSON of at most limit bytes. On
+// error, dst is returned unchanged.
+func (s *Schema) Decode(dst, framed []byte, limit int) ([]byte, error) {
+	return appendBounded(dst, limit, func(end int) ([]byte, error) {
+		if _, ok := FrameID(framed); !ok {
+			return nil, errors.New("the record does not start with a schema id")
+		}
+		payload := framed[headerBytes:]
+		switch s.format {
+		case Avro:
+			return decodeAvro(dst, s.avro.root, payload, end)
+		case Protobuf:
+			return s.proto.decode(dst, payload, end)
+		}
+		v, _, err := compactJSON(payload)
+		return append(dst, v...), err
+	})
+}
+
+// appendBounded runs a conversion, which may stop early once its output is longer than end.
+func appendBounded(dst []byte, limit int, convert func(end int) ([]byte, error)) (out []byte, err error) {
+	defer func() {
+		if err != nil {
+			out = dst
+		}
+	}()
+	defer recoverAsError(&err)
+	if out, err = convert(len(dst) + limit); errors.Is(err, ErrTooLarge) || err == nil && len(out) > len(dst)+limit {
+		err = fmt.Errorf("%w: the limit is %d bytes", ErrTooLarge, limit)
+	}
+	return out, err
+}
+
+func (s *Schema) encodeJSON(dst []byte, document jsonValue, _ int) ([]byte, error) {
+	tree, invalid := document.tree()
+	if invalid != nil {
+		return nil, invalid
+	}
+	steps := 64*len(document) + s.totalBytes
+	return append(dst, document...), validateJSON(s.json.root, tree, &steps)
+}
+
+// appendString appends text as a JSON string.
+func appendString[T string | []byte](dst []byte, text T) []byte {
+	dst = append(dst, '"')
+	for i := range len(text) {
+		dst = appendEscaped(dst, text[i])
+	}
+	return append(dst, '"')
+}
+
+// appendCodePoints appends bytes as Avro's JSON encoding does: as a string of one character a byte.
+func appendCodePoints(dst, data []byte) []byte {
+	dst = append(dst, '"')
+	for _, c := range data {
+		if c < utf8.RuneSelf {
+			dst = appendEscaped(dst, c)
+		} else {
+			dst = utf8.AppendRune(dst, rune(c))
+		}
+	}
+	return append(dst, '"')
+}
+
+func appendEscaped(dst []byte, c byte) []byte {
+	const hex = "0123456789abcdef"
+	switch {
+	case c == '"' || c == '\\':
+		return append(dst, '\\', c)
+	case c >= ' ':
+		return append(dst, c)
+	case c == '\n':
+		return append(dst, `\n`...)
+	case c == '\t':
+		return append(dst, `\t`...)
+	}
+	return append(dst, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
+}
+
+// appendFloat appends a number, or one of the strings that Avro and Protobuf use for the values
+// that JSON lacks.
+func appendFloat(dst []byte, f float64, bits int) []byte {
+	switch abs := math.Abs(f); {
+	case math.IsNaN(f):
+		return append(dst, `"NaN"`...)
+	case math.IsInf(f, 1):
+		return append(dst, `"Infinity"`...)
+	case math.IsInf(f, -1):
+		return append(dst, `"-Infinity"`...)
+	case abs != 0 && (abs < 1e-6 || abs >= 1e15):
+		return strconv.AppendFloat(dst, f, 'e', -1, bits)
+	}
+	return strconv.AppendFloat(dst, f, 'f', -1, bits)
+}
+
+// appendSeparator appends a comma unless dst ends with the start of an object or an array.
+func appendSeparator(dst []byte) []byte {
+	if last := dst[len(dst)-1]; last == '{' || last == '[' {
+		return dst
+	}
+	return append(dst, ',')
+}
