@@ -93,10 +93,11 @@ func (b *bucket) Get(ctx context.Context, key string, offset, length int64) ([]b
 		case offset < 0:
 			return fmt.Errorf("invalid offset %d", offset)
 		case length == 0: // HTTP has no empty range
-			info, err := b.client.StatObject(ctx, b.name, b.prefix+key, options)
-			if err == nil {
-				_, err = CheckRange(offset, 0, info.Size)
+			listed, err := b.List(ctx, key)
+			if err != nil || len(listed) == 0 || listed[0].Key != key {
+				return cmp.Or(err, ErrNotFound)
 			}
+			_, err = CheckRange(offset, 0, listed[0].Size)
 			return err
 		case length > 0:
 			options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
@@ -196,6 +197,9 @@ func (b *bucket) explain(op, key string, err error) error {
 	switch {
 	case !ok:
 		return fmt.Errorf("%s %s: %w", op, key, err)
+	case response.StatusCode == http.StatusNotFound && response.XMLName.Local == "":
+		// minio-go makes up NoSuchKey for any 404, such as that of a proxy without a backend.
+		return fmt.Errorf("%s %s: status 404 without an S3 error; check archive-endpoint", op, key)
 	case response.Code == minio.NoSuchKey:
 		return fmt.Errorf("%s %s: %w", op, key, ErrNotFound)
 	}
