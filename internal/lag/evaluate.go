@@ -87,6 +87,7 @@ type Window struct {
 	Lag      int64   // records from the newest commit to the newest end; 0 without a commit
 	CaughtUp int64   // when it was last seen with no more than the allowed lag, ms; 0 for never
 	Listed   bool    // a member was seen that owns the partition
+	Streaks  Streaks
 }
 
 // Judgement is what Evaluate finds.
@@ -130,10 +131,10 @@ func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 	case isStalled(w.Commits):
 		// Sources also sample the offset of a live member, so the window does not prove any commit.
 		j.Status = Stall
-		j.Cause = fmt.Sprintf("offset has not advanced from %d for %s; lag is %d", last.Offset, span.Round(time.Second), w.Lag)
+		j.Cause = fmt.Sprintf("offset has not advanced from %d for %s; lag is %d", last.Offset, w.duration(w.Streaks.SameOffset), w.Lag)
 	case known >= 2 && !falling:
 		j.Status = Warn
-		j.Cause = fmt.Sprintf("lag has not decreased for %s; lag is %d", span.Round(time.Second), w.Lag)
+		j.Cause = fmt.Sprintf("lag has not decreased for %s; lag is %d", w.duration(w.Streaks.NoDecrease), w.Lag)
 	}
 	return j
 }

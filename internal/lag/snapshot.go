@@ -35,12 +35,15 @@ type GroupWindows struct {
 	Group  string                       `json:"group"`
 	Seen   int64                        `json:"seen"`
 	Topics map[string][]PartitionWindow `json:"topics"`
+
+	History History `json:"history,omitempty"`
 }
 
 // PartitionWindow is the window of a group on a partition.
 type PartitionWindow struct {
-	CaughtUp int64  `json:"c,omitempty"`
-	Commits  []Slot `json:"w,omitempty"`
+	CaughtUp int64   `json:"c,omitempty"`
+	Commits  []Slot  `json:"w,omitempty"`
+	Streaks  Streaks `json:"s,omitzero"`
 }
 
 // Changes grows whenever a snapshot would hold something else than before.
@@ -73,11 +76,11 @@ func (s *State) Snapshot() ([]byte, error) {
 }
 
 func (g *group) windows(name string) GroupWindows {
-	out := GroupWindows{Group: name, Seen: g.seen, Topics: map[string][]PartitionWindow{}}
+	out := GroupWindows{Group: name, Seen: g.seen, Topics: map[string][]PartitionWindow{}, History: g.history.clone()}
 	for t, parts := range g.topics {
 		list := make([]PartitionWindow, len(parts))
 		for i, p := range parts {
-			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits)}
+			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits), Streaks: p.streaks}
 		}
 		out.Topics[t] = list
 	}
@@ -134,6 +137,9 @@ func (s *State) Adopt(w GroupWindows) {
 	}
 	g := s.groupOf(w.Group)
 	g.seen = max(g.seen, w.Seen)
+	if len(g.history) == 0 {
+		g.history = w.History.clone()
+	}
 	for name, list := range w.Topics {
 		if len(list) > maxTopicPartitions {
 			continue
@@ -142,6 +148,9 @@ func (s *State) Adopt(w GroupWindows) {
 		for i, old := range list {
 			p := parts[i]
 			p.caughtUp = max(p.caughtUp, old.CaughtUp)
+			if len(p.commits) == 0 {
+				p.streaks = old.Streaks
+			}
 			for _, c := range old.Commits {
 				s.insert(p, c)
 			}

@@ -78,11 +78,13 @@ type group struct {
 	emptied   int64 // when its last topic went, ms; 0 while it has one
 	members   int
 	topics    map[string][]*partition
+	history   History
 }
 
 // partition is where a group stands on a partition.
 type partition struct {
 	commits         []Slot
+	streaks         Streaks
 	caughtUp        int64
 	owner, clientID string
 	member          string
@@ -183,7 +185,7 @@ func (s *State) Observe(seen ...Observation) {
 // tidyInterval is how often what has expired is let go.
 const tidyInterval = time.Minute
 
-// tidy lets go what no question would show any more.
+// tidy drops expired state and extends the history of the remaining groups.
 func (s *State) tidy(now time.Time) {
 	for name, t := range s.topics {
 		if s.listed.IsZero() && !s.cfg.Limits.Strict && !t.isRead() {
@@ -194,6 +196,9 @@ func (s *State) tidy(now time.Time) {
 		if s.expired(g, now) {
 			s.dropGroup(name)
 			continue
+		}
+		if s.health.Up || s.lost.IsZero() { // lag is unknown during an outage
+			s.recordHistory(g, now)
 		}
 		if s.cfg.Limits.Strict {
 			continue
@@ -392,6 +397,7 @@ func (s *State) leaveTopic(g *group, name string, now time.Time) {
 	}
 	s.held -= len(parts)
 	delete(g.topics, name)
+	delete(g.history, name)
 	if len(g.topics) == 0 {
 		g.emptied = now.UnixMilli()
 	}
@@ -519,8 +525,10 @@ func (s *State) insert(p *partition, c Slot) (newest bool) {
 		p.commits[i-1] = c
 	case full && i == 0:
 	case full:
+		dropped := p.commits[0]
 		copy(p.commits, p.commits[1:i])
 		p.commits[i-1] = c
+		p.streaks.extend(dropped, p.commits[0])
 	default:
 		p.commits = slices.Insert(p.commits, i, c)
 	}
@@ -562,7 +570,7 @@ func (s *State) dropCommit(o CommitGone) {
 	}
 	parts := g.topics[o.Topic]
 	p := parts[o.Partition]
-	p.commits, p.caughtUp = nil, 0
+	p.commits, p.streaks, p.caughtUp = nil, Streaks{}, 0
 	s.changes++
 	for _, p := range parts {
 		if len(p.commits) > 0 || p.listed {

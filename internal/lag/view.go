@@ -250,7 +250,7 @@ func Summarize(g *GroupStatus, strict bool) {
 }
 
 func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionStatus {
-	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Listed: p.listed}
+	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Listed: p.listed, Streaks: p.streaks}
 	out := PartitionStatus{Owner: p.owner, ClientID: p.clientID, Member: p.member, Window: slices.Clone(p.commits), Listed: p.listed}
 	if out.Window == nil {
 		out.Window = []Slot{}
@@ -262,7 +262,7 @@ func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionSt
 			out.Lost = max(0, e.start-last.Offset)
 			w.Lag = max(0, end-last.Offset)
 			if !s.cfg.Limits.Strict {
-				w.Lag = max(0, end-p.nextOffset(e)-p.emptyOffsets(e))
+				w.Lag = p.lag(e)
 			}
 			if stored := end - e.start; stored > 0 && w.Lag > 0 {
 				out.Retention = min(1, float64(end-last.Offset)/float64(stored))
@@ -284,6 +284,15 @@ func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionSt
 		s.age(&out, p, e, last, now)
 	}
 	return out
+}
+
+// lag returns the number of records that the group has yet to read, or 0 if that is unknown.
+func (p *partition) lag(e *ends) int64 {
+	end, known := e.newest()
+	if !known || len(p.commits) == 0 {
+		return 0
+	}
+	return max(0, end-p.nextOffset(e)-p.emptyOffsets(e))
 }
 
 // cause appends the partition's owner to the explanation of its status.

@@ -35,3 +35,9 @@ func (l Local) Sampled(_ context.Context, names []string) []lag.GroupStatus { re
 
 // Forget implements Cluster.
 func (l Local) Forget(_ context.Context, group, topic string) { l.State.Forget(group, topic) }
+
+// History returns a group's past lag.
+func (l Local) History(_ context.Context, group string) lag.History {
+	w, _ := l.Windows(group)
+	return w.History
+}
