@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"internal/token", "internal/objectstore", "internal/certs", "client"},
 	{"internal/topology"},
 	{"internal/recordbatch", "internal/memory", "internal/fair", "internal/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/statelog/journal"},
-	{"internal/core"},
+	{"internal/search", "internal/core"},
 	{"internal/core/access", "internal/manifest", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
 	{"internal/data/diskspace", "internal/data/index", "internal/data/journal"},
