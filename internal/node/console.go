@@ -1,8 +1,12 @@
 package node
 
 import (
+	"context"
 	"net/http"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
 )
@@ -12,9 +16,29 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 	cfg := console.Config{
 		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.proxy),
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
+		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 	}
 	if n.lag != nil {
 		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: lagView{n}}
 	}
 	return console.Mount(cfg, api)
+}
+
+func (n *node) topicDefaults() core.TopicInfo {
+	t := topology.Topic{Partitions: n.defaultPartitions()}
+	return core.TopicInfo{Topic: t, EffectiveConfig: n.catalogue.EffectiveConfig(t)}
+}
+
+// sampleThroughput feeds the console's chart until ctx ends.
+func (n *node) sampleThroughput(ctx context.Context) error {
+	n.throughput.Run(ctx, func(ctx context.Context) []topology.BrokerStatus {
+		info, _ := n.admin.DescribeCluster(ctx, core.Caller{}) // without brokers there is no sample
+		return info.Brokers
+	})
+	return nil
+}
+
+// History includes hidden topics. The console charts only those that are in the group's status.
+func (v lagView) History(ctx context.Context, group string) lag.History {
+	return v.n.lag.History(ctx, group)
 }

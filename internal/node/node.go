@@ -33,6 +33,7 @@ import (
 	"github.com/skeinmq/skein/internal/scrub"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/transactions"
+	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/txnlog"
 )
@@ -78,6 +79,7 @@ type node struct {
 	stopping   atomic.Bool // shutdown has begun, so readiness fails
 	files      files
 	rejections rejections
+	throughput console.Throughput
 	broken     chan struct{} // closed when a component below the listeners has stopped
 	brokenOnce sync.Once     // closes broken
 
@@ -153,7 +155,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.cleaner.Run, n.runScrubber, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runScrubber, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
 		n.runListeners,

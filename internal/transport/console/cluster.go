@@ -9,11 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-type clusterPage struct {
-	charts *history
-	meter  *rateMeter
-}
-
 type clusterView struct {
 	Info       core.ClusterInfo
 	Health     badge
@@ -24,7 +19,7 @@ type clusterView struct {
 	Ready      int
 	Stored     int64
 	ReplicaLag int64
-	Rate       *rate // nil until the second view
+	Rate       *rate // nil until the second reading
 	Chart      *chart
 }
 
@@ -44,14 +39,13 @@ type rangeRow struct {
 	ZoneIndex int
 }
 
-func (p clusterPage) show(r *request) (any, error) {
+func showCluster(r *request) (any, error) {
 	info, err := r.Broker.Metadata.DescribeCluster(r.ctx, r.Caller)
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
 	v := &clusterView{Info: info, Health: badge{"Healthy", "ok"}}
-	rates := p.meter.observe(now, info.Brokers)
+	rates := r.Throughput.observe(time.Now(), info.Brokers)
 	for _, b := range info.Brokers {
 		v.addBroker(&brokerRow{BrokerStatus: b, Rate: rates[b.Ordinal]})
 	}
@@ -59,9 +53,7 @@ func (p clusterPage) show(r *request) (any, error) {
 		v.addRange(status)
 	}
 	v.RangePage = paginate(r, v.Ranges)
-	if v.Rate != nil {
-		v.Chart = newChart(p.charts.extend(seriesKey{}, now, point{now.UnixMilli(), v.Rate.Records}))
-	}
+	v.Chart = r.Throughput.chart()
 	return v, nil
 }
 

@@ -1,11 +1,12 @@
 // Package console serves the web console at /ui/.
 //
 // Pages are rendered on the server from the access-checked core interfaces, so they have exactly the
-// caller's permissions. The package runs nothing in the background: an open page refreshes itself.
+// caller's permissions. Only Throughput runs in the background: an open page refreshes itself.
 // Names travel in the query, because browsers rewrite path segments such as "..".
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,10 +33,14 @@ const (
 
 // Config configures the console.
 type Config struct {
-	// Broker, Peers and Links are nil in the lag monitor, which serves only the lag pages.
-	Broker *core.Broker
-	Peers  Peers
-	Links  report.Admin
+	// Broker and the fields up to Lag are nil in the lag monitor, which serves only the lag pages.
+	Broker       *core.Broker
+	Peers        Peers
+	Links        report.Admin
+	Throughput   *Throughput
+	FeatureLevel func() topology.FeatureLevel
+	// TopicDefaults returns the partition count and the effective settings of a new topic.
+	TopicDefaults func() core.TopicInfo
 	// Lag holds the monitored clusters by name. A broker has at most its own.
 	Lag map[string]LagSource
 	// Health reports the lag monitor's connection to a cluster in Lag. It is nil in a broker.
@@ -52,21 +57,21 @@ type page struct {
 	path, template, title string
 	// show returns the template's data. With an error, data that is not nil is still rendered.
 	show func(*request) (any, error)
-	// submit handles a POST and returns the next URL. After an error the page is shown again.
+	// submit handles a POST and returns the next URL. After an error, or without a URL, the
+	// page is shown again.
 	submit func(*request) (string, error)
 }
 
 func (c *Config) pages() []page {
-	charts := &history{}
 	lagPages := []page{
 		{"/ui/groups", "groups", "Consumer groups", showGroups, nil},
-		{"/ui/group", "group", "Lag", groupPage{charts}.show, nil},
+		{"/ui/group", "group", "Lag", showGroup, nil},
 	}
 	if c.Broker == nil {
 		return lagPages
 	}
 	pages := append(lagPages, []page{
-		{"/ui/cluster", "cluster", "Cluster", clusterPage{charts, &rateMeter{}}.show, nil},
+		{"/ui/cluster", "cluster", "Cluster", showCluster, nil},
 		{"/ui/cluster/generations", "generations", "Generations", showGenerations, nil},
 		{"/ui/cluster/plan", "plan", "Plan a change", showPlan, nil},
 		{"/ui/cluster/links", "links", "Links", showLinks, nil},
@@ -82,7 +87,11 @@ func (c *Config) pages() []page {
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
-		{"/ui/transactions", "transactions", "Open transactions", showTransactions, nil},
+		{"/ui/transactions", "transactions", "Open transactions", showTransactions, abortTransaction},
+		{"/ui/access/users", "users", "Users", showUsers, changeUser},
+		{"/ui/access/acls", "acls", "ACLs", showACLs, changeACLs},
+		{"/ui/access/tokens", "tokens", "API tokens", showTokens, changeTokens},
+		{"/ui/access/quotas", "quotas", "Quotas", showQuotas, changeQuota},
 	}...)
 	if c.Guard != nil {
 		pages = append(pages,
@@ -154,14 +163,14 @@ func (p page) run(r *request) (any, error) {
 		return p.show(r)
 	}
 	next, err := p.submit(r)
-	if err == nil {
+	if err == nil && next != "" {
 		return redirect(next), nil
 	}
 	if question, ok := errors.AsType[*confirmation](err); ok {
 		return question, nil
 	}
-	data, _ := p.show(r) // the failed change is the error to report
-	return data, err
+	data, unavailable := p.show(r)
+	return data, cmp.Or(err, unavailable)
 }
 
 func showHome(r *request) (any, error) {

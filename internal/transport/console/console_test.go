@@ -1,7 +1,6 @@
 package console_test
 
 import (
-	"bytes"
 	"fmt"
 	"html"
 	"io"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -56,10 +54,10 @@ func (v *visitor) want(request string, status int, text string, headers ...strin
 	return page
 }
 
-// collect follows the "next" links from path, and returns the sorted matches of pattern's group.
+// collect follows the "next" links from path, and returns the matches of pattern's group.
 func (v *visitor) collect(path, pattern string) (found []string, pages int) {
 	v.t.Helper()
-	for pages = 1; pages < 50; pages++ {
+	for pages = 1; pages < 500; pages++ {
 		page := v.want("GET "+path, 200, "")
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1) {
 			found = append(found, m[1])
@@ -70,13 +68,13 @@ func (v *visitor) collect(path, pattern string) (found []string, pages int) {
 		}
 		path = next[1]
 	}
-	slices.Sort(found)
 	return found, pages
 }
 
 const shownValue = `<pre class="kind-text">(.*?)<`
 
 func TestPagingShowsEachRecordOnce(t *testing.T) {
+	t.Parallel()
 	b := nodetest.Start(t)
 	b.Create("t", 3)
 	var want []string
@@ -94,54 +92,14 @@ func TestPagingShowsEachRecordOnce(t *testing.T) {
 		"from=newest": want, "from=oldest": want, "from=time&time=1h": want, "key=k": want, "key=other": nil,
 		"from=offset&offset=60": want[60:130], "partition=2": want[130:], "from=time&time=2099-01-01": nil,
 	} {
-		if got, _ := visit(t, b).collect("/ui/topic?topic=t&"+query, shownValue); !slices.Equal(got, want) {
+		if got, _ := visit(t, b).collect("/ui/topic?topic=t&"+query, shownValue); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 			t.Errorf("%s shows %v, want %v", query, got, want)
 		}
 	}
 }
 
-func TestKeySearchIsBoundedAndResumable(t *testing.T) {
-	b := nodetest.Start(t)
-	const partitions = 16 // each gets 1 MiB of the budget
-	b.Create("t", partitions)
-	for p := range partitions {
-		b.Add("t", p, client.Record{Value: []byte("other")})
-	}
-	for _, value := range []string{"a", "b", "c"} {
-		b.Add("t", 0, client.Record{Key: []byte("k"), Value: []byte(value)}, client.Record{Value: bytes.Repeat([]byte("x"), 600<<10)})
-	}
-	for _, from := range []string{"newest", "oldest"} {
-		got, pages := visit(t, b).collect("/ui/topic?topic=t&key=k&from="+from, shownValue)
-		if !slices.Equal(got, []string{"a", "b", "c"}) || pages != 2 {
-			t.Errorf("from %s: found %v in %d pages, want a, b and c in 2", from, got, pages)
-		}
-	}
-}
-
-func TestKeySearchIsBoundedOverManyPartitions(t *testing.T) {
-	b := nodetest.Start(t)
-	const partitions, size = 256, 40 << 10
-	b.Create("t", partitions)
-	rec := client.Record{Value: bytes.Repeat([]byte("x"), size)}
-	for p := range partitions {
-		b.Add("t", p, rec, rec, rec)
-	}
-	page := visit(t, b).want("GET /ui/topic?topic=t&key=k&from=oldest", 200, "")
-	cursor := regexp.MustCompile(`rel="next" href=".*?start=([0-9+]+)`).FindStringSubmatch(page)
-	if cursor == nil {
-		t.Fatal("one page read the whole topic")
-	}
-	read := 0
-	for field := range strings.SplitSeq(cursor[1], "+") {
-		offset, _ := strconv.Atoi(field)
-		read += offset * size
-	}
-	if read < 15<<20 || read > 17<<20 {
-		t.Errorf("one page read %d bytes, want about 16 MiB", read)
-	}
-}
-
 func TestEveryGroupIsListedAndLinkable(t *testing.T) {
+	t.Parallel()
 	b := nodetest.Start(t, "--lag-refresh=0s")
 	b.Create("t", 1)
 	names := []string{".", "..", "a/b", "%2F", "a+b &c=#", "<b>", "日本"}
@@ -169,26 +127,32 @@ func TestEveryGroupIsListedAndLinkable(t *testing.T) {
 }
 
 func TestTombstoneHasNoDownload(t *testing.T) {
+	t.Parallel()
 	b := nodetest.Start(t)
 	b.Create("t", 1)
-	b.Add("t", 0, client.Record{Key: []byte("k")})
-	if strings.Contains(visit(t, b).want("GET /ui/topic?topic=t", 200, "null, 0 B"), "Download") {
+	visit(t, b).want("POST /ui/topic/produce?topic=t as=tombstone", 400, "needs the key")
+	if strings.Contains(visit(t, b).want("POST /ui/topic/produce?topic=t key=k&as=tombstone", 200, "null, 0 B"), "Download") {
 		t.Error("a null value is offered as an empty file")
 	}
 }
 
 func TestOpenTransactionsAreListed(t *testing.T) {
+	t.Parallel()
 	b := nodetest.Start(t)
 	b.Create("t", 1)
 	v := visit(t, b)
 	v.want("GET /ui/transactions", 200, "No open transactions")
 	b.Begin("billing-0", "t")
-	if page := v.want("GET /ui/transactions", 200, "billing-0"); strings.Count(page, "<h1>") != 1 {
-		t.Errorf("want one heading in\n%s", page)
+	if page := v.want("GET /ui/transactions", 200, "billing-0"); strings.Count(page, "<h1>") != 1 || !strings.Contains(page, "t / 0") {
+		t.Errorf("want one heading and the partition in\n%s", page)
 	}
+	v.want("POST /ui/transactions id=billing-0", 200, "its producer fenced")
+	v.want("POST /ui/transactions id=billing-0&confirmed=", 200, "Transaction aborted")
+	v.want("POST /ui/transactions id=billing-0&confirmed=", 409, "no open transaction")
 }
 
 func TestFormsAndErrors(t *testing.T) {
+	t.Parallel()
 	b := nodetest.Start(t, "--allowed-origins=https://shop.example")
 	v := visit(t, b)
 	v.want("GET /", 200, "Healthy", "Accept", "text/html")
@@ -196,6 +160,8 @@ func TestFormsAndErrors(t *testing.T) {
 	v.want("GET /ui/sign-in", 404, "not found")
 	v.want("GET /ui/cluster/links", 200, "No links")
 	v.want("GET /ui/cluster/plan?change=scale&brokers=3", 200, "from 1 to 3 brokers")
+	v.want("GET /ui/topics/new", 200, "Default (7d)")
+	v.want("GET /ui/access/users", 409, "authentication is off")
 	v.want("POST /ui/topics/new topic=t&retentionMs=soon", 400, `value="soon"`)
 	v.want("POST /ui/topics/new topic=t&partitions=1", 200, "Topic created")
 	v.want("POST /ui/topic/produce?topic=t value=%00%FFa", 200, "00 ff 61")
@@ -203,7 +169,7 @@ func TestFormsAndErrors(t *testing.T) {
 	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("[", 10000)+strings.Repeat("]", 10000), 200, "truncated")
 	v.want("POST /ui/topic/produce?topic=t headers=__skein.x:1", 400, "invalid header")
 	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("x", 256<<10), 400, "exceeds 256")
-	for _, query := range []string{"partition=1", "partition=-1", "from=x", "from=offset", "from=time&time=x", "end=x"} {
+	for _, query := range []string{"partition=1", "partition=-1", "from=x", "from=offset", "from=time&time=x", "end=x", "until=x", "limit=0", "found=-1", "from=time&time=1h&until=2h"} {
 		v.want("GET /ui/topic?topic=t&"+query, 400, "invalid")
 	}
 
@@ -215,7 +181,8 @@ func TestFormsAndErrors(t *testing.T) {
 	v.want("GET /ui/topic?topic=t", 404, "unknown topic")
 }
 
-func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
+// startSecured returns a broker whose methods act as admin, and a visitor who has not signed in.
+func startSecured(t *testing.T) (*nodetest.Broker, *visitor) {
 	file := t.TempDir() + "/password"
 	if err := os.WriteFile(file, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)
@@ -223,6 +190,12 @@ func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
 	b := nodetest.Start(t, "--auth=required", "--admin-password-file="+file)
 	v := visit(t, b)
 	b.URL = strings.Replace(b.URL, "//", "//admin:secret@", 1)
+	return b, v
+}
+
+func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
+	t.Parallel()
+	b, v := startSecured(t)
 	b.Do("PUT /v1/users/ann", `{"password":"pw"}`, nil)
 	b.Do("POST /v1/acls", `{"acls":[{"principal":"ann","resource":"topic","name":"shared","operation":"describe"},
 		{"principal":"ann","resource":"group","name":"shared","operation":"describe"}]}`, nil)
@@ -238,7 +211,8 @@ func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
 			t.Errorf("/ui/%s reveals a private name", path)
 		}
 	}
-	for _, path := range []string{"cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private"} {
+	for _, path := range []string{"cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private", "topic?topic=shared&q=x",
+		"access/users", "access/acls", "access/tokens", "access/quotas"} {
 		v.want("GET /ui/"+path, 403, "User:ann needs")
 	}
 

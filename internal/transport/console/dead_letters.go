@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/search"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -29,16 +29,16 @@ func (l *deadLetter) OriginURL() string {
 	return recordURL(l.Origin.Topic, l.Origin.Partition, l.Origin.Offset)
 }
 
-func dlqHeader(rec *apiclient.Record, name string) string {
+func dlqHeader(rec *recordbatch.Record, name string) string {
 	for _, h := range slices.Backward(rec.Headers) {
 		if h.Key == dlqPrefix+name {
-			return string(decoded(h.Value))
+			return string(h.Value)
 		}
 	}
 	return ""
 }
 
-func parseDeadLetter(rec *apiclient.Record) *deadLetter {
+func parseDeadLetter(rec *recordbatch.Record) *deadLetter {
 	p, badPartition := strconv.ParseInt(dlqHeader(rec, "partition"), 10, 32)
 	offset, badOffset := strconv.ParseInt(dlqHeader(rec, "offset"), 10, 64)
 	if badPartition != nil || badOffset != nil {
@@ -52,13 +52,14 @@ func parseDeadLetter(rec *apiclient.Record) *deadLetter {
 }
 
 // scanDeadLetters matches only the group's letters, because groups may share the topic.
-func scanDeadLetters(r *request) (*scanner, error) {
+func scanDeadLetters(r *request) (*scan, error) {
 	settings, err := r.Broker.GroupAdmin.GroupSettings(r.ctx, r.Caller, r.Get("group"))
 	if err != nil {
 		return nil, err
 	}
-	s, err := newScanner(r, settings.DeadLetterTopic)
-	s.match = func(rec *apiclient.Record) bool {
+	rd, err := newReader(r, settings.DeadLetterTopic)
+	s := &scan{reader: rd}
+	s.match = func(rec *recordbatch.Record) bool {
 		l := parseDeadLetter(rec)
 		return l != nil && l.Group == r.Get("group")
 	}
@@ -75,18 +76,18 @@ func showDeadLetters(r *request) (any, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	v, err := browse(s, "newest")
+	v, err := browse(s, "newest", search.Query{})
 	if err != nil {
 		return v, err
 	}
 	for i, row := range v.Rows { // the row itself shows what these headers say
 		v.Rows[i].Headers = slices.DeleteFunc(row.Headers, func(h header) bool { return strings.HasPrefix(h.Name, dlqPrefix) })
 	}
-	return v, findRedelivered(s, v.Rows)
+	return v, findRedelivered(s.reader, v.Rows)
 }
 
-// findRedelivered looks for the marks that follow letters, as far as the scan budget allows.
-func findRedelivered(s *scanner, letters []record) error {
+// findRedelivered looks for the marks that follow letters, within one step of a scan.
+func findRedelivered(rd *reader, letters []record) error {
 	partitions := map[topology.Partition]map[topology.Offset]*deadLetter{}
 	for _, l := range letters {
 		if partitions[l.Partition] == nil {
@@ -94,22 +95,23 @@ func findRedelivered(s *scanner, letters []record) error {
 		}
 		partitions[l.Partition][l.Offset] = l.Letter
 	}
-	s.match = func(rec *apiclient.Record) bool { return dlqHeader(rec, "group") == s.r.Get("group") }
 	for p, byOffset := range partitions {
-		end, err := s.fetch(p, core.Start{Kind: core.FromEnd}, 1)
+		res, err := rd.fetch(p, core.Start{Kind: core.FromEnd}, core.FetchLimits{MaxRecords: 1})
 		if err != nil {
 			return err
 		}
-		s.budget = scanBytes / len(partitions)
-		err = s.walk(&span{p, slices.Sorted(maps.Keys(byOffset))[0], end.HighWatermark}, func(rec *apiclient.Record) bool {
-			offset, err := strconv.ParseInt(dlqHeader(rec, "sent-back"), 10, 64)
-			if l := byOffset[topology.Offset(offset)]; err == nil && l != nil {
-				l.Redelivered = true
+		sp := span{p, slices.Min(slices.Collect(maps.Keys(byOffset))), res.end}
+		for budget := stepBytes / len(partitions); sp.unread() && budget > 0; sp.from = res.next {
+			if res, err = rd.read(sp, min(budget, fetchBytes)); err != nil {
+				return err
 			}
-			return true
-		})
-		if err != nil {
-			return err
+			for _, rec := range res.records {
+				budget -= costOf(&rec)
+				offset, err := strconv.ParseInt(dlqHeader(&rec, "sent-back"), 10, 64)
+				if l := byOffset[topology.Offset(offset)]; err == nil && l != nil && dlqHeader(&rec, "group") == l.Group {
+					l.Redelivered = true
+				}
+			}
 		}
 	}
 	return nil
@@ -145,7 +147,7 @@ func redeliver(r *request) (string, error) {
 	}
 	mark := recordbatch.Record{Timestamp: core.NoTimestamp, Headers: []recordbatch.RecordHeader{
 		{Key: dlqPrefix + "group", Value: []byte(l.Group)},
-		{Key: dlqPrefix + "sent-back", Value: strconv.AppendInt(nil, rec.Offset, 10)},
+		{Key: dlqPrefix + "sent-back", Value: strconv.AppendInt(nil, int64(rec.Offset), 10)},
 	}}
 	_, err = r.Broker.Appender.Append(r.ctx, r.Caller, &core.AppendRequest{
 		Topic: s.topic.Name, TopicID: s.topic.ID, Partition: p, HasPartition: true, Records: core.Records{mark},

@@ -10,8 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-type groupPage struct{ charts *history }
-
 type groupView struct {
 	lag.GroupStatus
 	Chart    *chart
@@ -29,13 +27,24 @@ func (p lagRow) Offset() string {
 	return "–"
 }
 
-func (p groupPage) show(r *request) (any, error) {
+// URL links to the first record that the group has not committed, or else to the newest records.
+func (p lagRow) URL() string {
+	if last, ok := p.Committed(); ok && p.Lag > 0 {
+		return recordURL(p.Topic, topology.Partition(p.Partition), topology.Offset(max(last.Offset, p.LogStart)))
+	}
+	return link("/ui/topic", "topic", p.Topic, "partition", p.Partition)
+}
+
+func showGroup(r *request) (any, error) {
 	g, err := loadLag(r)
 	if err != nil {
 		return nil, err
 	}
-	now, key := time.Now(), seriesKey{r.Caller.Principal, g.Cluster, r.Get("group")}
-	v := groupView{GroupStatus: g, Chart: newChart(p.charts.extend(key, now, lagSeries(g, now.UnixMilli())...))}
+	var history lag.History
+	if source := r.Lag[r.Cluster()]; source != nil {
+		history = source.History(r.ctx, r.Get("group"))
+	}
+	v := groupView{GroupStatus: g, Chart: newChart(lagSeries(g, history, time.Now().UnixMilli()))}
 	rows := make([]lagRow, len(g.Partitions))
 	for i, partition := range g.Partitions {
 		rows[i], v.Largest = lagRow{partition}, max(v.Largest, partition.Lag)
@@ -74,21 +83,36 @@ func loadLag(r *request) (g lag.GroupStatus, _ error) {
 	return g, nil
 }
 
-// lagSeries estimates the group's total lag over the span of its commit windows.
-func lagSeries(g lag.GroupStatus, now int64) []point {
-	const steps = 30
-	from := now
+// lagSeries returns the group's total lag over time. Each topic's part comes from its history, and
+// outside that from the partitions' commit windows.
+func lagSeries(g lag.GroupStatus, history lag.History, now int64) []lag.Point {
+	const steps = 120
+	from, windows := now, map[string][][]lag.Point{}
 	for _, p := range g.Partitions {
-		if i := slices.IndexFunc(p.Window, func(s lag.Slot) bool { return s.Lag != lag.Unknown }); i >= 0 {
-			from = min(from, p.Window[i].Time)
+		var window []lag.Point
+		for _, s := range p.Window {
+			if s.Lag != lag.Unknown && s.Time < now {
+				window = append(window, lag.Point{At: s.Time, Value: s.Lag})
+			}
+		}
+		window = append(window, lag.Point{At: now, Value: p.Lag})
+		windows[p.Topic], from = append(windows[p.Topic], window), min(from, window[0].At)
+		if past := history[p.Topic]; len(past) > 0 {
+			from = min(from, past[0].At)
 		}
 	}
-	from = max(from, now-historySpan.Milliseconds())
-	var points []point
+	from = max(from, now-chartSpan.Milliseconds())
+	var points []lag.Point
 	for at := now; at >= from; at -= max(1000, (now-from)/steps) {
-		total := point{at: at}
-		for _, p := range g.Partitions {
-			total.value += lagAt(p.Window, point{now, p.Lag}, at)
+		total := lag.Point{At: at}
+		for topic, partitions := range windows {
+			if past := history[topic]; len(past) > 0 && at <= past[len(past)-1].At && at >= past[0].At {
+				total.Value += interpolate(past, at)
+				continue
+			}
+			for _, window := range partitions {
+				total.Value += interpolate(window, at)
+			}
 		}
 		points = append(points, total)
 	}
@@ -96,17 +120,17 @@ func lagSeries(g lag.GroupStatus, now int64) []point {
 	return points
 }
 
-// lagAt interpolates between the commits of a window and the current lag.
-func lagAt(window []lag.Slot, current point, at int64) int64 {
-	next := current
-	for _, s := range slices.Backward(window) {
-		if s.Lag == lag.Unknown || s.Time >= next.at {
-			continue
+// interpolate returns the value of a non-empty series at a time. Beyond its ends it is constant.
+func interpolate(series []lag.Point, at int64) int64 {
+	next := series[len(series)-1]
+	for _, p := range slices.Backward(series) {
+		if p.At <= at && at < next.At {
+			return p.Value + int64(float64(next.Value-p.Value)*float64(at-p.At)/float64(next.At-p.At))
 		}
-		if s.Time <= at {
-			return s.Lag + int64(float64(next.value-s.Lag)*float64(at-s.Time)/float64(next.at-s.Time))
+		next = p
+		if p.At <= at {
+			break
 		}
-		next = point{s.Time, s.Lag}
 	}
-	return next.value
+	return next.Value
 }

@@ -18,6 +18,8 @@ type LagSource interface {
 	Group(ctx context.Context, group string) (lag.GroupStatus, bool)
 	// Sampled may be one refresh behind. Lists must use it, because Group queries every broker.
 	Sampled(ctx context.Context, groups []string) []lag.GroupStatus
+	// History may include topics that Group omits.
+	History(ctx context.Context, group string) lag.History
 }
 
 // Clusters returns the names of the monitored clusters.

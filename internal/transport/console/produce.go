@@ -42,6 +42,11 @@ func readRecord(r *request) (recordbatch.Record, error) {
 	if key := r.Get("key"); key != "" {
 		rec.Key = []byte(key)
 	}
+	if r.Get("as") == "tombstone" {
+		if rec.Value = nil; rec.Key == nil {
+			return rec, core.Invalid("tombstone: needs the key that it deletes")
+		}
+	}
 	for line := range strings.Lines(r.Get("headers")) {
 		if line = strings.TrimSpace(line); line == "" {
 			continue

@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/search"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -43,17 +41,17 @@ func recordURL(topic string, p topology.Partition, offset topology.Offset) strin
 	return link("/ui/topic", "topic", topic, "partition", p, "from", "offset", "offset", offset)
 }
 
-func newRecord(topic string, p topology.Partition, rec *apiclient.Record) record {
+func newRecord(topic string, p topology.Partition, rec *decodedRecord) record {
 	r := record{
-		Topic: topic, Partition: p, Offset: topology.Offset(rec.Offset), Timestamp: rec.Timestamp,
-		Key: newContent(decoded(rec.Key), maxFieldBytes), Value: newContent(valueOf(rec), maxValueBytes),
-		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(rec),
+		Topic: topic, Partition: p, Offset: rec.Offset, Timestamp: rec.Timestamp,
+		Key: newContent(rec.Key, maxFieldBytes), Value: newContent(rec.Value, maxValueBytes),
+		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(&rec.Record),
 	}
 	if l := r.Letter; l != nil {
 		l.Origin.Topic, l.Reason, l.Deliveries = shorten(l.Origin.Topic), shorten(l.Reason), shorten(l.Deliveries)
 	}
 	for _, h := range rec.Headers[:len(rec.Headers)-r.MoreHeaders] {
-		r.Headers = append(r.Headers, header{shorten(h.Key), newContent(decoded(h.Value), maxFieldBytes)})
+		r.Headers = append(r.Headers, header{shorten(h.Key), newContent(h.Value, maxFieldBytes)})
 	}
 	return r
 }
@@ -64,17 +62,6 @@ func shorten(text string) string {
 		return text
 	}
 	return strings.ToValidUTF8(text[:maxFieldBytes], "") + "…"
-}
-
-// decoded and valueOf cannot fail, because a broker encoded the record.
-func decoded(v apiclient.Value) []byte {
-	b, _ := v.Bytes()
-	return b
-}
-
-func valueOf(rec *apiclient.Record) []byte {
-	b, _ := rec.Bytes()
-	return b
 }
 
 // content is the start of a key or value.
@@ -89,7 +76,7 @@ func newContent(b []byte, limit int) content {
 	switch {
 	case b == nil:
 		kind = "null"
-	case !utf8.Valid(b) || bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }):
+	case search.IsBinary(b):
 		kind, limit = "binary", maxFieldBytes
 	case json.Valid(b):
 		kind = "JSON"

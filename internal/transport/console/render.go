@@ -37,6 +37,8 @@ var notices = map[string]string{
 	"deleted":     "Deleted.",
 	"produced":    "Record produced.",
 	"moved":       "Offsets moved.",
+	"aborted":     "Transaction aborted.",
+	"changed":     "Saved.",
 	"redelivered": "Record scheduled for redelivery.",
 }
 

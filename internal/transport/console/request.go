@@ -22,6 +22,8 @@ type request struct {
 	*Config
 	Caller core.Caller
 	Form   url.Values // the query and the body
+	// Secret is a password or token that this request has created. It never enters a URL.
+	Secret *secret
 
 	ctx context.Context
 	w   http.ResponseWriter
@@ -69,6 +71,14 @@ func (r *request) number(name string, bits int) (int64, error) {
 	return n, nil
 }
 
+// numberOr is like number, for an optional value.
+func (r *request) numberOr(name string, fallback int64) (int64, error) {
+	if r.Get(name) == "" {
+		return fallback, nil
+	}
+	return r.number(name, 53)
+}
+
 // partition returns the selected partition, or nil.
 func (r *request) partition() (*topology.Partition, error) {
 	if r.Get("partition") == "" {
@@ -78,13 +88,17 @@ func (r *request) partition() (*topology.Partition, error) {
 	return new(topology.Partition(n)), err
 }
 
-func (r *request) time() (time.Time, error) {
-	t, err := units.ParseTimeOrAgo(r.Get("time"), time.UTC, time.Now())
+func (r *request) time(name string) (time.Time, error) {
+	t, err := units.ParseTimeOrAgo(r.Get(name), time.UTC, time.Now())
 	if err != nil {
-		return t, core.Invalid("time: %v", err)
+		return t, core.Invalid("%s: %v", name, err)
 	}
 	return t, nil
 }
+
+// RecordTime reports whether the cluster can find an offset by record timestamp. If not, a start time
+// is an append time.
+func (r *request) RecordTime() bool { return r.FeatureLevel() >= topology.Level4 }
 
 // Can reports whether to offer an operation on the page's topic or group, or on the cluster. The
 // core interfaces enforce the permission.

@@ -1,20 +1,21 @@
 package console
 
 import (
-	"cmp"
-	"encoding/json"
-	"fmt"
-	"math"
 	"slices"
+	"time"
 
-	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
-// scanBytes is about how much one page reads, measured as JSON, before it offers to continue.
-const scanBytes = 16 << 20
+// A search is a series of requests. Each stops after about this much, and returns a cursor.
+const (
+	stepBytes = 32 << 20
+	stepTime  = 500 * time.Millisecond
+)
+
+// readAheadBytes is about how much a scan reads ahead in all partitions together.
+const readAheadBytes = 16 << 20
 
 // span is the unread offsets [from, to) of a partition.
 type span struct {
@@ -24,146 +25,151 @@ type span struct {
 
 func (s span) unread() bool { return s.from < s.to }
 
-// scanner reads the matching records of a topic within a budget.
-type scanner struct {
-	r       *request
-	topic   topology.Topic
-	match   func(*apiclient.Record) bool // nil matches all
-	budget  int                          // bytes left for the current partition
-	damaged bool                         // unreadable records were skipped
+// A scan merges partitions by timestamp and collects the matching records.
+//
+//  1. Each partition reads ahead by one window of offsets, and keeps an entry for each record.
+//  2. The scan consumes the oldest, or newest, of the partitions' next entries, and shrinks that span.
+//  3. It stops when the page or the step is full. The spans are then the cursor of the next step.
+//
+// Merging all records rather than only the matches keeps the partitions level in time. A match can
+// therefore be shown at once, without waiting for the next match of every other partition.
+type scan struct {
+	*reader
+	match       func(*recordbatch.Record) bool // nil matches all
+	newestFirst bool
+	maxRows     int
+	maxRecords  int64
+
+	rows    []record
+	scanned int64 // records consumed
 }
 
-func newScanner(r *request, topic string) (*scanner, error) {
-	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, topic)
-	return &scanner{r: r, topic: t}, err
+// source is a partition in a scan.
+type source struct {
+	*span
+	entries []entry // in the order of the scan
+	rest    span    // what remains after them
+	window  topology.Offset
+	shrunk  bool // a window was too large for one fetch
 }
 
-// fetch uses the HTTP API's encoding, because the read may be proxied to the leader.
-func (s *scanner) fetch(p topology.Partition, start core.Start, limit int) (res apiclient.RecordsResponse, _ error) {
-	req := core.FetchRequest{Topic: s.topic, Partition: p, Start: start, Encoding: codec.FetchJSON}
-	req.MaxRecords, req.MaxBytes = limit, min(max(s.budget, 1), 256<<10) // a fetch returns at least one record
-	var body []byte
-	err := s.r.Broker.Fetcher.Fetch(s.r.ctx, s.r.Caller, req, func(result *core.FetchResult) (int, error) {
-		if !result.Proxied {
-			body = codec.FetchHeader(&req, result)
-		}
-		for _, part := range result.Parts {
-			body = append(body, part...)
-		}
-		s.damaged = s.damaged || len(result.Damaged) > 0
-		return len(body), nil
-	})
-	if err == nil {
-		s.budget -= len(body)
-		err = json.Unmarshal(body, &res)
-	}
-	return res, err
+type entry struct {
+	offset    topology.Offset
+	timestamp int64
+	cost      int
+	row       *record // nil if the record does not match
 }
 
-// selected returns the record that the form's partition and offset name.
-func (s *scanner) selected() (topology.Partition, *apiclient.Record, error) {
-	p, badPartition := s.r.number("partition", 32)
-	offset, badOffset := s.r.number("offset", 64)
-	if err := cmp.Or(badPartition, badOffset); err != nil {
-		return 0, nil, err
+// run consumes records from spans. After an error, the rows and the spans are still consistent.
+func (s *scan) run(spans []span) error {
+	window := 1 + s.maxRows/max(len(spans), 1)
+	if s.match != nil {
+		window = 256
 	}
-	res, err := s.fetch(topology.Partition(p), core.Start{Kind: core.FromOffset, Offset: topology.Offset(offset)}, 1)
-	if err != nil {
-		return 0, nil, err
+	maxBytes := min(fetchBytes, readAheadBytes/max(len(spans), 1))
+	var sources []*source
+	for i := range spans {
+		sources = append(sources, &source{span: &spans[i], window: topology.Offset(window)})
 	}
-	if len(res.Records) == 0 || res.Records[0].Offset != offset {
-		return 0, nil, fmt.Errorf("record at offset %d %w", offset, topology.ErrNotFound)
-	}
-	return topology.Partition(p), &res.Records[0], nil
-}
-
-// walk consumes sp from its start, and passes matching records to visit until that returns false or
-// the budget is spent.
-func (s *scanner) walk(sp *span, visit func(*apiclient.Record) bool) error {
-	for sp.unread() && s.budget > 0 {
-		res, err := s.fetch(sp.partition, core.Start{Kind: core.FromOffset, Offset: sp.from}, int(min(sp.to-sp.from, 1000)))
-		if err != nil {
-			return err
-		}
-		if topology.Offset(res.Next) <= sp.from {
-			return fmt.Errorf("%w: partition %d is still being replicated", topology.ErrUnavailable, sp.partition)
-		}
-		for i := range res.Records {
-			rec := &res.Records[i]
-			if at := topology.Offset(rec.Offset); at < sp.to && (s.match == nil || s.match(rec)) && !visit(rec) {
-				sp.from = at + 1
-				return nil
+	var deadline time.Time // set once every partition has been read, so that a step always advances
+	for bytes := 0; len(s.rows) < s.maxRows && s.scanned < s.maxRecords && bytes < stepBytes; {
+		var next *source
+		for _, src := range sources {
+			for len(src.entries) == 0 && src.unread() {
+				if s.match != nil && !deadline.IsZero() && time.Now().After(deadline) {
+					return nil
+				}
+				if err := s.readAhead(src, maxBytes); err != nil {
+					return err
+				}
+			}
+			if len(src.entries) > 0 && (next == nil || s.precedes(src, next)) {
+				next = src
 			}
 		}
-		sp.from = topology.Offset(res.Next)
+		if next == nil {
+			break
+		}
+		if deadline.IsZero() {
+			deadline = time.Now().Add(stepTime)
+		}
+		bytes += s.consume(next)
 	}
 	return nil
 }
 
-// oldest consumes up to n matching records from the start of sp.
-func (s *scanner) oldest(sp *span, n int) (found []*apiclient.Record, _ error) {
-	err := s.walk(sp, func(rec *apiclient.Record) bool {
-		found = append(found, rec)
-		return len(found) < n
-	})
-	return found, err
+// precedes breaks ties by partition, given that a follows b in the list of sources.
+func (s *scan) precedes(a, b *source) bool {
+	if s.newestFirst {
+		return a.entries[0].timestamp >= b.entries[0].timestamp
+	}
+	return a.entries[0].timestamp < b.entries[0].timestamp
 }
 
-// newest consumes up to n matching records from the end of sp. Logs are read forwards, so it reads
-// windows of doubling size, each before the last. The first has one offset and always completes.
-func (s *scanner) newest(sp *span, n int) (found []*apiclient.Record, _ error) {
-	for size := topology.Offset(1); sp.unread() && len(found) < n; size *= 2 {
-		from := max(sp.from, sp.to-size)
-		window := span{sp.partition, from, sp.to}
-		records, err := s.oldest(&window, math.MaxInt)
-		if err != nil || window.unread() {
-			return found, err
-		}
-		if extra := len(found) + len(records) - n; extra > 0 {
-			records = records[extra:]
-			from = topology.Offset(records[0].Offset)
-		}
-		found, sp.to = append(found, records...), from
+func (s *scan) consume(src *source) (cost int) {
+	e := src.entries[0]
+	if src.entries = src.entries[1:]; len(src.entries) == 0 {
+		*src.span = src.rest
+	} else {
+		*src.span = s.after(*src.span, e.offset)
 	}
-	return found, nil
+	if s.scanned++; e.row != nil {
+		s.rows = append(s.rows, *e.row)
+	}
+	return e.cost
 }
 
-// page consumes about size records from spans and sorts them by time. The partitions share the
-// budget equally, and also the page unless there is a filter, whose matches may all be in one.
-func (s *scanner) page(spans []span, size int, newestFirst bool) (rows []record, _ error) {
-	read, active := s.oldest, 0
-	if newestFirst {
-		read = s.newest
+// after returns what remains of sp once the scan has consumed offset.
+func (s *scan) after(sp span, offset topology.Offset) span {
+	if s.newestFirst {
+		sp.to = offset
+	} else {
+		sp.from = offset + 1
 	}
-	for _, sp := range spans {
-		if sp.unread() {
-			active++
+	return sp
+}
+
+// readAhead fetches the next window of src, and adapts the window to the size of the records. Logs are
+// read forwards, so going backwards it must discard a window that one fetch does not complete.
+func (s *scan) readAhead(src *source, maxBytes int) error {
+	window := *src.span
+	if size := min(src.window, src.to-src.from); s.newestFirst {
+		window.from = src.to - size
+	} else {
+		window.to = src.from + size
+	}
+	res, err := s.read(window, maxBytes)
+	switch {
+	case err != nil:
+		return err
+	case !s.newestFirst:
+		src.rest = s.after(*src.span, res.next-1)
+	case res.next < window.to:
+		src.window, src.shrunk = min(res.next-window.from, (window.to-window.from+1)/2), true
+		return nil
+	default:
+		src.rest = s.after(*src.span, window.from)
+		slices.Reverse(res.records)
+	}
+	bytes, wanted := 0, s.maxRows-len(s.rows)
+	src.entries = make([]entry, 0, len(res.records))
+	for i := range res.records {
+		rec := &res.records[i]
+		e := entry{offset: rec.Offset, timestamp: rec.Timestamp, cost: costOf(rec)}
+		if shown := s.r.decode(rec); s.match == nil || s.match(&shown.Record) {
+			e.row, wanted = new(newRecord(s.topic.Name, src.partition, &shown)), wanted-1
+		}
+		src.entries, bytes = append(src.entries, e), bytes+e.cost
+		if wanted == 0 {
+			src.rest = s.after(*src.span, e.offset)
+			break
 		}
 	}
-	left := scanBytes // large records overdraw their partition's share
-	for i := range spans {
-		if !spans[i].unread() || s.match != nil && left <= 0 {
-			continue
-		}
-		n := size / active
-		if s.match != nil {
-			n = max(n, size-len(rows))
-		}
-		s.budget = scanBytes / active
-		found, err := read(&spans[i], max(n, 1))
-		if err != nil {
-			return nil, err
-		}
-		left -= scanBytes/active - s.budget
-		for _, rec := range found {
-			rows = append(rows, newRecord(s.topic.Name, spans[i].partition, rec))
-		}
+	if len(src.entries) == 0 {
+		*src.span = src.rest
 	}
-	slices.SortFunc(rows, func(a, b record) int {
-		return cmp.Or(cmp.Compare(a.Timestamp, b.Timestamp), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
-	})
-	if newestFirst {
-		slices.Reverse(rows)
+	if src.window < src.to-src.from && (2*bytes <= maxBytes && !src.shrunk || 16*bytes <= maxBytes) {
+		src.window *= 2
 	}
-	return rows, nil
+	return nil
 }

@@ -3,7 +3,6 @@ package console
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -42,8 +41,10 @@ func readSeek(r *request) (req topology.SeekRequest, err error) {
 		req.Offset = new(topology.Offset(n))
 		return req, err
 	case topology.SeekTime:
-		t, err := r.time()
-		req.Time = t.UTC().Format(time.RFC3339Nano)
+		t, err := r.time("time")
+		if req.Time = formatInstant(t); r.RecordTime() {
+			req.Clock = topology.ClockRecord
+		}
 		return req, err
 	}
 	return req, nil

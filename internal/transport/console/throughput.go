@@ -1,26 +1,43 @@
 package console
 
 import (
+	"context"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
 )
+
+// sampleInterval is the resolution of the throughput chart while no page is open.
+const sampleInterval = 15 * time.Second
 
 // rate is produce throughput per second.
 type rate struct{ Records, Bytes int64 }
 
-// rateMeter derives throughput from the brokers' counters in consecutive page views.
-type rateMeter struct {
+// Throughput derives the cluster's produce rate from consecutive readings of the brokers' counters,
+// and keeps it for an hour. Page views add readings to those of Run. The zero value is ready to use.
+type Throughput struct {
 	mu      sync.Mutex
 	at      time.Time
 	brokers []topology.BrokerStatus
 	rates   map[topology.Ordinal]*rate // replaced, never modified
+	records []lag.Point                // per second, in all brokers
 }
 
-// observe returns the rates of the brokers that have run since a view within the last minute.
-func (m *rateMeter) observe(now time.Time, brokers []topology.BrokerStatus) map[topology.Ordinal]*rate {
+// Run samples the brokers until ctx ends.
+func (m *Throughput) Run(ctx context.Context, brokers func(context.Context) []topology.BrokerStatus) {
+	for wait.Sleep(ctx, sampleInterval) {
+		statuses := brokers(ctx)
+		m.observe(time.Now(), statuses)
+	}
+}
+
+// observe returns the rates of the brokers that have run since a reading within the last minute.
+func (m *Throughput) observe(now time.Time, brokers []topology.BrokerStatus) map[topology.Ordinal]*rate {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	elapsed := now.Sub(m.at)
@@ -29,6 +46,7 @@ func (m *rateMeter) observe(now time.Time, brokers []topology.BrokerStatus) map[
 	}
 	perSecond := func(n int64) int64 { return int64(math.Round(float64(max(n, 0)) / elapsed.Seconds())) }
 	m.rates = map[topology.Ordinal]*rate{}
+	total := lag.Point{At: now.UnixMilli()}
 	for i := range min(len(brokers), len(m.brokers)) {
 		b, old := brokers[i], m.brokers[i]
 		if elapsed < time.Minute && b.Usage != nil && old.Usage != nil && b.Started.Equal(old.Started) {
@@ -36,8 +54,19 @@ func (m *rateMeter) observe(now time.Time, brokers []topology.BrokerStatus) map[
 				Records: perSecond(b.Usage.ProducedRecords - old.Usage.ProducedRecords),
 				Bytes:   perSecond(b.Usage.ProducedBytes - old.Usage.ProducedBytes),
 			}
+			total.Value += m.rates[b.Ordinal].Records
 		}
 	}
 	m.at, m.brokers = now, brokers
+	m.records = slices.DeleteFunc(m.records, func(p lag.Point) bool { return p.At < total.At-chartSpan.Milliseconds() })
+	if len(m.rates) > 0 {
+		m.records = append(m.records, total)
+	}
 	return m.rates
+}
+
+func (m *Throughput) chart() *chart {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return newChart(m.records)
 }

@@ -97,8 +97,9 @@ func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes
 }
 
 type settingsView struct {
-	Partitions int // 0 for a new topic
-	Fields     []settingField
+	Partitions        int // 0 for a new topic
+	DefaultPartitions int
+	Fields            []settingField
 }
 
 func settingsForm(r *request, t core.TopicInfo) settingsView {
@@ -115,7 +116,12 @@ func settingsForm(r *request, t core.TopicInfo) settingsView {
 	return v
 }
 
-func showNewTopic(r *request) (any, error) { return settingsForm(r, core.TopicInfo{}), nil }
+func showNewTopic(r *request) (any, error) {
+	defaults := r.TopicDefaults()
+	v := settingsForm(r, core.TopicInfo{EffectiveConfig: defaults.EffectiveConfig})
+	v.DefaultPartitions = defaults.Partitions
+	return v, nil
+}
 
 func createTopic(r *request) (string, error) {
 	patch, _, err := readPatch(r, topology.Topic{})

@@ -1,10 +1,14 @@
 package console
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/sync/errgroup"
 )
 
 type transactionRow struct {
@@ -23,5 +27,29 @@ func showTransactions(r *request) (any, error) {
 	for i, t := range all {
 		rows[i] = transactionRow{t, time.Since(t.Started).Seconds(), float64(t.TimeoutMS) / 1000}
 	}
-	return paginate(r, rows), nil
+	l := paginate(r, rows)
+	var g errgroup.Group
+	g.SetLimit(4) // a description may wait for a peer
+	for i, row := range l.Rows {
+		g.Go(func() error {
+			if t, err := r.Broker.Transactions.Describe(r.ctx, r.Caller, row.ID); err == nil { // it may just have expired
+				l.Rows[i].Partitions, l.Rows[i].Groups = t.Partitions, t.Groups
+			}
+			return r.ctx.Err()
+		})
+	}
+	return l, g.Wait()
+}
+
+func abortTransaction(r *request) (string, error) {
+	id := r.Get("id")
+	effect := "The transaction that " + id + " has open when you confirm will be aborted, and its producer fenced."
+	if err := r.confirm("Abort transaction", effect); err != nil {
+		return "", err
+	}
+	_, err := r.Broker.Transactions.Abort(r.ctx, r.Caller, id)
+	if errors.Is(err, core.ErrNoOpenTransaction) || errors.Is(err, core.ErrUnknownTransaction) {
+		err = fmt.Errorf("%w: %w", topology.ErrConflict, err)
+	}
+	return r.With("done", "aborted"), err
 }

@@ -2,14 +2,14 @@ package console
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -23,13 +23,11 @@ func TestSignInStaysInTheConsole(t *testing.T) {
 
 func TestLongHeadersAreShortened(t *testing.T) {
 	head := strings.Repeat("x", 1023)
-	var rec apiclient.Record
-	err := json.Unmarshal(fmt.Appendf(nil, `{"value":1,"headers":[[%[1]q,"v"],
-		["skein-dlq-partition","0"],["skein-dlq-offset","0"],
-		["skein-dlq-reason",%[1]q],["skein-dlq-topic",%[1]q],
-		["skein-dlq-deliveries",%[1]q]]}`, head+"é is split by the limit"), &rec)
-	if err != nil {
-		t.Fatal(err)
+	var rec decodedRecord
+	long := head + "é is split by the limit"
+	rec.Headers = []recordbatch.RecordHeader{{Key: long}}
+	for name, value := range map[string]string{"partition": "0", "offset": "0", "reason": long, "topic": long, "deliveries": long} {
+		rec.Headers = append(rec.Headers, recordbatch.RecordHeader{Key: dlqPrefix + name, Value: []byte(value)})
 	}
 	r := newRecord("t", 0, &rec)
 	for i, got := range []string{r.Headers[0].Name, r.Letter.Reason, r.Letter.Origin.Topic, r.Letter.Deliveries} {
@@ -39,20 +37,42 @@ func TestLongHeadersAreShortened(t *testing.T) {
 	}
 }
 
-func TestLagIsInterpolatedBetweenCommits(t *testing.T) {
-	window := []lag.Slot{{Time: 10, Lag: 100}, {Time: 15, Lag: lag.Unknown}, {Time: 20, Lag: 0}}
-	for at, want := range map[int64]int64{0: 100, 15: 50, 20: 0, 25: 20, 30: 40} {
-		if got := lagAt(window, point{30, 40}, at); got != want {
-			t.Errorf("lag at %d is %d, want %d", at, got, want)
+func TestLagChartJoinsHistoryAndCommits(t *testing.T) {
+	const minute, now = 60_000, 100 * 60_000
+	g := lag.GroupStatus{Partitions: []lag.PartitionStatus{{Topic: "t", Lag: 40, Window: []lag.Slot{
+		{Time: now - 2*minute, Lag: 100}, {Time: now - minute - 1, Lag: lag.Unknown}, {Time: now - minute, Lag: 0},
+	}}}}
+	history := lag.History{
+		"t":      {{At: 0, Value: 980}, {At: now - 2*minute, Value: 0}},
+		"hidden": {{At: 0, Value: 7}, {At: now, Value: 7}},
+	}
+	points := lagSeries(g, history, now)
+	for ago, want := range map[int64]int64{60 * minute: 580, 30 * minute: 280, 3 * minute / 2: 50, minute: 0, minute / 2: 20, 0: 40} {
+		if p := (lag.Point{At: now - ago, Value: want}); !slices.Contains(points, p) {
+			t.Errorf("%v is missing from %v", p, points)
 		}
 	}
+}
+
+func TestThroughputIsSampledWithoutVisitors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m Throughput
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour+time.Second)
+		defer cancel()
+		m.Run(ctx, func(context.Context) []topology.BrokerStatus {
+			return []topology.BrokerStatus{{Usage: &topology.BrokerUsage{ProducedRecords: 80 * time.Now().Unix()}}}
+		})
+		if c := m.chart(); c.To-c.From != time.Hour.Milliseconds() || c.Top != 80 {
+			t.Errorf("the chart covers %d ms up to %d, want an hour up to 80", c.To-c.From, c.Top)
+		}
+	})
 }
 
 func TestThroughputSkipsRestartedBrokers(t *testing.T) {
 	broker := func(o topology.Ordinal, started, records int64) topology.BrokerStatus {
 		return topology.BrokerStatus{Ordinal: o, Started: time.Unix(started, 0), Usage: &topology.BrokerUsage{ProducedRecords: records}}
 	}
-	var m rateMeter
+	var m Throughput
 	m.observe(time.Unix(10, 0), []topology.BrokerStatus{broker(0, 1, 100), broker(1, 1, 100), broker(2, 1, 100)})
 	rates := m.observe(time.Unix(12, 0), []topology.BrokerStatus{broker(0, 1, 160), broker(1, 11, 5), {Ordinal: 2}})
 	if len(rates) != 1 || rates[0].Records != 30 {

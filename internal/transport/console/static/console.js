@@ -1,4 +1,4 @@
-// Live updates, the theme switch and keyboard shortcuts. The server renders and escapes all content.
+// Live updates, searches, the theme switch and keyboard shortcuts. The server renders and escapes all content.
 "use strict";
 
 const MAX_TAIL_ROWS = 300;
@@ -17,9 +17,9 @@ function applyMode() {
   const mode = document.querySelector("[data-mode]");
   if (!(mode instanceof HTMLSelectElement)) return;
   for (const label of document.querySelectorAll("[data-for]")) {
-    const unused = label.getAttribute("data-for") !== mode.value;
+    const unused = !label.getAttribute("data-for")?.split(" ").includes(mode.value);
     label.toggleAttribute("hidden", unused);
-    label.querySelector("input")?.toggleAttribute("disabled", unused);
+    label.querySelector("input, textarea")?.toggleAttribute("disabled", unused);
   }
 }
 
@@ -38,18 +38,26 @@ function patch(node, fresh) {
 }
 
 /**
+ * Loads a page, and throws its error if it lacks the element with the given id.
+ * @param {string} url
+ * @param {string} id
+ * @param {AbortSignal[]} signals
+ */
+async function load(url, id, ...signals) {
+  const response = await fetch(url, { signal: AbortSignal.any([AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...signals]) });
+  if (response.redirected) location.reload(); // the session has ended
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  const element = page.getElementById(id);
+  if (!element) throw new Error(page.getElementById("error")?.textContent ?? `status ${response.status}`);
+  return element;
+}
+
+/**
  * Reloads the live region. A region with a cursor in data-next is a tail, which gains rows instead.
  * @param {HTMLElement} live
  */
 async function refresh(live) {
-  const response = await fetch(live.dataset.next ?? location.href, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
-  if (response.redirected) {
-    location.reload(); // the session has ended
-    return;
-  }
-  const page = new DOMParser().parseFromString(await response.text(), "text/html");
-  const fresh = page.getElementById("live");
-  if (!fresh) throw new Error(page.getElementById("error")?.textContent ?? `status ${response.status}`);
+  const fresh = await load(live.dataset.next ?? location.href, "live");
   if (!live.dataset.next) {
     patch(live, fresh);
     return;
@@ -75,6 +83,35 @@ async function keepLive(warning) {
       warning.hidden = false;
     }
     elapsed = performance.now() - started;
+  }
+}
+
+/**
+ * Runs the steps of a search until the server sets no further one. Stopping aborts the request, and
+ * with it the broker's reads. The link to continue always has the cursor of the last complete step.
+ * @param {HTMLElement} warning
+ */
+async function runSearch(warning) {
+  const stop = new AbortController();
+  document.addEventListener("click", ({ target }) => target === document.getElementById("stop") && stop.abort());
+  try {
+    for (let step; (step = document.getElementById("progress")?.dataset.step); ) {
+      const fresh = await load(step, "progress", stop.signal);
+      const page = fresh.ownerDocument;
+      document.querySelector(".records")?.append(...page.querySelectorAll(".records > *"));
+      // An attribute that differs would make patch replace the button under the pointer.
+      if (fresh.dataset.step) document.getElementById("progress")?.setAttribute("data-step", fresh.dataset.step);
+      for (const id of ["progress", "no-rows", "continue"]) {
+        const [old, replacement] = [document.getElementById(id), page.getElementById(id)];
+        if (old && replacement) patch(old, replacement);
+      }
+    }
+  } catch (error) {
+    document.getElementById("progress")?.removeAttribute("data-step");
+    document.getElementById("stop")?.remove();
+    document.querySelector("#progress strong")?.replaceChildren("Search stopped.");
+    warning.textContent = `The search failed. ${error}`;
+    warning.hidden = stop.signal.aborted;
   }
 }
 
@@ -116,7 +153,9 @@ document.addEventListener("DOMContentLoaded", () => {
   applyMode();
   highlightOpenRecords();
   const warning = document.getElementById("stale");
-  if (warning) keepLive(warning);
+  if (!warning) return;
+  keepLive(warning);
+  runSearch(warning);
 });
 
 root.dataset.theme = localStorage.getItem("theme") ?? "";

@@ -1,0 +1,63 @@
+package console_test
+
+import (
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestAccountsAreManaged(t *testing.T) {
+	t.Parallel()
+	b, admin := startSecured(t)
+	b.Create("etl.in", 1)
+	admin.want("POST /ui/sign-in user=admin&password=secret", 200, ">Access<")
+	create := func(request string) string {
+		m := regexp.MustCompile(`id="secret">(.+?)<`).FindStringSubmatch(admin.want(request, 200, "shown only once"))
+		if m == nil {
+			t.FailNow()
+		}
+		return m[1]
+	}
+	ann := visit(t, b)
+	ann.base = admin.base
+
+	password := create("POST /ui/access/users user=ann")
+	ann.want("POST /ui/sign-in user=ann&password="+password, 200, "No topics yet")
+	if strings.Contains(admin.want("POST /ui/access/users user=ann&password=hunter2", 409, "already exists"), "hunter2") {
+		t.Error("a rejected password is sent back")
+	}
+	admin.want("POST /ui/access/users?edit=bob password=x", 404, "not found")
+	admin.want("POST /ui/access/users?edit=ann password=other", 200, "Saved")
+	ann.want("GET /ui/topics", 200, "Password")
+
+	admin.want("POST /ui/access/tokens user=ann&ttl=soon", 400, "positive duration")
+	token := create("POST /ui/access/tokens user=ann&ttl=1h&description=deploy")
+	if strings.Contains(admin.want("GET /ui/access/tokens", 200, "deploy"), token) {
+		t.Error("the list shows a token's secret")
+	}
+	admin.want("POST /ui/access/acls principal=ann&effect=allow&operation=read&resource=topic&name=etl.*", 200, "every topic that starts with etl.")
+	ann.want("POST /ui/sign-in token="+token, 200, "etl.in")
+	for _, change := range []string{
+		"users user=eve", "users delete=ann&confirmed=", "tokens user=ann", "quotas principal=ann&fetch=1MiB",
+		"acls principal=ann&effect=allow&operation=all&resource=cluster",
+	} {
+		ann.want("POST /ui/access/"+change, 403, "User:ann needs")
+	}
+
+	admin.want("POST /ui/access/quotas principal=ann", 400, "at least one limit")
+	admin.want("POST /ui/access/quotas principal=ann&produce=fast", 400, "produce rate")
+	admin.want("POST /ui/access/quotas principal=ann&produce=10MiB/s&connections=3", 200, "10MiB/s")
+	for _, list := range []string{"acls", "quotas", "tokens", "users"} {
+		path := "/ui/access/" + list + "?q=ann"
+		entries, _ := admin.collect(path, `name="delete" value="(.*?)">`)
+		if len(entries) == 0 {
+			t.Fatalf("%s lists nothing", path)
+		}
+		for _, entry := range entries {
+			admin.want("POST "+path+" delete="+url.QueryEscape(entry), 200, `name="confirmed"`)
+			admin.want("POST "+path+" confirmed=&delete="+url.QueryEscape(entry), 200, "Deleted")
+		}
+		admin.want("GET "+path, 200, "No matching")
+	}
+}
