@@ -2887,6 +2887,7 @@ components:
             state: { type: string, enum: [restoring, following, draining, failing-over, done] }
             source: { type: string, description: The link or backup. }
             sourceId: { type: string, description: The topic's ID there. }
+            producerScopes: { type: string, description: "The principals, one per line, by which a Skein source scopes the IDs of forwarded producers." }
             epoch: { type: integer, description: Counts the changes of state. }
         kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }
         config: { $ref: "#/components/schemas/TopicConfig" }

@@ -18,7 +18,7 @@ import (
 
 const (
 	fetchWait  = 500 * time.Millisecond
-	fetchBytes = 8 << 20 // of one response; the first batch may be larger
+	fetchBytes = 8 << 20 // of one response at most, unless its first batch is larger
 	// minTombstoneLife keeps a short delete.retention.ms from failing a mirror in every restart (M7).
 	minTombstoneLife = 10 * time.Minute
 )
@@ -26,6 +26,7 @@ const (
 // fetch is one partition's share of a Fetch request. The goroutine that claimed it owns it.
 type fetch struct {
 	m        *mirror
+	claimed  time.Time
 	part     *importing.Partition
 	sourceID [16]byte
 	verify   bool
@@ -50,19 +51,22 @@ func (f *fetch) offset() topology.Offset {
 
 // fetchFrom mirrors the partitions that one source broker leads, with one request in flight.
 func (l *link) fetchFrom(ctx context.Context, broker int32, wake signal) {
-	for ctx.Err() == nil {
+	for received := 0; ctx.Err() == nil; {
 		fetches, pause := l.claimFetches(broker)
 		if len(fetches) == 0 {
 			wake.await(ctx, pause)
 			continue
+		}
+		grant, err := l.memory.reserve(ctx, l.sourceLeaders(), received)
+		if err != nil {
+			return
 		}
 		var parts []*importing.Partition
 		live := slices.DeleteFunc(slices.Clone(fetches), func(f *fetch) bool {
 			f.err = l.prepare(ctx, f)
 			return f.err != nil
 		})
-		received, err := l.request(ctx, broker, live)
-		l.importing.Add(int64(received))
+		received, err = l.request(ctx, broker, live, grant)
 		for _, f := range live {
 			if f.err = err; err == nil {
 				f.err = l.receive(ctx, f)
@@ -70,9 +74,20 @@ func (l *link) fetchFrom(ctx context.Context, broker int32, wake signal) {
 			parts = append(parts, f.part)
 		}
 		_ = l.s.cfg.Importer.Flush(ctx, parts...) // finish reads each error
-		l.importing.Add(-int64(received))
+		l.memory.release(grant)
 		l.finish(fetches, received)
 	}
+}
+
+// sourceLeaders counts the source brokers that the link fetches from.
+func (l *link) sourceLeaders() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	brokers := map[int32]bool{}
+	for _, m := range l.mirrors {
+		brokers[m.broker] = true
+	}
+	return len(brokers)
 }
 
 // claimFetches returns the mirrors to fetch from a broker now, or else how long to wait.
@@ -95,7 +110,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		life := time.Duration(*cmp.Or(t.Config.DeleteRetentionMS, new(int64(86_400_000)))) * time.Millisecond
 		m.fetching = true
 		fetches = append(fetches, &fetch{
-			m: m, part: m.part, sourceID: m.sourceID, verify: !m.verified, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
+			m: m, claimed: now, part: m.part, sourceID: m.sourceID, verify: !m.verified, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
 			tombstonesLost: t.Config.Compacts() && m.end > 0 && now.Sub(m.caughtUp) > max(life, minTombstoneLife),
 		})
 	}
@@ -123,15 +138,15 @@ func (l *link) prepare(ctx context.Context, f *fetch) (err error) {
 }
 
 // request sends one Fetch, sets each response and returns the bytes received.
-func (l *link) request(ctx context.Context, broker int32, fetches []*fetch) (received int, _ error) {
+func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g grant) (received int, _ error) {
 	if len(fetches) == 0 {
 		return 0, nil
 	}
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.SessionEpoch, req.IsolationLevel = -1, -1, 1 // read_committed (M4)
-	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, fetchBytes, int32(fetchWait.Milliseconds())
+	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, int32(g.maxBytes), int32(g.maxWait.Milliseconds())
 	if l.RateLimit > 0 {
-		req.MaxBytes = int32(min(fetchBytes, l.RateLimit/4))
+		req.MaxBytes = int32(min(g.maxBytes, l.RateLimit/4))
 	}
 	type key struct {
 		topic     string
@@ -346,7 +361,7 @@ func (l *link) finish(fetches []*fetch, received int) {
 		}
 		r := f.response
 		m.sourceStart, m.sourceStable, m.sourceEnd = topology.Offset(r.LogStartOffset), topology.Offset(r.LastStableOffset), topology.Offset(r.HighWatermark)
-		if m.contact = now; m.sourceStable < 0 {
+		if m.contact, m.asked = now, f.claimed; m.sourceStable < 0 {
 			m.sourceStable = m.sourceEnd
 		}
 		if !m.failed {

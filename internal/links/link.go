@@ -1,13 +1,13 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -39,7 +39,7 @@ type link struct {
 	syncer syncer
 
 	rescan, relocate signal
-	importing        atomic.Int64 // bytes of the responses that are being imported
+	memory           *fetchMemory
 
 	mu       sync.Mutex // guards the rest, and the mirrors
 	mirrors  map[topology.LogID]*mirror
@@ -70,6 +70,7 @@ type mirror struct {
 	end                                  topology.Offset // committed here
 	sourceStart, sourceStable, sourceEnd topology.Offset // as of contact
 	contact                              time.Time
+	asked                                time.Time // when the fetch of that contact began: sourceEnd covers all earlier writes
 	caughtUp                             time.Time // when end last reached sourceStable, or a lower bound
 	foreign                              time.Time // of the last write to the source that this leader did not forward
 	skipped                              int64
@@ -83,6 +84,7 @@ func (m *mirror) log() topology.LogID { return m.topic.Log(m.index) }
 func newLink(s *Service, cfg source.Link) *link {
 	l := &link{
 		Link: cfg, s: s, log: s.logger(cfg.Name), ready: make(chan struct{}), rescan: newSignal(), relocate: newSignal(),
+		memory:  newFetchMemory(s.cfg.FetchMemory / int64(len(s.cfg.Links))),
 		mirrors: map[topology.LogID]*mirror{}, workers: map[int32]*worker{},
 	}
 	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
@@ -184,11 +186,16 @@ func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
 func (l *link) newMirror(part *importing.Partition) *mirror {
 	m := &mirror{topic: part.Topic, index: part.Index, generation: part.Generation, part: part, broker: noBroker, end: part.Committed()}
 	// Earlier leaders knew more. The newest record is all that is left of it.
-	m.foreign = l.s.cfg.Led.Info(m.log()).Newest
-	if m.caughtUp = m.topic.Created; m.foreign.After(m.caughtUp) {
-		m.caughtUp = m.foreign
-	}
+	m.foreign, m.caughtUp = l.s.cfg.Led.Info(m.log()).Newest, l.s.caughtUpBound(&m.topic, m.index)
 	return m
+}
+
+// caughtUpBound returns a lower bound of when a partition that this broker leads last caught up.
+func (s *Service) caughtUpBound(t *topology.Topic, p topology.Partition) time.Time {
+	if newest := s.cfg.Led.Info(t.Log(p)).Newest; newest.After(t.Created) {
+		return newest
+	}
+	return t.Created
 }
 
 // permanent marks a problem that no retry resolves (M6, M7).
@@ -243,13 +250,15 @@ func (l *link) locate(ctx context.Context, running *sync.WaitGroup) {
 		case t.ErrorCode != 0:
 			m.broker = noBroker
 			l.report(m, fmt.Errorf("the source's topic: %w", kerr.ErrorForCode(t.ErrorCode)))
-		case t.Topic != nil && source.TopicID(t.TopicID) != m.topic.Import.SourceID:
+		case source.Recreated(cmp.Or(source.TopicID(m.sourceID), l.leader(m).View.SourceID), source.TopicID(t.TopicID)):
 			l.report(m, permanent{errors.New("the source's topic was deleted and recreated")})
 		case int(m.index) >= len(t.Partitions) || t.Partitions[m.index].Leader < 0:
 			m.broker = noBroker
 			l.report(m, errors.New("the source's partition has no leader"))
 		default:
-			m.broker, m.sourceID = t.Partitions[m.index].Leader, t.TopicID
+			if m.broker = t.Partitions[m.index].Leader; t.TopicID != [16]byte{} {
+				m.sourceID = t.TopicID
+			}
 		}
 		if m.broker == noBroker && !m.failed {
 			l.relocate.notify()

@@ -25,7 +25,6 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/importing"
-	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/manifest"
 	"github.com/skeinmq/skein/internal/statelog"
@@ -38,6 +37,7 @@ type Catalog interface {
 	manifest.Target
 	List() []topology.Topic
 	MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error)
+	AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error)
 }
 
 // Config configures a Service. Of statelog.Config it uses Self, Cluster, ReadLog, FeatureLevel and Logger.
@@ -48,6 +48,8 @@ type Config struct {
 	Catalog   Catalog
 	Importer  *importing.Importer
 	Led       importing.Logs
+	// FetchMemory is the bytes for fetched batches, of which each link gets an equal share.
+	FetchMemory int64
 	// Confirm returns nil if this broker still led the range at since (P12).
 	Confirm   func(ctx context.Context, start token.Token, since time.Time) error
 	ClusterID func() uuid.UUID
@@ -64,7 +66,7 @@ type Service struct {
 	handlers statelog.Handlers
 
 	statusCall statelog.Call[struct{}, map[string]localStatus]
-	syncCall   statelog.Call[string, report.Sync]
+	syncCall   statelog.Call[string, synced]
 	askCall    statelog.Call[question, []answer]
 }
 

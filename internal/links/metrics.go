@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 type metrics struct {
@@ -41,35 +42,65 @@ func gauge(name, help string) *prometheus.Desc {
 var (
 	descLag      = gauge("skein_link_lag_offsets", "Offsets that the mirrors on this broker lacked at their last contact with the source.")
 	descBehind   = gauge("skein_link_lag_seconds", "Time since the slowest mirror on this broker was last known to have caught up.")
+	descUnknown  = gauge("skein_link_unknown_lag_partitions", "Mirrors on this broker that have not reached the source, and so are missing from skein_link_lag_offsets.")
 	descFailed   = gauge("skein_link_failed_partitions", "Mirrors on this broker that have stopped, for example because the source diverged.")
 	descProblems = gauge("skein_link_sync_problems", "Problems of the latest copy of a link's metadata, on the broker that makes it.")
-	descFetched  = gauge("skein_link_fetch_bytes", "Bytes of fetched batches that are being imported; about 8 MiB at most per source broker.")
+	descFetched  = gauge("skein_link_fetch_bytes", "Memory reserved for fetches from a link's source. The links share half of memory-budget.")
 	descQueued   = gauge("skein_link_forward_bytes", "Bytes of forwarded batches that are not yet acknowledged; the limit is 32 MiB.")
 )
 
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLag, descBehind, descFailed, descProblems, descFetched, descQueued} {
+	for _, d := range []*prometheus.Desc{descLag, descBehind, descUnknown, descFailed, descProblems, descFetched, descQueued} {
 		ch <- d
 	}
 }
 
+// Collect also covers the partitions that no mirror has opened, and links that have left the file.
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
+	all := map[string]map[*prometheus.Desc]float64{}
+	valuesOf := func(link string) map[*prometheus.Desc]float64 {
+		if all[link] == nil {
+			all[link] = map[*prometheus.Desc]float64{descLag: 0, descBehind: 0, descUnknown: 0, descFailed: 0}
+		}
+		return all[link]
+	}
+	opened := map[topology.LogID]bool{}
 	for name, l := range m.s.links {
-		values := map[*prometheus.Desc]float64{descLag: 0, descBehind: 0, descFailed: 0, descProblems: 0, descFetched: float64(l.importing.Load())}
+		values := valuesOf(name)
+		values[descProblems], values[descFetched] = 0, float64(l.memory.reserved.Load())
 		if sync := l.syncer.latest.Load(); sync != nil {
 			values[descProblems] = float64(len(sync.Problems))
 		}
 		l.mu.Lock()
 		values[descQueued] = float64(l.queued)
-		for _, mirror := range l.mirrors {
+		for log, mirror := range l.mirrors {
+			opened[log] = true
 			values[descLag] += float64(mirror.status().Lag())
-			if values[descBehind] = max(values[descBehind], time.Since(mirror.caughtUp).Seconds()); mirror.failed {
+			values[descBehind] = max(values[descBehind], time.Since(mirror.caughtUp).Seconds())
+			if mirror.contact.IsZero() {
+				values[descUnknown]++
+			}
+			if mirror.failed {
 				values[descFailed]++
 			}
 		}
 		l.mu.Unlock()
+	}
+	for _, t := range m.s.cfg.Catalog.List() {
+		if !isMirror(&t) || !t.Import.Closed() {
+			continue
+		}
+		for p := range topology.Partition(t.Partitions) {
+			if _, err := m.s.cfg.Led.Lead(t.PartitionToken(p)); err == nil && !opened[t.Log(p)] {
+				values := valuesOf(t.Import.Source)
+				values[descUnknown]++
+				values[descBehind] = max(values[descBehind], time.Since(m.s.caughtUpBound(&t, p)).Seconds())
+			}
+		}
+	}
+	for link, values := range all {
 		for desc, value := range values {
-			ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, name)
+			ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, link)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -48,13 +47,13 @@ func (s *Service) Promote(ctx context.Context, c core.Caller, name string, r rep
 	if quiet < 0 {
 		return nil, core.Invalid("quiet: must not be negative")
 	}
-	synced, err := s.sync(ctx, name) // the source may have added topics or partitions
+	metadata, err := s.sync(ctx, name) // the source may have added topics or partitions
 	if err != nil {
 		return nil, err
 	}
 	return s.eachTopic(ctx, c, name, r.Topics, func(ctx context.Context, t topology.Topic) report.Outcome {
-		if i := slices.IndexFunc(synced.Problems, func(p string) bool { return strings.HasPrefix(p, "topic "+t.Name+":") }); i >= 0 {
-			return report.Outcome{Problem: synced.Problems[i]}
+		if problem := metadata.obstacle(t.Name); problem != "" {
+			return report.Outcome{Problem: problem}
 		}
 		return s.promote(ctx, t, quiet)
 	})
@@ -67,6 +66,10 @@ func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Dura
 	p, paused := cutover.New(t.Import, t.Partitions, time.Now()), time.Now()
 	for {
 		switch action := p.Next(time.Now()); {
+		case action.Count:
+			countCtx, cancel := context.WithDeadline(ctx, p.Deadline())
+			p.Counted(s.links[t.Import.Source].checkPartitions(countCtx, &t))
+			cancel()
 		case action.Move != "":
 			began := time.Now()
 			moved, err := s.cfg.Catalog.MoveImport(ctx, &t, action.Move)
@@ -103,6 +106,22 @@ func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Dura
 			return o
 		}
 	}
+}
+
+// checkPartitions returns why the source may have more partitions than t, or "".
+func (l *link) checkPartitions(ctx context.Context, t *topology.Topic) string {
+	select {
+	case <-l.ready:
+	default:
+		return "the broker is starting"
+	}
+	n, err := l.src.Partitions(ctx, t.Name)
+	if err != nil {
+		return fmt.Sprintf("count the source's partitions: %v", err)
+	} else if n > t.Partitions {
+		return fmt.Sprintf("the source has %d partitions, and the mirror %d so far", n, t.Partitions)
+	}
+	return ""
 }
 
 // Failover implements report.Admin. It also works for a link that has left the links file.

@@ -27,7 +27,7 @@ type localStatus struct {
 func (m *mirror) status() report.Partition {
 	p := report.Partition{Partition: m.index, End: m.end, Skipped: m.skipped, Failed: m.failed}
 	if !m.contact.IsZero() {
-		p.SourceEnd, p.Contact = new(max(m.sourceEnd, m.end)), m.contact.UTC()
+		p.SourceEnd, p.Contact = new(max(m.sourceEnd, m.end)), m.asked.UTC()
 	}
 	if m.problem != nil {
 		p.Problem = m.problem.Error()

@@ -1,10 +1,12 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +36,27 @@ type syncer struct {
 	promoted map[string]map[int32]int64 // the source's ends when each topic was first seen open
 }
 
+// synced is the result of a sync.
+type synced struct {
+	report.Sync
+	// Short names, by topic, a group whose offset was above the end of the mirror.
+	Short map[string]string `json:"short,omitempty"`
+}
+
+// obstacle returns why a promotion of topic would lose metadata, which is not copied afterwards (M10).
+// Only the problems of other topics do not count: a group that could not be read may have any offsets.
+func (r *synced) obstacle(topic string) string {
+	for _, p := range r.Problems {
+		if strings.HasPrefix(p, "topic "+topic+":") || !strings.HasPrefix(p, "topic ") && !strings.HasPrefix(p, "topics:") {
+			return p
+		}
+	}
+	if group, ok := r.Short[topic]; ok {
+		return fmt.Sprintf("group %s: its offset at the source is above the end of the mirror", group)
+	}
+	return ""
+}
+
 func (y *syncer) leads() bool {
 	_, err := y.s.cfg.Cluster.Lead(token.OfString(y.Name))
 	return err == nil
@@ -59,36 +82,36 @@ func (s *Service) Sync(ctx context.Context, c core.Caller, name string) (report.
 		return report.Sync{}, err
 	}
 	result, err := s.sync(ctx, name)
-	return *shortened(result), err
+	return *shortened(result.Sync), err
 }
 
-func (s *Service) sync(ctx context.Context, name string) (report.Sync, error) {
+func (s *Service) sync(ctx context.Context, name string) (synced, error) {
 	if _, err := s.link(name); err != nil {
-		return report.Sync{}, err
+		return synced{}, err
 	}
 	leader, err := s.cfg.Cluster.Leader(token.OfString(name))
 	if err != nil {
-		return report.Sync{}, err
+		return synced{}, err
 	}
 	return s.syncCall.At(ctx, leader, name)
 }
 
-func (s *Service) syncHere(ctx context.Context, name string) (report.Sync, error) {
+func (s *Service) syncHere(ctx context.Context, name string) (synced, error) {
 	l, err := s.link(name)
 	if err != nil {
-		return report.Sync{}, err
+		return synced{}, err
 	}
 	select {
 	case <-l.ready:
 		return l.syncer.sync(ctx)
 	default:
-		return report.Sync{}, fmt.Errorf("%w: the broker is starting", topology.ErrUnavailable)
+		return synced{}, fmt.Errorf("%w: the broker is starting", topology.ErrUnavailable)
 	}
 }
 
 // sync fails if it could not read the source at all. It returns every problem, because a promotion
 // must find those of its topics.
-func (y *syncer) sync(ctx context.Context) (result report.Sync, err error) {
+func (y *syncer) sync(ctx context.Context) (result synced, err error) {
 	select {
 	case y.turn <- struct{}{}:
 		defer func() { <-y.turn }()
@@ -107,7 +130,7 @@ func (y *syncer) sync(ctx context.Context) (result report.Sync, err error) {
 	if ctx.Err() != nil { // the result says nothing about the source
 		return result, err
 	}
-	if y.latest.Store(shortened(result)); len(result.Problems) > 0 && (old == nil || len(old.Problems) == 0) {
+	if y.latest.Store(shortened(result.Sync)); len(result.Problems) > 0 && (old == nil || len(old.Problems) == 0) {
 		y.log.Warn().Strs("problems", shorten(result.Problems)).Msg("link has problems")
 	}
 	return result, err
@@ -126,7 +149,7 @@ func shorten(list []string) []string {
 	return list
 }
 
-func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error) {
+func (y *syncer) copyMetadata(ctx context.Context) (result synced, _ error) {
 	cfg := &y.s.cfg
 	if err := topology.RequireLevel(cfg.FeatureLevel(), topology.Level4, "a link"); err != nil {
 		return result, err
@@ -139,7 +162,7 @@ func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error)
 	if d.ClusterID == source.KafkaClusterID(cfg.ClusterID()) {
 		return result, errors.New("the source is this cluster itself")
 	}
-	result = report.Sync{Time: began, Problems: d.Problems, Notes: d.Notes}
+	result.Sync = report.Sync{Time: began, Problems: d.Problems, Notes: d.Notes}
 	topics := y.s.topicsOf(y.Name)
 	if n := len(d.Accounts.ACLs); n > 0 && cfg.Authorize == nil {
 		result.Notes = append(result.Notes, fmt.Sprintf("%d ACLs are not copied, because authentication is off in this cluster", n))
@@ -149,13 +172,14 @@ func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error)
 		d.Accounts = manifest.Accounts{}
 	}
 	d.Accounts.ACLs = slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)
+	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
 	applied := manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &d.Document)
 	y.rescan.notify()
 	failed := map[string]bool{}
 	for _, p := range applied.Problems {
 		result.Problems, failed[p.Kind+" "+p.Name] = append(result.Problems, p.Error()), true
 	}
-	result.Behind, result.Active = applied.Behind, applied.Active
+	result.Behind, result.Short, result.Active = applied.Behind, applied.Short, applied.Active
 	for _, g := range d.Groups {
 		mirrored := slices.ContainsFunc(g.Offsets, func(o manifest.Offset) bool {
 			t, _ := cfg.Catalog.Lookup(o.Topic)
@@ -167,6 +191,29 @@ func (y *syncer) copyMetadata(ctx context.Context) (result report.Sync, _ error)
 	}
 	result.Problems = append(result.Problems, y.stragglers(ctx, d.Topics)...)
 	return result, nil
+}
+
+// amendImports records the topic IDs that the source has gained, and its producer scopes. Unless a
+// topic was recreated, it gives d the ID that is known here, which manifest.Apply compares.
+func (y *syncer) amendImports(ctx context.Context, d *source.Description) (problems []string) {
+	for i := range d.Topics {
+		want := &d.Topics[i]
+		t, _ := y.s.cfg.Catalog.Lookup(want.Name)
+		if t.Import.Source != y.Name || source.Recreated(t.Import.SourceID, want.ID) {
+			continue
+		}
+		amended := t.Import
+		amended.SourceID, amended.ProducerScopes = cmp.Or(t.Import.SourceID, want.ID), d.ProducerScopes[t.Name]
+		if want.ID = t.Import.SourceID; amended == t.Import || t.Import.State != topology.ImportFollowing {
+			continue
+		}
+		if _, err := y.s.cfg.Catalog.AmendImport(ctx, &t, amended); err != nil {
+			problems = append(problems, fmt.Sprintf("topic %s: %v", t.Name, err))
+		} else {
+			want.ID = amended.SourceID
+		}
+	}
+	return problems
 }
 
 // opensOtherTopic reports whether an ACL of the source grants access to a topic here that merely has
@@ -181,7 +228,9 @@ func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (pro
 	var names []string
 	for _, want := range atSource {
 		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && t.Import.State == topology.ImportDone {
-			names = append(names, t.Name)
+			if names = append(names, t.Name); want.Partitions > t.Partitions {
+				problems = append(problems, fmt.Sprintf("topic %s: the source has %d partitions, and only %d were mirrored before the topic was opened here", t.Name, want.Partitions, t.Partitions))
+			}
 		}
 	}
 	old := y.promoted

@@ -32,6 +32,8 @@ type Result struct {
 	Problems []Problem
 	// Behind lists the groups with an offset that was lowered to the end of its partition.
 	Behind []string
+	// Short names one such group for each topic whose partition was too short.
+	Short  map[string]string
 	Active []string // groups that were skipped because of ErrActiveGroup
 }
 
@@ -77,9 +79,10 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 		}
 	}
 	ends := map[string][]topology.Offset{}
+	r.Short = map[string]string{}
 	for _, g := range doc.Groups {
 		g.Offsets = slices.DeleteFunc(slices.Clone(g.Offsets), func(o Offset) bool { return own[o.Topic] == nil || o.Offset < 0 || o.Partition < 0 })
-		behind, err := clamp(ctx, to, g.Offsets, own, ends)
+		short, err := clamp(ctx, to, g.Offsets, own, ends)
 		if err == nil && (len(g.Offsets) > 0 || g.Settings != nil) {
 			err = to.ImportGroup(ctx, g)
 		}
@@ -88,8 +91,11 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 			r.Active = append(r.Active, g.Name)
 		case err != nil:
 			r.Problems = append(r.Problems, Problem{"group", g.Name, err})
-		case behind:
+		case len(short) > 0:
 			r.Behind = append(r.Behind, g.Name)
+			for _, topic := range short {
+				r.Short[topic] = g.Name
+			}
 		}
 	}
 	if !doc.Accounts.IsZero() {
@@ -158,22 +164,24 @@ func replacing(old, want topology.TopicConfig) (patch topology.TopicPatch, _ err
 	return patch, err
 }
 
-// clamp lowers offsets to the ends of their partitions, and reports whether any was above. It caches
-// the ends.
-func clamp(ctx context.Context, to Target, offsets []Offset, topics map[string]*topology.Topic, ends map[string][]topology.Offset) (behind bool, err error) {
+// clamp lowers offsets to the ends of their partitions, and returns the topics of those that were above.
+// It caches the ends.
+func clamp(ctx context.Context, to Target, offsets []Offset, topics map[string]*topology.Topic, ends map[string][]topology.Offset) (short []string, err error) {
 	for i := range offsets {
 		o := &offsets[i]
 		if ends[o.Topic] == nil {
 			if ends[o.Topic], err = to.Ends(ctx, topics[o.Topic]); err != nil {
-				return false, err
+				return nil, err
 			}
 		}
 		if int(o.Partition) >= len(ends[o.Topic]) {
-			return false, fmt.Errorf("%w: topic %s has no partition %d yet", topology.ErrUnavailable, o.Topic, o.Partition)
+			return nil, fmt.Errorf("%w: topic %s has no partition %d yet", topology.ErrUnavailable, o.Topic, o.Partition)
 		}
 		end := ends[o.Topic][o.Partition]
-		behind, o.Offset = behind || o.Offset > end, min(o.Offset, end)
+		if o.Offset > end {
+			short, o.Offset = append(short, o.Topic), end
+		}
 		o.Retries = slices.DeleteFunc(slices.Clone(o.Retries), func(r Retry) bool { return r.Offset >= end })
 	}
-	return behind, nil
+	return short, nil
 }

@@ -29,7 +29,7 @@ func (n *node) makeLinks() (err error) {
 			Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.consumers.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		},
 		Converter: LinkConverter, Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
-		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry,
+		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
 	if n.members.isSingleNode() {
 		cfg.Confirm = soleLeader{}.Confirm

@@ -48,7 +48,7 @@ type batchesCall struct {
 	transactional []*batch         // of queued
 	producer      core.TxnProducer // of those
 
-	mirrored  bool // some batch is for a topic that a link mirrors
+	mirrored  bool // some batch is for a topic that a link mirrors, or that has producer scopes
 	forwarded []forwardedBatch
 
 	expanded     int64 // bytes decompressed so far
@@ -99,7 +99,7 @@ func (c *batchesCall) validate(ctx context.Context) error {
 		if b.Topic != name || name == "" {
 			name = b.Topic
 			topic, topicErr = c.findTopic(ctx, name)
-			c.mirrored = c.mirrored || topic.Import.Closed()
+			c.mirrored = c.mirrored || topic.Import.Closed() || topic.Import.ProducerScopes != ""
 		}
 		if b.Err = topicErr; b.Err == nil {
 			b.Err = c.add(i, &topic, d, reserve)

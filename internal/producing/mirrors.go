@@ -3,8 +3,11 @@ package producing
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -25,19 +28,37 @@ type forwardedBatch struct {
 func (c *batchesCall) forwardMirrored() {
 	c.queued = slices.DeleteFunc(c.queued, func(rb *batch) bool {
 		t, _ := c.p.cfg.Topics.Lookup(rb.dest.name)
-		// Draining batches go there too: Mirrors must see a rejection to keep a producer's order.
-		if t.ID != rb.dest.log.Topic || t.Import.State != topology.ImportFollowing && t.Import.State != topology.ImportDraining {
+		if t.ID != rb.dest.log.Topic {
 			return false
 		}
-		if t.Import.State == topology.ImportDraining && rb.sequenced { // the next batch may find the topic open
-			c.p.cfg.Coalescer.sequences.Refuse(rb.dest.log, rb.producer(), rb.sentFor, t.CheckOpen())
+		// Draining batches go there too: Mirrors must see a rejection to keep a producer's order.
+		if t.Import.State != topology.ImportFollowing && t.Import.State != topology.ImportDraining {
+			rb.scopeLikeSource(&t)
+			return false
 		}
 		wait := c.p.cfg.Mirrors().Forward(c.caller.Principal, &t, rb.dest.log.Partition, rb.sentFor, rb.sealed.Bytes)
+		if t.Import.State == topology.ImportDraining && rb.sequenced { // the next batch may find the topic open
+			rb.scopeLikeSource(&t)
+			c.p.cfg.Coalescer.sequences.Refuse(rb.dest.log, rb.producer(), rb.sentFor, t.CheckOpen())
+		}
 		c.forwarded = append(c.forwarded, forwardedBatch{rb.index, wait})
 		c.bytes -= int64(len(rb.sealed.Bytes))
 		rb.sealed.Release()
 		return true
 	})
+}
+
+// scopeLikeSource gives rb the producer ID under which the source of t would have stored it, so that
+// deduplication finds a forwarded original among the mirrored batches (M5).
+func (rb *batch) scopeLikeSource(t *topology.Topic) {
+	h, _ := recordbatch.ParseHeader(rb.sealed.Bytes) // add has validated it
+	if t.Import.ProducerScopes == "" || !rb.sequenced || h.Transactional() {
+		return
+	}
+	for principal := range strings.SplitSeq(t.Import.ProducerScopes, "\n") {
+		h.ProducerID = dedup.ScopeProducerID(principal, h.ProducerID)
+	}
+	recordbatch.SetProducer(rb.sealed.Bytes, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 }
 
 // awaitForwarded sets the outcomes of the forwarded batches.

@@ -32,6 +32,12 @@ func (c *Catalogue) MoveImport(ctx context.Context, t *topology.Topic, state top
 	return res.Topic, err
 }
 
+// AmendImport sets the SourceID and ProducerScopes of the import of t. It fails like MoveImport.
+func (c *Catalogue) AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error) {
+	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: t.Import.State, Amended: &amended})
+	return res.Topic, err
+}
+
 // checkWriter rejects a client that adds partitions to a closed topic, and an outdated importer.
 func (r request) checkWriter(live *topology.Topic) error {
 	switch {
@@ -49,6 +55,9 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 	next, written := r.Import, false
 	if r.State != next.State {
 		next.State, next.Epoch = r.State, next.Epoch+1
+	}
+	if r.Amended != nil {
+		next.SourceID, next.ProducerScopes = r.Amended.SourceID, r.Amended.ProducerScopes
 	}
 	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		switch {

@@ -43,6 +43,8 @@ type request struct {
 	Import topology.TopicImport `json:"import,omitzero"`
 	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport expects
 	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
+	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
+	Amended *topology.TopicImport `json:"amended,omitempty"`
 }
 
 // result is the topic after a request, or its tombstone after a deletion.

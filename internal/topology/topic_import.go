@@ -9,9 +9,19 @@ type TopicImport struct {
 	// Source names the link or the backup, and SourceID the topic there.
 	Source   string `json:"source"`
 	SourceID string `json:"sourceId,omitempty"`
+	// ProducerScopes lists, one per line, the principals by which a Skein source scopes the producer ID
+	// of a forwarded batch. The topic goes on doing so once it is open (M5).
+	ProducerScopes string `json:"producerScopes,omitempty"`
 	// Epoch counts the changes of State, so that a state that recurs differs from its earlier self.
 	Epoch int `json:"epoch,omitempty"`
 }
+
+// A client that names its software LinkSoftware sees the topic config ProducerScopesConfig. Its value
+// is the TopicImport.ProducerScopes for a mirror of that topic.
+const (
+	LinkSoftware         = "skein-link"
+	ProducerScopesConfig = "skein.producer.scopes"
+)
 
 // ImportState is the stage of an import. Only ImportDone lets clients append.
 type ImportState string

@@ -69,17 +69,22 @@ func TestSourceLosesRecords(t *testing.T) {
 	b.expect("error: topic t: partition 0: the source ends at offset 4", "promote", "old")
 }
 
-func TestACLsAreCopied(t *testing.T) {
-	t.Parallel()
+// authentication returns the flags of a broker with a superuser, and a link's settings for that login.
+func authentication(t *testing.T) (flags []string, login string) {
 	password := filepath.Join(t.TempDir(), "password")
 	must(t, os.WriteFile(password, []byte("a long admin password\r\n"), 0o600))
-	auth := []string{"--auth=optional", "--admin-password-file=" + password}
+	return []string{"--auth=optional", "--admin-password-file=" + password}, "sasl: {mechanism: SCRAM-SHA-256, username: admin, password-file: '" + password + "'}"
+}
+
+func TestACLsAreCopied(t *testing.T) {
+	t.Parallel()
+	auth, login := authentication(t)
 	source, admin := nodetest.Start(t, auth...), core.Caller{Principal: core.Superuser}
 	source.Create("t", 1)
 	read := core.ACL{Principal: "User:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead, ExcludeConfigs: true}
 	must(t, source.Core.SecurityAdmin.AddKafkaACLs(t.Context(), admin, []core.ACL{read, {Principal: "User:ann", Resource: core.ResourceCluster, Operation: core.OpAlter}}))
 
-	b := startTarget(t, source.KafkaAddr, "sasl: {mechanism: SCRAM-SHA-256, username: admin, password-file: '"+password+"'}", auth...)
+	b := startTarget(t, source.KafkaAddr, login, auth...)
 	b.expect("a source reveals none:\n  ann\n", "check", "-f", b.file)
 	b.expect("", "sync", "old")
 	b.expect("a link grants no rights on the cluster", "status")

@@ -191,6 +191,7 @@ var faults = []fault{
 	{"M8", "internal/links/cutover/cutover.go", "return l.End >= end", "return true", "TestM8M9PromotionWithPausedLeadersAndStaleViews"},
 	{"M9", "internal/links/cutover/cutover.go", "return l.Confirmed && (l.View.State", "return (l.View.State", "TestM8M9PromotionWithPausedLeadersAndStaleViews"},
 	{"M10", "internal/links/cutover/cutover.go", "draining && !now.Before(p.deadline)", "false", "TestM10PromotionGivesUp"},
+	{"M10", "internal/links/cutover/cutover.go", "draining && !p.counted", "false", "TestM10PartitionsAreCountedLast"},
 	{"H1", "internal/consuming/poll_collect.go", "if sub.hold(p) != nil {", "if false {", "TestH1HeldRecordsAreNotRedelivered"},
 	{"H2", "internal/outbox/target.go", "if blind || from < end {", "if blind {", "TestH2NewLeaderFindsAnOldWrite"},
 	{"H2", "internal/outbox/target.go", "err == nil || isUnknown(err)", "err == nil", "TestH2WriteInDoubtIsNotRepeated"},

@@ -8,7 +8,8 @@
 //  2. Moves the topic to draining, so that leaders stop forwarding.
 //  3. Asks each leader until it has drained. A leader says so only after it has seen that state, and
 //     then found that it still leads and has everything that the source has.
-//  4. Moves the topic to done, or after a timeout back to following.
+//  4. Checks that the source has added no partition, which a draining topic cannot follow.
+//  5. Moves the topic to done, or after a timeout or a failed check back to following.
 //
 // A leader that is elected after step 3 confirms the state before it forwards, and so finds draining
 // or a later state. An earlier leader that was paused may still reach the source. But it acknowledges
@@ -53,8 +54,9 @@ const Timeout = 4 * time.Second
 
 // Action is the next step of a Promotion. At most one field is set, and none once it has ended.
 type Action struct {
-	Ask  []topology.Partition // whether they are ready or, if the state is draining, have drained
-	Move topology.ImportState
+	Ask   []topology.Partition // whether they are ready or, if the state is draining, have drained
+	Count bool                 // the source's partitions
+	Move  topology.ImportState
 }
 
 // Promotion is one attempt to promote one topic.
@@ -62,9 +64,10 @@ type Promotion struct {
 	State  topology.TopicImport // as last read or written
 	Reason string               // why the attempt fails, if State does not reach done
 
-	waiting  map[topology.Partition]bool
-	deadline time.Time // of draining
-	ended    bool
+	waiting           map[topology.Partition]bool
+	deadline          time.Time // of draining
+	counted, outgrown bool      // step 4 has run, and has failed
+	ended             bool
 }
 
 // New begins a promotion. It completes an earlier one that left the topic draining.
@@ -82,12 +85,16 @@ func (p *Promotion) enter(state topology.TopicImport, partitions int, now time.T
 	p.ended = state.State != topology.ImportFollowing && state.State != topology.ImportDraining
 }
 
-// Next returns what to do. Report the result to Answered or Moved.
+// Next returns what to do. Report the result to Answered, Counted or Moved.
 func (p *Promotion) Next(now time.Time) Action {
 	draining := p.State.State == topology.ImportDraining
 	switch {
 	case p.ended:
 		return Action{}
+	case p.outgrown:
+		return Action{Move: topology.ImportFollowing}
+	case len(p.waiting) == 0 && draining && !p.counted:
+		return Action{Count: true}
 	case len(p.waiting) == 0 && draining:
 		return Action{Move: topology.ImportDone}
 	case len(p.waiting) == 0:
@@ -108,6 +115,13 @@ func (p *Promotion) Answered(partition topology.Partition, reason string) {
 		return
 	}
 	p.Reason, p.ended = reason, p.ended || p.State.State != topology.ImportDraining
+}
+
+// Counted reports the result of Count: empty if the mirror has every partition, and otherwise the reason.
+func (p *Promotion) Counted(reason string) {
+	if p.counted, p.outgrown = true, reason != ""; p.outgrown {
+		p.Reason = reason
+	}
 }
 
 // Moved reports the topic after a successful move, which began at the given time.

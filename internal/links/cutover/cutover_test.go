@@ -69,6 +69,9 @@ func (w *world) fetch(l *Leader) {
 func (w *world) promote(p *Promotion) {
 	again := func() { w.promote(p) }
 	switch action := p.Next(w.now); {
+	case action.Count:
+		p.Counted("")
+		w.later(again)
 	case action.Move != "" && w.state() == p.State:
 		w.states = append(w.states, topology.TopicImport{State: action.Move, Epoch: p.State.Epoch + 1})
 		p.Moved(w.state(), 1, w.now)
@@ -164,5 +167,18 @@ func TestM10PromotionGivesUp(t *testing.T) {
 	}
 	if a := p.Next(now.Add(Timeout)); a.Move != topology.ImportFollowing {
 		t.Errorf("at the timeout: %+v", a)
+	}
+}
+
+func TestM10PartitionsAreCountedLast(t *testing.T) {
+	now := time.Now()
+	for reason, want := range map[string]topology.ImportState{"": topology.ImportDone, "one more": topology.ImportFollowing} {
+		p := New(topology.TopicImport{State: topology.ImportDraining, Epoch: 1}, 1, now)
+		if p.Answered(0, ""); !p.Next(now).Count {
+			t.Fatalf("after draining: %+v", p.Next(now))
+		}
+		if p.Counted(reason); p.Next(now).Move != want || p.Reason != reason {
+			t.Errorf("after %q: %+v, because %q", reason, p.Next(now), p.Reason)
+		}
 	}
 }

@@ -73,7 +73,7 @@ func (t Topic) Problem() (first *Partition) {
 type Partition struct {
 	Partition topology.Partition `json:"partition"`
 	End       topology.Offset    `json:"end"`
-	// SourceEnd was the source's high watermark at Contact. Both are absent if this leader has not
+	// SourceEnd covers all that the source had stored at Contact. Both are absent if this leader has not
 	// reached the source.
 	SourceEnd *topology.Offset `json:"sourceEnd,omitempty"`
 	Contact   time.Time        `json:"contact,omitzero"`

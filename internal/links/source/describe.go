@@ -50,12 +50,18 @@ func TopicID(id [16]byte) string {
 	return kadm.TopicID(id).String()
 }
 
+// Recreated reports whether two results of TopicID prove that they name different topics. A source
+// gains its IDs in an upgrade, during which only some brokers report them.
+func Recreated(known, now string) bool { return known != "" && now != "" && known != now }
+
 // Description is the part of a source's metadata that its link selects.
 type Description struct {
 	manifest.Document
 	ClusterID string
-	Problems  []string // items that could not be read, and are missing from the document
-	Notes     []string // what does not carry over
+	// ProducerScopes has the topology.TopicImport.ProducerScopes for each topic of a Skein source.
+	ProducerScopes map[string]string
+	Problems       []string // items that could not be read, and are missing from the document
+	Notes          []string // what does not carry over
 }
 
 func (d *Description) problem(format string, args ...any) {
@@ -72,7 +78,7 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach %s: %w", strings.Join(s.Servers, ", "), err)
 	}
-	d := &Description{}
+	d := &Description{ProducerScopes: map[string]string{}}
 	if meta.ClusterID != nil {
 		d.ClusterID = *meta.ClusterID
 	}
@@ -125,7 +131,9 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		}
 		configs := map[string]string{"partitioner": string(topology.PartitionerMurmur2)}
 		for _, c := range r.Configs {
-			if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(essentialConfigs, c.Key)) {
+			if c.Key == topology.ProducerScopesConfig {
+				d.ProducerScopes[t.Name] = c.MaybeValue()
+			} else if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(essentialConfigs, c.Key)) {
 				configs[c.Key] = *c.Value
 			}
 		}
@@ -179,6 +187,19 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 			d.Groups = append(d.Groups, g)
 		}
 	}
+}
+
+// Partitions returns the current number of a topic's partitions.
+func (s *Source) Partitions(ctx context.Context, topic string) (int, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err != nil {
+		return 0, err
+	} else if len(resp.Topics) != 1 {
+		return 0, errors.New("the response omits the topic")
+	}
+	return len(resp.Topics[0].Partitions), kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 }
 
 // Offsets lists the log starts, or the high watermarks, of topics.

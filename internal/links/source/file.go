@@ -190,13 +190,13 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 	if l.options, err = kafka.ClientOptions(&s); err != nil {
 		return err
 	}
-	l.Servers, l.options = s.Servers, append(l.options, kgo.SoftwareNameAndVersion("skein-link", "1"), kgo.RetryTimeout(5*time.Second))
+	l.Servers, l.options = s.Servers, append(l.options, kgo.SoftwareNameAndVersion(topology.LinkSoftware, "1"), kgo.RetryTimeout(5*time.Second))
 	var config *tls.Config
 	if s.TLS != nil {
 		config = s.TLS.Config(func(string, error) {}) // ClientOptions has reported them
 	}
 	if config != nil && e.TLS.IsZero() {
-		if err := props.adjustTLS(config); err != nil {
+		if err := props.adjustTLS(config, filepath.Dir(resolve(dir, e.PropertiesFile))); err != nil {
 			return fmt.Errorf("properties-file: %w", err)
 		}
 		l.options = append(l.options, kgo.DialTLSConfig(config))

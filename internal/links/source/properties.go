@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -115,8 +114,8 @@ func (p properties) apply(s *lag.KafkaSettings, dir string, useSASL, useTLS bool
 			continue
 		}
 		path := resolve(dir, p[key])
-		if content, err := os.ReadFile(path); err == nil && len(content) > 0 && (content[0] == 0xfe && len(content) > 1 && content[1] == 0xed || content[0] == 0x30) {
-			return fmt.Errorf("%s: %s is a JKS, PKCS #12 or DER file, and must be PEM; convert it with \"keytool -list -rfc\" or \"openssl pkcs12 -nodes\"", key, path)
+		if strings.HasSuffix(key, "store.location") && isJavaStore(path) {
+			continue // adjustTLS loads it
 		}
 		for _, to := range paths {
 			*to = path
@@ -129,7 +128,10 @@ func (p properties) apply(s *lag.KafkaSettings, dir string, useSASL, useTLS bool
 var pemArmor = regexp.MustCompile(`\s*(-----(?:BEGIN|END) [A-Z0-9 ]+-----)\s*`)
 
 // adjustTLS applies the properties that lag.TLSSettings cannot express.
-func (p properties) adjustTLS(config *tls.Config) error {
+func (p properties) adjustTLS(config *tls.Config, dir string) error {
+	if err := p.loadJavaStores(config, dir); err != nil {
+		return err
+	}
 	pem := func(java, librdkafka string) []byte {
 		return []byte(strings.ReplaceAll(pemArmor.ReplaceAllString(cmp.Or(p[java], p[librdkafka]), "\n$1\n"), "\n\n", "\n"))
 	}

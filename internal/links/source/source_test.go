@@ -47,7 +47,7 @@ func TestLinksFile(t *testing.T) {
 		minimal + "    groups: ['.*']\n":                                                                "regular expression",
 		minimal + "    tls: {ca: x}\n":                                                                  "unknown setting ca",
 		minimal + "    sasl: {mechanism: PLAIN, password: hush}\n":                                      "sasl.username",
-		minimal + "    properties-file: jks.properties\n":                                               "must be PEM",
+		minimal + "    properties-file: jks.properties\n":                                               "ssl.truststore.location",
 		minimal + "    properties-file: krb.properties\n":                                               "sasl.mechanism",
 		minimal + "    properties-file: pem.properties\n":                                               "ssl.ca.pem",
 		minimal + "    properties-file: jks.properties\n    tls: true\n":                                "",

@@ -73,6 +73,10 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 				e.Value, e.ConfigSynonyms = new(maxLong), nil // Kafka's default does not apply
 			}
 		}
+		if c.software == topology.LinkSoftware {
+			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
+			entries = append(entries, configEntry{Name: topology.ProducerScopesConfig, Value: &scopes, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
+		}
 		return entries, nil
 	case !slices.Contains(configResourceTypes, r.kind):
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("unknown resource type %d", r.kind))
