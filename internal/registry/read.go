@@ -1,0 +1,138 @@
+package registry
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Select returns the versions of all subjects with a prefix on which the caller has op, sorted by
+// subject and version.
+func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, prefix string, withDeleted, latestOnly bool) ([]core.SchemaVersion, error) {
+	permitted, err := s.access.Filter(c, op, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := state.Select(func(v *core.SchemaVersion) bool {
+		return (withDeleted || !v.Deleted) && strings.HasPrefix(v.Subject, prefix) && permitted(v.Subject)
+	})
+	if latestOnly {
+		slices.Reverse(list)
+		list = slices.CompactFunc(list, func(a, b core.SchemaVersion) bool { return a.Subject == b.Subject })
+		slices.Reverse(list)
+	}
+	return list, nil
+}
+
+// ListSchemas implements core.Schemas.
+func (s *Service) ListSchemas(ctx context.Context, c core.Caller) ([]core.SchemaVersion, error) {
+	return s.Select(ctx, c, core.OpRead, "", false, true)
+}
+
+// DescribeSubject implements core.Schemas.
+func (s *Service) DescribeSubject(ctx context.Context, c core.Caller, subject string) (core.SubjectInfo, error) {
+	state, err := s.read(ctx, c, core.OpRead, subject)
+	if err != nil {
+		return core.SubjectInfo{}, err
+	}
+	_, settings := state.Settings(subject)
+	versions, err := state.Versions(subject, false)
+	return core.SubjectInfo{Compatibility: settings.Compatibility, Versions: versions}, err
+}
+
+// Versions returns the versions of a subject in ascending order.
+func (s *Service) Versions(ctx context.Context, c core.Caller, subject string, withDeleted bool) ([]core.SchemaVersion, error) {
+	state, err := s.read(ctx, c, core.OpRead, subject)
+	if err != nil {
+		return nil, err
+	}
+	return state.Versions(subject, withDeleted)
+}
+
+// Version returns a version of a subject, which may be core.LatestVersion.
+func (s *Service) Version(ctx context.Context, c core.Caller, subject string, version int32, withDeleted bool) (core.SchemaVersion, error) {
+	state, err := s.read(ctx, c, core.OpRead, subject)
+	if err != nil {
+		return core.SchemaVersion{}, err
+	}
+	return state.Version(subject, version, withDeleted)
+}
+
+// Referrers returns the ids of the schemas that refer to a version, in ascending order.
+func (s *Service) Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error) {
+	state, err := s.read(ctx, c, core.OpRead, subject)
+	if err != nil {
+		return nil, err
+	}
+	target, err := state.Version(subject, version, version != core.LatestVersion)
+	var ids []int32
+	for _, v := range state.Referrers(subject, target.Version) {
+		if !v.Deleted {
+			ids = append(ids, v.ID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), err
+}
+
+// ByID returns the versions with an id that the caller may read, including deleted ones. It fails if
+// there are none. While the leader is unavailable, it answers from this broker's copy if it can.
+func (s *Service) ByID(ctx context.Context, c core.Caller, id int32) ([]core.SchemaVersion, error) {
+	permitted, err := s.access.Filter(c, core.OpRead, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	find := func(state *subjects.State) []core.SchemaVersion {
+		return state.Select(func(v *core.SchemaVersion) bool { return v.ID == id && permitted(v.Subject) })
+	}
+	state, err := s.replica.currentOrKnown(ctx, 0, func(state *subjects.State) bool { return len(find(state)) > 0 })
+	if err != nil {
+		return nil, err
+	}
+	if versions := find(state.State); len(versions) > 0 {
+		return versions, nil
+	}
+	_, err = state.Schema(id)
+	return nil, cmp.Or(err, fmt.Errorf("%w: %s needs read on a subject that has schema %d", topology.ErrForbidden, cmp.Or(c.Principal, core.Anonymous), id))
+}
+
+// Serialize returns a Protobuf schema as a base64 file descriptor, and any other as it is. The
+// caller must have obtained v from s.
+func (s *Service) Serialize(ctx context.Context, c core.Caller, v core.SchemaVersion) (text string, _ error) {
+	if v.Type != "PROTOBUF" {
+		return v.Text, nil
+	}
+	err := s.task(ctx, c, func() error {
+		parsed, err := s.cache.Parse(ctx, v.ID, v.Schema, resolverOf(s.replica.latest.Load().State))
+		if err == nil {
+			text = parsed.Serialized()
+		}
+		return err
+	})
+	return text, err
+}
+
+// Settings returns the settings that a subject has, and those in effect for it. Anyone may read the
+// defaults, which have the subject "".
+func (s *Service) Settings(ctx context.Context, c core.Caller, subject string) (own, effective core.SubjectSettings, err error) {
+	var state *view
+	if subject == "" {
+		state, err = s.replica.current(ctx)
+	} else {
+		state, err = s.read(ctx, c, core.OpDescribe, subject)
+	}
+	if err == nil {
+		own, effective = state.Settings(subject)
+	}
+	return own, effective, err
+}

@@ -1,0 +1,123 @@
+package registryhttp
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/units"
+)
+
+// maxBodyBytes leaves space for a schema of the largest size to be escaped.
+const maxBodyBytes = 4 << 20
+
+// request holds the parameters that the routes share. Absent ones are zero.
+type request struct {
+	w      http.ResponseWriter
+	http   *http.Request
+	ctx    context.Context
+	caller core.Caller
+
+	subject     string
+	version, id int32
+
+	deleted, deletedOnly, latestOnly, normalize, permanent, force, defaultToGlobal bool
+	subjectPrefix                                                                  string
+	serialized                                                                     bool
+	offset, limit                                                                  int
+}
+
+func parseRequest(w http.ResponseWriter, hr *http.Request) (_ *request, err error) {
+	q := hr.URL.Query()
+	r := &request{
+		w: w, http: hr, ctx: hr.Context(), caller: httpd.CallerOf(hr), subject: hr.PathValue("subject"),
+		subjectPrefix: q.Get("subjectPrefix"), serialized: q.Get("format") == "serialized",
+	}
+	r.subjectPrefix = strings.TrimPrefix(strings.TrimPrefix(r.subjectPrefix, ":*:"), ":.:") // all contexts, or the default one
+	for name, flag := range map[string]*bool{
+		"deleted": &r.deleted, "deletedOnly": &r.deletedOnly, "latestOnly": &r.latestOnly, "normalize": &r.normalize,
+		"permanent": &r.permanent, "force": &r.force, "defaultToGlobal": &r.defaultToGlobal,
+	} {
+		if text := q.Get(name); text != "" {
+			if *flag, err = units.ParseBool(text); err != nil {
+				return nil, core.Invalid("%s %.40q: must be true or false", name, text)
+			}
+		}
+	}
+	for name, number := range map[string]*int{"offset": &r.offset, "limit": &r.limit} {
+		if text := q.Get(name); text != "" {
+			if *number, err = strconv.Atoi(text); err != nil {
+				return nil, core.Invalid("%s %.40q: must be a whole number", name, text)
+			}
+		}
+	}
+	if text := hr.PathValue("id"); text != "" {
+		id, err := strconv.ParseInt(text, 10, 32)
+		if err != nil {
+			return nil, core.SchemaNotFound.Errorf("Schema %.40q not found: an id is a 32-bit number", text)
+		}
+		r.id = int32(id)
+	}
+	switch text := hr.PathValue("version"); text {
+	case "":
+	case "latest", "-1":
+		r.version = core.LatestVersion
+	default:
+		version, err := strconv.ParseInt(text, 10, 32)
+		if err != nil || version < 1 {
+			return nil, core.InvalidVersion.Errorf(`The specified version %.40q is not a valid version id. Allowed values are between [1, 2^31-1] and the string "latest"`, text)
+		}
+		r.version = int32(version)
+	}
+	return r, nil
+}
+
+// decode ignores unknown fields, which newer clients add.
+func (r *request) decode(v any) error {
+	body, release, err := httpd.ReadBody(r.w, r.http, maxBodyBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := json.Unmarshal(body, v); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+			return core.Invalid("body: field %s has the wrong type or range (%s)", wrong.Field, wrong.Value)
+		}
+		return core.Invalid("body: expected a JSON object")
+	}
+	return nil
+}
+
+// schema reads the body of a request about a schema. ID and Version are 0 unless they are chosen.
+func (r *request) schema() (core.SchemaVersion, error) {
+	var body struct {
+		core.Schema
+		subjects.DataContract
+		ID      int32 `json:"id"`
+		Version int32 `json:"version"`
+	}
+	err := r.decode(&body)
+	if err == nil && body.HasContract() {
+		err = core.InvalidSchema.Errorf("Invalid schema: metadata and ruleSet (data contracts) are not supported")
+	}
+	return core.SchemaVersion{Subject: r.subject, ID: max(body.ID, 0), Version: max(body.Version, 0), Schema: body.Schema}, err
+}
+
+// page returns the part of a list that the request asks for, converted. It is never nil.
+func page[T, U any](r *request, list []T, convert func(T) U) []U {
+	list = list[min(max(r.offset, 0), len(list)):]
+	if r.limit > 0 {
+		list = list[:min(r.limit, len(list))]
+	}
+	converted := make([]U, len(list))
+	for i, item := range list {
+		converted[i] = convert(item)
+	}
+	return converted
+}

@@ -1,0 +1,132 @@
+package registryhttp
+
+import (
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+// version is the JSON form of a schema.
+type version struct {
+	Subject string `json:"subject,omitempty"`
+	Version int32  `json:"version,omitempty"`
+	ID      int32  `json:"id,omitempty"`
+	core.Schema
+	Deleted bool `json:"deleted,omitempty"`
+}
+
+func versionOf(v core.SchemaVersion) version {
+	return version{v.Subject, v.Version, v.ID, v.Schema, v.Deleted}
+}
+
+func subjectOf(v core.SchemaVersion) string { return v.Subject }
+func isDeleted(v core.SchemaVersion) bool   { return v.Deleted }
+func isLive(v core.SchemaVersion) bool      { return !v.Deleted }
+
+// distinctSubjects keeps one version of each subject of a sorted list.
+func distinctSubjects(list []core.SchemaVersion) []core.SchemaVersion {
+	return slices.CompactFunc(list, func(a, b core.SchemaVersion) bool { return a.Subject == b.Subject })
+}
+
+// format returns v, the result of a call with the outcome err, in the requested format.
+func (a api) format(r *request, v core.SchemaVersion, err error) (version, error) {
+	if err == nil && r.serialized {
+		v.Text, err = a.Serialize(r.ctx, r.caller, v)
+	}
+	return versionOf(v), err
+}
+
+func (a api) listSchemas(r *request) (any, error) {
+	list, err := a.Select(r.ctx, r.caller, core.OpRead, r.subjectPrefix, r.deleted, r.latestOnly)
+	return page(r, list, versionOf), err
+}
+
+func (a api) schemaByID(r *request) (any, error) {
+	versions, err := a.ByID(r.ctx, r.caller, r.id)
+	if err != nil {
+		return nil, err
+	}
+	v, err := a.format(r, versions[0], nil)
+	return version{Schema: v.Schema}, err
+}
+
+func (a api) usesOfID(r *request) ([]core.SchemaVersion, error) {
+	versions, err := a.ByID(r.ctx, r.caller, r.id)
+	if !r.deleted {
+		versions = slices.DeleteFunc(versions, isDeleted)
+	}
+	return versions, err
+}
+
+func (a api) subjectsByID(r *request) (any, error) {
+	versions, err := a.usesOfID(r)
+	return page(r, distinctSubjects(versions), subjectOf), err
+}
+
+func (a api) versionsByID(r *request) (any, error) {
+	versions, err := a.usesOfID(r)
+	return page(r, versions, func(v core.SchemaVersion) any { return map[string]any{"subject": v.Subject, "version": v.Version} }), err
+}
+
+func (a api) listSubjects(r *request) (any, error) {
+	list, err := a.Select(r.ctx, r.caller, core.OpDescribe, r.subjectPrefix, r.deleted || r.deletedOnly, false)
+	if r.deletedOnly {
+		live := map[string]bool{}
+		for _, v := range list {
+			live[v.Subject] = live[v.Subject] || !v.Deleted
+		}
+		list = slices.DeleteFunc(list, func(v core.SchemaVersion) bool { return live[v.Subject] })
+	}
+	return page(r, distinctSubjects(list), subjectOf), err
+}
+
+func (a api) listVersions(r *request) (any, error) {
+	versions, err := a.Versions(r.ctx, r.caller, r.subject, r.deleted || r.deletedOnly)
+	if r.deletedOnly {
+		versions = slices.DeleteFunc(versions, isLive)
+	}
+	return page(r, versions, func(v core.SchemaVersion) int32 { return v.Version }), err
+}
+
+func (a api) version(r *request) (any, error) {
+	v, err := a.Version(r.ctx, r.caller, r.subject, r.version, r.deleted)
+	return a.format(r, v, err)
+}
+
+func (a api) referrers(r *request) (any, error) {
+	ids, err := a.Referrers(r.ctx, r.caller, r.subject, r.version)
+	return page(r, ids, func(id int32) int32 { return id }), err
+}
+
+func (a api) register(r *request) (any, error) {
+	v, err := r.schema()
+	if err == nil {
+		v, err = a.Register(r.ctx, r.caller, v, r.normalize)
+	}
+	return a.format(r, v, err)
+}
+
+func (a api) lookup(r *request) (any, error) {
+	v, err := r.schema()
+	if err == nil {
+		v, err = a.Lookup(r.ctx, r.caller, v, r.normalize, r.deleted)
+	}
+	return a.format(r, v, err)
+}
+
+func (a api) check(r *request) (any, error) {
+	v, err := r.schema()
+	if err != nil {
+		return nil, err
+	}
+	reasons, err := a.Check(r.ctx, r.caller, v, r.version)
+	return map[string]any{"is_compatible": len(reasons) == 0, "messages": append([]string{}, reasons...)}, err
+}
+
+func (a api) delete(r *request) (any, error) {
+	versions, err := a.Delete(r.ctx, r.caller, r.subject, r.version, r.permanent)
+	if err == nil && r.version != 0 {
+		return versions[0], nil
+	}
+	return versions, err
+}
