@@ -75,13 +75,15 @@ type Logs interface {
 	Snapshot(ctx context.Context, log topology.LogID) (topology.Offset, []txnstate.Open, error)
 	// Outcomes lists the aborted transactions in a range, also above the stable offset.
 	Outcomes(ctx context.Context, log topology.LogID, from, to topology.Offset) (core.TxnOutcomes, error)
-	// ReadCommitted returns batches without a gap, or else the end of a range that is lost (P4).
-	ReadCommitted(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (_ []data.Batch, lostTo topology.Offset, _ []byte, _ error)
+	// ReadRange returns batches without a gap. If there are none, the offsets below Next are lost (P4).
+	ReadRange(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	// Archive returns the extent of the log's archive. Unless that is listed, End is the local start
 	// and Base is unknown.
-	Archive(log topology.LogID) (_ archive.State, listed bool, _ error)
+	Archive(log topology.LogID) (_ archive.State, listed bool)
 	// Local describes this broker's copy.
 	Local(log topology.LogID) data.LogInfo
+	// BytesFrom returns the size of that copy from an offset on, or 0 if it cannot be read.
+	BytesFrom(log topology.LogID, from topology.Offset) int64
 }
 
 // An OffsetVisitor receives a committed offset, whose Topic is not set.

@@ -110,11 +110,8 @@ func (p *packer) continues(ctx context.Context, l, previous cut.Log) (same bool,
 // awaitArchive sets the start and the archived end of l, once little is left for the packs. It also
 // returns what remains valid of previous.
 func (p *packer) awaitArchive(ctx context.Context, l, previous cut.Log) (_, _ cut.Log, _ error) {
-	for measured := topology.Offset(-1); ; {
-		state, listed, err := p.logs.Archive(l.LogID)
-		if err != nil {
-			return l, previous, err
-		}
+	for {
+		state, listed := p.logs.Archive(l.LogID)
 		if !listed && p.check && previous.Archived > state.End { // the objects may have another history (A8)
 			if !wait.Sleep(ctx, retryInterval) {
 				return l, previous, fmt.Errorf("its archive has diverged or cannot be listed: %w", ctx.Err())
@@ -128,11 +125,8 @@ func (p *packer) awaitArchive(ctx context.Context, l, previous cut.Log) (_, _ cu
 		}
 		l.Start = min(max(state.Start, previous.Start), l.End)
 		l.Archived, l.Base = min(max(state.End, l.Start), l.End), state.Base
-		if from := max(previous.End, l.Archived); from != measured {
-			if large, err := p.hasBacklog(ctx, l.LogID, from, l.Stable()); !large {
-				return l, previous, err
-			}
-			measured = from
+		if !p.hasBacklog(l.LogID, max(previous.End, l.Archived), l.Stable()) {
+			return l, previous, nil
 		}
 		if !wait.Sleep(ctx, retryInterval) {
 			return l, previous, fmt.Errorf("its archive has only reached offset %d of %d: %w", l.Archived, l.End, ctx.Err())
@@ -140,26 +134,12 @@ func (p *packer) awaitArchive(ctx context.Context, l, previous cut.Log) (_, _ cu
 	}
 }
 
-var errBacklog = errors.New("more than backlogBytes")
-
-// hasBacklog reports whether the offsets [from, to) take more than backlogBytes. It may miss that, but
-// only reads them if they would at the log's average record size.
-func (p *packer) hasBacklog(ctx context.Context, log topology.LogID, from, to topology.Offset) (bool, error) {
-	local := p.logs.Local(log)
-	if from >= to || float64(local.Bytes)*float64(to-from) <= backlogBytes*float64(local.End-local.Start) {
-		return false, nil
+// hasBacklog reports whether the offsets [from, to) take more than backlogBytes.
+func (p *packer) hasBacklog(log topology.LogID, from, to topology.Offset) bool {
+	if from >= to || p.logs.Local(log).Bytes <= backlogBytes {
+		return false
 	}
-	size := 0
-	err := p.read(ctx, log, from, to, 0, func(b data.Batch) error {
-		if size += len(b.Bytes); size > backlogBytes {
-			return errBacklog
-		}
-		return nil
-	})
-	if errors.Is(err, errBacklog) {
-		return true, nil
-	}
-	return false, err
+	return p.logs.BytesFrom(log, from)-p.logs.BytesFrom(log, to) > backlogBytes
 }
 
 // absorb removes the last extents that the next one, for the offsets [from, end), should include again.
@@ -210,22 +190,22 @@ func (p *packer) carryExclusions(ctx context.Context, l, previous cut.Log, from 
 // pack has those, and must not be replaced.
 func (p *packer) read(ctx context.Context, log topology.LogID, from, to, packed topology.Offset, visit func(data.Batch) error) error {
 	for from < to {
-		batches, next, buf, err := p.logs.ReadCommitted(ctx, log, from, to, readBytes, p.buf)
+		r, buf, err := p.logs.ReadRange(ctx, log, from, to, readBytes, p.buf)
 		if p.buf = buf; err != nil {
 			return err
 		}
-		if len(batches) == 0 && (from < packed || next <= from) {
+		if len(r.Batches) == 0 && from < packed || r.Next <= from {
 			return fmt.Errorf("%w: cannot read offset %d", topology.ErrUnavailable, from)
 		}
-		for _, b := range batches {
-			if next = b.Header.Next(); b.Header.BaseOffset >= to {
+		for _, b := range r.Batches {
+			if b.Header.BaseOffset >= to {
 				break
 			}
 			if err := visit(b); err != nil {
 				return err
 			}
 		}
-		from = next
+		from = r.Next
 	}
 	return ctx.Err()
 }
