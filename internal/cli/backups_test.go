@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// storeCuts writes three cuts of a topic with one record to a directory. The last is inconsistent.
+func storeCuts(t *testing.T) (dir string) {
+	dir = t.TempDir()
+	store, err := objectstore.Open(objectstore.Config{URL: "file://" + dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b recordbatch.Builder
+	b.Reset(now.UnixMilli())
+	b.Append(&recordbatch.Record{Value: []byte("order"), Timestamp: now.UnixMilli()})
+	batch := b.Seal(nil)
+	h, _ := recordbatch.Check(batch)
+	log := cut.Log{LogID: topology.LogID{Topic: uuid.New(), Partition: 1}, End: 1}
+	for i, reason := range []string{"", "", "stuck"} {
+		at := now.Add(time.Duration(i-3) * time.Minute)
+		packer := cut.NewPacker(store, "c1", at, 0)
+		packer.Add(h, batch)
+		log.Extents = packer.EndExtent(nil, log.LogID, 1)
+		if err := packer.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		doc := manifest.Document{Topics: []manifest.Topic{{Name: "orders", ID: log.Topic.String(), Partitions: 2}}}
+		if _, err := cut.Write(t.Context(), store, &cut.Cut{Cluster: "c1", Time: at, Inconsistent: reason, Document: doc, Logs: []cut.Log{log}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestBackupsListAndVerify(t *testing.T) {
+	t.Parallel()
+	dir := storeCuts(t)
+	from := "--from=file://" + dir
+	last := regexp.MustCompile(`"bytes": \d{3}`).ReplaceAllString(mustRun(t, nil, "", "backups", "list", from, "--last=1", "--json"), `"bytes": N`)
+	golden(t, "backups", mustRun(t, nil, "", "backups", "list", from)+last+mustRun(t, nil, "", "backups", "verify", from))
+
+	packs, _ := filepath.Glob(filepath.Join(dir, "packs/c1/*"))
+	stored, err := os.ReadFile(packs[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored[7]++ // in the base offset, which a batch's checksum omits
+	if err := os.WriteFile(packs[1], stored, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, nil, "", "backups", "verify", from, "--at=150s")
+	if err := os.Remove(packs[0]); err != nil {
+		t.Fatal(err)
+	}
+	for args, want := range map[string]string{
+		"verify " + from:                      "orders/1: packs/c1/1772355480000-0-0: backup is damaged",
+		"verify --at=150s " + from:            "1 of 2 partitions cannot be restored",
+		"verify --at=1h " + from:              "the oldest is from 2026-03-01T08:57:00.000Z",
+		"verify --at=soon " + from:            "--at",
+		"verify --topic=other " + from:        `has no topic "other"`,
+		"verify --from=file://" + t.TempDir(): "the store has no cuts",
+		"list " + from + "/absent":            "absent",
+		"list":                                "SKEIN_ARCHIVE_URL",
+	} {
+		if r := run(t, nil, "", strings.Fields("backups "+args)...); r.code == 0 || !strings.Contains(r.out+r.err, want) {
+			t.Errorf("%s: got %+v, want a failure with %q", args, r, want)
+		}
+	}
+}
