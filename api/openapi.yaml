@@ -2821,6 +2821,19 @@ components:
           format: int64
           minimum: 0
           description: Minimum age of a record before it is compacted.
+        remoteStorage:
+          type: boolean
+          description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction.
+        localRetentionMs:
+          type: integer
+          format: int64
+          minimum: -1
+          description: With `remoteStorage`, how long records stay on the disks. -1 is unlimited.
+        localRetentionBytes:
+          type: integer
+          format: int64
+          minimum: -1
+          description: With `remoteStorage`, the bytes of each partition that stay on the disks. -1 is unlimited.
         timestampType:
           type: string
           enum: [CreateTime, LogAppendTime]
@@ -2844,6 +2857,9 @@ components:
         deleteRetentionMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
         minCompactionLagMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
         timestampType: { type: [string, "null"] }
+        remoteStorage: { type: [boolean, string, "null"] }
+        localRetentionMs: { type: [integer, string, "null"], format: int64, minimum: -1 }
+        localRetentionBytes: { type: [integer, string, "null"], format: int64, minimum: -1 }
       additionalProperties: false
     NewTopic:
       type: object

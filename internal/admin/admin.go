@@ -117,6 +117,8 @@ type Config struct {
 	// Ends asks partition leaders for their bounds. It omits partitions whose leader does not
 	// respond, and those without transactions that this broker leads. Optional.
 	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
+	// Archive knows the records that have left the disks. Optional.
+	Archive Archive
 	// Call makes a peer call. It is not needed on a single broker.
 	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 	// Decided returns the decided bounds of the logs that this broker replicates. Optional.
@@ -155,4 +157,15 @@ func New(cfg Config) (*Admin, error) {
 	a := &Admin{cfg: cfg, log: cfg.Logger.With().Str("component", "admin").Logger(), summing: make(chan []byte, 1)}
 	a.summing <- nil
 	return a, nil
+}
+
+// Archive describes the archived records of logs.
+type Archive interface {
+	// Start returns the logical start of a log whose local copy begins at local (A3).
+	Start(log topology.LogID, local topology.Offset) topology.Offset
+	// ArchivedEnds lists the highest archived offset of each partition of a topic.
+	ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topology.Partition]topology.Offset, error)
+	// CountExpired returns how many evicted offsets of a led log are beyond the limits of p, given that
+	// local ones are.
+	CountExpired(log topology.LogID, p data.Policy, local int64) (int64, error)
 }

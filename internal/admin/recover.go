@@ -27,7 +27,7 @@ func (a *Admin) Recover(ctx context.Context, _ core.Caller, lost []topology.Repl
 }
 
 // highestEnds returns the highest end, high watermark or committed offset of each log on any
-// broker. Every broker whose disk is not lost must respond, because it may know the highest.
+// broker or in the archive. Every broker whose disk is not lost must respond, because it may know the highest.
 func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]topology.LogEnd, error) {
 	all := map[topology.LogID]topology.LogEnd{}
 	add := func(e topology.LogEnd) {
@@ -46,7 +46,16 @@ func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]top
 	}
 	topics := map[string]topology.Topic{}
 	for _, t := range a.cfg.Topics.List() {
-		topics[t.Name] = t
+		if topics[t.Name] = t; a.cfg.Archive == nil {
+			continue
+		}
+		archived, err := a.cfg.Archive.ArchivedEnds(ctx, t.ID)
+		if err != nil {
+			return nil, fmt.Errorf("%w: recovery needs the archived ends of topic %s: %w", topology.ErrUnavailable, t.Name, err)
+		}
+		for p, end := range archived {
+			add(topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: end})
+		}
 	}
 	for _, g := range a.cfg.Groups.Groups(ctx) {
 		detail, _ := a.cfg.Groups.Group(ctx, g.Name)

@@ -42,6 +42,11 @@ func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []by
 			return nil, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
 		}
 		n, err := a.cfg.Logs.CountExpired(log, limits)
+		if err == nil && a.cfg.Archive != nil {
+			var evicted int64
+			evicted, err = a.cfg.Archive.CountExpired(log, limits, n)
+			n += evicted
+		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
 		}

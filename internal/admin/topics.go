@@ -112,6 +112,11 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 		decided, replicates := a.decidedEnd(t, p)
 		l.Repairing = max(l.HighWatermark, decided.Start) < decided.End
 		raiseOffsets(l, decided.Start, decided.End)
+		if a.cfg.Archive != nil {
+			if start := a.cfg.Archive.Start(t.Log(p), l.Start); start < l.Start {
+				l.Start, l.Oldest = start, time.Time{} // the oldest record is not local
+			}
+		}
 		// A leader's log has nothing beyond the decided end until its own high watermark moves.
 		current := replicates && (!l.Repairing || l.Leader != nil && *l.Leader == self)
 		if current && txnIndexes[p].End == 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 	"golang.org/x/sync/errgroup"
@@ -202,4 +203,20 @@ func (a *Archiver) ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topol
 		}
 	}
 	return ends, err
+}
+
+// CountExpired returns how many evicted offsets of a log are beyond the limits of p. local is that
+// number for the local copy.
+func (a *Archiver) CountExpired(log topology.LogID, p data.Policy, local int64) (int64, error) {
+	start, end := a.bounds(log)
+	if local == 0 && start < end {
+		l, err := a.listed(log)
+		if err != nil {
+			return 0, err
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		end = min(end, l.expired(Limits{p.RetentionAge, p.RetentionBytes}, l.backlog.bytes, time.Now()))
+	}
+	return int64(max(0, end-start)), nil
 }

@@ -21,6 +21,8 @@ type setting struct {
 	bytes  bool   // a size; else a duration that the API has in ms
 	limits bool   // may be "none", -1 in the API
 	zero   bool   // may be 0
+	onOff  bool   // true or false
+	tiers  bool   // of tiering, and shown only where it has a value
 	help   string
 }
 
@@ -35,6 +37,9 @@ var topicSettings = []setting{
 	{flag: "delete-retention", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
 	{flag: "compaction-lag", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
 	{flag: "timestamp-type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
+	{flag: "remote-storage", field: "remoteStorage", onOff: true, tiers: true, help: "let archived records leave the disks: true, false"},
+	{flag: "local-retention", field: "localRetentionMs", plain: "localRetention", limits: true, tiers: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
+	{flag: "local-retention-bytes", field: "localRetentionBytes", bytes: true, limits: true, tiers: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
 }
 
 func settingByName(flag string) setting {
@@ -53,6 +58,8 @@ func (s setting) parse(text string) (any, error) {
 		return nil, nil
 	case topology.SettingKeywords[s.field] != nil:
 		return topology.ParseSettingKeyword(s.field, text)
+	case s.onOff:
+		return topology.ParseSettingSwitch(text)
 	case units.IsUnlimited(text):
 		if s.limits {
 			return int64(-1), nil
@@ -158,7 +165,7 @@ func withoutNull(config map[string]any) map[string]any {
 	return out
 }
 
-// configValues returns the settings of a config by field, as int64 or string.
+// configValues returns the settings of a config by field, as int64, bool or string.
 func configValues(config any) map[string]any {
 	b, err := json.Marshal(config)
 	if err != nil {
@@ -172,6 +179,8 @@ func configValues(config any) map[string]any {
 	for field, value := range values {
 		if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
 			out[field] = n
+		} else if on, err := strconv.ParseBool(string(value)); err == nil {
+			out[field] = on
 		} else {
 			out[field] = strings.Trim(string(value), `"`)
 		}
@@ -190,6 +199,8 @@ func configRows(topic core.TopicInfo) [][2]string {
 			if _, set := own[s.field]; !set {
 				text += "  (default)"
 			}
+		} else if s.tiers {
+			continue
 		}
 		rows = append(rows, [2]string{s.flag, text})
 	}

@@ -45,14 +45,16 @@ type Transactions interface {
 	CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)
 }
 
-// Config configures a Cleaner. Only Logger and Registerer are optional.
+// Config configures a Cleaner. Only Horizon, Logger and Registerer are optional.
 type Config struct {
 	Store        *data.Store
 	Cluster      Cluster
 	Transactions Transactions
 	// Pinned returns how long after its append a batch must stay unchanged for deduplication.
 	Pinned func(recordbatch.Header) time.Duration
-	Now    func() time.Time
+	// Horizon returns the highest offset up to want below which tombstones may be removed (A9).
+	Horizon func(log topology.LogID, want topology.Offset) topology.Offset
+	Now     func() time.Time
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
@@ -170,6 +172,9 @@ func (c *Cleaner) lead(ctx context.Context, log topology.LogID, p Placement, pee
 	horizon := store.ExpiredTombstones(log)
 	for _, o := range p.Replicas {
 		horizon = min(horizon, peers[o].Expired)
+	}
+	if c.cfg.Horizon != nil {
+		horizon = c.cfg.Horizon(log, horizon)
 	}
 	// The horizon must not exceed the generation whose replicas allowed it.
 	if now, _ := c.cfg.Cluster.Placement(log); now.Version != p.Version {

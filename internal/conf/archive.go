@@ -42,5 +42,8 @@ func (s *Settings) checkArchive(map[string]value, system) error {
 	if strings.ContainsAny(a.Endpoint, "@?") || !strings.HasPrefix(a.URL, "file:///") && strings.ContainsAny(a.URL, "@?") {
 		return errors.New("archive-url and archive-endpoint must not contain credentials or a query; set archive-access-key and archive-secret-key")
 	}
+	if a.URL == "" && (s.LocalRetentionAge > 0 || s.LocalRetentionBytes > 0) {
+		return errors.New("local-retention-age and local-retention-bytes need archive-url")
+	}
 	return nil
 }

@@ -76,6 +76,10 @@ type Settings struct {
 	RetentionBytes    int64         // kept per partition; negative: no bound
 	MaxRecordBytes    int           // key, value and headers of a record
 
+	// Either limit makes topics tiered by default; 0: none.
+	LocalRetentionAge   time.Duration
+	LocalRetentionBytes int64
+
 	// How records are taken in.
 
 	MaxRequestBytes    int           // body of a request, unpacked; >= MaxRecordBytes

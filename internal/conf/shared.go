@@ -22,6 +22,7 @@ func (s Settings) Shared() map[string]string {
 		"topic-auto-create": s.TopicAutoCreate, "default-partitions": s.DefaultPartitions,
 		"max-partitions": s.MaxPartitions, "max-partitions-per-principal": s.MaxPrincipalPartitions,
 		"retention-age": s.RetentionAge, "retention-bytes": s.RetentionBytes, "group-retention": s.GroupRetention,
+		"local-retention-age": s.LocalRetentionAge, "local-retention-bytes": s.LocalRetentionBytes,
 		"max-record-bytes": s.MaxRecordBytes, "max-request-bytes": s.MaxRequestBytes,
 		"idempotency-window": s.IdempotencyWindow, "consumer-idle-timeout": s.ConsumerIdleTimeout,
 		"transaction-max-timeout": s.TransactionMaxTimeout,

@@ -251,7 +251,7 @@ func (f *batchFetch) locate(ctx context.Context, view ReplicaView, r *partitionR
 	if err != nil {
 		return l, err
 	}
-	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) {
+	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) && !f.isEvicted(l.id, p.Offset) {
 		if follower, ok := view.InZone(t.PartitionToken(p.Partition), f.Zone); ok {
 			p.ReadFrom = new(follower)
 			return l, nil
@@ -291,6 +291,9 @@ func (f *batchFetch) read(ctx context.Context, now time.Time) (*fetch.Batches, e
 	f.urgent, f.redirects = false, false
 	for _, r := range f.due {
 		p := r.p
+		if r.Pending {
+			continue // its log is signaled when the records arrive
+		}
 		if r.Err != nil {
 			p.Err = readFailure(r.Err)
 		}

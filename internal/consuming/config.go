@@ -26,6 +26,8 @@ type Config struct {
 	Cluster    Cluster
 	// Transactions supplies the outcomes of Kafka transactions. If nil, their batches are unreadable.
 	Transactions fetch.Transactions
+	// Archive supplies the records between the start that Logs reports and the local one. Optional.
+	Archive fetch.Archive
 	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
 	DeadLetters DeadLetters
 	// GroupRetention is how long a group without members is kept; 0 means forever.
@@ -88,6 +90,9 @@ func (c *Config) applyDefaults() error {
 	setDefault(&c.MaxOffsets, 250_000)
 	if c.FeatureLevel == nil {
 		c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
+	}
+	if c.Archive == nil {
+		c.Archive = fetch.NoArchive{}
 	}
 	if c.Now == nil {
 		c.Now = time.Now

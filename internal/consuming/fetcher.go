@@ -152,7 +152,11 @@ func (fe *Fetcher) fetchFromLeader(ctx context.Context, q core.FetchRequest, res
 	}
 	info := fe.cfg.Logs.Info(t.Log(p))
 	replica := c.Leaders.Copies(t.PartitionToken(p))
-	if replica && !needsLeader(info, &q.Start, q.Wait) {
+	first := q.Start.Offset
+	if q.Start.Kind != core.FromOffset {
+		first = info.Start
+	}
+	if replica && !needsLeader(info, &q.Start, q.Wait) && !fe.isEvicted(t.Log(p), first) {
 		return false, nil
 	}
 	leader, err := c.Leaders.Leader(t.PartitionToken(p))

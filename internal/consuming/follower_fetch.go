@@ -41,6 +41,15 @@ const redirectWait = 200 * time.Millisecond
 
 var errFollowerBehind = fmt.Errorf("%w: this follower has not reached the offset", topology.ErrUnavailable)
 
+var errEvicted = fmt.Errorf("%w: only the leader serves archived records", topology.ErrUnavailable)
+
+// isEvicted reports whether an offset is below the local copy of a tiered log. Only the leader knows
+// whether it was deleted (A3).
+func (e *env) isEvicted(log topology.LogID, at topology.Offset) bool {
+	local, tiered := e.cfg.Archive.LocalStart(log)
+	return tiered && at < local
+}
+
 // follow returns the committed part of this follower's copy of p. Only the leader knows where the log
 // ends, so an offset that the copy lacks is unavailable rather than out of range (P14).
 func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.PartitionFetch) (ledLog, error) {
@@ -53,6 +62,11 @@ func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.Partit
 	}
 	info := ll.cfg.Logs.Info(t.Log(p.Partition))
 	start := max(info.Start, followed.Start)
+	if local, tiered := ll.cfg.Archive.LocalStart(t.Log(p.Partition)); tiered {
+		if start = info.Start; p.Offset < max(local, followed.Start, start) {
+			return ledLog{}, errEvicted
+		}
+	}
 	committed := max(start, info.HighWatermark)
 	switch {
 	case p.Offset < start:

@@ -72,6 +72,7 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 		dp: dp, ses: ses, number: number, body: body, work: body.Begin(mem),
 		bytes: mem.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
 	}
+	c.work.NoWait = true
 	canCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
 	ses.group.mu.Lock()
 	c.scan.start = ses.scanFrom
@@ -155,6 +156,9 @@ func (c *collector) claim() (claim, bool) {
 
 // fail records a read error. Transient cluster errors do not fail the poll; the client polls again.
 func (c *collector) fail(err error) {
+	if errors.Is(err, fetch.ErrPending) {
+		return
+	}
 	if errors.Is(err, fetch.ErrNoMemory) {
 		c.full = true
 		return

@@ -134,6 +134,7 @@ const (
 
 func newStorage(cfg *Config, m *metrics) (*fetch.Reader, *offsets.Store) {
 	read := fetch.Config{Logs: cfg.Logs, Transactions: cfg.Transactions, Memory: cfg.ResponseMemory, MaxRecordBytes: cfg.MaxRecordBytes}
+	read.Archive = cfg.Archive
 	if !cfg.Cluster.Standalone {
 		read.Remote = cfg.Cluster.Remote
 	}
@@ -159,6 +160,9 @@ func notify(c chan struct{}) {
 func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
 	return s.redelivery.beforeRetain(log, start)
 }
+
+// Wake makes the readers of a log try again.
+func (s *Service) Wake(log topology.LogID) { s.feeds.advanced(log, 0) }
 
 // Run flushes commits, expires idle consumers, binds new topics and compacts offsets logs until ctx
 // ends. It then flushes the remaining commits and saves the cache. Cancel ctx after the listeners

@@ -16,12 +16,11 @@ func (n *node) makeConsumers() (err error) {
 		Self: n.members.Self(), Lease: c, Quorum: c, Leaders: c, Generations: c, Peers: c, Remote: c,
 		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c},
 	}
-	var logs consuming.Logs = consumedLogs{ledLogs{n.store, n}}
 	if n.members.isSingleNode() {
-		view.Standalone, view.Lease, view.Quorum, view.Generations, logs = true, soleLeader{c}, soleLeader{c}, soleLeader{c}, n.store
+		view.Standalone, view.Lease, view.Quorum, view.Generations = true, soleLeader{c}, soleLeader{c}, soleLeader{c}
 	}
 	n.consumers, err = consuming.New(consuming.Config{
-		Topics: n.catalogue, Logs: logs, Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
+		Topics: n.catalogue, Logs: n.clientLogs(), Archive: evictedLogs{n}, Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
 		Cluster:     view,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
 		ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,

@@ -53,6 +53,9 @@ func (n *node) openDisk() error {
 		Replicated:    true,
 		Retains:       func(log topology.LogID) bool { return n.replica.Leads(log) },
 		BeforeRetain: func(log topology.LogID, start topology.Offset) topology.Offset {
+			if !n.archiver.MayRetain(log, start) {
+				return 0
+			}
 			return n.consumers.BeforeRetain(log, start)
 		},
 		Logger: n.log, Registerer: n.registry,

@@ -33,9 +33,21 @@ func (s logStarts) AdvanceStart(ctx context.Context, t *topology.Topic, p topolo
 	return s.advance(ctx, t, p, start)
 }
 
-// advance stores the start on the followers first, so that this broker never reports a start
-// that its successor could lack.
+// advance raises the logical start, and then the local one (A3).
 func (s logStarts) advance(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
+	generation, err := s.n.owner.Lead(t.PartitionToken(p))
+	if err != nil {
+		return topology.ErrNotLeader
+	}
+	if err := s.n.archiver.DeleteRecords(ctx, t.Log(p), generation, start); err != nil {
+		return err
+	}
+	return s.advanceLocal(ctx, t, p, start)
+}
+
+// advanceLocal stores the start on the followers first, so that this broker never reports a start
+// that its successor could lack.
+func (s logStarts) advanceLocal(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
 	if err := topology.RequireLevel(s.n.featureLevel(), topology.Level3, "deleting records"); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/compaction"
 	"github.com/skeinmq/skein/internal/conf"
@@ -53,6 +54,7 @@ type node struct {
 	store      *data.Store
 	objects    objectstore.Store // nil without an object store
 	cleaner    *compaction.Cleaner
+	archiver   *archive.Archiver
 	scrubber   *scrub.Scrubber // nil if disabled
 	gossip     interbroker.Gossiper
 	replica    *replication.Runner
@@ -91,6 +93,8 @@ type node struct {
 	links          *links.Service
 	decommissioner *decommissioner
 
+	runArchiver func(context.Context) error
+
 	startedEmpty bool   // the data directory was new at this start
 	stopBarrier  func() // Config.StopBarrier
 }
@@ -125,7 +129,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.openListeners, n.openKafka, n.openGossip,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -155,7 +159,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runScrubber, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
 		n.runListeners,

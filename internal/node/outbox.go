@@ -3,8 +3,10 @@ package node
 import "github.com/skeinmq/skein/internal/outbox"
 
 func (n *node) makeOutbox() error {
+	shared := n.statelogConfig("outbox")
+	shared.Logs = searchedLogs{n.store, evictedLogs{n}}
 	n.outbox = outbox.New(outbox.Config{
-		Config: n.statelogConfig("outbox"),
+		Config: shared,
 		Topics: n.catalogue, Producer: n.producer.Sealer(n.catalogue.DefaultPartitions), Holder: n.consumers.Holder, AdmitWrite: n.store.Admit,
 		Window: n.cfg.IdempotencyWindow, LeaderTimeout: n.cfg.ProduceTimeout, MemoryBytes: n.cfg.MemoryBudget / 2,
 		Registerer: n.registry,

@@ -67,7 +67,7 @@ func (c cluster) handleLogFirst(_ context.Context, _ topology.Ordinal, body []by
 	if err := json.Unmarshal(body, &log); err != nil {
 		return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
 	}
-	return json.Marshal(consumedLogs{ledLogs{c.n.store, c.n}}.Info(log).Start)
+	return json.Marshal(c.n.clientLogs().Info(log).Start)
 }
 
 func (c cluster) callJSON(ctx context.Context, to topology.Ordinal, name string, request, response any) error {

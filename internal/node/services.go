@@ -58,18 +58,19 @@ func (n *node) makeCatalogue() (err error) {
 		Log: n.store, Appender: n.coalescer, KV: n.db, Data: deletedTopics{n}, Peers: cluster{n}, Leadership: cluster{n},
 		Defaults: topics.Defaults{
 			Partitions: n.cfg.DefaultPartitions,
-			Config: topology.TopicConfig{
+			Config: n.withTieringDefaults(topology.TopicConfig{
 				RetentionMS:    milliseconds(n.cfg.RetentionAge),
 				RetentionBytes: &n.cfg.RetentionBytes,
 				MaxRecordBytes: &n.cfg.MaxRecordBytes,
 				SegmentBytes:   &n.cfg.SegmentBytes,
 				SegmentMS:      milliseconds(n.cfg.SegmentAge),
-			},
+			}),
 		},
 		Partitions:      n.defaultPartitions,
 		PartitionsAdded: func() { n.consumers.PartitionsAdded() },
 		Brokers:         func() int { return n.members.Cluster().Size() },
 		FeatureLevel:    n.featureLevel,
+		Archive:         n.objects != nil,
 		AutoCreate:      n.cfg.TopicAutoCreate,
 		MaxPartitions:   n.cfg.MaxPartitions,
 		Authenticated:   n.cfg.Auth.Enabled(), MaxPrincipalPartitions: n.cfg.MaxPrincipalPartitions,
@@ -112,7 +113,7 @@ func (d deletedTopics) InUse(ctx context.Context) (map[uuid.UUID]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range pending {
+	for _, id := range append(pending, d.n.archiver.Unmarked()...) {
 		inUse[id] = true
 	}
 	return inUse, nil

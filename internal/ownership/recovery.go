@@ -118,7 +118,9 @@ func (r *recovery) forcedEnds(g *topology.Generation, ends []topology.LogEnd, pr
 	}
 	ends = ends[:0:0]
 	for _, e := range highest {
-		e.End += r.margin
+		if !e.Log.IsStarts() { // a margin there would delete records (A3)
+			e.End += r.margin
+		}
 		ends = append(ends, e)
 	}
 	slices.SortFunc(ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })

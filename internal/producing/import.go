@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -65,6 +66,36 @@ func (p *Producer) Import(ctx context.Context, imports []core.Import) {
 	}
 }
 
+// SkipTo raises the end of an internal log from one offset to another, with batches that hold no
+// records. It writes only in the given generation, and fails with *topology.OffsetMismatch unless the
+// log ends at from. Its other errors are those of Append.
+func (c *Coalescer) SkipTo(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, from, to topology.Offset) error {
+	dest := destination{log: log, start: start, internal: true, imported: true}
+	for from < to {
+		next := from + min(to-from, recordbatch.MaxSpan)
+		results := &inbound{here: make(chan struct{}), results: make([]batchResult, 1), left: 1}
+		rb := &batch{dest: &dest, sealed: memory.NewBuffer(), records: int(next - from), from: results, sentFor: generation}
+		rb.sealed.Bytes = recordbatch.AppendHole(rb.sealed.Bytes[:0], from, next, c.now())
+		c.putSealed([]*batch{rb})
+		select {
+		case <-results.here:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: append to internal log %s: %w", topology.ErrOutcomeUnknown, log, ctx.Err())
+		}
+		if rb.err != nil {
+			return rb.err
+		}
+		from = next
+	}
+	return nil
+}
+
+// SaveProducers returns the offset below which a log's records may be evicted without losing producer
+// state. If that is less than want, it saves a snapshot in the background (A4).
+func (c *Coalescer) SaveProducers(log topology.LogID, generation topology.Version, want topology.Offset) topology.Offset {
+	return c.sequences.Save(log, generation, want, c.cfg.Logs.Info(log).HighWatermark)
+}
+
 // placement returns the offset at which rb must be stored, or false if any will do.
 func (rb *batch) placement() (topology.Offset, bool) {
 	switch {
@@ -80,7 +111,7 @@ func (rb *batch) placement() (topology.Offset, bool) {
 // checkWriter enforces M3: a topic takes either imports or the writes of clients. A topic is closed
 // from its creation and never again once it has opened, so an outdated view admits no client.
 func (rb *batch) checkWriter(t *topology.Topic) error {
-	if rb.dest.imported && !t.Import.Closed() {
+	if rb.dest.imported && !rb.dest.internal && !t.Import.Closed() {
 		return fmt.Errorf("%w: topic %s is not importing", topology.ErrConflict, t.Name)
 	}
 	if !rb.dest.imported && t.Import.Closed() {

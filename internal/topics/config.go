@@ -95,6 +95,9 @@ type Config struct {
 	// MaxPrincipalPartitions limits the partitions of one creator; 0 means its fair share.
 	MaxPrincipalPartitions int
 
+	// Archive means that the broker has an object store, which tiered topics need.
+	Archive bool
+
 	AutoCreate     bool          // Ensure creates topics
 	MaxTopics      int           // live topics; default 20000
 	MaxPartitions  int           // of all live topics; default 400000

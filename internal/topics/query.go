@@ -83,7 +83,8 @@ func (c *Catalogue) Layout(id uuid.UUID) topology.Layout {
 	return 0
 }
 
-// EffectiveConfig returns the settings of t with the defaults applied. No field is nil.
+// EffectiveConfig returns the settings of t with the defaults applied. Only those of
+// tiering may be nil.
 func (c *Catalogue) EffectiveConfig(t topology.Topic) topology.TopicConfig {
 	return t.Config.Over(c.cfg.Defaults.Config)
 }
@@ -104,6 +105,35 @@ func (c *Catalogue) Rules(t topology.Topic) topology.TopicRules {
 // MaxBatchBytes returns the limit on a compressed batch that a Kafka client sends to t.
 func (c *Catalogue) MaxBatchBytes(t topology.Topic) int {
 	return t.Config.MaxBatchBytes(*c.cfg.Defaults.Config.MaxRecordBytes)
+}
+
+// Deleted returns the topics that have a tombstone, in no order.
+func (c *Catalogue) Deleted() (list []topology.Topic) {
+	for id, value := range c.index.deleted.Range {
+		if e := value.(*entry); e.ID == id {
+			list = append(list, e.Topic)
+		}
+	}
+	return list
+}
+
+// LocalRetention returns the limits of the local copies of t, where 0 is unlimited. It reports false
+// unless t is tiered.
+func (c *Catalogue) LocalRetention(t *topology.Topic) (age time.Duration, bytes int64, tiered bool) {
+	if !c.cfg.Archive {
+		return 0, 0, false
+	}
+	e := t.Config.Over(c.cfg.Defaults.Config)
+	if !e.Tiered() || c.cfg.FeatureLevel() < topology.Level4 {
+		return 0, 0, false
+	}
+	if e.LocalRetentionMS != nil {
+		age = milliseconds(*e.LocalRetentionMS)
+	}
+	if e.LocalRetentionBytes != nil {
+		bytes = max(0, *e.LocalRetentionBytes)
+	}
+	return age, bytes, true
 }
 
 // internalSegmentBytes is small because internal logs free their space one segment at a time.
@@ -130,6 +160,14 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	p := data.Policy{SegmentBytes: *e.SegmentBytes, SegmentAge: milliseconds(*e.SegmentMS)}
 	if e.Deletes() && !t.Import.Closed() { // until then, the import moves the start
 		p.RetentionAge, p.RetentionBytes = milliseconds(*e.RetentionMS), *e.RetentionBytes
+	}
+	// Eviction frees space soonest at the end of a segment.
+	age, bytes, _ := c.LocalRetention(&t)
+	if age > 0 {
+		p.SegmentAge = min(p.SegmentAge, max(age/4, topology.MinSegmentMS*time.Millisecond))
+	}
+	if bytes > 0 {
+		p.SegmentBytes = min(p.SegmentBytes, max(bytes/4, topology.MinSegmentBytes))
 	}
 	if p.Compact = e.Compacts(); p.Compact {
 		p.DeleteRetention, p.MinCompactionLag = milliseconds(*e.DeleteRetentionMS), milliseconds(*e.MinCompactionLagMS)

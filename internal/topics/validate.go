@@ -75,6 +75,9 @@ func (c *Config) checkLevel(r request) error {
 			return err
 		}
 	}
+	if r.Patch.Apply(r.Config).Tiered() && !c.Archive {
+		return fmt.Errorf("%w config: remoteStorage (remote.storage.enable) needs brokers with archive-url", topology.ErrInvalid)
+	}
 	if r.Import.State != "" {
 		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, "importing a topic")
 	}
@@ -101,6 +104,8 @@ func (c *Config) level4Setting(cfg topology.TopicConfig) string {
 	switch {
 	case cfg.CleanupPolicy != nil && *cfg.CleanupPolicy == topology.CleanupNone:
 		return "a topic without a cleanup policy"
+	case cfg.RemoteStorage != nil || cfg.LocalRetentionMS != nil || cfg.LocalRetentionBytes != nil:
+		return "tiered storage"
 	case fromKafka && cfg.MaxRecordBytes != nil && *cfg.MaxRecordBytes > c.MaxRecordBytes:
 		return "max.message.bytes above max-request-bytes"
 	}

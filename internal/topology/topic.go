@@ -29,13 +29,19 @@ type TopicConfig struct {
 	SegmentBytes   *int64 `json:"segmentBytes,omitempty" yaml:"segmentBytes,omitempty"`     // a segment file rolls at this size
 	SegmentMS      *int64 `json:"segmentMs,omitempty" yaml:"segmentMs,omitempty"`           // and at this age
 
-	// The remaining settings need Level3.
+	// The next settings need Level3.
 
 	Partitioner        *Partitioner   `json:"partitioner,omitempty" yaml:"partitioner,omitempty"` // fixed at creation
 	CleanupPolicy      *CleanupPolicy `json:"cleanupPolicy,omitempty" yaml:"cleanupPolicy,omitempty"`
 	DeleteRetentionMS  *int64         `json:"deleteRetentionMs,omitempty" yaml:"deleteRetentionMs,omitempty"`   // how long compaction keeps a tombstone
 	MinCompactionLagMS *int64         `json:"minCompactionLagMs,omitempty" yaml:"minCompactionLagMs,omitempty"` // younger records are not compacted
 	TimestampType      *TimestampType `json:"timestampType,omitempty" yaml:"timestampType,omitempty"`
+
+	// The settings of tiering need Level4 (A3, A4). The local limits apply only with RemoteStorage.
+
+	RemoteStorage       *bool  `json:"remoteStorage,omitempty" yaml:"remoteStorage,omitempty"`             // archived records may leave the disks
+	LocalRetentionMS    *int64 `json:"localRetentionMs,omitempty" yaml:"localRetentionMs,omitempty"`       // older records do; -1 keeps them
+	LocalRetentionBytes *int64 `json:"localRetentionBytes,omitempty" yaml:"localRetentionBytes,omitempty"` // bytes kept on disk per partition; -1 is no bound
 
 	// Kafka holds Kafka topic configs as a client wrote them: those without a field above (see Rules),
 	// and those whose field would read back differently. The map is immutable; the pointer keeps
@@ -69,6 +75,11 @@ func (c TopicConfig) Compacts() bool {
 // Deletes reports whether RetentionMS and RetentionBytes apply.
 func (c TopicConfig) Deletes() bool {
 	return c.CleanupPolicy == nil || *c.CleanupPolicy == CleanupDelete || *c.CleanupPolicy == CleanupCompactDelete
+}
+
+// Tiered reports whether archived records may leave the disks. Compaction needs all of them there.
+func (c TopicConfig) Tiered() bool {
+	return c.RemoteStorage != nil && *c.RemoteStorage && !c.Compacts()
 }
 
 // TimestampType selects whether consumers see the producer's or the broker's timestamp.

@@ -25,8 +25,11 @@ func (c *Change[T]) parse(name string, b json.RawMessage) error {
 	c.Set, c.Value = true, nil
 	if err := json.Unmarshal(b, &c.Value); err != nil {
 		want := "an integer"
-		if reflect.TypeFor[T]().Kind() == reflect.String {
+		switch reflect.TypeFor[T]().Kind() {
+		case reflect.String:
 			want = "a string"
+		case reflect.Bool:
+			want = "a boolean"
 		}
 		return fmt.Errorf("config.%s is %.40s; must be %s, or null for the default", name, b, want)
 	}
@@ -55,6 +58,10 @@ type TopicPatch struct {
 	MinCompactionLagMS Change[int64]         `json:"minCompactionLagMs,omitzero"`
 	TimestampType      Change[TimestampType] `json:"timestampType,omitzero"`
 
+	RemoteStorage       Change[bool]  `json:"remoteStorage,omitzero"`
+	LocalRetentionMS    Change[int64] `json:"localRetentionMs,omitzero"`
+	LocalRetentionBytes Change[int64] `json:"localRetentionBytes,omitzero"`
+
 	Kafka      map[string]*string `json:"kafka,omitempty"` // a nil value removes the config
 	Partitions int                `json:"-"`               // the new partition count, or 0
 }
@@ -66,17 +73,20 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 		return errors.New("config must be a JSON object")
 	}
 	parsers := map[string]func(string, json.RawMessage) error{
-		"retentionMs":        p.RetentionMS.parse,
-		"retentionBytes":     p.RetentionBytes.parse,
-		"maxRecordBytes":     p.MaxRecordBytes.parse,
-		"segmentBytes":       p.SegmentBytes.parse,
-		"segmentMs":          p.SegmentMS.parse,
-		"partitioner":        p.Partitioner.parse,
-		"cleanupPolicy":      p.CleanupPolicy.parse,
-		"deleteRetentionMs":  p.DeleteRetentionMS.parse,
-		"minCompactionLagMs": p.MinCompactionLagMS.parse,
-		"timestampType":      p.TimestampType.parse,
-		"kafka":              func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
+		"retentionMs":         p.RetentionMS.parse,
+		"retentionBytes":      p.RetentionBytes.parse,
+		"maxRecordBytes":      p.MaxRecordBytes.parse,
+		"segmentBytes":        p.SegmentBytes.parse,
+		"segmentMs":           p.SegmentMS.parse,
+		"partitioner":         p.Partitioner.parse,
+		"cleanupPolicy":       p.CleanupPolicy.parse,
+		"deleteRetentionMs":   p.DeleteRetentionMS.parse,
+		"minCompactionLagMs":  p.MinCompactionLagMS.parse,
+		"timestampType":       p.TimestampType.parse,
+		"remoteStorage":       p.RemoteStorage.parse,
+		"localRetentionMs":    p.LocalRetentionMS.parse,
+		"localRetentionBytes": p.LocalRetentionBytes.parse,
+		"kafka":               func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		parse := parsers[name]
@@ -103,12 +113,16 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	p.DeleteRetentionMS.apply(&c.DeleteRetentionMS)
 	p.MinCompactionLagMS.apply(&c.MinCompactionLagMS)
 	p.TimestampType.apply(&c.TimestampType)
+	p.RemoteStorage.apply(&c.RemoteStorage)
+	p.LocalRetentionMS.apply(&c.LocalRetentionMS)
+	p.LocalRetentionBytes.apply(&c.LocalRetentionBytes)
 	kafka := map[string]string{}
 	maps.Copy(kafka, c.KafkaConfigs())
 	for name, changed := range map[string]bool{ // a new value replaces the old one's text
 		"retention.ms": p.RetentionMS.Set, "retention.bytes": p.RetentionBytes.Set, ConfigMaxMessageBytes: p.MaxRecordBytes.Set,
 		"segment.bytes": p.SegmentBytes.Set, "segment.ms": p.SegmentMS.Set, "cleanup.policy": p.CleanupPolicy.Set,
 		"delete.retention.ms": p.DeleteRetentionMS.Set, "min.compaction.lag.ms": p.MinCompactionLagMS.Set,
+		"remote.storage.enable": p.RemoteStorage.Set, "local.retention.ms": p.LocalRetentionMS.Set, "local.retention.bytes": p.LocalRetentionBytes.Set,
 	} {
 		if changed {
 			delete(kafka, name)
@@ -158,6 +172,9 @@ func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
 	orDefault(&c.DeleteRetentionMS, defaults.DeleteRetentionMS)
 	orDefault(&c.MinCompactionLagMS, defaults.MinCompactionLagMS)
 	orDefault(&c.TimestampType, defaults.TimestampType)
+	orDefault(&c.RemoteStorage, defaults.RemoteStorage)
+	orDefault(&c.LocalRetentionMS, defaults.LocalRetentionMS)
+	orDefault(&c.LocalRetentionBytes, defaults.LocalRetentionBytes)
 	orDefault(&c.Kafka, defaults.Kafka)
 	return c
 }
@@ -205,6 +222,8 @@ func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
 		{"segmentMs", c.SegmentMS, old.SegmentMS, MinSegmentMS, MaxSettingMS, false},
 		{"deleteRetentionMs", c.DeleteRetentionMS, old.DeleteRetentionMS, 0, MaxSettingMS, false},
 		{"minCompactionLagMs", c.MinCompactionLagMS, old.MinCompactionLagMS, 0, MaxSettingMS, false},
+		{"localRetentionMs", c.LocalRetentionMS, old.LocalRetentionMS, 1, MaxSettingMS, true},
+		{"localRetentionBytes", c.LocalRetentionBytes, old.LocalRetentionBytes, 1, math.MaxInt64, true},
 	} {
 		if s.value == nil || s.old != nil && *s.old == *s.value || s.none && *s.value == -1 || *s.value >= s.min && *s.value <= s.max {
 			continue
@@ -217,6 +236,9 @@ func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
 	}
 	if n := len(c.KafkaConfigs()); n > max(MaxKafkaConfigs, len(old.KafkaConfigs())) {
 		return fmt.Errorf("%w config: %d Kafka configs; the limit is %d", ErrInvalid, n, MaxKafkaConfigs)
+	}
+	if c.RemoteStorage != nil && *c.RemoteStorage && c.Compacts() {
+		return fmt.Errorf("%w config: a compacted topic cannot have remoteStorage (remote.storage.enable)", ErrInvalid)
 	}
 	least, most := c.compactionLags()
 	if oldLeast, oldMost := old.compactionLags(); most > 0 && least > most && (least != oldLeast || most != oldMost) {
@@ -253,6 +275,17 @@ func ParseSettingKeyword(name, text string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("%.40q is not one of %q", text, SettingKeywords[name])
+}
+
+// ParseSettingSwitch returns the value of a setting that is on or off.
+func ParseSettingSwitch(text string) (bool, error) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "true", "on", "yes":
+		return true, nil
+	case "false", "off", "no":
+		return false, nil
+	}
+	return false, fmt.Errorf("%.40q is neither true nor false", text)
 }
 
 func checkChoice[T ~string](name string, value *T) error {

@@ -53,10 +53,26 @@ func (l LogID) TxnIndex() LogID {
 	return LogID{Topic: TxnIndexTopic(l.Topic), Partition: l.Partition}
 }
 
+// startsVersion is the UUID version of the results of StartsTopic, and of no other topic ID.
+const startsVersion = 8
+
+// StartsTopic returns the ID of the logs that hold the logical starts of a topic's partitions.
+func StartsTopic(topic uuid.UUID) uuid.UUID {
+	topic[6] = startsVersion<<4 | topic[6]&0x0f // no hash, because reads derive it
+	return topic
+}
+
+// Starts returns the log whose end is one above the logical start of l, or 0 while l has none (A3).
+// It needs Level4.
+func (l LogID) Starts() LogID { return LogID{Topic: StartsTopic(l.Topic), Partition: l.Partition} }
+
+// IsStarts reports whether l is a result of Starts.
+func (l LogID) IsStarts() bool { return l.Topic.Version() == startsVersion }
+
 // WithCompanions returns a topic's ID, followed by those of the internal logs that share its layout
 // and lifetime.
 func WithCompanions(topic uuid.UUID) []uuid.UUID {
-	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic), TxnIndexTopic(topic)}
+	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic), TxnIndexTopic(topic), StartsTopic(topic)}
 }
 
 // Replica is one member of a generation: the broker and the disk it votes and acknowledges with (O12).

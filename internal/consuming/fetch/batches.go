@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -39,6 +40,7 @@ type BatchResult struct {
 	Damaged []data.OffsetRange // skipped because no replica can read them
 	Err     error              // set only without batches
 	Blocked bool               // To was lowered
+	Pending bool               // there are no batches, because they are being fetched from the archive
 
 	size     int
 	filtered bool // aborted batches were skipped
@@ -112,6 +114,9 @@ func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
 	for more := true; more && r.Next < r.To && !b.full && !b.buffers.mem.Starved(); {
 		more, r.Err = b.readOnce(ctx, r)
 	}
+	if errors.Is(r.Err, ErrPending) {
+		r.Pending, r.Err = r.size == 0, nil
+	}
 	switch {
 	case r.size > 0:
 		r.Err = nil // the next fetch reports it
@@ -129,7 +134,7 @@ func (b *Batches) readPartition(ctx context.Context, r *BatchRead) {
 
 // readOnce adds the batches of one log read to r and reports whether another read is worthwhile.
 func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ error) {
-	slot := Slot{Semaphore: b.rd.CatchUp}
+	slot := Slot{Semaphore: b.rd.CatchUp, noWait: true}
 	if err := slot.Acquire(ctx, b.Size >= CatchUpBytes); err != nil {
 		return false, err
 	}

@@ -38,6 +38,7 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 	share := max(min(capacity, minPartitionShare), capacity/len(ready))
 	b := NewResponse(e)
 	work := b.Begin(mem)
+	work.NoWait = true
 	var failed error
 	for _, p := range ready {
 		if len(b.Bytes) >= capacity || ctx.Err() != nil {
@@ -67,6 +68,9 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 				to, why = rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log)).Stable, core.SkipOutside
 			}
 			b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, p.Next, to, why)
+			return nil
+		}
+		if errors.Is(err, ErrPending) {
 			return nil
 		}
 		if err != nil {

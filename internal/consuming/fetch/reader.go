@@ -38,6 +38,7 @@ type Logs interface {
 type Config struct {
 	Logs           Logs
 	Remote         Remote       // nil if there are no other replicas
+	Archive        Archive      // nil if no records are evicted
 	Transactions   Transactions // nil if no log has any
 	Memory         int64        // budget for responses, in bytes
 	MaxRecordBytes int          // of topics without their own limit
@@ -67,11 +68,14 @@ func NewReader(cfg Config) *Reader {
 	if cfg.Transactions == nil {
 		cfg.Transactions = noTransactions{}
 	}
+	if cfg.Archive == nil {
+		cfg.Archive = NoArchive{}
+	}
 	return &Reader{
 		Memory:  NewBudget(cfg.Memory),
 		CatchUp: newSemaphore(),
 		cfg:     cfg,
-		logs:    logReader{logs: cfg.Logs, remote: cfg.Remote, cache: &remoteCache{}},
+		logs:    logReader{logs: cfg.Logs, remote: cfg.Remote, archive: cfg.Archive, cache: &remoteCache{}},
 		times:   timeIndexes{byLog: map[topology.LogID]*timeIndex{}},
 		reading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
 	}
@@ -118,6 +122,7 @@ func (rd *Reader) readStored(ctx context.Context, w *Scratch, t *topology.Topic,
 	if !w.Reserve(0, 0) {
 		return Result{}, ErrNoMemory
 	}
+	turn.noWait = w.NoWait
 	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
 	return r, err
@@ -175,9 +180,10 @@ type Result struct {
 
 // logReader reads logs, fetching missing (P2) or damaged ranges from other replicas.
 type logReader struct {
-	logs   Logs
-	remote Remote // nil without other replicas
-	cache  *remoteCache
+	logs    Logs
+	remote  Remote // nil without other replicas
+	cache   *remoteCache
+	archive Archive
 }
 
 // read is like Logs.Read, but skips a locally missing range only if the other replicas confirm that
@@ -187,6 +193,12 @@ type logReader struct {
 // excess over maxBytes.
 func (l logReader) read(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
 	r, buf, err := l.logs.Read(log, from, maxBytes, buf)
+	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
+		if _, tiered := l.archive.LocalStart(log); tiered {
+			r, err = l.readEvicted(ctx, log, from, *out, maxBytes, turn)
+		}
+		return Result{ReadResult: r}, buf, err
+	}
 	if err != nil || l.remote == nil {
 		return Result{ReadResult: r}, buf, err
 	}
@@ -271,6 +283,7 @@ func newSemaphore() Semaphore { return make(Semaphore, max(1, runtime.GOMAXPROCS
 type Slot struct {
 	Semaphore Semaphore
 	held      bool
+	noWait    bool // see Scratch.NoWait
 }
 
 // Acquire waits for a slot if far is set, which marks a catch-up read.

@@ -112,6 +112,7 @@ type Scratch struct {
 	copiedBytes  int       // charged for batches that Dense builds
 	expanded     int       // bytes decoded, or read and filtered out, so far
 	CatchUp      bool      // the response is expected to be large
+	NoWait       bool      // a read fails with ErrPending instead of waiting for the archive
 }
 
 // maxExpanded is how many bytes a response decompresses or skips before it ends. Its size does not

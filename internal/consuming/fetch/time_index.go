@@ -133,6 +133,12 @@ func (s *timeSearch) extend(ctx context.Context, i int) (bool, error) {
 	}
 	for i >= len(s.spans)-1 && s.spans[len(s.spans)-1].to < s.bounds.To {
 		last := &s.spans[len(s.spans)-1]
+		if local, _ := s.rd.cfg.Archive.LocalStart(s.topic.Log(s.partition)); last.to < min(local, s.bounds.To) {
+			if err := s.addArchived(ctx, last.to, min(local, s.bounds.To)); err != nil {
+				return false, err
+			}
+			continue
+		}
 		if last.bytes >= timeSpanBytes {
 			s.spans = append(s.spans, timeSpan{from: last.to, to: last.to, bound: noTimestamp})
 			continue
@@ -154,6 +160,15 @@ func (s *timeSearch) extend(ctx context.Context, i int) (bool, error) {
 		last.to = next
 	}
 	return i < len(s.spans), nil
+}
+
+// addArchived indexes evicted records by the bounds of their objects, without reading them.
+func (s *timeSearch) addArchived(ctx context.Context, from, to topology.Offset) error {
+	spans, err := s.rd.cfg.Archive.TimeSpans(ctx, s.topic.Log(s.partition), from, to)
+	for _, span := range spans {
+		s.spans = append(s.spans, timeSpan{from: span.From, to: span.To, bytes: timeSpanBytes, bound: span.Bound})
+	}
+	return err
 }
 
 // search returns the first record of span with at least the given timestamp. If there is none, it

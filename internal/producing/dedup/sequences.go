@@ -80,6 +80,9 @@ type producerTable struct {
 	saving    bool  // a snapshot is being written
 	unsaved   int64 // bytes of log since the last snapshot
 	savedSize int64 // of that snapshot
+
+	savedEnd  topology.Offset // of the last snapshot that this process saved
+	neededEnd topology.Offset // a snapshot is due while savedEnd is lower
 }
 
 // producer is the state of one producer ID in one log.

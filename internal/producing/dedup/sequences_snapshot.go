@@ -73,7 +73,10 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.tables[log]
-	if t == nil || t.saving || t.to != end || t.unsaved < max(snapshotInterval, snapshotRatio*t.savedSize) || !p.ensureLoaded(log, t, gen) {
+	if t == nil || t.saving || t.to != end {
+		return
+	}
+	if due := t.savedEnd < t.neededEnd || t.unsaved >= max(snapshotInterval, snapshotRatio*t.savedSize); !due || !p.ensureLoaded(log, t, gen) {
 		return
 	}
 	s, covered := p.capture(t), t.unsaved
@@ -90,7 +93,24 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		t.saving, t.unsaved, t.savedSize = false, t.unsaved-covered, int64(len(b))
+		if t.neededEnd = 0; err == nil {
+			t.savedEnd = s.End
+		}
 	})
+}
+
+// Save returns the end of a stored snapshot of a log that this broker leads in gen, or 0. If that is
+// below want, it makes another one due. The log is on a quorum up to committed.
+func (p *Sequences) Save(log topology.LogID, gen topology.Version, want, committed topology.Offset) topology.Offset {
+	p.mu.Lock()
+	t := p.table(log)
+	saved := t.savedEnd
+	if saved < want && p.ensureLoaded(log, t, gen) {
+		t.neededEnd = want
+	}
+	p.mu.Unlock()
+	p.Committed(log, gen, committed) // an idle log has no other commit
+	return saved
 }
 
 // capture copies the stored batches of the unexpired producers. It takes every producer's last

@@ -22,13 +22,14 @@ type topicSettings map[string]json.RawMessage
 var settingNames = []string{
 	"maxRecordBytes", "retentionBytes", "retentionMs", "segmentBytes", "segmentMs",
 	"partitioner", "cleanupPolicy", "deleteRetentionMs", "minCompactionLagMs", "timestampType",
+	"remoteStorage", "localRetentionMs", "localRetentionBytes",
 }
 
 // decode stores the settings in v, a topology.TopicConfig or topology.TopicPatch.
 func (s topicSettings) decode(v any) error {
 	values := map[string]any{}
 	for _, given := range slices.Sorted(maps.Keys(s)) {
-		name, err := units.ParseEnum(strings.ReplaceAll(given, ".", ""), settingNames...)
+		name, err := units.ParseEnum(strings.ReplaceAll(strings.TrimSuffix(given, ".enable"), ".", ""), settingNames...)
 		if err != nil {
 			return fmt.Errorf("%w body: config has the unknown setting %.50q; expected %s", topology.ErrInvalid, given, strings.Join(settingNames, ", "))
 		}
@@ -52,6 +53,8 @@ func parseSetting(name string, raw json.RawMessage) (any, error) {
 	switch {
 	case topology.SettingKeywords[name] != nil && string(raw) != "null":
 		return topology.ParseSettingKeyword(name, strings.Trim(string(raw), `"`))
+	case name == "remoteStorage" && string(raw) != "null":
+		return topology.ParseSettingSwitch(strings.Trim(string(raw), `"`))
 	case json.Unmarshal(raw, &text) != nil:
 		n, err := wholeNumber(string(raw))
 		return &n, err

@@ -19,7 +19,12 @@ type settingField struct {
 	Value, Default    string
 }
 
-func (f settingField) Choices() []string { return topology.SettingKeywords[f.Name] }
+func (f settingField) Choices() []string {
+	if f.Name == "remoteStorage" {
+		return []string{"true", "false"}
+	}
+	return topology.SettingKeywords[f.Name]
+}
 
 var settingFields = []settingField{
 	{Name: "retentionMs", Label: "Retention time", Hint: "For example 12h, 7d or unlimited."},
@@ -32,6 +37,9 @@ var settingFields = []settingField{
 	{Name: "segmentMs", Label: "Segment age", Hint: "A segment file rolls at this age."},
 	{Name: "deleteRetentionMs", Label: "Tombstone retention", Hint: "How long compaction keeps a deletion."},
 	{Name: "minCompactionLagMs", Label: "Minimum compaction lag", Hint: "Younger records are not compacted."},
+	{Name: "remoteStorage", Label: "Tiered storage", Hint: "Archived records may leave the disks. Needs archive-url."},
+	{Name: "localRetentionMs", Label: "Local retention time", Hint: "With tiered storage, older records leave the disks."},
+	{Name: "localRetentionBytes", Label: "Local retention size", Hint: "With tiered storage, the size on disk per partition."},
 }
 
 // formatSetting returns a setting as parseSetting reads it, or "" if it is unset.
@@ -57,6 +65,8 @@ func parseSetting(name, text string) (any, error) {
 		return nil, nil
 	case topology.SettingKeywords[name] != nil:
 		return topology.ParseSettingKeyword(name, text)
+	case name == "remoteStorage":
+		return topology.ParseSettingSwitch(text)
 	case units.IsUnlimited(text):
 		return -1, nil
 	case strings.HasSuffix(name, "Ms"):

@@ -67,6 +67,7 @@ func (cfg *Config) configPatch(current topology.TopicConfig, changes []configCha
 		}
 		tc.put(&patch, &value)
 	}
+	cfg.gateTiering(&patch)
 	return patch, nil
 }
 

@@ -38,7 +38,7 @@ const (
 	maxLong             = "9223372036854775807"
 
 	docInert     = "Has no effect in Skein."
-	docNoTiering = "Has no effect: Skein has no tiered storage."
+	docNoTiering = "Has no effect: Skein archives every topic, and keeps evicted records when tiering is turned off."
 )
 
 // topicConfigs lists the configs of Kafka 4.4, with its types and ranges, and Skein's partitioner.
@@ -100,7 +100,14 @@ var topicConfigs = func() []topicConfig {
 			"The most records that may be unflushed. With flush=always, none is."},
 		{flushMSConfig, "log.flush.interval.ms", longFrom(0), maxLong, nil,
 			"How long a record may be unflushed. With flush=always, none is."},
-		{"remote.storage.enable", "", onlyFalse("Skein has no tiered storage"), "false", nil, "Must be false: Skein has no tiered storage."},
+		{remoteStorageConfig, "", boolean, "false", remoteStorageField,
+			"Whether archived records may leave the brokers' disks. It needs brokers with archive-url."},
+		{localRetentionMSConfig, "log.local.retention.ms", longFrom(-2), "-2",
+			localLimitField(maxMS, func(c config) *int64 { return c.LocalRetentionMS }, func(p *patch) *long { return &p.LocalRetentionMS }),
+			"With remote.storage.enable, how long records stay on the disks. -2 is the broker's default, or else retention.ms."},
+		{localRetentionBytesConfig, "log.local.retention.bytes", longFrom(-2), "-2",
+			localLimitField(anyLong, func(c config) *int64 { return c.LocalRetentionBytes }, func(p *patch) *long { return &p.LocalRetentionBytes }),
+			"With remote.storage.enable, how many bytes of each partition stay on the disks. -2 is the broker's default, or else retention.bytes."},
 
 		{"compression.gzip.level", "compression.gzip.level", gzipLevel, "-1", nil, docInert},
 		{"compression.lz4.level", "compression.lz4.level", intIn(1, 17), "9", nil, docInert},
@@ -110,8 +117,6 @@ var topicConfigs = func() []topicConfig {
 		{"follower.replication.throttled.replicas", "", replicaList, "", nil, docInert},
 		{"index.interval.bytes", "log.index.interval.bytes", intIn(0, anyInt), "4096", nil, docInert},
 		{"leader.replication.throttled.replicas", "", replicaList, "", nil, docInert},
-		{"local.retention.bytes", "log.local.retention.bytes", longFrom(-2), "-2", nil, docNoTiering},
-		{"local.retention.ms", "log.local.retention.ms", longFrom(-2), "-2", nil, docNoTiering},
 		{"preallocate", "log.preallocate", boolean, "false", nil, docInert},
 		{"remote.copy.lag.bytes", "log.remote.copy.lag.bytes", longFrom(-1), "-1", nil, docNoTiering},
 		{"remote.copy.lag.ms", "log.remote.copy.lag.ms", longFrom(-1), "0", nil, docNoTiering},
@@ -154,6 +159,9 @@ func (tc *topicConfig) override(c topology.TopicConfig) *string {
 		return &text
 	}
 	value := tc.field.get(c)
+	if value == nil && stored && tc.isTiering() && !strings.EqualFold(text, "true") {
+		return &text // -2, or stored below Level4
+	}
 	// An older broker changes the field without removing the text.
 	if value != nil && stored && tc.field.normalize(text) == *value {
 		return &text
@@ -185,7 +193,7 @@ type configField struct {
 func (f *configField) normalize(text string) string {
 	var p topology.TopicPatch
 	f.set(&p, &text)
-	return *f.get(p.Apply(topology.TopicConfig{}))
+	return *cmp.Or(f.get(p.Apply(topology.TopicConfig{})), new(""))
 }
 
 func newField[T any](get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T], parse func(string) T, format func(T) string) *configField {
@@ -257,10 +265,6 @@ var (
 
 func matching(kind kmsg.ConfigType, pattern, allowed string) valueType {
 	return valueType{kind, regexp.MustCompile(pattern).MatchString, allowed}
-}
-
-func onlyFalse(reason string) valueType {
-	return matching(kmsg.ConfigTypeBoolean, "^(?i:false)$", "false, because "+reason)
 }
 
 func oneOf(choices ...string) valueType {

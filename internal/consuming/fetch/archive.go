@@ -1,0 +1,46 @@
+package fetch
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/archive"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Archive holds the records between the start that Logs.Info reports and the local start (A3).
+type Archive interface {
+	// LocalStart returns the start of the local copy if the log may have evicted records. Otherwise it
+	// returns 0 and false.
+	LocalStart(log topology.LogID) (_ topology.Offset, tiered bool)
+	// Read and TimeSpans are those of archive.Archiver. They fail with ErrGap on a follower.
+	Read(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, wait bool) (data.ReadResult, error)
+	TimeSpans(ctx context.Context, log topology.LogID, from, to topology.Offset) ([]archive.TimeSpan, error)
+}
+
+// NoArchive is the Archive of logs that are never evicted.
+type NoArchive struct{ Archive }
+
+// LocalStart implements Archive.
+func (NoArchive) LocalStart(topology.LogID) (topology.Offset, bool) { return 0, false }
+
+// ErrPending means that records are on their way from the archive. A response with several
+// partitions leaves them out, so that the store never delays the others (A6).
+var ErrPending = archive.ErrPending
+
+// readEvicted reads an offset that is outside the local copy of a tiered log.
+func (l logReader) readEvicted(ctx context.Context, log topology.LogID, from topology.Offset, local topology.OutOfRange, maxBytes int, turn *Slot) (data.ReadResult, error) {
+	if start := l.logs.Info(log).Start; from < start || from >= local.Start {
+		return data.ReadResult{Next: from}, &topology.OutOfRange{Start: start, End: local.End}
+	}
+	if turn.noWait {
+		return l.archive.Read(ctx, log, from, local.Start, maxBytes, false)
+	}
+	held := turn.held
+	turn.Release()
+	r, err := l.archive.Read(ctx, log, from, local.Start, maxBytes, true)
+	if err == nil {
+		err = turn.Acquire(ctx, held)
+	}
+	return r, err
+}
