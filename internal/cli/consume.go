@@ -32,6 +32,7 @@ type consumeFlags struct {
 	json       bool
 	format     string
 	maxRecords int
+	search     searchFlags
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -52,6 +53,9 @@ stays in order.
 The command exits at the end of the topics or after -n records; --follow waits
 for new records. Ctrl-C commits the printed records and leaves the group.
 
+--contains, --key, --header and --until search without a group: only records that
+meet all conditions are printed, and --from refers to the records' timestamps.
+
 Format placeholders:
 
   %v %s  value               %K %S  key length, value length (-1 for null)
@@ -70,6 +74,9 @@ Format placeholders:
 
   # The last 15 minutes, as JSON lines
   broker consume orders --from 15m --json | jq .value.total
+
+  # Search the last day
+  broker consume orders --from 1d --contains merino-wool
 
   # Five records with key, partition and offset
   broker consume orders -n 5 --format '%k %p %o %v\n'`,
@@ -97,6 +104,7 @@ Format placeholders:
 	fs.BoolVar(&f.json, "json", false, "print each record as a JSON object on one line")
 	fs.StringVarP(&f.format, "format", "f", "", `format string for each record (see the placeholders above), or json`)
 	fs.IntVar(&f.maxRecords, "max-records", 1000, "maximum records per poll and commit (with --group)")
+	f.search.register(fs)
 	completeFlag(c, "group", a.completeGroups(0))
 	completeFlag(c, "from", words("earliest", "latest"))
 	completeFlag(c, "offset", words("earliest", "latest"))
@@ -108,6 +116,8 @@ type start struct {
 	latest bool
 	time   *time.Time
 	offset *int64 // negative: that many before the end
+
+	recordTime bool // time refers to record timestamps instead of append times
 }
 
 func (s start) String() string {
@@ -163,7 +173,8 @@ type consumer struct {
 	lib    *client.Client    // for records
 	out    *bufio.Writer
 	buf    []byte
-	seen   int64 // records printed
+	seen   int64         // records printed
+	search *recordSearch // nil without search flags
 }
 
 // errEnough ends a run that has printed -n records. errOutput means that nobody reads the output any more.
@@ -187,6 +198,7 @@ func (a *app) consume(c *cobra.Command, f consumeFlags, topics []string) error {
 		err = r.readGroup(ctx)
 	} else {
 		err = r.readDirect(ctx)
+		r.reportSearch(err == nil && ctx.Err() == nil)
 	}
 	err = plainEnd(err)
 	switch {
@@ -270,7 +282,7 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 			return nil, fmt.Errorf("--format: %w", err)
 		}
 	}
-	return r, nil
+	return r, r.prepareSearch()
 }
 
 // memberID is a name that no other member has, and that tells where it runs.
@@ -284,6 +296,9 @@ func memberID() string {
 
 // print prints a record. errEnough: it was the last one wanted.
 func (r *consumer) print(record *client.Record) error {
+	if ok, err := r.matches(record); !ok {
+		return err
+	}
 	r.buf = r.form(r.buf[:0], record)
 	if _, err := r.out.Write(r.buf); err != nil {
 		return fmt.Errorf("%w: %w", errOutput, err)

@@ -99,6 +99,8 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 func (p *partitionReader) begin(ctx context.Context, log core.PartitionInfo) error {
 	s := p.r.start
 	switch {
+	case s.recordTime:
+		p.from = client.FromRecordTime(*s.time)
 	case s.time != nil:
 		p.from = client.FromTime(*s.time)
 	case s.latest:
