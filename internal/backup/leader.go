@@ -48,8 +48,10 @@ type session struct {
 	resume   context.CancelFunc
 	pausedAt time.Time
 	offsets  []groupOffsets
-	ends     map[topology.LogID]cut.Log // with End and the open transactions
-	omitted  []uuid.UUID                // see part
+
+	endsMu  sync.Mutex  // held while the ends are captured
+	ends    cut.Cut     // its Logs have End and the open transactions
+	omitted []uuid.UUID // see part
 }
 
 // The bodies of the calls. Byte slices hold the large values, in the encoding of cut.Marshal.
@@ -239,8 +241,12 @@ func (l *leader) captureOffsets(ctx context.Context, s *session) (string, error)
 
 // captureEnds is step 4.
 func (l *leader) captureEnds(ctx context.Context, s *session) (string, error) {
-	s.ends, s.omitted = map[topology.LogID]cut.Log{}, nil
-	for _, t := range l.cfg.Topics.List() {
+	topics := l.cfg.Topics.List()
+	s.endsMu.Lock()
+	defer s.endsMu.Unlock()
+	s.ends.Logs, s.omitted = nil, nil
+	defer func() { cut.Sort(s.ends.Logs) }()
+	for _, t := range topics {
 		for _, id := range l.ledLogs(t) {
 			end, open, err := l.cfg.Led.Snapshot(ctx, id)
 			if isRestoring(t) || l.cfg.Topics.IsDeleted(t.ID) {
@@ -254,14 +260,14 @@ func (l *leader) captureEnds(ctx context.Context, s *session) (string, error) {
 			for _, txn := range open {
 				log.Excluded = append(log.Excluded, cut.Transaction{ProducerID: txn.ProducerID, First: txn.First})
 			}
-			s.ends[id] = log
+			s.ends.Logs = append(s.ends.Logs, log)
 		}
 	}
 	return "", nil
 }
 
 // resume ends the pause, and reports whether it had lasted until now (A12).
-func (l *leader) resume(_ context.Context, s *session) (inconsistent string, _ error) {
+func (l *leader) resume(ctx context.Context, s *session) (inconsistent string, _ error) {
 	if s.paused == nil || s.paused.Err() != nil {
 		inconsistent = fmt.Sprintf("capturing the cut took longer than the %s for which commits may wait", maxPause)
 	}
@@ -301,7 +307,7 @@ func (l *leader) result(ctx context.Context, at time.Time) ([]byte, error) {
 // finish is step 5. It returns a part.
 func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byte, err error) {
 	s.mu.Lock()
-	ends, p := s.ends, part{Offsets: s.offsets, Omitted: s.omitted}
+	ends, p := s.ends.Logs, part{Offsets: s.offsets, Omitted: s.omitted}
 	s.mu.Unlock()
 	// A topic that had records in step 4 was created before this listing.
 	topics, err := l.cfg.Topics.ListLed(ctx)
@@ -320,10 +326,11 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 	}
 	packer := &packer{logs: l.cfg.Led, packs: cut.NewPacker(l.cfg.Store, l.cfg.cluster(), s.at, l.cfg.Self), check: r.Check}
 	defer func() { l.metrics.packBytes.Add(float64(packer.packs.Bytes)) }()
-	for id, log := range ends {
+	for _, log := range ends {
 		if log.End == 0 {
 			continue
 		}
+		id := log.LogID
 		switch log, err = packer.add(ctx, log, parent.Log(id)); {
 		case errors.As(err, new(uploadError)):
 			return nil, err
@@ -353,9 +360,9 @@ func (s *Service) CompactionLimit(log topology.LogID, want topology.Offset) topo
 	if session == nil {
 		return want
 	}
-	session.mu.Lock()
-	defer session.mu.Unlock()
-	if captured, ok := session.ends[log]; ok && session.alive.Err() == nil {
+	session.endsMu.Lock()
+	defer session.endsMu.Unlock()
+	if captured := session.ends.Log(log); captured.End > 0 && session.alive.Err() == nil {
 		return min(want, captured.Stable())
 	}
 	return want
