@@ -164,7 +164,10 @@ func TestA13CutNeedsInformedLeaders(t *testing.T) {
 		w.produce(l, 0, "a")
 		w.next()
 		leader := w.brokers[w.generation(l.token).Leader]
-		w.do(func() { leader.blindUntil = time.Now().Add(3 * time.Second) })
+		w.do(func() {
+			leader.blindUntil = time.Now().Add(3 * time.Second)
+			w.failOver(w.generations[(leader.self+1)%3].Start) // the log's next leader takes no part in cuts
+		})
 		w.expect(w.next(), l, "a")
 
 		for leader.gate.Closed() == nil {
