@@ -79,7 +79,7 @@ func (c *cluster) throughKill(topic string, pipes ...*pipe) {
 }
 
 // client returns a Go client for a comma-separated list of brokers.
-func client(t *testing.T, bootstrap string, options ...kgo.Opt) *kgo.Client {
+func client(t testing.TB, bootstrap string, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append(options,
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.MetadataMinAge(250*time.Millisecond))...)

@@ -150,9 +150,11 @@ func TestLink(t *testing.T) {
 		return strings.Count(string(checkpoint), "table") == 3
 	})
 
+	truststore := filepath.Join(k.dir, "truststore.p12")
+	must(t, exec.CommandContext(ctx, "keytool", "-importcert", "-noprompt", "-file", filepath.Join(k.dir, "cert.pem"), "-keystore", truststore, "-storepass", "changeit").Run())
 	properties := tempFile(t, fmt.Sprint("bootstrap.servers=127.0.0.1:", k.port+2), "security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512",
 		`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \`, `  username="monitor" password="hush";`,
-		"ssl.truststore.type=PEM", "ssl.truststore.location="+filepath.Join(k.dir, "cert.pem"))
+		"ssl.truststore.location="+truststore, "ssl.truststore.password=changeit")
 	file, port := tempFile(t, "links:", "- name: old", "  topics: ['*']", "  groups: ['*']", "  properties-file: "+properties), strconv.Itoa(harness.KafkaPort)
 	brokers := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": port, "SKEIN_LINKS_FILE": file}})
 	c := &cluster{brokers, t, strings.Join(brokers.Hosts, ":"+port+",") + ":" + port}

@@ -65,7 +65,7 @@ func TestMirrorMaker(t *testing.T) {
 }
 
 // startKafka runs one Apache Kafka broker and returns its address.
-func startKafka(t *testing.T) string {
+func startKafka(t testing.TB) string {
 	resolved := maven(t, "../kafka/pom.xml", "dependency:copy-dependencies -DoutputDirectory=.")
 	host := harness.FreeHost(t)
 	cmd := exec.CommandContext(t.Context(), "bash", "../kafkadiff/kafka.sh", t.TempDir(), host)
