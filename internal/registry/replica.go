@@ -63,7 +63,7 @@ func newReplica(cfg statelog.Config) *replica {
 	return r
 }
 
-// current returns a view with every change that was committed before the call (S4). Concurrent
+// current returns a view with every change that was committed before the call (G4). Concurrent
 // callers share a request to the leader.
 func (r *replica) current(ctx context.Context) (*view, error) {
 	if err := topology.RequireLevel(r.cfg.FeatureLevel(), topology.Level4, feature); err != nil {
@@ -117,7 +117,7 @@ func unavailable(cause error) error {
 	return fmt.Errorf("%w: the leader of the schema registry did not respond: %v", topology.ErrUnavailable, cause)
 }
 
-// change commits the result of plan, and calls it again whenever another change came first (S1).
+// change commits the result of plan, and calls it again whenever another change came first (G1).
 func (r *replica) change(ctx context.Context, plan func(*subjects.State) (subjects.Change, error)) error {
 	for deadline := time.Now().Add(leaderTimeout); time.Now().Before(deadline); {
 		v, err := r.current(ctx)

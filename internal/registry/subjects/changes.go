@@ -28,7 +28,7 @@ func (s *State) Register(v core.SchemaVersion, checkCompatible func() error) (no
 	case v.ID == 0 && importing:
 		return none, Change{}, core.OperationNotPermitted.Errorf("Subject %s is in import mode, so a schema needs an id", v.Subject)
 	}
-	for _, r := range v.References { // S3
+	for _, r := range v.References { // G3
 		if target := s.find(r.Subject, r.Version); target == nil || target.Deleted && !importing {
 			return none, Change{}, errDangling(r)
 		}
@@ -79,7 +79,7 @@ func (s *State) existing(want core.SchemaVersion) (core.SchemaVersion, bool) {
 	return core.SchemaVersion{}, false
 }
 
-// idOf returns the lowest id of an equivalent schema, or else one that was never used (S2), or 0.
+// idOf returns the lowest id of an equivalent schema, or else one that was never used (G2), or 0.
 func (s *State) idOf(identity string) (id int32) {
 	for candidate, use := range s.ids {
 		if use.identity == identity && (id == 0 || candidate < id) {
@@ -92,7 +92,7 @@ func (s *State) idOf(identity string) (id int32) {
 	return id
 }
 
-// checkNew rejects a version that would give its id or its number a second meaning (S2).
+// checkNew rejects a version that would give its id or its number a second meaning (G2).
 func (s *State) checkNew(v core.SchemaVersion) error {
 	if use, ok := s.ids[v.ID]; ok && use.identity != v.Identity {
 		return core.OperationNotPermitted.Errorf("Overwrite new schema with id %d is not permitted: the id belongs to another schema", v.ID)
@@ -150,7 +150,7 @@ func (s *State) delete(subject string, versions []core.SchemaVersion, permanent 
 		_, ok := slices.BinarySearch(numbers, version)
 		return ok && s == subject
 	}
-	// A deleted referrer still decodes records by its id, so it prevents a permanent deletion (S3).
+	// A deleted referrer still decodes records by its id, so it prevents a permanent deletion (G3).
 	for v := range s.all() {
 		for _, r := range v.References {
 			if doomed(r.Subject, r.Version) && !doomed(v.Subject, v.Version) && (permanent || !v.Deleted) {
@@ -207,5 +207,5 @@ func (s *State) Restore(set core.SchemaSet) (Change, error) {
 	if last := max(merged.lastID, set.LastID); last > s.lastID {
 		missing.LastID = last
 	}
-	return split(missing)[0], nil
+	return split(missing, pageBytes)[0], nil
 }

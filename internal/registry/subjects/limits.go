@@ -72,11 +72,11 @@ func (c Change) bytes() int64 {
 	return n
 }
 
-// split divides set into changes of about pageBytes. The first reserves all its ids.
-func split(set core.SchemaSet) []Change {
+// split divides set into changes of about limit bytes. The first reserves all its ids.
+func split(set core.SchemaSet, limit int64) []Change {
 	changes, size := []Change{{SchemaSet: core.SchemaSet{LastID: set.LastID}}}, int64(0)
 	next := func(n int64) *Change {
-		if size >= pageBytes {
+		if size >= limit {
 			changes, size = append(changes, Change{}), 0
 		}
 		size += n

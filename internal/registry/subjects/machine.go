@@ -9,8 +9,9 @@ import (
 
 // Machine orders the changes of a registry. It implements statelog.Machine.
 type Machine struct {
-	journal *journal.Journal
-	state   *State
+	journal   *journal.Journal
+	pageBytes int64
+	state     *State
 	// history leads from an empty State to state. It mirrors the log: a snapshot, and the changes
 	// since. A position in it is the ID of a change, or "" before the first change of a registry.
 	history  []Change
@@ -19,7 +20,7 @@ type Machine struct {
 
 // NewMachine returns a Machine without state, which takes no snapshot of a log below minLogBytes.
 func NewMachine(minLogBytes int) *Machine {
-	m := &Machine{state: newState(), position: map[string]int{}}
+	m := &Machine{pageBytes: pageBytes, state: newState(), position: map[string]int{}}
 	m.journal = journal.New(minLogBytes, m.snapshot)
 	return m
 }
@@ -70,7 +71,7 @@ func (m *Machine) head() string {
 func (m *Machine) snapshot() {
 	head := m.head()
 	m.history, m.position = nil, map[string]int{}
-	for i, c := range split(m.state.Export()) {
+	for i, c := range split(m.state.Export(), m.pageBytes) {
 		c.ID = fmt.Sprintf("%s/%d", head, i)
 		m.record(c)
 		m.journal.Add(c)
@@ -95,7 +96,7 @@ const (
 	Forgotten Verdict = "forgotten"
 )
 
-// Commit applies a change if its base is still the latest position (S1). It can be repeated.
+// Commit applies a change if its base is still the latest position (G1). It can be repeated.
 func (m *Machine) Commit(p Proposal, reply journal.Reply[Verdict]) {
 	verdict := Committed
 	switch {
@@ -123,7 +124,7 @@ type Page struct {
 func (m *Machine) Since(position string, reply journal.Reply[Page]) {
 	from, known := m.position[position]
 	to := from
-	for size := int64(0); to < len(m.history) && size < pageBytes; to++ {
+	for size := int64(0); to < len(m.history) && size < m.pageBytes; to++ {
 		size += m.history[to].bytes()
 	}
 	journal.Hold(m.journal, reply)(Page{Reset: !known && position != "", Changes: m.history[from:to:to], More: to < len(m.history)}, nil)

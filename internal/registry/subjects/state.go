@@ -1,4 +1,4 @@
-// Package subjects holds the contents of the schema registry and its rules (S1-S4), without clocks,
+// Package subjects holds the contents of the schema registry and its rules (G1-G4), without clocks,
 // I/O or locks. It treats schemas as text with an identity; the caller parses and compares them.
 //
 // Parsing can be slow, so it does not happen inside the replicated Machine:
