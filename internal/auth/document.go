@@ -108,6 +108,7 @@ var openPolicy = core.Policy{ACLs: []core.ACL{
 	{Principal: core.Anonymous, Resource: core.ResourceTopic, Name: "*", Operation: core.OpAll},
 	{Principal: core.Anonymous, Resource: core.ResourceGroup, Name: "*", Operation: core.OpAll},
 	{Principal: core.Anonymous, Resource: core.ResourceTransactionalID, Name: "*", Operation: core.OpAll},
+	{Principal: core.Anonymous, Resource: core.ResourceSubject, Name: "*", Operation: core.OpAll},
 	{Principal: core.Anonymous, Resource: core.ResourceCluster, Operation: core.OpAll},
 }}
 

@@ -40,6 +40,7 @@ var operations = map[core.ResourceType][]core.Operation{
 	core.ResourceTopic:           {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 	core.ResourceGroup:           {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe},
 	core.ResourceTransactionalID: {core.OpAll, core.OpWrite, core.OpDescribe},
+	core.ResourceSubject:         {core.OpAll, core.OpRead, core.OpWrite, core.OpDelete, core.OpAlter, core.OpDescribe},
 	core.ResourceCluster:         {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 }
 
@@ -52,7 +53,7 @@ const (
 )
 
 var (
-	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceTransactionalID, core.ResourceCluster}
+	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceTransactionalID, core.ResourceSubject, core.ResourceCluster}
 	kafkaResources = slices.Concat(resources, []core.ResourceType{"delegation-token", "user"})
 	// Kafka accepts each of its operations on each resource type.
 	kafkaOperations = slices.Concat(operations[core.ResourceTopic], []core.Operation{core.OpIdempotentWrite, "cluster-action", "create-tokens", "describe-tokens"})
@@ -159,7 +160,7 @@ func level4Feature(a core.ACL) string {
 		return "an ACL for " + a.Principal
 	case a.ExcludeConfigs, isConfigOperation(a.Operation):
 		return "a separate ACL for configs"
-	case !slices.Contains(operations[a.Resource], a.Operation), a.Resource == core.ResourceTransactionalID:
+	case !slices.Contains(operations[a.Resource], a.Operation), a.Resource == core.ResourceTransactionalID, a.Resource == core.ResourceSubject:
 		return fmt.Sprintf("an ACL for %s on a %s", a.Operation, a.Resource)
 	}
 	return ""
@@ -202,7 +203,7 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 	}
 	resource, err := units.ParseEnum(string(a.Resource), kafkaResources...)
 	if err != nil || mode == strict && !slices.Contains(resources, resource) {
-		return a, invalid("resource %q: must be topic, group, transactional-id or cluster", a.Resource)
+		return a, invalid("resource %q: must be topic, group, transactional-id, subject or cluster", a.Resource)
 	}
 	allowed := operations[resource]
 	if mode == lenient {
@@ -213,7 +214,7 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 		return a, invalid("operation %q for a %s: must be one of %v", a.Operation, resource, allowed)
 	}
 	a.Resource, a.Operation = resource, op
-	if resource == core.ResourceGroup || resource == core.ResourceTransactionalID || op == core.OpAll || op == core.OpCreate || isConfigOperation(op) {
+	if resource == core.ResourceGroup || resource == core.ResourceTransactionalID || resource == core.ResourceSubject || op == core.OpAll || op == core.OpCreate || isConfigOperation(op) {
 		a.ExcludeConfigs = false // it would make no difference
 	}
 	if a.Host == "*" {

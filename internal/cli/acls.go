@@ -85,11 +85,12 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 	fs.StringSliceVarP(&f.topics, "topic", "t", nil, "topic `NAME`, or '*' for all (repeatable)")
 	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
 	fs.StringArrayVar(&f.transactionalIDs, "transactional-id", nil, "Kafka transactional `ID`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.subjects, "subject", nil, "schema registry subject `NAME`, or '*' for all (repeatable)")
 	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
 	fs.BoolVar(&f.prefix, "prefix", false, "treat names and ids as prefixes")
 	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
-	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, and write on the transactional ids")
-	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics and groups")
+	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, write on the transactional ids, and read and write on the subjects")
+	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics, groups and subjects")
 	fs.StringVar(&f.host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
 	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
 	return c
@@ -97,7 +98,7 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 
 type aclFlags struct {
 	topics, groups, operations []string
-	transactionalIDs           []string
+	transactionalIDs, subjects []string
 	producer, consumer         bool
 	cluster, prefix, deny      bool
 	host                       string
@@ -105,8 +106,8 @@ type aclFlags struct {
 
 func (f aclFlags) check() error {
 	switch {
-	case len(f.topics)+len(f.groups)+len(f.transactionalIDs) == 0 && !f.cluster:
-		return errors.New("--topic, --group, --transactional-id or --cluster is required")
+	case len(f.topics)+len(f.groups)+len(f.transactionalIDs)+len(f.subjects) == 0 && !f.cluster:
+		return errors.New("--topic, --group, --transactional-id, --subject or --cluster is required")
 	case (f.producer || f.consumer) == (len(f.operations) > 0):
 		return errors.New("use either --operation or the shortcuts --producer and --consumer")
 	case f.cluster && len(f.operations) == 0:
@@ -118,7 +119,7 @@ func (f aclFlags) check() error {
 	case f.consumer && !f.producer && len(f.transactionalIDs) > 0:
 		return errors.New("--consumer does not apply to --transactional-id")
 	}
-	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs) {
+	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs, f.subjects) {
 		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.prefix) {
 			return fmt.Errorf("invalid name %q: use a full name, a prefix with --prefix, or '*' alone", name)
 		}
@@ -140,6 +141,10 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 		add(core.OpWrite, core.ResourceTopic, f.topics...)
 		add(core.OpCreate, core.ResourceTopic, f.topics...)
 		add(core.OpWrite, core.ResourceTransactionalID, f.transactionalIDs...)
+		add(core.OpWrite, core.ResourceSubject, f.subjects...)
+	}
+	if f.producer || f.consumer {
+		add(core.OpRead, core.ResourceSubject, f.subjects...)
 	}
 	if f.consumer {
 		add(core.OpRead, core.ResourceTopic, f.topics...)
@@ -154,6 +159,7 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 		add(op, core.ResourceTopic, f.topics...)
 		add(op, core.ResourceGroup, f.groups...)
 		add(op, core.ResourceTransactionalID, f.transactionalIDs...)
+		add(op, core.ResourceSubject, f.subjects...)
 		if f.cluster {
 			add(op, core.ResourceCluster, "")
 		}

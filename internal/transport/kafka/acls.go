@@ -111,7 +111,9 @@ func (a aclAPI) find(ctx context.Context, c *call, f aclFilter) ([]core.ACL, err
 		return nil, errAuthOff
 	}
 	acls, err := a.cfg.Core.SecurityAdmin.ListACLs(ctx, c.caller)
-	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool { return !filterMatches(f, bindingOf(acl)) }), err
+	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool {
+		return acl.Resource == core.ResourceSubject || !filterMatches(f, bindingOf(acl)) // Kafka has no such resource
+	}), err
 }
 
 func filterMatches(f aclFilter, b aclBinding) bool {
