@@ -86,6 +86,45 @@ kafka: {external: {enabled: true, annotations: {broker: '{ordinal}'}, ` + tc.ext
 	}
 }
 
+func TestOneExternalKafkaAddress(t *testing.T) {
+	for _, tc := range []struct {
+		serviceType, advertised, trafficPolicy string
+		nodePort                               int32
+	}{
+		{"LoadBalancer", "mq.example.com", "Cluster", 0},
+		{"NodePort", "mq.example.com:31090", "Cluster", 31090},
+		{"ClusterIP", "mq.example.com", "", 0},
+	} {
+		t.Run(tc.serviceType, func(t *testing.T) {
+			text := `
+security: {enabled: true, peerTLSSecret: peers}
+kafka: {external: {enabled: true, relay: true, host: mq.example.com, type: ` + tc.serviceType + "}}"
+			r := release{}.upgrade(t, chart, "replicas: 3"+text)
+			broker := typed[appsv1.StatefulSet](t, r["statefulsets/skein"]).Spec.Template.Spec.Containers[0]
+			for name, value := range map[string]string{"SKEIN_KAFKA_EXTERNAL_RELAY": "true", "SKEIN_KAFKA_EXTERNAL_ADVERTISE": tc.advertised} {
+				if !slices.Contains(broker.Env, corev1.EnvVar{Name: name, Value: value}) {
+					t.Errorf("want %s=%s in %v", name, value, broker.Env)
+				}
+			}
+			const key = "services/skein-kafka"
+			spec := typed[corev1.Service](t, r[key]).Spec
+			if !reflect.DeepEqual(spec.Selector, typed[corev1.Service](t, r["services/skein"]).Spec.Selector) || spec.PublishNotReadyAddresses ||
+				string(spec.ExternalTrafficPolicy) != tc.trafficPolicy || spec.Ports[0].NodePort != tc.nodePort {
+				t.Errorf("want a Service of all ready brokers, got %+v", spec)
+			}
+			if err := r.verify(t, "SKEIN_TLS", r.file(t, "SKEIN_CA_FILE"), "Mq.example.com", x509.ExtKeyUsageServerAuth); err != nil {
+				t.Error(err)
+			}
+			for _, replicas := range []string{"6", "null"} {
+				scaled := r.upgrade(t, chart, "replicas: "+replicas+text)
+				if len(scaled) != len(r) || !reflect.DeepEqual(scaled[key], r[key]) || !reflect.DeepEqual(scaled["secrets/skein-tls"], r["secrets/skein-tls"]) {
+					t.Errorf("replicas: %s changed the Services or the certificate", replicas)
+				}
+			}
+		})
+	}
+}
+
 func TestInvalidKafkaValues(t *testing.T) {
 	const external = "external: {enabled: true, host: 'mq-{ordinal}'}"
 	for _, tc := range []struct{ values, want string }{
@@ -93,6 +132,8 @@ func TestInvalidKafkaValues(t *testing.T) {
 		{"settings: {kafka-port: 9092}", "kafka-port"},
 		{"kafka: {external: {enabled: true}}", "kafka.external.host"},
 		{"kafka: {external: {enabled: true, host: example.com}}", "must contain {ordinal}"},
+		{"kafka: {external: {enabled: true, relay: true, host: 'mq-{ordinal}'}}", "remove {ordinal}"},
+		{"kafka: {external: {enabled: true, type: ClusterIP, host: 'mq-{ordinal}'}}", "needs kafka.external.relay"},
 		{"kafka: {external: {host: 'example.com:9094'}}", "host"},
 		{"kafka: {enabled: false, " + external + "}", "needs kafka.enabled"},
 		{"replicas: null\nkafka: {" + external + "}", "needs a replica count"},

@@ -19,6 +19,7 @@ type KafkaListener struct {
 	Enabled   bool
 	Port      int
 	Advertise string // template; see Address
+	Relay     bool   // all brokers advertise one address
 }
 
 const advertiseSyntax = "one HOST or HOST:PORT that clients can reach, without a scheme, in which {host}, {ordinal} and {ordinal+N} are replaced"
@@ -33,6 +34,9 @@ var kafkaSettings = []Setting{
 	kafkaAdvertise("kafka-external-advertise", "Address at which clients of `kafka-external-port` reach this broker, such as "+
 		"`skein-{ordinal}.example.com:9094` or `example.com:{ordinal+31090}`.",
 		func(s *Settings) *KafkaListener { return &s.KafkaExternal }),
+	onOff("kafka-external-relay", "false", "Serve the whole cluster at one `kafka-external-advertise` address, such as a load balancer or a port forward, "+
+		"by relaying requests to the right broker ([kafka.md](kafka.md#connect-through-one-address)).",
+		func(s *Settings) *bool { return &s.KafkaExternal.Relay }),
 	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive zstd batches as stored, or decompressed. "+
 		"`auto` sends zstd that a Kafka producer or the topic chose, and other zstd only to franz-go, Sarama and Confluent's clients.",
 		func(s *Settings, word string) { s.KafkaFetchZstd = word }),
@@ -98,6 +102,9 @@ func (l KafkaListener) Address(brokerHost string, ordinal topology.Ordinal) (str
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return "", fmt.Errorf("port %q must be 1 to 65535", port)
+	}
+	if _, err := netip.ParseAddr(host); err != nil && l.Relay {
+		host = varyCase(host, ordinal)
 	}
 	return net.JoinHostPort(host, port), nil
 }

@@ -36,6 +36,8 @@ type acceptor struct {
 	gossip      map[*inbound]struct{}     // those on the gossip port
 	data        map[acceptedKey]*dataConn // those on the data port, after the hello
 	lastInbound uint64
+
+	tunnels map[net.Conn]topology.BrokerInfo // dialed and accepted, with their peers; not in conns
 }
 
 // listen binds the gossip and the data port and serves them.
@@ -222,13 +224,18 @@ func (acc *acceptor) runAccepted(c *dataConn) {
 	}
 }
 
-// cutAccepted closes the accepted data connections that match.
-func (acc *acceptor) cutAccepted(which func(*dataConn) bool) {
+// cutAccepted closes the accepted data connections, and all tunnels, of the peers that match.
+func (acc *acceptor) cutAccepted(which func(topology.BrokerInfo) bool) {
 	acc.mu.Lock()
 	defer acc.mu.Unlock()
 	for _, c := range acc.data {
-		if which(c) {
+		if which(c.info) {
 			c.Close()
+		}
+	}
+	for nc, peer := range acc.tunnels {
+		if which(peer) {
+			_ = nc.Close()
 		}
 	}
 }
@@ -241,6 +248,9 @@ func (acc *acceptor) close() {
 	}
 	conns := make([]net.Conn, 0, len(acc.conns))
 	for c := range acc.conns {
+		conns = append(conns, c)
+	}
+	for c := range acc.tunnels {
 		conns = append(conns, c)
 	}
 	acc.mu.Unlock()

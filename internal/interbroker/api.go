@@ -2,6 +2,7 @@ package interbroker
 
 import (
 	"context"
+	"net"
 	"net/http"
 
 	"github.com/skeinmq/skein/internal/topology"
@@ -69,6 +70,12 @@ type Gossiper interface {
 	Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error)
 	// HandleForward sets the handler of proxied requests, which carry ForwardedHeader.
 	HandleForward(h http.Handler)
+
+	// DialTunnel opens a byte stream to a peer. It closes when ctx ends or the peer goes down.
+	DialTunnel(ctx context.Context, to topology.Ordinal) (net.Conn, error)
+	// HandleTunnel sets the handler of accepted tunnels, which close when it returns. It must limit
+	// their number.
+	HandleTunnel(serve func(net.Conn))
 }
 
 // Initializer validates the configuration.

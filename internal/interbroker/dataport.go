@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"github.com/skeinmq/skein/internal/discovery"
@@ -91,23 +92,35 @@ func (hs *handshaker) noteBroken(c *dataConn, err error) {
 	}
 }
 
-// dialData connects to a peer's data port and exchanges hellos.
+// dialData opens a data connection.
 func (ps *peerSet) dialData(ctx context.Context, info topology.BrokerInfo, p Purpose) (*dataConn, error) {
+	nc, in, peer, err := ps.greetDataPort(ctx, info, p.String())
+	if err != nil {
+		return nil, err
+	}
+	in.grow(ps.opt.MaxFrameBytes)
+	c := newDataConn(nc, in, peer, p, true, ps.endpoints[p], ps.opt.MaxFrameBytes)
+	c.crossZone = ps.crossZone(peer, p.String())
+	return c, nil
+}
+
+// greetDataPort connects to a peer's data port and exchanges hellos.
+func (ps *peerSet) greetDataPort(ctx context.Context, info topology.BrokerInfo, purpose string) (net.Conn, *frameReader, topology.BrokerInfo, error) {
 	s := ps.sessionOf(info.Ordinal)
 	if s == nil {
-		return nil, fmt.Errorf("broker %d is down", info.Ordinal)
+		return nil, nil, info, fmt.Errorf("broker %d is down", info.Ordinal)
 	}
 	ctx, cancel := context.WithTimeout(ctx, ps.cfg.FailureTimeout)
 	defer cancel()
 	addr := discovery.Join(s.host, ps.cfg.DataPort)
 	nc, err := ps.hello.dial(ctx, info.Ordinal, addr)
 	if err != nil {
-		return nil, err
+		return nil, nil, info, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	in := newHelloReader(nc)
 	h := ps.hello.greet(info.Ordinal)
-	h.Purpose = p.String()
+	h.Purpose = purpose
 	if err = writeHello(nc, h); err == nil {
 		h, err = readHello(in)
 	}
@@ -128,12 +141,9 @@ func (ps *peerSet) dialData(ctx context.Context, info topology.BrokerInfo, p Pur
 		if no := asRefusal(err); no != nil {
 			ps.hello.refused(info.Ordinal, addr, no)
 		}
-		return nil, err
+		return nil, nil, info, err
 	}
-	in.grow(ps.opt.MaxFrameBytes)
-	c := newDataConn(nc, in, h.Broker, p, true, ps.endpoints[p], ps.opt.MaxFrameBytes)
-	c.crossZone = ps.crossZone(h.Broker, p.String())
-	return c, nil
+	return nc, in, h.Broker, nil
 }
 
 // serveData serves an accepted connection of the data port.
@@ -145,7 +155,7 @@ func (srv *server) serveData(nc *accepted) {
 		err = fmt.Errorf("%w: the dialer's hello is a rejection", errMessage)
 	}
 	peer, no := topology.Ordinal(-1), (*refusal)(nil)
-	p := purposeOf(h.Purpose)
+	p, tunnel := purposeOf(h.Purpose), h.Purpose == tunnelPurpose && srv.tunnel != nil
 	switch {
 	case errors.Is(err, errMessage) || errors.Is(err, errFrame):
 		no = &refusal{reason: reasonMalformed, detail: err.Error()}
@@ -154,7 +164,7 @@ func (srv *server) serveData(nc *accepted) {
 			srv.hello.refused(-1, nc.RemoteAddr().String(), noHello)
 		}
 		return // the dialer has disconnected or is too slow
-	case p == 0 || srv.endpoints[p].handler == nil:
+	case !tunnel && (p == 0 || srv.endpoints[p].handler == nil):
 		peer, no = h.Broker.Ordinal, &refusal{reason: reasonMalformed, detail: fmt.Sprintf("no handler for %q data connections", clip(h.Purpose))}
 	default:
 		peer = h.Broker.Ordinal
@@ -172,6 +182,10 @@ func (srv *server) serveData(nc *accepted) {
 	}
 	_ = nc.SetDeadline(time.Time{})
 	srv.accepted.introduced(nc)
+	if tunnel {
+		srv.serveTunnel(nc, h.Broker)
+		return
+	}
 	in.grow(srv.opt.MaxFrameBytes)
 	c := newDataConn(nc.Conn, in, h.Broker, p, false, srv.endpoints[p], srv.opt.MaxFrameBytes)
 	c.crossZone = srv.crossZone(h.Broker, p.String())

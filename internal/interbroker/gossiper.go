@@ -48,6 +48,7 @@ type env struct {
 	ownership GenListener
 	calls     map[string]CallHandler
 	forward   http.Handler
+	tunnel    func(net.Conn)
 	endpoints [purposes + 1]dataEndpoint
 }
 
@@ -76,7 +77,10 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 	}
 	e.work.idle.L = &e.work.mu
 	hello := &handshaker{env: e, transport: newTransport(config), refusals: map[refusalKey]time.Time{}}
-	accepted := &acceptor{env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{}}
+	accepted := &acceptor{
+		env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{},
+		tunnels: map[net.Conn]topology.BrokerInfo{},
+	}
 	peers := &peerSet{env: e, hello: hello, accepted: accepted, links: map[topology.Ordinal]*link{}}
 	g := &gossiper{env: e, accepted: accepted, peers: peers, streams: newStreams(peers, datalog)}
 	g.server = &server{env: e, hello: hello, accepted: accepted, peers: peers, large: make(chan struct{}, maxLarge)}
@@ -171,7 +175,7 @@ func (g *gossiper) IsHostStopped(o topology.Ordinal) bool {
 func (g *gossiper) Refuse(peer topology.Ordinal, why error) {
 	g.log.Warn().Int("peer", int(peer)).AnErr("reason", why).Msg("disconnecting peer")
 	g.accepted.cutInbound(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
-	g.accepted.cutAccepted(func(c *dataConn) bool { return c.info.Ordinal == peer })
+	g.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
 	if l := g.peers.link(peer); l != nil {
 		if s := l.session(); s != nil {
 			s.kill(downRefused)

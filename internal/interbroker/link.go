@@ -34,6 +34,8 @@ type link struct {
 	vouching sync.Mutex             // held while vouch dials
 	data     [purposes + 1]dataSlot // by purpose
 
+	tunnelDials chan struct{} // semaphore
+
 	ping    chan struct{} // signals that a ping is due
 	calls   atomic.Int32  // requests in flight
 	stopped atomic.Bool   // the last dial found no process
@@ -62,6 +64,7 @@ type session struct {
 
 func newLink(peers *peerSet, to topology.Ordinal) *link {
 	l := &link{peers: peers, to: to, kick: make(chan struct{}, 1), ping: make(chan struct{}, 1), info: topology.BrokerInfo{Ordinal: to}}
+	l.tunnelDials = make(chan struct{}, maxTunnelDials)
 	for p := range l.data {
 		l.data[p].wake = make(chan struct{}, 1)
 	}
@@ -243,7 +246,7 @@ func (l *link) serve(s *session) (next *session) {
 	info := s.info
 	l.set(nil)
 	stopData()
-	l.peers.accepted.cutAccepted(func(c *dataConn) bool { return sameRun(c.info, info) })
+	l.peers.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return sameRun(b, info) })
 	if l.peers.ctx.Err() == nil {
 		l.peers.metrics.down(reason)
 		l.peers.log.Warn().Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")

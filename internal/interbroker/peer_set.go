@@ -134,14 +134,14 @@ func (ps *peerSet) peersUp() []topology.Ordinal {
 // address. An incarnation that has started since will dial again.
 func (ps *peerSet) cutOthers(info topology.BrokerInfo) {
 	other := func(b topology.BrokerInfo) bool { return b.Ordinal == info.Ordinal && !sameRun(b, info) }
-	ps.accepted.cutAccepted(func(c *dataConn) bool { return other(c.info) })
+	ps.accepted.cutAccepted(other)
 	ps.accepted.cutInbound(other)
 }
 
 // heard handles the hello of a peer that dialed. It dials back, and ends the session with an older
 // incarnation. A delayed hello from an earlier start on the same disk ends nothing.
 func (ps *peerSet) heard(info topology.BrokerInfo, from net.Addr) {
-	ps.accepted.cutAccepted(func(c *dataConn) bool { return supersedes(info, c.info) })
+	ps.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return supersedes(info, b) })
 	ps.mu.Lock()
 	l := ps.links[info.Ordinal]
 	if l != nil {

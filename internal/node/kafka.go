@@ -37,8 +37,12 @@ func (n *node) openKafka() (err error) {
 		if k.advertised[i], err = l.Address(host, self); err != nil {
 			return fmt.Errorf("invalid Kafka address %q: %w", l.Advertise, err)
 		}
+		var relay kafka.Relay
+		if l.Relay {
+			relay = kafkaRelay{cluster{n}}
+		}
 		k.servers[i] = kafka.NewServer(kafka.Config{
-			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self,
+			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self, Relay: relay,
 			TopicDefaults: kafka.TopicDefaults{
 				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
 			},
@@ -50,6 +54,9 @@ func (n *node) openKafka() (err error) {
 			MaxConnections: n.cfg.MaxConnections, ConnLimit: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
 			Logger: n.component("kafka"), Metrics: metrics,
 		})
+	}
+	if external := k.servers[1]; external != nil { // also without l.Relay, so that a rolling restart can enable it
+		n.gossip.HandleTunnel(external.ServeRelay)
 	}
 	return nil
 }
@@ -120,6 +127,9 @@ func (n *node) warnAboutKafkaAddresses(peer topology.BrokerInfo) {
 	for i, own := range n.listeners.kafka.advertised {
 		switch {
 		case own == "":
+		case slices.Contains(peer.Kafka[:], own) && i == 1 && n.cfg.KafkaExternal.Relay:
+			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
+				Msg("another broker advertises an identical Kafka address, which older librdkafka clients cannot use; advertise a host name")
 		case slices.Contains(peer.Kafka[:], own):
 			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
 				Msg("another broker advertises the same Kafka address; clients cannot reach both")

@@ -50,7 +50,7 @@ func (s *Security) Path(host, file string) string { return filepath.Join(s.dir, 
 // Install replaces a broker's certificates and trusted CAs by swapping a symlink, as Kubernetes does.
 func (s *Security) Install(t testing.TB, host string, expires time.Time, issuer certs.Pair, trusted ...certs.Pair) {
 	t.Helper()
-	server, err := issuer.Issue("broker", expires, host)
+	server, err := issuer.Issue("broker", expires, host, "localhost") // see StartOneAddress
 	noError(t, err)
 	peer, err := issuer.Issue("peer", expires, PeerName)
 	noError(t, err)

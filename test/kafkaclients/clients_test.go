@@ -142,7 +142,7 @@ func (s *suite) curl(t *testing.T, topic string, records []string) {
 }
 
 func (s *suite) testSCRAM(t *testing.T) {
-	addr := s.secured.Addr(harness.KafkaPort)
+	addr := s.securedAddr
 	for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		topic, want := mechanism, records(mechanism)
 		login := func(password string, args ...string) *exec.Cmd {

@@ -19,9 +19,9 @@ type numberProducer struct {
 	finish func() int  // waits for all acknowledgements, and returns the count
 }
 
-func startNumberProducer(t *testing.T, c *harness.Cluster) numberProducer {
+func startNumberProducer(t *testing.T, c *harness.KafkaCluster) numberProducer {
 	harness.Need(t, "kcat")
-	cmd := command(t, 3*time.Minute, "kcat", "-P", "-b", c.Broker(0).Addr(harness.KafkaPort), "-t", "t", "-K", ":",
+	cmd := command(t, 3*time.Minute, "kcat", "-P", "-b", c.Bootstrap[0], "-t", "t", "-K", ":",
 		"-X", "enable.idempotence=true", "-X", "allow.auto.create.topics=false", "-d", "eos")
 	var log strings.Builder
 	cmd.Stderr = &log
@@ -50,7 +50,7 @@ func startNumberProducer(t *testing.T, c *harness.Cluster) numberProducer {
 }
 
 // storedNumbers returns how often each number is stored, and requires each partition to ascend.
-func storedNumbers(t *testing.T, c *harness.Cluster, partitions int) map[int]int {
+func storedNumbers(t *testing.T, c *harness.KafkaCluster, partitions int) map[int]int {
 	c.WaitAlike(t, "t")
 	counts := map[int]int{}
 	for p, records := range c.Broker(0).ReadAll(t, "t", partitions) {
@@ -70,7 +70,7 @@ func storedNumbers(t *testing.T, c *harness.Cluster, partitions int) map[int]int
 
 func TestLibrdkafkaThroughStalledQuorum(t *testing.T) {
 	const partitions = 12
-	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
+	c := harness.StartKafka(t, harness.ClusterOptions{})
 	c.Broker(0).CreateTopic(t, "t", partitions, "")
 	producer := startNumberProducer(t, c)
 	producer.send(400)
@@ -91,7 +91,7 @@ func TestLibrdkafkaThroughStalledQuorum(t *testing.T) {
 
 func TestLibrdkafkaContinuesOnRecreatedTopic(t *testing.T) {
 	const partitions, before = 3, 100
-	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
+	c := harness.StartKafka(t, harness.ClusterOptions{})
 	b := c.Broker(0)
 	b.CreateTopic(t, "t", partitions, "")
 	producer := startNumberProducer(t, c)

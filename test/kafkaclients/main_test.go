@@ -23,30 +23,32 @@ func TestMain(m *testing.M) {
 
 // suite holds the clusters that all tests share.
 type suite struct {
-	broker   *harness.Broker
-	addr     string // of broker's Kafka listener
-	admin    *kadm.Client
-	security *harness.Security
-	secured  *harness.Broker // of a cluster that requires a login, with or without TLS
+	broker      *harness.Broker
+	addr        string // of broker's Kafka listener
+	admin       *kadm.Client
+	security    *harness.Security
+	securedAddr string // of a cluster that requires a login, with or without TLS
 }
 
-func TestClients(t *testing.T) {
+func newSuite(t *testing.T, start func(testing.TB, harness.ClusterOptions) *harness.KafkaCluster) *suite {
 	harness.Need(t, "curl", "kcat", "python3", "node", "npm")
 	s := &suite{security: harness.NewSecurity(t)}
-	s.broker = harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{
-		"SKEIN_KAFKA_PORT":         "9092",
+	open := start(t, harness.ClusterOptions{Env: map[string]string{
 		"SKEIN_DEFAULT_PARTITIONS": "4", // as kafka-python's tests expect
-	}}).Broker(0)
-	s.secured = harness.StartCluster(t, harness.ClusterOptions{Security: s.security, Env: map[string]string{
-		"SKEIN_KAFKA_PORT": "9092",
-		"SKEIN_TLS_MODE":   "optional", // franz-go's SCRAM tests do not use TLS
-	}}).Broker(0)
-	s.addr = s.broker.Addr(harness.KafkaPort)
+	}})
+	s.broker, s.addr = open.Broker(0), open.Bootstrap[0]
+	s.securedAddr = start(t, harness.ClusterOptions{Security: s.security, Env: map[string]string{
+		"SKEIN_TLS_MODE": "optional", // franz-go's SCRAM tests do not use TLS
+	}}).Bootstrap[0]
 	cl, err := kgo.NewClient(kgo.SeedBrokers(s.addr))
 	check(t, err)
 	t.Cleanup(cl.Close)
 	s.admin = kadm.NewClient(cl)
+	return s
+}
 
+func TestClients(t *testing.T) {
+	s := newSuite(t, harness.StartKafka)
 	parallel(t, "franz-go", s.testFranzGo)
 	parallel(t, "kafka-python", s.testKafkaPython)
 	parallel(t, "defaults", s.testDefaults)

@@ -78,7 +78,7 @@ func (s *suite) testFranzGo(t *testing.T) {
 	cmd := command(t, installTimeout+upstreamTimeout, "go", "test", "-vet=off", "-count=1", "-v", "-parallel=16",
 		"-timeout", upstreamTimeout.String(), "-run", "^("+strings.Join(tests, "|")+")$", pkg)
 	cmd.Env = append(cmd.Env, "KGO_SEEDS="+s.addr, "KGO_LOG_LEVEL=none",
-		"KGO_TEST_SCRAM_SEEDS="+s.secured.Addr(harness.KafkaPort), "KGO_TEST_SCRAM=admin:"+s.security.AdminPassword)
+		"KGO_TEST_SCRAM_SEEDS="+s.securedAddr, "KGO_TEST_SCRAM=admin:"+s.security.AdminPassword)
 	if os.Getenv("SKEIN_SOAK") != "1" {
 		cmd.Env = append(cmd.Env, "KGO_TEST_RECORDS=5000") // the default is 500,000
 	}

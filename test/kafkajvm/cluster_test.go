@@ -27,10 +27,8 @@ func startCluster(t *testing.T, o harness.ClusterOptions) *cluster {
 	harness.Need(t, "java", "javac", "mvn", "curl")
 	t.Parallel()
 	must(t, compile())
-	port := strconv.Itoa(harness.KafkaPort)
-	o.Env = map[string]string{"SKEIN_KAFKA_PORT": port}
-	c := harness.StartCluster(t, o)
-	return &cluster{c, t, strings.Join(c.Hosts[:3], ":"+port+",") + ":" + port}
+	c := harness.StartKafka(t, o)
+	return &cluster{c.Cluster, t, strings.Join(c.Bootstrap, ",")}
 }
 
 func (c *cluster) live() *harness.Broker { return c.Live()[0] }

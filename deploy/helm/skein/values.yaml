@@ -107,15 +107,17 @@ kafka:
   # Port 9092, for clients inside Kubernetes: true, false or auto. auto opens the port on install
   # and leaves it as it is on upgrade. Argo CD and `helm template` always render an install.
   enabled: auto
-  # Port 9094 and one Service per broker, for clients outside Kubernetes.
+  # Port 9094, for clients outside Kubernetes.
   external:
     enabled: false
-    # LoadBalancer or NodePort.
+    # One Service for the whole cluster, whose brokers relay requests, instead of one per broker.
+    relay: false
+    # LoadBalancer or NodePort. With relay also ClusterIP, for kubectl port-forward.
     type: LoadBalancer
     # Where clients reach a broker, as in skein-{ordinal}.example.com. With NodePort, all brokers
-    # may share one name or IPv4 address.
+    # may share one name or IPv4 address. With relay, one name without {ordinal}.
     host: ""
-    # With NodePort, broker N uses this port plus N.
+    # With NodePort, broker N uses this port plus N. With relay it is the only port.
     firstNodePort: 31090
     # Local preserves client addresses, but only the broker's own node accepts connections.
     trafficPolicy: Cluster

@@ -100,6 +100,8 @@ type session struct {
 	software, softwareVersion string
 	// advertisedBelow4 means that the latest ApiVersions response lacked the requests of feature level 4.
 	advertisedBelow4 bool
+	encrypted        bool // the socket may carry TLS
+	relayed          bool // the socket is a tunnel from the broker that the client connected to
 
 	login login
 	// cutOffSince is when the connection first got Metadata from a broker without a majority, or zero.

@@ -45,6 +45,7 @@ type conn struct {
 	session session
 	pending *httpd.PendingConn
 	reset   *earlyReset
+	router  *router // nil unless requests may be relayed
 
 	reading     context.Context // ends when no further request will be read
 	stopReading context.CancelCauseFunc
@@ -70,6 +71,7 @@ type exchange struct {
 	header
 	finish    finisher
 	pipelined bool
+	forwarded bool               // another broker serves the request, which is not queued
 	crossZone bool               // a fetch from a consumer that names another zone
 	cancel    context.CancelFunc // of the request's timeout, or nil
 
@@ -89,27 +91,33 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	if s.cfg.TLS.Enabled() {
 		nc = s.cfg.TLS.Server(pending.Metered(nc))
 	}
-	defer nc.Close()
-	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
 	ctx, identity, closed := httpd.WithConn(ctx)
 	defer closed()
-
-	c := &conn{
-		s: s, nc: nc, pending: pending, reset: &reset, socket: &timedReader{Reader: nc},
-		queue: make(chan *exchange, maxPipelined), finished: make(chan struct{}, 1),
+	c := &conn{s: s, nc: nc, pending: pending, reset: &reset}
+	c.session = session{caller: core.Caller{Conn: identity}, remoteAddr: nc.RemoteAddr(), encrypted: s.cfg.TLS.Enabled()}
+	if s.cfg.Relay != nil {
+		c.router = newRouter(c)
 	}
+	c.serve(ctx, draining)
+}
+
+// serve runs and closes a connection whose session identifies the client.
+func (c *conn) serve(ctx, draining context.Context) {
+	s, nc, reset := c.s, c.nc, c.reset
+	defer nc.Close()
+	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
+	c.socket, c.queue, c.finished = &timedReader{Reader: nc}, make(chan *exchange, maxPipelined), make(chan struct{}, 1)
 	c.in = bufio.NewReaderSize(c.socket, readBufferBytes)
 	c.reading, c.stopReading = context.WithCancelCause(draining)
 	context.AfterFunc(c.reading, func() { _ = nc.SetReadDeadline(time.Now()) })
-	c.session = session{
-		caller: core.Caller{Conn: identity, Draining: c.reading.Done()}, remoteAddr: nc.RemoteAddr(),
-		login: login{guard: s.cfg.Guard, nc: nc, disconnect: c.stopReading},
-	}
+	c.session.caller.Draining = c.reading.Done()
+	c.session.login.guard, c.session.login.nc, c.session.login.disconnect = s.cfg.Guard, nc, c.stopReading
 
 	var writer sync.WaitGroup
 	writer.Go(c.writeResponses)
 	c.stopReading(c.contain(func() error { return c.readRequests(ctx) }))
 	close(c.queue)
+	c.router.closeTunnel()
 	writer.Wait()
 
 	if draining.Err() != nil {
@@ -117,7 +125,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 	}
 	reset.disarm()
 	var lost *net.OpError
-	if cause := context.Cause(c.reading); draining.Err() == nil && !errors.Is(cause, io.EOF) && !errors.As(cause, &lost) {
+	if cause := context.Cause(c.reading); draining.Err() == nil && !errors.Is(cause, io.EOF) && !errors.Is(cause, errReconnect) && !errors.As(cause, &lost) {
 		s.reject(nc, cause)
 	}
 	// Closing with unread input would reset the connection and discard the last responses.
@@ -128,7 +136,7 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 }
 
 func (c *conn) readRequests(ctx context.Context) error {
-	if c.s.cfg.Guard != nil {
+	if !c.loggedIn() {
 		c.session.login.timer = time.AfterFunc(loginTimeout, func() { c.stopReading(errors.New("the client did not authenticate in time")) })
 		defer c.session.login.timer.Stop()
 	}
@@ -145,7 +153,18 @@ func (c *conn) readRequests(ctx context.Context) error {
 		if key := kmsg.Key(x.key); key != kmsg.AddPartitionsToTxn { // which the client sends in the background
 			mayHang = key == kmsg.AddOffsetsToTxn && c.session.losesCoordinator()
 		}
-		c.queue <- x
+		if !x.forwarded {
+			c.queue <- x
+		}
+		if err := c.router.lastRequest(); err != nil {
+			return err
+		}
+		if x.forwarded {
+			if err := c.router.awaitRequest(); err != nil {
+				return err
+			}
+			continue
+		}
 		if x.pipelined {
 			continue
 		}
@@ -174,6 +193,9 @@ func (c *conn) awaitLevel() error {
 		if !wait.Sleep(c.reading, 50*time.Millisecond) {
 			break
 		}
+	}
+	if c.router != nil {
+		return topology.RequireLevel(cluster.Level(), topology.Level4, "kafka-external-relay")
 	}
 	return topology.RequireLevel(cluster.Level(), topology.Level3, "the Kafka listener")
 }

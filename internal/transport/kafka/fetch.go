@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,6 +69,7 @@ func (a fetchAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) km
 	if req.SessionEpoch == epochNewSession {
 		resp.partitions = list.record(true)
 		resp.SessionID = a.sessions.open(c.caller.Principal, req.Version, list)
+		a.closeIfMisrouted(c, resp)
 	}
 	if resp.SessionID == 0 {
 		list.session.Close()
@@ -96,11 +98,25 @@ func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequ
 	}
 	resp := &fetchResponse{partitions: s.list.record(false)}
 	resp.SessionID = s.id
+	a.closeIfMisrouted(c, resp)
 	resp.release = func() {
 		release()
 		a.sessions.finish(s)
 	}
 	return resp
+}
+
+// isRouted reports whether a router chose this broker for the request, instead of the client.
+func (a fetchAPI) isRouted(c *call) bool { return c.relayed || a.cfg.Relay != nil }
+
+// closeIfMisrouted ends a session with a partition that this broker does not lead. Its client may
+// take this broker for that leader, and only a full request is routed again (A5).
+func (a fetchAPI) closeIfMisrouted(c *call, resp *fetchResponse) {
+	if a.isRouted(c) && slices.ContainsFunc(resp.partitions, func(p core.PartitionFetch) bool {
+		return p.Err != nil && logErrorCode(p.Err) == kerr.NotLeaderForPartition.Code
+	}) {
+		a.sessions.close(c.caller.Principal, resp.SessionID)
+	}
 }
 
 // read sets the results of the active partitions of list, or returns the response for a throttled
@@ -109,11 +125,14 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 	r := core.BatchFetch{
 		Wait:     time.Duration(req.MaxWaitMillis) * time.Millisecond,
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Lacks: a.lackedCodecs(c, req.Version),
-		SendFile: !a.cfg.TLS.Enabled(), ReadCommitted: req.IsolationLevel == readCommitted,
+		SendFile: !c.encrypted, ReadCommitted: req.IsolationLevel == readCommitted,
 	}
 	r.Partitions, r.Session = list.partitions, &list.session
 	a.resolveIDs(&r, req.Version, nil)
-	r.Followers, r.Zone = req.Version >= 11, strings.ToLower(req.Rack) // KIP-392; zones are in lower case
+	// Requests are relayed to leaders, whichever replica the client has chosen.
+	if !a.isRouted(c) {
+		r.Followers, r.Zone = req.Version >= 11, strings.ToLower(req.Rack) // KIP-392; zones are in lower case
+	}
 	if r.SendFile && !a.cfg.FetchVerifyAlways {
 		r.ClientVerifies = verifiesChecksums(c)
 		r.MaySkipCheck = func(p *core.PartitionFetch) bool { return a.positions.continues(c.session, p) }

@@ -14,6 +14,9 @@ type Metrics struct {
 	produced    *ingest.Counters
 	zone        string
 	crossZone   prometheus.Counter
+
+	relaysIn, relaysOut                          prometheus.Gauge
+	relayedRequests, relayedBytes, relayFailures prometheus.Counter
 }
 
 // NewMetrics registers the metrics with r, which may be nil. If the broker has a zone, crossZone
@@ -31,5 +34,14 @@ func NewMetrics(r prometheus.Registerer, zone string, crossZone prometheus.Count
 		requests: with.NewCounterVec(prometheus.CounterOpts{Name: "skein_kafka_requests_total", Help: "Kafka requests by API name."}, []string{"api"}),
 	}
 	m.requests.WithLabelValues("Produce")
+	relays := with.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "skein_kafka_relays", Help: "Open relays of Kafka connections: out to other brokers, or in from them.",
+	}, []string{"direction"})
+	m.relaysIn, m.relaysOut = relays.WithLabelValues("in"), relays.WithLabelValues("out")
+	m.relayedRequests = with.NewCounter(prometheus.CounterOpts{Name: "skein_kafka_relayed_requests_total", Help: "Kafka requests relayed to other brokers."})
+	m.relayedBytes = with.NewCounter(prometheus.CounterOpts{Name: "skein_kafka_relayed_bytes_total", Help: "Bytes of those requests and their responses."})
+	m.relayFailures = with.NewCounter(prometheus.CounterOpts{
+		Name: "skein_kafka_relay_failures_total", Help: "Relays that could not be opened, or ended before a response. The client has to reconnect.",
+	})
 	return m
 }

@@ -72,8 +72,15 @@ func (c *conn) readRequest(ctx context.Context, x *exchange) error {
 		return fmt.Errorf("read %s request: %w", name, err)
 	}
 	// A declared size alone reserves nothing.
-	if _, err := c.peek(min(size, readBufferBytes), progressTimeout); err != nil {
+	prefix, err := c.peek(min(size, readBufferBytes), progressTimeout)
+	if err == nil && c.router != nil {
+		x.forwarded, err = c.router.relay(ctx, x.header, prefix, size)
+	}
+	if err != nil {
 		return fmt.Errorf("read %s request: %w", name, err)
+	}
+	if x.forwarded {
+		return nil
 	}
 	c.s.cfg.Metrics.requests.WithLabelValues(name).Inc()
 	switch produce := kmsg.Key(x.key) == kmsg.Produce; {

@@ -47,11 +47,12 @@ type Broker struct {
 	Zone    string
 }
 
-// Config configures a Server. Only Guard, SCRAM, TLS, ConnLimit and Logger are optional.
+// Config configures a Server. Only Relay, Guard, SCRAM, TLS, ConnLimit and Logger are optional.
 type Config struct {
 	Core    core.Broker
 	Cluster Cluster
 	Self    topology.Ordinal
+	Relay   Relay // set if clients reach all brokers at one address
 
 	TopicDefaults TopicDefaults
 	Settings      Settings
@@ -83,12 +84,25 @@ type Server struct {
 	apis     apiTable
 	warnings zerolog.Logger // rate limited, because rejected clients reconnect
 	open     atomic.Int64
+	splices  chan struct{} // semaphore; see maxSplices
+
+	mu      sync.Mutex
+	serving *serving // nil unless the listener accepts connections
+}
+
+// serving is one call of Serve.
+type serving struct {
+	requests, draining context.Context
+	conns              sync.WaitGroup
 }
 
 // NewServer starts nothing.
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg, warnings: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
-	s.apis = newAPITable(&s.cfg)
+	s.apis, s.splices = newAPITable(&s.cfg), make(chan struct{}, maxSplices)
+	if cfg.Relay != nil {
+		s.gatherLists()
+	}
 	return s
 }
 
@@ -101,24 +115,54 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 	defer abort()
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 
-	var conns sync.WaitGroup
+	run := &serving{requests: requests, draining: ctx}
+	s.setServing(run)
 	ingest.Accept(ln, ctx.Done(), log, func(nc net.Conn) {
-		if s.open.Load() >= int64(s.cfg.MaxConnections) || !s.cfg.ConnLimit.Take() {
+		if !s.admit() {
 			s.reject(nc, errTooManyConnections)
 			_ = nc.Close()
 			return
 		}
-		s.open.Add(1)
 		s.cfg.Metrics.connections.Inc()
-		conns.Go(func() {
+		run.conns.Go(func() {
 			s.serveConn(requests, ctx, nc)
 			s.cfg.Metrics.connections.Dec()
-			s.open.Add(-1)
-			s.cfg.ConnLimit.Leave()
+			s.leave()
 		})
 	})
-	ingest.Drain(&conns, s.cfg.DrainTimeout, log, abort)
+	s.setServing(nil)
+	ingest.Drain(&run.conns, s.cfg.DrainTimeout, log, abort)
 	log.Info().Msg("listener closed")
+}
+
+func (s *Server) setServing(run *serving) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.serving = run
+}
+
+// join adds a connection that the listener did not accept to serving.conns, or returns nil.
+func (s *Server) join() *serving {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.serving != nil {
+		s.serving.conns.Add(1)
+	}
+	return s.serving
+}
+
+// admit counts a connection until leave, unless a limit is reached.
+func (s *Server) admit() bool {
+	if s.open.Add(1) > int64(s.cfg.MaxConnections) || !s.cfg.ConnLimit.Take() {
+		s.open.Add(-1)
+		return false
+	}
+	return true
+}
+
+func (s *Server) leave() {
+	s.open.Add(-1)
+	s.cfg.ConnLimit.Leave()
 }
 
 // reject records why the server closes a connection. The protocol cannot tell the client.

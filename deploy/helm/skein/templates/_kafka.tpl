@@ -34,10 +34,16 @@ own host name, which includes the namespace.
 {{- $external := (.Values.kafka).external | default dict }}
 {{- if $external.enabled }}
 {{- $address := required "kafka.external.host must be the name at which clients reach a broker" $external.host }}
-{{- if eq ($external.type | default "") "NodePort" }}
+{{- if $external.relay }}
+  {{- if contains "{ordinal}" $address }}{{ fail "with kafka.external.relay all brokers share one address: remove {ordinal} from kafka.external.host" }}{{ end }}
+  {{- if eq ($external.type | default "") "NodePort" }}{{ $address = printf "%s:%s" $address (include "skein.kafkaFirstNodePort" .) }}{{ end }}
+kafka-external-relay: true
+{{- else if eq ($external.type | default "") "ClusterIP" }}
+  {{- fail "kafka.external.type=ClusterIP needs kafka.external.relay=true" }}
+{{- else if eq ($external.type | default "") "NodePort" }}
   {{- $address = printf "%s:{ordinal+%s}" $address (include "skein.kafkaFirstNodePort" .) }}
 {{- else if not (contains "{ordinal}" $address) }}
-  {{- fail "kafka.external.host must contain {ordinal}, because each broker has its own load balancer" }}
+  {{- fail "kafka.external.host must contain {ordinal}, because each broker has its own load balancer; for one address, set kafka.external.relay=true" }}
 {{- end }}
 kafka-external-advertise: {{ quote $address }}
 {{- end }}
@@ -48,11 +54,13 @@ kafka-external-advertise: {{ quote $address }}
 {{- end }}
 
 {{/*
-The external host of each broker, as a YAML list indexed by ordinal. A stopped cluster keeps its
-Services, because new load balancers would have new addresses.
+The external host of each broker, as a YAML list indexed by ordinal, or the only one with relay. A
+stopped cluster keeps its Services, because new load balancers would have new addresses.
 */}}
 {{- define "skein.kafkaExternalHosts" -}}
-{{- if ((.Values.kafka).external).enabled -}}
+{{- if and ((.Values.kafka).external).enabled .Values.kafka.external.relay -}}
+- {{ .Values.kafka.external.host | default "" | quote }}
+{{- else if ((.Values.kafka).external).enabled -}}
 {{- $count := include "skein.replicas" . | required "kafka.external needs a replica count: set replicas to a number" | int -}}
 {{- if eq $count 0 -}}
   {{- $first := lookup "v1" "Service" .Release.Namespace (print (include "skein.name" .) "-kafka-0") -}}

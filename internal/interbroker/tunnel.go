@@ -1,0 +1,89 @@
+package interbroker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// A tunnel is a connection to the data port that carries unframed bytes after the hellos. Unlike
+// data connections, a peer may have many, and their handler limits the number.
+const tunnelPurpose = "tunnel"
+
+// maxTunnelDials limits the concurrent dials to one peer, so that a burst of tunnels does not push
+// other connections out of its maxStrangers.
+const maxTunnelDials = 4
+
+// HandleTunnel implements Gossiper.
+func (g *gossiper) HandleTunnel(serve func(net.Conn)) { g.tunnel = serve }
+
+// DialTunnel implements Gossiper.
+func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Conn, error) {
+	l := g.peers.link(to)
+	info, up := g.peers.peer(to)
+	if l == nil || !up {
+		return nil, fmt.Errorf("broker %d is down", to)
+	}
+	select {
+	case l.tunnelDials <- struct{}{}:
+		defer func() { <-l.tunnelDials }()
+	case <-time.After(g.cfg.FailureTimeout):
+		return nil, fmt.Errorf("too many tunnels to broker %d are being opened", to)
+	}
+	nc, _, _, err := g.peers.greetDataPort(ctx, info, tunnelPurpose)
+	g.metrics.connect("data", err)
+	if err != nil {
+		return nil, err
+	}
+	remove, endCall := g.accepted.addTunnel(nc, info), g.peers.beginCall(to)
+	context.AfterFunc(ctx, func() {
+		remove()
+		endCall()
+	})
+	if now, up := g.peers.peer(to); !up || !sameRun(now, info) { // its tunnels were cut before addTunnel
+		_ = nc.Close()
+		return nil, fmt.Errorf("broker %d is down", to)
+	}
+	return nc, nil
+}
+
+// serveTunnel serves an accepted connection after the hellos. The dialer has waited for the
+// response, so no bytes of the tunnel were buffered with its hello.
+func (srv *server) serveTunnel(nc *accepted, from topology.BrokerInfo) {
+	defer srv.accepted.addTunnel(nc.Conn, from)()
+	srv.accepted.mu.Lock()
+	delete(srv.accepted.conns, nc) // tunnels must not use up maxAccepted
+	srv.accepted.mu.Unlock()
+	srv.tunnel(nc.Conn)
+}
+
+// addTunnel has a dialed or accepted tunnel closed when its peer goes down, or by remove.
+func (acc *acceptor) addTunnel(nc net.Conn, peer topology.BrokerInfo) (remove func()) {
+	socket := nc
+	if secured, ok := nc.(interface{ NetConn() net.Conn }); ok {
+		socket = secured.NetConn()
+	}
+	// Undo tune. A client that is slow to read keeps a tunnel's window closed, which is no failure.
+	if tcp, ok := socket.(*net.TCPConn); ok {
+		err := errors.Join(setUserTimeout(tcp, 0), tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true}))
+		if err != nil && !errors.Is(err, net.ErrClosed) {
+			acc.log.Debug().Err(err).Msg("set socket options")
+		}
+	}
+	acc.mu.Lock()
+	defer acc.mu.Unlock()
+	acc.tunnels[nc] = peer
+	if acc.ctx.Err() != nil {
+		_ = nc.Close()
+	}
+	return func() {
+		_ = nc.Close()
+		acc.mu.Lock()
+		defer acc.mu.Unlock()
+		delete(acc.tunnels, nc)
+	}
+}

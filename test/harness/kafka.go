@@ -1,0 +1,93 @@
+package harness
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"testing"
+)
+
+// KafkaExternalPort is the port of the relaying listener of StartOneAddress.
+const KafkaExternalPort = 9094
+
+// KafkaCluster is a cluster with Kafka listeners.
+type KafkaCluster struct {
+	*Cluster
+	Bootstrap []string // addresses for clients
+}
+
+// StartKafka starts a cluster whose brokers listen on KafkaPort. With SKEIN_TEST_RELAY=1 it is
+// StartOneAddress instead.
+func StartKafka(t testing.TB, o ClusterOptions) *KafkaCluster {
+	t.Helper()
+	if os.Getenv("SKEIN_TEST_RELAY") == "1" {
+		return StartOneAddress(t, o)
+	}
+	o.Env = withDefaults(o.Env, map[string]string{"SKEIN_KAFKA_PORT": strconv.Itoa(KafkaPort)})
+	c := &KafkaCluster{Cluster: StartCluster(t, o)}
+	for _, host := range c.Hosts[:c.Size()] {
+		c.Bootstrap = append(c.Bootstrap, net.JoinHostPort(host, strconv.Itoa(KafkaPort)))
+	}
+	return c
+}
+
+// haproxyConfig is the example of docs/kafka.md, with an inherited socket.
+const haproxyConfig = `global
+	maxconn 2000
+listen kafka
+	mode tcp
+	bind fd@3
+	option redispatch 1
+	timeout connect 2s
+	timeout client 15m
+	timeout server 15m
+`
+
+// StartOneAddress starts a cluster that Kafka clients reach through one HAProxy address, which gives
+// each connection to the next broker. The brokers also listen on KafkaPort.
+func StartOneAddress(t testing.TB, o ClusterOptions) *KafkaCluster {
+	t.Helper()
+	binary, err := exec.LookPath("/usr/sbin/haproxy")
+	if err != nil {
+		binary = "haproxy"
+		Need(t, binary)
+	}
+	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	noError(t, err)
+	defer ln.Close()
+	socket, err := ln.File()
+	noError(t, err)
+	defer socket.Close()
+
+	address := fmt.Sprintf("localhost:%d", ln.Addr().(*net.TCPAddr).Port)
+	o.Env = withDefaults(o.Env, RelayEnv(address))
+	c := &KafkaCluster{StartCluster(t, o), []string{address}}
+
+	config, path := []byte(haproxyConfig), filepath.Join(t.TempDir(), "haproxy.cfg")
+	for i, host := range c.Hosts {
+		config = fmt.Appendf(config, "\tserver skein-%d %s:%d\n", i, host, KafkaExternalPort)
+	}
+	noError(t, os.WriteFile(path, config, 0o600))
+	cmd := exec.CommandContext(t.Context(), binary, "-db", "-f", path)
+	cmd.ExtraFiles, cmd.Stderr = []*os.File{socket}, t.Output()
+	noError(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed by the context
+	return c
+}
+
+// RelayEnv returns the settings of brokers that share a Kafka address.
+func RelayEnv(address string) map[string]string {
+	return map[string]string{
+		"SKEIN_KAFKA_PORT": strconv.Itoa(KafkaPort), "SKEIN_KAFKA_EXTERNAL_PORT": strconv.Itoa(KafkaExternalPort),
+		"SKEIN_KAFKA_EXTERNAL_ADVERTISE": address, "SKEIN_KAFKA_EXTERNAL_RELAY": "true",
+	}
+}
+
+func withDefaults(env, defaults map[string]string) map[string]string {
+	maps.Copy(defaults, env)
+	return defaults
+}
