@@ -3,10 +3,14 @@
 package kafkaproto
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
-	"strings"
+	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 

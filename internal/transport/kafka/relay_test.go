@@ -210,10 +210,9 @@ func TestA3ProduceDoesNotFollowAnotherLeader(t *testing.T) {
 	p.send(client, first, moved, first)
 	peer := <-p.tunnels
 	p.expect(peer, first)
-	p.send(peer, sized(10))
 	p.expect(peer, moved)
 	p.expectEnd(peer)
-	_, err := peer.Write(sized(20))
+	_, err := peer.Write(append(sized(10), sized(20)...))
 	p.must(errors.Join(err, peer.Close()))
 	p.expect(client, sized(10))
 	p.expect(client, sized(20))
