@@ -159,6 +159,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
+	t.Run("restore", func(t *testing.T) { s.t = t; s.restore() })
 	t.Run("links", func(t *testing.T) { s.t = t; s.links() })
 	t.Run("accounts", func(t *testing.T) { s.t = t; s.accounts() })
 	s.t = t

@@ -60,6 +60,8 @@ tags:
     description: Burrow-compatible consumer group status.
   - name: security
     description: Manage users, API tokens, ACLs and quotas. Needs credentials and `alter` on the cluster.
+  - name: restore
+    description: The requests of `broker restore`. They need credentials and `alter` on the cluster, and can be repeated.
   - name: cluster
     description: Brokers and their state.
 
@@ -1960,6 +1962,125 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
 
+  /v1/restore/metadata:
+    post:
+      operationId: restoreMetadata
+      tags: [restore]
+      summary: Add the topics, groups, accounts and schemas of a backup.
+      description: >-
+        New topics reject writes until their restore is finished. Nothing that exists is replaced, and
+        no committed offset is lowered. Offsets apply only to unfinished topics that the same document lists.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [source]
+              properties:
+                source: { type: string, maxLength: 200, description: The key of the cut. It only labels the topics. }
+                document: { type: object, description: "A part of the cut's document, of at most 64 MiB." }
+      responses:
+        "200":
+          description: The document was applied.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  topics: { type: array, items: { type: object, additionalProperties: true }, description: "The document's topics, with their `id` and `import` in this cluster." }
+                  activeGroups: { type: array, items: { type: string }, description: "Groups with members, which were left alone." }
+                  accountsIgnored: { type: boolean, description: "Authentication is off, so the accounts were left out." }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RestoreMismatch" }
+        "409": { $ref: "#/components/responses/RestoreMismatch" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+
+  /v1/restore/topics/{topic}/partitions/{partition}:
+    post:
+      operationId: restoreRecords
+      tags: [restore]
+      summary: Write record batches at their original offsets.
+      description: >-
+        The body holds all records from `from` up to `to`; other offsets in that range stay without
+        records. The broker ignores what the partition already has, and writes nothing if the partition
+        ends below `from`. Any broker accepts the request.
+      parameters:
+        - { name: topic, in: path, required: true, description: The topic's name., schema: { type: string } }
+        - { name: partition, in: path, required: true, description: The partition., schema: { type: integer, minimum: 0 } }
+        - { name: topicId, in: query, required: true, description: The topic's id in this cluster., schema: { type: string, format: uuid } }
+        - { name: from, in: query, description: The first offset of the range., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
+        - { name: to, in: query, description: The offset after the range., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
+        - { name: start, in: query, description: The partition's first readable offset., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
+      requestBody:
+        description: Stored record batches in ascending order, of at most `memory-budget` bytes.
+        content:
+          application/octet-stream: { schema: { type: string, format: binary } }
+      responses:
+        "200":
+          description: The partition's progress.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [end]
+                properties:
+                  end: { type: integer, format: int64, description: The high watermark. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RestoreMismatch" }
+        "409": { $ref: "#/components/responses/RestoreMismatch" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/restore/topics/{topic}/finish:
+    post:
+      operationId: finishRestore
+      tags: [restore]
+      summary: Open a restored topic to writes.
+      description: Responds with 503 while a partition has not reached its end.
+      parameters:
+        - { name: topic, in: path, required: true, description: The topic's name., schema: { type: string } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [topicId, ends]
+              properties:
+                topicId: { type: string, format: uuid }
+                ends: { type: array, items: { type: integer, format: int64 }, description: The high watermark that each partition must have reached. }
+      responses:
+        "204": { description: The topic is open. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RestoreMismatch" }
+        "409": { $ref: "#/components/responses/RestoreMismatch" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+
   /v1/cluster/recover:
     post:
       operationId: recoverCluster
@@ -2443,6 +2564,10 @@ components:
       headers:
         Accept-Encoding:
           schema: { type: string }
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    RestoreMismatch:
+      description: The topic is missing or is not being restored from this cut, a schema id is taken, or the feature level is below 4.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Misdirected:

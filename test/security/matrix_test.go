@@ -67,6 +67,10 @@ var routeSamples = map[string]struct {
 	"POST /v1/acls/remove":              {body: spareACL, status: 204},
 	"POST /v1/accounts/approve":         {status: 204},
 	"PUT /v1/quotas":                    {body: `{"principal":"Cert:spare"}`, status: 204},
+
+	"POST /v1/restore/metadata":                              {body: `{"source":"cuts/spare"}`},
+	"POST /v1/restore/topics/{topic}/partitions/{partition}": {query: "?topicId=00000000-0000-4000-8000-000000000001", status: 409},
+	"POST /v1/restore/topics/{topic}/finish":                 {body: "{}", status: 409},
 }
 
 // testMatrix sends every route of guard.Routes to every port of every broker, in two spellings.

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/restore/receiver"
 )
 
 // API serves the administration routes. Its fields must not change after Register.
@@ -20,6 +21,7 @@ type API struct {
 	Cluster  core.ClusterAdmin
 	Security core.SecurityAdmin
 	Links    report.Admin
+	Restore  *receiver.Service
 
 	Transactions core.Transactions
 
@@ -64,6 +66,7 @@ func (a *API) Register(r *httpd.Router) {
 	}
 	a.registerSecurity(r)
 	a.registerLinks(r)
+	a.registerRestore(r)
 	a.registerHealth(r)
 }
 

@@ -121,6 +121,10 @@ var Routes = map[string]Permission{
 	"POST /v1/links/{link}/promote":  cluster(core.OpAlter),
 	"POST /v1/links/{link}/failover": cluster(core.OpAlter),
 
+	"POST /v1/restore/metadata":                              cluster(core.OpAlter),
+	"POST /v1/restore/topics/{topic}/partitions/{partition}": cluster(core.OpAlter),
+	"POST /v1/restore/topics/{topic}/finish":                 cluster(core.OpAlter),
+
 	"GET /v1/whoami":          Authenticated,
 	"GET /v1/users":           cluster(core.OpAlter),
 	"PUT /v1/users/{user}":    cluster(core.OpAlter),

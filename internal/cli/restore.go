@@ -1,0 +1,182 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/restore"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/spf13/cobra"
+)
+
+type restoreFlags struct {
+	from        storeFlags
+	request     restore.Request
+	at          string
+	skip        []string
+	yes, dryRun bool
+	patience    time.Duration
+}
+
+func (a *app) restoreCommand() *cobra.Command {
+	var f restoreFlags
+	c := &cobra.Command{
+		Use: "restore", Short: "Restore a cluster or a topic from a backup",
+		Long: `Copy a cut from an object store into a running cluster of any size: topics with
+their offsets, groups, accounts and schemas. This command reads the store, so the
+cluster needs no access to it. It never overwrites a topic. After an
+interruption, repeat it to resume.
+
+With --topic, it restores only those topics with their groups' offsets and the
+schemas, from the newest cut that has them.`,
+		Example: `  broker restore --from s3://acme-backups/prod
+  broker restore --from s3://acme-backups/prod --at 2h --topic orders --as orders-old`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := a.parseRestore(&f); err != nil {
+				return usagef(c, "%w", err)
+			}
+			store, err := a.openStore(c, &f.from)
+			if err != nil {
+				return err
+			}
+			client, err := a.client(c)
+			if err != nil {
+				return err
+			}
+			return a.restore(c.Context(), &f, &restore.Run{Store: store, Client: client, Patience: f.patience, Warn: a.warn})
+		},
+	}
+	flags := c.Flags()
+	f.from.register(flags)
+	flags.StringVar(&f.at, "at", "", "restore the newest consistent cut up to this `TIME`, or this long ago")
+	flags.StringVar(&f.request.Cluster, "cluster", "", "`ID` of the cluster that took the backup, if the store has several")
+	flags.StringArrayVar(&f.request.Topics, "topic", nil, "restore only this `TOPIC`; repeatable")
+	flags.StringVar(&f.request.As, "as", "", "new `NAME` of the topic")
+	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schemas, or existing for topics whose names are taken")
+	flags.BoolVar(&f.request.KeepRecords, "keep-records", false, "restore topics with unlimited retention")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
+	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	waitFlag(c, &f.patience)
+	return c
+}
+
+func (a *app) parseRestore(f *restoreFlags) (err error) {
+	r := &f.request
+	if f.at != "" {
+		if r.At, err = a.timeFlag("at", f.at); err != nil {
+			return err
+		}
+	}
+	r.Topics = distinct(r.Topics)
+	if r.As != "" {
+		if len(r.Topics) != 1 {
+			return errors.New("--as needs exactly one --topic")
+		}
+		if err := topology.CheckTopicName(r.As, false); err != nil {
+			return fmt.Errorf("--as: %w", err)
+		}
+	}
+	parts := map[string]*bool{"accounts": &r.SkipAccounts, "groups": &r.SkipGroups, "schemas": &r.SkipSchemas, "existing": &r.SkipExisting}
+	for _, part := range f.skip {
+		if parts[part] == nil {
+			return fmt.Errorf("invalid --skip %q: must be accounts, groups, schemas or existing", part)
+		}
+		*parts[part] = true
+	}
+	return nil
+}
+
+func (a *app) restore(ctx context.Context, f *restoreFlags, run *restore.Run) error {
+	target, err := restoreTarget(ctx, run.Client)
+	if err != nil {
+		return explain(err, "topics")
+	}
+	if run.Plan, err = restore.NewPlan(ctx, run.Store, f.request, target); err != nil {
+		return explain(err, "restore")
+	}
+	if err := a.printRestorePlan(run.Plan, target); err != nil || f.dryRun {
+		return err
+	}
+	if err := a.confirm(ctx, f.yes, "Restore?"); err != nil {
+		return err
+	}
+	started := a.Now()
+	if err := a.showRestoreProgress(ctx, run); err != nil {
+		return fmt.Errorf("%w\nUnfinished topics reject writes. Repeat the command to resume, or delete them", explain(err, "restore"))
+	}
+	done := run.Progress()
+	_, err = fmt.Fprintf(a.Out, "Restored %d records (%s) in %s.\n", done.Records, formatBytes(done.Bytes), formatDuration(a.Now().Sub(started).Round(100*time.Millisecond)))
+	return err
+}
+
+func restoreTarget(ctx context.Context, client *apiclient.Client) (restore.Target, error) {
+	topics, _, err := client.Topics(ctx)
+	target := restore.Target{Cluster: client.ClusterID()}
+	for _, t := range topics {
+		target.Topics = append(target.Topics, t.Topic)
+	}
+	return target, err
+}
+
+func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {
+	var text strings.Builder
+	fmt.Fprintf(&text, "Cut:      %s (%s ago) of cluster %s\n", cut.FormatTime(p.Cut.Time), a.ago(p.Cut.Time), printableID(p.Cut.Cluster))
+	fmt.Fprintf(&text, "Target:   cluster %s at %s\n", target.Cluster, a.broker)
+	var groups []string
+	for _, g := range p.Groups {
+		groups = append(groups, g.Name)
+	}
+	slices.Sort(groups)
+	fmt.Fprintf(&text, "Groups:   %d\n", len(slices.Compact(groups)))
+	if accounts := p.Shared.Accounts; !accounts.IsZero() {
+		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; existing ones are kept\n",
+			len(accounts.Users), len(accounts.Tokens), len(accounts.ACLs), len(accounts.Quotas))
+	}
+	t := newTable("TOPIC", ">PARTITIONS", ">OFFSETS", "ACTION")
+	for _, topic := range p.Topics {
+		action := string(topic.Action)
+		if topic.Name != topic.Original {
+			action += " from " + topic.Original
+		}
+		t.row(printableID(topic.Name), decimal(topic.Partitions), decimal(topic.Offsets()), action)
+	}
+	if len(p.Topics) == 0 {
+		text.WriteString("The cut has no topics.\n")
+	} else {
+		_ = t.write(&text) // a Builder never fails
+	}
+	for _, note := range p.Notes {
+		fmt.Fprintln(&text, note)
+	}
+	_, err := fmt.Fprint(a.Out, text.String())
+	return err
+}
+
+// showRestoreProgress runs a restore, with a status line on a terminal and otherwise a line every 10 s.
+func (a *app) showRestoreProgress(ctx context.Context, run *restore.Run) error {
+	show, interval := func(line string) { a.note("%s", line) }, 10*time.Second
+	if a.Terminal(a.Err) {
+		show, interval = a.status, time.Second
+		defer a.status("")
+	}
+	done := make(chan error, 1)
+	go func() { done <- run.Do(ctx) }()
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-tick.C:
+			p := run.Progress()
+			show(fmt.Sprintf("Restoring: %d of %d offsets (%d%%), %s", p.Offsets, p.TotalOffsets, 100*p.Offsets/max(p.TotalOffsets, 1), formatBytes(p.Bytes)))
+		}
+	}
+}

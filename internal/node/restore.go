@@ -1,0 +1,17 @@
+package node
+
+import (
+	"github.com/skeinmq/skein/internal/core/access"
+	"github.com/skeinmq/skein/internal/restore/receiver"
+)
+
+func (n *node) restoreReceiver() *receiver.Service {
+	s := &receiver.Service{
+		Catalog: n.imports.metadata, Importer: n.imports.records, Leader: cluster{n}.Leader,
+		FeatureLevel: n.featureLevel, MaxBytes: n.cfg.MemoryBudget,
+	}
+	if n.guard != nil {
+		s.Guard = n.guard.Authorizer.(*access.Guard)
+	}
+	return s
+}

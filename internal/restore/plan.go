@@ -1,0 +1,293 @@
+// Package restore copies a cut from an object store into a running cluster (A14-A17). It runs in the
+// command, which alone reads the store, and reaches the cluster through the routes of package receiver.
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Request says what to restore.
+type Request struct {
+	At      time.Time // the newest consistent cut up to this time; zero for no limit
+	Cluster string    // whose cut; needed if the store has several
+	Topics  []string  // nil for everything
+	As      string    // the new name of the only topic
+
+	SkipAccounts, SkipGroups, SkipSchemas bool
+	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
+	KeepRecords                           bool // restore topics without retention limits
+}
+
+// Target is the state of the cluster that is restored into.
+type Target struct {
+	Cluster string
+	Topics  []topology.Topic
+}
+
+// Action is what a restore does with a topic.
+type Action string
+
+// The actions for a topic.
+const (
+	Create   Action = "create"
+	Resume   Action = "resume"
+	Restored Action = "already restored"
+	Skip     Action = "skip: exists"
+)
+
+// Topic is a topic of a cut, under its name in the target.
+type Topic struct {
+	manifest.Topic
+	Original string // its name in the cut
+	Action   Action
+	Logs     []cut.Log // by partition
+}
+
+// Offsets returns how many offsets the cut retains, which is at least its number of records.
+func (t *Topic) Offsets() (n int64) {
+	for _, l := range t.Logs {
+		n += int64(l.End - l.Start)
+	}
+	return n
+}
+
+func (t *Topic) pending() bool { return t.Action == Create || t.Action == Resume }
+
+// Plan is a restore that has not changed anything yet.
+type Plan struct {
+	Cut    cut.Info
+	Topics []Topic
+	// Groups have offsets only on the topics that are created or resumed.
+	Groups []manifest.Group
+	// Shared is the rest of the document, which belongs to no topic.
+	Shared manifest.Document
+	// Partial means that only some topics were requested, for a cluster that may be serving clients.
+	Partial bool
+	Notes   []string
+}
+
+// NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A14).
+func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (*Plan, error) {
+	existing := map[string]topology.Topic{}
+	for _, t := range target.Topics {
+		existing[t.Name] = t
+	}
+	cuts, err := cut.List(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	info, c, err := req.interrupted(ctx, store, cuts, existing)
+	if c == nil && err == nil {
+		info, c, err = req.selectCut(ctx, store, cuts, target.Cluster)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil}
+	p.Shared.Topics, p.Shared.Groups = nil, nil
+	if p.Partial || req.SkipAccounts {
+		p.Shared.Accounts = manifest.Accounts{}
+	}
+	if req.SkipSchemas {
+		p.Shared = manifest.Document{Accounts: p.Shared.Accounts}
+	}
+	if err := p.addTopics(req, c, existing); err != nil {
+		return nil, err
+	}
+	if !req.SkipGroups {
+		p.addGroups(c.Document.Groups)
+	}
+	if slices.ContainsFunc(cuts, func(i cut.Info) bool {
+		return !i.Consistent && i.Cluster == info.Cluster && i.Time.After(info.Time) && (req.At.IsZero() || !i.Time.After(req.At))
+	}) {
+		p.Notes = append(p.Notes, "Some newer cuts are inconsistent, and cannot be restored; see 'broker backups list'.")
+	}
+	return p, nil
+}
+
+// wanted returns the requested topics of a cut.
+func (r Request) wanted(c *cut.Cut) []manifest.Topic {
+	return slices.DeleteFunc(slices.Clone(c.Document.Topics), func(t manifest.Topic) bool {
+		return r.Topics != nil && !slices.Contains(r.Topics, t.Name)
+	})
+}
+
+// interrupted returns the cut from which a requested topic is partly restored, or nil. The newest cut
+// changes with every interval, and a repeated command must not mix two (A14).
+func (r Request) interrupted(ctx context.Context, store objectstore.Store, cuts []cut.Info, existing map[string]topology.Topic) (cut.Info, *cut.Cut, error) {
+	unfinished := map[string]bool{}
+	for _, t := range existing {
+		if t.Import.State == topology.ImportRestoring && r.At.IsZero() {
+			unfinished[t.Import.Source] = true
+		}
+	}
+	for _, info := range slices.Backward(cuts) {
+		if !unfinished[info.Key] || r.Cluster != "" && r.Cluster != info.Cluster {
+			continue
+		}
+		c, err := cut.Load(ctx, store, info.Key)
+		if err != nil {
+			return info, nil, err
+		}
+		if wanted := r.wanted(c); len(wanted) >= len(r.Topics) && slices.ContainsFunc(wanted, func(t manifest.Topic) bool {
+			have := existing[cmp.Or(r.As, t.Name)].Import
+			return have.Closed() && have.Source == info.Key && have.SourceID == t.ID
+		}) {
+			return info, c, nil
+		}
+	}
+	return cut.Info{}, nil, nil
+}
+
+// selectCut decides between the clusters of a store. A replacement cluster often backs up to the same
+// URL, so the newest cut of all may be that of the empty target. The target's own cuts are therefore
+// only used for single topics, or if there are no others.
+func (r Request) selectCut(ctx context.Context, store objectstore.Store, cuts []cut.Info, target string) (cut.Info, *cut.Cut, error) {
+	byCluster := map[string][]cut.Info{}
+	for _, i := range cuts {
+		byCluster[i.Cluster] = append(byCluster[i.Cluster], i)
+	}
+	if r.Cluster != "" {
+		if byCluster[r.Cluster] == nil {
+			return cut.Info{}, nil, fmt.Errorf("the store has no cuts of cluster %q%s", r.Cluster, describe(byCluster))
+		}
+		return r.newest(ctx, store, byCluster[r.Cluster])
+	}
+	if len(byCluster) <= 1 {
+		return r.newest(ctx, store, cuts)
+	}
+	if own := byCluster[target]; own != nil && r.Topics != nil {
+		if info, c, err := r.newest(ctx, store, own); !errors.Is(err, topology.ErrNotFound) {
+			return info, c, err
+		}
+	}
+	if others := slices.DeleteFunc(slices.Collect(maps.Keys(byCluster)), func(id string) bool { return id == target }); len(others) == 1 {
+		return r.newest(ctx, store, byCluster[others[0]])
+	}
+	return cut.Info{}, nil, fmt.Errorf("the store has cuts of several clusters; choose one with --cluster%s", describe(byCluster))
+}
+
+func describe(byCluster map[string][]cut.Info) string {
+	var text strings.Builder
+	for _, id := range slices.Sorted(maps.Keys(byCluster)) {
+		cuts := byCluster[id]
+		fmt.Fprintf(&text, "\n  %q from %s to %s", id, cut.FormatTime(cuts[0].Time), cut.FormatTime(cuts[len(cuts)-1].Time))
+	}
+	return text.String()
+}
+
+// newest returns the newest consistent cut up to r.At that has all requested topics. For a deleted
+// topic, that is the last one before the deletion.
+func (r Request) newest(ctx context.Context, store objectstore.Store, cuts []cut.Info) (cut.Info, *cut.Cut, error) {
+	first, err := cut.Select(cuts, r.At)
+	if err != nil {
+		return first, nil, err
+	}
+	for _, info := range slices.Backward(cuts) {
+		if !info.Consistent || info.Time.After(first.Time) {
+			continue
+		}
+		c, err := cut.Load(ctx, store, info.Key)
+		if info != first && errors.Is(err, objectstore.ErrNotFound) {
+			break // it has expired since the listing
+		}
+		if err != nil || len(r.wanted(c)) >= len(r.Topics) {
+			return info, c, err
+		}
+	}
+	return first, nil, fmt.Errorf("%w: no consistent cut up to %s has topic %s", topology.ErrNotFound, cut.FormatTime(first.Time), strings.Join(r.Topics, " and "))
+}
+
+func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.Topic) error {
+	var taken []string
+	for _, source := range req.wanted(c) {
+		id, err := uuid.Parse(source.ID)
+		if err != nil {
+			return fmt.Errorf("%w: topic %q has no id", cut.ErrDamaged, source.Name)
+		}
+		t := Topic{Topic: source, Original: source.Name}
+		t.Name = cmp.Or(req.As, t.Name)
+		if req.KeepRecords {
+			t.Config = withoutRetention(t.Config)
+		}
+		for partition := range topology.Partition(t.Partitions) {
+			t.Logs = append(t.Logs, c.Log(topology.LogID{Topic: id, Partition: partition}))
+		}
+		have, exists := existing[t.Name]
+		switch same := have.Import.Source == p.Cut.Key && have.Import.SourceID == t.ID; {
+		case !exists:
+			t.Action = Create
+		case same && have.Import.Closed():
+			t.Action = Resume
+		case same:
+			t.Action = Restored
+		case req.SkipExisting:
+			t.Action = Skip
+		case have.Import.State == topology.ImportRestoring:
+			return fmt.Errorf("topic %s is partly restored from %s. Repeat that restore without --at while its cut exists, or delete the topic", t.Name, have.Import.Source)
+		default:
+			taken = append(taken, t.Name)
+		}
+		if live := existing[t.Original]; live.ID == id && t.pending() {
+			p.Notes = append(p.Notes, fmt.Sprintf("This is a copy of the existing topic %s. For a deleted topic of that name, use --at with a time before %s.",
+				live.Name, cut.FormatTime(live.Created)))
+		}
+		p.Topics = append(p.Topics, t)
+	}
+	if len(taken) > 0 {
+		if len(taken) > 10 {
+			taken = append(taken[:10], fmt.Sprintf("and %d more", len(taken)-10))
+		}
+		return fmt.Errorf("a restore never overwrites a topic, and these exist: %s\nUse --topic NAME --as NEW or --skip existing, or delete them", strings.Join(taken, ", "))
+	}
+	return nil
+}
+
+func withoutRetention(c topology.TopicConfig) topology.TopicConfig {
+	c.RetentionMS, c.RetentionBytes = new(int64(-1)), new(int64(-1))
+	texts := maps.Clone(c.KafkaConfigs())
+	delete(texts, "retention.ms")
+	delete(texts, "retention.bytes")
+	if c.Kafka = nil; len(texts) > 0 {
+		c.Kafka = &texts
+	}
+	return c
+}
+
+func (p *Plan) addGroups(groups []manifest.Group) {
+	topics := map[string]*Topic{}
+	for i := range p.Topics {
+		if t := &p.Topics[i]; t.pending() {
+			topics[t.Original] = t
+		}
+	}
+	for _, source := range groups {
+		g := manifest.Group{Name: source.Name, Kafka: source.Kafka}
+		if !p.Partial {
+			g.Settings = source.Settings
+		}
+		for _, o := range source.Offsets {
+			if t := topics[o.Topic]; t != nil && o.Partition >= 0 && int(o.Partition) < t.Partitions {
+				// A Kafka client can commit any offset, also one that does not exist.
+				o.Topic, o.Offset = t.Name, min(o.Offset, finalEnd(t.Logs[o.Partition]))
+				g.Offsets = append(g.Offsets, o)
+			}
+		}
+		if g.Offsets != nil || g.Settings != nil {
+			p.Groups = append(p.Groups, g)
+		}
+	}
+}

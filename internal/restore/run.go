@@ -1,0 +1,285 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/archive"
+	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/manifest"
+	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/restore/receiver"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/wait"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// parallelism bounds the requests in flight. Each holds one archived object in memory.
+	parallelism = 8
+	// requestBytes bounds the batches of a request, unless a single batch is larger.
+	requestBytes = 1 << 20
+	// requestItems bounds the topics of a request, or its pairs of a group and a topic. The broker
+	// applies them one after another, within the request's timeout.
+	requestItems = 20
+)
+
+// finalEnd returns where a restored log ends. The source may have assigned offsets after the cut, and
+// clients that remember those must not find other records there (A17).
+func finalEnd(l cut.Log) topology.Offset { return l.End + importing.Margin }
+
+// Run executes a Plan. Set its exported fields, and call Do once.
+type Run struct {
+	Plan   *Plan
+	Store  objectstore.Store
+	Client *apiclient.Client
+	// Patience is how long a step is retried while it makes no progress.
+	Patience time.Duration
+	// Warn receives what the operator should know, from several goroutines.
+	Warn func(text string)
+
+	topics                  []*restoring // those that are not open yet
+	offsets, records, bytes atomic.Int64
+}
+
+type restoring struct {
+	*Topic
+	id uuid.UUID // in the target
+}
+
+// Progress counts what has reached the cluster.
+type Progress struct {
+	Offsets, TotalOffsets int64 // including those of earlier runs
+	Records, Bytes        int64 // sent by this run
+}
+
+// Progress may be called while Do runs.
+func (r *Run) Progress() Progress {
+	p := Progress{Offsets: r.offsets.Load(), Records: r.records.Load(), Bytes: r.bytes.Load()}
+	for i := range r.Plan.Topics {
+		if t := &r.Plan.Topics[i]; t.pending() {
+			p.TotalOffsets += t.Offsets()
+		}
+	}
+	return p
+}
+
+// Do restores in this order (A16). After an error, a new plan for the same request resumes it.
+//
+//  1. Accounts and schemas, so that no record is readable before its ACLs and its schema exist.
+//  2. The topics, closed to writers.
+//  3. The records of all partitions.
+//  4. The groups, whose offsets may not exceed the ends of their partitions.
+//  5. Each topic is opened.
+func (r *Run) Do(ctx context.Context) error {
+	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.openTopics} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errDiverged means that a partition is not where the last request left it, because of another run
+// or a loss of acknowledged writes.
+var errDiverged = errors.New("the partition ends at an unexpected offset")
+
+// storeError is a failed request to the store.
+type storeError struct{ error }
+
+func (e storeError) Unwrap() error { return e.error }
+
+func transient(err error) bool {
+	if _, ok := errors.AsType[storeError](err); ok {
+		return !slices.ContainsFunc([]error{objectstore.ErrNotFound, cut.ErrDamaged, archive.ErrDamaged, archive.ErrMissing},
+			func(final error) bool { return errors.Is(err, final) })
+	}
+	return errors.Is(err, errDiverged) || apiclient.OutcomeOf(err) != apiclient.Rejected
+}
+
+// retry repeats attempt after transient errors, until none has made progress for r.Patience.
+func (r *Run) retry(ctx context.Context, attempt func() (progressed bool, _ error)) error {
+	deadline := time.Now().Add(r.Patience)
+	for delay := 10 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+		progressed, err := attempt()
+		if progressed {
+			deadline, delay = time.Now().Add(r.Patience), 10*time.Millisecond
+		}
+		if err == nil || !transient(err) || !time.Now().Before(deadline) {
+			return err
+		}
+		if _, lost := errors.AsType[*apiclient.ConnError](err); lost {
+			r.Client.Rotate()
+		}
+		if !wait.Sleep(ctx, delay) {
+			return ctx.Err()
+		}
+	}
+}
+
+// each calls fn for all items, some at a time, and stops at the first error.
+func each[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
+	g, running := errgroup.WithContext(ctx)
+	g.SetLimit(parallelism)
+	for _, item := range items {
+		if running.Err() == nil {
+			g.Go(func() error { return fn(running, item) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+func (r *Run) apply(ctx context.Context, doc manifest.Document) (applied receiver.Applied, _ error) {
+	err := r.retry(ctx, func() (_ bool, err error) {
+		_, err = r.Client.Call(ctx, http.MethodPost, "/v1/restore/metadata", receiver.Metadata{Source: r.Plan.Cut.Key, Document: doc}, &applied)
+		return false, err
+	})
+	return applied, err
+}
+
+func (r *Run) applyShared(ctx context.Context) error {
+	applied, err := r.apply(ctx, r.Plan.Shared)
+	if applied.AccountsIgnored {
+		r.Warn("authentication is off in this cluster, so users, tokens, ACLs and quotas are not restored")
+	}
+	if rejected, ok := errors.AsType[*apiclient.Error](err); ok && !transient(err) {
+		if part, _, _ := strings.Cut(rejected.Detail, ":"); part == "accounts" || part == "schemas" {
+			return fmt.Errorf("%w\nTo restore without them, use --skip %s", err, part)
+		}
+	}
+	return err
+}
+
+func (r *Run) createTopics(ctx context.Context) error {
+	for i := range r.Plan.Topics {
+		if t := &r.Plan.Topics[i]; t.pending() {
+			r.topics = append(r.topics, &restoring{Topic: t})
+		}
+	}
+	return each(ctx, slices.Collect(slices.Chunk(r.topics, requestItems)), func(ctx context.Context, topics []*restoring) error {
+		var doc manifest.Document
+		for _, t := range topics {
+			doc.Topics = append(doc.Topics, t.Topic.Topic)
+		}
+		applied, err := r.apply(ctx, doc)
+		for i, created := range applied.Topics[:min(len(topics), len(applied.Topics))] {
+			topics[i].id = created.ID
+		}
+		return err
+	})
+}
+
+func (r *Run) copyRecords(ctx context.Context) error {
+	var partitions []*partition
+	for _, t := range r.topics {
+		for _, l := range t.Logs {
+			partitions = append(partitions, &partition{run: r, log: l, span: receiver.Span{Topic: t.Name, TopicID: t.id, Partition: l.Partition, Start: l.Start}})
+		}
+	}
+	return each(ctx, partitions, func(ctx context.Context, p *partition) error {
+		err := r.retry(ctx, func() (bool, error) {
+			before := p.reached
+			err := p.copy(ctx)
+			return p.reached > before, err
+		})
+		if err != nil {
+			return fmt.Errorf("%s/%d: %w", p.span.Topic, p.span.Partition, err)
+		}
+		return nil
+	})
+}
+
+// groupDocuments splits the groups into requests. Each names the topics of its offsets.
+func (r *Run) groupDocuments() (docs []manifest.Document) {
+	topics := map[string]manifest.Topic{}
+	for _, t := range r.topics {
+		topics[t.Name] = t.Topic.Topic
+	}
+	add := func(g manifest.Group) *manifest.Document {
+		if len(docs) == 0 || len(docs[len(docs)-1].Groups) == requestItems {
+			docs = append(docs, manifest.Document{})
+		}
+		doc := &docs[len(docs)-1]
+		doc.Groups = append(doc.Groups, g)
+		return doc
+	}
+	for _, g := range r.Plan.Groups {
+		if g.Settings != nil {
+			add(manifest.Group{Name: g.Name, Settings: g.Settings})
+		}
+		byTopic := map[string][]manifest.Offset{}
+		for _, o := range g.Offsets {
+			byTopic[o.Topic] = append(byTopic[o.Topic], o)
+		}
+		for name, offsets := range byTopic {
+			doc := add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Offsets: offsets})
+			if !slices.ContainsFunc(doc.Topics, func(t manifest.Topic) bool { return t.Name == name }) {
+				doc.Topics = append(doc.Topics, topics[name])
+			}
+		}
+	}
+	return docs
+}
+
+// applyGroups fails a full restore if a group has members: once its topics are open, the group could
+// no longer get its offsets. In a partial one, members are expected to be consuming other topics.
+func (r *Run) applyGroups(ctx context.Context) error {
+	var mu sync.Mutex
+	var active []string
+	err := each(ctx, r.groupDocuments(), func(ctx context.Context, doc manifest.Document) error {
+		applied, err := r.apply(ctx, doc)
+		mu.Lock()
+		defer mu.Unlock()
+		active = append(active, applied.ActiveGroups...)
+		return err
+	})
+	if err != nil || active == nil {
+		return err
+	}
+	slices.Sort(active)
+	problem := "these groups have members, so their offsets are not restored: " + strings.Join(slices.Compact(active), ", ")
+	if !r.Plan.Partial {
+		return errors.New(problem + "\nStop their consumers, or use --skip groups")
+	}
+	r.Warn(problem + "; see 'broker groups seek'")
+	return nil
+}
+
+func topicPath(name string) string { return "/v1/restore/topics/" + url.PathEscape(name) }
+
+func (r *Run) openTopics(ctx context.Context) error {
+	return each(ctx, r.topics, func(ctx context.Context, t *restoring) error {
+		done := receiver.Completion{TopicID: t.id}
+		for _, l := range t.Logs {
+			done.Ends = append(done.Ends, finalEnd(l))
+		}
+		r.warnOfRetention(ctx, t.Name)
+		return r.retry(ctx, func() (bool, error) {
+			_, err := r.Client.Call(ctx, http.MethodPost, topicPath(t.Name)+"/finish", done, nil)
+			return false, err
+		})
+	})
+}
+
+// warnOfRetention reports records that will expire as soon as their topic opens. They keep their append
+// times, and the target's default retention may be shorter than the source's.
+func (r *Run) warnOfRetention(ctx context.Context, topic string) {
+	info, err := r.Client.ValidateTopicUpdate(ctx, topic, 0, map[string]any{})
+	if err == nil && info.RecordsToDelete != nil && *info.RecordsToDelete > 0 {
+		r.Warn(fmt.Sprintf("topic %s has records beyond its retention limits, which the cluster now deletes; to keep them, restore it with --keep-records", topic))
+	}
+}
