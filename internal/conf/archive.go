@@ -3,6 +3,7 @@ package conf
 import (
 	"errors"
 	"strings"
+	"time"
 )
 
 // Archive locates the object store. It converts to objectstore.Config, and contains secrets.
@@ -27,6 +28,11 @@ var archiveSettings = section("Object storage", everyone,
 		func(s *Settings) *string { return &s.Archive.SecretKey })),
 	onOff("archive-workload-identity", "false", "Use AWS workload identity instead of keys: IRSA, EKS Pod Identity, an ECS task role "+
 		"or the instance metadata service.", func(s *Settings) *bool { return &s.Archive.WorkloadIdentity }),
+	automatic("0 for no backups", duration("backup-interval", "30s", 100*time.Millisecond, 6*time.Hour,
+		"Time between two cuts of the continuous backup to `archive-url`. Losing the cluster loses the records since the last cut.",
+		func(s *Settings) *time.Duration { return &s.BackupInterval })),
+	duration("backup-retention", "24h", time.Second, 365*day, "How far back a restore can go. At least four times `backup-interval`.",
+		func(s *Settings) *time.Duration { return &s.BackupRetention }),
 )
 
 // secret keeps the value of row out of the log. The row must accept any text, because the error for
@@ -41,6 +47,9 @@ func (s *Settings) checkArchive(map[string]value, system) error {
 	a := s.Archive
 	if strings.ContainsAny(a.Endpoint, "@?") || !strings.HasPrefix(a.URL, "file:///") && strings.ContainsAny(a.URL, "@?") {
 		return errors.New("archive-url and archive-endpoint must not contain credentials or a query; set archive-access-key and archive-secret-key")
+	}
+	if s.BackupRetention < 4*s.BackupInterval {
+		return errors.New("backup-retention must be at least four times backup-interval")
 	}
 	if a.URL == "" && (s.LocalRetentionAge > 0 || s.LocalRetentionBytes > 0) {
 		return errors.New("local-retention-age and local-retention-bytes need archive-url")

@@ -124,6 +124,8 @@ type Settings struct {
 	LogLevel        string // debug, info, warn or error
 	LogFormat       string // json or console
 	Archive         Archive
+	BackupInterval  time.Duration // 0: no cuts
+	BackupRetention time.Duration
 	LinksFile       string
 	Pprof           bool          // profiles on MetricsPort
 	ShutdownDelay   time.Duration // serving goes on for this long after the signal to stop

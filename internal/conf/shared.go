@@ -27,7 +27,8 @@ func (s Settings) Shared() map[string]string {
 		"idempotency-window": s.IdempotencyWindow, "consumer-idle-timeout": s.ConsumerIdleTimeout,
 		"transaction-max-timeout": s.TransactionMaxTimeout,
 		"archive-url":             strconv.Quote(s.Archive.URL),
-		"lease":                   s.Lease,
+		"backup-interval":         s.BackupInterval, "backup-retention": s.BackupRetention,
+		"lease": s.Lease,
 	} {
 		shared[name] = fmt.Sprint(value)
 	}

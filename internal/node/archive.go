@@ -53,9 +53,6 @@ func (n *node) tombstoneHorizon(log topology.LogID, want topology.Offset) topolo
 	return n.archiver.Horizon(log, want)
 }
 
-// oldestCut returns what the retained backups need of the archive (A7).
-func (n *node) oldestCut(context.Context) (archive.Cut, error) { return archive.Cut{None: true}, nil }
-
 // archiveCluster implements archive.Cluster.
 type archiveCluster struct{ n *node }
 
@@ -74,7 +71,10 @@ func (c archiveCluster) Sweeps() bool {
 }
 
 func (c archiveCluster) OldestCut(ctx context.Context) (archive.Cut, error) {
-	return c.n.oldestCut(ctx)
+	if c.n.backups == nil {
+		return archive.Cut{None: true}, nil
+	}
+	return c.n.backups.Oldest(ctx)
 }
 
 // archivedLogs implements archive.Logs.

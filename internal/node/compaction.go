@@ -16,7 +16,7 @@ import (
 
 func (n *node) makeCleaner() error {
 	n.cleaner = compaction.New(compaction.Config{
-		Store: n.store, Cluster: compactedLogs{cluster{n}}, Transactions: n.txnLogs, Horizon: n.tombstoneHorizon, Now: time.Now,
+		Store: n.store, Cluster: compactedLogs{cluster{n}}, Transactions: compactionLimits{n.txnLogs, n}, Horizon: n.tombstoneHorizon, Now: time.Now,
 		Pinned: func(h recordbatch.Header) time.Duration {
 			// A retry with an idempotency key is recognized by the stored records, not only the header.
 			if h.Idempotent() || dedup.IsKeyID(h.ProducerID) {

@@ -18,6 +18,9 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 	}
+	if n.objects != nil {
+		cfg.Backups = backupView{cluster{n}}
+	}
 	if n.lag != nil {
 		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: lagView{n}}
 	}

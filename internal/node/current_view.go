@@ -105,13 +105,21 @@ func (c cluster) handleConfirm(ctx context.Context, _ topology.Ordinal, body []b
 	if err := json.Unmarshal(body, &ids); err != nil {
 		return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
 	}
+	if err := c.confirmLed(ctx, ids); err != nil {
+		return nil, err
+	}
+	return []byte("null"), nil
+}
+
+// confirmLed returns nil if this broker can serve the generations, and a quorum of each confirms it.
+func (c cluster) confirmLed(ctx context.Context, ids []topology.GenerationID) error {
 	received := time.Now()
 	if slices.ContainsFunc(ids, func(id topology.GenerationID) bool {
 		v, err := c.Serve(id.Start)
 		return err != nil || v != id.Version || !c.n.replica.HasInternalLogs(id.Start) || c.Confirm(ctx, id.Start, received) != nil ||
 			!c.leadsGeneration(id) // or a later generation may have confirmed
 	}) {
-		return nil, fmt.Errorf("%w: broker %d cannot serve all of its ranges", topology.ErrUnavailable, c.n.members.Self())
+		return fmt.Errorf("%w: broker %d cannot serve all of its ranges", topology.ErrUnavailable, c.n.members.Self())
 	}
-	return []byte("null"), nil
+	return nil
 }

@@ -31,7 +31,7 @@ func (n *node) makeKafkaGroups() error {
 func (n *node) statelogConfig(component string) statelog.Config {
 	cfg := statelog.Config{
 		Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.consumers.ReadLog,
-		FeatureLevel: n.featureLevel, Logger: n.component(component),
+		FeatureLevel: n.featureLevel, Gate: &n.commitGate, Logger: n.component(component),
 	}
 	if n.members.isSingleNode() {
 		cfg.Cluster = soleLeader{cluster{n}}

@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/backup"
 	"github.com/skeinmq/skein/internal/compaction"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
@@ -32,6 +33,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/scrub"
+	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/transactions"
 	"github.com/skeinmq/skein/internal/transport/console"
@@ -91,6 +93,8 @@ type node struct {
 	outbox         *outbox.Service
 	imports        imports
 	links          *links.Service
+	backups        *backup.Service // nil if no cuts are taken
+	commitGate     statelog.Gate
 	decommissioner *decommissioner
 
 	runArchiver func(context.Context) error
@@ -129,7 +133,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.openListeners, n.openKafka, n.openGossip,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -162,6 +166,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
+		n.essential(n.runBackups),
 		n.runListeners,
 	)
 }

@@ -32,7 +32,7 @@ func TestMetricsPage(t *testing.T) {
 	if err := os.WriteFile(links, fmt.Appendf(nil, "links: [{name: a, servers: '%s:9092', topics: a}]", host), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_LAG_REFRESH": "50ms"}})
+	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_LAG_REFRESH": "50ms", "SKEIN_ARCHIVE_URL": "file://" + t.TempDir()}})
 	b.CreateTopic(t, "t", 3, "")
 	b.MustProduce(t, "t", "k", "v")
 	b.Must(t, 200, "POST", harness.AdminPort, "/v1/topic/t/messages", "v", "Idempotency-Key", "1")

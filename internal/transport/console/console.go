@@ -41,6 +41,7 @@ type Config struct {
 	FeatureLevel func() topology.FeatureLevel
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
+	Backups       Backups // nil without an object store
 	// Lag holds the monitored clusters by name. A broker has at most its own.
 	Lag map[string]LagSource
 	// Health reports the lag monitor's connection to a cluster in Lag. It is nil in a broker.
@@ -75,6 +76,7 @@ func (c *Config) pages() []page {
 		{"/ui/cluster/generations", "generations", "Generations", showGenerations, nil},
 		{"/ui/cluster/plan", "plan", "Plan a change", showPlan, nil},
 		{"/ui/cluster/links", "links", "Links", showLinks, nil},
+		{"/ui/cluster/backups", "backups", "Backups", showBackups, nil},
 		{"/ui/topics", "topics", "Topics", showTopics, nil},
 		{"/ui/topics/new", "new-topic", "New topic", showNewTopic, createTopic},
 		{"/ui/topic", "records", "Records", showRecords, nil},

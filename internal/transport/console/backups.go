@@ -1,0 +1,89 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// Backups reports the state of the cluster's object store.
+type Backups interface {
+	Cuts() Cuts
+	// Archive describes the partitions that a broker leads.
+	Archive(ctx context.Context, broker topology.Ordinal) (Archive, error)
+}
+
+// Cuts is the state of the continuous backup.
+type Cuts struct {
+	Interval, Retention time.Duration // Interval is 0 if no cuts are taken
+	Newest, Consistent  time.Time     // zero if unknown
+	Error               string        // of the latest attempt
+}
+
+// Archive is the state of the archive for some partitions.
+type Archive struct {
+	ArchivedBytes, PendingBytes int64
+	Lag                         time.Duration // of the most overdue upload
+	Diverged                    int           // partitions
+}
+
+// A cut or an upload is late after lateIntervals, or lateAfter if that is longer.
+const (
+	lateIntervals = 3
+	lateAfter     = time.Minute
+)
+
+type backupsView struct {
+	Cuts
+	HasStore bool
+	Health   badge
+	Age      float64 // of Consistent, in seconds
+	Brokers  []archiveRow
+	Total    archiveRow
+	Partial  bool // some broker is missing from Total
+}
+
+type archiveRow struct {
+	Archive
+	Ordinal     topology.Ordinal
+	StoredBytes int64
+	Known       bool
+}
+
+func (r archiveRow) IsLate() bool { return r.Lag > lateAfter }
+
+func showBackups(r *request) (any, error) {
+	info, err := r.Broker.Metadata.DescribeCluster(r.ctx, r.Caller) // also checks the permission
+	if err != nil {
+		return nil, err
+	}
+	if r.Backups == nil {
+		return &backupsView{}, nil
+	}
+	v := &backupsView{HasStore: true, Cuts: r.Backups.Cuts()}
+	v.Age = time.Since(v.Consistent).Seconds()
+	switch {
+	case v.Interval == 0:
+		v.Health = badge{"Off", "warn"}
+	case v.Consistent.IsZero():
+		v.Health = badge{"No cut known", "bad"}
+	case time.Since(v.Consistent) > max(lateIntervals*v.Interval, lateAfter):
+		v.Health = badge{"Overdue", "bad"}
+	default:
+		v.Health = badge{"Current", "ok"}
+	}
+	for _, b := range info.Brokers {
+		row := archiveRow{Ordinal: b.Ordinal}
+		if b.Usage != nil { // it has just responded
+			row.Archive, err = r.Backups.Archive(r.ctx, b.Ordinal)
+			row.StoredBytes, row.Known = b.Usage.StoredBytes, err == nil
+		}
+		v.Brokers, v.Partial = append(v.Brokers, row), v.Partial || !row.Known
+		v.Total.StoredBytes += row.StoredBytes
+		v.Total.ArchivedBytes += row.ArchivedBytes
+		v.Total.PendingBytes += row.PendingBytes
+		v.Total.Lag = max(v.Total.Lag, row.Lag)
+	}
+	return v, nil
+}

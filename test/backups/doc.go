@@ -1,0 +1,2 @@
+// Package backups tests the cuts that an in-process broker takes.
+package backups
