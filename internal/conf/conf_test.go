@@ -61,7 +61,7 @@ func TestDefaults(t *testing.T) {
 		PeerTLS: TLS{PeerName: "peer.skein.internal"},
 		Auth:    Auth{Mode: AuthOff, MaxStaleness: 30 * time.Second},
 
-		LogLevel: "info", LogFormat: "json", ShutdownTimeout: 25 * time.Second,
+		LogLevel: "info", LogFormat: "json", BackupInterval: 30 * time.Second, BackupRetention: 24 * time.Hour, ShutdownTimeout: 25 * time.Second,
 	}
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("defaults are\n%+v, want\n%+v", s, want)
