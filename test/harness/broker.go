@@ -124,6 +124,7 @@ func Start(t testing.TB, o Options) *Broker {
 		t.Fatalf("start the broker: %v", err)
 	}
 	t.Cleanup(func() {
+		b.checkArchive(t)
 		b.Kill()
 		b.client.CloseIdleConnections()
 		for _, sign := range []string{"DATA RACE", "panic", "fatal error"} {

@@ -19,8 +19,9 @@ func Main(m *testing.M) {
 	code := 1
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-	} else {
-		code = m.Run()
+	} else if code = m.Run(); code == 0 && checkColdReads() != nil {
+		fmt.Fprintln(os.Stderr, checkColdReads())
+		code = 1
 	}
 	os.RemoveAll(buildDir)
 	os.Exit(code)

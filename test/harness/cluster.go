@@ -65,7 +65,7 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 		o.Size = 3
 	}
 	most := max(o.Size, o.Most)
-	c := &Cluster{t: t, env: o.Env, security: o.Security, prepare: o.Prepare, brokers: make([]atomic.Pointer[Broker], most)}
+	c := &Cluster{t: t, env: withTiering(t, o.Env), security: o.Security, prepare: o.Prepare, brokers: make([]atomic.Pointer[Broker], most)}
 	if o.Network {
 		c.Net = newNetwork(t, most)
 		c.Hosts = c.Net.hosts

@@ -218,9 +218,12 @@ func (b *Broker) Poll(consumer, query string) (records []PolledRecord, id string
 // Metric sums the samples of a metric over its labels; missing is 0.
 func (b *Broker) Metric(t testing.TB, name string) float64 {
 	t.Helper()
-	r := b.Must(t, http.StatusOK, "GET", MetricsPort, "/metrics", "")
-	var sum float64
-	for line := range strings.Lines(r.Body) {
+	return sumMetric(t, b.Must(t, http.StatusOK, "GET", MetricsPort, "/metrics", "").Body, name)
+}
+
+func sumMetric(t testing.TB, metrics, name string) (sum float64) {
+	t.Helper()
+	for line := range strings.Lines(metrics) {
 		sample, value, ok := strings.Cut(strings.TrimSpace(line), " ")
 		if i := strings.IndexByte(sample, '{'); i >= 0 {
 			sample, value, ok = line[:i], line[strings.LastIndexByte(line, ' ')+1:], true

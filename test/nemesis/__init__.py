@@ -6,6 +6,8 @@ the settings and the sequence of faults, but not the timing.
 
     faults    the faults and how a round combines them
     cluster   broker processes, their disks and the links between them
+    store     with --tiered, the object store and its faults
+    tiering   with --tiered, the checks on the archive and the backups
     workload  the topics, and the state that all clients share
     writers, readers, groups, admin, transfers
               the clients

@@ -29,6 +29,12 @@ def parse_arguments() -> scenario.Options:
     parser.add_argument("seconds", type=float, help="how long to start new rounds of faults")
     parser.add_argument("--calm", action="store_true", help="inject no faults")
     parser.add_argument(
+        "--tiered",
+        action="store_true",
+        help="keep one second on the disks, and the rest in a faulty S3 store; needs SeaweedFS's "
+        "weed in the PATH or in SKEIN_WEED",
+    )
+    parser.add_argument(
         "--sabotage", action="store_true", help="wipe three disks at once, which must be noticed"
     )
     return scenario.Options(**vars(parser.parse_args()))

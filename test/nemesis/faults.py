@@ -10,12 +10,16 @@ from collections.abc import Callable
 from .clock import say
 from .cluster import DATA_PORT, DISK_MIB, HOSTS, PEER_PORTS, Cluster
 from .history import History
+from .store import Fault, Store
 
 
 class Nemesis:
     """Each fault returns a description for the log, and adds its own end to `undo`."""
 
-    def __init__(self, cluster: Cluster, history: History, seed: int, sabotage: bool) -> None:
+    def __init__(
+        self, cluster: Cluster, store: Store | None, history: History, seed: int, sabotage: bool
+    ) -> None:
+        self.store = store
         self.cluster = cluster
         self.history = history
         self.rng = random.Random(seed)
@@ -33,6 +37,8 @@ class Nemesis:
             at = self.rng.randrange(len(faults) + 1)
             loss = self.wipe if self.sabotage else self.rng.choice([self.wipe, self.damage])
             faults.insert(at, loss)
+        if self.store:
+            faults.insert(self.rng.randrange(len(faults) + 1), self.disturb_store)
 
         for fault in faults:
             say(f"fault {fault.__name__} {fault()}")
@@ -89,6 +95,16 @@ class Nemesis:
                 file.write(bytes(1 << 20))
         self.undo.append(lambda: filler.unlink(missing_ok=True))
         return i
+
+    def disturb_store(self) -> object:
+        """Runs through all faults of the store, of which the last stays until it is undone."""
+        assert self.store
+        faults = self.rng.sample(list(Fault), len(Fault))
+        for fault in faults:
+            self.store.fault = fault
+            time.sleep(self.rng.choice([1.5, 3]))
+        self.undo.append(self.store.heal)
+        return [fault.value for fault in faults]
 
     def scale(self) -> object:
         self.cluster.resize(self.rng.choice([n for n in (3, 4, 5) if n != self.cluster.size]))

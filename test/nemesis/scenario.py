@@ -15,6 +15,8 @@ from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
 from .faults import Nemesis
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
+from .store import BROKER_SETTINGS, Store
+from .tiering import Tiering
 from .workload import Workload
 
 
@@ -24,6 +26,7 @@ class Options:
     seed: int
     seconds: float
     calm: bool
+    tiered: bool
     sabotage: bool
 
 
@@ -35,21 +38,32 @@ def run(options: Options, root: Path) -> History:
     }
     zones = options.seed % 2 == 0
     say(f"seed {options.seed}, {settings}, zones {zones}")
+    store = Store(root, history) if options.tiered else None
+    if store:
+        settings |= BROKER_SETTINGS
+    last_round = now() + options.seconds
     cluster = Cluster(options.binary, root, settings, zones, history)
     w = Workload(cluster, history, recovery_seconds=15 if options.sabotage else 150)
-    nemesis = Nemesis(cluster, history, options.seed, options.sabotage)
+    nemesis = Nemesis(cluster, store, history, options.seed, options.sabotage)
+    tiering = Tiering(w)
     try:
         cluster.resize(3)
         w.create_topics()
         writing = _start_clients(w)
+        for host in HOSTS if store else []:
+            _repeat(history, partial(tiering.watch, host), lambda: w.running)
         time.sleep(options.seconds if options.calm else 8)
-        while now() < options.seconds and "no recovery" not in history.violations:
+        while not options.calm:  # at least one round, however slow the start was
             nemesis.run_round()
             _await_recovery(w)
+            if now() >= last_round or "no recovery" in history.violations:
+                break
         w.writing = False
         for thread in writing:
             thread.join(w.recovery_seconds + 10)
         _final_checks(w)
+        if store:
+            tiering.check()
     finally:
         w.running = False
         for i in list(cluster.processes):
