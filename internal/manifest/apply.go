@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -22,6 +23,8 @@ type Target interface {
 	ImportGroup(ctx context.Context, g Group) error
 	// ImportAccounts adds the accounts that are missing, atomically.
 	ImportAccounts(ctx context.Context, a Accounts) error
+	// ImportSchemas adds the schemas that are missing, with their ids. It fails if one is taken.
+	ImportSchemas(ctx context.Context, set core.SchemaSet) error
 }
 
 // ErrActiveGroup means that a group has members in the target, which now own its offsets.
@@ -39,7 +42,7 @@ type Result struct {
 
 // Problem is the failure of one item.
 type Problem struct {
-	Kind string // "topic", "group" or "accounts"
+	Kind string // "topic", "group", "accounts" or "schemas"
 	Name string
 	Err  error
 }
@@ -96,6 +99,11 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 			for _, topic := range short {
 				r.Short[topic] = g.Name
 			}
+		}
+	}
+	if !doc.Schemas.IsZero() {
+		if err := to.ImportSchemas(ctx, doc.Schemas); err != nil {
+			r.Problems = append(r.Problems, Problem{Kind: "schemas", Err: err})
 		}
 	}
 	if !doc.Accounts.IsZero() {

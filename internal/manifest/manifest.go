@@ -2,7 +2,8 @@
 // cluster. Links and backups both produce such documents.
 //
 // Apply only adds. It never deletes a topic, changes one that another source or a client created,
-// lowers a committed offset, or replaces an account. It can therefore be repeated at any time.
+// lowers a committed offset, or replaces an account or a schema. It can therefore be repeated at
+// any time.
 package manifest
 
 import (
@@ -14,9 +15,10 @@ import (
 
 // Document is the metadata to import. Its JSON encoding is stored in backups.
 type Document struct {
-	Topics   []Topic  `json:"topics,omitempty"`
-	Groups   []Group  `json:"groups,omitempty"`
-	Accounts Accounts `json:"accounts,omitzero"`
+	Topics   []Topic        `json:"topics,omitempty"`
+	Groups   []Group        `json:"groups,omitempty"`
+	Accounts Accounts       `json:"accounts,omitzero"`
+	Schemas  core.SchemaSet `json:"schemas,omitzero"`
 }
 
 // Topic is a topic to create, or to update while its import lasts.

@@ -7,11 +7,11 @@ import (
 
 // restrictAccess puts n.core behind the ACLs and quotas, and makes the transports authenticate.
 func (n *node) restrictAccess() {
-	acls := access.New(access.Config{
+	n.acls = access.New(access.Config{
 		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"), FeatureLevel: n.featureLevel,
 		// With its reserve, the pool leaves a quarter of the limit to clients that have not logged in.
 		Connections: newPool(n.registry, "connections", max(1, n.files.connections(n.cfg.MaxConnections)*3/5)),
 	})
-	n.core = acls.Wrap(n.core, n.consumers.Coordinator)
-	n.guard = &guard.Guard{Authenticator: n.accounts, Authorizer: acls, Policy: n.accounts.Policy}
+	n.core = n.acls.Wrap(n.core, n.consumers.Coordinator)
+	n.guard = &guard.Guard{Authenticator: n.accounts, Authorizer: n.acls, Policy: n.accounts.Policy}
 }

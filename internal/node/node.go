@@ -20,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -31,6 +32,7 @@ import (
 	"github.com/skeinmq/skein/internal/outbox"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/registry"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/scrub"
 	"github.com/skeinmq/skein/internal/statelog"
@@ -73,7 +75,8 @@ type node struct {
 	accounts   *auth.Accounts
 	core       core.Broker
 	listeners  listeners
-	guard      *guard.Guard // nil if authentication is off
+	guard      *guard.Guard  // nil if authentication is off
+	acls       *access.Guard // likewise
 	tls        tlsEndpoints
 	loaded     chan struct{} // closed once the catalogue is loaded
 	rollout    *rolloutGate
@@ -91,6 +94,7 @@ type node struct {
 	transactions   *transactions.Coordinator
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
+	schemas        *registry.Service
 	imports        imports
 	links          *links.Service
 	backups        *backup.Service // nil if no cuts are taken
@@ -133,7 +137,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -163,7 +167,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
 		n.essential(n.runBackups),

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/registry"
+)
+
+func (n *node) makeSchemas() (err error) {
+	cfg := registry.Config{Config: n.statelogConfig("schemas"), Access: unrestricted{}, Registerer: n.registry}
+	if n.acls != nil {
+		cfg.Access = n.acls
+	}
+	n.schemas = registry.New(cfg)
+	n.core.Schemas = n.schemas.Schemas()
+	n.handleCalls(n.schemas.Calls())
+	return nil
+}
+
+func (t *importTarget) ImportSchemas(ctx context.Context, set core.SchemaSet) error {
+	return t.n.schemas.Restore(ctx, set)
+}
+
+// unrestricted implements registry.Access while authentication is off.
+type unrestricted struct{}
+
+func (unrestricted) Authorize(core.Caller, core.Operation, core.ResourceType, string) error {
+	return nil
+}
+func (unrestricted) Changed(core.Caller, string, string, any, error) {}
+
+func (unrestricted) Filter(core.Caller, core.Operation, core.ResourceType) (func(string) bool, error) {
+	return func(string) bool { return true }, nil
+}
