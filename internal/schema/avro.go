@@ -46,24 +46,22 @@ func (s *Schema) parseAvro(text string, references []Reference) error {
 		return err
 	}
 	var cache avro.SchemaCache
-	named := avroNames{}
+	c := avroCompiler{named: map[string]*avroType{}, steps: 1<<20 + 16*s.totalBytes}
 	seen := map[[32]byte]bool{}
 	for _, r := range references {
 		if seen[r.Schema.identity] {
 			continue // one schema under the names of several of its types
 		}
 		seen[r.Schema.identity] = true
-		if _, err := cache.Parse(r.Schema.text, avro.WithLaxNames(checkAvroName)); err != nil {
+		_, tree, _ := parseDocument(r.Schema.text) // it was parsed before
+		if _, _, _, err := c.parse(&cache, r.Schema.text, tree); err != nil {
 			return fmt.Errorf("reference %q: %w", r.Name, err)
 		}
-		_, tree, _ := parseDocument(r.Schema.text) // it was parsed before
-		named.compile(tree, "")
 	}
-	parsed, err := cache.Parse(compact, avro.WithLaxNames(checkAvroName))
+	parsed, root, normalized, err := c.parse(&cache, compact, tree)
 	if err != nil {
 		return err
 	}
-	root, normalized := named.compile(tree, "")
 	s.avro = &avroSchema{parsed: parsed, root: root}
 	s.text, s.normalized = compact, marshalTree(normalized)
 	s.setIdentity(s.normalized)
@@ -76,18 +74,76 @@ func checkAvroName(name string) error {
 	return avro.JavaNaming(strings.ReplaceAll(name, "-", "_"))
 }
 
-// avroNames holds the named types by their full names.
-type avroNames map[string]*avroType
+// avroCompiler builds the types of a schema and its references. It tolerates most mistakes, which
+// the library then reports.
+type avroCompiler struct {
+	named  map[string]*avroType // by full name
+	fields []avroField          // with defaults that are not checked yet
+	steps  int                  // remaining for those checks
+	err    error
+}
 
-// compile returns the type and the normal form of a schema that the library has validated.
-func (named avroNames) compile(tree any, namespace string) (*avroType, any) {
+// parse adds one document, and returns the library's schema, the type and the normal form.
+func (c *avroCompiler) parse(cache *avro.SchemaCache, text string, tree any) (*avro.Schema, *avroType, any, error) {
+	root, normalized := c.compile(tree, "")
+	for _, f := range c.fields {
+		if c.err == nil && !c.expand(f.typ, f.defaultValue, 0) {
+			c.err = fmt.Errorf("the default of field %q is too large or too deep once nested defaults are filled in", f.name)
+		}
+	}
+	if c.fields = nil; c.err != nil {
+		return nil, nil, nil, c.err
+	}
+	parsed, err := cache.Parse(text, avro.WithLaxNames(checkAvroName))
+	return parsed, root, normalized, err
+}
+
+// expand reports whether filling in a default stays within the budget. The library does that without
+// a limit, and a record that defaults two fields to {} doubles the size at each level.
+func (c *avroCompiler) expand(t *avroType, v jsonValue, depth int) bool {
+	if c.steps -= len(v) + len(t.fields) + len(t.branches); c.steps < 0 || depth > MaxDepth {
+		return false
+	}
+	ok := true
+	visit := func(t *avroType, v jsonValue) { ok = ok && (v == nil || c.expand(t, v, depth+1)) }
+	switch {
+	case t.kind == "union":
+		for _, branch := range t.branches {
+			visit(branch, v)
+		}
+	case t.kind == "array" && v.isArray():
+		for _, element := range v.elements() {
+			visit(t.element, element)
+		}
+	case t.kind == "map" && v.isObject():
+		for _, member := range v.members() {
+			visit(t.element, member)
+		}
+	case t.kind == "record" && v.isObject():
+		given := map[string]jsonValue{}
+		for name, member := range v.members() {
+			given[string(name)] = member
+		}
+		for _, f := range t.fields {
+			if member, ok := given[f.name]; ok {
+				visit(f.typ, member)
+			} else {
+				visit(f.typ, f.defaultValue)
+			}
+		}
+	}
+	return ok
+}
+
+// compile returns the type and the normal form of a schema.
+func (c *avroCompiler) compile(tree any, namespace string) (*avroType, any) {
 	switch tree := tree.(type) {
 	case string:
 		if slices.Contains(avroPrimitives, tree) {
 			return &avroType{kind: tree, name: tree}, tree
 		}
 		for _, name := range []string{qualify(tree, namespace), tree} {
-			if t := named[name]; t != nil {
+			if t := c.named[name]; t != nil {
 				return t, t.name
 			}
 		}
@@ -96,29 +152,37 @@ func (named avroNames) compile(tree any, namespace string) (*avroType, any) {
 		normal := make([]any, len(tree))
 		for i, branch := range tree {
 			var b *avroType
-			b, normal[i] = named.compile(branch, namespace)
+			b, normal[i] = c.compile(branch, namespace)
 			t.branches, t.index[b.name] = append(t.branches, b), i
 		}
 		return t, normal
 	case map[string]any:
-		return named.compileObject(tree, namespace)
+		return c.compileObject(tree, namespace)
 	}
-	panic(fmt.Sprintf("unresolved Avro type %v", tree))
+	if c.err == nil {
+		c.err = fmt.Errorf("%s is not a primitive type, a type defined earlier, or a type of a reference", marshalTree(tree))
+	}
+	return &avroType{}, nil
 }
 
-func (named avroNames) compileObject(object map[string]any, namespace string) (*avroType, any) {
+func (c *avroCompiler) compileObject(object map[string]any, namespace string) (*avroType, any) {
 	normal := maps.Clone(object)
 	kind, _ := object["type"].(string)
+	for _, required := range []string{"type", map[string]string{"array": "items", "map": "values"}[kind]} {
+		if required != "" && object[required] == nil && c.err == nil {
+			c.err = fmt.Errorf("%s has no %q", abbreviate(marshalTree(object), 100), required)
+		}
+	}
 	t := &avroType{kind: kind, name: kind}
 	switch kind {
 	case "array":
-		t.element, normal["items"] = named.compile(object["items"], namespace)
+		t.element, normal["items"] = c.compile(object["items"], namespace)
 	case "map":
-		t.element, normal["values"] = named.compile(object["values"], namespace)
+		t.element, normal["values"] = c.compile(object["values"], namespace)
 	case "record", "error", "enum", "fixed":
-		named.define(t, normal, namespace)
+		c.define(t, normal, namespace)
 	default:
-		t, normal["type"] = named.compile(object["type"], namespace)
+		t, normal["type"] = c.compile(object["type"], namespace)
 		if len(normal) == 1 {
 			return t, normal["type"]
 		}
@@ -137,7 +201,7 @@ func (named avroNames) compileObject(object map[string]any, namespace string) (*
 }
 
 // define completes a named type, and normalizes its attributes in place.
-func (named avroNames) define(t *avroType, object map[string]any, enclosing string) {
+func (c *avroCompiler) define(t *avroType, object map[string]any, enclosing string) {
 	namespace, ok := object["namespace"].(string)
 	if !ok {
 		namespace = enclosing
@@ -150,7 +214,7 @@ func (named avroNames) define(t *avroType, object map[string]any, enclosing stri
 	if namespace == enclosing {
 		delete(object, "namespace")
 	}
-	named[t.name] = t
+	c.named[t.name] = t
 
 	t.index = map[string]int{}
 	switch t.kind {
@@ -159,17 +223,24 @@ func (named avroNames) define(t *avroType, object map[string]any, enclosing stri
 	case "enum":
 		symbols, _ := object["symbols"].([]any)
 		for i, symbol := range symbols {
-			t.symbols, t.index[symbol.(string)] = append(t.symbols, symbol.(string)), i
+			symbol, _ := symbol.(string)
+			t.symbols, t.index[symbol] = append(t.symbols, symbol), i
 		}
 	default:
 		t.kind = "record"
 		fields, _ := object["fields"].([]any)
 		for i, attributes := range fields {
-			attributes := attributes.(map[string]any)
-			f := avroField{name: attributes["name"].(string)}
-			f.typ, attributes["type"] = named.compile(attributes["type"], namespace)
+			attributes, _ := attributes.(map[string]any)
+			name, _ := attributes["name"].(string)
+			if name == "" || attributes["type"] == nil {
+				c.err = fmt.Errorf(`field %d of record %q must be an object with a "name" and a "type"`, i+1, t.name)
+				return
+			}
+			f := avroField{name: name}
+			f.typ, attributes["type"] = c.compile(attributes["type"], namespace)
 			if value, ok := attributes["default"]; ok {
 				f.defaultValue = jsonValue(marshalTree(value))
+				c.fields = append(c.fields, f)
 			}
 			t.fields, t.index[f.name] = append(t.fields, f), i
 		}

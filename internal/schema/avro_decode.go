@@ -78,8 +78,8 @@ func (d *avroDecoder) value(t *avroType, depth int) {
 	if len(d.out) > d.end {
 		d.fail(ErrTooLarge)
 	}
-	if depth == MaxDepth && (t.kind == "record" || t.element != nil) {
-		d.fail(errTooDeep)
+	if depth == MaxRecordDepth && (t.kind == "record" || t.element != nil) {
+		d.fail(tooDeep(MaxRecordDepth))
 	}
 	if d.err != nil {
 		return

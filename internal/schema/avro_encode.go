@@ -23,7 +23,7 @@ type avroEncoder struct {
 }
 
 func (s *Schema) encodeAvro(dst []byte, document jsonValue, end int) ([]byte, error) {
-	e := avroEncoder{out: dst, end: end, steps: 4*MaxDepth*len(document) + 16*s.totalBytes}
+	e := avroEncoder{out: dst, end: end, steps: 4*MaxRecordDepth*len(document) + 16*s.totalBytes}
 	switch mismatch := e.value(s.avro.root, document, 0); {
 	case e.limitErr != nil:
 		return nil, e.limitErr
@@ -66,8 +66,8 @@ func (e *avroEncoder) value(t *avroType, v jsonValue, depth int) *FieldError {
 		e.limitErr = errTooComplex
 	case len(e.out) > e.end:
 		e.limitErr = ErrTooLarge
-	case depth > MaxDepth:
-		e.limitErr = errTooDeep
+	case depth > MaxRecordDepth:
+		e.limitErr = tooDeep(MaxRecordDepth)
 	}
 	switch {
 	case e.limitErr != nil:

@@ -13,6 +13,10 @@ const (
 	// headerBytes is the size of Confluent's framing: a zero byte and a big-endian schema id.
 	headerBytes = 5
 
+	// MaxRecordDepth limits the nesting of a record. Many JSON parsers stop at 64 levels, and a
+	// response adds four.
+	MaxRecordDepth = 60
+
 	// MaxValues limits the fields and elements of a Protobuf or JSON Schema record that is converted.
 	// Those libraries build the record in memory.
 	MaxValues = 100_000
@@ -68,7 +72,7 @@ func (s *Schema) Encoder(id int32, message string) (*Encoder, error) {
 // document that does not match the schema yields a *FieldError. On error, dst is returned unchanged.
 func (e *Encoder) Encode(dst, document []byte, limit int) ([]byte, error) {
 	return appendBounded(dst, limit, func(end int) ([]byte, error) {
-		v, values, err := compactJSON(document)
+		v, values, err := compactJSON(document, MaxRecordDepth)
 		if err != nil {
 			return nil, err
 		}
@@ -93,9 +97,19 @@ func (s *Schema) Decode(dst, framed []byte, limit int) ([]byte, error) {
 		case Protobuf:
 			return s.proto.decode(dst, payload, end)
 		}
-		v, _, err := compactJSON(payload)
+		v, _, err := compactJSON(payload, MaxRecordDepth)
 		return append(dst, v...), err
 	})
+}
+
+// Workspace estimates the memory, besides its result, that converting size bytes takes in either
+// direction.
+func (s *Schema) Workspace(size int) int {
+	const maxEscapedBytes, valueBytes = 6, 256
+	if s.format == Avro {
+		return maxEscapedBytes * size
+	}
+	return maxEscapedBytes*size + valueBytes*min(size/2, MaxValues)
 }
 
 // appendBounded runs a conversion, which may stop early once its output is longer than end.

@@ -93,7 +93,8 @@ func hasUnsupportedPattern(s *jsonschema.Schema) bool {
 type prover struct {
 	steps   int // remaining
 	hops    int
-	assumed map[string]bool
+	assumed map[string]bool // pairs that are proven, or being proven
+	order   []string        // the keys of assumed
 }
 
 func (p *prover) exhausted() bool { return p.steps < 0 }
@@ -117,9 +118,16 @@ func (p *prover) acceptsInside(r *jsonschema.Schema, w conjunction) *FieldError 
 	if p.steps -= 1 + len(w); p.assumed[key] {
 		return nil
 	}
-	p.assumed[key] = true
-	defer delete(p.assumed, key)
-	return p.accepts(r, w)
+	before := len(p.order)
+	p.assumed[key], p.order = true, append(p.order, key)
+	err := p.accepts(r, w)
+	if err != nil { // later proofs may rest on this assumption
+		for _, key := range p.order[before:] {
+			delete(p.assumed, key)
+		}
+		p.order = p.order[:before]
+	}
+	return err
 }
 
 // acceptsType is accepts for the values of one type.

@@ -15,7 +15,7 @@ import (
 )
 
 // maxSchemaHops limits the subschemas that are applied inside one another.
-const maxSchemaHops = 8 * MaxDepth
+const maxSchemaHops = 8 * MaxRecordDepth
 
 var errTooComplex = errors.New("the value needs too much work to check against this schema")
 

@@ -57,7 +57,7 @@ func memberStep(name string) string {
 type jsonValue []byte
 
 // compactJSON validates a document, and returns it with the number of its values.
-func compactJSON(text []byte) (_ jsonValue, values int, _ error) {
+func compactJSON(text []byte, maxDepth int) (_ jsonValue, values int, _ error) {
 	if !utf8.Valid(text) {
 		return nil, 0, errors.New("invalid JSON: the text is not UTF-8")
 	}
@@ -78,8 +78,8 @@ func compactJSON(text []byte) (_ jsonValue, values int, _ error) {
 			i += v[i:].firstLen() - 1
 		case '{', '[':
 			values++
-			if depth++; depth > MaxDepth {
-				return nil, 0, errTooDeep
+			if depth++; depth > maxDepth {
+				return nil, 0, tooDeep(maxDepth)
 			}
 		case '}', ']':
 			depth--
@@ -90,7 +90,7 @@ func compactJSON(text []byte) (_ jsonValue, values int, _ error) {
 	return v, values, nil
 }
 
-var errTooDeep = fmt.Errorf("nested more than %d levels deep", MaxDepth)
+func tooDeep(limit int) error { return fmt.Errorf("nested more than %d levels deep", limit) }
 
 // firstLen returns the length of the value at the start of v.
 func (v jsonValue) firstLen() int {
@@ -226,7 +226,7 @@ func moderateNumber(number []byte) bool {
 
 // parseDocument returns the compact text and the tree of a schema that is written in JSON.
 func parseDocument(text string) (compact string, tree any, err error) {
-	v, _, err := compactJSON([]byte(text))
+	v, _, err := compactJSON([]byte(text), MaxDepth)
 	if err != nil {
 		return "", nil, err
 	}

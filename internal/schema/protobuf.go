@@ -48,7 +48,7 @@ func (s *Schema) parseProtobuf(text string, references []Reference) error {
 		}
 	}
 	if protoNesting(text) > MaxDepth {
-		return errTooDeep
+		return tooDeep(MaxDepth)
 	}
 	sources[protoFileName] = text
 	files, err := sources.compile(protoFileName)

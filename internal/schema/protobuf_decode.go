@@ -79,8 +79,8 @@ func (d *protoDecoder) unmarshal(descriptor protoreflect.MessageDescriptor, data
 // count charges the values of an encoded message before they are allocated: two bytes of input can
 // become a message of hundreds.
 func (d *protoDecoder) count(descriptor protoreflect.MessageDescriptor, data []byte, depth int) {
-	if depth >= MaxDepth {
-		d.fail(errTooDeep)
+	if depth >= MaxRecordDepth {
+		d.fail(tooDeep(MaxRecordDepth))
 	}
 	for len(data) > 0 && d.err == nil {
 		number, wireType, n := protowire.ConsumeField(data)
@@ -138,8 +138,8 @@ func packedCount(kind protoreflect.Kind, data []byte) (count int) {
 
 // open starts an object or an array, and reports whether decoding continues.
 func (d *protoDecoder) open(bracket byte, depth int) bool {
-	if depth >= MaxDepth {
-		d.fail(errTooDeep)
+	if depth >= MaxRecordDepth {
+		d.fail(tooDeep(MaxRecordDepth))
 	}
 	d.out = append(d.out, bracket)
 	return d.err == nil

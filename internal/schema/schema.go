@@ -22,8 +22,8 @@ const (
 	MaxTotalBytes = 4 << 20
 	// MaxReferences limits the direct and indirect references of a schema.
 	MaxReferences = 100
-	// MaxDepth limits the nesting of a schema's text, and of a record.
-	MaxDepth = 64
+	// MaxDepth limits the nesting of a schema's text.
+	MaxDepth = 128
 
 	maxReasons = 20 // of one compatibility check
 )
