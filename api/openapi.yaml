@@ -125,6 +125,10 @@ paths:
             `lines` stores one record per non-blank line of any text, `array` one per element of a JSON array, and
             `none` the exact bytes of the body as one record. Not allowed with the vnd media types.
           schema: { type: string, enum: [lines, array, none] }
+        - $ref: "#/components/parameters/Schema"
+        - $ref: "#/components/parameters/KeySchema"
+        - $ref: "#/components/parameters/ProtoMessage"
+        - $ref: "#/components/parameters/KeyProtoMessage"
         - name: topicId
           in: query
           description: >-
@@ -274,7 +278,8 @@ paths:
       description: |
         Either all records are written and the poll is acknowledged, or nothing happens. Needs feature level 4.
         Records follow the rules of a produce request, and those without a key go to one partition of their topic.
-        Any query parameter other than consumerId and ack gets 400.
+        A schema parameter applies to every topic, or with the prefix `TOPIC:` to one; it may then be repeated.
+        An unknown query parameter gets 400.
 
         After 200 or 202 the transaction is committed. After any 4xx status, 503 or 507, this request had no
         effect. After 500 or 504 the outcome is unknown: repeat the request at any broker, which is safe if it
@@ -288,6 +293,10 @@ paths:
           in: query
           description: The Skein-Poll-Id of the response to acknowledge. Requires `consumerId`.
           schema: { type: string, minLength: 1, maxLength: 255 }
+        - $ref: "#/components/parameters/Schema"
+        - $ref: "#/components/parameters/KeySchema"
+        - $ref: "#/components/parameters/ProtoMessage"
+        - $ref: "#/components/parameters/KeyProtoMessage"
         - name: Idempotency-Key
           in: header
           description: >-
@@ -449,6 +458,7 @@ paths:
         - $ref: "#/components/parameters/MaxRecords"
         - $ref: "#/components/parameters/Ack"
         - $ref: "#/components/parameters/Ahead"
+        - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Chunks"
         - $ref: "#/components/parameters/Local"
         - name: Skein-Verify
@@ -666,6 +676,7 @@ paths:
       description: Reads from the start of the partition unless one of `offset`, `time` and `last` is set.
       parameters:
         - $ref: "#/components/parameters/Topic"
+        - $ref: "#/components/parameters/Decode"
         - name: partition
           in: path
           required: true
@@ -749,6 +760,7 @@ paths:
       security: [{}, { basic: [] }, { bearer: [] }, { cookie: [] }]
       parameters:
         - $ref: "#/components/parameters/Topic"
+        - $ref: "#/components/parameters/Decode"
         - name: from
           in: query
           description: Where to start. With `group`, applies only to a new group.
@@ -2385,6 +2397,38 @@ components:
         Approximate limit on record bytes in the response, up to max-poll-bytes (2 MiB). The first record is
         returned even if it is larger.
       schema: { type: integer, minimum: 1 }
+    Schema:
+      name: schema
+      in: query
+      description: >-
+        Validate each value, which must be JSON, against a schema of the subject `TOPIC-value`, and store it in
+        Confluent's framing: `latest` or a schema id. A null value stays null. A mismatch gets 400 with
+        `Skein-Reason: schema-violation`, and nothing is written. Not allowed with record batches.
+      schema: { type: string }
+    KeySchema:
+      name: keySchema
+      in: query
+      description: >-
+        Like `schema`, for keys and the subject `TOPIC-key`. The key of a record may then be any JSON. Records are
+        partitioned by the encoded key.
+      schema: { type: string }
+    ProtoMessage:
+      name: protoMessage
+      in: query
+      description: The Protobuf message of the values. Defaults to the first in the schema. Requires `schema`.
+      schema: { type: string }
+    KeyProtoMessage:
+      name: keyProtoMessage
+      in: query
+      description: Like `protoMessage`, for keys. Requires `keySchema`.
+      schema: { type: string }
+    Decode:
+      name: decode
+      in: query
+      description: >-
+        Return keys and values in Confluent's framing as JSON. One that cannot be decoded is returned in base64,
+        with the reason. Requires a JSON response, which is then also a poll's default. Needs feature level 4.
+      schema: { type: boolean, default: false }
     MaxRecords:
       name: maxRecords
       in: query
@@ -2617,6 +2661,10 @@ components:
         status: { type: integer, minimum: 400, maximum: 599 }
         detail: { type: string, description: Human-readable cause and allowed values. }
         hint: { type: string, description: The cause and the remedy of an error whose detail is a fixed string. }
+        record: { type: integer, minimum: 1, description: "The record that violates its schema, counted from 1." }
+        part: { type: string, enum: [key, value], description: The part of that record. }
+        schemaId: { type: integer, minimum: 1, description: The schema that it violates. }
+        path: { type: string, description: "The field at fault, such as $.items[2].price." }
     Link:
       type: object
       required: [name, sync, topics]
@@ -2755,7 +2803,8 @@ components:
       type: object
       required: [value]
       properties:
-        key: { $ref: "#/components/schemas/BytesInput" }
+        key:
+          anyOf: [{ $ref: "#/components/schemas/BytesInput" }, { type: [object, array], description: Only with keySchema. }]
         value: true
         text: { type: boolean, description: Store a string value without its quotes. }
         headers:
@@ -2787,12 +2836,16 @@ components:
       properties:
         offset: { $ref: "#/components/schemas/Offset" }
         timestamp: { type: integer, format: int64, description: Milliseconds since the epoch. }
-        key: { $ref: "#/components/schemas/Bytes" }
+        key: { description: "Null, a string or {\"$base64\": \"...\"}; with keySchemaId, any JSON." }
         headers:
           type: array
           items: { $ref: "#/components/schemas/HeaderPair" }
         value: true
         text: { const: true, description: "The value is plain text, not JSON." }
+        schemaId: { type: integer, minimum: 1, description: The value is JSON that was decoded with this schema. }
+        keySchemaId: { type: integer, minimum: 1, description: The key is JSON that was decoded with this schema. }
+        decodeError: { type: string, description: "Why the value, which names a schema, was left in base64." }
+        keyDecodeError: { type: string, description: "Why the key, which names a schema, was left in base64." }
       additionalProperties: false
     PlainChunk:
       description: "Values of consecutive records. A non-JSON value is a string or {\"$base64\": \"...\"}."

@@ -480,7 +480,7 @@ func (c *collector) isExhausted() bool { return c.work.Exhausted() && !c.isEmpty
 // memory. Unless many is set, the byte limit splits only the first batch of a response.
 func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost int) {
 	first := c.isEmpty()
-	for n < len(records) && n < c.records {
+	for n < len(records) && n < c.records && c.work.ApplySchemas(records, n) {
 		b := c.body.Cost(&records[n])
 		if cost+b > c.bytes && (n > 0 || !first) {
 			if first || many {

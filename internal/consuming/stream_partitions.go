@@ -176,7 +176,7 @@ func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, l *s
 	defer func() { mem.Release() }()
 	go func() {
 		var err error
-		r := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch}, Topic: f.st.topic, Partitions: part.Partitions}
+		r := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch}, Topic: f.st.topic, Partitions: part.Partitions, Encoding: f.st.encoding}
 		mem, err = s.peers.withBudget(asked, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
 			events, err = s.cfg.Cluster.Forwarder.FetchEvents(ctx, o, r, reserve)
 			return len(events), err

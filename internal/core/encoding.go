@@ -12,6 +12,8 @@ type Encoding struct {
 	MediaType string
 	// New starts a response in an empty buffer.
 	New func(*Buffer) Encoder
+	// NewDecoder, if set, returns the decoder for a response. It excludes a BatchEncoder.
+	NewDecoder func() RecordDecoder
 	// SendFile allows the response of a BatchEncoder to have Payload.Files.
 	SendFile bool
 	// ClientVerifies allows those files to be unverified, and a BatchRun to span several batches.
@@ -77,6 +79,7 @@ type Buffer struct {
 	Scratch []byte // for the encoder's own use
 	Items   []int  // index in Bytes of each item written so far
 	Files   FileRanges
+	Decoded []DecodedRecord // for the run that is being appended; empty without Encoding.NewDecoder
 }
 
 // Len returns the size of the response so far.

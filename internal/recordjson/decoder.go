@@ -34,6 +34,10 @@ type Decoder struct {
 	// a record is not consumer output, and its author probably expects it to be routed there.
 	IgnoredDestination bool
 
+	// Schemas means that the records are converted by a schema. A key may then be any JSON, and is
+	// emitted as JSON. The fields that decoding adds to consumed records are ignored.
+	Schemas bool
+
 	routed   bool        // inside DecodeRouted
 	to       destination // of the current record or envelope, if routed
 	json     scanner
@@ -104,7 +108,7 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 		switch string(name) {
 		case "key":
 			field = hasKey
-			if r.Key, err = d.scalar(); len(r.Key) == 0 {
+			if r.Key, err = d.key(); len(r.Key) == 0 {
 				r.Key = nil
 			}
 		case "value":
@@ -127,6 +131,10 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 			field, err = hasOffset, s.skip()
 		case "generation", "deliveries", "token", "rangeIndex", "version", "startOffset", "start", "highWatermark", "next", "damaged":
 			err = s.skip()
+		case "schemaId", "keySchemaId", "decodeError", "keyDecodeError":
+			if err = s.skip(); !d.Schemas {
+				return fmt.Errorf("field %q marks a decoded record; produce it with a schema, or remove the field", name)
+			}
 		case "records", "values":
 			if inEnvelope {
 				return fmt.Errorf("%q cannot be nested", name)

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/upkeep"},
-	{"internal/registry/remote", "internal/registry/schemacache", "internal/lag/kafka", "internal/apiclient", "internal/committed"},
+	{"internal/registry/remote", "internal/registry/schemacache", "internal/schema/serde", "internal/lag/kafka", "internal/apiclient", "internal/committed"},
 	{"internal/archive", "internal/cli/bench", "internal/demo", "internal/importing", "internal/links/source", "internal/kafkagroups/consumergroup"},
 	{"internal/backup/cut", "internal/restore/receiver", "internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/kafkagroups/classic", "internal/transactions/txnmachine", "internal/outbox/redo", "internal/txnlog/txnstate", "internal/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/restore", "internal/txnlog", "internal/transport/ingest", "internal/transport/guard"},

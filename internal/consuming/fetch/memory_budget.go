@@ -72,6 +72,10 @@ type Reservation struct {
 	held      int64
 	lacked    int64 // total size of the largest step that did not fit; 0 if all did
 	large     bool
+
+	// A decoder lasts for all attempts at a response. See Scratch.ApplySchemas.
+	decoder      core.RecordDecoder
+	lacksSchemas bool
 }
 
 type memoryWaiter struct {
@@ -164,12 +168,17 @@ func (m *Budget) Run(ctx context.Context, build func(*Reservation) (done bool)) 
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, ErrNoMemory)
 	defer cancel()
-	for requeued := false; ; requeued = true {
-		if err := m.wait(ctx, res, requeued); err != nil {
+	for requeued := false; ; {
+		if res.lacksSchemas {
+			res.lacksSchemas, res.lacked = false, 0
+			res.decoder.Load(ctx)
+		} else if err := m.wait(ctx, res, requeued); err != nil {
 			if err == ErrNoMemory && m.rejections != nil {
 				m.rejections.Inc()
 			}
 			return err
+		} else {
+			requeued = true
 		}
 		if build(res) {
 			return nil

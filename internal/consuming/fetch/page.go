@@ -201,8 +201,11 @@ func (p *page) take(c *data.Batch, work *Scratch, bytes, records *int) bool {
 		if r.Offset < p.next {
 			continue
 		}
+		if p.count > 0 && *records <= 0 || !work.ApplySchemas(list[i:], 0) {
+			return false
+		}
 		cost := p.Cost(r)
-		if p.count > 0 && (*records <= 0 || cost > *bytes) || !work.ReserveRecords(list[i:i+1]) {
+		if p.count > 0 && cost > *bytes || !work.ReserveRecords(list[i:i+1]) {
 			return false
 		}
 		p.appendOne(p.topic, p.partition, c.Header.Version, list[i:i+1])

@@ -29,6 +29,7 @@ type Response struct {
 	single core.RecordRun // reused by appendOne
 	Run    core.BatchRun  // reusable argument of AppendBatch
 
+	newDecoder               func() core.RecordDecoder
 	sendFile, clientVerifies bool
 	pins                     data.Pins
 }
@@ -38,6 +39,7 @@ func NewResponse(e core.Encoding) *Response {
 	b := responses.Get().(*Response)
 	b.Bytes, b.Scratch, b.Items = b.Bytes[:0], b.Scratch[:0], b.Items[:0]
 	b.Encoder, b.sendFile, b.clientVerifies = e.New(&b.Buffer), e.SendFile, e.ClientVerifies
+	b.newDecoder = e.NewDecoder
 	return b
 }
 
@@ -74,6 +76,7 @@ func (b *Response) Payload() (p core.Payload) {
 func (b *Response) Release() {
 	b.mem.Release()
 	b.pins.Release()
+	b.newDecoder, b.Decoded = nil, nil
 	b.mem, b.Encoder, b.Files, b.single, b.Run = nil, nil, nil, core.RecordRun{}, core.BatchRun{}
 	if cap(b.Bytes) <= maxPooledResponse && cap(b.Scratch) <= maxPooledRead && cap(b.Items) <= maxPooledRead/8 {
 		responses.Put(b)
@@ -105,11 +108,13 @@ type Scratch struct {
 	read    []byte
 	decoder recordbatch.Decoder
 	native  []byte // the last batch that was converted for a native client
+	json    []byte // the decoded keys and values of the current run; nil before the first
 
 	out          *Response // the response being built
 	readBytes    int       // charged for read
 	decodedBytes int       // charged for decoder
 	copiedBytes  int       // charged for batches that Dense builds
+	jsonBytes    int       // charged for json, and for the work of decoding
 	expanded     int       // bytes decoded, or read and filtered out, so far
 	CatchUp      bool      // the response is expected to be large
 	NoWait       bool      // a read fails with ErrPending instead of waiting for the archive
@@ -142,14 +147,15 @@ func (w *Scratch) Reserve(size, encoded int) bool {
 	body := w.out.Len() + encoded
 	body += body / 4 // append over-allocates
 	large := w.CatchUp || w.out.Len()+size > SmallResponse
-	return w.out.mem.lacked == 0 && w.out.mem.Grow(w.readBytes+w.decodedBytes+w.copiedBytes+body, large)
+	return w.out.mem.lacked == 0 && w.out.mem.Grow(w.readBytes+w.decodedBytes+w.copiedBytes+w.jsonBytes+body, large)
 }
 
 // Upper bounds for a record in any response encoding.
 const (
-	maxExpansion      = 6   // JSON writes a control character as \u00XX
-	MaxRecordEnvelope = 512 // field names, numbers and the topic name
-	maxHeaderEnvelope = 40  // brackets and two base64 wrappers
+	maxExpansion       = 6   // JSON writes a control character as \u00XX
+	MaxRecordEnvelope  = 512 // field names, numbers and the topic name
+	maxHeaderEnvelope  = 40  // brackets and two base64 wrappers
+	maxDecodedEnvelope = 100 // schema ids, and the names of the error fields
 )
 
 // ReserveRecords reports whether records may be appended to the response.
@@ -158,6 +164,9 @@ func (w *Scratch) ReserveRecords(records []recordbatch.Record) bool {
 	for i := range records {
 		size += records[i].Bytes()
 		envelopes += MaxRecordEnvelope + maxHeaderEnvelope*len(records[i].Headers)
+	}
+	for _, d := range w.out.Decoded {
+		envelopes += maxDecodedEnvelope + maxExpansion*(len(d.Key.Error)+len(d.Value.Error))
 	}
 	return w.Reserve(size, maxExpansion*size+envelopes)
 }

@@ -19,7 +19,7 @@ func (f fetchJSONEncoder) Append(r *core.RecordRun) int {
 		if len(f.Bytes) > 0 {
 			f.Bytes = append(f.Bytes, ',')
 		}
-		f.Bytes = appendRecord(f.Bytes, &r.Records[i])
+		f.Bytes = appendRecord(f.Bytes, &r.Records[i], f.DecodedAt(i))
 	}
 	return len(r.Records)
 }

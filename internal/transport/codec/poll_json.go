@@ -41,7 +41,11 @@ func (f *jsonEncoder) Append(r *core.RecordRun) int {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b, _ = recordjson.AppendValue(b, r.Records[i].Value, false)
+		if f.DecodedAt(i).Value.Error != "" {
+			b = recordjson.AppendBase64(b, r.Records[i].Value)
+		} else {
+			b, _ = recordjson.AppendValue(b, r.Records[i].Value, false)
+		}
 	}
 	f.Bytes = append(b, "]}"...)
 	return len(r.Records)
@@ -97,7 +101,7 @@ func (f *recordsEncoder) Append(r *core.RecordRun) int {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendRecord(b, &r.Records[i])
+		b = appendRecord(b, &r.Records[i], f.DecodedAt(i))
 	}
 	f.Bytes = append(b, "]}"...)
 	return len(r.Records)
@@ -114,13 +118,18 @@ func (f *recordsEncoder) Finish() (string, [][]byte) {
 //
 // The key and header values are strings, null, or {"$base64":"…"} if they are not UTF-8.
 // recordjson.AppendValue encodes the value; "text":true marks one that is text rather than JSON.
-func appendRecord(b []byte, r *recordbatch.Record) []byte {
+// A decoded key or value is JSON, and is followed by its schema id.
+func appendRecord(b []byte, r *recordbatch.Record, d core.DecodedRecord) []byte {
 	b = append(b, `{"offset":`...)
 	b = strconv.AppendInt(b, int64(r.Offset), 10)
 	b = append(b, `,"timestamp":`...)
 	b = strconv.AppendInt(b, r.Timestamp, 10)
 	b = append(b, `,"key":`...)
-	b = recordjson.AppendBytes(b, r.Key)
+	if d.Key.SchemaID != 0 {
+		b = recordjson.AppendDecodedKey(b, r.Key, d.Key.SchemaID, d.Key.Error)
+	} else {
+		b = recordjson.AppendBytes(b, r.Key)
+	}
 	b = append(b, `,"headers":[`...)
 	first := true
 	for h := range r.VisibleHeaders() {
@@ -135,6 +144,9 @@ func appendRecord(b []byte, r *recordbatch.Record) []byte {
 		b = append(b, ']')
 	}
 	b = append(b, `],"value":`...)
+	if d.Value.SchemaID != 0 {
+		return append(recordjson.AppendDecodedValue(b, r.Value, d.Value.SchemaID, d.Value.Error), '}')
+	}
 	b, isText := recordjson.AppendValue(b, r.Value, true)
 	if isText {
 		b = append(b, `,"text":true`...)

@@ -26,7 +26,7 @@ func (f *eventEncoder) Append(r *core.RecordRun) int {
 		f.Items = append(f.Items, len(f.Bytes))
 	}
 	for i := range r.Records {
-		f.Bytes = appendRecordEvent(f.Bytes, r.Topic.Name, r.Partition, r.Version, r.Deliveries, &r.Records[i])
+		f.Bytes = appendRecordEvent(f.Bytes, r.Topic.Name, r.Partition, r.Version, r.Deliveries, &r.Records[i], f.DecodedAt(i))
 	}
 	return len(r.Records)
 }
@@ -40,7 +40,7 @@ func newEventEncoder(b *core.Buffer) core.Encoder { return &eventEncoder{Buffer:
 //	{"topic":"t","partition":0,"generation":1,"offset":7,…}
 //
 // deliveries is 0 unless the record is a retry, and is included if it is above 1.
-func appendRecordEvent(b []byte, topic string, p topology.Partition, v topology.Version, deliveries int, r *recordbatch.Record) []byte {
+func appendRecordEvent(b []byte, topic string, p topology.Partition, v topology.Version, deliveries int, r *recordbatch.Record, d core.DecodedRecord) []byte {
 	start := len(b)
 	kind := byte(core.EventRecord)
 	if deliveries > 0 {
@@ -59,7 +59,7 @@ func appendRecordEvent(b []byte, topic string, p topology.Partition, v topology.
 		b = strconv.AppendInt(b, int64(deliveries), 10)
 	}
 	brace := len(b)
-	b = appendRecord(b, r)
+	b = appendRecord(b, r, d)
 	b[brace] = ','
 	for i := text; i < len(b); i++ { // JSON line breaks are whitespace, but would end the SSE line
 		if b[i] == '\n' || b[i] == '\r' {

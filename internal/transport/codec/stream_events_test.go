@@ -9,7 +9,7 @@ import (
 )
 
 func FuzzStreamItems(f *testing.F) {
-	b := appendRecordEvent(nil, "t", 3, 1, 2, &recordbatch.Record{Offset: 7, Value: []byte("{\n}")})
+	b := appendRecordEvent(nil, "t", 3, 1, 2, &recordbatch.Record{Offset: 7, Value: []byte("{\n}")}, core.DecodedRecord{})
 	f.Add(core.AppendSkipped(core.AppendAdvance(b, 1, 2), 4, 5, 9, core.SkipDamaged))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var out []byte

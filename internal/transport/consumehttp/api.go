@@ -37,6 +37,10 @@ type Config struct {
 	Fetcher core.Fetcher
 	Streams core.Streams
 
+	// NewDecoder serves decode=true, and requires FeatureLevel. If it is nil, the option is rejected.
+	NewDecoder   func() core.RecordDecoder
+	FeatureLevel func() topology.FeatureLevel
+
 	Compress       bool          // compress binary poll responses with zstd
 	WriteTimeout   time.Duration // for a client to read one response; default 2m
 	MaxIdleTimeout time.Duration // the limit that Groups puts on idleTimeout; 0 disables the warning

@@ -47,6 +47,9 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 		req.Encoding = codec.FetchBatches
 		req.Encoding.SendFile = canSendFile(r)
 	}
+	if err := a.applyDecode(q, &req.Encoding); err != nil {
+		return err
+	}
 	return unlessCanceled(r, a.cfg.Fetcher.Fetch(r.Context(), httpd.CallerOf(r), req, func(res *core.FetchResult) (int, error) {
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")

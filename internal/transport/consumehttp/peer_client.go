@@ -29,6 +29,7 @@ type PeerClient struct{ Transport PeerTransport }
 func (c PeerClient) Poll(ctx context.Context, to topology.Ordinal, r core.PollRequest, reserve func(int) error) (core.PollResult, error) {
 	q := encodeLimits(r.FetchLimits)
 	encodeAck(q, r.Consumer, r.Ack)
+	encodeDecode(q, r.Encoding)
 	q.Set(sequenceParam, strconv.FormatInt(r.Sequence, 10))
 	if r.AcksByID {
 		q.Set(acksByIDParam, "true")
@@ -102,6 +103,7 @@ func (c PeerClient) settle(ctx context.Context, to topology.Ordinal, op string, 
 func (c PeerClient) Fetch(ctx context.Context, to topology.Ordinal, r core.FetchRequest, reserve func(int) error) (core.FetchResult, error) {
 	q := encodeLimits(r.FetchLimits)
 	encodeStart(q, r.Start)
+	encodeDecode(q, r.Encoding)
 	q.Set(topicIDParam, r.Topic.ID.String()) // the peer may know a newer topic of this name
 	path := fmt.Sprintf("/v1/topic/%s/partitions/%d/records", r.Topic.Name, r.Partition)
 	a, err := c.roundTrip(ctx, to, http.MethodGet, path, q, r.Encoding.MediaType, nil, reserve)
@@ -144,6 +146,7 @@ func (c PeerClient) ListOffsets(ctx context.Context, to topology.Ordinal, t topo
 func (c PeerClient) FetchEvents(ctx context.Context, to topology.Ordinal, r core.EventsRequest, reserve func(int) error) ([]byte, error) {
 	q, id := encodeLimits(r.FetchLimits), core.StreamPosition{Topic: core.TopicPrefix(r.Topic.ID), Partitions: r.Partitions}
 	q.Set(positionParam, id.String())
+	encodeDecode(q, r.Encoding)
 	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&r.Topic), q, "", nil, reserve)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 )
 
 func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) error {
-	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", "local"); err != nil {
+	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", "local", decodeParam); err != nil {
 		return err
 	}
 	req, err := parsePoll(q)
@@ -24,6 +24,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}
 	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
 	req.Consumer = consumerOf(r, q)
+	if decode, _ := parseBool(q, decodeParam, false); decode && (accept == "" || accept == "*/*") {
+		accept = codec.RecordsType
+	}
 	a.selectEncoding(accept, &req)
 	if caller.Via != nil {
 		req.AcksByID, req.AckOnly = q.Has(acksByIDParam), q.Has(ackOnlyParam)
@@ -32,6 +35,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 			req.Encoding, req.Batching = codec.Events, core.BatchesAll
 			req.StreamStart, _ = strconv.ParseInt(q.Get(streamStartParam), 10, 64)
 		}
+	}
+	if err := a.applyDecode(q, &req.Encoding); err != nil {
+		return err
 	}
 	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
 	req.Follow = req.Local && !bare && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
@@ -51,7 +57,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 			return frames.write(p)
 		}
 		if caller.Via == nil {
-			warnAboutPoll(w, r, byID, bare && !p.Explicit)
+			warnAboutPoll(w, r, accept, byID, bare && !p.Explicit)
 		}
 		setPollHeaders(w.Header(), p)
 		if p.Outcome != core.PollRecords {
@@ -202,11 +208,11 @@ func warnIfProxied(w http.ResponseWriter, r *http.Request) {
 }
 
 // warnAboutPoll adds a warning for each default that the client probably did not intend.
-func warnAboutPoll(w http.ResponseWriter, r *http.Request, byID, implicitAck bool) {
+func warnAboutPoll(w http.ResponseWriter, r *http.Request, accept string, byID, implicitAck bool) {
 	if implicitAck {
 		warnIfProxied(w, r)
 	}
-	if accept := firstType(r.Header.Get("Accept")); byID && (accept == "" || accept == "*/*") {
+	if byID && (accept == "" || accept == "*/*") {
 		httpd.Warn(w, "polls return a binary encoding by default; for JSON, send Accept: "+codec.RecordsType)
 	}
 }

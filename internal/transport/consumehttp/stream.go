@@ -54,6 +54,9 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := a.applyDecode(values, &q.Encoding); err != nil {
+		return err
+	}
 	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, explicit: q.Explicit}
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, sse.NewWriter(out))
@@ -134,6 +137,9 @@ func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req := core.EventsRequest{FetchLimits: limits, Topic: t, Partitions: id.Partitions, Encoding: codec.Events}
+	if err := a.applyDecode(q, &req.Encoding); err != nil {
+		return err
+	}
 	return a.cfg.Streams.FetchEvents(r.Context(), httpd.CallerOf(r), req, func(p *core.Payload) (int, error) {
 		if p.Len() == 0 {
 			w.WriteHeader(http.StatusNoContent)

@@ -204,6 +204,9 @@ func (c *fastConn) serveRequest() bool {
 	req := newRequest()
 	defer req.free()
 	err := c.readFields(req)
+	if err == nil {
+		err = c.p.resolveSchemas(c.l.f.ctx, req)
+	}
 	c.at += h.size
 	keep := true
 	if err == nil {

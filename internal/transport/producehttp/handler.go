@@ -19,6 +19,8 @@ type Config struct {
 	Appender        core.Appender
 	Budget          *memory.Budget        // the produce budget, charged for bodies as they arrive
 	Bodies          *fair.Pool            // each principal's part of Budget; may be nil
+	Schemas         Schemas               // nil rejects requests that name a schema
+	Authorizer      core.Authorizer       // checks a transaction's topic before its schema is read; nil permits all
 	MaxRequestBytes int64                 // largest body, both as sent and decompressed; default 16 MiB
 	Registerer      prometheus.Registerer // nil disables metrics
 }
@@ -64,6 +66,9 @@ func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 	caller := httpd.CallerOf(hr)
 	req.share = p.cfg.Bodies.Lease(caller.Principal)
 	err := req.read(hr)
+	if err == nil {
+		err = p.resolveSchemas(hr.Context(), req)
+	}
 	if err == nil {
 		err = p.readBody(hr, req)
 	}

@@ -15,7 +15,9 @@ import (
 )
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
-var queryParameters = []string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", "split", "topicId"}
+var queryParameters = slices.Concat(
+	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", "split"}, schemaParameters, []string{"topicId"},
+)
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
 func (r *request) readQuery(query string) error {
@@ -27,8 +29,8 @@ func (r *request) readQuery(query string) error {
 		if err != nil {
 			return core.Invalid("query: %w", err)
 		}
-		// An unset variable in a script must not make a conditional append unconditional.
-		if value == "" && name != "expectedOffset" || !slices.Contains(queryParameters, name) {
+		// An unset variable in a script must not turn off a condition or a schema.
+		if value == "" && name != "expectedOffset" && name != "schema" && name != "keySchema" || !slices.Contains(queryParameters, name) {
 			continue
 		}
 		if name == "timestamp" {
@@ -77,6 +79,8 @@ func (r *request) setParameter(name, value string) (err error) {
 			return core.Invalid("expectedOffset %.40q: must be one offset, 0 or higher", value)
 		}
 		r.ExpectedOffset = new(topology.Offset(n))
+	case slices.Contains(schemaParameters, name):
+		return r.schemas.set(name, value)
 	case name == "topicId" && r.TopicID == uuid.Nil:
 		if r.TopicID, err = uuid.Parse(value); err != nil {
 			return core.Invalid("topicId %.40q: must be a UUID", value)

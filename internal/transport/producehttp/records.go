@@ -2,6 +2,7 @@ package producehttp
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -21,12 +22,17 @@ func (r *request) Decode(to core.RecordSink, limit int) error {
 	if len(r.headers) == 0 {
 		like.Headers = nil
 	}
+	if c := r.converter; c != nil {
+		c.RecordSink, c.limit, c.records, c.kept = to, limit, 0, 0
+		to, limit = c, math.MaxInt // the limits apply to the converted records
+		r.decoder.Schemas, like.Key = true, r.keyAsJSON(like.Key)
+	}
 	addValue := func(value []byte) error {
 		rec := like
 		rec.Value = value
 		if r.kind.hasKeys() && rec.Key == nil {
 			if key := recordjson.StringField(value, "partitionkey"); len(key) > 0 {
-				rec.Key = key
+				rec.Key = r.keyAsJSON(key)
 			}
 		}
 		return r.addChecked(to, &rec, limit)
@@ -74,7 +80,7 @@ func (r *request) preferOwnTrace(rec *recordbatch.Record) {
 }
 
 func (r *request) addChecked(to core.RecordSink, rec *recordbatch.Record, limit int) error {
-	if r.kind.hasKeys() && len(rec.Key) > maxKeyBytes {
+	if r.kind.hasKeys() && r.converter == nil && len(rec.Key) > maxKeyBytes {
 		return fmt.Errorf("key: %d bytes; the limit is %d", len(rec.Key), maxKeyBytes)
 	}
 	if size := rec.Bytes(); size > limit {
@@ -118,5 +124,8 @@ func (r *request) Fingerprint() (int, []recordbatch.Record) {
 		kind = bodyOpaque // as earlier releases stored it
 	}
 	r.fingerprint[0] = recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers[r.derivedHeaders:], Value: r.body}
+	if r.converter != nil { // the JSON counts, so that a retry matches after the latest schema has changed
+		return int(kind), append(r.fingerprint[:], recordbatch.Record{Value: r.schemas.appendTo(nil)})
+	}
 	return int(kind), r.fingerprint[:]
 }

@@ -48,6 +48,8 @@ type request struct {
 	derivedHeaders int // headers[:derivedHeaders] are the trace context and CloudEvents attributes
 	body           []byte
 	warnings       []string
+	schemas        schemaChoice
+	converter      *converter // nil without schemas
 
 	keyBuf      []byte
 	decoder     recordjson.Decoder
@@ -78,6 +80,7 @@ func (r *request) free() {
 		return
 	}
 	r.decoder.Reset()
+	r.decoder.Schemas = false
 	*r = request{headers: r.headers[:0], decoder: r.decoder, keyBuf: r.keyBuf[:0]}
 	requests.Put(r)
 }

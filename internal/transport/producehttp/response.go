@@ -69,9 +69,13 @@ func (r *request) addWarnings(w http.ResponseWriter) {
 // writeError writes the error response for err.
 func writeError(w http.ResponseWriter, err error) {
 	mismatch, _ := errors.AsType[*topology.OffsetMismatch](err)
+	violation, _ := errors.AsType[*schemaViolation](err)
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		httpd.RefuseError(w, err)
+	case violation != nil:
+		w.Header().Set(httpd.ReasonHeader, "schema-violation")
+		httpd.RefuseWith(w, http.StatusBadRequest, violation.Error(), violation.members())
 	case mismatch != nil:
 		w.Header().Set(httpd.ReasonHeader, "offset-mismatch")
 		detail := fmt.Sprintf("%v; read up to that end and append there (offsets such as those of transaction markers hold no record)", mismatch)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -29,7 +30,11 @@ func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
 			if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrNotRegistered) {
 				w.Header().Set(httpd.ReasonHeader, "poll-lost")
 			}
-			httpd.RefuseError(w, err)
+			if _, ok := errors.AsType[*schemaViolation](err); ok {
+				writeError(w, err)
+			} else {
+				httpd.RefuseError(w, err)
+			}
 			return
 		}
 		code, status := http.StatusOK, "committed"
@@ -56,7 +61,8 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 		req.share.Release()
 		req.free()
 	}()
-	in, err := req.readTransaction(hr)
+	schemas := transactionSchemas{}
+	in, err := req.readTransaction(hr, schemas)
 	if err != nil {
 		return none, err
 	}
@@ -69,7 +75,10 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 	if err := p.decodeText(req); err != nil {
 		return none, err
 	}
-	if err := p.decodeTransaction(req, in); err != nil {
+	if err := p.decodeTransaction(req, in, p.transactionConverter(hr.Context(), caller, req, schemas)); err != nil {
+		return none, err
+	}
+	if err := schemas.checkTopics(in.Topics); err != nil {
 		return none, err
 	}
 	if len(in.Topics) == 0 && in.PollID == "" {
@@ -79,21 +88,30 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 	for _, h := range req.headers[req.derivedHeaders:] { // a retry has a new traceparent
 		fmt.Fprintf(sum, "%q%q", h.Key, h.Value)
 	}
+	for _, t := range in.Topics {
+		if len(schemas) > 0 {
+			sum.Write(schemas.of(t.Topic).appendTo(nil))
+		}
+	}
 	sum.Write(req.body)
 	in.Digest, in.BodyBytes = [32]byte(sum.Sum(nil)), len(req.body)
 	return outbox.Commit(hr.Context(), caller, in)
 }
 
 // readTransaction parses the query and header fields of hr.
-func (r *request) readTransaction(hr *http.Request) (*core.OutboxRequest, error) {
+func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) (*core.OutboxRequest, error) {
 	query, err := url.ParseQuery(hr.URL.RawQuery)
 	if err != nil {
 		return nil, core.Invalid("query: %w", err)
 	}
 	// Ignoring a parameter, such as expectedOffset or a misspelled ack, would commit something else.
-	for name := range query {
-		if name != "consumerId" && name != "ack" {
-			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId and ack; "+
+	for name, values := range query {
+		if slices.Contains(schemaParameters, name) {
+			if err := schemas.add(name, values); err != nil {
+				return nil, err
+			}
+		} else if name != "consumerId" && name != "ack" {
+			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId, ack and those for schemas; "+
 				"each record has its own topic, partition, key and timestamp", name)
 		}
 	}
@@ -138,12 +156,15 @@ const (
 )
 
 // decodeTransaction adds the records in the body of req to in, and charges them to the memory budget.
-func (p *Handler) decodeTransaction(req *request, in *core.OutboxRequest) error {
+func (p *Handler) decodeTransaction(req *request, in *core.OutboxRequest, convert func(topic string, r *recordbatch.Record) error) error {
 	index, size, charged := map[string]int{}, 0, 0
 	like := recordbatch.Record{Timestamp: core.NoTimestamp, Headers: req.headers}
 	err := req.decoder.DecodeRouted(req.body, like, func(topic string, partition int32, rec recordbatch.Record) error {
 		req.decoded++
 		req.preferOwnTrace(&rec)
+		if err := convert(topic, &rec); err != nil {
+			return err
+		}
 		if len(rec.Key) > maxKeyBytes {
 			return fmt.Errorf("key: %d bytes; the limit is %d", len(rec.Key), maxKeyBytes)
 		}
@@ -171,6 +192,9 @@ func (p *Handler) decodeTransaction(req *request, in *core.OutboxRequest) error 
 		in.Topics[i].Records = append(in.Topics[i].Records, core.OutboxRecord{Record: rec, Partition: topology.Partition(partition), Number: int32(req.decoded)})
 		return nil
 	})
+	if lookup, ok := errors.AsType[lookupError](err); ok {
+		return lookup.error
+	}
 	if err == nil || errors.Is(err, topology.ErrTooLarge) || errors.Is(err, topology.ErrBusy) || errors.Is(err, topology.ErrInvalid) {
 		return err
 	}

@@ -1,0 +1,44 @@
+package core
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/recordbatch"
+)
+
+// RecordDecoder converts the keys and values of one response to JSON, by their schemas. A response
+// holds memory while it is built, so only Load waits for the registry.
+type RecordDecoder interface {
+	// Ready reports whether the first record can be decoded without a Load. If not, it notes the
+	// missing schemas of all the records.
+	Ready(records []recordbatch.Record) bool
+	// Load fetches the missing schemas. If ctx ends first, later records that lack one are ready
+	// too, and fail to decode.
+	Load(ctx context.Context)
+	// Decode appends the JSON of a ready record's key or value to dst, if it has a schema. It calls
+	// reserve with the memory that it is about to use, and returns false if reserve does.
+	Decode(dst, data []byte, reserve func(bytes int) bool) (_ []byte, _ Decoded, ok bool)
+}
+
+// Decoded is the outcome of decoding a key or a value.
+type Decoded struct {
+	SchemaID int32  // 0 if the data names no schema
+	Error    string // why the data was left as stored; at most MaxDecodeErrorBytes
+}
+
+// MaxDecodeErrorBytes limits Decoded.Error.
+const MaxDecodeErrorBytes = 300
+
+// IsJSON reports whether the data was replaced by JSON.
+func (d Decoded) IsJSON() bool { return d.SchemaID != 0 && d.Error == "" }
+
+// DecodedRecord is the outcome of decoding a record.
+type DecodedRecord struct{ Key, Value Decoded }
+
+// DecodedAt returns the outcome for record i of the run that is being appended.
+func (b *Buffer) DecodedAt(i int) DecodedRecord {
+	if i < len(b.Decoded) {
+		return b.Decoded[i]
+	}
+	return DecodedRecord{}
+}
