@@ -161,6 +161,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
 	t.Run("restore", func(t *testing.T) { s.t = t; s.restore() })
 	t.Run("links", func(t *testing.T) { s.t = t; s.links() })
+	t.Run("schemas", func(t *testing.T) { s.t = t; s.schemas() })
 	t.Run("accounts", func(t *testing.T) { s.t = t; s.accounts() })
 	s.t = t
 	s.everySuccessWasSeen()

@@ -56,6 +56,10 @@ tags:
     description: Inspect and configure consumer groups, and reset or delete their offsets.
   - name: transactions
     description: Inspect and abort the transactions of Kafka producers.
+  - name: schemas
+    description: >-
+      The API of Confluent's Schema Registry. Every error also has the fields `error_code` and `message`.
+      Below feature level 4 the status is 409, and with `schema-registry-url` it is 501.
   - name: lag
     description: Burrow-compatible consumer group status.
   - name: security
@@ -2326,6 +2330,599 @@ paths:
             application/openmetrics-text:
               schema: { type: string }
 
+  /registry:
+    get:
+      operationId: getRegistry
+      tags: [schemas]
+      summary: Check that the registry is served.
+      responses:
+        "200":
+          description: An empty object.
+          content: { application/json: { schema: { type: object } } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+
+  /registry/contexts:
+    get:
+      operationId: listSchemaContexts
+      tags: [schemas]
+      summary: List the schema contexts.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: Only the default context, `.`.
+          content: { application/json: { schema: { type: array, items: { type: string } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+
+  /registry/schemas/types:
+    get:
+      operationId: listSchemaTypes
+      tags: [schemas]
+      summary: List the schema formats.
+      responses:
+        "200":
+          description: The formats.
+          content: { application/json: { schema: { type: array, items: { type: string } } } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+
+  /registry/schemas:
+    get:
+      operationId: listSchemas
+      tags: [schemas]
+      summary: List the versions of all subjects that the caller may read.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryPrefix" }
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryLatestOnly" }
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: The versions, by subject and number.
+          content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/SchemaVersion" } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/schemas/ids/{id}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistryId" }
+    get:
+      operationId: getSchema
+      tags: [schemas]
+      summary: Get a schema by its id.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryScope" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      responses:
+        "200":
+          description: The schema.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/schemas/ids/{id}/schema:
+    parameters:
+      - { $ref: "#/components/parameters/RegistryId" }
+    get:
+      operationId: getSchemaText
+      tags: [schemas]
+      summary: Get the text of a schema by its id.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryScope" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      responses:
+        "200":
+          description: The schema as it is.
+          content: { application/json: { schema: {} }, text/plain: { schema: { type: string } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/schemas/ids/{id}/subjects:
+    parameters:
+      - { $ref: "#/components/parameters/RegistryId" }
+    get:
+      operationId: listSubjectsOfSchema
+      tags: [schemas]
+      summary: List the subjects that have a schema.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryScope" }
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: Their names.
+          content: { application/json: { schema: { type: array, items: { type: string } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/schemas/ids/{id}/versions:
+    parameters:
+      - { $ref: "#/components/parameters/RegistryId" }
+    get:
+      operationId: listVersionsOfSchema
+      tags: [schemas]
+      summary: List the versions that have a schema.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryScope" }
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: The versions.
+          content: { application/json: { schema: { type: array, items: { type: object, properties: { subject: { type: string }, version: { type: integer } } } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/subjects:
+    get:
+      operationId: listSubjects
+      tags: [schemas]
+      summary: List the subjects that the caller may describe.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryPrefix" }
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryDeletedOnly" }
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: Their names.
+          content: { application/json: { schema: { type: array, items: { type: string } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/subjects/{subject}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+    post:
+      operationId: lookUpSchema
+      tags: [schemas]
+      summary: Find the version of a subject that has a schema.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryNormalize" }
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      requestBody: { $ref: "#/components/requestBodies/SchemaVersion" }
+      responses:
+        "200":
+          description: The version.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+    delete:
+      operationId: deleteSubject
+      tags: [schemas]
+      summary: Delete all versions of a subject.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryPermanent" }
+      responses:
+        "200":
+          description: Their numbers.
+          content: { application/json: { schema: { type: array, items: { type: integer } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/subjects/{subject}/versions:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+    get:
+      operationId: listSchemaVersions
+      tags: [schemas]
+      summary: List the versions of a subject.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryDeletedOnly" }
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: Their numbers.
+          content: { application/json: { schema: { type: array, items: { type: integer } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    post:
+      operationId: registerSchema
+      tags: [schemas]
+      summary: Add a schema to a subject, unless it is there.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryNormalize" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      requestBody: { $ref: "#/components/requestBodies/SchemaVersion" }
+      responses:
+        "200":
+          description: The new or existing version.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/RegistryError" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/subjects/{subject}/versions/{version}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+      - { $ref: "#/components/parameters/RegistryVersion" }
+    get:
+      operationId: getSchemaVersion
+      tags: [schemas]
+      summary: Get a version of a subject.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      responses:
+        "200":
+          description: The version.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    delete:
+      operationId: deleteSchemaVersion
+      tags: [schemas]
+      summary: Delete a version of a subject.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryPermanent" }
+      responses:
+        "200":
+          description: Its number.
+          content: { application/json: { schema: { type: integer } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/subjects/{subject}/versions/{version}/schema:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+      - { $ref: "#/components/parameters/RegistryVersion" }
+    get:
+      operationId: getSchemaVersionText
+      tags: [schemas]
+      summary: Get the text of a version.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      responses:
+        "200":
+          description: The schema as it is.
+          content: { application/json: { schema: {} }, text/plain: { schema: { type: string } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/subjects/{subject}/versions/{version}/referencedby:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+      - { $ref: "#/components/parameters/RegistryVersion" }
+    get:
+      operationId: listSchemaReferrers
+      tags: [schemas]
+      summary: List the schemas that refer to a version.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: Their ids.
+          content: { application/json: { schema: { type: array, items: { type: integer } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/compatibility/subjects/{subject}/versions:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+    post:
+      operationId: checkSchema
+      tags: [schemas]
+      summary: Check whether a subject would accept a schema.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryNormalize" }
+        - { $ref: "#/components/parameters/RegistryVerbose" }
+      requestBody: { $ref: "#/components/requestBodies/SchemaVersion" }
+      responses:
+        "200":
+          description: The verdict.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaCheck" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/compatibility/subjects/{subject}/versions/{version}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+      - { $ref: "#/components/parameters/RegistryVersion" }
+    post:
+      operationId: checkSchemaAgainstVersion
+      tags: [schemas]
+      summary: Check a schema against one version.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryNormalize" }
+        - { $ref: "#/components/parameters/RegistryVerbose" }
+      requestBody: { $ref: "#/components/requestBodies/SchemaVersion" }
+      responses:
+        "200":
+          description: The verdict.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaCheck" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/config:
+    get:
+      operationId: getRegistryConfig
+      tags: [schemas]
+      summary: Get the default compatibility level.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDefault" }
+      responses:
+        "200":
+          description: The settings.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: setRegistryConfig
+      tags: [schemas]
+      summary: Set the default compatibility level.
+      requestBody: { $ref: "#/components/requestBodies/SchemaConfig" }
+      responses:
+        "200":
+          description: The settings of the request.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+    delete:
+      operationId: resetRegistryConfig
+      tags: [schemas]
+      summary: Reset the default compatibility level to BACKWARD.
+      responses:
+        "200":
+          description: The previous settings.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/config/{subject}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+    get:
+      operationId: getSubjectConfig
+      tags: [schemas]
+      summary: Get a subject's compatibility level.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDefault" }
+      responses:
+        "200":
+          description: The settings.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: setSubjectConfig
+      tags: [schemas]
+      summary: Set a subject's compatibility level.
+      requestBody: { $ref: "#/components/requestBodies/SchemaConfig" }
+      responses:
+        "200":
+          description: The settings of the request.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+    delete:
+      operationId: resetSubjectConfig
+      tags: [schemas]
+      summary: Make a subject use the default compatibility level.
+      responses:
+        "200":
+          description: The previous settings.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/mode:
+    get:
+      operationId: getRegistryMode
+      tags: [schemas]
+      summary: Get the default mode.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDefault" }
+      responses:
+        "200":
+          description: The mode.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: setRegistryMode
+      tags: [schemas]
+      summary: Set the default mode.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryForce" }
+      requestBody: { $ref: "#/components/requestBodies/SchemaMode" }
+      responses:
+        "200":
+          description: The new mode.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/mode/{subject}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+    get:
+      operationId: getSubjectMode
+      tags: [schemas]
+      summary: Get a subject's mode.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryDefault" }
+      responses:
+        "200":
+          description: The mode.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: setSubjectMode
+      tags: [schemas]
+      summary: Set a subject's mode.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryForce" }
+      requestBody: { $ref: "#/components/requestBodies/SchemaMode" }
+      responses:
+        "200":
+          description: The new mode.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+    delete:
+      operationId: resetSubjectMode
+      tags: [schemas]
+      summary: Make a subject use the default mode.
+      responses:
+        "200":
+          description: The previous mode.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
 components:
   securitySchemes:
     basic:
@@ -2343,6 +2940,22 @@ components:
       description: A bearer token for a browser EventSource. Only the stream route accepts it.
 
   parameters:
+    RegistryId: { name: id, in: path, required: true, schema: { type: integer }, description: A schema id. }
+    RegistrySubject: { name: subject, in: path, required: true, schema: { type: string }, description: "A subject, such as `orders-value`." }
+    RegistryVersion: { name: version, in: path, required: true, schema: { type: string }, description: A number or `latest`. }
+    RegistryDeleted: { name: deleted, in: query, schema: { type: boolean, default: false }, description: Include soft-deleted versions. }
+    RegistryDeletedOnly: { name: deletedOnly, in: query, schema: { type: boolean, default: false }, description: List only what is soft-deleted. }
+    RegistryLatestOnly: { name: latestOnly, in: query, schema: { type: boolean, default: false }, description: List one version of each subject. }
+    RegistryPrefix: { name: subjectPrefix, in: query, schema: { type: string }, description: List only subjects with this prefix. }
+    RegistryOffset: { name: offset, in: query, schema: { type: integer }, description: Entries to skip. }
+    RegistryLimit: { name: limit, in: query, schema: { type: integer }, description: "Entries to return, if positive." }
+    RegistryFormat: { name: format, in: query, schema: { type: string }, description: "`serialized` returns Protobuf as a base64 file descriptor." }
+    RegistryScope: { name: subject, in: query, schema: { type: string }, description: "Ignored, because all subjects share their ids." }
+    RegistryNormalize: { name: normalize, in: query, schema: { type: boolean, default: false }, description: Store the normalized text. Equivalent schemas match either way. }
+    RegistryVerbose: { name: verbose, in: query, schema: { type: boolean, default: false }, description: "Ignored, because reasons are always listed." }
+    RegistryPermanent: { name: permanent, in: query, schema: { type: boolean, default: false }, description: Free what was soft-deleted. Its records can no longer be decoded. }
+    RegistryForce: { name: force, in: query, schema: { type: boolean, default: false }, description: Enter import mode although there are schemas. }
+    RegistryDefault: { name: defaultToGlobal, in: query, schema: { type: boolean, default: false }, description: Return the default instead of 404. }
     Ordinal: { name: ordinal, in: path, required: true, description: The broker's ordinal., schema: { type: integer, minimum: 0 } }
     Topic:
       name: topic
@@ -2514,6 +3127,15 @@ components:
       schema: { type: string, examples: ["45s"] }
 
   requestBodies:
+    SchemaVersion:
+      required: true
+      content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+    SchemaConfig:
+      required: true
+      content: { application/json: { schema: { $ref: "#/components/schemas/SchemaConfig" } } }
+    SchemaMode:
+      required: true
+      content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
     ConsumerInfo:
       required: false
       content:
@@ -2552,6 +3174,17 @@ components:
       schema: { type: string, const: no-store }
 
   responses:
+    RegistryError:
+      description: The registry rejected the request, or lacks what it names.
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - { $ref: "#/components/schemas/Problem" }
+              - required: [error_code, message]
+                properties:
+                  error_code: { type: integer, description: "Confluent's code, such as 40401 for an unknown subject." }
+                  message: { type: string }
     Unauthenticated:
       description: Credentials are missing, wrong, expired or revoked.
       headers:
@@ -2665,6 +3298,46 @@ components:
         part: { type: string, enum: [key, value], description: The part of that record. }
         schemaId: { type: integer, minimum: 1, description: The schema that it violates. }
         path: { type: string, description: "The field at fault, such as $.items[2].price." }
+    SchemaVersion:
+      type: object
+      required: [schema]
+      properties:
+        subject: { type: string }
+        version: { type: integer, description: A request sets it only in import mode. }
+        id: { type: integer, description: A request sets it only in import mode. }
+        schemaType: { type: string, enum: [AVRO, PROTOBUF, JSON], default: AVRO }
+        schema: { type: string, description: At most 1 MiB. Protobuf may also be a base64 file descriptor. }
+        references:
+          type: array
+          items:
+            type: object
+            required: [name, subject, version]
+            properties:
+              name: { type: string, description: The type name or file that the schema imports. }
+              subject: { type: string }
+              version: { type: integer }
+        deleted: { type: boolean }
+    SchemaCheck:
+      type: object
+      required: [is_compatible, messages]
+      properties:
+        is_compatible: { type: boolean }
+        messages: { type: array, items: { type: string } }
+    SchemaConfig:
+      type: object
+      properties:
+        compatibility: { $ref: "#/components/schemas/SchemaCompatibility" }
+        compatibilityLevel: { $ref: "#/components/schemas/SchemaCompatibility" }
+        normalize: { type: boolean }
+    SchemaCompatibility:
+      description: PUT uses the field `compatibility`, and other methods return `compatibilityLevel`.
+      type: string
+      enum: [NONE, BACKWARD, BACKWARD_TRANSITIVE, FORWARD, FORWARD_TRANSITIVE, FULL, FULL_TRANSITIVE]
+    SchemaMode:
+      type: object
+      required: [mode]
+      properties:
+        mode: { type: string, enum: [READWRITE, READONLY, READONLY_OVERRIDE, IMPORT] }
     Link:
       type: object
       required: [name, sync, topics]
@@ -3488,7 +4161,7 @@ components:
         principal: { $ref: "#/components/schemas/Principal" }
         resource:
           type: string
-          enum: [topic, group, cluster, transactional-id, delegation-token, user]
+          enum: [topic, group, cluster, transactional-id, subject, delegation-token, user]
           description: Only Kafka clients can add ACLs for the last two, which have no effect.
         name: { type: string, description: "A topic, group or transactional id, or `*` for all. Omit it for the cluster." }
         prefix: { type: boolean, description: Match all names that start with `name`. }

@@ -37,7 +37,7 @@ type Options struct {
 func Commands(o Options) []*cobra.Command {
 	a := &app{Options: o.withDefaults()}
 	commands := []*cobra.Command{
-		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.transactionsCommand(), a.clusterCommand(), a.linkCommand(), a.restoreCommand(), a.backupsCommand(), a.benchCommand(),
+		a.produceCommand(), a.consumeCommand(), a.transactCommand(), a.topicsCommand(), a.groupsCommand(), a.transactionsCommand(), a.schemasCommand(), a.clusterCommand(), a.linkCommand(), a.restoreCommand(), a.backupsCommand(), a.benchCommand(),
 		a.usersCommand(), a.tokensCommand(), a.aclsCommand(), a.quotasCommand(), a.accountsCommand(), a.whoamiCommand(), a.contextsCommand(),
 	}
 	for _, c := range commands {

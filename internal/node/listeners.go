@@ -17,6 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/polar"
 	"github.com/skeinmq/skein/internal/transport/producehttp"
+	"github.com/skeinmq/skein/internal/transport/registryhttp"
 )
 
 // listeners are the client-facing servers of a broker.
@@ -94,7 +95,7 @@ func (n *node) openListeners() (err error) {
 	for router, h := range handlers {
 		h.Handler = router.Public(policy)
 	}
-	handlers[client].Handler = n.withConsole(handlers[client].Handler)
+	handlers[client].Handler = n.withConsole(registryhttp.Mount(handlers[client].Handler, false))
 	return nil
 }
 
@@ -117,6 +118,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	}
 	adminAPI.Register(client)
 	adminAPI.RegisterMetrics(metrics)
+	registryhttp.Register(client, n.schemas)
 	n.registerLag(client)
 	n.gossip.HandleForward(fromPeers(client))
 	n.gossip.HandleCall(statusCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {

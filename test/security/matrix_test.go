@@ -68,6 +68,29 @@ var routeSamples = map[string]struct {
 	"POST /v1/accounts/approve":         {status: 204},
 	"PUT /v1/quotas":                    {body: `{"principal":"Cert:spare"}`, status: 204},
 
+	"GET /registry/schemas/ids/{id}":                                     {status: 404},
+	"GET /registry/schemas/ids/{id}/schema":                              {status: 404},
+	"GET /registry/schemas/ids/{id}/subjects":                            {status: 404},
+	"GET /registry/schemas/ids/{id}/versions":                            {status: 404},
+	"POST /registry/subjects/{subject}":                                  {body: `{"schema":"?"}`, status: 422},
+	"DELETE /registry/subjects/{subject}":                                {status: 404},
+	"GET /registry/subjects/{subject}/versions":                          {status: 404},
+	"POST /registry/subjects/{subject}/versions":                         {body: `{"schema":"?"}`, status: 422},
+	"GET /registry/subjects/{subject}/versions/{version}":                {status: 404},
+	"DELETE /registry/subjects/{subject}/versions/{version}":             {status: 404},
+	"GET /registry/subjects/{subject}/versions/{version}/schema":         {status: 404},
+	"GET /registry/subjects/{subject}/versions/{version}/referencedby":   {status: 404},
+	"POST /registry/compatibility/subjects/{subject}/versions":           {body: `{"schema":"?"}`, status: 422},
+	"POST /registry/compatibility/subjects/{subject}/versions/{version}": {body: `{"schema":"?"}`, status: 422},
+	"PUT /registry/config":                                               {body: `{"compatibility":"BACKWARD"}`},
+	"GET /registry/config/{subject}":                                     {query: "?defaultToGlobal=true"},
+	"PUT /registry/config/{subject}":                                     {body: `{"compatibility":"BACKWARD"}`},
+	"DELETE /registry/config/{subject}":                                  {status: 404},
+	"PUT /registry/mode":                                                 {body: `{"mode":"READWRITE"}`},
+	"GET /registry/mode/{subject}":                                       {query: "?defaultToGlobal=true"},
+	"PUT /registry/mode/{subject}":                                       {body: `{"mode":"READWRITE"}`},
+	"DELETE /registry/mode/{subject}":                                    {status: 404},
+
 	"POST /v1/restore/metadata":                              {body: `{"source":"cuts/spare"}`},
 	"POST /v1/restore/topics/{topic}/partitions/{partition}": {query: "?topicId=00000000-0000-4000-8000-000000000001", status: 409},
 	"POST /v1/restore/topics/{topic}/finish":                 {body: "{}", status: 409},
@@ -157,7 +180,7 @@ func (p *probe) matrixUsers(t *testing.T) (permitted, allOthers map[core.ACL]log
 		deny.Deny = true
 		_, allOthers[allow] = p.user(t, deny,
 			onApp(core.ResourceTopic, core.OpAll), onApp(core.ResourceGroup, core.OpAll), onApp(core.ResourceCluster, core.OpAll),
-			onApp(core.ResourceTransactionalID, core.OpAll))
+			onApp(core.ResourceTransactionalID, core.OpAll), onApp(core.ResourceSubject, core.OpAll))
 	}
 	return permitted, allOthers
 }
@@ -169,7 +192,7 @@ func fillRoute(route, topicID string) string {
 	}
 	return strings.NewReplacer(
 		"logs/{topic}", "logs/"+topicID, "{topic}", name, "{group}", name, "{consumer}", name, "{user}", name, "{id}", name,
-		"{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
+		"{subject}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
 	).Replace(route)
 }
 

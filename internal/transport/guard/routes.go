@@ -37,6 +37,10 @@ func transaction(op core.Operation) Permission {
 	return Permission{Operation: op, Resource: core.ResourceTransactionalID, PathValue: "id"}
 }
 
+func subject(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceSubject, PathValue: "subject"}
+}
+
 func burrowGroup(op core.Operation) Permission {
 	return Permission{Operation: op, Resource: core.ResourceGroup, PathValue: "consumer"}
 }
@@ -124,6 +128,40 @@ var Routes = map[string]Permission{
 	"POST /v1/restore/metadata":                              cluster(core.OpAlter),
 	"POST /v1/restore/topics/{topic}/partitions/{partition}": cluster(core.OpAlter),
 	"POST /v1/restore/topics/{topic}/finish":                 cluster(core.OpAlter),
+
+	// A schema id needs read on a subject that has it.
+	"GET /registry":                           Authenticated,
+	"GET /registry/contexts":                  Authenticated,
+	"GET /registry/schemas":                   Authenticated,
+	"GET /registry/schemas/types":             Authenticated,
+	"GET /registry/schemas/ids/{id}":          Authenticated,
+	"GET /registry/schemas/ids/{id}/schema":   Authenticated,
+	"GET /registry/schemas/ids/{id}/subjects": Authenticated,
+	"GET /registry/schemas/ids/{id}/versions": Authenticated,
+	"GET /registry/subjects":                  Authenticated,
+
+	"POST /registry/subjects/{subject}":                                  subject(core.OpRead),
+	"DELETE /registry/subjects/{subject}":                                subject(core.OpDelete),
+	"GET /registry/subjects/{subject}/versions":                          subject(core.OpRead),
+	"POST /registry/subjects/{subject}/versions":                         subject(core.OpWrite),
+	"GET /registry/subjects/{subject}/versions/{version}":                subject(core.OpRead),
+	"DELETE /registry/subjects/{subject}/versions/{version}":             subject(core.OpDelete),
+	"GET /registry/subjects/{subject}/versions/{version}/schema":         subject(core.OpRead),
+	"GET /registry/subjects/{subject}/versions/{version}/referencedby":   subject(core.OpRead),
+	"POST /registry/compatibility/subjects/{subject}/versions":           subject(core.OpRead),
+	"POST /registry/compatibility/subjects/{subject}/versions/{version}": subject(core.OpRead),
+
+	"GET /registry/config":              Authenticated,
+	"PUT /registry/config":              cluster(core.OpAlter),
+	"DELETE /registry/config":           cluster(core.OpAlter),
+	"GET /registry/config/{subject}":    subject(core.OpDescribe),
+	"PUT /registry/config/{subject}":    subject(core.OpAlter),
+	"DELETE /registry/config/{subject}": subject(core.OpAlter),
+	"GET /registry/mode":                Authenticated,
+	"PUT /registry/mode":                cluster(core.OpAlter),
+	"GET /registry/mode/{subject}":      subject(core.OpDescribe),
+	"PUT /registry/mode/{subject}":      subject(core.OpAlter),
+	"DELETE /registry/mode/{subject}":   subject(core.OpAlter),
 
 	"GET /v1/whoami":          Authenticated,
 	"GET /v1/users":           cluster(core.OpAlter),

@@ -1,0 +1,279 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/schema"
+	"github.com/spf13/cobra"
+)
+
+func (a *app) schemasCommand() *cobra.Command {
+	latest := func(client *apiclient.Client, ctx context.Context) ([]core.SchemaVersion, json.RawMessage, error) {
+		return getRegistry[[]core.SchemaVersion](ctx, client, "/schemas?latestOnly=true")
+	}
+	return Group("schemas", "Manage the schema registry",
+		`A subject is a sequence of schema versions. The values of the topic "orders" use the subject
+"orders-value", and its keys "orders-key".`,
+		listCommand(a, "schemas", latest, versionTable), a.schemasGetCommand(), a.schemasVersionsCommand(), a.schemasRegisterCommand(),
+		a.schemasDeleteCommand(), a.schemasConfigCommand(), a.schemasImportCommand())
+}
+
+func callRegistry(ctx context.Context, client *apiclient.Client, method, path string, in, out any) error {
+	_, err := client.Call(ctx, method, "/registry"+path, in, out)
+	return err
+}
+
+func getRegistry[T any](ctx context.Context, client *apiclient.Client, path string) (v T, raw json.RawMessage, err error) {
+	if err = callRegistry(ctx, client, http.MethodGet, path, nil, &raw); err == nil {
+		err = json.Unmarshal(raw, &v)
+	}
+	return v, raw, err
+}
+
+func versionsPath(subject string) string { return "/subjects/" + url.PathEscape(subject) + "/versions" }
+
+// settingPath is the path of "config" or "mode" for a subject, or for the registry if that is "".
+func settingPath(setting, subject string) string {
+	return strings.TrimSuffix("/"+setting+"/"+url.PathEscape(subject), "/")
+}
+
+func versionTable(versions []core.SchemaVersion) *table {
+	t := newTable("SUBJECT", "VERSION", "ID", "TYPE")
+	for _, v := range versions {
+		number := decimal(v.Version)
+		if v.Deleted {
+			number += " (deleted)"
+		}
+		t.row(v.Subject, number, decimal(v.ID), v.Type)
+	}
+	return t
+}
+
+func (a *app) schemasGetCommand() *cobra.Command {
+	var (
+		version string
+		id      int32
+		asJSON  bool
+	)
+	c := &cobra.Command{
+		Use: "get [SUBJECT]", Short: "Print a schema",
+		Example: "  broker schemas get orders-value\n  broker schemas get --id 7",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	c.Flags().StringVar(&version, "version", "latest", "version `NUMBER` of the subject")
+	c.Flags().Int32Var(&id, "id", 0, "schema `ID`, instead of a subject")
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the type and references")
+	c.MarkFlagsMutuallyExclusive("version", "id")
+	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		path := fmt.Sprint("/schemas/ids/", id)
+		if c.Flags().Changed("id") == (len(args) == 1) {
+			return usagef(c, "name either a subject or --id")
+		} else if len(args) == 1 {
+			path = versionsPath(args[0]) + "/" + url.PathEscape(version)
+		}
+		v, raw, err := getRegistry[core.Schema](ctx, client, path)
+		if err != nil {
+			return explain(err, "schemas")
+		}
+		if asJSON {
+			return a.printJSON(raw)
+		}
+		_, err = fmt.Fprintln(a.Out, strings.TrimSuffix(v.Text, "\n"))
+		return err
+	})
+	return c
+}
+
+func (a *app) schemasVersionsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "versions SUBJECT", Short: "List the versions of a subject, including deleted ones",
+		Example: "  broker schemas versions orders-value",
+		Args:    cobra.ExactArgs(1),
+		RunE: a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
+			numbers, _, err := getRegistry[[]int32](ctx, client, versionsPath(args[0])+"?deleted=true")
+			versions := make([]core.SchemaVersion, len(numbers))
+			for i := 0; err == nil && i < len(numbers); i++ {
+				versions[i], _, err = getRegistry[core.SchemaVersion](ctx, client, fmt.Sprintf("%s/%d?deleted=true", versionsPath(args[0]), numbers[i]))
+			}
+			if err != nil {
+				return explain(err, "schemas")
+			}
+			return versionTable(versions).write(a.Out)
+		}),
+	}
+}
+
+func (a *app) schemasRegisterCommand() *cobra.Command {
+	var (
+		format     string
+		references []string
+		dryRun     bool
+	)
+	c := &cobra.Command{
+		Use: "register SUBJECT FILE", Aliases: []string{"create"}, Short: "Add a schema to a subject, if it is compatible",
+		Example: `  broker schemas register orders-value order.avsc
+  broker schemas register orders-value order.proto --reference money.proto=money:1 --dry-run`,
+		Args: cobra.ExactArgs(2),
+	}
+	c.Flags().StringVar(&format, "type", "", "avro, protobuf or json; by default from the extension .avsc, .proto or .json")
+	c.Flags().StringArrayVar(&references, "reference", nil, "a schema that this one imports, as `NAME=SUBJECT:VERSION` (repeatable)")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only check the schema and its compatibility")
+	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		source, err := a.readSchema(args[1], format, references)
+		if err != nil {
+			return Usage(c, err)
+		}
+		if dryRun {
+			return a.checkSchema(ctx, client, args[0], source)
+		}
+		var stored core.SchemaVersion
+		if err := callRegistry(ctx, client, http.MethodPost, versionsPath(args[0]), source, &stored); err != nil {
+			return explain(err, "schemas")
+		}
+		return versionTable([]core.SchemaVersion{stored}).write(a.Out)
+	})
+	return c
+}
+
+func (a *app) readSchema(file, format string, references []string) (s core.Schema, _ error) {
+	extensions := map[string]string{".avsc": "avro", ".avro": "avro", ".proto": "protobuf", ".json": "json"}
+	if format = cmp.Or(format, extensions[strings.ToLower(filepath.Ext(file))]); format == "" {
+		return s, fmt.Errorf("cannot tell the type of %s; add --type avro, protobuf or json", inputName(file))
+	}
+	parsed, err := schema.ParseFormat(format)
+	if err != nil {
+		return s, fmt.Errorf("--type: %w", err)
+	}
+	for _, text := range references {
+		name, target, _ := strings.Cut(text, "=")
+		colon := strings.LastIndex(target, ":")
+		version, err := strconv.ParseInt(target[colon+1:], 10, 32)
+		if name == "" || colon < 1 || err != nil {
+			return s, fmt.Errorf("invalid --reference %q: must be NAME=SUBJECT:VERSION", text)
+		}
+		s.References = append(s.References, core.SchemaReference{Name: name, Subject: target[:colon], Version: int32(version)})
+	}
+	f, err := a.open(file)
+	if err != nil {
+		return s, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, schema.MaxBytes+1))
+	if err == nil && len(text) > schema.MaxBytes {
+		err = fmt.Errorf("%s: a schema is limited to %d bytes", inputName(file), schema.MaxBytes)
+	}
+	s.Type, s.Text = string(parsed), strings.TrimPrefix(string(text), "\ufeff")
+	return s, err
+}
+
+func (a *app) checkSchema(ctx context.Context, client *apiclient.Client, subject string, source core.Schema) error {
+	var verdict struct {
+		Compatible bool     `json:"is_compatible"`
+		Messages   []string `json:"messages"`
+	}
+	if err := callRegistry(ctx, client, http.MethodPost, "/compatibility"+versionsPath(subject), source, &verdict); err != nil {
+		return explain(err, "schemas")
+	}
+	if !verdict.Compatible {
+		return fmt.Errorf("the schema is incompatible with subject %s:\n  %s", subject, strings.Join(verdict.Messages, "\n  "))
+	}
+	a.note("The schema is compatible with subject %s. Nothing was registered.", subject)
+	return nil
+}
+
+func (a *app) schemasDeleteCommand() *cobra.Command {
+	var (
+		version        string
+		permanent, yes bool
+	)
+	c := &cobra.Command{
+		Use: "delete SUBJECT", Aliases: []string{"rm"}, Short: "Delete a subject or one of its versions",
+		Long: `Delete a subject or one of its versions. Its records can still be decoded, until a second
+deletion with --permanent.`,
+		Example: "  broker schemas delete orders-value --version 3",
+		Args:    cobra.ExactArgs(1),
+	}
+	c.Flags().StringVar(&version, "version", "", "delete only this version `NUMBER`")
+	c.Flags().BoolVar(&permanent, "permanent", false, "remove what was deleted before, and free its space")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		path, what := "/subjects/"+url.PathEscape(args[0]), "subject "+args[0]
+		if c.Flags().Changed("version") {
+			path, what = versionsPath(args[0])+"/"+url.PathEscape(version), "version "+version+" of "+what
+		}
+		if permanent {
+			if err := a.confirm(ctx, yes, "Delete "+what+" permanently? Records that use it may become unreadable."); err != nil {
+				return err
+			}
+			path += "?permanent=true"
+		}
+		if err := callRegistry(ctx, client, http.MethodDelete, path, nil, nil); err != nil {
+			return explain(err, "schemas")
+		}
+		a.note("Deleted %s.", what)
+		return nil
+	})
+	return c
+}
+
+func (a *app) schemasConfigCommand() *cobra.Command {
+	var compatibility, mode string
+	c := &cobra.Command{
+		Use: "config [SUBJECT]", Short: "Show or change the compatibility level and mode of a subject, or the defaults",
+		Example: "  broker schemas config orders-value --compatibility full_transitive\n  broker schemas config --mode readonly",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	c.Flags().StringVar(&compatibility, "compatibility", "", "`LEVEL`: backward, forward or full, optionally with _transitive; none; or default")
+	c.Flags().StringVar(&mode, "mode", "", "`MODE`: readwrite, readonly, readonly_override, import or default")
+	c.MarkFlagsMutuallyExclusive("compatibility", "mode")
+	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
+		subject := strings.Join(args, "")
+		if len(args) == 1 && subject == "" {
+			return Usage(c, errors.New("the subject must not be empty"))
+		}
+		switch {
+		case compatibility == "default":
+			err = resetSetting(ctx, client, settingPath("config", subject))
+		case compatibility != "":
+			err = callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), map[string]string{"compatibility": compatibility}, nil)
+		case mode == "default" && subject != "":
+			err = resetSetting(ctx, client, settingPath("mode", subject))
+		case mode != "":
+			err = setMode(ctx, client, subject, strings.Replace(mode, "default", "readwrite", 1))
+		}
+		var current struct{ CompatibilityLevel, Mode string }
+		for _, setting := range []string{"config", "mode"} {
+			if err == nil {
+				err = callRegistry(ctx, client, http.MethodGet, settingPath(setting, subject)+"?defaultToGlobal=true", nil, &current)
+			}
+		}
+		if err != nil {
+			return explain(err, "schemas")
+		}
+		return fields(a.Out, [2]string{"Compatibility", current.CompatibilityLevel}, [2]string{"Mode", current.Mode})
+	})
+	return c
+}
+
+func setMode(ctx context.Context, client *apiclient.Client, subject, mode string) error {
+	return callRegistry(ctx, client, http.MethodPut, settingPath("mode", subject)+"?force=true", map[string]string{"mode": mode}, nil)
+}
+
+func resetSetting(ctx context.Context, client *apiclient.Client, path string) error {
+	if err := callRegistry(ctx, client, http.MethodDelete, path, nil, nil); apiclient.StatusOf(err) != http.StatusNotFound {
+		return err
+	}
+	return nil
+}

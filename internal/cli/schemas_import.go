@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/registry/remote"
+	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/spf13/cobra"
+)
+
+func (a *app) schemasImportCommand() *cobra.Command {
+	var (
+		from                    remote.Config
+		passwordFile            string
+		keepMode, dropContracts bool
+	)
+	c := &cobra.Command{
+		Use: "import URL", Short: "Copy another schema registry, with the same ids and versions",
+		Long: `Copy the schemas and compatibility levels of a Confluent-compatible registry, with the same
+ids and versions. Meanwhile this registry is in import mode, and accepts no new schemas from
+clients. Repeat the command to copy later changes.`,
+		Example: "  broker schemas import https://registry.example:8081 --source-user KEY --source-password-file secret.txt",
+		Args:    cobra.ExactArgs(1),
+	}
+	c.Flags().StringVar(&from.User, "source-user", "", "user `NAME` or API key at the other registry")
+	c.Flags().StringVar(&passwordFile, "source-password-file", "", "`FILE` with its password, or with a bearer token if there is no user; - for stdin")
+	c.Flags().BoolVar(&keepMode, "keep-import-mode", false, "stay in import mode, while the other registry still assigns ids")
+	c.Flags().BoolVar(&dropContracts, "drop-contracts", false, "copy schemas that have metadata or rules without them")
+	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
+		if from.URL = args[0]; passwordFile != "" {
+			if from.Password, err = a.readSecret(passwordFile); err != nil {
+				return usagef(c, "--source-password-file: %w", err)
+			}
+		}
+		source, err := remote.New(from)
+		if err != nil {
+			return usagef(c, "invalid URL: %w", err)
+		}
+		defer source.Close()
+		set, err := a.readRegistry(ctx, source, dropContracts)
+		if err != nil {
+			return fmt.Errorf("nothing was imported: %w", err)
+		}
+		if err := setMode(ctx, client, "", subjects.Import); err != nil {
+			return explain(err, "schemas")
+		}
+		err = a.writeRegistry(ctx, client, set)
+		if err == nil && !keepMode {
+			err = setMode(ctx, client, "", subjects.ReadWrite)
+		}
+		if err != nil {
+			return fmt.Errorf("%w\nThe registry stays in import mode. Repeat the import, or end it with 'broker schemas config --mode readwrite'", explain(err, "schemas"))
+		}
+		a.note("Imported %d schema versions.", len(set.Versions))
+		return nil
+	})
+	return c
+}
+
+// readRegistry uses only requests that all Confluent-compatible registries serve.
+func (a *app) readRegistry(ctx context.Context, source *remote.Client, dropContracts bool) (set core.SchemaSet, _ error) {
+	names, err := source.Subjects(ctx, true)
+	if err != nil {
+		return set, err
+	}
+	set.Settings = map[string]core.SubjectSettings{}
+	if set.Settings[""], err = source.Settings(ctx, ""); err != nil {
+		return set, err
+	}
+	for _, subject := range names {
+		if err := subjects.CheckName(subject); err != nil {
+			a.warn(fmt.Sprintf("a subject was skipped: %v", err))
+			continue
+		}
+		live, err := source.Numbers(ctx, subject, false)
+		if err != nil && !errors.Is(err, topology.ErrNotFound) {
+			return set, err
+		}
+		all, err := source.Numbers(ctx, subject, true)
+		if err != nil {
+			return set, err
+		}
+		for _, number := range all {
+			v, err := source.Version(ctx, subject, number)
+			if err != nil {
+				return set, err
+			}
+			if v.HasContract() && !dropContracts {
+				return set, fmt.Errorf("version %d of subject %q has metadata or rules, which Skein does not support; --drop-contracts copies the schema without them", number, subject)
+			}
+			// A version above the live ones may have been registered between the two requests.
+			if v.Deleted = !slices.Contains(live, number); v.Deleted {
+				if live, err = source.Numbers(ctx, subject, false); err != nil && !errors.Is(err, topology.ErrNotFound) {
+					return set, err
+				}
+				v.Deleted = !slices.Contains(live, number)
+			}
+			set.Versions = append(set.Versions, core.SchemaVersion{Subject: subject, Version: number, ID: v.ID, Schema: v.Schema, Deleted: v.Deleted})
+		}
+		if set.Settings[subject], err = source.Settings(ctx, subject); err != nil {
+			return set, err
+		}
+	}
+	return set, nil
+}
+
+// writeRegistry continues after a schema is rejected, so that one run reports all such schemas.
+func (a *app) writeRegistry(ctx context.Context, client *apiclient.Client, set core.SchemaSet) error {
+	rejected := 0
+	tolerate := func(v core.SchemaVersion, err error) error {
+		if apiclient.StatusOf(err) != http.StatusUnprocessableEntity {
+			return err
+		}
+		rejected++
+		a.note("Version %d of subject %q (id %d): %v", v.Version, v.Subject, v.ID, err)
+		return nil
+	}
+	var toDelete []core.SchemaVersion
+	for _, v := range referencesFirst(set.Versions) {
+		var stored core.SchemaVersion
+		err := callRegistry(ctx, client, http.MethodPost, versionsPath(v.Subject), v, &stored)
+		if err == nil && v.Deleted && !stored.Deleted {
+			toDelete = append(toDelete, v)
+		}
+		if err := tolerate(v, err); err != nil {
+			return err
+		}
+	}
+	for _, v := range slices.Backward(toDelete) {
+		if err := tolerate(v, callRegistry(ctx, client, http.MethodDelete, fmt.Sprint(versionsPath(v.Subject), "/", v.Version), nil, nil)); err != nil {
+			return err
+		}
+	}
+	for _, subject := range slices.Sorted(maps.Keys(set.Settings)) {
+		if settings := set.Settings[subject]; settings != (core.SubjectSettings{}) {
+			if err := callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), settings, nil); err != nil {
+				return err
+			}
+		}
+	}
+	if rejected > 0 {
+		return fmt.Errorf("%d of %d schema versions were rejected", rejected, len(set.Versions))
+	}
+	return nil
+}
+
+// referencesFirst sorts versions so that each follows those that it refers to. The highest id comes
+// as early as it can, so that an interrupted import has reserved the others.
+func referencesFirst(versions []core.SchemaVersion) (sorted []core.SchemaVersion) {
+	pending := map[core.SchemaReference]core.SchemaVersion{}
+	for _, v := range versions {
+		pending[core.SchemaReference{Subject: v.Subject, Version: v.Version}] = v
+	}
+	var visit func(subject string, version int32)
+	visit = func(subject string, version int32) {
+		key := core.SchemaReference{Subject: subject, Version: version}
+		if v, ok := pending[key]; ok {
+			delete(pending, key)
+			for _, r := range v.References {
+				visit(r.Subject, r.Version)
+			}
+			sorted = append(sorted, v)
+		}
+	}
+	for _, v := range slices.SortedStableFunc(slices.Values(versions), func(a, b core.SchemaVersion) int { return cmp.Compare(b.ID, a.ID) }) {
+		visit(v.Subject, v.Version)
+	}
+	return sorted
+}
