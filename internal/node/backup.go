@@ -47,7 +47,9 @@ func (n *node) runBackups(ctx context.Context) error {
 }
 
 func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (err error) {
-	doc.Accounts, err = n.accounts.Export()
+	if doc.Accounts, err = n.accounts.Export(); err == nil {
+		doc.Schemas, err = n.schemas.Export(ctx)
+	}
 	return err
 }
 

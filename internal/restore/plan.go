@@ -101,6 +101,9 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}
 	}
+	if p.Partial { // the cluster is in use, and may have reset a level or mode since
+		p.Shared.Schemas.Settings = nil
+	}
 	if req.SkipSchemas {
 		p.Shared = manifest.Document{Accounts: p.Shared.Accounts}
 	}
