@@ -20,7 +20,7 @@ type partition struct {
 }
 
 // copy asks where the partition ends, and sends the rest. Each request begins where the last one ended,
-// so that the broker can tell offsets without records from offsets that it has missed (A15).
+// so that the broker can tell offsets without records from offsets that it has missed (A16).
 func (p *partition) copy(ctx context.Context) error {
 	p.span.From, p.span.To = 0, 0
 	end, err := p.post(ctx, nil)

@@ -1,4 +1,4 @@
-// Package restore copies a cut from an object store into a running cluster (A14-A17). It runs in the
+// Package restore copies a cut from an object store into a running cluster (A15-A18). It runs in the
 // command, which alone reads the store, and reaches the cluster through the routes of package receiver.
 package restore
 
@@ -79,7 +79,7 @@ type Plan struct {
 	Notes   []string
 }
 
-// NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A14).
+// NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15).
 func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (*Plan, error) {
 	existing := map[string]topology.Topic{}
 	for _, t := range target.Topics {
@@ -129,7 +129,7 @@ func (r Request) wanted(c *cut.Cut) []manifest.Topic {
 }
 
 // interrupted returns the cut from which a requested topic is partly restored, or nil. The newest cut
-// changes with every interval, and a repeated command must not mix two (A14).
+// changes with every interval, and a repeated command must not mix two (A15).
 func (r Request) interrupted(ctx context.Context, store objectstore.Store, cuts []cut.Info, existing map[string]topology.Topic) (cut.Info, *cut.Cut, error) {
 	unfinished := map[string]bool{}
 	for _, t := range existing {

@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-func TestA14PlanSelectsOneCutAndOverwritesNothing(t *testing.T) {
+func TestA15PlanSelectsOneCutAndOverwritesNothing(t *testing.T) {
 	s, r := newSource(t), rand.New(rand.NewPCG(1, 1))
 	s.addTopic(r, "kept", 1, 1)
 	s.addTopic(r, "deleted", 1, 1)

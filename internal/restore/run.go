@@ -36,7 +36,7 @@ const (
 )
 
 // finalEnd returns where a restored log ends. The source may have assigned offsets after the cut, and
-// clients that remember those must not find other records there (A17).
+// clients that remember those must not find other records there (A18).
 func finalEnd(l cut.Log) topology.Offset { return l.End + importing.Margin }
 
 // Run executes a Plan. Set its exported fields, and call Do once.
@@ -75,7 +75,7 @@ func (r *Run) Progress() Progress {
 	return p
 }
 
-// Do restores in this order (A16). After an error, a new plan for the same request resumes it.
+// Do restores in this order (A17). After an error, a new plan for the same request resumes it.
 //
 //  1. Accounts and schemas, so that no record is readable before its ACLs and its schema exist.
 //  2. The topics, closed to writers.

@@ -97,7 +97,7 @@ func (f *faults) request(upstream http.Handler) nodetest.Fault {
 	}
 }
 
-func TestA15A16RestoreThroughFaultsAndInterruptions(t *testing.T) {
+func TestA16A17RestoreThroughFaultsAndInterruptions(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(*seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
@@ -164,7 +164,7 @@ func (s *source) checkOpenTopics(b *nodetest.Broker) (open int) {
 	return open
 }
 
-func TestA17NewRecordsTakeNoOffsetOfTheSource(t *testing.T) {
+func TestA18NewRecordsTakeNoOffsetOfTheSource(t *testing.T) {
 	t.Parallel()
 	s, b := newSource(t), nodetest.Start(t)
 	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
@@ -177,7 +177,7 @@ func TestA17NewRecordsTakeNoOffsetOfTheSource(t *testing.T) {
 	}
 }
 
-func TestA16TopicsStayClosedAfterAFailure(t *testing.T) {
+func TestA17TopicsStayClosedAfterAFailure(t *testing.T) {
 	t.Parallel()
 	s, b := newSource(t), nodetest.Start(t)
 	client := connect(t, b.URL, apiclient.Credentials{})
@@ -210,7 +210,7 @@ func TestA16TopicsStayClosedAfterAFailure(t *testing.T) {
 }
 
 // A topic may be created between the plan and its execution.
-func TestA14BrokerProtectsExistingTopics(t *testing.T) {
+func TestA15BrokerProtectsExistingTopics(t *testing.T) {
 	t.Parallel()
 	s, b := newSource(t), nodetest.Start(t)
 	client := connect(t, b.URL, apiclient.Credentials{})

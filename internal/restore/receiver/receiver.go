@@ -1,4 +1,4 @@
-// Package receiver is the broker's side of a restore (A14-A17). The command reads the backup and
+// Package receiver is the broker's side of a restore (A15-A18). The command reads the backup and
 // sends metadata and record batches, so no request names a store, an address or a path.
 //
 // It keeps no state: the catalog says which topics are being restored, and each high watermark how
@@ -85,7 +85,7 @@ type Applied struct {
 }
 
 // ApplyMetadata creates the document's topics, closed to writers, and adds everything else in it. It
-// fails with topology.ErrConflict if a name belongs to another topic (A14).
+// fails with topology.ErrConflict if a name belongs to another topic (A15).
 func (s *Service) ApplyMetadata(ctx context.Context, c core.Caller, m Metadata) (a Applied, err error) {
 	if err := s.Authorize(c); err != nil {
 		return a, err
@@ -197,7 +197,7 @@ func (s *Service) AppendRecords(ctx context.Context, c core.Caller, span Span, b
 	if err != nil {
 		return Progress{}, err
 	}
-	if p.Next() < span.From { // the offsets between would become a hole (A15)
+	if p.Next() < span.From { // the offsets between would become a hole (A16)
 		return Progress{p.Next()}, nil
 	}
 	if err := add(p, span, batches); err != nil {
@@ -238,7 +238,7 @@ type Completion struct {
 	Ends    []topology.Offset `json:"ends"`
 }
 
-// Finish opens a topic to clients, if all of its records have arrived (A16).
+// Finish opens a topic to clients, if all of its records have arrived (A17).
 func (s *Service) Finish(ctx context.Context, c core.Caller, name string, done Completion) error {
 	if err := s.Authorize(c); err != nil {
 		return err
