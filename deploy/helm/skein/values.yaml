@@ -25,6 +25,23 @@ settings: {}
 # Additional container environment variables.
 env: []
 
+# The object store for backups and tiered topics. See docs/backups.md.
+archive:
+  # s3://bucket/prefix. It needs either secret or workloadIdentity.
+  url: ""
+  # The server of an S3-compatible store. Empty for Amazon S3.
+  endpoint: ""
+  region: ""
+  # An existing Secret with the keys accessKey and secretKey. Restart the brokers after a change.
+  secret: ""
+  # Use IRSA (see serviceAccount.annotations), EKS Pod Identity or the node's role.
+  workloadIdentity: false
+  # Instead of url: an existing ReadWriteMany PersistentVolumeClaim that all brokers mount.
+  claim: ""
+
+serviceAccount:
+  annotations: {}
+
 # Mirror other clusters. See docs/migration.md.
 links:
   # An existing Secret with links.yaml and the files that it names. Restart the brokers after a change.

@@ -135,7 +135,7 @@ func TestInvalidRequestsWriteNothing(t *testing.T) {
 		b.expect(got, want)
 	}
 	b.expect(b.send(partition, b.id, 0, 0), "end 0.")
-	for _, topic := range []manifest.Topic{{Name: "u", Partitions: 1}, {Name: "u", ID: uuid.NewString()}, {Name: "__auth", ID: uuid.NewString(), Partitions: 1}} {
+	for _, topic := range []manifest.Topic{{Name: "u", Partitions: 1}, {Name: "u", ID: uuid.NewString()}, {Name: "__accounts", ID: uuid.NewString(), Partitions: 1}} {
 		_, err := b.create(topic)
 		b.expect(err, "status 400")
 	}

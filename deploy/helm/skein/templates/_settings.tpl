@@ -9,6 +9,7 @@ files/settings.json is generated from the broker's own table of settings.
 {{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" -}}
 {{- $settings = include "skein.securitySettings" . | fromYaml | merge $settings -}}
 {{- $settings = include "skein.kafkaSettings" . | fromYaml | merge $settings -}}
+{{- $settings = include "skein.archiveSettings" . | fromYaml | merge $settings -}}
 {{- if (.Values.links).secret }}{{ $_ := set $settings "links-file" "/etc/skein/links/links.yaml" }}{{ end -}}
 {{- range $name, $value := .Values.settings -}}
   {{- if not (hasKey $rules $name) -}}

@@ -5,6 +5,10 @@ metadata:
   name: {{ include "skein.name" . }}
   labels:
     {{- include "skein.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1

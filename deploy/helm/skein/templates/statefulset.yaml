@@ -114,6 +114,15 @@ spec:
             - name: SKEIN_{{ $name | replace "-" "_" | upper }}
               value: {{ include "skein.text" $value | quote }}
             {{- end }}
+            {{- with $secret := (.Values.archive).secret }}
+            {{- range $name, $key := dict "ACCESS_KEY" "accessKey" "SECRET_KEY" "secretKey" }}
+            - name: SKEIN_ARCHIVE_{{ $name }}
+              valueFrom:
+                secretKeyRef:
+                  name: {{ quote $secret }}
+                  key: {{ $key }}
+            {{- end }}
+            {{- end }}
             {{- with .Values.memoryTarget }}
             - name: GOMEMLIMIT
               value: {{ quote . }}
@@ -174,14 +183,23 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+            {{- if (.Values.archive).claim }}
+            - name: archive
+              mountPath: /archive
+            {{- end }}
             {{- range $dir, $_ := $secrets }}
             - name: {{ $dir }}
               mountPath: /etc/skein/{{ $dir }}
               readOnly: true
             {{- end }}
-      {{- with $secrets }}
+      {{- if or $secrets (.Values.archive).claim }}
       volumes:
-        {{- range $dir, $secret := . }}
+        {{- with (.Values.archive).claim }}
+        - name: archive
+          persistentVolumeClaim:
+            claimName: {{ quote . }}
+        {{- end }}
+        {{- range $dir, $secret := $secrets }}
         - name: {{ $dir }}
           secret:
             secretName: {{ quote $secret }}
