@@ -25,6 +25,7 @@ type Error struct {
 	RetryAfter    time.Duration    // 0 if absent
 	Start         *topology.Offset // with status 416: the first readable offset
 	HighWatermark *topology.Offset // with status 416: the end of the readable offsets
+	Record        int              // the record that violates its schema, counted from 1; otherwise 0
 }
 
 func (e *Error) Error() string {
@@ -137,9 +138,11 @@ func newError(r request, resp *http.Response, body []byte) error {
 		Detail        string           `json:"detail"`
 		Start         *topology.Offset `json:"start"`
 		HighWatermark *topology.Offset `json:"highWatermark"`
+		Record        int              `json:"record"`
 	}
 	if json.Unmarshal(body, &problem) == nil {
 		e.Detail, e.Start, e.HighWatermark = problem.Detail, problem.Start, problem.HighWatermark
+		e.Record = problem.Record
 		if e.Detail == "" {
 			e.Detail = problem.Title
 		}

@@ -36,6 +36,7 @@ type ProduceRequest struct {
 	IdempotencyKey string   // optional
 	Compression    string   // content encoding: "", "gzip" or "zstd"
 	Receipts       bool
+	Schemas        SchemaChoice
 }
 
 // Receipt is the location of a stored record.
@@ -57,6 +58,7 @@ type ProduceResult struct {
 // Produce stores records. Use OutcomeOf to classify its error.
 func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, error) {
 	q := url.Values{}
+	r.Schemas.addTo(q)
 	if r.Key != "" {
 		q.Set("partitionKey", r.Key)
 	}

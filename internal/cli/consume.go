@@ -14,6 +14,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/spf13/cobra"
@@ -32,6 +33,7 @@ type consumeFlags struct {
 	json       bool
 	format     string
 	maxRecords int
+	decode     bool
 	search     searchFlags
 }
 
@@ -78,6 +80,9 @@ Format placeholders:
   # Search the last day
   broker consume orders --from 1d --contains merino-wool
 
+  # Avro, Protobuf or JSON Schema records as JSON
+  broker consume orders --decode
+
   # Five records with key, partition and offset
   broker consume orders -n 5 --format '%k %p %o %v\n'`,
 		Args: cobra.MinimumNArgs(1),
@@ -103,6 +108,7 @@ Format placeholders:
 	fs.BoolVar(&f.follow, "follow", false, "keep waiting for new records")
 	fs.BoolVar(&f.json, "json", false, "print each record as a JSON object on one line")
 	fs.StringVarP(&f.format, "format", "f", "", `format string for each record (see the placeholders above), or json`)
+	fs.BoolVar(&f.decode, "decode", false, "print Avro, Protobuf and JSON Schema keys and values as JSON")
 	fs.IntVar(&f.maxRecords, "max-records", 1000, "maximum records per poll and commit (with --group)")
 	f.search.register(fs)
 	completeFlag(c, "group", a.completeGroups(0))
@@ -173,8 +179,11 @@ type consumer struct {
 	lib    *client.Client    // for records
 	out    *bufio.Writer
 	buf    []byte
-	seen   int64         // records printed
-	search *recordSearch // nil without search flags
+	seen   int64 // records printed
+
+	decoder recordDecoder
+	decoded core.DecodedRecord // of the record that is being printed
+	search  *recordSearch      // nil without search flags
 }
 
 // errEnough ends a run that has printed -n records. errOutput means that nobody reads the output any more.
@@ -276,7 +285,7 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 		return nil, errors.New("--from-beginning conflicts with the given --from or --offset")
 	}
 	if f.json || f.format == "json" {
-		r.form = appendJSON
+		r.form = func(dst []byte, record *client.Record) []byte { return appendJSON(dst, record, r.decoded) }
 	} else if f.format != "" {
 		if r.form, err = parseFormat(f.format); err != nil {
 			return nil, fmt.Errorf("--format: %w", err)
@@ -295,7 +304,11 @@ func memberID() string {
 }
 
 // print prints a record. errEnough: it was the last one wanted.
-func (r *consumer) print(record *client.Record) error {
+func (r *consumer) print(ctx context.Context, record *client.Record) error {
+	record, err := r.decode(ctx, record)
+	if err != nil {
+		return err
+	}
 	if ok, err := r.matches(record); !ok {
 		return err
 	}

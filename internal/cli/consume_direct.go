@@ -231,7 +231,7 @@ func (r *consumer) merge(ctx context.Context, readers []*partitionReader) (err e
 	for len(h) > 0 {
 		p := h[0]
 		p.from = client.FromOffset(p.head.Offset + 1)
-		if err := r.print(p.head); err != nil {
+		if err := r.print(ctx, p.head); err != nil {
 			return err
 		}
 		if err := p.advance(); err != nil {
@@ -350,7 +350,7 @@ func (f *follower) print(ctx context.Context, record *client.Record) bool {
 	if f.failed != nil || ctx.Err() != nil {
 		return false
 	}
-	if err := f.r.print(record); err != nil {
+	if err := f.r.print(ctx, record); err != nil {
 		f.end(err)
 		return false
 	}

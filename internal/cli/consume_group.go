@@ -97,7 +97,7 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 			return err
 		case len(records) > 0:
 			dry = time.Time{}
-			if err := r.printAll(records); err != nil && !errors.Is(err, errEnough) {
+			if err := r.printAll(ctx, records); err != nil && !errors.Is(err, errEnough) {
 				return err
 			}
 			commits.add(records)
@@ -117,10 +117,10 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 }
 
 // printAll prints records and hands the output on. errEnough comes with the last one.
-func (r *consumer) printAll(records []*client.Record) error {
+func (r *consumer) printAll(ctx context.Context, records []*client.Record) error {
 	var end error
 	for _, record := range records {
-		if end = r.print(record); end != nil && !errors.Is(end, errEnough) {
+		if end = r.print(ctx, record); end != nil && !errors.Is(end, errEnough) {
 			return end
 		}
 	}

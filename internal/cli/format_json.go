@@ -9,12 +9,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordjson"
 )
 
 // appendJSON appends the record as one line of JSON that produce --records takes. The value is JSON where it was stored
 // as JSON (put on one line), a string where it is other text, which "text" tells.
-func appendJSON(dst []byte, r *client.Record) []byte {
+func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
 	dst = append(dst, `{"topic":`...)
 	dst = recordjson.AppendString(dst, []byte(r.Topic))
 	dst = append(dst, `,"partition":`...)
@@ -24,7 +25,11 @@ func appendJSON(dst []byte, r *client.Record) []byte {
 	dst = append(dst, `,"timestamp":`...)
 	dst = strconv.AppendInt(dst, r.Timestamp.UnixMilli(), 10)
 	dst = append(dst, `,"key":`...)
-	dst = recordjson.AppendBytes(dst, r.Key)
+	if d.Key.SchemaID != 0 {
+		dst = recordjson.AppendDecodedKey(dst, r.Key, d.Key.SchemaID, d.Key.Error)
+	} else {
+		dst = recordjson.AppendBytes(dst, r.Key)
+	}
 	if len(r.Headers) > 0 {
 		dst = append(dst, `,"headers":[`...)
 		for i, h := range r.Headers {
@@ -44,6 +49,9 @@ func appendJSON(dst []byte, r *client.Record) []byte {
 		dst = strconv.AppendInt(dst, int64(r.Deliveries), 10)
 	}
 	dst = append(dst, `,"value":`...)
+	if d.Value.SchemaID != 0 {
+		return append(recordjson.AppendDecodedValue(dst, r.Value, d.Value.SchemaID, d.Value.Error), '}', '\n')
+	}
 	dst, isText := appendDocument(dst, r.Value)
 	if isText {
 		dst = append(dst, `,"text":true`...)

@@ -58,6 +58,7 @@ type produceFlags struct {
 	batchSet       bool
 	number         int64
 	retryFor       time.Duration
+	schemas        apiclient.SchemaChoice
 }
 
 func (a *app) produceCommand() *cobra.Command {
@@ -86,6 +87,9 @@ A missing topic is created, unless auto-creation is disabled.`,
   # Validated JSON documents with the same key
   jq -c '.orders[]' dump.json | broker produce orders --ndjson --key customer-7
 
+  # JSON lines, stored as Avro, Protobuf or JSON Schema records
+  broker produce orders --schema latest orders.ndjson
+
   # Copy a topic with keys, headers and timestamps
   broker consume orders --json | broker produce orders-copy --records
 
@@ -98,6 +102,11 @@ A missing topic is created, unless auto-creation is disabled.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			f.batchSet, f.partitionSet = c.Flags().Changed("batch"), c.Flags().Changed("partition")
 			f.conditional = c.Flags().Changed("expected-offset")
+			for _, name := range []string{"schema", "key-schema"} {
+				if flag := c.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
+					return usagef(c, "--%s must be latest or a schema id", name)
+				}
+			}
 			return a.produce(c, f, args[0], args[1:])
 		},
 		ValidArgsFunction: func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
@@ -115,6 +124,10 @@ A missing topic is created, unless auto-creation is disabled.`,
 	fs.BoolVar(&f.records, "records", false, "read JSON records with key, value, headers and timestamp, as consume --json prints them")
 	fs.BoolVar(&f.whole, "whole", false, "send each file unchanged as one record")
 	fs.BoolVar(&f.raw, "raw", false, "treat lines as binary: keep a byte order mark and do not convert UTF-16")
+	fs.StringVar(&f.schemas.Schema, "schema", "", "validate and encode JSON values with a schema of the subject TOPIC-value: latest or an `ID`")
+	fs.StringVar(&f.schemas.KeySchema, "key-schema", "", "the same for keys and the subject TOPIC-key: latest or an `ID`")
+	fs.StringVar(&f.schemas.ProtoMessage, "proto-message", "", "`NAME` of the values' Protobuf message (default: the schema's first)")
+	fs.StringVar(&f.schemas.KeyProtoMessage, "key-proto-message", "", "`NAME` of the keys' Protobuf message (default: the schema's first)")
 	fs.Int32VarP(&f.partition, "partition", "p", 0, "send all records to partition `N` (default: chosen by key)")
 	fs.Int64Var(&f.expectedOffset, "expected-offset", 0, "store all records only if the first one gets `OFFSET`, and otherwise none")
 	fs.BoolVarP(&f.nullEmpty, "null-empty", "Z", false, "send empty values as null")
@@ -122,8 +135,8 @@ A missing topic is created, unless auto-creation is disabled.`,
 	fs.BoolVar(&f.receipts, "receipts", false, "print the partition and offset of each record")
 	fs.BoolVar(&f.json, "json", false, "print receipts as JSON lines")
 	fs.StringVar(&f.idempotencyKey, "idempotency-key", "", "deduplicate reruns of the same input within the broker's idempotency window")
-	fs.StringVarP(&f.compression, "compression", "z", "zstd", "batch compression: zstd or none; gzip only with --idempotency-key")
-	fs.IntVar(&f.batch, "batch", 0, "maximum records in flight (default 100000), or per request with --idempotency-key (default 1000)")
+	fs.StringVarP(&f.compression, "compression", "z", "zstd", "batch compression: zstd or none; gzip only with --idempotency-key or a schema")
+	fs.IntVar(&f.batch, "batch", 0, "maximum records in flight (default 100000), or per request with --idempotency-key or a schema (default 1000)")
 	fs.Int64VarP(&f.number, "num", "n", 0, "stop after this many lines or records (default: no limit)")
 	fs.Var(newDurationFlag(&f.retryFor, time.Minute), "retry-for", "how long to retry a record; 0s disables retries")
 	completeFlag(c, "compression", words("zstd", "none", "gzip"))
@@ -233,6 +246,7 @@ func (a *app) newProducer(f produceFlags, topic string) (*producer, error) {
 		}
 	}
 	p := &producer{app: a, flags: f, topic: topic, delimiter: []byte(unescape(f.delimiter)), out: bufio.NewWriter(receiptOutput{a.Out})}
+	p.decoder.Schemas = p.hasSchemas()
 	var err error
 	if p.headers, err = parseHeaders(f.headers); err != nil {
 		return nil, err
@@ -308,7 +322,7 @@ func (p *producer) run(ctx context.Context, files []string) error {
 // sendAll sends lines the way that the flags ask for. Sequence numbers hold for one run: to repeat a run as a whole, or to try a
 // record just once, takes requests.
 func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) error {
-	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 {
+	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 || p.hasSchemas() {
 		return p.sendRequests(ctx, lines)
 	}
 	return p.stream(ctx, lines)
@@ -327,6 +341,9 @@ func (p *producer) sendRequests(ctx context.Context, lines <-chan []inputRecord)
 		}
 	}
 }
+
+// hasSchemas reports whether the broker converts the records, which excludes the library's batches.
+func (p *producer) hasSchemas() bool { return p.flags.schemas != apiclient.SchemaChoice{} }
 
 func (p *producer) wantsReceipts() bool { return p.flags.receipts || p.flags.json }
 

@@ -16,6 +16,7 @@ type batch struct {
 	body        []byte
 	count       int
 	first, last inputLine
+	lines       []inputLine   // of each record, if the broker converts them
 	pending     []inputRecord // received, but not yet in a batch
 }
 
@@ -23,7 +24,7 @@ type batch struct {
 // and all records already read are added. It reports whether more may follow. With
 // --idempotency-key a pause does not close the batch, so that a rerun builds the same batches.
 func (b *batch) fill(ctx context.Context, lines <-chan []inputRecord) (more bool) {
-	b.body, b.count = b.body[:0], 0
+	b.body, b.lines, b.count = b.body[:0], b.lines[:0], 0
 	var pause <-chan time.Time
 	for open := true; open; {
 		for ; len(b.pending) > 0 && !b.full(); b.pending = b.pending[1:] {
@@ -61,6 +62,9 @@ func (b *batch) add(in *inputRecord) {
 	if b.count == 0 {
 		b.first = in.line
 	}
+	if b.p.hasSchemas() {
+		b.lines = append(b.lines, in.line)
+	}
 	b.last = in.line
 	b.count++
 }
@@ -70,7 +74,11 @@ func (b *batch) encode(r *client.Record) {
 	b.body = append(b.body, '{')
 	if r.Key != nil {
 		b.body = append(b.body, `"key":`...)
-		b.body = apiclient.AppendKey(b.body, r.Key)
+		if b.p.flags.records && b.p.hasSchemas() {
+			b.body = append(b.body, r.Key...) // see recordjson.Decoder.Schemas
+		} else {
+			b.body = apiclient.AppendKey(b.body, r.Key)
+		}
 		b.body = append(b.body, ',')
 	}
 	b.body = append(b.body, `"value":`...)
@@ -101,7 +109,7 @@ func (b *batch) request(idempotencyKey string) apiclient.ProduceRequest {
 	f := &b.p.flags
 	r := apiclient.ProduceRequest{
 		Topic: b.p.topic, Body: b.body, ContentType: apiclient.TypeRecords, IdempotencyKey: idempotencyKey,
-		Receipts: b.p.wantsReceipts(),
+		Receipts: b.p.wantsReceipts(), Schemas: f.schemas,
 	}
 	if f.compression != "none" {
 		r.Compression = f.compression

@@ -56,7 +56,7 @@ func (p *producer) parseLine(line inputLine, value []byte, add func(client.Recor
 		}
 	}
 	switch {
-	case blank && (p.flags.ndjson || !found):
+	case blank && (p.flags.ndjson || p.flags.schemas.Schema != "" && !p.flags.nullEmpty && !p.flags.whole || !found):
 		return nil
 	case !found:
 		return fmt.Errorf("key delimiter %q not found", p.delimiter)

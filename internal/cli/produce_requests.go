@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -146,6 +147,10 @@ func retryAfter(err error) time.Duration {
 // sendError says which input is concerned, and for certain whether it may be stored.
 func (p *producer) sendError(b *batch, err error) error {
 	state := notStored
+	if e, ok := errors.AsType[*apiclient.Error](err); ok && e.Record > 0 && e.Record <= len(b.lines) {
+		_, reason, _ := strings.Cut(e.Detail, ": ") // after the record's number
+		return fmt.Errorf("%s: %s\n%s: %s", b.lines[e.Record-1].where(), reason, lineRange(b.first, b.last), state)
+	}
 	if apiclient.OutcomeOf(err) == apiclient.Unknown {
 		state = perhapsStored
 		if p.flags.idempotencyKey != "" {
