@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/client"
+)
+
+func TestSchemaRoundTrip(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	for _, topic := range []string{"orders", "copy"} {
+		b.Create(topic, 1)
+		b.Do("POST /registry/subjects/"+topic+"-value/versions", `{"schemaType":"PROTOBUF","schema":"syntax='proto3'; message Other {} message Order { int64 id = 1; }"}`, nil)
+		b.Do("POST /registry/subjects/"+topic+"-key/versions", `{"schema":"\"long\""}`, nil)
+	}
+	schemas := strings.Fields("--schema latest --key-schema latest --proto-message Order")
+	produce := append([]string{"produce", "orders", "-K", "="}, schemas...)
+	mustRun(t, b, "1={\"id\":9223372036854775807}\r\n\r\n2={}\r\n", produce...)
+	if r := run(t, b, "3={}\n\n4={\"idd\":1}\n", produce...); r.code == 0 || !strings.Contains(r.err, "line 3: the value does not match schema 1: $.idd: unknown field") {
+		t.Errorf("exit code %d: %s", r.code, r.err)
+	}
+	if r := run(t, b, "{}\n", "produce", "orders", "--schema", ""); r.code != 2 {
+		t.Errorf("an empty --schema gives exit code %d", r.code)
+	}
+
+	const want = "1 {\"id\":9223372036854775807}\n2 {\"id\":0}\n"
+	exported := mustRun(t, b, "", "consume", "orders", "--decode", "--json")
+	mustRun(t, b, exported, append([]string{"produce", "copy", "--records"}, schemas...)...)
+	for _, args := range [][]string{{"orders"}, {"orders", "--group", "g"}, {"copy"}} {
+		if got := mustRun(t, b, "", append([]string{"consume", "--decode", "-f", `%k %v\n`}, args...)...); got != want {
+			t.Errorf("consume %v printed %q", args, got)
+		}
+	}
+	if got := mustRun(t, b, "", "consume", "orders", "--decode", "--contains", "922337"); got != "{\"id\":9223372036854775807}\n" {
+		t.Errorf("a search printed %q", got)
+	}
+
+	b.Add("orders", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x63?")}, client.Record{Value: []byte("text")})
+	r := run(t, b, "", "consume", "orders", "--decode", "--json", "-o", "2")
+	if !strings.Contains(r.out, `"value":{"$base64":"AAAAAGM/"},"decodeError":"schema 99: not found"}`) || !strings.Contains(r.out, `"text"`) ||
+		!strings.Contains(r.err, "offset 2 cannot be decoded") || r.code != 0 {
+		t.Errorf("exit code %d:\n%s%s", r.code, r.out, r.err)
+	}
+}

@@ -1,0 +1,365 @@
+package serde_test
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+const (
+	recordsType = "Content-Type: application/vnd.skein.records+json"
+	linesType   = "Content-Type: application/x-ndjson"
+
+	avroOrder = `{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}`
+	bigOrder  = `{"id":9223372036854775807}`
+)
+
+// api sends each request on a new connection, so that a plain produce takes the fast path.
+type api struct {
+	*testing.T
+	url string
+}
+
+func (a api) open(request, body string, headers ...string) *http.Response {
+	a.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	req, err := http.NewRequestWithContext(a.Context(), method, a.url+path, strings.NewReader(body))
+	if err != nil {
+		a.Fatal(err)
+	}
+	req.Close = true
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		req.Header.Set(name, value)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		a.Fatal(err)
+	}
+	return resp
+}
+
+func (a api) do(status int, request, body string, headers ...string) string {
+	a.Helper()
+	resp := a.open(request, body, headers...)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != status {
+		a.Fatalf("%s: %s %.500s %v; want %d", request, resp.Status, text, err, status)
+	}
+	return string(text)
+}
+
+func (a api) register(subject, format, text string) int {
+	a.Helper()
+	body, _ := json.Marshal(map[string]string{"schemaType": format, "schema": text})
+	var registered struct{ ID int }
+	a.unmarshal(a.do(200, "POST /registry/subjects/"+subject+"/versions", string(body), "Content-Type: application/json"), &registered)
+	return registered.ID
+}
+
+func (a api) unmarshal(text string, v any) {
+	a.Helper()
+	if err := json.Unmarshal([]byte(text), v); err != nil {
+		a.Fatalf("%.500s: %v", text, err)
+	}
+}
+
+func (a api) contains(text string, parts ...string) {
+	a.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			a.Errorf("%.1000s lacks %s", text, part)
+		}
+	}
+}
+
+type record struct {
+	Offset                      int
+	Key, Value                  json.RawMessage
+	SchemaID, KeySchemaID       int
+	DecodeError, KeyDecodeError string
+}
+
+// readers return the first n records of a topic with one partition, each in its own way.
+var readers = map[string]func(a api, topic string, n int) []record{
+	"read": func(a api, topic string, n int) (all []record) {
+		for len(all) < n {
+			var page struct{ Records []record }
+			a.unmarshal(a.do(200, fmt.Sprintf("GET /v1/topic/%s/partitions/0/records?decode=true&offset=%d", topic, len(all)), ""), &page)
+			if all = append(all, page.Records...); len(page.Records) == 0 {
+				a.Fatalf("an empty page follows %d records", len(all))
+			}
+		}
+		return all
+	},
+	"poll": func(a api, topic string, n int) (all []record) {
+		a.do(200, "PUT /v1/consumer/register?onNewGroup=startFromEarliest&consumerId="+topic+"&group="+topic+"&topic="+topic, "")
+		for len(all) < n {
+			var runs []struct{ Records []record }
+			a.unmarshal(a.do(200, "POST /v1/consumer/poll?decode=true&wait=30s&consumerId="+topic, ""), &runs)
+			for _, run := range runs {
+				all = append(all, run.Records...)
+			}
+		}
+		return all
+	},
+	"stream":       func(a api, topic string, n int) []record { return a.stream(topic, "", n) },
+	"group stream": func(a api, topic string, n int) []record { return a.stream(topic, "&group=stream-"+topic, n) },
+}
+
+func (a api) stream(topic, query string, n int) (all []record) {
+	resp := a.open("GET /v1/topic/"+topic+"/stream?decode=true&from=earliest"+query, "")
+	defer resp.Body.Close()
+	for lines := bufio.NewReader(resp.Body); len(all) < n; {
+		line, err := lines.ReadString('\n')
+		if err != nil {
+			a.Fatalf("%s after %d records: %v", resp.Status, len(all), err)
+		}
+		if data, ok := strings.CutPrefix(line, "data: "); ok {
+			var r record
+			a.unmarshal(data, &r)
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+func frame(id int, payload string) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), payload...)
+}
+
+func TestJSONInJSONOut(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	for _, c := range []struct{ format, text, payload string }{
+		{"AVRO", avroOrder, "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01"},
+		{"PROTOBUF", `syntax = "proto3"; message Order { int64 id = 1; }`, "\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\x7f"},
+		{"JSON", `{"properties":{"id":{"type":"integer"}},"additionalProperties":false}`, bigOrder},
+	} {
+		t.Run(c.format, func(t *testing.T) {
+			a, topic := api{t, b.URL}, c.format
+			b.Create(topic, 1)
+			id := a.register(topic+"-value", c.format, c.text)
+			produce := "POST /v1/topic/" + topic + "/messages?schema="
+			a.do(200, produce+"latest", bigOrder)
+			a.do(200, produce+"latest", "\ufeff"+bigOrder+"\r\n", "Skein-Header-Via: net/http")
+			a.do(200, produce+fmt.Sprint(id), bigOrder+"\n"+bigOrder, linesType)
+			a.do(200, produce+"latest&split=array", "["+bigOrder+"]")
+			a.do(200, produce+"latest", `{"key":7,"value":`+bigOrder+`}`, recordsType)
+			a.do(200, "POST /v1/transactions?schema=latest", `{"topic":"`+topic+`","value":`+bigOrder+`}`, recordsType)
+			const count = 7
+
+			for _, via := range []string{"Accept: */*", "Skein-Header-Via: net/http"} {
+				a.contains(a.do(400, produce+"latest", bigOrder+"\n"+`{"id":1,"idd":2}`, linesType, via), `"path":"$.idd"`, `"record":2`, "unknown field")
+				a.contains(a.do(400, produce+"latest", `{"id":true}`, via), `"path":"$.id"`, fmt.Sprintf(`"schemaId":%d`, id))
+			}
+			a.contains(a.do(400, "POST /v1/transactions?schema=latest", `{"topic":"`+topic+`","value":{"id":[]}}`, recordsType), `"path":"$.id"`)
+
+			stored := b.Stored(topic, 0)
+			if len(stored) != count || string(stored[5].Key) != "7" {
+				t.Fatalf("%d records are stored", len(stored))
+			}
+			for _, r := range stored {
+				if string(r.Value) != string(frame(id, c.payload)) {
+					t.Errorf("offset %d is stored as %q", r.Offset, r.Value)
+				}
+			}
+			for name, read := range readers {
+				for i, r := range read(a, topic, count) {
+					if r.Offset != i || string(r.Value) != bigOrder || r.SchemaID != id {
+						t.Errorf("%s: record %d is %+v", name, i, r)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestProduceOptions(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	a := api{t, b.URL}
+	b.Create("orders", 1)
+	b.Create("plain", 1)
+	value, key := a.register("orders-value", "AVRO", avroOrder), a.register("orders-key", "AVRO", `"long"`)
+	const produce = "POST /v1/topic/orders/messages?"
+	last := func(topic string) *client.Record { stored := b.Stored(topic, 0); return stored[len(stored)-1] }
+
+	// Keys and tombstones.
+	a.do(200, produce+"keySchema=latest&partitionKey=7", "not JSON")
+	if r := last("orders"); string(r.Key) != string(frame(key, "\x0e")) || string(r.Value) != "not JSON" {
+		t.Errorf("got %q and %q", r.Key, r.Value)
+	}
+	a.do(200, produce+"keySchema=latest&schema=latest", `{"key":7,"value":null}`, recordsType)
+	if r := last("orders"); string(r.Key) != string(frame(key, "\x0e")) || r.Value != nil {
+		t.Errorf("got %q and %q", r.Key, r.Value)
+	}
+	page := a.do(200, "GET /v1/topic/orders/partitions/0/records?offset=1&decode=true", "")
+	a.contains(page, fmt.Sprintf(`"key":7,"keySchemaId":%d,"headers":[],"value":null}`, key))
+	a.do(200, produce+"keySchema=latest&schema=latest", page, recordsType)
+	a.contains(a.do(400, produce, page, recordsType), "marks a decoded record")
+	a.contains(a.do(400, produce+"keySchema=latest&partitionKey=x", "v"), `"part":"key"`)
+
+	// A retry matches its first attempt although the latest schema has changed.
+	a.do(200, produce+"schema=latest", bigOrder, "Idempotency-Key: k")
+	count := b.Count("orders")
+	newer := a.register("orders-value", "AVRO", strings.Replace(avroOrder, `}]`, `},{"name":"n","type":"int","default":3}]`, 1))
+	a.do(200, produce+"schema=latest", bigOrder, "Idempotency-Key: k")
+	a.do(422, produce, bigOrder, "Idempotency-Key: k")
+	if b.Count("orders") != count {
+		t.Error("the retry was stored")
+	}
+
+	// A transaction can choose by topic.
+	both := `{"topic":"orders","value":{"id":1}} {"topic":"plain","key":"k","value":{"id":1}}`
+	a.do(200, "POST /v1/transactions?schema=orders:latest", both, recordsType)
+	if o, p := last("orders"), last("plain"); string(o.Value) != string(frame(newer, "\x02\x06")) || string(p.Key)+string(p.Value) != `k{"id":1}` {
+		t.Errorf("got %q and %q", o.Value, p.Value)
+	}
+	a.contains(a.do(400, "POST /v1/transactions?schema=latest", both, recordsType), "plain-value")
+	a.contains(a.do(400, "POST /v1/transactions?schema=order:latest", both, recordsType), "no record for it")
+
+	for query, want := range map[string]string{
+		"schema=":                      "must be latest or a schema id",
+		"schema=v1":                    "must be latest or a schema id",
+		"schema=1&schema=latest":       "twice",
+		fmt.Sprint("schema=", key):     "has no such schema",
+		"protoMessage=M":               "requires schema",
+		"schema=latest&protoMessage=M": "only to Protobuf",
+	} {
+		a.contains(a.do(400, produce+query, bigOrder), want)
+	}
+	a.contains(a.do(400, produce+fmt.Sprint("partition=0&schema=", value), "x", "Content-Type: application/vnd.skein.recordbatch"), "cannot apply")
+	a.contains(a.do(400, "GET /v1/topic/orders/partitions/0/records?decode=true", "", "Accept: application/vnd.skein.recordbatch"), "requires a JSON response")
+
+	// The limits apply to the encoded records.
+	a.register("large-value", "AVRO", `{"type":"record","name":"R","fields":[{"name":"s","type":"string","default":"`+strings.Repeat("a", 500_000)+`"}]}`)
+	a.contains(a.do(413, "POST /v1/topic/large/messages?schema=latest", strings.Repeat("{}\n", 100), linesType), "send fewer")
+}
+
+func TestUndecodableRecordsDoNotBlock(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t, "--read-memory-budget=32MiB")
+	a := api{t, b.URL}
+	order, nulls := a.register("a", "AVRO", avroOrder), a.register("b", "AVRO", `{"type":"array","items":"null"}`)
+	loose := a.register("c", "JSON", `{}`)
+	cases := []struct {
+		stored        []byte
+		value, reason string
+	}{
+		{frame(order, "\x02"), `{"id":1}`, ""},
+		{frame(order, ""), "", "truncated"},
+		{frame(9999, "\x02"), "", "schema 9999: not found"},
+		{[]byte("text"), `"text"`, ""},
+		{nil, `null`, ""},
+		{frame(nulls, "\xfe\xff\xff\xff\x0f\x00"), "", "too large"},
+		{frame(nulls, "\xc0\x9a\x0c\x00"), "[" + strings.Repeat("null,", 99_999) + "null]", ""},
+		{frame(loose, "1e999"), "", "common parsers"},
+		{frame(loose, "null"), `null`, ""},
+		{frame(order, "\x04"), `{"id":2}`, ""},
+	}
+	var records []client.Record
+	for i, c := range cases {
+		records = append(records, client.Record{Key: frame(5000+i, "binary"), Value: c.stored})
+	}
+	b.Create("mixed", 1)
+	b.Add("mixed", 0, records...)
+	for name, read := range readers {
+		for i, r := range read(a, "mixed", len(cases)) {
+			asBase64, _ := json.Marshal(map[string][]byte{"$base64": cases[i].stored})
+			if want := cmp.Or(cases[i].value, string(asBase64)); string(r.Value) != want || r.KeyDecodeError == "" ||
+				!strings.Contains(r.DecodeError, cases[i].reason) || (r.DecodeError == "") != (cases[i].reason == "") {
+				t.Errorf("%s: record %d is %.100s, with %q; want %.100s, with %q", name, i, r.Value, r.DecodeError, want, cases[i].reason)
+			}
+		}
+	}
+
+	// A redelivery is decoded too, and so is the plain JSON encoding.
+	a.do(200, "PUT /v1/consumer/register?onNewGroup=startFromEarliest&consumerId=c&group=g&topic=mixed", "")
+	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1", "", "Accept: application/json"), `"values":[{"id":1}]`)
+	a.do(204, "POST /v1/consumer/nack?consumerId=c", `{"records":[{"topic":"mixed","partition":0,"offset":0}],"delay":"0s"}`)
+	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1&wait=30s", ""), `"deliveries":2`, `"value":{"id":1}`)
+}
+
+func TestLookupsHoldNoReadMemory(t *testing.T) {
+	t.Parallel()
+	asked, release := make(chan struct{}), make(chan struct{})
+	var down atomic.Bool
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			http.Error(w, "down", http.StatusBadGateway)
+			return
+		}
+		select {
+		case asked <- struct{}{}:
+			<-release
+			fmt.Fprintf(w, `{"schema":%q}`, avroOrder)
+		case <-r.Context().Done():
+		}
+	}))
+	defer registry.Close()
+	b := nodetest.Start(t, "--schema-registry-url="+registry.URL)
+	a, id := api{t, b.URL}, 0
+	for name, read := range readers {
+		id++
+		topic := fmt.Sprint("t", id)
+		b.Create(topic, 1)
+		b.Add(topic, 0, client.Record{Value: frame(id, "\x02")})
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			<-asked
+			defer func() { release <- struct{}{} }()
+			nodetest.Await(t, "the read budget to be free", func() bool {
+				return strings.Contains(a.do(200, "GET /metrics", ""), "\nskein_pool_used{pool=\"read_bytes\"} 0\n")
+			})
+		}()
+		got := read(a, topic, 1)[0]
+		if <-done; string(got.Value) != `{"id":1}` {
+			t.Errorf("%s: got %s, with %q", name, got.Value, got.DecodeError)
+		}
+	}
+
+	down.Store(true)
+	b.Create("outage", 1)
+	b.Add("outage", 0, client.Record{Value: frame(100, "\x02")}, client.Record{Value: frame(1, "\x02")})
+	if got := readers["poll"](a, "outage", 2); !strings.Contains(got[0].DecodeError, "could not be loaded") || got[1].SchemaID != 1 {
+		t.Errorf("during an outage: %+v", got)
+	}
+	a.do(503, "POST /v1/topic/outage/messages?schema=latest", bigOrder)
+	a.do(503, "POST /v1/transactions?schema=latest", `{"topic":"outage","value":{}}`, recordsType)
+}
+
+// Errors describe a schema, so they must reach only those who may write to its topic.
+func TestSchemaNeedsThePermissionOfItsTopic(t *testing.T) {
+	t.Parallel()
+	const password = "a-long-password"
+	file := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := nodetest.Start(t, "--auth=required", "--admin-password-file="+file)
+	as := func(user string) api { return api{t, strings.Replace(b.URL, "//", "//"+user+":"+password+"@", 1)} }
+	admin, shop := as("admin"), as("shop")
+	admin.do(204, "PUT /v1/users/shop", `{"password":"`+password+`"}`)
+	admin.do(204, "POST /v1/acls", `{"acls":[{"principal":"shop","resource":"topic","name":"orders","operation":"all"}]}`)
+	admin.register("orders-value", "AVRO", avroOrder)
+	admin.register("payroll-value", "AVRO", avroOrder)
+	shop.do(200, "POST /v1/topic/orders/messages?schema=latest", bigOrder)
+	shop.do(403, "POST /v1/topic/payroll/messages?schema=latest", `{}`)
+	shop.do(403, "POST /v1/transactions?schema=latest", `{"topic":"payroll","value":{}}`, recordsType)
+}
