@@ -38,6 +38,7 @@ func (n *node) makeConsumers() (err error) {
 func (n *node) consumerAPI() *consumehttp.API {
 	return consumehttp.New(consumehttp.Config{
 		Groups: n.core.Groups, Offsets: n.core.Offsets, Fetcher: n.core.Fetcher, Streams: n.core.Streams,
+		NewDecoder: n.decoder.ForResponse, FeatureLevel: n.featureLevel,
 		Compress: n.cfg.PollCompression == "zstd", MaxIdleTimeout: n.cfg.ConsumerIdleTimeout,
 	})
 }

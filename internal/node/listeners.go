@@ -39,6 +39,7 @@ func (n *node) openListeners() (err error) {
 	n.listeners.pools = newPools(&n.cfg, n.files.connections(n.cfg.MaxConnections), n.registry)
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies,
+		Schemas: n.schemas.Cache(), Authorizer: n.authorizer(),
 		MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})
 	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{

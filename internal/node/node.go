@@ -34,6 +34,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/registry"
 	"github.com/skeinmq/skein/internal/replication"
+	"github.com/skeinmq/skein/internal/schema/serde"
 	"github.com/skeinmq/skein/internal/scrub"
 	"github.com/skeinmq/skein/internal/statelog"
 	"github.com/skeinmq/skein/internal/topics"
@@ -95,6 +96,7 @@ type node struct {
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
 	schemas        *registry.Service
+	decoder        *serde.Decoder
 	imports        imports
 	links          *links.Service
 	backups        *backup.Service // nil if no cuts are taken

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/registry"
+	"github.com/skeinmq/skein/internal/schema/serde"
 )
 
 func (n *node) makeSchemas() (err error) {
@@ -13,6 +14,7 @@ func (n *node) makeSchemas() (err error) {
 		cfg.Access = n.acls
 	}
 	n.schemas = registry.New(cfg)
+	n.decoder = serde.NewDecoder(n.schemas.Cache())
 	n.core.Schemas = n.schemas.Schemas()
 	n.handleCalls(n.schemas.Calls())
 	return nil
@@ -20,6 +22,14 @@ func (n *node) makeSchemas() (err error) {
 
 func (t *importTarget) ImportSchemas(ctx context.Context, set core.SchemaSet) error {
 	return t.n.schemas.Restore(ctx, set)
+}
+
+// authorizer returns nil while authentication is off.
+func (n *node) authorizer() core.Authorizer {
+	if n.acls == nil {
+		return nil
+	}
+	return n.acls
 }
 
 // unrestricted implements registry.Access while authentication is off.
