@@ -126,6 +126,7 @@ type Settings struct {
 	Archive         Archive
 	BackupInterval  time.Duration // 0: no cuts
 	BackupRetention time.Duration
+	SchemaRegistry  SchemaRegistry
 	LinksFile       string
 	Pprof           bool          // profiles on MetricsPort
 	ShutdownDelay   time.Duration // serving goes on for this long after the signal to stop

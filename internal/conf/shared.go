@@ -28,7 +28,8 @@ func (s Settings) Shared() map[string]string {
 		"transaction-max-timeout": s.TransactionMaxTimeout,
 		"archive-url":             strconv.Quote(s.Archive.URL),
 		"backup-interval":         s.BackupInterval, "backup-retention": s.BackupRetention,
-		"lease": s.Lease,
+		"schema-registry-url": strconv.Quote(s.SchemaRegistry.URL),
+		"lease":               s.Lease,
 	} {
 		shared[name] = fmt.Sprint(value)
 	}

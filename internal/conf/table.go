@@ -240,6 +240,7 @@ var table = slices.Concat(
 	tlsSettings,
 	authSettings,
 	archiveSettings,
+	schemaSettings,
 	section("Links", everyone,
 		text("links-file", "", "a path", "YAML file with the links that mirror other clusters. All brokers need the same one, and read it at startup.",
 			func(s *Settings) *string { return &s.LinksFile }),

@@ -96,7 +96,7 @@ func (n *node) openListeners() (err error) {
 	for router, h := range handlers {
 		h.Handler = router.Public(policy)
 	}
-	handlers[client].Handler = n.withConsole(registryhttp.Mount(handlers[client].Handler, false))
+	handlers[client].Handler = n.withConsole(registryhttp.Mount(handlers[client].Handler, n.cfg.SchemaRegistry.URL != ""))
 	return nil
 }
 

@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/registry"
+	"github.com/skeinmq/skein/internal/registry/remote"
 	"github.com/skeinmq/skein/internal/schema/serde"
 )
 
@@ -12,6 +14,11 @@ func (n *node) makeSchemas() (err error) {
 	cfg := registry.Config{Config: n.statelogConfig("schemas"), Access: unrestricted{}, Registerer: n.registry}
 	if n.acls != nil {
 		cfg.Access = n.acls
+	}
+	if n.cfg.SchemaRegistry.URL != "" {
+		if cfg.External, err = remote.New(remote.Config(n.cfg.SchemaRegistry)); err != nil {
+			return fmt.Errorf("invalid schema-registry-url: %w", err)
+		}
 	}
 	n.schemas = registry.New(cfg)
 	n.decoder = serde.NewDecoder(n.schemas.Cache())
