@@ -110,7 +110,7 @@ func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequ
 func (a fetchAPI) isRouted(c *call) bool { return c.relayed || a.cfg.Relay != nil }
 
 // closeIfMisrouted ends a session with a partition that this broker does not lead. Its client may
-// take this broker for that leader, and only a full request is routed again (A5).
+// take this broker for that leader, and only a full request is routed again (N5).
 func (a fetchAPI) closeIfMisrouted(c *call, resp *fetchResponse) {
 	if a.isRouted(c) && slices.ContainsFunc(resp.partitions, func(p core.PartitionFetch) bool {
 		return p.Err != nil && logErrorCode(p.Err) == kerr.NotLeaderForPartition.Code

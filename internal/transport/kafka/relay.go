@@ -34,8 +34,8 @@ const noBroker topology.Ordinal = -1
 //     client's metadata is stale, the target rejects the remaining entries, and the client refreshes.
 //  3. The unchanged frame goes through a tunnel, and the target serves it like a client's. ACLs,
 //     quotas and memory limits apply there. Neither direction buffers a whole frame.
-//  4. A connection uses one broker at a time, and changes only when no response is pending (A1).
-//  5. No request is sent twice. If the tunnel ends, so does the client's connection (A2).
+//  4. A connection uses one broker at a time, and changes only when no response is pending (N1).
+//  5. No request is sent twice. If the tunnel ends, so does the client's connection (N2).
 //
 // Presenting a single virtual broker would have to split and merge Produce and Fetch requests.
 // Only the connection's reader uses a router.
@@ -43,7 +43,7 @@ type router struct {
 	c      *conn
 	tunnel *tunnel // or nil
 
-	produceTo topology.Ordinal // the target of every Produce request (A3)
+	produceTo topology.Ordinal // the target of every Produce request (N3)
 	fetchFrom topology.Ordinal // the target of the latest full Fetch request, which has the session
 	queued    bool             // the connection's writer may still have pipelined requests
 	last      error            // if set, the current request is the connection's last

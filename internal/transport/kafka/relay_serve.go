@@ -12,7 +12,7 @@ import (
 )
 
 // relayedClient opens a tunnel. It holds no credentials: the sender has verified them, and closes the
-// tunnel when they stop being valid (A4).
+// tunnel when they stop being valid (N4).
 type relayedClient struct {
 	Principal       string         `json:"principal,omitempty"`
 	Subject         string         `json:"subject,omitempty"`

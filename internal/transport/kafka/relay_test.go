@@ -164,7 +164,7 @@ func TestRelayCopiesFramesOfEverySize(t *testing.T) {
 	}
 }
 
-func TestA1ResponsesKeepTheirOrder(t *testing.T) {
+func TestN1ResponsesKeepTheirOrder(t *testing.T) {
 	p, client := connectToRelay(t)
 	heartbeat, endTxn := encodeRequest(&kmsg.HeartbeatRequest{Group: "g"}), encodeRequest(&kmsg.EndTxnRequest{TransactionalID: "x"})
 	p.send(client, heartbeat, listRequest("t", 1), endTxn)
@@ -188,7 +188,7 @@ func TestA1ResponsesKeepTheirOrder(t *testing.T) {
 	p.expect(client, sized(20))
 }
 
-func TestA2BrokenRelayEndsTheConnection(t *testing.T) {
+func TestN2BrokenRelayEndsTheConnection(t *testing.T) {
 	p, client := connectToRelay(t)
 	request := produceFrame(1, -1, 10)
 	p.send(client, request, request)
@@ -204,7 +204,7 @@ func TestA2BrokenRelayEndsTheConnection(t *testing.T) {
 	}
 }
 
-func TestA3ProduceDoesNotFollowAnotherLeader(t *testing.T) {
+func TestN3ProduceDoesNotFollowAnotherLeader(t *testing.T) {
 	p, client := connectToRelay(t)
 	first, moved := produceFrame(1, -1, 10), produceFrame(2, -1, 10)
 	p.send(client, first, moved, first)
@@ -219,7 +219,7 @@ func TestA3ProduceDoesNotFollowAnotherLeader(t *testing.T) {
 	p.expectEnd(client)
 }
 
-func TestA4RelayKeepsTheClientsIdentity(t *testing.T) {
+func TestN4RelayKeepsTheClientsIdentity(t *testing.T) {
 	address := netip.MustParseAddrPort("192.0.2.1:4000")
 	want := session{
 		caller: core.Caller{
@@ -249,7 +249,7 @@ func (notLeader) FetchBatches(_ context.Context, _ core.Caller, r core.BatchFetc
 	return func() {}, nil
 }
 
-func TestA5MisroutedFetchEndsItsSession(t *testing.T) {
+func TestN5MisroutedFetchEndsItsSession(t *testing.T) {
 	for _, relayed := range []bool{false, true} {
 		a := fetchAPI{logAPI{&Config{Core: core.Broker{Logs: notLeader{}}}}, newFetchSessions(fair.NewPool("test", 1<<20)), new(fetchPositions)}
 		c := &call{session: &session{relayed: relayed}}
