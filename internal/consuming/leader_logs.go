@@ -134,6 +134,9 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.Part
 	}
 	since := cmp.Or(p.Received, time.Now())
 	l, err := ll.inspect(t, p)
+	if err == nil && timestamp <= core.TimeEarliestLocal && timestamp >= core.TimeEarliestPendingUpload {
+		return ll.findTierBound(l, timestamp)
+	}
 	if err == nil && timestamp != core.TimeEarliest { // every other result depends on the end
 		err = ll.confirm(ctx, &l, since)
 	}
@@ -161,6 +164,25 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.Part
 	}
 	if p.ReadCommitted && found.Offset >= end {
 		return core.NoOffset, nil
+	}
+	return found, nil
+}
+
+// findTierBound serves the special timestamps of tiered storage.
+func (ll *LeaderLogs) findTierBound(l ledLog, timestamp int64) (core.FoundOffset, error) {
+	if timestamp == core.TimeEarliestLocal {
+		local, _ := ll.cfg.Archive.LocalStart(l.id)
+		l.start = max(l.start, local)
+		return core.FoundOffset{Offset: l.start, Timestamp: -1, LeaderEpoch: ll.startEpoch(&l)}, nil
+	}
+	found := core.NoOffset
+	switch end, err := ll.cfg.Archive.TieredEnd(l.id); {
+	case err != nil:
+		return found, err
+	case timestamp == core.TimeEarliestPendingUpload:
+		found.Offset = end
+	case end > l.start:
+		found.Offset = end - 1
 	}
 	return found, nil
 }

@@ -22,7 +22,7 @@ type Logs interface {
 	// caller must call unless there is an error.
 	FetchBatches(ctx context.Context, c Caller, r BatchFetch) (release func(), err error)
 	// FindOffset returns the first record with at least the given timestamp, in milliseconds, or
-	// NoOffset. It also accepts TimeLatest, TimeEarliest and TimeMax.
+	// NoOffset. It also accepts TimeLatest and the other special timestamps.
 	FindOffset(ctx context.Context, c Caller, p PartitionRef, timestamp int64) (FoundOffset, error)
 	// EpochEnd returns an offset above all records of the given and earlier leader epochs, or -1 for
 	// an epoch that has not begun. It is the lowest such offset unless this broker lacks history.
@@ -147,6 +147,10 @@ const (
 	TimeLatest   = -1 // the high watermark, or the stable offset
 	TimeEarliest = -2 // the log start
 	TimeMax      = -3 // the first record with the highest timestamp
+
+	TimeEarliestLocal         = -4 // the first offset on the disks
+	TimeLatestTiered          = -5 // the last archived offset of a tiered log
+	TimeEarliestPendingUpload = -6 // the offset after it
 )
 
 // FoundOffset is the result of Logs.FindOffset. Unknown fields are -1.

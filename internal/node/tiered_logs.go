@@ -117,6 +117,18 @@ func (e evictedLogs) LocalStart(log topology.LogID) (topology.Offset, bool) {
 	return local, true
 }
 
+func (e evictedLogs) TieredEnd(log topology.LogID) (topology.Offset, error) {
+	t, _ := e.n.catalogue.ByID(log.Topic)
+	if _, _, tiered := e.n.catalogue.LocalRetention(&t); !tiered || t.Name == "" {
+		return -1, nil
+	}
+	state, ok := e.n.archiver.State(log)
+	if !ok && e.n.clientLogs().Info(log).HighWatermark > 0 {
+		return -1, fmt.Errorf("%w: the partition's archive has not been listed", topology.ErrUnavailable)
+	}
+	return state.End, nil
+}
+
 // checkLease fails unless this broker knows of every deletion of the log's records.
 func (e evictedLogs) checkLease(log topology.LogID) error {
 	serve := cluster(e).Serve

@@ -13,6 +13,8 @@ type Archive interface {
 	// LocalStart returns the start of the local copy if the log may have evicted records. Otherwise it
 	// returns 0 and false.
 	LocalStart(log topology.LogID) (_ topology.Offset, tiered bool)
+	// TieredEnd returns the archived end of a log that this broker leads, or -1 unless it is tiered.
+	TieredEnd(log topology.LogID) (topology.Offset, error)
 	// Read and TimeSpans are those of archive.Archiver. They fail with ErrGap on a follower.
 	Read(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, wait bool) (data.ReadResult, error)
 	TimeSpans(ctx context.Context, log topology.LogID, from, to topology.Offset) ([]archive.TimeSpan, error)
@@ -23,6 +25,9 @@ type NoArchive struct{ Archive }
 
 // LocalStart implements Archive.
 func (NoArchive) LocalStart(topology.LogID) (topology.Offset, bool) { return 0, false }
+
+// TieredEnd implements Archive.
+func (NoArchive) TieredEnd(topology.LogID) (topology.Offset, error) { return -1, nil }
 
 // ErrPending means that records are on their way from the archive. A response with several
 // partitions leaves them out, so that the store never delays the others (A6).

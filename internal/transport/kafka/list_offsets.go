@@ -13,16 +13,9 @@ import (
 // clients, whose retry continues where the lookup stopped.
 const listOffsetsTimeout = 8 * time.Second
 
-// Special timestamps for tiered storage. Every record is local here.
-const (
-	timeEarliestLocal         = -4
-	timeLatestTiered          = -5
-	timeEarliestPendingUpload = -6
-)
-
 // specialTimestamps gives the version of ListOffsets that introduced each negative timestamp.
 var specialTimestamps = map[int64]int16{
-	core.TimeLatest: 0, core.TimeEarliest: 0, core.TimeMax: 7, timeEarliestLocal: 8, timeLatestTiered: 9, timeEarliestPendingUpload: 11,
+	core.TimeLatest: 0, core.TimeEarliest: 0, core.TimeMax: 7, core.TimeEarliestLocal: 8, core.TimeLatestTiered: 9, core.TimeEarliestPendingUpload: 11,
 }
 
 // listOffsets responds once for each partition, and rejects one that the request names twice.
@@ -69,15 +62,7 @@ func (a logAPI) findOffset(ctx context.Context, c *call, ref core.PartitionRef, 
 	if since, known := specialTimestamps[timestamp]; timestamp < 0 && (!known || version < since) {
 		return core.NoOffset, kerr.UnsupportedVersion
 	}
-	remote := timestamp == timeLatestTiered || timestamp == timeEarliestPendingUpload
-	if remote || timestamp == timeEarliestLocal {
-		timestamp = core.TimeEarliest
-	}
-	found, err := awaitLeader(ctx, ref.Received.Add(leaderWait), func() (core.FoundOffset, error) {
+	return awaitLeader(ctx, ref.Received.Add(leaderWait), func() (core.FoundOffset, error) {
 		return a.cfg.Core.Logs.FindOffset(ctx, c.caller, ref, timestamp)
 	})
-	if remote { // the lookup has only checked the permission and the leader
-		found = core.NoOffset
-	}
-	return found, err
 }
