@@ -216,7 +216,7 @@ func (a *Archiver) CountExpired(log topology.LogID, p data.Policy, local int64) 
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		end = min(end, l.expired(Limits{p.RetentionAge, p.RetentionBytes}, l.backlog.bytes, time.Now()))
+		end = min(end, l.expired(Limits{p.RetentionAge, p.RetentionBytes}, time.Now()))
 	}
 	return int64(max(0, end-start)), nil
 }

@@ -27,7 +27,7 @@ type ledLog struct {
 	diverged bool // A8
 	listing  Listing
 	cover    Listing // the objects that reads use; First and Next ascend
-	bytes    int64   // of cover
+	bytes    int64   // of the batches in cover
 	base     topology.Offset
 	end      topology.Offset // the archived end
 
@@ -67,7 +67,8 @@ func (l *ledLog) setListing(listing Listing, start, local topology.Offset) {
 	next := start
 	for _, o := range slices.Concat(listing.of(cmp.Or(l.base, -1)), listing.of(0)) {
 		if o.Next > next {
-			l.cover, l.bytes, next = append(l.cover, o), l.bytes+o.Size, o.Next
+			l.cover, next = append(l.cover, o), o.Next
+			l.bytes += l.cover.newBytes(len(l.cover) - 1)
 		}
 	}
 	l.end = 0
@@ -90,14 +91,16 @@ func (l *ledLog) search(at topology.Offset) int {
 }
 
 // expired returns the logical start after removing the objects that limits do not keep, or 0.
-// unarchived is the size of the log above the archived end.
-func (l *ledLog) expired(limits Limits, unarchived int64, now time.Time) (start topology.Offset) {
+func (l *ledLog) expired(limits Limits, now time.Time) (start topology.Offset) {
 	if l.diverged {
 		return 0
 	}
-	rest := l.bytes + unarchived
-	for _, o := range l.cover {
-		rest -= o.Size
+	rest := l.bytes
+	if l.backlog.from == l.end {
+		rest += l.backlog.bytes
+	}
+	for i, o := range l.cover {
+		rest -= l.cover.newBytes(i)
 		old := limits.Age > 0 && now.Sub(time.UnixMilli(o.MaxAppendTime)) > limits.Age
 		if !old && (limits.Bytes <= 0 || rest < limits.Bytes) {
 			break
@@ -105,6 +108,16 @@ func (l *ledLog) expired(limits Limits, unarchived int64, now time.Time) (start 
 		start = o.Next
 	}
 	return start
+}
+
+// newBytes returns a lower bound of the size of the batches that object i of a cover adds to the one
+// before it. Counting an overlap twice would make a size limit remove too much.
+func (l Listing) newBytes(i int) int64 {
+	n := l[i].Size - footerBytes - entryBytes*(l[i].Size/blockBytes+1)
+	if i > 0 && l[i].First < l[i-1].Next {
+		n -= l[i-1].Size
+	}
+	return max(n, 0)
 }
 
 // deletable returns the objects that are unnecessary for a log in the given state (A7, A10).

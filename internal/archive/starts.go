@@ -132,7 +132,7 @@ func (a *Archiver) plan(l *ledLog) bool {
 	if unsure || s.Tiered && (s.localLimits(info).exceededBy(info, now) || l.evictTo > info.Start || !separate && info.Start > 0) {
 		return true
 	}
-	return separate && (start > info.Start || s.Retention.exceededBy(info, now) || l.expired(s.Retention, l.backlog.bytes, now) > start)
+	return separate && (start > info.Start || s.Retention.exceededBy(info, now) || l.expired(s.Retention, now) > start)
 }
 
 // localLimits returns the limits of the local copy. Under disk pressure, each step halves it.
@@ -182,7 +182,7 @@ func (a *Archiver) expire(ctx context.Context, l *ledLog, s Log) error {
 		return err
 	}
 	l.mu.Lock()
-	want = max(want, l.expired(s.Retention, l.backlog.bytes, time.Now()))
+	want = max(want, l.expired(s.Retention, time.Now()))
 	l.mu.Unlock()
 	start, _ := a.cfg.Logs.LogicalStart(l.id)
 	if want > start {

@@ -23,7 +23,11 @@ import (
 // startOnVolumes starts a cluster in which each broker has a tmpfs of the given size in MiB.
 func startOnVolumes(t *testing.T, mib ...int) *harness.Cluster {
 	t.Helper()
-	env := map[string]string{"SKEIN_KAFKA_PORT": strconv.Itoa(harness.KafkaPort)}
+	return startOnVolumesWith(t, map[string]string{"SKEIN_KAFKA_PORT": strconv.Itoa(harness.KafkaPort)}, mib...)
+}
+
+func startOnVolumesWith(t *testing.T, env map[string]string, mib ...int) *harness.Cluster {
+	t.Helper()
 	c := harness.StartCluster(t, harness.ClusterOptions{Stopped: true, Env: env})
 	for i, size := range mib {
 		if err := os.MkdirAll(c.Dirs[i], 0o755); err != nil {

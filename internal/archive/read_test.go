@@ -1,0 +1,91 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// The time is that of the bubble, so the test measures only waiting for the store.
+func TestReadAheadHidesLatency(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const mib = 40
+		l := w.elect()
+		w.produce(4*mib, 1<<18)
+		w.pass(settle)
+		w.store.SetFaults(func(storetest.Op, string) storetest.Fault {
+			time.Sleep(50 * time.Millisecond)
+			return storetest.None
+		})
+		began := time.Now()
+		if err := l.readAll(); err != nil {
+			t.Fatal(err)
+		}
+		if took, gets := time.Since(began), w.store.Requests(storetest.OpGet); took > 500*time.Millisecond || gets > mib+3 {
+			t.Errorf("%d MiB took %s and %d requests", mib, took, gets)
+		}
+	})
+}
+
+func TestCacheIsBoundedAndShared(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const limit = 8 << 20
+		l := w.elect(func(c *Config) { c.CacheBytes = limit })
+		w.produce(16, 1<<20)
+		w.pass(settle)
+		read := func(principal string, at topology.Offset) error {
+			_, err := l.Read(core.WithCaller(context.Background(), core.Caller{Principal: principal}), testLog, at, w.end, 1, false)
+			w.pass(0)
+			return err
+		}
+		_ = read("greedy", 0) // the index
+		var fault atomic.Int64
+		fault.Store(int64(storetest.Hang))
+		w.store.SetFaults(func(storetest.Op, string) storetest.Fault { return storetest.Fault(fault.Load()) })
+		for at := topology.Offset(0); at < 45; at += 3 {
+			_ = read("greedy", at)
+		}
+		fault.Store(int64(storetest.None))
+		if used := l.cache.pool.Used(); used > fair.Bound(limit) {
+			t.Fatalf("the cache holds %d bytes", used)
+		}
+		if err := read("light", 45); !errors.Is(err, ErrPending) {
+			t.Fatal(err)
+		}
+		if err := read("light", 45); err != nil {
+			t.Fatalf("another principal: %v", err)
+		}
+	})
+}
+
+func TestTimesAreFoundWithoutScanning(t *testing.T) {
+	inWorld(t, func(w *world) {
+		l := w.elect()
+		var times []int64
+		for i := range 4 {
+			times = append(times, time.Now().UnixMilli())
+			w.locked(func() { w.append(w.newBatch(100, int64(1000*(i+1))), true) })
+			w.pass(settle)
+		}
+		spans, err := l.TimeSpans(context.Background(), testLog, 4, 12)
+		if err != nil || len(spans) != 3 || spans[0] != (TimeSpan{4, 6, 2000}) || spans[2] != (TimeSpan{9, 12, 4000}) {
+			t.Errorf("spans %v, %v", spans, err)
+		}
+		for ms, want := range map[int64]topology.Offset{times[2] - 1: 6, times[2]: 6, math.MaxInt64: 12} {
+			if at, err := l.OffsetForTime(context.Background(), testLog, 0, 12, ms); at != want || err != nil {
+				t.Errorf("offset for %d: %d, %v; want %d", ms, at, err, want)
+			}
+		}
+		if gets := w.store.Requests(storetest.OpGet); gets != 1 {
+			t.Errorf("%d objects were read", gets)
+		}
+	})
+}
