@@ -101,7 +101,7 @@ test("create and configure a topic", async () => {
   assert.deepEqual([partitions, config.retentionMs], [5, 7_200_000]);
 });
 
-test("produce a record and find it by key", async () => {
+test("produce a record and find it by its content", async () => {
   const value = { orderId: 1, note: MARKUP };
   await follow("Produce");
   await inspect("produce");
@@ -162,6 +162,9 @@ test("seek after a preview", async () => {
   await page.goto(`/ui/group?group=${encodeURIComponent(GROUP)}`);
   await see("no commit for");
   await inspect("group");
+  await follow("Show the first uncommitted record");
+  assert.match(await page.innerText("[open] pre"), /"orderId": [23]/);
+  await page.goBack();
   for (let broker = 0; broker < 3; broker++) assert.match(await (await api("GET", "/ui/groups")).text(), /Stopped/);
   await follow("Seek");
   await submit("Preview");
@@ -170,6 +173,136 @@ test("seek after a preview", async () => {
   assert.equal(await lag(), 2);
   await submit("Move offsets");
   assert.equal(await lag(), 3);
+});
+
+test("search, stop and continue", async () => {
+  await api("POST", "/v1/topics", { name: "haystack", partitions: 2 });
+  const add = (/** @type {object} */ value) => api("POST", "/v1/topic/haystack/messages?partitionKey=k", value);
+  await add({ needle: "first", note: MARKUP });
+  for (let i = 0; i < 45; i++) await add({ filler: "x".repeat(800_000) }); // more than one step reads
+  await add({ needle: "last", note: MARKUP });
+  await page.goto("/ui/topic?topic=haystack");
+
+  const isLaterStep = (/** @type {URL} */ url) => url.searchParams.has("scanned");
+  await page.route(isLaterStep, () => {}); // never responds
+  await submit("Find", { q: "<BLINK" });
+  await see("Searching…");
+  await see('"needle":"last"');
+  await inspect("searching");
+  await Promise.all([page.waitForEvent("requestfailed"), page.getByRole("button", { name: "Stop" }).click()]);
+  await see("Search stopped.");
+  await inspect("search-stopped");
+  await page.unroute(isLaterStep);
+  await follow("Continue");
+  await see("Search complete. Found 2 in 47 records.");
+
+  await submit("Find");
+  await see("Search complete. Found 2 in 47 records.");
+  assert.deepEqual((await page.locator("summary").allInnerTexts()).map((row) => /first|last/.exec(row)?.[0]), ["last", "first"]);
+  await inspect("search");
+  await submit("Find", { limit: "3" });
+  await see("Scan limit reached. Found 1 in 3 records.");
+
+  await page.goto("/ui/topic?topic=orders");
+  await submit("Find", { key: MARKUP, header: `${MARKUP}: ${MARKUP}` });
+  await see("Found 1 in 3 records.");
+  await submit("Find", { until: "1h" });
+  await see("No matches");
+  await inspect("no-matches");
+});
+
+test("browse schemas, and produce, decode and search their records", async () => {
+  const fields = [{ name: "id", type: "long" }, { name: "note", type: "string", doc: MARKUP }];
+  const schemas = {
+    AVRO: JSON.stringify({ type: "record", name: "Order", fields }),
+    PROTOBUF: `syntax = "proto3";\n\n// ${MARKUP}\nmessage Order {\n  int64 id = 1;\n  string note = 2;\n}\n`,
+    JSON: JSON.stringify({ title: MARKUP, type: "object", properties: { id: { type: "integer" }, note: { type: "string" } }, additionalProperties: false }),
+  };
+  const register = (/** @type {string} */ subject, /** @type {object} */ data) => api("POST", `/registry/subjects/${encodeURIComponent(subject)}/versions`, data);
+  for (const [schemaType, schema] of Object.entries(schemas)) {
+    const topic = schemaType.toLowerCase();
+    await api("POST", "/v1/topics", { name: topic, partitions: 1 });
+    await register(`${topic}-value`, { schemaType, schema });
+    await page.goto(`/ui/topic/produce?topic=${topic}`);
+    await submit("Produce record", { value: '{"id": 1, "note": "", "colour": "red"}' });
+    assert.match(await page.getByRole("alert").innerText(), /colour/);
+    await inspect("produce-schema");
+    await submit("Produce record", { key: "k", value: `{"id": 9007199254740993, "note": ${JSON.stringify(MARKUP)}}` });
+    assert.equal(JSON.parse(await page.innerText("pre")).note, MARKUP);
+    const stored = await (await api("GET", `/ui/topic/value?topic=${topic}&partition=0&offset=0`)).body();
+    assert.equal(stored[0], 0);
+    await page.goto(`/ui/topic?topic=${topic}`);
+    await submit("Find", { q: "9007199254740993" });
+    await see("Found 1 in 1 record.");
+    await page.click("summary");
+    await inspect(`decoded-${topic}`);
+    await page.getByRole("link", { name: /schema \d+/ }).click();
+    await see("<blink");
+    await inspect(`schema-${topic}`);
+  }
+
+  await register(GROUP, { schema: schemas.AVRO });
+  await register(GROUP, { schema: JSON.stringify({ type: "record", name: "Order", fields: [...fields, { name: "gift", type: "boolean", default: false }] }) });
+  await follow("Schemas");
+  await inspect("schemas");
+  await follow(GROUP);
+  await see('"gift"');
+  await follow("Version 1");
+  assert.doesNotMatch(await page.innerText("pre"), /gift/);
+  await inspect("schema-versions");
+});
+
+test("manage users, ACLs, tokens and quotas", async () => {
+  /** Presses a button in the row that has the text. */
+  const inRow = (/** @type {string} */ text, /** @type {string} */ button) =>
+    Promise.all([page.waitForEvent("load"), page.getByRole("row").filter({ hasText: text }).getByText(button, { exact: true }).click()]);
+  const whoami = (/** @type {string} */ Authorization) => context.request.get("/v1/whoami", { headers: { Authorization } });
+  await follow("Access");
+  const odd = `<blink>"'&amp;#?</blink>`; // a name cannot contain "="
+  await submit("Create user", { user: odd });
+  await inRow(odd, "Change password");
+  await inspect("password");
+  await submit("Set password", { password: "a new password" });
+  assert.ok((await whoami(`Basic ${btoa(`${odd}:a new password`)}`)).ok());
+  await submit("Create user", { user: "shop" });
+  assert.ok((await whoami(`Basic ${btoa(`shop:${await page.innerText("#secret")}`)}`)).ok());
+  await inspect("users");
+
+  await follow("ACLs");
+  await page.selectOption("[name=resource]", "group");
+  await submit("Add ACL", { principal: "shop", name: `${MARKUP}*` });
+  await page.selectOption("[name=resource]", "cluster");
+  await page.selectOption("[name=operation]", "describe");
+  await submit("Add ACL", { principal: `Cert:${MARKUP}` });
+  await see(`every group that starts with ${MARKUP}`);
+  await inspect("acls");
+  await inRow("Cert:", "Remove");
+  await inspect("confirm-acl");
+  await submit("Remove ACL");
+  assert.deepEqual((await (await api("GET", "/v1/acls")).json()).acls, [{ principal: "User:shop", resource: "group", name: MARKUP, prefix: true, operation: "read" }]);
+
+  await follow("Tokens");
+  await submit("Create token", { user: "shop", description: MARKUP });
+  const token = await page.innerText("#secret");
+  assert.ok((await whoami(`Bearer ${token}`)).ok());
+  await inspect("tokens");
+  await inRow(MARKUP, "Revoke");
+  await submit("Revoke token");
+  assert.ok(!(await page.content()).includes("blink") && !(await page.content()).includes(token));
+
+  await follow("Quotas");
+  await submit("Save quota", { principal: `Cert:${MARKUP}`, produce: "10MiB" });
+  await inRow(MARKUP, "Edit");
+  await submit("Save quota", { connections: "5" });
+  await inspect("quotas");
+  assert.deepEqual((await (await api("GET", "/v1/quotas")).json()).quotas, [{ principal: `Cert:${MARKUP}`, produceBytesPerSecond: 10 << 20, connections: 5 }]);
+
+  await follow("Transactions");
+  await see("No open transactions");
+  await inspect("transactions");
+  await follow("Cluster");
+  await follow("Links");
+  await inspect("links");
 });
 
 test("a read-only user can change nothing", async () => {
@@ -183,12 +316,16 @@ test("a read-only user can change nothing", async () => {
   await submit("Use token", { token });
   await follow("Topics");
   await inspect("topics");
+  assert.equal(await page.getByRole("link", { name: "Access" }).count(), 0);
+  await follow("Schemas");
+  await see("No schemas yet");
   await page.goto("/ui/topic/settings?topic=orders");
   await see("Retention time");
   assert.equal(await page.locator("main :is(button, input):enabled").count(), 0);
 
-  const form = { ...Object.fromEntries(letter), topic: "orders", group: GROUP, retentionMs: "1s", to: "latest", confirmed: "" };
-  for (const path of ["topics/new", "topic/produce", "topic/settings", "topic/delete", "group/seek", "group/delete", "group/dead-letters"]) {
+  const form = { ...Object.fromEntries(letter), topic: "orders", group: GROUP, retentionMs: "1s", to: "latest", delete: "shop", confirmed: "" };
+  const paths = ["topics/new", "topic/produce", "topic/settings", "topic/delete", "group/seek", "group/delete", "group/dead-letters"];
+  for (const path of [...paths, "access/users", "access/tokens", "access/quotas"]) {
     const response = await context.request.post(`/ui/${path}`, { form });
     assert.equal(response.status(), 403, path);
     assert.match(await response.text(), /User:viewer needs/);

@@ -21,11 +21,6 @@ import (
 // secret is a credential that is shown once.
 type secret struct{ Subject, Value string }
 
-// searched returns a page of the entries with a name that matches the search text.
-func searched[T any](r *request, all []T, names func(T) []string) list[T] {
-	return paginate(r, slices.DeleteFunc(slices.Clone(all), func(entry T) bool { return !r.matches(names(entry)...) }))
-}
-
 func showUsers(r *request) (any, error) {
 	all, err := r.Broker.SecurityAdmin.ListUsers(r.ctx, r.Caller)
 	if err != nil {

@@ -22,11 +22,12 @@ const (
 )
 
 type recordsView struct {
-	Rows    []record
-	Unread  int64  // offsets that remain; a live tail skips them
-	Next    string // URL that continues the scan or the tail, or empty
-	Damaged bool
-	Search  *progress // nil without a filter
+	Rows      []record
+	Unread    int64  // offsets that remain; a live tail skips them
+	Next      string // URL that continues the scan or the tail, or empty
+	Damaged   bool
+	Undecoded bool      // the schema registry was unavailable
+	Search    *progress // nil without a filter
 }
 
 // progress describes a search, including its earlier steps.
@@ -37,7 +38,7 @@ type progress struct {
 }
 
 func showRecords(r *request) (any, error) {
-	rd, err := newReader(r, r.Get("topic"))
+	s, err := newScan(r, r.Get("topic"))
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +50,6 @@ func showRecords(r *request) (any, error) {
 	if err != nil {
 		return recordsView{}, core.Invalid("search: %v", err)
 	}
-	s := &scan{reader: rd}
 	if q.Contains != "" || q.Key != "" || q.Headers != nil || !q.Since.IsZero() || !q.Until.IsZero() {
 		s.match = m.Match
 	}
@@ -95,7 +95,7 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 	if err := s.run(spans); err != nil && (s.scanned == 0 || from == "live") {
 		return v, err // otherwise the next step reports it, if it lasts
 	}
-	v.Rows, v.Damaged = s.rows, s.damaged
+	v.Rows, v.Damaged, v.Undecoded = s.rows, s.damaged, s.decoder.unavailable
 	for _, sp := range spans {
 		v.Unread += int64(max(0, sp.to-sp.from))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/schema/serde"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
@@ -39,6 +40,8 @@ type Config struct {
 	Links        report.Admin
 	Throughput   *Throughput
 	FeatureLevel func() topology.FeatureLevel
+	Decoder      *serde.Decoder
+	Schemas      LatestSchemas
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
 	Backups       Backups // nil without an object store
@@ -89,6 +92,8 @@ func (c *Config) pages() []page {
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
+		{"/ui/schemas", "schemas", "Schemas", showSchemas, nil},
+		{"/ui/schema", "schema", "Schema", showSchema, nil},
 		{"/ui/transactions", "transactions", "Open transactions", showTransactions, abortTransaction},
 		{"/ui/access/users", "users", "Users", showUsers, changeUser},
 		{"/ui/access/acls", "acls", "ACLs", showACLs, changeACLs},

@@ -57,8 +57,7 @@ func scanDeadLetters(r *request) (*scan, error) {
 	if err != nil {
 		return nil, err
 	}
-	rd, err := newReader(r, settings.DeadLetterTopic)
-	s := &scan{reader: rd}
+	s, err := newScan(r, settings.DeadLetterTopic)
 	s.match = func(rec *recordbatch.Record) bool {
 		l := parseDeadLetter(rec)
 		return l != nil && l.Group == r.Get("group")
@@ -102,7 +101,7 @@ func findRedelivered(rd *reader, letters []record) error {
 		}
 		sp := span{p, slices.Min(slices.Collect(maps.Keys(byOffset))), res.end}
 		for budget := stepBytes / len(partitions); sp.unread() && budget > 0; sp.from = res.next {
-			if res, err = rd.read(sp, min(budget, fetchBytes)); err != nil {
+			if res, err = rd.read(sp, sp.to-sp.from, min(budget, fetchBytes)); err != nil {
 				return err
 			}
 			for _, rec := range res.records {

@@ -1,8 +1,55 @@
 package console
 
-import "github.com/skeinmq/skein/internal/recordbatch"
+import (
+	"context"
+	"errors"
+	"time"
 
-// decodedRecord is a record as the console shows and searches it.
-type decodedRecord struct{ recordbatch.Record }
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/schema/serde"
+	"github.com/skeinmq/skein/internal/topology"
+)
 
-func (r *request) decode(rec *recordbatch.Record) decodedRecord { return decodedRecord{*rec} }
+// schemaWait is how long after its start a request still waits for the schema registry.
+const schemaWait = 5 * time.Second
+
+// decodedRecord is a record as the console shows and searches it: a key or value that has a schema is
+// replaced by its JSON.
+type decodedRecord struct {
+	recordbatch.Record
+	key, value decoding
+}
+
+type decoding struct {
+	serde.Decoded
+	storedBytes int
+}
+
+// decoder decodes the records of one request.
+type decoder struct {
+	*serde.Decoder
+	deadline    time.Time
+	unavailable bool // a record was left as stored because the registry did not respond
+}
+
+// decodeAll passes each record to visit, until that returns false.
+func (d *decoder) decodeAll(ctx context.Context, records []recordbatch.Record, visit func(*decodedRecord) bool) {
+	ctx, cancel := context.WithDeadline(ctx, d.deadline)
+	defer cancel()
+	var r decodedRecord
+	for i := range records {
+		r.Record = records[i]
+		if r.key, r.value = d.replace(ctx, &r.Key), d.replace(ctx, &r.Value); !visit(&r) {
+			return
+		}
+	}
+}
+
+func (d *decoder) replace(ctx context.Context, data *[]byte) decoding {
+	result := decoding{d.Decode(ctx, nil, *data), len(*data)}
+	if result.JSON != nil {
+		*data = result.JSON
+	}
+	d.unavailable = d.unavailable || errors.Is(result.Err, topology.ErrUnavailable)
+	return result
+}

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/lag"
@@ -34,6 +35,12 @@ func formatAge(seconds float64) string {
 }
 
 func formatTime(unixMilli int64) string { return time.UnixMilli(unixMilli).UTC().Format(time.DateTime) }
+
+// formatWords turns a constant such as FULL_TRANSITIVE into words.
+func formatWords(s string) string {
+	first := min(len(s), 1)
+	return s[:first] + strings.ToLower(strings.ReplaceAll(s[first:], "_", " "))
+}
 
 // formatRange names a range by its position on the ring, which is easier to read than its tokens.
 func formatRange(r token.Range) string {

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -125,7 +126,7 @@ func interpolate(series []lag.Point, at int64) int64 {
 	next := series[len(series)-1]
 	for _, p := range slices.Backward(series) {
 		if p.At <= at && at < next.At {
-			return p.Value + int64(float64(next.Value-p.Value)*float64(at-p.At)/float64(next.At-p.At))
+			return p.Value + int64(math.Round(float64(next.Value-p.Value)*float64(at-p.At)/float64(next.At-p.At)))
 		}
 		next = p
 		if p.At <= at {

@@ -30,6 +30,11 @@ func paginate[T any](r *request, rows []T) list[T] {
 	return l
 }
 
+// searched returns a page of the entries with a name that matches the search text.
+func searched[T any](r *request, all []T, names func(T) []string) list[T] {
+	return paginate(r, slices.DeleteFunc(slices.Clone(all), func(entry T) bool { return !r.matches(names(entry)...) }))
+}
+
 // matches reports whether any name contains the search text, ignoring case.
 func (r *request) matches(names ...string) bool {
 	text := strings.ToLower(strings.TrimSpace(r.Get("q")))

@@ -1,23 +1,82 @@
 package console
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/schema"
+	"github.com/skeinmq/skein/internal/schema/serde"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
+// LatestSchemas looks up schemas without checking permissions. As in the HTTP API, whoever may write
+// to a topic may use its subjects.
+type LatestSchemas interface {
+	Latest(ctx context.Context, subject string) (id int32, _ *schema.Schema, _ error)
+}
+
+// produceView has the topic's latest schemas. One that is absent is nil.
+type produceView struct {
+	Key, Value *schema.Schema
+	Warning    error
+}
+
+// HasProtobuf reports whether the form needs a field for the message name.
+func (v produceView) HasProtobuf() bool { return v.Value != nil && v.Value.Format() == schema.Protobuf }
+
 func showProduce(r *request) (any, error) {
-	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
-	if err != nil {
+	if _, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic")); err != nil {
 		return nil, err
 	}
-	return t, nil
+	if err := r.authorizeTopic(core.OpWrite); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, schemaWait)
+	defer cancel()
+	var v produceView
+	latest := func(part string) *schema.Schema {
+		_, s, err := r.Schemas.Latest(ctx, r.Get("topic")+"-"+part)
+		if err != nil && !errors.Is(err, topology.ErrNotFound) && !errors.Is(err, topology.ErrConflict) { // below level 4
+			v.Warning = err
+		}
+		return s
+	}
+	v.Key, v.Value = latest("key"), latest("value")
+	return v, nil
+}
+
+// encode converts the JSON of the key or the value by the topic's latest schema for that part.
+func encode(r *request, part, message string, document []byte) ([]byte, error) {
+	if err := r.authorizeTopic(core.OpWrite); err != nil {
+		return nil, err
+	}
+	id, s, err := r.Schemas.Latest(r.ctx, r.Get("topic")+"-"+part)
+	if err != nil {
+		return nil, fmt.Errorf("schema of the %s: %w", part, err)
+	}
+	var framed []byte
+	encoder, err := s.Encoder(id, message)
+	if err == nil {
+		framed, err = encoder.Encode(nil, document, serde.MaxDecodedBytes)
+	}
+	if err != nil {
+		return nil, core.Invalid("%s: %v", part, err)
+	}
+	return framed, nil
 }
 
 func produce(r *request) (string, error) {
 	rec, err := readRecord(r)
+	if err == nil && r.Get("keyAs") == "schema" && rec.Key != nil {
+		rec.Key, err = encode(r, "key", "", rec.Key)
+	}
+	if err == nil && r.Get("as") == "schema" {
+		rec.Value, err = encode(r, "value", strings.TrimSpace(r.Get("message")), rec.Value)
+	}
 	if err != nil {
 		return "", err
 	}

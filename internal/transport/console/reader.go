@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -131,8 +132,8 @@ func parseFetched(body []byte) (fetched, error) {
 }
 
 // read fetches from the start of sp, and returns only the records within it.
-func (rd *reader) read(sp span, maxBytes int) (fetched, error) {
-	res, err := rd.fetch(sp.partition, fromOffset(sp.from), core.FetchLimits{MaxBytes: maxBytes, MaxRecords: int(min(sp.to-sp.from, 1<<20))})
+func (rd *reader) read(sp span, maxRecords topology.Offset, maxBytes int) (fetched, error) {
+	res, err := rd.fetch(sp.partition, fromOffset(sp.from), core.FetchLimits{MaxBytes: maxBytes, MaxRecords: int(min(sp.to-sp.from, maxRecords, math.MaxInt32))})
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok && out.Start > sp.from { // overtaken by retention
 		return fetched{next: min(out.Start, sp.to)}, nil
 	}

@@ -48,8 +48,11 @@ func newRecord(topic string, p topology.Partition, rec *decodedRecord) record {
 		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(&rec.Record),
 	}
 	if l := r.Letter; l != nil {
+		topic = l.Origin.Topic
 		l.Origin.Topic, l.Reason, l.Deliveries = shorten(l.Origin.Topic), shorten(l.Reason), shorten(l.Deliveries)
 	}
+	r.Key.describe(rec.key, shorten(topic)+"-key")
+	r.Value.describe(rec.value, shorten(topic)+"-value")
 	for _, h := range rec.Headers[:len(rec.Headers)-r.MoreHeaders] {
 		r.Headers = append(r.Headers, header{shorten(h.Key), newContent(h.Value, maxFieldBytes)})
 	}
@@ -66,9 +69,13 @@ func shorten(text string) string {
 
 // content is the start of a key or value.
 type content struct {
-	Kind string // null, binary, JSON or text
-	Size int64
-	head []byte
+	Kind      string // null, binary, JSON or text
+	Size      int64  // as stored
+	Truncated bool
+	head      []byte
+
+	// Schema names the schema of decoded content, and DecodeError says why framed content is not decoded.
+	Schema, SchemaURL, DecodeError string
 }
 
 func newContent(b []byte, limit int) content {
@@ -81,10 +88,19 @@ func newContent(b []byte, limit int) content {
 	case json.Valid(b):
 		kind = "JSON"
 	}
-	return content{kind, int64(len(b)), bytes.Clone(b[:min(len(b), limit)])}
+	return content{Kind: kind, Size: int64(len(b)), Truncated: len(b) > limit, head: bytes.Clone(b[:min(len(b), limit)])}
 }
 
-func (c content) Truncated() bool { return int64(len(c.head)) < c.Size }
+// describe adds the outcome of decoding. subject is where serializers register the schema by default.
+func (c *content) describe(d decoding, subject string) {
+	c.Size = int64(d.storedBytes)
+	if d.Err != nil {
+		c.DecodeError = shorten(d.Err.Error())
+	} else if d.SchemaID != 0 {
+		c.Schema = fmt.Sprintf("%s, schema %d", formatName(d.Format), d.SchemaID)
+		c.SchemaURL = link("/ui/schema", "schema", subject, "id", d.SchemaID)
+	}
+}
 
 // String returns the text, or hexadecimal for binary content.
 func (c content) String() string {
@@ -95,7 +111,7 @@ func (c content) String() string {
 	case "binary":
 		text = fmt.Sprintf("% x", c.head)
 	}
-	if c.Truncated() {
+	if c.Truncated {
 		text += "…"
 	}
 	return text

@@ -20,6 +20,7 @@ var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
 		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
+		"format": formatName, "words": formatWords,
 		"list": func(items ...any) []any { return items },
 	}).ParseFS(files, "templates/*.html"))
 })

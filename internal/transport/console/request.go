@@ -110,6 +110,14 @@ func (r *request) Can(op core.Operation, resource core.ResourceType) bool {
 	return r.Guard == nil || r.Guard.Authorizer.Permits(r.Caller, op, resource, name)
 }
 
+// authorizeTopic checks a permission on the page's topic, for data that core does not guard.
+func (r *request) authorizeTopic(op core.Operation) error {
+	if r.Guard == nil {
+		return nil
+	}
+	return r.Guard.Authorizer.Authorize(r.Caller, op, core.ResourceTopic, r.Get("topic"))
+}
+
 // CanCreateTopics reports whether the caller may create a topic of any name, or of a name or prefix
 // that one of the caller's ACLs lists.
 func (r *request) CanCreateTopics() bool {

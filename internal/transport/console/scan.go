@@ -1,6 +1,7 @@
 package console
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -17,6 +18,9 @@ const (
 // readAheadBytes is about how much a scan reads ahead in all partitions together.
 const readAheadBytes = 16 << 20
 
+// maxExpansion ends a window whose records decode to this many times the size of a fetch.
+const maxExpansion = 4
+
 // span is the unread offsets [from, to) of a partition.
 type span struct {
 	partition topology.Partition
@@ -27,7 +31,7 @@ func (s span) unread() bool { return s.from < s.to }
 
 // A scan merges partitions by timestamp and collects the matching records.
 //
-//  1. Each partition reads ahead by one window of offsets, and keeps an entry for each record.
+//  1. Each partition reads ahead by one window, and keeps an entry for each record.
 //  2. The scan consumes the oldest, or newest, of the partitions' next entries, and shrinks that span.
 //  3. It stops when the page or the step is full. The spans are then the cursor of the next step.
 //
@@ -35,6 +39,7 @@ func (s span) unread() bool { return s.from < s.to }
 // therefore be shown at once, without waiting for the next match of every other partition.
 type scan struct {
 	*reader
+	decoder     decoder
 	match       func(*recordbatch.Record) bool // nil matches all
 	newestFirst bool
 	maxRows     int
@@ -44,13 +49,18 @@ type scan struct {
 	scanned int64 // records consumed
 }
 
+func newScan(r *request, topic string) (*scan, error) {
+	rd, err := newReader(r, topic)
+	return &scan{reader: rd, decoder: decoder{Decoder: r.Decoder, deadline: time.Now().Add(schemaWait)}}, err
+}
+
 // source is a partition in a scan.
 type source struct {
 	*span
-	entries []entry // in the order of the scan
-	rest    span    // what remains after them
-	window  topology.Offset
-	shrunk  bool // a window was too large for one fetch
+	entries []entry         // in the order of the scan
+	rest    span            // what remains after them
+	window  topology.Offset // records going forwards, offsets going backwards
+	shrunk  bool            // a window was too large for one fetch
 }
 
 type entry struct {
@@ -133,19 +143,17 @@ func (s *scan) after(sp span, offset topology.Offset) span {
 // read forwards, so going backwards it must discard a window that one fetch does not complete.
 func (s *scan) readAhead(src *source, maxBytes int) error {
 	window := *src.span
-	if size := min(src.window, src.to-src.from); s.newestFirst {
-		window.from = src.to - size
-	} else {
-		window.to = src.from + size
+	if s.newestFirst {
+		window.from = src.to - min(src.window, src.to-src.from)
 	}
-	res, err := s.read(window, maxBytes)
+	res, err := s.read(window, src.window, maxBytes)
 	switch {
 	case err != nil:
 		return err
 	case !s.newestFirst:
 		src.rest = s.after(*src.span, res.next-1)
 	case res.next < window.to:
-		src.window, src.shrunk = min(res.next-window.from, (window.to-window.from+1)/2), true
+		src.window, src.shrunk = min(res.next-window.from, max(1, (window.to-window.from)/2)), true
 		return nil
 	default:
 		src.rest = s.after(*src.span, window.from)
@@ -153,23 +161,24 @@ func (s *scan) readAhead(src *source, maxBytes int) error {
 	}
 	bytes, wanted := 0, s.maxRows-len(s.rows)
 	src.entries = make([]entry, 0, len(res.records))
-	for i := range res.records {
-		rec := &res.records[i]
-		e := entry{offset: rec.Offset, timestamp: rec.Timestamp, cost: costOf(rec)}
-		if shown := s.r.decode(rec); s.match == nil || s.match(&shown.Record) {
-			e.row, wanted = new(newRecord(s.topic.Name, src.partition, &shown)), wanted-1
+	s.decoder.decodeAll(s.r.ctx, res.records, func(rec *decodedRecord) bool {
+		e := entry{offset: rec.Offset, timestamp: rec.Timestamp, cost: costOf(&rec.Record)}
+		if s.match == nil || s.match(&rec.Record) {
+			e.row, wanted = new(newRecord(s.topic.Name, src.partition, rec)), wanted-1
 		}
 		src.entries, bytes = append(src.entries, e), bytes+e.cost
-		if wanted == 0 {
+		if wanted == 0 || bytes > maxExpansion*maxBytes {
 			src.rest = s.after(*src.span, e.offset)
-			break
+			return false
 		}
+		return true
+	})
+	growth := topology.Offset(1)
+	if len(src.entries) == 0 { // a gap, as from compaction
+		*src.span, growth = src.rest, 16
+	} else if 2*bytes <= maxBytes && !src.shrunk || 16*bytes <= maxBytes {
+		growth = 2
 	}
-	if len(src.entries) == 0 {
-		*src.span = src.rest
-	}
-	if src.window < src.to-src.from && (2*bytes <= maxBytes && !src.shrunk || 16*bytes <= maxBytes) {
-		src.window *= 2
-	}
+	src.window = min(src.window, math.MaxInt64/growth) * growth
 	return nil
 }

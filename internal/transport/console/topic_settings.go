@@ -158,12 +158,7 @@ func showSettings(r *request) (any, error) {
 }
 
 // authorizeSettings guards the pages that show a topic's settings or compare a form with them.
-func authorizeSettings(r *request) error {
-	if r.Guard == nil {
-		return nil
-	}
-	return r.Guard.Authorizer.Authorize(r.Caller, core.OpDescribeConfigs, core.ResourceTopic, r.Get("topic"))
-}
+func authorizeSettings(r *request) error { return r.authorizeTopic(core.OpDescribeConfigs) }
 
 func updateTopic(r *request) (string, error) {
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))

@@ -129,7 +129,7 @@ function highlight(block) {
 }
 
 function highlightOpenRecords() {
-  document.querySelectorAll("[open] pre.kind-JSON:not(:has(span))").forEach(highlight);
+  document.querySelectorAll(":is([open], .source) pre.kind-JSON:not(:has(span))").forEach(highlight);
 }
 
 document.addEventListener("toggle", highlightOpenRecords, true);

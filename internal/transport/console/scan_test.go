@@ -1,0 +1,101 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http/httptest"
+	"slices"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/schema/serde"
+	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+// erraticLogs serves partitions whose offsets have gaps, as after compaction. Its responses are cut
+// short, proxied or fail at random.
+type erraticLogs struct {
+	core.Fetcher
+	random *rand.Rand
+	logs   [][]recordbatch.Record
+	end    topology.Offset
+}
+
+func (l *erraticLogs) FindTopic(context.Context, core.Caller, string) (topology.Topic, error) {
+	return topology.Topic{Name: "t", Partitions: len(l.logs)}, nil
+}
+
+func (l *erraticLogs) Fetch(_ context.Context, _ core.Caller, r core.FetchRequest, respond core.Responder[core.FetchResult]) error {
+	if l.random.IntN(200) == 0 {
+		return topology.ErrUnavailable
+	}
+	res := &core.FetchResult{Next: l.end, HighWatermark: l.end, Proxied: l.random.IntN(3) == 0}
+	if res.Proxied {
+		r.Encoding = codec.FetchJSON
+	}
+	encoder, left := r.Encoding.New(&core.Buffer{}), min(r.MaxRecords, 1+l.random.IntN(100))
+	for _, rec := range l.logs[r.Partition] {
+		if r.Start.Kind == core.FromOffset && rec.Offset >= r.Start.Offset && left > 0 {
+			encoder.Append(&core.RecordRun{Records: []recordbatch.Record{rec}})
+			if left--; left == 0 {
+				res.Next = rec.Offset + 1
+			}
+		}
+	}
+	if _, res.Parts = encoder.Finish(); res.Proxied {
+		res.Parts = slices.Insert(res.Parts, 0, codec.FetchHeader(&r, res))
+	}
+	_, err := respond(res)
+	return err
+}
+
+func TestScanShowsEachMatchOnceAndInOrder(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(40) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		logs := &erraticLogs{random: random, logs: make([][]recordbatch.Record, 1+random.IntN(5))}
+		query := []string{"", "&q=yes", "&q=yes&limit=17", "&header=h"}[random.IntN(4)]
+		var want []string
+		for i := range random.IntN(200) {
+			logs.end += topology.Offset([]int{0, 0, 0, 1, 1e9}[random.IntN(5)] * random.IntN(int(seed%2)+1))
+			rec := recordbatch.Record{Offset: logs.end, Timestamp: int64(i), Key: fmt.Append(nil, "\xff", i), Value: []byte("no")}
+			rec.Headers = []recordbatch.RecordHeader{{Key: recordbatch.HiddenPrefix + "h", Value: []byte("yes")}}
+			if random.IntN(3) == 0 {
+				rec.Value, rec.Headers = []byte(`"yes"`), append(rec.Headers, recordbatch.RecordHeader{Key: "h"})
+			}
+			p := random.IntN(1 + random.IntN(len(logs.logs)))
+			if query == "" || !bytes.Equal(rec.Value, []byte("no")) {
+				want = append(want, fmt.Sprintf("%d/%d % x %s", p, rec.Offset, rec.Key, rec.Value))
+			}
+			logs.logs[p] = append(logs.logs[p], rec)
+			logs.end++
+		}
+		for _, from := range []string{"oldest", "newest"} {
+			cfg := &Config{Broker: &core.Broker{Fetcher: logs}, Decoder: serde.NewDecoder(nil)}
+			var got []string
+			for next := "/ui/topic?from=" + from + query; next != ""; {
+				in := httptest.NewRequest("GET", next, nil)
+				page, err := showRecords(&request{Config: cfg, ctx: t.Context(), in: in, Form: in.URL.Query()})
+				if err == topology.ErrUnavailable {
+					continue
+				} else if err != nil {
+					t.Fatalf("seed %d, %s: %v", seed, next, err)
+				}
+				for _, row := range page.(recordsView).Rows {
+					got = append(got, fmt.Sprintf("%d/%d %s %s", row.Partition, row.Offset, row.Key, row.Value))
+				}
+				next = page.(recordsView).Next
+			}
+			if from == "newest" {
+				slices.Reverse(got)
+			}
+			if !slices.Equal(got, want) {
+				t.Fatalf("seed %d, from %s%s: got %q, want %q", seed, from, query, got, want)
+			}
+		}
+	}
+}
