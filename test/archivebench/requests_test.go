@@ -20,7 +20,8 @@ import (
 func BenchmarkRequestsPerDay(b *testing.B) {
 	const (
 		brokers, topics, partitions = 3, 10, 10_000
-		cuts                        = 20 // measured
+		cuts                        = 12 // measured
+		evicted                     = 30 // partitions whose upload is measured
 
 		day         = float64(24 * time.Hour)
 		cutsPerDay  = day / float64(30*time.Second) // also those retained
@@ -31,25 +32,27 @@ func BenchmarkRequestsPerDay(b *testing.B) {
 		keysPerPage = 1000
 	)
 	store, env := startProxy(b)
-	c := startCluster(b, env, map[string]string{"SKEIN_BACKUP_INTERVAL": "1s", "SKEIN_LOCAL_RETENTION_AGE": "1s", "SKEIN_FLUSH": "interval"})
+	c := startCluster(b, env, map[string]string{"SKEIN_BACKUP_INTERVAL": "1s", "SKEIN_LOCAL_RETENTION_AGE": "1h", "SKEIN_FLUSH": "interval", "SKEIN_FAILURE_TIMEOUT": "10s"})
+	client := c.client()
+	c.Broker(0).CreateTopic(b, "evicted", evicted, `{"localRetentionMs":1000}`)
+	c.produce(client, "evicted", evicted, evicted, 0)
+	c.await("the records are evicted", func() bool { return c.metric("skein_archive_evicted_offsets_total") >= evicted })
+	probed := store.counts()
+	perUpload := float64(probed["PUT topics"]+probed["LIST topics"]+probed["GET topics"]-evicted) / evicted // without the first listings
+
 	for t := range topics {
 		c.Broker(0).CreateTopic(b, fmt.Sprint("t", t), partitions/topics, "")
 	}
-	client := c.client()
 	writeAll := func() {
 		for t := range topics {
 			c.produce(client, fmt.Sprint("t", t), partitions/topics, partitions/topics, 0)
 		}
 	}
 	writeAll()
-	// The brokers now list each partition, and spend their whole allowance of small uploads.
-	var settled map[string]int
-	c.await("the first uploads have ended", func() bool {
-		last := settled
-		time.Sleep(2 * time.Second)
-		settled = store.counts()
-		return settled["LIST topics"] >= partitions+settled["PUT topics"]/2 && settled["PUT topics"] > 0 && settled["LIST topics"] == last["LIST topics"]
+	c.await("the leaders have listed their partitions", func() bool {
+		return store.counts()["LIST topics"] >= probed["LIST topics"]+partitions && c.metric("skein_archive_lag_seconds") == 0
 	})
+	settled := store.counts()
 	for store.counts()["PUT cuts"] < settled["PUT cuts"]+cuts {
 		before := store.counts()["PUT cuts"]
 		writeAll()
@@ -58,14 +61,16 @@ func BenchmarkRequestsPerDay(b *testing.B) {
 
 	total := store.counts()
 	measured := float64(total["PUT cuts"] - settled["PUT cuts"])
+	if total["LIST topics"] > settled["LIST topics"] {
+		b.Fatal("a range changed its leader during the measurement")
+	}
 	var perCut float64
 	for kind, n := range total {
-		if kind != "LIST topics" && kind != "PUT topics" && kind != "LIST deleted" {
+		if kind != "LIST deleted" {
 			perCut += float64(n-settled[kind]) / measured
 		}
 	}
 	packsPerCut := float64(total["PUT packs"]-settled["PUT packs"]) / measured
-	perUpload := float64(total["PUT topics"]+total["LIST topics"]-partitions) / float64(total["PUT topics"])
 	pages := func(keys float64) float64 { return 1 + keys/keysPerPage }
 	estimate := map[string]float64{
 		"cuts and packs":           cutsPerDay * perCut,
