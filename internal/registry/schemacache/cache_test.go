@@ -1,0 +1,106 @@
+package schemacache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/topology"
+)
+
+// registry has one subject, whose version numbers are its ids.
+type registry struct {
+	schemas  map[int32]core.Schema
+	down     bool
+	requests int
+}
+
+func (r *registry) Schema(_ context.Context, id int32) (core.Schema, error) {
+	r.requests++
+	s, ok := r.schemas[id]
+	switch {
+	case r.down:
+		return core.Schema{}, topology.ErrUnavailable
+	case !ok:
+		return s, core.SchemaNotFound.Errorf("no schema %d", id)
+	}
+	return s, nil
+}
+
+func (r *registry) Resolve(ctx context.Context, _ string, version int32) (core.SchemaVersion, error) {
+	s, err := r.Schema(ctx, version)
+	return core.SchemaVersion{ID: version, Version: version, Schema: s}, err
+}
+
+func (r *registry) Contains(_ context.Context, _ string, id int32) (bool, error) {
+	return r.schemas[id].Text != "", nil
+}
+
+func TestLifetimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &registry{schemas: map[int32]core.Schema{}}
+		c := New(r, nil)
+		want := func(step, text string, wantErr error, requests int) {
+			t.Helper()
+			s, err := c.ByID(t.Context(), 1)
+			if !errors.Is(err, wantErr) || err == nil && s.Text() != text || r.requests != requests {
+				t.Fatalf("%s: got %v, %v after %d requests", step, s, err, r.requests)
+			}
+			if peeked, known, _ := c.Peek(1); !known || peeked != s {
+				t.Fatalf("%s: Peek disagrees", step)
+			}
+		}
+		want("a miss", "", topology.ErrNotFound, 1)
+		r.schemas[1] = core.Schema{Text: `"int"`}
+		want("a cached miss", "", topology.ErrNotFound, 1)
+		if _, err := c.InSubject(t.Context(), "s", 1); err != nil {
+			t.Fatalf("a producer that names the new id: %v", err)
+		}
+		want("a hit", `"int"`, nil, 2)
+
+		r.down = true
+		time.Sleep(hitLifetime)
+		want("an outage", `"int"`, nil, 3)
+
+		r.down, r.schemas[1] = false, core.Schema{Text: `"long"`}
+		time.Sleep(hitLifetime)
+		want("an id that was deleted and imported again", `"long"`, nil, 4)
+	})
+}
+
+func TestReferencesAreBounded(t *testing.T) {
+	r := &registry{schemas: map[int32]core.Schema{}}
+	refer := func(id int32, targets ...int32) {
+		s := core.Schema{Type: "JSON", Text: "{}"}
+		for _, target := range targets {
+			s.References = append(s.References, core.SchemaReference{Name: fmt.Sprint(target, ".json"), Subject: "s", Version: target})
+		}
+		r.schemas[id] = s
+	}
+	refer(1, 2)
+	refer(2, 1)
+	refer(3, 4)
+	for id := range int32(200) {
+		refer(100+id, 101+id)
+	}
+	refer(300)
+	for id, cause := range map[int32]string{1: "a cycle", 3: "a dangling reference", 100: "a long chain"} {
+		if _, err := New(r, nil).ByID(t.Context(), id); !errors.Is(err, topology.ErrInvalid) {
+			t.Errorf("%s: %v", cause, err)
+		}
+	}
+}
+
+func TestMissesAreBounded(t *testing.T) {
+	c := New(&registry{}, nil)
+	for id := range int32(maxBytes/entryOverhead + 10) {
+		c.put(id, entry{err: topology.ErrNotFound})
+	}
+	if len(c.entries) != maxBytes/entryOverhead || c.bytes != maxBytes {
+		t.Errorf("%d entries with %d bytes", len(c.entries), c.bytes)
+	}
+}
