@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+func TestSchemas(t *testing.T) {
+	t.Parallel()
+	source, target := startBroker(t), startBroker(t)
+	want := func(b *nodetest.Proxy, code int, stdin, line, part string) {
+		t.Helper()
+		r := run(t, b, stdin, strings.Fields("schemas "+line)...)
+		if got := strings.Join(strings.Fields(r.out+r.err), " "); r.code != code || !strings.Contains(got, part) {
+			t.Errorf("%s: exit code %d: %s\nwant %d with %s", line, r.code, got, code, part)
+		}
+	}
+	const money = `{"type":"record","name":"Money","fields":[]}`
+	want(source, 2, money, "register money -", "--type")
+	want(source, 2, money, "register money - --type avro --reference x", "NAME=SUBJECT:VERSION")
+	want(source, 0, `"int"`, "register gone - --type avro", "gone 1 1 AVRO")
+	want(source, 0, "", "delete gone", "Deleted")
+	want(source, 0, "", "delete gone --permanent", "Deleted")
+	want(source, 0, money, "register z/money - --type avro", "z/money 1 2 AVRO")
+	want(source, 0, `["null","Money"]`, "register a - --type avro --reference Money=z/money:1", "a 1 3 AVRO")
+	want(source, 1, `"int"`, "register a - --type avro --dry-run", "cannot read the data of version 1")
+	want(source, 0, "", "config a --compatibility none", "NONE")
+	want(source, 0, `syntax = "proto3"; message M {}`, "register a - --type protobuf", "a 2 4 PROTOBUF")
+	want(source, 0, "", "delete a --version 1", "Deleted version 1")
+	want(source, 0, "", "list", "a 2 4 PROTOBUF z/money 1 2 AVRO")
+
+	from := "import " + source.URL + "/registry"
+	want(target, 1, "", "import "+source.URL, "nothing was imported")
+	want(target, 0, "", from+" --keep-import-mode", "Imported 3 schema versions")
+	want(target, 1, "{}", "register new - --type json", "import mode")
+	want(target, 0, "", from, "Imported 3 schema versions")
+	want(target, 0, "", "versions a", "a 1 (deleted) 3 AVRO a 2 4 PROTOBUF")
+	want(target, 0, "", "get --id 3", `["null","Money"]`)
+	want(target, 0, "", "get z/money --json", `"id": 2`)
+	want(target, 0, "", "config a", "NONE")
+	want(target, 0, "", "config a --compatibility default", "BACKWARD")
+
+	// Both registries now assign id 5.
+	want(target, 0, "{}", "register new - --type json", "new 1 5 JSON")
+	want(source, 0, `"long"`, "register other - --type avro", "other 1 5 AVRO")
+	want(target, 1, "", from, "1 of 4 schema versions were rejected")
+	want(target, 0, "", "get --id 5", "{}")
+
+	// Confluent omits the type of Avro schemas, and may have rules.
+	confluent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, ok := map[string]string{
+			"/subjects": `[":.staging:x","x"]`, "/config": `{"compatibilityLevel":"FULL"}`, "/subjects/x/versions": "[3]",
+			"/subjects/x/versions/3": `{"subject":"x","version":3,"id":100001,"schema":"\"bytes\"","ruleSet":{"domainRules":[{"name":"encrypt"}]}}`,
+		}[r.URL.Path]
+		if r.Header.Get("Authorization") != "Bearer secret" {
+			w.WriteHeader(http.StatusUnauthorized)
+		} else if !ok {
+			w.WriteHeader(http.StatusNotFound)
+			body = `{"error_code":40408,"message":"none"}`
+		}
+		fmt.Fprint(w, body)
+	}))
+	defer confluent.Close()
+	from = "import " + confluent.URL + " --source-password-file -"
+	want(target, 1, "wrong", from, "401")
+	want(target, 1, "secret", from, "--drop-contracts")
+	want(target, 0, "secret", from+" --drop-contracts", "contexts are not supported")
+	want(target, 0, "", "versions x", "x 3 100001 AVRO")
+	want(target, 0, "", "config", "FULL")
+}
