@@ -7,6 +7,7 @@ import (
 
 // schemas goes through the life of two subjects, with Confluent's error codes.
 func (s *session) schemas() {
+	s.url = s.b.URL
 	record := func(fields string) string {
 		return fmt.Sprintf(`{"schema":%q}`, `{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}`+fields+`]}`)
 	}

@@ -45,12 +45,12 @@ func testSerde(t *testing.T, b *nodetest.Broker, c *sr.Client) {
 	codec, err := avro.Parse(order().Schema)
 	check(t, err)
 	for _, f := range []struct {
-		topic       string
-		schema      sr.Schema
-		json string
-		value       any
-		opts        []sr.EncodingOpt
-		id          func(any) int64
+		topic  string
+		schema sr.Schema
+		json   string
+		value  any
+		opts   []sr.EncodingOpt
+		id     func(any) int64
 	}{
 		{"avro", order(), `{"id":9007199254740993}`, &record{large}, []sr.EncodingOpt{
 			sr.EncodeFn(func(v any) ([]byte, error) { return codec.Encode(v) }),
