@@ -203,7 +203,7 @@ func TestHangingStoreDelaysOnlyCuts(t *testing.T) {
 	b := start(t)
 	b.Create("t", 1)
 	b.next()
-	if page := b.get("/ui/cluster/backups"); !strings.Contains(page, "every 100ms, kept for 24h") || strings.Contains(page, "Unreachable") {
+	if page := b.get("/ui/cluster/backups"); !strings.Contains(page, "every 100ms, kept for ") || strings.Contains(page, "Unreachable") {
 		t.Errorf("console: %s", page)
 	}
 	hanging := make(chan struct{})

@@ -134,6 +134,32 @@ tests:
           - {labels: '{alertname="SkeinLinkBehind"}', value: 1}
           - {labels: '{alertname="SkeinLinkSkippedRecords"}', value: 1}
 
+  - name: a cluster without any cut fires, and so does an archive in trouble
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x20}
+      - {series: 'skein_backup_cut_age_seconds{job="skein"}', values: 9999x20}
+      - {series: 'skein_archive_lag_seconds{job="skein"}', values: 0+60x20}
+      - {series: 'skein_archive_unreadable_total{job="skein"}', values: 0x5 1x15}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="SkeinBackupOverdue"}', value: 1}
+          - {labels: '{alertname="SkeinArchiveBehind"}', value: 1}
+          - {labels: '{alertname="SkeinArchiveDamaged"}', value: 1}
+
+  - name: one broker that knows a recent cut is enough
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x20}
+      - {series: 'skein_backup_cut_age_seconds{job="skein",instance="a"}', values: 9999x20}
+      - {series: 'skein_backup_cut_age_seconds{job="skein",instance="b"}', values: 20x20}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: []
+
   - name: an outage without any target fires
     interval: 1m
     input_series:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/units"
 )
 
 // Backups reports the state of the cluster's object store.
@@ -42,6 +43,13 @@ type backupsView struct {
 	Brokers  []archiveRow
 	Total    archiveRow
 	Partial  bool // some broker is missing from Total
+}
+
+func (v *backupsView) Schedule() string {
+	if v.Interval == 0 {
+		return "backup-interval is 0"
+	}
+	return "every " + units.FormatDuration(v.Interval) + ", kept for " + units.FormatDuration(v.Retention)
 }
 
 type archiveRow struct {

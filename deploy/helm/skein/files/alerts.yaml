@@ -187,6 +187,33 @@ groups:
           summary: The source of the link {{ $labels.link }} deleted records before they were mirrored.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-link-stops-or-falls-behind
 
+      # A broker that has just started knows of no cut.
+      - alert: SkeinBackupOverdue
+        expr: min by (namespace, service) (skein_backup_cut_age_seconds{job="skein"}) > 300
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has taken no consistent backup for fifteen minutes.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
+
+      - alert: SkeinArchiveBehind
+        expr: skein_archive_lag_seconds{job="skein"} > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: An upload to the object store has been due for fifteen minutes.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
+
+      - alert: SkeinArchiveDamaged
+        expr: >-
+          skein_archive_diverged_logs{job="skein"} > 0
+          or increase(skein_archive_unreadable_total{job="skein"}[1h]) > 0
+          or (skein_archive_unreadable_total{job="skein"} > 0 unless skein_archive_unreadable_total{job="skein"} offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: Archived records are missing or damaged, or differ from their partition.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
+
       - alert: SkeinCertificateExpiring
         expr: skein_tls_expiry_timestamp_seconds{job="skein"} - time() < 7 * 86400
         for: 10m
