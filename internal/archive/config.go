@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -44,6 +45,9 @@ type Logs interface {
 	// ReadRange returns verified batches from one that contains from up to at most to, from any
 	// replica. Without batches, the offsets below Next are lost for good (P4).
 	ReadRange(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	// TimestampBound returns a close upper bound of the timestamps in a batch that this broker appended,
+	// if it knows one without decoding.
+	TimestampBound(log topology.LogID, h recordbatch.Header) (ms int64, ok bool)
 	// Compaction returns the progress of the local copy. Cleaned is 0 while the copy has gaps.
 	Compaction(log topology.LogID) topology.Compaction
 

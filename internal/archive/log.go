@@ -37,7 +37,7 @@ type ledLog struct {
 
 	evictTo    topology.Offset // the local start that evictFor asks for
 	evictFor   Limits
-	confirmed  topology.Offset // a listing since the last eviction showed the objects below it
+	confirmed  topology.Offset // the objects below it were listed when their eviction began
 	horizon    topology.Offset // the tombstone horizon that compaction waits for
 	buildsBase topology.Offset // the end of the base that is being uploaded, or 0
 

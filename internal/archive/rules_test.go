@@ -326,3 +326,18 @@ func TestA10OnlyACompleteBaseReplacesObjects(t *testing.T) {
 		w.locked(func() { w.checkArchived("the base and its successor", 300, 0, 315) })
 	})
 }
+
+// Eviction proceeds in eighths of the local limit, but must not list the store for each.
+func TestSlowLogNeedsFewRequests(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.settings.Local = Limits{Age: 8 * time.Minute}
+		w.elect(func(c *Config) { c.UploadBytes, c.CleanInterval = 0, time.Hour })
+		for range 40 {
+			w.produce(1, 100)
+			w.pass(time.Minute)
+		}
+		if puts, lists := w.store.Requests(storetest.OpPut), w.store.Requests(storetest.OpList); puts < 3 || puts > 5 || lists > puts+2 {
+			t.Errorf("%d uploads and %d listings", puts, lists)
+		}
+	})
+}

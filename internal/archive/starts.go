@@ -235,8 +235,5 @@ func (a *Archiver) evict(ctx context.Context, l *ledLog, s Log) (err error) {
 		return err
 	}
 	a.metrics.evicted.Add(float64(want - info.Start))
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.confirmed = 0
 	return nil
 }

@@ -257,6 +257,6 @@ func (a *Archiver) confirm(ctx context.Context, l *ledLog) error {
 			return fmt.Errorf("the store has lost or changed %s", o.Key(l.id))
 		}
 	}
-	l.confirmed = to
+	l.confirmed = needed[len(needed)-1].Next
 	return nil
 }

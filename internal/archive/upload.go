@@ -21,6 +21,8 @@ const readBytes = 256 << 10
 // encoder turns the batches of a log into an object.
 type encoder struct {
 	builder
+	logs    Logs
+	log     *ledLog
 	read    []byte
 	decoder recordbatch.Decoder
 	// hole is a run of offsets without records, possibly empty, that follows the last batch.
@@ -74,8 +76,8 @@ func (a *Archiver) upload(ctx context.Context, l *ledLog, base, from, to topolog
 		return ctx.Err()
 	}
 	e := encoders.Get().(*encoder)
-	*e = encoder{builder: builder{Object: Object{Base: base}, buf: e.buf[:0]}, read: e.read}
-	if err := e.encode(ctx, a.cfg.Logs, l.id, from, to); err != nil {
+	*e = encoder{builder: builder{Object: Object{Base: base}, buf: e.buf[:0]}, logs: a.cfg.Logs, log: l, read: e.read}
+	if err := e.encode(ctx, from, to); err != nil {
 		return err
 	}
 	if len(e.blocks) == 0 {
@@ -105,11 +107,11 @@ func (a *Archiver) upload(ctx context.Context, l *ledLog, base, from, to topolog
 }
 
 // encode adds the batches from an offset on, until the object is full or a transaction is open (A1).
-func (e *encoder) encode(ctx context.Context, logs Logs, log topology.LogID, from, to topology.Offset) error {
+func (e *encoder) encode(ctx context.Context, from, to topology.Offset) error {
 	defer e.closeHole()
-	outcomes := committed.NewCursor(logs, log, to)
+	outcomes := committed.NewCursor(e.logs, e.log.id, to)
 	for at := from; at < to && !e.full(); {
-		r, buf, err := logs.ReadRange(ctx, log, at, to, readBytes, e.read)
+		r, buf, err := e.logs.ReadRange(ctx, e.log.id, at, to, readBytes, e.read)
 		if e.read = buf; err == nil && r.Next <= at {
 			err = fmt.Errorf("%w: offset %d is not readable yet", topology.ErrUnavailable, at)
 		}
@@ -160,6 +162,9 @@ func (e *encoder) add(b data.Batch) {
 func (e *encoder) maxTimestamp(b data.Batch) (bound int64) {
 	if b.Header.BoundsTimestamps() {
 		return b.Header.MaxTimestamp
+	}
+	if bound, ok := e.logs.TimestampBound(e.log.id, b.Header); ok && b.Header.Version == e.log.generation {
+		return bound
 	}
 	records, err := e.decoder.Decode(b.Bytes)
 	if err != nil {

@@ -344,6 +344,8 @@ func (v leaderLogs) Outcomes(_ context.Context, _ topology.LogID, _, to topology
 	return core.TxnOutcomes{End: to, Aborted: l.aborted}, nil
 }
 
+func (v leaderLogs) TimestampBound(topology.LogID, recordbatch.Header) (int64, bool) { return 0, false }
+
 func (v leaderLogs) Compaction(topology.LogID) topology.Compaction {
 	l, unlock := v.lock()
 	defer unlock()

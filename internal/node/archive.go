@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
@@ -138,6 +139,10 @@ func (l *archivedLogs) ReadRange(ctx context.Context, log topology.LogID, from, 
 		return local, buf, err
 	}
 	return producerLogs{l.ledLogs}.ReadRemote(ctx, log, from, to, maxBytes, buf)
+}
+
+func (l *archivedLogs) TimestampBound(log topology.LogID, h recordbatch.Header) (int64, bool) {
+	return l.n.coalescer.TimestampBound(log, h)
 }
 
 func (l *archivedLogs) Compaction(log topology.LogID) topology.Compaction {

@@ -103,6 +103,7 @@ type Coalescer struct {
 	payoffs   payoffs
 	keyless   stickyPartitions
 	sequences *dedup.Sequences
+	untimely  untimelyBatches
 
 	seals    chan *batch   // closed batches to seal
 	sealJobs chan *sealJob // group commits whose last batches are being sealed

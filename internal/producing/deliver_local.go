@@ -150,6 +150,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 			continue
 		}
 		rb.sealed = pl.exclusive(rb.sealed)
+		pl.c.untimely.observe(log, rb.sealed.Bytes, now)
 		switch {
 		case rb.dest.imported:
 		case usesAppendTime:
