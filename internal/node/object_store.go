@@ -7,12 +7,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/wait"
 )
 
-const (
-	storeCheckTimeout  = 20 * time.Second
-	storeCheckInterval = 30 * time.Second // after a failure
-)
+const storeCheckTimeout = 20 * time.Second
 
 // openObjectStore sets n.objects if the broker has an object store. It sends no request.
 func (n *node) openObjectStore() (err error) {
@@ -41,7 +39,7 @@ func (n *node) checkObjectStore(ctx context.Context) error {
 	})
 	n.registry.MustRegister(passed)
 	log := n.component("objectstore").With().Str("url", n.cfg.Archive.URL).Logger()
-	for {
+	for delay := time.Second; ; delay = min(2*delay, 30*time.Second) {
 		check, cancel := context.WithTimeout(ctx, storeCheckTimeout)
 		err := objectstore.Check(check, n.objects, fmt.Sprintf("%d-%s", n.members.Self(), n.run))
 		cancel()
@@ -53,10 +51,8 @@ func (n *node) checkObjectStore(ctx context.Context) error {
 			return nil
 		}
 		log.Error().Err(err).Msg("object store is unusable; backups and tiering are stalled")
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, delay) {
 			return nil
-		case <-time.After(storeCheckInterval):
 		}
 	}
 }

@@ -24,6 +24,9 @@ func (l *logBuffer) String() string {
 	return l.text.String()
 }
 
+// Log returns the warnings and errors that the broker has logged.
+func (b *Broker) Log() string { return b.log.String() }
+
 // CheckNoPanic fails t if the broker has logged a recovered panic.
 func (b *Broker) CheckNoPanic(t testing.TB) {
 	t.Helper()
