@@ -2027,7 +2027,7 @@ paths:
       summary: Write record batches at their original offsets.
       description: >-
         The body holds all records from `from` up to `to`; other offsets in that range stay without
-        records. The broker ignores what the partition already has, and writes nothing if the partition
+        records, and those after the last batch get the current append time. The broker ignores what the partition already has, and writes nothing if the partition
         ends below `from`. Any broker accepts the request.
       parameters:
         - { name: topic, in: path, required: true, description: The topic's name., schema: { type: string } }

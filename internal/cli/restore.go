@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/importing"
 	"github.com/skeinmq/skein/internal/restore"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
@@ -61,6 +62,7 @@ schemas, from the newest cut that has them.`,
 	flags.StringVar(&f.request.As, "as", "", "new `NAME` of the topic")
 	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schemas, or existing for topics whose names are taken")
 	flags.BoolVar(&f.request.KeepRecords, "keep-records", false, "restore topics with unlimited retention")
+	f.request.Margin = importing.Margin
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	waitFlag(c, &f.patience)
@@ -138,6 +140,12 @@ func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {
 	if accounts := p.Shared.Accounts; !accounts.IsZero() {
 		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; existing ones are kept\n",
 			len(accounts.Users), len(accounts.Tokens), len(accounts.ACLs), len(accounts.Quotas))
+	}
+	if versions := len(p.Shared.Schemas.Versions); versions > 0 {
+		fmt.Fprintf(&text, "Schemas:  %d\n", versions)
+	}
+	if p.Margin > 0 {
+		fmt.Fprintf(&text, "Margin:   each partition skips %d offsets at its end, which count as lag until they are consumed\n", p.Margin)
 	}
 	t := newTable("TOPIC", ">PARTITIONS", ">OFFSETS", "ACTION")
 	for _, topic := range p.Topics {

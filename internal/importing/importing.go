@@ -125,6 +125,15 @@ func (p *Partition) SkipTo(to topology.Offset) error {
 	return nil
 }
 
+// SkipToNow is SkipTo for offsets after the last record. They get the current append time, so that
+// retention does not remove them at once and strand a consumer that has read up to them.
+func (p *Partition) SkipToNow(to topology.Offset) error {
+	if p.next < to {
+		p.newest = max(p.newest, time.Now().UnixMilli())
+	}
+	return p.SkipTo(to)
+}
+
 // Add adds a batch as a Skein log stored it, with its append time and hidden headers. It ignores a
 // batch below Next, and one without records. The caller must have resolved transactions (M4).
 func (p *Partition) Add(batch []byte) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/importing"
 	"github.com/skeinmq/skein/internal/manifest"
 	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/objectstore/storetest"
@@ -99,6 +100,7 @@ func plan(t *testing.T, store objectstore.Store, client *apiclient.Client, req r
 	for _, info := range topics {
 		target.Topics = append(target.Topics, info.Topic)
 	}
+	req.Margin = importing.Margin
 	p, err := restore.NewPlan(t.Context(), store, req, target)
 	must(t, err)
 	return &restore.Run{Plan: p, Store: store, Client: client, Patience: time.Minute, Warn: func(text string) { t.Errorf("warning: %s", text) }}

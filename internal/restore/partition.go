@@ -46,7 +46,7 @@ func (p *partition) copy(ctx context.Context) error {
 	} else if err != nil {
 		return storeError{err}
 	}
-	p.span.To = max(end, finalEnd(p.log))
+	p.span.To = max(end, p.run.Plan.end(p.log))
 	return p.send(ctx, batches, records)
 }
 

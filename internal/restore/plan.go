@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/manifest"
 	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/topology"
@@ -25,6 +26,9 @@ type Request struct {
 	Cluster string    // whose cut; needed if the store has several
 	Topics  []string  // nil for everything
 	As      string    // the new name of the only topic
+	// Margin is how many offsets each partition skips at its end. The source may have assigned them
+	// after the cut, and clients that remember them must not find other records there (A18).
+	Margin topology.Offset
 
 	SkipAccounts, SkipGroups, SkipSchemas bool
 	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
@@ -72,12 +76,16 @@ type Plan struct {
 	Topics []Topic
 	// Groups have offsets only on the topics that are created or resumed.
 	Groups []manifest.Group
-	// Shared is the rest of the document, which belongs to no topic.
+	// Shared has the accounts and the schemas.
 	Shared manifest.Document
 	// Partial means that only some topics were requested, for a cluster that may be serving clients.
 	Partial bool
+	Margin  topology.Offset
 	Notes   []string
 }
+
+// end returns the high watermark of a restored log.
+func (p *Plan) end(l cut.Log) topology.Offset { return l.End + p.Margin }
 
 // NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15).
 func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (*Plan, error) {
@@ -96,7 +104,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil}
+	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Margin: req.Margin}
 	p.Shared.Topics, p.Shared.Groups = nil, nil
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}
@@ -105,7 +113,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		p.Shared.Schemas.Settings = nil
 	}
 	if req.SkipSchemas {
-		p.Shared = manifest.Document{Accounts: p.Shared.Accounts}
+		p.Shared.Schemas = core.SchemaSet{}
 	}
 	if err := p.addTopics(req, c, existing); err != nil {
 		return nil, err
@@ -285,7 +293,7 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 		for _, o := range source.Offsets {
 			if t := topics[o.Topic]; t != nil && o.Partition >= 0 && int(o.Partition) < t.Partitions {
 				// A Kafka client can commit any offset, also one that does not exist.
-				o.Topic, o.Offset = t.Name, min(o.Offset, finalEnd(t.Logs[o.Partition]))
+				o.Topic, o.Offset = t.Name, min(o.Offset, p.end(t.Logs[o.Partition]))
 				g.Offsets = append(g.Offsets, o)
 			}
 		}

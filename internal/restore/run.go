@@ -16,11 +16,9 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/backup/cut"
-	"github.com/skeinmq/skein/internal/importing"
 	"github.com/skeinmq/skein/internal/manifest"
 	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/restore/receiver"
-	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 	"golang.org/x/sync/errgroup"
 )
@@ -34,10 +32,6 @@ const (
 	// applies them one after another, within the request's timeout.
 	requestItems = 20
 )
-
-// finalEnd returns where a restored log ends. The source may have assigned offsets after the cut, and
-// clients that remember those must not find other records there (A18).
-func finalEnd(l cut.Log) topology.Offset { return l.End + importing.Margin }
 
 // Run executes a Plan. Set its exported fields, and call Do once.
 type Run struct {
@@ -265,7 +259,7 @@ func (r *Run) openTopics(ctx context.Context) error {
 	return each(ctx, r.topics, func(ctx context.Context, t *restoring) error {
 		done := receiver.Completion{TopicID: t.id}
 		for _, l := range t.Logs {
-			done.Ends = append(done.Ends, finalEnd(l))
+			done.Ends = append(done.Ends, r.Plan.end(l))
 		}
 		r.warnOfRetention(ctx, t.Name)
 		return r.retry(ctx, func() (bool, error) {

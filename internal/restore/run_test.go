@@ -177,6 +177,20 @@ func TestA18NewRecordsTakeNoOffsetOfTheSource(t *testing.T) {
 	}
 }
 
+// The margin is the only batch of an empty partition, and must not count as expired.
+func TestEmptyPartitionKeepsItsStart(t *testing.T) {
+	t.Parallel()
+	s, b := newSource(t), nodetest.Start(t)
+	client := connect(t, b.URL, apiclient.Credentials{})
+	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
+	s.doc.Topics[0].Partitions++
+	s.cut()
+	must(t, plan(t, s.store, client, restore.Request{}).Do(t.Context()))
+	if info, _, err := client.Topic(t.Context(), "a"); err != nil || info.Logs[1].Start != 0 || info.Logs[1].Oldest.Before(s.now) {
+		t.Errorf("%+v, %v", info.Logs, err)
+	}
+}
+
 func TestA17TopicsStayClosedAfterAFailure(t *testing.T) {
 	t.Parallel()
 	s, b := newSource(t), nodetest.Start(t)

@@ -229,7 +229,7 @@ func add(p *importing.Partition, span Span, batches []byte) error {
 		}
 		next, batches = h.Next(), batches[h.Size():]
 	}
-	return p.SkipTo(span.To)
+	return p.SkipToNow(span.To)
 }
 
 // Completion names a restored topic, and the offset at which each partition must end.
