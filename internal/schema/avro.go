@@ -208,6 +208,10 @@ func (c *avroCompiler) define(t *avroType, object map[string]any, enclosing stri
 	}
 	name, _ := object["name"].(string)
 	t.name = qualify(name, namespace)
+	if len(t.name) > maxNameBytes {
+		c.err = errLongName
+		return
+	}
 	dot := strings.LastIndexByte(t.name, '.')
 	namespace = t.name[:max(dot, 0)]
 	object["name"], object["namespace"] = t.name[dot+1:], namespace

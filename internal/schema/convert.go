@@ -131,7 +131,7 @@ func (s *Schema) encodeJSON(dst []byte, document jsonValue, _ int) ([]byte, erro
 	if invalid != nil {
 		return nil, invalid
 	}
-	steps := 64*len(document) + s.totalBytes
+	steps := 16*len(document) + s.totalBytes
 	return append(dst, document...), validateJSON(s.json.root, tree, &steps)
 }
 

@@ -172,6 +172,14 @@ func TestJSONSchemaConversion(t *testing.T) {
 	}
 }
 
+func TestLargeValidDocument(t *testing.T) {
+	t.Parallel()
+	document := `{"id":1,"items":[` + repeat(6000, `{"sku":"a"}`, ",") + `]}`
+	if roundTrip(t, parse(t, schema.JSON, jsonOrder), document) != document {
+		t.Error("the document changed")
+	}
+}
+
 func TestMismatchNamesItsPath(t *testing.T) {
 	t.Parallel()
 	avroSchema, protoSchema, jsonSchema := parse(t, schema.Avro, avroOrder), parse(t, schema.Protobuf, protoOrder), parse(t, schema.JSON, jsonOrder)
@@ -199,6 +207,8 @@ func TestMismatchNamesItsPath(t *testing.T) {
 		{all[:1], `{"id":1,"note":7}`, "$.note", "expected null or string, got 7"},
 		{all[:1], `{"id":1,"items":[{"sku":"a","count":2147483648}]}`, "$.items[0].count", "out of range"},
 		{all[1:2], `{"state":"NEW","blob":""}`, "$.blob", "already set"},
+		{all, `{"id":1,"items":[` + strings.Repeat(`{"sku":"a"},`, 6000) + `{"sku":7}]}`, "$.items[6000].sku", ""},
+		{all, `{"id":1,"items":[` + strings.Repeat(`{"sku":"a"},`, 6000) + `{"sku":"a"}],"x":1}`, "$.x", "unknown field"},
 		{all[2:], `{"id":1,"items":[{"sku":"A"}]}`, "$.items[0].sku", "pattern"},
 		{one(schema.Avro, `{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`), `1.234`, "$", "does not fit"},
 		{one(schema.Avro, `{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`), `100`, "$", "does not fit"},
@@ -210,7 +220,7 @@ func TestMismatchNamesItsPath(t *testing.T) {
 		for _, s := range c.schemas {
 			_, err := encode(t, s, c.document)
 			if e, ok := errors.AsType[*schema.FieldError](err); !ok || e.Path != c.path || !strings.Contains(e.Reason, c.reason) || strings.Contains(e.Reason, "line 1") {
-				t.Errorf("%s %s: got %v, want %s: %s", s.Format(), c.document, err, c.path, c.reason)
+				t.Errorf("%s %.200s: got %v, want %s: %s", s.Format(), c.document, err, c.path, c.reason)
 			}
 		}
 	}

@@ -16,6 +16,8 @@ const (
 	// maxSubschemas limits the objects and booleans of a JSON schema with its references. The time
 	// to compile them is quadratic.
 	maxSubschemas = 10_000
+	// maxLocationBytes limits their paths, each of which the library keeps.
+	maxLocationBytes = 4 << 20
 	// maxPatternSize limits the instructions of all regular expressions in a schema.
 	maxPatternSize = 200_000
 )
@@ -52,7 +54,7 @@ func (s *Schema) parseJSONSchema(text string, references []Reference) error {
 	if err != nil {
 		return errors.New(strings.ReplaceAll(err.Error(), jsonBase, ""))
 	}
-	s.json = &jsonSchema{root: root, extraBytes: 800*loader.subschemas + 50*patterns.size}
+	s.json = &jsonSchema{root: root, extraBytes: 800*loader.subschemas + 2*loader.locationBytes + 50*patterns.size}
 	s.text, s.normalized = compact, marshalTree(tree)
 	s.setIdentity(s.normalized)
 	return nil
@@ -60,8 +62,9 @@ func (s *Schema) parseJSONSchema(text string, references []Reference) error {
 
 // referenceLoader replaces the library's default loader, which reads files.
 type referenceLoader struct {
-	references []Reference
-	subschemas int
+	references    []Reference
+	subschemas    int
+	locationBytes int
 }
 
 // Load returns the reference with the longest name that matches the end of url. The library has
@@ -85,29 +88,35 @@ func (l *referenceLoader) Load(url string) (any, error) {
 	return tree, l.admit(tree)
 }
 
-// admit counts a document against maxSubschemas.
+// admit counts a document against the limits.
 func (l *referenceLoader) admit(tree any) error {
-	if l.subschemas += countSubschemas(tree); l.subschemas > maxSubschemas {
+	switch l.count(tree, 0); {
+	case l.subschemas > maxSubschemas:
 		return fmt.Errorf("more than %d objects and booleans, including those of references", maxSubschemas)
+	case l.locationBytes > maxLocationBytes:
+		return fmt.Errorf("the paths of all subschemas together exceed %d bytes", maxLocationBytes)
 	}
 	return nil
 }
 
-func countSubschemas(tree any) (n int) {
+func (l *referenceLoader) count(tree any, location int) {
 	switch tree := tree.(type) {
 	case bool:
-		n = 1
+		l.subschemas, l.locationBytes = l.subschemas+1, l.locationBytes+location
 	case map[string]any:
-		n = 1
-		for _, member := range tree {
-			n += countSubschemas(member)
+		for _, keyword := range []string{"$id", "id"} {
+			id, _ := tree[keyword].(string)
+			location += len(id)
+		}
+		l.subschemas, l.locationBytes = l.subschemas+1, l.locationBytes+location
+		for name, member := range tree {
+			l.count(member, location+len(name))
 		}
 	case []any:
 		for _, element := range tree {
-			n += countSubschemas(element)
+			l.count(element, location)
 		}
 	}
-	return n
 }
 
 // pattern is a regular expression of a schema. Go has no lookaround or backreferences. A schema

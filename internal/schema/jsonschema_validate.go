@@ -14,23 +14,75 @@ import (
 	"golang.org/x/text/message"
 )
 
-// maxSchemaHops limits the subschemas that are applied inside one another.
-const maxSchemaHops = 8 * MaxRecordDepth
+const (
+	// maxSchemaHops limits the subschemas that are applied inside one another.
+	maxSchemaHops = 8 * MaxRecordDepth
+	// maxDetailedSteps limits a validation in which the library keeps an error for each failed step.
+	maxDetailedSteps = 10_000
+)
 
 var errTooComplex = errors.New("the value needs too much work to check against this schema")
 
 // validateJSON validates a value after charging the work to steps. A violation is a *FieldError;
 // any other error means that the value could not be checked.
 func validateJSON(s *jsonschema.Schema, value any, steps *int) error {
-	w := validationWork{steps: steps}
+	before, w := *steps, validationWork{steps: steps}
 	if w.apply(s, value, 0); w.err != nil {
 		return w.err
+	}
+	if before-*steps > maxDetailedSteps {
+		if satisfies(s, value) {
+			return nil
+		}
+		return locateViolation(s, value, steps)
 	}
 	err := s.Validate(value)
 	if violation, ok := errors.AsType[*jsonschema.ValidationError](err); ok {
 		return explainViolation(violation, value)
 	}
 	return err
+}
+
+// satisfies validates a value without collecting errors, which the library omits inside "not".
+func satisfies(s *jsonschema.Schema, value any) bool {
+	return (&jsonschema.Schema{DraftVersion: s.DraftVersion, Not: s}).Validate(value) != nil
+}
+
+// locateViolation looks for the member or element that makes a large value invalid.
+func locateViolation(s *jsonschema.Schema, value any, steps *int) *FieldError {
+	check := func(s *jsonschema.Schema, value any) (violation *FieldError) {
+		if s == rejectAll {
+			return fieldErrorf("unknown field")
+		}
+		if s != nil && *steps > 0 {
+			violation, _ = errors.AsType[*FieldError](validateJSON(s, value, steps))
+		}
+		return violation
+	}
+	for _, part := range allOf(s) {
+		switch value := value.(type) {
+		case []any:
+			for i, element := range value {
+				if err := check(itemSchema(part, i), element); err != nil {
+					return err.inElement(i)
+				}
+			}
+		case map[string]any:
+			for _, name := range part.Required {
+				if _, ok := value[name]; !ok {
+					return fieldErrorf("missing required field").inMember(name)
+				}
+			}
+			for name, member := range value {
+				for _, sub := range propertySchemas(part, name) {
+					if err := check(sub, member); err != nil {
+						return err.inMember(name)
+					}
+				}
+			}
+		}
+	}
+	return fieldErrorf("the value does not match its schema")
 }
 
 // validationWork visits every pair of subschema and value that validation can visit. A few lines

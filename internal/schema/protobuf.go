@@ -8,8 +8,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
 	"github.com/jhump/protoreflect/v2/protoprint"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
@@ -33,25 +36,12 @@ func (s *Schema) parseProtobuf(text string, references []Reference) error {
 	for _, r := range references {
 		sources[r.Name] = r.Schema.text
 	}
-	// A descriptor is printed and parsed again, so both forms of a schema get one identity.
-	if encoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text)); err == nil {
-		descriptor := new(descriptorpb.FileDescriptorProto)
-		if err := (proto.UnmarshalOptions{RecursionLimit: MaxDepth}).Unmarshal(encoded, descriptor); err != nil {
-			return fmt.Errorf("neither a .proto file nor a base64 FileDescriptorProto: %w", err)
-		}
-		imports, err := sources.compile(descriptor.Dependency...)
-		if err != nil {
-			return err
-		}
-		if text, err = printProto(descriptor, imports); err != nil {
-			return err
-		}
-	}
-	if protoNesting(text) > MaxDepth {
-		return tooDeep(MaxDepth)
+	text, err := sources.plainText(text)
+	if err != nil {
+		return err
 	}
 	sources[protoFileName] = text
-	files, err := sources.compile(protoFileName)
+	files, err := compileProto(sources, protoFileName)
 	if err != nil {
 		return err
 	}
@@ -86,8 +76,85 @@ func (sources protoSources) FindFileByPath(path string) (protocompile.SearchResu
 	return protocompile.SearchResult{Source: strings.NewReader(text)}, nil
 }
 
-// compile returns the named files and everything that they import.
-func (sources protoSources) compile(paths ...string) (*protoregistry.Files, error) {
+// plainText returns a schema as text that protoc accepts. The other forms that clients send are
+// printed and parsed again, so all forms of a schema get one identity.
+func (sources protoSources) plainText(text string) (string, error) {
+	descriptor := new(descriptorpb.FileDescriptorProto)
+	encoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
+	if err == nil {
+		if err := (proto.UnmarshalOptions{RecursionLimit: MaxDepth}).Unmarshal(encoded, descriptor); err != nil {
+			return "", fmt.Errorf("neither a .proto file nor a base64 FileDescriptorProto: %w", err)
+		}
+		longest := longestName(descriptor.MessageType, descriptor.EnumType)
+		for _, service := range descriptor.Service {
+			longest = max(longest, len(service.GetName()))
+		}
+		if max(longest, len(descriptor.GetPackage())) > maxNameBytes {
+			return "", errLongName
+		}
+	} else {
+		code := protoStringsAndComments.ReplaceAllString(text, " ")
+		if err := checkProtoShape(code); err != nil || !explicitMapEntry.MatchString(code) {
+			return text, err
+		}
+		if descriptor, err = sources.linkMapEntries(text); err != nil {
+			return "", err
+		}
+	}
+	imports, err := compileProto(sources, descriptor.Dependency...)
+	if err != nil {
+		return "", err
+	}
+	return printProto(descriptor, imports)
+}
+
+var explicitMapEntry = regexp.MustCompile(`\boption\s+map_entry\b`)
+
+// linkMapEntries compiles text in which a map is a repeated message with "option map_entry = true".
+// Confluent's Java serializer prints descriptors that way, but the language forbids it.
+func (sources protoSources) linkMapEntries(text string) (*descriptorpb.FileDescriptorProto, error) {
+	handler := reporter.NewHandler(nil)
+	tree, err := parser.Parse(protoFileName, strings.NewReader(text), handler)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := parser.ResultFromAST(tree, false, handler)
+	if err != nil {
+		return nil, err
+	}
+	descriptor := parsed.FileDescriptorProto()
+	for queue := slices.Clone(descriptor.MessageType); len(queue) > 0; queue = append(queue[1:], queue[0].NestedType...) {
+		for _, field := range queue[0].Field {
+			field.Label = field.GetLabel().Enum() // validation would have filled in the default
+		}
+		if options := queue[0].Options; options != nil {
+			options.UninterpretedOption = slices.DeleteFunc(options.UninterpretedOption, func(o *descriptorpb.UninterpretedOption) bool {
+				found := o.Name[0].GetNamePart() == "map_entry" && o.GetIdentifierValue() == "true"
+				if found {
+					options.MapEntry = new(true)
+				}
+				return found
+			})
+		}
+	}
+	files, err := compileProto(protocompile.ResolverFunc(func(path string) (protocompile.SearchResult, error) {
+		if path == protoFileName {
+			return protocompile.SearchResult{Proto: descriptor}, nil
+		}
+		return sources.FindFileByPath(path)
+	}), protoFileName)
+	if err != nil {
+		return nil, err
+	}
+	file, err := files.FindFileByPath(protoFileName)
+	if err != nil {
+		return nil, err
+	}
+	return protodesc.ToFileDescriptorProto(file), nil
+}
+
+// compileProto returns the named files and everything that they import.
+func compileProto(sources protocompile.Resolver, paths ...string) (*protoregistry.Files, error) {
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(sources), MaxParallelism: 1}
 	if len(paths) > 2*MaxReferences {
 		return nil, fmt.Errorf("more than %d imports", 2*MaxReferences)
@@ -122,20 +189,42 @@ func registerProto(files *protoregistry.Files, file protoreflect.FileDescriptor)
 
 var protoStringsAndComments = regexp.MustCompile(`"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|//.*|(?s:/\*.*?\*/)`)
 
-// protoNesting returns the depth of the brackets in a .proto file. The compiler limits nested
-// messages, but not the values of options.
-func protoNesting(text string) (deepest int) {
-	depth := 0
-	for _, c := range []byte(protoStringsAndComments.ReplaceAllString(text, "")) {
+// checkProtoShape limits the nesting and the names of code without strings and comments. The compiler
+// limits nested messages and the package's name, but not other names or the values of options.
+func checkProtoShape(code string) error {
+	scopes := []int{0} // the length of each open scope's name
+	word, start := 0, 0
+	for i, c := range []byte(code) {
 		switch c {
 		case '{', '[', '<':
-			depth++
-			deepest = max(deepest, depth)
+			scopes = append(scopes, scopes[len(scopes)-1]+word)
 		case '}', ']', '>':
-			depth = max(depth-1, 0)
+			scopes = scopes[:max(len(scopes)-1, 1)]
+		}
+		if c == '_' || unicode.IsLetter(rune(c)) || unicode.IsDigit(rune(c)) {
+			word = i + 1 - start
+		} else {
+			start = i + 1
+		}
+		if len(scopes) > MaxDepth {
+			return tooDeep(MaxDepth)
+		}
+		if scopes[len(scopes)-1]+i+1-start > maxNameBytes {
+			return errLongName
 		}
 	}
-	return deepest
+	return nil
+}
+
+// longestName returns the length of the longest name that messages declare, within their scope.
+func longestName(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto) (n int) {
+	for _, m := range messages {
+		n = max(n, len(m.GetName())+longestName(m.NestedType, m.EnumType))
+	}
+	for _, e := range enums {
+		n = max(n, len(e.GetName()))
+	}
+	return n
 }
 
 // printProto validates a descriptor and returns it as text. It modifies the descriptor.

@@ -25,11 +25,15 @@ const (
 	// MaxDepth limits the nesting of a schema's text.
 	MaxDepth = 128
 
-	maxReasons = 20 // of one compatibility check
+	// maxNameBytes limits a qualified name, which the libraries copy for each member and each use.
+	maxNameBytes = 512
+	maxReasons   = 20 // of one compatibility check
 )
 
 // ErrInvalid is wrapped by every error of Parse and ParseFormat.
 var ErrInvalid = errors.New("invalid schema")
+
+var errLongName = fmt.Errorf("a qualified name has more than %d bytes", maxNameBytes)
 
 // Format is a schema language, spelled as in the schemaType field of Confluent's API.
 type Format string

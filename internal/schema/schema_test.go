@@ -65,6 +65,11 @@ func TestIdentity(t *testing.T) {
 			proto3 + `package a; message N {} message M { M next = 1; optional int64 n = 2; }`, // other indexes
 			proto3 + `package a; message M { M next = 1; int64 n = 2; } message N {}`,
 		}},
+		{schema.Protobuf, []string{
+			proto3 + `package a; import "confluent/meta.proto"; message M { map<string, M> by_id = 1 [(confluent.field_meta) = {doc: "d"}]; optional int32 n = 2; }`,
+			proto3 + `package a; import "confluent/meta.proto"; message M { repeated ByIdEntry by_id = 1 [(confluent.field_meta) = {doc: "d"}]; optional int32 n = 2;
+				message ByIdEntry { option map_entry = true; string key = 1; .a.M value = 2; } }`,
+		}, nil},
 		{schema.JSON, []string{`{"type":"object","title":"<a>"}`, "{\n\"title\": \"\\u003ca>\", \"type\": \"object\"}"}, []string{`{"type":"object"}`}},
 	} {
 		first := parse(t, c.format, c.same[0])
@@ -227,6 +232,9 @@ func TestInvalidSchemas(t *testing.T) {
 		{schema.JSON, `{"maximum":1e999999}`, "out of range"},
 		{schema.JSON, `{"anyOf":[` + repeat(10_000, "{}", ",") + `]}`, "more than 10000"},
 		{schema.JSON, `{"anyOf":[` + repeat(300, `{"pattern":"%[1]da{1000}"}`, ",") + `]}`, "too large"},
+		{schema.Avro, `{"type":"fixed","size":1,"name":"F","namespace":"` + strings.Repeat("a", 600) + `"}`, "qualified name"},
+		{schema.Protobuf, proto3 + strings.Repeat("message "+strings.Repeat("a", 200)+" {", 3) + "}}}", "qualified name"},
+		{schema.JSON, `{"properties":{"` + strings.Repeat("a", 100_000) + `":{"anyOf":[` + repeat(100, "{}", ",") + `]}}}`, "paths"},
 		{"XML", `<a/>`, "unknown type"},
 	} {
 		_, err := schema.Parse(c.format, c.text, nil)
