@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
 	"github.com/jhump/protoreflect/v2/protoprint"
@@ -35,6 +36,9 @@ func (s *Schema) parseProtobuf(text string, references []Reference) error {
 	sources := protoSources{}
 	for _, r := range references {
 		sources[r.Name] = r.Schema.text
+	}
+	if !strings.Contains(text, "\n") { // a comment would otherwise hide the rest of the file
+		text = strings.ReplaceAll(text, "\r", "\n")
 	}
 	text, err := sources.plainText(text)
 	if err != nil {
@@ -183,6 +187,14 @@ func registerProto(files *protoregistry.Files, file protoreflect.FileDescriptor)
 		if err := registerProto(files, file.Imports().Get(i).FileDescriptor); err != nil {
 			return err
 		}
+	}
+	if _, compiled := file.(linker.Result); compiled {
+		// The compiler's descriptors find fields by linear search; those of protodesc have indexes.
+		indexed, err := protodesc.NewFile(protodesc.ToFileDescriptorProto(file), files)
+		if err != nil {
+			return err
+		}
+		file = indexed
 	}
 	return files.RegisterFile(file)
 }

@@ -71,6 +71,7 @@ type Schema struct {
 	identity   [sha256.Size]byte
 	references []Reference // direct
 	totalBytes int         // of the text, with that of all references
+	separators int         // likewise; they approximate the number of declarations
 
 	// The field for the format is set.
 	avro  *avroSchema
@@ -121,6 +122,11 @@ func (s *Schema) parse(text string) (err error) {
 		err = s.parseJSONSchema(text, all)
 	default:
 		err = fmt.Errorf("unknown type %q", s.format)
+	}
+	for _, r := range append(all, Reference{Schema: s}) {
+		for _, separator := range []string{",", ";", "{"} {
+			s.separators += strings.Count(r.Schema.text, separator)
+		}
 	}
 	// A registry stores one of these forms, and must be able to parse it again.
 	if n := max(len(s.text), len(s.normalized)); err == nil && n > MaxBytes {
@@ -181,7 +187,7 @@ func (s *Schema) Serialized() string {
 
 // Size estimates the bytes of memory that the schema retains.
 func (s *Schema) Size() int {
-	size := 4<<10 + 40*s.totalBytes
+	size := 32<<10 + min(60*s.totalBytes, 4*s.totalBytes+1000*s.separators)
 	if s.json != nil {
 		size += s.json.extraBytes
 	}

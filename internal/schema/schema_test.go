@@ -60,6 +60,7 @@ func TestIdentity(t *testing.T) {
 		}},
 		{schema.Protobuf, []string{
 			proto3 + `package a; message M { M next = 1; optional int64 n = 2; } message N {}`,
+			"// comment\rsyntax = 'proto3';\rpackage a;\rmessage M { M next = 1; optional int64 n = 2; }\rmessage N {}\r",
 			"// comment\r\nsyntax = 'proto3';\r\npackage a;\r\nmessage M {\r\n  .a.M next = 1;\r\n  optional int64 n = 0x2;\r\n}\r\nmessage N {}\r\n",
 		}, []string{
 			proto3 + `package a; message N {} message M { M next = 1; optional int64 n = 2; }`, // other indexes

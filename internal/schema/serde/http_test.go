@@ -9,9 +9,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/skeinmq/skein/client"
@@ -296,6 +298,55 @@ func TestUndecodableRecordsDoNotBlock(t *testing.T) {
 	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1", "", "Accept: application/json"), `"values":[{"id":1}]`)
 	a.do(204, "POST /v1/consumer/nack?consumerId=c", `{"records":[{"topic":"mixed","partition":0,"offset":0}],"delay":"0s"}`)
 	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1&wait=30s", ""), `"deliveries":2`, `"value":{"id":1}`)
+}
+
+func TestLookupsHoldNoReadMemory(t *testing.T) {
+	t.Parallel()
+	asked, release := make(chan struct{}), make(chan struct{})
+	var down atomic.Bool
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			http.Error(w, "down", http.StatusBadGateway)
+			return
+		}
+		select {
+		case asked <- struct{}{}:
+			<-release
+			fmt.Fprintf(w, `{"schema":%q}`, avroOrder)
+		case <-r.Context().Done():
+		}
+	}))
+	defer registry.Close()
+	b := nodetest.Start(t, "--schema-registry-url="+registry.URL)
+	a, id := api{t, b.URL}, 0
+	for name, read := range readers {
+		id++
+		topic := fmt.Sprint("t", id)
+		b.Create(topic, 1)
+		b.Add(topic, 0, client.Record{Value: frame(id, "\x02")})
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			<-asked
+			defer func() { release <- struct{}{} }()
+			nodetest.Await(t, "the read budget to be free", func() bool {
+				return strings.Contains(api{t, "http://" + b.MetricsAddr}.do(200, "GET /metrics", ""), "\nskein_pool_used{pool=\"read_bytes\"} 0\n")
+			})
+		}()
+		got := read(a, topic, 1)[0]
+		if <-done; string(got.Value) != `{"id":1}` {
+			t.Errorf("%s: got %s, with %q", name, got.Value, got.DecodeError)
+		}
+	}
+
+	down.Store(true)
+	b.Create("outage", 1)
+	b.Add("outage", 0, client.Record{Value: frame(100, "\x02")}, client.Record{Value: frame(1, "\x02")})
+	if got := readers["poll"](a, "outage", 2); !strings.Contains(got[0].DecodeError, "could not be loaded") || got[1].SchemaID != 1 {
+		t.Errorf("during an outage: %+v", got)
+	}
+	a.do(503, "POST /v1/topic/outage/messages?schema=latest", bigOrder)
+	a.do(503, "POST /v1/transactions?schema=latest", `{"topic":"outage","value":{}}`, recordsType)
 }
 
 // Errors describe a schema, so they must reach only those who may write to its topic.
