@@ -72,7 +72,9 @@ func hintFor(e *apiclient.Error, what string) string {
 			return "See 'broker transactions list --all'"
 		}
 	case http.StatusUnprocessableEntity:
-		return "The idempotency key was used with different input or flags; use a new key"
+		if !strings.HasPrefix(e.Path, "/registry/") {
+			return "The idempotency key was used with different input or flags; use a new key"
+		}
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return "Retry shortly, and check 'broker cluster status'"
 	case http.StatusInsufficientStorage:
