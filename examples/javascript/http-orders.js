@@ -27,6 +27,10 @@ async function post(path, options) {
   }
 }
 
+// murmur2 puts a key in the same partition as Kafka clients do.
+await post("topics", {
+  body: JSON.stringify({ name: "orders", config: { partitioner: "murmur2" } }),
+});
 const produced = await post("topic/orders/messages?partitionKey=customer-7", {
   headers: { "Idempotency-Key": randomUUID() }, // prevents a retry from storing the order twice
   body: JSON.stringify({ source: "javascript-http" }),

@@ -31,6 +31,11 @@ def post(path: str, headers: dict[str, str], body: bytes = b"") -> tuple[Message
 
 
 def produce() -> None:
+    try:  # murmur2 puts a key in the same partition as Kafka clients do
+        post("topics", {}, b'{"name": "orders", "config": {"partitioner": "murmur2"}}')
+    except HTTPError as error:
+        if error.code != HTTPStatus.CONFLICT:  # it exists with another partitioner
+            raise
     order = json.dumps({"source": "python-http"}).encode()
     # The idempotency key prevents a retry from storing the order twice.
     post("topic/orders/messages?partitionKey=customer-7", {"Idempotency-Key": str(uuid4())}, order)

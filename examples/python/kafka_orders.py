@@ -15,7 +15,10 @@ def check_delivery(error: KafkaError | None, _: Message) -> None:
 
 
 def produce() -> None:
-    producer = Producer({"bootstrap.servers": BROKERS, "enable.idempotence": True})
+    # Hash keys as the other clients do. With librdkafka's default, a key would lose its order.
+    producer = Producer(
+        {"bootstrap.servers": BROKERS, "enable.idempotence": True, "partitioner": "murmur2_random"}
+    )
     order = json.dumps({"source": "python-kafka"})
     producer.produce("orders", key="customer-7", value=order, on_delivery=check_delivery)
     producer.flush()

@@ -28,6 +28,9 @@ func principalArg(arg string) string {
 	if arg != core.AnyPrincipal && !strings.Contains(arg, ":") {
 		arg = "User:" + arg
 	}
+	if strings.EqualFold(arg, "User:*") { // Kafka's spelling
+		return core.AnyPrincipal
+	}
 	if strings.EqualFold(arg, core.Anonymous) {
 		return core.Anonymous
 	}
@@ -75,6 +78,11 @@ func (a *app) aclChangeCommand(verb, short string, apply func(*apiclient.Client,
 		acls, err := f.expand(principalArg(args[0]))
 		if err != nil {
 			return Usage(c, err)
+		}
+		for _, name := range slices.Concat(f.groups, f.transactionalIDs, f.subjects) {
+			if strings.Contains(name, ",") {
+				a.warn(fmt.Sprintf("%q is one name, because such names may contain commas; repeat the flag for several", name))
+			}
 		}
 		if err := apply(client, ctx, acls); err != nil {
 			return explain(err, "acls")

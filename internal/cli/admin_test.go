@@ -407,7 +407,7 @@ func TestTopicsDryRunAgreesWithApply(t *testing.T) {
 		"ring, config: {partitioner: ring}":    0,
 		"ring, config: {partitioner: default}": 0,
 		"crc, config: {partitioner: CRC32}":    0,
-		"crc, config: {partitioner: default}":  1,
+		"crc, config: {partitioner: default}":  0, // it may have been the default at creation
 	} {
 		for _, mode := range []string{"--dry-run", "--dry-run=false"} {
 			if r := run(t, b, "topics: [{name: "+entry+"}]", "topics", "apply", "-f", "-", mode); r.code != code {

@@ -98,10 +98,10 @@ func (a *app) share(top *cobra.Command) {
 		return rejectEmptyFlags(c)
 	}
 	f := top.PersistentFlags()
-	top.SetGlobalNormalizationFunc(flagAliases)
 	a.connectionFlags.register(f)
 	f.StringVar(&a.contextFlag, "context", "", "`NAME` of the context to connect with (env SKEIN_CONTEXT)")
 	f.Var(newDurationFlag(&a.timeout, 15*time.Second), "timeout", "timeout for each request")
+	acceptSynonyms(top)
 }
 
 // endWithPipe makes a write to a closed pipe fail instead of ending the process, so that a member can leave its group, and takes

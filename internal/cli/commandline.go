@@ -35,7 +35,7 @@ func usagef(c *cobra.Command, format string, args ...any) error {
 // Finish gives root and all below it the errors and the help that all commands have.
 func Finish(root *cobra.Command) {
 	root.SilenceErrors, root.SilenceUsage = true, true
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return Usage(c, flagError(err)) })
+	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return Usage(c, withEquivalent(c, flagError(err))) })
 	root.SetUsageTemplate(strings.NewReplacer(
 		".FlagUsages", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth),
 		"{{if .Runnable}}", "{{if not .HasAvailableSubCommands}}", // a Group runs only to show its help

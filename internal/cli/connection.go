@@ -151,6 +151,9 @@ func (a *app) connect(c *cobra.Command) error {
 	if err != nil {
 		return Usage(c, err)
 	}
+	if p := a.credentials.Password; p != strings.TrimSpace(p) {
+		a.warn("the password starts or ends with white space, which counts as part of it")
+	}
 	return nil
 }
 

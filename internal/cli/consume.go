@@ -25,6 +25,7 @@ type consumeFlags struct {
 	group      string
 	id         string
 	from       string
+	clock      clockFlag
 	beginning  bool
 	offset     string
 	partitions []int
@@ -101,6 +102,7 @@ Format placeholders:
 	fs.StringVarP(&f.group, "group", "g", "", "consumer group to join")
 	fs.StringVar(&f.id, "consumer-id", "", "consumer id within the group (default: generated)")
 	fs.StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, a time (RFC 3339, a date, epoch milliseconds) or a duration before now (15m)")
+	f.clock.register(c, "--from")
 	fs.BoolVar(&f.beginning, "from-beginning", false, "same as --from earliest")
 	fs.StringVarP(&f.offset, "offset", "o", "", "start offset in each partition: N, -N (from the end), earliest or latest (without --group)")
 	fs.IntSliceVarP(&f.partitions, "partition", "p", nil, "read only these partitions (without --group)")
@@ -197,6 +199,9 @@ func (a *app) consume(c *cobra.Command, f consumeFlags, topics []string) error {
 	if err != nil {
 		return Usage(c, err)
 	}
+	if r.start.time == nil {
+		a.warnUnused(c, "time", "unless --from is a time")
+	}
 	if r.client, err = a.client(c); err != nil {
 		return err
 	}
@@ -276,6 +281,7 @@ func (a *app) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 	if r.start, err = a.parseStart(f.from); err != nil {
 		return nil, err
 	}
+	r.start.recordTime = r.start.time != nil && f.clock.record
 	if f.offset != "" {
 		if r.start, err = parseOffset(f.offset); err != nil {
 			return nil, fmt.Errorf("--offset: %w", err)

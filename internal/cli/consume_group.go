@@ -204,7 +204,7 @@ func (r *consumer) startGroup(ctx context.Context) error {
 			r.note("Group %s has committed offsets on %s, so --from is ignored. Use 'broker groups seek' to reset them.", r.flags.group, topic)
 			continue
 		}
-		seek := topology.SeekRequest{Topic: topic, To: topology.SeekTime, Time: r.start.time.UTC().Format(time.RFC3339Nano)}
+		seek := topology.SeekRequest{Topic: topic, To: topology.SeekTime, Time: r.start.time.UTC().Format(time.RFC3339Nano), Clock: r.flags.clock.wire()}
 		if _, err := r.client.Seek(ctx, r.flags.group, seek); err != nil {
 			return fmt.Errorf("start at %s: %w", r.start, err)
 		}

@@ -49,6 +49,9 @@ func (r *consumer) prepareSearch() (err error) {
 	case f.scanLimit < 0:
 		return fmt.Errorf("invalid --scan-limit %d: must not be negative", f.scanLimit)
 	}
+	if clock := r.flags.clock; clock.given && !clock.record {
+		return errors.New("a search compares record timestamps; omit --time append")
+	}
 	q := search.Query{Contains: f.contains, Key: f.key, Headers: f.headers}
 	if r.start.time != nil {
 		q.Since, r.start.recordTime = *r.start.time, true

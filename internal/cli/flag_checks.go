@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/topology"
@@ -79,6 +80,9 @@ func (f *checkedFlag) continuedBy(arg string, onlyArg bool) bool {
 
 // checkSplitValues rejects command lines such as "--retention-bytes 10 GB".
 func checkSplitValues(c *cobra.Command, args []string) (err error) {
+	if err := checkSplitConfig(c, args); err != nil {
+		return err
+	}
 	c.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
 		f, ok := flag.Value.(*checkedFlag)
 		if !ok || !f.given || f.nextArg >= len(args) || f.nextArg == c.ArgsLenAtDash() {
@@ -105,6 +109,24 @@ func checkSplitValues(c *cobra.Command, args []string) (err error) {
 			arg, flag.Name, flag.Name, joined, arg)
 	})
 	return err
+}
+
+var sizeWithoutUnit = regexp.MustCompile(`(?i)bytes=[\d.]+$`)
+
+// checkSplitConfig rejects command lines such as "--config retention.bytes=10 GB". A repeatable flag
+// does not record its position, so any argument may be the unit.
+func checkSplitConfig(c *cobra.Command, args []string) error {
+	pairs, _ := c.Flags().GetStringArray("config") // none if c lacks the flag
+	size := slices.IndexFunc(pairs, sizeWithoutUnit.MatchString)
+	if size < 0 || len(args) < 2 || c.ArgsLenAtDash() >= 0 {
+		return nil
+	}
+	for _, arg := range slices.Backward(args) {
+		if sizeUnit.MatchString(arg) {
+			return usagef(c, "%q reads like part of the value of --config; write --config %s%s, or put the names after \"--\"", arg, pairs[size], arg)
+		}
+	}
+	return nil
 }
 
 // checkMissingDashes rejects command lines such as "topics create orders partitions 12", which

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 )
 
 // durationFlag is a pflag.Value that also takes days and weeks.
@@ -51,10 +54,30 @@ func (f bytesFlag) Set(s string) (err error) {
 
 func (f bytesFlag) Type() string { return "size" }
 
-// flagAliases accepts the names that Kafka tools use for --broker.
-func flagAliases(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	if name == "brokers" || name == "bootstrap-server" {
-		return "broker"
+// clockFlag is --time, which selects the clock that another flag's time refers to.
+type clockFlag struct{ record, given bool }
+
+func (f *clockFlag) register(c *cobra.Command, other string) {
+	c.Flags().Var(f, "time", "what a time in "+other+" is compared with: append (when the broker stored a record) or record (its timestamp, as in Kafka)")
+	completeFlag(c, "time", words(topology.ClockAppend, topology.ClockRecord))
+}
+
+// wire returns the clock for a request. It omits the default, which older brokers would reject.
+func (f *clockFlag) wire() string {
+	if f.record {
+		return topology.ClockRecord
 	}
-	return pflag.NormalizedName(name)
+	return ""
+}
+
+func (f *clockFlag) String() string { return cmp.Or(f.wire(), topology.ClockAppend) }
+func (f *clockFlag) Type() string   { return "clock" }
+
+func (f *clockFlag) Set(s string) error {
+	clock, err := units.ParseEnum(s, topology.ClockAppend, topology.ClockRecord)
+	if err != nil {
+		return fmt.Errorf("%w; the time itself goes in --from or --to", err)
+	}
+	f.record, f.given = clock == topology.ClockRecord, true
+	return nil
 }

@@ -21,6 +21,7 @@ func (a *app) groupsSeekCommand() *cobra.Command {
 	var topics []string
 	var partition int
 	var to string
+	var clock clockFlag
 	var force, dryRun, asJSON bool
 	c := &cobra.Command{
 		Use: "seek GROUP --topic TOPIC --to TARGET", Short: "Reset the committed offsets of a group",
@@ -31,8 +32,11 @@ there. TARGET is one of:
   latest      the end of the log, skipping all existing records
   N           offset N
   +N, -N      N records after or before the committed offset of each partition
-  TIME        the first record stored at or after that time: RFC 3339, a date
+  TIME        the first record at or after that time: RFC 3339, a date
               (2026-03-01), @ and epoch milliseconds, or a duration ago (2h)
+
+A time is compared with when records were appended. With --time record it is
+compared with their timestamps, as by kafka-consumer-groups.sh.
 
 A target outside the log is clamped, with a warning. An offset outside the log
 is rejected instead if it looks like a timestamp or --partition is given.
@@ -49,6 +53,11 @@ from the new offsets on their next poll. Kafka groups cannot be forced.`,
 			request, err := a.seekRequest(strings.TrimSpace(to))
 			if err != nil {
 				return Usage(c, err)
+			}
+			if request.To == topology.SeekTime {
+				request.Clock = clock.wire()
+			} else {
+				a.warnUnused(c, "time", "unless --to is a time")
 			}
 			if len(topics) == 0 {
 				return usagef(c, "--topic is required")
@@ -78,6 +87,7 @@ from the new offsets on their next poll. Kafka groups cannot be forced.`,
 	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
 	f.IntVarP(&partition, "partition", "p", 0, "seek only this partition (default: all)")
 	f.StringVar(&to, "to", "", "`TARGET`: earliest, latest, an offset, +N, -N or a time")
+	clock.register(c, "--to")
 	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
 	f.BoolVar(&force, "force", false, "seek even if the group has live members")
 	f.BoolVar(&asJSON, "json", false, "print JSON")
@@ -138,7 +148,7 @@ func (a *app) seek(ctx context.Context, client *apiclient.Client, group string, 
 		request.Topic = topic
 		moved, err := client.Seek(ctx, group, request)
 		if isTooOldForDryRun(err) {
-			return changes, fmt.Errorf("the broker is too old for --dry-run and relative seeks: %w", err)
+			return changes, fmt.Errorf("the broker is too old for --dry-run, --time record and relative seeks: %w", err)
 		}
 		if err != nil {
 			return changes, explain(liveHint(err, "or use --force unless it is a Kafka group"), "group "+group)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"strings"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -252,6 +253,9 @@ func (a *app) newProducer(f produceFlags, topic string) (*producer, error) {
 		return nil, err
 	}
 	for _, h := range p.headers {
+		if strings.Contains(h.Name, ":") {
+			a.warn(fmt.Sprintf("the header is named %q; if its name ends at the colon, write = there", h.Name))
+		}
 		if !utf8.ValidString(h.Name) || !utf8.Valid(h.Value) {
 			return nil, fmt.Errorf("header %q is not UTF-8", h.Name)
 		}

@@ -88,6 +88,9 @@ func (p *producer) parseRecords(line inputLine, data []byte, add func(client.Rec
 				p.warnOnce("timestamp", line.where()+": timestamp "+warning)
 			}
 		}
+		if isQuotedJSON(r.Value) {
+			p.warnOnce("quoted", line.where()+`: the value is a string that contains JSON, as rpk prints it, and is stored with its quotes; add "text":true to store the JSON itself`)
+		}
 		add(r)
 		return nil
 	})
@@ -102,4 +105,10 @@ func (p *producer) parseRecords(line inputLine, data []byte, add func(client.Rec
 		return fmt.Errorf("the JSON value that starts here is invalid on line %d: %w", line.number+at.Line-1, at.Err)
 	}
 	return fmt.Errorf("invalid record: %w", at.Err)
+}
+
+// isQuotedJSON reports whether value is a JSON string that holds an object or an array.
+func isQuotedJSON(value []byte) bool {
+	var inner string
+	return (bytes.HasPrefix(value, []byte(`"{`)) || bytes.HasPrefix(value, []byte(`"[`))) && json.Unmarshal(value, &inner) == nil && json.Valid([]byte(inner))
 }

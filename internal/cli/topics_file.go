@@ -149,35 +149,17 @@ func (w *wantedTopic) set(field string, node yaml.Node) error {
 	if node.Alias != nil {
 		node = *node.Alias
 	}
-	for _, s := range topicSettings {
-		if field == "" || field != s.field && field != s.plain && field != s.flag {
-			continue
-		}
-		if _, twice := w.config[s.field]; twice {
-			return errors.New("set twice")
-		}
-		if node.Kind != yaml.ScalarNode {
-			return errors.New("must be a single value")
-		}
-		var value any
-		var err error
-		switch n, bad := strconv.ParseInt(node.Value, 10, 64); {
-		case node.Tag == "!!null":
-		case bad == nil && field == s.field && strings.HasSuffix(field, "Ms") && n > 0:
-			value = n // milliseconds, as in the API
-		default:
-			value, err = s.parse(node.Value)
-		}
-		w.config[s.field] = value
-		return err
+	s, err := findSetting(field)
+	switch _, twice := w.config[s.field]; {
+	case err != nil:
+	case twice:
+		err = errors.New("set twice")
+	case node.Kind != yaml.ScalarNode:
+		err = errors.New("must be a single value")
+	case node.Tag == "!!null":
+		w.config[s.field] = nil
+	default:
+		w.config[s.field], err = s.parseAs(field, node.Value)
 	}
-	var known []string
-	for _, s := range topicSettings {
-		known = append(known, s.field)
-		if s.plain != "" {
-			known = append(known, s.plain)
-		}
-	}
-	slices.Sort(known)
-	return fmt.Errorf("unknown setting; expected one of %s", strings.Join(known, ", "))
+	return err
 }

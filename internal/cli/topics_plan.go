@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // topicChange is one step of a plan. It is also the JSON output of apply and of dry runs.
@@ -111,7 +109,10 @@ func planUpdate(ctx context.Context, client *apiclient.Client, current core.Topi
 	if w.partitions != 0 && w.partitions < current.Partitions {
 		return change, fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed", w.name, current.Partitions, w.partitions)
 	}
-	if p, ok := w.config["partitioner"]; ok && cmp.Or[any](p, string(topology.PartitionerRing)) != string(current.Partitioner()) {
+	if p := w.config["partitioner"]; p == nil { // the default applies only at creation
+		w.config = maps.Clone(w.config)
+		delete(w.config, "partitioner")
+	} else if p != string(current.Partitioner()) {
 		return change, fmt.Errorf("the partitioner of topic %q is %s and cannot be changed", w.name, current.Partitioner())
 	}
 	if w.partitions > current.Partitions {

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,6 +18,7 @@ import (
 // setting is one setting of a topic: how it is named on the command line, in files and in the API.
 type setting struct {
 	flag   string // retention-bytes
+	kafka  string // retention.bytes; "" if Kafka has no config with the same meaning
 	field  string // retentionBytes: of the API, and in files
 	plain  string // retention: in files, with a unit; "" the field itself takes units
 	bytes  bool   // a size; else a duration that the API has in ms
@@ -27,19 +30,19 @@ type setting struct {
 }
 
 var topicSettings = []setting{
-	{flag: "retention", field: "retentionMs", plain: "retention", limits: true, help: "delete records older than this: 12h, 7d, none"},
-	{flag: "retention-bytes", field: "retentionBytes", bytes: true, limits: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
+	{flag: "retention", kafka: "retention.ms", field: "retentionMs", plain: "retention", limits: true, help: "delete records older than this: 12h, 7d, none"},
+	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, limits: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
 	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
-	{flag: "segment-bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
-	{flag: "segment-age", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
+	{flag: "segment-bytes", kafka: "segment.bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
+	{flag: "segment-age", kafka: "segment.ms", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
 	{flag: "partitioner", field: "partitioner", help: "hash of keys, fixed at creation: ring, murmur2, crc32, fnv1a"},
-	{flag: "cleanup-policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete", none`},
-	{flag: "delete-retention", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
-	{flag: "compaction-lag", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
-	{flag: "timestamp-type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
-	{flag: "remote-storage", field: "remoteStorage", onOff: true, tiers: true, help: "let archived records leave the disks: true, false"},
-	{flag: "local-retention", field: "localRetentionMs", plain: "localRetention", limits: true, tiers: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
-	{flag: "local-retention-bytes", field: "localRetentionBytes", bytes: true, limits: true, tiers: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
+	{flag: "cleanup-policy", kafka: "cleanup.policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete", none`},
+	{flag: "delete-retention", kafka: "delete.retention.ms", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
+	{flag: "compaction-lag", kafka: "min.compaction.lag.ms", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
+	{flag: "timestamp-type", kafka: "message.timestamp.type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
+	{flag: "remote-storage", kafka: "remote.storage.enable", field: "remoteStorage", onOff: true, tiers: true, help: "let archived records leave the disks: true, false"},
+	{flag: "local-retention", kafka: "local.retention.ms", field: "localRetentionMs", plain: "localRetention", limits: true, tiers: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
+	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, limits: true, tiers: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
 }
 
 func settingByName(flag string) setting {
@@ -49,6 +52,36 @@ func settingByName(flag string) setting {
 		}
 	}
 	panic("cli: no topic setting is named " + flag)
+}
+
+// findSetting returns the setting with a name in any of its spellings.
+func findSetting(name string) (setting, error) {
+	var known []string
+	for _, s := range topicSettings {
+		if name != "" && slices.Contains([]string{s.field, s.plain, s.flag, s.kafka}, name) {
+			return s, nil
+		}
+		if known = append(known, s.field); s.plain != "" {
+			known = append(known, s.plain)
+		}
+	}
+	slices.Sort(known)
+	hint := ""
+	if name == topology.ConfigMaxMessageBytes {
+		return setting{}, errors.New("this limits a Kafka batch, and is set with Kafka's tools; max-record-bytes limits a record")
+	} else if strings.Contains(name, ".") {
+		hint = "; set Kafka's other configs with its own tools, such as kafka-configs.sh"
+	}
+	return setting{}, fmt.Errorf("unknown setting; expected one of %s%s", strings.Join(known, ", "), hint)
+}
+
+// parseAs is parse for a value that was given under a name. Only a name that says so takes
+// milliseconds without a unit.
+func (s setting) parseAs(name, text string) (any, error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 && (strings.HasSuffix(name, "Ms") || strings.HasSuffix(name, ".ms")) {
+		return n, nil
+	}
+	return s.parse(text)
 }
 
 // parse reads a value. nil is the broker's default.
@@ -103,7 +136,10 @@ func (s setting) show(value any) string {
 }
 
 // settingFlags are the flags of all topic settings on one command.
-type settingFlags struct{ values map[string]*settingValue }
+type settingFlags struct {
+	values map[string]*settingValue
+	pairs  []string // of --config
+}
 
 // settingValue is the unparsed value of a setting's flag.
 type settingValue struct {
@@ -136,6 +172,7 @@ func (f *settingFlags) register(c *cobra.Command, change bool) {
 		f.values[s.flag] = &settingValue{setting: s}
 		c.Flags().Var(f.values[s.flag], s.flag, help)
 	}
+	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
 }
 
 // patch is the config that the given flags ask for.
@@ -150,6 +187,22 @@ func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 			return nil, fmt.Errorf("--%s: %w", s.flag, err)
 		}
 		patch[s.field] = value
+	}
+	for _, pair := range f.pairs {
+		name, text, ok := strings.Cut(pair, "=")
+		if !ok || strings.Contains(text, "=") {
+			return nil, fmt.Errorf("invalid --config %q: write one NAME=VALUE, and repeat the flag for more", pair)
+		}
+		name = strings.TrimSpace(name)
+		s, err := findSetting(name)
+		if _, twice := patch[s.field]; twice {
+			err = errors.New("set twice")
+		} else if err == nil {
+			patch[s.field], err = s.parseAs(name, strings.TrimSpace(text))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--config %s: %w", name, err)
+		}
 	}
 	return patch, nil
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -69,11 +70,19 @@ func (a *app) timeFlag(flag, value string) (time.Time, error) {
 	return t, nil
 }
 
-// parseHeaders reads NAME=VALUE pairs.
+// colonHeader matches rpk's NAME:VALUE where it cannot be meant as NAME=VALUE: without an equals sign,
+// or with one in a URL.
+var colonHeader = regexp.MustCompile(`^[^:=]+:([^=]*$| ?[A-Za-z]+://)`)
+
+// parseHeaders reads NAME=VALUE and NAME:VALUE pairs.
 func parseHeaders(pairs []string) ([]client.Header, error) {
 	var headers []client.Header
 	for _, pair := range pairs {
 		name, value, found := strings.Cut(pair, "=")
+		if colonHeader.MatchString(pair) {
+			name, value, found = strings.Cut(pair, ":")
+			value = strings.TrimPrefix(value, " ") // as in HTTP
+		}
 		if !found || name == "" {
 			return nil, fmt.Errorf("invalid header %q: expected NAME=VALUE", pair)
 		}

@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 )
@@ -14,12 +15,13 @@ func (s Settings) Shared() map[string]string {
 
 		"tls-cert-file": setOrUnset(s.TLS.CertFile != ""), "peer-tls-cert-file": setOrUnset(s.PeerTLS.CertFile != ""),
 		"kafka-port": setOrUnset(s.Kafka.Enabled), "kafka-external-port": setOrUnset(s.KafkaExternal.Enabled),
+		"kafka-external-relay": s.KafkaExternal.Relay,
 
 		// Discovery gives clients one set of ports for all brokers.
 		"client-port": s.ClientPort, "producer-port": s.ProducerPort, "consumer-port": s.ConsumerPort,
 		"producer-binary-port": s.ProducerBinaryPort,
 
-		"topic-auto-create": s.TopicAutoCreate, "default-partitions": s.DefaultPartitions,
+		"topic-auto-create": s.TopicAutoCreate, "default-partitions": s.DefaultPartitions, "default-partitioner": cmp.Or(s.DefaultPartitioner, "auto"),
 		"max-partitions": s.MaxPartitions, "max-partitions-per-principal": s.MaxPrincipalPartitions,
 		"retention-age": s.RetentionAge, "retention-bytes": s.RetentionBytes, "group-retention": s.GroupRetention,
 		"local-retention-age": s.LocalRetentionAge, "local-retention-bytes": s.LocalRetentionBytes,

@@ -31,6 +31,9 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 
 func (n *node) topicDefaults() core.TopicInfo {
 	t := topology.Topic{Partitions: n.defaultPartitions()}
+	if p := n.cfg.DefaultPartitioner; p != "" {
+		t.Config.Partitioner = &p
+	}
 	return core.TopicInfo{Topic: t, EffectiveConfig: n.catalogue.EffectiveConfig(t)}
 }
 

@@ -45,6 +45,7 @@ func (n *node) openKafka() (err error) {
 			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self, Relay: relay,
 			TopicDefaults: kafka.TopicDefaults{
 				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
+				Partitioner: n.cfg.DefaultPartitioner,
 			},
 			Settings:  n.kafkaSettings(k.sockets[i].Addr()),
 			FetchZstd: n.cfg.KafkaFetchZstd, FetchVerifyAlways: n.cfg.KafkaFetchVerify == "always",

@@ -115,10 +115,17 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Broker: admin.Broker{
 			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {
-				return map[string]int{
+				ports := map[string]int{
 					"client": n.cfg.ClientPort, "producer": n.cfg.ProducerPort, "consumer": n.cfg.ConsumerPort,
 					"metrics": n.cfg.MetricsPort, "producerBinary": n.cfg.ProducerBinaryPort,
 				}
+				if l := n.cfg.Kafka; l.Enabled {
+					ports["kafka"] = l.Port
+				}
+				if l := n.cfg.KafkaExternal; l.Enabled {
+					ports["kafkaExternal"] = l.Port
+				}
+				return ports
 			},
 			Dir: n.cfg.DataDir, Flush: n.flush().String(),
 			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.listeners.kafka.advertised },

@@ -45,6 +45,7 @@ type ProducerConfig struct {
 type Producer struct {
 	cfg     ProducerConfig
 	keys    *dedup.Keys
+	checker *keyChecker
 	timers  sync.Pool // of *time.Timer
 	closing atomic.Bool
 }
@@ -67,8 +68,9 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 	cfg.Idempotency.Logs, cfg.Idempotency.Now, cfg.Idempotency.Registerer = co.cfg.Logs, co.cfg.Now, cfg.Registerer
 	cfg.Idempotency.Shared = co.cfg.Size > 1 || co.cfg.Grows
 	p := &Producer{
-		cfg:  cfg,
-		keys: dedup.NewKeys(cfg.Idempotency),
+		cfg:     cfg,
+		keys:    dedup.NewKeys(cfg.Idempotency),
+		checker: newKeyChecker(co.log, cfg.Registerer),
 	}
 	co.producer.Store(p)
 	return p, nil

@@ -187,6 +187,11 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	c.recordErrors -= min(len(b.Bytes)/recordErrorBytes, maxRecordErrors)
 	limits.Reserve, limits.RecordErrors = reserve, freeRecordErrors-c.recordErrors
 	limits.Transactional = c.p.cfg.Transactions != nil
+	received := c.deadline.Add(-queueTimeout)
+	sample := c.p.checker.sample(t, b.Partition, received)
+	if sample != nil {
+		limits.CheckKey = sample.add
+	}
 	in, err := d.Import(spare.Bytes, b.Bytes, limits, c.p.kafkaCodec(t))
 	if err != nil {
 		c.expanded += int64(d.Held())
@@ -196,6 +201,7 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 		}
 		return err
 	}
+	c.p.checker.report(sample, c.caller.Principal, received)
 	c.expanded += in.RecordBytes
 	h := &in.Header
 	if h.Transactional() && t.Import.Closed() { // before the log joins the transaction (M3)

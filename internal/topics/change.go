@@ -100,6 +100,7 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 		now := w.cfg.now()
 		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
 		t.Creator, t.KafkaLimits = w.cfg.creator(r.Principal), w.cfg.FeatureLevel() >= topology.Level4
+		t.Config = w.cfg.withPartitioner(t.Config, r.Import.State != "")
 		if t.Import = r.Import; r.Partitions == 0 {
 			t.Partitions = w.cfg.defaultPartitions()
 		}

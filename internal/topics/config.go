@@ -69,6 +69,9 @@ type Data interface {
 type Defaults struct {
 	Partitions int
 	Config     topology.TopicConfig
+	// Partitioner, if set, is stored in new topics that name none. Unlike Config, it must never apply
+	// to existing topics.
+	Partitioner topology.Partitioner
 }
 
 // Config configures a Catalogue. Log, Appender, KV and Data are required; any other zero field

@@ -20,7 +20,7 @@ func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions 
 	if t, ok := c.Lookup(name); ok {
 		return t, false, nil
 	}
-	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.cfg.defaultPartitions()), Config: cfg, Creator: c.cfg.creator(core.CallerFrom(ctx).Principal)}
+	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.cfg.defaultPartitions()), Config: c.cfg.withPartitioner(cfg, false), Creator: c.cfg.creator(core.CallerFrom(ctx).Principal)}
 	return t, true, c.capacity.check(chargeOf(nil, &t))
 }
 
@@ -119,6 +119,15 @@ func (c *Config) defaultPartitions() int {
 		return token.CeilSize(n)
 	}
 	return n
+}
+
+// withPartitioner adds the default partitioner to the config of a new topic. An imported topic keeps
+// the partitioner that placed its records.
+func (c *Config) withPartitioner(cfg topology.TopicConfig, imported bool) topology.TopicConfig {
+	if p := c.Defaults.Partitioner; cfg.Partitioner == nil && p != "" && !imported && c.FeatureLevel() >= topology.Level3 {
+		cfg.Partitioner = &p
+	}
+	return cfg
 }
 
 // creator returns what a new topic records of its principal. An older broker would drop the field,

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // KafkaExternalPort is the port of the relaying listener of StartOneAddress.
@@ -90,4 +92,26 @@ func RelayEnv(address string) map[string]string {
 func withDefaults(env, defaults map[string]string) map[string]string {
 	maps.Copy(defaults, env)
 	return defaults
+}
+
+// WantKeyPartition requires that a topic hashes keys as Kafka's Java client does, and that only that
+// client's partition for a key has records with it.
+func (b *Broker) WantKeyPartition(t testing.TB, topic, key string) {
+	t.Helper()
+	var info struct {
+		Partitions      int
+		EffectiveConfig struct{ Partitioner string }
+	}
+	b.MustJSON(t, &info, "GET", AdminPort, "/v1/topics/"+topic, "")
+	if p := info.EffectiveConfig.Partitioner; p != "murmur2" {
+		t.Errorf("topic %s has the partitioner %s, want murmur2", topic, p)
+	}
+	want := kgo.StickyKeyPartitioner(nil).ForTopic(topic).Partition(&kgo.Record{Key: []byte(key)}, info.Partitions)
+	for p, records := range b.ReadAll(t, topic, info.Partitions) {
+		for _, r := range records {
+			if p != want && string(r.Key) == strconv.Quote(key) {
+				t.Errorf("%s with the key %s is in partition %d, want %d", r.Value, key, p, want)
+			}
+		}
+	}
 }

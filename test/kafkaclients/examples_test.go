@@ -47,6 +47,7 @@ func (s *suite) testExample(t *testing.T, name string, args []string) {
 		t.Fatalf("the order of %s was not printed; exit: %v", key, cmd.Wait())
 	}
 	await("customer-7")
+	s.broker.WantKeyPartition(t, "orders", "customer-7")
 	s.broker.MustProduce(t, "orders", "customer-8", name)
 	await("customer-8")
 	check(t, cmd.Process.Signal(os.Interrupt))

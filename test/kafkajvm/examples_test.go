@@ -17,6 +17,7 @@ func TestExamples(t *testing.T) {
 	} {
 		example.awaitOutput(`customer-7 {"source":"java-kafka"}`, `customer-7 {"source":"java-http"}`)
 		example.stop()
+		c.live().WantKeyPartition(t, "orders", "customer-7")
 		state, committed := c.group(group), 0
 		for _, p := range state.Partitions {
 			committed += p.Committed

@@ -6,8 +6,10 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 
 	"github.com/skeinmq/skein/client"
 )
@@ -21,7 +23,11 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	c, err := client.New(client.Config{Servers: []string{cmp.Or(os.Getenv("SKEIN_URL"), "http://127.0.0.1:9250")}})
+	url := cmp.Or(os.Getenv("SKEIN_URL"), "http://127.0.0.1:9250")
+	if err := createTopic(url); err != nil {
+		return err
+	}
+	c, err := client.New(client.Config{Servers: []string{url}})
 	if err != nil {
 		return err
 	}
@@ -47,6 +53,19 @@ func run(ctx context.Context) error {
 			return err
 		}
 		fmt.Printf("%s %s\n", record.Key, record.Value)
+	}
+	return nil
+}
+
+// createTopic chooses murmur2, which puts a key in the same partition as Kafka clients do.
+func createTopic(url string) error {
+	resp, err := http.Post(url+"/v1/topics", "application/json", strings.NewReader(`{"name":"orders","config":{"partitioner":"murmur2"}}`))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode >= 300 && resp.StatusCode != http.StatusConflict { // it exists with another partitioner
+		return fmt.Errorf("create the topic: %s", resp.Status)
 	}
 	return nil
 }

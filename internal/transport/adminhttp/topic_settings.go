@@ -29,9 +29,9 @@ var settingNames = []string{
 func (s topicSettings) decode(v any) error {
 	values := map[string]any{}
 	for _, given := range slices.Sorted(maps.Keys(s)) {
-		name, err := units.ParseEnum(strings.ReplaceAll(strings.TrimSuffix(given, ".enable"), ".", ""), settingNames...)
+		name, err := resolveSetting(given, s[given])
 		if err != nil {
-			return fmt.Errorf("%w body: config has the unknown setting %.50q; expected %s", topology.ErrInvalid, given, strings.Join(settingNames, ", "))
+			return fmt.Errorf("%w body: %w", topology.ErrInvalid, err)
 		}
 		if _, seen := values[name]; seen {
 			return fmt.Errorf("%w body: config.%s is set twice", topology.ErrInvalid, name)
@@ -45,6 +45,30 @@ func (s topicSettings) decode(v any) error {
 		return err
 	}
 	return httpd.DecodeJSON(canonical, v)
+}
+
+// durationNames are the names in topics files and flags. Their values need a unit.
+var durationNames = map[string]string{
+	"retention": "retentionMs", "segmentAge": "segmentMs", "deleteRetention": "deleteRetentionMs",
+	"compactionLag": "minCompactionLagMs", "localRetention": "localRetentionMs",
+}
+
+// resolveSetting returns the entry of settingNames that a given name stands for.
+func resolveSetting(given string, value json.RawMessage) (string, error) {
+	if plain, err := units.ParseEnum(given, slices.Collect(maps.Keys(durationNames))...); err == nil {
+		if n, err := strconv.ParseFloat(strings.Trim(string(value), `" `), 64); err == nil && n > 0 {
+			return "", fmt.Errorf(`config.%s needs a unit, as in "7d"; %s takes milliseconds`, plain, durationNames[plain])
+		}
+		return durationNames[plain], nil
+	}
+	if given == topology.ConfigMaxMessageBytes {
+		return "", fmt.Errorf("config has the Kafka setting %s, which limits a batch; maxRecordBytes limits a record", given)
+	}
+	name, err := units.ParseEnum(strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(given, "message."), ".enable"), ".", ""), settingNames...)
+	if err != nil {
+		return "", fmt.Errorf("config has the unknown setting %.50q; expected %s", given, strings.Join(settingNames, ", "))
+	}
+	return name, nil
 }
 
 // parseSetting returns a keyword, a number of milliseconds or bytes, or nil for null.

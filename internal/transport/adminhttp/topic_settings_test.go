@@ -16,6 +16,9 @@ func TestTopicSettings(t *testing.T) {
 		`{"retentionMs":"Forever","segmentMs":null}`:       `{"retentionMs":-1,"segmentMs":null}`,
 		`{"retentionMs":6.048e+08}`:                        `{"retentionMs":604800000}`,
 		`{"retentionMs":1.5}`:                              `invalid body: config.retentionMs: expected a whole number, found 1.5`,
+		`{"retention":"1h","segment-age":"1m"}`:            `{"retentionMs":3600000,"segmentMs":60000}`,
+		`{"retention":7}`:                                  `invalid body: config.retention needs a unit, as in "7d"; retentionMs takes milliseconds`,
+		`{"message.timestamp.type":"LogAppendTime"}`:       `{"timestampType":"LogAppendTime"}`,
 		`{"retentionMs":1,"retention_ms":2}`:               `invalid body: config.retentionMs is set twice`,
 	} {
 		var settings topicSettings

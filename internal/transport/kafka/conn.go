@@ -45,6 +45,7 @@ type conn struct {
 	session session
 	pending *httpd.PendingConn
 	reset   *earlyReset
+	spoke   bool    // the first request has begun
 	router  *router // nil unless requests may be relayed
 
 	reading     context.Context // ends when no further request will be read

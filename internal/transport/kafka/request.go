@@ -6,8 +6,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +47,12 @@ var errTooManyEntries = fmt.Errorf("%w: the request has more than %d list entrie
 func requestTooLarge(size, limit int) error {
 	return fmt.Errorf("%w: the request has %d bytes; the limit is %d (see max-request-bytes)", topology.ErrTooLarge, size, limit)
 }
+
+// httpMethods are the first four bytes of HTTP requests. As sizes they exceed maxDeclaredBytes.
+var httpMethods = []string{"GET ", "HEAD", "POST", "PUT ", "PATC", "DELE"}
+
+const wrongPortResponse = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
+	"this is the Kafka port; the CLI, the console and the HTTP API use client-port, which is 9250 by default\n"
 
 // header is the fixed part of a request header.
 type header struct {
@@ -132,9 +140,15 @@ func (c *conn) readHeader(h *header) (size int, _ error) {
 		return 0, err
 	}
 	size = int(int32(binary.BigEndian.Uint32(b)))
+	first := !c.spoke
+	c.spoke = true
 	switch {
 	case b[0] == 0x16 && b[1] == 0x03:
 		return 0, errors.New("the client uses TLS, but this port does not")
+	case first && slices.Contains(httpMethods, string(b)):
+		_ = c.nc.SetWriteDeadline(time.Now().Add(progressTimeout))
+		_, _ = io.WriteString(c.nc, wrongPortResponse) // no Kafka response can be pending
+		return 0, errors.New("the client uses HTTP, but this is the Kafka port")
 	case size < 0 || size > maxDeclaredBytes:
 		return 0, fmt.Errorf("the request declares %d bytes (%q); the limit is %d", size, b, c.s.cfg.MaxFrameBytes)
 	case c.session.login.bare:

@@ -161,7 +161,7 @@ func (a topicsAPI) parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions i
 		changes = append(changes, configChange{e.Name, e.Value})
 	}
 	patch, configErr := a.cfg.configPatch(topology.TopicConfig{}, changes)
-	config := patch.Apply(topology.TopicConfig{Partitioner: new(topology.PartitionerMurmur2)})
+	config := patch.Apply(topology.TopicConfig{Partitioner: new(a.cfg.TopicDefaults.partitioner())})
 	return partitions, config, cmp.Or(checkWritableName(in.Topic), err, configErr)
 }
 
