@@ -109,7 +109,7 @@ func TestT6ChurnLevelsOff(t *testing.T) {
 			}
 			time.Sleep(expiry)
 			for _, b := range c.brokers {
-				if n, forgotten := b.d.tombstones(), len(b.d.forgotten); n != 0 || forgotten != 4*60*perMinute {
+				if n, forgotten := b.d.tombstones(), len(b.d.forgotten); n != 0 || forgotten != len(topology.WithCompanions(uuid.Nil))*60*perMinute {
 					t.Errorf("broker %d has %d tombstones, and has forgotten %d ids", b.self, n, forgotten)
 				}
 			}
