@@ -303,6 +303,8 @@ test("manage users, ACLs, tokens and quotas", async () => {
   await follow("Cluster");
   await follow("Links");
   await inspect("links");
+  await follow("Backups");
+  await inspect("backups");
 });
 
 test("a read-only user can change nothing", async () => {

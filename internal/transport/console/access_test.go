@@ -55,7 +55,9 @@ func TestAccountsAreManaged(t *testing.T) {
 			t.Fatalf("%s lists nothing", path)
 		}
 		for _, entry := range entries {
-			admin.want("POST "+path+" delete="+url.QueryEscape(entry), 200, `name="confirmed"`)
+			if strings.Contains(admin.want("POST "+path+"&done=deleted delete="+url.QueryEscape(entry), 200, `name="confirmed"`), "Deleted.") {
+				t.Error("a confirmation shows the notice of an earlier change")
+			}
 			admin.want("POST "+path+" confirmed=&delete="+url.QueryEscape(entry), 200, "Deleted")
 		}
 		admin.want("GET "+path, 200, "No matching")

@@ -57,6 +57,9 @@ type view struct {
 func (p page) respond(r *request, data any, err error) {
 	section, _, _ := strings.Cut(strings.TrimPrefix(p.path, "/ui/"), "/")
 	v := view{r, p.template, section, p.title, notices[r.Get("done")], err, data}
+	if r.in.Method == http.MethodPost { // the form's URL has the notice of an earlier change
+		v.Notice = ""
+	}
 	body := p.template
 	switch data := data.(type) {
 	case redirect:

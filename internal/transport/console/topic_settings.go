@@ -37,9 +37,9 @@ var settingFields = []settingField{
 	{Name: "segmentMs", Label: "Segment age", Hint: "A segment file rolls at this age."},
 	{Name: "deleteRetentionMs", Label: "Tombstone retention", Hint: "How long compaction keeps a deletion."},
 	{Name: "minCompactionLagMs", Label: "Minimum compaction lag", Hint: "Younger records are not compacted."},
-	{Name: "remoteStorage", Label: "Tiered storage", Hint: "Archived records may leave the disks. Needs archive-url."},
-	{Name: "localRetentionMs", Label: "Local retention time", Hint: "With tiered storage, older records leave the disks."},
-	{Name: "localRetentionBytes", Label: "Local retention size", Hint: "With tiered storage, the size on disk per partition."},
+	{Name: "remoteStorage", Label: "Tiered storage", Default: "false", Hint: "Archived records may leave the disks. Needs archive-url."},
+	{Name: "localRetentionMs", Label: "Local retention time", Default: "as retention time", Hint: "With tiered storage, older records leave the disks."},
+	{Name: "localRetentionBytes", Label: "Local retention size", Default: "as retention size", Hint: "With tiered storage, the size on disk per partition."},
 }
 
 // formatSetting returns a setting as parseSetting reads it, or "" if it is unset.
@@ -116,7 +116,9 @@ func settingsForm(r *request, t core.TopicInfo) settingsView {
 	v := settingsView{Partitions: t.Partitions}
 	for _, f := range settingFields {
 		if f.Value = formatSetting(t.Config, f.Name); f.Value == "" {
-			f.Default = formatSetting(t.EffectiveConfig, f.Name)
+			f.Default = cmp.Or(formatSetting(t.EffectiveConfig, f.Name), f.Default)
+		} else {
+			f.Default = "" // the broker's default is unknown
 		}
 		if r.in.PostForm.Has(f.Name) {
 			f.Value = r.Get(f.Name)
