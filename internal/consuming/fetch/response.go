@@ -108,13 +108,14 @@ type Scratch struct {
 	read    []byte
 	decoder recordbatch.Decoder
 	native  []byte // the last batch that was converted for a native client
-	json    []byte // the decoded keys and values of the current run; nil before the first
+	json    []byte // the decoded keys and values of the current run
 
 	out          *Response // the response being built
 	readBytes    int       // charged for read
 	decodedBytes int       // charged for decoder
 	copiedBytes  int       // charged for batches that Dense builds
 	jsonBytes    int       // charged for json, and for the work of decoding
+	undecoded    int       // the work spent on records that failed to decode, which the response's size hides
 	expanded     int       // bytes decoded, or read and filtered out, so far
 	CatchUp      bool      // the response is expected to be large
 	NoWait       bool      // a read fails with ErrPending instead of waiting for the archive

@@ -20,7 +20,7 @@ func (w *Scratch) applySchemas(run []recordbatch.Record, i int) bool {
 	if mem.decoder == nil {
 		mem.decoder = w.out.newDecoder()
 	}
-	if mem.Starved() || w.json != nil && w.Exhausted() {
+	if mem.Starved() || w.undecoded >= maxExpanded {
 		return false
 	}
 	if !mem.decoder.Ready(run[i:]) {
@@ -29,9 +29,6 @@ func (w *Scratch) applySchemas(run []recordbatch.Record, i int) bool {
 	}
 	if i == 0 {
 		w.json, w.out.Decoded = w.json[:0], w.out.Decoded[:0]
-	}
-	if w.json == nil {
-		w.json = []byte{}
 	}
 	var d core.DecodedRecord
 	key, keyOK := w.applySchema(run[i].Key, &d.Key)
@@ -52,7 +49,7 @@ func (w *Scratch) applySchema(data []byte, d *core.Decoded) (_ []byte, ok bool) 
 		return w.Reserve(0, 0)
 	})
 	if !d.IsJSON() {
-		w.expanded += peak
+		w.undecoded += peak
 		return data, ok
 	}
 	return w.json[start:len(w.json):len(w.json)], ok

@@ -201,7 +201,7 @@ func (c *converter) encodeKey(e partEncoder, key []byte) ([]byte, error) {
 }
 
 func (c *converter) encode(e partEncoder, part string, document []byte) (_ []byte, err error) {
-	const minResult = 64 << 10
+	const minResult = 4 << 10
 	limit := min(c.limit, minResult+4*len(document))
 	for {
 		// Requests must stay possible with a small budget, so the estimate takes at most a quarter.
