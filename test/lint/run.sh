@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 # The checks run on a copy, so that imports resolve without packages in the source tree.
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-git ls-files -z --cached --others --exclude-standard examples test/ecosystem test/kafkaclients test/nemesis |
+git ls-files -z --cached --others --exclude-standard examples test/ecosystem test/kafkaclients test/nemesis test/schemas |
   xargs -0 cp --parents -t "$work"
 cp test/lint/* "$work"
 
