@@ -14,6 +14,7 @@ import (
 // partition is the copy of one log.
 type partition struct {
 	run     *Run
+	topic   *restoring
 	log     cut.Log
 	span    receiver.Span   // of the next request
 	reached topology.Offset // the highest end that the cluster has reported

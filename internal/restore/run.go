@@ -181,7 +181,7 @@ func (r *Run) copyRecords(ctx context.Context) error {
 	var partitions []*partition
 	for _, t := range r.topics {
 		for _, l := range t.Logs {
-			partitions = append(partitions, &partition{run: r, log: l, span: receiver.Span{Topic: t.Name, TopicID: t.id, Partition: l.Partition, Start: l.Start}})
+			partitions = append(partitions, &partition{run: r, topic: t, log: l, span: receiver.Span{Topic: t.Name, TopicID: t.id, Partition: l.Partition, Start: l.Start}})
 		}
 	}
 	return each(ctx, partitions, func(ctx context.Context, p *partition) error {
@@ -190,11 +190,19 @@ func (r *Run) copyRecords(ctx context.Context) error {
 			err := p.copy(ctx)
 			return p.reached > before, err
 		})
-		if err != nil {
+		if apiclient.StatusOf(err) == http.StatusConflict && r.isOpen(ctx, p.topic) {
+			p.advance(p.log.End)
+		} else if err != nil {
 			return fmt.Errorf("%s/%d: %w", p.span.Topic, p.span.Partition, err)
 		}
 		return nil
 	})
+}
+
+// isOpen reports whether a concurrent run, or the last request of an interrupted one, has finished t.
+func (r *Run) isOpen(ctx context.Context, t *restoring) bool {
+	applied, err := r.apply(ctx, manifest.Document{Topics: []manifest.Topic{t.Topic.Topic}})
+	return err == nil && len(applied.Topics) == 1 && applied.Topics[0].ID == t.id && !applied.Topics[0].Import.Closed()
 }
 
 // groupDocuments splits the groups into requests. Each names the topics of its offsets.

@@ -122,7 +122,7 @@ func TestA16A17RestoreThroughFaultsAndInterruptions(t *testing.T) {
 				run.Patience /= 100 // a lost write at the end of a partition is noticed only by repeating
 				err := run.Do(ctx)
 				interrupt()
-				if done = err == nil; apiclient.StatusOf(err)/100 == 4 {
+				if done = err == nil; apiclient.StatusOf(err) != 0 && apiclient.OutcomeOf(err) == apiclient.Rejected {
 					t.Fatal(err)
 				}
 				if open := s.checkOpenTopics(b.Broker); done && open != len(s.doc.Topics) {
@@ -188,6 +188,19 @@ func TestEmptyPartitionKeepsItsStart(t *testing.T) {
 	must(t, plan(t, s.store, client, restore.Request{}).Do(t.Context()))
 	if info, _, err := client.Topic(t.Context(), "a"); err != nil || info.Logs[1].Start != 0 || info.Logs[1].Oldest.Before(s.now) {
 		t.Errorf("%+v, %v", info.Logs, err)
+	}
+}
+
+func TestRunAcceptsATopicThatAnotherHasFinished(t *testing.T) {
+	t.Parallel()
+	s, b := newSource(t), nodetest.Start(t)
+	client := connect(t, b.URL, apiclient.Credentials{})
+	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
+	s.cut()
+	first, second := plan(t, s.store, client, restore.Request{}), plan(t, s.store, client, restore.Request{})
+	must(t, errors.Join(first.Do(t.Context()), second.Do(t.Context())))
+	if s.checkOpenTopics(b) != 1 {
+		t.Error("the topic is closed")
 	}
 }
 
@@ -284,4 +297,21 @@ func TestRestoreNeedsCredentials(t *testing.T) {
 	if acls, _, err := admin.ACLs(t.Context()); err != nil || len(acls) != 1 {
 		t.Errorf("ACLs %v, %v", acls, err)
 	}
+}
+
+// Records that are restored beside other schemas with their ids would be decoded wrongly.
+func TestTakenSchemaIDStopsTheRestore(t *testing.T) {
+	t.Parallel()
+	s, b := newSource(t), nodetest.Start(t)
+	client := connect(t, b.URL, apiclient.Credentials{})
+	var taken struct{ ID int32 }
+	b.Do("POST /registry/subjects/other/versions", `{"schema":"\"int\""}`, &taken)
+	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
+	s.doc.Schemas.Versions = []core.SchemaVersion{{Subject: "a-value", Version: 1, ID: taken.ID, Schema: core.Schema{Type: "AVRO", Text: `"string"`}}}
+	s.cut()
+	err := plan(t, s.store, client, restore.Request{}).Do(t.Context())
+	if topics, _, _ := client.Topics(t.Context()); !strings.Contains(fmt.Sprint(err), "use --skip schemas") || len(topics) > 0 {
+		t.Errorf("error %v with %d topics", err, len(topics))
+	}
+	must(t, plan(t, s.store, client, restore.Request{SkipSchemas: true}).Do(t.Context()))
 }
