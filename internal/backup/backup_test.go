@@ -228,8 +228,8 @@ func TestCommitsAreNotPausedWhileTheStoreIsDown(t *testing.T) {
 					t.Fatal("commits are paused")
 				}
 			}
-			if s := w.brokers[0].service.Status(); s.Error == "" || !s.Consistent.Equal(last.Time) {
-				t.Errorf("status = %+v", s)
+			if s := w.brokers[0].service.Status(); s.Error == "" || !s.Consistent.Equal(last.Time) || w.warnings.Load() != 1 {
+				t.Errorf("status = %+v, after %d warnings", s, w.warnings.Load())
 			}
 			w.store.SetFaults(nil)
 			w.next()

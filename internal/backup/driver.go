@@ -24,6 +24,9 @@ import (
 // driverToken selects the broker that takes the cuts. Two drivers may overlap; their cuts are valid.
 var driverToken = token.OfString("backup")
 
+// warnAfter is longer than the failures during an election last.
+const warnAfter = 10 * time.Second
+
 // driver takes the cuts of the cluster.
 type driver struct {
 	cfg    *Config
@@ -46,10 +49,10 @@ func (d *driver) leads() bool {
 // run takes a cut in every interval while this broker is the driver.
 func (d *driver) run(ctx context.Context) {
 	backoff := wait.Backoff{Min: min(4*retryInterval, d.cfg.Interval), Max: d.cfg.Interval}
-	var streak wait.Streak
+	var warnAt time.Time // when a failure is worth a warning; zero after a cut
 	for ctx.Err() == nil {
 		if changed := d.cfg.Cluster.Changed(); !d.leads() {
-			d.synced = false
+			d.synced, warnAt = false, time.Time{}
 			d.newest.Store(nil)
 			select {
 			case <-changed:
@@ -63,11 +66,17 @@ func (d *driver) run(ctx context.Context) {
 			return
 		}
 		d.status.report(ctx, info, err)
-		next := began.Add(d.cfg.Interval)
 		if err != nil {
-			d.cfg.Logger.WithLevel(streak.Fail()).Err(err).Msg("failed to take a backup cut; retrying")
-			next = time.Now().Add(backoff.NextWithin())
-		} else if backoff.Reset(); !info.Consistent {
+			if warnAt = cmp.Or(warnAt, began.Add(warnAfter)); time.Now().After(warnAt) {
+				warnAt = time.Now().Add(time.Minute)
+				d.cfg.Logger.Warn().Err(err).Msg("failed to take a backup cut; retrying")
+			}
+			wait.Sleep(ctx, backoff.NextWithin())
+			continue
+		}
+		next := began.Add(d.cfg.Interval)
+		warnAt = time.Time{}
+		if backoff.Reset(); !info.Consistent {
 			d.cfg.Logger.Warn().Str("reason", d.newest.Load().Inconsistent).Msg("a backup cut may hold part of a transaction")
 			if before == nil || before.Inconsistent == "" { // the cause may be gone
 				next = time.Now().Add(backoff.NextWithin())

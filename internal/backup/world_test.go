@@ -5,13 +5,17 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/crc32c"
@@ -35,6 +39,7 @@ type world struct {
 	store               *storetest.Memory
 	brokers             []*broker
 	interval, retention time.Duration
+	warnings            atomic.Int32 // of failed cuts
 
 	mu          sync.Mutex
 	rand        *rand.Rand
@@ -72,8 +77,11 @@ func newWorld(t testing.TB, seed uint64, interval, retention time.Duration) *wor
 func (w *world) start() {
 	for _, b := range w.brokers {
 		b.service = New(Config{
-			Config: statelog.Config{Self: b.self, Cluster: b, Gate: &b.gate, FeatureLevel: func() topology.FeatureLevel { return topology.Level4 }},
-			Store:  b, Ring: b, Topics: catalog{b}, Led: b, Groups: b, Draining: []Coordinator{b},
+			Config: statelog.Config{
+				Self: b.self, Cluster: b, Gate: &b.gate, FeatureLevel: func() topology.FeatureLevel { return topology.Level4 },
+				Logger: zerolog.New(io.Discard).Hook(w),
+			},
+			Store: b, Ring: b, Topics: catalog{b}, Led: b, Groups: b, Draining: []Coordinator{b},
 			Describe: func(context.Context, *manifest.Document) error { return nil }, Interval: w.interval, Retention: w.retention,
 		})
 	}
@@ -82,6 +90,13 @@ func (w *world) start() {
 		var running sync.WaitGroup
 		running.Go(func() { _ = b.service.Run(ctx) })
 		b.stop = func() { cancel(); running.Wait() }
+	}
+}
+
+// Run implements zerolog.Hook.
+func (w *world) Run(_ *zerolog.Event, _ zerolog.Level, message string) {
+	if strings.HasPrefix(message, "failed to take") {
+		w.warnings.Add(1)
 	}
 }
 

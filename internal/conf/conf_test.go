@@ -113,6 +113,7 @@ func TestRefusals(t *testing.T) {
 		want string
 	}{
 		"choice":           {map[string]string{"SKEIN_FLUSH": "sometimes"}, `invalid setting flush = "sometimes" (SKEIN_FLUSH); allowed: always or interval`},
+		"backup retention": {map[string]string{"SKEIN_BACKUP_RETENTION": "1m"}, "backup-retention must be at least four times backup-interval"},
 		"duration":         {map[string]string{"SKEIN_FLUSH_INTERVAL": "50"}, `flush-interval = "50" (SKEIN_FLUSH_INTERVAL); allowed: 1ms to 1h; for example 500us, 50ms, 24h or 7d`},
 		"duration bound":   {map[string]string{"SKEIN_FLUSH_INTERVAL": "2h"}, `allowed: 1ms to 1h`},
 		"duration below":   {map[string]string{"SKEIN_FLUSH_INTERVAL": "-5ms"}, `allowed: 1ms to 1h`},
