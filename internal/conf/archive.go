@@ -2,8 +2,11 @@ package conf
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Archive locates the object store. It converts to objectstore.Config, and contains secrets.
@@ -49,7 +52,7 @@ func (s *Settings) checkArchive(map[string]value, system) error {
 		return errors.New("archive-url and archive-endpoint must not contain credentials or a query; set archive-access-key and archive-secret-key")
 	}
 	if s.BackupRetention < 4*s.BackupInterval {
-		return errors.New("backup-retention must be at least four times backup-interval")
+		return fmt.Errorf("%w settings: backup-retention must be at least four times backup-interval", topology.ErrInvalid)
 	}
 	if a.URL == "" && (s.LocalRetentionAge > 0 || s.LocalRetentionBytes > 0) {
 		return errors.New("local-retention-age and local-retention-bytes need archive-url")
