@@ -46,7 +46,7 @@ type Archiver struct {
 	metrics  *metrics
 	cache    *cache
 	sweeper  *sweeper
-	buffers  chan struct{} // semaphore for uploads
+	encoders chan *encoder // the idle ones, which bound the uploads
 	small    smallUploads
 	starts   [64]startLock
 	wake     chan struct{} // has the second loop run early
@@ -60,7 +60,10 @@ type Archiver struct {
 func New(cfg Config) *Archiver {
 	cfg.CacheBytes, cfg.UploadBytes = cmp.Or(cfg.CacheBytes, 32<<20), cmp.Or(cfg.UploadBytes, 8<<20)
 	cfg.CleanInterval = cmp.Or(cfg.CleanInterval, 5*time.Minute)
-	a := &Archiver{cfg: cfg, buffers: make(chan struct{}, uploadBuffers), wake: make(chan struct{}, 1)}
+	a := &Archiver{cfg: cfg, encoders: make(chan *encoder, uploadBuffers), wake: make(chan struct{}, 1)}
+	for range uploadBuffers {
+		a.encoders <- new(encoder)
+	}
 	a.metrics = newMetrics(cfg.Registerer, a.Totals)
 	a.cache, a.sweeper = newCache(&a.cfg), &sweeper{cfg: &a.cfg}
 	return a
@@ -77,6 +80,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 		loops.Go(func() { a.cache.run(ctx) })
 		loops.Go(func() {
 			for wait.Sleep(ctx, min(a.cfg.CleanInterval, idleInterval)) {
+				a.freeIdleEncoders()
 				a.report(ctx, "delete", topology.LogID{}, a.sweeper.step(ctx))
 			}
 		})

@@ -85,7 +85,7 @@ type builder struct {
 
 // full reports whether the object can take no further batch.
 func (b *builder) full() bool {
-	return len(b.blocks) == maxBlocks && b.blocks[maxBlocks-1].size >= blockBytes
+	return len(b.buf) >= maxBlocks*blockBytes // so it has at most maxBlocks, some of which may be larger
 }
 
 // added indexes the batch that was just appended to b.buf. maxTimestamp bounds its records.

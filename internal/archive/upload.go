@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/committed"
@@ -23,6 +22,7 @@ type encoder struct {
 	builder
 	logs    Logs
 	log     *ledLog
+	used    time.Time
 	read    []byte
 	decoder recordbatch.Decoder
 	// hole is a run of offsets without records, possibly empty, that follows the last batch.
@@ -33,7 +33,20 @@ type encoder struct {
 	}
 }
 
-var encoders = sync.Pool{New: func() any { return new(encoder) }}
+// freeIdleEncoders releases the buffers that no upload has used lately. A sync.Pool would drop them
+// between two uploads, and allocating one costs more than filling it.
+func (a *Archiver) freeIdleEncoders() {
+	for range uploadBuffers {
+		select {
+		case e := <-a.encoders:
+			if time.Since(e.used) > idleInterval {
+				e = new(encoder)
+			}
+			a.encoders <- e
+		default:
+		}
+	}
+}
 
 // uploadTail uploads one object from the archived end.
 func (a *Archiver) uploadTail(ctx context.Context, l *ledLog) error {
@@ -69,19 +82,25 @@ func (a *Archiver) uploadBase(ctx context.Context, l *ledLog) error {
 
 // upload stores a leading part of the offsets [from, to) as one object.
 func (a *Archiver) upload(ctx context.Context, l *ledLog, base, from, to topology.Offset) error {
+	var e *encoder
 	select {
-	case a.buffers <- struct{}{}:
-		defer func() { <-a.buffers }()
+	case e = <-a.encoders:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	e := encoders.Get().(*encoder)
-	*e = encoder{builder: builder{Object: Object{Base: base}, buf: e.buf[:0]}, logs: a.cfg.Logs, log: l, read: e.read}
+	next := new(encoder)
+	defer func() { a.encoders <- next }()
+	reuse := func() {
+		if cap(e.buf) <= 2*maxBlocks*blockBytes && cap(e.read) <= 2*blockBytes {
+			next.buf, next.read, next.used = e.buf[:0], e.read, time.Now()
+		}
+	}
+	e.Base, e.logs, e.log = base, a.cfg.Logs, l
 	if err := e.encode(ctx, from, to); err != nil {
 		return err
 	}
 	if len(e.blocks) == 0 {
-		encoders.Put(e)
+		reuse()
 		return errNoProgress
 	}
 	e.finish()
@@ -92,10 +111,7 @@ func (a *Archiver) upload(ctx context.Context, l *ledLog, base, from, to topolog
 		l.mu.Unlock()
 		return err // e is not reused, because an HTTP transport may still be reading its buffer
 	}
-	if cap(e.buf) <= 2*maxBlocks*blockBytes && cap(e.read) <= 2*blockBytes {
-		e.decoder = recordbatch.Decoder{}
-		encoders.Put(e)
-	}
+	reuse()
 	a.metrics.uploaded.Add(float64(o.Size))
 	start, local := a.bounds(l.id)
 	l.mu.Lock()

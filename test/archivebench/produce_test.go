@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/objectstore/storetest"
 )
 
@@ -22,6 +23,16 @@ func BenchmarkProduceCPU(b *testing.B) {
 	}{{"paced", 80_000, 20_000}, {"saturated", 200_000, 0}} {
 		b.Run(load.name, func(b *testing.B) {
 			plain, archiving := startCluster(b), startCluster(b, storeEnv(store, load.name), map[string]string{"SKEIN_BACKUP_INTERVAL": "15s"})
+			bucket, err := objectstore.Open(store.Config(load.name))
+			must(b, err)
+			archived := func() (bytes float64) { // a scrape would cost only one of the clusters CPU time
+				objects, err := bucket.List(b.Context(), "topics/")
+				must(b, err)
+				for _, o := range objects {
+					bytes += float64(o.Size)
+				}
+				return bytes
+			}
 			var used [2]time.Duration
 			for turn := range turns {
 				for i, c := range []cluster{plain, archiving} {
@@ -31,9 +42,7 @@ func BenchmarkProduceCPU(b *testing.B) {
 					client, before := c.client(), c.cpu()
 					c.produce(client, "t", partitions, load.records, load.rate)
 					written := float64((turn + 1) * load.records * recordBytes)
-					c.await("the uploads have finished", func() bool {
-						return c.metric("skein_archive_uploaded_bytes_total") > written-partitions*8*mib || c == plain
-					})
+					c.await("the uploads have finished", func() bool { return c == plain || archived() > written-partitions*8*mib })
 					used[i] += c.cpu() - before
 				}
 			}
@@ -42,7 +51,7 @@ func BenchmarkProduceCPU(b *testing.B) {
 			b.ReportMetric(used[0].Seconds()/gib, "plain-cpu-s/GiB")
 			b.ReportMetric(used[1].Seconds()/gib, "archiving-cpu-s/GiB")
 			b.ReportMetric(100*(used[1].Seconds()/used[0].Seconds()-1), "%added")
-			b.ReportMetric(100*archiving.metric("skein_archive_uploaded_bytes_total")/(gib*(1<<30)), "%uploaded")
+			b.ReportMetric(100*archived()/(gib*(1<<30)), "%uploaded")
 		})
 	}
 }
