@@ -7,6 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/search"
 	"github.com/spf13/pflag"
 )
@@ -83,6 +84,9 @@ func (r *consumer) matches(record *client.Record) (bool, error) {
 		if r.Terminal(r.Err) {
 			r.status(fmt.Sprintf("Searching: found %d in %d records", r.seen, s.scanned))
 		}
+	}
+	if _, framed := schema.FrameID(record.Value); framed && !r.flags.decode && r.flags.search.contains != "" {
+		r.warn("some values start with a schema id; add --decode to search them as JSON")
 	}
 	s.scanned++
 	s.record = recordbatch.Record{Timestamp: record.Timestamp.UnixMilli(), Key: record.Key, Value: record.Value, Headers: s.record.Headers[:0]}

@@ -46,3 +46,17 @@ func TestConsumeSearch(t *testing.T) {
 		}
 	}
 }
+
+func TestConsumeSearchesDecodedRecords(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.Create("totals", 1)
+	b.Do("POST /registry/subjects/totals-value/versions", `{"schema":"\"long\""}`, nil)
+	b.Add("totals", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x01\x54")}, client.Record{Value: []byte("\x00\x00\x00\x00\x01\x02")})
+	if got := mustRun(t, b, "", "consume", "totals", "--decode", "--contains", "42"); got != "42\n" {
+		t.Errorf("found %q, want 42", got)
+	}
+	if got := run(t, b, "", "consume", "totals", "--contains", "42"); got.out != "" || !strings.Contains(got.err, "add --decode") {
+		t.Errorf("got %+v, want no match and a hint", got)
+	}
+}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/schema/serde"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
@@ -18,7 +17,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.proxy),
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
-		Decoder: serde.NewDecoder(n.schemas.Cache()), Schemas: n.schemas.Cache(),
+		Decoder: n.decoder, Schemas: n.schemas.Cache(),
 	}
 	if n.objects != nil {
 		cfg.Backups = backupView{cluster{n}}
