@@ -62,7 +62,7 @@ schemas, from the newest cut that has them.`,
 	flags.StringVar(&f.request.As, "as", "", "new `NAME` of the topic")
 	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schemas, or existing for topics whose names are taken")
 	flags.BoolVar(&f.request.KeepRecords, "keep-records", false, "restore topics with unlimited retention")
-	f.request.Margin = importing.Margin
+	flags.Int64Var((*int64)(&f.request.Margin), "margin", importing.Margin, "`OFFSETS` that each partition skips at its end, so that lost ones are not reused")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	waitFlag(c, &f.patience)
@@ -75,6 +75,9 @@ func (a *app) parseRestore(f *restoreFlags) (err error) {
 		if r.At, err = a.timeFlag("at", f.at); err != nil {
 			return err
 		}
+	}
+	if r.Margin < 0 || r.Margin > 1e12 {
+		return fmt.Errorf("invalid --margin %d: must be 0 to 1000000000000", r.Margin)
 	}
 	r.Topics = distinct(r.Topics)
 	if r.As != "" {
