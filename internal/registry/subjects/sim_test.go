@@ -241,6 +241,9 @@ func (s *sim) failOver() {
 			s.t.Fatal(err)
 		}
 	}
+	if len(s.leader.history) != len(s.leader.position) { // a copy would skip or repeat changes
+		s.t.Fatal("G1: a new leader has a change twice")
+	}
 	if got, want := dump(s.leader.state), s.history[len(s.history)-1]; got != want {
 		s.t.Fatalf("G1: a new leader has\n%s\nwant\n%s", got, want)
 	}
