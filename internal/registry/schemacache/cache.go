@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/fair"
 	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -26,6 +28,8 @@ const (
 	missLifetime = time.Second
 	loadTimeout  = 10 * time.Second
 	maxLoads     = 8
+	// maxParsingBytes bounds the text that is being parsed, which can take 250 times its size.
+	maxParsingBytes = schema.MaxBytes + schema.MaxBytes/4
 )
 
 // Resolver returns a version of a subject. With a number, it also finds a deleted version.
@@ -45,6 +49,9 @@ type Cache struct {
 	source  Source
 	flights singleflight.Group
 	loads   chan struct{} // semaphore
+
+	parsing      *semaphore.Weighted // by bytes of text, in order of arrival
+	parsingBytes atomic.Int64
 
 	mu      sync.RWMutex
 	entries map[int32]entry
@@ -69,6 +76,8 @@ func (e entry) bytes() int64 {
 // New returns an empty Cache. r may be nil.
 func New(source Source, r prometheus.Registerer) *Cache {
 	c := &Cache{source: source, loads: make(chan struct{}, maxLoads), entries: map[int32]entry{}}
+	c.parsing = semaphore.NewWeighted(maxParsingBytes)
+	fair.RegisterMetrics(r, "schema_parsing_bytes", maxParsingBytes, c.parsingBytes.Load)
 	fair.RegisterMetrics(r, "schema_cache_bytes", maxBytes, func() int64 {
 		c.mu.RLock()
 		defer c.mu.RUnlock()
@@ -214,13 +223,29 @@ func (p parser) parse(ctx context.Context, id int32, source core.Schema) (*schem
 	}
 	if old := p.cache.get(id); old.parsed != nil && old.source.Equal(source) && slices.Equal(old.refs, e.refs) {
 		e.parsed = old.parsed
-	} else if e.parsed, err = schema.Parse(format, source.Text, e.refs); err != nil {
-		return nil, invalid(err)
+	} else if e.parsed, err = p.cache.parseText(ctx, format, source.Text, e.refs); err != nil {
+		return nil, err
 	}
 	if id != 0 {
 		p.cache.put(id, e)
 	}
 	return e.parsed, nil
+}
+
+// parseText waits until the text fits within maxParsingBytes, and parses it.
+func (c *Cache) parseText(ctx context.Context, format schema.Format, text string, refs []schema.Reference) (*schema.Schema, error) {
+	n := int64(min(len(text), schema.MaxBytes))
+	if err := c.parsing.Acquire(ctx, n); err != nil {
+		return nil, fmt.Errorf("%w: other schemas are being parsed: %v", topology.ErrUnavailable, err)
+	}
+	defer c.parsing.Release(n)
+	c.parsingBytes.Add(n)
+	defer c.parsingBytes.Add(-n)
+	parsed, err := schema.Parse(format, text, refs)
+	if err != nil {
+		return nil, invalid(err)
+	}
+	return parsed, nil
 }
 
 func (p parser) reference(ctx context.Context, r core.SchemaReference) (*schema.Schema, error) {

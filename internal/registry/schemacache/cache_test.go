@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -103,4 +105,27 @@ func TestMissesAreBounded(t *testing.T) {
 	if len(c.entries) != maxBytes/entryOverhead || c.bytes != maxBytes {
 		t.Errorf("%d entries with %d bytes", len(c.entries), c.bytes)
 	}
+}
+
+func TestLargeSchemasAreParsedInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(&registry{}, nil)
+		parse := func(padding int) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := c.Parse(ctx, 0, core.Schema{Text: `"int"` + strings.Repeat(" ", padding)}, nil)
+			return err
+		}
+		c.parsing.TryAcquire(schema.MaxBytes) // a schema of the maximum size is being parsed
+		if err := parse(schema.MaxBytes / 2); !errors.Is(err, topology.ErrUnavailable) {
+			t.Fatalf("a second large schema: got %v", err)
+		}
+		if err := parse(0); err != nil {
+			t.Fatalf("a small schema: %v", err)
+		}
+		c.parsing.Release(schema.MaxBytes)
+		if err := parse(schema.MaxBytes / 2); err != nil {
+			t.Fatalf("a large schema afterwards: %v", err)
+		}
+	})
 }
