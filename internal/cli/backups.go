@@ -52,6 +52,9 @@ func (a *app) backupsListCommand() *cobra.Command {
 				shown = all[uint(len(all))-last:]
 				defer a.note("Showing %d of %d cuts; the oldest is from %s. Use --last 0 for all.", last, len(all), cut.FormatTime(all[0].Time))
 			}
+			if len(all) == 0 {
+				defer a.note("The store has no cuts at this URL. Its prefix must be that of the brokers' archive-url.")
+			}
 			if asJSON {
 				return a.printJSON(shown)
 			}
@@ -77,10 +80,11 @@ func cutState(consistent bool) string {
 
 func (a *app) backupsVerifyCommand() *cobra.Command {
 	var (
-		from   storeFlags
-		at     string
-		topics []string
-		asJSON bool
+		from    storeFlags
+		at      string
+		cluster string
+		topics  []string
+		asJSON  bool
 	)
 	c := &cobra.Command{
 		Use: "verify", Short: "Check that a cut can be restored",
@@ -100,7 +104,7 @@ damaged or cannot be read.`,
 			if err != nil {
 				return err
 			}
-			v, err := a.verifyCut(c.Context(), store, before, distinct(topics))
+			v, err := a.verifyCut(c.Context(), store, cluster, before, distinct(topics))
 			if err != nil {
 				return err
 			}
@@ -117,6 +121,7 @@ damaged or cannot be read.`,
 	}
 	from.register(c.Flags())
 	c.Flags().StringVar(&at, "at", "", "check the newest consistent cut up to this `TIME`, or this long ago")
+	c.Flags().StringVar(&cluster, "cluster", "", "`ID` of the cluster that took the backup, if the store has several")
 	c.Flags().StringArrayVar(&topics, "topic", nil, "check only the records of this `TOPIC`; repeatable")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
@@ -137,9 +142,13 @@ type verifiedCut struct {
 // verifiedAtOnce bounds the partitions that are read at once. Each holds one object in memory.
 const verifiedAtOnce = 8
 
-func (a *app) verifyCut(ctx context.Context, store objectstore.Store, at time.Time, only []string) (*verifiedCut, error) {
+func (a *app) verifyCut(ctx context.Context, store objectstore.Store, cluster string, at time.Time, only []string) (*verifiedCut, error) {
 	cuts, err := cut.List(ctx, store)
 	if err != nil {
+		return nil, err
+	}
+	// After a loss, the newest cut of all may be that of the empty replacement.
+	if cuts, err = cut.OfCluster(cuts, cluster); err != nil {
 		return nil, err
 	}
 	info, err := cut.Select(cuts, at)

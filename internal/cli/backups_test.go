@@ -80,3 +80,52 @@ func TestBackupsListAndVerify(t *testing.T) {
 		}
 	}
 }
+
+// addCut stores a changed copy of the newest consistent cut, as the newest of all.
+func addCut(t *testing.T, dir string, change func(*cut.Cut)) {
+	t.Helper()
+	store, err := objectstore.Open(objectstore.Config{URL: "file://" + dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := cut.Load(t.Context(), store, "cuts/c1/20260301T085800.000Z-0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Time = now
+	change(c)
+	if _, err := cut.Write(t.Context(), store, c); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestVerifyDoesNotPassOnTheEmptyReplacement(t *testing.T) {
+	t.Parallel()
+	dir := storeCuts(t)
+	addCut(t, dir, func(c *cut.Cut) { *c = cut.Cut{Cluster: "c2", Time: now} })
+	for _, c := range []struct {
+		cluster string
+		code    int
+		want    string
+	}{
+		{"", 1, "choose one with --cluster\n  \"c1\" from"},
+		{"c1", 0, "Records  1 "},
+		{"c2", 0, "Records  0 "},
+		{"c3", 1, `no cuts of cluster "c3"`},
+	} {
+		args := []string{"backups", "verify", "--from=file://" + dir}
+		if c.cluster != "" {
+			args = append(args, "--cluster", c.cluster)
+		}
+		if r := run(t, nil, "", args...); r.code != c.code || !strings.Contains(r.out+r.err, c.want) {
+			t.Errorf("cluster %q: got %+v, want status %d and %q", c.cluster, r, c.code, c.want)
+		}
+	}
+}
+
+func TestBackupsListExplainsAnEmptyStore(t *testing.T) {
+	t.Parallel()
+	if r := run(t, nil, "", "backups", "list", "--json", "--from=file://"+t.TempDir()); r.code != 0 || r.out != "[]\n" || !strings.Contains(r.err, "no cuts") {
+		t.Errorf("got %+v", r)
+	}
+}

@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/backup/cut"
 )
 
 func TestRestore(t *testing.T) {
@@ -19,7 +23,7 @@ func TestRestore(t *testing.T) {
 	for args, want := range map[string]string{
 		"--as=new":                "--as needs exactly one --topic",
 		"--topic=orders --as=a/b": "--as: invalid topic",
-		"--skip=records":          "must be accounts, groups, schemas or existing",
+		"--skip=records":          "must be accounts, groups, schemas, tiering or existing",
 		"--margin=-1":             "invalid --margin",
 		"--at=whenever":           "--at",
 		"--at=1d":                 "no consistent cut is as old",
@@ -28,6 +32,45 @@ func TestRestore(t *testing.T) {
 	} {
 		if r := run(t, b, "", append([]string{"restore", from}, strings.Fields(args)...)...); r.code == 0 || !strings.Contains(r.err, want) {
 			t.Errorf("%s: %+v, want %q", args, r, want)
+		}
+	}
+}
+
+func TestRestoreOfTieredTopicWithoutStore(t *testing.T) {
+	t.Parallel()
+	b, dir := startBroker(t), storeCuts(t)
+	addCut(t, dir, func(c *cut.Cut) {
+		config := &c.Document.Topics[0].Config
+		config.RemoteStorage, config.LocalRetentionMS = new(true), new(int64(1000))
+		config.Kafka = &map[string]string{"remote.storage.enable": "TRUE"}
+	})
+	if r := run(t, b, "", "restore", "--from=file://"+dir); r.code == 0 || !strings.Contains(r.err, "use --skip tiering") {
+		t.Errorf("got %+v, want a failure that names the flag", r)
+	}
+	mustRun(t, b, "", "restore", "--from=file://"+dir, "--skip=tiering", "--keep-records", "--margin=0")
+	if got := mustRun(t, b, "", "topics", "describe", "orders"); b.Count("orders") != 1 || strings.Contains(got, "remote") || strings.Contains(got, "local-retention") {
+		t.Errorf("%d records in\n%s", b.Count("orders"), got)
+	}
+}
+
+func TestTopicsShowAnUnfinishedRestore(t *testing.T) {
+	t.Parallel()
+	b, dir := startBroker(t), storeCuts(t)
+	packs, away := filepath.Join(dir, "packs"), filepath.Join(t.TempDir(), "packs")
+	for _, step := range []struct {
+		from, to   string
+		unfinished bool
+	}{{packs, away, true}, {away, packs, false}} {
+		if err := os.Rename(step.from, step.to); err != nil {
+			t.Fatal(err)
+		}
+		if r := run(t, b, "", "restore", "--from=file://"+dir); (r.code != 0) != step.unfinished {
+			t.Fatalf("restore: %+v", r)
+		}
+		for _, args := range [][]string{{"topics", "list"}, {"topics", "describe", "orders"}} {
+			if r := run(t, b, "", args...); r.code != 0 || strings.Contains(r.out+r.err, "unfinished") != step.unfinished {
+				t.Errorf("%v: got %+v, want unfinished=%t", args, r, step.unfinished)
+			}
 		}
 	}
 }

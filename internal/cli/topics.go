@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -45,6 +46,9 @@ func (a *app) topicsListCommand() *cobra.Command {
 				if internal || !topology.IsInternalTopic(topic.Name) {
 					t.row(topic.Name, decimal(topic.Partitions), retentionOf(topic), topic.ID.String())
 				}
+			}
+			if n := len(slices.DeleteFunc(topics, func(t core.TopicInfo) bool { return t.Import.State != topology.ImportRestoring })); n > 0 {
+				defer a.note("Topics with an unfinished restore: %d, such as %s. They reject writes until 'broker restore' completes.", n, topics[0].Name)
 			}
 			return t.write(a.Out)
 		}),
@@ -120,6 +124,9 @@ func (a *app) describeTopic(topic core.TopicInfo) error {
 	}
 	if err := t.write(out); err != nil {
 		return err
+	}
+	if topic.Import.State == topology.ImportRestoring {
+		fmt.Fprintln(out, "Its restore is unfinished: it may lack records, and rejects writes until 'broker restore' completes.")
 	}
 	for _, l := range topic.Logs {
 		if l.EndUnknown {

@@ -32,6 +32,7 @@ type Request struct {
 
 	SkipAccounts, SkipGroups, SkipSchemas bool
 	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
+	SkipTiering                           bool // restore tiered topics as ordinary ones, for a target without a store
 	KeepRecords                           bool // restore topics without retention limits
 }
 
@@ -121,6 +122,9 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if !req.SkipGroups {
 		p.addGroups(c.Document.Groups)
 	}
+	if req.As != "" && p.Groups != nil {
+		p.Notes = append(p.Notes, fmt.Sprintf("The groups get offsets on %s, which add to their lag. To leave them alone, use --skip groups.", req.As))
+	}
 	if slices.ContainsFunc(cuts, func(i cut.Info) bool {
 		return !i.Consistent && i.Cluster == info.Cluster && i.Time.After(info.Time) && (req.At.IsZero() || !i.Time.After(req.At))
 	}) {
@@ -167,37 +171,22 @@ func (r Request) interrupted(ctx context.Context, store objectstore.Store, cuts 
 // URL, so the newest cut of all may be that of the empty target. The target's own cuts are therefore
 // only used for single topics, or if there are no others.
 func (r Request) selectCut(ctx context.Context, store objectstore.Store, cuts []cut.Info, target string) (cut.Info, *cut.Cut, error) {
-	byCluster := map[string][]cut.Info{}
-	for _, i := range cuts {
-		byCluster[i.Cluster] = append(byCluster[i.Cluster], i)
-	}
-	if r.Cluster != "" {
-		if byCluster[r.Cluster] == nil {
-			return cut.Info{}, nil, fmt.Errorf("the store has no cuts of cluster %q%s", r.Cluster, describe(byCluster))
+	if r.Cluster == "" {
+		others := slices.DeleteFunc(slices.Clone(cuts), func(i cut.Info) bool { return i.Cluster == target })
+		if own, err := cut.OfCluster(cuts, target); err == nil && len(others) > 0 && r.Topics != nil {
+			if info, c, err := r.newest(ctx, store, own); !errors.Is(err, topology.ErrNotFound) {
+				return info, c, err
+			}
 		}
-		return r.newest(ctx, store, byCluster[r.Cluster])
-	}
-	if len(byCluster) <= 1 {
-		return r.newest(ctx, store, cuts)
-	}
-	if own := byCluster[target]; own != nil && r.Topics != nil {
-		if info, c, err := r.newest(ctx, store, own); !errors.Is(err, topology.ErrNotFound) {
-			return info, c, err
+		if only, _ := cut.OfCluster(others, ""); len(only) > 0 {
+			cuts = only
 		}
 	}
-	if others := slices.DeleteFunc(slices.Collect(maps.Keys(byCluster)), func(id string) bool { return id == target }); len(others) == 1 {
-		return r.newest(ctx, store, byCluster[others[0]])
+	cuts, err := cut.OfCluster(cuts, r.Cluster)
+	if err != nil {
+		return cut.Info{}, nil, err
 	}
-	return cut.Info{}, nil, fmt.Errorf("the store has cuts of several clusters; choose one with --cluster%s", describe(byCluster))
-}
-
-func describe(byCluster map[string][]cut.Info) string {
-	var text strings.Builder
-	for _, id := range slices.Sorted(maps.Keys(byCluster)) {
-		cuts := byCluster[id]
-		fmt.Fprintf(&text, "\n  %q from %s to %s", id, cut.FormatTime(cuts[0].Time), cut.FormatTime(cuts[len(cuts)-1].Time))
-	}
-	return text.String()
+	return r.newest(ctx, store, cuts)
 }
 
 // newest returns the newest consistent cut up to r.At that has all requested topics. For a deleted
@@ -233,6 +222,9 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 		t.Name = cmp.Or(req.As, t.Name)
 		if req.KeepRecords {
 			t.Config = withoutRetention(t.Config)
+		}
+		if req.SkipTiering && t.Config.Tiered() {
+			t.Config = withoutTiering(t.Config)
 		}
 		for partition := range topology.Partition(t.Partitions) {
 			t.Logs = append(t.Logs, c.Log(topology.LogID{Topic: id, Partition: partition}))
@@ -276,6 +268,14 @@ func withoutRetention(c topology.TopicConfig) topology.TopicConfig {
 		c.Kafka = &texts
 	}
 	return c
+}
+
+func withoutTiering(c topology.TopicConfig) topology.TopicConfig {
+	return topology.TopicPatch{
+		RemoteStorage:       topology.Change[bool]{Set: true},
+		LocalRetentionMS:    topology.Change[int64]{Set: true},
+		LocalRetentionBytes: topology.Change[int64]{Set: true},
+	}.Apply(c)
 }
 
 func (p *Plan) addGroups(groups []manifest.Group) {

@@ -91,6 +91,9 @@ func TestPlanOfOneTopicLeavesTheRestAlone(t *testing.T) {
 	if got := fmt.Sprint(p.Groups); got != "[{both false [{b 0 1  []}] <nil>}]" || !p.Shared.Accounts.IsZero() {
 		t.Errorf("groups %s, accounts %+v", got, p.Shared.Accounts)
 	}
+	if notes := strings.Join(p.Notes, " "); !strings.Contains(notes, "--skip groups") {
+		t.Errorf("notes %q do not mention the groups' lag", notes)
+	}
 	p, err = restore.NewPlan(t.Context(), s.store, restore.Request{SkipAccounts: true, SkipGroups: true}, restore.Target{})
 	if err != nil || p.Groups != nil || !p.Shared.Accounts.IsZero() {
 		t.Errorf("%+v, %v", p, err)

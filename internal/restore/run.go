@@ -173,6 +173,9 @@ func (r *Run) createTopics(ctx context.Context) error {
 		for i, created := range applied.Topics[:min(len(topics), len(applied.Topics))] {
 			topics[i].id = created.ID
 		}
+		if rejected, ok := errors.AsType[*apiclient.Error](err); ok && strings.Contains(rejected.Detail, "archive-url") {
+			return fmt.Errorf("%w\nTo keep all records of tiered topics on the disks, use --skip tiering", err)
+		}
 		return err
 	})
 }

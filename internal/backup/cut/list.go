@@ -3,6 +3,7 @@ package cut
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -101,6 +102,30 @@ func Select(cuts []Info, at time.Time) (Info, error) {
 	default:
 		return Info{}, notFound(fmt.Sprintf("no consistent cut is as old as %s; the oldest is from %s", FormatTime(at), FormatTime(cuts[oldest].Time)))
 	}
+}
+
+// OfCluster returns the cuts of one cluster. An empty id stands for the only cluster that has cuts.
+// An error lists the clusters to choose from.
+func OfCluster(cuts []Info, id string) ([]Info, error) {
+	byCluster := map[string][]Info{}
+	for _, i := range cuts {
+		byCluster[i.Cluster] = append(byCluster[i.Cluster], i)
+	}
+	if id == "" && len(byCluster) <= 1 {
+		return cuts, nil
+	}
+	if own := byCluster[id]; id != "" && own != nil {
+		return own, nil
+	}
+	var choices strings.Builder
+	for _, cluster := range slices.Sorted(maps.Keys(byCluster)) {
+		own := byCluster[cluster]
+		fmt.Fprintf(&choices, "\n  %q from %s to %s", cluster, FormatTime(own[0].Time), FormatTime(own[len(own)-1].Time))
+	}
+	if id == "" {
+		return nil, fmt.Errorf("the store has cuts of several clusters; choose one with --cluster%s", &choices)
+	}
+	return nil, fmt.Errorf("the store has no cuts of cluster %q%s", id, &choices)
 }
 
 type notFound string
