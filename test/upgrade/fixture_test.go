@@ -35,6 +35,8 @@ func TestFixtures(t *testing.T) {
 			if version >= 4 {
 				withKafka(t, dir, checkCodecs)
 				withKafka(t, dir, checkTransactions)
+				withAuth(t, dir, checkSchemas)
+				withArchive(t, dir, checkTiered)
 			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
@@ -84,7 +86,10 @@ func writeFixture(t *testing.T, path string, version int) {
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)
 		withKafka(t, b.Dir, writeTransactions)
+		withAuth(t, b.Dir, writeSchemas)
 		writeFormat4(t, b.Dir)
+		withArchive(t, b.Dir, writeTiered)
+		withArchive(t, b.Dir, writeLocalWindow)
 	}
 	f, err := os.Create(path)
 	if err != nil {
@@ -115,6 +120,7 @@ func writeFormat4(t *testing.T, dir string) {
 
 func checkFormat4(t *testing.T, b *harness.Broker) {
 	wantBody(t, b, "/v1/topics/recreated", `"partitions":2`)
+	checkTieredWithoutArchive(t, b)
 	if n := b.Metric(t, "skein_topic_tombstones"); n != 1 { // of the topic "deleted"
 		t.Errorf("%v tombstones, want 1", n)
 	}

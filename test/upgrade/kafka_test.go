@@ -15,7 +15,12 @@ import (
 
 // withKafka runs fn against a broker that serves Kafka clients from dir, and then stops the broker.
 func withKafka(t *testing.T, dir string, fn func(context.Context, *testing.T, *harness.Broker, *kgo.Client)) {
+	withKafkaEnv(t, dir, nil, fn)
+}
+
+func withKafkaEnv(t *testing.T, dir string, extra map[string]string, fn func(context.Context, *testing.T, *harness.Broker, *kgo.Client)) {
 	env := map[string]string{"SKEIN_KAFKA_PORT": fmt.Sprint(harness.KafkaPort), "SKEIN_ZONE": "a"}
+	maps.Copy(env, extra)
 	maps.Copy(env, datasetEnv)
 	b := harness.Start(t, harness.Options{Dir: dir, Env: env})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr(harness.KafkaPort)),

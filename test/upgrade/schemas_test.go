@@ -1,0 +1,48 @@
+package upgrade
+
+import (
+	"encoding/base64"
+	"fmt"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+const (
+	moneySchema   = `{"type":"record","name":"Money","fields":[{"name":"cents","type":"long"}]}`
+	invoiceSchema = `{"type":"record","name":"Invoice","fields":[{"name":"total","type":"Money"}]}`
+	moneyRef      = `"references":[{"name":"Money","subject":"money","version":1}]`
+)
+
+// writeSchemas stores the ids 1 to 3: a schema, a deleted version, and its incompatible successor
+// with a reference. It adds a subject's compatibility level and an ACL for the user of writeAccounts.
+func writeSchemas(t *testing.T, b *harness.Broker) {
+	b.Must(t, 200, "POST", port, "/registry/subjects/money/versions", fmt.Sprintf(`{"schema":%q}`, moneySchema))
+	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", `{"schema":"\"string\""}`)
+	b.Must(t, 200, "PUT", port, "/registry/config/invoices", `{"compatibility":"NONE"}`)
+	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", fmt.Sprintf(`{"schema":%q,%s}`, invoiceSchema, moneyRef))
+	b.Must(t, 200, "DELETE", port, "/registry/subjects/invoices/versions/1", "")
+	b.Must(t, 204, "POST", port, "/v1/acls", `{"acls":[{"principal":"alice","resource":"subject","name":"money","operation":"read"}]}`)
+}
+
+func checkSchemas(t *testing.T, b *harness.Broker) {
+	for _, c := range [][2]string{
+		{"subjects", `["invoices","money"]`},
+		{"subjects/invoices/versions", `[2]`},
+		{"subjects/invoices/versions?deleted=true", `[1,2]`},
+		{"subjects/invoices/versions/2", moneyRef},
+		{"subjects/money/versions/1/referencedby", `[3]`},
+		{"schemas/ids/1", fmt.Sprintf("%q", moneySchema)},
+		{"schemas/ids/2", `"\"string\""`},
+		{"schemas/ids/3", fmt.Sprintf("%q", invoiceSchema)},
+		{"config/invoices", `"NONE"`},
+	} {
+		wantBody(t, b, "/registry/"+c[0], c[1])
+	}
+	alice := "Basic " + base64.StdEncoding.EncodeToString([]byte("alice:fixture"))
+	b.Must(t, 200, "GET", port, "/registry/subjects/money/versions/1", "", "Authorization", alice)
+	b.Must(t, 403, "GET", port, "/registry/subjects/invoices/versions/2", "", "Authorization", alice)
+	b.Must(t, 422, "DELETE", port, "/registry/subjects/money/versions/1", "") // G3
+	b.Must(t, 200, "POST", port, "/registry/subjects/later/versions", `{"schema":"\"int\""}`)
+	wantBody(t, b, "/registry/subjects/later/versions/1", `"id":4`) // G2
+}
