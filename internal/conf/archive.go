@@ -57,5 +57,11 @@ func (s *Settings) checkArchive(map[string]value, system) error {
 	if a.URL == "" && (s.LocalRetentionAge > 0 || s.LocalRetentionBytes > 0) {
 		return errors.New("local-retention-age and local-retention-bytes need archive-url")
 	}
+	if s.RetentionAge > 0 && s.LocalRetentionAge > s.RetentionAge {
+		return fmt.Errorf("%w settings: local-retention-age must not exceed retention-age, which is %s", topology.ErrInvalid, s.RetentionAge)
+	}
+	if s.RetentionBytes > 0 && s.LocalRetentionBytes > s.RetentionBytes {
+		return fmt.Errorf("%w settings: local-retention-bytes must not exceed retention-bytes, which is %d", topology.ErrInvalid, s.RetentionBytes)
+	}
 	return nil
 }

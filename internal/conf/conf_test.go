@@ -114,6 +114,8 @@ func TestRefusals(t *testing.T) {
 	}{
 		"choice":           {map[string]string{"SKEIN_FLUSH": "sometimes"}, `invalid setting flush = "sometimes" (SKEIN_FLUSH); allowed: always or interval`},
 		"backup retention": {map[string]string{"SKEIN_BACKUP_RETENTION": "1m"}, "backup-retention must be at least four times backup-interval"},
+		"local age":        {map[string]string{"SKEIN_ARCHIVE_URL": "file:///a", "SKEIN_LOCAL_RETENTION_AGE": "2h", "SKEIN_RETENTION_AGE": "1h"}, "must not exceed retention-age"},
+		"local bytes":      {map[string]string{"SKEIN_ARCHIVE_URL": "file:///a", "SKEIN_LOCAL_RETENTION_BYTES": "2", "SKEIN_RETENTION_BYTES": "1"}, "must not exceed retention-bytes"},
 		"duration":         {map[string]string{"SKEIN_FLUSH_INTERVAL": "50"}, `flush-interval = "50" (SKEIN_FLUSH_INTERVAL); allowed: 1ms to 1h; for example 500us, 50ms, 24h or 7d`},
 		"duration bound":   {map[string]string{"SKEIN_FLUSH_INTERVAL": "2h"}, `allowed: 1ms to 1h`},
 		"duration below":   {map[string]string{"SKEIN_FLUSH_INTERVAL": "-5ms"}, `allowed: 1ms to 1h`},

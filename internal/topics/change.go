@@ -21,6 +21,9 @@ func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg
 	if err := c.cfg.checkNew(name, partitions, cfg); err != nil {
 		return topology.Topic{}, false, err
 	}
+	if err := c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg); err != nil {
+		return topology.Topic{}, false, err
+	}
 	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg, Principal: core.CallerFrom(ctx).Principal})
 	return res.Topic, res.IsNew, err
 }

@@ -14,7 +14,8 @@ import (
 // ValidateCreate returns the topic that Create would create, without an ID, or else the existing
 // topic of that name. It uses only this broker's view.
 func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
-	if err := cmp.Or(c.cfg.checkNew(name, partitions, cfg), c.cfg.checkLevel(request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg})); err != nil {
+	create := request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg}
+	if err := cmp.Or(c.cfg.checkNew(name, partitions, cfg), c.cfg.checkLevel(create), c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg)); err != nil {
 		return topology.Topic{}, false, err
 	}
 	if t, ok := c.Lookup(name); ok {
@@ -154,5 +155,40 @@ func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.
 	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
 		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)
 	}
-	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.MaxRecordBytes))
+	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.MaxRecordBytes), c.checkLocalLimits(old, t.Config))
+}
+
+// checkLocalLimits rejects a change that leaves a local limit above its total one, as Kafka does. It
+// exempts a limit that only the broker's defaults impose, so that they make no ordinary topic invalid.
+func (c *Config) checkLocalLimits(old, cfg topology.TopicConfig) error {
+	if err := c.localLimitConflict(cfg); err != nil {
+		// The defaults may have changed since. That must not block the change of another setting.
+		if before := c.localLimitConflict(old); before == nil || before.Error() != err.Error() {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Config) localLimitConflict(cfg topology.TopicConfig) error {
+	e := cfg.Over(c.Defaults.Config)
+	if !e.Tiered() {
+		return nil
+	}
+	for _, l := range []struct {
+		field, kafka      string
+		own, local, total *int64
+	}{
+		{"Bytes", "bytes", cfg.LocalRetentionBytes, e.LocalRetentionBytes, e.RetentionBytes},
+		{"Ms", "ms", cfg.LocalRetentionMS, e.LocalRetentionMS, e.RetentionMS},
+	} {
+		if l.own == nil && cfg.RemoteStorage == nil || l.local == nil || l.total == nil || *l.total <= 0 {
+			continue
+		}
+		if *l.local == -1 || *l.local > *l.total {
+			return fmt.Errorf("%w config: localRetention%s (local.retention.%s) is %d; must be 1 to retention%[2]s (retention.%[3]s), which is %[5]d",
+				topology.ErrInvalid, l.field, l.kafka, *l.local, *l.total)
+		}
+	}
+	return nil
 }
