@@ -62,10 +62,12 @@ func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.Partit
 	}
 	info := ll.cfg.Logs.Info(t.Log(p.Partition))
 	start := max(info.Start, followed.Start)
-	if local, tiered := ll.cfg.Archive.LocalStart(t.Log(p.Partition)); tiered {
-		if start = info.Start; p.Offset < max(local, followed.Start, start) {
+	// followed.Start is a local start, and a new replica knows it before its own copy has one.
+	if local, tiered := ll.cfg.Archive.LocalStart(t.Log(p.Partition)); tiered || start > 0 && ll.cfg.Archive.IsTiered(t.Log(p.Partition)) {
+		if p.Offset < max(local, start) {
 			return ledLog{}, errEvicted
 		}
+		start = info.Start
 	}
 	committed := max(start, info.HighWatermark)
 	switch {

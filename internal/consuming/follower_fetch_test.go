@@ -99,6 +99,34 @@ func TestP14FollowerServesOnlyWhatItKnowsToBeCommitted(t *testing.T) {
 	}
 }
 
+// tieredCopy is the Archive of a follower whose copy of a tiered log begins at local.
+type tieredCopy struct {
+	fetch.NoArchive
+	local topology.Offset
+}
+
+func (tieredCopy) IsTiered(topology.LogID) bool { return true }
+
+func (c tieredCopy) LocalStart(topology.LogID) (topology.Offset, bool) { return c.local, c.local > 0 }
+
+func TestA3FollowerSendsEvictedOffsetsToTheLeader(t *testing.T) {
+	for name, tc := range map[string]struct{ local, decided topology.Offset }{"evicted here": {2, 0}, "new replica": {0, 2}} {
+		r := newTestCluster(t, func(c *Config) { c.Archive = tieredCopy{local: tc.local} })
+		topic := r.topics.create("t", 1)
+		for range 3 {
+			r.brokers[0].produce(topic, 0, `"v"`)
+		}
+		logs := r.brokers[1].s.LeaderLogs(nil, nil, fakeReplicas{followed: Followed{Start: tc.decided}})
+		request := core.BatchFetch{Followers: true, Zone: "b"}
+		if p, _ := fetchOne(t, logs, request, 1); !errors.Is(p.Err, errEvicted) || p.ReadFrom == nil {
+			t.Errorf("%s: an evicted offset: %v, sent to %v", name, p.Err, p.ReadFrom)
+		}
+		if p, next := fetchOne(t, logs, request, 2); p.Err != nil || next != 3 || p.LogStart != 0 {
+			t.Errorf("%s: a local offset: %v, records up to %d, log start %d", name, p.Err, next, p.LogStart)
+		}
+	}
+}
+
 func TestRedirectsDoNotAwaitTheLongPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := followerWithTail(t)

@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/google/uuid"
@@ -72,7 +74,7 @@ func (n *node) startsEnd(log topology.LogID) topology.Offset {
 	}
 	end := n.store.HighWatermark(log.Starts())
 	decided, leads := n.replica.Inherited(log.Starts(), layout)
-	if !leads && end == 0 && n.objects != nil { // a new replica may not have copied it yet
+	if !leads && end == 0 { // a new replica may not have copied it yet
 		decided, _ = n.replica.DecidedEnd(log.Starts(), layout)
 	}
 	return max(end, decided.End)
@@ -97,12 +99,10 @@ func (e evictedLogs) logicalStart(log topology.LogID, local topology.Offset) (_ 
 	if end := e.n.startsEnd(log); end > 0 {
 		return min(end-1, local), true
 	}
-	if e.n.objects == nil {
-		return 0, false
-	}
 	// A follower that is catching up can learn of an eviction before the logical start that preceded it.
+	// The topic's own setting counts even if this broker lacks archive-url.
 	t, ok := e.n.catalogue.ByID(log.Topic)
-	if _, _, tiered = e.n.catalogue.LocalRetention(&t); !ok || !tiered || t.ID == topology.TopicsTopic.ID {
+	if _, _, tiered = e.n.catalogue.LocalRetention(&t); !ok || !tiered && !t.Config.Tiered() || t.ID == topology.TopicsTopic.ID {
 		return 0, false
 	}
 	_, leads := e.n.replica.Inherited(log, t.Layout())
@@ -115,6 +115,11 @@ func (e evictedLogs) LocalStart(log topology.LogID) (topology.Offset, bool) {
 		return 0, false
 	}
 	return local, true
+}
+
+func (e evictedLogs) IsTiered(log topology.LogID) bool {
+	_, tiered := e.logicalStart(log, math.MaxInt64)
+	return tiered
 }
 
 func (e evictedLogs) TieredEnd(log topology.LogID) (topology.Offset, error) {
@@ -157,6 +162,13 @@ func (e evictedLogs) TimeSpans(ctx context.Context, log topology.LogID, from, to
 }
 
 func (e evictedLogs) ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topology.Partition]topology.Offset, error) {
+	if t, _ := e.n.catalogue.ByID(topic); e.n.objects == nil {
+		for p := range topology.Partition(t.Partitions) {
+			if t.Config.Tiered() || e.n.startsEnd(t.Log(p)) > 0 {
+				return nil, errors.New("the topic is tiered, and this broker has no archive-url")
+			}
+		}
+	}
 	return e.n.archiver.ArchivedEnds(ctx, topic)
 }
 

@@ -13,6 +13,8 @@ type Archive interface {
 	// LocalStart returns the start of the local copy if the log may have evicted records. Otherwise it
 	// returns 0 and false.
 	LocalStart(log topology.LogID) (_ topology.Offset, tiered bool)
+	// IsTiered reports whether any replica of a log may have evicted records, even if this one has not.
+	IsTiered(log topology.LogID) bool
 	// TieredEnd returns the archived end of a log that this broker leads, or -1 unless it is tiered.
 	TieredEnd(log topology.LogID) (topology.Offset, error)
 	// Read and TimeSpans are those of archive.Archiver. They fail with ErrGap on a follower.
@@ -25,6 +27,9 @@ type NoArchive struct{ Archive }
 
 // LocalStart implements Archive.
 func (NoArchive) LocalStart(topology.LogID) (topology.Offset, bool) { return 0, false }
+
+// IsTiered implements Archive.
+func (NoArchive) IsTiered(topology.LogID) bool { return false }
 
 // TieredEnd implements Archive.
 func (NoArchive) TieredEnd(topology.LogID) (topology.Offset, error) { return -1, nil }

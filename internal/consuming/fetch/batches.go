@@ -43,7 +43,7 @@ type BatchResult struct {
 	Pending bool               // there are no batches, because they are being fetched from the archive
 
 	size     int
-	filtered bool // aborted batches were skipped
+	filtered bool // aborted batches or markers may have been skipped
 	advances bool // the result certainly has a record at or above From
 }
 
@@ -168,7 +168,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 	if res.Blocked {
 		r.To, r.Blocked = max(from, res.Next), true
 	}
-	if res.Removed > 0 {
+	if res.Removed > 0 || res.Archived {
 		r.filtered, b.filtered = true, b.filtered+res.Removed
 		b.full = b.filtered >= maxFilteredBytes
 	}

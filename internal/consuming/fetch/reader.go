@@ -175,7 +175,8 @@ var ErrGap = fmt.Errorf("records are missing on this broker and no other replica
 type Result struct {
 	data.ReadResult
 	committed.Filtered
-	Remote bool
+	Remote   bool
+	Archived bool // markers and aborted batches have become empty batches (A1)
 }
 
 // logReader reads logs, fetching missing (P2) or damaged ranges from other replicas.
@@ -196,6 +197,7 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
 		if _, tiered := l.archive.LocalStart(log); tiered {
 			r, err = l.readEvicted(ctx, log, from, *out, maxBytes, turn)
+			return Result{ReadResult: r, Archived: true}, buf, err
 		}
 		return Result{ReadResult: r}, buf, err
 	}
