@@ -234,7 +234,7 @@ func (a *Archiver) confirm(ctx context.Context, l *ledLog) error {
 	to := min(l.evictTo, l.end)
 	needed := l.cover[l.search(local):min(l.search(max(local, to-1))+1, len(l.cover))]
 	l.mu.Unlock()
-	if len(needed) == 0 {
+	if len(needed) == 0 || to <= local { // the next object may then lie beyond a hole
 		return errNoProgress
 	}
 	prefix, last := needed[0].Key(l.id), needed[len(needed)-1].Key(l.id)

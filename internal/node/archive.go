@@ -18,6 +18,7 @@ import (
 
 func (n *node) makeArchiver() error {
 	logs := &archivedLogs{consumedLogs: consumedLogs{ledLogs{n.store, n}}, pressed: map[topology.Ordinal]time.Time{}}
+	logs.witnesses = newStoreWitnesses(n)
 	n.archiver = archive.New(archive.Config{
 		Store: n.objects, Logs: logs, Cluster: archiveCluster{n},
 		Arrived:    func(log topology.LogID) { n.consumers.Wake(log) },
@@ -28,7 +29,7 @@ func (n *node) makeArchiver() error {
 		logs.press(from)
 		return nil, nil
 	})
-	n.runArchiver = parallel(n.archiver.Run, logs.announcePressure)
+	n.runArchiver = parallel(n.archiver.Run, logs.announcePressure, logs.witnesses.run)
 	return nil
 }
 
@@ -81,6 +82,7 @@ func (c archiveCluster) OldestCut(ctx context.Context) (archive.Cut, error) {
 // archivedLogs implements archive.Logs.
 type archivedLogs struct {
 	consumedLogs
+	witnesses *storeWitnesses
 
 	mu      sync.Mutex
 	pressed map[topology.Ordinal]time.Time // when each broker last reported disk pressure
@@ -104,6 +106,9 @@ func (l *archivedLogs) Led() (led []archive.Log) {
 				if _, evicted := l.LogicalStart(log.ID); !evicted {
 					continue
 				}
+			}
+			if log.Tiered && l.witnesses != nil {
+				l.witnesses.needed.Store(true)
 			}
 			log.Pressed = log.Tiered && l.isPressed(t.PartitionToken(p))
 			led = append(led, log)
@@ -187,9 +192,18 @@ func (l *archivedLogs) MayExpire(log topology.LogID, want topology.Offset) topol
 }
 
 // MayEvict keeps what a new leader needs to recognize a repeated write: the records above the last
-// producer snapshot, and those whose idempotency keys have not expired.
+// producer snapshot, and those whose idempotency keys have not expired. It also keeps those above the
+// last checkpoint of transactions, which tells an evicted marker from a record that counts as lag.
 func (l *archivedLogs) MayEvict(ctx context.Context, log archive.Log, want topology.Offset) (topology.Offset, error) {
+	if shared, err := l.witnesses.confirm(log.ID); !shared {
+		return 0, err
+	}
 	want = min(want, l.n.coalescer.SaveProducers(log.ID, log.Generation, want))
+	if saved, err := l.n.txnLogs.CompactionLimit(ctx, log.ID, want); err == nil {
+		want = saved
+	} else if !log.Pressed { // free space matters more than an exact lag
+		return 0, err
+	}
 	at, err := l.OffsetForTime(log.ID, time.Now().Add(-l.n.cfg.IdempotencyWindow))
 	var buf []byte
 	for err == nil && at < want {

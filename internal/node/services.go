@@ -132,7 +132,7 @@ func (n *node) makeServices() (err error) {
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
-		FeatureLevel: n.featureLevel, Confirm: confirm, Transactions: n.txnLogs,
+		FeatureLevel: n.featureLevel, Confirm: confirm, Transactions: n.txnLogs, LogicalStart: evictedLogs{n}.Start,
 		Mirrors: func() producing.Mirrors { return n.links },
 		Logger:  n.log, Registerer: n.registry,
 	})

@@ -22,7 +22,7 @@ func (n *node) makeTxnLogs() error {
 			Self: n.members.Self(), Cluster: cluster{n}, Appender: n.coalescer, FeatureLevel: n.featureLevel, Logger: n.component("txnlog"),
 		},
 		Store: &txnStore{consumedLogs: consumedLogs{ledLogs{n.store, n}}}, Topics: n.catalogue, Markers: n.coalescer, Registry: n.txnRegistry,
-		MaxOpen: n.cfg.MaxProducers, Registerer: n.registry,
+		LogicalStart: evictedLogs{n}.Start, MaxOpen: n.cfg.MaxProducers, Registerer: n.registry,
 	})
 	n.handleCalls(n.txnLogs.Calls())
 	return nil

@@ -33,6 +33,10 @@ type ProducerConfig struct {
 	// without peers.
 	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
+	// LogicalStart returns the start of a log whose local copy begins at local (A3). It is nil if no
+	// records are evicted.
+	LogicalStart func(log topology.LogID, local topology.Offset) topology.Offset
+
 	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
 	Mirrors func() Mirrors
 

@@ -197,7 +197,7 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 		c.expanded += int64(d.Held())
 		if invalid, ok := errors.AsType[recordbatch.RecordErrors](err); ok {
 			c.recordErrors += len(invalid)
-			b.LogStart = c.p.cfg.Coalescer.cfg.Logs.Info(dest.log).Start
+			b.LogStart = c.p.logStart(dest.log)
 		}
 		return err
 	}
@@ -275,7 +275,7 @@ func (c *batchesCall) Wait(ctx context.Context) {
 			b.Err = unfinished
 		case rb.err == nil:
 			b.Offset, b.Version, b.Duplicate = rb.base, rb.version, rb.duplicate
-			b.LogStart = c.p.cfg.Coalescer.cfg.Logs.Info(rb.dest.log).Start
+			b.LogStart = c.p.logStart(rb.dest.log)
 			b.AppendTime = cmp.Or(rb.appendTime, core.NoTimestamp)
 		case errors.Is(rb.err, dedup.ErrOldEpoch):
 			b.Err = core.ErrStaleEpoch
@@ -304,4 +304,13 @@ func (c *batchesCall) confirmGap(ctx context.Context, start token.Token, generat
 		return errNotHere // another broker may have led in between
 	}
 	return core.ErrSequenceGap
+}
+
+// logStart returns the start of a log as consumers see it (A3).
+func (p *Producer) logStart(log topology.LogID) topology.Offset {
+	local := p.cfg.Coalescer.cfg.Logs.Info(log).Start
+	if p.cfg.LogicalStart == nil {
+		return local
+	}
+	return p.cfg.LogicalStart(log, local)
 }

@@ -63,6 +63,7 @@ func (s *Service) load(ctx context.Context, l *ledLog) error {
 	next, obsolete := last.End, last.End > l.begin
 	if start := s.cfg.Store.Info(l.id).Start; start > next || obsolete {
 		last, next = txnstate.Checkpoint{End: start}, start
+		last.Visible = start // any earlier offset may be an evicted record
 	}
 	index := txnstate.NewIndex(last)
 	var buf []byte
@@ -86,7 +87,7 @@ func (s *Service) load(ctx context.Context, l *ledLog) error {
 				return err
 			}
 			if b.Base < next { // the log start lies within its first batch
-				index = txnstate.NewIndex(txnstate.Checkpoint{End: b.Base})
+				index = txnstate.NewIndex(txnstate.Checkpoint{End: b.Base, Visible: b.Base})
 			}
 			index.Append(b)
 			index.Advance(b.Next)

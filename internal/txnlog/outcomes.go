@@ -61,6 +61,9 @@ func (s *Service) localOutcomes(ctx context.Context, req outcomesRequest) (o cor
 	if err != nil {
 		return o, err
 	}
+	if s.cfg.LogicalStart != nil { // the last visible record may be evicted
+		info.Start = s.cfg.LogicalStart(l.id, info.Start)
+	}
 	l.mu.Lock()
 	if l.index == nil {
 		l.mu.Unlock()

@@ -47,6 +47,9 @@ type Config struct {
 	Markers MarkerAppender
 	// Registry returns the coordinator, which is constructed later.
 	Registry func() core.TxnRegistry
+	// LogicalStart returns the start of a log whose local copy begins at local (A3). It is nil if no
+	// records are evicted.
+	LogicalStart func(log topology.LogID, local topology.Offset) topology.Offset
 	// MaxOpen bounds the pairs of an open transaction and a log.
 	MaxOpen    int
 	Registerer prometheus.Registerer // nil: no metrics

@@ -341,3 +341,27 @@ func TestTieredTopicUnderDiskPressure(t *testing.T) {
 		t.Errorf("the first record: %d %.200s", r.Status, r.Body)
 	}
 }
+
+// A4: a store that only the leader can reach never replaces the replicas.
+func TestTieredTopicNeedsASharedStore(t *testing.T) {
+	t.Parallel()
+	c := &tiered{t: t, archive: t.TempDir()}
+	shared := false
+	c.Cluster = harness.StartCluster(t, harness.ClusterOptions{Prepare: func(_ int, o *harness.Options) {
+		o.Env["SKEIN_KAFKA_PORT"], o.Env["SKEIN_ARCHIVE_URL"] = strconv.Itoa(harness.KafkaPort), "file://"+t.TempDir()
+		if shared {
+			o.Env["SKEIN_ARCHIVE_URL"] = "file://" + c.archive
+		}
+	}})
+	c.Broker(0).CreateTopic(t, tieredTopic, 1, `{"remoteStorage":true,"localRetentionMs":1}`)
+	c.produce(c.kafka(), 10, true)
+	harness.Eventually(t, time.Minute, "the leader reports that it cannot evict", func() bool {
+		return c.Broker(c.log().Leader).Metric(t, "skein_archive_errors_total") >= 2
+	})
+	c.Kill(0, 1, 2)
+	shared = true
+	c.StartAll(t)
+	c.WaitServing(t, time.Minute)
+	c.awaitEviction()
+	c.checkReads("g")
+}

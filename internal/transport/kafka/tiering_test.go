@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -32,6 +34,81 @@ func TestTieringConfigs(t *testing.T) {
 	c.b.Do("PATCH /v1/topics/t", `{"config":{"remoteStorage":false,"localRetentionMs":"2h"}}`, nil)
 	c.want("remote.storage.enable=false")
 	c.want("local.retention.ms=7200000")
+}
+
+func TestLocalLimitsStayWithinTheTotalOnes(t *testing.T) {
+	t.Parallel()
+	c := newConfigClient(t, "--archive-url=file://"+t.TempDir(), "--local-retention-age=1h", "--retention-age=2h")
+	for configs, want := range map[string]error{
+		"local.retention.ms=7200000":                             nil,
+		"local.retention.ms=7200001":                             kerr.InvalidConfig,
+		"local.retention.ms=-1":                                  kerr.InvalidConfig,
+		"local.retention.ms=-1 retention.ms=-1":                  nil,
+		"local.retention.ms=7200001 remote.storage.enable=false": nil,
+		"local.retention.bytes=11 retention.bytes=10":            kerr.InvalidConfig,
+		"local.retention.bytes=-1 retention.bytes=10":            kerr.InvalidConfig,
+		"local.retention.bytes=-2 retention.bytes=10":            nil,
+		"retention.ms=1000 remote.storage.enable=true":           kerr.InvalidConfig,
+		"retention.ms=1000":                                      nil, // only the broker's default tiers it
+	} {
+		values, names := map[string]*string{}, []string{}
+		for config := range strings.FieldsSeq(configs) {
+			name, value, _ := strings.Cut(config, "=")
+			values[name], names = &value, append(names, name)
+		}
+		_, err := kadm.NewClient(c.cl).CreateTopic(t.Context(), 1, -1, values, strings.NewReplacer("=", "_", " ", "_").Replace(configs))
+		wantAdminError(t, "create with "+configs, err, want)
+		wantAdminError(t, "alter to "+configs, c.alter(strings.Fields(configs)...), want)
+		wantAdminError(t, "reset", c.alter(names...), nil)
+	}
+}
+
+// A3: an eviction changes neither the log start in a Produce response nor the lag of a group.
+func TestEvictedTransaction(t *testing.T) {
+	t.Parallel()
+	store, dir := storetest.NewMemory(), "--data-dir="+t.TempDir()
+	b := nodetest.StartWithStore(t, store, dir)
+	b.Do("POST /v1/topics", `{"name":"t","partitions":1,"config":{"remoteStorage":true,"localRetentionMs":1}}`, nil)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	must := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	producer := newClient(t, b, kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+	must(producer.BeginTransaction(), producer.ProduceSync(ctx, kgo.StringRecord("a"), kgo.StringRecord("b")).FirstErr(), producer.EndTransaction(ctx, kgo.TryCommit))
+	admin := kadm.NewClient(producer)
+	nodetest.Await(t, "the eviction of the marker", func() bool {
+		const earliestLocal = -4
+		listed, err := admin.ListOffsetsAfterMilli(ctx, earliestLocal, "t")
+		return err == nil && listed["t"][0].Offset == 3
+	})
+	b.Stop() // the next broker cannot scan the transaction
+	b = nodetest.StartWithStore(t, store, dir)
+	cl := newClient(t, b)
+	admin = kadm.NewClient(cl)
+	for at, want := range []int64{2, 1, 0} {
+		must(admin.CommitAllOffsets(ctx, "g", kadm.OffsetsList{{Topic: "t", At: int64(at), LeaderEpoch: -1}}.Offsets()))
+		if lag := b.Group("g").Partitions[0].Lag; lag != want {
+			t.Errorf("lag %d at offset %d, want %d", lag, at, want)
+		}
+	}
+	// Clients that compare their position with the end must get past the marker too.
+	var fetched []byte
+	nodetest.Await(t, "the download", func() bool {
+		fetched = fetchPartitions(t, cl, fetchFrom("t", 2))[0].RecordBatches
+		return len(fetched) > 0
+	})
+	if h, err := recordbatch.Check(fetched); err != nil || !h.Control() || h.Next() != 3 {
+		t.Errorf("fetched %+v, %v; want a marker at offset 2", h, err)
+	}
+	deleted, err := admin.DeleteRecords(ctx, kadm.OffsetsList{{Topic: "t", At: 1}}.Offsets())
+	must(err, deleted.Error())
+	if p := produceBatch(t, cl, "t", batchFrom(-1, -1, -1, recordbatch.Record{Value: []byte("c")})); p.ErrorCode != 0 || p.LogStartOffset != 1 {
+		t.Errorf("Produce: error %d and log start %d, want log start 1", p.ErrorCode, p.LogStartOffset)
+	}
 }
 
 // A6: a download that hangs delays no other partition, and its end wakes the waiting consumers.
