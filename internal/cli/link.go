@@ -249,12 +249,37 @@ forwarded ones have come back, for at most 4 seconds at a time. Clients retry.`,
 				}
 				return fmt.Sprintf("%s is promoted. Writes paused for %d ms.\n", o.Topic, o.PausedMS)
 			})
+			if err == nil && len(request.Topics) == 0 {
+				return checkAllMirrored(ctx, client, args[0])
+			}
 			return explain(err, "link "+args[0])
 		}),
 	}
 	waitFlag(c, &limit)
 	c.Flags().Var(newDurationFlag(&quiet, report.DefaultQuiet), "quiet-period", "how long the source must have had no writes of its own")
 	return c
+}
+
+// checkAllMirrored fails if the link selects topics for which it could not create a mirror. A promotion
+// of all topics does not cover them, and its success would suggest that the source can be shut down.
+func checkAllMirrored(ctx context.Context, client *apiclient.Client, name string) error {
+	links, err := fetchLinks(ctx, client, []string{name})
+	if err != nil {
+		return fmt.Errorf("the mirrors are promoted, but the link's other topics are unknown: %w", err)
+	}
+	var missing []string
+	for _, problem := range links[0].Sync.Problems {
+		rest, ofTopic := strings.CutPrefix(problem, "topic ")
+		topic, _, _ := strings.Cut(rest, ": ")
+		if ofTopic && !slices.ContainsFunc(links[0].Topics, func(t report.Topic) bool { return t.Name == topic }) {
+			missing = append(missing, problem)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the mirrors are promoted, but link %s has not copied these topics; resolve each problem and promote again, or exclude the topic in the links file:\n  %s",
+		name, strings.Join(missing, "\n  "))
 }
 
 func (a *app) linkFailoverCommand() *cobra.Command {

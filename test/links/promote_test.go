@@ -124,3 +124,18 @@ func TestSourceGainsTopicIDs(t *testing.T) {
 	reported.Store(&[16]byte{1})
 	nodetest.Await(t, "another ID is a problem", func() bool { return strings.Contains(b.link("sync", "old"), "recreated") })
 }
+
+func TestPromotionReportsTopicsWithoutMirror(t *testing.T) {
+	t.Parallel()
+	source := nodetest.Start(t)
+	source.Create("t", 1)
+	b := startTarget(t, source.KafkaAddr, "")
+	b.Create("taken", 1)
+	source.Create("taken", 1)
+	b.awaitPartition("the mirror", func(p report.Partition) bool { return p.SourceEnd != nil })
+
+	b.expect("t is promoted", "promote", "old", "t", "--quiet-period=0s")
+	b.expect("error: the mirrors are promoted, but link old has not copied these topics", "promote", "old")
+	b.Do("DELETE /v1/topics/taken", "", nil)
+	b.expect("taken is promoted", "promote", "old", "--quiet-period=0s")
+}

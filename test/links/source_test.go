@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -91,4 +92,13 @@ func TestACLsAreCopied(t *testing.T) {
 	if acls, err := b.Core.SecurityAdmin.ListACLs(t.Context(), admin); err != nil || len(acls) != 1 || acls[0] != read {
 		t.Errorf("%+v, %v", acls, err)
 	}
+}
+
+func TestCheckSizesTopicWithUnwrittenPartitions(t *testing.T) {
+	t.Parallel()
+	source := nodetest.Start(t)
+	source.Create("t", 3)
+	source.Add("t", 0, client.Record{Value: []byte("a")})
+	b := startTarget(t, source.KafkaAddr, "")
+	b.expect("Disk needed: 69 B for each replica", "check", "-f", b.file)
 }

@@ -28,7 +28,7 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 	case errors.Is(err, kerr.SecurityDisabled):
 		return
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		d.note("ACLs are not copied: the link's principal needs Describe on the source cluster")
+		d.note("ACLs are not copied: the link's principal needs Describe on the source cluster; if the source is Skein, it needs Alter, or Describe added by a Kafka client")
 		return
 	case err != nil:
 		d.problem("read ACLs: %v", err)

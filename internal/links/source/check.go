@@ -59,6 +59,7 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 	}
 	for _, t := range d.Topics {
 		topic := CheckedTopic{Name: t.Name, Partitions: t.Partitions, Offsets: new(int64), Bytes: new(int64)}
+		empty := map[int32]bool{}
 		for p := range int32(t.Partitions) {
 			start, ok := starts.Lookup(t.Name, p)
 			end, ok2 := ends.Lookup(t.Name, p)
@@ -68,12 +69,15 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 				break
 			}
 			*topic.Offsets += end.Offset - start.Offset
+			empty[p] = end.Offset == start.Offset
 		}
-		for _, size := range sizes[t.Name] {
+		for p := range int32(t.Partitions) {
+			size, known := sizes[t.Name][p]
+			if !known && !empty[p] { // Skein reports no size for a partition that was never written
+				topic.Bytes = nil
+				break
+			}
 			*topic.Bytes += size
-		}
-		if len(sizes[t.Name]) < t.Partitions {
-			topic.Bytes = nil
 		}
 		c.Topics = append(c.Topics, topic)
 	}

@@ -111,7 +111,11 @@ func parse(text []byte, dir string) (links []Link, err error) {
 	return links, nil
 }
 
-var unknownField = regexp.MustCompile(`field (\S+) not found in type .*`)
+// These match the YAML decoder's errors that name Go types.
+var (
+	unknownField = regexp.MustCompile(`field (\S+) not found in type .*`)
+	wrongLayout  = regexp.MustCompile(`cannot unmarshal .* into (struct \{ Links|(\[\])?source\.entry).*`)
+)
 
 func decodeStrict(text []byte, v any) error {
 	d := yaml.NewDecoder(bytes.NewReader(text))
@@ -122,7 +126,8 @@ func decodeStrict(text []byte, v any) error {
 	case err != nil && strings.Contains(err.Error(), "alphabetic or numeric"):
 		return fmt.Errorf(`%w; put a pattern that starts with * in quotes, as in "*"`, err)
 	case err != nil:
-		return errors.New(unknownField.ReplaceAllString(err.Error(), "unknown setting $1"))
+		message := unknownField.ReplaceAllString(err.Error(), "unknown setting $1")
+		return errors.New(wrongLayout.ReplaceAllString(message, `expected "links:" and a list in which each link starts with "- name:"`))
 	}
 	var more any
 	if err := d.Decode(&more); err != io.EOF && (err != nil || more != nil) {
