@@ -102,3 +102,11 @@ func TestCheckSizesTopicWithUnwrittenPartitions(t *testing.T) {
 	b := startTarget(t, source.KafkaAddr, "")
 	b.expect("Disk needed: 69 B for each replica", "check", "-f", b.file)
 }
+
+func TestCheckReportsWrongPassword(t *testing.T) {
+	t.Parallel()
+	auth, _ := authentication(t)
+	source := nodetest.Start(t, auth...)
+	b := startTarget(t, source.KafkaAddr, "sasl: {mechanism: PLAIN, username: admin, password: wrong}")
+	b.expect("error: link old: cannot log in at", "check", "-f", b.file)
+}

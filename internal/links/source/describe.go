@@ -75,7 +75,9 @@ func (d *Description) note(format string, args ...any) {
 // Describe reads the source's metadata. It fails only if the source cannot list its topics.
 func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	meta, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, s.Client)
-	if err != nil {
+	if errors.Is(err, kerr.SaslAuthenticationFailed) {
+		return nil, fmt.Errorf("cannot log in at %s: %w", strings.Join(s.Servers, ", "), err)
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot reach %s: %w", strings.Join(s.Servers, ", "), err)
 	}
 	d := &Description{ProducerScopes: map[string]string{}}
