@@ -100,11 +100,7 @@ func Group(use, short, long string, subs ...*cobra.Command) *cobra.Command {
 			if len(args) == 0 {
 				return c.Help()
 			}
-			hint := ""
-			if near := c.SuggestionsFor(args[0]); len(near) > 0 {
-				hint = fmt.Sprintf("; did you mean %q?", near[0])
-			}
-			return usagef(c, "unknown command %q for %q%s", args[0], c.CommandPath(), hint)
+			return Usage(c, unknownCommand(c, args[0]))
 		},
 		Args:                       cobra.ArbitraryArgs,
 		SuggestionsMinimumDistance: 2,

@@ -88,6 +88,9 @@ func (r *consumer) matches(record *client.Record) (bool, error) {
 	if _, framed := schema.FrameID(record.Value); framed && !r.flags.decode && r.flags.search.contains != "" {
 		r.warn("some values start with a schema id; add --decode to search them as JSON")
 	}
+	if _, framed := schema.FrameID(record.Key); framed && !r.flags.decode && r.flags.search.key != "" {
+		r.warn("some keys start with a schema id; add --decode to search them as JSON")
+	}
 	s.scanned++
 	s.record = recordbatch.Record{Timestamp: record.Timestamp.UnixMilli(), Key: record.Key, Value: record.Value, Headers: s.record.Headers[:0]}
 	for _, h := range record.Headers {

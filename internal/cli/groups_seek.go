@@ -20,7 +20,7 @@ import (
 func (a *app) groupsSeekCommand() *cobra.Command {
 	var topics []string
 	var partition int
-	var to string
+	var to, datetime string
 	var clock clockFlag
 	var force, dryRun, asJSON bool
 	c := &cobra.Command{
@@ -50,6 +50,16 @@ from the new offsets on their next poll. Kafka groups cannot be forced.`,
   broker groups seek billing --topic orders --partition 3 --to +1`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeGroups(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if datetime != "" {
+				t, err := units.ParseTime(datetime, time.UTC)
+				if err != nil {
+					return usagef(c, "--to-datetime: %w", err)
+				}
+				if to != "" {
+					return usagef(c, "--to-datetime cannot be used with --to")
+				}
+				to, clock.record = t.Format(time.RFC3339Nano), clock.record || !clock.given
+			}
 			request, err := a.seekRequest(strings.TrimSpace(to))
 			if err != nil {
 				return Usage(c, err)
@@ -87,6 +97,7 @@ from the new offsets on their next poll. Kafka groups cannot be forced.`,
 	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
 	f.IntVarP(&partition, "partition", "p", 0, "seek only this partition (default: all)")
 	f.StringVar(&to, "to", "", "`TARGET`: earliest, latest, an offset, +N, -N or a time")
+	f.StringVar(&datetime, "to-datetime", "", "seek to a `TIME` as Kafka's tools do: by record timestamps, and in UTC unless it has a zone")
 	clock.register(c, "--to")
 	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
 	f.BoolVar(&force, "force", false, "seek even if the group has live members")

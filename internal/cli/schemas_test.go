@@ -10,6 +10,21 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
+func TestSearchForKeyWithSchema(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	mustRun(t, b, `{"type":"record","name":"K","fields":[{"name":"id","type":"long"}]}`, "schemas", "register", "t-key", "-", "--type=avro")
+	mustRun(t, b, "found\n", "produce", "t", "--key-schema=latest", `--key={"id": 1}`)
+	if r := run(t, b, "", "consume", "t", `--key={"id": 1}`); r.out != "" || !strings.Contains(r.err, "add --decode") {
+		t.Errorf("without --decode: %q and %q", r.out, r.err)
+	}
+	for key, want := range map[string]string{`{"id": 1}`: "found\n", `{"id":1}`: "found\n", `{"id": 2}`: ""} {
+		if r := run(t, b, "", "consume", "t", "--decode", "--key", key); r.code != 0 || r.out != want {
+			t.Errorf("--key %s: exit code %d and %q, want %q", key, r.code, r.out, want)
+		}
+	}
+}
+
 func TestSchemas(t *testing.T) {
 	t.Parallel()
 	source, target := startBroker(t), startBroker(t)
@@ -36,6 +51,7 @@ func TestSchemas(t *testing.T) {
 
 	from := "import " + source.URL + "/registry"
 	want(target, 1, "", "import "+source.URL, "nothing was imported")
+	want(target, 1, "", "import "+source.URL, "/registry for a Skein cluster")
 	want(target, 0, "", from+" --keep-import-mode", "Imported 3 schema versions")
 	want(target, 1, "{}", "register new - --type json", "import mode")
 	want(target, 0, "", from, "Imported 3 schema versions")
@@ -50,6 +66,8 @@ func TestSchemas(t *testing.T) {
 	want(source, 0, `"long"`, "register other - --type avro", "other 1 5 AVRO")
 	want(target, 1, "", from, "1 of 4 schema versions were rejected")
 	want(target, 0, "", "get --id 5", "{}")
+
+	want(source, 0, "", "get z/money --schema-version 1", "Money")
 
 	// Confluent omits the type of Avro schemas, and may have rules.
 	confluent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

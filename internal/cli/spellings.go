@@ -15,7 +15,8 @@ import (
 var flagSynonyms = map[string]string{
 	"brokers": "broker", "bootstrap-server": "broker", "broker-list": "broker",
 	"max-messages": "num", "topics": "topic", "set": "config", "add-config": "config",
-	"to-offset": "to", "to-datetime": "to", "compression-codec": "compression",
+	"to-offset": "to", "compression-codec": "compression",
+	"topic-config": "config", "schema-version": "version", "level": "compatibility", "registry-subject": "subject",
 }
 
 // acceptSynonyms applies flagSynonyms to c and its subcommands.
@@ -61,11 +62,42 @@ var equivalents = []struct{ flags, when, hint string }{
 	{"--deny-principal", "--deny", "give the principal as an argument, and pass --deny"},
 	{"--allow-host --deny-host", "--host", "use --host"},
 	{"--resource-pattern-type", "--prefix", "names are literal unless you pass --prefix"},
+	{"--use-schema-registry", "--decode", "use --decode"},
+	{"--schema-id", "--key-schema", "use --schema with an id or latest"},
+	{"--schema-key-id", "--key-schema", "use --key-schema with an id or latest"},
+	{"--schema-type", "--key-schema", "use --proto-message"},
+	{"--schema", "SUBJECT FILE", "give the file as an argument"},
+	{"--references", "--reference", "repeat --reference NAME=SUBJECT:VERSION"},
+	{"--partitions", "--follow", "use --partition"},
+	{"--acks --request-required-acks", "--key-delimiter", "omit it: a record is always acknowledged by a majority of its replicas"},
 	{"--profile", "--context", "use --context"},
 	{
 		"-X --command-config --command-property --consumer.config --producer.config --consumer-property --producer-property --password --sasl-mechanism --tls-enabled",
 		"--broker", "commands use the HTTP port, not Kafka's client settings: pass --user with --password-file, --token-file, --ca-file or --context",
 	},
+}
+
+// commandEquivalents maps commands of rpk, after the name of their parent here, to ours.
+var commandEquivalents = map[string]string{
+	"broker registry":             "schemas",
+	"topics consume":              "consume",
+	"topics produce":              "produce",
+	"topics alter-config":         "topics config",
+	"topics add-partitions":       "topics config --partitions TOTAL",
+	"schemas check-compatibility": "schemas register --dry-run",
+	"schemas compatibility-level": "schemas config",
+	"schemas mode":                "schemas config",
+}
+
+// unknownCommand returns the error for a name that is not a subcommand of c.
+func unknownCommand(c *cobra.Command, name string) error {
+	hint := ""
+	if ours, ok := commandEquivalents[c.Name()+" "+name]; ok {
+		hint = fmt.Sprintf("; use 'broker %s'", ours)
+	} else if near := c.SuggestionsFor(name); len(near) > 0 {
+		hint = fmt.Sprintf("; did you mean %q?", near[0])
+	}
+	return fmt.Errorf("unknown command %q for %q%s", name, c.CommandPath(), hint)
 }
 
 // withEquivalent adds to the error for an unknown flag what c has instead.
@@ -74,7 +106,13 @@ func withEquivalent(c *cobra.Command, err error) error {
 	if !ok {
 		return err
 	}
+	if c.HasSubCommands() && c.Flags().NArg() > 0 { // the flag belongs to a command that does not exist
+		return unknownCommand(c, c.Flags().Arg(0))
+	}
 	flag := "--" + unknown.GetSpecifiedName()
+	if name := unknown.GetSpecifiedName(); slices.ContainsFunc(c.Commands(), func(sub *cobra.Command) bool { return sub.Name() == name }) {
+		return fmt.Errorf("unknown flag: %s; use '%s %s'", flag, c.CommandPath(), name)
+	}
 	if unknown.GetSpecifiedShortnames() != "" {
 		flag = flag[1:]
 	}

@@ -16,6 +16,15 @@ func TestErrorsNameTheEquivalent(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"consume --topic t":                                     "as an argument: broker consume TOPIC...",
+		"topics alter-config t --set a=b":                       "use 'broker topics config'",
+		"topics consume t":                                      "use 'broker consume'",
+		"topics craete t -p 1":                                  `did you mean "create"`,
+		"topics --list":                                         "use 'broker topics list'",
+		"schemas create s --schema s.avsc":                      "broker schemas register SUBJECT FILE",
+		"produce t --schema-id 1":                               "use --schema",
+		"consume t --use-schema-registry":                       "use --decode",
+		"groups seek g -t t --to-datetime 5m":                   "--to-datetime: invalid time",
+		"groups seek g -t t --to-datetime 2026-01-01 --to 1":    "cannot be used with --to",
 		"consume -t t":                                          "unknown flag: -t; give the topic",
 		"topics create --topic=t":                               "broker topics create TOPIC...",
 		"topics create t --replication-factor 3":                "three replicas",
@@ -89,6 +98,10 @@ func TestRecordTimeAgreesWithKafka(t *testing.T) {
 		listed, err := kadm.NewClient(cl).ListOffsetsAfterMilli(t.Context(), day(d).UnixMilli(), "t")
 		if got := listed["t"][0].Offset; err != nil || got != int64(want) {
 			t.Errorf("day %d: Kafka's offset is %d, want %d: %v", d, got, want, err)
+		}
+		sought := mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to-datetime", day(d).Format("2006-01-02T15:04:05.000"), "--json")
+		if !strings.Contains(strings.ReplaceAll(sought, " ", ""), fmt.Sprintf(`"to":%d`, want)) {
+			t.Errorf("day %d: seek --to-datetime: %s, want offset %d", d, sought, want)
 		}
 		when := day(d).Format(time.RFC3339)
 		for clock, want := range map[string]int{"--time=record": want, "--time=append": 0, "--timeout=1m": 0} {

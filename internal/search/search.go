@@ -7,6 +7,7 @@ package search
 import (
 	"bytes"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -26,7 +27,8 @@ const MaxTextBytes = 4 << 10
 type Query struct {
 	// Contains occurs in the value, the key or a header's value, in any case.
 	Contains string
-	// Key is the whole key. A key that is a JSON string also matches without its quotes.
+	// Key is the whole key. A key that is a JSON string also matches without its quotes,
+	// and JSON also matches without its whitespace, as decoded keys have none.
 	Key string
 	// Headers must all be present. Each is NAME, NAME=VALUE or NAME: VALUE.
 	Headers []string
@@ -40,7 +42,7 @@ type Matcher struct {
 	spellings [][]byte // of Contains, in lower case
 	unicode   bool     // Contains is not ASCII
 	binary    []byte   // Contains as hexadecimal, or nil
-	key       [][]byte // plain and quoted
+	key       [][]byte // plain, quoted and, for JSON, compact
 	binaryKey []byte
 	lower     []byte // scratch
 }
@@ -59,6 +61,9 @@ func New(q Query) (*Matcher, error) {
 		query: q, binary: parseHex(q.Contains), binaryKey: parseHex(q.Key),
 		unicode: strings.ContainsFunc(q.Contains, func(r rune) bool { return r >= utf8.RuneSelf }),
 		key:     [][]byte{[]byte(q.Key), []byte(`"` + q.Key + `"`)},
+	}
+	if compact := new(bytes.Buffer); json.Compact(compact, []byte(q.Key)) == nil && strings.ContainsAny(q.Key[:1], "{[") {
+		m.key = append(m.key, compact.Bytes())
 	}
 	for _, text := range spellingsOf(q.Contains) {
 		m.spellings = append(m.spellings, bytes.Clone(m.toLower([]byte(text))))
@@ -107,7 +112,7 @@ func (m *Matcher) Match(r *recordbatch.Record) bool {
 	switch at := time.UnixMilli(r.Timestamp); {
 	case !q.Since.IsZero() && r.Timestamp < q.Since.UnixMilli(), !q.Until.IsZero() && !at.Before(q.Until):
 		return false
-	case q.Key != "" && !bytes.Equal(r.Key, m.key[0]) && !bytes.Equal(r.Key, m.key[1]) && !equalsBinary(r.Key, m.binaryKey):
+	case q.Key != "" && !slices.ContainsFunc(m.key, func(key []byte) bool { return bytes.Equal(r.Key, key) }) && !equalsBinary(r.Key, m.binaryKey):
 		return false
 	}
 	for _, text := range q.Headers {

@@ -88,6 +88,8 @@ func get[T any](ctx context.Context, c *Client, path string) (v T, _ error) {
 		return v, nil
 	case json.Unmarshal(body, &rejection) == nil && rejection.Code/100 == http.StatusNotFound: // a plain 404 means a wrong URL
 		return v, rejection.Code.Errorf("%.600s", rejection.Message)
+	case resp.StatusCode == http.StatusNotFound:
+		return v, fail("status 404 Not Found; check the URL's path, which is /registry for a Skein cluster")
 	}
 	return v, fail("status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 }
