@@ -141,10 +141,14 @@ func (a *app) writeRegistry(ctx context.Context, client *apiclient.Client, set c
 		}
 	}
 	for _, subject := range slices.Sorted(maps.Keys(set.Settings)) {
+		var err error
 		if settings := set.Settings[subject]; settings != (core.SubjectSettings{}) {
-			if err := callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), settings, nil); err != nil {
-				return err
-			}
+			err = callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), settings, nil)
+		} else if subject != "" { // an earlier import may have copied a level that was since reset
+			err = resetSetting(ctx, client, settingPath("config", subject))
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if rejected > 0 {

@@ -59,7 +59,9 @@ func TestSchemas(t *testing.T) {
 	want(target, 0, "", "get --id 3", `["null","Money"]`)
 	want(target, 0, "", "get z/money --json", `"id": 2`)
 	want(target, 0, "", "config a", "NONE")
-	want(target, 0, "", "config a --compatibility default", "BACKWARD")
+	want(source, 0, "", "config a --compatibility default", "BACKWARD")
+	want(target, 0, "", from, "Imported 3 schema versions")
+	want(target, 0, "", "config a", "BACKWARD")
 
 	// Both registries now assign id 5.
 	want(target, 0, "{}", "register new - --type json", "new 1 5 JSON")
