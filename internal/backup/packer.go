@@ -21,6 +21,8 @@ const (
 	// A log with more than backlogBytes to upload waits for the archiver, which begins at 8 MiB.
 	backlogBytes  = 24 << 20
 	retryInterval = 50 * time.Millisecond
+	// backlogInterval is longer, because measuring a backlog reads the log.
+	backlogInterval = 250 * time.Millisecond
 	// readAttempts allows for retention and eviction, which can remove what is about to be read.
 	readAttempts = 4
 )
@@ -128,7 +130,7 @@ func (p *packer) awaitArchive(ctx context.Context, l, previous cut.Log) (_, _ cu
 		if !p.hasBacklog(l.LogID, max(previous.End, l.Archived), l.Stable()) {
 			return l, previous, nil
 		}
-		if !wait.Sleep(ctx, retryInterval) {
+		if !wait.Sleep(ctx, backlogInterval) {
 			return l, previous, fmt.Errorf("its archive has only reached offset %d of %d: %w", l.Archived, l.End, ctx.Err())
 		}
 	}

@@ -50,6 +50,9 @@ func openBucket(u *url.URL, cfg Config) (Store, error) {
 	}
 	// Callers retry with their own backoff, so a failure is reported after about a second.
 	options := &minio.Options{Secure: endpoint.Scheme == "https", Region: cfg.Region, MaxRetries: 3}
+	if options.Transport, err = newTransport(options.Secure); err != nil {
+		return nil, err
+	}
 	switch {
 	case cfg.WorkloadIdentity && cfg.AccessKey+cfg.SecretKey != "":
 		return nil, errors.New("archive-workload-identity cannot be combined with archive-access-key and archive-secret-key")
