@@ -10,7 +10,6 @@ type Broker struct {
 	Groups   Groups
 	Offsets  Offsets
 	Metadata Metadata
-	Schemas  Schemas
 
 	KafkaGroups  KafkaGroups
 	Transactions Transactions

@@ -17,7 +17,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.proxy),
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
-		Decoder: n.decoder, Schemas: n.schemas.Cache(),
+		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
 	}
 	if n.objects != nil {
 		cfg.Backups = backupView{cluster{n}}

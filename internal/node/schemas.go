@@ -22,7 +22,6 @@ func (n *node) makeSchemas() (err error) {
 	}
 	n.schemas = registry.New(cfg)
 	n.decoder = serde.NewDecoder(n.schemas.Cache())
-	n.core.Schemas = n.schemas.Schemas()
 	n.handleCalls(n.schemas.Calls())
 	return nil
 }

@@ -42,6 +42,7 @@ type Config struct {
 	FeatureLevel func() topology.FeatureLevel
 	Decoder      *serde.Decoder
 	Schemas      LatestSchemas
+	Registry     core.Schemas // checks permissions itself
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
 	Backups       Backups // nil without an object store

@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
-// LatestSchemas looks up schemas without checking permissions. As in the HTTP API, whoever may write
+// LatestSchemas looks up schemas without checking permissions. As in the HTTP API, a client that may write
 // to a topic may use its subjects.
 type LatestSchemas interface {
 	Latest(ctx context.Context, subject string) (id int32, _ *schema.Schema, _ error)

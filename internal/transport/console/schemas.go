@@ -12,7 +12,7 @@ import (
 )
 
 func showSchemas(r *request) (any, error) {
-	all, err := r.Broker.Schemas.ListSchemas(r.ctx, r.Caller)
+	all, err := r.Registry.ListSchemas(r.ctx, r.Caller)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func showSchema(r *request) (any, error) {
 	if r.Get("id") == "" || !errors.Is(err, topology.ErrNotFound) {
 		return v, err
 	}
-	all, err := r.Broker.Schemas.ListSchemas(r.ctx, r.Caller)
+	all, err := r.Registry.ListSchemas(r.ctx, r.Caller)
 	for _, latest := range all {
 		if fmt.Sprint(latest.ID) == r.Get("id") {
 			return redirect(link("/ui/schema", "schema", latest.Subject, "version", latest.Version)), nil
@@ -43,7 +43,7 @@ func showSchema(r *request) (any, error) {
 
 // showSubject shows the version that the parameter "version" or "id" selects, by default the latest.
 func showSubject(r *request) (any, error) {
-	info, err := r.Broker.Schemas.DescribeSubject(r.ctx, r.Caller, r.Get("schema"))
+	info, err := r.Registry.DescribeSubject(r.ctx, r.Caller, r.Get("schema"))
 	if err != nil {
 		return nil, err
 	}
