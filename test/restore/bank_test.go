@@ -88,7 +88,7 @@ func (c cluster) openBank(firstID int) *bank {
 	c.t.Cleanup(b.close)
 	producer, auditor := c.kafkaClient(), c.kafkaClient(kgo.ConsumeTopics(ledger), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	session, err := kgo.NewGroupTransactSession(c.kafka(
-		kgo.WithContext(ctx), kgo.TransactionalID("teller"), kgo.ConsumerGroup(viaKafka), kgo.ConsumeTopics(viaKafka), kgo.RequireStableFetchOffsets(),
+		kgo.WithContext(ctx), kgo.TransactionalID("teller"), kgo.ConsumerGroup(viaKafka), kgo.ConsumeTopics(viaKafka),
 	)...)
 	must(c.t, err)
 	b.workers.Go(func() { b.placeOrders(ctx, producer, firstID) })
