@@ -267,7 +267,10 @@ func intAttribute(v any) int {
 func avroIncompatibilities(reader, writer *avroSchema) []string {
 	err := avro.CheckCompatibility(writer.parsed, reader.parsed)
 	if e, ok := errors.AsType[*avro.CompatibilityError](err); ok {
-		reason := fmt.Sprintf("%s (reader: %s, writer: %s)", e.Detail, e.ReaderType, e.WriterType)
+		reason := e.Detail
+		if e.ReaderType != "" && e.WriterType != "" { // a missing field has only one type
+			reason += fmt.Sprintf(" (reader: %s, writer: %s)", e.ReaderType, e.WriterType)
+		}
 		if e.Path != "" {
 			reason = e.Path + ": " + reason
 		}
