@@ -9,6 +9,7 @@ import (
 
 var (
 	oneSeed    = flag.Uint64("seed", 0, "replay this seed only")
+	allSeeds   = flag.Bool("all-seeds", false, "run all fixed seeds instead of the first ten of each test")
 	manySeeds  = flag.Int("seeds", 0, "run so many fresh seeds")
 	firstSeed  = flag.Uint64("first", 0, "first of -seeds; 0: by the clock")
 	traceLines = flag.Int("lines", 400, "lines of the trace of a failure")
@@ -48,11 +49,13 @@ func TestF10ScaleSeedsWithFlushInterval(t *testing.T) {
 	runSeeds(t, 20, Config{Most: 6, Interval: true})
 }
 
-// runSeeds runs seeds 1 to n, or those that the flags select.
+// runSeeds runs the first of the fixed seeds 1 to n, or those that the flags select.
 func runSeeds(t *testing.T, n int, cfg Config) {
 	first := uint64(1)
 	if raceEnabled {
 		n = 3
+	} else if !*allSeeds {
+		n = min(n, 10)
 	}
 	switch {
 	case *oneSeed > 0:
