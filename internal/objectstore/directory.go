@@ -22,6 +22,9 @@ const (
 	incompleteDir = ".incomplete"
 	// maxFileRequests bounds the threads that a hung network file system can block.
 	maxFileRequests = 64
+	// abandonAfter is how long a canceled request may take to end. On a healthy disk, nothing is
+	// written after the request has returned.
+	abandonAfter = 2 * time.Second
 )
 
 // directory stores each object as a file. It never creates its root, so that a volume that is not
@@ -43,8 +46,8 @@ func openDirectory(u *url.URL) (Store, error) {
 	return &directory{root: filepath.Clean(root), requests: make(chan struct{}, maxFileRequests)}, nil
 }
 
-// request runs fn in its own goroutine, and abandons it when ctx ends: system calls on a network
-// file system cannot be interrupted.
+// request runs fn in its own goroutine, and abandons it soon after ctx ends: system calls on a
+// network file system cannot be interrupted.
 func request[T any](ctx context.Context, d *directory, op, key string, fn func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -64,6 +67,10 @@ func request[T any](ctx context.Context, d *directory, op, key string, fn func(c
 		select {
 		case r = <-done:
 		case <-ctx.Done():
+			select {
+			case <-done:
+			case <-time.After(abandonAfter):
+			}
 			r.err = ctx.Err()
 		}
 	case <-ctx.Done():

@@ -128,3 +128,18 @@ func TestCheckRejectsStaleListings(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 }
+
+func TestCanceledUploadIsOverWhenItReturns(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	dir := t.TempDir()
+	store := openDirectory(t, dir)
+	for range 50 {
+		if err := store.Put(ctx, "a", make([]byte, 1<<16)); !errors.Is(err, context.Canceled) {
+			t.Fatal(err)
+		}
+		if left, _ := filepath.Glob(filepath.Join(dir, ".incomplete", "*")); left != nil {
+			t.Fatalf("still writing %q", left)
+		}
+	}
+}
