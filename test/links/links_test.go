@@ -49,9 +49,14 @@ type target struct {
 	file string
 }
 
-func startTarget(t *testing.T, server, settings string, flags ...string) target {
+func linksFile(t *testing.T, server, settings string) string {
 	file := filepath.Join(t.TempDir(), "links.yaml")
 	must(t, os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: 't*', groups: '*', %s}]", server, settings), 0o600))
+	return file
+}
+
+func startTarget(t *testing.T, server, settings string, flags ...string) target {
+	file := linksFile(t, server, settings)
 	return target{nodetest.Start(t, append(flags, "--links-file="+file)...), t, file}
 }
 

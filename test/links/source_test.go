@@ -110,3 +110,25 @@ func TestCheckReportsWrongPassword(t *testing.T) {
 	b := startTarget(t, source.KafkaAddr, "sasl: {mechanism: PLAIN, username: admin, password: wrong}")
 	b.expect("error: link old: cannot log in at", "check", "-f", b.file)
 }
+
+func TestPromotionNeedsTheACLs(t *testing.T) {
+	t.Parallel()
+	fake, _ := startFake(t)
+	var response atomic.Pointer[kerr.Error]
+	response.Store(kerr.ClusterAuthorizationFailed)
+	fake.ControlKey(int16(kmsg.DescribeACLs), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
+		resp.ErrorCode = response.Load().Code
+		return resp, nil, true
+	})
+	b := startTarget(t, fake.ListenAddrs()[0], "")
+	b.awaitPartition("the record", func(p report.Partition) bool { return p.End == 1 })
+	b.expect(`error: gave up after 0s (--wait): topic t: read ACLs: not authorized; grant the link's principal Describe on the source cluster, or set "acls: false"`,
+		"promote", "old", "--wait=0s", "--quiet-period=0s")
+	b.expect("error: a link has problems", "check", "-f", b.file)
+	b.expect("would copy 1 topics", "check", "-f", linksFile(t, fake.ListenAddrs()[0], "acls: false"))
+
+	response.Store(kerr.SecurityDisabled)
+	b.expect("t is promoted", "promote", "old", "--quiet-period=0s")
+}

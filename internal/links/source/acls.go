@@ -25,10 +25,14 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	switch {
-	case errors.Is(err, kerr.SecurityDisabled):
+	case errors.Is(err, kerr.SecurityDisabled): // the source has no authorizer, and so no ACLs
 		return
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		d.note("ACLs are not copied: the link's principal needs Describe on the source cluster; if the source is Skein, it needs Alter, or Describe added by a Kafka client")
+		remedy := "Describe on the source cluster"
+		if d.skein {
+			remedy += " with a Kafka client (or Alter with \"broker acls add\")"
+		}
+		d.problem(`read ACLs: not authorized; grant the link's principal %s, or set "acls: false" in the link to go without them`, remedy)
 		return
 	case err != nil:
 		d.problem("read ACLs: %v", err)

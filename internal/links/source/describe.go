@@ -62,6 +62,8 @@ type Description struct {
 	ProducerScopes map[string]string
 	Problems       []string // items that could not be read, and are missing from the document
 	Notes          []string // what does not carry over
+
+	skein bool // the source is a Skein cluster
 }
 
 func (d *Description) problem(format string, args ...any) {
@@ -133,6 +135,7 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		}
 		configs := map[string]string{"partitioner": string(topology.PartitionerMurmur2)}
 		for _, c := range r.Configs {
+			d.skein = d.skein || c.Key == "partitioner" // every release reports it, and Kafka does not
 			if c.Key == topology.ProducerScopesConfig {
 				d.ProducerScopes[t.Name] = c.MaybeValue()
 			} else if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(essentialConfigs, c.Key)) {
