@@ -190,7 +190,7 @@ A group that has members in this cluster is left alone, and no offset is lowered
 			}
 			for _, g := range groups {
 				if !slices.Contains(s.Groups, g) {
-					return fmt.Errorf("group %q was not copied: it must match the link's groups, have offsets on a mirror topic, and have no members here", g)
+					return fmt.Errorf("group %q was not copied: it must match the link's groups, have offsets on a mirror topic, and have no members here; a group of Skein's HTTP API also needs the link's http-servers", g)
 				}
 			}
 			if len(groups) == 0 && len(s.Problems) > 0 {

@@ -218,6 +218,9 @@ func TestFailoverBetweenSkeinClusters(t *testing.T) {
 	b := startTarget(t, source.KafkaAddr, "read-only: true, rate-limit: 1MiB, http-servers: '"+source.URL+"'")
 	b.awaitPartition("the records", func(p report.Partition) bool { return p.End == 2 && p.SourceEnd != nil })
 	b.expect("native", "sync", "old", "native")
+	if got := b.link("status"); strings.Contains(got, "http-servers") {
+		t.Errorf("with http-servers: %s", got)
+	}
 	var topic topology.Topic
 	if b.Do("GET /v1/topics/t", "", &topic); topic.Partitioner() != topology.PartitionerRing {
 		t.Errorf("keys would change partitions: the partitioner is %s", topic.Partitioner())

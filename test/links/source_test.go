@@ -89,6 +89,7 @@ func TestACLsAreCopied(t *testing.T) {
 	b.expect("a source reveals none:\n  ann\n", "check", "-f", b.file)
 	b.expect("", "sync", "old")
 	b.expect("a link grants no rights on the cluster", "status")
+	b.expect("the groups of HTTP and Go consumers are not copied", "status")
 	if acls, err := b.Core.SecurityAdmin.ListACLs(t.Context(), admin); err != nil || len(acls) != 1 || acls[0] != read {
 		t.Errorf("%+v, %v", acls, err)
 	}
@@ -131,4 +132,7 @@ func TestPromotionNeedsTheACLs(t *testing.T) {
 
 	response.Store(kerr.SecurityDisabled)
 	b.expect("t is promoted", "promote", "old", "--quiet-period=0s")
+	if got := b.link("status"); strings.Contains(got, "ACLs") || strings.Contains(got, "http-servers") {
+		t.Errorf("from Kafka without an authorizer: %s", got)
+	}
 }

@@ -169,6 +169,8 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 	var native []string
 	if s.http != nil {
 		native = s.describeNativeGroups(ctx, d, topics)
+	} else if d.skein {
+		d.note("the groups of HTTP and Go consumers are not copied: the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
 	}
 	for _, item := range s.Groups.unmatched(append(native, names...)) {
 		d.note("groups: %q matches no group that the link may describe", item)
