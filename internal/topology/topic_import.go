@@ -44,7 +44,10 @@ func (t *Topic) CheckOpen() error {
 	case !i.Closed():
 		return nil
 	case i.State == ImportFollowing:
-		return fmt.Errorf("%w: topic %s is a mirror of link %s; run \"broker link promote\" first", ErrConflict, t.Name, i.Source)
+		return fmt.Errorf(`%w: topic %s is a mirror of link %s; use the source cluster, or end the mirroring with "broker link promote" if the source is running, or "broker link failover" if it is lost`,
+			ErrConflict, t.Name, i.Source)
+	case i.State == ImportFailingOver:
+		return fmt.Errorf("%w: topic %s is failing over", ErrUnavailable, t.Name)
 	case i.State == ImportRestoring:
 		return fmt.Errorf("%w: topic %s is being restored", ErrUnavailable, t.Name)
 	}

@@ -233,6 +233,12 @@ func TestFailoverBetweenSkeinClusters(t *testing.T) {
 		t.Error("a read-only link accepted a write")
 	}
 	source.Stop()
+	rejected, err := http.Post(b.URL+"/v1/topic/t/messages", "text/plain", strings.NewReader("x"))
+	must(t, err)
+	defer rejected.Body.Close()
+	if advice, _ := io.ReadAll(rejected.Body); rejected.StatusCode != http.StatusConflict || !bytes.Contains(advice, []byte("broker link failover")) {
+		t.Errorf("a write to the standby: %s: %s", rejected.Status, advice)
+	}
 	b.awaitPartition("the outage", func(p report.Partition) bool { return p.Problem != "" })
 	b.expect(">=0", "status")
 	page, err := http.Get(b.URL + "/ui/cluster/links")
