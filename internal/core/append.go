@@ -54,6 +54,12 @@ type AppendRequest struct {
 	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
+	// Rejection, if set, is the result unless an earlier attempt stored the records. Nothing is
+	// written, so Records need no values. It requires Records, IdempotencyKey and MustExist.
+	Rejection error
+	// UnstableKeys means that an earlier attempt may have had other record keys, despite the same
+	// fingerprint. The IdempotencyKey is then looked up in every partition.
+	UnstableKeys bool
 	// ExpectedOffset, if set, is the offset that the first record must get. Otherwise Append fails
 	// with *topology.OffsetMismatch. It requires Records for one partition, and excludes Stream.
 	ExpectedOffset *topology.Offset

@@ -1,12 +1,10 @@
 package producing
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/producing/dedup"
@@ -46,13 +44,7 @@ func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
 		req.mark.Owner = dedup.OwnerOf(req.principal)
 	}
 	for partial, duplicate := false, false; ; {
-		err := p.routeIdempotent(ctx, req)
-		if err == nil {
-			err = req.place()
-		}
-		if err == nil {
-			err = p.write(ctx, req)
-		}
+		err := p.attemptIdempotent(ctx, req)
 		if partial {
 			req.duplicate = duplicate // finding its own records does not make it a duplicate
 		}
@@ -66,53 +58,57 @@ func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
 	}
 }
 
+// attemptIdempotent writes req under the partition count that this broker knows.
+func (p *Producer) attemptIdempotent(ctx context.Context, req *request) error {
+	if stored, err := p.findStored(ctx, req); stored || err != nil {
+		return err
+	}
+	if err := p.routeIdempotent(ctx, req); err != nil {
+		return err
+	}
+	if err := req.place(); err != nil {
+		return err
+	}
+	return p.write(ctx, req)
+}
+
 // routeIdempotent groups the records by the partition count of an earlier attempt, if there was
 // one, and otherwise by the current count.
 func (p *Producer) routeIdempotent(ctx context.Context, req *request) error {
-	current, history := req.topic, req.topic.GrowthHistory()
-	if req.in.HasPartition {
-		history = nil
-	}
-	key := dedup.DigestKey(dedup.ScopeKey(req.principal, req.in.IdempotencyKey))
-	route := func(partitions int) {
-		req.topic, req.groups, req.mark.Key = current.WithPartitions(partitions), req.groups[:0], key
-		req.route()
-		req.topic = current
-		if len(history) > 0 && partitions > history[0].From {
-			req.mark.Key = key.ForPartitions(partitions)
-		}
-	}
-	oldest := time.UnixMilli(req.now).Add(-p.keys.Window() - dedup.ClockSlack)
-	for _, g := range history {
-		if g.Time.Before(oldest) {
-			continue
-		}
-		route(g.From)
-		if found, err := p.probe(ctx, req); found || err != nil {
+	for _, partitions := range p.earlierCounts(req) {
+		req.routeFor(partitions)
+		err := p.probeGroups(ctx, req)
+		if slices.ContainsFunc(req.groups, func(g partitionGroup) bool { return g.stored }) {
+			req.routeFor(partitions) // without the results of the probes
+			return nil
+		} else if err != nil {
 			return err
 		}
 	}
-	route(current.Partitions)
+	req.routeFor(req.topic.Partitions)
 	return nil
 }
 
-// probe reports whether any group of req is stored already.
-func (p *Producer) probe(ctx context.Context, req *request) (bool, error) {
-	found, errs := make([]bool, len(req.groups)), make([]error, len(req.groups))
-	var all sync.WaitGroup
-	for i := range req.groups {
-		iw := req.idempotentWrite(&req.groups[i])
-		iw.probe, iw.records = len(iw.records), nil
-		all.Go(func() {
-			res, err := p.writeAtLeader(ctx, iw, req.deadline)
-			found[i], errs[i] = res.duplicate, err
-		})
+// earlierCounts returns the former partition counts by which an attempt of req may have been routed.
+func (p *Producer) earlierCounts(req *request) (counts []int) {
+	oldest := time.UnixMilli(req.now).Add(-p.keys.Window() - dedup.ClockSlack)
+	for _, g := range req.topic.GrowthHistory() {
+		if !req.in.HasPartition && !g.Time.Before(oldest) {
+			counts = append(counts, g.From)
+		}
 	}
-	all.Wait()
-	if slices.Contains(found, true) {
-		return true, nil
+	return counts
+}
+
+// routeFor groups the records, and sets the stored key, for the given partition count.
+func (r *request) routeFor(partitions int) {
+	current, history := r.topic, r.topic.GrowthHistory()
+	r.topic, r.groups = current.WithPartitions(partitions), r.groups[:0]
+	r.route()
+	r.topic, r.mark.Key = current, dedup.DigestKey(dedup.ScopeKey(r.principal, r.in.IdempotencyKey))
+	if !r.in.HasPartition && len(history) > 0 && partitions > history[0].From {
+		r.mark.Key = r.mark.Key.ForPartitions(partitions)
 	}
-	return false, cmp.Or(errs...)
 }
 
 // learnGrowth updates t to at least the given partition count, and reports whether it could.

@@ -25,6 +25,9 @@ func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendReque
 	if !ops.has(core.OpWrite) {
 		return core.AppendResult{}, a.g.deny(c, core.OpWrite, core.ResourceTopic, r.Topic)
 	}
+	if r.Rejection != nil { // it writes nothing, and may follow a call that has used up the quota
+		return a.next.Append(ctx, c, r)
+	}
 	var patience time.Duration
 	if r.Stream != nil { // waiting slows its connection down
 		patience = r.Stream.MemoryWait

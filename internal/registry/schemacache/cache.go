@@ -170,16 +170,16 @@ func (c *Cache) load(parent context.Context, id int32) (parsed *schema.Schema, _
 }
 
 // Latest returns the latest version of a subject.
-func (c *Cache) Latest(ctx context.Context, subject string) (int32, *schema.Schema, error) {
+func (c *Cache) Latest(ctx context.Context, subject string) (core.SchemaVersion, *schema.Schema, error) {
 	v, err := c.source.Resolve(ctx, subject, core.LatestVersion)
 	if err != nil {
-		return 0, nil, err
+		return v, nil, err
 	}
 	if e := c.get(v.ID); e.parsed != nil && e.source.Equal(v.Schema) && time.Now().Before(e.expires) {
-		return v.ID, e.parsed, nil
+		return v, e.parsed, nil
 	}
 	parsed, err := c.Parse(ctx, v.ID, v.Schema, c.source.Resolve)
-	return v.ID, parsed, err
+	return v, parsed, err
 }
 
 // InSubject returns the schema with an id, if it is a version of the subject.

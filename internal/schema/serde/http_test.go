@@ -256,6 +256,71 @@ func TestProduceOptions(t *testing.T) {
 	a.contains(a.do(413, "POST /v1/topic/large/messages?schema=latest", strings.Repeat("{}\n", 100), linesType), "send fewer")
 }
 
+func TestRetryAfterTheSchemasChanged(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	const name = "orders"
+	a := api{t, b.URL}
+	b.Create(name, 8)
+	a.do(200, "PUT /registry/config", `{"compatibility":"NONE"}`)
+	id := a.register(name+"-value", "AVRO", avroOrder)
+	a.register(name+"-key", "AVRO", `"int"`)
+	var many string
+	for i := range 6 {
+		many += fmt.Sprintf(`{"topic":%q,"key":%d,"value":{"id":1}}`, name, i)
+	}
+	produce := "POST /v1/topic/" + name + "/messages?"
+	requests := []struct{ line, body, header, first string }{
+		{line: produce + "schema=latest", body: bigOrder, header: "Accept: */*"},
+		{line: produce + "schema=latest&partition=7&expectedOffset=", body: bigOrder, header: "Accept: */*"},
+		{line: produce + fmt.Sprint("partitionKey=k&schema=", id), body: bigOrder, header: "Skein-Header-Via: net/http"},
+		{line: produce + "schema=latest", body: many, header: recordsType},
+		{line: "POST /v1/transactions?schema=latest&keySchema=latest", body: many, header: recordsType},
+		{line: produce + "schema=latest&keySchema=latest&partitionKey=1", body: bigOrder + "\n" + bigOrder, header: linesType},
+		{line: produce + "schema=latest&keySchema=latest", body: many, header: recordsType},
+	}
+	send := func(status, i int, key string) string {
+		t.Helper()
+		return a.do(status, requests[i].line, requests[i].body, "Accept: application/json", requests[i].header, fmt.Sprint("Idempotency-Key: ", key, i))
+	}
+	for i := range requests {
+		if strings.HasSuffix(requests[i].line, "=") {
+			requests[i].line += fmt.Sprint(len(b.Stored(name, 7)))
+		}
+		requests[i].first = send(200, i, "k")
+	}
+	count, last := b.Count(name), len(requests)-1
+	// The records of the last request are located by their encoded keys.
+	retry := func(when string, lastStatus int) {
+		t.Helper()
+		for i, r := range requests {
+			if i == last && lastStatus != 200 {
+				a.contains(send(lastStatus, i, "k"), "were stored")
+			} else if got := send(200, i, "k"); got != r.first {
+				t.Errorf("%s: %s returns %s, want %s", when, r.line, got, r.first)
+			}
+		}
+		if n := b.Count(name); n != count {
+			t.Errorf("%s: %d records are stored, want %d", when, n, count)
+		}
+	}
+	a.register(name+"-value", "AVRO", `"string"`)
+	retry("with a new value schema", 200)
+	a.contains(send(400, 0, "new"), "does not match")
+	a.contains(send(400, 4, "new"), "does not match")
+	a.do(422, requests[0].line, "{}", "Idempotency-Key: k0")
+	a.do(200, "DELETE /registry/subjects/"+name+"-value/versions/2", "")
+	a.register(name+"-key", "AVRO", `"long"`)
+	retry("with a new key schema", 504)
+	for _, part := range []string{"-key", "-value"} {
+		a.do(200, "DELETE /registry/subjects/"+name+part, "")
+	}
+	retry("without the subjects", 504)
+	a.contains(send(400, last, "new"), "no such schema")
+	a.contains(a.do(400, "POST /v1/topic/missing/messages?schema=latest", bigOrder, "Idempotency-Key: k"), "no such schema")
+	a.do(404, "GET /v1/topics/missing", "")
+}
+
 func TestUndecodableRecordsDoNotBlock(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t, "--read-memory-budget=32MiB")
@@ -346,6 +411,7 @@ func TestLookupsHoldNoReadMemory(t *testing.T) {
 		t.Errorf("during an outage: %+v", got)
 	}
 	a.do(503, "POST /v1/topic/outage/messages?schema=latest", bigOrder)
+	a.do(503, "POST /v1/topic/outage/messages?schema=latest", bigOrder, "Idempotency-Key: k")
 	a.do(503, "POST /v1/transactions?schema=latest", `{"topic":"outage","value":{}}`, recordsType)
 }
 

@@ -16,7 +16,7 @@ import (
 // LatestSchemas looks up schemas without checking permissions. As in the HTTP API, a client that may write
 // to a topic may use its subjects.
 type LatestSchemas interface {
-	Latest(ctx context.Context, subject string) (id int32, _ *schema.Schema, _ error)
+	Latest(ctx context.Context, subject string) (core.SchemaVersion, *schema.Schema, error)
 }
 
 // produceView has the topic's latest schemas. One that is absent is nil.
@@ -54,12 +54,12 @@ func encode(r *request, part, message string, document []byte) ([]byte, error) {
 	if err := r.authorizeTopic(core.OpWrite); err != nil {
 		return nil, err
 	}
-	id, s, err := r.Schemas.Latest(r.ctx, r.Get("topic")+"-"+part)
+	v, s, err := r.Schemas.Latest(r.ctx, r.Get("topic")+"-"+part)
 	if err != nil {
 		return nil, fmt.Errorf("schema of the %s: %w", part, err)
 	}
 	var framed []byte
-	encoder, err := s.Encoder(id, message)
+	encoder, err := s.Encoder(v.ID, message)
 	if err == nil {
 		framed, err = encoder.Encode(nil, document, serde.MaxDecodedBytes)
 	}

@@ -96,7 +96,11 @@ func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) (err
 		req.ClassicClient = req.TopicID == uuid.Nil // newer Go clients always send it
 	}
 	req.SpreadKeyless = p.spread
-	req.result, err = p.cfg.Appender.Append(ctx, c, &req.AppendRequest)
+	if req.converter != nil && req.IdempotencyKey != "" {
+		req.result, err = p.appendConverted(ctx, c, req)
+	} else {
+		req.result, err = p.cfg.Appender.Append(ctx, c, &req.AppendRequest)
+	}
 	return err
 }
 

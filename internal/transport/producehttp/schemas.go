@@ -18,7 +18,7 @@ import (
 
 // Schemas finds the schemas of a subject. Its errors match topology.ErrNotFound if there is none.
 type Schemas interface {
-	Latest(ctx context.Context, subject string) (id int32, _ *schema.Schema, _ error)
+	Latest(ctx context.Context, subject string) (core.SchemaVersion, *schema.Schema, error)
 	InSubject(ctx context.Context, subject string, id int32) (*schema.Schema, error)
 }
 
@@ -66,8 +66,9 @@ func (c schemaChoice) appendTo(b []byte) []byte {
 // partEncoder converts keys or values. The zero value leaves them unchanged.
 type partEncoder struct {
 	*schema.Encoder
-	schema *schema.Schema
-	id     int32
+	schema  *schema.Schema
+	id      int32
+	evolved bool // "latest" has meant another schema before
 }
 
 // topicEncoder converts the records of one topic.
@@ -95,7 +96,9 @@ func (p *Handler) findPartEncoder(ctx context.Context, parameter, subject string
 	case p.cfg.Schemas == nil:
 		return e, core.Invalid("%s: this broker has no schema registry", parameter)
 	case c.version == "latest":
-		e.id, e.schema, err = p.cfg.Schemas.Latest(ctx, subject)
+		var v core.SchemaVersion
+		v, e.schema, err = p.cfg.Schemas.Latest(ctx, subject)
+		e.id, e.evolved = v.ID, v.Version > 1
 	default:
 		id, _ := strconv.ParseInt(c.version, 10, 32) // set has checked it
 		e.id = int32(id)
@@ -114,7 +117,7 @@ func (p *Handler) findPartEncoder(ctx context.Context, parameter, subject string
 }
 
 // resolveSchemas prepares req to convert its records. It precedes reading the body, so that a slow
-// registry holds no memory.
+// registry holds no memory. If req may be a retry, a failure becomes its Rejection.
 func (p *Handler) resolveSchemas(ctx context.Context, req *request) error {
 	if req.schemas == (schemaChoice{}) {
 		return nil
@@ -127,7 +130,35 @@ func (p *Handler) resolveSchemas(ctx context.Context, req *request) error {
 	if req.kind == bodyOpaque && req.schemas.value.version != "" && req.split != splitNone {
 		req.media = typeJSON // whatever its label, so that a byte order mark is removed
 	}
-	return err
+	if req.IdempotencyKey == "" {
+		return err
+	}
+	req.Rejection, req.UnstableKeys = err, encoder.key.evolved
+	return nil
+}
+
+// appendConverted appends a request that has schemas and an idempotency key. The schemas may have
+// changed since an earlier attempt, so they reject the request only if that attempt stored nothing.
+func (p *Handler) appendConverted(ctx context.Context, c core.Caller, req *request) (res core.AppendResult, err error) {
+	warnings := len(req.warnings)
+	if req.Rejection == nil {
+		if res, err = p.cfg.Appender.Append(ctx, c, &req.AppendRequest); !isRejection(err) {
+			return res, err
+		}
+		req.Rejection = err
+	}
+	req.MustExist, req.UnstableKeys = true, req.schemas.key.version != ""
+	req.warnings = req.warnings[:warnings] // decoding adds its own again
+	res, err = p.cfg.Appender.Append(ctx, c, &req.AppendRequest)
+	if isRejection(err) || errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrOutcomeUnknown) {
+		err = req.Rejection
+	}
+	return res, err
+}
+
+// isRejection reports whether err blames the content of a request that has had no effect.
+func isRejection(err error) bool {
+	return (errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrTooLarge)) && !errors.Is(err, topology.ErrOutcomeUnknown)
 }
 
 // keyAsJSON returns a key from outside the body in the form that the converter expects, if there is one.
@@ -155,11 +186,27 @@ type converter struct {
 
 // Add implements core.RecordSink.
 func (c *converter) Add(r recordbatch.Record) error {
+	if c.req.Rejection != nil {
+		return c.addKey(r)
+	}
 	if err := c.convert(c.encoder, &r); err != nil {
 		return err
 	}
 	if size := r.Bytes(); size > c.limit {
 		return core.RecordTooLarge(size, c.limit)
+	}
+	return c.RecordSink.Add(r)
+}
+
+// addKey adds what is needed to find an earlier copy of r. A key that its schema rejects stays JSON.
+func (c *converter) addKey(r recordbatch.Record) error {
+	r.Value = nil
+	converted := r
+	switch err := c.convert(c.encoder, &converted); {
+	case err == nil:
+		r = converted
+	case c.req.schemas.key.version == "" || errors.Is(err, topology.ErrBusy):
+		return err
 	}
 	return c.RecordSink.Add(r)
 }

@@ -58,6 +58,23 @@ func (t transactionSchemas) checkTopics(topics []core.OutboxRecords) error {
 	return nil
 }
 
+// listTopics sets in.Topics to those of the body, without their records.
+func (r *request) listTopics(in *core.OutboxRequest) error {
+	in.Topics = nil
+	seen := map[string]bool{}
+	return r.decoder.DecodeRouted(r.body, recordbatch.Record{}, func(topic string, _ int32, _ recordbatch.Record) error {
+		r.decoder.Reset()
+		if seen[topic] {
+			return nil
+		}
+		if seen[topic] = true; len(seen) > core.MaxOutboxPartitions {
+			return topology.ErrTooLarge
+		}
+		in.Topics = append(in.Topics, core.OutboxRecords{Topic: topic})
+		return topology.CheckTopicName(topic, false)
+	})
+}
+
 // lookupError carries a failure that is not the body's fault through the body's parser.
 type lookupError struct{ error }
 

@@ -76,7 +76,12 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 		return none, err
 	}
 	if err := p.decodeTransaction(req, in, p.transactionConverter(hr.Context(), caller, req, schemas)); err != nil {
-		return none, err
+		// An earlier attempt may have committed before the schemas changed.
+		mayRepeat := len(schemas) > 0 && (in.IdempotencyKey != "" || in.PollID != "")
+		if !mayRepeat || errors.Is(err, topology.ErrForbidden) || req.listTopics(in) != nil || schemas.checkTopics(in.Topics) != nil {
+			return none, err
+		}
+		in.Rejection = err
 	}
 	if err := schemas.checkTopics(in.Topics); err != nil {
 		return none, err
