@@ -97,7 +97,8 @@ func (a *app) schemasGetCommand() *cobra.Command {
 }
 
 func (a *app) schemasVersionsCommand() *cobra.Command {
-	return &cobra.Command{
+	var asJSON bool
+	c := &cobra.Command{
 		Use: "versions SUBJECT", Short: "List the versions of a subject, including deleted ones",
 		Example: "  broker schemas versions orders-value",
 		Args:    cobra.ExactArgs(1),
@@ -110,16 +111,21 @@ func (a *app) schemasVersionsCommand() *cobra.Command {
 			if err != nil {
 				return explain(err, "schemas")
 			}
+			if asJSON {
+				return a.printJSON(versions)
+			}
 			return versionTable(versions).write(a.Out)
 		}),
 	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the schemas")
+	return c
 }
 
 func (a *app) schemasRegisterCommand() *cobra.Command {
 	var (
-		format     string
-		references []string
-		dryRun     bool
+		format         string
+		references     []string
+		dryRun, asJSON bool
 	)
 	c := &cobra.Command{
 		Use: "register SUBJECT FILE", Aliases: []string{"create"}, Short: "Add a schema to a subject, if it is compatible",
@@ -128,19 +134,23 @@ func (a *app) schemasRegisterCommand() *cobra.Command {
 		Args: cobra.ExactArgs(2),
 	}
 	c.Flags().StringVar(&format, "type", "", "avro, protobuf or json; by default from the extension .avsc, .proto or .json")
-	c.Flags().StringArrayVar(&references, "reference", nil, "a schema that this one imports, as `NAME=SUBJECT:VERSION` (repeatable)")
+	c.Flags().StringArrayVar(&references, "reference", nil, "a schema that this one imports, as `NAME=SUBJECT:VERSION`, with a number or latest (repeatable)")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only check the schema and its compatibility")
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		source, err := a.readSchema(args[1], format, references)
 		if err != nil {
 			return Usage(c, err)
 		}
 		if dryRun {
-			return a.checkSchema(ctx, client, args[0], source)
+			return a.checkSchema(ctx, client, args[0], source, asJSON)
 		}
 		var stored core.SchemaVersion
 		if err := callRegistry(ctx, client, http.MethodPost, versionsPath(args[0]), source, &stored); err != nil {
 			return explain(err, "schemas")
+		}
+		if asJSON {
+			return a.printJSON(stored)
 		}
 		return versionTable([]core.SchemaVersion{stored}).write(a.Out)
 	})
@@ -160,8 +170,11 @@ func (a *app) readSchema(file, format string, references []string) (s core.Schem
 		name, target, _ := strings.Cut(text, "=")
 		colon := strings.LastIndex(target, ":")
 		version, err := strconv.ParseInt(target[colon+1:], 10, 32)
+		if strings.EqualFold(target[colon+1:], "latest") { // the registry stores the number
+			version, err = core.LatestVersion, nil
+		}
 		if name == "" || colon < 1 || err != nil {
-			return s, fmt.Errorf("invalid --reference %q: must be NAME=SUBJECT:VERSION", text)
+			return s, fmt.Errorf("invalid --reference %q: must be NAME=SUBJECT:VERSION, with a number or latest", text)
 		}
 		s.References = append(s.References, core.SchemaReference{Name: name, Subject: target[:colon], Version: int32(version)})
 	}
@@ -178,7 +191,7 @@ func (a *app) readSchema(file, format string, references []string) (s core.Schem
 	return s, err
 }
 
-func (a *app) checkSchema(ctx context.Context, client *apiclient.Client, subject string, source core.Schema) error {
+func (a *app) checkSchema(ctx context.Context, client *apiclient.Client, subject string, source core.Schema, asJSON bool) error {
 	var verdict struct {
 		Compatible bool     `json:"is_compatible"`
 		Messages   []string `json:"messages"`
@@ -186,12 +199,23 @@ func (a *app) checkSchema(ctx context.Context, client *apiclient.Client, subject
 	if err := callRegistry(ctx, client, http.MethodPost, "/compatibility"+versionsPath(subject), source, &verdict); err != nil {
 		return explain(err, "schemas")
 	}
+	if asJSON {
+		if err := a.printJSON(verdict); err != nil {
+			return err
+		}
+	}
 	if !verdict.Compatible {
 		return fmt.Errorf("the schema is incompatible with subject %s:\n  %s", subject, strings.Join(verdict.Messages, "\n  "))
 	}
 	a.note("The schema is compatible with subject %s. Nothing was registered.", subject)
 	return nil
 }
+
+// deletionWording adapts the registry's messages, which are Confluent's, to the command's flags.
+var deletionWording = strings.NewReplacer(
+	"Set permanent=true", "Add --permanent",
+	"before being permanently deleted", "before being permanently deleted. Run the command without --permanent first",
+)
 
 func (a *app) schemasDeleteCommand() *cobra.Command {
 	var (
@@ -220,6 +244,9 @@ deletion with --permanent.`,
 			path += "?permanent=true"
 		}
 		if err := callRegistry(ctx, client, http.MethodDelete, path, nil, nil); err != nil {
+			if rejected, ok := errors.AsType[*apiclient.Error](err); ok {
+				rejected.Detail = deletionWording.Replace(rejected.Detail)
+			}
 			return explain(err, "schemas")
 		}
 		a.note("Deleted %s.", what)
@@ -229,7 +256,10 @@ deletion with --permanent.`,
 }
 
 func (a *app) schemasConfigCommand() *cobra.Command {
-	var compatibility, mode string
+	var (
+		compatibility, mode string
+		asJSON              bool
+	)
 	c := &cobra.Command{
 		Use: "config [SUBJECT]", Short: "Show or change the compatibility level and mode of a subject, or the defaults",
 		Example: "  broker schemas config orders-value --compatibility full_transitive\n  broker schemas config --mode readonly",
@@ -237,6 +267,7 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 	}
 	c.Flags().StringVar(&compatibility, "compatibility", "", "`LEVEL`: backward, forward or full, optionally with _transitive; none; or default")
 	c.Flags().StringVar(&mode, "mode", "", "`MODE`: readwrite, readonly, readonly_override, import or default")
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	c.MarkFlagsMutuallyExclusive("compatibility", "mode")
 	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
 		subject := strings.Join(args, "")
@@ -253,7 +284,10 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 		case mode != "":
 			err = setMode(ctx, client, subject, strings.Replace(mode, "default", "readwrite", 1))
 		}
-		var current struct{ CompatibilityLevel, Mode string }
+		var current struct {
+			CompatibilityLevel string `json:"compatibilityLevel"`
+			Mode               string `json:"mode"`
+		}
 		for _, setting := range []string{"config", "mode"} {
 			if err == nil {
 				err = callRegistry(ctx, client, http.MethodGet, settingPath(setting, subject)+"?defaultToGlobal=true", nil, &current)
@@ -261,6 +295,9 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 		}
 		if err != nil {
 			return explain(err, "schemas")
+		}
+		if asJSON {
+			return a.printJSON(current)
 		}
 		return fields(a.Out, [2]string{"Compatibility", current.CompatibilityLevel}, [2]string{"Mode", current.Mode})
 	})

@@ -3,6 +3,7 @@ package schemas
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/client"
@@ -20,6 +21,14 @@ func TestFranzGo(t *testing.T) {
 	c := connect(t, b.URL)
 	t.Run("serde", func(t *testing.T) { testSerde(t, b, c) })
 	t.Run("client", func(t *testing.T) { testClient(t, c) })
+	t.Run("URL without /registry", func(t *testing.T) {
+		wrong, err := sr.NewClient(sr.URLs(b.URL), sr.HTTPClient(httpClient))
+		check(t, err)
+		_, err = wrong.CreateSchema(t.Context(), "s", order())
+		if wantCode(t, err, 404); !strings.Contains(err.Error(), "the schema registry is at /registry") {
+			t.Errorf("the error names no cause: %v", err)
+		}
+	})
 	t.Run("concurrent registrations", func(t *testing.T) {
 		var g errgroup.Group
 		ids := make([]int, 16)

@@ -3,6 +3,7 @@ package registryhttp
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,6 +16,8 @@ import (
 func Mount(next http.Handler, external bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case lacksPrefix(r.URL.Path):
+			next.ServeHTTP(&errorWriter{ResponseWriter: w, notFound: "404 page not found: the schema registry is at " + prefix + "; add that path to the client's registry URL"}, r)
 		case r.URL.Path != prefix && !strings.HasPrefix(r.URL.Path, prefix+"/"):
 			next.ServeHTTP(w, r)
 		case external:
@@ -25,10 +28,17 @@ func Mount(next http.Handler, external bool) http.Handler {
 	})
 }
 
+// lacksPrefix reports whether a path belongs to Confluent's API, but is not under /registry.
+func lacksPrefix(path string) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	return slices.Contains([]string{"subjects", "schemas", "compatibility", "config", "mode", "contexts"}, first)
+}
+
 // errorWriter relies on httpd writing each problem with one call.
 type errorWriter struct {
 	http.ResponseWriter
-	status int // of a problem whose header is not sent yet, or 0
+	status   int    // of a problem whose header is not sent yet, or 0
+	notFound string // if set, replaces the detail of a 404
 }
 
 func (w *errorWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
@@ -47,6 +57,9 @@ func (w *errorWriter) Write(body []byte) (int, error) {
 	}
 	problem := map[string]any{"error_code": codeOf(w.status)}
 	_ = json.Unmarshal(body, &problem) // httpd encoded it
+	if w.status == http.StatusNotFound && w.notFound != "" {
+		problem["detail"] = w.notFound
+	}
 	problem["message"] = problem["detail"]
 	extended, _ := json.Marshal(problem) // decoded JSON always encodes
 	w.Header().Set("Content-Length", strconv.Itoa(len(extended)+1))
